@@ -1,10 +1,18 @@
+set_property(GLOBAL PROPERTY FLUX_LIBRARIES "")
+# What `./test` builds.
+add_custom_target(link_tests)
+add_custom_target(unit_tests)
+add_custom_target(fuzz_targets)
+
+# Where tests spend most of their time. With sanitizers only these libraries are optimized: for the others that would
+# take longer than the tests gain.
+set(FLUX_HOT base engine env_testing history kv raft wal)
+
 # flux_library(NAME SOURCES... [DEPS flux libraries...] [USES third-party targets...])
 #
 # Declares the static library flux_NAME of folder src/NAME. DEPS are the edges of the house: tests/link_test links each
 # library whole with nothing but its declared edges, and tests/house_test.py compares them with the include lines.
 # A file x_test.cc beside the sources belongs to the test program NAME_test; x_fuzz.cc becomes a libFuzzer target.
-set_property(GLOBAL PROPERTY FLUX_LIBRARIES "")
-
 function(flux_library name)
   cmake_parse_arguments(ARG "" "" "SOURCES;DEPS;USES" ${ARGN})
   set(target flux_${name})
@@ -12,8 +20,12 @@ function(flux_library name)
   target_include_directories(${target} PUBLIC ${CMAKE_SOURCE_DIR}/src)
   list(TRANSFORM ARG_DEPS PREPEND flux_ OUTPUT_VARIABLE deps)
   target_link_libraries(${target} PUBLIC ${deps} ${ARG_USES})
+  if(FLUX_SANITIZE AND NOT name IN_LIST FLUX_HOT)
+    target_compile_options(${target} PRIVATE -O0)
+  endif()
   set_property(GLOBAL APPEND PROPERTY FLUX_LIBRARIES ${name})
-  if(FLUX_TESTS)
+  # The libraries are linked the same way in every build, so one without sanitizers is enough.
+  if(FLUX_TESTS AND NOT FLUX_SANITIZE)
     flux_link_test(${name})
   endif()
 endfunction()
@@ -26,6 +38,7 @@ function(flux_link_test name)
   endif()
   add_executable(${name}_link_test ${main})
   target_link_libraries(${name}_link_test PRIVATE "$<LINK_LIBRARY:WHOLE_ARCHIVE,flux_${name}>")
+  add_dependencies(link_tests ${name}_link_test)
   add_test(NAME link.${name} COMMAND ${name}_link_test)
   set_tests_properties(link.${name} PROPERTIES LABELS "unit")
 endfunction()
@@ -52,6 +65,7 @@ function(flux_test name)
     list(GET ARG_SOURCES 0 first)
     set_source_files_properties(${first} PROPERTIES COMPILE_OPTIONS -O1)
   endif()
+  add_dependencies(unit_tests ${name}_test)
   add_test(NAME ${ARG_LABEL}.${name} COMMAND ${name}_test)
   set_tests_properties(${ARG_LABEL}.${name} PROPERTIES LABELS ${ARG_LABEL} TIMEOUT ${ARG_TIMEOUT})
 endfunction()
@@ -64,6 +78,7 @@ function(flux_fuzz name source)
   cmake_parse_arguments(ARG "" "" "DEPS" ${ARGN})
   list(TRANSFORM ARG_DEPS PREPEND flux_ OUTPUT_VARIABLE deps)
   add_executable(${name}_fuzz ${source})
+  add_dependencies(fuzz_targets ${name}_fuzz)
   target_link_libraries(${name}_fuzz PRIVATE ${deps})
   target_compile_options(${name}_fuzz PRIVATE -fsanitize=fuzzer)
   target_link_options(${name}_fuzz PRIVATE -fsanitize=fuzzer)

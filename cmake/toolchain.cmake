@@ -39,6 +39,7 @@ endif()
 if(FLUX_SANITIZE)
   add_compile_options(-fsanitize=${FLUX_SANITIZE} -fno-sanitize-recover=all)
   add_link_options(-fsanitize=${FLUX_SANITIZE})
+  add_compile_definitions(FLUX_SANITIZE)
 endif()
 if(FLUX_FUZZ)
   # What libFuzzer needs to see new paths in the libraries. -fsanitize=fuzzer-no-link would also trace comparisons, which

@@ -19,6 +19,7 @@ function(flux_proto_library target)
   target_include_directories(${target} SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR})
   target_link_libraries(${target} PUBLIC protobuf::libprotobuf)
   target_compile_options(${target} PRIVATE -w)  # generated code
+  set_target_properties(${target} PROPERTIES UNITY_BUILD OFF)
 endfunction()
 
 flux_proto_library(proto_grpc ROOT ${common_protos} FILES

@@ -28,7 +28,7 @@ constexpr uint64_t kTwiceEvery = 20;
 // problem.
 struct Figures {
   uint64_t seed;
-  Outcome::Counts counts;
+  TrialOutcome::Counts counts;
   bool same_story;
   uint32_t problem_bytes;
 };
@@ -129,7 +129,7 @@ class Campaign {
       TrialOptions trial = options_.trial;
       trial.seed = seed;
       for (Probe& probe : probes()) probe.hits = 0;
-      Outcome outcome = run_trial(trial);
+      TrialOutcome outcome = run_trial(trial);
       std::string hit;
       for (const Probe& probe : probes()) hit.push_back(probe.hits > 0 ? 1 : 0);
       Figures figures{.seed = seed, .counts = outcome, .same_story = true, .problem_bytes = 0};
@@ -183,7 +183,7 @@ class Campaign {
     std::fflush(stdout);
   }
 
-  void add(const Outcome::Counts& counts) {
+  void add(const TrialOutcome::Counts& counts) {
     ++ran_;
     sum_.events += counts.events;
     sum_.simulated_us += counts.simulated_us;
@@ -236,7 +236,7 @@ class Campaign {
   }
 
   const CampaignOptions options_;
-  Outcome::Counts sum_;
+  TrialOutcome::Counts sum_;
   // For each probe, the number of seeds that took the branch.
   std::vector<uint64_t> hit_ = std::vector<uint64_t>(probes().size());
   const bool watched_ = ::isatty(STDERR_FILENO) == 1;

@@ -6,6 +6,7 @@
 #include <optional>
 
 #include "api/read_codec.h"
+#include "base/testing/seeds.h"
 #include "client/feed_hub.h"
 #include "env/testing/fake_net.h"
 #include "kv/testing/shard_world.h"
@@ -117,8 +118,7 @@ class Watcher {
 };
 
 TEST(Feed, M31_every_change_arrives_in_order_while_shards_move) {
-  const char* const more = std::getenv("FLUX_SEEDS");
-  const uint64_t seeds = more == nullptr ? 20 : std::strtoull(more, nullptr, 10);
+  const uint64_t seeds = flux::testing::seeds(20);
   size_t moves = 0, changes = 0, repeated = 0;
   for (uint64_t seed = 1; seed <= seeds; ++seed) {
     SCOPED_TRACE(fmt::format("seed {}", seed));
@@ -177,7 +177,7 @@ TEST(Feed, M31_every_change_arrives_in_order_while_shards_move) {
 
 TEST(Feed, a_watcher_that_joins_others_misses_nothing_from_before_they_began) {
   size_t changes = 0;
-  for (uint64_t seed = 1; seed <= 50; ++seed) {
+  for (uint64_t seed = 1; seed <= flux::testing::seeds(50); ++seed) {
     SCOPED_TRACE(fmt::format("seed {}", seed));
     ShardWorld world(seed, nullptr, true);
     for (int i = 0; i < 200; ++i) world.step();

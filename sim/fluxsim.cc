@@ -24,7 +24,7 @@ void print_line(flux::MonoTime when, uint64_t host, std::string_view line) {
 
 int replay(const TrialOptions& options) {
   fmt::print("seed {}: {}\n", options.seed, describe_seed(options.seed));
-  const Outcome outcome = run_trial(options);
+  const TrialOutcome outcome = run_trial(options);
   fmt::print("story {:016x}, {} events, {} entries, {} ok, {} failed, {} unknown\n", outcome.story, outcome.events,
              outcome.entries, outcome.operations.ok, outcome.operations.failed, outcome.operations.unknown);
   if (outcome.problem.empty()) return 0;

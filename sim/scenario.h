@@ -22,6 +22,8 @@ namespace flux::sim {
 // The group that holds the data. By default these clusters have no other group for data.
 inline constexpr GroupId kDataGroup{1};
 
+inline api::Expiry in(int64_t millis) { return {.kind = api::Expiry::Kind::kIn, .millis = millis}; }
+
 // The answer to a read, with copies of the values.
 struct Seen {
   Status status;

@@ -15,8 +15,6 @@ using env::testing::CrashPolicy;
 using env::testing::FsOp;
 using node::PeerMessage;
 
-api::Expiry in(int64_t millis) { return {.kind = api::Expiry::Kind::kIn, .millis = millis}; }
-
 void snapshots_after_20_kb(size_t, node::NodeOptions& options) { options.snapshot_log_bytes = 20'000; }
 
 bool is(const Passing& passing, PeerMessage type) { return passing.type == static_cast<uint8_t>(type); }

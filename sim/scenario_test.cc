@@ -16,8 +16,6 @@ namespace {
 using env::testing::CrashPolicy;
 using node::PeerMessage;
 
-api::Expiry in(int64_t millis) { return {.kind = api::Expiry::Kind::kIn, .millis = millis}; }
-
 // Encodes a message that raft_message() has decoded back into `passing`.
 void rewrite(Passing& passing, GroupId group, const raft::Message& message) {
   passing.body.clear();

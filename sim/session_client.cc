@@ -14,7 +14,7 @@ namespace {
 using history::Kind;
 using history::Outcome;
 
-constexpr uint64_t kFirstHost = 2000;
+constexpr uint64_t kFirstSessionHost = 2000;
 constexpr Micros kRetryPause = Millis(50);
 
 }  // namespace
@@ -79,7 +79,7 @@ std::vector<Write> SessionClient::draw_writes() {
 // --- Messages to and from nodes --------------------------------------------------------------------------------------
 
 void SessionClient::visit(size_t node, std::function<void(size_t)> turn, env::Task refused) {
-  world_.after(world_.draw_latency(kFirstHost + number_, Cluster::host_id(node)),
+  world_.after(world_.draw_latency(kFirstSessionHost + number_, Cluster::host_id(node)),
                [this, node, turn = std::move(turn), refused = std::move(refused)]() mutable {
                  if (!workload_.cluster_.up(node)) return come_back(node, std::move(refused));
                  world_.at(world_.now(), workload_.cluster_.loop(node), [node, turn = std::move(turn)] { turn(node); });
@@ -87,7 +87,7 @@ void SessionClient::visit(size_t node, std::function<void(size_t)> turn, env::Ta
 }
 
 void SessionClient::come_back(size_t node, env::Task task) {
-  world_.after(world_.draw_latency(Cluster::host_id(node), kFirstHost + number_), std::move(task));
+  world_.after(world_.draw_latency(Cluster::host_id(node), kFirstSessionHost + number_), std::move(task));
 }
 
 void SessionClient::send(std::shared_ptr<const Request> request, Answered answered) {

@@ -13,8 +13,8 @@ namespace {
 
 TEST(Sim, the_same_seed_tells_the_same_story) {
   for (const uint64_t seed : {uint64_t{3}, uint64_t{7}}) {
-    const Outcome first = run_trial({.seed = seed});
-    const Outcome again = run_trial({.seed = seed});
+    const TrialOutcome first = run_trial({.seed = seed});
+    const TrialOutcome again = run_trial({.seed = seed});
     EXPECT_EQ(first.story, again.story);
     EXPECT_EQ(first.operations.ok, again.operations.ok);
     EXPECT_NE(first.story, run_trial({.seed = seed + 1}).story);
@@ -24,7 +24,7 @@ TEST(Sim, the_same_seed_tells_the_same_story) {
 TEST(Sim, a_handful_of_seeds_is_clean) {
   OutcomeCounts sum;
   for (uint64_t seed = 1; seed <= 60; ++seed) {
-    const Outcome outcome = run_trial({.seed = seed});
+    const TrialOutcome outcome = run_trial({.seed = seed});
     ASSERT_EQ(outcome.problem, "") << "replay with fluxsim --seed " << seed << " --trace";
     sum.operations.ok += outcome.operations.ok;
     sum.role_changes += outcome.role_changes;
@@ -51,7 +51,7 @@ TEST(Sim, regressions_stay_fixed) {
 
 TEST(Sim, the_canary_is_found) {
   for (uint64_t seed = 1; seed <= 5; ++seed) {
-    const Outcome outcome = run_trial({.seed = seed, .canary = true});
+    const TrialOutcome outcome = run_trial({.seed = seed, .canary = true});
     EXPECT_FALSE(outcome.in_vain);
     EXPECT_NE(outcome.problem.find("not linearizable"), std::string::npos) << outcome.problem;
   }
@@ -60,7 +60,7 @@ TEST(Sim, the_canary_is_found) {
 TEST(Sim, a_fault_that_is_left_out_does_not_happen) {
   TrialOptions options{.seed = 3};
   for (size_t i = 0; i < kFaultKinds; ++i) options.without.insert(static_cast<FaultKind>(i));
-  const Outcome outcome = run_trial(options);
+  const TrialOutcome outcome = run_trial(options);
   EXPECT_EQ(outcome.problem, "");
   EXPECT_EQ(outcome.faults, FaultCounts{});
 }

@@ -69,7 +69,7 @@ class Trial {
   Trial(const Trial&) = delete;
   Trial& operator=(const Trial&) = delete;
 
-  Outcome go() {
+  TrialOutcome go() {
     const auto safety = Micros(options_.seconds * 800'000);
     // The cluster is created without faults: otherwise a fault could be an excuse for missing groups.
     if (!world_.run(world_.now() + kSettle, [this] { return failed() || cluster_.founded(); })) {
@@ -383,8 +383,8 @@ class Trial {
     return text;
   }
 
-  Outcome outcome() {
-    Outcome outcome;
+  TrialOutcome outcome() {
+    TrialOutcome outcome;
     outcome.problem = cluster_.problem();
     outcome.story = world_.story();
     outcome.events = world_.events();
@@ -415,7 +415,7 @@ class Trial {
 
 }  // namespace
 
-Outcome run_trial(const TrialOptions& options) {
+TrialOutcome run_trial(const TrialOptions& options) {
   log::set_level(options.narrator ? log::Level::kDebug : log::Level::kOff);
   Trial trial(options, draw(options.seed));
   return trial.go();

@@ -33,12 +33,12 @@ struct OutcomeCounts {
   bool in_vain = false;    // the canary found no write to leave out
 };
 
-struct Outcome : OutcomeCounts {
+struct TrialOutcome : OutcomeCounts {
   using Counts = OutcomeCounts;
   std::string problem;  // empty: no problem was found
 };
 
-Outcome run_trial(const TrialOptions& options);
+TrialOutcome run_trial(const TrialOptions& options);
 
 // A description of the seed's options, for people to read.
 std::string describe_seed(uint64_t seed);

@@ -250,6 +250,27 @@ def check_symbols():
                     breach(path, number, f"names {symbol}, which does not exist")
 
 
+UNNAMED = re.compile(r"^namespace ([\w:]+) \{\n+namespace \{\n(.*?)^\}  // namespace$", re.M | re.S)
+DECLARED = re.compile(r"^(?:(?:enum )?(?:struct|class) (\w+)[^;\n]*\{|(?:const|constexpr|using) (?:[^=({\n]* )?(\w+) ?[={\[])", re.M)
+
+
+def check_unnamed_namespaces():
+    """Checks that the sources of a folder can be compiled together: they do not declare the same name twice."""
+    first = {}
+    for path in FILES:
+        if path.suffix != ".cc" or path.name.endswith("_fuzz.cc"):
+            continue
+        folder = path.parent
+        while not (folder / "CMakeLists.txt").exists():
+            folder = folder.parent
+        for space, body in UNNAMED.findall(path.read_text()):
+            for names in DECLARED.findall(body):
+                name = "".join(names)
+                other = first.setdefault((folder, path.name.endswith("_test.cc"), space, name), (path, names[1]))
+                if other[0] != path:
+                    breach(path, 1, f"declares {name}, as {other[0].name} does; presets with unity builds compile both together")
+
+
 LIBS = libraries()
 check_edges(LIBS)
 check_purity()
@@ -258,6 +279,7 @@ check_words()
 check_old_words()
 check_names_in_comments()
 check_circles(LIBS)
+check_unnamed_namespaces()
 check_symbols()
 check_stops()
 for line in breaches:

@@ -87,6 +87,8 @@ class [[nodiscard]] Status {
   std::unique_ptr<Error> error_;
 };
 
+inline Status invalid_argument(std::string why) { return {ErrorCode::kInvalidArgument, std::move(why)}; }
+
 template <typename T>
 class [[nodiscard]] Result {
  public:

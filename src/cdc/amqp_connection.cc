@@ -12,7 +12,7 @@ namespace {
 
 timeval timeval_of(Micros time) { return {.tv_sec = time.count() / 1'000'000, .tv_usec = time.count() % 1'000'000}; }
 
-constexpr Micros kAnswerMax = Millis(10'000);
+constexpr Micros kBrokerAnswerMax = Millis(10'000);
 
 }  // namespace
 
@@ -38,7 +38,7 @@ Status AmqpConnection::open_socket() {
       return Status(ErrorCode::kInvalidArgument, fmt::format("{} has no certificate that can be used", ca));
     }
   }
-  timeval timeout = timeval_of(kAnswerMax);
+  timeval timeout = timeval_of(kBrokerAnswerMax);
   const int port = target_.port != 0 ? target_.port : is_secure ? 5671 : 5672;
   const int code = amqp_socket_open_noblock(socket, target_.host.c_str(), port, &timeout);
   if (code != AMQP_STATUS_OK) return lost(amqp_error_string2(code));
@@ -48,7 +48,7 @@ Status AmqpConnection::open_socket() {
 Status AmqpConnection::connect() {
   close();
   state_ = amqp_new_connection();
-  timeval timeout = timeval_of(kAnswerMax);
+  timeval timeout = timeval_of(kBrokerAnswerMax);
   amqp_set_handshake_timeout(state_, &timeout);
   amqp_set_rpc_timeout(state_, &timeout);
   FLUX_RETURN_IF_ERROR(open_socket());

@@ -24,7 +24,7 @@ constexpr unsigned kAnswerSeconds = 24 * 3600;
 // A key that was found among all keys is right at the version at which it was read (`seen`), even if the row has a
 // later one: the cluster may have been restored from a backup.
 #define FLUX_IS_NEWER "VALUES(seen)>=version"
-const SqlDialect kDialect{
+const SqlDialect kMysqlDialect{
     .tables =
         {"CREATE TABLE IF NOT EXISTS kv_changelog(version BIGINT UNSIGNED NOT NULL, key_hash BINARY(16) NOT NULL, "
          "event_type VARCHAR(8) NOT NULL, cause VARCHAR(16) NOT NULL, keyspace VARCHAR(255) NOT NULL, "
@@ -81,7 +81,7 @@ MYSQL_BIND bound(const SqlValue& value) {
 
 }  // namespace
 
-const SqlDialect& MysqlDatabase::dialect() const { return kDialect; }
+const SqlDialect& MysqlDatabase::dialect() const { return kMysqlDialect; }
 
 void MysqlDatabase::close() {
   socket_.clear();

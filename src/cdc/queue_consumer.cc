@@ -12,8 +12,8 @@ namespace flux::cdc {
 namespace {
 
 constexpr uint16_t kMessagesMax = 1'000;  // that the broker sends before they are acknowledged
-constexpr size_t kBytesMax = 8'000'000;
-constexpr std::chrono::seconds kPause(1);
+constexpr size_t kMessagesBytesMax = 8'000'000;
+constexpr std::chrono::seconds kPauseAfterError(1);
 
 }  // namespace
 
@@ -60,7 +60,7 @@ Status QueueConsumer::run() {
       log::error("{} -> the messages stay in the queue", status.message());
     }
     std::unique_lock lock(mutex_);
-    if (changed_.wait_for(lock, kPause, [this] { return stopping_; })) return {};
+    if (changed_.wait_for(lock, kPauseAfterError, [this] { return stopping_; })) return {};
   }
 }
 
@@ -89,7 +89,7 @@ Status QueueConsumer::deliver() {
 Result<std::vector<std::string>> QueueConsumer::take() {
   std::vector<std::string> lines;
   size_t bytes = 0;
-  while (lines.size() < kMessagesMax && bytes < kBytesMax) {
+  while (lines.size() < kMessagesMax && bytes < kMessagesBytesMax) {
     amqp_envelope_t envelope;
     amqp_maybe_release_buffers(connection_.state());
     // After the first message, only those that are there already.

@@ -10,8 +10,8 @@
 namespace flux::cdc {
 namespace {
 
-constexpr size_t kLinesMax = 1'000;
-constexpr size_t kBytesMax = 4_MiB;
+constexpr size_t kReplayLinesMax = 1'000;
+constexpr size_t kReplayBytesMax = 4_MiB;
 
 // Writes the lines, and empties them.
 Status write(std::vector<std::unique_ptr<Sink>>& sinks, std::vector<std::string>& lines) {
@@ -48,7 +48,7 @@ Result<uint64_t> replay(env::Fs& fs, const std::string& path, const std::vector<
     lines.emplace_back(line);
     bytes += line.size();
     ++count;
-    if (lines.size() < kLinesMax && bytes < kBytesMax) return true;
+    if (lines.size() < kReplayLinesMax && bytes < kReplayBytesMax) return true;
     bytes = 0;
     status = write(opened, lines);
     return status.ok();

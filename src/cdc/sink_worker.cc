@@ -12,8 +12,8 @@ namespace flux::cdc {
 namespace {
 
 // The largest batch for a sink.
-constexpr size_t kLinesMax = 4'000;
-constexpr size_t kBytesMax = 4_MiB;
+constexpr size_t kBatchLinesMax = 4'000;
+constexpr size_t kBatchBytesMax = 4_MiB;
 
 constexpr std::chrono::milliseconds kPauseMin(500);
 constexpr std::chrono::milliseconds kPauseMax(15'000);
@@ -129,7 +129,7 @@ Status SinkWorker::deliver() {
   if (!reader_->has_more()) set_problem({});
   while (wait_while_paused()) {
     set_working(false);
-    FLUX_TRY(std::vector<std::string_view> lines, reader_->next(kLinesMax, kBytesMax));
+    FLUX_TRY(std::vector<std::string_view> lines, reader_->next(kBatchLinesMax, kBatchBytesMax));
     if (lines.empty()) break;
     if (waits_for_all_keys) {
       // With a place from before them, the sink would not get them after a restart.

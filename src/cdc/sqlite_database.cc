@@ -15,7 +15,7 @@ namespace {
 // A key that was found among all keys is right at the version at which it was read (`seen`), even if the row has a
 // later one: the cluster may have been restored from a backup.
 #define FLUX_IS_NEWER "excluded.seen>=version"
-const SqlDialect kDialect{
+const SqlDialect kSqliteDialect{
     .tables = {"CREATE TABLE IF NOT EXISTS kv_changelog(version INTEGER NOT NULL, key_hash BLOB NOT NULL, "
                "event_type TEXT NOT NULL, cause TEXT NOT NULL, keyspace TEXT NOT NULL, kv_key, kv_value, "
                "prev_version INTEGER, event_time TEXT NOT NULL, "
@@ -62,7 +62,7 @@ int bind(sqlite3_stmt* statement, int at, const SqlValue& value) {
 
 }  // namespace
 
-const SqlDialect& SqliteDatabase::dialect() const { return kDialect; }
+const SqlDialect& SqliteDatabase::dialect() const { return kSqliteDialect; }
 
 void SqliteDatabase::close() {
   for (const auto& [sql, statement] : statements_) sqlite3_finalize(statement);

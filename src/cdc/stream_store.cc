@@ -9,7 +9,7 @@
 namespace flux::cdc {
 namespace {
 
-constexpr Micros kAnswerMax = Millis(3'000);
+constexpr Micros kNodeAnswerMax = Millis(3'000);
 
 std::string path_of(std::string_view key) {
   return fmt::format("/kv/{}?keyspace={}", client::url_escaped(key), kStreamsKeyspace);
@@ -45,8 +45,8 @@ Result<client::HttpReply> StreamStore::ask(std::string_view method, std::string_
                                            std::string_view headers) {
   Status last;
   for (size_t attempt = 0; attempt < cluster_.nodes.size(); ++attempt) {
-    Result<client::HttpReply> reply =
-        client::http(*cluster_.network, cluster_.nodes[node_], method, path, body, kAnswerMax, cluster_.login, headers);
+    Result<client::HttpReply> reply = client::http(*cluster_.network, cluster_.nodes[node_], method, path, body,
+                                                   kNodeAnswerMax, cluster_.login, headers);
     constexpr int kServerErrors = 500;
     if (reply.ok() && reply->status < kServerErrors) return reply;
     last = reply.ok() ? refusal(*reply) : reply.status();

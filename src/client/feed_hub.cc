@@ -68,28 +68,7 @@ class FeedHub::Watcher final : public api::FeedStream {
     tail_->forget(this);
   }
 
-  void next(api::TakeBatch done) override {
-    FLUX_CHECK(done_ == nullptr);
-    done_ = std::move(done);
-    const bool is_first = std::exchange(is_new_, false) && tail_->end() > tail_->first();
-    if (is_first && !tail_->is_reading()) {
-      FLUX_PROBE("a new watcher of a feed finds that no other one has asked for a while");
-      own_reader_ = tail_->open({});
-    } else if (is_first) {
-      // Others read the feed already. So its place is known, and the caller can go on at once.
-      resolved_ = tail_->find(tail_->end() - 1)->batch.resolved;
-      return loop_.post([this, alive = alive_] {
-        if (*alive)
-          std::exchange(done_, nullptr)({.status = {}, .changes = {}, .memory = nullptr, .resolved = resolved_});
-      });
-    }
-    if (own_reader_ == nullptr && place_ < tail_->first()) {
-      FLUX_PROBE("a watcher of a feed is too slow to share its reader");
-      own_reader_ = tail_->open(resolved_);
-    }
-    if (own_reader_ != nullptr) return own_reader_->next([this](const api::FeedBatch& batch) { take_own(batch); });
-    place_ < tail_->end() ? wake() : tail_->wait(this);
-  }
+  void next(api::TakeBatch done) override;
 
   // The tail has the next batch.
   void wake() {
@@ -99,22 +78,7 @@ class FeedHub::Watcher final : public api::FeedStream {
   }
 
  private:
-  void take_own(const api::FeedBatch& batch) {
-    resolved_ = batch.resolved;
-    // All changes of the batches before its place have been delivered.
-    for (place_ = tail_->first(); place_ < tail_->end(); ++place_) {
-      if (tail_->find(place_)->newest > resolved_) break;
-    }
-    const bool is_complete = resolved_ >= std::max(tail_->begin(), own_reader_->begin());
-    const bool has_caught_up = place_ > tail_->first() && is_complete && batch.status.ok();
-    if (has_caught_up) {
-      FLUX_PROBE("a watcher of a feed has caught up with the others");
-      // This runs inside a callback of the reader.
-      loop_.post([former = std::move(own_reader_)]() mutable { former.reset(); });
-      seen_ = resolved_;
-    }
-    std::exchange(done_, nullptr)(batch);
-  }
+  void take_own(const api::FeedBatch& batch);
 
   void take_shared() {
     const Tail::Entry* const entry = tail_->find(place_);
@@ -140,6 +104,46 @@ class FeedHub::Watcher final : public api::FeedStream {
   api::TakeBatch done_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };
+
+void FeedHub::Watcher::next(api::TakeBatch done) {
+  FLUX_CHECK(done_ == nullptr);
+  done_ = std::move(done);
+  const bool is_first = std::exchange(is_new_, false) && tail_->end() > tail_->first();
+  if (is_first && !tail_->is_reading()) {
+    FLUX_PROBE("a new watcher of a feed finds that no other one has asked for a while");
+    own_reader_ = tail_->open({});
+  } else if (is_first) {
+    // Others read the feed already. So its place is known, and the caller can go on at once.
+    resolved_ = tail_->find(tail_->end() - 1)->batch.resolved;
+    return loop_.post([this, alive = alive_] {
+      if (*alive)
+        std::exchange(done_, nullptr)({.status = {}, .changes = {}, .memory = nullptr, .resolved = resolved_});
+    });
+  }
+  if (own_reader_ == nullptr && place_ < tail_->first()) {
+    FLUX_PROBE("a watcher of a feed is too slow to share its reader");
+    own_reader_ = tail_->open(resolved_);
+  }
+  if (own_reader_ != nullptr) return own_reader_->next([this](const api::FeedBatch& batch) { take_own(batch); });
+  place_ < tail_->end() ? wake() : tail_->wait(this);
+}
+
+void FeedHub::Watcher::take_own(const api::FeedBatch& batch) {
+  resolved_ = batch.resolved;
+  // All changes of the batches before its place have been delivered.
+  for (place_ = tail_->first(); place_ < tail_->end(); ++place_) {
+    if (tail_->find(place_)->newest > resolved_) break;
+  }
+  const bool is_complete = resolved_ >= std::max(tail_->begin(), own_reader_->begin());
+  const bool has_caught_up = place_ > tail_->first() && is_complete && batch.status.ok();
+  if (has_caught_up) {
+    FLUX_PROBE("a watcher of a feed has caught up with the others");
+    // This runs inside a callback of the reader.
+    loop_.post([former = std::move(own_reader_)]() mutable { former.reset(); });
+    seen_ = resolved_;
+  }
+  std::exchange(done_, nullptr)(batch);
+}
 
 void FeedHub::Tail::add(const api::FeedBatch& batch) {
   is_reading_ = false;

@@ -6,6 +6,7 @@
 
 #include "api/slot.h"
 #include "base/rng.h"
+#include "base/testing/seeds.h"
 #include "ctrl/testing/controller.h"
 
 namespace flux::ctrl {
@@ -309,8 +310,9 @@ class Model {
 };
 
 TEST(Model, random_commands_on_two_replicas) {
+  const uint64_t seeds = flux::testing::seeds(24);
   size_t accepted = 0;
-  for (uint64_t seed = 1; seed <= 24; ++seed) {
+  for (uint64_t seed = 1; seed <= seeds; ++seed) {
     SCOPED_TRACE(seed);
     Model model(seed);
     for (int step = 0; step < 500; ++step) {
@@ -320,7 +322,7 @@ TEST(Model, random_commands_on_two_replicas) {
     ASSERT_NO_FATAL_FAILURE(model.settle());
     accepted += model.accepted();
   }
-  EXPECT_GT(accepted, 24U * 500 / 4);
+  EXPECT_GT(accepted, seeds * 500 / 4);
 }
 
 TEST(Model, M20_join_leave_storm) {

@@ -3,6 +3,7 @@
 #include <set>
 
 #include "base/rng.h"
+#include "base/testing/seeds.h"
 #include "engine/testing/engine_fixture.h"
 
 namespace flux::engine::testing {
@@ -10,7 +11,7 @@ namespace {
 
 using Model = std::map<std::pair<Family, std::string>, std::string>;
 
-uint64_t seeds() { return std::getenv("FLUX_SEEDS") ? std::strtoull(std::getenv("FLUX_SEEDS"), nullptr, 10) : 20; }
+uint64_t seeds() { return flux::testing::seeds(20); }
 
 class History {
  public:

@@ -14,9 +14,6 @@ using api::ChangeKind;
 using engine::testing::TemporaryDir;
 using ::testing::ElementsAre;
 
-constexpr engine::RocksOptions kSmall{
-    .block_cache_bytes = 1_MiB, .write_buffers_bytes = 512_KiB, .write_buffer_bytes = 64_KiB};
-
 // The group has all keys of the default keyspace, and a second replica on RocksDB.
 class FeedTest : public ::testing::Test {
  protected:
@@ -53,7 +50,8 @@ class FeedTest : public ::testing::Test {
   }
 
   TemporaryDir dir;
-  std::unique_ptr<engine::RocksStore> store = std::move(engine::RocksStore::open(dir.path() + "/db", kSmall)).value();
+  std::unique_ptr<engine::RocksStore> store =
+      std::move(engine::RocksStore::open(dir.path() + "/db", engine::testing::kSmallRocks)).value();
   ShardGroup group{1, store.get()};
   Rng rng{1};
   ReadOutcome outcome;

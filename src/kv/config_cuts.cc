@@ -7,9 +7,7 @@
 namespace flux::kv {
 namespace {
 
-using Kind = ShardCut::Kind;
-
-bool before_end(std::string_view key, std::string_view end) { return end.empty() || key < end; }
+using CutKind = ShardCut::Kind;
 
 template <typename A, typename B>
 bool overlap(const A& a, const B& b) {
@@ -50,7 +48,7 @@ Result<std::vector<ShardCut>> checked_cuts(GroupId own, const ApplyConfig& confi
   std::vector<ShardId> ids;
   for (size_t i = 0; i < cuts.size(); ++i) {
     const ShardCut& cut = cuts[i];
-    const bool to_nobody = cut.kind == Kind::kGive && (cut.peer == own || cut.peer == kNoGroup);
+    const bool to_nobody = cut.kind == CutKind::kGive && (cut.peer == own || cut.peer == kNoGroup);
     if (cut.shard == ShardId(0) || !before_end(cut.start, cut.end) || to_nobody) {
       return Status(ErrorCode::kInvalidArgument, fmt::format("the cut of shard {} is malformed", cut.shard));
     }
@@ -69,7 +67,7 @@ Result<std::vector<ShardCut>> checked_cuts(GroupId own, const ApplyConfig& confi
 
 // Returns the new record of a range that is served. `touched` are the shards that the range was a part of.
 Result<ShardInfo> cut_served(std::span<const ShardInfo> touched, GroupId own, const ShardCut& cut, ConfigNum num) {
-  if (cut.kind == Kind::kOwn && cut.peer != own && cut.peer != kNoGroup) {
+  if (cut.kind == CutKind::kOwn && cut.peer != own && cut.peer != kNoGroup) {
     return refused(fmt::format("shard {} is served here, not by group {}", cut.shard, cut.peer));
   }
   const ShardInfo& first = touched.front();
@@ -82,11 +80,11 @@ Result<ShardInfo> cut_served(std::span<const ShardInfo> touched, GroupId own, co
     }
     info = {.shard = cut.shard, .start = cut.start, .end = cut.end, .since = num, .cursor = {}};
   }
-  if (cut.kind == Kind::kOwn) return info;
+  if (cut.kind == CutKind::kOwn) return info;
   info.since = num;
   info.peer = cut.peer;
-  info.state = cut.kind == Kind::kGive ? ShardState::kBePulling : ShardState::kErasing;
-  if (cut.kind == Kind::kDrop) {
+  info.state = cut.kind == CutKind::kGive ? ShardState::kBePulling : ShardState::kErasing;
+  if (cut.kind == CutKind::kDrop) {
     info.migration_log.reset();
   }
   return info;
@@ -127,10 +125,10 @@ Result<std::vector<ShardInfo>> cut_table(std::span<const ShardInfo> table, Group
       continue;
     }
     const bool some_served = std::any_of(touched.begin(), touched.end(), served);
-    if (some_served || cut.kind == Kind::kGive) {
+    if (some_served || cut.kind == CutKind::kGive) {
       return refused(fmt::format("not all of shard {} is served here", cut.shard));
     }
-    if (cut.kind == Kind::kDrop) continue;  // nothing of the range is here
+    if (cut.kind == CutKind::kDrop) continue;  // nothing of the range is here
     FLUX_TRY(ShardInfo info, cut_new(touched, own, cut, config.num));
     out.push_back(std::move(info));
   }

@@ -10,6 +10,7 @@
 #include <optional>
 #include <set>
 
+#include "base/testing/seeds.h"
 #include "engine/testing/engine_fixture.h"
 #include "kv/state_machine.h"
 #include "kv/testing/random_log.h"
@@ -22,10 +23,7 @@ namespace {
 using engine::testing::TemporaryDir;
 
 // Small limits, so that a short test flushes and compacts.
-constexpr engine::RocksOptions kSmall{
-    .block_cache_bytes = 1_MiB, .write_buffers_bytes = 512_KiB, .write_buffer_bytes = 64_KiB};
-
-uint64_t seeds() { return std::getenv("FLUX_SEEDS") ? std::strtoull(std::getenv("FLUX_SEEDS"), nullptr, 10) : 6; }
+uint64_t seeds() { return flux::testing::seeds(6); }
 
 std::string text_of(const api::WriteReply& reply) {
   std::string out = fmt::format("{}^{} {} ", reply.position.index, reply.position.version, reply.status.to_string());
@@ -114,7 +112,7 @@ class Replica {
   }
   void start() {
     if (dir_) {
-      store_ = std::move(engine::RocksStore::open(*dir_, kSmall)).value();
+      store_ = std::move(engine::RocksStore::open(*dir_, engine::testing::kSmallRocks)).value();
       engine_ = std::move(store_->engine(GroupId(1))).value();
     } else {
       engine_ = engine::make_memory_engine({.hash_seed = ++hash_seed_});

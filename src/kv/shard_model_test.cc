@@ -2,6 +2,7 @@
 // key is in one group only, the one that owns its shard, with its last value.
 #include <gtest/gtest.h>
 
+#include "base/testing/seeds.h"
 #include "engine/testing/engine_fixture.h"
 #include "kv/testing/shard_world.h"
 
@@ -10,16 +11,13 @@ namespace {
 
 using engine::testing::TemporaryDir;
 
-constexpr engine::RocksOptions kSmall{
-    .block_cache_bytes = 1_MiB, .write_buffers_bytes = 512_KiB, .write_buffer_bytes = 64_KiB};
 TEST(ShardModel, M35_shard_conservation) {
-  const char* const more = std::getenv("FLUX_SEEDS");
-  const uint64_t seeds = more == nullptr ? 6 : std::strtoull(more, nullptr, 10);
+  const uint64_t seeds = flux::testing::seeds(6);
   size_t moves = 0, recuts = 0, started_over = 0, kept_answers = 0;
   for (uint64_t seed = 1; seed <= seeds; ++seed) {
     SCOPED_TRACE(fmt::format("seed {}", seed));
     TemporaryDir dir;
-    const auto store = std::move(engine::RocksStore::open(dir.path() + "/db", kSmall)).value();
+    const auto store = std::move(engine::RocksStore::open(dir.path() + "/db", engine::testing::kSmallRocks)).value();
     ShardWorld world(seed, store.get(), seed % 2 == 0);
     world.settle();
     for (int round = 0; round < 15; ++round) {

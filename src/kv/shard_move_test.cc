@@ -12,9 +12,6 @@ namespace {
 
 using engine::testing::TemporaryDir;
 
-constexpr engine::RocksOptions kSmall{
-    .block_cache_bytes = 1_MiB, .write_buffers_bytes = 512_KiB, .write_buffer_bytes = 64_KiB};
-
 // Group 1 owns both shards; plan 7 moves shard 2 to group 2. Each group has a second replica on RocksDB.
 class ShardMoveTest : public ::testing::Test {
  protected:
@@ -63,7 +60,8 @@ class ShardMoveTest : public ::testing::Test {
   }
 
   TemporaryDir dir;
-  std::unique_ptr<engine::RocksStore> store = std::move(engine::RocksStore::open(dir.path() + "/db", kSmall)).value();
+  std::unique_ptr<engine::RocksStore> store =
+      std::move(engine::RocksStore::open(dir.path() + "/db", engine::testing::kSmallRocks)).value();
   ShardGroup a{1, store.get()};
   ShardGroup b{2, store.get()};
 };

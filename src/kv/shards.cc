@@ -50,8 +50,6 @@ Status read_migration_log_head(engine::Engine& engine, ShardInfo& info) {
   return decoder.finish("the head of a migration log");
 }
 
-bool before_end(std::string_view key, std::string_view end) { return end.empty() || key < end; }
-
 }  // namespace
 
 std::string migration_log_key(ShardId shard, uint64_t sequence) {

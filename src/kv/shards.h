@@ -27,6 +27,9 @@
 
 namespace flux::kv {
 
+// Whether a key lies before the end of a range. An empty end: the range has none.
+inline bool before_end(std::string_view key, std::string_view end) { return end.empty() || key < end; }
+
 class Draft;
 
 // kOn: the group serves the ranges of its shards. kOff: it has no shards and serves all keys.

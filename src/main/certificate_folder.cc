@@ -21,7 +21,7 @@ constexpr int64_t kDay = 86'400;
 constexpr int64_t kAuthorityDays = 3650;
 // The clocks of the nodes may be behind the one of this machine.
 constexpr int64_t kEarlier = 3600;
-constexpr uint64_t kFileBytesMax = 64_KiB;
+constexpr uint64_t kPemBytesMax = 64_KiB;
 constexpr uint64_t kListBytesMax = 1_MiB;
 constexpr std::string_view kAuthorityFolder = "authority";
 
@@ -81,8 +81,8 @@ Status CertificateFolder::check_name(const std::string& name) {
 Result<CertificateFolder::Signer> CertificateFolder::read_signer(const std::string& path) {
   env::PosixFs fs;
   tls::Pem pem;
-  FLUX_TRY(pem.certificate, env::read_file(fs, path + ".crt", kFileBytesMax));
-  FLUX_TRY(pem.key, env::read_file(fs, path + ".key", kFileBytesMax));
+  FLUX_TRY(pem.certificate, env::read_file(fs, path + ".crt", kPemBytesMax));
+  FLUX_TRY(pem.key, env::read_file(fs, path + ".key", kPemBytesMax));
   Result<tls::Authority> authority = tls::Authority::load(std::move(pem));
   if (!authority.ok()) return authority.status().with(path);
   Result<std::string> revoked = env::read_file(fs, path + ".crl", kListBytesMax);
@@ -160,7 +160,7 @@ Result<std::vector<std::string>> CertificateFolder::revoke(const std::vector<std
     const std::pair<const char*, Signer*> kinds[] = {{"client", &clients_}, {"tls", &clients_}, {"peer", &peers_}};
     for (const auto& [kind, signer] : kinds) {
       const std::string path = fmt::format("{}/{}.crt", folder_of(name), kind);
-      const Result<std::string> certificate = env::read_file(fs, path, kFileBytesMax);
+      const Result<std::string> certificate = env::read_file(fs, path, kPemBytesMax);
       if (!certificate.ok() && certificate.status().code() == ErrorCode::kNotFound) continue;
       if (!certificate.ok()) return certificate.status();
       Result<std::string> list = signer->authority.revoke(signer->revoked, *certificate);

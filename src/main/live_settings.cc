@@ -13,7 +13,7 @@
 namespace flux::main {
 namespace {
 
-using server::resp::Setting;
+using LiveSetting = server::resp::Setting;
 using Change = Result<std::function<void()>>;
 
 // Parses a number with one of Redis's units: 1k is 1000, 1kb is 1024.
@@ -46,7 +46,7 @@ constexpr LevelName kLevels[] = {{"debug", log::Level::kDebug},  {"notice", log:
                                  {"verbose", log::Level::kInfo}, {"warning", log::Level::kWarn},
                                  {"error", log::Level::kError},  {"nothing", log::Level::kOff}};
 
-Setting log_level() {
+LiveSetting log_level() {
   const auto get = [] {
     const auto* found = std::find_if(std::begin(kLevels), std::end(kLevels),
                                      [](const LevelName& each) { return each.level == log::level(); });
@@ -64,7 +64,7 @@ Setting log_level() {
   return {.name = "loglevel", .get = get, .prepare = prepare};
 }
 
-Setting max_memory(node::Node& node) {
+LiveSetting max_memory(node::Node& node) {
   const auto prepare = [&node](std::string_view value) -> Change {
     const std::optional<uint64_t> bytes = parse_memory(value);
     if (!bytes) return Status(ErrorCode::kInvalidArgument, "argument must be a memory value");
@@ -73,7 +73,7 @@ Setting max_memory(node::Node& node) {
   return {.name = "maxmemory", .get = [&node] { return std::to_string(node.memory_bytes_max()); }, .prepare = prepare};
 }
 
-Setting max_clients(size_t fit, std::function<server::resp::Door&()> door) {
+LiveSetting max_clients(size_t fit, std::function<server::resp::Door&()> door) {
   const auto prepare = [fit, door](std::string_view value) -> Change {
     size_t count = 0;
     const auto [end, error] = std::from_chars(value.data(), value.data() + value.size(), count);
@@ -89,7 +89,7 @@ Setting max_clients(size_t fit, std::function<server::resp::Door&()> door) {
   return {.name = "maxclients", .get = [door] { return std::to_string(door().connections_max()); }, .prepare = prepare};
 }
 
-Setting key_events(std::function<server::resp::Door&()> door) {
+LiveSetting key_events(std::function<server::resp::Door&()> door) {
   const auto prepare = [door](std::string_view value) -> Change {
     FLUX_TRY(const server::resp::EventClasses classes, server::resp::parse_event_classes(value));
     return std::function<void()>([door, classes] { door().set_event_classes(classes); });
@@ -105,7 +105,7 @@ std::optional<int64_t> parse_count(std::string_view text, int64_t low) {
 }
 
 // In microseconds; -1 turns the log off.
-Setting slow_after(api::RequestLog& requests) {
+LiveSetting slow_after(api::RequestLog& requests) {
   const auto get = [&requests] {
     const Micros time = requests.slow_after();
     return time == Micros::max() ? std::string("-1") : std::to_string(time.count());
@@ -119,7 +119,7 @@ Setting slow_after(api::RequestLog& requests) {
   return {.name = "slowlog-log-slower-than", .get = get, .prepare = prepare};
 }
 
-Setting slow_count_max(api::RequestLog& requests) {
+LiveSetting slow_count_max(api::RequestLog& requests) {
   const auto prepare = [&requests](std::string_view value) -> Change {
     constexpr int64_t kMost = 100'000;
     const std::optional<int64_t> count = parse_count(value, 0);
@@ -134,10 +134,10 @@ Setting slow_count_max(api::RequestLog& requests) {
 
 }  // namespace
 
-std::vector<Setting> visible_settings(const ProcessOptions& options, node::Node& node, api::RequestLog& requests,
-                                      size_t clients_fit, std::function<server::resp::Door&()> door) {
+std::vector<LiveSetting> visible_settings(const ProcessOptions& options, node::Node& node, api::RequestLog& requests,
+                                          size_t clients_fit, std::function<server::resp::Door&()> door) {
   const auto fixed = [](std::string name, std::string value) {
-    return Setting{.name = std::move(name), .get = [value] { return value; }, .prepare = nullptr};
+    return LiveSetting{.name = std::move(name), .get = [value] { return value; }, .prepare = nullptr};
   };
   return {
       fixed("appendfsync", std::string(to_string(options.node.fsync))),

@@ -7,13 +7,13 @@
 #include <sanitizer/allocator_interface.h>
 #endif
 #include <pthread.h>
-#include <sys/resource.h>
 
 #include <algorithm>
 #include <future>
 
 #include "base/entropy.h"
 #include "base/log.h"
+#include "main/descriptors.h"
 #include "main/live_settings.h"
 #include "node/join.h"
 #include "server/access/edit.h"
@@ -35,16 +35,6 @@ constexpr size_t kReservedDescriptors = 2048;
 
 // How long a node that stops waits for the answers to its clients.
 constexpr std::chrono::seconds kLastAnswers(2);
-
-// Raises the limit of open descriptors as far as the system allows. Returns it.
-size_t raise_descriptor_limit() {
-  rlimit limit{};
-  if (getrlimit(RLIMIT_NOFILE, &limit) != 0) return 2 * kReservedDescriptors;
-  rlimit raised = limit;
-  raised.rlim_cur = std::min<rlim_t>(limit.rlim_max, 1 << 20);  // Linux allows no more by default
-  if (raised.rlim_cur > limit.rlim_cur && setrlimit(RLIMIT_NOFILE, &raised) == 0) limit = raised;
-  return limit.rlim_cur;
-}
 
 // Returns how many clients each of the `doors` has descriptors for.
 size_t clients_that_fit(size_t wanted, size_t doors) {

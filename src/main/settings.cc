@@ -13,7 +13,7 @@ namespace {
 
 constexpr std::string_view kPrefix = "FLUXKV_";
 // Limit for a configuration file. A file with all settings and a page of comments on each is far smaller.
-constexpr size_t kFileBytesMax = 1_MiB;
+constexpr size_t kSettingsBytesMax = 1_MiB;
 
 char upper(char c) { return static_cast<char>(std::toupper(static_cast<unsigned char>(c))); }
 char lower(char c) { return static_cast<char>(std::tolower(static_cast<unsigned char>(c))); }
@@ -101,7 +101,7 @@ Status Settings::read_environment(char** environment) {
 
 Status Settings::read_file(const std::string& path) {
   std::ifstream file(path, std::ios::binary);
-  std::string text(kFileBytesMax + 1, '\0');
+  std::string text(kSettingsBytesMax + 1, '\0');
   file.read(text.data(), static_cast<std::streamsize>(text.size()));
   if (!file.eof()) {
     const bool large = file.good();

@@ -1,6 +1,7 @@
 // Goal: elections follow the list of edge cases (R01 to R20), and nothing is sent before it is durable.
 #include <gtest/gtest.h>
 
+#include "base/testing/seeds.h"
 #include "raft/testing/cluster.h"
 #include "raft/testing/lone.h"
 
@@ -207,8 +208,9 @@ TEST(Raft, R13_learner_never_counts) {
 }
 
 TEST(Raft, R14_split_vote_1000x) {
+  const uint64_t seeds = flux::testing::seeds(1000);
   uint64_t elections = 0;
-  for (uint64_t seed = 1; seed <= 1000; ++seed) {
+  for (uint64_t seed = 1; seed <= seeds; ++seed) {
     Cluster cluster(seed);
     cluster.options.pre_vote = seed % 2 == 0;
     cluster.bootstrap(4);
@@ -217,7 +219,7 @@ TEST(Raft, R14_split_vote_1000x) {
     ASSERT_NE(cluster.leader(), 0u) << "seed " << seed;
     elections += cluster.core(cluster.leader()).term().value();
   }
-  EXPECT_LT(elections, 4000u);
+  EXPECT_LT(elections, seeds * 4);
 }
 
 TEST(Raft, R15_asymmetric_send_only_leader) {

@@ -5,6 +5,7 @@
 #include <gtest/gtest.h>
 
 #include "base/rng.h"
+#include "base/testing/seeds.h"
 #include "raft/testing/lone.h"
 
 namespace flux::raft::testing {
@@ -36,7 +37,7 @@ class Model final : public LogReader {
 };
 
 TEST(Log, agrees_with_a_vector) {
-  for (uint64_t seed = 1; seed <= 200; ++seed) {
+  for (uint64_t seed = 1; seed <= flux::testing::seeds(200); ++seed) {
     Rng rng(seed);
     Model model;
     Restore restore;

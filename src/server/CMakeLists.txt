@@ -16,7 +16,7 @@ flux_library(server
 
 flux_test(server
   SOURCES
-    access/access_test.cc change_json_test.cc
+    access/access_test.cc change_json_test.cc open_feed_test.cc
     http/cluster_routes_test.cc http/http_test.cc http/users_test.cc
     resp/cluster_map_test.cc resp/cluster_test.cc resp/pubsub_test.cc resp/resp_test.cc resp/scan_test.cc resp/users_test.cc
     wire/users_test.cc wire/wire_test.cc

@@ -12,7 +12,7 @@ namespace flux::server {
 namespace {
 
 // The keys of one batch, which point into the texts.
-struct Page {
+struct KeysPage {
   std::deque<std::string> texts;
   std::vector<api::Change> keys;
 
@@ -36,7 +36,7 @@ class FeedWithSnapshot final : public api::FeedStream {
   void next(api::TakeBatch done) override {
     FLUX_CHECK(done_ == nullptr);
     done_ = std::move(done);
-    if (state_ == State::kReading) return read_page(std::make_shared<Page>());
+    if (state_ == State::kReading) return read_page(std::make_shared<KeysPage>());
     feed_->next([this](const api::FeedBatch& batch) { take(batch); });
   }
 
@@ -63,7 +63,7 @@ class FeedWithSnapshot final : public api::FeedStream {
     give({.status = {}, .changes = {}, .memory = nullptr, .resolved = {}, .has_gap = true});
   }
 
-  void read_page(const std::shared_ptr<Page>& page) {
+  void read_page(const std::shared_ptr<KeysPage>& page) {
     const ListRequest request{.keyspace = keyspace_,
                               .level = {.consistency = api::Consistency::kLinearizable, .after = {}},
                               .prefix = prefix_,
@@ -89,7 +89,7 @@ class FeedWithSnapshot final : public api::FeedStream {
         });
   }
 
-  void take_page(const std::shared_ptr<Page>& page, const Result<std::string>& cursor) {
+  void take_page(const std::shared_ptr<KeysPage>& page, const Result<std::string>& cursor) {
     if (!cursor.ok()) return give({.status = cursor.status(), .changes = {}, .memory = nullptr, .resolved = {}});
     at_.cursor = *cursor;
     at_.is_complete = at_.cursor.empty();

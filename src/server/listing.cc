@@ -14,8 +14,6 @@ constexpr size_t kReadKeysMin = 1000;
 // No page keeps the loop busy for long.
 constexpr size_t kPageBytesTarget = 1_MiB;
 
-Status bad(std::string why) { return {ErrorCode::kInvalidArgument, std::move(why)}; }
-
 struct Page {
   api::KvService& kv;
   api::KeyspaceRef keyspace;
@@ -77,7 +75,7 @@ Result<api::KeyRange> list_range(api::KeyspaceRef keyspace, std::string_view sta
   api::KeyRange range = api::keyspace_range(keyspace);
   if (start.empty() && end.empty()) return range;
   if (keyspace.kind != api::KeyspaceKind::kRange) {
-    return bad("start and end need a range keyspace; the keys of this one have no order");
+    return invalid_argument("start and end need a range keyspace; the keys of this one have no order");
   }
   if (!start.empty()) range.start = api::encoded_key(keyspace, start);
   if (!end.empty()) range.end = api::encoded_key(keyspace, end);
@@ -96,7 +94,7 @@ void list_page(api::KvService& kv, const ListRequest& request, ListItem add, Lis
     const api::KeyRange all = api::keyspace_range(request.keyspace);
     const bool is_inside = request.cursor >= all.start && (all.end.empty() || request.cursor < all.end);
     if (!is_inside || request.cursor.size() > api::kEncodedKeyBytesMax) {
-      return done(bad("the cursor is from a list of another keyspace"));
+      return done(invalid_argument("the cursor is from a list of another keyspace"));
     }
     left.start = std::max(left.start, request.cursor);
   }

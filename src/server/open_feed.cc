@@ -77,12 +77,13 @@ void begin_feed(const LoopServices& services, api::KeyspaceRef keyspace, absl::A
   });
 }
 
-Result<Version> parse_place(const std::string& text) {
+Result<Version> parse_place(const std::string& text, Edge edge) {
   const std::optional<int64_t> number = parse_integer(text);
   if (number && *number >= 0) return Version(static_cast<uint64_t>(*number));
   absl::Time time;
   if (absl::ParseTime(absl::RFC3339_full, text, &time, nullptr) && time > absl::UnixEpoch()) {
-    return version_at(WallMillis(static_cast<uint64_t>(absl::ToUnixMillis(time))));
+    const auto millis = static_cast<uint64_t>(absl::ToUnixMillis(time));
+    return Version(version_at(WallMillis(edge == Edge::kBefore ? millis : millis + 1)).value() - 1);
   }
   return Status(ErrorCode::kInvalidArgument,
                 fmt::format("'{}' is neither a version nor a time such as 2026-01-31T12:00:00Z", api::key_text(text)));

@@ -31,8 +31,11 @@ void open_feed(const LoopServices& services, const FeedPlace& place, FeedOpened 
 // later.
 void begin_feed(const LoopServices& services, api::KeyspaceRef keyspace, absl::AnyInvocable<void(const Status&)> done);
 
+// Where a time lies among the versions: before or after those of its millisecond.
+enum class Edge : uint8_t { kBefore, kAfter };
+
 // Reads a place as people write it: a version, or a time such as 2026-01-31T12:00:00Z. kInvalidArgument.
-Result<Version> parse_place(const std::string& text);
+Result<Version> parse_place(const std::string& text, Edge edge);
 
 // A place among the keys as text, such as 117826421206220800.117826421206220799.AAE, for clients that come back.
 std::string keys_read_text(const api::KeysRead& place);

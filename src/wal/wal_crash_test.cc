@@ -3,6 +3,7 @@
 #include <map>
 
 #include "base/rng.h"
+#include "base/testing/seeds.h"
 #include "wal/testing/wal_fixture.h"
 
 namespace flux::wal::testing {
@@ -138,7 +139,7 @@ class WalCrashTest : public WalFixture {
 
 // S15, F25, F26, F42: random histories on a small log that stops at a random operation, with random sector losses.
 TEST_F(WalCrashTest, random_crashes) {
-  const uint64_t seeds = std::getenv("FLUX_SEEDS") ? std::strtoull(std::getenv("FLUX_SEEDS"), nullptr, 10) : 400;
+  const uint64_t seeds = flux::testing::seeds(400);
   for (uint64_t seed = 1; seed <= seeds; ++seed) {
     Rng rng(seed);
     fs.format();

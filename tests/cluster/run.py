@@ -23,7 +23,7 @@ def tests(pattern, quick):
 def main():
     quick = "--quick" in sys.argv
     arguments = [a for a in sys.argv[1:] if not a.startswith("--")]
-    passed, failed = 0, []
+    passed, failed = 0, {}
     chosen = list(tests(arguments[0] if arguments else "", quick))
     for number, (name, function) in enumerate(chosen, 1):
         started = time.monotonic()
@@ -32,12 +32,13 @@ def main():
             function()
         except Exception:  # a test may fail in any way
             traceback.print_exc(file=sys.stdout)
-            failed.append(name)
+            failed[name] = traceback.format_exc()
         else:
             passed += 1
-        print(f"   {'FAILED' if failed and failed[-1] == name else 'ok'}, {time.monotonic() - started:.1f} s", flush=True)
-    for name in failed:
-        print(f"FAILED: {name}")
+        print(f"   {'FAILED' if name in failed else 'ok'}, {time.monotonic() - started:.1f} s", flush=True)
+    # Once more at the end, where whoever sees only the last lines looks.
+    for name, trace in failed.items():
+        print(f"FAILED: {name}\n{trace}")
     print(f"{passed} passed, {len(failed)} failed")
     return 1 if failed or passed == 0 else 0
 

@@ -9,7 +9,7 @@ namespace flux::client {
 namespace {
 
 // A node sends something at least every five seconds.
-constexpr Micros kSilenceMax = Millis(20'000);
+constexpr Micros kConnectionSilenceMax = Millis(20'000);
 
 WatchEvent event_of(std::string_view lines) {
   WatchEvent event;
@@ -28,7 +28,7 @@ WatchEvent event_of(std::string_view lines) {
 
 Result<std::unique_ptr<WatchConnection>> WatchConnection::open(env::Network& network, const env::Address& node,
                                                                const Login& login, const WatchRequest& request) {
-  FLUX_TRY(std::unique_ptr<Socket> socket, Socket::connect(network, node, kSilenceMax));
+  FLUX_TRY(std::unique_ptr<Socket> socket, Socket::connect(network, node, kConnectionSilenceMax));
   std::string path = "/watch?keyspace=" + url_escaped(request.keyspace);
   const auto add = [&path](std::string_view name, const std::string& value) {
     if (!value.empty()) path += fmt::format("&{}={}", name, url_escaped(value));

@@ -18,6 +18,10 @@ namespace flux::engine::testing {
 
 enum class Kind : uint8_t { kMemory, kRocks };
 
+// So little memory that a test's few keys reach the files.
+inline constexpr RocksOptions kSmallRocks{
+    .block_cache_bytes = 1_MiB, .write_buffers_bytes = 512_KiB, .write_buffer_bytes = 64_KiB};
+
 inline std::string kind_name(const ::testing::TestParamInfo<Kind>& info) {
   return info.param == Kind::kMemory ? "memory" : "rocksdb";
 }

@@ -387,7 +387,7 @@ Status run_bench(const Common& common, const BenchOptions& options) {
     fmt::print("{:.0f} ops/s over {:.1f} s, {} errors{}\n", throughput, seconds, tally.errors,
                tally.first_error.empty() ? "" : ", the first: " + tally.first_error);
     fmt::print("latency from the {} time, in milliseconds\n", options.rate > 0 ? "intended" : "sending");
-    std::vector<std::vector<std::string>> rows = {{"", "COUNT", "P50", "P90", "P99", "P99.9", "MAX"}};
+    Rows rows = {{"", "COUNT", "P50", "P90", "P99", "P99.9", "MAX"}};
     if (tally.reads.count() != 0) rows.push_back(latency_row("GET", tally.reads));
     if (tally.writes.count() != 0) rows.push_back(latency_row("SET", tally.writes));
     print_table(rows);

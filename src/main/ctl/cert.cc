@@ -55,7 +55,7 @@ Result<Holder> parse_holder(const std::string& text, bool is_node) {
 void print_result(const CertArguments& arguments, const std::vector<Holder>& made, const CertificateFolder& folder,
                   int64_t valid_until) {
   const std::string until = fmt::format("{:%Y-%m-%d}", fmt::gmtime(valid_until));
-  std::vector<std::vector<std::string>> rows = {{"NAME", "KIND", "FOLDER", "VALID UNTIL"}};
+  Rows rows = {{"NAME", "KIND", "FOLDER", "VALID UNTIL"}};
   for (const Holder& each : made) {
     rows.push_back({each.name, each.hosts.empty() ? "client" : "node", folder.folder_of(each.name), until});
   }

@@ -8,8 +8,6 @@
 namespace flux::main::ctl {
 namespace {
 
-using Rows = std::vector<std::vector<std::string>>;
-
 // Prints a list of the view. JSON has the whole list, the table only what still exists.
 Status print_list(const Common& common, std::string_view name, Rows (*rows)(const json::object&)) {
   FLUX_TRY(const json::object view, cluster_view(common));

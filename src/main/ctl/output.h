@@ -12,8 +12,10 @@ namespace flux::main::ctl {
 
 enum class Format : uint8_t { kTable, kJson };
 
+using Rows = std::vector<std::vector<std::string>>;
+
 // Aligns columns with spaces. The first row is the heading.
-void print_table(const std::vector<std::vector<std::string>>& rows);
+void print_table(const Rows& rows);
 
 // Printable ASCII stays as it is; other bytes become \xNN.
 std::string escape(std::string_view bytes);

@@ -22,7 +22,7 @@ Status print_plans(const Common& common) {
     return {};
   }
   const Sizes sizes(common, view);
-  std::vector<std::vector<std::string>> rows = {{"PLAN", "KIND", "STATE", "STEPS", "ENDED", "COPIED"}};
+  Rows rows = {{"PLAN", "KIND", "STATE", "STEPS", "ENDED", "COPIED"}};
   for (const json::value& each : list(view, "plans")) {
     const json::object& plan = each.as_object();
     const Totals totals = totals_of(plan, sizes);
@@ -63,7 +63,7 @@ Status print_plan(const Common& common, uint64_t id) {
   const Totals totals = totals_of(plan, sizes);
   fmt::print("plan {} {}, {}: {} of {} steps, {}\n\n", id, text(plan, "kind"), text(plan, "state"), totals.ended,
              totals.steps, progress_text(totals.bytes_done, totals.bytes_total, together.per_second()));
-  std::vector<std::vector<std::string>> rows = {{"STEP", "WHAT", "PHASE", "KEYS", "COPIED", "REASON"}};
+  Rows rows = {{"STEP", "WHAT", "PHASE", "KEYS", "COPIED", "REASON"}};
   for (size_t i = 0; i < rates.size(); ++i) {
     const json::object& step = list(plan, "steps")[i].as_object();
     rows.push_back({std::to_string(i + 1), text(step, "what"), text(step, "phase"),

@@ -19,8 +19,7 @@ std::string range_of(const json::object& shard) {
 }
 
 void print_shard_table(const json::object& view, const json::array& shards) {
-  std::vector<std::vector<std::string>> rows = {
-      {"SHARD", "KEYSPACE", "SLOTS OR KEYS", "GROUP", "LEADER", "STATE", "KEYS", "BYTES", "OPS/S"}};
+  Rows rows = {{"SHARD", "KEYSPACE", "SLOTS OR KEYS", "GROUP", "LEADER", "STATE", "KEYS", "BYTES", "OPS/S"}};
   for (const json::value& each : shards) {
     const json::object& shard = each.as_object();
     const json::object* group = with_id(list(view, "groups"), number(shard, "group"));

@@ -59,8 +59,7 @@ Status print_slow(const Common& common, size_t count) {
   } else if (all.empty()) {
     fmt::print("No request was slow.\n");
   } else {
-    std::vector<std::vector<std::string>> rows = {
-        {"TIME", "NODE", "DOOR", "COMMAND", "KEY", "OUTCOME", "MS", "QUEUE", "SYNC", "REPLICATE", "ANSWER"}};
+    Rows rows = {{"TIME", "NODE", "DOOR", "COMMAND", "KEY", "OUTCOME", "MS", "QUEUE", "SYNC", "REPLICATE", "ANSWER"}};
     for (const json::value& request : all) {
       rows.push_back(row_of(text(request.as_object(), "node"), request.as_object()));
     }

@@ -13,8 +13,6 @@ namespace {
 // With more groups than this, each node is one row.
 constexpr size_t kGroupsShownMax = 20;
 
-using Rows = std::vector<std::vector<std::string>>;
-
 std::string state_of(const json::object& status) {
   for (const json::value& group : list(status, "groups")) {
     if (group.as_object().contains("halted")) return "HALTED";

@@ -67,7 +67,7 @@ Status print_streams(const Common& common) {
   FLUX_TRY(cdc::StreamStore store, open_store(common));
   FLUX_TRY(const Streams streams, read_streams(store));
   json::array all;
-  std::vector<std::vector<std::string>> rows = {{"STREAM", "KEYSPACE", "SINK", "BEHIND", "JOURNAL", "CONDITION"}};
+  Rows rows = {{"STREAM", "KEYSPACE", "SINK", "BEHIND", "JOURNAL", "CONDITION"}};
   for (const auto& [name, stream] : streams) {
     json::object each = stream.state;
     each["name"] = name;

@@ -158,7 +158,7 @@ class Past {
 
 Result<std::string> value_at(const Common& common, const std::string& keyspace, const std::string& key,
                              const std::string& at) {
-  FLUX_TRY(const Version version, server::parse_place(at));
+  FLUX_TRY(const Version version, server::parse_place(at, server::Edge::kAfter));
   Past past(version);
   bool has_changed = false;  // since the feed began
   const auto take = [&](const Event& event) {

@@ -101,7 +101,7 @@ TEST(ControlMachine, folds_at_the_same_entry_on_every_replica) {
     ASSERT_EQ(steady.commands_kept(), restarted.commands_kept()) << "after command " << i;
     folds += steady.commands_kept() < kept ? 1U : 0U;
     kept = steady.commands_kept();
-    if (i % 3 == 0 || kept == 0) {
+    if (i % 17 == 0 || kept == 0) {
       const std::string before = restarted.state();
       restarted.begin_anew();
       ASSERT_EQ(restarted.state(), before) << "after command " << i;

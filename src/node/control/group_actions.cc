@@ -9,7 +9,7 @@ namespace flux::node {
 namespace {
 
 // Pause after the controller has refused a report.
-constexpr Micros kPauseAfterRefusal = Millis(200);
+constexpr Micros kPauseAfterRefusedReport = Millis(200);
 
 }  // namespace
 
@@ -35,7 +35,7 @@ bool GroupActions::report(ctrl::CommandBody body) {
     reporting_.erase(kind);
     if (outcome.status.ok()) return;
     log::debug("group {}: {}: {}", replica_.id(), name, outcome.status.to_string());
-    refused_until_ = host_.loop().now() + kPauseAfterRefusal;
+    refused_until_ = host_.loop().now() + kPauseAfterRefusedReport;
   });
   return true;
 }

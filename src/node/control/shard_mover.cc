@@ -21,7 +21,7 @@ constexpr Micros kFollow = Millis(20);
 constexpr Micros kRetry = Millis(4);
 constexpr Micros kRetryMost = Millis(500);
 constexpr uint32_t kQuickRetries = 16;
-constexpr Micros kReportEvery = Millis(500);
+constexpr Micros kProgressEvery = Millis(500);
 
 }  // namespace
 
@@ -311,7 +311,7 @@ void ShardMover::report(ShardId shard, ctrl::PlanId plan, uint32_t step, bool ph
   const ctrl::StepPhase phase = job.ready ? ctrl::StepPhase::kReady : ctrl::StepPhase::kCopying;
   const bool is_due = now >= job.report_after && job.keys != job.keys_reported;
   if (!phase_changed && known.phase == phase && !says_new && !is_due) return;
-  job.report_after = now + kReportEvery;
+  job.report_after = now + kProgressEvery;
   job.keys_reported = job.keys;
   actions_.report(
       ctrl::ReportProgress{.plan = plan,

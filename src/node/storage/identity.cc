@@ -14,7 +14,7 @@ namespace {
 
 constexpr std::string_view kIdentityMagic = "FLUXIDEN";
 constexpr std::string_view kPeersMagic = "FLUXPEER";
-constexpr uint64_t kFileBytesMax = 1_MiB;
+constexpr uint64_t kIdentityBytesMax = 1_MiB;
 
 Result<Identity> bootstrap(const StorageOptions& options, uint64_t entropy) {
   std::vector<Founder> founders = options.initial_cluster;
@@ -75,7 +75,7 @@ Result<Identity> open_identity(env::Fs& fs, const StorageOptions& options, const
   FLUX_TRY(const bool exists, fs.exists(path));
   Identity identity;
   if (exists) {
-    FLUX_TRY(const std::string bytes, env::read_file(fs, path, kFileBytesMax));
+    FLUX_TRY(const std::string bytes, env::read_file(fs, path, kIdentityBytesMax));
     Result<Identity> stored = decode_identity(bytes);
     if (!stored.ok()) return stored.status().with(options.data_dir);
     identity = std::move(stored).value();
@@ -185,7 +185,7 @@ Result<std::unique_ptr<KnownPeers>> KnownPeers::open(env::Fs& fs, std::string da
   const std::string path = known->data_dir_ + "/peers";
   FLUX_TRY(const bool exists, fs.exists(path));
   if (!exists) return known;
-  FLUX_TRY(const std::string bytes, env::read_file(fs, path, kFileBytesMax));
+  FLUX_TRY(const std::string bytes, env::read_file(fs, path, kIdentityBytesMax));
   Result<MetPeers> met = decode(bytes);
   if (!met.ok()) return met.status().with(known->data_dir_);
   known->met_ = std::move(met).value();

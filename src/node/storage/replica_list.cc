@@ -7,7 +7,7 @@ namespace {
 
 constexpr std::string_view kMagic = "FLUXREPL";
 constexpr std::string_view kName = "replicas";
-constexpr uint64_t kFileBytesMax = 4_MiB;
+constexpr uint64_t kListBytesMax = 4_MiB;
 
 }  // namespace
 
@@ -25,7 +25,7 @@ Result<ReplicaList> ReplicaList::open(env::Fs& fs, const std::string& data_dir) 
   const std::string path = data_dir + "/" + std::string(kName);
   FLUX_TRY(const bool exists, fs.exists(path));
   if (!exists) return replicas;
-  FLUX_TRY(const std::string bytes, env::read_file(fs, path, kFileBytesMax));
+  FLUX_TRY(const std::string bytes, env::read_file(fs, path, kListBytesMax));
   FLUX_TRY(replicas.records_, decode_replicas(bytes));
   return replicas;
 }

@@ -5,9 +5,7 @@
 namespace flux::server::grpc {
 namespace {
 
-Status bad(std::string why) { return {ErrorCode::kInvalidArgument, std::move(why)}; }
-
-proto::Level level_of(api::Consistency consistency) {
+proto::Level proto_level_of(api::Consistency consistency) {
   switch (consistency) {
     case api::Consistency::kDefault:
       return proto::LEVEL_UNSPECIFIED;
@@ -40,7 +38,7 @@ Result<api::Consistency> consistency_of(proto::Level level) {
     case proto::LEVEL_STALE:
       return api::Consistency::kStale;
     default:
-      return bad("consistency.level is not known to this version");
+      return invalid_argument("consistency.level is not known to this version");
   }
 }
 
@@ -50,13 +48,13 @@ Result<ReadLevel> level_of(const proto::Consistency& message) {
   ReadLevel out;
   FLUX_TRY(out.consistency, consistency_of(message.level()));
   if (message.after_size() > 0 && out.consistency != api::Consistency::kSession) {
-    return bad("consistency.after needs LEVEL_SESSION");
+    return invalid_argument("consistency.after needs LEVEL_SESSION");
   }
   if ((message.max_age_ms() > 0) != (out.consistency == api::Consistency::kBounded)) {
-    return bad("LEVEL_BOUNDED and consistency.max_age_ms need each other");
+    return invalid_argument("LEVEL_BOUNDED and consistency.max_age_ms need each other");
   }
   if (static_cast<size_t>(message.after_size()) > api::kPositionsMax)
-    return bad("consistency.after has too many positions");
+    return invalid_argument("consistency.after has too many positions");
   for (const proto::Position& position : message.after()) {
     out.after.push_back({.group = GroupId(position.group()), .index = Index(position.index()), .version = {}});
   }
@@ -77,13 +75,14 @@ Wanted wanted_of(const proto::Condition& message) {
 }
 
 Result<api::SessionRef> session_of(const proto::Session& message) {
-  if ((message.id() == 0) != (message.sequence() == 0)) return bad("session has an id or a sequence, but not both");
+  if ((message.id() == 0) != (message.sequence() == 0))
+    return invalid_argument("session has an id or a sequence, but not both");
   return api::SessionRef{.client = message.id(), .sequence = message.sequence()};
 }
 
 Result<api::Expiry> expiry_of(uint64_t ttl_ms, bool keep) {
   if (ttl_ms > INT64_MAX || (keep && ttl_ms != 0)) {
-    return bad(keep ? "keep_ttl and ttl_ms exclude each other" : "ttl_ms is too large");
+    return invalid_argument(keep ? "keep_ttl and ttl_ms exclude each other" : "ttl_ms is too large");
   }
   if (keep) return api::Expiry{.kind = api::Expiry::Kind::kKeep};
   if (ttl_ms == 0) return api::Expiry();
@@ -96,7 +95,7 @@ void set_position(proto::Position& message, const api::Position& position) {
 }
 
 void set_served(proto::Served& message, const api::ReadReply& reply) {
-  message.set_level(level_of(reply.served));
+  message.set_level(proto_level_of(reply.served));
   if (reply.age) message.set_age_ms(static_cast<uint64_t>(reply.age->count()));
   if (reply.position.index != Index()) set_position(*message.mutable_position(), reply.position);
 }

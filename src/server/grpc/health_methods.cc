@@ -16,7 +16,7 @@ using health::HealthCheckResponse;
 using rpc::CallPtr;
 
 // Strangers may ask, so they may not send much.
-constexpr size_t kBytesMax = 4_KiB;
+constexpr size_t kHealthBytesMax = 4_KiB;
 // How often a node with watchers looks whether it is ready.
 constexpr Micros kLookInterval = Millis(1'000);
 
@@ -98,10 +98,10 @@ void add_health_methods(rpc::Methods& methods, const LoopServices& services) {
     watchers->add(call);
   };
   rpc::Method check_method = method(services, check);
-  check_method.bytes_max = kBytesMax;
+  check_method.bytes_max = kHealthBytesMax;
   methods.emplace("/grpc.health.v1.Health/Check", std::move(check_method));
   methods.emplace("/grpc.health.v1.Health/Watch",
-                  rpc::Method{.take = watch, .receive = nullptr, .bytes_max = kBytesMax});
+                  rpc::Method{.take = watch, .receive = nullptr, .bytes_max = kHealthBytesMax});
 }
 
 }  // namespace flux::server::grpc

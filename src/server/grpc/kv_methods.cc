@@ -14,8 +14,6 @@ namespace {
 
 using rpc::CallPtr;
 
-Status bad(std::string why) { return {ErrorCode::kInvalidArgument, std::move(why)}; }
-
 // Calls `done(result, reply)` with the result of the only command, unless the write or the command has failed.
 template <typename Done>
 api::WriteDone with_result(const CallPtr& call, Done done) {
@@ -106,7 +104,7 @@ void erase(const proto::DeleteRequest& request, const LoopServices& services, co
   if (!write.ok()) return fail(*call, write.status());
   const Wanted wanted = wanted_of(request.condition());
   if (wanted.condition == api::Condition::kIfAbsent) {
-    return fail(*call, bad("a key that does not exist cannot be deleted"));
+    return fail(*call, invalid_argument("a key that does not exist cannot be deleted"));
   }
   const api::Command command = api::Delete{
       .key = request.key(),
@@ -128,7 +126,7 @@ void batch_get(const proto::BatchGetRequest& request, const LoopServices& servic
   const Result<ReadLevel> level = level_of(request.consistency());
   if (!level.ok()) return fail(*call, level.status());
   const std::vector<std::string_view> keys(request.keys().begin(), request.keys().end());
-  if (keys.empty()) return fail(*call, bad("there are no keys in the request"));
+  if (keys.empty()) return fail(*call, invalid_argument("there are no keys in the request"));
   api::ReadRequest read{.what = api::GetRequest{.keys = keys}, .keyspace = *keyspace};
   level->set_in(read);
   if (!prepare(*call, read, request.keyspace())) return;
@@ -155,7 +153,7 @@ void batch_put(const proto::BatchPutRequest& request, const LoopServices& servic
     if (!expiry.ok()) return fail(*call, expiry.status());
     commands.push_back(api::Put{.key = item.key(), .value = item.value(), .expiry = *expiry});
   }
-  if (commands.empty()) return fail(*call, bad("there are no items in the request"));
+  if (commands.empty()) return fail(*call, invalid_argument("there are no items in the request"));
   write->commands = commands;
   if (!prepare(*call, *write, request.keyspace())) return;
   services.kv->write(*write, [call](const api::WriteReply& reply) {
@@ -201,7 +199,7 @@ Result<api::Command> command_of(const proto::Operation& operation) {
     case proto::Operation::WHAT_NOT_SET:
       break;
   }
-  return bad("an operation of the transaction is empty");
+  return invalid_argument("an operation of the transaction is empty");
 }
 
 std::string_view key_of(const proto::Operation& operation) {
@@ -227,7 +225,8 @@ void transact(const proto::TxnRequest& request, const LoopServices& services, co
   std::vector<api::Command> commands;
   for (const proto::Compare& compare : request.compare()) {
     const Wanted wanted = wanted_of(compare.condition());
-    if (wanted.condition == api::Condition::kAlways) return fail(*call, bad("a comparison has no condition"));
+    if (wanted.condition == api::Condition::kAlways)
+      return fail(*call, invalid_argument("a comparison has no condition"));
     commands.push_back(api::Compare{.key = compare.key(), .condition = wanted.condition, .if_version = wanted.version});
   }
   if (commands.empty() && request.then_size() > 0) {
@@ -236,7 +235,7 @@ void transact(const proto::TxnRequest& request, const LoopServices& services, co
   }
   const auto compares = static_cast<uint32_t>(commands.size());
   const auto otherwise = static_cast<uint32_t>(request.otherwise_size());
-  if (compares == 0) return fail(*call, bad("the transaction has no comparison and no operation to run"));
+  if (compares == 0) return fail(*call, invalid_argument("the transaction has no comparison and no operation to run"));
   for (const auto* operations : {&request.then(), &request.otherwise()}) {
     for (const proto::Operation& operation : *operations) {
       Result<api::Command> command = command_of(operation);
@@ -280,7 +279,7 @@ void open_session(const proto::OpenSessionRequest&, const LoopServices& services
 }
 
 void close_session(const proto::CloseSessionRequest& request, const LoopServices& services, const CallPtr& call) {
-  if (request.id() == 0) return fail(*call, bad("the session has no id"));
+  if (request.id() == 0) return fail(*call, invalid_argument("the session has no id"));
   const api::Command command = api::CloseSession{.client = request.id()};
   api::WriteRequest write{.commands = {&command, 1}};
   if (!prepare(*call, write, {})) return;
@@ -300,13 +299,13 @@ Result<api::Command> command_of(const proto::CommandRequest& request) {
     case proto::CommandRequest::KIND_GET:
       return read_in_log(request.key());
     default:
-      return bad("the kind of the command is none of those in kv.proto");
+      return invalid_argument("the kind of the command is none of those in kv.proto");
   }
 }
 
 void run_command(const proto::CommandRequest& request, const LoopServices& services, const CallPtr& call) {
   if (request.client_id() == 0 || request.command_id() == 0) {
-    return fail(*call, bad("a command needs a client_id, from OpenSession, and a command_id from 1"));
+    return fail(*call, invalid_argument("a command needs a client_id, from OpenSession, and a command_id from 1"));
   }
   const Result<api::Command> command = command_of(request);
   if (!command.ok()) return fail(*call, command.status());

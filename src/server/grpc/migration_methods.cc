@@ -17,13 +17,13 @@ namespace {
 using rpc::Call;
 using rpc::CallPtr;
 
-struct Scan {
+struct SlotScan {
   CallPtr call;
   api::KvService& kv;
   ListRequest list;
 };
 
-void read_page(const std::shared_ptr<Scan>& scan) {
+void read_slots_page(const std::shared_ptr<SlotScan>& scan) {
   // The user may have lost this right since the page before.
   static const acl::CommandId kScanCommand = acl::find_command("flux.scan");
   const std::string_view all;
@@ -42,7 +42,7 @@ void read_page(const std::shared_ptr<Scan>& scan) {
         if (!cursor.ok()) return fail(*scan->call, cursor.status());
         if (cursor->empty()) return scan->call->finish();
         scan->list.cursor = *cursor;
-        scan->call->when_writable([scan] { read_page(scan); });
+        scan->call->when_writable([scan] { read_slots_page(scan); });
       });
 }
 
@@ -52,12 +52,12 @@ void scan_slots(const proto::MigrationScanRequest& request, const LoopServices& 
     return fail(*call, Status(ErrorCode::kInvalidArgument,
                               "hash_start must be less than hash_end, and hash_end at most 16384"));
   }
-  read_page(std::make_shared<Scan>(
-      Scan{.call = call,
-           .kv = *services.kv,
-           .list = {.range = {.start = api::slot_start(static_cast<uint16_t>(request.hash_start())),
-                              .end = api::slot_start(static_cast<uint16_t>(end))},
-                    .keys_max = api::kScanKeysMax}}));
+  read_slots_page(std::make_shared<SlotScan>(
+      SlotScan{.call = call,
+               .kv = *services.kv,
+               .list = {.range = {.start = api::slot_start(static_cast<uint16_t>(request.hash_start())),
+                                  .end = api::slot_start(static_cast<uint16_t>(end))},
+                        .keys_max = api::kScanKeysMax}}));
 }
 
 // Writes the keys of a stream in requests of many keys. The client can send more while one of them is under way.
@@ -124,7 +124,7 @@ class BatchSet final : public rpc::Receiver {
 }  // namespace
 
 void add_migration_methods(rpc::Methods& methods, const LoopServices& services) {
-  methods.emplace("/fluxkv.v1.Migration/Scan", method(services, scan_slots));
+  methods.emplace("/fluxkv.v1.Migration/SlotScan", method(services, scan_slots));
   methods.emplace("/fluxkv.v1.Migration/BatchSet", rpc::Method{.take = nullptr, .receive = [&services](Call& call) {
                                                                  return std::make_unique<BatchSet>(services, call);
                                                                }});

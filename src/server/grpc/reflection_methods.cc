@@ -22,7 +22,7 @@ using reflection::ServerReflectionRequest;
 using reflection::ServerReflectionResponse;
 
 // Strangers may ask, so they may not send much.
-constexpr size_t kBytesMax = 16_KiB;
+constexpr size_t kReflectionBytesMax = 16_KiB;
 
 void add_with_imports(const FileDescriptor& file, std::set<std::string>& known,
                       reflection::FileDescriptorResponse& response) {
@@ -95,7 +95,7 @@ void add_reflection_methods(rpc::Methods& methods) {
         "/" + version + ".ServerReflection/ServerReflectionInfo",
         rpc::Method{.take = nullptr,
                     .receive = [services](rpc::Call& call) { return std::make_unique<Reflection>(call, services); },
-                    .bytes_max = kBytesMax});
+                    .bytes_max = kReflectionBytesMax});
   }
   for (const auto& [path, ignored] : methods) services->insert(path.substr(1, path.rfind('/') - 1));
 }

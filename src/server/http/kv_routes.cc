@@ -29,8 +29,6 @@ constexpr size_t kListedValueBytesMax = 64_KiB;
 // A cursor must fit the header of the next request.
 constexpr size_t kCursorBytesMax = 5'000;
 
-Status bad(std::string why) { return {ErrorCode::kInvalidArgument, std::move(why)}; }
-
 std::optional<uint64_t> parse_number(std::string_view text) {
   uint64_t value = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
@@ -48,7 +46,7 @@ Result<Version> parse_tag(std::string_view field, std::string_view text) {
   if (text.size() > 2 && text.front() == '"' && text.back() == '"') {
     if (const auto number = parse_number(text.substr(1, text.size() - 2))) return Version(*number);
   }
-  return bad(fmt::format("{} is neither * nor one ETag of a key, such as \"115000000000000000\"", field));
+  return invalid_argument(fmt::format("{} is neither * nor one ETag of a key, such as \"115000000000000000\"", field));
 }
 
 Result<api::KeyspaceRef> keyspace_of(const Request& request, const api::AdminService& admin) {
@@ -76,7 +74,7 @@ Result<api::SessionRef> session_of(const Request& request) {
     const std::optional<uint64_t> sequence = parse_number(text.substr(colon + 1));
     if (client && sequence && *client != 0 && *sequence != 0) return api::SessionRef{*client, *sequence};
   }
-  return bad("Flux-Session is not 'client:sequence' with two positive numbers");
+  return invalid_argument("Flux-Session is not 'client:sequence' with two positive numbers");
 }
 
 struct Wanted {
@@ -88,9 +86,9 @@ struct Wanted {
 Result<Wanted> wanted_of(const Request& request) {
   FLUX_TRY(const std::optional<std::string> match, request.header("If-Match"));
   FLUX_TRY(const std::optional<std::string> none_match, request.header("If-None-Match"));
-  if (match && none_match) return bad("If-Match and If-None-Match exclude each other");
+  if (match && none_match) return invalid_argument("If-Match and If-None-Match exclude each other");
   if (none_match == "*") return Wanted{.condition = api::Condition::kIfAbsent, .version = {}};
-  if (none_match) return bad("a write takes only 'If-None-Match: *'");
+  if (none_match) return invalid_argument("a write takes only 'If-None-Match: *'");
   if (match == "*") return Wanted{.condition = api::Condition::kIfPresent, .version = {}};
   if (!match) return Wanted();
   FLUX_TRY(const Version version, parse_tag("If-Match", *match));
@@ -101,7 +99,7 @@ Result<api::Expiry> expiry_of(const Request& request) {
   const auto ttl = request.query.find("ttl");
   if (ttl == request.query.end()) return api::Expiry();
   const std::optional<int64_t> millis = parse_integer(ttl->second);
-  if (!millis || *millis <= 0) return bad("ttl is not a positive number of milliseconds");
+  if (!millis || *millis <= 0) return invalid_argument("ttl is not a positive number of milliseconds");
   return api::Expiry{.kind = api::Expiry::Kind::kIn, .millis = *millis};
 }
 
@@ -220,16 +218,17 @@ Result<ListRequest> list_request(const Request& request, const api::AdminService
   if (request.query.contains("limit")) {
     const std::optional<uint64_t> limit = parse_number(parameter("limit"));
     if (!limit || *limit == 0 || *limit > api::kScanKeysMax) {
-      return bad(fmt::format("limit is not a number from 1 to {}", api::kScanKeysMax));
+      return invalid_argument(fmt::format("limit is not a number from 1 to {}", api::kScanKeysMax));
     }
     list.keys_max = *limit;
   }
   if (request.query.contains("values")) {
     const std::string values = parameter("values");
-    if (values != "yes" && values != "no") return bad("values is neither yes nor no");
+    if (values != "yes" && values != "no") return invalid_argument("values is neither yes nor no");
     list.values = values == "yes";
   }
-  if (!absl::WebSafeBase64Unescape(parameter("cursor"), &list.cursor)) return bad("the cursor is not from a list");
+  if (!absl::WebSafeBase64Unescape(parameter("cursor"), &list.cursor))
+    return invalid_argument("the cursor is not from a list");
   return list;
 }
 
@@ -302,7 +301,7 @@ void delete_key(const Request& request, const LoopServices& services, Respond re
   const Result<Wanted> wanted = wanted_of(request);
   if (!wanted.ok()) return respond(error_response(wanted.status()));
   if (wanted->condition == api::Condition::kIfAbsent) {
-    return respond(error_response(bad("a key that does not exist cannot be deleted")));
+    return respond(error_response(invalid_argument("a key that does not exist cannot be deleted")));
   }
   const bool has_condition = wanted->condition != api::Condition::kAlways;
   const bool any_version = wanted->condition == api::Condition::kIfPresent;
@@ -329,7 +328,7 @@ void open_session(const Request&, const LoopServices& services, Respond respond)
 
 void close_session(const Request& request, const LoopServices& services, Respond respond) {
   const std::optional<uint64_t> client = parse_number(std::string_view(request.path).substr(kSessionPath.size()));
-  if (!client || *client == 0) return respond(error_response(bad("the session is not a positive number")));
+  if (!client || *client == 0) return respond(error_response(invalid_argument("the session is not a positive number")));
   const api::Command command = api::CloseSession{.client = *client};
   services.kv->write({.commands = {&command, 1}}, [respond = std::move(respond)](const api::WriteReply& reply) mutable {
     respond(reply.status.ok() ? Response{.status = 204} : error_response(reply.status));

@@ -122,7 +122,7 @@ Result<std::optional<Version>> end_of(const Request& request, WallMillis now) {
   const auto until = request.query.find("until");
   if (until == request.query.end()) return std::optional<Version>();
   if (until->second == "now") return std::optional(version_at(WallMillis(now.value() + 1)));  // with this millisecond
-  FLUX_TRY(const Version version, parse_place(until->second));
+  FLUX_TRY(const Version version, parse_place(until->second, Edge::kAfter));
   return std::optional(version);
 }
 
@@ -134,7 +134,7 @@ Status set_begin(const Request& request, FeedPlace& place) {
   const std::string& text = last ? *last : from->second;
   place.keys_read = parse_keys_read(text);
   if (place.keys_read) return {};
-  FLUX_TRY(place.after, parse_place(text));
+  FLUX_TRY(place.after, parse_place(text, Edge::kBefore));
   return {};
 }
 

@@ -16,7 +16,7 @@ constexpr std::string_view kNoFile =
     "command and then issue a CONFIG REWRITE (assuming you have a Redis configuration file set) in order to store "
     "users in the Redis configuration.";
 
-constexpr std::string_view kHelp[] = {
+constexpr std::string_view kAclHelp[] = {
     "ACL <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "CAT [<category>]",
     "    List all commands that belong to <category>, or all command categories",
@@ -215,19 +215,20 @@ void acl_users(Session& session, bool with_rules) {
   reply_list(session, lines);
 }
 
-struct Subcommand {
+struct AclSubcommand {
   std::string_view name;
   size_t words_min;  // with "ACL" and the name
   size_t words_max;
   void (*run)(Session& session, Arguments arguments);
 };
-constexpr Subcommand kSubcommands[] = {
+constexpr AclSubcommand kAclSubcommands[] = {
     {"cat", 2, 3, acl_cat},
     {"deluser", 3, SIZE_MAX, acl_deluser},
     {"dryrun", 4, SIZE_MAX, acl_dryrun},
     {"genpass", 2, 3, acl_genpass},
     {"getuser", 3, 3, acl_getuser},
-    {"help", 2, 2, [](Session& session, Arguments) { reply_list(session, {std::begin(kHelp), std::end(kHelp)}); }},
+    {"help", 2, 2,
+     [](Session& session, Arguments) { reply_list(session, {std::begin(kAclHelp), std::end(kAclHelp)}); }},
     {"list", 2, 2, [](Session& session, Arguments) { acl_users(session, true); }},
     {"load", 2, 2, [](Session& session, Arguments) { session.reply_error(kNoFile); }},
     {"log", 2, 3, acl_log},
@@ -242,9 +243,9 @@ constexpr Subcommand kSubcommands[] = {
 
 void cmd_acl(Session& session, Arguments arguments) {
   const std::string name = lower(arguments[1].substr(0, kShownBytesMax));
-  const auto* const found = std::find_if(std::begin(kSubcommands), std::end(kSubcommands),
-                                         [&](const Subcommand& each) { return each.name == name; });
-  if (found == std::end(kSubcommands)) {
+  const auto* const found = std::find_if(std::begin(kAclSubcommands), std::end(kAclSubcommands),
+                                         [&](const AclSubcommand& each) { return each.name == name; });
+  if (found == std::end(kAclSubcommands)) {
     return session.reply_error(fmt::format("ERR unknown subcommand '{}'. Try ACL HELP.", shown(arguments[1])));
   }
   if (arguments.size() < found->words_min || arguments.size() > found->words_max) {

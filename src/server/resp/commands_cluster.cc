@@ -225,12 +225,12 @@ void help(Session& session, Arguments) {
   });
 }
 
-struct Subcommand {
+struct ClusterSubcommand {
   std::string_view name;
   size_t arity;  // with the two words of the name
   Handler handler;
 };
-constexpr std::array kSubcommands = std::to_array<Subcommand>({
+constexpr std::array kClusterSubcommands = std::to_array<ClusterSubcommand>({
     {"countkeysinslot", 3, count_keys_in_slot},
     {"getkeysinslot", 4, get_keys_in_slot},
     {"help", 2, help},
@@ -292,10 +292,10 @@ void cmd_readwrite(Session& session, Arguments) {
 }
 
 void cmd_cluster(Session& session, Arguments arguments) {
-  const auto* it = std::find_if(kSubcommands.begin(), kSubcommands.end(), [&](const Subcommand& subcommand) {
-    return equals_ignoring_case(arguments[1], subcommand.name);
-  });
-  if (it == kSubcommands.end()) {
+  const auto* it = std::find_if(
+      kClusterSubcommands.begin(), kClusterSubcommands.end(),
+      [&](const ClusterSubcommand& subcommand) { return equals_ignoring_case(arguments[1], subcommand.name); });
+  if (it == kClusterSubcommands.end()) {
     return session.reply_error(fmt::format("ERR unknown subcommand '{}'. Try CLUSTER HELP.", shown(arguments[1])));
   }
   if (arguments.size() != it->arity) {

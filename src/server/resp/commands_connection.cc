@@ -15,7 +15,7 @@ namespace flux::server::resp {
 namespace {
 
 // A longer name of a client is cut.
-constexpr size_t kNameBytesMax = 256;
+constexpr size_t kClientNameBytesMax = 256;
 
 // CLIENT LIST prints names, so they must not break its lines.
 bool printable_word(std::string_view text) {
@@ -275,7 +275,7 @@ void cmd_hello(Session& session, Arguments arguments) {
   }
   const auto greet = [&session, protocol, named, name = std::string(name)](Reply& reply) {
     session.set_protocol(protocol);
-    if (named) session.info().name = name.substr(0, kNameBytesMax);
+    if (named) session.info().name = name.substr(0, kClientNameBytesMax);
     reply.set_protocol(protocol);
     reply.map(7);
     reply.bulk("server");
@@ -313,7 +313,7 @@ void cmd_client(Session& session, Arguments arguments) {
     if (!printable_word(arguments[2])) {
       return session.reply_error("ERR Client names cannot contain spaces, newlines or special characters.");
     }
-    session.info().name = arguments[2].substr(0, kNameBytesMax);
+    session.info().name = arguments[2].substr(0, kClientNameBytesMax);
     return session.reply([](Reply& reply) { reply.ok(); });
   }
   if (equals_ignoring_case(sub, "setinfo")) {

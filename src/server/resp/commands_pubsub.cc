@@ -13,7 +13,7 @@
 namespace flux::server::resp {
 namespace {
 
-constexpr std::string_view kHelp[] = {
+constexpr std::string_view kPubsubHelp[] = {
     "PUBSUB <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "CHANNELS [<pattern>]",
     "    Return the currently active channels matching a <pattern> (default: '*').",
@@ -160,8 +160,8 @@ void cmd_pubsub(Session& session, Arguments arguments) {
     const uint64_t patterns = session.context().pubsub.stats().patterns;
     if (sub == "numpat") return session.reply([&](Reply& reply) { reply.integer(static_cast<int64_t>(patterns)); });
     return session.reply([](Reply& reply) {
-      reply.array(std::size(kHelp));
-      for (const std::string_view line : kHelp) reply.simple(line);
+      reply.array(std::size(kPubsubHelp));
+      for (const std::string_view line : kPubsubHelp) reply.simple(line);
     });
   }
   session.reply_error(fmt::format("ERR unknown subcommand{} '{}'. Try PUBSUB HELP.",

@@ -8,7 +8,7 @@
 namespace flux::server::resp {
 namespace {
 
-constexpr std::string_view kHelp[] = {
+constexpr std::string_view kSlowlogHelp[] = {
     "SLOWLOG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "GET [<count>]",
     "    Return top <count> entries from the slowlog (default: 10, -1 mean all).",
@@ -63,8 +63,8 @@ void cmd_slowlog(Session& session, Arguments arguments) {
   }
   if (sub == "help" && arguments.size() == 2) {
     return session.reply([](Reply& reply) {
-      reply.array(std::size(kHelp));
-      for (const std::string_view line : kHelp) reply.simple(line);
+      reply.array(std::size(kSlowlogHelp));
+      for (const std::string_view line : kSlowlogHelp) reply.simple(line);
     });
   }
   session.reply_error(fmt::format("ERR unknown subcommand or wrong number of arguments for '{}'. Try SLOWLOG HELP.",

@@ -1,6 +1,5 @@
 // fluxctl: the tool for operators.
 #include <fmt/core.h>
-#include <sys/resource.h>
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
@@ -10,6 +9,7 @@
 #include <system_error>
 
 #include "main/ctl/commands.h"
+#include "main/descriptors.h"
 #include "main/password.h"
 #include "main/settings.h"
 
@@ -29,14 +29,6 @@ void refuse_empty_numbers(CLI::App& app) {
 Status open_network(Common& common) {
   FLUX_TRY(common.network, client::open_network(common.tls));
   return {};
-}
-
-// `bench` and `verify` may open thousands of connections.
-void raise_descriptor_limit() {
-  rlimit limit{};
-  if (getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
-  limit.rlim_cur = std::min<rlim_t>(limit.rlim_max, 1 << 20);
-  setrlimit(RLIMIT_NOFILE, &limit);
 }
 
 int main_of(int argc, char** argv) {
