@@ -17,6 +17,13 @@ bool covered(const Bucket& bucket, size_t i, uint32_t number, std::string_view l
   return low_fits && high_fits;
 }
 
+// True if no key that leaf `i` may contain is in [low, high).
+bool apart(const Bucket& bucket, size_t i, std::string_view low, std::string_view high) {
+  const bool is_below = i + 1 < bucket.size() && bucket.low(i + 1) <= low;
+  const bool is_above = i > 0 && !high.empty() && high <= bucket.low(i);
+  return is_below || is_above;
+}
+
 // Calls `visit` with the number of each bucket that exists and may hold keys of [low, high).
 template <typename Visit>
 void for_each_bucket(const Root& root, std::string_view low, std::string_view high, Visit visit) {
@@ -93,9 +100,7 @@ RangeSize range_size(const Root& root, std::string_view low, std::string_view hi
     const Bucket& bucket = *root.bucket(number);
     for (size_t i = 0; i < bucket.size(); ++i) {
       const Leaf& leaf = *bucket.leaf(i);
-      const bool is_below = i + 1 < bucket.size() && bucket.low(i + 1) <= low;
-      const bool is_above = i > 0 && !high.empty() && high <= bucket.low(i);
-      if (is_below || is_above) continue;
+      if (apart(bucket, i, low, high)) continue;
       if (covered(bucket, i, number, low, high)) {
         size.count += leaf.count();
         size.bytes += leaf.content_bytes();
@@ -190,6 +195,7 @@ void Table::erase_from_bucket(uint32_t number, std::string_view low, std::string
   Bucket& bucket = bucket_place(number).mutate();
   for (size_t left = bucket.size(); left > 0; --left) {
     const size_t i = left - 1;  // from the back, so that dropping a leaf does not move the remaining ones
+    if (apart(bucket, i, low, high)) continue;
     if (covered(bucket, i, number, low, high)) {
       root_.mutate().count -= bucket.leaf(i)->count();
       drop_leaf(number, bucket, i);
