@@ -38,7 +38,12 @@ std::string id_of(const api::Change& change, api::KeyspaceRef keyspace) {
 
 // Most texts are like this.
 bool is_plain(std::string_view text) {
-  return std::all_of(text.begin(), text.end(), [](char c) { return c >= ' ' && c <= '~' && c != '"' && c != '\\'; });
+  static constexpr std::array<bool, 256> kIsPlain = [] {
+    std::array<bool, 256> table{};
+    for (size_t c = ' '; c <= '~'; ++c) table[c] = c != '"' && c != '\\';
+    return table;
+  }();
+  return std::all_of(text.begin(), text.end(), [](char c) { return kIsPlain[static_cast<uint8_t>(c)]; });
 }
 
 // Whether bytes are sent as text. JSON needs six bytes for a control character.
@@ -54,9 +59,11 @@ std::string base64(std::string_view bytes) { return absl::Base64Escape({bytes.da
 // Writes a JSON object as text at once, without the tree of a json::object: a history has millions of changes.
 class ObjectWriter {
  public:
+  ObjectWriter() { out_.reserve(kUsualBytes); }
   void add(std::string_view name, std::string_view text) {
+    if (is_plain(text)) return add_plain(name, text);
     begin(name);
-    is_plain(text) ? append("\"", text, "\"") : append(json::serialize(text));
+    append(json::serialize(text));
   }
   void add(std::string_view name, uint32_t number) {
     begin(name);
@@ -64,7 +71,8 @@ class ObjectWriter {
   }
   // As the other add_bytes().
   void add_bytes(std::string_view name, std::string_view bytes) {
-    is_plain(bytes) || is_text(bytes) ? add(name, bytes) : add(fmt::format("{}_base64", name), base64(bytes));
+    if (is_plain(bytes)) return add_plain(name, bytes);
+    is_text(bytes) ? add(name, bytes) : add_plain(fmt::format("{}_base64", name), base64(bytes));
   }
   std::string finish() {
     append("}");
@@ -72,6 +80,12 @@ class ObjectWriter {
   }
 
  private:
+  static constexpr size_t kUsualBytes = 512;
+
+  void add_plain(std::string_view name, std::string_view text) {
+    begin(name);
+    append("\"", text, "\"");
+  }
   void begin(std::string_view name) { append(out_.empty() ? "{\"" : ",\"", name, "\":"); }
   void append(auto... texts) { (out_.append(texts), ...); }
 
