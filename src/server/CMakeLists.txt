@@ -1,6 +1,6 @@
 flux_library(server
   SOURCES
-    change_json.cc feed_snapshot.cc listing.cc open_feed.cc read_level.cc request_timer.cc
+    change_json.cc feed_snapshot.cc listing.cc open_feed.cc read_as_of.cc read_level.cc request_timer.cc
     grpc/answer.cc grpc/cluster_methods.cc grpc/convert.cc grpc/door.cc grpc/health_methods.cc grpc/kv_methods.cc
     grpc/migration_methods.cc grpc/reflection_methods.cc grpc/watch_method.cc
     access/access.cc access/authorization.cc access/edit.cc access/judge.cc access/login_delays.cc access/principal.cc access/secret.cc
@@ -16,7 +16,7 @@ flux_library(server
 
 flux_test(server
   SOURCES
-    access/access_test.cc change_json_test.cc open_feed_test.cc
+    access/access_test.cc change_json_test.cc open_feed_test.cc read_as_of_test.cc
     http/cluster_routes_test.cc http/http_test.cc http/users_test.cc
     resp/cluster_map_test.cc resp/cluster_test.cc resp/pubsub_test.cc resp/resp_test.cc resp/scan_test.cc resp/users_test.cc
     wire/users_test.cc wire/wire_test.cc

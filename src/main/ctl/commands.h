@@ -44,9 +44,6 @@ void add_data_commands(CLI::App& app, const Common& common, Run& run);
 void add_watch_command(CLI::App& app, const Common& common, Run& run);
 void add_history_command(CLI::App& app, const Common& common, Run& run);
 void add_stream_commands(CLI::App& app, const Common& common, Run& run);
-// Returns what a key was at a version or a time. kNotFound: there was none, or it is not known.
-Result<std::string> value_at(const Common& common, const std::string& keyspace, const std::string& key,
-                             const std::string& at);
 void add_wal_commands(CLI::App& app, Run& run);
 void add_cert_commands(CLI::App& app, const Common& common, Run& run);
 void add_bench_command(CLI::App& app, const Common& common, Run& run);

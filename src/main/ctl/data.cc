@@ -33,17 +33,15 @@ Result<std::unique_ptr<RespClient>> connect(const Common& common, const std::str
   return last;
 }
 
-Result<std::string> value_now(const Common& common, const std::string& keyspace, const std::string& key) {
-  FLUX_TRY(const std::unique_ptr<RespClient> client, connect(common, keyspace));
-  FLUX_TRY(RespValue value, call(*client, {"GET", key}));
-  if (value.kind == RespValue::Kind::kNull) return Status(ErrorCode::kNotFound, "there is no such key");
-  return std::move(value.text);
-}
-
 // `at`: a version or a time; empty: now.
 Status get(const Common& common, const std::string& keyspace, const std::string& key, const std::string& at) {
-  FLUX_TRY(const std::string value,
-           at.empty() ? value_now(common, keyspace, key) : value_at(common, keyspace, key, at));
+  FLUX_TRY(const std::unique_ptr<RespClient> client, connect(common, keyspace));
+  FLUX_TRY(const RespValue reply,
+           at.empty() ? call(*client, {"GET", key}) : call(*client, {"GET", key, "AS", "OF", at}));
+  if (reply.kind == RespValue::Kind::kNull) {
+    return {ErrorCode::kNotFound, at.empty() ? "there is no such key" : "there was no such key at that time"};
+  }
+  const std::string& value = reply.text;
   if (common.format() == Format::kJson) {
     fmt::print("{}\n", json::serialize(json::object{{"key", escape(key)}, {"value", escape(value)}}));
   } else {

@@ -1,4 +1,4 @@
-// The commands watch, history and get --at: the changes of a keyspace, those of a key, and what it was before them.
+// The commands watch and history: the changes of a keyspace, and those of a key.
 #include <absl/strings/escaping.h>
 #include <fmt/core.h>
 
@@ -10,7 +10,6 @@
 #include "client/blocking/watch_connection.h"
 #include "main/ctl/answers.h"
 #include "main/ctl/commands.h"
-#include "server/open_feed.h"
 
 namespace flux::main::ctl {
 namespace {
@@ -112,73 +111,7 @@ bool is_of(const Event& event, const std::string& key) {
   return event.name == "gap" || event.name == "clear" || bytes_of(change_in(event), "key") == key;
 }
 
-// Finds out from the changes of a key what it was at some version.
-class Past {
- public:
-  enum class Answer : uint8_t { kUnknown, kAbsent, kThere };
-
-  explicit Past(Version at) : at_(at) {}
-
-  // Takes the events of the key in their order. Returns whether later ones may matter.
-  bool take(const Event& event) {
-    const json::object change = change_in(event);
-    if (event.name == "gap") {
-      answer = Answer::kUnknown;
-      return true;
-    }
-    const Version version = version_in(change, "version");
-    const bool has_value = event.name == "set" || event.name == "read";
-    if (version <= at_) {
-      set(has_value ? Answer::kThere : Answer::kAbsent, has_value ? bytes_of(change, "value") : std::string());
-      return true;
-    }
-    // The first later change says what it has replaced.
-    if (answer != Answer::kUnknown || event.name == "clear" || event.name == "read") return false;
-    if (version_in(change, "prev") > at_) return false;
-    if (!change.contains("prev")) set(Answer::kAbsent, {});
-    if (change.contains("old") || change.contains("old_base64")) set(Answer::kThere, bytes_of(change, "old"));
-    return false;
-  }
-
-  Answer answer = Answer::kAbsent;  // a feed without a gap has everything since the keyspace exists
-  std::string value;
-
- private:
-  static Version version_in(const json::object& change, const char* name) {
-    return Version(std::strtoull(text(change, name).c_str(), nullptr, 10));
-  }
-  void set(Answer next, std::string bytes) {
-    answer = next;
-    value = std::move(bytes);
-  }
-  const Version at_;
-};
-
 }  // namespace
-
-Result<std::string> value_at(const Common& common, const std::string& keyspace, const std::string& key,
-                             const std::string& at) {
-  FLUX_TRY(const Version version, server::parse_place(at, server::Edge::kAfter));
-  Past past(version);
-  bool has_changed = false;  // since the feed began
-  const auto take = [&](const Event& event) {
-    if (!is_of(event, key)) return true;
-    has_changed = has_changed || event.name != "gap";
-    return past.take(event);
-  };
-  WatchRequest wanted{.keyspace = keyspace, .prefix = key, .from = "0", .until = "now"};
-  FLUX_RETURN_IF_ERROR(Follower(common, wanted, take).run());
-  if (!has_changed && past.answer == Past::Answer::kUnknown) {
-    // The key may still be what it was then.
-    wanted.from.clear();
-    wanted.snapshot = true;
-    FLUX_RETURN_IF_ERROR(Follower(common, wanted, take).run());
-  }
-  if (past.answer == Past::Answer::kThere) return past.value;
-  if (past.answer == Past::Answer::kAbsent) return Status(ErrorCode::kNotFound, "there was no such key at that time");
-  return Status(ErrorCode::kNotFound,
-                "the changes that are kept do not reach back to that time; see 'fluxctl history' for those that are");
-}
 
 void add_watch_command(CLI::App& app, const Common& common, Run& run) {
   struct Arguments {

@@ -15,6 +15,7 @@
 #include "base/text.h"
 #include "server/change_json.h"
 #include "server/listing.h"
+#include "server/read_as_of.h"
 
 namespace flux::server::http {
 namespace {
@@ -232,6 +233,18 @@ Result<ListRequest> list_request(const Request& request, const api::AdminService
   return list;
 }
 
+void get_past_key(const Request& request, const LoopServices& services, api::KeyspaceRef keyspace, Respond respond) {
+  read_as_of(services, keyspace, *request.key, request.query.at("at"),
+             [respond = std::move(respond)](Result<std::optional<PastValue>> past) mutable {
+               if (!past.ok()) return respond(error_response(past.status()));
+               if (!*past) return respond(error_response({ErrorCode::kNotFound, "there was no such key at that time"}));
+               Response response{.content_type = "application/octet-stream",
+                                 .headers = {{"ETag", tag_of((*past)->version)}}};
+               response.body = std::move((*past)->value);
+               respond(std::move(response));
+             });
+}
+
 }  // namespace
 
 void get_key(const Request& request, const LoopServices& services, Respond respond) {
@@ -241,9 +254,10 @@ void get_key(const Request& request, const LoopServices& services, Respond respo
   if (!level.ok()) return respond(error_response(level.status()));
   const Result<std::optional<std::string>> known = request.header("If-None-Match");
   const Result<std::optional<std::string>> match = request.header("If-Match");
-  Status status = request.check_parameters({"keyspace"});
+  Status status = request.check_parameters({"keyspace", "at"});
   if (status.ok()) status = known.ok() ? match.status() : known.status();
   if (!status.ok()) return respond(error_response(status));
+  if (request.query.contains("at")) return get_past_key(request, services, *keyspace, std::move(respond));
   const std::string_view keys[] = {*request.key};
   api::ReadRequest read{.what = api::GetRequest{.keys = keys}, .keyspace = *keyspace};
   level->set_in(read);

@@ -128,7 +128,11 @@ std::vector<Operation> all_operations() {
        .what = "Returns the value of a key",
        .handler = get_key,
        .command = "get",
-       .parameters = {kKeyspace, kConsistency, kIfMatch, {"header", "If-None-Match", "304 if the key has this ETag"}},
+       .parameters = {kKeyspace,
+                      {"query", "at", "The value at this version or time"},
+                      kConsistency,
+                      kIfMatch,
+                      {"header", "If-None-Match", "304 if the key has this ETag"}},
        .answer_type = kBytes},
       {.method = "PUT",
        .path = "/kv/{key}",
@@ -332,6 +336,9 @@ Status check_rights(const Request& request, access::Principal& principal) {
   if (request.key) key = *request.key;
   if (request.key || use.are_prefixes) use.keys = {&key, 1};
   if (method == "PUT") use.access = acl::kWrites;
+  if (request.key && request.query.contains("at")) {
+    FLUX_RETURN_IF_ERROR(principal.check({.command = acl::find_command("flux.watch"), .keys = use.keys}));
+  }
   return principal.check(use);
 }
 

@@ -8,6 +8,7 @@
 
 #include "api/limits.h"
 #include "base/text.h"
+#include "server/read_as_of.h"
 #include "server/resp/expiry_arguments.h"
 #include "server/resp/session.h"
 
@@ -71,9 +72,31 @@ struct TimeOption {
   }
 };
 
+// Later requests wait, so that a connection searches one feed at a time.
+[[gnu::noinline]] void get_as_of(Session& session, std::string_view key, std::string_view at) {
+  const Status allowed = session.principal().check({.command = acl::find_command("flux.watch"), .keys = {&key, 1}});
+  if (!allowed.ok()) return session.reply([&](Reply& reply) { reply.error(allowed); });
+  SessionContext& context = session.context();
+  const uint64_t slot = session.open_slot();
+  session.pause_requests();
+  read_as_of({.loop = &context.loop, .kv = &context.kv, .admin = &context.admin, .feeds = context.feeds},
+             session.keyspace(), key, std::string(at),
+             [self = SessionPtr(&session), slot](const Result<std::optional<PastValue>>& past) {
+               self->resume_requests();
+               self->complete(slot, [&](Reply& reply) {
+                 if (!past.ok()) return reply.error(past.status());
+                 *past ? reply.bulk((*past)->value) : reply.null();
+               });
+             });
+}
+
 }  // namespace
 
-void cmd_get(Session& session, Arguments arguments) { read_one(session, arguments[1], format_get); }
+// GET key [AS OF version|time]
+void cmd_get(Session& session, Arguments arguments) {
+  if (arguments.size() > 2) return get_as_of(session, arguments[1], arguments.back());
+  read_one(session, arguments[1], format_get);
+}
 
 // SET key value [NX|XX] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]
 void cmd_set(Session& session, Arguments arguments) {

@@ -35,6 +35,7 @@ class DoorImpl final : public Door, public DoorView {
           .pubsub = *pubsub_,
           .loop_number = i,
           .key_events = *key_events_,
+          .feeds = each.feeds,
       });
       if (options_.broadcast) {
         per_loop.context->broadcast = [this, i](std::string_view message) { options_.broadcast(i, message); };

@@ -56,6 +56,12 @@ bool is_for_subscribers(const Command& command) {
   return std::find(std::begin(kHandlers), std::end(kHandlers), command.handler) != std::end(kHandlers);
 }
 
+// GET keeps the arity that it has in Redis, for COMMAND and for errors.
+bool is_get_as_of(const Command& command, Arguments arguments) {
+  return command.handler == cmd_get && arguments.size() == 5 && equals_ignoring_case(arguments[2], "as") &&
+         equals_ignoring_case(arguments[3], "of");
+}
+
 bool ends_transaction(const Command& command) {
   constexpr Handler kHandlers[] = {cmd_multi, cmd_exec, cmd_discard, cmd_quit, cmd_reset};
   return std::find(std::begin(kHandlers), std::end(kHandlers), command.handler) != std::end(kHandlers);
@@ -146,7 +152,8 @@ void Session::dispatch(Arguments arguments) {
     return reply_error(unknown_command(arguments));
   }
   const auto count = static_cast<int>(arguments.size());
-  if (command_->arity >= 0 ? count != command_->arity : count < -command_->arity) {
+  const bool fits_arity = command_->arity >= 0 ? count == command_->arity : count >= -command_->arity;
+  if (!fits_arity && !is_get_as_of(*command_, arguments)) {
     return reply_error(fmt::format("ERR wrong number of arguments for '{}' command", command_->name));
   }
   info_.last_command = command_->name;

@@ -22,6 +22,7 @@
 #include <string>
 
 #include "api/admin_service.h"
+#include "api/feed_stream.h"
 #include "api/request_log.h"
 #include "base/byte_budget.h"
 #include "base/counter.h"
@@ -117,6 +118,7 @@ struct SessionContext {
   KeyEvents& key_events;
   // Passes an encoded message to the other nodes. Null: there are none.
   std::function<void(std::string_view message)> broadcast = {};
+  api::FeedService* feeds = nullptr;  // see LoopServices
 };
 
 class Session final : public env::StreamHandler,
