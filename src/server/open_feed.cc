@@ -42,7 +42,25 @@ void begin_feed(const LoopServices& services, const std::string& keyspace,
   });
 }
 
+void begin_and_open(const LoopServices& services, api::KeyspaceRef keyspace, const FeedPlace& place, FeedOpened done) {
+  if (services.admin->has_feed(keyspace)) return done(open(services, keyspace, place));
+  begin_feed(services, place.keyspace,
+             [&services, keyspace, place, done = std::move(done)](const Status& status) mutable {
+               if (!status.ok()) return done(status);
+               done(open(services, keyspace, place));
+             });
+}
+
 }  // namespace
+
+void newest_version(const LoopServices& services, api::KeyspaceRef keyspace,
+                    absl::AnyInvocable<void(const Result<Version>&)> done) {
+  // A count asks every group.
+  services.kv->read({.what = api::CountRequest(), .keyspace = keyspace, .consistency = api::Consistency::kLinearizable},
+                    [done = std::move(done)](const api::ReadReply& reply) mutable {
+                      reply.status.ok() ? done(reply.position.version) : done(reply.status);
+                    });
+}
 
 void open_feed(const LoopServices& services, const FeedPlace& place, FeedOpened done) {
   if (services.feeds == nullptr) return done(Status(ErrorCode::kUnsupported, "this node has no change feeds"));
@@ -55,15 +73,18 @@ void open_feed(const LoopServices& services, const FeedPlace& place, FeedOpened 
   }
   // Clocks may differ a little.
   constexpr uint64_t kAheadMaxMs = 60'000;
-  if (place.after && wall_of(*place.after).value() > services.loop->wall_now().value() + kAheadMaxMs) {
-    return done(Status(ErrorCode::kInvalidArgument, "a watch cannot begin in the future"));
+  if (!place.after || wall_of(*place.after).value() <= services.loop->wall_now().value() + kAheadMaxMs) {
+    return begin_and_open(services, *keyspace, place, std::move(done));
   }
-  if (services.admin->has_feed(*keyspace)) return done(open(services, *keyspace, place));
-  begin_feed(services, place.keyspace,
-             [&services, keyspace = *keyspace, place, done = std::move(done)](const Status& status) mutable {
-               if (!status.ok()) return done(status);
-               done(open(services, keyspace, place));
-             });
+  // The clock of this node may be the wrong one.
+  newest_version(
+      services, *keyspace,
+      [&services, keyspace = *keyspace, place, done = std::move(done)](const Result<Version>& newest) mutable {
+        if (!newest.ok()) return done(newest.status());
+        if (*place.after > *newest)
+          return done(Status(ErrorCode::kInvalidArgument, "a watch cannot begin in the future"));
+        begin_and_open(services, keyspace, place, std::move(done));
+      });
 }
 
 void begin_feed(const LoopServices& services, api::KeyspaceRef keyspace, absl::AnyInvocable<void(const Status&)> done) {

@@ -31,6 +31,11 @@ void open_feed(const LoopServices& services, const FeedPlace& place, FeedOpened 
 // later.
 void begin_feed(const LoopServices& services, api::KeyspaceRef keyspace, absl::AnyInvocable<void(const Status&)> done);
 
+// Finds a version that includes every acknowledged write of a keyspace, whatever the clock of this node shows. Calls
+// `done` later.
+void newest_version(const LoopServices& services, api::KeyspaceRef keyspace,
+                    absl::AnyInvocable<void(const Result<Version>&)> done);
+
 // Where a time lies among the versions: before or after those of its millisecond.
 enum class Edge : uint8_t { kBefore, kAfter };
 

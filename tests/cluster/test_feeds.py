@@ -4,13 +4,15 @@ import contextlib
 import datetime
 import json
 import random
+import re
 import socket
 import threading
 import time
 
 import redis
 
-from cluster import Cluster, wait_for
+from cluster import Cluster, http, wait_for
+from test_startup import preload
 
 
 class Watcher(threading.Thread):
@@ -144,11 +146,11 @@ def test_fluxctl_shows_changes_and_goes_back():
             ["set", "k", "=", "a"], ["set", "k", "=", "b"], ["del", "k"]], history
         versions = [json.loads(line)["version"] for line in cluster.ctl("-o", "json", "history", "k").split("\n")[1:] if line]
         client.set("still", "there")
-        now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 1))
+        now = datetime.datetime.now(datetime.timezone.utc).isoformat()
         for key, at, value in (("k", versions[0], "a"), ("k", versions[1], "b"), ("other", now, "x"), ("still", now, "there")):
             assert cluster.ctl("get", key, "--at", at).strip() == value, (key, at)
         for key, at, why in (("k", versions[2], "no such key at that time"), ("k", str(int(versions[0]) - 1), "no such key"),
-                             ("never", now, "do not reach back"), ("k", "then", "neither a version nor a time")):
+                             ("k", "1", "do not reach back"), ("k", "then", "neither a version nor a time")):
             assert why in cluster.ctl("get", key, "--at", at, ok=False), (key, at)
         for wrong in (["--from", "yesterday"], ["--from", "2999-01-01T00:00:00Z"], ["--keyspace", "none"]):
             assert cluster.ctl("watch", *wrong, ok=False, seconds=10).startswith("fluxctl: "), wrong
@@ -174,6 +176,36 @@ def test_a_watcher_leaves_when_he_loses_the_right():
             while more := stream.recv(65536):
                 received += more
             assert b"hidden" not in received, received
+
+
+def test_an_idle_feed_goes_on_after_the_clock_was_set_back():
+    cluster = Cluster(1, flags=["--groups", "1"])
+    node = cluster.nodes[0]
+    preload(node, "wrong_clock", CLOCK_AHEAD="3600")
+    with cluster:
+        cluster.ctl("history", "k")  # begins the feed
+        node.kill()
+        node.environment = {}
+        node.start()
+        cluster.wait_ready()
+        newest = int(re.findall(r"^id: (\d+)", http("GET", node.http, "/watch?from=0&until=now")[1], re.M)[-1])
+        assert "event: end" in http("GET", node.http, f"/watch?until={newest + 2}", timeout=10)[1]
+
+
+def test_watchers_that_never_read_hold_nobody_up():
+    with Cluster(1) as cluster, contextlib.ExitStack() as streams:
+        for _ in range(10):
+            stream = streams.enter_context(socket.create_connection(("127.0.0.1", cluster.nodes[0].http), 10))
+            stream.sendall(b"GET /watch HTTP/1.0\r\n\r\n")
+            assert stream.recv(1)
+        watcher = Watcher(cluster, "prefix=n")
+        assert watcher.ready.wait(10)
+        client = redis.Redis(port=cluster.nodes[0].resp, socket_timeout=10)
+        for _ in range(300):  # more than the sockets and the shared batches hold
+            client.set("large", b"x" * 100_000)
+            client.incr("n")
+        wait_for("all changes", lambda: len({change["value"] for change in list(watcher.changes)}) == 300)
+        watcher.stop()
 
 
 def test_a_feed_leaves_the_memory_to_the_data():

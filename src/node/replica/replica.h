@@ -353,6 +353,7 @@ class Replica final : public raft::LogReader {
   };
   std::optional<Confirmed> confirmed_;
   bool is_moving_clock_ = false;
+  MonoTime move_clock_not_before_;         // for an idle feed
   std::optional<MonoTime> disk_was_late_;  // when is_disk_late() was last true
   MonoTime give_way_not_before_;
   size_t successors_tried_ = 0;

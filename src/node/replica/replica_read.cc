@@ -190,7 +190,12 @@ void Replica::move_clock() {
 void Replica::end_feed_wait(WaitingRead read) {
   read.stop_waiting_for_changes();
   read.deadline = host_.loop().now() + host_.replica_options().request_timeout;
-  if (host_.wall_now() > WallMillis(state_machine_.clock().value() + kFeedClockAge)) move_clock();
+  // The log is ahead after a leader with a fast clock. Then the entry shows readers that the group is alive.
+  const auto [earlier, later] = std::minmax({host_.wall_now(), state_machine_.clock()});
+  if (later.value() - earlier.value() > kFeedClockAge && host_.loop().now() >= move_clock_not_before_) {
+    move_clock_not_before_ = host_.loop().now() + Millis(kFeedClockAge);
+    move_clock();
+  }
   std::vector<WaitingRead> one;
   one.push_back(std::move(read));
   reads_.add_confirmed(Index(0), std::move(one));

@@ -117,15 +117,6 @@ class Events : public std::enable_shared_from_this<Events> {
   bool is_over_ = false;
 };
 
-// The last version that the client wants; nullopt: it stays.
-Result<std::optional<Version>> end_of(const Request& request, WallMillis now) {
-  const auto until = request.query.find("until");
-  if (until == request.query.end()) return std::optional<Version>();
-  if (until->second == "now") return std::optional(version_at(WallMillis(now.value() + 1)));  // with this millisecond
-  FLUX_TRY(const Version version, parse_place(until->second, Edge::kAfter));
-  return std::optional(version);
-}
-
 // Sets where the client wants to begin. Without such a wish it gets the changes from now on.
 Status set_begin(const Request& request, FeedPlace& place) {
   FLUX_TRY(const std::optional<std::string> last, request.header("Last-Event-ID"));
@@ -136,6 +127,26 @@ Status set_begin(const Request& request, FeedPlace& place) {
   if (place.keys_read) return {};
   FLUX_TRY(place.after, parse_place(text, Edge::kBefore));
   return {};
+}
+
+void send_events(const LoopServices& services, const FeedPlace& place, Respond respond) {
+  Events::What what{.keyspace = services.admin->keyspace(place.keyspace).value_or(api::KeyspaceRef()),
+                    .name = place.keyspace,
+                    .prefix = place.prefix,
+                    .until = place.until};
+  open_feed(services, place,
+            [&services, what = std::move(what),
+             respond = std::move(respond)](Result<std::unique_ptr<api::FeedStream>> stream) mutable {
+              if (!stream.ok()) return respond(error_response(stream.status()));
+              const auto events = std::make_shared<Events>(*services.loop, std::move(stream).value(), std::move(what));
+              // The answer begins when the place in the feed is known. So the client may change keys and wait for these
+              // changes.
+              events->next([events, respond = std::move(respond)](std::string first) mutable {
+                respond({.content_type = "text/event-stream",
+                         .body = std::move(first),
+                         .more = [events](TakePiece take) { events->next(std::move(take)); }});
+              });
+            });
 }
 
 }  // namespace
@@ -150,34 +161,23 @@ void watch(const Request& request, const LoopServices& services, Respond respond
   };
   FeedPlace place;
   if (const Status status = set_begin(request, place); !status.ok()) return respond(error_response(status));
-  const Result<std::optional<Version>> until = end_of(request, services.loop->wall_now());
-  if (!until.ok()) return respond(error_response(until.status()));
   const std::string snapshot = parameter("snapshot", "no");
   if (snapshot != "yes" && snapshot != "no") {
     return respond(error_response(Status(ErrorCode::kInvalidArgument, "snapshot must be yes or no")));
   }
-  const std::string name = parameter("keyspace", api::kDefaultKeyspaceName);
-  Events::What what{.keyspace = services.admin->keyspace(name).value_or(api::KeyspaceRef()),
-                    .name = name,
-                    .prefix = parameter("prefix", {}),
-                    .until = *until};
-  place.keyspace = name;
-  place.until = *until;
+  place.keyspace = parameter("keyspace", api::kDefaultKeyspaceName);
   place.with_snapshot = snapshot == "yes";
-  place.prefix = what.prefix;
-  open_feed(services, place,
-            [&services, what = std::move(what),
-             respond = std::move(respond)](Result<std::unique_ptr<api::FeedStream>> stream) mutable {
-              if (!stream.ok()) return respond(error_response(stream.status()));
-              const auto events = std::make_shared<Events>(*services.loop, std::move(stream).value(), std::move(what));
-              // The answer begins when the place in the feed is known. So the client may change keys and wait for these
-              // changes.
-              events->next([events, respond = std::move(respond)](std::string first) mutable {
-                respond({.content_type = "text/event-stream",
-                         .body = std::move(first),
-                         .more = [events](TakePiece take) { events->next(std::move(take)); }});
-              });
-            });
+  place.prefix = parameter("prefix", {});
+  if (!request.query.contains("until")) return send_events(services, place, std::move(respond));
+  auto send_until = [&services, place, respond = std::move(respond)](const Result<Version>& until) mutable {
+    if (!until.ok()) return respond(error_response(until.status()));
+    place.until = *until;
+    send_events(services, place, std::move(respond));
+  };
+  const std::string until = parameter("until", {});
+  if (until != "now") return send_until(parse_place(until, Edge::kAfter));
+  newest_version(services, services.admin->keyspace(place.keyspace).value_or(api::KeyspaceRef()),
+                 std::move(send_until));
 }
 
 }  // namespace flux::server::http
