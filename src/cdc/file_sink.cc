@@ -89,9 +89,17 @@ void FileSink::forget() {
   }
 }
 
-Status FileSink::write(std::span<const std::string_view> lines) {
+Status FileSink::check_path() const {
   FLUX_TRY(const bool exists, fs_.exists(path_));
   if (!exists) return {ErrorCode::kUnavailable, fmt::format("{} was removed or renamed", path_)};
+  FLUX_TRY(const std::unique_ptr<env::File> found, fs_.open(path_, env::OpenMode::kRead));
+  FLUX_TRY(const uint64_t size, found->size());
+  if (size < size_) return {ErrorCode::kUnavailable, fmt::format("{} was truncated or replaced", path_)};
+  return {};
+}
+
+Status FileSink::write(std::span<const std::string_view> lines) {
+  FLUX_RETURN_IF_ERROR(check_path());
   // Only the last mark is of use.
   size_t marked = lines.size();
   while (marked > 0 && !place_in(lines[marked - 1])) --marked;

@@ -29,6 +29,8 @@ class FileSink final : public Sink {
     Version version;
     std::string id;
   };
+  // kUnavailable if the path no longer has the lines that were written, as after logrotate.
+  Status check_path() const;
   // Appends those lines that are no marks and were not written yet.
   Status append(std::span<const std::string_view> lines);
   Status append_mark(std::string_view line);

@@ -110,6 +110,24 @@ TEST(FileSink, NoticesThatTheFileWasRenamed) {
   EXPECT_EQ(*sink.open(), "");
 }
 
+TEST(FileSink, NoticesThatTheFileWasTruncatedOrReplaced) {
+  for (const bool is_replaced : {false, true}) {
+    FakeFs fs;
+    ASSERT_TRUE(fs.create_dirs("/data").ok());
+    FileSink sink(fs, kPath);
+    ASSERT_TRUE(sink.open().ok());
+    ASSERT_TRUE(write(sink, {set_line("a", "1", 1), resolved_line(1)}).ok());
+    if (is_replaced) {
+      ASSERT_TRUE(fs.rename(kPath, "/data/old").ok());
+    }
+    ASSERT_TRUE(open_or_create(fs, kPath).value()->truncate(0).ok());
+    EXPECT_EQ(write(sink, {set_line("a", "2", 2)}).code(), ErrorCode::kUnavailable);
+    EXPECT_EQ(*sink.open(), "");
+    ASSERT_TRUE(write(sink, {set_line("a", "2", 2)}).ok());
+    EXPECT_THAT(changes_in(fs), ElementsAre(2));
+  }
+}
+
 TEST(FileSink, LeavesTheFilesOfOthersAlone) {
   FakeFs fs;
   ASSERT_TRUE(fs.create_dirs("/data").ok());

@@ -2,7 +2,6 @@
 
 #include <fmt/core.h>
 #include <sqlite3.h>
-#include <unistd.h>
 
 #include "base/overloaded.h"
 #include "base/text.h"
@@ -130,7 +129,9 @@ Result<sqlite3_stmt*> SqliteDatabase::prepare(std::string_view sql, std::span<co
 
 Status SqliteDatabase::begin() {
   // SQLite would go on with a file that nobody can find any more.
-  if (::access(path_.c_str(), F_OK) != 0) {
+  int has_moved = 0;
+  if (database_ != nullptr) sqlite3_file_control(database_, "main", SQLITE_FCNTL_HAS_MOVED, &has_moved);
+  if (has_moved != 0) {
     return {ErrorCode::kUnavailable, fmt::format("SQLite: {} was removed or renamed", path_)};
   }
   return run("BEGIN IMMEDIATE", {}).status();
