@@ -243,6 +243,8 @@ void Consumer::renew() {
     renewed_ = Clock::now();
   } else if (renewed.code() == ErrorCode::kPrecondition) {
     lose(Status(ErrorCode::kPrecondition, "another consumer has taken over the stream"));
+  } else if (renewed.code() == ErrorCode::kNotFound) {
+    lose(Status(ErrorCode::kPrecondition, fmt::format("the keyspace '{}' was dropped", kStreamsKeyspace)));
   } else {
     log::debug("the ownership is not renewed: {}", renewed.message());
   }

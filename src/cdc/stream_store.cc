@@ -31,6 +31,8 @@ Status refusal(const client::HttpReply& reply) {
   const boost::json::value body = boost::json::parse(reply.body, error);
   const boost::json::value* const message = error ? nullptr : body.find_pointer("/error/message", error);
   const std::string text = message != nullptr && message->is_string() ? std::string(message->get_string()) : reply.body;
+  constexpr int kNotFound = 404;
+  if (reply.status == kNotFound) return {ErrorCode::kNotFound, text};
   constexpr int kChanged = 412;
   constexpr int kServerErrors = 500;
   return {reply.status == kChanged        ? ErrorCode::kPrecondition
