@@ -13,6 +13,7 @@ import threading
 import time
 
 import pika
+import pymysql
 import redis
 
 from cluster import BIN, ROOT, Cluster, http, wait_for
@@ -297,6 +298,55 @@ def test_one_gap_after_a_long_absence():
             wait_for_state(cluster, archive)
 
 
+def test_clocks_that_differ():
+    cluster = Cluster(3, flags=["--groups", "1"])
+    fast, right, slow = cluster.nodes
+    preload(fast, "wrong_clock", CLOCK_AHEAD="90")
+    slow.environment = {**fast.environment, "CLOCK_AHEAD": "-3600"}
+    archive = Sqlite(cluster)
+    with cluster, Consumer(cluster, archive.address(), environment=slow.environment):
+        wait_for("all keys", lambda: has_all_keys(archive))
+        for count, leader in enumerate((fast, slow, right), 1):
+            transfer = {"group": 1, "target": leader.status()["node_id"]}
+            wait_for("the transfer", lambda n=leader, t=transfer: http("POST", n.http, "/leader/transfer", t) and n.leads())
+            assert redis.Redis(port=leader.resp).incr("n") == count
+            for node in cluster.nodes:
+                assert cluster.ctl("history", "n", through=[node], seconds=10).count("incrby") == count, node.name
+        wait_for_state(cluster, archive)
+        versions = [str(row[1]) for row in check_chain(archive)]
+        assert len(versions) == 3, versions
+        # For these nodes the versions are in the future.
+        for node in (right, slow):
+            assert "n = 2" in cluster.ctl("watch", "--from", versions[0], "--count", "1", through=[node], seconds=10)
+            assert redis.Redis(port=node.resp).execute_command("GET", "n", "AS", "OF", versions[1]) == b"2"
+
+
+def test_an_archive_and_the_state_of_its_stream_are_removed():
+    with Cluster(1) as cluster:
+        client, archive = redis.Redis(port=cluster.nodes[0].resp), Sqlite(cluster)
+        client.set("old", "1")
+        with Consumer(cluster, archive.address()):
+            wait_for_state(cluster, archive)
+            archive.path.unlink()
+            archive.path.touch()  # as any reader does
+            client.set("new", "1")
+            wait_for_state(cluster, archive)
+            cluster.ctl("keyspace", "drop", "streams", "--yes")
+            wait_for("the stream", lambda: streams(cluster))
+            client.set("new", "2")
+            wait_for_state(cluster, archive)
+
+
+def test_the_largest_key_and_value_reach_the_archive():
+    with Cluster(1) as cluster:
+        archive = Sqlite(cluster)
+        with Consumer(cluster, archive.address()):
+            wait_for("all keys", lambda: has_all_keys(archive))
+            keys = {os.urandom(64 << 10): os.urandom(16 << 20), b"": b""}
+            redis.Redis(port=cluster.nodes[0].resp).mset(keys)
+            wait_for("the keys", lambda: current(archive) == keys)
+
+
 def test_a_full_disk_under_the_journal():
     with Cluster(1) as cluster:
         client = redis.Redis(port=cluster.nodes[0].resp)
@@ -334,6 +384,14 @@ def test_a_database_that_is_locked_changed_or_small():
             client.set("k", "3")
             wait_for("the report", lambda: "'cause'" in problem(cluster, archive.address()))
             archive.run("ALTER TABLE kv_changelog RENAME COLUMN reason TO cause")
+            wait_for_state(cluster, archive)
+            archive.run("SET GLOBAL tx_read_only=1")  # for new connections
+            for (number,) in server.run("SELECT id FROM information_schema.processlist WHERE db='archive'"):
+                with contextlib.suppress(pymysql.MySQLError):  # the connection may have ended
+                    server.run(f"KILL {number}")
+            client.set("k", "read-only")
+            wait_for("the report", lambda: "READ ONLY" in problem(cluster, archive.address()))
+            archive.run("SET GLOBAL tx_read_only=0")
             wait_for_state(cluster, archive)
             client.set("large", os.urandom(2_000_000))
             client.set("k", "4")
@@ -441,9 +499,11 @@ def test_everything_dies_by_turns_and_every_change_arrives():
                     consumer.end(signal.SIGKILL)
                     consumer.start()
                 elif turn % 5 == 1:
-                    victim = cluster.leader()
-                    victim.kill()
-                    victim.start()
+                    victims = [cluster.leader()] if turn == 1 else cluster.nodes
+                    for victim in victims:
+                        victim.kill()
+                    for victim in victims:
+                        victim.start()
                     cluster.wait_ready()
                 elif turn % 5 == 2:
                     shard = random.choice(json.loads(cluster.ctl("-o", "json", "shard", "list")))
