@@ -124,7 +124,7 @@ class BatchSet final : public rpc::Receiver {
 }  // namespace
 
 void add_migration_methods(rpc::Methods& methods, const LoopServices& services) {
-  methods.emplace("/fluxkv.v1.Migration/SlotScan", method(services, scan_slots));
+  methods.emplace("/fluxkv.v1.Migration/Scan", method(services, scan_slots));
   methods.emplace("/fluxkv.v1.Migration/BatchSet", rpc::Method{.take = nullptr, .receive = [&services](Call& call) {
                                                                  return std::make_unique<BatchSet>(services, call);
                                                                }});
