@@ -15,17 +15,21 @@ void take_late(std::vector<WaitingRead>& reads, MonoTime now, std::vector<Waitin
   });
 }
 
-bool needs_only_lease(const WaitingRead& read) { return read.consistency == api::Consistency::kLease; }
-
 }  // namespace
 
-bool ReadQueue::lease_is_enough() const { return std::all_of(new_.begin(), new_.end(), needs_only_lease); }
+void ReadQueue::add_new(WaitingRead read) {
+  if (read.consistency == api::Consistency::kLease) ++new_by_lease_;
+  new_.push_back(std::move(read));
+}
 
-bool ReadQueue::has_new_by_lease() const { return std::any_of(new_.begin(), new_.end(), needs_only_lease); }
+std::vector<WaitingRead> ReadQueue::take_new() {
+  new_by_lease_ = 0;
+  return std::exchange(new_, {});
+}
 
 void ReadQueue::ask(uint64_t ticket, MonoTime now) {
   FLUX_CHECK(!new_.empty());
-  const bool added = asked_.emplace(ticket, Asked{.reads = std::exchange(new_, {}), .at = now}).second;
+  const bool added = asked_.emplace(ticket, Asked{.reads = take_new(), .at = now}).second;
   FLUX_CHECK(added);
 }
 
@@ -69,7 +73,7 @@ std::vector<WaitingRead> ReadQueue::take_confirmed() {
 
 bool ReadQueue::retry_pending() {
   if (pending_.empty()) return false;
-  for (WaitingRead& read : std::exchange(pending_, {})) new_.push_back(std::move(read));
+  for (WaitingRead& read : std::exchange(pending_, {})) add_new(std::move(read));
   return true;
 }
 
@@ -98,7 +102,7 @@ WaitingRead ReadQueue::take_expiring(uint64_t ticket) {
 }
 
 std::vector<WaitingRead> ReadQueue::take_all() {
-  std::vector<WaitingRead> all = std::exchange(new_, {});
+  std::vector<WaitingRead> all = take_new();
   const auto take = [&all](std::vector<WaitingRead>& more) {
     std::move(more.begin(), more.end(), std::back_inserter(all));
     more.clear();

@@ -19,13 +19,13 @@ namespace flux::node {
 
 class ReadQueue {
  public:
-  void add_new(WaitingRead read) { new_.push_back(std::move(read)); }
+  void add_new(WaitingRead read);
   bool has_new() const { return !new_.empty(); }
   size_t new_count() const { return new_.size(); }
   // Whether a lease is enough to confirm all new reads.
-  bool lease_is_enough() const;
+  bool lease_is_enough() const { return new_by_lease_ == new_.size(); }
   // Whether it is enough for at least one of them.
-  bool has_new_by_lease() const;
+  bool has_new_by_lease() const { return new_by_lease_ > 0; }
   // Whether there are reads in stage asked.
   bool has_asked() const { return !asked_.empty(); }
   // The new reads wait for the core's answer to `ticket`.
@@ -64,7 +64,10 @@ class ReadQueue {
   size_t count() const;
 
  private:
+  std::vector<WaitingRead> take_new();
+
   std::vector<WaitingRead> new_;
+  size_t new_by_lease_ = 0;  // the reads in new_ that need only a lease
   std::map<uint64_t, Asked> asked_;
   struct Confirmed {
     std::vector<WaitingRead> reads;

@@ -235,7 +235,7 @@ void Replica::expire_requests(MonoTime now) {
 // Entries for which there is no room wait until earlier ones are committed. A replica that does not lead proposes them
 // all the same: the core refuses them, and their requests find another way.
 bool Replica::has_room_for_next() const {
-  return writes_.has_gathered() && (!core_->may_propose().ok() || core_->has_room_for(writes_.next_entry_bytes()));
+  return writes_.has_gathered() && (core_->has_room_for(writes_.next_entry_bytes()) || !core_->may_propose().ok());
 }
 
 bool Replica::may_propose_next() const { return has_room_for_next() && gathers_until() <= host_.loop().now(); }
