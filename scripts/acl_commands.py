@@ -11,6 +11,7 @@ import redis
 OWN = [
     ("flux.cluster", ["admin", "slow", "dangerous"], 0),
     ("flux.forward", ["fast", "connection"], 0),
+    ("flux.rpc", ["slow"], 0),
     ("flux.scan", ["keyspace", "read", "slow"], 1),
     ("flux.watch", ["keyspace", "read", "slow"], 1),
 ]

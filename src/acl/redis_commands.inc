@@ -139,6 +139,7 @@ constexpr Command kCommands[] = {
     {"flushdb", 0x28005, 0, 0, false},
     {"flux.cluster", 0x2a000, 0, 0, false},
     {"flux.forward", 0x44000, 0, 0, false},
+    {"flux.rpc", 0x8000, 0, 0, false},
     {"flux.scan", 0x8003, 1, 1, false},
     {"flux.watch", 0x8003, 1, 1, false},
     {"function", 0x8000, 0, 0, false},

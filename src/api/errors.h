@@ -19,4 +19,10 @@ ErrorSpelling spelling_of(ErrorCode code);
 // The text of a RESP error reply, without '-' and line end: "TRYAGAIN no leader ...".
 std::string resp_error(const Status& status);
 
+// Whether a request has failed because its group did not answer, and not because of what it asked for.
+constexpr bool is_outage(ErrorCode code) {
+  return code == ErrorCode::kUnavailable || code == ErrorCode::kNotLeader || code == ErrorCode::kTimeout ||
+         code == ErrorCode::kOutcomeUnknown;
+}
+
 }  // namespace flux::api

@@ -123,6 +123,7 @@ struct ReadRequest {
   std::span<const Position> after;  // for kSession: the newest write of each group that the answer must include
   Millis age_max{0};                // for kBounded
   MonoTime deadline = MonoTime::infinite();  // as in WriteRequest
+  const TraceContext* trace = nullptr;
 };
 
 struct Item {

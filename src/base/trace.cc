@@ -19,9 +19,7 @@ bool read_hex(std::string_view text, size_t bytes, Take take) {
   return true;
 }
 
-}  // namespace
-
-std::optional<TraceContext> parse_traceparent(std::string_view text) {
+std::optional<TraceContext> read_traceparent(std::string_view text, bool only_sampled) {
   constexpr size_t kTraceAt = 3, kSpanAt = 36, kFlagsAt = 53, kSize = 55;
   if (text.size() < kSize || text[2] != '-' || text[kSpanAt - 1] != '-' || text[kFlagsAt - 1] != '-') {
     return std::nullopt;
@@ -37,11 +35,18 @@ std::optional<TraceContext> parse_traceparent(std::string_view text) {
   // Later versions may be longer, but begin in the same way.
   const bool is_known = version == 0 ? text.size() == kSize : version != 0xFF;
   const bool is_sampled = (flags & 1) != 0;
-  if (!is_valid || !is_known || !is_sampled || context.span == 0 || context.trace == TraceContext().trace) {
+  if (!is_valid || !is_known || (only_sampled && !is_sampled) || context.span == 0 ||
+      context.trace == TraceContext().trace) {
     return std::nullopt;
   }
   return context;
 }
+
+}  // namespace
+
+std::optional<TraceContext> parse_traceparent(std::string_view text) { return read_traceparent(text, true); }
+
+bool is_traceparent(std::string_view text) { return read_traceparent(text, false).has_value(); }
 
 std::string to_traceparent(const TraceContext& context) {
   return fmt::format("00-{}-{}-01", trace_text(context), span_text(context.span));

@@ -7,7 +7,6 @@
 #include <set>
 #include <utility>
 
-#include "api/users.h"
 #include "base/check.h"
 #include "base/log.h"
 #include "base/overloaded.h"
@@ -23,16 +22,18 @@ namespace {
 // Another node may lead long before TCP notices that the host of the former leader is gone.
 constexpr Micros kPingInterval = Millis(500);
 constexpr Micros kSilenceMax = Millis(2'000);
-// Between two logins that are refused.
-constexpr Micros kLoginPause = Millis(1'000);
 
 Status out_of_reach() { return {ErrorCode::kUnavailable, "no node of the cluster could be reached in time"}; }
+
+Status after_unknown_attempt(const Status& refusal) {
+  return {ErrorCode::kOutcomeUnknown,
+          "an earlier attempt may have taken effect; the last one failed: " + refusal.message()};
+}
 
 }  // namespace
 
 Client::Client(env::Loop& loop, env::Network& network, ClientOptions options, Rng rng)
     : loop_(loop), network_(network), options_(std::move(options)), rng_(rng) {
-  FLUX_CHECK(!options_.endpoints.empty());
   loop_.set_turn_end([this] {
     for (auto& [address, link] : nodes_) link->flush();
   });
@@ -69,29 +70,40 @@ void Client::on_first_map(env::Task task) {
 
 // --- Requests --------------------------------------------------------------------------------------------------------
 
-void Client::write(const api::WriteRequest& request, MonoTime deadline, api::WriteDone done) {
+void Client::write(const api::WriteRequest& request, IdentityPtr login, MonoTime deadline, api::WriteDone done) {
   Write write{.bytes = {},
               .done = std::move(done),
               .commands = request.commands.size(),
               .in_session = request.session.client != 0};
   Status status = check_session(request);
   if (status.ok()) status = api::append_request(write.bytes, request);
-  begin(std::move(write), std::move(status), deadline);
+  std::string context = context_of(request.keyspace, request.trace ? &*request.trace : nullptr);
+  begin({.what = std::move(write), .login = std::move(login), .context = std::move(context)}, std::move(status),
+        deadline);
 }
 
-void Client::read(const api::ReadRequest& request, api::ReadDone done) {
+void Client::read(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done) {
   Read read{.read = api::OwnedRead(request), .bytes = {}, .done = std::move(done)};
   Status status = api::OwnedRead::encode(request, read.bytes);
-  begin(std::move(read), std::move(status), new_deadline());
+  begin({.what = std::move(read), .login = std::move(login), .context = context_of(request.keyspace, request.trace)},
+        std::move(status), new_deadline());
 }
 
-void Client::begin(std::variant<Write, Read> what, Status status, MonoTime deadline) {
-  if (status.ok() && open_.size() >= options_.requests_max) {
+std::string Client::context_of(api::KeyspaceRef keyspace, const TraceContext* trace) const {
+  const ctrl::Keyspace* const named = keyspace.is_default() ? nullptr : config_->keyspace(keyspace.id);
+  if (named == nullptr && trace == nullptr) return {};
+  const std::string traceparent = trace != nullptr ? to_traceparent(*trace) : std::string();
+  return write_fields(
+      net::WireContext{.traceparent = traceparent, .keyspace = named != nullptr ? named->name : std::string_view()});
+}
+
+void Client::begin(Open request, Status status, MonoTime deadline) {
+  if (status.ok() && (open_.size() >= options_.requests_max || open_bytes_ >= options_.request_bytes_max)) {
     status = Status(ErrorCode::kOverloaded, "too many requests are waiting");
   }
   const uint64_t number = next_number_++;
-  Open& open =
-      open_.emplace(number, Open{.what = std::move(what), .deadline = {}, .retry = {}, .refused = {}}).first->second;
+  Open& open = open_.emplace(number, std::move(request)).first->second;
+  open_bytes_ += open.bytes().size();
   if (!status.ok()) {
     // The callback must not run inside the call that makes the request.
     return loop_.post([this, alive = alive_, number, status = std::move(status)] {
@@ -102,22 +114,18 @@ void Client::begin(std::variant<Write, Read> what, Status status, MonoTime deadl
   attempt(number);
 }
 
+GroupId Client::group_of(const api::ReadRequest& request) const {
+  if (routes_.empty()) return kNoGroup;
+  if (const auto* feed = std::get_if<api::FeedRequest>(&request.what)) return feed->group;
+  const auto* get = std::get_if<api::GetRequest>(&request.what);
+  return get == nullptr ? kNoGroup : single_group(routes_, request.keyspace, *get);
+}
+
 GroupId Client::group_of(const Open& open) {
   if (routes_.empty()) return kNoGroup;
-  return std::visit(Overloaded{[&](const Write& write) {
-                                 FLUX_CHECK(api::decode_one_request(write.bytes, decoded_).ok());
-                                 return single_group(routes_, decoded_.view());
-                               },
-                               [&](const Read& read) {
-                                 const api::ReadRequest request = read.read.view(keys_);
-                                 if (const auto* feed = std::get_if<api::FeedRequest>(&request.what)) {
-                                   return feed->group;
-                                 }
-                                 const auto* get = std::get_if<api::GetRequest>(&request.what);
-                                 if (get == nullptr) return kNoGroup;
-                                 return single_group(routes_, request.keyspace, *get);
-                               }},
-                    open.what);
+  if (const auto* read = std::get_if<Read>(&open.what)) return group_of(read->read.view(keys_));
+  FLUX_CHECK(api::decode_one_request(open.bytes(), decoded_).ok());
+  return group_of(decoded_.view());
 }
 
 void Client::attempt(uint64_t number) {
@@ -125,16 +133,48 @@ void Client::attempt(uint64_t number) {
   const GroupId group = group_of(open);
   const std::string* const node = choose(group);
   if (node == nullptr) {
-    return try_again(number, open, refusal_.code() == ErrorCode::kUnauthenticated ? refusal_ : out_of_reach());
+    const bool is_refused = refusal_.code() == ErrorCode::kUnauthenticated && open.login == nullptr;
+    return try_again(number, open, is_refused ? refusal_ : out_of_reach());
   }
-  net::PeerLink& link = *nodes_.at(*node);
+  using enum net::WireMessage;
   const bool writes = std::holds_alternative<Write>(open.what);
-  const std::string& bytes = writes ? std::get<Write>(open.what).bytes : std::get<Read>(open.what).bytes;
+  auto done = [this, alive = alive_, number, group, at = *node](Result<std::string_view> answer) {
+    if (*alive) on_answer(number, group, at, std::move(answer));
+  };
+  if (open.login == nullptr) {
+    open.is_out = true;
+    return call(*node, writes ? kWrite : kRead, {}, open.bytes(), std::move(done));
+  }
+  const std::optional<uint64_t> login = number_of(*open.login, *node);
+  if (!login) return attempt_after_login(number, *node);
+  std::string body;
+  Encoder(body).varint(*login);
+  body += open.bytes();
   open.is_out = true;
-  link.call(static_cast<uint8_t>(writes ? net::WireMessage::kWrite : net::WireMessage::kRead), bytes,
-            [this, alive = alive_, number, group, at = *node](Result<std::string_view> answer) {
-              if (*alive) on_answer(number, group, at, std::move(answer));
-            });
+  call(*node, writes ? kWriteAs : kReadAs, open.context, body, std::move(done));
+}
+
+void Client::attempt_after_login(uint64_t number, const std::string& node) {
+  log_in(open_.at(number).login, node, [this, number](const Result<net::LoginAnswer>& login) {
+    const auto found = open_.find(number);
+    if (found == open_.end()) return;  // its time was over
+    if (login.ok()) return attempt(number);
+    Open& open = found->second;
+    if (login.status().code() != ErrorCode::kUnauthenticated) return try_again(number, open, login.status());
+    finish(number, open.may_have_happened ? after_unknown_attempt(login.status()) : login.status());
+  });
+}
+
+void Client::call(const std::string& node, net::WireMessage type, std::string_view context, std::string_view body,
+                  net::CallDone done) {
+  net::PeerLink& link = *nodes_.at(node);
+  if (context.empty()) return link.call(static_cast<uint8_t>(type), body, std::move(done));
+  std::string whole;
+  Encoder encoder(whole);
+  encoder.bytes(context);
+  encoder.u8(static_cast<uint8_t>(type));
+  encoder.raw(body);
+  link.call(static_cast<uint8_t>(net::WireMessage::kWithContext), whole, std::move(done));
 }
 
 void Client::attempt_waiting() {
@@ -168,6 +208,10 @@ void Client::on_answer(uint64_t number, GroupId group, const std::string& node, 
   if (failure.ok() && writes && written.status.ok() && written.results.size() != std::get<Write>(open.what).commands) {
     failure = Status(ErrorCode::kCorruption, "the number of results differs from the number of commands");
   }
+  if (failure.ok() && !writes && seen.view().status.ok() && seen.view().items.size() != 1 &&
+      std::get<Read>(open.what).read.single_key()) {
+    failure = Status(ErrorCode::kCorruption, "the number of items differs from the number of keys");
+  }
   if (answer.ok() && !failure.ok()) {
     failure = Status(ErrorCode::kOutcomeUnknown, "the answer is malformed: " + failure.message());
   } else if (answer.ok()) {
@@ -178,8 +222,14 @@ void Client::on_answer(uint64_t number, GroupId group, const std::string& node, 
     failure = Status(ErrorCode::kUnavailable, failure.message());
   }
   const ErrorCode code = failure.code();
-  // The user was changed since this client has logged in.
-  if (code == ErrorCode::kUnauthenticated && logged_in_.contains(node)) log_in(node);
+  // The user was changed since he has logged in, or the node has forgotten his login.
+  if (code == ErrorCode::kUnauthenticated) {
+    if (open.login == nullptr) {
+      if (logged_in_.contains(node)) log_in(node);
+    } else if (!open.login->is_anonymous() && !std::exchange(open.has_logged_in_again, true)) {
+      return attempt_after_login(number, node);
+    }
+  }
   const bool repeatable = !writes || std::get<Write>(open.what).in_session;
   const bool again = worth_another_try(code) || (code == ErrorCode::kOutcomeUnknown && repeatable);
   if (group != kNoGroup) {
@@ -193,11 +243,8 @@ void Client::on_answer(uint64_t number, GroupId group, const std::string& node, 
     if (code == ErrorCode::kOutcomeUnknown && writes) open.may_have_happened = true;
     return try_again(number, open, std::move(failure));
   }
-  if (!failure.ok() && open.may_have_happened) {
-    // This attempt was refused, but an earlier one may have taken effect.
-    failure = Status(ErrorCode::kOutcomeUnknown,
-                     "an earlier attempt may have taken effect; the last one failed: " + failure.message());
-  }
+  if (!failure.ok() && open.may_have_happened) failure = after_unknown_attempt(failure);
+  open_bytes_ -= open.bytes().size();
   Open done = std::move(open);
   open_.erase(found);
   loop_.cancel(done.deadline);
@@ -223,13 +270,15 @@ void Client::out_of_time(uint64_t number) {
   if (writes && (open.is_out || open.may_have_happened)) {
     return finish(number, Status(ErrorCode::kOutcomeUnknown, "no answer came in time; the write may have happened"));
   }
-  finish(number, open.refused.ok() ? Status(ErrorCode::kUnavailable, "no answer came in time") : open.refused);
+  const bool has_reason = !open.refused.ok() && !is_indeterminate(open.refused.code());  // a read has no outcome
+  finish(number, !has_reason ? Status(ErrorCode::kUnavailable, "no answer came in time") : open.refused);
 }
 
 void Client::finish(uint64_t number, Status why) {
   auto node = open_.extract(number);
   if (node.empty()) return;
   Open& open = node.mapped();
+  open_bytes_ -= open.bytes().size();
   loop_.cancel(open.deadline);
   loop_.cancel(open.retry);
   std::visit(Overloaded{[&](Write& write) { write.done({.status = std::move(why)}); },
@@ -240,7 +289,8 @@ void Client::finish(uint64_t number, Status why) {
 // --- Nodes -----------------------------------------------------------------------------------------------------------
 
 const std::string* Client::choose(GroupId group) {
-  const NodeId wanted = group == kNoGroup ? kNobody : leader_cache_.choose(config_->group(group), kNobody, rng_);
+  const NodeId wanted =
+      group == kControlGroup ? controller_ : leader_cache_.choose(config_->group(group), kNobody, rng_);
   const ctrl::Node* const known = wanted == kNobody ? nullptr : config_->node(wanted);
   const std::string_view door = known == nullptr ? std::string_view() : known->record.address(api::protocol::kWire);
   if (!door.empty()) {
@@ -259,12 +309,26 @@ const std::string* Client::choose(GroupId group) {
   return up[rng_.below(up.size())];
 }
 
+void Client::set_endpoints(std::vector<env::Address> endpoints) {
+  options_.endpoints = std::move(endpoints);
+  for (const env::Address& endpoint : options_.endpoints) dial(endpoint);
+  forget_strangers();
+}
+
+bool Client::is_connected() const {
+  return std::any_of(nodes_.begin(), nodes_.end(),
+                     [&](const auto& each) { return is_ready(each.first, *each.second); });
+}
+
 void Client::dial(const env::Address& address) {
   const auto [found, is_new] = nodes_.try_emplace(address.to_string());
   if (!is_new) return;
   const std::string& at = found->first;
   net::PeerLinkEvents events;
-  events.up = [this, &at] { options_.password.empty() ? connected(at) : log_in(at); };
+  events.up = [this, &at] {
+    ++connections_[at];
+    options_.password.empty() ? connected(at) : log_in(at);
+  };
   events.down = [this, &at](bool) { logged_in_.erase(at); };
   events.refused = [this](const Status& reason) {
     log::warn("{}", reason.to_string());
@@ -277,36 +341,6 @@ void Client::dial(const env::Address& address) {
                            .ping_interval = kPingInterval,
                            .silence_max = kSilenceMax},
       rng_.fork(), std::move(events));
-}
-
-void Client::log_in(const std::string& node) {
-  logged_in_.erase(node);
-  const std::string_view user = options_.user.empty() ? api::kDefaultUser : std::string_view(options_.user);
-  nodes_.at(node)->call(static_cast<uint8_t>(net::WireMessage::kLogin),
-                        write_fields(net::LoginRequest{.user = user, .secret = options_.password}),
-                        [this, alive = alive_, node](const Result<std::string_view>& answer) {
-                          if (!*alive || !answer.ok()) return;  // the next connection logs in again
-                          const Result<net::WireAnswer> words = net::decode_wire_answer(*answer);
-                          const Result<net::LoginAnswer> login =
-                              words.ok() ? read_fields<net::LoginAnswer>(words->body, "the answer to a login")
-                                         : words.status();
-                          if (login.ok() && login->code == 0) {
-                            refusal_ = {};
-                            logged_in_.insert(node);
-                            return connected(node);
-                          }
-                          // The password may be wrong for a moment only, while it is being changed.
-                          const bool is_known = login.ok() && login->code <= static_cast<uint8_t>(kLastErrorCode);
-                          refusal_ = is_known ? Status(static_cast<ErrorCode>(login->code), login->message)
-                                              : Status(ErrorCode::kUnsupported, "the node does not know logins");
-                          log::warn("{}: the login was refused: {}", node, refusal_.message());
-                          loop_.call_after(kLoginPause, [this, alive, node] {
-                            if (!*alive) return;
-                            const auto found = nodes_.find(node);
-                            if (found != nodes_.end() && found->second->up() && !logged_in_.contains(node))
-                              log_in(node);
-                          });
-                        });
 }
 
 void Client::connected(const std::string& node) {

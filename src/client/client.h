@@ -25,6 +25,7 @@
 #include "api/read_codec.h"
 #include "api/request_codec.h"
 #include "base/rng.h"
+#include "client/identity.h"
 #include "client/leader_cache.h"
 #include "client/routing_map.h"
 #include "client/split.h"
@@ -47,11 +48,11 @@ struct ClientOptions {
   Micros request_timeout = Millis(10'000);
   // Further requests are refused with kOverloaded.
   size_t requests_max = 100'000;
+  size_t request_bytes_max = 1_GiB;  // of all requests together
 };
 
 class Client final : public api::KvService {
  public:
-  // REQUIRES: endpoints is not empty.
   Client(env::Loop& loop, env::Network& network, ClientOptions options, Rng rng);
   // Open requests are never answered.
   ~Client() override;
@@ -61,10 +62,20 @@ class Client final : public api::KvService {
   void write(const api::WriteRequest& request, api::WriteDone done) override {
     write(request, new_deadline(), std::move(done));
   }
-  void read(const api::ReadRequest& request, api::ReadDone done) override;
+  void read(const api::ReadRequest& request, api::ReadDone done) override { read(request, nullptr, std::move(done)); }
   // The same with another deadline, for a write that is a part of a longer task.
-  void write(const api::WriteRequest& request, MonoTime deadline, api::WriteDone done);
+  void write(const api::WriteRequest& request, MonoTime deadline, api::WriteDone done) {
+    write(request, nullptr, deadline, std::move(done));
+  }
   MonoTime new_deadline() const { return loop_.now() + options_.request_timeout; }
+
+  // The same on behalf of another user. Null: the user of the options. A client that acts for others must name a login
+  // in all of its requests, because nodes take a request without one for that of the newest login.
+  void write(const api::WriteRequest& request, IdentityPtr login, MonoTime deadline, api::WriteDone done);
+  void read(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done);
+  // Asks one node who the user is, and what he may do now. The answer may come inside the call. kUnauthenticated: the
+  // node does not accept him.
+  void identify(const IdentityPtr& login, LoginDone done);
 
   // Follows the change feed of a keyspace from all of its groups (client/feed_reader.h): after a version, or from now
   // on, and only keys that begin with `prefix`. Begins the feed if the keyspace has none. The stream must not outlive
@@ -78,6 +89,14 @@ class Client final : public api::KvService {
   ConfigNum config_num() const { return config_->num; }
   // The group that can serve the whole request, by the newest map; kNoGroup if there is none.
   GroupId group_of(const api::WriteRequest& request) const { return single_group(routes_, request); }
+  GroupId group_of(const api::ReadRequest& request) const;
+  // The newest map. Do not keep the references: any answer of a node may replace it.
+  const ctrl::Config& config() const { return *config_; }
+  const RoutingMap& routes() const { return routes_; }
+  // Replaces the endpoints of the options, and connects to all of them. Not for callbacks of this client.
+  void set_endpoints(std::vector<env::Address> endpoints);
+  // Whether some node takes requests now.
+  bool is_connected() const;
   // Why a node refused the last connection or login that was refused; OK: none was.
   const Status& refusal() const { return refusal_; }
   // Runs the task once, as soon as there is a map.
@@ -98,15 +117,26 @@ class Client final : public api::KvService {
   // A request that has not been answered yet.
   struct Open {
     std::variant<Write, Read> what;
-    env::TimerId deadline;
-    env::TimerId retry;
+    IdentityPtr login;    // may be null
+    std::string context;  // an encoded net::WireContext, or empty
+    env::TimerId deadline = {};
+    env::TimerId retry = {};
     uint32_t attempts = 0;
     bool is_out = false;             // sent to a node, not answered yet
     bool may_have_happened = false;  // an earlier attempt had an unknown outcome
-    Status refused;                  // why the last attempt failed
+    bool has_logged_in_again = false;
+    Status refused = {};  // why the last attempt failed
+
+    const std::string& bytes() const {
+      return std::visit([](const auto& each) -> const std::string& { return each.bytes; }, what);
+    }
   };
-  void begin(std::variant<Write, Read> what, Status status, MonoTime deadline);
+  std::string context_of(api::KeyspaceRef keyspace, const TraceContext* trace) const;
+  void begin(Open request, Status status, MonoTime deadline);
   void attempt(uint64_t number);
+  void attempt_after_login(uint64_t number, const std::string& node);
+  void call(const std::string& node, net::WireMessage type, std::string_view context, std::string_view body,
+            net::CallDone done);
   void attempt_waiting();
   void on_answer(uint64_t number, GroupId group, const std::string& node, Result<std::string_view> answer);
   void try_again(uint64_t number, Open& open, Status why);
@@ -120,6 +150,9 @@ class Client final : public api::KvService {
   void dial(const env::Address& address);
   void connected(const std::string& node);
   void log_in(const std::string& node);
+  void log_in(const IdentityPtr& login, const std::string& node, LoginDone done);
+  // The number of the login on the present connection to the node; nullopt: it has none yet.
+  std::optional<uint64_t> number_of(const Identity& login, const std::string& node) const;
   // Whether requests may be sent to the node.
   bool is_ready(const std::string& node, const net::PeerLink& link) const {
     return link.up() && (options_.password.empty() || logged_in_.contains(node));
@@ -131,18 +164,21 @@ class Client final : public api::KvService {
 
   env::Loop& loop_;
   env::Network& network_;
-  const ClientOptions options_;
+  ClientOptions options_;
   Rng rng_;
   std::map<std::string, std::unique_ptr<net::PeerLink>, std::less<>> nodes_;  // by address
   std::shared_ptr<const ctrl::Config> config_ = std::make_shared<const ctrl::Config>();
   RoutingMap routes_;
   LeaderCache leader_cache_;
+  NodeId controller_;  // the leader of group 0, as the last answer about a user has named it
   bool asking_map_ = false;
   ConfigNum looked_at_;  // the newest configuration that was received, whether or not it could be read
   env::Task on_first_map_;
   Status refusal_;
-  std::set<std::string> logged_in_;  // addresses of nodes
+  std::set<std::string> logged_in_;              // addresses of nodes
+  std::map<std::string, uint64_t> connections_;  // how many there have been, by the address of the node
   std::map<uint64_t, Open> open_;
+  size_t open_bytes_ = 0;
   uint64_t next_number_ = 1;
   api::DecodedRequest decoded_;
   std::vector<std::string_view> keys_;

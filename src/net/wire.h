@@ -23,6 +23,16 @@ enum class WireMessage : uint8_t {
   // As kWrite and kRead, with the number of a login before the request (varint; 0: the default user).
   kWriteAs = 68,
   kReadAs = 69,
+  kRules = 70,        // the number of a login (varint) -> LoginAnswer, as the user is now
+  kWithContext = 71,  // a WireContext with its length, then the type (1) and the body of another call -> its answer
+};
+
+// The circumstances of a call that a gateway passes on. Each part may be empty.
+struct WireContext {
+  std::string_view traceparent = {};
+  std::string_view keyspace = {};  // the name of the request's keyspace, for rules such as +select|name
+  std::string_view client = {};    // HOST:PORT from which a login came to the gateway
+  static void fields(auto& self, auto& io) { io(self.traceparent, self.keyspace, self.client); }
 };
 
 struct LoginRequest {

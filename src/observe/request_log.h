@@ -27,7 +27,7 @@ class RequestLog final : public api::RequestLog {
   size_t slow_count_max() const override;
   void set_slow_count_max(size_t count) override;
 
-  const Tracer* tracer() const { return tracer_.get(); }
+  Tracer* tracer() const { return tracer_.get(); }
 
  private:
   const std::unique_ptr<Tracer> tracer_;

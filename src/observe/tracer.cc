@@ -98,12 +98,12 @@ void Tracer::add(const api::FinishedRequest& request) {
                             json::array attributes) {
     json::object span{{"traceId", trace},
                       {"spanId", span_text(id)},
-                      {"parentSpanId", span_text(parent)},
                       {"name", name},
                       {"kind", kind},
                       {"startTimeUnixNano", nanos(from)},
                       {"endTimeUnixNano", nanos(to)},
                       {"attributes", std::move(attributes)}};
+    if (parent != 0) span["parentSpanId"] = span_text(parent);
     if (kind == kServerSpan && request.outcome != ErrorCode::kOk) {
       span["status"] = {{"code", kErrorStatus}, {"message", to_string(request.outcome)}};
     }
@@ -135,6 +135,11 @@ void Tracer::add(const api::FinishedRequest& request) {
   });
 }
 
+void Tracer::flush(env::Task done) {
+  flushed_ = std::move(done);
+  send();
+}
+
 void Tracer::send_later() {
   loop_.call_after(kBatchTime, [this, alive = alive_] {
     if (*alive) send();
@@ -150,8 +155,11 @@ void Tracer::send() {
       waiting_.pop_front();
     }
   }
-  if (batch_.empty()) return;
-  const json::array about = {text_attribute("service.name", "fluxkv"),
+  if (batch_.empty()) {
+    if (flushed_) std::exchange(flushed_, nullptr)();
+    return;
+  }
+  const json::array about = {text_attribute("service.name", options_.service),
                              text_attribute("service.instance.id", options_.node)};
   std::string body = fmt::format(R"({{"resourceSpans":[{{"resource":{{"attributes":{}}},)"
                                  R"("scopeSpans":[{{"scope":{{"name":"fluxkv"}},"spans":[{}]}}]}}]}})",
@@ -167,7 +175,7 @@ void Tracer::send() {
 void Tracer::finish(bool sent, bool again) {
   // The caller may be a member of `sending_`.
   loop_.post([alive = alive_, former = std::shared_ptr<Sending>(std::move(sending_))] {});
-  const bool gives_up = !sent && (!again || ++attempts_ == kAttemptsMax);
+  const bool gives_up = !sent && (!again || flushed_ || ++attempts_ == kAttemptsMax);
   if (gives_up) {
     dropped_.fetch_add(batch_.size(), std::memory_order_relaxed);
     log::warn("the collector {} did not take {} spans -> dropped", options_.collector.to_string(), batch_.size());

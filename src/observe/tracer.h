@@ -21,6 +21,7 @@ struct TracerOptions {
   env::Address collector;
   std::string path = "/v1/traces";
   std::string node;  // the name of this node
+  std::string service = "fluxkv";
 };
 
 // Reads "http://HOST[:PORT][/PATH]". Without a port it is 4318. kInvalidArgument says what is allowed.
@@ -34,6 +35,8 @@ class Tracer {
 
   // Adds the span of a request, and one for each of its stages. Thread-safe.
   void add(const api::FinishedRequest& request);
+  // Sends the waiting spans now. Runs `done` when none is left, or the collector has failed. Call it on the loop.
+  void flush(env::Task done);
   uint64_t dropped() const { return dropped_.load(std::memory_order_relaxed); }
 
  private:
@@ -52,6 +55,7 @@ class Tracer {
   std::atomic<uint64_t> dropped_ = 0;
   // Only the loop uses these.
   std::vector<std::string> batch_;  // on its way
+  env::Task flushed_;
   int attempts_ = 0;
   std::unique_ptr<Sending> sending_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);

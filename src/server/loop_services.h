@@ -10,6 +10,7 @@
 #include "api/request_log.h"
 #include "env/loop.h"
 #include "server/access/access.h"
+#include "server/proxy.h"
 
 namespace flux::server {
 
@@ -25,6 +26,8 @@ struct LoopServices {
   api::FeedService* feeds = nullptr;  // belongs to the loop; null: nobody can watch changes
   // The settings that the node was started with. May be null.
   const std::map<std::string, std::string>* settings = nullptr;
+  // Set in a gateway, instead of `access`. Requests then use the services of their caller.
+  Proxy* proxy = nullptr;
 };
 
 }  // namespace flux::server

@@ -13,11 +13,14 @@ class RequestTimer {
  public:
   // `traceparent`: the header of that name, or empty.
   void begin(const LoopServices& services, std::string_view traceparent);
+  // Makes the request the first one of a new trace.
+  void begin_trace();
 
   // The place in the trace of what the request causes.
   std::optional<TraceContext> context() const {
-    return parent_ ? std::optional(TraceContext{.trace = parent_->trace, .span = span_}) : std::nullopt;
+    return span_ != 0 ? TraceContext{.trace = parent_->trace, .span = span_} : parent_;
   }
+  MonoTime began() const { return began_; }
   void set_stages(const api::Stages& stages) { stages_ = stages; }
 
   // `describe` returns an api::FinishedRequest without times. It is only called if somebody wants to know.

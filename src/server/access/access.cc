@@ -18,8 +18,6 @@ namespace flux::server::access {
 namespace {
 
 constexpr size_t kHashesMax = 32;
-// Longer credentials belong to nobody. Strangers could make logins that wait fill the memory with them.
-constexpr size_t kCredentialBytesMax = 4_KiB;
 constexpr size_t kKnownLoginsMax = 10'000;
 constexpr size_t kRefusalsMax = 128;
 constexpr size_t kObjectBytesMax = 256;
@@ -28,8 +26,6 @@ constexpr int kAuditLinesPerSecond = 10;
 // Another node may have changed a user, and this one may not know it yet.
 constexpr Micros kChangeTimeout = Millis(5'000);
 constexpr Micros kChangePause = Millis(20);
-
-Status wrong_secret() { return {ErrorCode::kUnauthenticated, "invalid username-password pair or user is disabled."}; }
 
 }  // namespace
 
@@ -72,7 +68,7 @@ std::string Access::fingerprint(const Login& login) const {
 }
 
 void Access::log_in(env::Loop& loop, Credentials credentials, Client client, std::string_view way, LoggedIn done) {
-  if (credentials.user.size() + credentials.secret.size() > kCredentialBytesMax) return done(wrong_secret());
+  if (credentials.is_too_long()) return done(wrong_secret());
   auto login = std::make_shared<Login>(Login{.loop = &loop,
                                              .credentials = std::move(credentials),
                                              .client = std::move(client),

@@ -8,9 +8,10 @@
 
 namespace flux::server::access {
 
-Principal::Principal(env::Loop& loop, Access* access, std::string address, std::string_view door)
-    : loop_(&loop), access_(access), address_(std::move(address)), door_(door) {
+Principal::Principal(env::Loop& loop, Access* access, std::string address, std::string_view door, Proxy* proxy)
+    : loop_(&loop), access_(access), proxy_(proxy), address_(std::move(address)), door_(door) {
   access_ != nullptr ? refresh() : static_cast<void>(account_ = open_account());
+  if (proxy_ != nullptr) caller_ = proxy_->anonymous();
 }
 
 void Principal::refresh() {
@@ -47,30 +48,45 @@ void Principal::reset() {
   name_ = api::kDefaultUser;
   proof_ = Proof::kNone;
   header_.clear();
+  if (proxy_ != nullptr) caller_ = proxy_->anonymous();
   if (access_ != nullptr) refresh();
 }
 
 void Principal::log_in(std::string_view header, Done done) {
-  if (access_ == nullptr) return done({});
+  if (!has_users()) return done({});
   if (header.empty()) {
     if (proof_ == Proof::kLogin) reset();
     return done({});
   }
   // The client compares only with what he has sent himself, so the time tells him nothing.
-  const uint64_t seen = access_->version();
-  if (header == header_ && header_seen_ == seen) return done({});
+  const uint64_t seen = access_ != nullptr ? access_->version() : 0;
+  if (header == header_ && header_seen_ == seen && account() != nullptr) return done({});
   reset();
   Result<Credentials> credentials = parse_authorization(header);
   if (!credentials.ok()) return done(Status(ErrorCode::kUnauthenticated, credentials.status().message()));
-  access_->log_in(
-      *loop_, std::move(credentials).value(), client(), door_,
-      [this, seen, header = std::string(header), done = std::move(done)](const Result<AccountPtr>& account) mutable {
-        if (!account.ok()) return done(account.status());
-        become(*account);
-        header_ = std::move(header);
-        header_seen_ = seen;
-        done({});
-      });
+  log_in(std::move(credentials).value(), client(), door_,
+         [this, seen, header = std::string(header), done = std::move(done)](Status status) mutable {
+           if (status.ok()) header_ = std::move(header), header_seen_ = seen;
+           done(std::move(status));
+         });
+}
+
+void Principal::log_in(Credentials credentials, Client client, std::string_view way, Done done) {
+  if (proxy_ != nullptr) {
+    return proxy_->log_in(std::move(credentials), address_,
+                          [this, done = std::move(done)](const Result<CallerPtr>& caller) mutable {
+                            if (caller.ok()) {
+                              caller_ = *caller;
+                              become(caller_->account());
+                            }
+                            done(caller.status());
+                          });
+  }
+  access_->log_in(*loop_, std::move(credentials), std::move(client), way,
+                  [this, done = std::move(done)](const Result<AccountPtr>& account) mutable {
+                    if (account.ok()) become(*account);
+                    done(account.status());
+                  });
 }
 
 Status Principal::check(const acl::Use& use) {
@@ -80,11 +96,13 @@ Status Principal::check(const acl::Use& use) {
   if (decision.ok()) return {};
   const std::string_view command = acl::commands()[use.command].name;
   const bool is_key = decision.verdict == acl::Verdict::kDeniedKey;
-  access_->note_refusal({.reason = is_key ? Refusal::Reason::kKey : Refusal::Reason::kCommand,
-                         .object = std::string(is_key ? use.keys[decision.place] : command),
-                         .user = name_,
-                         .client = details(),
-                         .when = loop_->now()});
+  if (access_ != nullptr) {
+    access_->note_refusal({.reason = is_key ? Refusal::Reason::kKey : Refusal::Reason::kCommand,
+                           .object = std::string(is_key ? use.keys[decision.place] : command),
+                           .user = name_,
+                           .client = details(),
+                           .when = loop_->now()});
+  }
   if (proof_ == Proof::kNone) return {ErrorCode::kUnauthenticated, "log in first: this needs more rights"};
   return {ErrorCode::kPermissionDenied,
           is_key ? fmt::format("the user '{}' may not use this key with '{}'", api::key_text(name_), command)

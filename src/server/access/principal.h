@@ -9,20 +9,24 @@
 #include <string_view>
 
 #include "server/access/access.h"
+#include "server/proxy.h"
 
 namespace flux::server::access {
 
 class Principal {
  public:
   // `access` null: there are no users, and everybody may do everything. `address`: HOST:PORT of the client. `door`: the
-  // protocol, for the records.
-  Principal(env::Loop& loop, Access* access, std::string address, std::string_view door);
+  // protocol, for the records. With a `proxy` the users are those that it has logged in at the cluster.
+  Principal(env::Loop& loop, Access* access, std::string address, std::string_view door, Proxy* proxy = nullptr);
 
   // The user; null if the client must log in (again).
   const AccountPtr& account() {
-    if (access_ != nullptr && access_->version() != seen_) refresh();
+    if (access_ == nullptr) return caller_ != nullptr ? caller_->account() : account_;
+    if (access_->version() != seen_) refresh();
     return account_;
   }
+  // Null unless there is a proxy.
+  Caller* caller() const { return caller_.get(); }
   // The name of the user, also if he exists no longer.
   const std::string& name() const { return name_; }
   const std::string& address() const { return address_; }
@@ -41,6 +45,9 @@ class Principal {
   // the call, and this object must exist until then. The same header once more costs nothing, until users change.
   using Done = absl::AnyInvocable<void(Status)>;
   void log_in(std::string_view header, Done done);
+  // The same with credentials, as Access::log_in(). After an error the client stays who he was. REQUIRES: has_users().
+  void log_in(Credentials credentials, Client client, std::string_view way, Done done);
+  bool has_users() const { return access_ != nullptr || proxy_ != nullptr; }
 
   // Whether the user may do it: kUnauthenticated if he must log in for it, kPermissionDenied if that would not help.
   Status check(const acl::Use& use);
@@ -61,6 +68,8 @@ class Principal {
 
   env::Loop* loop_;
   Access* access_;
+  Proxy* proxy_;
+  CallerPtr caller_;
   std::string address_;
   std::string_view door_;
   std::string name_{api::kDefaultUser};

@@ -78,6 +78,19 @@ std::string UserTable::public_rules(const Account& account) const {
   return text;
 }
 
+AccountPtr account_from_public_rules(const std::string& name, const std::string& text) {
+  size_t end = text.find('\n');
+  const std::shared_ptr<const ParsedRules> own = parse(name, text.substr(0, end));
+  std::vector<std::shared_ptr<const acl::Grants>> roles;
+  while (end != std::string::npos) {
+    const size_t start = end + 1;
+    end = text.find('\n', start);
+    roles.push_back(grants_of(parse(name, text.substr(start, end - start))));
+  }
+  return std::make_shared<const Account>(
+      Account{.text = text, .created = 0, .parsed = own, .user = acl::User(name, grants_of(own), std::move(roles))});
+}
+
 const AccountPtr& open_account() {
   static const AccountPtr kOpen =
       UserTable::make({.records = {{std::string(api::kDefaultUser), {.rules = std::string(api::kOpenRules)}}}}, nullptr)

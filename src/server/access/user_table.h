@@ -50,6 +50,9 @@ class UserTable {
   std::map<std::string, AccountPtr, std::less<>> tokens_;
 };
 
+// Makes an account from the text of UserTable::public_rules().
+AccountPtr account_from_public_rules(const std::string& name, const std::string& text);
+
 // The user of those who have not logged in, where no user can be known: he may do everything.
 const AccountPtr& open_account();
 

@@ -163,7 +163,7 @@ class ClusterRoutesTest : public ::testing::Test {
     request.method = method;
     request.body = body;
     Response out;
-    route(request, {.loop = &loop, .kv = nullptr, .admin = &admin}, nullptr,
+    route(node_operations(), request, {.loop = &loop, .kv = nullptr, .admin = &admin}, nullptr,
           [&](Response response) { out = std::move(response); });
     loop.settle();
     return out;

@@ -31,6 +31,9 @@ constexpr size_t kBodyStepBytes = 64 * 1024;
 // could be lost with it (RFC 9112, section 9.6).
 constexpr Micros kLingerTime = Millis(2'000);
 
+// While the door finishes, a request may already be on its way on a connection that seems idle.
+constexpr Micros kLastRequestTime = Millis(1'000);
+
 // A client that has not read this much of its answers gets no more. While all clients of the node have too much
 // together, the limit is ByteShare::kSmallBytes.
 constexpr size_t kUnsentBytesMax = 1024 * 1024;
@@ -39,6 +42,13 @@ bool is_request_id(std::string_view text) {
   constexpr size_t kBytesMax = 128;
   return !text.empty() && text.size() <= kBytesMax &&
          std::all_of(text.begin(), text.end(), [](char c) { return c > ' ' && c <= '~'; });
+}
+
+// The fields of draft-ietf-httpapi-ratelimit-headers-11.
+void append_quota(std::string& out, const Quota& quota) {
+  const auto seconds = [](Micros time) { return std::chrono::ceil<std::chrono::seconds>(time).count(); };
+  fmt::format_to(std::back_inserter(out), "RateLimit-Policy: \"user\";q={};w={}\r\nRateLimit: \"user\";r={};t={}\r\n",
+                 quota.burst, seconds(quota.window), quota.remaining, seconds(quota.wait));
 }
 
 constexpr const char* kTooMuchUnderWay = "the clients of this node have too many bytes under way";
@@ -53,11 +63,20 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
         stream_(std::move(stream)),
         on_closed_(std::move(on_closed)),
         waiting_bytes_(options.waiting_bytes),
-        principal_(loop_, services.access, stream_->peer_address(), "http") {}
+        principal_(loop_, services.access, stream_->peer_address(), "http", services.proxy) {}
 
   void start() {
-    begin_request();
+    begin_request(kRequestTimeout);
     stream_->set_handler(this);
+  }
+
+  // See Door::finish().
+  void wind_down() {
+    is_winding_down_ = true;
+    if (next_piece_ && is_watch()) return abort_body();
+    loop_.call_after(kLastRequestTime, [self = shared_from_this()] {
+      if (!self->has_header_) self->close();
+    });
   }
 
   size_t on_data(env::Stream&, std::string_view data) override {
@@ -92,6 +111,10 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
   }
 
  private:
+  bool is_watch() const { return operation_ != nullptr && operation_->answer_type == "text/event-stream"; }
+  // Whether the present request counts for the limits and traces of a gateway.
+  bool is_proxied() const { return services_.proxy != nullptr && (operation_ == nullptr || !operation_->is_probe); }
+
   // Returns how much of the input belongs to the present request.
   size_t take(std::string_view data) {
     size_t consumed = 0;
@@ -126,6 +149,9 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     if (!has_header_) return;
     timer_.set_stages(response.stages);
     timer_.end(services_, [&] { return describe(response); });
+    if (services_.proxy == nullptr) return;
+    const std::string_view route = operation_ != nullptr ? std::string_view(operation_->path) : "other";
+    services_.proxy->answered(route, response.status, loop_.precise_now() - timer_.began());
   }
 
   // For the log of slow requests. Views are valid until the next request begins.
@@ -138,7 +164,9 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
             .outcome = response.error ? response.error->code() : ErrorCode::kOk};
   }
 
-  void begin_request() {
+  void begin_request(Micros timeout) {
+    operation_ = nullptr;
+    quota_ = {};
     request_id_.clear();
     head_ = false;
     has_header_ = false;
@@ -146,16 +174,16 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     parser_->eager(false);  // stop after the header
     parser_->header_limit(kHeaderBytesMax);
     parser_->body_limit(api::kValueBytesMax);
-    watch_progress();
+    watch_progress(timeout);
   }
 
   size_t body_bytes() const { return parser_ ? parser_->get().body().size() : 0; }
   void count_waiting_bytes() { waiting_bytes_.set(stream_->unsent_bytes() + body_bytes()); }
 
   // Ends the connection if neither a body nor an answer moves.
-  void watch_progress() {
+  void watch_progress(Micros timeout = kRequestTimeout) {
     loop_.cancel(timeout_);
-    timeout_ = loop_.call_after(kRequestTimeout, [this, unsent = stream_->unsent_bytes(), body = body_bytes()] {
+    timeout_ = loop_.call_after(timeout, [this, unsent = stream_->unsent_bytes(), body = body_bytes()] {
       const bool answer_moves = unsent > ByteShare::kSmallBytes && stream_->unsent_bytes() < unsent;
       const bool moves = answer_moves || body_bytes() >= body + kBodyStepBytes;
       moves ? watch_progress() : closing_ ? on_closed(*stream_, Status()) : close();
@@ -173,18 +201,22 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
       return std::string_view(value.data(), value.size());
     };
     timer_.begin(services_, header_text("traceparent"));
-    request_.trace = timer_.context();
     if (const std::string_view id = header_text("X-Request-Id"); is_request_id(id)) request_id_ = id;
     // Beast 1.81 fails an assertion, which ends the process, if the last chunk arrives in pieces: "0\r\n", then "\r".
     if (header.count(beast::field::transfer_encoding) > 0) {
       return reject(411, "bodies with a Transfer-Encoding are not supported; send a Content-Length"), false;
     }
-    const uint64_t bytes = parser_->content_length().value_or(0);
-    const std::string_view target(header.target().data(), header.target().size());
-    if (const size_t most = body_bytes_max(method, target); bytes > most) {
+    refusal_ = parse_target({header.target().data(), header.target().size()}, request_);
+    operation_ = find_operation(*options_.operations, request_);
+    const size_t most = operation_ != nullptr ? operation_->body_bytes_max : kBodyBytesMax;
+    if (parser_->content_length().value_or(0) > most) {
       return reject(413, fmt::format("the body is larger than {} bytes", most)), false;
     }
-    refusal_ = parse_target(target, request_);
+    if (is_proxied() && services_.proxy->begins_trace() && !is_traceparent(header_text("traceparent"))) {
+      timer_.begin_trace();
+    }
+    request_.trace = timer_.context();
+    if (is_proxied() && !services_.proxy->admit().is_granted) return judge(too_many_requests()), !closing_;
     if (header.count(beast::field::authorization) > 1) return reject(400, "there are several authorizations"), false;
     const auto authorization = header[beast::field::authorization];
     is_judged_ = false;
@@ -203,7 +235,11 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     is_judged_ = true;
     const bool waited = std::exchange(logging_in_, false);
     if (closing_) return;
-    if (refusal_.ok()) refusal_ = login.ok() ? check_rights(request_, principal_) : login;
+    if (refusal_.ok()) refusal_ = login;
+    if (refusal_.ok() && is_proxied()) quota_ = principal_.caller()->admit();
+    if (refusal_.ok()) {
+      refusal_ = quota_.is_granted ? check_rights(operation_, request_, principal_) : too_many_requests();
+    }
     if (!refusal_.ok() && !parser_->is_done()) {
       if (waited) stream_->resume_reading();
       return reject(error_response(refusal_));
@@ -233,7 +269,8 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     answering_ = true;
     stream_->pause_reading();
     if (!refusal_.ok()) return send(error_response(refusal_));
-    route(request, services_, options_.extra_metrics,
+    const Caller* const caller = principal_.caller();
+    route(*options_.operations, request, caller != nullptr ? caller->services() : services_, options_.extra_metrics,
           [self = shared_from_this()](Response response) { self->send(std::move(response)); });
     request_.body = {};
   }
@@ -260,6 +297,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
       response.body = error_body(*response.error, request_id_);
     }
     note_end(response);
+    if (is_winding_down_) keep_alive_ = false;
     const auto reason = beast::obsolete_reason(static_cast<beast::status>(response.status));
     std::string& out = stream_->outbox();
     fmt::format_to(std::back_inserter(out), "HTTP/1.1 {} {}\r\nServer: fluxkv\r\n", response.status,
@@ -267,6 +305,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     for (const auto& [name, value] : response.headers) {
       fmt::format_to(std::back_inserter(out), "{}: {}\r\n", name, value);
     }
+    if (quota_.burst != 0) append_quota(out, quota_);
     // These two never have a body (RFC 9110, section 6.4.1).
     if (response.more) {
       fmt::format_to(std::back_inserter(out), "Content-Type: {}\r\n", response.content_type);
@@ -295,7 +334,8 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
   // Sends a piece of a body that comes in several. REQUIRES: it is not empty.
   void take_piece(std::string_view piece) {
     // A body may last for days. The user may have lost his rights meanwhile.
-    if (!check_rights(request_, principal_).ok()) return abort_body();
+    if (!check_rights(operation_, request_, principal_).ok()) return abort_body();
+    if (is_winding_down_ && is_watch()) return abort_body();
     // The client can ask again from where it was.
     if (piece.size() > ByteShare::kSmallBytes && waiting_bytes_.is_budget_exceeded()) return abort_body();
     std::string& out = stream_->outbox();
@@ -314,9 +354,9 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     close();
   }
 
-  // It may be running, so it is destroyed in another turn.
+  // It may be running, so it is destroyed in another turn. It may use the services of its caller until then.
   void forget_source() {
-    loop_.post([ended = std::exchange(next_piece_, nullptr)]() mutable { ended = nullptr; });
+    loop_.post([caller = principal_, ended = std::exchange(next_piece_, nullptr)]() mutable { ended = nullptr; });
   }
 
   void ask_for_piece() {
@@ -332,8 +372,8 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
   }
 
   void end_answer() {
-    if (!keep_alive_) return close();
-    begin_request();
+    if (!keep_alive_ || is_winding_down_) return close();
+    begin_request(stream_->unsent_bytes() > ByteShare::kSmallBytes ? kRequestTimeout : options_.idle_timeout);
     count_waiting_bytes();
     must_drain_ =
         stream_->unsent_bytes() > (waiting_bytes_.is_budget_exceeded() ? ByteShare::kSmallBytes : kUnsentBytesMax);
@@ -367,8 +407,10 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
   std::optional<beast::request_parser<beast::string_body>> parser_;
   env::TimerId timeout_;
   access::Principal principal_;
-  bool has_header_ = false;  // take_header() was called
-  Request request_;          // the present one
+  bool has_header_ = false;               // take_header() was called
+  Request request_;                       // the present one
+  const Operation* operation_ = nullptr;  // of request_; null: there is none
+  Quota quota_;                           // of its user
   RequestTimer timer_;
   std::string request_id_;   // from the client, or made for an error
   std::string description_;  // see describe()
@@ -382,6 +424,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
   bool head_ = false;
   bool is_http_1_0_ = false;  // then connections end unless both sides say otherwise
   bool lingers_ = false;      // close() waits until the client has stopped sending
+  bool is_winding_down_ = false;
   bool closing_ = false;
 };
 
@@ -401,9 +444,24 @@ class DoorImpl final : public Door {
                             [this](env::Loop& loop, std::unique_ptr<env::Stream> stream) {
                               accept(per_loop_.at(&loop), std::move(stream));
                             }));
+    local_ = listener_->local();
     return {};
   }
-  env::Address local() const override { return listener_->local(); }
+  env::Address local() const override { return local_; }
+  size_t connections() const override { return connections_; }
+
+  void finish(env::Task done) override {
+    listener_.reset();
+    connections_ += per_loop_.size();  // so that none is the last one before all loops have been told
+    on_last_closed_ = std::move(done);
+    finishing_ = true;
+    for (auto& each : per_loop_) {
+      each.first->post([this, &here = each.second] {
+        for (const auto& [id, connection] : here.connections) connection->wind_down();
+        connection_closed();
+      });
+    }
+  }
 
  private:
   struct PerLoop {
@@ -418,13 +476,20 @@ class DoorImpl final : public Door {
     const uint64_t id = here.next_id++;
     auto connection = std::make_shared<Connection>(here.services, options_, std::move(stream), [this, &here, id] {
       here.connections.erase(id);
-      --connections_;
+      connection_closed();
     });
     here.connections.emplace(id, connection);
     connection->start();
   }
 
+  void connection_closed() {
+    if (--connections_ == 0 && finishing_.exchange(false)) on_last_closed_();
+  }
+
   const DoorOptions options_;
+  env::Address local_;
+  env::Task on_last_closed_;  // read once, after finishing_ was set
+  std::atomic<bool> finishing_ = false;
   std::map<env::Loop*, PerLoop> per_loop_;  // does not change after open()
   std::atomic<size_t> connections_ = 0;
   std::unique_ptr<env::Listener> listener_;

@@ -17,6 +17,9 @@ struct DoorOptions {
   // As for the other doors.
   ByteBudget* waiting_bytes = nullptr;
   AddMetrics extra_metrics;  // called for every scrape, on any of the loops
+  const Operations* operations = &node_operations();
+  // How long a connection that was answered may wait with its next request.
+  Micros idle_timeout = Millis(10'000);
 };
 
 class Door {
@@ -25,6 +28,11 @@ class Door {
                                             DoorOptions options);
   virtual ~Door() = default;
   virtual env::Address local() const = 0;
+  // Open now. Any thread.
+  virtual size_t connections() const = 0;
+  // Accepts no more connections, and closes each open one after its next answer, or after a second without a request.
+  // Watches end at once. `done` runs on one of the loops when no connection is left. Call it once, on the first loop.
+  virtual void finish(env::Task done) = 0;
 };
 
 }  // namespace flux::server::http

@@ -59,9 +59,43 @@ Result<api::KeyspaceRef> keyspace_of(const Request& request, const api::AdminSer
   return *found;
 }
 
+// The max-age of Cache-Control (RFC 9111, section 5.2.1.1). Zero if there is none, or it cannot be read.
+Millis age_allowed(const Request& request) {
+  constexpr std::string_view kName = "max-age=";
+  constexpr uint64_t kAgeSecondsMax = UINT32_MAX / 1'000;
+  const auto header = request.headers[boost::beast::http::field::cache_control];
+  const std::string text = lower(std::string_view(header.data(), header.size()));
+  const size_t at = text.find(kName);
+  if (at == std::string::npos || text.find("no-cache") != std::string::npos ||
+      text.find("no-store") != std::string::npos) {
+    return {};
+  }
+  const std::string_view rest = std::string_view(text).substr(at + kName.size());
+  return Millis(std::min(parse_number(rest.substr(0, rest.find_first_of(", "))).value_or(0), kAgeSecondsMax) * 1'000);
+}
+
 Result<ReadLevel> level_of(const Request& request) {
   FLUX_TRY(const std::optional<std::string> level, request.header("Flux-Consistency"));
-  return level ? ReadLevel::parse(*level) : ReadLevel();
+  if (level) return ReadLevel::parse(*level);
+  const Millis age = age_allowed(request);
+  if (age == Millis()) return ReadLevel();
+  return ReadLevel{.consistency = api::Consistency::kBounded, .after = {}, .age_max = age};
+}
+
+// Reads one key. If the request allows it and the key's group is unavailable, reads it again from any replica.
+void read_or_degrade(const Request& request, api::KvService& kv, api::ReadRequest read, api::ReadDone done) {
+  if (request.trace) read.trace = &*request.trace;
+  const Result<std::optional<std::string>> degrade = request.header("Flux-Degrade");
+  if (degrade.ok() && !*degrade) return kv.read(read, std::move(done));
+  if (!degrade.ok() || *degrade != "stale")
+    return done({.status = invalid_argument("Flux-Degrade takes only 'stale'")});
+  kv.read(read, [&kv, key = *request.key, keyspace = read.keyspace,
+                 done = std::move(done)](const api::ReadReply& reply) mutable {
+    if (!api::is_outage(reply.status.code())) return done(reply);
+    const std::string_view keys[] = {key};
+    kv.read({.what = api::GetRequest{.keys = keys}, .keyspace = keyspace, .consistency = api::Consistency::kStale},
+            std::move(done));
+  });
 }
 
 // "client:sequence"
@@ -261,29 +295,32 @@ void get_key(const Request& request, const LoopServices& services, Respond respo
   const std::string_view keys[] = {*request.key};
   api::ReadRequest read{.what = api::GetRequest{.keys = keys}, .keyspace = *keyspace};
   level->set_in(read);
-  services.kv->read(
-      read, [respond = std::move(respond), known = *known, match = *match](const api::ReadReply& reply) mutable {
-        if (!reply.status.ok()) return respond(error_response(reply.status));
-        const api::Item& item = reply.items[0];
-        if (!item.found) return respond(error_response({ErrorCode::kNotFound, "there is no such key"}));
-        Response response{.content_type = "application/octet-stream",
-                          .headers = {{"ETag", tag_of(item.version)},
-                                      {"Flux-Served", served_text(reply)},
-                                      {"Flux-Position", to_text(reply.position)}},
-                          .stages = reply.stages};
-        if (item.deadline) {
-          const uint64_t left = item.deadline->value() - std::min(*item.deadline, reply.clock).value();
-          response.headers.emplace_back("Flux-TTL", fmt::format("{}", left));
-        }
-        const std::string& tag = response.headers[0].second;
-        if (match && *match != "*" && *match != tag) return respond(condition_failed());
-        if (known && (*known == "*" || *known == tag)) {
-          response.status = 304;
-        } else {
-          response.body = item.value;
-        }
-        respond(std::move(response));
-      });
+  read_or_degrade(request, *services.kv, read,
+                  [respond = std::move(respond), known = *known, match = *match](const api::ReadReply& reply) mutable {
+                    if (!reply.status.ok()) return respond(error_response(reply.status));
+                    const api::Item& item = reply.items[0];
+                    if (!item.found) return respond(error_response({ErrorCode::kNotFound, kNoSuchKey}));
+                    Response response{.content_type = "application/octet-stream",
+                                      .headers = {{"ETag", tag_of(item.version)},
+                                                  {"Flux-Served", served_text(reply)},
+                                                  {"Flux-Position", to_text(reply.position)}},
+                                      .stages = reply.stages};
+                    if (reply.served == api::Consistency::kBounded && reply.age) {
+                      response.headers.emplace_back("Age", fmt::format("{}", reply.age->count() / 1'000));
+                    }
+                    if (item.deadline) {
+                      const uint64_t left = item.deadline->value() - std::min(*item.deadline, reply.clock).value();
+                      response.headers.emplace_back("Flux-TTL", fmt::format("{}", left));
+                    }
+                    const std::string& tag = response.headers[0].second;
+                    if (match && *match != "*" && *match != tag) return respond(condition_failed());
+                    if (known && (*known == "*" || *known == tag)) {
+                      response.status = 304;
+                    } else {
+                      response.body = item.value;
+                    }
+                    respond(std::move(response));
+                  });
 }
 
 void put_key(const Request& request, const LoopServices& services, Respond respond) {

@@ -6,6 +6,9 @@
 
 namespace flux::server::http {
 
+// The message with which get_key() answers 404 for a key, and not for its keyspace.
+inline constexpr const char* kNoSuchKey = "there is no such key";
+
 // REQUIRES: request.key is set.
 void get_key(const Request& request, const LoopServices& services, Respond respond);
 void put_key(const Request& request, const LoopServices& services, Respond respond);

@@ -20,7 +20,7 @@ Result<std::string> decode_percent(std::string_view text, bool any, bool form = 
     char c = form && text[i] == '+' ? ' ' : text[i];
     if (c == '%') {
       if (i + 2 >= text.size() || hex_digit(text[i + 1]) < 0 || hex_digit(text[i + 2]) < 0) {
-        return Status(ErrorCode::kInvalidArgument, "the path has a bad percent escape");
+        return Status(ErrorCode::kInvalidArgument, "the request has a bad percent escape");
       }
       c = static_cast<char>(hex_digit(text[i + 1]) * 16 + hex_digit(text[i + 2]));
       i += 2;
@@ -84,14 +84,22 @@ Status parse_target(std::string_view target, Request& request) {
   if (!target.starts_with('/')) return Status(ErrorCode::kInvalidArgument, "the path does not begin with '/'");
   const size_t question = target.find('?');
   const std::string_view path = target.substr(0, question);
-  const bool is_for_keys = path == "/kv" || path.starts_with(kKeysPath);
+  const bool is_for_keys = path == "/kv" || path == kFormsPath || path.starts_with(kKeysPath);
   if (path.starts_with(kKeysPath)) {
     request.path = kKeysPath;
     FLUX_TRY(request.key, decode_percent(path.substr(kKeysPath.size()), true));
   } else {
     FLUX_TRY(request.path, decode_percent(path, false));
   }
-  std::string_view query = question == std::string_view::npos ? std::string_view() : target.substr(question + 1);
+  if (question == std::string_view::npos) return {};
+  FLUX_RETURN_IF_ERROR(parse_fields(target.substr(question + 1), is_for_keys, request.query));
+  if (request.path != kFormsPath) return {};
+  if (auto key = request.query.extract("key")) request.key = std::move(key.mapped());
+  return {};
+}
+
+Status parse_fields(std::string_view text, bool any_bytes, std::map<std::string, std::string>& fields) {
+  std::string_view query = text;
   while (!query.empty()) {
     const size_t end = std::min(query.find('&'), query.size());
     const std::string_view pair = query.substr(0, end);
@@ -99,9 +107,9 @@ Status parse_target(std::string_view target, Request& request) {
     const size_t equals = pair.find('=');
     FLUX_TRY(const std::string name, decode_percent(pair.substr(0, equals), false, true));
     FLUX_TRY(std::string value,
-             decode_percent(equals == std::string_view::npos ? std::string_view() : pair.substr(equals + 1),
-                            is_for_keys, true));
-    request.query[name] = std::move(value);
+             decode_percent(equals == std::string_view::npos ? std::string_view() : pair.substr(equals + 1), any_bytes,
+                            true));
+    fields[name] = std::move(value);
   }
   return {};
 }

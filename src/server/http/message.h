@@ -20,6 +20,8 @@ namespace flux::server::http {
 
 // The path of a key is this and the key.
 inline constexpr std::string_view kKeysPath = "/kv/";
+// A gateway also takes keys here, in the parameter `key`.
+inline constexpr std::string_view kFormsPath = "/api/v1/kv";
 
 struct Request {
   std::string method;
@@ -62,6 +64,10 @@ using Respond = absl::AnyInvocable<void(Response)>;
 // Splits and decodes a request target. kInvalidArgument: it has malformed escapes, or control characters where no key
 // may be.
 Status parse_target(std::string_view target, Request& request);
+
+// Adds the fields of a query or of a form (application/x-www-form-urlencoded). `any_bytes`: values may have control
+// characters.
+Status parse_fields(std::string_view text, bool any_bytes, std::map<std::string, std::string>& fields);
 
 // The answer to a request that failed.
 Response error_response(const Status& status);

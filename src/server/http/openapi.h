@@ -10,6 +10,9 @@
 
 namespace flux::server::http {
 
+// The largest body of a request that is not a value.
+inline constexpr size_t kBodyBytesMax = 64_KiB;
+
 struct Parameter {
   std::string_view in;  // "query" or "header"
   std::string_view name;
@@ -30,9 +33,14 @@ struct Operation {
   std::string_view body_type = {};  // empty: the request has no body
   int status = 200;                 // of success
   std::string_view answer_type = "application/json";
+  size_t body_bytes_max = kBodyBytesMax;
+  // Rate limits and traces leave out what only observes the server: health and metrics.
+  bool is_probe = false;
 
   bool matches(std::string_view request_path) const;
 };
+
+using Operations = std::vector<Operation>;
 
 // Returns the document as JSON.
 std::string openapi(const std::vector<Operation>& operations);

@@ -24,9 +24,6 @@ namespace {
 
 namespace json = boost::json;
 
-// The largest body of a request that is not a value.
-constexpr size_t kBodyBytesMax = 64 * 1024;
-
 void respond_json(Respond& respond, json::object object, int status = 200) {
   respond({.status = status, .body = pretty(std::move(object))});
 }
@@ -61,10 +58,11 @@ void get_ready(const Request& request, api::AdminService& admin, Respond respond
   });
 }
 
-void get_metrics(api::AdminService& admin, const AddMetrics& add_metrics, Respond respond) {
-  admin.status([&add_metrics, respond = std::move(respond)](const api::NodeStatus& status) mutable {
+void get_metrics(const LoopServices& services, const AddMetrics& add_metrics, Respond respond) {
+  services.admin->status([&add_metrics, is_node = services.proxy == nullptr,
+                          respond = std::move(respond)](const api::NodeStatus& status) mutable {
     MetricsBuilder builder;
-    add_status_metrics(builder, status);
+    if (is_node) add_status_metrics(builder, status);
     std::vector<prometheus::MetricFamily> families = builder.take();
     if (add_metrics) add_metrics(families);
     respond({.content_type = "text/plain; version=0.0.4; charset=utf-8",
@@ -129,8 +127,10 @@ std::vector<Operation> all_operations() {
        .handler = get_key,
        .command = "get",
        .parameters = {kKeyspace,
-                      {"query", "at", "The value at this version or time"},
                       kConsistency,
+                      {"header", "Cache-Control", "max-age=SECONDS: the value may be so old"},
+                      {"header", "Flux-Degrade", "stale: any replica may answer if the group is unavailable"},
+                      {"query", "at", "The value at this version or time"},
                       kIfMatch,
                       {"header", "If-None-Match", "304 if the key has this ETag"}},
        .answer_type = kBytes},
@@ -146,7 +146,8 @@ std::vector<Operation> all_operations() {
                       kSession},
        .body_type = kBytes,
        .status = 204,
-       .answer_type = {}},
+       .answer_type = {},
+       .body_bytes_max = api::kValueBytesMax},
       {.method = "DELETE",
        .path = "/kv/{key}",
        .what = "Deletes a key",
@@ -271,13 +272,8 @@ std::vector<Operation> all_operations() {
   return all;
 }
 
-const std::vector<Operation>& operations() {
-  static const std::vector<Operation> all = all_operations();
-  return all;
-}
-
 void get_description(const Request&, const LoopServices&, Respond respond) {
-  static const std::string document = openapi(operations());
+  static const std::string document = openapi(node_operations());
   respond({.body = document});
 }
 
@@ -300,9 +296,9 @@ Respond with_audit(const Request& request, const LoopServices& services, Respond
   };
 }
 
-Response refuse_path(std::string_view path) {
+Response refuse_path(const Operations& operations, std::string_view path) {
   std::vector<std::string_view> known;
-  for (const Operation& each : operations()) {
+  for (const Operation& each : operations) {
     if (known.empty() || known.back() != each.path) known.push_back(each.path);
   }
   return error_response(
@@ -311,14 +307,24 @@ Response refuse_path(std::string_view path) {
 
 }  // namespace
 
-Status check_rights(const Request& request, access::Principal& principal) {
+const Operations& node_operations() {
+  static const Operations all = all_operations();
+  return all;
+}
+
+const Operation* find_operation(const Operations& operations, const Request& request) {
   const std::string_view method = request.method == "HEAD" ? "GET" : std::string_view(request.method);
-  const auto found = std::find_if(operations().begin(), operations().end(), [&](const Operation& each) {
+  const auto found = std::find_if(operations.begin(), operations.end(), [&](const Operation& each) {
     return each.method == method && each.matches(request.path);
   });
-  if (found != operations().end() && found->command.empty()) return {};
+  return found == operations.end() ? nullptr : &*found;
+}
+
+Status check_rights(const Operation* operation, const Request& request, access::Principal& principal) {
+  if (operation != nullptr && operation->command.empty()) return {};
   const access::AccountPtr& account = principal.account();
-  if (account != nullptr && (found == operations().end() || account->user.may_everything())) return {};
+  if (account == nullptr) return {ErrorCode::kUnauthenticated, "log in first"};
+  if (operation == nullptr || account->user.may_everything()) return {};
   const auto parameter = [&](const char* name) {
     const auto given = request.query.find(name);
     return given == request.query.end() ? std::string_view() : std::string_view(given->second);
@@ -328,28 +334,31 @@ Status check_rights(const Request& request, access::Principal& principal) {
   if (!keyspace.empty() && keyspace != api::kDefaultKeyspaceName) {
     FLUX_RETURN_IF_ERROR(principal.check({.command = acl::find_command("select"), .first_argument = keyspace}));
   }
-  if (found != operations().end() && found->command == kSessions) return principal.check_session();
-  acl::Use use{.command = found == operations().end() ? acl::kNoCommand : acl::find_command(found->command)};
-  const std::string_view range = acl::prefix_of_range(parameter("start"), parameter("end"));
-  std::string_view key = std::max(parameter("prefix"), range, [](auto a, auto b) { return a.size() < b.size(); });
-  use.are_prefixes = found != operations().end() && (found->handler == list_keys || found->handler == watch);
-  if (request.key) key = *request.key;
+  if (operation->command == kSessions) return principal.check_session();
+  acl::Use use{.command = acl::find_command(operation->command)};
+  if (const size_t brace = operation->path.find('{'); brace != std::string::npos) {
+    const std::string_view rest = std::string_view(request.path).substr(brace);
+    use.first_argument = rest.substr(0, rest.find('/'));
+  }
+  std::string_view key = request.key ? std::string_view(*request.key) : std::string_view();
+  use.are_prefixes = operation->handler == list_keys || operation->handler == watch;
+  if (use.are_prefixes) {
+    const std::string_view range = acl::prefix_of_range(parameter("start"), parameter("end"));
+    key = std::max(parameter("prefix"), range, [](auto a, auto b) { return a.size() < b.size(); });
+  }
   if (request.key || use.are_prefixes) use.keys = {&key, 1};
-  if (method == "PUT") use.access = acl::kWrites;
+  if (operation->command == "set") use.access = acl::kWrites;
   if (request.key && request.query.contains("at")) {
     FLUX_RETURN_IF_ERROR(principal.check({.command = acl::find_command("flux.watch"), .keys = use.keys}));
   }
   return principal.check(use);
 }
 
-size_t body_bytes_max(std::string_view method, std::string_view target) {
-  return method == "PUT" && target.starts_with(kKeysPath) ? api::kValueBytesMax : kBodyBytesMax;
-}
-
-void route(const Request& request, const LoopServices& services, const AddMetrics& add_metrics, Respond respond) {
+void route(const Operations& operations, const Request& request, const LoopServices& services,
+           const AddMetrics& add_metrics, Respond respond) {
   const std::string_view method = request.method == "HEAD" ? "GET" : std::string_view(request.method);
   std::string allowed;
-  for (const Operation& each : operations()) {
+  for (const Operation& each : operations) {
     if (!each.matches(request.path)) continue;
     if (each.method != method) {
       allowed += fmt::format("{}{}", allowed.empty() ? "" : ", ", each.method == "GET" ? "GET, HEAD" : each.method);
@@ -357,10 +366,10 @@ void route(const Request& request, const LoopServices& services, const AddMetric
     }
     if (method != "GET" && request.is_from_page()) return respond(refuse_page());
     if (each.command == kAdministration) respond = with_audit(request, services, std::move(respond));
-    if (each.handler == nullptr) return get_metrics(*services.admin, add_metrics, std::move(respond));
+    if (each.handler == nullptr) return get_metrics(services, add_metrics, std::move(respond));
     return each.handler(request, services, std::move(respond));
   }
-  if (allowed.empty()) return respond(refuse_path(request.path));
+  if (allowed.empty()) return respond(refuse_path(operations, request.path));
   Response response = error_response({ErrorCode::kInvalidArgument, fmt::format("{} takes {}", request.path, allowed)});
   response.status = 405;
   response.headers.emplace_back("Allow", std::move(allowed));

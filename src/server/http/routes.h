@@ -9,6 +9,7 @@
 
 #include "server/access/principal.h"
 #include "server/http/message.h"
+#include "server/http/openapi.h"
 #include "server/loop_services.h"
 
 namespace flux::server::http {
@@ -16,14 +17,18 @@ namespace flux::server::http {
 // Adds metrics of the process.
 using AddMetrics = std::function<void(std::vector<prometheus::MetricFamily>&)>;
 
+// Everything that the door of a node can do.
+const Operations& node_operations();
+
+// Null: there is none for this method and path.
+const Operation* find_operation(const Operations& operations, const Request& request);
+
 // Answers a request, now or later on the same loop. `add_metrics` may be null.
-void route(const Request& request, const LoopServices& services, const AddMetrics& add_metrics, Respond respond);
+void route(const Operations& operations, const Request& request, const LoopServices& services,
+           const AddMetrics& add_metrics, Respond respond);
 
 // Judges a request by its header alone: whether the user may run the Redis command that does the same. As
-// Principal::check().
-Status check_rights(const Request& request, access::Principal& principal);
-
-// The largest body that a request for this target may have.
-size_t body_bytes_max(std::string_view method, std::string_view target);
+// Principal::check(). `operation` is the result of find_operation().
+Status check_rights(const Operation* operation, const Request& request, access::Principal& principal);
 
 }  // namespace flux::server::http

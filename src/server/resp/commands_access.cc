@@ -251,7 +251,9 @@ void cmd_acl(Session& session, Arguments arguments) {
   if (arguments.size() < found->words_min || arguments.size() > found->words_max) {
     return session.reply_error(fmt::format("ERR wrong number of arguments for 'acl|{}' command", name));
   }
-  if (session.context().access == nullptr) return session.reply_error("ERR this server has no users");
+  if (session.context().access == nullptr && name != "whoami") {
+    return session.reply_error("ERR this server has no users");
+  }
   found->run(session, arguments);
 }
 

@@ -136,7 +136,7 @@ struct SlotWalk {
     const std::string end = w.end;
     const api::ReadRequest request{
         .what = api::ScanRequest{.start = start, .end = end, .keys_max = std::min(w.wanted, api::kScanKeysMax)}};
-    w.session->context().kv.read(request, [walk = std::move(walk)](const api::ReadReply& page) mutable {
+    w.session->kv().read(request, [walk = std::move(walk)](const api::ReadReply& page) mutable {
       SlotWalk& at = *walk;
       const SessionPtr session = at.session;
       if (!page.status.ok()) {

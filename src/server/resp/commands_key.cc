@@ -95,7 +95,7 @@ struct RandomKeySearch {
 
   static void next(std::unique_ptr<RandomKeySearch> search) {
     const api::ReadRequest request{.what = api::RandomKeyRequest{}, .keyspace = search->keyspace};
-    api::KvService& kv = search->session->context().kv;
+    api::KvService& kv = search->session->kv();
     kv.read(request, [search = std::move(search)](const api::ReadReply& answer) mutable {
       static const acl::CommandId kCommand = acl::find_command("randomkey");
       const bool is_found = answer.status.ok() && !answer.items.empty();

@@ -76,7 +76,7 @@ struct KeysWalk {
     const api::ReadRequest request{
         .what = api::ScanRequest{.start = part.start, .end = part.end, .keys_max = api::kScanKeysMax},
         .keyspace = walk->keyspace};
-    api::KvService& kv = walk->session->context().kv;
+    api::KvService& kv = walk->session->kv();
     kv.read(request, [walk = std::move(walk), end = part.end](const api::ReadReply& page) mutable {
       KeysWalk& at = *walk;
       if (at.session->closed()) return at.reply();
@@ -140,7 +140,7 @@ struct ScanWalk {
     const size_t keys_max = std::min(std::max(w.wanted, kReadKeysMin) * w.reads, api::kScanKeysMax);
     const api::ReadRequest request{.what = api::ScanRequest{.start = part.start, .end = part.end, .keys_max = keys_max},
                                    .keyspace = w.keyspace};
-    w.session->context().kv.read(request, [walk = std::move(walk), end = part.end](const api::ReadReply& page) mutable {
+    w.session->kv().read(request, [walk = std::move(walk), end = part.end](const api::ReadReply& page) mutable {
       ScanWalk& at = *walk;
       if (!page.status.ok()) {
         return at.session->complete(at.slot, [&](Reply& reply) { reply.error(page.status); });

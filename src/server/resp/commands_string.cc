@@ -79,7 +79,7 @@ struct TimeOption {
   SessionContext& context = session.context();
   const uint64_t slot = session.open_slot();
   session.pause_requests();
-  read_as_of({.loop = &context.loop, .kv = &context.kv, .admin = &context.admin, .feeds = context.feeds},
+  read_as_of({.loop = &context.loop, .kv = &session.kv(), .admin = &context.admin, .feeds = context.feeds},
              session.keyspace(), key, std::string(at),
              [self = SessionPtr(&session), slot](const Result<std::optional<PastValue>>& past) {
                self->resume_requests();

@@ -35,6 +35,7 @@ class DoorImpl final : public Door, public DoorView {
           .pubsub = *pubsub_,
           .loop_number = i,
           .key_events = *key_events_,
+          .proxy = each.proxy,
           .feeds = each.feeds,
       });
       if (options_.broadcast) {

@@ -74,9 +74,10 @@ Session::Session(SessionContext& context, std::unique_ptr<env::Stream> stream, u
     : context_(context),
       stream_(std::move(stream)),
       parser_(kLimits),
-      principal_(context.loop, context.access, stream_->peer_address(), "resp"),
+      principal_(context.loop, context.access, stream_->peer_address(), "resp", context.proxy),
       on_closed_(std::move(on_closed)),
       waiting_bytes_(context.waiting_bytes) {
+  if (context.proxy != nullptr) order_.expect_overtaking();
   info_.id = id;
   info_.address = stream_->peer_address();
   info_.local_address = stream_->local_address();
@@ -166,6 +167,7 @@ void Session::dispatch(Arguments arguments) {
   if (refuses_transaction_ && !ends_transaction(*command_)) {
     return reply([](Reply& reply) { reply.simple("QUEUED"); });
   }
+  if (context_.proxy != nullptr && !check_proxy(arguments)) return;
   if (!unselected_.empty() && command_->effect != Effect::kNone) {
     return reply_error(fmt::format("ERR no database is selected, because SELECT {} failed: select one", unselected_));
   }
@@ -175,6 +177,19 @@ void Session::dispatch(Arguments arguments) {
     if (!elsewhere.empty()) return reply_error(elsewhere);
   }
   command_->handler(*this, arguments);
+}
+
+bool Session::check_proxy(Arguments arguments) {
+  const bool needs_users = command_->handler == cmd_acl && !equals_ignoring_case(arguments[1], "whoami");
+  if (needs_users || command_->group == "pubsub") {
+    reply_error(fmt::format("ERR a gateway does not pass '{}' on; send it to a node", command_->name));
+    return false;
+  }
+  // Commands of the connection are free: after a refused SELECT or AUTH, the next ones would do the wrong thing.
+  if (command_->effect == Effect::kNone) return true;
+  if (context_.proxy->admit().is_granted && principal_.caller()->admit().is_granted) return true;
+  reply([](Reply& reply) { reply.error(too_many_requests()); });
+  return false;
 }
 
 bool Session::check_subscriber(Arguments arguments) {
@@ -218,11 +233,13 @@ bool Session::check_rights(Arguments arguments) {
     object = use.channels[decision.place];
     error = "NOPERM this user has no permissions to access one of the channels used as arguments";
   }
-  context_.access->note_refusal({.reason = reason,
-                                 .object = std::string(object),
-                                 .user = principal_.name(),
-                                 .client = client().details,
-                                 .when = context_.loop.now()});
+  if (context_.access != nullptr) {
+    context_.access->note_refusal({.reason = reason,
+                                   .object = std::string(object),
+                                   .user = principal_.name(),
+                                   .client = client().details,
+                                   .when = context_.loop.now()});
+  }
   reply_error(error);
   return false;
 }
@@ -232,21 +249,19 @@ access::Client Session::client() const {
 }
 
 void Session::log_in(access::Credentials credentials, std::function<void(Reply&)> welcome) {
-  if (context_.access == nullptr) return reply_error("ERR this server has no users");
+  if (!principal_.has_users()) return reply_error("ERR this server has no users");
   const std::string_view way = command_->handler == cmd_hello ? "HELLO" : "AUTH";
   const uint64_t number = open_slot();
   pause_requests();
-  context_.access->log_in(
-      context_.loop, std::move(credentials), client(), way,
-      [self = SessionPtr(this), number, welcome = std::move(welcome)](const Result<access::AccountPtr>& account) {
-        if (account.ok()) self->principal_.become(*account);
-        self->resume_requests();
-        self->complete(number, [&](Reply& reply) {
-          if (account.ok()) return welcome(reply);
-          const bool is_wrong = account.status().code() == ErrorCode::kUnauthenticated;
-          is_wrong ? reply.error("WRONGPASS " + account.status().message()) : reply.error(account.status());
-        });
-      });
+  principal_.log_in(std::move(credentials), client(), way,
+                    [self = SessionPtr(this), number, welcome = std::move(welcome)](const Status& status) {
+                      self->resume_requests();
+                      self->complete(number, [&](Reply& reply) {
+                        if (status.ok()) return welcome(reply);
+                        const bool is_wrong = status.code() == ErrorCode::kUnauthenticated;
+                        is_wrong ? reply.error("WRONGPASS " + status.message()) : reply.error(status);
+                      });
+                    });
 }
 
 // A web page can make a browser on this host send requests to the node, and their bodies may hold commands. Such a
@@ -287,21 +302,21 @@ void Session::write(std::span<const api::Command> commands, WriteFormatter forma
   Slot& slot = slots_.back();
   slot.write_format = format;
   slot.extra = extra;
-  context_.kv.write({.commands = commands, .keyspace = keyspace_, .all_or_nothing = all_or_nothing},
-                    [self = SessionPtr(this), number](const api::WriteReply& answer) {
-                      const Slot& at = self->slots_[number - self->first_slot_];
-                      const WriteFormatter formatter = at.write_format;
-                      const int64_t given = at.extra;
-                      self->note_end(at, answer.status.code(), answer.stages);
-                      if (answer.status.ok()) self->note_seen(answer.position);
-                      if (answer.status.ok() && at.touch.key != 0) {
-                        self->order_.written(at.touch, answer.position.version);
-                      }
-                      self->complete(number, [&](Reply& reply) {
-                        if (!answer.status.ok()) return reply.error(answer.status);
-                        formatter(reply, answer, given);
-                      });
-                    });
+  kv().write({.commands = commands, .keyspace = keyspace_, .all_or_nothing = all_or_nothing},
+             [self = SessionPtr(this), number](const api::WriteReply& answer) {
+               const Slot& at = self->slots_[number - self->first_slot_];
+               const WriteFormatter formatter = at.write_format;
+               const int64_t given = at.extra;
+               self->note_end(at, answer.status.code(), answer.stages);
+               if (answer.status.ok()) self->note_seen(answer.position);
+               if (answer.status.ok() && at.touch.key != 0) {
+                 self->order_.written(at.touch, answer.position.version);
+               }
+               self->complete(number, [&](Reply& reply) {
+                 if (!answer.status.ok()) return reply.error(answer.status);
+                 formatter(reply, answer, given);
+               });
+             });
 }
 
 void Session::read(api::ReadRequest request, ReadFormatter format, int64_t extra) {
@@ -321,7 +336,7 @@ void Session::read(api::ReadRequest request, ReadFormatter format, int64_t extra
 
 void Session::send_read(uint64_t number, const api::ReadRequest& request) {
   slots_[number - first_slot_].sent = ++sends_;
-  context_.kv.read(request, [self = SessionPtr(this), number](const api::ReadReply& answer) {
+  kv().read(request, [self = SessionPtr(this), number](const api::ReadReply& answer) {
     Slot& at = self->slots_[number - self->first_slot_];
     if (std::exchange(at.repeated, false)) --self->repeated_;
     if (self->is_overtaken(number) && !self->closed_) return self->postpone(number);
@@ -420,8 +435,8 @@ void Session::read_in_log(uint64_t number, std::string_view key) {
   slots_[number - first_slot_].sent = ++sends_;
   const api::Command command =
       api::SetExpiry{.key = key, .expiry = {.kind = api::Expiry::Kind::kKeep}, .return_value = true};
-  context_.kv.write({.commands = std::span(&command, 1), .keyspace = keyspace_}, [self = SessionPtr(this), number](
-                                                                                     const api::WriteReply& answer) {
+  kv().write({.commands = std::span(&command, 1), .keyspace = keyspace_}, [self = SessionPtr(this),
+                                                                           number](const api::WriteReply& answer) {
     const Slot& at = self->slots_[number - self->first_slot_];
     const ReadFormatter formatter = at.read_format;
     const int64_t given = at.extra;

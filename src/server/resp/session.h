@@ -28,6 +28,7 @@
 #include "base/counter.h"
 #include "env/net.h"
 #include "server/access/principal.h"
+#include "server/loop_services.h"
 #include "server/read_level.h"
 #include "server/resp/command.h"
 #include "server/resp/parser.h"
@@ -118,6 +119,7 @@ struct SessionContext {
   KeyEvents& key_events;
   // Passes an encoded message to the other nodes. Null: there are none.
   std::function<void(std::string_view message)> broadcast = {};
+  Proxy* proxy = nullptr;             // see LoopServices
   api::FeedService* feeds = nullptr;  // see LoopServices
 };
 
@@ -130,6 +132,8 @@ class Session final : public env::StreamHandler,
 
   // --- For handlers ------------------------------------------------------------------------------------------------
   SessionContext& context() { return context_; }
+  // The store, for the requests of this connection.
+  api::KvService& kv() { return principal_.caller() != nullptr ? *principal_.caller()->services().kv : context_.kv; }
   ClientInfo& info() { return info_; }
   int protocol() const { return protocol_; }
   void set_protocol(int version) { protocol_ = version; }
@@ -262,6 +266,8 @@ class Session final : public env::StreamHandler,
   void dispatch(Arguments arguments);
   // Answers with an error if the user may not do what the current request wants. Returns whether he may.
   bool check_rights(Arguments arguments);
+  // Answers with an error if a gateway does not pass the current request on. Returns whether it does.
+  bool check_proxy(Arguments arguments);
   // A client that has to log in first may send only small requests.
   void set_parser_limits();
   // Closes the connection if the request is the line of an HTTP request that only a browser sends.

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <map>
 
+#include "api/key_text.h"
 #include "api/read_codec.h"
 #include "api/request_codec.h"
 #include "base/counter.h"
@@ -95,10 +96,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
   Status still_welcome(net::PeerConnection& connection) override {
     constexpr Micros kLoginTimeout = Millis(10'000);
     Logins& logins = logins_of(connection);
-    if (connection.loop().now() - logins.since < kLoginTimeout) return {};
-    for (auto& [number, principal] : logins.by_number) {
-      if (principal.account() != nullptr) return {};
-    }
+    if (connection.loop().now() - logins.since < kLoginTimeout || logins.is_any_valid()) return {};
     return {ErrorCode::kUnauthenticated, "the client has not logged in in time"};
   }
 
@@ -108,68 +106,100 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     PerLoop& here = per_loop_.at(&connection->loop());
     ++here.requests;
     Call call{.connection = connection, .id = message.request_id};
-    call.timer.begin(here.services, {});
-    Logins& logins = logins_of(*connection);
-    switch (static_cast<net::WireMessage>(message.type)) {
-      case net::WireMessage::kWrite:
-        write(here, std::move(call), message.body, logins.newest());
-        return {};
-      case net::WireMessage::kRead:
-        read(here, std::move(call), message.body, logins.newest());
-        return {};
-      case net::WireMessage::kMap: {
-        // Without a login it would tell strangers where the nodes are.
-        const bool is_known = logins.newest()->account() != nullptr;
-        answer(call, kNobody, is_known ? map_.encoded_config() : std::string());
-        return {};
-      }
-      case net::WireMessage::kLogin:
-        return log_in(std::move(call), *connection, message.body);
-      case net::WireMessage::kWriteAs:
-      case net::WireMessage::kReadAs: {
-        Decoder decoder(message.body);
-        access::Principal* const principal = logins.find(decoder.varint());
-        const std::string_view body = decoder.raw(decoder.remaining());
-        const bool writes = static_cast<net::WireMessage>(message.type) == net::WireMessage::kWriteAs;
-        writes ? write(here, std::move(call), body, principal) : read(here, std::move(call), body, principal);
-        return {};
-      }
+    Decoder body(message.body);
+    auto type = static_cast<net::WireMessage>(message.type);
+    net::WireContext context;
+    if (type == net::WireMessage::kWithContext) {
+      FLUX_TRY(context, read_fields<net::WireContext>(body.bytes(), "the context of a call"));
+      type = static_cast<net::WireMessage>(body.u8());
     }
-    return Status(ErrorCode::kUnsupported,
-                  fmt::format("message type {} is not known to this version; upgrade this node", message.type));
+    call.timer.begin(here.services, context.traceparent);
+    Logins& logins = logins_of(*connection);
+    using enum net::WireMessage;
+    const bool names_login = type == kWriteAs || type == kReadAs || type == kRules;
+    const uint64_t number = names_login ? body.varint() : 0;
+    Login* const login = names_login ? logins.find(number) : logins.newest();
+    const std::string_view rest = body.raw(body.remaining());
+    switch (type) {
+      case kWrite:
+      case kWriteAs:
+        write(here, std::move(call), rest, login, context.keyspace);
+        return {};
+      case kRead:
+      case kReadAs:
+        read(here, std::move(call), rest, login, context.keyspace);
+        return {};
+      case kMap:
+        // Without a login it would tell strangers where the nodes are.
+        answer(call, kNobody, logins.is_any_valid() ? map_.encoded_config() : std::string());
+        return {};
+      case kLogin:
+        return log_in(std::move(call), *connection, rest, context.client);
+      case kRules:
+        answer(call, map_.leader_of(kControlGroup), write_fields(describe(login, number)));
+        return {};
+      case kWithContext:
+        break;
+    }
+    return Status(
+        ErrorCode::kUnsupported,
+        fmt::format("message type {} is not known to this version; upgrade this node", static_cast<int>(type)));
   }
+
+  struct Login {
+    access::Principal principal;
+    access::AccountPtr at_login = {};  // null: he has shown no secret
+
+    // Whether the user exists, and still has every secret that may have been the one of this login.
+    bool is_current() {
+      const access::AccountPtr& now = principal.account();
+      if (now == nullptr) return false;
+      if (at_login == nullptr || now->rules().nopass) return true;
+      const auto is_kept = [&](const std::string& hash) {
+        return std::ranges::count(now->rules().passwords, hash) > 0;
+      };
+      return !at_login->rules().nopass && std::ranges::all_of(at_login->rules().passwords, is_kept);
+    }
+  };
 
   // The users of one connection: several, if a gateway sends the requests of its own clients.
   struct Logins {
     static constexpr size_t kLoginsMax = 1024;
 
     // The user of messages that name no login.
-    access::Principal* newest() { return &by_number.rbegin()->second; }
+    Login* newest() { return by_number.empty() ? &own : &by_number.rbegin()->second; }
     // Null: there is no such login, or it was so long ago that it is forgotten.
-    access::Principal* find(uint64_t number) {
+    Login* find(uint64_t number) {
+      if (number == 0) return &anonymous;
       const auto found = by_number.find(number);
       return found == by_number.end() ? nullptr : &found->second;
     }
-    uint64_t add(access::Principal principal) {
-      // Number 0 stays.
+    uint64_t add(Login login) {
+      // The first one stays: it is the gateway's own.
       if (by_number.size() > kLoginsMax) by_number.erase(std::next(by_number.begin()));
-      by_number.emplace(++last, std::move(principal));
+      by_number.emplace(++last, std::move(login));
       return last;
     }
+    bool is_any_valid() {
+      return own.principal.account() != nullptr ||
+             std::ranges::any_of(by_number, [](auto& each) { return each.second.principal.account() != nullptr; });
+    }
 
-    std::map<uint64_t, access::Principal> by_number;  // 0: before any login
-    uint64_t last = 0;
+    Login own;  // before any login: the user of the connection's certificate, or the default user
+    // Number 0. It has no certificate, or a gateway would lend its own to strangers (compare CVE-2018-16886).
+    Login anonymous;
     MonoTime since;  // of the client's first message or ping
+    std::map<uint64_t, Login> by_number = {};
+    uint64_t last = 0;
   };
 
   Logins& logins_of(net::PeerConnection& connection) const {
     std::shared_ptr<void>& attachment = connection.attachment();
     if (attachment == nullptr) {
-      auto logins = std::make_shared<Logins>();
-      logins->since = connection.loop().now();
-      access::Principal first(connection.loop(), access_, connection.address(), "wire");
-      first.set_certified_name(connection.certified_name());
-      logins->by_number.emplace(0, std::move(first));
+      const Login nobody{.principal = {connection.loop(), access_, connection.address(), "wire"}};
+      auto logins =
+          std::make_shared<Logins>(Logins{.own = nobody, .anonymous = nobody, .since = connection.loop().now()});
+      logins->own.principal.set_certified_name(connection.certified_name());
       attachment = std::move(logins);
     }
     return *static_cast<Logins*>(attachment.get());
@@ -177,17 +207,32 @@ class DoorImpl final : public Door, public net::PeerReceiver {
 
   // Checks the right of a request, so that no such request reaches the store.
   template <typename Check, typename Request>
-  static Status judge(access::Principal* principal, Check check, const Request& request) {
-    if (principal == nullptr) return {ErrorCode::kUnauthenticated, "there is no such login on this connection"};
-    return check(*principal, request, {});
+  static Status judge(const PerLoop& here, Login* login, Check check, const Request& request,
+                      std::string_view keyspace) {
+    if (login == nullptr) return {ErrorCode::kUnauthenticated, "there is no such login on this connection"};
+    const api::AdminService* const admin = here.services.admin;
+    const bool is_its_name = !keyspace.empty() && admin != nullptr && admin->keyspace(keyspace) == request.keyspace;
+    return check(login->principal, request, is_its_name ? keyspace : std::string_view());
   }
 
-  Status log_in(Call call, net::PeerConnection& connection, std::string_view body) {
+  // Failed logins delay the next ones from the same address. For a gateway that must be the address of its client, or
+  // one client who guesses would delay all others.
+  access::Client origin_of(net::PeerConnection& connection, std::string_view claimed) const {
+    constexpr size_t kAddressBytesMax = 64;
+    const auto has_it = [&](const access::Subnet& each) { return each.contains(connection.address()); };
+    access::Client client = logins_of(connection).own.principal.client();
+    if (!claimed.empty() && claimed.size() <= kAddressBytesMax && std::ranges::any_of(options_.gateways, has_it)) {
+      client.address = api::key_text(claimed);
+    }
+    return client;
+  }
+
+  Status log_in(Call call, net::PeerConnection& connection, std::string_view body, std::string_view origin) {
     const Result<net::LoginRequest> asked = read_fields<net::LoginRequest>(body, "login");
     if (!asked.ok()) return asked.status();
     if (access_ == nullptr) return Status(ErrorCode::kUnsupported, "this node has no users");
     access_->log_in(connection.loop(), {.user = std::string(asked->user), .secret = std::string(asked->secret)},
-                    logins_of(connection).find(0)->client(), "wire",
+                    origin_of(connection, origin), "wire",
                     [this, call = std::move(call)](const Result<access::AccountPtr>& account) {
                       const std::shared_ptr<net::PeerConnection> there = call.connection.lock();
                       if (there != nullptr) answer(call, kNobody, write_fields(welcome(*there, account)));
@@ -200,14 +245,22 @@ class DoorImpl final : public Door, public net::PeerReceiver {
       return {.code = static_cast<uint8_t>(account.status().code()), .message = account.status().message()};
     }
     Logins& logins = logins_of(connection);
-    access::Principal principal = *logins.find(0);
-    principal.become(*account);
-    return {.number = logins.add(std::move(principal)),
-            .user = (*account)->user.name(),
-            .rules = access_->table()->public_rules(**account)};
+    Login login{.principal = logins.anonymous.principal, .at_login = *account};
+    login.principal.become(*account);
+    const uint64_t number = logins.add(std::move(login));
+    return describe(logins.find(number), number);
   }
 
-  void write(PerLoop& here, Call call, std::string_view body, access::Principal* principal) {
+  net::LoginAnswer describe(Login* login, uint64_t number) const {
+    const access::AccountPtr account = login != nullptr && login->is_current() ? login->principal.account() : nullptr;
+    if (account == nullptr)
+      return {.code = static_cast<uint8_t>(ErrorCode::kUnauthenticated), .message = "log in first"};
+    return {.number = number,
+            .user = account->user.name(),
+            .rules = access_ != nullptr ? access_->table()->public_rules(*account) : account->text};
+  }
+
+  void write(PerLoop& here, Call call, std::string_view body, Login* login, std::string_view keyspace) {
     Status status = api::decode_one_request(body, here.request);
     const auto& commands = here.request.commands;
     if (status.ok() && !std::all_of(commands.begin(), commands.end(), api::is_for_clients)) {
@@ -217,8 +270,9 @@ class DoorImpl final : public Door, public net::PeerReceiver {
       status = Status(ErrorCode::kInvalidArgument, "the request names a node that has forwarded it");
     }
     if (!status.ok()) return answer_write(here, call, {.status = as_argument(std::move(status))});
-    status = judge(principal, access::check_write, here.request.view());
+    status = judge(here, login, access::check_write, here.request.view(), keyspace);
     if (!status.ok()) return answer_write(here, call, {.status = std::move(status)});
+    if (const std::optional<TraceContext> trace = call.timer.context()) here.request.trace = trace;
     here.kv->write(here.request.view(), [this, &here, call = std::move(call)](const api::WriteReply& reply) {
       answer_write(here, call, reply);
     });
@@ -243,11 +297,11 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     answer(call, leader_of(reply.position), body);
   }
 
-  void read(PerLoop& here, Call call, std::string_view body, access::Principal* principal) {
+  void read(PerLoop& here, Call call, std::string_view body, Login* login, std::string_view keyspace) {
     const Result<api::OwnedRead> asked = api::OwnedRead::decode(body);
     if (!asked.ok()) return answer_read(here, call, {.status = as_argument(asked.status())});
     const api::ReadRequest request = asked->view(here.keys);
-    if (Status status = judge(principal, access::check_read, request); !status.ok()) {
+    if (Status status = judge(here, login, access::check_read, request, keyspace); !status.ok()) {
       return answer_read(here, call, {.status = std::move(status)});
     }
     if (begins_feed(here, request)) {

@@ -8,6 +8,7 @@
 #include "base/byte_budget.h"
 #include "env/net.h"
 #include "net/handshake.h"
+#include "server/access/subnet.h"
 #include "server/loop_services.h"
 
 namespace flux::server::wire {
@@ -19,6 +20,8 @@ struct DoorOptions {
   ByteBudget* waiting_bytes = nullptr;
   // The identity of this node, sent to clients: cluster, node and name.
   net::Hello self;
+  // Clients at these addresses are believed when they say where a login comes from.
+  std::vector<access::Subnet> gateways = {};
 };
 
 struct DoorStats {

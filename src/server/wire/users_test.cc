@@ -117,6 +117,48 @@ TEST_F(WireUsersTest, a_gateway_names_the_login_of_each_request) {
   EXPECT_EQ(put("app:1", alice.number), ErrorCode::kUnauthenticated);
 }
 
+TEST_F(WireUsersTest, a_gateway_keeps_its_own_login_and_learns_of_forgotten_ones) {
+  const auto code_of = [&](uint64_t login) {
+    std::string body;
+    Encoder(body).varint(login);
+    return static_cast<ErrorCode>(read_fields<net::LoginAnswer>(ask(WireMessage::kRules, body), "rules").value().code);
+  };
+  set("default", {"on", ">p"});
+  const uint64_t own = log_in("root", "secret").number;
+  const uint64_t oldest = log_in("alice", "secret").number;
+  EXPECT_EQ(code_of(oldest), ErrorCode::kOk);
+  for (int i = 0; i < 1'024; ++i) log_in("alice", "secret");
+  EXPECT_EQ(code_of(oldest), ErrorCode::kUnauthenticated);
+  EXPECT_EQ(code_of(own), ErrorCode::kOk);
+  set("alice", {"off"});
+  EXPECT_EQ(ask(WireMessage::kMap, {}), "the map");
+}
+
+TEST_F(WireUsersTest, the_name_of_a_keyspace_in_the_context_is_not_believed) {
+  set("eve", {"on", ">secret", "~*", "+set", "+select|default"});
+  EXPECT_EQ(log_in("eve", "secret").code, 0);
+  std::string body;
+  Encoder(body).bytes(write_fields(net::WireContext{.keyspace = "default"}));
+  Encoder(body).u8(static_cast<uint8_t>(WireMessage::kWrite));
+  const api::Command command = api::Put{.key = "a", .value = "v"};
+  ASSERT_TRUE(api::append_request(body, {.commands = {&command, 1}, .keyspace = {.id = KeyspaceId(9)}}).ok());
+  api::WriteReply reply;
+  ASSERT_TRUE(api::decode_results(ask(WireMessage::kWithContext, body), reply).ok());
+  EXPECT_EQ(reply.status.code(), ErrorCode::kPermissionDenied);
+}
+
+TEST(Subnet, contains_the_addresses_with_its_first_bits) {
+  const access::Subnet subnet = access::Subnet::parse("10.1.128.0/17").value();
+  EXPECT_TRUE(subnet.contains("10.1.255.3:80"));
+  EXPECT_TRUE(subnet.contains("[::ffff:10.1.128.1]:80"));
+  EXPECT_FALSE(subnet.contains("10.1.127.3:80"));
+  EXPECT_FALSE(subnet.contains("host:80"));
+  EXPECT_FALSE(access::Subnet::parse("::1").value().contains("[::]:80"));
+  for (const char* text : {"", "host", "10.0.0.0/33", "10.0.0.0/", "::/-1"}) {
+    EXPECT_FALSE(access::Subnet::parse(text).ok()) << text;
+  }
+}
+
 TEST_F(WireUsersTest, a_watcher_needs_the_right_for_his_prefix_and_begins_the_feed) {
   set("eve", {"on", ">secret", "~app:*", "+flux.watch"});
   EXPECT_EQ(log_in("eve", "secret").code, 0);
