@@ -12,7 +12,7 @@ import time
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(ROOT / "tests/cluster"))
-from cluster import BIN, http, wait_for  # noqa: E402
+from cluster import BIN, free_ports, http, wait_for  # noqa: E402
 
 DATA = ROOT / "build/run"
 BATCH = 200
@@ -207,6 +207,30 @@ class Archive:
         print(f"   {self.QUESTION}\n   {value}, since {when}")
 
 
+class Gateway:
+    """One address for all nodes."""
+
+    def __init__(self, nodes):
+        self.http, self.resp = port_or_another(8080), port_or_another(6390)
+        with open(DATA / "gateway.log", "ab") as log:
+            self.process = subprocess.Popen(
+                [str(BIN / "fluxkv"), "gateway", "--endpoints", ",".join(f"127.0.0.1:{node.wire}" for node in nodes),
+                 "--listen-http", f"127.0.0.1:{self.http}", "--listen-resp", f"127.0.0.1:{self.resp}",
+                 "--cache-bytes", "64MiB", "--drain-delay", "0s"],
+                stdout=log, stderr=log, start_new_session=True)
+
+    def show(self):
+        wait_for("readiness of the gateway", lambda: http("GET", self.http, "/readyz")[0] == 200)
+        path = "/api/v1/kv?key=demo:counter"
+        print(f"A gateway gives applications one address: GET {path}\n   {http('GET', self.http, path)[1].strip()}")
+
+
+def port_or_another(port):
+    """Many programs use port 8080."""
+    with socket.socket() as probe:
+        return port if probe.connect_ex(("127.0.0.1", port)) != 0 else free_ports(1)[0]
+
+
 def demonstrate(nodes, archives):
     global BEFORE
     newest = {name: record for name, record in package_records()}
@@ -229,28 +253,31 @@ def main():
     archives = []
     for node in nodes:
         node.start()
+    gateway = Gateway(nodes)
     try:
         for node in nodes:
             wait_for(f"readiness of {node.name}", node.ready, 60)
         print(f"   three nodes are up; data and logs are in {DATA.relative_to(ROOT)}")
         if "--quick" not in sys.argv:
             demonstrate(nodes, archives)
+        gateway.show()
         print("\nThe cluster stays up. Any node takes any command:\n")
         for node in nodes:
             print(f"   {node.name}   redis-cli -p {node.resp}      http://127.0.0.1:{node.http}/status")
         print(f"\n   {BIN.relative_to(ROOT)}/fluxctl status\n   redis-cli -p {nodes[0].resp} set hello world\n"
               f"   redis-cli -p {nodes[1].resp} get hello\n"
               f"   {BIN.relative_to(ROOT)}/hello_fluxkv 127.0.0.1:{nodes[0].wire}    (examples/hello.cc)", flush=True)
+        print(f"   curl -d 'key=hello&value=world' 127.0.0.1:{gateway.http}/api/v1/kv    (docs/GATEWAY.md)")
         for archive in archives:
             print(f"   sqlite3 {archive.PATH.relative_to(ROOT)} \"SELECT count(*) FROM kv_changelog\"    (docs/CDC.md)")
         print("\nCtrl-C stops it; the data stays.", flush=True)
         signal.sigwait(STOPPING | {signal.SIGINT})
         print("\nStopping.")
     finally:
-        for each in [*archives, *nodes]:
+        for each in [gateway, *archives, *nodes]:
             if each.process and each.process.poll() is None:
                 each.process.terminate()
-        for each in [*archives, *nodes]:
+        for each in [gateway, *archives, *nodes]:
             if each.process:
                 try:
                     each.process.wait(20)

@@ -29,36 +29,36 @@ Result<bool> given_together(const Settings& settings, const std::vector<std::str
 
 }  // namespace
 
-Result<TlsOptions> tls_options(const Settings& settings) {
-  TlsOptions options;
-  FLUX_TRY(const bool for_clients, given_together(settings, {"tls-cert", "tls-key"}));
-  FLUX_TRY(const bool for_peers, given_together(settings, {"peer-tls-cert", "peer-tls-key", "peer-tls-ca"}));
+Result<std::optional<tls::ContextOptions>> client_tls_options(const Settings& settings) {
+  FLUX_TRY(const bool is_on, given_together(settings, {"tls-cert", "tls-key"}));
   const bool has_client_ca = !settings.get("tls-client-ca").empty();
-  if (has_client_ca && !for_clients) {
-    return Status(ErrorCode::kInvalidArgument, "--tls-client-ca is given without --tls-cert");
-  }
+  if (has_client_ca && !is_on) return invalid_argument("--tls-client-ca is given without --tls-cert");
   if (settings.given("tls-client-certs") && !has_client_ca) {
-    return Status(ErrorCode::kInvalidArgument, "--tls-client-certs is given without --tls-client-ca");
-  }
-  FLUX_TRY(const bool names_clients, settings.boolean("tls-client-users"));
-  if (names_clients && !has_client_ca) {
-    return Status(ErrorCode::kInvalidArgument, "--tls-client-users is given without --tls-client-ca");
+    return invalid_argument("--tls-client-certs is given without --tls-client-ca");
   }
   const std::string demand = settings.get("tls-client-certs");
   if (demand != "required" && demand != "optional") {
-    return Status(ErrorCode::kInvalidArgument,
-                  fmt::format("--tls-client-certs is '{}'; expected required or optional", demand));
+    return invalid_argument(fmt::format("--tls-client-certs is '{}'; expected required or optional", demand));
   }
-  if (for_clients) {
-    options.clients = tls::ContextOptions{.certificate = file(settings, "tls-cert"),
-                                          .key = file(settings, "tls-key"),
-                                          .authorities = file(settings, "tls-client-ca"),
-                                          .names_clients = names_clients};
-    if (has_client_ca) {
-      options.clients->of_clients =
-          demand == "required" ? tls::ClientCertificates::kRequired : tls::ClientCertificates::kOptional;
-    }
+  if (!is_on) return std::optional<tls::ContextOptions>();
+  tls::ContextOptions options{.certificate = file(settings, "tls-cert"),
+                              .key = file(settings, "tls-key"),
+                              .authorities = file(settings, "tls-client-ca")};
+  if (has_client_ca) {
+    options.of_clients = demand == "required" ? tls::ClientCertificates::kRequired : tls::ClientCertificates::kOptional;
   }
+  return std::optional(std::move(options));
+}
+
+Result<TlsOptions> tls_options(const Settings& settings) {
+  TlsOptions options;
+  FLUX_TRY(options.clients, client_tls_options(settings));
+  FLUX_TRY(const bool names_clients, settings.boolean("tls-client-users"));
+  if (names_clients && settings.get("tls-client-ca").empty()) {
+    return invalid_argument("--tls-client-users is given without --tls-client-ca");
+  }
+  if (options.clients) options.clients->names_clients = names_clients;
+  FLUX_TRY(const bool for_peers, given_together(settings, {"peer-tls-cert", "peer-tls-key", "peer-tls-ca"}));
   if (for_peers) {
     options.peers = tls::ContextOptions{.certificate = file(settings, "peer-tls-cert"),
                                         .key = file(settings, "peer-tls-key"),

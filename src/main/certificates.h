@@ -29,6 +29,8 @@ struct TlsOptions {
 
 // Takes the options from the settings --tls-* and --peer-tls-*. kInvalidArgument if one of them needs another one.
 Result<TlsOptions> tls_options(const Settings& settings);
+// The part that a gateway has, too: --tls-* without --tls-client-users.
+Result<std::optional<tls::ContextOptions>> client_tls_options(const Settings& settings);
 
 class Certificates {
  public:

@@ -7,6 +7,7 @@
 #include <map>
 #include <sstream>
 
+#include "main/gateway_options.h"
 #include "node/version.h"
 
 namespace flux::main {
@@ -51,6 +52,11 @@ Result<CommandLine> parse_command_line(std::vector<std::string> arguments) {
   add_dev_flags(*dev, line.dev);
   CLI::App* cdc = app.add_subcommand("cdc", "Deliver the changes of a keyspace to files, databases and brokers");
   add_cdc_flags(*cdc, line.cdc);
+  CLI::App* gateway =
+      app.add_subcommand("gateway", "Give applications one address for the cluster and for gRPC services");
+  gateway->footer("Every setting may also be given in the environment (FLUXKV_RATE=N) or in the --config file.");
+  add_flags(*gateway, gateway_settings(), values);
+  gateway->preparse_callback([&](size_t) { line.settings = Settings(gateway_settings()); });
   std::reverse(arguments.begin(), arguments.end());  // CLI11 takes arguments from the end
   try {
     app.parse(std::move(arguments));
@@ -62,11 +68,13 @@ Result<CommandLine> parse_command_line(std::vector<std::string> arguments) {
     line.text = out.str();
     return line;
   }
-  line.command = dev->parsed()   ? CommandLine::Command::kDev
-                 : cdc->parsed() ? CommandLine::Command::kCdc
-                                 : CommandLine::Command::kServer;
-  for (const auto& [name, value] : values) {
-    if (server->count("--" + name) != 0) line.settings.set_flag(name, value);
+  line.command = dev->parsed()       ? CommandLine::Command::kDev
+                 : cdc->parsed()     ? CommandLine::Command::kCdc
+                 : gateway->parsed() ? CommandLine::Command::kGateway
+                                     : CommandLine::Command::kServer;
+  const CLI::App* const chosen = gateway->parsed() ? gateway : server;
+  for (const Setting& setting : line.settings.known()) {
+    if (chosen->count("--" + setting.name) != 0) line.settings.set_flag(setting.name, values[setting.name]);
   }
   return line;
 }

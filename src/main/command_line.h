@@ -16,10 +16,11 @@ struct CommandLine {
     kServer,
     kDev,
     kCdc,
+    kGateway,
     kPrint,  // print `text`, which is the help or the version
   };
   Command command = Command::kServer;
-  Settings settings{server_settings()};  // kServer: with the given flags
+  Settings settings{server_settings()};  // kServer, kGateway: with the given flags
   DevOptions dev;                        // kDev
   CdcOptions cdc;                        // kCdc
   std::string text;                      // kPrint

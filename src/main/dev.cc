@@ -92,7 +92,7 @@ Status run_dev(const DevOptions& dev) {
   std::vector<std::unique_ptr<NodeProcess>> nodes;
   for (size_t i = 0; i < dev.nodes; ++i) {
     FLUX_TRY(const ServerOptions options, options_of(dev, i, initial_cluster, certificates ? &*certificates : nullptr));
-    if (i == 0) log::configure(options.log_level, options.log_format, "");
+    if (i == 0) log::configure(options.log.level, options.log.format, "");
     Result<std::unique_ptr<NodeProcess>> node = NodeProcess::start(options.process, [i](const Status& why) {
       log::error("{}: {} -> the cluster stops", node_name(i), why.to_string());
       std::_Exit(1);

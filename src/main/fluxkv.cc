@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "main/command_line.h"
 #include "main/exposure.h"
+#include "main/gateway.h"
 #include "main/signals.h"
 
 extern char** environ;
@@ -24,14 +25,15 @@ int fail(int code, const Status& status) {
 }
 
 // Adds the settings from the environment and the file to the flags.
-Result<ServerOptions> read_options(Settings& settings) {
+template <typename Options>
+Result<Options> read_options(Settings& settings, Result<Options> (*convert)(const Settings&)) {
   FLUX_RETURN_IF_ERROR(settings.read_environment(environ));
   if (const std::string file = settings.get("config"); !file.empty()) FLUX_RETURN_IF_ERROR(settings.read_file(file));
-  return server_options(settings);
+  return convert(settings);
 }
 
 int run_server(Settings& settings) {
-  Result<ServerOptions> options = read_options(settings);
+  Result<ServerOptions> options = read_options(settings, server_options);
   if (!options.ok()) return fail(kExitUsage, options.status());
   const ProcessOptions& listen = options->process;
   std::vector<env::Address> addresses = {listen.node.listen_peer, listen.listen_resp, listen.listen_http};
@@ -42,7 +44,7 @@ int run_server(Settings& settings) {
   if (const Status status = check_exposure(addresses, protection); !status.ok() && !options->insecure) {
     return fail(kExitUsage, status);
   }
-  log::configure(options->log_level, options->log_format, options->process.node.name);
+  log::configure(options->log.level, options->log.format, options->process.node.name);
 
   Signals signals(options->process.tls.any() ? Signals::HangUp::kIsReported : Signals::HangUp::kEnds);
   Result<std::unique_ptr<NodeProcess>> process = NodeProcess::start(options->process, [](const Status& why) {
@@ -84,6 +86,12 @@ int main_of(int argc, char** argv) {
       const Status status = run_cdc(line->cdc);
       if (status.ok()) return kExitOk;
       return fail(status.code() == ErrorCode::kInvalidArgument ? kExitUsage : kExitFailed, status);
+    }
+    case CommandLine::Command::kGateway: {
+      const Result<GatewayOptions> options = read_options(line->settings, gateway_options);
+      if (!options.ok()) return fail(kExitUsage, options.status());
+      const Status status = run_gateway(*options);
+      return status.ok() ? kExitOk : fail(kExitFailed, status);
     }
     case CommandLine::Command::kServer:
       return run_server(line->settings);

@@ -30,22 +30,8 @@ const char* malloc_conf = "oversize_threshold:0,background_thread:true";
 namespace flux::main {
 namespace {
 
-// Descriptors that files, other nodes and HTTP may need. Clients may have the rest.
-constexpr size_t kReservedDescriptors = 2048;
-
 // How long a node that stops waits for the answers to its clients.
 constexpr std::chrono::seconds kLastAnswers(2);
-
-// Returns how many clients each of the `doors` has descriptors for.
-size_t clients_that_fit(size_t wanted, size_t doors) {
-  const size_t descriptors = raise_descriptor_limit();
-  const size_t fit = (descriptors - std::min(descriptors / 2, kReservedDescriptors)) / doors;
-  if (fit < wanted) {
-    log::warn("the system allows {} open files, enough for {} clients instead of {}; see 'ulimit -n' or LimitNOFILE",
-              descriptors, fit, wanted);
-  }
-  return fit;
-}
 
 // The number of bytes that the program has allocated, as counted by the allocator.
 uint64_t allocated_bytes() {
@@ -258,7 +244,8 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                                                      .node = identity.node,
                                                      .name = identity.name,
                                                      .peer_address = {},
-                                                     .starts = {}}}));
+                                                     .starts = {}},
+                                            .gateways = options.gateways}));
   return {};
 }
 

@@ -33,7 +33,8 @@ struct ProcessOptions {
   size_t workers = 1;
   // For a node that was added to a running cluster: nodes to ask for its identity.
   std::vector<env::Address> join;
-  std::string password_file;  // of the default user; empty: none
+  std::vector<server::access::Subnet> gateways;  // see server::wire::DoorOptions
+  std::string password_file;                     // of the default user; empty: none
   size_t connections_max = 10'000;
   bool resp_cluster = false;                     // redirect RESP clients to leaders, as Redis Cluster does
   server::resp::EventClasses event_classes = 0;  // the events of keys that are published

@@ -20,12 +20,6 @@ Result<env::Address> advertised(const Settings& settings, const std::string& doo
   return address;
 }
 
-Result<env::Address> listen_address(const Settings& settings, const std::string& name) {
-  Result<env::Address> address = env::Address::parse(settings.get(name));
-  if (!address.ok()) return address.status().with("--" + name);
-  return address;
-}
-
 // The listen address of a door that can be disabled; nullopt if it is. Otherwise adds the address at which others reach
 // it.
 Result<std::optional<env::Address>> optional_door(const Settings& settings, const std::string& door,
@@ -38,17 +32,6 @@ Result<std::optional<env::Address>> optional_door(const Settings& settings, cons
   advertise[door] = others.to_string();
   FLUX_TRY(env::Address address, listen_address(settings, "listen-" + door));
   return std::optional(std::move(address));
-}
-
-std::vector<std::string> split_commas(const std::string& text) {
-  std::vector<std::string> parts;
-  size_t start = 0;
-  while (start <= text.size() && !text.empty()) {
-    const size_t end = std::min(text.find(',', start), text.size());
-    parts.push_back(text.substr(start, end - start));
-    start = end + 1;
-  }
-  return parts;
 }
 
 Result<std::vector<node::Founder>> founders(const std::string& text) {
@@ -103,6 +86,8 @@ std::vector<Setting> server_settings() {
       {"password-file", "FILE",
        "File with the first password of the default user; has no effect once the cluster has stored rules for him", ""},
       {"insecure", "yes|no", "Let other machines reach this node without a password or TLS", "no"},
+      {"trusted-gateways", "IP/BITS,...",
+       "Gateways that may say where a login comes from, so that failed logins delay only that client", "127.0.0.1,::1"},
       {"groups", "N",
        "Raft groups of a new cluster, over which its keys are spread; 0: enough to keep every worker of every node "
        "busy, and more as nodes join",
@@ -178,10 +163,11 @@ Result<ServerOptions> server_options(const Settings& settings) {
   FLUX_TRY(options.process.listen_wire, optional_door(settings, "wire", node.advertise));
   FLUX_TRY(options.process.listen_grpc, optional_door(settings, "grpc", node.advertise));
   FLUX_TRY(node.initial_cluster, founders(settings.get("initial-cluster")));
-  for (const std::string& text : split_commas(settings.get("join"))) {
-    Result<env::Address> address = env::Address::parse(text);
-    if (!address.ok()) return address.status().with("--join");
-    options.process.join.push_back(std::move(address).value());
+  FLUX_TRY(options.process.join, address_list(settings, "join"));
+  for (const std::string& text : split_commas(settings.get("trusted-gateways"))) {
+    const Result<server::access::Subnet> subnet = server::access::Subnet::parse(text);
+    if (!subnet.ok()) return subnet.status().with("--trusted-gateways");
+    options.process.gateways.push_back(*subnet);
   }
   if (!node.initial_cluster.empty() && !options.process.join.empty()) {
     return Status(ErrorCode::kInvalidArgument,
@@ -245,23 +231,9 @@ Result<ServerOptions> server_options(const Settings& settings) {
   FLUX_TRY(node.split_operations, settings.number("split-rate", 50, 1'000'000'000));
   FLUX_TRY(node.rocksdb_cache_bytes, settings.bytes("rocksdb-cache"));
   FLUX_TRY(options.process.tls, tls_options(settings));
-  std::string collector = settings.get("trace-collector");
-  if (const char* standard = std::getenv("OTEL_EXPORTER_OTLP_ENDPOINT"); collector.empty() && standard != nullptr) {
-    collector = standard;
-  }
-  if (!collector.empty()) {
-    Result<observe::TracerOptions> traces = observe::parse_collector(collector);
-    if (!traces.ok()) return traces.status().with("--trace-collector");
-    options.process.traces = std::move(traces).value();
-    options.process.traces->node = node.name;
-  }
+  FLUX_TRY(options.process.traces, trace_options(settings));
   for (const Setting& setting : settings.known()) options.process.settings[setting.name] = settings.get(setting.name);
-  const Result<log::Level> level = log::parse_level(settings.get("log-level"));
-  if (!level.ok()) return level.status().with("--log-level");
-  options.log_level = *level;
-  const Result<log::Format> format = log::parse_format(settings.get("log-format"));
-  if (!format.ok()) return format.status().with("--log-format");
-  options.log_format = *format;
+  FLUX_TRY(options.log, log_options(settings));
   return options;
 }
 

@@ -3,7 +3,7 @@
 
 #include <vector>
 
-#include "base/log.h"
+#include "main/common_options.h"
 #include "main/process.h"
 #include "main/settings.h"
 
@@ -14,8 +14,7 @@ std::vector<Setting> server_settings();
 struct ServerOptions {
   ProcessOptions process;
   bool insecure = false;  // see exposure.h
-  log::Level log_level = log::Level::kInfo;
-  log::Format log_format = log::Format::kText;
+  LogOptions log;
 };
 
 // kInvalidArgument says which setting is wrong and which values are allowed.

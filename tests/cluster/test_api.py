@@ -2,34 +2,18 @@
 import json
 import pathlib
 import re
-import subprocess
 
-from cluster import BIN, Cluster, http
+from cluster import Cluster, http
+from pages import run_examples
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PAGE = (ROOT / "docs/API.md").read_text()
 
 
 def test_every_example_prints_what_the_page_shows():
-    steps = []
-    for block in re.findall(r"```console\n(.*?)```", PAGE, re.S):
-        for part in re.split(r"^\$ ", block, flags=re.M)[1:]:
-            command, _, output = part.partition("\n")
-            steps.append((command, output.rstrip("\n")))
-    assert len(steps) > 25
     with Cluster(1) as cluster:
         node = cluster.nodes[0]
-        # Variables pass from one step to the next, so all of them run in one shell.
-        script = ["set -u", f"curl() {{ command curl -sS --noproxy '*' \"$@\"; }}",
-                  f"redis-cli() {{ command redis-cli -p {node.resp} \"$@\"; }}",
-                  f"fluxctl() {{ {BIN}/fluxctl --endpoints 127.0.0.1:{node.http} \"$@\"; }}"]
-        for number, (command, _) in enumerate(steps):
-            script.append(f"echo '@@{number}'\n{command.replace(':8379', f':{node.http}')}\necho")
-        done = subprocess.run(["bash", "-c", "\n".join(script)], capture_output=True, text=True, timeout=120)
-        shown = re.split(r"^@@\d+\n", done.stdout, flags=re.M)[1:]
-        assert len(shown) == len(steps), done.stderr
-        for (command, wanted), output in zip(steps, shown):
-            assert output.strip("\n") == wanted, (command, wanted, output, done.stderr)
+        assert run_examples(PAGE, node, {":8379": f":{node.http}"}) > 25
 
 
 def test_every_call_is_on_the_page():

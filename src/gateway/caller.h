@@ -1,0 +1,81 @@
+// The clients of one loop that have shown the same credentials, and the way of their requests to the cluster:
+// cache, coalescing, breaker, client.
+//
+// Each caller has a chain of its own. So only reads of one user share an answer, and a node has judged that answer.
+#pragma once
+
+#include <memory>
+
+#include "client/client.h"
+#include "client/feed_hub.h"
+#include "gateway/coalescer.h"
+#include "gateway/group_breakers.h"
+#include "gateway/rate_limit.h"
+#include "gateway/read_cache.h"
+#include "server/loop_services.h"
+
+namespace flux::gateway {
+
+// The client, as the service of one user.
+class ClientAs final : public api::KvService {
+ public:
+  ClientAs(client::Client& client, client::IdentityPtr login) : client_(client), login_(std::move(login)) {}
+  void write(const api::WriteRequest& request, api::WriteDone done) override {
+    client_.write(request, login_, client_.new_deadline(), std::move(done));
+  }
+  void read(const api::ReadRequest& request, api::ReadDone done) override {
+    client_.read(request, login_, std::move(done));
+  }
+  const client::IdentityPtr& login() const { return login_; }
+
+ private:
+  client::Client& client_;
+  const client::IdentityPtr login_;
+};
+
+// The parts of a worker that its callers use.
+struct CallerContext {
+  const server::LoopServices& services;
+  client::Client& client;
+  GroupBreakers& breakers;
+  CacheStore& cache;
+  UserBuckets& buckets;
+  Stats& stats;
+};
+
+// Reads under way keep their caller alive.
+class Caller final : public server::Caller, private api::KvService, public std::enable_shared_from_this<Caller> {
+ public:
+  Caller(const CallerContext& context, client::IdentityPtr login);
+
+  const server::access::AccountPtr& account() const override { return account_; }
+  const server::LoopServices& services() const override { return services_; }
+  server::Quota admit() override;
+
+  // Asks the cluster what the user may do now. After an error other than kUnauthenticated the former rules stay. `done`
+  // may run inside the call.
+  void identify(absl::AnyInvocable<void(const Status&)> done);
+  // The same, unless the last such question is still open.
+  void refresh();
+  // False: no node has described the user yet, so only the nodes can judge his requests.
+  bool is_identified() const { return is_identified_; }
+
+ private:
+  void write(const api::WriteRequest& request, api::WriteDone done) override;
+  void read(const api::ReadRequest& request, api::ReadDone done) override;
+  void set_account(const std::string& user, const std::string& rules);
+
+  const CallerContext context_;
+  ClientAs client_;
+  Breaking breaking_;
+  Coalescer coalescer_;
+  ReadCache cache_;
+  client::FeedHub feeds_;
+  server::LoopServices services_;
+  server::access::AccountPtr account_;
+  std::shared_ptr<TokenBucket> bucket_;
+  bool is_identified_ = false;
+  bool is_refreshing_ = false;
+};
+
+}  // namespace flux::gateway

@@ -1,0 +1,42 @@
+#include "gateway/cluster_info.h"
+
+#include <unistd.h>
+
+namespace flux::gateway {
+
+Status ClusterInfo::reachability() const {
+  const Status& refusal = client_.refusal();
+  if (client_.is_connected() && client_.config_num() != ConfigNum()) return {};
+  if (refusal.code() == ErrorCode::kUnauthenticated) {
+    return refusal.with("the gateway needs a user of its own, with --user and --password-file");
+  }
+  const char* const advice = "no node answers; --endpoints must name addresses that nodes have as --listen-wire";
+  return refusal.ok() ? Status(ErrorCode::kUnavailable, advice) : refusal.with(advice);
+}
+
+void ClusterInfo::status(api::StatusDone done) {
+  api::NodeStatus status;
+  status.name = name_;
+  status.version = FLUX_VERSION;
+  status.config_num = client_.config_num();
+  status.uptime_seconds = static_cast<uint64_t>((loop_.precise_now() - started_) / Millis(1'000));
+  status.process_id = static_cast<uint64_t>(::getpid());
+  status.draining = is_draining_;
+  for (const auto& [id, node] : client_.config().nodes) {
+    if (node.state != ctrl::NodeState::kRemoved) status.nodes.push_back(node.record);
+  }
+  for (const GroupId id : client_.routes().groups()) {
+    const auto& voters = client_.config().group(id)->voters;
+    status.groups.push_back({.id = id, .role = "none", .voters = {voters.begin(), voters.end()}});
+  }
+  answer(std::move(done), std::move(status));
+}
+
+void ClusterInfo::readiness(api::ChecksDone done) {
+  const Status cluster = reachability();
+  answer(std::move(done), std::vector<api::Check>{
+                              {.name = "cluster", .ok = cluster.ok(), .detail = cluster.ok() ? "" : cluster.message()},
+                              {.name = "shutdown", .ok = !is_draining_, .detail = "the gateway is stopping"}});
+}
+
+}  // namespace flux::gateway

@@ -1,0 +1,56 @@
+// A circuit breaker for each Raft group. One for the whole cluster would turn the failure of a group into that of all.
+//
+// Owned by one loop.
+#pragma once
+
+#include <map>
+
+#include "api/kv_service.h"
+#include "client/circuit_breaker.h"
+#include "client/routing_map.h"
+#include "env/loop.h"
+#include "gateway/stats.h"
+
+namespace flux::gateway {
+
+// Shared by all callers of a loop.
+class GroupBreakers {
+ public:
+  // `routes` must outlive the object, and may change.
+  GroupBreakers(env::Loop& loop, const client::RoutingMap& routes, Stats& stats)
+      : loop_(loop), routes_(routes), stats_(stats) {}
+
+  // Pass the request on to `next`, or refuse it with kUnavailable. Requests for several groups always pass, and so do
+  // reads that need no quorum.
+  void write(api::KvService& next, const api::WriteRequest& request, api::WriteDone done);
+  void read(api::KvService& next, const api::ReadRequest& request, api::ReadDone done);
+
+ private:
+  // Returns a callback that records the outcome and then calls `done`. Null: the request was refused.
+  template <typename Reply>
+  absl::AnyInvocable<void(Reply)> admit(GroupId group, absl::AnyInvocable<void(Reply)> done);
+  void record(GroupId group, client::CircuitBreaker::Admission admission, bool failed);
+
+  env::Loop& loop_;
+  const client::RoutingMap& routes_;
+  Stats& stats_;
+  std::map<GroupId, client::CircuitBreaker> breakers_;
+};
+
+// The breakers as a decorator.
+class Breaking final : public api::KvService {
+ public:
+  Breaking(api::KvService& next, GroupBreakers& breakers) : next_(next), breakers_(breakers) {}
+  void write(const api::WriteRequest& request, api::WriteDone done) override {
+    breakers_.write(next_, request, std::move(done));
+  }
+  void read(const api::ReadRequest& request, api::ReadDone done) override {
+    breakers_.read(next_, request, std::move(done));
+  }
+
+ private:
+  api::KvService& next_;
+  GroupBreakers& breakers_;
+};
+
+}  // namespace flux::gateway

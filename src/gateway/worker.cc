@@ -1,0 +1,145 @@
+#include "gateway/worker.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/log.h"
+#include "server/access/secret.h"
+
+namespace flux::gateway {
+namespace {
+
+// A change of users or keyspaces reaches the gateway within this time and a round trip.
+constexpr Micros kTick = Millis(500);
+constexpr Micros kCallerIdleMax = Millis(300'000);
+// A node remembers 1,024 logins of a connection.
+constexpr size_t kCallersMax = 1'000;
+constexpr size_t kNetworksMax = 4'096;
+constexpr size_t kChecksMax = 1'024;
+
+client::IdentityPtr own_login(const client::ClientOptions& options) {
+  if (options.password.empty()) return std::make_shared<client::Identity>();
+  return std::make_shared<client::Identity>(options.user, options.password, "");
+}
+
+}  // namespace
+
+Worker::Worker(env::Loop& loop, env::Network& network, Shared& shared, api::RequestLog* requests, Rng rng)
+    : loop_(loop),
+      shared_(shared),
+      rng_(rng),
+      client_(loop, network, shared.options.client, rng_.fork()),
+      own_(client_, own_login(shared.options.client)),
+      cluster_(loop, client_, shared.options.client.name, shared.is_draining),
+      breakers_(loop, client_.routes(), stats_),
+      services_{.loop = &loop, .kv = nullptr, .admin = &cluster_, .requests = requests, .proxy = this},
+      anonymous_(make_caller(std::make_shared<client::Identity>())) {
+  client_.on_first_map([this] {
+    anonymous_->refresh();
+    follow_map();
+    report_reachability();
+  });
+  loop_.call_after(kTick, [this] { tick(); });
+}
+
+server::Quota Worker::admit() {
+  server::Quota quota = shared_.bucket.take(loop_.now());
+  if (quota.is_granted && shared_.options.is_rate_shared) {
+    quota.is_granted = shared_.shared_rate.take(loop_.wall_now(), own_);
+  }
+  if (!quota.is_granted) ++stats_.limited_globally;
+  return quota;
+}
+
+// --- Callers ---------------------------------------------------------------------------------------------------------
+
+std::shared_ptr<Caller> Worker::make_caller(client::IdentityPtr login) {
+  return std::make_shared<Caller>(CallerContext{.services = services_,
+                                                .client = client_,
+                                                .breakers = breakers_,
+                                                .cache = shared_.cache,
+                                                .buckets = shared_.user_buckets,
+                                                .stats = stats_},
+                                  std::move(login));
+}
+
+void Worker::log_in(server::access::Credentials credentials, const std::string& address, LoggedIn done) {
+  if (credentials.is_too_long()) return done(server::access::wrong_secret());
+  // The time to compare digests tells nothing about the secrets.
+  const std::string digest = server::access::sha256_hex(
+      fmt::format("{}:{}:{}", credentials.user.size(), credentials.user, credentials.secret));
+  const std::string network = server::access::network_of(address);
+  const auto known = known_.find(digest);
+  if (known != known_.end() && known->second.caller->account() != nullptr && known->second.networks.contains(network)) {
+    known->second.last_used = loop_.now();
+    return done(server::CallerPtr(known->second.caller));
+  }
+  if (checking_.size() >= kChecksMax) {
+    return done(Status(ErrorCode::kOverloaded, "too many logins are being checked; try again"));
+  }
+  std::vector<LoggedIn>& waiting = checking_[digest + network];
+  waiting.push_back(std::move(done));
+  if (waiting.size() > 1) return;
+  const std::shared_ptr<Caller> caller = make_caller(
+      std::make_shared<client::Identity>(std::move(credentials.user), std::move(credentials.secret), address));
+  caller->identify([this, digest, network, caller](const Status& status) {
+    const Result<server::CallerPtr> result = status.ok() ? remember(digest, network, caller) : status;
+    const auto checked = checking_.extract(digest + network);
+    for (LoggedIn& each : checked.mapped()) each(result);
+  });
+}
+
+Result<server::CallerPtr> Worker::remember(const std::string& digest, const std::string& network,
+                                           std::shared_ptr<Caller> caller) {
+  if (known_.size() >= kCallersMax && !known_.contains(digest)) {
+    const auto oldest = std::ranges::min_element(
+        known_, {}, [](const auto& each) { return std::pair(each.second.is_in_use(), each.second.last_used); });
+    if (oldest->second.is_in_use()) {
+      return Status(ErrorCode::kOverloaded, "too many different users are logged in at this gateway");
+    }
+    known_.erase(oldest);
+  }
+  Known& known = known_[digest];
+  if (known.caller == nullptr || known.caller->account() == nullptr) known.caller = std::move(caller);
+  if (known.networks.size() >= kNetworksMax) known.networks.clear();
+  known.networks.insert(network);
+  known.last_used = loop_.now();
+  return server::CallerPtr(known.caller);
+}
+
+void Worker::refresh_callers() {
+  std::erase_if(known_, [&](const auto& each) {
+    const Known& known = each.second;
+    return known.caller->account() == nullptr || (!known.is_in_use() && loop_.now() - known.last_used > kCallerIdleMax);
+  });
+  anonymous_->refresh();
+  for (const auto& [digest, known] : known_) known.caller->refresh();
+}
+
+// --- Nodes -----------------------------------------------------------------------------------------------------------
+
+void Worker::tick() {
+  refresh_callers();
+  if (client_.config_num() != followed_) follow_map();
+  report_reachability();
+  loop_.call_after(kTick, [this] { tick(); });
+}
+
+// The client keeps a connection to every node, so that it need not open one when a leader fails.
+void Worker::follow_map() {
+  followed_ = client_.config_num();
+  std::vector<env::Address> endpoints = shared_.options.client.endpoints;
+  for (const auto& [id, node] : client_.config().nodes) {
+    const Result<env::Address> address = env::Address::parse(node.record.address(api::protocol::kWire));
+    if (address.ok() && node.state != ctrl::NodeState::kRemoved) endpoints.push_back(*address);
+  }
+  client_.set_endpoints(std::move(endpoints));
+}
+
+void Worker::report_reachability() {
+  const Status status = cluster_.reachability();
+  if (std::exchange(was_reachable_, status.ok()) == status.ok()) return;
+  status.ok() ? log::info("the cluster answers -> ready") : log::warn("{} -> not ready", status.message());
+}
+
+}  // namespace flux::gateway

@@ -1,0 +1,30 @@
+// Reads the settings that nodes and gateways both have. Each error names its setting.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "base/log.h"
+#include "env/net.h"
+#include "main/settings.h"
+#include "observe/tracer.h"
+
+namespace flux::main {
+
+std::vector<std::string> split_commas(const std::string& text);
+// HOST:PORT
+Result<env::Address> listen_address(const Settings& settings, const std::string& name);
+// HOST:PORT,HOST:PORT,...
+Result<std::vector<env::Address>> address_list(const Settings& settings, const std::string& name);
+
+// From --trace-collector and --name. nullopt: traces are sent nowhere.
+Result<std::optional<observe::TracerOptions>> trace_options(const Settings& settings);
+
+struct LogOptions {
+  log::Level level = log::Level::kInfo;
+  log::Format format = log::Format::kText;
+};
+Result<LogOptions> log_options(const Settings& settings);
+
+}  // namespace flux::main

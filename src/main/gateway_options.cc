@@ -1,0 +1,114 @@
+#include "main/gateway_options.h"
+
+#include <algorithm>
+
+#include "main/exposure.h"
+#include "main/password.h"
+#include "main/server_options.h"
+
+namespace flux::main {
+namespace {
+
+Result<gateway::Rate> rate_of(const Settings& settings, const std::string& rate, const std::string& burst) {
+  constexpr uint64_t kMost = 100'000'000;
+  FLUX_TRY(const uint64_t per_second, settings.number(rate, 0, kMost));
+  FLUX_TRY(const uint64_t at_once, settings.number(burst, 0, kMost));
+  if (per_second == 0 && at_once != 0) return invalid_argument(fmt::format("--{} is given without --{}", burst, rate));
+  return gateway::Rate{.per_second = per_second, .burst = at_once != 0 ? at_once : 2 * per_second};
+}
+
+Result<client::ClientOptions> client_options(const Settings& settings) {
+  client::ClientOptions options;
+  options.name = settings.get("name");
+  if (options.name.empty() || options.name.size() > 64)
+    return invalid_argument("--name is empty or over 64 characters");
+  FLUX_TRY(options.endpoints, address_list(settings, "endpoints"));
+  if (options.endpoints.empty()) return invalid_argument("--endpoints is empty");
+  options.user = settings.get("user");
+  if (const std::string file = settings.get("password-file"); !file.empty()) {
+    FLUX_TRY(options.password, read_password(file, ""));
+  } else if (settings.given("user")) {
+    return invalid_argument("--user is given without --password-file");
+  }
+  FLUX_TRY(options.request_timeout, settings.duration("timeout", Millis(10), Millis(600'000)));
+  options.request_bytes_max = 256_MiB;
+  return options;
+}
+
+}  // namespace
+
+std::vector<Setting> gateway_settings() {
+  std::vector<Setting> all = {
+      {"endpoints", "HOST:PORT,...", "--listen-wire of some nodes; the gateway learns the others from them",
+       "127.0.0.1:7370,127.0.0.1:7378"},
+      {"listen-http", "HOST:PORT", "Where HTTP clients connect", "127.0.0.1:8080"},
+      {"listen-resp", "HOST:PORT", "Where Redis clients connect; empty: disabled", ""},
+      {"name", "NAME", "Name of this gateway in logs and traces", "gateway"},
+      {"user", "NAME", "The gateway's own user, if the cluster needs a login; he needs no rights", "default"},
+      {"password-file", "FILE", "File with the password of --user", ""},
+      {"insecure", "yes|no", "Let other machines reach this gateway without a password or TLS", "no"},
+      {"workers", "N", "Number of threads that serve connections", "1"},
+      {"max-clients", "N", "Limit of open connections at each port", "20000"},
+      {"timeout", "TIME", "How long a request waits for its answer", "3s"},
+      {"idle-timeout", "TIME", "How long an HTTP connection stays open between two requests", "75s"},
+      {"drain-delay", "TIME", "After SIGTERM, how long the gateway serves on while /readyz fails", "5s"},
+      {"rate", "N", "Limit of requests per second; 0: none", "0"},
+      {"burst", "N", "Requests that --rate allows at once; 0: those of two seconds", "0"},
+      {"rate-shared", "yes|no", "--rate holds for all gateways of the cluster together", "no"},
+      {"rate-user", "N", "Limit of requests per second for each user; 0: none", "0"},
+      {"burst-user", "N", "Requests that --rate-user allows at once; 0: those of two seconds", "0"},
+      {"cache-bytes", "SIZE", "Memory for the values of reads that allow an age; 0: no cache", "0"},
+      {"cluster-tls-ca", "FILE", "Authority that signs the nodes' certificates; with it, connections to nodes use TLS",
+       ""},
+      {"cluster-tls-cert", "FILE", "Certificate for nodes that want one from their clients", ""},
+      {"cluster-tls-key", "FILE", "Private key of --cluster-tls-cert", ""},
+      {"trace-percent", "N", "Of 100 HTTP requests without a trace, how many begin one if there is a collector", "100"},
+      {"config", "FILE", "YAML file with any of these settings, such as 'rate: 1000'", ""},
+  };
+  constexpr std::string_view kAsOnNodes[] = {"tls-cert",        "tls-key",   "tls-client-ca", "tls-client-certs",
+                                             "trace-collector", "log-level", "log-format"};
+  for (Setting& each : server_settings()) {
+    if (std::ranges::count(kAsOnNodes, each.name) > 0) all.push_back(std::move(each));
+  }
+  return all;
+}
+
+Result<GatewayOptions> gateway_options(const Settings& settings) {
+  GatewayOptions options;
+  gateway::Options& gateway = options.gateway;
+  FLUX_TRY(gateway.client, client_options(settings));
+  FLUX_TRY(gateway.rate, rate_of(settings, "rate", "burst"));
+  FLUX_TRY(gateway.user_rate, rate_of(settings, "rate-user", "burst-user"));
+  FLUX_TRY(gateway.is_rate_shared, settings.boolean("rate-shared"));
+  if (gateway.is_rate_shared && gateway.rate.per_second == 0) {
+    return invalid_argument("--rate-shared is given without --rate");
+  }
+  FLUX_TRY(gateway.cache_bytes, settings.bytes("cache-bytes"));
+  FLUX_TRY(options.workers, settings.number("workers", 1, 256));
+  FLUX_TRY(options.connections_max, settings.number("max-clients", 1, 1'000'000));
+  FLUX_TRY(options.idle_timeout, settings.duration("idle-timeout", Millis(1'000), Millis(3'600'000)));
+  FLUX_TRY(options.drain_delay, settings.duration("drain-delay", Micros(), Millis(600'000)));
+  FLUX_TRY(options.tls.clients, client_tls_options(settings));
+  options.cluster_tls = {.ca = settings.get("cluster-tls-ca"),
+                         .certificate = settings.get("cluster-tls-cert"),
+                         .key = settings.get("cluster-tls-key")};
+  FLUX_TRY(options.log, log_options(settings));
+  FLUX_TRY(options.traces, trace_options(settings));
+  FLUX_TRY(const uint64_t trace_percent, settings.number("trace-percent", 0, 100));
+  if (options.traces) {
+    options.traces->service = "fluxkv-gateway";
+    gateway.trace_percent = trace_percent;
+  }
+  FLUX_TRY(options.listen_http, listen_address(settings, "listen-http"));
+  if (!settings.get("listen-resp").empty()) {
+    FLUX_TRY(options.listen_resp, listen_address(settings, "listen-resp"));
+  }
+  FLUX_TRY(const bool is_insecure, settings.boolean("insecure"));
+  if (is_insecure) return options;
+  FLUX_RETURN_IF_ERROR(
+      check_exposure({options.listen_http, options.listen_resp.value_or(options.listen_http)},
+                     {.has_tls = options.tls.any(), .has_password = !gateway.client.password.empty()}));
+  return options;
+}
+
+}  // namespace flux::main

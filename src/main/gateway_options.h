@@ -1,0 +1,32 @@
+// The settings of `fluxkv gateway`.
+#pragma once
+
+#include <optional>
+#include <vector>
+
+#include "client/blocking/client_network.h"
+#include "gateway/worker.h"
+#include "main/certificates.h"
+#include "main/common_options.h"
+
+namespace flux::main {
+
+struct GatewayOptions {
+  gateway::Options gateway;
+  env::Address listen_http;
+  std::optional<env::Address> listen_resp;
+  size_t workers = 1;
+  size_t connections_max = 0;  // of each door
+  Micros idle_timeout{0};
+  Micros drain_delay{0};
+  TlsOptions tls;                // for clients
+  client::TlsFiles cluster_tls;  // for the connections to nodes
+  std::optional<observe::TracerOptions> traces;
+  LogOptions log;
+};
+
+std::vector<Setting> gateway_settings();
+// kInvalidArgument names the setting that is wrong, and what is allowed.
+Result<GatewayOptions> gateway_options(const Settings& settings);
+
+}  // namespace flux::main
