@@ -1,5 +1,5 @@
 flux_library(rpc
-  SOURCES connection.cc framing.cc server.cc
+  SOURCES channel.cc connection.cc framing.cc server.cc
   DEPS env base
   USES absl::flat_hash_map absl::strings Boost::headers PkgConfig::NGHTTP2 ZLIB::ZLIB)
 
@@ -9,7 +9,7 @@ if(FLUX_TESTS)
 endif()
 
 flux_test(rpc
-  SOURCES rpc_test.cc
+  SOURCES rpc_test.cc channel_test.cc
   DEPS rpc env_testing)
 
 flux_fuzz(rpc rpc_fuzz.cc DEPS rpc env_testing)

@@ -23,17 +23,21 @@
 
 namespace flux::rpc {
 
-// The status codes that the protocol itself uses. Numbers are those of google.rpc.Code.
+// The status codes that the protocol and its clients here use. Numbers are those of google.rpc.Code.
 enum class Code : uint8_t {
   kOk = 0,
   kCancelled = 1,
+  kUnknown = 2,
   kInvalidArgument = 3,
   kDeadlineExceeded = 4,
   kResourceExhausted = 8,
+  kFailedPrecondition = 9,
   kUnimplemented = 12,
   kInternal = 13,
   kUnavailable = 14,
+  kUnauthenticated = 16,
 };
+inline constexpr Code kLastCode = Code::kUnauthenticated;
 
 // How a call ends.
 struct CallStatus {

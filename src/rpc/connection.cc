@@ -1,12 +1,13 @@
 #include "rpc/connection.h"
 
-#include <absl/container/inlined_vector.h>
 #include <absl/strings/escaping.h>
 #include <fmt/core.h>
 
 #include <algorithm>
 #include <cstring>
 #include <utility>
+
+#include "rpc/header_fields.h"
 
 namespace flux::rpc {
 namespace {
@@ -42,18 +43,6 @@ constexpr size_t kProgressBytes = 64_KiB;
 // the round trip with them.
 constexpr Micros kPingInterval = Millis(10'000);
 constexpr size_t kEarlyPingsMax = 2;
-
-nghttp2_nv field(std::string_view name, std::string_view value) {
-  // libnghttp2 only reads through these pointers, and copies.
-  return {.name = const_cast<uint8_t*>(reinterpret_cast<const uint8_t*>(name.data())),    // NOLINT
-          .value = const_cast<uint8_t*>(reinterpret_cast<const uint8_t*>(value.data())),  // NOLINT
-          .namelen = name.size(),
-          .valuelen = value.size(),
-          .flags = NGHTTP2_NV_FLAG_NONE};
-}
-using Fields = absl::InlinedVector<nghttp2_nv, 8>;
-
-std::string_view text_of(const uint8_t* data, size_t size) { return {reinterpret_cast<const char*>(data), size}; }
 
 // The texts of the fields that say how a call has ended. Fields point into it.
 struct StatusTexts {

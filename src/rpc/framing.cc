@@ -7,6 +7,8 @@
 #include <charconv>
 #include <limits>
 
+#include "base/text.h"
+
 namespace flux::rpc {
 namespace {
 
@@ -110,6 +112,19 @@ std::string escape_message(std::string_view text) {
     }
   }
   return out;
+}
+
+std::string unescape_message(std::string_view text) {
+  std::string out;
+  for (size_t i = 0; i < text.size(); ++i) {
+    if (text[i] == '%' && i + 2 < text.size() && hex_digit(text[i + 1]) >= 0 && hex_digit(text[i + 2]) >= 0) {
+      out += static_cast<char>(hex_digit(text[i + 1]) * 16 + hex_digit(text[i + 2]));
+      i += 2;
+    } else {
+      out += text[i];
+    }
+  }
+  return is_utf8(out) ? out : escape_message(out);
 }
 
 }  // namespace flux::rpc

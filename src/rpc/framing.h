@@ -32,5 +32,7 @@ std::optional<Micros> parse_timeout(std::string_view text);
 
 // The value of grpc-message: at most 1 KiB of the text, with percent escapes.
 std::string escape_message(std::string_view text);
+// The reverse. Malformed escapes stay as they are; a result that is not UTF-8 is escaped again.
+std::string unescape_message(std::string_view text);
 
 }  // namespace flux::rpc
