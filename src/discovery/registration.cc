@@ -1,0 +1,77 @@
+#include "discovery/registration.h"
+
+#include <etcd/etcd.pb.h>
+
+#include "base/log.h"
+
+namespace flux::discovery {
+namespace {
+
+constexpr int64_t kLeaseSeconds = 10;
+constexpr Micros kRenewInterval = Millis(3'000);
+constexpr Micros kPutInterval = Millis(30'000);
+
+etcd::LeaseRequest lease_request(int64_t id) {
+  etcd::LeaseRequest request;
+  request.set_id(id);
+  return request;
+}
+
+}  // namespace
+
+Registration::Registration(env::Loop& loop, rpc::Transport transport, EtcdConfig config,
+                           std::vector<Instance> instances)
+    : loop_(loop),
+      instances_(std::move(instances)),
+      etcd_(loop, transport, std::move(config), [this](const std::string& why) { on_failure(why); }),
+      timer_(loop) {
+  renew();
+}
+
+void Registration::renew() {
+  const auto on_lease = [this](const etcd::LeaseResponse& response) {
+    lease_ = response.ttl() > 0 ? response.id() : 0;
+    if (lease_ == 0) return etcd_.fail("the lease is lost");
+    if (loop_.now() >= next_put_) return put(0);
+    timer_.start(kRenewInterval, [this] { renew(); });
+  };
+  if (lease_ != 0) return etcd_.call<etcd::LeaseResponse>("Lease/LeaseKeepAlive", lease_request(lease_), on_lease);
+  etcd::LeaseGrantRequest request;
+  request.set_ttl(kLeaseSeconds);
+  etcd_.call<etcd::LeaseResponse>("Lease/LeaseGrant", request, on_lease);
+}
+
+void Registration::put(size_t index) {
+  if (index == instances_.size()) {
+    if (next_put_ == MonoTime()) log::info("registered in etcd with lease {:x}", lease_);
+    next_put_ = loop_.now() + kPutInterval;
+    has_warned_ = false;
+    return timer_.start(kRenewInterval, [this] { renew(); });
+  }
+  etcd::PutRequest request;
+  request.set_key(instances_[index].key());
+  request.set_value(instances_[index].address);
+  request.set_lease(lease_);
+  etcd_.call<etcd::Ignored>("KV/Put", request, [this, index](const auto&) { put(index + 1); });
+}
+
+void Registration::stop(env::Task done) {
+  timer_.cancel();
+  etcd_.cancel();
+  stopped_ = std::move(done);
+  revoke();
+}
+
+void Registration::revoke() {
+  if (lease_ == 0 || revokes_left_-- == 0) return stopped_();
+  etcd_.call<etcd::Ignored>("Lease/LeaseRevoke", lease_request(lease_), [this](const auto&) { stopped_(); });
+}
+
+void Registration::on_failure(const std::string& why) {
+  if (stopped_) return revoke();
+  if (!std::exchange(has_warned_, true)) log::warn("{} -> trying to register again", why);
+  next_put_ = {};
+  timer_.start(EtcdClient::kRetryDelay, [this] { renew(); });
+}
+
+}  // namespace flux::discovery
