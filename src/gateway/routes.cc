@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "gateway/form_routes.h"
+#include "gateway/worker.h"
 #include "server/http/routes.h"
 
 namespace flux::gateway {
@@ -17,6 +18,7 @@ constexpr std::string_view kProbePaths[] = {"/livez", "/readyz", "/metrics"};
 
 // Larger values go to /kv/{key}, where nothing has to be decoded.
 constexpr size_t kFormBytesMax = 4_MiB;
+constexpr size_t kCallBytesMax = 4_MiB;
 
 void get_health(const http::Request&, const server::LoopServices&, http::Respond respond) {
   respond({.body = "{\"status\":\"ok\"}\n"});
@@ -25,6 +27,16 @@ void get_health(const http::Request&, const server::LoopServices&, http::Respond
 void get_description(const http::Request&, const server::LoopServices&, http::Respond respond) {
   static const std::string document = http::openapi(operations());
   respond({.body = document});
+}
+
+void serve_rpc(const http::Request& request, const server::LoopServices& services, http::Respond respond) {
+  Worker& worker = Worker::of(services);
+  // No node judges these requests.
+  if (!worker.knows_rules()) {
+    return respond(http::error_response(
+        {ErrorCode::kUnavailable, "the gateway has not reached the cluster yet, which says who may call"}));
+  }
+  request.method == "POST" ? worker.invoker().call(request, std::move(respond)) : respond(worker.invoker().list());
 }
 
 http::Operations all_operations() {
@@ -54,6 +66,18 @@ http::Operations all_operations() {
                  .handler = delete_by_form,
                  .command = "del",
                  .parameters = {kKey}});
+  all.push_back({.method = "GET",
+                 .path = "/rpc",
+                 .what = "Lists the gRPC methods that can be called",
+                 .handler = serve_rpc,
+                 .command = "flux.rpc"});
+  all.push_back({.method = "POST",
+                 .path = std::string(upstream::kRpcPath) + "{method}",
+                 .what = "Calls a gRPC method, named as package.Service/Method, with its request as JSON",
+                 .handler = serve_rpc,
+                 .command = "flux.rpc",
+                 .body_type = "application/json",
+                 .body_bytes_max = kCallBytesMax});
   all.push_back({.method = "GET",
                  .path = "/health",
                  .what = "Answers while the process does",

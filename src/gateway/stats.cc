@@ -3,6 +3,25 @@
 #include <fmt/core.h>
 
 namespace flux::gateway {
+namespace {
+
+// Each worker judges the instances of an upstream by itself. The metrics show the worst judgement.
+void add_instances(std::span<const upstream::UpstreamStats> upstreams, server::http::MetricsBuilder& builder) {
+  std::map<std::string, const upstream::UpstreamStats*> worst;
+  for (const upstream::UpstreamStats& each : upstreams) {
+    if (auto& known = worst[each.name]; known == nullptr || each.healthy < known->healthy) known = &each;
+  }
+  for (const auto& [name, stats] : worst) {
+    const std::pair<const char*, size_t> counts[] = {
+        {"healthy", stats->healthy}, {"unhealthy", stats->unhealthy}, {"ejected", stats->ejected}};
+    for (const auto& [state, count] : counts) {
+      builder.gauge("fluxkv_gateway_upstreams", "Instances of gRPC services.", static_cast<double>(count),
+                    {{"service", name}, {"state", state}});
+    }
+  }
+}
+
+}  // namespace
 
 void Stats::answered(std::string_view route, int status, Micros took) {
   const std::lock_guard lock(mutex_);
@@ -15,7 +34,8 @@ void Stats::set_breaker(GroupId group, bool is_open) {
   breakers_[group] = is_open;
 }
 
-void Stats::add_metrics(std::span<const Stats* const> all, server::http::MetricsBuilder& builder) {
+void Stats::add_metrics(std::span<const Stats* const> all, std::span<const upstream::UpstreamStats> upstreams,
+                        server::http::MetricsBuilder& builder) {
   Stats total;
   for (const Stats* each : all) {
     const std::lock_guard lock(each->mutex_);
@@ -41,10 +61,14 @@ void Stats::add_metrics(std::span<const Stats* const> all, server::http::Metrics
   const char* const cached = "Reads that allowed an answer from the cache.";
   add("fluxkv_gateway_cache_total", cached, &Stats::cache_hits, {{"result", "hit"}});
   add("fluxkv_gateway_cache_total", cached, &Stats::cache_misses, {{"result", "miss"}});
-  for (const auto& [group, is_open] : total.breakers_) {
+  std::map<std::string, bool> breakers;
+  for (const auto& [group, is_open] : total.breakers_) breakers[fmt::format("group {}", group)] = is_open;
+  for (const upstream::UpstreamStats& each : upstreams) breakers["upstream " + each.name] |= each.breaker_open;
+  for (const auto& [target, is_open] : breakers) {
     builder.gauge("fluxkv_gateway_breaker_open", "1 while requests for the target are refused at once.",
-                  is_open ? 1 : 0, {{"target", fmt::format("group {}", group)}});
+                  is_open ? 1 : 0, {{"target", target}});
   }
+  add_instances(upstreams, builder);
 }
 
 }  // namespace flux::gateway

@@ -9,6 +9,7 @@
 
 #include "base/counter.h"
 #include "server/http/metrics.h"
+#include "upstream/upstream.h"
 
 namespace flux::gateway {
 
@@ -25,7 +26,8 @@ class Stats {
   void set_breaker(GroupId group, bool is_open);
 
   // Adds the sums of all loops. Any thread.
-  static void add_metrics(std::span<const Stats* const> all, server::http::MetricsBuilder& builder);
+  static void add_metrics(std::span<const Stats* const> all, std::span<const upstream::UpstreamStats> upstreams,
+                          server::http::MetricsBuilder& builder);
 
  private:
   mutable std::mutex mutex_;  // for all below

@@ -22,9 +22,19 @@ client::IdentityPtr own_login(const client::ClientOptions& options) {
   return std::make_shared<client::Identity>(options.user, options.password, "");
 }
 
+std::vector<env::Address> node_addresses(const ctrl::Config& config, std::string_view protocol) {
+  std::vector<env::Address> addresses;
+  for (const auto& [id, node] : config.nodes) {
+    const Result<env::Address> address = env::Address::parse(node.record.address(protocol));
+    if (address.ok() && node.state != ctrl::NodeState::kRemoved) addresses.push_back(*address);
+  }
+  return addresses;
+}
+
 }  // namespace
 
-Worker::Worker(env::Loop& loop, env::Network& network, Shared& shared, api::RequestLog* requests, Rng rng)
+Worker::Worker(env::Loop& loop, env::Network& network, upstream::InvokerOptions calls, Shared& shared,
+               api::RequestLog* requests, Rng rng)
     : loop_(loop),
       shared_(shared),
       rng_(rng),
@@ -32,8 +42,10 @@ Worker::Worker(env::Loop& loop, env::Network& network, Shared& shared, api::Requ
       own_(client_, own_login(shared.options.client)),
       cluster_(loop, client_, shared.options.client.name, shared.is_draining),
       breakers_(loop, client_.routes(), stats_),
+      invoker_(loop, std::move(calls)),
       services_{.loop = &loop, .kv = nullptr, .admin = &cluster_, .requests = requests, .proxy = this},
       anonymous_(make_caller(std::make_shared<client::Identity>())) {
+  invoker_.set_services(shared.options.upstreams);
   client_.on_first_map([this] {
     anonymous_->refresh();
     follow_map();
@@ -129,11 +141,18 @@ void Worker::tick() {
 void Worker::follow_map() {
   followed_ = client_.config_num();
   std::vector<env::Address> endpoints = shared_.options.client.endpoints;
-  for (const auto& [id, node] : client_.config().nodes) {
-    const Result<env::Address> address = env::Address::parse(node.record.address(api::protocol::kWire));
-    if (address.ok() && node.state != ctrl::NodeState::kRemoved) endpoints.push_back(*address);
-  }
+  // Endpoints get passwords, so etcd names them only if the operator has named none.
+  if (endpoints.empty()) endpoints = discovered_nodes_;
+  std::ranges::move(node_addresses(client_.config(), api::protocol::kWire), std::back_inserter(endpoints));
   client_.set_endpoints(std::move(endpoints));
+  invoker_.set_nodes(node_addresses(client_.config(), api::protocol::kGrpc));
+}
+
+void Worker::set_discovered(discovery::Services services) {
+  discovered_nodes_ = services[std::string(discovery::kNodeWireService)];
+  follow_map();
+  for (const auto& [name, addresses] : shared_.options.upstreams) services[name] = addresses;
+  invoker_.set_services(services);
 }
 
 void Worker::report_reachability() {

@@ -10,12 +10,15 @@
 
 #include "gateway/caller.h"
 #include "gateway/cluster_info.h"
+#include "upstream/invoker.h"
 
 namespace flux::gateway {
 
 struct Options {
-  // Its user is the gateway's own, who reads the map and counts for `is_rate_shared`.
+  // Its user is the gateway's own, who reads the map and counts for `is_rate_shared`. Without endpoints, those of the
+  // nodes in etcd are used.
   client::ClientOptions client;
+  discovery::Services upstreams;  // these hide the services of the same name in etcd
   Rate rate;
   Rate user_rate;
   bool is_rate_shared = false;  // `rate` is that of all gateways together
@@ -38,12 +41,16 @@ struct Shared {
 // Owned by one loop, which must have stopped when the worker is destroyed. The arguments outlive it.
 class Worker final : public server::Proxy {
  public:
-  Worker(env::Loop& loop, env::Network& network, Shared& shared, api::RequestLog* requests, Rng rng);
+  Worker(env::Loop& loop, env::Network& network, upstream::InvokerOptions calls, Shared& shared,
+         api::RequestLog* requests, Rng rng);
 
   // For the doors.
   const server::LoopServices& services() const { return anonymous_->services(); }
   // The worker that has made these services.
   static Worker& of(const server::LoopServices& services) { return static_cast<Worker&>(*services.proxy); }
+  upstream::Invoker& invoker() { return invoker_; }
+  // Takes all services in etcd.
+  void set_discovered(discovery::Services services);
   const Stats& stats() const { return stats_; }
   // Whether the doors judge by the rules of the cluster. Until then, only requests that a node judges may pass.
   bool knows_rules() const { return anonymous_->is_identified(); }
@@ -80,10 +87,12 @@ class Worker final : public server::Proxy {
   ClientAs own_;  // as the gateway's own user
   ClusterInfo cluster_;
   GroupBreakers breakers_;
+  upstream::Invoker invoker_;
   const server::LoopServices services_;  // the part that all callers have
   const std::shared_ptr<Caller> anonymous_;
   std::map<std::string, Known> known_;                     // by the digest of the credentials
   std::map<std::string, std::vector<LoggedIn>> checking_;  // by digest and network
+  std::vector<env::Address> discovered_nodes_;             // wire addresses
   ConfigNum followed_;
   std::optional<bool> was_reachable_;
 };

@@ -1,8 +1,8 @@
 flux_library(main
   SOURCES
-    cdc.cc certificate_folder.cc certificates.cc command_line.cc common_options.cc descriptors.cc dev.cc exposure.cc
-    gateway.cc gateway_options.cc live_settings.cc password.cc process.cc server_options.cc settings.cc
-  DEPS gateway cdc tls observe node server client client_blocking history wal net api env_posix env base
+    cdc.cc certificate_folder.cc certificates.cc command_line.cc common_options.cc descriptors.cc dev.cc etcd_agent.cc
+    etcd_options.cc exposure.cc gateway.cc gateway_options.cc live_settings.cc password.cc process.cc server_options.cc settings.cc
+  DEPS gateway upstream discovery cdc tls observe node server client client_blocking history wal net api env_posix env base
   USES CLI11::CLI11 yaml-cpp Boost::json)
 # Sanitizers have their own allocator.
 if(NOT FLUX_SANITIZE)

@@ -31,6 +31,20 @@ Result<std::vector<env::Address>> address_list(const Settings& settings, const s
   return all;
 }
 
+Result<env::Address> advertised(const Settings& settings, const std::string& door) {
+  const std::string name = settings.given("advertise-" + door) ? "advertise-" + door : "listen-" + door;
+  Result<env::Address> address = env::Address::parse(settings.get(name));
+  if (!address.ok()) return address.status().with("--" + name);
+  if (address->host == "0.0.0.0" || address->host == "::") {
+    return Status(
+        ErrorCode::kInvalidArgument,
+        fmt::format("--listen-{} means every address of this machine; set --advertise-{} to the HOST:PORT where "
+                    "others reach it",
+                    door, door));
+  }
+  return address;
+}
+
 Result<std::optional<observe::TracerOptions>> trace_options(const Settings& settings) {
   std::string collector = settings.get("trace-collector");
   if (const char* standard = std::getenv("OTEL_EXPORTER_OTLP_ENDPOINT"); collector.empty() && standard != nullptr) {

@@ -17,6 +17,8 @@ std::vector<std::string> split_commas(const std::string& text);
 Result<env::Address> listen_address(const Settings& settings, const std::string& name);
 // HOST:PORT,HOST:PORT,...
 Result<std::vector<env::Address>> address_list(const Settings& settings, const std::string& name);
+// The address at which others reach a door: --advertise-DOOR, or else --listen-DOOR.
+Result<env::Address> advertised(const Settings& settings, const std::string& door);
 
 // From --trace-collector and --name. nullopt: traces are sent nowhere.
 Result<std::optional<observe::TracerOptions>> trace_options(const Settings& settings);

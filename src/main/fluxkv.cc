@@ -6,6 +6,7 @@
 
 #include "base/log.h"
 #include "main/command_line.h"
+#include "main/etcd_agent.h"
 #include "main/exposure.h"
 #include "main/gateway.h"
 #include "main/signals.h"
@@ -52,6 +53,8 @@ int run_server(Settings& settings) {
     std::_Exit(kExitFailed);
   });
   if (!process.ok()) return fail(kExitFailed, process.status());
+  const auto etcd = options->etcd ? EtcdAgent::start(*options->etcd, options->instances) : std::unique_ptr<EtcdAgent>();
+  if (!etcd.ok()) return fail(kExitUsage, etcd.status());
   const auto optional = [](const char* name, const std::optional<env::Address>& address) {
     return address ? fmt::format("{} {}, ", name, address->to_string()) : std::string();
   };
@@ -64,6 +67,7 @@ int run_server(Settings& settings) {
     signal = signals.wait();
   }
   log::info("signal {} -> handing over and stopping", signal);
+  if (*etcd != nullptr) (*etcd)->deregister();
   if (Status status = (*process)->shut_down(); !status.ok()) return fail(kExitFailed, status);
   return kExitOk;
 }

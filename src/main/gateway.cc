@@ -11,6 +11,7 @@
 #include "env/posix/tcp_network.h"
 #include "gateway/routes.h"
 #include "main/descriptors.h"
+#include "main/etcd_agent.h"
 #include "main/signals.h"
 #include "observe/request_log.h"
 #include "server/http/door.h"
@@ -31,12 +32,17 @@ class GatewayProcess {
   Status start();
   void reload_certificates() { certificates_->reload(); }
   // Tells load balancers to send no more. The gateway still serves.
-  void begin_draining() { shared_.is_draining = true; }
+  void begin_draining() {
+    shared_.is_draining = true;
+    if (etcd_ != nullptr) etcd_->deregister();
+  }
   // Closes the ports, and waits until the requests under way are answered and their spans sent.
   void finish();
 
  private:
+  Result<upstream::InvokerOptions> open_grpc_networks();
   Status open_doors();
+  Status start_discovery();
   void add_metrics(std::vector<prometheus::MetricFamily>& families) const;
   // Runs `step` on the first loop. The future is ready once the step has run the task that it gets.
   std::future<void> begin_step(absl::AnyInvocable<void(env::Task done)> step);
@@ -45,6 +51,8 @@ class GatewayProcess {
   env::PosixFs fs_;
   env::TcpNetwork network_;
   std::shared_ptr<env::Network> cluster_network_;
+  GrpcNetwork grpc_to_nodes_;
+  GrpcNetwork grpc_to_others_;
   std::unique_ptr<Certificates> certificates_;
   ByteBudget waiting_bytes_{1_GiB};  // of all clients
   gateway::Shared shared_;
@@ -53,12 +61,14 @@ class GatewayProcess {
   std::unique_ptr<server::http::Door> http_;
   std::unique_ptr<server::resp::Door> resp_;  // null: there is no --listen-resp
   std::vector<std::unique_ptr<gateway::Worker>> workers_;
+  std::unique_ptr<EtcdAgent> etcd_;  // null: there is no --etcd
   std::vector<std::thread> threads_;
 };
 
 GatewayProcess::~GatewayProcess() {
   for (const auto& loop : loops_) loop->stop();
   for (std::thread& thread : threads_) thread.join();
+  etcd_.reset();
   // Tasks and requests hold connections, which use their doors: these go last.
   for (const auto& loop : loops_) loop->drop_tasks();
   workers_.clear();
@@ -71,20 +81,48 @@ GatewayProcess::~GatewayProcess() {
 Status GatewayProcess::start() {
   FLUX_TRY(certificates_, Certificates::open(fs_, network_, options_.tls));
   FLUX_TRY(cluster_network_, client::open_network(options_.cluster_tls));
+  FLUX_TRY(const upstream::InvokerOptions calls, open_grpc_networks());
   for (size_t i = 0; i < options_.workers; ++i) loops_.push_back(std::make_unique<env::EpollLoop>());
   requests_ = std::make_unique<observe::RequestLog>(
       options_.traces ? std::make_unique<observe::Tracer>(*loops_.front(), network_, *options_.traces) : nullptr);
   for (const auto& loop : loops_) {
-    workers_.push_back(
-        std::make_unique<gateway::Worker>(*loop, *cluster_network_, shared_, requests_.get(), Rng(system_entropy())));
+    workers_.push_back(std::make_unique<gateway::Worker>(*loop, *cluster_network_, calls, shared_, requests_.get(),
+                                                         Rng(system_entropy())));
   }
   FLUX_RETURN_IF_ERROR(open_doors());
+  if (options_.etcd) FLUX_RETURN_IF_ERROR(start_discovery());
   log::info("listening: HTTP {}{}", http_->local().to_string(),
             resp_ != nullptr ? ", RESP " + resp_->local().to_string() : "");
   for (const auto& loop : loops_) {
     const std::string name = fmt::format("flux-worker-{}", threads_.size());
     pthread_setname_np(threads_.emplace_back([&loop] { loop->run(); }).native_handle(), name.c_str());
   }
+  return {};
+}
+
+Result<upstream::InvokerOptions> GatewayProcess::open_grpc_networks() {
+  const client::TlsFiles& files = options_.cluster_tls;
+  FLUX_RETURN_IF_ERROR(grpc_to_nodes_.open({.certificate = {files.certificate, "--cluster-tls-cert"},
+                                            .key = {files.key, "--cluster-tls-key"},
+                                            .authorities = {files.ca, "--cluster-tls-ca"}}));
+  FLUX_RETURN_IF_ERROR(grpc_to_others_.open({.authorities = {options_.upstream_ca, "--upstream-ca"}}));
+  return upstream::InvokerOptions{.to_nodes = grpc_to_nodes_.transport(),
+                                  .to_others = grpc_to_others_.transport(),
+                                  .timeout = options_.gateway.client.request_timeout,
+                                  .proto_set = options_.proto_set};
+}
+
+Status GatewayProcess::start_discovery() {
+  const auto tell_workers = [this](const discovery::Services& services) {
+    for (size_t i = 0; i < loops_.size(); ++i) {
+      loops_[i]->post([this, i, services] { workers_[i]->set_discovered(services); });
+    }
+  };
+  // The names of gateways need not be unique, so the address names the instance.
+  const std::string address = options_.advertise_http.to_string();
+  const discovery::Instance self{
+      .service = std::string(discovery::kGatewayService), .name = address, .address = address};
+  FLUX_TRY(etcd_, EtcdAgent::start(*options_.etcd, {self}, tell_workers));
   return {};
 }
 
@@ -126,9 +164,15 @@ void GatewayProcess::add_metrics(std::vector<prometheus::MetricFamily>& families
   }
   builder.counter("fluxkv_gateway_spans_dropped_total", "Spans of traces that the collector did not take.",
                   number(requests_->has_traces() ? requests_->tracer()->dropped() : 0));
+  if (etcd_ != nullptr) {
+    builder.gauge("fluxkv_gateway_discovery_age_seconds", "Time for which the gateway has not followed etcd.",
+                  std::chrono::duration<double>(etcd_->services_age()).count());
+  }
+  std::vector<upstream::UpstreamStats> upstreams;
+  for (const auto& worker : workers_) std::ranges::move(worker->invoker().stats(), std::back_inserter(upstreams));
   std::vector<const gateway::Stats*> stats;
   for (const auto& worker : workers_) stats.push_back(&worker->stats());
-  gateway::Stats::add_metrics(stats, builder);
+  gateway::Stats::add_metrics(stats, upstreams, builder);
   for (prometheus::MetricFamily& family : builder.take()) families.push_back(std::move(family));
   certificates_->add_metrics(families);
 }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "env/posix/posix_fs.h"
 #include "main/exposure.h"
 #include "main/password.h"
 #include "main/server_options.h"
@@ -22,8 +23,11 @@ Result<client::ClientOptions> client_options(const Settings& settings) {
   options.name = settings.get("name");
   if (options.name.empty() || options.name.size() > 64)
     return invalid_argument("--name is empty or over 64 characters");
-  FLUX_TRY(options.endpoints, address_list(settings, "endpoints"));
-  if (options.endpoints.empty()) return invalid_argument("--endpoints is empty");
+  const bool has_etcd = !settings.get("etcd").empty();
+  if (settings.given("endpoints") || !has_etcd) {
+    FLUX_TRY(options.endpoints, address_list(settings, "endpoints"));
+  }
+  if (options.endpoints.empty() && !has_etcd) return invalid_argument("--endpoints is empty");
   options.user = settings.get("user");
   if (const std::string file = settings.get("password-file"); !file.empty()) {
     FLUX_TRY(options.password, read_password(file, ""));
@@ -33,6 +37,31 @@ Result<client::ClientOptions> client_options(const Settings& settings) {
   FLUX_TRY(options.request_timeout, settings.duration("timeout", Millis(10), Millis(600'000)));
   options.request_bytes_max = 256_MiB;
   return options;
+}
+
+// NAME=HOST:PORT,HOST:PORT,NAME=HOST:PORT,...
+Result<discovery::Services> fixed_upstreams(const Settings& settings) {
+  discovery::Services services;
+  std::string name;
+  for (const std::string& part : split_commas(settings.get("upstream"))) {
+    const size_t equals = part.find('=');
+    if (equals != std::string::npos) name = part.substr(0, equals);
+    if (name.empty()) return invalid_argument(fmt::format("--upstream has '{}'; expected NAME=HOST:PORT", part));
+    if (discovery::is_own_service(name))
+      return invalid_argument(fmt::format("--upstream: the name {} is reserved", name));
+    const Result<env::Address> address = env::Address::parse(part.substr(equals + 1));
+    if (!address.ok()) return address.status().with("--upstream");
+    services[name].push_back(*address);
+  }
+  return services;
+}
+
+Result<std::shared_ptr<const upstream::Schema>> read_proto_set(const std::string& path) {
+  if (path.empty()) return std::shared_ptr<const upstream::Schema>();
+  env::PosixFs fs;
+  const Result<std::string> bytes = env::read_file(fs, path, upstream::Schema::kBytesMax);
+  const auto schema = bytes.ok() ? upstream::Schema::parse(*bytes) : bytes.status();
+  return schema.ok() ? schema : schema.status().with("--proto-set");
 }
 
 }  // namespace
@@ -62,6 +91,11 @@ std::vector<Setting> gateway_settings() {
        ""},
       {"cluster-tls-cert", "FILE", "Certificate for nodes that want one from their clients", ""},
       {"cluster-tls-key", "FILE", "Private key of --cluster-tls-cert", ""},
+      {"upstream", "NAME=H:P,H:P,...", "gRPC services for /rpc, besides those in etcd; each NAME= begins another one",
+       ""},
+      {"upstream-ca", "FILE", "Authority that signs the certificates of gRPC services; with it, /rpc uses TLS", ""},
+      {"proto-set", "FILE", "Descriptors of gRPC services that have no reflection, from protoc", ""},
+      {"advertise-http", "HOST:PORT", "The address to register in etcd, if not --listen-http", ""},
       {"trace-percent", "N", "Of 100 HTTP requests without a trace, how many begin one if there is a collector", "100"},
       {"config", "FILE", "YAML file with any of these settings, such as 'rate: 1000'", ""},
   };
@@ -70,7 +104,7 @@ std::vector<Setting> gateway_settings() {
   for (Setting& each : server_settings()) {
     if (std::ranges::count(kAsOnNodes, each.name) > 0) all.push_back(std::move(each));
   }
-  return all;
+  return with_etcd_settings(std::move(all));
 }
 
 Result<GatewayOptions> gateway_options(const Settings& settings) {
@@ -92,6 +126,13 @@ Result<GatewayOptions> gateway_options(const Settings& settings) {
   options.cluster_tls = {.ca = settings.get("cluster-tls-ca"),
                          .certificate = settings.get("cluster-tls-cert"),
                          .key = settings.get("cluster-tls-key")};
+  FLUX_TRY(gateway.upstreams, fixed_upstreams(settings));
+  options.upstream_ca = settings.get("upstream-ca");
+  FLUX_TRY(options.proto_set, read_proto_set(settings.get("proto-set")));
+  FLUX_TRY(options.etcd, etcd_options(settings));
+  if (options.etcd) {
+    FLUX_TRY(options.advertise_http, advertised(settings, "http"));
+  }
   FLUX_TRY(options.log, log_options(settings));
   FLUX_TRY(options.traces, trace_options(settings));
   FLUX_TRY(const uint64_t trace_percent, settings.number("trace-percent", 0, 100));

@@ -8,6 +8,7 @@
 #include "gateway/worker.h"
 #include "main/certificates.h"
 #include "main/common_options.h"
+#include "main/etcd_options.h"
 
 namespace flux::main {
 
@@ -19,8 +20,12 @@ struct GatewayOptions {
   size_t connections_max = 0;  // of each door
   Micros idle_timeout{0};
   Micros drain_delay{0};
-  TlsOptions tls;                // for clients
-  client::TlsFiles cluster_tls;  // for the connections to nodes
+  TlsOptions tls;                                     // for clients
+  client::TlsFiles cluster_tls;                       // for the connections to nodes
+  std::string upstream_ca;                            // for the connections to other gRPC services; empty: no TLS
+  std::shared_ptr<const upstream::Schema> proto_set;  // may be null
+  std::optional<EtcdOptions> etcd;
+  env::Address advertise_http;  // only with `etcd`
   std::optional<observe::TracerOptions> traces;
   LogOptions log;
 };

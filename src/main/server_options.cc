@@ -5,21 +5,6 @@
 namespace flux::main {
 namespace {
 
-// The address at which others reach a door: --advertise-DOOR, or else --listen-DOOR.
-Result<env::Address> advertised(const Settings& settings, const std::string& door) {
-  const std::string name = settings.given("advertise-" + door) ? "advertise-" + door : "listen-" + door;
-  Result<env::Address> address = env::Address::parse(settings.get(name));
-  if (!address.ok()) return address.status().with("--" + name);
-  if (address->host == "0.0.0.0" || address->host == "::") {
-    return Status(
-        ErrorCode::kInvalidArgument,
-        fmt::format("--listen-{} means every address of this machine; set --advertise-{} to the HOST:PORT where "
-                    "others reach it",
-                    door, door));
-  }
-  return address;
-}
-
 // The listen address of a door that can be disabled; nullopt if it is. Otherwise adds the address at which others reach
 // it.
 Result<std::optional<env::Address>> optional_door(const Settings& settings, const std::string& door,
@@ -64,7 +49,7 @@ Result<T> choice(const Settings& settings, const std::string& name,
 }  // namespace
 
 std::vector<Setting> server_settings() {
-  return {
+  return with_etcd_settings({
       {"name", "NAME", "Name of this node, unique in the cluster", "n1"},
       {"data-dir", "DIR", "Directory for all of the node's data; created if it does not exist", "fluxkv-data"},
       {"listen-peer", "HOST:PORT", "Where other nodes connect", "127.0.0.1:7380"},
@@ -141,7 +126,7 @@ std::vector<Setting> server_settings() {
       {"log-level", "debug|info|warn|error", "Least severe messages that are logged, to standard error", "info"},
       {"log-format", "text|json", "Format of log messages", "text"},
       {"config", "FILE", "YAML file with any of these settings, such as 'data-dir: /var/lib/fluxkv'", ""},
-  };
+  });
 }
 
 Result<ServerOptions> server_options(const Settings& settings) {
@@ -162,6 +147,13 @@ Result<ServerOptions> server_options(const Settings& settings) {
   node.advertise = {{"resp", resp.to_string()}, {"http", http.to_string()}};
   FLUX_TRY(options.process.listen_wire, optional_door(settings, "wire", node.advertise));
   FLUX_TRY(options.process.listen_grpc, optional_door(settings, "grpc", node.advertise));
+  FLUX_TRY(options.etcd, etcd_options(settings));
+  if (options.process.listen_grpc) {
+    options.instances.push_back({std::string(discovery::kNodeGrpcService), node.name, node.advertise["grpc"]});
+  }
+  if (options.process.listen_wire) {
+    options.instances.push_back({std::string(discovery::kNodeWireService), node.name, node.advertise["wire"]});
+  }
   FLUX_TRY(node.initial_cluster, founders(settings.get("initial-cluster")));
   FLUX_TRY(options.process.join, address_list(settings, "join"));
   for (const std::string& text : split_commas(settings.get("trusted-gateways"))) {

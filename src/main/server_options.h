@@ -3,7 +3,9 @@
 
 #include <vector>
 
+#include "discovery/services.h"
 #include "main/common_options.h"
+#include "main/etcd_options.h"
 #include "main/process.h"
 #include "main/settings.h"
 
@@ -14,6 +16,8 @@ std::vector<Setting> server_settings();
 struct ServerOptions {
   ProcessOptions process;
   bool insecure = false;  // see exposure.h
+  std::optional<EtcdOptions> etcd;
+  std::vector<discovery::Instance> instances;  // to register there
   LogOptions log;
 };
 

@@ -1,0 +1,38 @@
+#include "main/etcd_options.h"
+
+#include <fmt/core.h>
+
+#include "main/common_options.h"
+#include "main/password.h"
+
+namespace flux::main {
+
+std::vector<Setting> with_etcd_settings(std::vector<Setting> settings) {
+  settings.push_back({"etcd", "HOST:PORT,...", "Members of an etcd for service discovery; empty: none", ""});
+  settings.push_back({"etcd-user", "NAME", "User at etcd, who may read and write the keys under /services/", ""});
+  settings.push_back({"etcd-password-file", "FILE", "File with the password of --etcd-user", ""});
+  settings.push_back(
+      {"etcd-ca", "FILE", "Authority that signs etcd's certificates; with it, etcd is called over TLS", ""});
+  return settings;
+}
+
+Result<std::optional<EtcdOptions>> etcd_options(const Settings& settings) {
+  constexpr std::pair<const char*, const char*> kNeeds[] = {{"etcd-user", "etcd"},
+                                                            {"etcd-ca", "etcd"},
+                                                            {"etcd-user", "etcd-password-file"},
+                                                            {"etcd-password-file", "etcd-user"}};
+  for (const auto& [name, needed] : kNeeds) {
+    if (settings.get(name).empty() || !settings.get(needed).empty()) continue;
+    return invalid_argument(fmt::format("--{} is given without --{}", name, needed));
+  }
+  FLUX_TRY(std::vector<env::Address> endpoints, address_list(settings, "etcd"));
+  if (endpoints.empty()) return std::optional<EtcdOptions>();
+  const std::string file = settings.get("etcd-password-file");
+  const Result<std::string> password = read_password(file, "");
+  if (!password.ok()) return invalid_argument("--etcd-password-file: no password can be read from " + file);
+  return std::optional(EtcdOptions{
+      .config = {.endpoints = std::move(endpoints), .user = settings.get("etcd-user"), .password = *password},
+      .ca_file = settings.get("etcd-ca")});
+}
+
+}  // namespace flux::main
