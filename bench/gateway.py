@@ -1,10 +1,12 @@
 """Compares GET /kv/KEY through `fluxkv gateway` with nginx's proxy_pass to the same node, and with the node itself.
 Each proxy has one thread. wrk asks for random keys, so that the gateway gains nothing by coalescing.
+Then compares /rpc with calling the example services and a node directly; h2load drives both.
 
 In each round every system runs once. The results are medians of the rounds.
 """
 import argparse
 import contextlib
+import re
 import statistics
 import subprocess
 
@@ -13,6 +15,7 @@ from systems import Cluster, cpu_seconds, value
 
 from cluster import free_ports, http, wait_for  # systems has put tests/cluster first in the path
 from gateway import Gateway
+from services import Clock, Greeter
 
 KEYS = 10_000
 WRK_SCRIPT = """
@@ -84,12 +87,43 @@ def measure_keys(options):
         print(f"{name:10}{speed:12.0f}{ratio:10.2f}{cpu:8.1f}{p50:20.0f}{added:7.0f}")
 
 
+def h2load(folder, url, body, seconds, *flags):
+    """Returns requests per second."""
+    (folder / "body").write_bytes(body)
+    text = subprocess.run(["h2load", f"-D{seconds}", "-d", folder / "body", *flags, url], check=True, capture_output=True,
+                          text=True).stdout
+    assert " 0 failed" in text, text
+    return float(re.search(r"([\d.]+) req/s", text)[1])
+
+
+def measure_calls(options):
+    with (Cluster(1) as cluster, Greeter() as greeter, Clock() as clock,
+          Gateway(cluster, "--workers", 1, "--upstream", f"greeter={greeter.address},clock={clock.address}") as gateway):
+        redis.Redis(port=cluster.nodes[0].resp).set("key", "value")
+        calls = {"Python": (greeter.port, "example.Greeter/Greet", b"\n\3Ada", b'{"name":"Ada"}'),
+                 "node.js": (clock.port, "example.Clock/Now", b"", b"{}"),
+                 "FluxKV": (cluster.nodes[0].grpc, "fluxkv.v1.KV/Get", b"\n\3key", b'{"key":"a2V5"}')}
+        print(f"{'/rpc':10}{'calls/s':>12}{'direct':>10}{'ratio':>8}")
+        for name, (port, method, message, body) in calls.items():
+            rounds = []
+            for _ in range(options.rounds):
+                direct = h2load(cluster.dir, f"http://127.0.0.1:{port}/{method}", len(message).to_bytes(5, "big") + message,
+                                options.seconds, f"-m{options.clients}", "-Hcontent-type: application/grpc", "-Hte: trailers")
+                through = h2load(cluster.dir, f"http://127.0.0.1:{gateway.http}/rpc/{method}", body, options.seconds,
+                                 f"-c{options.clients}", "--h1")
+                rounds.append((through, direct, through / direct))
+            through, direct, ratio = (statistics.median(column) for column in zip(*rounds))
+            print(f"{name:10}{through:12.0f}{direct:10.0f}{ratio:8.2f}")
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=int, default=2)
     parser.add_argument("--clients", type=int, default=50)
-    measure_keys(parser.parse_args())
+    options = parser.parse_args()
+    measure_keys(options)
+    measure_calls(options)
 
 
 if __name__ == "__main__":

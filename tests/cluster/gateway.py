@@ -2,6 +2,7 @@
 import collections
 import contextlib
 import http.client
+import json
 import subprocess
 import sys
 
@@ -62,6 +63,17 @@ class Gateway:
             connection.request(method, path, body, {name.replace("_", "-"): text for name, text in headers.items()})
             response = connection.getresponse()
             return Answer(response.status, response.headers, response.read())
+
+    def call(self, method, request=None, **headers):
+        """Calls a gRPC method. Returns the HTTP status and the JSON of the answer; for a stream, a list of its lines."""
+        answer = self.ask("POST", f"/rpc/{method}", json.dumps(request or {}), **headers)
+        if answer.headers["Content-Type"] == "application/x-ndjson":
+            return answer.status, [json.loads(line) for line in answer.body.splitlines()]
+        return answer.status, json.loads(answer.body)
+
+    def healthy(self, service):
+        """Returns the number of healthy instances."""
+        return self.metric(f'upstreams{{service="{service}",state="healthy"}}')
 
     def metric(self, name):
         """Returns the sum of the samples that begin with fluxkv_gateway_ and `name`."""

@@ -10,7 +10,7 @@ import tempfile
 import pika
 import pymysql
 
-from cluster import free_ports, wait_for
+from cluster import ROOT, free_ports, wait_for
 
 
 def listens(port):
@@ -141,3 +141,62 @@ class RabbitMq(Service):
 
     def address(self, parameters=""):
         return f"amqp://127.0.0.1:{self.port}/" + parameters
+
+
+class Etcd(Service):
+    """One member. `certificates`: a folder with tls.crt and tls.key, and `ca` their authority."""
+
+    def __init__(self, certificates=None, ca=None):
+        super().__init__()
+        self.port, self.peer = free_ports(2)
+        self.address = f"127.0.0.1:{self.port}"
+        self.url = f"{'https' if ca else 'http'}://{self.address}"
+        self.flags = [f"--cert-file={certificates}/tls.crt", f"--key-file={certificates}/tls.key"] if ca else []
+        self.client_flags = [f"--cacert={ca}"] if ca else []
+
+    def command(self):
+        return ["etcd", f"--data-dir={self.dir}/data", f"--listen-client-urls={self.url}",
+                f"--advertise-client-urls={self.url}", f"--listen-peer-urls=http://127.0.0.1:{self.peer}",
+                "--heartbeat-interval=20", "--election-timeout=100", "--bcrypt-cost=4", *self.flags]
+
+    def wait_ready(self):
+        wait_for("etcd", lambda: listens(self.port))
+        self.keys()
+
+    def control(self, *arguments):
+        return subprocess.run(["etcdctl", f"--endpoints={self.url}", *self.client_flags, *arguments], check=True,
+                              capture_output=True, text=True, timeout=30).stdout
+
+    def keys(self):
+        """Returns the registered addresses by SERVICE/INSTANCE."""
+        lines = self.control("get", "--prefix", "/services/").splitlines()
+        return {key.removeprefix("/services/"): value for key, value in zip(lines[::2], lines[1::2])}
+
+
+class Example(Service):
+    """A gRPC service of examples/, which registers itself if there is an `etcd`."""
+    PROGRAM = []
+
+    def __init__(self, etcd=None):
+        super().__init__()
+        (self.port,) = free_ports(1)
+        self.address = f"127.0.0.1:{self.port}"
+        self.flags = ["--etcd", etcd.address] if etcd else []
+
+    def command(self):
+        return [*self.PROGRAM, "--listen", self.address, *self.flags]
+
+    def wait_ready(self):
+        wait_for(type(self).__name__, lambda: listens(self.port))
+
+
+class Greeter(Example):
+    PROGRAM = ["/usr/bin/python3", ROOT / "examples/greeter/greeter.py"]
+
+
+class Clock(Example):
+    PROGRAM = ["node", ROOT / "examples/clock/clock.js"]
+
+    def __init__(self, etcd=None):
+        assert (ROOT / "examples/clock/node_modules").exists(), "run scripts/install-node-packages first"
+        super().__init__(etcd)

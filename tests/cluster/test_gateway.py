@@ -18,6 +18,7 @@ import cluster as clusters
 from cluster import BIN, ROOT, Cluster, wait_for
 from gateway import Gateway
 from pages import run_examples
+from services import Greeter
 from test_tls import TlsCluster
 
 resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
@@ -57,7 +58,8 @@ def repeating(count, step):
 
 
 def test_the_examples_of_the_page():
-    with Cluster(1) as cluster, Gateway(cluster, "--cache-bytes", "64MiB") as gateway:
+    with (Cluster(1) as cluster, Greeter() as greeter,
+          Gateway(cluster, "--cache-bytes", "64MiB", "--upstream", f"greeter={greeter.address}") as gateway):
         ports = {":8080": f":{gateway.http}", "-p 6390": f"-p {gateway.resp}"}
         assert run_examples((ROOT / "docs/GATEWAY.md").read_text(), cluster.nodes[0], ports) > 8
 
