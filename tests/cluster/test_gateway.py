@@ -179,6 +179,9 @@ def test_each_request_has_the_rights_of_its_own_user():
             hers = redis.Redis(port=gateway.resp, username="alice", password="first")
             assert hers.get("a") == b"1" and "no permissions" in refusal(hers, "GET", "secret")
 
+            version = gateway.ask("GET", "/kv/a", **root).headers["ETag"].strip('"')
+            assert redis.Redis(port=gateway.resp, password="root").execute_command("GET", "a", "AS", "OF", version) == b"1"
+
             # The gateway logs its users in again by itself.
             cluster.nodes[0].kill()
             cluster.nodes[0].start()
