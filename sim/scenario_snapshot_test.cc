@@ -6,7 +6,7 @@
 
 #include "engine/memory/memory_engine.h"
 #include "engine/snapshot_file.h"
-#include "scenario.h"
+#include "scenario_shards.h"
 
 namespace flux::sim {
 namespace {
@@ -16,8 +16,6 @@ using env::testing::FsOp;
 using node::PeerMessage;
 
 void snapshots_after_20_kb(size_t, node::NodeOptions& options) { options.snapshot_log_bytes = 20'000; }
-
-bool is(const Passing& passing, PeerMessage type) { return passing.type == static_cast<uint8_t>(type); }
 
 // Records the state of every node after each index.
 class Oracle {
