@@ -77,6 +77,9 @@ def test_slow_requests_are_remembered():
         assert client.config_get("slowlog-log-slower-than") == {"slowlog-log-slower-than": "10000"}
         client.config_set("slowlog-log-slower-than", 200_000)
         client.slowlog_reset()
+        for other in others:  # `fluxctl slow` asks them, too, and the start may have been slow there
+            redis.Redis(port=other.resp).config_set("slowlog-log-slower-than", 60_000_000)
+            redis.Redis(port=other.resp).slowlog_reset()
         for other in others:
             other.pause()
         resume = threading.Timer(0.4, lambda: [other.resume() for other in others])
