@@ -65,7 +65,9 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
         waiting_bytes_(options.waiting_bytes),
         principal_(loop_, services.access, stream_->peer_address(), "http", services.proxy) {}
 
-  void start() {
+  void start(bool is_spare) {
+    is_spare_ = is_spare;
+    if (is_spare) wind_down();
     begin_request(kRequestTimeout);
     stream_->set_handler(this);
   }
@@ -212,6 +214,9 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     if (parser_->content_length().value_or(0) > most) {
       return reject(413, fmt::format("the body is larger than {} bytes", most)), false;
     }
+    if (is_spare_ && is_proxied()) {
+      return reject(503, "there are too many connections; see --max-clients", ErrorCode::kUnavailable), false;
+    }
     if (is_proxied() && services_.proxy->begins_trace() && !is_traceparent(header_text("traceparent"))) {
       timer_.begin_trace();
     }
@@ -268,11 +273,16 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     // Later requests on this connection wait until send() resumes reading.
     answering_ = true;
     stream_->pause_reading();
-    if (!refusal_.ok()) return send(error_response(refusal_));
+    // The user may have lost his rights while the body came.
+    if (refusal_.ok() && !request.body.empty()) refusal_ = check_rights(operation_, request_, principal_);
     const Caller* const caller = principal_.caller();
-    route(*options_.operations, request, caller != nullptr ? caller->services() : services_, options_.extra_metrics,
-          [self = shared_from_this()](Response response) { self->send(std::move(response)); });
-    request_.body = {};
+    if (refusal_.ok()) {
+      route(*options_.operations, request, caller != nullptr ? caller->services() : services_, options_.extra_metrics,
+            [self = shared_from_this()](Response response) { self->send(std::move(response)); });
+    } else {
+      send(error_response(refusal_));
+    }
+    std::string().swap(request_.body);  // an assignment would keep the memory
   }
 
   // Refuses a request before it is complete.
@@ -360,9 +370,11 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
   }
 
   void ask_for_piece() {
-    if (closing_ || !next_piece_) return;
+    // on_drained() may come late, for an earlier answer.
+    if (closing_ || !next_piece_ || std::exchange(awaits_piece_, true)) return;
     loop_.cancel(timeout_);
     next_piece_([self = shared_from_this()](std::string piece) {
+      self->awaits_piece_ = false;
       if (self->closing_) return;
       if (!piece.empty()) return self->take_piece(piece);
       self->forget_source();
@@ -424,6 +436,8 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
   bool head_ = false;
   bool is_http_1_0_ = false;  // then connections end unless both sides say otherwise
   bool lingers_ = false;      // close() waits until the client has stopped sending
+  bool awaits_piece_ = false;
+  bool is_spare_ = false;  // see DoorOptions::spare_connections
   bool is_winding_down_ = false;
   bool closing_ = false;
 };
@@ -471,15 +485,16 @@ class DoorImpl final : public Door {
   };
 
   void accept(PerLoop& here, std::unique_ptr<env::Stream> stream) {
-    if (connections_ >= options_.connections_max) return;  // this drops the stream and so closes it
-    ++connections_;
+    // Dropping the stream closes it.
+    if (connections_ >= options_.connections_max + options_.spare_connections) return;
+    const bool is_spare = ++connections_ > options_.connections_max;
     const uint64_t id = here.next_id++;
     auto connection = std::make_shared<Connection>(here.services, options_, std::move(stream), [this, &here, id] {
       here.connections.erase(id);
       connection_closed();
     });
     here.connections.emplace(id, connection);
-    connection->start();
+    connection->start(is_spare);
   }
 
   void connection_closed() {

@@ -20,6 +20,8 @@ struct DoorOptions {
   const Operations* operations = &node_operations();
   // How long a connection that was answered may wait with its next request.
   Micros idle_timeout = Millis(10'000);
+  // Above connections_max, so many connections of a gateway may still make one request, if it is a probe.
+  size_t spare_connections = 0;
 };
 
 class Door {

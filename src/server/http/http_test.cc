@@ -442,6 +442,26 @@ TEST_F(HttpTest, a_client_that_ends_its_input_gets_its_answers) {
   EXPECT_TRUE(wire->closed());
 }
 
+TEST_F(HttpTest, a_body_is_asked_for_one_piece_at_a_time_also_behind_a_large_answer) {
+  static int asked;
+  asked = 0;
+  static const Operations kOperations = {
+      {.method = "GET",
+       .path = "/large",
+       .handler = [](const Request&, const LoopServices&,
+                     Respond respond) { respond({.body = std::string(100'000, 'x')}); }},
+      {.method = "GET", .path = "/pieces", .handler = [](const Request&, const LoopServices&, Respond respond) {
+         respond({.more = [](TakePiece) { ++asked; }});
+       }}};
+  open({.operations = &kOperations});
+  const auto wire = network.dial();
+  wire->stall(true);
+  wire->give(get("/large") + get("/pieces"));
+  wire->stall(false);
+  loop.settle();
+  EXPECT_EQ(asked, 1);
+}
+
 TEST_F(HttpTest, connections_over_the_limit_are_closed_and_make_room_when_they_end) {
   open({.connections_max = 2});
   const auto one = network.dial();
