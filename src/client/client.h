@@ -76,6 +76,9 @@ class Client final : public api::KvService {
   // Asks one node who the user is, and what he may do now. The answer may come inside the call. kUnauthenticated: the
   // node does not accept him.
   void identify(const IdentityPtr& login, LoginDone done);
+  // Logs the user in at the nodes that have not seen him yet. Returns whether there was one. A new leader would
+  // otherwise have to hash the passwords of all users at once.
+  bool log_in_everywhere(const IdentityPtr& login);
 
   // Follows the change feed of a keyspace from all of its groups (client/feed_reader.h): after a version, or from now
   // on, and only keys that begin with `prefix`. Begins the feed if the keyspace has none. The stream must not outlive

@@ -53,6 +53,7 @@ std::optional<uint64_t> Client::number_of(const Identity& login, const std::stri
 void Client::log_in(const IdentityPtr& login, const std::string& node, LoginDone done) {
   Identity::AtNode& at = login->nodes_[node];
   at.connection = 0;
+  at.tried = connections_.at(node);
   at.waiting.push_back(std::move(done));
   if (at.waiting.size() > 1) return;
   call(node, net::WireMessage::kLogin, write_fields(net::WireContext{.client = login->address_}),
@@ -64,6 +65,16 @@ void Client::log_in(const IdentityPtr& login, const std::string& node, LoginDone
          if (result.ok()) at.connection = connection, at.number = result->number;
          for (LoginDone& each : waiting) each(result);
        });
+}
+
+bool Client::log_in_everywhere(const IdentityPtr& login) {
+  bool has_begun = false;
+  for (const auto& [node, link] : nodes_) {
+    if (!is_ready(node, *link) || login->nodes_[node].tried == connections_.at(node)) continue;
+    log_in(login, node, [](const Result<net::LoginAnswer>&) {});
+    has_begun = true;
+  }
+  return has_begun;
 }
 
 void Client::identify(const IdentityPtr& login, LoginDone done) {

@@ -33,6 +33,7 @@ class Identity {
   struct AtNode {
     uint64_t connection = 0;  // on which `number` is valid; 0: none
     uint64_t number = 0;
+    uint64_t tried = 0;              // the last connection on which a login was sent
     std::vector<LoginDone> waiting;  // not empty: a login is under way
   };
 

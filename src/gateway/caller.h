@@ -57,6 +57,7 @@ class Caller final : public server::Caller, private api::KvService, public std::
   void identify(absl::AnyInvocable<void(const Status&)> done);
   // The same, unless the last such question is still open.
   void refresh();
+  const client::IdentityPtr& identity() const { return client_.login(); }
   // False: no node has described the user yet, so only the nodes can judge his requests.
   bool is_identified() const { return is_identified_; }
 

@@ -21,7 +21,7 @@ void ClusterInfo::status(api::StatusDone done) {
   status.config_num = client_.config_num();
   status.uptime_seconds = static_cast<uint64_t>((loop_.precise_now() - started_) / Millis(1'000));
   status.process_id = static_cast<uint64_t>(::getpid());
-  status.draining = is_draining_;
+  status.draining = lifecycle_.is_draining;
   for (const auto& [id, node] : client_.config().nodes) {
     if (node.state != ctrl::NodeState::kRemoved) status.nodes.push_back(node.record);
   }
@@ -34,9 +34,11 @@ void ClusterInfo::status(api::StatusDone done) {
 
 void ClusterInfo::readiness(api::ChecksDone done) {
   const Status cluster = reachability();
-  answer(std::move(done), std::vector<api::Check>{
-                              {.name = "cluster", .ok = cluster.ok(), .detail = cluster.ok() ? "" : cluster.message()},
-                              {.name = "shutdown", .ok = !is_draining_, .detail = "the gateway is stopping"}});
+  answer(std::move(done),
+         std::vector<api::Check>{
+             {.name = "cluster", .ok = cluster.ok(), .detail = cluster.ok() ? "" : cluster.message()},
+             {.name = "start", .ok = lifecycle_.starting == 0, .detail = "a worker has not reached the cluster yet"},
+             {.name = "shutdown", .ok = !lifecycle_.is_draining, .detail = "the gateway is stopping"}});
 }
 
 }  // namespace flux::gateway

@@ -9,10 +9,16 @@
 
 namespace flux::gateway {
 
+// Shared by all workers, because a load balancer asks only one of them.
+struct Lifecycle {
+  std::atomic<size_t> starting = 0;  // workers that have not reached the cluster yet
+  std::atomic<bool> is_draining = false;
+};
+
 class ClusterInfo final : public api::AdminService {
  public:
-  ClusterInfo(env::Loop& loop, const client::Client& client, std::string name, const std::atomic<bool>& is_draining)
-      : loop_(loop), client_(client), name_(std::move(name)), is_draining_(is_draining), started_(loop.precise_now()) {}
+  ClusterInfo(env::Loop& loop, const client::Client& client, std::string name, const Lifecycle& lifecycle)
+      : loop_(loop), client_(client), name_(std::move(name)), lifecycle_(lifecycle), started_(loop.precise_now()) {}
 
   // OK if the client has a map and a connection. Otherwise tells the operator what to do.
   Status reachability() const;
@@ -44,7 +50,7 @@ class ClusterInfo final : public api::AdminService {
   env::Loop& loop_;
   const client::Client& client_;
   const std::string name_;
-  const std::atomic<bool>& is_draining_;
+  const Lifecycle& lifecycle_;
   const MonoTime started_;
 };
 

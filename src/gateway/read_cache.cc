@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "api/command_scope.h"
+#include "api/errors.h"
 
 namespace flux::gateway {
 namespace {
@@ -116,9 +117,12 @@ void ReadCache::read(const api::ReadRequest& request, api::ReadDone done) {
   // The newest value stays useful longest, and includes the writes that have dropped the key from the cache.
   api::ReadRequest newest = request;
   newest.consistency = api::Consistency::kDefault;
-  next_.read(newest, [&store = store_, key = std::move(key), lease = found.lease, now,
+  next_.read(newest, [this, key = std::move(key), lease = found.lease, now, asked = api::OwnedRead(request),
                       done = std::move(done)](const api::ReadReply& reply) mutable {
-    if (reply.status.ok()) store.store(key, lease, reply, now);
+    // Without a quorum, a replica may still have a value that is new enough.
+    std::vector<std::string_view> keys;
+    if (api::is_outage(reply.status.code())) return next_.read(asked.view(keys), std::move(done));
+    if (reply.status.ok()) store_.store(key, lease, reply, now);
     done(reply);
   });
 }

@@ -16,6 +16,8 @@ constexpr Micros kCallerIdleMax = Millis(300'000);
 constexpr size_t kCallersMax = 1'000;
 constexpr size_t kNetworksMax = 4'096;
 constexpr size_t kChecksMax = 1'024;
+// Few enough to leave the nodes time for the logins that somebody waits for.
+constexpr size_t kEarlyLoginsPerTick = 3;
 
 client::IdentityPtr own_login(const client::ClientOptions& options) {
   if (options.password.empty()) return std::make_shared<client::Identity>();
@@ -40,14 +42,15 @@ Worker::Worker(env::Loop& loop, env::Network& network, upstream::InvokerOptions 
       rng_(rng),
       client_(loop, network, shared.options.client, rng_.fork()),
       own_(client_, own_login(shared.options.client)),
-      cluster_(loop, client_, shared.options.client.name, shared.is_draining),
+      cluster_(loop, client_, shared.options.client.name, shared.lifecycle),
       breakers_(loop, client_.routes(), stats_),
       invoker_(loop, std::move(calls)),
       services_{.loop = &loop, .kv = nullptr, .admin = &cluster_, .requests = requests, .proxy = this},
       anonymous_(make_caller(std::make_shared<client::Identity>())) {
   invoker_.set_services(shared.options.upstreams);
+  ++shared.lifecycle.starting;
   client_.on_first_map([this] {
-    anonymous_->refresh();
+    anonymous_->identify([this](const Status&) { --shared_.lifecycle.starting; });
     follow_map();
     report_reachability();
   });
@@ -125,7 +128,11 @@ void Worker::refresh_callers() {
     return known.caller->account() == nullptr || (!known.is_in_use() && loop_.now() - known.last_used > kCallerIdleMax);
   });
   anonymous_->refresh();
-  for (const auto& [digest, known] : known_) known.caller->refresh();
+  size_t logins = 0;
+  for (const auto& [digest, known] : known_) {
+    known.caller->refresh();
+    if (logins < kEarlyLoginsPerTick && client_.log_in_everywhere(known.caller->identity())) ++logins;
+  }
 }
 
 // --- Nodes -----------------------------------------------------------------------------------------------------------

@@ -35,7 +35,7 @@ struct Shared {
   SharedRate shared_rate{options.rate.per_second};
   UserBuckets user_buckets{options.user_rate};
   CacheStore cache{options.cache_bytes};
-  std::atomic<bool> is_draining = false;
+  Lifecycle lifecycle;
 };
 
 // Owned by one loop, which must have stopped when the worker is destroyed. The arguments outlive it.

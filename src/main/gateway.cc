@@ -33,7 +33,7 @@ class GatewayProcess {
   void reload_certificates() { certificates_->reload(); }
   // Tells load balancers to send no more. The gateway still serves.
   void begin_draining() {
-    shared_.is_draining = true;
+    shared_.lifecycle.is_draining = true;
     if (etcd_ != nullptr) etcd_->deregister();
   }
   // Closes the ports, and waits until the requests under way are answered and their spans sent.
@@ -137,7 +137,8 @@ Status GatewayProcess::open_doors() {
                                             .waiting_bytes = &waiting_bytes_,
                                             .extra_metrics = [this](auto& families) { add_metrics(families); },
                                             .operations = &gateway::operations(),
-                                            .idle_timeout = options_.idle_timeout}));
+                                            .idle_timeout = options_.idle_timeout,
+                                            .spare_connections = 64}));
   if (!options_.listen_resp) return {};
   const auto shown = [](const char* name, std::string value) {
     return server::resp::Setting{.name = name, .get = [value = std::move(value)] { return value; }, .prepare = nullptr};

@@ -111,6 +111,7 @@ class ClientConnection final : public env::StreamHandler, public std::enable_sha
     ~Handle() override {
       if (!std::exchange(call_->is_over, true)) connection_->end(call_, {});
     }
+    bool is_sent() const override { return call_->stream != 0; }
     void pause() override { call_->paused = true; }
     void resume() override {
       if (std::exchange(call_->paused, false)) connection_->mark_ready(call_);
@@ -232,7 +233,9 @@ class ClientConnection final : public env::StreamHandler, public std::enable_sha
       const auto message = first_message(rest, kReceivedBytesMax);
       if (!message.ok() || (*message && (*message)->compressed)) {
         rest = {};
-        fail(call, Code::kInternal, message.ok() ? "a message is compressed" : message.status().message());
+        const bool is_large = message.status().code() == ErrorCode::kTooLarge;
+        fail(call, is_large ? Code::kResourceExhausted : Code::kInternal,
+             message.ok() ? "a message is compressed" : message.status().message());
       } else if (*message) {
         rest.remove_prefix(kPrefixBytes + (*message)->bytes.size());
         call->on_message((*message)->bytes);

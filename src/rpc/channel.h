@@ -52,6 +52,8 @@ class ClientCall {
   // While paused, no callback runs, and soon the server can send no more. Other calls go on.
   virtual void pause() = 0;
   virtual void resume() = 0;
+  // False while the call waits for its connection, or for the server to allow another stream.
+  virtual bool is_sent() const = 0;
 };
 
 class ClientConnection;

@@ -37,7 +37,7 @@ class ChannelTest : public ::testing::Test {
 
 TEST_F(ChannelTest, messages_up_to_the_limit_arrive) {
   start({.path = "/t/Echo", .message = std::string(kReceivedBytesMax + 1, 'x')});
-  EXPECT_TRUE(ended(Kind::kBroken, Code::kInternal));
+  EXPECT_TRUE(ended(Kind::kBroken, Code::kResourceExhausted));
   start({.path = "/t/Echo", .message = std::string(kReceivedBytesMax, 'x')});
   EXPECT_TRUE(ended(Kind::kAnswered, Code::kOk));
   EXPECT_EQ(answer.size(), kReceivedBytesMax);

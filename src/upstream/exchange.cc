@@ -38,12 +38,16 @@ void Exchange::start(server::http::Respond respond) {
   instance_ = upstream_->pick();
   if (instance_ == nullptr) return respond(failure_response(upstream_->name(), refused("there are no instances")));
   respond_ = std::move(respond);
-  if (method_.server_streams) timer_.start(kFirstMessageWait, [this] { flush(); });
   attempt();
 }
 
 void Exchange::attempt() {
   if (method_.server_streams) {
+    timer_.start(kFirstMessageWait, [this] {
+      if (call_->is_sent()) return flush();
+      on_end({.kind = rpc::CallEnd::Kind::kNeverBegan,
+              .status = {.code = rpc::Code::kResourceExhausted, .message = "it takes no more streams now"}});
+    });
     call_ = instance_->stream_channel.stream(
         request_, [this](std::string_view message) { on_message(message); },
         [this](const rpc::CallEnd& end) { on_end(end); });

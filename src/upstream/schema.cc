@@ -21,6 +21,8 @@ namespace pb = google::protobuf;
 
 constexpr size_t kJsonBytesMax = 32_MiB;
 constexpr size_t kJsonDepthMax = 64;
+// The translation runs on the loop, and takes about a microsecond for each value.
+constexpr size_t kJsonValuesMax = 100'000;
 // The pool stores the full name of every element, so small files could need much memory without these two limits.
 constexpr size_t kNameBytesMax = 512;
 constexpr size_t kElementsMax = 100'000;
@@ -89,6 +91,16 @@ void repair_map_entries(pb::DescriptorProto& message) {
   }
 }
 
+size_t count_values(const boost::json::value& value) {
+  size_t count = 1;
+  if (value.is_array()) {
+    for (const boost::json::value& each : value.get_array()) count += count_values(each);
+  } else if (value.is_object()) {
+    for (const auto& each : value.get_object()) count += count_values(each.value());
+  }
+  return count;
+}
+
 struct FirstError final : pb::DescriptorPool::ErrorCollector {
   void AddError(const std::string&, const std::string& element, const pb::Message*, ErrorLocation,
                 const std::string& message) override {
@@ -149,8 +161,11 @@ class PoolSchema final : public Schema {
   Result<std::string> request_from_json(const Method& method, std::string_view json) const override {
     // libprotobuf's parser is lenient, and does not limit the depth of arrays.
     boost::system::error_code error;
-    boost::json::parse(json, error, {}, {.max_depth = kJsonDepthMax});
+    const size_t values = count_values(boost::json::parse(json, error, {}, {.max_depth = kJsonDepthMax}));
     if (error) return quoted_error("the body is not JSON", error.message());
+    if (values > kJsonValuesMax) {
+      return invalid_argument(fmt::format("the body has more than {} values", kJsonValuesMax));
+    }
     std::string message;
     const auto status = pb::util::JsonToBinaryString(resolver_.get(), type_url(method.request_type),
                                                      {json.data(), json.size()}, &message);

@@ -29,6 +29,8 @@ bool says_serving(const rpc::CallEnd& end, std::string_view message) {
 }  // namespace
 
 bool is_failure(const rpc::CallEnd& end) {
+  // One client who asks for too much must not open the breaker for all.
+  if (end.status.code == rpc::Code::kResourceExhausted) return false;
   return end.kind == rpc::CallEnd::Kind::kBroken || end.status.code == rpc::Code::kUnavailable ||
          end.status.code == rpc::Code::kDeadlineExceeded;
 }

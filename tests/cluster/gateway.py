@@ -75,6 +75,11 @@ class Gateway:
         """Returns the number of healthy instances."""
         return self.metric(f'upstreams{{service="{service}",state="healthy"}}')
 
+    def mebibytes(self):
+        """Returns the memory that the process has."""
+        with open(f"/proc/{self.process.pid}/statm") as pages:
+            return int(pages.read().split()[1]) // 256
+
     def metric(self, name):
         """Returns the sum of the samples that begin with fluxkv_gateway_ and `name`."""
         lines = self.ask("GET", "/metrics").body.decode().split("\n")

@@ -105,6 +105,28 @@ def test_large_values_sessions_and_watches_pass():
         # The watch stays open: it must not keep the gateway from stopping.
 
 
+def test_one_client_does_not_spoil_it_for_the_others():
+    with Cluster(1) as cluster, Gateway(cluster, "--workers", 1, "--max-clients", 30) as gateway:
+        gateway.ask("PUT", "/kv/a", bytes(5 << 20))
+        wait_for("reflection", lambda: gateway.call("fluxkv.v1.KV/Get", {"key": "Yg=="})[0] == 200)
+        assert {gateway.call("fluxkv.v1.KV/Get", {"key": "YQ=="})[0] for _ in range(25)} == {502}
+        assert "values" in str(gateway.call("fluxkv.v1.KV/BatchGet", {"keys": [""] * 200_000}))
+        redis.Redis(port=cluster.nodes[0].resp).execute_command(
+            "ACL", "SETUSER", "bob", "on", ">x", "~*", "+@all", "-flux.rpc", "+flux.rpc|fluxkv.v1.KV")
+        assert gateway.call("fluxkv.v1.KV/Get", {"key": "Yg=="}, **basic("bob", "x"))[0] == 200
+        assert gateway.call("fluxkv.v1.Cluster/Join", {}, **basic("bob", "x"))[0] == 403
+
+        wait_for("closed connections", lambda: gateway.metric("connections") == 1)
+        idle = [gateway.connect() for _ in range(30)]
+        for connection in idle:
+            assert gateway.ask("PUT", "/kv/a?wrong", bytes(8 << 20), on=connection).status == 400
+        assert gateway.mebibytes() < 200, "idle connections keep their last bodies"
+        assert "--max-clients" in error_of(gateway.ask("GET", "/kv/b"))["message"]
+        assert gateway.probe("/health") == 200
+        for connection in idle:
+            connection.close()
+
+
 def test_a_pipeline_keeps_the_order_of_each_key():
     with Cluster(3, flags=["--groups", "3"]) as cluster, Gateway(cluster) as gateway:
         pipeline, wanted = redis.Redis(port=gateway.resp).pipeline(transaction=False), []
@@ -246,7 +268,8 @@ def test_limits_hold_for_all_for_each_user_and_for_several_gateways():
 
 
 def test_a_group_without_a_quorum_then_all_nodes_gone_and_back():
-    with Cluster(3, flags=["--groups", "1"]) as cluster, Gateway(cluster, "--workers", 1, "--timeout", "1500ms") as gateway:
+    flags = ["--workers", 1, "--timeout", "1500ms", "--cache-bytes", "1MiB"]
+    with Cluster(3, flags=["--groups", "1"]) as cluster, Gateway(cluster, *flags) as gateway:
         wait_for("write", lambda: gateway.ask("PUT", "/kv/a", b"1").status == 204)
         wait_for("connections to all nodes", lambda: all(
             "fluxkv_wire_connections 1" in clusters.http("GET", node.http, "/metrics")[1] for node in cluster.nodes))
@@ -254,6 +277,7 @@ def test_a_group_without_a_quorum_then_all_nodes_gone_and_back():
         wait_for("write through the others", lambda: gateway.ask("PUT", "/kv/a", b"2").status == 204)
         cluster.nodes[0].kill()
         cluster.wait_converged()
+        wait_for("confirmed read", lambda: clusters.http("GET", cluster.nodes[2].http, "/kv/a") == (200, "2"))
         cluster.nodes[1].kill()
         with ThreadPoolExecutor(40) as pool:
             answers = list(pool.map(lambda number: gateway.ask("GET", f"/kv/{number}"), range(40)))
@@ -262,6 +286,7 @@ def test_a_group_without_a_quorum_then_all_nodes_gone_and_back():
         wait_for("refusal", lambda: "circuit breaker" in error_of(gateway.ask("PUT", "/kv/b", b"1"))["message"])
         stale = gateway.ask("GET", "/kv/a", Flux_Degrade="stale")
         assert stale.body == b"2" and stale.headers["Flux-Served"].startswith("stale"), stale
+        assert gateway.ask("GET", "/kv/a", Cache_Control="max-age=600").body == b"2"
 
         cluster.nodes[2].kill()
         wait_for("end of readiness", lambda: gateway.probe() == 503)
@@ -310,8 +335,7 @@ def test_ten_thousand_idle_connections():
             assert idle.recv(4096).startswith(b"HTTP/1.1 200")
         assert gateway.ask("PUT", "/kv/a", b"1").status == 204
         assert gateway.metric("connections") > count
-        with open(f"/proc/{gateway.process.pid}/statm") as memory:
-            print(f"   {count} connections, {int(memory.read().split()[1]) // 256} MiB")
+        print(f"   {count} connections, {gateway.mebibytes()} MiB")
         gateway.process.terminate()
         assert gateway.process.wait(15) == 0
 

@@ -334,7 +334,9 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (connection == nullptr) return;
     std::string body;
     const bool full = options_.waiting_bytes != nullptr && options_.waiting_bytes->is_exceeded();
-    Status status = connection->unsent_bytes() <= (full ? ByteShare::kSmallBytes : kAnswersBytesMax)
+    // A small answer takes little more room than a refusal, and may be for another client of the same gateway.
+    const bool is_small = reply.items.size() == 1 && reply.items[0].key.size() + reply.items[0].value.size() <= 1_KiB;
+    Status status = is_small || connection->unsent_bytes() <= (full ? ByteShare::kSmallBytes : kAnswersBytesMax)
                         ? api::OwnedReadReply::encode(reply, body)
                         : Status(ErrorCode::kOverloaded, "too many answers wait to be read; ask for less at once");
     if (!status.ok()) {
