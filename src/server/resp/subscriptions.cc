@@ -24,7 +24,7 @@ Subscriptions::Subscriptions(SubscriberConnection& connection, env::Loop& loop, 
 Status Subscriptions::add(SubscriptionKind kind, std::string_view name) {
   std::set<std::string, std::less<>>& names = names_[static_cast<size_t>(kind)];
   if (names.contains(name)) return {};
-  const size_t size_max = kind == SubscriptionKind::kPattern ? kPatternBytesMax : kNameBytesMax;
+  const size_t size_max = kind == SubscriptionKind::kPattern ? kPatternBytesMax : kChannelBytesMax;
   if (name.size() > size_max) {
     return Status(ErrorCode::kTooLarge,
                   fmt::format("a {} has more than {} bytes", kind == SubscriptionKind::kPattern ? "pattern" : "channel",
