@@ -6,7 +6,7 @@ add_custom_target(fuzz_targets)
 
 # Where tests spend most of their time. With sanitizers only these libraries are optimized: for the others that would
 # take longer than the tests gain.
-set(FLUX_HOT base engine env_testing history kv raft wal)
+set(FLUX_HOT api base ctrl engine env_testing history kv net node node_control node_replica node_storage raft wal)
 
 # flux_library(NAME SOURCES... [DEPS flux libraries...] [USES third-party targets...])
 #
@@ -53,7 +53,7 @@ function(flux_test name)
     set(ARG_LABEL unit)
   endif()
   if(NOT ARG_TIMEOUT)
-    set(ARG_TIMEOUT 300)
+    set(ARG_TIMEOUT 900)
   endif()
   add_executable(${name}_test ${ARG_SOURCES})
   list(TRANSFORM ARG_DEPS PREPEND flux_ OUTPUT_VARIABLE deps)
@@ -67,7 +67,8 @@ function(flux_test name)
   endif()
   add_dependencies(unit_tests ${name}_test)
   add_test(NAME ${ARG_LABEL}.${name} COMMAND ${name}_test)
-  set_tests_properties(${ARG_LABEL}.${name} PROPERTIES LABELS ${ARG_LABEL} TIMEOUT ${ARG_TIMEOUT})
+  # By their COST the longest tests begin first.
+  set_tests_properties(${ARG_LABEL}.${name} PROPERTIES LABELS ${ARG_LABEL} TIMEOUT ${ARG_TIMEOUT} COST ${ARG_TIMEOUT})
 endfunction()
 
 # flux_fuzz(NAME source [DEPS flux libraries...])

@@ -2,9 +2,7 @@
 
 find_program(CCACHE_PROGRAM ccache)
 if(CCACHE_PROGRAM)
-  set(CMAKE_CXX_COMPILER_LAUNCHER
-      ${CMAKE_COMMAND} -E env CCACHE_SLOPPINESS=pch_defines,time_macros,include_file_mtime,include_file_ctime
-      ${CCACHE_PROGRAM})
+  set(CMAKE_CXX_COMPILER_LAUNCHER ${CCACHE_PROGRAM})
 endif()
 
 find_program(MOLD_PROGRAM mold)
@@ -39,7 +37,6 @@ endif()
 if(FLUX_SANITIZE)
   add_compile_options(-fsanitize=${FLUX_SANITIZE} -fno-sanitize-recover=all)
   add_link_options(-fsanitize=${FLUX_SANITIZE})
-  add_compile_definitions(FLUX_SANITIZE)
 endif()
 if(FLUX_FUZZ)
   # What libFuzzer needs to see new paths in the libraries. -fsanitize=fuzzer-no-link would also trace comparisons, which

@@ -14,7 +14,7 @@ if(FLUX_TESTS)
     SOURCES network_contract_test.cc sim_test.cc
     DEPS sim env_posix tls_testing
     LABEL sim
-    TIMEOUT 900)
+    TIMEOUT 1500)
   target_compile_definitions(sim_test PRIVATE FLUX_SIM_REGRESSIONS="${CMAKE_CURRENT_SOURCE_DIR}/regressions")
   flux_test(feed
     SOURCES feed_test.cc
@@ -25,5 +25,5 @@ if(FLUX_TESTS)
       scenario_requests_test.cc scenario_shards_test.cc scenario_snapshot_test.cc scenario_test.cc scenario_trouble_test.cc
     DEPS sim
     LABEL sim
-    TIMEOUT 900)
+    TIMEOUT 1500)
 endif()

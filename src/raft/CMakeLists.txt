@@ -17,4 +17,7 @@ flux_test(raft
 if(FLUX_TESTS)
   # The folder of the golden dialogs. Only one file gets this definition, so that a compiler cache can reuse the others.
   set_source_files_properties(dialog_test.cc PROPERTIES COMPILE_DEFINITIONS FLUX_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
+  if(FLUX_SANITIZE)
+    set_source_files_properties(random_test.cc testing/replica.cc PROPERTIES COMPILE_OPTIONS -O1)  # most of the test's time
+  endif()
 endif()
