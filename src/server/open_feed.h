@@ -36,7 +36,7 @@ void begin_feed(const LoopServices& services, api::KeyspaceRef keyspace, absl::A
 void newest_version(const LoopServices& services, api::KeyspaceRef keyspace,
                     absl::AnyInvocable<void(const Result<Version>&)> done);
 
-// Where a time lies among the versions: before or after those of its millisecond.
+// The place of a time among the versions: before or after those of its millisecond.
 enum class Edge : uint8_t { kBefore, kAfter };
 
 // Reads a place as people write it: a version, or a time such as 2026-01-31T12:00:00Z. kInvalidArgument.
