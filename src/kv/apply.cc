@@ -75,17 +75,17 @@ Status StateMachine::apply_command(const api::Command& command, Version version,
   draft_.set_cause(cause_of(command), version);
   return std::visit(Overloaded{
                         [&](const api::Put& c) { return apply_put(c, version, result); },
-                        [&](const api::Delete& c) { return apply_delete(c, version, result); },
+                        [&](const api::Delete& c) { return apply_delete(c, result); },
                         [&](const api::Increment& c) { return apply_increment(c, version, result); },
                         [&](const api::IncrementFloat& c) { return apply_increment_float(c, version, result); },
                         [&](const api::Append& c) { return apply_append(c, version, result); },
                         [&](const api::SetRange& c) { return apply_set_range(c, version, result); },
                         [&](const api::SetExpiry& c) { return apply_set_expiry(c, version, result); },
                         [&](const api::Copy& c) { return apply_copy(c, version, result); },
-                        [&](const api::Compare& c) { return apply_compare(c, version, result); },
+                        [&](const api::Compare& c) { return apply_compare(c, result); },
                         [&](const api::DeleteAll&) { return apply_delete_range({}, {}, version, result); },
                         [&](const api::DeleteRange& c) { return apply_delete_range(c.start, c.end, version, result); },
-                        [&](const api::ExpireDue& c) { return apply_expire_due(c, version, result); },
+                        [&](const api::ExpireDue& c) { return apply_expire_due(c, result); },
                         [&](const api::Control& c) { return apply_control(c, result); },
                         [&](const api::ShardChange& c) { return apply_shard_change(c, version, result); },
                         [&](const api::OpenSession& c) {
@@ -109,9 +109,9 @@ Status StateMachine::apply_control(const api::Control& command, api::CommandResu
   return {};
 }
 
-Result<StateMachine::Current> StateMachine::current(std::string_view encoded_key, Version version) {
+Result<StateMachine::Current> StateMachine::current(std::string_view encoded_key) {
   FLUX_TRY(std::optional<Record> stored, draft_.find(encoded_key));
-  const bool live = stored.has_value() && !stored->expired_at(wall_of(version));
+  const bool live = stored.has_value() && !stored->expired_at(now_);
   return Current{.stored = stored, .live = live};
 }
 
@@ -131,7 +131,7 @@ bool StateMachine::Current::is(api::Condition condition, Version wanted) const {
 
 void StateMachine::store(std::string_view encoded_key, Version version, std::optional<WallMillis> deadline,
                          std::string_view value, const std::optional<Record>& old) {
-  if (deadline && *deadline <= wall_of(version)) {
+  if (deadline && *deadline <= now_) {
     FLUX_PROBE("a value is written after its deadline");
     if (old) draft_.erase(encoded_key, *old);
     return;
@@ -142,28 +142,28 @@ void StateMachine::store(std::string_view encoded_key, Version version, std::opt
 
 Status StateMachine::apply_put(const api::Put& put, Version version, api::CommandResult& result) {
   encode_key(put.key);
-  FLUX_TRY(const Current now, current(key_, version));
+  FLUX_TRY(const Current now, current(key_));
   if (put.return_old && now.live) {
     result.had_value = true;
     result.value = now.stored->value;
   }
   if (!now.is(put.condition, put.if_version)) return {};
   const auto old_deadline = now.live ? now.stored->deadline : std::nullopt;
-  store(key_, version, resolve(put.expiry, wall_of(version), old_deadline), put.value, now.stored);
+  store(key_, version, resolve(put.expiry, now_, old_deadline), put.value, now.stored);
   result.applied = true;
   return {};
 }
 
-Status StateMachine::apply_compare(const api::Compare& command, Version version, api::CommandResult& result) {
+Status StateMachine::apply_compare(const api::Compare& command, api::CommandResult& result) {
   encode_key(command.key);
-  FLUX_TRY(const Current now, current(key_, version));
+  FLUX_TRY(const Current now, current(key_));
   result.applied = now.is(command.condition, command.if_version);
   return {};
 }
 
-Status StateMachine::apply_delete(const api::Delete& command, Version version, api::CommandResult& result) {
+Status StateMachine::apply_delete(const api::Delete& command, api::CommandResult& result) {
   encode_key(command.key);
-  FLUX_TRY(const Current now, current(key_, version));
+  FLUX_TRY(const Current now, current(key_));
   if (!now.stored) return {};
   if (now.live && command.condition == api::Condition::kIfVersion && now.stored->version != command.if_version) {
     return {};
@@ -182,7 +182,7 @@ Status StateMachine::apply_delete(const api::Delete& command, Version version, a
 
 Status StateMachine::apply_increment(const api::Increment& command, Version version, api::CommandResult& result) {
   encode_key(command.key);
-  FLUX_TRY(const Current now, current(key_, version));
+  FLUX_TRY(const Current now, current(key_));
   int64_t value = 0;
   if (now.live) {
     const std::optional<int64_t> stored = parse_integer(now.stored->value);
@@ -208,7 +208,7 @@ Status StateMachine::apply_increment(const api::Increment& command, Version vers
 Status StateMachine::apply_increment_float(const api::IncrementFloat& command, Version version,
                                            api::CommandResult& result) {
   encode_key(command.key);
-  FLUX_TRY(const Current now, current(key_, version));
+  FLUX_TRY(const Current now, current(key_));
   const std::optional<long double> delta = parse_float(command.delta);
   const std::optional<long double> stored = now.live ? parse_float(now.stored->value) : 0.0L;
   if (!delta || !stored) {
@@ -233,7 +233,7 @@ Status StateMachine::apply_increment_float(const api::IncrementFloat& command, V
 
 Status StateMachine::apply_append(const api::Append& command, Version version, api::CommandResult& result) {
   encode_key(command.key);
-  FLUX_TRY(const Current now, current(key_, version));
+  FLUX_TRY(const Current now, current(key_));
   std::string value(now.live ? now.stored->value : std::string_view());
   if (value.size() + command.value.size() > api::kValueBytesMax) {
     result.code = ErrorCode::kTooLarge;
@@ -250,7 +250,7 @@ Status StateMachine::apply_append(const api::Append& command, Version version, a
 
 Status StateMachine::apply_set_range(const api::SetRange& command, Version version, api::CommandResult& result) {
   encode_key(command.key);
-  FLUX_TRY(const Current now, current(key_, version));
+  FLUX_TRY(const Current now, current(key_));
   std::string value(now.live ? now.stored->value : std::string_view());
   if (command.value.empty()) {  // changes nothing and creates nothing, as in Redis
     result.integer = static_cast<int64_t>(value.size());
@@ -273,14 +273,14 @@ Status StateMachine::apply_set_range(const api::SetRange& command, Version versi
 
 Status StateMachine::apply_set_expiry(const api::SetExpiry& command, Version version, api::CommandResult& result) {
   encode_key(command.key);
-  FLUX_TRY(const Current now, current(key_, version));
+  FLUX_TRY(const Current now, current(key_));
   if (!now.live) return {};
   if (command.return_value) {
     result.had_value = true;
     result.value = now.stored->value;
   }
   const std::optional<WallMillis> old = now.stored->deadline;
-  const std::optional<WallMillis> deadline = resolve(command.expiry, wall_of(version), old);
+  const std::optional<WallMillis> deadline = resolve(command.expiry, now_, old);
   if (command.expiry.kind == ExpiryKind::kKeep) return {};
   if (command.expiry.kind == ExpiryKind::kClear && !old) return {};
   if (!allowed(command, old, deadline)) return {};
@@ -293,7 +293,7 @@ Status StateMachine::apply_set_expiry(const api::SetExpiry& command, Version ver
 Status StateMachine::apply_copy(const api::Copy& command, Version version, api::CommandResult& result) {
   const std::string source_key = api::encoded_key(keyspace_, command.source);
   const std::string destination_key = api::encoded_key(keyspace_, command.destination);
-  FLUX_TRY(const Current source, current(source_key, version));
+  FLUX_TRY(const Current source, current(source_key));
   if (!source.live) {
     result.code = ErrorCode::kNotFound;
     result.value = "no such key";
@@ -306,7 +306,7 @@ Status StateMachine::apply_copy(const api::Copy& command, Version version, api::
     result.applied = command.replace;
     return {};
   }
-  FLUX_TRY(const Current destination, current(destination_key, version));
+  FLUX_TRY(const Current destination, current(destination_key));
   if (destination.live && !command.replace) return {};
   store(destination_key, version, deadline, value, destination.stored);
   if (command.remove_source) draft_.erase(source_key, source_record);
@@ -314,13 +314,13 @@ Status StateMachine::apply_copy(const api::Copy& command, Version version, api::
   return {};
 }
 
-Status StateMachine::apply_expire_due(const api::ExpireDue& command, Version version, api::CommandResult& result) {
+Status StateMachine::apply_expire_due(const api::ExpireDue& command, api::CommandResult& result) {
   const std::string_view key = command.encoded_key;
   if (!serves(key)) {
     FLUX_PROBE("a key expires after its shard has moved away");
     return {};
   }
-  FLUX_TRY(const Current now, current(key, version));
+  FLUX_TRY(const Current now, current(key));
   // The key may have been written again, or given another deadline, since the leader looked.
   if (!now.stored || now.live || now.stored->deadline != command.deadline) return {};
   draft_.erase(key, *now.stored);

@@ -142,6 +142,7 @@ void StateMachine::prefetch(std::span<const api::DecodedRequest> requests) {
 Status StateMachine::run(const api::DecodedRequest& request, Version version, api::WriteReply& reply) {
   keyspace_ = request.keyspace;
   key_of_ = {};
+  now_ = wall_of(version);
   if (sharded()) {
     // Check this before the session: if the shard has moved away, the kept reply has moved, too, and the new owner must
     // give it.
@@ -157,7 +158,7 @@ Status StateMachine::run(const api::DecodedRequest& request, Version version, ap
   }
   bool go = true;
   if (request.all_or_nothing) {
-    FLUX_TRY(go, all_conditions_hold(request, version));
+    FLUX_TRY(go, all_conditions_hold(request));
   }
   bool held = true;  // all comparisons of a transaction
   const size_t otherwise = request.commands.size() - request.branches.otherwise;
@@ -235,7 +236,7 @@ Status StateMachine::admit_range(std::string_view low, std::string_view high) {
   return Status(ErrorCode::kWrongShard, fmt::format("group {} does not serve all of the range", group_));
 }
 
-Result<bool> StateMachine::all_conditions_hold(const api::DecodedRequest& request, Version version) {
+Result<bool> StateMachine::all_conditions_hold(const api::DecodedRequest& request) {
   for (const api::Command& command : request.commands) {
     const auto* put = std::get_if<api::Put>(&command);
     const auto* erase = std::get_if<api::Delete>(&command);
@@ -243,7 +244,7 @@ Result<bool> StateMachine::all_conditions_hold(const api::DecodedRequest& reques
     const api::Condition condition = put != nullptr ? put->condition : erase->condition;
     if (condition == api::Condition::kAlways) continue;
     const std::string key = api::encoded_key(request.keyspace, put != nullptr ? put->key : erase->key);
-    FLUX_TRY(const Current now, current(key, version));
+    FLUX_TRY(const Current now, current(key));
     if (!now.is(condition, put != nullptr ? put->if_version : erase->if_version)) return false;
   }
   return true;

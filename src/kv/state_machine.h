@@ -129,7 +129,7 @@ class StateMachine {
   void prefetch(std::span<const api::DecodedRequest> requests);
   Status write_draft();
   Status run(const api::DecodedRequest& request, Version version, api::WriteReply& reply);
-  Result<bool> all_conditions_hold(const api::DecodedRequest& request, Version version);
+  Result<bool> all_conditions_hold(const api::DecodedRequest& request);
   bool sharded() const { return sharding_ == Sharding::kOn; }
   // Whether the command may return or write too much, after what the entry's commands have returned and written.
   bool is_too_much(const api::Command& command) const;
@@ -145,8 +145,8 @@ class StateMachine {
   // apply.cc: one function per command. A returned error is the engine's; errors of the user are in `result`.
   Status apply_command(const api::Command& command, Version version, api::CommandResult& result);
   Status apply_put(const api::Put& put, Version version, api::CommandResult& result);
-  Status apply_delete(const api::Delete& command, Version version, api::CommandResult& result);
-  Status apply_compare(const api::Compare& command, Version version, api::CommandResult& result);
+  Status apply_delete(const api::Delete& command, api::CommandResult& result);
+  Status apply_compare(const api::Compare& command, api::CommandResult& result);
   Status apply_increment(const api::Increment& command, Version version, api::CommandResult& result);
   Status apply_increment_float(const api::IncrementFloat& command, Version version, api::CommandResult& result);
   Status apply_append(const api::Append& command, Version version, api::CommandResult& result);
@@ -154,7 +154,7 @@ class StateMachine {
   Status apply_set_expiry(const api::SetExpiry& command, Version version, api::CommandResult& result);
   Status apply_copy(const api::Copy& command, Version version, api::CommandResult& result);
   Status apply_control(const api::Control& command, api::CommandResult& result);
-  Status apply_expire_due(const api::ExpireDue& command, Version version, api::CommandResult& result);
+  Status apply_expire_due(const api::ExpireDue& command, api::CommandResult& result);
   Status apply_delete_range(std::string_view low, std::string_view high, Version version, api::CommandResult& result);
 
   // apply_shards.cc: one function per command, with errors as above.
@@ -187,7 +187,7 @@ class StateMachine {
     const Record* get() const { return live ? &*stored : nullptr; }
     bool is(api::Condition condition, Version wanted) const;
   };
-  Result<Current> current(std::string_view encoded_key, Version version);
+  Result<Current> current(std::string_view encoded_key);
   // Stores the value. If its deadline has passed already, erases the key instead.
   void store(std::string_view encoded_key, Version version, std::optional<WallMillis> deadline, std::string_view value,
              const std::optional<Record>& old);
@@ -227,6 +227,7 @@ class StateMachine {
   size_t window_key_count_ = 0;
   size_t next_key_ = 0;        // the one that is probably needed next
   api::KeyspaceRef keyspace_;  // of the current request
+  WallMillis now_;             // the clock of the current request, which decides expiry
   std::string_view key_of_;    // the key that key_ encodes
   std::string key_;            // the encoded key of the current command
   // Values that the commands of the current entry have returned and written.

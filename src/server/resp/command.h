@@ -14,6 +14,7 @@
 
 namespace flux::server::resp {
 
+class Call;
 class Session;
 
 // The effect of a command on data. It decides which commands of one connection may run at the same time, so that
@@ -27,7 +28,18 @@ enum class Effect : uint8_t {
 inline bool is_read(Effect effect) { return effect == Effect::kRead || effect == Effect::kReadValue; }
 
 using Arguments = std::span<const std::string_view>;
-using Handler = void (*)(Session& session, Arguments arguments);
+
+// The function that carries out a command. Exactly one member is set.
+struct Handler {
+  // NOLINTBEGIN(google-explicit-constructor): the table names the functions
+  constexpr Handler(void (*function)(Call&, Arguments)) : of_call(function) {}
+  constexpr Handler(void (*function)(Session&, Arguments)) : of_session(function) {}
+  // NOLINTEND(google-explicit-constructor)
+  bool operator==(const Handler&) const = default;
+
+  void (*of_call)(Call&, Arguments) = nullptr;        // may be part of a program
+  void (*of_session)(Session&, Arguments) = nullptr;  // needs a connection
+};
 
 // The handlers of the commands that have subcommands.
 void cmd_acl(Session& session, Arguments arguments);
@@ -77,71 +89,72 @@ using WriteFormatter = void (*)(Reply& reply, const api::WriteReply& answer, int
 using ReadFormatter = void (*)(Reply& reply, const api::ReadReply& answer, int64_t extra);
 
 // --- Handlers, by family ---------------------------------------------------------------------------------------------
-void cmd_append(Session& session, Arguments arguments);
+void cmd_append(Call& call, Arguments arguments);
 void cmd_asking(Session& session, Arguments arguments);
 void cmd_auth(Session& session, Arguments arguments);
-void cmd_copy(Session& session, Arguments arguments);
+void cmd_copy(Call& call, Arguments arguments);
 void cmd_dbsize(Session& session, Arguments arguments);
-void cmd_decr(Session& session, Arguments arguments);
-void cmd_decrby(Session& session, Arguments arguments);
-void cmd_del(Session& session, Arguments arguments);
+void cmd_decr(Call& call, Arguments arguments);
+void cmd_decrby(Call& call, Arguments arguments);
+void cmd_del(Call& call, Arguments arguments);
 void cmd_discard(Session& session, Arguments arguments);
-void cmd_echo(Session& session, Arguments arguments);
+void cmd_echo(Call& call, Arguments arguments);
 void cmd_exec(Session& session, Arguments arguments);
-void cmd_exists(Session& session, Arguments arguments);
-void cmd_expire(Session& session, Arguments arguments);
-void cmd_expireat(Session& session, Arguments arguments);
-void cmd_expiretime(Session& session, Arguments arguments);
+void cmd_exists(Call& call, Arguments arguments);
+void cmd_expire(Call& call, Arguments arguments);
+void cmd_expireat(Call& call, Arguments arguments);
+void cmd_expiretime(Call& call, Arguments arguments);
 void cmd_flushall(Session& session, Arguments arguments);
 void cmd_flushdb(Session& session, Arguments arguments);
 void cmd_flux_forward(Session& session, Arguments arguments);
 void cmd_flux_scan(Session& session, Arguments arguments);
-void cmd_get(Session& session, Arguments arguments);
-void cmd_getdel(Session& session, Arguments arguments);
-void cmd_getex(Session& session, Arguments arguments);
-void cmd_getrange(Session& session, Arguments arguments);
-void cmd_getset(Session& session, Arguments arguments);
+void cmd_get(Call& call, Arguments arguments);
+void cmd_getdel(Call& call, Arguments arguments);
+void cmd_getex(Call& call, Arguments arguments);
+void cmd_getrange(Call& call, Arguments arguments);
+void cmd_getset(Call& call, Arguments arguments);
 void cmd_hello(Session& session, Arguments arguments);
-void cmd_incr(Session& session, Arguments arguments);
-void cmd_incrby(Session& session, Arguments arguments);
-void cmd_incrbyfloat(Session& session, Arguments arguments);
+void cmd_incr(Call& call, Arguments arguments);
+void cmd_incrby(Call& call, Arguments arguments);
+void cmd_incrbyfloat(Call& call, Arguments arguments);
 void cmd_info(Session& session, Arguments arguments);
 void cmd_keys(Session& session, Arguments arguments);
-void cmd_mget(Session& session, Arguments arguments);
-void cmd_mset(Session& session, Arguments arguments);
-void cmd_msetnx(Session& session, Arguments arguments);
+void cmd_mget(Call& call, Arguments arguments);
+void cmd_mset(Call& call, Arguments arguments);
+void cmd_msetnx(Call& call, Arguments arguments);
 void cmd_multi(Session& session, Arguments arguments);
-void cmd_persist(Session& session, Arguments arguments);
-void cmd_pexpire(Session& session, Arguments arguments);
-void cmd_pexpireat(Session& session, Arguments arguments);
-void cmd_pexpiretime(Session& session, Arguments arguments);
-void cmd_ping(Session& session, Arguments arguments);
-void cmd_psetex(Session& session, Arguments arguments);
+void cmd_persist(Call& call, Arguments arguments);
+void cmd_pexpire(Call& call, Arguments arguments);
+void cmd_pexpireat(Call& call, Arguments arguments);
+void cmd_pexpiretime(Call& call, Arguments arguments);
+void cmd_ping(Call& call, Arguments arguments);
+void cmd_psetex(Call& call, Arguments arguments);
 void cmd_psubscribe(Session& session, Arguments arguments);
-void cmd_pttl(Session& session, Arguments arguments);
+void cmd_pttl(Call& call, Arguments arguments);
 void cmd_publish(Session& session, Arguments arguments);
 void cmd_punsubscribe(Session& session, Arguments arguments);
 void cmd_quit(Session& session, Arguments arguments);
 void cmd_randomkey(Session& session, Arguments arguments);
 void cmd_readonly(Session& session, Arguments arguments);
 void cmd_readwrite(Session& session, Arguments arguments);
-void cmd_rename(Session& session, Arguments arguments);
-void cmd_renamenx(Session& session, Arguments arguments);
+void cmd_rename(Call& call, Arguments arguments);
+void cmd_renamenx(Call& call, Arguments arguments);
 void cmd_reset(Session& session, Arguments arguments);
 void cmd_scan(Session& session, Arguments arguments);
 void cmd_select(Session& session, Arguments arguments);
-void cmd_set(Session& session, Arguments arguments);
-void cmd_setex(Session& session, Arguments arguments);
-void cmd_setnx(Session& session, Arguments arguments);
-void cmd_setrange(Session& session, Arguments arguments);
+void cmd_set(Call& call, Arguments arguments);
+void cmd_setex(Call& call, Arguments arguments);
+void cmd_setnx(Call& call, Arguments arguments);
+void cmd_setrange(Call& call, Arguments arguments);
 void cmd_spublish(Session& session, Arguments arguments);
 void cmd_ssubscribe(Session& session, Arguments arguments);
-void cmd_strlen(Session& session, Arguments arguments);
+void cmd_strlen(Call& call, Arguments arguments);
 void cmd_subscribe(Session& session, Arguments arguments);
 void cmd_sunsubscribe(Session& session, Arguments arguments);
-void cmd_touch(Session& session, Arguments arguments);
-void cmd_ttl(Session& session, Arguments arguments);
-void cmd_type(Session& session, Arguments arguments);
+void cmd_time(Call& call, Arguments arguments);
+void cmd_touch(Call& call, Arguments arguments);
+void cmd_ttl(Call& call, Arguments arguments);
+void cmd_type(Call& call, Arguments arguments);
 void cmd_unsubscribe(Session& session, Arguments arguments);
 void cmd_wait(Session& session, Arguments arguments);
 

@@ -104,6 +104,7 @@ constexpr std::array kCommands = std::to_array<Command>({
      cmd_getrange},
     {"sunsubscribe", -1, kNone, false, false, 1, -1, 1, "pubsub", "Ends subscriptions to shard channels.",
      cmd_sunsubscribe},
+    {"time", 1, kNone, true, false, 0, 0, 0, "server", "Returns the time of day.", cmd_time},
     {"touch", -2, kReadValue, true, false, 1, -1, 1, "generic", "Counts which of the keys exist.", cmd_touch},
     {"ttl", 2, kRead, true, false, 1, 1, 1, "generic", "Returns the seconds until a key expires.", cmd_ttl},
     {"type", 2, kReadValue, true, false, 1, 1, 1, "generic", "Returns the type of a key's value.", cmd_type},

@@ -151,11 +151,11 @@ std::string client_line(const ClientInfo& client, MonoTime now) {
       client.last_command.empty() ? "NULL" : client.last_command, client.user, client.protocol);
 }
 
-void cmd_ping(Session& session, Arguments arguments) {
-  if (arguments.size() > 2) return session.reply_error("ERR wrong number of arguments for 'ping' command");
-  session.reply([&](Reply& reply) {
+void cmd_ping(Call& call, Arguments arguments) {
+  if (arguments.size() > 2) return call.reply_error("ERR wrong number of arguments for 'ping' command");
+  call.answer([&](Reply& reply) {
     // A client that reads messages expects nothing else.
-    if (session.protocol() == 2 && session.is_subscriber()) {
+    if (reply.protocol() == 2 && call.session() != nullptr && call.session()->is_subscriber()) {
       reply.array(2);
       reply.bulk("pong");
       return reply.bulk(arguments.size() == 2 ? arguments[1] : "");
@@ -164,8 +164,17 @@ void cmd_ping(Session& session, Arguments arguments) {
   });
 }
 
-void cmd_echo(Session& session, Arguments arguments) {
-  session.reply([&](Reply& reply) { reply.bulk(arguments[1]); });
+void cmd_echo(Call& call, Arguments arguments) {
+  call.answer([&](Reply& reply) { reply.bulk(arguments[1]); });
+}
+
+void cmd_time(Call& call, Arguments) {
+  const uint64_t millis = call.wall_now().value();
+  call.answer([&](Reply& reply) {
+    reply.array(2);
+    reply.bulk(std::to_string(millis / 1000));
+    reply.bulk(std::to_string(millis % 1000 * 1000));
+  });
 }
 
 void cmd_quit(Session& session, Arguments) {

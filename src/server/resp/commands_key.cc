@@ -20,11 +20,11 @@ void format_found(Reply& reply, const api::ReadReply& answer, int64_t) {
   reply.integer(count);
 }
 
-void count_keys(Session& session, Arguments arguments) {
-  session.read({.what = api::GetRequest{.keys = arguments.subspan(1), .values = false}}, format_found);
+void count_keys(Call& call, Arguments arguments) {
+  call.read({.what = api::GetRequest{.keys = arguments.subspan(1), .values = false}}, format_found);
 }
 
-void set_expiry(Session& session, Arguments arguments, ExpiryUnit unit) {
+void set_expiry(Call& call, Arguments arguments, ExpiryUnit unit) {
   api::SetExpiry command{.key = arguments[1]};
   for (const std::string_view option : arguments.subspan(3)) {
     using Only = api::SetExpiry;
@@ -37,21 +37,21 @@ void set_expiry(Session& session, Arguments arguments, ExpiryUnit unit) {
     } else if (equals_ignoring_case(option, "lt")) {
       command.only |= Only::kIfEarlier;
     } else {
-      return session.reply_error(fmt::format("ERR Unsupported option {}", shown(option)));
+      return call.reply_error(fmt::format("ERR Unsupported option {}", shown(option)));
     }
   }
   using Only = api::SetExpiry;
   if ((command.only & Only::kIfNone) != 0 && command.only != Only::kIfNone) {
-    return session.reply_error("ERR NX and XX, GT or LT options at the same time are not compatible");
+    return call.reply_error("ERR NX and XX, GT or LT options at the same time are not compatible");
   }
   if ((command.only & Only::kIfLater) != 0 && (command.only & Only::kIfEarlier) != 0) {
-    return session.reply_error("ERR GT and LT options at the same time are not compatible");
+    return call.reply_error("ERR GT and LT options at the same time are not compatible");
   }
   const std::string error =
-      read_expiry(arguments[2], unit, Positive::kNotRequired, session.command().name, command.expiry);
-  if (!error.empty()) return session.reply_error(error);
+      read_expiry(arguments[2], unit, Positive::kNotRequired, call.command().name, command.expiry);
+  if (!error.empty()) return call.reply_error(error);
   const api::Command commands[] = {command};
-  session.write(commands, format_count);
+  call.write(commands, format_count);
 }
 
 // The forms in which a key's expiry is returned: seconds or milliseconds, from now or absolute.
@@ -75,15 +75,15 @@ void format_expiry(Reply& reply, const api::ReadReply& answer, int64_t form) {
   }
 }
 
-void read_expiry_of(Session& session, std::string_view key, TimeForm form) {
+void read_expiry_of(Call& call, std::string_view key, TimeForm form) {
   const std::string_view keys[] = {key};
-  session.read({.what = api::GetRequest{.keys = keys, .values = false}}, format_expiry, form);
+  call.read({.what = api::GetRequest{.keys = keys, .values = false}}, format_expiry, form);
 }
 
-void rename(Session& session, Arguments arguments, bool replace, WriteFormatter format) {
+void rename(Call& call, Arguments arguments, bool replace, WriteFormatter format) {
   const api::Command commands[] = {
       api::Copy{.source = arguments[1], .destination = arguments[2], .replace = replace, .remove_source = true}};
-  session.write(commands, format);
+  call.write(commands, format);
 }
 
 // Asks for random keys until the user may read one of them.
@@ -118,47 +118,47 @@ struct RandomKeySearch {
 
 }  // namespace
 
-void cmd_del(Session& session, Arguments arguments) {
+void cmd_del(Call& call, Arguments arguments) {
   std::vector<api::Command> commands;
   commands.reserve(arguments.size() - 1);
   for (const std::string_view key : arguments.subspan(1)) commands.push_back(api::Delete{.key = key});
-  session.write(commands, format_count);
+  call.write(commands, format_count);
 }
 
-void cmd_exists(Session& session, Arguments arguments) { count_keys(session, arguments); }
-void cmd_touch(Session& session, Arguments arguments) { count_keys(session, arguments); }
+void cmd_exists(Call& call, Arguments arguments) { count_keys(call, arguments); }
+void cmd_touch(Call& call, Arguments arguments) { count_keys(call, arguments); }
 
-void cmd_type(Session& session, Arguments arguments) {
-  session.read({.what = api::GetRequest{.keys = arguments.subspan(1), .values = false}},
-               [](Reply& reply, const api::ReadReply& answer, int64_t) {
-                 reply.simple(answer.items.front().found ? "string" : "none");
-               });
+void cmd_type(Call& call, Arguments arguments) {
+  call.read({.what = api::GetRequest{.keys = arguments.subspan(1), .values = false}},
+            [](Reply& reply, const api::ReadReply& answer, int64_t) {
+              reply.simple(answer.items.front().found ? "string" : "none");
+            });
 }
 
-void cmd_expire(Session& session, Arguments arguments) { set_expiry(session, arguments, ExpiryUnit::kSecondsFromNow); }
-void cmd_pexpire(Session& session, Arguments arguments) { set_expiry(session, arguments, ExpiryUnit::kMillisFromNow); }
-void cmd_expireat(Session& session, Arguments arguments) { set_expiry(session, arguments, ExpiryUnit::kSecondsUnix); }
-void cmd_pexpireat(Session& session, Arguments arguments) { set_expiry(session, arguments, ExpiryUnit::kMillisUnix); }
+void cmd_expire(Call& call, Arguments arguments) { set_expiry(call, arguments, ExpiryUnit::kSecondsFromNow); }
+void cmd_pexpire(Call& call, Arguments arguments) { set_expiry(call, arguments, ExpiryUnit::kMillisFromNow); }
+void cmd_expireat(Call& call, Arguments arguments) { set_expiry(call, arguments, ExpiryUnit::kSecondsUnix); }
+void cmd_pexpireat(Call& call, Arguments arguments) { set_expiry(call, arguments, ExpiryUnit::kMillisUnix); }
 
-void cmd_ttl(Session& session, Arguments arguments) { read_expiry_of(session, arguments[1], kTtl); }
-void cmd_pttl(Session& session, Arguments arguments) { read_expiry_of(session, arguments[1], kPttl); }
-void cmd_expiretime(Session& session, Arguments arguments) { read_expiry_of(session, arguments[1], kExpireTime); }
-void cmd_pexpiretime(Session& session, Arguments arguments) { read_expiry_of(session, arguments[1], kPexpireTime); }
+void cmd_ttl(Call& call, Arguments arguments) { read_expiry_of(call, arguments[1], kTtl); }
+void cmd_pttl(Call& call, Arguments arguments) { read_expiry_of(call, arguments[1], kPttl); }
+void cmd_expiretime(Call& call, Arguments arguments) { read_expiry_of(call, arguments[1], kExpireTime); }
+void cmd_pexpiretime(Call& call, Arguments arguments) { read_expiry_of(call, arguments[1], kPexpireTime); }
 
-void cmd_persist(Session& session, Arguments arguments) {
+void cmd_persist(Call& call, Arguments arguments) {
   const api::Command commands[] = {api::SetExpiry{.key = arguments[1], .expiry = {.kind = api::Expiry::Kind::kClear}}};
-  session.write(commands, format_count);
+  call.write(commands, format_count);
 }
 
-void cmd_rename(Session& session, Arguments arguments) {
-  rename(session, arguments, true, [](Reply& reply, const api::WriteReply& answer, int64_t) {
+void cmd_rename(Call& call, Arguments arguments) {
+  rename(call, arguments, true, [](Reply& reply, const api::WriteReply& answer, int64_t) {
     const api::CommandResult& result = answer.results.front();
     result.code == ErrorCode::kOk ? reply.ok() : reply.error("ERR " + result.value);
   });
 }
 
-void cmd_renamenx(Session& session, Arguments arguments) {
-  rename(session, arguments, false, [](Reply& reply, const api::WriteReply& answer, int64_t) {
+void cmd_renamenx(Call& call, Arguments arguments) {
+  rename(call, arguments, false, [](Reply& reply, const api::WriteReply& answer, int64_t) {
     const api::CommandResult& result = answer.results.front();
     if (result.code != ErrorCode::kOk) return reply.error("ERR " + result.value);
     reply.integer(result.applied ? 1 : 0);
@@ -166,26 +166,26 @@ void cmd_renamenx(Session& session, Arguments arguments) {
 }
 
 // COPY source destination [DB 0] [REPLACE]
-void cmd_copy(Session& session, Arguments arguments) {
+void cmd_copy(Call& call, Arguments arguments) {
   bool replace = false;
   for (size_t i = 3; i < arguments.size(); ++i) {
     if (equals_ignoring_case(arguments[i], "replace")) {
       replace = true;
     } else if (equals_ignoring_case(arguments[i], "db") && i + 1 < arguments.size()) {
       const std::string_view name = keyspace_name(arguments[++i]);
-      const bool known = name == session.info().keyspace || is_numbered_database(name) ||
-                         session.context().admin.keyspace(name).has_value();
-      if (!known) return session.reply_error(no_keyspace(name));
-      if (name != session.info().keyspace) return session.reply_error("ERR COPY works within one keyspace only");
+      if (name == call.keyspace_name()) continue;
+      const bool known = is_numbered_database(name) || call.session() == nullptr ||
+                         call.session()->context().admin.keyspace(name).has_value();
+      return call.reply_error(known ? "ERR COPY works within one keyspace only" : no_keyspace(name));
     } else {
-      return session.reply_error(kSyntaxError);
+      return call.reply_error(kSyntaxError);
     }
   }
   if (arguments[1] == arguments[2]) {
-    return session.reply_error("ERR source and destination objects are the same");
+    return call.reply_error("ERR source and destination objects are the same");
   }
   const api::Command commands[] = {api::Copy{.source = arguments[1], .destination = arguments[2], .replace = replace}};
-  session.write(commands, format_count);
+  call.write(commands, format_count);
 }
 
 // A user who may read only some keys gets one of those, or null if it is not found soon.

@@ -45,13 +45,13 @@ void format_get(Reply& reply, const api::ReadReply& answer, int64_t) {
   item.found ? reply.bulk(item.value) : reply.null();
 }
 
-void write_one(Session& session, const api::Command& command, WriteFormatter format) {
-  session.write(std::span(&command, 1), format);
+void write_one(Call& call, const api::Command& command, WriteFormatter format) {
+  call.write(std::span(&command, 1), format);
 }
 
-void read_one(Session& session, std::string_view key, ReadFormatter format, int64_t extra = 0) {
+void read_one(Call& call, std::string_view key, ReadFormatter format, int64_t extra = 0) {
   const std::string_view keys[] = {key};
-  session.read({.what = api::GetRequest{.keys = keys}}, format, extra);
+  call.read({.what = api::GetRequest{.keys = keys}}, format, extra);
 }
 
 // EX, PX, EXAT or PXAT with its time. The time is parsed after all options were found to be compatible. The same option
@@ -93,13 +93,14 @@ struct TimeOption {
 }  // namespace
 
 // GET key [AS OF version|time]
-void cmd_get(Session& session, Arguments arguments) {
-  if (arguments.size() > 2) return get_as_of(session, arguments[1], arguments.back());
-  read_one(session, arguments[1], format_get);
+void cmd_get(Call& call, Arguments arguments) {
+  if (arguments.size() == 2) return read_one(call, arguments[1], format_get);
+  if (call.session() == nullptr) return call.reply_error("ERR GET AS OF is not allowed in a transaction");
+  get_as_of(*call.session(), arguments[1], arguments.back());
 }
 
 // SET key value [NX|XX] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]
-void cmd_set(Session& session, Arguments arguments) {
+void cmd_set(Call& call, Arguments arguments) {
   Put put{.key = arguments[1], .value = arguments[2]};
   TimeOption time;
   for (size_t i = 3; i < arguments.size(); ++i) {
@@ -113,66 +114,62 @@ void cmd_set(Session& session, Arguments arguments) {
     } else if (equals_ignoring_case(option, "keepttl") && !time.unit) {
       put.expiry.kind = api::Expiry::Kind::kKeep;
     } else if (put.expiry.kind == api::Expiry::Kind::kKeep || !time.take(arguments, i)) {
-      return session.reply_error(kSyntaxError);
+      return call.reply_error(kSyntaxError);
     }
   }
-  if (const std::string error = time.read("set", put.expiry); !error.empty()) return session.reply_error(error);
-  write_one(session, put, put.return_old ? format_value : format_ok_or_null);
+  if (const std::string error = time.read("set", put.expiry); !error.empty()) return call.reply_error(error);
+  write_one(call, put, put.return_old ? format_value : format_ok_or_null);
 }
 
-void cmd_setnx(Session& session, Arguments arguments) {
-  write_one(session, Put{.key = arguments[1], .value = arguments[2], .condition = api::Condition::kIfAbsent},
+void cmd_setnx(Call& call, Arguments arguments) {
+  write_one(call, Put{.key = arguments[1], .value = arguments[2], .condition = api::Condition::kIfAbsent},
             format_applied);
 }
 
-static void set_with_expiry(Session& session, Arguments arguments, ExpiryUnit unit) {
+static void set_with_expiry(Call& call, Arguments arguments, ExpiryUnit unit) {
   Put put{.key = arguments[1], .value = arguments[3]};
-  const std::string error = read_expiry(arguments[2], unit, Positive::kRequired, session.command().name, put.expiry);
-  if (!error.empty()) return session.reply_error(error);
-  write_one(session, put, format_ok);
+  const std::string error = read_expiry(arguments[2], unit, Positive::kRequired, call.command().name, put.expiry);
+  if (!error.empty()) return call.reply_error(error);
+  write_one(call, put, format_ok);
 }
 
-void cmd_setex(Session& session, Arguments arguments) {
-  set_with_expiry(session, arguments, ExpiryUnit::kSecondsFromNow);
-}
-void cmd_psetex(Session& session, Arguments arguments) {
-  set_with_expiry(session, arguments, ExpiryUnit::kMillisFromNow);
+void cmd_setex(Call& call, Arguments arguments) { set_with_expiry(call, arguments, ExpiryUnit::kSecondsFromNow); }
+void cmd_psetex(Call& call, Arguments arguments) { set_with_expiry(call, arguments, ExpiryUnit::kMillisFromNow); }
+
+void cmd_getset(Call& call, Arguments arguments) {
+  write_one(call, Put{.key = arguments[1], .value = arguments[2], .return_old = true}, format_value);
 }
 
-void cmd_getset(Session& session, Arguments arguments) {
-  write_one(session, Put{.key = arguments[1], .value = arguments[2], .return_old = true}, format_value);
-}
-
-void cmd_getdel(Session& session, Arguments arguments) {
-  write_one(session, api::Delete{.key = arguments[1], .return_old = true}, format_value);
+void cmd_getdel(Call& call, Arguments arguments) {
+  write_one(call, api::Delete{.key = arguments[1], .return_old = true}, format_value);
 }
 
 // GETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST]
-void cmd_getex(Session& session, Arguments arguments) {
+void cmd_getex(Call& call, Arguments arguments) {
   api::SetExpiry command{.key = arguments[1], .expiry = {.kind = api::Expiry::Kind::kKeep}, .return_value = true};
   TimeOption time;
   for (size_t i = 2; i < arguments.size(); ++i) {
     if (equals_ignoring_case(arguments[i], "persist") && !time.unit) {
       command.expiry.kind = api::Expiry::Kind::kClear;
     } else if (command.expiry.kind == api::Expiry::Kind::kClear || !time.take(arguments, i)) {
-      return session.reply_error(kSyntaxError);
+      return call.reply_error(kSyntaxError);
     }
   }
-  if (const std::string error = time.read("getex", command.expiry); !error.empty()) return session.reply_error(error);
-  write_one(session, command, format_value);
+  if (const std::string error = time.read("getex", command.expiry); !error.empty()) return call.reply_error(error);
+  write_one(call, command, format_value);
 }
 
-void cmd_mget(Session& session, Arguments arguments) {
-  session.read({.what = api::GetRequest{.keys = arguments.subspan(1)}},
-               [](Reply& reply, const api::ReadReply& answer, int64_t) {
-                 reply.array(answer.items.size());
-                 for (const api::Item& item : answer.items) item.found ? reply.bulk(item.value) : reply.null();
-               });
+void cmd_mget(Call& call, Arguments arguments) {
+  call.read({.what = api::GetRequest{.keys = arguments.subspan(1)}},
+            [](Reply& reply, const api::ReadReply& answer, int64_t) {
+              reply.array(answer.items.size());
+              for (const api::Item& item : answer.items) item.found ? reply.bulk(item.value) : reply.null();
+            });
 }
 
-static void set_many(Session& session, Arguments arguments, api::Condition condition, WriteFormatter format) {
+static void set_many(Call& call, Arguments arguments, api::Condition condition, WriteFormatter format) {
   if (arguments.size() % 2 == 0) {
-    return session.reply_error(fmt::format("ERR wrong number of arguments for '{}' command", session.command().name));
+    return call.reply_error(fmt::format("ERR wrong number of arguments for '{}' command", call.command().name));
   }
   std::vector<api::Command> commands;
   commands.reserve(arguments.size() / 2);
@@ -183,35 +180,33 @@ static void set_many(Session& session, Arguments arguments, api::Condition condi
     commands.push_back(
         Put{.key = arguments[i], .value = arguments[i + 1], .condition = first ? condition : api::Condition::kAlways});
   }
-  session.write(commands, format, 0, condition != api::Condition::kAlways);
+  call.write(commands, format, 0, condition != api::Condition::kAlways);
 }
 
-void cmd_mset(Session& session, Arguments arguments) {
-  set_many(session, arguments, api::Condition::kAlways, format_ok);
-}
-void cmd_msetnx(Session& session, Arguments arguments) {
-  set_many(session, arguments, api::Condition::kIfAbsent, format_applied);
+void cmd_mset(Call& call, Arguments arguments) { set_many(call, arguments, api::Condition::kAlways, format_ok); }
+void cmd_msetnx(Call& call, Arguments arguments) {
+  set_many(call, arguments, api::Condition::kIfAbsent, format_applied);
 }
 
-void cmd_append(Session& session, Arguments arguments) {
-  write_one(session, api::Append{.key = arguments[1], .value = arguments[2]}, format_integer);
+void cmd_append(Call& call, Arguments arguments) {
+  write_one(call, api::Append{.key = arguments[1], .value = arguments[2]}, format_integer);
 }
 
-void cmd_setrange(Session& session, Arguments arguments) {
+void cmd_setrange(Call& call, Arguments arguments) {
   const std::optional<int64_t> offset = parse_integer(arguments[2]);
-  if (!offset) return session.reply_error(kNotInteger);
-  if (*offset < 0) return session.reply_error("ERR offset is out of range");
+  if (!offset) return call.reply_error(kNotInteger);
+  if (*offset < 0) return call.reply_error("ERR offset is out of range");
   if (static_cast<uint64_t>(*offset) + arguments[3].size() > api::kValueBytesMax && !arguments[3].empty()) {
-    return session.reply_error(fmt::format("ERR string exceeds maximum allowed size ({} bytes)", api::kValueBytesMax));
+    return call.reply_error(fmt::format("ERR string exceeds maximum allowed size ({} bytes)", api::kValueBytesMax));
   }
   const auto at = std::min<uint64_t>(static_cast<uint64_t>(*offset), api::kValueBytesMax);
-  write_one(session, api::SetRange{.key = arguments[1], .offset = at, .value = arguments[3]}, format_integer);
+  write_one(call, api::SetRange{.key = arguments[1], .offset = at, .value = arguments[3]}, format_integer);
 }
 
-void cmd_getrange(Session& session, Arguments arguments) {
+void cmd_getrange(Call& call, Arguments arguments) {
   const std::optional<int64_t> start = parse_integer(arguments[2]);
   const std::optional<int64_t> end = parse_integer(arguments[3]);
-  if (!start || !end) return session.reply_error(kNotInteger);
+  if (!start || !end) return call.reply_error(kNotInteger);
   // Packs both ends into one number. Values are shorter than 2^31 bytes, so clamping cannot change the result, with one
   // exception: two ends far before the first byte might change their order. That range is empty.
   constexpr int64_t kLimit = INT32_MAX;
@@ -221,7 +216,7 @@ void cmd_getrange(Session& session, Arguments arguments) {
   const auto packed =
       static_cast<int64_t>((static_cast<uint64_t>(low) << 32) | (static_cast<uint64_t>(high) & 0xFFFFFFFF));
   read_one(
-      session, arguments[1],
+      call, arguments[1],
       [](Reply& reply, const api::ReadReply& answer, int64_t extra) {
         const std::string_view value = answer.items.front().value;
         const auto size = static_cast<int64_t>(value.size());
@@ -236,39 +231,39 @@ void cmd_getrange(Session& session, Arguments arguments) {
       packed);
 }
 
-void cmd_strlen(Session& session, Arguments arguments) {
-  read_one(session, arguments[1], [](Reply& reply, const api::ReadReply& answer, int64_t) {
+void cmd_strlen(Call& call, Arguments arguments) {
+  read_one(call, arguments[1], [](Reply& reply, const api::ReadReply& answer, int64_t) {
     reply.integer(static_cast<int64_t>(answer.items.front().value.size()));
   });
 }
 
-void cmd_incr(Session& session, Arguments arguments) {
-  write_one(session, api::Increment{.key = arguments[1], .delta = 1}, format_integer);
+void cmd_incr(Call& call, Arguments arguments) {
+  write_one(call, api::Increment{.key = arguments[1], .delta = 1}, format_integer);
 }
-void cmd_decr(Session& session, Arguments arguments) {
-  write_one(session, api::Increment{.key = arguments[1], .delta = -1}, format_integer);
+void cmd_decr(Call& call, Arguments arguments) {
+  write_one(call, api::Increment{.key = arguments[1], .delta = -1}, format_integer);
 }
-void cmd_incrby(Session& session, Arguments arguments) {
+void cmd_incrby(Call& call, Arguments arguments) {
   const std::optional<int64_t> delta = parse_integer(arguments[2]);
-  if (!delta) return session.reply_error(kNotInteger);
-  write_one(session, api::Increment{.key = arguments[1], .delta = *delta}, format_integer);
+  if (!delta) return call.reply_error(kNotInteger);
+  write_one(call, api::Increment{.key = arguments[1], .delta = *delta}, format_integer);
 }
-void cmd_decrby(Session& session, Arguments arguments) {
+void cmd_decrby(Call& call, Arguments arguments) {
   const std::optional<int64_t> delta = parse_integer(arguments[2]);
-  if (!delta) return session.reply_error(kNotInteger);
-  if (*delta == INT64_MIN) return session.reply_error("ERR decrement would overflow");
-  write_one(session, api::Increment{.key = arguments[1], .delta = -*delta}, format_integer);
+  if (!delta) return call.reply_error(kNotInteger);
+  if (*delta == INT64_MIN) return call.reply_error("ERR decrement would overflow");
+  write_one(call, api::Increment{.key = arguments[1], .delta = -*delta}, format_integer);
 }
 
-void cmd_incrbyfloat(Session& session, Arguments arguments) {
+void cmd_incrbyfloat(Call& call, Arguments arguments) {
   const std::string text(arguments[2]);
   char* end = nullptr;
   const long double delta = std::strtold(text.c_str(), &end);
   if (text.empty() || end != text.c_str() + text.size() || std::isnan(delta) ||
       static_cast<unsigned char>(text.front()) <= ' ') {
-    return session.reply_error("ERR value is not a valid float");
+    return call.reply_error("ERR value is not a valid float");
   }
-  write_one(session, api::IncrementFloat{.key = arguments[1], .delta = arguments[2]}, format_value);
+  write_one(call, api::IncrementFloat{.key = arguments[1], .delta = arguments[2]}, format_value);
 }
 
 }  // namespace flux::server::resp

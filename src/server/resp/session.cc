@@ -176,7 +176,8 @@ void Session::dispatch(Arguments arguments) {
     const std::string elsewhere = redirection(*owners(), *command_, arguments, served);
     if (!elsewhere.empty()) return reply_error(elsewhere);
   }
-  command_->handler(*this, arguments);
+  const Handler& handler = command_->handler;
+  handler.of_call != nullptr ? handler.of_call(*this, arguments) : handler.of_session(*this, arguments);
 }
 
 bool Session::check_proxy(Arguments arguments) {
@@ -278,10 +279,6 @@ bool Session::refuse_http(std::string_view word) {
   closing_ = true;
   if (slots_.empty()) stream_->close_after_flush();
   return true;
-}
-
-void Session::reply_error(std::string_view text) {
-  reply([&](Reply& reply) { reply.error(text); });
 }
 
 uint64_t Session::open_slot() {

@@ -30,7 +30,7 @@
 #include "server/access/principal.h"
 #include "server/loop_services.h"
 #include "server/read_level.h"
-#include "server/resp/command.h"
+#include "server/resp/call.h"
 #include "server/resp/parser.h"
 #include "server/resp/pubsub.h"
 #include "server/resp/request_order.h"
@@ -124,6 +124,7 @@ struct SessionContext {
 };
 
 class Session final : public env::StreamHandler,
+                      public Call,
                       public SubscriberConnection,
                       public boost::intrusive_ref_counter<Session, boost::thread_unsafe_counter> {
  public:
@@ -164,7 +165,7 @@ class Session final : public env::StreamHandler,
   access::Client client() const;
   // Logs in and answers the current request: with an error, or as `welcome` writes it. Later requests wait.
   void log_in(access::Credentials credentials, std::function<void(Reply&)> welcome);
-  const Command& command() const { return *command_; }
+  const Command& command() const override { return *command_; }
   bool closed() const { return closed_; }
   // Answers the current request at once.
   template <typename Write>
@@ -172,11 +173,14 @@ class Session final : public env::StreamHandler,
     const uint64_t slot = open_slot();
     complete(slot, std::forward<Write>(write));
   }
-  void reply_error(std::string_view text);
+  void answer(absl::FunctionRef<void(Reply&)> write) override { reply(write); }
+  std::string_view keyspace_name() const override { return info_.keyspace; }
+  WallMillis wall_now() const override { return context_.loop.wall_now(); }
+  Session* session() override { return this; }
   // Sends commands to the service, in the keyspace of this connection, and answers the current request with the result.
   void write(std::span<const api::Command> commands, WriteFormatter format, int64_t extra = 0,
-             bool all_or_nothing = false);
-  void read(api::ReadRequest request, ReadFormatter format, int64_t extra = 0);
+             bool all_or_nothing = false) override;
+  void read(api::ReadRequest request, ReadFormatter format, int64_t extra = 0) override;
   // Reserves the place of the current request's reply; complete() fills it later. Until then the request counts as
   // under way, with the effect of its command. The caller must keep the session alive.
   uint64_t open_slot();

@@ -1,0 +1,34 @@
+// One call of a command on data. Its handler checks the arguments and does exactly one thing with the call: it writes,
+// reads or replies. So the same handler serves a plain request, a transaction and a script.
+#pragma once
+
+#include <absl/functional/function_ref.h>
+
+#include "server/resp/command.h"
+
+namespace flux::server::resp {
+
+// Arguments of all members need to be valid only during the call.
+class Call {
+ public:
+  virtual const Command& command() const = 0;
+  virtual void write(std::span<const api::Command> commands, WriteFormatter format, int64_t extra = 0,
+                     bool all_or_nothing = false) = 0;
+  // REQUIRES: the request names its keys, unless session() is set.
+  virtual void read(api::ReadRequest request, ReadFormatter format, int64_t extra = 0) = 0;
+  // Replies without the store.
+  virtual void answer(absl::FunctionRef<void(Reply&)> write) = 0;
+  void reply_error(std::string_view text) {
+    answer([&](Reply& reply) { reply.error(text); });
+  }
+
+  virtual std::string_view keyspace_name() const = 0;
+  virtual WallMillis wall_now() const = 0;
+  // The connection of a plain request; null in a transaction or a script.
+  virtual Session* session() = 0;
+
+ protected:
+  ~Call() = default;
+};
+
+}  // namespace flux::server::resp
