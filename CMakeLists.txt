@@ -21,7 +21,7 @@ enable_testing()
 # The floors of the house, from the ground up. A folder may only use folders above its line.
 add_subdirectory(proto)
 add_subdirectory(src/base)
-foreach(folder env tls raft acl api history wal engine ctrl net rpc observe kv client cdc discovery server upstream gateway node main)
+foreach(folder env tls raft acl lua api history wal engine ctrl net rpc observe kv client cdc discovery server upstream gateway node main)
   if(EXISTS ${CMAKE_SOURCE_DIR}/src/${folder}/CMakeLists.txt)
     add_subdirectory(src/${folder})
   endif()

@@ -1,0 +1,154 @@
+#include "lua/interpreter.h"
+
+#include <gmock/gmock.h>
+
+#include "lua/testing/fake_host.h"
+
+namespace flux::lua {
+namespace {
+
+using ::testing::EndsWith;
+using ::testing::HasSubstr;
+
+class LuaTest : public ::testing::Test {
+ protected:
+  std::string run(std::string_view text, int protocol = 2) { return host_.run(interpreter_, text, protocol); }
+
+  // Each case is an expression, and its values or its error as text.
+  void expect_values(std::initializer_list<std::pair<std::string, std::string>> cases) {
+    for (const auto& [expression, values] : cases) {
+      EXPECT_EQ(
+          run("local function show(_, ...) local t = {...} for i = 1, select('#', ...) do t[i] = tostring(t[i]) end "
+              "return {ok = table.concat(t, ' '):gsub('^user_script:1: ', '')} end "
+              "return show(pcall(function() return " +
+              expression + " end))"),
+          "+" + values + "\r\n")
+          << expression;
+    }
+  }
+
+  Interpreter interpreter_;
+  FakeHost host_;
+};
+
+TEST_F(LuaTest, ValuesBecomeReplies) {
+  EXPECT_EQ(run("return {3.99, true, false, KEYS, #ARGV[1], nil, 1}"),
+            "*5\r\n:3\r\n:1\r\n$-1\r\n*1\r\n$3\r\nkey\r\n:8\r\n");
+  EXPECT_EQ(run("return {ok = 'a\\r\\nb'}"), "+a  b\r\n");
+  EXPECT_EQ(run("return {map = {{double = 1.5}}}"), "*2\r\n:1\r\n$3\r\n1.5\r\n");
+  EXPECT_EQ(run("return redis.error_reply('x')"), "-ERR x\r\n");
+  EXPECT_THAT(run("local a = {} a[1] = a return a"), EndsWith("*1\r\n-ERR reached lua stack limit\r\n"));
+}
+
+TEST_F(LuaTest, RepliesSurviveTheWayThroughAScript) {
+  for (const char* reply : {"+OK\r\n", "-NO way\r\n", ":-7\r\n", "_\r\n", "#f\r\n", ",1.5\r\n", "(123\r\n",
+                            "$0\r\n\r\n", "=5\r\ntxt:a\r\n", "%1\r\n:1\r\n~1\r\n:2\r\n", "*2\r\n*0\r\n#t\r\n"}) {
+    host_.answer = reply;
+    EXPECT_EQ(run("redis.setresp(3) return redis.pcall('x')", 3), reply);
+  }
+}
+
+TEST_F(LuaTest, ErrorsNameTheScriptAndTheLine) {
+  host_.answer = "-NO way\r\n";
+  const std::string text = "#!lua\nreturn redis.call('x')";
+  EXPECT_EQ(run(text), "-NO way script: " + sha1_hex(text) + ", on @user_script:2.\r\n");
+  expect_values({{"redis.call('x')", "NO way"}, {"os", "Script attempted to access nonexistent global variable 'os'"}});
+  EXPECT_THAT(run("error({})"), HasSubstr("-ERR unknown error"));
+  EXPECT_THAT(run("local function f() f() end f()"), HasSubstr("stack overflow"));
+  EXPECT_EQ(interpreter_.check("\x1bLua").message(),
+            "Error compiling script (new function): user_script:1: unexpected symbol near 'char(27)'");
+  EXPECT_EQ(interpreter_.check("#!lua flags=zzz\n").message(), "Unexpected flag in script shebang: zzz");
+  EXPECT_TRUE(read_shebang("#!lua  flags=allow-stale,no-writes\r\n")->no_writes);
+}
+
+TEST_F(LuaTest, LibrariesAnswerAsInRedis) {
+  expect_values({
+      {"redis.call(0.1), redis.call(1e17), redis.call(2^53)", "0.10000000000000001 1e+17 9007199254740992"},
+      {"redis.sha1hex(''), redis.acl_check_cmd('set')", "da39a3ee5e6b4b0d3255bfef95601890afd80709 false"},
+      {"('a=(b(c)) d'):find('(%w+)=()(%b())')", "1 8 a 3 (b(c))"},
+      {"('abc'):gsub('%w-', '.')", ".a.b.c. 4"},
+      {"('aa bc'):gsub('%f[%a](.)%1', '<%1%0>')", "<aaa> bc 1"},
+      {"('a.b'):find('.', 1, true), ('ab'):rep(3), ('x]'):gmatch('[]]')()", "2 ababab ]"},
+      {"('a'):match('[a')", "malformed pattern (missing ']')"},
+      {"cjson.encode({{}, {a = '/\\1'}, 1/3, cjson.null})", R"([{},{"a":"\/\u0001"},0.33333333333333,null])"},
+      {"cjson.encode({[20] = 1})", "Cannot serialise table: excessively sparse array"},
+      {R"(unpack(cjson.decode('{"a": [1e2, true, "\\ud83d\\ude00"]}').a))", "100 true \xF0\x9F\x98\x80"},
+      {"cjson.decode('[1,]')", "Expected value but found T_ARR_END at character 4"},
+      {"cmsgpack.pack({-129, 256, {a = true}}):byte(1, -1)", "147 209 255 127 205 1 0 129 161 97 195"},
+      {"cmsgpack.unpack_limit(cmsgpack.pack(0.1, -2^40, 3), 2)", "18 0.1 -1099511627776"},
+      {"cmsgpack.unpack('\\221\\255\\255\\255\\255')", "Missing bytes in input."},
+      {"struct.unpack('>!4hBc0sd', struct.pack('>!4hBc0sd', -2, 2, 'ab', 'c', 0.5))", "-2 ab c 0.5 17"},
+      {"bit.tohex(-2, -2^31), bit.arshift(-8, 1), bit.bxor(1, 2, 7)", "FFFFFFFE -4 4"},
+      {"unpack({}, -2^31, 2^31 - 1)", "too many results to unpack"},
+      {"coroutine.wrap(function(a) coroutine.yield(a, 2) end)(1)", "1 2"},
+      {"(loadstring(string.dump(function() end))), load(('return 1'):gmatch('.'))()", "nil 1"},
+      {"rawget(_G, 'redis') == redis, next(bit) ~= nil", "true true"},
+  });
+}
+
+TEST_F(LuaTest, ScriptsLeaveNothingBehind) {
+  for (const char* text :
+       {"x = 1", "redis.call = 1", "rawset(_G, 'x', 1)", "table.insert(math, 1)", "setmetatable(_G, nil)",
+        "getmetatable(_G).__index = 1", "getmetatable('').__index.rep = 1", "getfenv(type).x = 1", "getfenv(0).x = 1",
+        "loadstring('x = 1')()", "select(2, pairs(_G)).x = 1", "select(2, next(getmetatable(''))).x = 1"}) {
+    EXPECT_THAT(run(text), HasSubstr("Attempt to modify a readonly table")) << text;
+  }
+  for (int i = 0; i < 2; ++i) {
+    EXPECT_EQ(run("local n = loadstring('return #cjson.encode(1/3)')() cjson.encode_number_precision(1) "
+                  "setfenv(0, {}) setfenv(1, {}) return n"),
+              ":16\r\n");
+  }
+  const auto draw_after_seed = [&] {
+    run("math.randomseed(1)");
+    return run("return math.random(1e9)");
+  };
+  EXPECT_NE(draw_after_seed(), draw_after_seed());
+}
+
+TEST_F(LuaTest, EveryLongScriptCanBeStopped) {
+  const std::string prelude =
+      "local function spin() while true do end end "
+      "local wide = {} for i = 1, 15 do wide = {wide, wide, wide, wide, wide, wide} end ";
+  for (const char* text :
+       {"spin()", "while true do pcall(spin) end", "while true do xpcall(spin, spin) end", "xpcall(error, spin)",
+        "while true do coroutine.resume(coroutine.create(spin)) end", "while true do load(spin) end",
+        "load(math.random)",
+        "local f = coroutine.wrap(function() while true do coroutine.yield() end end) while true do f() end",
+        "while true do coroutine.wrap(function() end)(unpack({}, 1, 900)) end",
+        "return ('a'):rep(99):find(('a*'):rep(30) .. 'b')", "return ('a'):rep(2e5):find(('a'):rep(1e5) .. 'b')",
+        "table.insert({}, -2^31, 1)", "local t = {('x'):rep(7000):byte(1, -1)} table.sort(t) table.sort(t)",
+        "while true do (''):rep(2^31 - 1) end", "loadstring('return ' .. ('a or '):rep(1e5) .. 'a')",
+        "local s = ('1'):rep(1e6) while true do local n = s + 1 end", "return wide", "cjson.encode(wide)",
+        "cmsgpack.pack(wide)"}) {
+    for (const int questions : {0, 1, 2, 3, 4, 5, 6, 7, 8, 100}) {
+      host_.questions = questions;
+      EXPECT_EQ(run(prelude + text), "stopped") << text;
+      EXPECT_EQ(FakeHost().run(interpreter_, "return #KEYS"), ":1\r\n");
+    }
+  }
+}
+
+TEST_F(LuaTest, MemoryAndRepliesAreBounded) {
+  const std::string prelude = "local s, t = ('x'):rep(2^20), {} for i = 1, 100 do t[i] = s end ";
+  for (const char* text : {"while true do pcall(function() s = s .. s end) end", "pcall(s.rep, s, 2^40)",
+                           "table.concat(t)", "cmsgpack.pack(t)", "redis.pcall(unpack(t))", "return t"}) {
+    EXPECT_EQ(run(prelude + text), "too large") << text;
+  }
+  EXPECT_EQ(run(prelude + "for i = 1, 200 do s = s .. 'y' end return 1"), ":1\r\n") << "garbage does not count";
+}
+
+TEST_F(LuaTest, TheCacheKeepsRecentScripts) {
+  const auto is_cached = [&](std::string_view text) {
+    std::string reply;
+    interpreter_.run({.sha = sha1_hex(text), .text = "another text"}, host_, reply);
+    return reply.starts_with(':');
+  };
+  for (int i = 0; i < 1100; ++i) {
+    ASSERT_TRUE(interpreter_.check(fmt::format("return {}", i)).ok());
+    ASSERT_TRUE(is_cached("return 0"));
+  }
+  EXPECT_FALSE(is_cached("return 1"));
+}
+
+}  // namespace
+}  // namespace flux::lua
