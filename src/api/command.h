@@ -10,6 +10,7 @@
 #include <string_view>
 #include <variant>
 
+#include "api/query.h"
 #include "base/hlc.h"
 #include "base/status.h"
 
@@ -108,6 +109,14 @@ struct Compare {
   Version if_version;
 };
 
+// Reads a key at its place in the request, after the changes of earlier commands. `applied` is always false.
+// OwnedReadReply::assign() turns the result into the reply of a read.
+struct Look {
+  std::string_view key;
+  Query query;
+  static void fields(auto& self, auto& io) { io(self.key, self.query); }
+};
+
 // FLUSHALL: deletes all keys of all keyspaces. The router sends each group a DeleteRange for the ranges that it should
 // serve. A group refuses ranges that it does not serve, so shards that have just moved are deleted too.
 struct DeleteAll {};
@@ -149,7 +158,7 @@ struct CloseSession {
 };
 
 using Command = std::variant<Put, Delete, Increment, IncrementFloat, Append, SetRange, SetExpiry, Copy, DeleteAll,
-                             ExpireDue, OpenSession, CloseSession, Control, ShardChange, DeleteRange, Compare>;
+                             ExpireDue, OpenSession, CloseSession, Control, ShardChange, DeleteRange, Compare, Look>;
 
 // The result of one command.
 struct CommandResult {

@@ -52,6 +52,7 @@ inline CommandScope scope_of(const Command& command) {
           [&](const Append& c) { return one(c.key); },
           [&](const SetRange& c) { return one(c.key); },
           [&](const SetExpiry& c) { return one(c.key); },
+          [](const Look& c) { return CommandScope{.key_count = 1, .key_list = {KeyAccess{c.key, Access::kRead}}}; },
           [](const Copy& c) {
             const Access source = c.remove_source ? Access::kWrite : Access::kRead;
             return CommandScope{.key_count = 2, .key_list = {KeyAccess{c.source, source}, KeyAccess{c.destination}}};

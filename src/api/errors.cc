@@ -56,6 +56,8 @@ ErrorSpelling spelling_of(ErrorCode code) {
       return {"NOAUTH", 16, 401};
     case ErrorCode::kPermissionDenied:
       return {"NOPERM", 7, 403};
+    case ErrorCode::kWrongType:
+      return {"WRONGTYPE", 9, 409};
   }
   return {"ERR", 2, 500};
 }

@@ -90,7 +90,10 @@ constexpr Consistency last_of(Consistency) { return Consistency::kBounded; }
 // bytes together.
 struct GetRequest {
   std::span<const std::string_view> keys;
-  bool values = true;  // false: only whether the keys exist, with their versions and deadlines
+  bool values = true;  // false: only whether the keys exist, with their types, versions and deadlines
+  Query query;         // the part of each value that is wanted, if `values` is set
+
+  Query wanted() const { return values ? query : Query{.aspect = Aspect::kNothing}; }
 };
 // Reads keys in encoded order, with their values if `values` is set.
 struct ScanRequest {
@@ -128,6 +131,7 @@ struct ReadRequest {
 
 struct Item {
   bool found = false;
+  ValueType type = ValueType::kString;
   std::string_view key;  // scans and random keys: the user's key
   std::string_view value;
   Version version;

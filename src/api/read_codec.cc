@@ -7,9 +7,30 @@
 #include "api/limits.h"
 #include "api/request_codec.h"
 #include "base/codec.h"
+#include "base/fields.h"
 #include "base/overloaded.h"
 
 namespace flux::api {
+
+bool append_looks(const ReadRequest& request, std::vector<Command>& commands) {
+  const auto* get = std::get_if<GetRequest>(&request.what);
+  if (get == nullptr) return false;
+  for (const std::string_view key : get->keys) commands.emplace_back(Look{.key = key, .query = get->wanted()});
+  return true;
+}
+
+CommandResult look_result(const Item& item, WallMillis clock) {
+  CommandResult result{.had_value = item.found, .integer = static_cast<int64_t>(clock.value())};
+  FieldWriter writer(result.value);
+  if (item.found) writer(from_zero(item.type), fixed(item.version), item.deadline, item.value);
+  return result;
+}
+
+OwnedRead::Kind OwnedRead::kind_of(const GetRequest& get) {
+  if (!get.values) return Kind::kLook;
+  return get.query.aspect == Aspect::kString ? Kind::kGet : Kind::kQuery;
+}
+
 OwnedRead::OwnedRead(const ReadRequest& request)
     : consistency(request.consistency),
       keyspace_(request.keyspace),
@@ -21,9 +42,11 @@ OwnedRead::OwnedRead(const ReadRequest& request)
   };
   std::visit(Overloaded{
                  [&](const GetRequest& get) {
-                   kind_ = get.values ? Kind::kGet : Kind::kLook;
+                   kind_ = kind_of(get);
+                   aspect_ = get.query.aspect;
                    ends_.reserve(get.keys.size());
                    for (const std::string_view key : get.keys) keep(key);
+                   if (kind_ == Kind::kQuery) keep(get.query.arguments);
                  },
                  [&](const ScanRequest& scan) {
                    kind_ = Kind::kScan;
@@ -57,6 +80,9 @@ ReadRequest OwnedRead::view(std::vector<std::string_view>& keys) const {
     case Kind::kGet:
     case Kind::kLook:
       request.what = GetRequest{.keys = keys, .values = kind_ == Kind::kGet};
+      break;
+    case Kind::kQuery:
+      request.what = GetRequest{.keys = std::span(keys).first(keys.size() - 1), .query = {aspect_, keys.back()}};
       break;
     case Kind::kScan:
       request.what =
@@ -106,9 +132,10 @@ Status OwnedRead::encode(const ReadRequest& request, std::string& out) {
   };
   std::visit(Overloaded{
                  [&](const GetRequest& get) {
-                   begin(get.values ? Kind::kGet : Kind::kLook);
+                   begin(kind_of(get));
                    encoder.varint(get.keys.size());
                    for (const std::string_view key : get.keys) encoder.bytes(key);
+                   if (kind_of(get) == Kind::kQuery) append_fields(out, get.query);
                  },
                  [&](const ScanRequest& scan) {
                    begin(Kind::kScan);
@@ -140,7 +167,7 @@ Result<OwnedRead> OwnedRead::decode(std::string_view bytes) {
   OwnedRead read;
   Decoder decoder(bytes);
   const uint8_t kind = decoder.u8();
-  if (kind < static_cast<uint8_t>(Kind::kGet) || kind > static_cast<uint8_t>(Kind::kFeed)) decoder.fail();
+  if (kind < static_cast<uint8_t>(Kind::kGet) || kind > static_cast<uint8_t>(Kind::kQuery)) decoder.fail();
   read.kind_ = static_cast<Kind>(kind);
   const uint8_t level = decoder.u8();
   if (level > static_cast<uint8_t>(last_of(Consistency()))) decoder.fail();
@@ -176,11 +203,18 @@ Result<OwnedRead> OwnedRead::decode(std::string_view bytes) {
     read.feed_.ranges = (flags & 2) != 0;
   }
   const uint64_t count = decoder.count();
-  const bool has_keys = read.kind_ == Kind::kGet || read.kind_ == Kind::kLook;
+  const bool has_keys = read.kind_ == Kind::kGet || read.kind_ == Kind::kLook || read.kind_ == Kind::kQuery;
   const bool has_prefix = read.kind_ == Kind::kFeed && count == 1;
   const bool fits = has_keys ? count <= kCommandsPerRequestMax : count == (read.kind_ == Kind::kScan ? 2u : 0u);
   if (!fits && !has_prefix) decoder.fail();
   for (uint64_t i = 0; i < count && decoder.ok(); ++i) {
+    read.bytes_.append(decoder.bytes());
+    read.ends_.push_back(static_cast<uint32_t>(read.bytes_.size()));
+  }
+  if (read.kind_ == Kind::kQuery) {
+    FieldReader reader(decoder);
+    reader(read.aspect_);
+    if (read.aspect_ == Aspect::kString) decoder.fail();
     read.bytes_.append(decoder.bytes());
     read.ends_.push_back(static_cast<uint32_t>(read.bytes_.size()));
   }
@@ -199,6 +233,30 @@ OwnedReadReply::OwnedReadReply(const ReadReply& source) : reply_(source), resume
   }
   reply_.items = items_;
   reply_.scan_resume = resume_;
+}
+
+void OwnedReadReply::assign(std::span<const CommandResult> results) {
+  reply_ = {};
+  items_.clear();
+  storage_.clear();
+  size_t bytes = 0;
+  for (const CommandResult& result : results) bytes += result.value.size();
+  storage_.reserve(bytes);  // so that views stay valid while it grows
+  for (const CommandResult& result : results) {
+    if (result.code != ErrorCode::kOk) {
+      reply_.status = Status(result.code, result.value);
+      return;
+    }
+    reply_.clock = WallMillis(static_cast<uint64_t>(result.integer));
+    Item& item = items_.emplace_back();
+    item.found = result.had_value;
+    Decoder decoder(keep(result.value));
+    FieldReader reader(decoder);
+    if (item.found) reader(from_zero(item.type), fixed(item.version), item.deadline, item.value);
+    reply_.status = decoder.finish("the result of a read in the log");
+    if (!reply_.status.ok()) return;
+  }
+  reply_.items = items_;
 }
 
 std::string_view OwnedReadReply::keep(std::string_view bytes) {
@@ -222,7 +280,7 @@ Status OwnedReadReply::encode(const ReadReply& reply, std::string& out) {
   encoder.varint(reply.age ? static_cast<uint64_t>(reply.age->count()) + 1 : 0);
   encoder.varint(reply.items.size());
   for (const Item& item : reply.items) {
-    encoder.u8(static_cast<uint8_t>((item.found ? 1 : 0) | (item.deadline ? 2 : 0)));
+    encoder.u8(static_cast<uint8_t>((item.found ? 1 : 0) | (item.deadline ? 2 : 0) | static_cast<int>(item.type) << 2));
     encoder.bytes(item.key);
     if (!item.found) continue;
     encoder.bytes(item.value);
@@ -260,8 +318,9 @@ Status OwnedReadReply::decode(std::string_view bytes) {
   for (uint64_t i = 0; i < count && decoder.ok(); ++i) {
     Item& item = items_.emplace_back();
     const uint8_t flags = decoder.u8();
-    if (flags > 3 || flags == 2) decoder.fail();
     item.found = (flags & 1) != 0;
+    item.type = static_cast<ValueType>(flags >> 2);
+    if (item.type > last_of(ValueType()) || (!item.found && flags != 0)) decoder.fail();
     item.key = keep(decoder.bytes());
     if (!item.found) continue;
     item.value = keep(decoder.bytes());

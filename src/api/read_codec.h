@@ -13,6 +13,12 @@
 
 namespace flux::api {
 
+// Appends the Looks that equal a read: one for each key. They point to the same bytes as the request. Returns false if
+// the read does not name its keys.
+bool append_looks(const ReadRequest& request, std::vector<Command>& commands);
+// The result of a Look that has found `item` at the time `clock`.
+CommandResult look_result(const Item& item, WallMillis clock);
+
 // A read request that owns its keys.
 class OwnedRead {
  public:
@@ -44,9 +50,11 @@ class OwnedRead {
 
  private:
   // Numbers are part of the protocols.
-  enum class Kind : uint8_t { kGet = 1, kScan = 2, kCount = 3, kRandomKey = 4, kLook = 5, kFeed = 6 };
+  enum class Kind : uint8_t { kGet = 1, kScan = 2, kCount = 3, kRandomKey = 4, kLook = 5, kFeed = 6, kQuery = 7 };
+  static Kind kind_of(const GetRequest& get);
   OwnedRead() = default;
   Kind kind_ = Kind::kCount;
+  Aspect aspect_ = Aspect::kString;        // kQuery; its arguments are kept as a last key
   std::string bytes_;                      // all keys, one after another
   absl::InlinedVector<uint32_t, 2> ends_;  // the end of each key in bytes_
   KeyspaceRef keyspace_;
@@ -68,6 +76,9 @@ class OwnedReadReply {
   // kTooLarge if the reply does not fit into a frame.
   static Status encode(const ReadReply& reply, std::string& out);
   Status decode(std::string_view bytes);
+  // Becomes the reply of a read, given the results of its Looks (append_looks()). The status is the first error among
+  // them, or kCorruption for a malformed result. The position is not set.
+  void assign(std::span<const CommandResult> results);
 
   const ReadReply& view() const { return reply_; }
 

@@ -6,6 +6,7 @@
 
 #include "api/limits.h"
 #include "base/codec.h"
+#include "base/fields.h"
 #include "base/overloaded.h"
 
 namespace flux::api {
@@ -42,6 +43,7 @@ enum class Op : uint8_t {
   kDeleteRange = 16,
   kOpenSessionOfKey = 17,
   kCompare = 18,
+  kLook = 19,
 };
 
 Status check_key(std::string_view key) {
@@ -81,6 +83,7 @@ Status check_limits(const Command& command) {
             return check_key_value(c.key, c.value);
           },
           [](const SetExpiry& c) { return check_key(c.key); }, [](const Compare& c) { return check_key(c.key); },
+          [](const Look& c) { return check_key(c.key); },
           [](const Copy& c) {
             FLUX_RETURN_IF_ERROR(check_key(c.source));
             return check_key(c.destination);
@@ -189,6 +192,7 @@ void encode_command(Encoder& e, const Command& command) {
                    e.bytes(c.key);
                    encode_condition(e, c.condition, c.if_version);
                  },
+                 [&](const Look& c) { op(Op::kLook), append_fields(e.out(), c); },
                  [&](const DeleteAll&) { op(Op::kDeleteAll); },
                  [&](const DeleteRange& c) {
                    op(Op::kDeleteRange);
@@ -220,6 +224,13 @@ void encode_command(Encoder& e, const Command& command) {
                  },
              },
              command);
+}
+
+template <typename T>
+Status decode_fields(Decoder& decoder, Command& command) {
+  FieldReader reader(decoder);
+  reader(command.emplace<T>());
+  return {};
 }
 
 // Decodes the fields of one command. The members of a braced list are evaluated in order.
@@ -299,6 +310,8 @@ Status decode_command(Decoder& d, Command& command) {
       command = c;
       return {};
     }
+    case Op::kLook:
+      return decode_fields<Look>(d, command);
     case Op::kDeleteAll:
       command = DeleteAll{};
       return {};
@@ -516,7 +529,7 @@ bool erases_only(std::span<const Command> commands) {
     return std::holds_alternative<Delete>(command) || std::holds_alternative<DeleteAll>(command) ||
            std::holds_alternative<SetExpiry>(command) ||  // it changes no value, and may delete the key
            std::holds_alternative<Compare>(command) || std::holds_alternative<DeleteRange>(command) ||
-           std::holds_alternative<ExpireDue>(command) ||
+           std::holds_alternative<ExpireDue>(command) || std::holds_alternative<Look>(command) ||
            std::holds_alternative<OpenSession>(command) ||  // it is small, and deletes may need one
            std::holds_alternative<CloseSession>(command) || std::holds_alternative<Control>(command) ||
            std::holds_alternative<ShardChange>(command);

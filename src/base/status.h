@@ -45,8 +45,10 @@ enum class ErrorCode : uint8_t {
   kUnauthenticated = 24,
   // The user may not do this; definite.
   kPermissionDenied = 25,
+  // The key holds another type of value than the command needs; definite.
+  kWrongType = 26,
 };
-inline constexpr ErrorCode kLastErrorCode = ErrorCode::kPermissionDenied;
+inline constexpr ErrorCode kLastErrorCode = ErrorCode::kWrongType;
 
 // The snake_case name of a code, as logs and JSON spell it.
 std::string_view to_string(ErrorCode code);

@@ -102,7 +102,8 @@ void ReadCache::write(const api::WriteRequest& request, api::WriteDone done) {
 void ReadCache::read(const api::ReadRequest& request, api::ReadDone done) {
   const auto* get = std::get_if<api::GetRequest>(&request.what);
   const bool allows_age = request.consistency == api::Consistency::kBounded && request.age_max > Millis();
-  if (!store_.is_on() || !allows_age || get == nullptr || get->keys.size() != 1 || !get->values) {
+  if (!store_.is_on() || !allows_age || get == nullptr || get->keys.size() != 1 ||
+      get->wanted().aspect != api::Aspect::kString) {
     return next_.read(request, std::move(done));
   }
   std::string key = api::encoded_key(request.keyspace, get->keys[0]);

@@ -3,6 +3,7 @@
 
 #include "api/keyspace.h"
 #include "api/limits.h"
+#include "api/read_codec.h"
 #include "api/slot.h"
 #include "base/overloaded.h"
 #include "kv/state_machine.h"
@@ -59,6 +60,18 @@ void StateMachine::read(const api::ReadRequest& request, WallMillis wall, Rng& r
                  [&](const api::FeedRequest& feed) { read_feed(feed, request.keyspace, outcome); },
              },
              request.what);
+}
+
+Status StateMachine::apply_look(const api::Look& look, api::CommandResult& result) {
+  encode_key(look.key);
+  FLUX_TRY(const Current now, current(key_));
+  api::Item item;
+  if (now.live) {
+    item = {.found = true, .version = now.stored->version, .deadline = now.stored->deadline};
+    if (look.query.aspect != api::Aspect::kNothing) item.value = now.stored->value;
+  }
+  result = api::look_result(item, now_);
+  return {};
 }
 
 bool StateMachine::visible(const Record& record, std::string_view encoded_key, WallMillis wall,

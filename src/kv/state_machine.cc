@@ -17,6 +17,7 @@ namespace {
 bool returns_value(const api::Command& command) {
   if (const auto* put = std::get_if<api::Put>(&command)) return put->return_old;
   if (const auto* erase = std::get_if<api::Delete>(&command)) return erase->return_old;
+  if (std::holds_alternative<api::Look>(command)) return true;
   const auto* expiry = std::get_if<api::SetExpiry>(&command);
   return expiry != nullptr && expiry->return_value;
 }

@@ -193,6 +193,7 @@ class StateMachine {
              const std::optional<Record>& old);
 
   // read.cc
+  Status apply_look(const api::Look& look, api::CommandResult& result);
   void read_get(const api::GetRequest& request, api::KeyspaceRef keyspace, WallMillis wall, ReadOutcome& outcome);
   // Fills in the items [from, to) of a GetRequest.
   void read_records(size_t from, size_t to, bool values, WallMillis wall, ReadOutcome& outcome);

@@ -323,7 +323,7 @@ void Router::get_from_many(const api::ReadRequest& request, MonoTime deadline, a
       gather->done(gather->reply);
     };
     api::ReadRequest piece = request;
-    piece.what = api::GetRequest{.keys = part.keys, .values = get.values};
+    piece.what = api::GetRequest{.keys = part.keys, .values = get.values, .query = get.query};
     reads.emplace_back(part.group, WaitingRead(piece, std::move(back), deadline));
   }
   for (auto& [group, read] : reads) send(group, std::move(read));

@@ -24,6 +24,19 @@ Status check_keyspace(Principal& principal, api::KeyspaceRef keyspace, std::stri
   return keyspace.is_default() ? Status() : principal.check({.command = id<"select">(), .first_argument = name});
 }
 
+// The command of Redis that shows as much of a key as the aspect does.
+acl::CommandId command_of(api::Aspect aspect) {
+  switch (aspect) {
+    case api::Aspect::kString:
+      break;
+    case api::Aspect::kNothing:
+      return id<"exists">();
+    case api::Aspect::kIfString:
+      return id<"mget">();
+  }
+  return id<"get">();
+}
+
 Status check_command(Principal& principal, const api::Command& command) {
   const auto one = [&](acl::CommandId of, std::string_view key, uint8_t access = acl::Use::kAsListed) {
     return principal.check({.command = of, .keys = {&key, 1}, .access = access});
@@ -50,6 +63,7 @@ Status check_command(Principal& principal, const api::Command& command) {
           [&](const api::Compare& c) {
             return c.condition == api::Condition::kAlways ? Status() : one(id<"exists">(), c.key);
           },
+          [&](const api::Look& c) { return one(command_of(c.query.aspect), c.key); },
           [&](const api::DeleteAll&) { return principal.check({.command = id<"flushall">()}); },
           [&](const api::DeleteRange&) { return principal.check({.command = id<"flushall">()}); },
           [&](const api::OpenSession&) { return principal.check_session(); },
@@ -90,7 +104,9 @@ Status check_read(Principal& principal, const api::ReadRequest& request, std::st
   return std::visit(
       Overloaded{
           [&](const api::GetRequest& get) {
-            const acl::CommandId of = !get.values ? id<"exists">() : get.keys.size() == 1 ? id<"get">() : id<"mget">();
+            const api::Aspect aspect = get.wanted().aspect;
+            const acl::CommandId of =
+                aspect == api::Aspect::kString && get.keys.size() != 1 ? id<"mget">() : command_of(aspect);
             return principal.check({.command = of, .keys = get.keys});
           },
           [&](const api::ScanRequest& scan) { return all(id<"flux.scan">(), prefix_of(scan, request.keyspace)); },

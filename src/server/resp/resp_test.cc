@@ -4,6 +4,7 @@
 
 #include <deque>
 
+#include "api/read_codec.h"
 #include "base/glob.h"
 #include "base/rng.h"
 #include "env/testing/fake_net.h"
@@ -169,15 +170,7 @@ class TestStream final : public env::Stream {
 // Holds requests until the test answers them, in any order.
 class HeldService final : public api::KvService {
  public:
-  void write(const api::WriteRequest& request, api::WriteDone done) override {
-    const auto* expiry = std::get_if<api::SetExpiry>(&request.commands.front());
-    if (expiry != nullptr) {
-      // A read in the log: it must not change anything.
-      EXPECT_TRUE(expiry->return_value);
-      EXPECT_EQ(expiry->expiry.kind, api::Expiry::Kind::kKeep);
-    }
-    writes.push_back(std::move(done));
-  }
+  void write(const api::WriteRequest&, api::WriteDone done) override { writes.push_back(std::move(done)); }
   void read(const api::ReadRequest& request, api::ReadDone done) override {
     const auto* get = std::get_if<api::GetRequest>(&request.what);
     if (get != nullptr) last_keys.assign(get->keys.begin(), get->keys.end());
@@ -194,7 +187,7 @@ class HeldService final : public api::KvService {
   // Answers a read in the log.
   void answer_value(size_t i, std::string_view value, uint64_t version = 0) {
     api::WriteReply reply;
-    reply.results.push_back({.had_value = true, .value = std::string(value)});
+    reply.results.push_back(api::look_result({.found = true, .value = value}, {}));
     reply.position.version = Version(version != 0 ? version : i + 1);
     std::exchange(writes.at(i), nullptr)(std::move(reply));
   }

@@ -328,7 +328,7 @@ void Session::read(api::ReadRequest request, ReadFormatter format, int64_t extra
   slot.read_format = format;
   slot.extra = extra;
   slot.bytes = std::move(bytes);
-  in_log_ ? read_in_log(number, std::get<api::GetRequest>(request.what).keys.front()) : send_read(number, request);
+  in_log_ ? read_in_log(number, std::get<api::GetRequest>(request.what)) : send_read(number, request);
 }
 
 void Session::send_read(uint64_t number, const api::ReadRequest& request) {
@@ -427,11 +427,9 @@ bool Session::is_overtaken(uint64_t number) const {
   return later != repetitions_.begin() && std::prev(later)->sent > slots_[number - first_slot_].sent;
 }
 
-// Reads the value with a command that changes nothing: GETEX without options.
-void Session::read_in_log(uint64_t number, std::string_view key) {
+void Session::read_in_log(uint64_t number, const api::GetRequest& get) {
   slots_[number - first_slot_].sent = ++sends_;
-  const api::Command command =
-      api::SetExpiry{.key = key, .expiry = {.kind = api::Expiry::Kind::kKeep}, .return_value = true};
+  const api::Command command = api::Look{.key = get.keys.front(), .query = get.wanted()};
   kv().write({.commands = std::span(&command, 1), .keyspace = keyspace_}, [self = SessionPtr(this),
                                                                            number](const api::WriteReply& answer) {
     const Slot& at = self->slots_[number - self->first_slot_];
@@ -454,9 +452,9 @@ void Session::read_in_log(uint64_t number, std::string_view key) {
     self->note_end(at, status.code(), answer.stages);
     self->complete(number, [&](Reply& reply) {
       if (!status.ok()) return reply.error(status);
-      const api::CommandResult& result = answer.results.front();
-      const api::Item item{.found = result.had_value, .value = result.value};
-      formatter(reply, {.status = {}, .items = std::span(&item, 1), .position = answer.position}, given);
+      api::OwnedReadReply found;
+      found.assign(answer.results);
+      found.view().status.ok() ? formatter(reply, found.view(), given) : reply.error(found.view().status);
     });
   });
 }

@@ -291,7 +291,7 @@ class Session final : public env::StreamHandler,
   // Sends a read again, later.
   void postpone(uint64_t slot);
   void repeat_postponed();
-  void read_in_log(uint64_t slot, std::string_view key);
+  void read_in_log(uint64_t slot, const api::GetRequest& get);
   // With Consistency::kSession, later reads include what this connection has written or seen.
   void note_seen(const api::Position& position);
   void finish(uint64_t slot);
