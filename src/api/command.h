@@ -107,7 +107,12 @@ struct Compare {
   std::string_view key;
   Condition condition = Condition::kIfPresent;
   Version if_version;
+  uint32_t skips = 0;  // so many of the next commands do not run unless it holds: MSETNX in a transaction
 };
+// A guard: holds if the key still has this version, or is still absent if that is 0.
+inline Compare unchanged(std::string_view key, Version version) {
+  return {key, version == Version() ? Condition::kIfAbsent : Condition::kIfVersion, version};
+}
 
 // Reads a key at its place in the request, after the changes of earlier commands. `applied` is always false.
 // OwnedReadReply::assign() turns the result into the reply of a read.
@@ -144,6 +149,23 @@ struct ShardChange {
   std::string_view bytes;
 };
 
+// A script (api/script_engine.h). The leader runs its request and puts the effects into the log. Not for sessions.
+struct Script {
+  std::string_view key;   // its group runs the script
+  std::string_view user;  // whose rights it has
+  std::string_view bytes;
+};
+
+// Stops the slow script of each group. `applied` says whether there was one. Must be the only command of its request.
+struct KillScript {};
+
+// The last command of a request that a leader has made from one with scripts (kv/speculation.h). The commands before it
+// run by the `clock` of the scripts, and the reply has these `results` (encode_results) instead of theirs.
+struct Effects {
+  WallMillis clock;
+  std::string_view results;
+};
+
 // Opens or closes an exactly-once session. `client` is 64 random bits that the client chooses. A session must be open
 // before requests name it. An expired session must be opened again, so that no forgotten request runs twice. The node
 // that takes the request sets `opened`, so that all groups know the session by the same time.
@@ -158,7 +180,8 @@ struct CloseSession {
 };
 
 using Command = std::variant<Put, Delete, Increment, IncrementFloat, Append, SetRange, SetExpiry, Copy, DeleteAll,
-                             ExpireDue, OpenSession, CloseSession, Control, ShardChange, DeleteRange, Compare, Look>;
+                             ExpireDue, OpenSession, CloseSession, Control, ShardChange, DeleteRange, Compare, Script,
+                             KillScript, Effects, Look>;
 
 // The result of one command.
 struct CommandResult {

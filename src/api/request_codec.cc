@@ -19,7 +19,7 @@ constexpr uint8_t kHasOrigin = 8;
 constexpr uint8_t kOriginIsBlind = 16;  // it does not see the log
 constexpr uint8_t kHasBranches = 32;
 constexpr uint8_t kHasTrace = 64;
-constexpr uint8_t kAllFlags = 127;
+constexpr uint8_t kHasScripts = 128;
 
 constexpr size_t kSizeBytes = 4;
 constexpr size_t kOriginBytes = 12;
@@ -44,7 +44,15 @@ enum class Op : uint8_t {
   kOpenSessionOfKey = 17,
   kCompare = 18,
   kLook = 19,
+  kCompareAndSkip = 30,
+  kScript = 31,
+  kKillScript = 32,
+  kEffects = 33,
 };
+
+bool is_of_scripts(const Command& command) {
+  return std::holds_alternative<Script>(command) || std::holds_alternative<KillScript>(command);
+}
 
 Status check_key(std::string_view key) {
   if (key.size() <= kKeyBytesMax) return {};
@@ -68,11 +76,14 @@ Status check_key_value(std::string_view key, std::string_view value) {
   return check_value(value);
 }
 
+}  // namespace
+
 Status check_limits(const Command& command) {
   return std::visit(
       Overloaded{
           [](const Put& c) { return check_key_value(c.key, c.value); },
-          [](const Delete& c) { return check_key(c.key); }, [](const Increment& c) { return check_key(c.key); },
+          [](const Delete& c) { return check_key(c.key); },
+          [](const Increment& c) { return check_key(c.key); },
           [](const IncrementFloat& c) { return check_key_value(c.key, c.delta); },
           [](const Append& c) { return check_key_value(c.key, c.value); },
           [](const SetRange& c) {
@@ -82,7 +93,8 @@ Status check_limits(const Command& command) {
             }
             return check_key_value(c.key, c.value);
           },
-          [](const SetExpiry& c) { return check_key(c.key); }, [](const Compare& c) { return check_key(c.key); },
+          [](const SetExpiry& c) { return check_key(c.key); },
+          [](const Compare& c) { return check_key(c.key); },
           [](const Look& c) { return check_key(c.key); },
           [](const Copy& c) {
             FLUX_RETURN_IF_ERROR(check_key(c.source));
@@ -95,11 +107,17 @@ Status check_limits(const Command& command) {
           },
           [](const ExpireDue& c) { return check_encoded_key(c.encoded_key); },
           [](const OpenSession& c) { return check_key(c.key.value_or("")); },
-          [](const CloseSession&) { return Status(); }, [](const Control& c) { return check_value(c.bytes); },
+          [](const CloseSession&) { return Status(); },
+          [](const Control& c) { return check_value(c.bytes); },
+          [](const Script& c) { return check_key(c.key); },
+          [](const KillScript&) { return Status(); },
+          [](const Effects&) { return Status(); },
           [](const ShardChange&) { return Status(); },  // may be larger than a value: it also has cursors
       },
       command);
 }
+
+namespace {
 
 void encode_expiry(Encoder& encoder, const Expiry& expiry) {
   encoder.u8(static_cast<uint8_t>(expiry.kind));
@@ -188,7 +206,8 @@ void encode_command(Encoder& e, const Command& command) {
                    e.u8(c.remove_source);
                  },
                  [&](const Compare& c) {
-                   op(Op::kCompare);
+                   op(c.skips == 0 ? Op::kCompare : Op::kCompareAndSkip);
+                   if (c.skips != 0) e.u32(c.skips);
                    e.bytes(c.key);
                    encode_condition(e, c.condition, c.if_version);
                  },
@@ -213,6 +232,18 @@ void encode_command(Encoder& e, const Command& command) {
                  [&](const CloseSession& c) {
                    op(Op::kCloseSession);
                    e.u64(c.client);
+                 },
+                 [&](const Script& c) {
+                   op(Op::kScript);
+                   e.bytes(c.key);
+                   e.bytes(c.user);
+                   e.bytes(c.bytes);
+                 },
+                 [&](const KillScript&) { op(Op::kKillScript); },
+                 [&](const Effects& c) {
+                   op(Op::kEffects);
+                   e.id(c.clock);
+                   e.bytes(c.results);
                  },
                  [&](const Control& c) {
                    op(Op::kControl);
@@ -303,8 +334,10 @@ Status decode_command(Decoder& d, Command& command) {
       command = c;
       return {};
     }
-    case Op::kCompare: {
+    case Op::kCompare:
+    case Op::kCompareAndSkip: {
       Compare c;
+      if (static_cast<Op>(op) == Op::kCompareAndSkip && (c.skips = d.u32()) == 0) d.fail();
       c.key = d.bytes();
       c.condition = decode_condition(d, c.if_version);
       command = c;
@@ -341,6 +374,15 @@ Status decode_command(Decoder& d, Command& command) {
     case Op::kCloseSession:
       command = CloseSession{.client = d.u64()};
       return {};
+    case Op::kScript:
+      command = Script{.key = d.bytes(), .user = d.bytes(), .bytes = d.bytes()};
+      return {};
+    case Op::kKillScript:
+      command = KillScript{};
+      return {};
+    case Op::kEffects:
+      command = Effects{.clock = d.id<WallMillis>(), .results = d.bytes()};
+      return {};
     case Op::kControl:
       command = Control{.bytes = d.bytes()};
       return {};
@@ -371,9 +413,6 @@ Status decode_request(std::string_view body, DecodedRequest& request) {
   request.commands.clear();
   request.session = {};
   const uint8_t flags = decoder.u8();
-  if ((flags & ~kAllFlags) != 0) {
-    return Status(ErrorCode::kUnsupported, fmt::format("request flags {:#x} are not known to this version", flags));
-  }
   request.all_or_nothing = (flags & kAllOrNothing) != 0;
   if ((flags & kHasSession) != 0) {
     request.session.client = decoder.u64();
@@ -398,10 +437,13 @@ Status decode_request(std::string_view body, DecodedRequest& request) {
                   fmt::format("{} commands in one request are over the limit of {}", count, kCommandsPerRequestMax));
   }
   request.commands.resize(count);
+  request.has_scripts = false;
   for (Command& command : request.commands) {
     FLUX_RETURN_IF_ERROR(decode_command(decoder, command));
     if (!decoder.ok()) break;
+    if (is_of_scripts(command)) request.has_scripts = true;
   }
+  if (request.has_scripts != ((flags & kHasScripts) != 0)) decoder.fail();
   if (!fits(request.branches, request.commands)) decoder.fail();
   request.origin.reset();
   if ((flags & kHasOrigin) != 0) {
@@ -487,6 +529,10 @@ Status append_request(std::string& out, const WriteRequest& request) {
   Status status;
   for (const Command& command : request.commands) {
     status = check_limits(command);
+    if (is_of_scripts(command)) {
+      out[start + kSizeBytes] |= static_cast<char>(kHasScripts);
+      if (in_session) status = invalid_argument("a script cannot run in a session");
+    }
     if (!status.ok()) break;
     encode_command(encoder, command);
     if (out.size() - start > kRequestBytesMax) {
@@ -532,7 +578,7 @@ bool erases_only(std::span<const Command> commands) {
            std::holds_alternative<ExpireDue>(command) || std::holds_alternative<Look>(command) ||
            std::holds_alternative<OpenSession>(command) ||  // it is small, and deletes may need one
            std::holds_alternative<CloseSession>(command) || std::holds_alternative<Control>(command) ||
-           std::holds_alternative<ShardChange>(command);
+           std::holds_alternative<ShardChange>(command) || is_of_scripts(command);
   });
 }
 
@@ -541,6 +587,7 @@ bool is_for_clients(const Command& command) {
       Overloaded{
           [](const DeleteRange&) { return false; },
           [](const ExpireDue&) { return false; },
+          [](const Effects&) { return false; },
           [](const Control&) { return false; },
           [](const ShardChange&) { return false; },
           [](const OpenSession& c) { return c.opened == WallMillis(0); },  // the node that takes the request sets it
@@ -560,6 +607,14 @@ Status take_request(std::string_view& bytes, DecodedRequest& request) {
 Status decode_one_request(std::string_view bytes, DecodedRequest& request) {
   FLUX_RETURN_IF_ERROR(take_request(bytes, request));
   return bytes.empty() ? Status() : Status(ErrorCode::kCorruption, "there are bytes after the request");
+}
+
+Status decode_commands(std::string_view bytes, std::vector<Command>& commands) {
+  for (DecodedRequest request; !bytes.empty();) {
+    FLUX_RETURN_IF_ERROR(take_request(bytes, request));
+    commands.insert(commands.end(), request.commands.begin(), request.commands.end());
+  }
+  return {};
 }
 
 Result<bool> check_request(std::string_view bytes) {

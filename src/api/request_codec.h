@@ -4,7 +4,7 @@
 //   request  size (4): bytes that follow | flags (1) | [client (8), sequence (varint): if flags & 2] |
 //            [keyspace: if flags & 4] | [branches: if flags & 32] | [trace: if flags & 64] |
 //            command count (varint) | command... | [origin: if flags & 8]
-//            flags & 16: the origin does not see the log
+//            flags & 16: the origin does not see the log; flags & 128: it has a Script or KillScript
 //   branches compares (varint) | otherwise (varint): how many commands
 //   trace    id (16) | span (8)
 //   keyspace id (varint) | kind (1); absent for the default keyspace
@@ -42,6 +42,7 @@ struct Origin {
 // One decoded request. It points into the bytes from which it was decoded.
 struct DecodedRequest {
   bool all_or_nothing = false;
+  bool has_scripts = false;
   Branches branches;
   KeyspaceRef keyspace;
   SessionRef session;
@@ -64,6 +65,13 @@ struct DecodedRequest {
 Status take_request(std::string_view& bytes, DecodedRequest& request);
 // Decodes the output of one append_request(). Any bytes after it are an error.
 Status decode_one_request(std::string_view bytes, DecodedRequest& request);
+// Appends the commands of all requests in `bytes`.
+Status decode_commands(std::string_view bytes, std::vector<Command>& commands);
+
+// kTooLarge if a key or a value exceeds its limit.
+Status check_limits(const Command& command);
+// Whether the leader must run an encoded request before it enters the log.
+inline bool has_scripts(std::string_view request) { return request.size() > 4 && (request[4] & 0x80) != 0; }
 
 // Checks a request from outside: an error unless `bytes` are exactly one well-formed request within the limits. The
 // value is the result of erases_only().
@@ -75,8 +83,8 @@ void append_with_origin(std::string& out, std::string_view request, const Origin
 // malformed, removes all of them.
 std::optional<Origin> take_origin(std::string_view& bytes);
 
-// True if the request only deletes data or is internal. Such requests are accepted even when memory has reached its
-// limit.
+// True if the request only deletes data, is internal, or is a script, which checks the memory itself. Such requests are
+// accepted even when memory has reached its limit.
 bool erases_only(std::span<const Command> commands);
 // True if a client may send this command. The others are internal.
 bool is_for_clients(const Command& command);

@@ -1,5 +1,5 @@
 flux_library(kv
-  SOURCES change_feeds.cc record_format.cc entry_codec.cc shard_command.cc numbers.cc draft.cc sessions.cc shards.cc config_cuts.cc
+  SOURCES change_feeds.cc record_format.cc entry_codec.cc shard_command.cc numbers.cc draft.cc sessions.cc speculation.cc shards.cc config_cuts.cc
     state_machine.cc apply.cc apply_shards.cc shard_export.cc read.cc
   DEPS api engine base)
 

@@ -57,6 +57,12 @@ api::ChangeCause cause_of(const api::Command& command) {
                     command);
 }
 
+Status refuse_misplaced(api::CommandResult& result) {
+  result.code = ErrorCode::kInvalidArgument;
+  result.value = "the command cannot run at this place of a request";
+  return {};
+}
+
 bool allowed(const api::SetExpiry& command, std::optional<WallMillis> old, std::optional<WallMillis> now) {
   using Only = api::SetExpiry;
   constexpr uint64_t kNever = std::numeric_limits<uint64_t>::max();
@@ -87,6 +93,9 @@ Status StateMachine::apply_command(const api::Command& command, Version version,
                         [&](const api::DeleteAll&) { return apply_delete_range({}, {}, version, result); },
                         [&](const api::DeleteRange& c) { return apply_delete_range(c.start, c.end, version, result); },
                         [&](const api::ExpireDue& c) { return apply_expire_due(c, result); },
+                        [&](const api::Script&) { return refuse_misplaced(result); },
+                        [&](const api::KillScript&) { return refuse_misplaced(result); },
+                        [&](const api::Effects&) { return refuse_misplaced(result); },
                         [&](const api::Control& c) { return apply_control(c, result); },
                         [&](const api::ShardChange& c) { return apply_shard_change(c, version, result); },
                         [&](const api::OpenSession& c) {

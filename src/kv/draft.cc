@@ -24,10 +24,21 @@ Result<std::optional<Record>> Draft::find(std::string_view encoded_key) {
       return std::optional<Record>(record);
     }
   }
-  FLUX_TRY(const bool exists, engine_.get(Family::kData, encoded_key, pinned_));
+  FLUX_TRY(const bool exists, get_stored(Family::kData, encoded_key, pinned_));
   if (!exists) return std::optional<Record>();
   FLUX_TRY(const Record record, read_record(pinned_.view()));
   return std::optional<Record>(record);
+}
+
+Result<bool> Draft::get_of_snapshot(Family family, std::string_view key, engine::PinnedValue& value) {
+  struct Copy : engine::PinnedValue::Pin {
+    std::string bytes;
+  };
+  auto copy = std::make_unique<Copy>();
+  Result<bool> exists = snapshot_->get(family, key, copy->bytes);
+  value.point_at(copy->bytes);
+  value.pin() = std::move(copy);
+  return exists;
 }
 
 void Draft::tell(std::string_view encoded_key, const Record* record, const Record* old) {
@@ -56,7 +67,7 @@ void Draft::store(std::string_view encoded_key, const Record& record, const std:
   record_.clear();
   append_record(record_, record);
   const Existed existed = old ? Existed::kYes : Existed::kNo;
-  if (batch_.empty() && engine_.put_now(Family::kData, encoded_key, record_, existed)) {
+  if (may_put_now() && engine_.put_now(Family::kData, encoded_key, record_, existed)) {
     if (!old) count_in_keyspace(encoded_key, 1);
     return;
   }
@@ -154,7 +165,7 @@ Status Draft::erase_deadlines(std::string_view low, std::string_view high) {
   // A long row of entries is erased as a range, unless there may be fresh ones between them.
   const size_t long_row = fresh.empty() ? 64 : SIZE_MAX;
   std::vector<std::string> row;
-  for (auto it = engine_.iterate(Family::kExpiry, {}, {});; it->next()) {
+  for (auto it = iterate_stored(Family::kExpiry, {}, {});; it->next()) {
     if (it->valid() && is_of_range(it->key())) {
       if (row.size() < long_row) row.emplace_back(it->key());
       continue;
@@ -182,13 +193,13 @@ Result<std::optional<std::string>> Draft::get_raw(Family family, std::string_vie
     if (found == Found::kPut) return std::optional<std::string>(bytes);
   }
   engine::PinnedValue value;
-  FLUX_TRY(const bool exists, engine_.get(family, key, value));
+  FLUX_TRY(const bool exists, get_stored(family, key, value));
   if (!exists) return std::optional<std::string>();
   return std::optional<std::string>(value.view());
 }
 
 Draft::Walk::Walk(Draft& draft, std::string_view low, std::string_view high)
-    : draft_(draft), stored_(draft.engine_.iterate(Family::kData, low, high)) {
+    : draft_(draft), stored_(draft.iterate_stored(Family::kData, low, high)) {
   for (size_t i = 0; i < draft.batch_.size(); ++i) {
     const engine::Batch::Change change = draft.batch_.change(i);
     const bool put = change.kind == engine::Batch::Kind::kPut && change.family == Family::kData;

@@ -26,6 +26,10 @@ class Draft {
   explicit Draft(engine::Engine& engine, std::vector<ChangeSink*> sinks = {})
       : engine_(engine), sinks_(std::move(sinks)) {}
 
+  // From now on the draft keeps all changes, and must not be written. With a snapshot, which must outlive it, it no
+  // longer uses the engine. REQUIRES: no ranges of keys are erased or counted afterwards.
+  void speculate(const engine::Snapshot* snapshot) { is_speculative_ = true, snapshot_ = snapshot; }
+
   // Sets the cause and the version that are reported with the changes that follow.
   void set_cause(api::ChangeCause cause, Version version) { cause_ = cause, version_ = version; }
 
@@ -49,7 +53,7 @@ class Draft {
   void put_raw(engine::Family family, std::string_view key, std::string_view value) { batch_.put(family, key, value); }
   // Saves a copy of a large value, if the engine can take it at once. REQUIRES: no drop() follows in this round.
   void put_large(engine::Family family, std::string_view key, std::string_view value) {
-    if (batch_.empty() && engine_.put_now(family, key, value, engine::Existed::kUnknown)) return;
+    if (may_put_now() && engine_.put_now(family, key, value, engine::Existed::kUnknown)) return;
     put_raw(family, key, value);
   }
   void erase_raw(engine::Family family, std::string_view key) { batch_.erase(family, key); }
@@ -83,7 +87,19 @@ class Draft {
   void drop();
 
  private:
+  // These read what lies under the draft.
+  Result<bool> get_stored(engine::Family family, std::string_view key, engine::PinnedValue& value) {
+    return snapshot_ == nullptr ? engine_.get(family, key, value) : get_of_snapshot(family, key, value);
+  }
+  Result<bool> get_of_snapshot(engine::Family family, std::string_view key, engine::PinnedValue& value);
+  std::unique_ptr<engine::Iterator> iterate_stored(engine::Family family, std::string_view low, std::string_view high) {
+    return snapshot_ == nullptr ? engine_.iterate(family, low, high) : snapshot_->iterate(family, low, high);
+  }
+  bool may_put_now() const { return batch_.empty() && !is_speculative_; }
+
   engine::Engine& engine_;
+  bool is_speculative_ = false;
+  const engine::Snapshot* snapshot_ = nullptr;
   const std::vector<ChangeSink*> sinks_;
   api::ChangeCause cause_ = api::ChangeCause::kPut;
   Version version_;

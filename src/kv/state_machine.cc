@@ -6,7 +6,9 @@
 
 #include "api/command_scope.h"
 #include "api/limits.h"
+#include "base/probe.h"
 #include "kv/entry_codec.h"
+#include "kv/speculation.h"
 
 namespace flux::kv {
 
@@ -90,6 +92,7 @@ Status StateMachine::write_draft() {
 
 Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteReply>* replies) {
   returned_bytes_ = written_bytes_ = 0;
+  has_diverged_ = false;
   EntryReader reader(entry.data.view());
   FLUX_RETURN_IF_ERROR(reader.status());
   while (!reader.done()) {
@@ -150,34 +153,79 @@ Status StateMachine::run(const api::DecodedRequest& request, Version version, ap
     reply.status = admit(request);
     if (!reply.status.ok()) return {};
   }
+  const auto* effects = request.commands.empty() ? nullptr : std::get_if<api::Effects>(&request.commands.back());
+  if (effects != nullptr) return run_effects(request, *effects, version, reply);
   reply.status = check_size(request);
-  if (!reply.status.ok()) return {};
+  if (!reply.status.ok()) return diverge();
   const bool in_session = request.session.client != 0;
   if (in_session) {
     FLUX_TRY(const Sessions::Verdict verdict, sessions_.begin(draft_, request.session, version, reply));
-    if (verdict == Sessions::Verdict::kAnswered) return {};
+    if (verdict == Sessions::Verdict::kAnswered) return diverge();
   }
   bool go = true;
   if (request.all_or_nothing) {
     FLUX_TRY(go, all_conditions_hold(request));
   }
+  if (go) FLUX_RETURN_IF_ERROR(run_commands(request.commands, request.branches, version, reply));
+  if (!go) reply.results.resize(request.commands.size());
+  if (in_session) sessions_.finish(draft_, request.session, version, reply);
+  return {};
+}
+
+Status StateMachine::run_commands(std::span<const api::Command> commands, api::Branches branches, Version version,
+                                  api::WriteReply& reply) {
+  if (commands.size() > 1) reply.results.reserve(commands.size());
   bool held = true;  // all comparisons of a transaction
-  const size_t otherwise = request.commands.size() - request.branches.otherwise;
-  for (size_t i = 0; i < request.commands.size(); ++i) {
-    const api::Command& command = request.commands[i];
+  size_t skipped_until = 0;
+  const size_t otherwise = commands.size() - branches.otherwise;
+  for (size_t i = 0; i < commands.size(); ++i) {
+    const api::Command& command = commands[i];
     api::CommandResult& result = reply.results.emplace_back();
-    const bool runs = i < request.branches.compares || held == (i < otherwise);
-    if (!go || !runs) continue;
+    const bool runs = i < branches.compares || (held == (i < otherwise) && i >= skipped_until);
+    if (!runs) continue;
     if (is_too_much(command)) {
       result.code = ErrorCode::kOverloaded;
       result.value = kTooMuch;
+      has_diverged_ = true;
       continue;
     }
-    FLUX_RETURN_IF_ERROR(apply_command(command, version, result));
+    FLUX_RETURN_IF_ERROR(evaluator_ == nullptr ? apply_command(command, version, result)
+                                               : evaluator_->run_command(command, result));
     returned_bytes_ += result.value.size();
-    if (i < request.branches.compares) held = held && result.applied;
+    if (result.applied) continue;
+    if (i < branches.compares) held = false;
+    if (const auto* compare = std::get_if<api::Compare>(&command)) skipped_until = i + 1 + compare->skips;
   }
-  if (in_session) sessions_.finish(draft_, request.session, version, reply);
+  return {};
+}
+
+// The leader has run these commands before, within the limits of size. So they run whole, or not at all.
+Status StateMachine::run_effects(const api::DecodedRequest& request, const api::Effects& effects, Version version,
+                                 api::WriteReply& reply) {
+  const std::span<const api::Command> commands = std::span(request.commands).first(request.commands.size() - 1);
+  bool held = !has_diverged_;
+  for (const api::Command& command : commands.first(request.branches.compares)) {
+    const auto& guard = std::get<api::Compare>(command);
+    encode_key(guard.key);
+    FLUX_TRY(const Current now, current(key_));
+    const bool was_live = now.stored && !now.stored->expired_at(effects.clock);
+    held = held && now.live == was_live && now.is(guard.condition, guard.if_version);
+  }
+  if (!held) {
+    FLUX_PROBE("the effects of a script are refused");
+    // As after the move of a shard, the request with the script is sent again.
+    reply.status = Status(ErrorCode::kWrongShard, "the keys have changed since the script read them");
+    return diverge();
+  }
+  now_ = effects.clock;
+  for (const api::Command& command : commands.subspan(request.branches.compares)) {
+    api::CommandResult unused;
+    FLUX_RETURN_IF_ERROR(apply_command(command, version, unused));
+  }
+  api::WriteReply told;
+  if (!effects.results.empty() && api::decode_results(effects.results, told).ok()) {
+    reply.results = std::move(told.results);
+  }
   return {};
 }
 
@@ -201,6 +249,7 @@ Status StateMachine::check_size(const api::DecodedRequest& request) const {
 
 Status StateMachine::admit(const api::DecodedRequest& request) {
   using Kind = api::CommandScope::Kind;
+  if (request.has_scripts) return Status(ErrorCode::kWrongShard, "the leader did not have the keys of the script");
   for (const api::Command& command : request.commands) {
     const api::CommandScope scope = api::scope_of(command);
     for (const api::KeyAccess& each : scope.keys()) FLUX_RETURN_IF_ERROR(admit_key(each.key));

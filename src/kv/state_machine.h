@@ -54,6 +54,8 @@ struct ReadOutcome {
   void clear();
 };
 
+class Speculation;
+
 class StateMachine {
  public:
   // `engine` and `system` must outlive the state machine. `system` may be null: then api::Control is refused. Call
@@ -124,11 +126,18 @@ class StateMachine {
   engine::Engine& engine() { return engine_; }
 
  private:
+  friend class Speculation;
+
   // state_machine.cc
   Status apply_requests(const Entry& entry, std::vector<api::WriteReply>* replies);
   void prefetch(std::span<const api::DecodedRequest> requests);
   Status write_draft();
   Status run(const api::DecodedRequest& request, Version version, api::WriteReply& reply);
+  Status run_commands(std::span<const api::Command> commands, api::Branches branches, Version version,
+                      api::WriteReply& reply);
+  Status run_effects(const api::DecodedRequest& request, const api::Effects& effects, Version version,
+                     api::WriteReply& reply);
+  Status diverge() { return has_diverged_ = true, Status(); }
   Result<bool> all_conditions_hold(const api::DecodedRequest& request);
   bool sharded() const { return sharding_ == Sharding::kOn; }
   // Whether the command may return or write too much, after what the entry's commands have returned and written.
@@ -234,6 +243,9 @@ class StateMachine {
   // Values that the commands of the current entry have returned and written.
   size_t returned_bytes_ = 0;
   size_t written_bytes_ = 0;
+  // A request of the current entry has not run as the leader expected, so later scripts may have seen a wrong state.
+  bool has_diverged_ = false;
+  Speculation* evaluator_ = nullptr;  // set while it evaluates a request on this state machine
   EntryId applied_;
   Version last_version_;
   WallMillis next_deadline_{0};

@@ -19,6 +19,7 @@
 #include "server/access/edit.h"
 #include "server/grpc/door.h"
 #include "server/http/metrics.h"
+#include "server/resp/script_engine.h"
 
 #ifdef FLUX_JEMALLOC
 // Read by jemalloc. By default it returns blocks of 8 MiB and more to the system at once. Every copy of a large value
@@ -126,6 +127,7 @@ NodeProcess::~NodeProcess() {
   housekeeping_.reset();
   background_.reset();
   login_executor_.reset();
+  script_executor_.reset();
   access_.reset();
   node_.reset();
   requests_.reset();  // after all that report to it; it may have a stream
@@ -143,6 +145,7 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
   housekeeping_ = std::make_unique<env::ThreadExecutor>("flux-segments", env::ThreadExecutor::Priority::kLow);
   background_ = std::make_unique<env::ThreadExecutor>("flux-background", env::ThreadExecutor::Priority::kLow);
   login_executor_ = std::make_unique<env::ThreadExecutor>("flux-login", env::ThreadExecutor::Priority::kLow);
+  script_executor_ = std::make_unique<env::ThreadExecutor>("flux-scripts");
   node::NodeOptions node_options = options.node;
   if (!options.password_file.empty()) {
     FLUX_TRY(node_options.default_user_rules, rules_with_password(fs_, options.password_file));
@@ -182,7 +185,9 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
                 .memory_used = allocated_bytes,
                 .fatal = std::move(failed),
                 .on_broadcast = [this](size_t loop, std::string_view message) { return resp_->receive(loop, message); },
-                .requests = requests_.get()},
+                .requests = requests_.get(),
+                .scripting = {.make_engine = [this] { return server::resp::make_script_engine(access_.get()); },
+                              .thread = script_executor_.get()}},
                std::move(node_options), ticket ? &*ticket : nullptr));
   access_ = std::make_unique<server::access::Access>(node_->users(), *login_executor_);
   FLUX_RETURN_IF_ERROR(open_doors(options));
@@ -205,7 +210,8 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                         .access = access_.get(),
                         .requests = requests_.get(),
                         .feeds = feeds_[i].get(),
-                        .settings = &settings_});
+                        .settings = &settings_,
+                        .catalog = &node_->catalog(i)});
   }
   FLUX_TRY(resp_,
            server::resp::Door::open(
@@ -304,6 +310,7 @@ Status NodeProcess::shut_down() {
   housekeeping_.reset();
   background_.reset();
   login_executor_.reset();
+  script_executor_.reset();
   return node_->close();
 }
 

@@ -84,6 +84,7 @@ class NodeProcess {
   std::unique_ptr<env::Executor> housekeeping_;
   std::unique_ptr<env::Executor> background_;
   std::unique_ptr<env::Executor> login_executor_;  // hashes passwords
+  std::unique_ptr<env::Executor> script_executor_;
   std::map<std::string, std::string> settings_;
   std::unique_ptr<observe::RequestLog> requests_;
   std::unique_ptr<node::Node> node_;

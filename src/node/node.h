@@ -38,6 +38,7 @@ class Node {
   // The services of World::loops[loop].
   virtual api::KvService& kv(size_t loop) = 0;
   virtual api::AdminService& admin(size_t loop) = 0;
+  virtual api::KvService& catalog(size_t loop) = 0;  // catalog.h
   // Sends a message of a door to World::on_broadcast of every other node, at most once. A node that is down, or has
   // much to take already, does not get it. Messages from one loop arrive in their order.
   virtual void broadcast(size_t loop, std::string_view message) = 0;

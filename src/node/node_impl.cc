@@ -131,6 +131,7 @@ Status NodeImpl::start_workers(ReplicaList replicas) {
                          .draining = draining_,
                          .started = started_};
   for (size_t i = 0; i < workers_.size(); ++i) {
+    catalogs_.push_back(std::make_unique<Catalog>(workers_.at(i).loop(), workers_.owner(kControlGroup)));
     admin_services_.push_back(make_admin_service(parts, i, *routers_[i]));
   }
   for (size_t i = 0; i < workers_.size(); ++i) workers_.at(i).start();

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "net/peer_acceptor.h"
+#include "node/catalog.h"
 #include "node/control/control_machine.h"
 #include "node/control/controller.h"
 #include "node/control/leaders.h"
@@ -29,6 +30,7 @@ class NodeImpl final : public Node {
   // Node
   api::KvService& kv(size_t loop) override { return *routers_.at(loop); }
   api::AdminService& admin(size_t loop) override { return *admin_services_.at(loop); }
+  api::KvService& catalog(size_t loop) override { return *catalogs_.at(loop); }
   void broadcast(size_t loop, std::string_view message) override { workers_.at(loop).broadcast(message); }
   const api::SlotOwners& slot_owners() const override { return leaders_; }
   const api::ClusterMap& cluster_map() const override { return leaders_; }
@@ -79,7 +81,8 @@ class NodeImpl final : public Node {
   Workers workers_;
 
   // The services that use the workers
-  std::vector<std::unique_ptr<Router>> routers_;  // one per worker
+  std::vector<std::unique_ptr<Router>> routers_;    // one per worker
+  std::vector<std::unique_ptr<Catalog>> catalogs_;  // likewise
   std::unique_ptr<Controller> controller_;
   std::unique_ptr<ReplicaSet> replicas_;
   std::vector<std::unique_ptr<api::AdminService>> admin_services_;  // one per worker

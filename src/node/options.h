@@ -11,6 +11,7 @@
 #include "env/loop.h"
 #include "env/net.h"
 #include "node/control/options.h"
+#include "node/replica/script_stage.h"
 #include "node/storage/options.h"
 
 namespace flux::node {
@@ -51,6 +52,7 @@ struct World {
   Observer* observer = nullptr;  // for tests; may be null
   // Gets the traces of requests that other nodes forward to this one. May be null.
   api::RequestLog* requests = nullptr;
+  Scripting scripting = {};
 };
 
 }  // namespace flux::node

@@ -121,6 +121,11 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   // --- ReplicaHost
   const ReplicaOptions& replica_options() const override { return shared_.options; }
   Admission& admission() override { return shared_.admission; }
+  const Scripting& scripting() const override { return shared_.world.scripting; }
+  api::ScriptEngine& script_engine() override {
+    if (script_engine_ == nullptr) script_engine_ = scripting().make_engine();
+    return *script_engine_;
+  }
   Micros log_cycle_time() const override { return shared_.persister.cycle_time(); }
   void holds_requests(Replica& replica) override;
   void send(GroupId group, const raft::Message& message) override;
@@ -184,6 +189,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   void end_saving(GroupId id, const Status& status);
 
   NodeShared& shared_;
+  std::unique_ptr<api::ScriptEngine> script_engine_;  // null until the first script
   env::Loop& loop_;
   Rng rng_;
   ClusterStatePtr cluster_state_ = std::make_shared<const ClusterState>();

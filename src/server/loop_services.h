@@ -28,6 +28,8 @@ struct LoopServices {
   const std::map<std::string, std::string>* settings = nullptr;
   // Set in a gateway, instead of `access`. Requests then use the services of their caller.
   Proxy* proxy = nullptr;
+  // Keys that all nodes share and clients cannot name; belongs to the loop. Null in a gateway.
+  api::KvService* catalog = nullptr;
 };
 
 }  // namespace flux::server

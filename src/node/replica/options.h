@@ -39,6 +39,10 @@ struct ReplicaOptions {
   // Entries kept behind a snapshot, so that a follower that is a little late needs no snapshot.
   uint64_t log_entries_kept = 10'000;
 
+  // Scripts are limited by time. Where no time passes while they run, as in the simulator, these count their steps.
+  uint64_t script_steps_on_loop_max = UINT64_MAX;
+  uint64_t script_steps_max = UINT64_MAX;
+
   // These limits affect what commands do, so they must be the same on all nodes of a cluster.
   api::StateLimits limits;
 

@@ -75,7 +75,8 @@ Replica::Replica(ReplicaHost& host, GroupId id, wal::Wal& wal, std::unique_ptr<e
                   [alive = alive_, done = std::move(done)](const api::WriteReply& reply) mutable {
                     if (*alive) done(reply.status.ok());
                   });
-          }) {}
+          }),
+      scripts_(host, state_machine_, writes_, [this] { host_.wake(*this); }) {}
 
 Replica::~Replica() {
   *alive_ = false;
@@ -235,7 +236,11 @@ void Replica::expire_requests(MonoTime now) {
 // Entries for which there is no room wait until earlier ones are committed. A replica that does not lead proposes them
 // all the same: the core refuses them, and their requests find another way.
 bool Replica::has_room_for_next() const {
-  return writes_.has_gathered() && (core_->has_room_for(writes_.next_entry_bytes()) || !core_->may_propose().ok());
+  if (!writes_.has_gathered()) return false;
+  // Scripts read the state that their entry will find.
+  const bool has_room = scripts_.wants_next() ? is_readable() && core_->applied_index() == core_->last_index()
+                                              : core_->has_room_for(writes_.next_entry_bytes());
+  return has_room || !core_->may_propose().ok();
 }
 
 bool Replica::may_propose_next() const { return has_room_for_next() && gathers_until() <= host_.loop().now(); }
@@ -260,22 +265,32 @@ MonoTime Replica::next_deadline() const {
                    reads_.has_new() ? gathers_reads_until() : MonoTime::infinite()});
 }
 
+void Replica::propose(MonoTime now, ProposedEntry asked, SharedBytes entry) {
+  write_groups_.begun(host_.loop().now());
+  const uint64_t ticket = next_ticket_++;
+  asked.stages.asked = host_.loop().now();
+  writes_.add_proposed(ticket, std::move(asked));
+  core_->step(now, raft::Proposal{.ticket = ticket, .data = std::move(entry)});
+}
+
 void Replica::step_inputs() {
   if (!running()) return;
   // The core decides by this time whether the lease is valid, so it must not be older than the reads: the process may
   // have been paused since the turn began.
   const bool by_lease = reads_.has_new() && reads_.lease_is_enough();
   const MonoTime now = clock(by_lease ? host_.loop().precise_now() : host_.loop().now());
+  if (writes_.has_latched() && !core_->may_propose().ok()) scripts_.abandon();
   while (may_propose_next()) {
-    write_groups_.begun(host_.loop().now());
+    const Version stamp = version_at(host_.wall_now());
+    if (scripts_.wants_next() && core_->may_propose().ok()) {
+      ScriptStage::Staged staged = scripts_.take_next(stamp);
+      if (!staged.asked.waiters.empty()) propose(now, std::move(staged.asked), SharedBytes(std::move(staged.entry)));
+      break;  // scripts take time, so the next ones wait for another turn
+    }
     EntryDraft draft = writes_.take_gathered();
-    kv::stamp_entry(draft.bytes, version_at(host_.wall_now()));
-    const uint64_t ticket = next_ticket_++;
-    SharedBytes data(std::move(draft.bytes));
-    writes_.add_proposed(ticket, {.data = data,
-                                  .waiters = std::move(draft.waiters),
-                                  .stages = {.asked = host_.loop().now(), .synced = {}, .decided = {}}});
-    core_->step(now, raft::Proposal{.ticket = ticket, .data = std::move(data)});
+    kv::stamp_entry(draft.bytes, stamp);
+    const SharedBytes data(std::move(draft.bytes));
+    propose(now, {.data = data, .waiters = std::move(draft.waiters)}, data);
   }
   if (may_confirm_reads()) {
     // All new reads share one confirmation, and the strictest read decides which.
@@ -430,7 +445,7 @@ void Replica::apply_membership(const Entry& entry) {
 
 // The entry shows the outcome of its own writes, and of those that it has replaced.
 void Replica::answer_writes(const Entry& entry) {
-  auto [waiters, stages] = take_decided(entry);
+  auto [asked, waiters, stages, prepared] = take_decided(entry);
   stages.decided = host_.loop().now();
   // A change of the membership has no commands, so its reply is empty.
   if (entry.type == EntryType::kConfig) replies_.resize(waiters.size());
@@ -439,13 +454,16 @@ void Replica::answer_writes(const Entry& entry) {
     const size_t gathered = writes_.has_gathered() ? writes_.next_entry_writes() : 0;
     write_groups_.answered(host_.loop().now(), waiters.size(), gathered);
   }
+  for (auto& [place, reply] : prepared) {
+    if (replies_[place].status.ok()) replies_[place].results = std::move(reply.results);
+  }
   size_t at = kv::kEntryHeaderBytes;
   for (size_t i = 0; i < waiters.size(); ++i) {
     const size_t begin = std::exchange(at, at + waiters[i].bytes);
     if (!waiters[i].done) continue;
     if (replies_[i].status.code() == ErrorCode::kWrongShard && waiters[i].may_reroute) {
       FLUX_PROBE("a shard moved away before a write to it was applied");
-      std::string request(entry.data.view().substr(begin, waiters[i].bytes));
+      std::string request(asked.view().substr(begin, waiters[i].bytes));
       send_elsewhere({.request = std::move(request), .waiter = std::move(waiters[i])});
       continue;
     }
@@ -455,10 +473,10 @@ void Replica::answer_writes(const Entry& entry) {
 }
 
 // Returns the waiters of the entry. Answers the forwarded writes in it, and sends again those that are lost now.
-Waiters::Resolved Replica::take_decided(const Entry& entry) {
+ProposedEntry Replica::take_decided(const Entry& entry) {
   const bool held_back = holds_writes_back();
   std::vector<WaitingWrite> lost;
-  Waiters::Resolved resolved = writes_.appended().resolve(entry.id(), lost);
+  ProposedEntry resolved = writes_.appended().resolve(entry.id(), lost);
   answer_forwarded(entry);
   take_lost_forwarded(entry.term, lost);
   if (!lost.empty()) repeat(std::move(lost));
@@ -516,6 +534,7 @@ void Replica::on_role_change(const raft::RoleChange& change) {
   log::info("group {} t{}: now {}, leader {}", id_, change.term, raft::to_string(change.role), change.leader);
   // Proposed writes keep waiting, because the log will show their outcome, whichever node leads.
   if (change.role != raft::Role::kLeader) sweeper_.stop();
+  scripts_.abandon();
   state_changed_ = true;
   retry_pending();
 }
@@ -531,6 +550,7 @@ void Replica::halt(Status why) {
 
 void Replica::fail_all(const Status& why) {
   const Status unknown(ErrorCode::kOutcomeUnknown, "the replica has stopped before the outcome was known");
+  scripts_.abandon();
   std::vector<WriteWaiter> proposed = writes_.take_all_proposed();
   std::vector<WaitingWrite> unproposed = writes_.take_all_unproposed();
   fail(std::move(proposed), unknown);
@@ -544,6 +564,7 @@ void Replica::fail_all(const Status& why) {
 
 void Replica::retire() {
   if (!running() || std::exchange(retiring_, true)) return;
+  scripts_.abandon();
   for (WaitingWrite& write : writes_.take_all_unproposed()) send_elsewhere(std::move(write));
   for (WaitingRead& read : reads_.take_all()) send_elsewhere(std::move(read));
 }
@@ -573,7 +594,7 @@ void Replica::installed(const raft::SnapshotMeta& meta, Status status) {
   fail_unknown(writes_.appended().take_through(meta.last.index));
   // Entries that this node has appended after that, as the leader of an earlier term, will never be committed.
   std::vector<WaitingWrite> replaced;
-  const Waiters::Resolved included = writes_.appended().resolve(meta.last, replaced);
+  const ProposedEntry included = writes_.appended().resolve(meta.last, replaced);
   FLUX_CHECK(included.waiters.empty());
   writes_.hide_forwarded();
   std::vector<WaitingWrite> lost;

@@ -28,6 +28,7 @@
 #include "node/replica/options.h"
 #include "node/replica/outcomes.h"
 #include "node/replica/read_queue.h"
+#include "node/replica/script_stage.h"
 #include "node/replica/shard_rates.h"
 #include "node/replica/write_queue.h"
 #include "raft/core.h"
@@ -50,14 +51,10 @@ struct WriteForward {
 };
 
 // The interface of the worker for its replicas.
-class ReplicaHost {
+class ReplicaHost : public ScriptHost {
  public:
-  virtual ~ReplicaHost() = default;
-  virtual env::Loop& loop() = 0;
   // The time of writes: the wall clock, unless it is far ahead of those of most nodes.
   virtual WallMillis wall_now() = 0;
-  virtual const ReplicaOptions& replica_options() const = 0;
-  virtual Admission& admission() = 0;
   // How long a write and sync of the log takes at present.
   virtual Micros log_cycle_time() const = 0;
   // Includes the replica in the round at the end of this turn.
@@ -255,12 +252,13 @@ class Replica final : public raft::LogReader {
   bool holds_writes_back() const;
   // The same for a new write, which must not overtake those that wait already.
   bool must_wait() const {
-    const bool returns_gathered = writes_.has_gathered() && !core_->may_propose().ok();
+    const bool returns_gathered = (writes_.has_gathered() || writes_.has_latched()) && !core_->may_propose().ok();
     return holds_writes_back() || writes_.has_pending() || returns_gathered;
   }
   // Whether the next gathered entry may be given to the core.
   bool has_room_for_next() const;
   bool may_propose_next() const;
+  void propose(MonoTime now, ProposedEntry asked, SharedBytes entry);
   // Until when the next entry waits for more writes. REQUIRES: has_room_for_next().
   MonoTime gathers_until() const;
   // Until when new reads wait for others. REQUIRES: there are new reads.
@@ -308,7 +306,7 @@ class Replica final : public raft::LogReader {
   void apply_membership(const Entry& entry);
   void remember_outcomes(const Entry& entry);
   void answer_writes(const Entry& entry);
-  Waiters::Resolved take_decided(const Entry& entry);
+  ProposedEntry take_decided(const Entry& entry);
   void answer_forwarded(const Entry& entry);
   // Takes the forwarded writes that will never be applied, now that an entry of term `applied` or a snapshot up to it
   // is. Fails those whose outcome cannot be known.
@@ -358,6 +356,7 @@ class Replica final : public raft::LogReader {
   MonoTime give_way_not_before_;
   size_t successors_tried_ = 0;
   ExpirySweeper sweeper_;
+  ScriptStage scripts_;
   ShardRates shard_rates_;
 
   // The core's updates of this round, and the unfinished work of earlier ones.

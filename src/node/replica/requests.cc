@@ -50,11 +50,11 @@ void Waiters::note_synced(Index index, MonoTime now) {
   }
 }
 
-Waiters::Resolved Waiters::resolve(EntryId id, std::vector<WaitingWrite>& lost) {
+ProposedEntry Waiters::resolve(EntryId id, std::vector<WaitingWrite>& lost) {
   while (waits_for(id)) {
     Entry front = std::move(entries_.front());
     entries_.pop_front();
-    if (front.id == id) return {.waiters = std::move(front.content.waiters), .stages = front.content.stages};
+    if (front.id == id) return std::move(front.content);
     for_each_request(front.content.data.view(), front.content.waiters,
                      [&lost](std::string_view request, WriteWaiter waiter) {
                        lost.push_back({.request = std::string(request), .waiter = std::move(waiter)});

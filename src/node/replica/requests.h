@@ -32,6 +32,7 @@ struct WriteWaiter {
   // Whether a replica whose group does not serve the request's keys has it routed again. If false, the request fails
   // instead, and its sender decides what to do.
   bool may_reroute = true;
+  uint8_t runs = 0;       // how often its scripts have begun on this node
   uint32_t attempts = 0;  // how often the request was routed again
   // Set if the request has no keys to route by: only this group can carry it out. If the group is gone, there is
   // nothing left to do.
@@ -59,6 +60,7 @@ struct WaitingWrite {
 struct EntryDraft {
   std::string bytes;
   std::vector<WriteWaiter> waiters;  // one per request, in order
+  bool has_scripts = false;
 };
 
 // Calls `visit(request, waiter)` for each request of an entry. The waiters are moved out. A change of the membership
@@ -77,9 +79,11 @@ void for_each_request(std::string_view entry, std::vector<WriteWaiter>& waiters,
 
 // An entry that was proposed to the core. Its bytes are kept until the core tells whether it has appended the entry.
 struct ProposedEntry {
-  SharedBytes data;
+  SharedBytes data;  // the requests as they came; the log has the effects of their scripts instead
   std::vector<WriteWaiter> waiters;
   api::Stages stages = {};
+  // The replies of scripts without effects, by the place of their request. The log does not have them.
+  std::vector<std::pair<size_t, api::WriteReply>> replies = {};
 };
 
 // A read and its callback.
@@ -106,13 +110,9 @@ class Waiters {
   // Adds the waiters of a new entry. Returns the waiters of older entries at the same index or after it. The node
   // appended these in an earlier term, and they have left its log since, so the log will not show their outcome.
   [[nodiscard]] std::vector<WriteWaiter> add(EntryId id, ProposedEntry entry);
-  // Returns the waiters of an entry that is being applied, with its stages. Adds the writes that it shows to be lost to
+  // Returns an entry that is being applied, with its waiters. Adds the writes that it shows to be lost to
   // `lost`.
-  struct Resolved {
-    std::vector<WriteWaiter> waiters;
-    api::Stages stages;
-  };
-  Resolved resolve(EntryId id, std::vector<WaitingWrite>& lost);
+  ProposedEntry resolve(EntryId id, std::vector<WaitingWrite>& lost);
   // Notes that the log has all entries up to `index` on disk.
   void note_synced(Index index, MonoTime now);
   // Returns the waiters of entries up to `index`. Call this when a snapshot has replaced that part of the log, because

@@ -23,6 +23,7 @@ Status WriteQueue::gather(WriteWaiter& waiter, absl::FunctionRef<Status(std::str
   FLUX_CHECK(entry.size() > before);
   waiter.bytes = entry.size() - before;
   gathered_bytes_ += waiter.bytes;
+  const bool has_scripts = api::has_scripts({entry.data() + before, waiter.bytes});
   if (!is_new && entry.size() > api::kEntryBytesMax) {
     // The request does not fit behind the others: it begins an entry of its own.
     const std::string request = entry.substr(before);
@@ -31,6 +32,7 @@ Status WriteQueue::gather(WriteWaiter& waiter, absl::FunctionRef<Status(std::str
     kv::begin_entry(next);
     next.append(request);
   }
+  if (has_scripts) gathered_.back().has_scripts = true;
   gathered_.back().waiters.push_back(std::move(waiter));
   return {};
 }
@@ -40,6 +42,26 @@ EntryDraft WriteQueue::take_gathered() {
   gathered_.pop_front();
   gathered_bytes_ -= entry.bytes.size() - kv::kEntryHeaderBytes;
   return entry;
+}
+
+void WriteQueue::gather_first(std::vector<WaitingWrite> writes) {
+  if (writes.empty()) return;
+  std::deque<EntryDraft> others = std::exchange(gathered_, {});
+  for (WaitingWrite& write : writes) {
+    const Status kept = gather(write.waiter, [&](std::string& out) { return out.append(write.request), Status(); });
+    FLUX_CHECK(kept.ok());
+  }
+  std::move(others.begin(), others.end(), std::back_inserter(gathered_));
+}
+
+void WriteQueue::add_latched(WaitingWrite write) {
+  latched_bytes_ += write.request.size();
+  latched_.push_back(std::move(write));
+}
+
+void WriteQueue::gather_latched() {
+  latched_bytes_ = 0;
+  gather_first(std::exchange(latched_, {}));
 }
 
 // --- Proposed, forwarded, pending ------------------------------------------------------------------------------------
@@ -164,6 +186,7 @@ std::vector<WriteWaiter> WriteQueue::take_all_proposed() {
 
 std::vector<WaitingWrite> WriteQueue::take_all_unproposed() {
   std::vector<WaitingWrite> all;
+  gather_latched();
   while (has_gathered()) {
     EntryDraft draft = take_gathered();
     for_each_request(draft.bytes, draft.waiters, [&](std::string_view request, WriteWaiter waiter) {
@@ -177,7 +200,7 @@ std::vector<WaitingWrite> WriteQueue::take_all_unproposed() {
 // --- Checks ----------------------------------------------------------------------------------------------------------
 
 size_t WriteQueue::count() const {
-  size_t count = appended_.count() + pending_.size() + forwarded_.size();
+  size_t count = latched_.size() + appended_.count() + pending_.size() + forwarded_.size();
   for (const EntryDraft& draft : gathered_) count += draft.waiters.size();
   for (const auto& [ticket, entry] : proposed_) count += entry.waiters.size();
   return count;

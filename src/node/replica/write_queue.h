@@ -1,6 +1,7 @@
 // The writes that wait in a replica, from their arrival until they are answered. Each is in one stage at a time:
 //
 //   gathered    part of an entry that is not proposed yet: the turn goes on, or too much is uncommitted
+//   latched     taken out of that entry until a slow script has ended (script_stage.h)
 //   proposed    given to the consensus core, which has not said yet whether it appended the entry
 //   appended    in the log of this node, which leads or has led (Waiters)
 //   pending     no leader is known, or the outcome of earlier writes must be known first
@@ -34,7 +35,14 @@ class WriteQueue {
   // The size of the oldest entry, in bytes and in writes. REQUIRES: has_gathered().
   size_t next_entry_bytes() const { return gathered_.front().bytes.size(); }
   size_t next_entry_writes() const { return gathered_.front().waiters.size(); }
+  bool next_entry_has_scripts() const { return gathered_.front().has_scripts; }
   EntryDraft take_gathered();
+  // Gathers writes again, before all others.
+  void gather_first(std::vector<WaitingWrite> writes);
+
+  void add_latched(WaitingWrite write);
+  bool has_latched() const { return !latched_.empty(); }
+  void gather_latched();
 
   // `ticket` is that of the proposal.
   void add_proposed(uint64_t ticket, ProposedEntry entry);
@@ -78,8 +86,8 @@ class WriteQueue {
   // Takes all other writes, each with its request.
   std::vector<WaitingWrite> take_all_unproposed();
 
-  // Bytes of requests that are gathered or pending.
-  size_t bytes() const { return gathered_bytes_ + pending_bytes_; }
+  // Bytes of requests that are gathered, latched or pending.
+  size_t bytes() const { return gathered_bytes_ + latched_bytes_ + pending_bytes_; }
   // Requests that wait. O(n).
   size_t count() const;
   void check_invariants() const;
@@ -87,6 +95,8 @@ class WriteQueue {
  private:
   std::deque<EntryDraft> gathered_;
   size_t gathered_bytes_ = 0;  // Invariant: the sum over the waiters of gathered_
+  std::vector<WaitingWrite> latched_;
+  size_t latched_bytes_ = 0;
   std::map<uint64_t, ProposedEntry> proposed_;
   Waiters appended_;
   std::map<uint64_t, WaitingWrite> pending_;  // by number

@@ -37,6 +37,18 @@ acl::CommandId command_of(api::Aspect aspect) {
   return id<"get">();
 }
 
+// The leader judges each command that the script calls, by the rules of its user.
+Status check_script(Principal& principal, const api::Script& script) {
+  const AccountPtr account = principal.account();
+  if (account != nullptr && script.user != principal.name()) {
+    return {ErrorCode::kPermissionDenied, "a script runs with the rights of the user who sends it"};
+  }
+  for (const acl::CommandId way : {id<"evalsha">(), id<"eval_ro">(), id<"evalsha_ro">()}) {
+    if (account != nullptr && account->user.may({.command = way})) return {};
+  }
+  return principal.check({.command = id<"eval">()});
+}
+
 Status check_command(Principal& principal, const api::Command& command) {
   const auto one = [&](acl::CommandId of, std::string_view key, uint8_t access = acl::Use::kAsListed) {
     return principal.check({.command = of, .keys = {&key, 1}, .access = access});
@@ -68,7 +80,10 @@ Status check_command(Principal& principal, const api::Command& command) {
           [&](const api::DeleteRange&) { return principal.check({.command = id<"flushall">()}); },
           [&](const api::OpenSession&) { return principal.check_session(); },
           [&](const api::CloseSession&) { return principal.check_session(); },
+          [&](const api::Script& c) { return check_script(principal, c); },
+          [&](const api::KillScript&) { return principal.check({.command = id<"script|kill">()}); },
           // These are never for clients.
+          [&](const api::Effects&) { return principal.check({.command = id<"flux.cluster">()}); },
           [&](const api::ExpireDue&) { return principal.check({.command = id<"flux.cluster">()}); },
           [&](const api::Control&) { return principal.check({.command = id<"flux.cluster">()}); },
           [&](const api::ShardChange&) { return principal.check({.command = id<"flux.cluster">()}); },

@@ -22,6 +22,7 @@ class Call {
     answer([&](Reply& reply) { reply.error(text); });
   }
 
+  virtual api::KeyspaceRef keyspace() const = 0;
   virtual std::string_view keyspace_name() const = 0;
   virtual WallMillis wall_now() const = 0;
   // The connection of a plain request; null in a transaction or a script.

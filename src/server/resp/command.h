@@ -49,6 +49,7 @@ void cmd_command(Session& session, Arguments arguments);
 void cmd_config(Session& session, Arguments arguments);
 void cmd_function(Session& session, Arguments arguments);
 void cmd_pubsub(Session& session, Arguments arguments);
+void cmd_script(Session& session, Arguments arguments);
 void cmd_slowlog(Session& session, Arguments arguments);
 
 struct Command {
@@ -63,11 +64,17 @@ struct Command {
   std::string_view group;
   std::string_view summary;
   Handler handler;
+  bool runs_script = false;  // its keys are those of declared_keys()
 
+  bool takes(Arguments arguments) const {
+    const auto count = static_cast<int>(arguments.size());
+    return arity >= 0 ? count == arity : count >= -arity;
+  }
   // Whether the first argument is the name of a subcommand.
   bool has_subcommands() const {
     return handler == cmd_acl || handler == cmd_client || handler == cmd_cluster || handler == cmd_command ||
-           handler == cmd_config || handler == cmd_function || handler == cmd_pubsub || handler == cmd_slowlog;
+           handler == cmd_config || handler == cmd_function || handler == cmd_pubsub || handler == cmd_script ||
+           handler == cmd_slowlog;
   }
   // Whether its arguments are channels, or their patterns. Shard channels stand where other commands have keys, so that
   // clients find their slots.
@@ -84,6 +91,9 @@ acl::CommandId rule_name(const Command& command, Arguments arguments);
 // The keys of the request, for access rules. REQUIRES: as above.
 acl::Use use_of(const Command& command, Arguments arguments);
 
+// The keys of an EVAL, which follow their number.
+Result<Arguments> declared_keys(Arguments arguments);
+
 // Writes the reply from a service's answer. `extra` is the value that the handler passed to Session::write() or read().
 using WriteFormatter = void (*)(Reply& reply, const api::WriteReply& answer, int64_t extra);
 using ReadFormatter = void (*)(Reply& reply, const api::ReadReply& answer, int64_t extra);
@@ -99,13 +109,15 @@ void cmd_decrby(Call& call, Arguments arguments);
 void cmd_del(Call& call, Arguments arguments);
 void cmd_discard(Session& session, Arguments arguments);
 void cmd_echo(Call& call, Arguments arguments);
+void cmd_eval(Session& session, Arguments arguments);
+void cmd_evalsha(Session& session, Arguments arguments);
 void cmd_exec(Session& session, Arguments arguments);
 void cmd_exists(Call& call, Arguments arguments);
 void cmd_expire(Call& call, Arguments arguments);
 void cmd_expireat(Call& call, Arguments arguments);
 void cmd_expiretime(Call& call, Arguments arguments);
-void cmd_flushall(Session& session, Arguments arguments);
-void cmd_flushdb(Session& session, Arguments arguments);
+void cmd_flushall(Call& call, Arguments arguments);
+void cmd_flushdb(Call& call, Arguments arguments);
 void cmd_flux_forward(Session& session, Arguments arguments);
 void cmd_flux_scan(Session& session, Arguments arguments);
 void cmd_get(Call& call, Arguments arguments);
@@ -156,7 +168,9 @@ void cmd_touch(Call& call, Arguments arguments);
 void cmd_ttl(Call& call, Arguments arguments);
 void cmd_type(Call& call, Arguments arguments);
 void cmd_unsubscribe(Session& session, Arguments arguments);
+void cmd_unwatch(Session& session, Arguments arguments);
 void cmd_wait(Session& session, Arguments arguments);
+void cmd_watch(Session& session, Arguments arguments);
 
 // Which nodes of a Redis Cluster may serve a command.
 enum class Served : uint8_t { kByLeader, kAnywhere };

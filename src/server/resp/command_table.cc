@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <array>
 
+#include "base/text.h"
 #include "server/resp/command.h"
 
 namespace flux::server::resp {
@@ -33,7 +34,12 @@ constexpr std::array kCommands = std::to_array<Command>({
     {"discard", 1, kNone, true, false, 0, 0, 0, "transactions", "Ends a transaction, which is not carried out.",
      cmd_discard},
     {"echo", 2, kNone, true, false, 0, 0, 0, "connection", "Returns its argument.", cmd_echo},
-    {"exec", 1, kNone, false, false, 0, 0, 0, "transactions", "Refuses the transaction: there are none yet.", cmd_exec},
+    {"eval", -3, kWrite, false, false, 0, 0, 0, "scripting", "Runs a Lua script.", cmd_eval, true},
+    {"eval_ro", -3, kWrite, false, false, 0, 0, 0, "scripting", "Runs a Lua script that only reads.", cmd_eval, true},
+    {"evalsha", -3, kWrite, false, false, 0, 0, 0, "scripting", "Runs a loaded script.", cmd_evalsha, true},
+    {"evalsha_ro", -3, kWrite, false, false, 0, 0, 0, "scripting", "Runs a loaded script that only reads.", cmd_evalsha,
+     true},
+    {"exec", 1, kWrite, false, false, 0, 0, 0, "transactions", "Carries out the transaction.", cmd_exec},
     {"exists", -2, kReadValue, true, false, 1, -1, 1, "generic", "Counts which of the keys exist.", cmd_exists},
     {"expire", -3, kWrite, true, false, 1, 1, 1, "generic", "Sets a key's expiry in seconds from now.", cmd_expire},
     {"expireat", -3, kWrite, true, false, 1, 1, 1, "generic", "Sets a key's expiry to a Unix time.", cmd_expireat},
@@ -61,7 +67,7 @@ constexpr std::array kCommands = std::to_array<Command>({
     {"mset", -3, kWrite, false, false, 1, -1, 2, "string", "Sets several values together.", cmd_mset},
     {"msetnx", -3, kWrite, false, false, 1, -1, 2, "string", "Sets several values if none of the keys exists.",
      cmd_msetnx},
-    {"multi", 1, kNone, true, false, 0, 0, 0, "transactions", "Begins a transaction, which EXEC refuses.", cmd_multi},
+    {"multi", 1, kNone, true, false, 0, 0, 0, "transactions", "Begins a transaction.", cmd_multi},
     {"persist", 2, kWrite, true, false, 1, 1, 1, "generic", "Removes a key's expiry.", cmd_persist},
     {"pexpire", -3, kWrite, true, false, 1, 1, 1, "generic", "Sets a key's expiry in milliseconds from now.",
      cmd_pexpire},
@@ -89,6 +95,7 @@ constexpr std::array kCommands = std::to_array<Command>({
      cmd_renamenx},
     {"reset", 1, kNone, true, false, 0, 0, 0, "connection", "Resets the connection to its initial state.", cmd_reset},
     {"scan", -2, kRead, false, false, 0, 0, 0, "generic", "Walks the keys, a page at a time.", cmd_scan},
+    {"script", -2, kNone, false, false, 0, 0, 0, "scripting", "Loads, finds, removes and stops scripts.", cmd_script},
     {"select", 2, kNone, true, false, 0, 0, 0, "connection", "Chooses the keyspace of this connection.", cmd_select},
     {"set", -3, kWrite, false, false, 1, 1, 1, "string", "Sets a value.", cmd_set},
     {"setex", 4, kWrite, false, false, 1, 1, 1, "string", "Sets a value with an expiry in seconds.", cmd_setex},
@@ -110,8 +117,10 @@ constexpr std::array kCommands = std::to_array<Command>({
     {"type", 2, kReadValue, true, false, 1, 1, 1, "generic", "Returns the type of a key's value.", cmd_type},
     {"unlink", -2, kWrite, true, false, 1, -1, 1, "generic", "Deletes keys.", cmd_del},
     {"unsubscribe", -1, kNone, false, false, 0, 0, 0, "pubsub", "Ends subscriptions to channels.", cmd_unsubscribe},
+    {"unwatch", 1, kNone, true, false, 0, 0, 0, "transactions", "Forgets the watched keys.", cmd_unwatch},
     {"wait", 3, kWrite, false, false, 0, 0, 0, "generic", "Returns how many replicas have the earlier writes.",
      cmd_wait},
+    {"watch", -2, kRead, true, false, 1, -1, 1, "transactions", "Lets the next EXEC fail if keys change.", cmd_watch},
 });
 static_assert(std::is_sorted(kCommands.begin(), kCommands.end(),
                              [](const Command& a, const Command& b) { return a.name < b.name; }));
@@ -154,6 +163,9 @@ acl::Use use_of(const Command& command, Arguments arguments) {
     use.are_patterns = command.handler == cmd_psubscribe;
     return use;
   }
+  if (command.runs_script) {
+    if (const Result<Arguments> keys = declared_keys(arguments); keys.ok()) use.keys = *keys;
+  }
   if (command.first_key == 0) return use;
   const size_t end = command.last_key < 0 ? arguments.size() : static_cast<size_t>(command.last_key) + 1;
   const auto first = static_cast<size_t>(command.first_key);
@@ -165,6 +177,15 @@ acl::Use use_of(const Command& command, Arguments arguments) {
     use.access = gets ? acl::kReads | acl::kWrites : acl::kWrites;
   }
   return use;
+}
+
+Result<Arguments> declared_keys(Arguments arguments) {
+  const std::optional<int64_t> count = parse_integer(arguments[2]);
+  if (!count) return invalid_argument("value is not an integer or out of range");
+  if (*count < 0) return invalid_argument("Number of keys can't be negative");
+  if (*count > std::ssize(arguments) - 3)
+    return invalid_argument("Number of keys can't be greater than number of args");
+  return arguments.subspan(3, static_cast<size_t>(*count));
 }
 
 bool equals_ignoring_case(std::string_view a, std::string_view b) {

@@ -255,12 +255,10 @@ std::string bare_address(std::string_view address) {
 }  // namespace
 
 std::string redirection(const api::SlotOwners& owners, const Command& command, Arguments arguments, Served served) {
-  if (command.first_key == 0 || command.names_channels()) return "";
-  const auto size = static_cast<int>(arguments.size());
-  const int last = std::min(command.last_key < 0 ? size + command.last_key : command.last_key, size - 1);
+  const acl::Use use = use_of(command, arguments);
   std::optional<Slot> slot;
-  for (int i = command.first_key; i <= last; i += command.key_step) {
-    const Slot found = api::slot_of(arguments[static_cast<size_t>(i)]);
+  for (size_t i = 0; i < use.keys.size(); i += use.key_step) {
+    const Slot found = api::slot_of(use.keys[i]);
     if (slot && *slot != found) return "CROSSSLOT Keys in request don't hash to the same slot";
     slot = found;
   }

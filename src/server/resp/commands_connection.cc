@@ -182,27 +182,8 @@ void cmd_quit(Session& session, Arguments) {
   session.reply([](Reply& reply) { reply.ok(); });
 }
 
-void cmd_multi(Session& session, Arguments) {
-  if (session.end_refused_transaction()) {
-    session.begin_refused_transaction();
-    return session.reply_error("ERR MULTI calls can not be nested");
-  }
-  session.begin_refused_transaction();
-  session.reply([](Reply& reply) { reply.ok(); });
-}
-
-void cmd_exec(Session& session, Arguments) {
-  if (!session.end_refused_transaction()) return session.reply_error("ERR EXEC without MULTI");
-  session.reply_error("EXECABORT Transaction discarded because FluxKV has no transactions; no command has run");
-}
-
-void cmd_discard(Session& session, Arguments) {
-  if (!session.end_refused_transaction()) return session.reply_error("ERR DISCARD without MULTI");
-  session.reply([](Reply& reply) { reply.ok(); });
-}
-
 void cmd_reset(Session& session, Arguments) {
-  session.end_refused_transaction();
+  session.end_transaction();
   session.unsubscribe_all();
   session.info().name.clear();
   session.set_protocol(2);

@@ -90,10 +90,8 @@ void publish(Session& session, Arguments arguments, bool is_sharded) {
   if (arguments[1].size() > kChannelBytesMax) {
     return session.reply_error(fmt::format("ERR a channel has more than {} bytes", kChannelBytesMax));
   }
-  const auto message = std::make_shared<const Message>(
-      Message{.is_sharded = is_sharded, .channel = std::string(arguments[1]), .payload = std::string(arguments[2])});
-  if (context.broadcast) context.broadcast(write_fields(*message));
-  const size_t count = context.pubsub.publish(context.loop_number, message);
+  const size_t count = publish_everywhere(
+      context, {.is_sharded = is_sharded, .channel = std::string(arguments[1]), .payload = std::string(arguments[2])});
   session.reply([&](Reply& reply) { reply.integer(static_cast<int64_t>(count)); });
 }
 
@@ -120,6 +118,11 @@ void reply_counts(Session& session, Arguments names, SubscriptionKind kind) {
 }
 
 }  // namespace
+
+size_t publish_everywhere(SessionContext& context, Message message) {
+  if (context.broadcast) context.broadcast(write_fields(message));
+  return context.pubsub.publish(context.loop_number, std::make_shared<const Message>(std::move(message)));
+}
 
 void cmd_subscribe(Session& session, Arguments arguments) {
   subscribe(session, arguments.subspan(1), SubscriptionKind::kChannel);

@@ -283,11 +283,11 @@ void config_set(Session& session, Arguments pairs) {
   session.reply([](Reply& reply) { reply.ok(); });
 }
 
-void flush(Session& session, Arguments arguments, const api::Command& command) {
+void flush(Call& call, Arguments arguments, const api::Command& command) {
   const bool valid = arguments.size() == 1 || (arguments.size() == 2 && (equals_ignoring_case(arguments[1], "async") ||
                                                                          equals_ignoring_case(arguments[1], "sync")));
-  if (!valid) return session.reply_error(kSyntaxError);
-  session.write(std::span(&command, 1), [](Reply& reply, const api::WriteReply&, int64_t) { reply.ok(); });
+  if (!valid) return call.reply_error(kSyntaxError);
+  call.write(std::span(&command, 1), [](Reply& reply, const api::WriteReply&, int64_t) { reply.ok(); });
 }
 
 }  // namespace
@@ -373,12 +373,12 @@ void cmd_info(Session& session, Arguments arguments) {
 }
 
 // FLUSHALL [ASYNC|SYNC]
-void cmd_flushall(Session& session, Arguments arguments) { flush(session, arguments, api::DeleteAll{}); }
+void cmd_flushall(Call& call, Arguments arguments) { flush(call, arguments, api::DeleteAll{}); }
 
 // FLUSHDB [ASYNC|SYNC]
-void cmd_flushdb(Session& session, Arguments arguments) {
-  const api::KeyRange range = api::keyspace_range(session.keyspace());
-  flush(session, arguments, api::DeleteRange{.start = range.start, .end = range.end});
+void cmd_flushdb(Call& call, Arguments arguments) {
+  const api::KeyRange range = api::keyspace_range(call.keyspace());
+  flush(call, arguments, api::DeleteRange{.start = range.start, .end = range.end});
 }
 
 // WAIT replicas timeout: does not wait, because every write that was answered is already on a quorum.

@@ -37,6 +37,8 @@ class DoorImpl final : public Door, public DoorView {
           .key_events = *key_events_,
           .proxy = each.proxy,
           .feeds = each.feeds,
+          .catalog = each.catalog,
+          .scripts = &scripts_,
       });
       if (options_.broadcast) {
         per_loop.context->broadcast = [this, i](std::string_view message) { options_.broadcast(i, message); };
@@ -69,6 +71,7 @@ class DoorImpl final : public Door, public DoorView {
   void set_connections_max(size_t count) override { connections_max_ = count; }
 
   Status receive(size_t loop, std::string_view message) override {
+    if (message == kScriptsFlushed) return scripts_.forget_all(), Status();
     FLUX_TRY(Message decoded, read_fields<Message>(message, "a published message"));
     pubsub_->publish(loop, std::make_shared<const Message>(std::move(decoded)));
     return {};
@@ -148,6 +151,7 @@ class DoorImpl final : public Door, public DoorView {
 
   const DoorOptions options_;
   env::Address local_;
+  ScriptCache scripts_;
   std::unique_ptr<PubSub> pubsub_;
   PerLoops per_loop_;                      // does not change after open()
   std::unique_ptr<KeyEvents> key_events_;  // ends before the sessions that wait for it

@@ -32,6 +32,7 @@ class Reply {
   void bulk(std::string_view bytes);
   void real(double value);
   void null() { out_.append(protocol_ >= 3 ? "_\r\n" : "$-1\r\n"); }
+  void null_array() { out_.append(protocol_ >= 3 ? "_\r\n" : "*-1\r\n"); }
   void array(size_t size) { header('*', size); }
   // A map of `pairs` keys and values. RESP2 has no maps: it gets a flat array.
   void map(size_t pairs) { protocol_ >= 3 ? header('%', pairs) : header('*', pairs * 2); }

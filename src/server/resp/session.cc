@@ -24,6 +24,8 @@ constexpr size_t kWriteBytesMax = 8_MiB;
 constexpr size_t kUnsentBytesMax = 16_MiB;
 // The same while all clients of the node have too much together.
 constexpr size_t kUnsentBytesMin = ByteShare::kSmallBytes;
+// A program cannot run again when there is room for its reply. So a client with this much unread is disconnected.
+constexpr size_t kUnreadResultsBytesMax = 256_MiB;
 // A request that is larger than this and not complete is refused then.
 constexpr size_t kPartBytesMax = 1_MiB;
 
@@ -62,11 +64,6 @@ bool is_get_as_of(const Command& command, Arguments arguments) {
          equals_ignoring_case(arguments[3], "of");
 }
 
-bool ends_transaction(const Command& command) {
-  constexpr Handler kHandlers[] = {cmd_multi, cmd_exec, cmd_discard, cmd_quit, cmd_reset};
-  return std::find(std::begin(kHandlers), std::end(kHandlers), command.handler) != std::end(kHandlers);
-}
-
 }  // namespace
 
 Session::Session(SessionContext& context, std::unique_ptr<env::Stream> stream, uint64_t id,
@@ -100,7 +97,7 @@ size_t Session::on_data(env::Stream&, std::string_view data) {
   info_.last_request = context_.loop.now();
   principal_.set_certified_name(stream_->peer_name());
   while (!closing_ && !closed_) {
-    if (requests_paused_ || slots_.size() >= kPendingMax || write_bytes_ >= kWriteBytesMax || is_full()) {
+    if (pauses_ != 0 || slots_.size() >= kPendingMax || write_bytes_ >= kWriteBytesMax || is_full()) {
       hold_back({});
       break;
     }
@@ -127,7 +124,9 @@ size_t Session::on_data(env::Stream&, std::string_view data) {
       continue;
     }
     command_ = find_command(parser_.arguments().front());
-    touch_ = command_ != nullptr ? touch_of(*command_, parser_.arguments(), keyspace_.id) : Touch();
+    if (command_ != nullptr && command_->runs_script && must_fetch_script(parser_.arguments())) continue;
+    const bool runs = command_ != nullptr && (!is_queuing() || command_->handler == cmd_exec);
+    touch_ = runs ? touch_of(*command_, parser_.arguments(), keyspace_.id) : Touch();
     const RequestOrder::Way way = order_.way_of(touch_, consumed + size < data.size());
     if (way == RequestOrder::Way::kWait) {
       order_.held_back(touch_);
@@ -138,6 +137,7 @@ size_t Session::on_data(env::Stream&, std::string_view data) {
     consumed += size;
     request_bytes_ = size;
     dispatch(parser_.arguments());
+    arguments_ = {};
   }
   if (closing_ || closed_) consumed = data.size();
   if (consumed == data.size()) order_.end_of_input();
@@ -148,14 +148,26 @@ size_t Session::on_data(env::Stream&, std::string_view data) {
 
 void Session::dispatch(Arguments arguments) {
   ++context_.stats.commands;
-  if (command_ == nullptr) {
-    if (refuse_http(arguments.front())) return;
-    return reply_error(unknown_command(arguments));
+  arguments_ = arguments;
+  if (!admit(arguments)) {
+    if (is_queuing()) transaction_->is_aborted = true;
+    // As in Redis, an EXEC ends its transaction even if it is refused.
+    if (command_ != nullptr && command_->handler == cmd_exec) transaction_.reset();
+    return;
   }
-  const auto count = static_cast<int>(arguments.size());
-  const bool fits_arity = command_->arity >= 0 ? count == command_->arity : count >= -command_->arity;
-  if (!fits_arity && !is_get_as_of(*command_, arguments)) {
-    return reply_error(fmt::format("ERR wrong number of arguments for '{}' command", command_->name));
+  if (is_queuing() && !controls_transaction(*command_)) return queue_command(*this, arguments);
+  const Handler& handler = command_->handler;
+  handler.of_call != nullptr ? handler.of_call(*this, arguments) : handler.of_session(*this, arguments);
+}
+
+bool Session::admit(Arguments arguments) {
+  if (command_ == nullptr) {
+    if (!refuse_http(arguments.front())) reply_error(unknown_command(arguments));
+    return false;
+  }
+  if (!command_->takes(arguments) && !is_get_as_of(*command_, arguments)) {
+    refuse_arity();
+    return false;
   }
   info_.last_command = command_->name;
   if (command_->has_subcommands() && arguments.size() > 1 && arguments[1].size() <= kSubcommandBytesMax) {
@@ -163,21 +175,22 @@ void Session::dispatch(Arguments arguments) {
     const bool plain = std::all_of(sub.begin(), sub.end(), [](char c) { return (c >= 'a' && c <= 'z') || c == '-'; });
     if (plain) info_.last_command += "|" + sub;
   }
-  if (!check_rights(arguments) || !check_subscriber(arguments)) return;
-  if (refuses_transaction_ && !ends_transaction(*command_)) {
-    return reply([](Reply& reply) { reply.simple("QUEUED"); });
-  }
-  if (context_.proxy != nullptr && !check_proxy(arguments)) return;
+  if (!check_rights(arguments) || !check_subscriber(arguments)) return false;
+  if (context_.proxy != nullptr && !check_proxy(arguments)) return false;
   if (!unselected_.empty() && command_->effect != Effect::kNone) {
-    return reply_error(fmt::format("ERR no database is selected, because SELECT {} failed: select one", unselected_));
+    reply_error(fmt::format("ERR no database is selected, because SELECT {} failed: select one", unselected_));
+    return false;
   }
-  if (owners() != nullptr) {
-    const Served served = is_read(command_->effect) ? reads_served_ : Served::kByLeader;
-    const std::string elsewhere = redirection(*owners(), *command_, arguments, served);
-    if (!elsewhere.empty()) return reply_error(elsewhere);
-  }
-  const Handler& handler = command_->handler;
-  handler.of_call != nullptr ? handler.of_call(*this, arguments) : handler.of_session(*this, arguments);
+  if (owners() == nullptr) return true;
+  const Served served = is_read(command_->effect) ? reads_served_ : Served::kByLeader;
+  const std::string elsewhere = redirection(*owners(), *command_, arguments, served);
+  if (!elsewhere.empty()) reply_error(elsewhere);
+  return elsewhere.empty();
+}
+
+void Session::refuse_arity() {
+  const std::string_view kind = command_->handler == cmd_exec ? "EXECABORT Transaction discarded because of:" : "ERR";
+  reply_error(fmt::format("{} wrong number of arguments for '{}' command", kind, command_->name));
 }
 
 bool Session::check_proxy(Arguments arguments) {
@@ -285,9 +298,8 @@ uint64_t Session::open_slot() {
   slots_.push_back(
       {.touch = touch_, .in_log = in_log_, .protocol = protocol_, .command = command_, .began = context_.loop.now()});
   if (command_ != nullptr && command_->first_key > 0 && context_.requests != nullptr) {
-    const Arguments arguments = parser_.arguments();
     const auto first = static_cast<size_t>(command_->first_key);
-    if (first < arguments.size()) slots_.back().key.set(arguments[first]);
+    if (first < arguments_.size()) slots_.back().key.set(arguments_[first]);
   }
   order_.begin(touch_, in_log_);
   if (touch_.effect == Effect::kWrite) write_bytes_ += slots_.back().write_bytes = request_bytes_;
@@ -319,6 +331,8 @@ void Session::write(std::span<const api::Command> commands, WriteFormatter forma
 void Session::read(api::ReadRequest request, ReadFormatter format, int64_t extra) {
   request.keyspace = keyspace_;
   read_level_.set_in(request);
+  // A value that is older than its watched version would pass the guard.
+  if (transaction_ != nullptr) request.consistency = api::Consistency::kLinearizable;
   std::string bytes;
   if (const Status status = api::OwnedRead::encode(request, bytes); !status.ok()) {
     return reply([&](Reply& reply) { reply.error(status); });
@@ -392,7 +406,8 @@ size_t Session::unsent_bytes_max() const {
 }
 
 void Session::count_waiting() {
-  waiting_bytes_.set(closed_ ? 0 : stream_->unsent_bytes() + queued_bytes_ + input_bytes_);
+  const size_t requests = input_bytes_ + (transaction_ != nullptr ? transaction_->bytes() : 0);
+  waiting_bytes_.set(closed_ ? 0 : stream_->unsent_bytes() + queued_bytes_ + requests);
 }
 
 void Session::postpone(uint64_t number) {
@@ -492,7 +507,7 @@ void Session::hold_back(Touch next) {
 }
 
 void Session::go_on() {
-  if (requests_paused_ || is_full() || order_.way_of(next_, false) == RequestOrder::Way::kWait) return;
+  if (pauses_ != 0 || is_full() || order_.way_of(next_, false) == RequestOrder::Way::kWait) return;
   held_back_ = false;
   order_.goes_on(context_.loop.now() == held_since_);
   stream_->resume_reading();
@@ -515,6 +530,49 @@ void Session::finish_and_close() {
   if (closed_) return;
   closing_ = true;
   if (slots_.empty()) stream_->close_after_flush();
+}
+
+// --- Transactions and scripts ----------------------------------------------------------------------------------------
+
+Transaction& Session::transaction() {
+  if (transaction_ == nullptr) transaction_ = std::make_unique<Transaction>();
+  return *transaction_;
+}
+
+void Session::send_program(const api::WriteRequest& request, size_t bytes, ProgramDone done) {
+  request_bytes_ = bytes;
+  kv().write(request, [self = SessionPtr(this), number = open_slot(),
+                       done = std::move(done)](api::WriteReply answer) mutable {
+    self->note_end(self->slots_[number - self->first_slot_], answer.status.code(), answer.stages);
+    if (answer.status.ok()) self->note_seen(answer.position);
+    if (self->unread_bytes() > (self->waiting_bytes_.is_budget_exceeded() ? kUnsentBytesMax : kUnreadResultsBytesMax)) {
+      log::warn("{} does not read the replies of its scripts or transactions -> closed", self->info_.address);
+      self->on_closed(*self->stream_, {});
+    }
+    done(number, std::move(answer));
+  });
+}
+
+void Session::run_queued(const Command& queued, Arguments arguments) {
+  // The messages of a committed transaction are published even if its client is gone.
+  if (closed_ && queued.handler != cmd_publish && queued.handler != cmd_spublish) return;
+  command_ = &queued;
+  touch_ = touch_of(queued, arguments, keyspace_.id);
+  request_bytes_ = 0;
+  queued.handler.of_session(*this, arguments);
+}
+
+bool Session::must_fetch_script(Arguments arguments) {
+  if (std::exchange(has_fetched_script_, false) || command_->handler != cmd_evalsha) return false;
+  if (context_.catalog == nullptr || is_stranger_ || !command_->takes(arguments)) return false;
+  if (arguments[1].size() != kShaDigits || script_of(*this, *command_, arguments) != nullptr) return false;
+  pause_requests();
+  context_.scripts->fetch(context_.catalog, lower(arguments[1]), [self = SessionPtr(this)](const Status&) {
+    self->has_fetched_script_ = true;
+    self->resume_requests();
+    if (!self->closed_) self->go_on();
+  });
+  return true;
 }
 
 // --- Subscribers -----------------------------------------------------------------------------------------------------

@@ -35,6 +35,7 @@
 #include "server/resp/pubsub.h"
 #include "server/resp/request_order.h"
 #include "server/resp/subscriptions.h"
+#include "server/resp/transaction.h"
 
 namespace flux::server::resp {
 
@@ -121,7 +122,12 @@ struct SessionContext {
   std::function<void(std::string_view message)> broadcast = {};
   Proxy* proxy = nullptr;             // see LoopServices
   api::FeedService* feeds = nullptr;  // see LoopServices
+  api::KvService* catalog = nullptr;  // see LoopServices
+  ScriptCache* scripts = nullptr;     // of all loops
 };
+
+// Passes a message to the subscribers of all nodes, and returns the number of those on this one.
+size_t publish_everywhere(SessionContext& context, Message message);
 
 class Session final : public env::StreamHandler,
                       public Call,
@@ -139,7 +145,7 @@ class Session final : public env::StreamHandler,
   int protocol() const { return protocol_; }
   void set_protocol(int version) { protocol_ = version; }
   // The keyspace that the commands of this connection use.
-  api::KeyspaceRef keyspace() const { return keyspace_; }
+  api::KeyspaceRef keyspace() const override { return keyspace_; }
   void set_keyspace(std::string_view name, api::KeyspaceRef keyspace) {
     info_.keyspace = name;
     keyspace_ = keyspace;
@@ -197,14 +203,21 @@ class Session final : public env::StreamHandler,
     finish(slot);
   }
   void close_after_reply() { closing_ = true; }
-  // Requests that are not carried out, as FluxKV has no transactions: those between MULTI and EXEC or DISCARD. Clients
-  // send them without waiting for the answer to MULTI, so an error there would not keep them from taking effect.
-  void begin_refused_transaction() { refuses_transaction_ = true; }
-  // Returns whether there was one.
-  bool end_refused_transaction() { return std::exchange(refuses_transaction_, false); }
-  // Lets no later request of this connection begin before resume_requests().
-  void pause_requests() { requests_paused_ = true; }
-  void resume_requests() { requests_paused_ = false; }
+  // Lets no later request of this connection begin before as many calls of resume_requests().
+  void pause_requests() { ++pauses_; }
+  void resume_requests() { --pauses_; }
+
+  // --- For transactions and scripts ---------------------------------------------------------------------------------
+  // Begins one if there is none.
+  Transaction& transaction();
+  bool is_queuing() const { return transaction_ != nullptr && transaction_->is_queuing; }
+  std::unique_ptr<Transaction> end_transaction() { return std::move(transaction_); }
+  // Sends a write of about `bytes` for the current request. `done` must complete the slot; the session lives until
+  // then.
+  using ProgramDone = absl::AnyInvocable<void(uint64_t slot, api::WriteReply)>;
+  void send_program(const api::WriteRequest& request, size_t bytes, ProgramDone done);
+  // Makes a command that needs the connection the current request, and runs it. REQUIRES: requests are paused.
+  void run_queued(const Command& command, Arguments arguments);
 
   // Answers the requests that have begun, takes no others, and closes the connection.
   void finish_and_close();
@@ -268,6 +281,11 @@ class Session final : public env::StreamHandler,
   // Answers with an error if a subscriber sends a command that RESP2 does not allow him. Returns whether he may.
   bool check_subscriber(Arguments arguments);
   void dispatch(Arguments arguments);
+  // Answers with an error if the current request may not run. Returns whether it may.
+  bool admit(Arguments arguments);
+  void refuse_arity();
+  // Whether the current request must wait until its script is read from the catalog. If so, begins to read it.
+  bool must_fetch_script(Arguments arguments);
   // Answers with an error if the user may not do what the current request wants. Returns whether he may.
   bool check_rights(Arguments arguments);
   // Answers with an error if a gateway does not pass the current request on. Returns whether it does.
@@ -314,6 +332,7 @@ class Session final : public env::StreamHandler,
   std::function<void()> on_closed_;
 
   const Command* command_ = nullptr;        // the current command
+  Arguments arguments_;                     // its arguments
   Touch touch_;                             // what it does
   bool in_log_ = false;                     // whether it is a read that runs in the log
   size_t request_bytes_ = 0;                // its size
@@ -332,11 +351,12 @@ class Session final : public env::StreamHandler,
   std::deque<Repetition> repetitions_;
   uint64_t sends_ = 0;  // of reads
   static constexpr size_t kRepeatedMax = 16;
-  size_t repeated_max_ = kRepeatedMax;  // fewer if their replies are large
-  RequestOrder order_;                  // of the requests in slots_
-  size_t write_bytes_ = 0;              // the size of the writes in slots_
-  bool refuses_transaction_ = false;    // there was a MULTI, and no EXEC or DISCARD yet
-  bool requests_paused_ = false;
+  size_t repeated_max_ = kRepeatedMax;        // fewer if their replies are large
+  RequestOrder order_;                        // of the requests in slots_
+  size_t write_bytes_ = 0;                    // the size of the writes in slots_
+  std::unique_ptr<Transaction> transaction_;  // null: there was no WATCH or MULTI since the last one ended
+  bool has_fetched_script_ = false;           // for the request that waits
+  uint32_t pauses_ = 0;
   bool held_back_ = false;  // input waits for answers, or for the client to read
   MonoTime held_since_;
   Touch next_;                                    // if held back: what the request that waits does

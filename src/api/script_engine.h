@@ -1,0 +1,41 @@
+// The border between a node, which knows no language, and an interpreter of scripts, which knows no log
+// (docs/design/0019-programs.md).
+#pragma once
+
+#include <absl/functional/function_ref.h>
+
+#include <span>
+#include <string_view>
+
+#include "api/kv_service.h"
+
+namespace flux::api {
+
+// The keys of one group and one keyspace, as a running script sees them: with its own changes, and at one time.
+class ScriptStore {
+ public:
+  // Carries out the commands at once. After an error none has run; kWrongShard: a key belongs to another group.
+  virtual WriteReply run(std::span<const Command> commands) = 0;
+  // kWrongShard unless the group has the whole keyspace.
+  virtual Status for_each_key(absl::FunctionRef<void(std::string_view key)> visit) = 0;
+
+  virtual KeyspaceRef keyspace() const = 0;
+  // The time of day. It goes on, unlike the clock by which keys expire.
+  virtual WallMillis wall_now() const = 0;
+  virtual bool is_out_of_memory() const = 0;
+  // The script must ask this often, and end if it is true. It then has no effects.
+  virtual bool must_stop() = 0;
+
+ protected:
+  ~ScriptStore() = default;
+};
+
+// Not thread-safe.
+class ScriptEngine {
+ public:
+  virtual ~ScriptEngine() = default;
+  // An error fails the script's whole request, without effects.
+  virtual Status run(const Script& script, ScriptStore& store, CommandResult& result) = 0;
+};
+
+}  // namespace flux::api

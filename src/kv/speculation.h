@@ -1,0 +1,94 @@
+// Runs the requests of the next log entry ahead of the log, on a draft that is never written. A leader thus turns a
+// request with scripts into a program without them: guards on the versions that were read, the commands that changed
+// something, and api::Effects (docs/design/0019-programs.md).
+//
+// Not thread-safe.
+#pragma once
+
+#include <absl/container/btree_map.h>
+
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "api/script_engine.h"
+#include "kv/state_machine.h"
+
+namespace flux::kv {
+
+// The outcome of a request with scripts.
+struct Evaluation {
+  std::string program;  // the encoded request that takes its place in the log
+  // Set if nothing was changed. The program then has neither results nor an origin: its commit only shows that the
+  // leader had the newest state.
+  std::optional<api::WriteReply> reply;
+
+  static Evaluation without_effects(api::WriteReply reply);
+};
+
+// Everything that scripts use and the state does not decide; see api::ScriptStore.
+struct ScriptEnvironment {
+  api::ScriptEngine& engine;
+  absl::FunctionRef<bool()> must_stop;
+  absl::FunctionRef<WallMillis()> wall_now;
+  bool is_out_of_memory = false;
+};
+
+class Speculation final : private api::ScriptStore {
+ public:
+  enum class View : uint8_t {
+    kLive,      // `base` must not change while this object exists
+    kSnapshot,  // this object does not depend on `base`, and may move to another thread
+  };
+  // `stamp`: that of the entry. REQUIRES: !base.has_unwritten().
+  Speculation(StateMachine& base, Version stamp, View view);
+
+  // Whether the draft is the state that the next request of the entry will find. If not, call nothing else.
+  bool is_exact() const { return is_exact_; }
+  void give_up() { is_exact_ = false; }
+  bool serves(const api::DecodedRequest& request) { return serves(request.keyspace, request.commands); }
+
+  // Runs a request that enters the log as it is. Returns false if it is refused, or cannot be predicted.
+  bool follow(const api::DecodedRequest& request);
+  // Runs a request with scripts. After an error it must not enter the log; kCancelled: it had to stop. REQUIRES:
+  // serves(request).
+  Result<Evaluation> evaluate(const api::DecodedRequest& request, const ScriptEnvironment& environment);
+
+ private:
+  friend class StateMachine;
+  // Called by the state machine for each command that is evaluated, those of scripts included.
+  Status run_command(const api::Command& command, api::CommandResult& result);
+  Status guard(std::string_view key, bool is_read);
+  Result<Evaluation> make_program(const api::DecodedRequest& request, const api::WriteReply& reply) const;
+  bool serves(api::KeyspaceRef of, std::span<const api::Command> commands);
+  Status run_next(const api::DecodedRequest& request, api::WriteReply& reply);
+  bool is_too_large() const;
+
+  // api::ScriptStore
+  api::WriteReply run(std::span<const api::Command> commands) override;
+  Status for_each_key(absl::FunctionRef<void(std::string_view key)> visit) override;
+  api::KeyspaceRef keyspace() const override { return machine_.keyspace_; }
+  WallMillis wall_now() const override { return environment_->wall_now(); }
+  bool is_out_of_memory() const override { return environment_->is_out_of_memory; }
+  bool must_stop() override;
+
+  const std::unique_ptr<engine::Snapshot> snapshot_;  // null with View::kLive
+  const std::optional<Shards> shards_then_;         // likewise
+  const Shards& shards_;
+  StateMachine machine_;
+  const Version stamp_;
+  Version version_;  // of the newest request
+  bool is_exact_ = true;
+  std::string key_;  // memory that is reused
+
+  // Of the request that is being evaluated.
+  const ScriptEnvironment* environment_ = nullptr;
+  Status failure_;
+  // The version that each key had before the request, 0 if it was absent; nullopt if it was overwritten unread.
+  absl::btree_map<std::string, std::optional<Version>> touched_;
+  std::string writes_;  // an encoded request for each command that changed something
+  size_t commands_ = 0;  // guards and writes
+  size_t guard_bytes_ = 0;
+};
+
+}  // namespace flux::kv

@@ -1,0 +1,270 @@
+#include "node/replica/script_stage.h"
+
+#include <fmt/core.h>
+
+#include <atomic>
+#include <utility>
+
+#include "api/command_scope.h"
+#include "base/log.h"
+#include "base/probe.h"
+
+namespace flux::node {
+namespace {
+
+// How long one request may hold up the loop, and all requests of an entry.
+constexpr Micros kScriptOnLoopMax = Millis(2);
+constexpr Micros kEntryOnLoopMax = Millis(10);
+// The first run may only seem slow: the script had to be compiled, or the process lost its processor.
+constexpr uint8_t kRunsOnLoop = 2;
+constexpr uint8_t kRunsMax = kRunsOnLoop + 16;
+
+// Runs a request until `until`, for at most `steps` steps, or until `is_killed` is set.
+struct ScriptRun {
+  const env::Loop& loop;
+  Version stamp;
+  MonoTime stamped;
+  MonoTime until;
+  uint64_t steps = 0;
+  bool is_out_of_memory = false;
+  const std::atomic<bool>* is_killed = nullptr;
+
+  Result<kv::Evaluation> evaluate(kv::Speculation& speculation, const api::DecodedRequest& request,
+                                  api::ScriptEngine& engine) {
+    const auto must_stop = [this] {
+      return steps-- == 0 || loop.precise_now() >= until || (is_killed != nullptr && *is_killed);
+    };
+    const auto wall_now = [this] {
+      return wall_of(stamp) + static_cast<uint64_t>((loop.precise_now() - stamped) / Millis(1));
+    };
+    return speculation.evaluate(request, {engine, must_stop, wall_now, is_out_of_memory});
+  }
+};
+
+// Calls `visit` with each encoded key that the request names. Returns whether it also deletes a range.
+bool for_each_named_key(const api::DecodedRequest& request, absl::FunctionRef<void(std::string)> visit) {
+  bool has_range = false;
+  for (const api::Command& command : request.commands) {
+    if (std::holds_alternative<api::Script>(command)) continue;  // its key only finds the group
+    const api::CommandScope scope = api::scope_of(command);
+    has_range = has_range || scope.kind == api::CommandScope::Kind::kRange;
+    for (const api::KeyAccess& each : scope.keys()) visit(api::encoded_key(request.keyspace, each.key));
+  }
+  return has_range;
+}
+
+void decode_checked(std::string_view bytes, api::DecodedRequest& request) {
+  const Status status = api::decode_one_request(bytes, request);
+  FLUX_CHECK(status.ok(), "{}", status.to_string());
+}
+
+}  // namespace
+
+// The entry under construction.
+struct ScriptStage::Batch {
+  const Version stamp;
+  const MonoTime began;
+  kv::Speculation speculation;
+  std::shared_ptr<SlowScript> finished;
+  std::string asked = {};
+  Staged staged = {};
+  std::vector<std::string_view> unfollowed = {};  // requests in the entry; only a later script needs their effects
+  size_t reply_bytes = 0;
+
+  bool add(std::string_view bytes, WriteWaiter& waiter, std::string_view logged) {
+    if (staged.entry.size() + logged.size() > api::kEntryBytesMax) return false;
+    asked.append(bytes);
+    staged.entry.append(logged);
+    staged.asked.waiters.push_back(std::move(waiter));
+    return true;
+  }
+  bool add_unchanged(std::string_view bytes, WriteWaiter& waiter) {
+    unfollowed.push_back(bytes);
+    return add(bytes, waiter, bytes);
+  }
+  bool add(std::string_view bytes, WriteWaiter& waiter, kv::Evaluation evaluation) {
+    if (!add(bytes, waiter, evaluation.program)) return false;
+    if (!evaluation.reply) return true;
+    for (const api::CommandResult& result : evaluation.reply->results) reply_bytes += result.value.size();
+    staged.asked.replies.emplace_back(staged.asked.waiters.size() - 1, *std::move(evaluation.reply));
+    return true;
+  }
+  // Returns whether the speculation has the state that the next request will find.
+  bool catch_up() {
+    api::DecodedRequest request;
+    for (const std::string_view bytes : std::exchange(unfollowed, {})) {
+      if (!speculation.is_exact()) break;
+      decode_checked(bytes, request);
+      speculation.follow(request);
+    }
+    return speculation.is_exact();
+  }
+  bool is_full(MonoTime now) const {
+    return staged.entry.size() + reply_bytes >= api::kEntryBytesTarget || now - began >= kEntryOnLoopMax;
+  }
+};
+
+struct ScriptStage::SlowScript {
+  uint64_t number = 0;  // of its waiter
+  std::atomic<bool> is_killed = false;
+  bool is_abandoned = false;                        // only for the loop
+  std::optional<Result<kv::Evaluation>> evaluation;  // only for the thread, until that has finished
+};
+
+ScriptStage::ScriptStage(ScriptHost& host, kv::StateMachine& state_machine, WriteQueue& writes,
+                         std::function<void()> wake)
+    : host_(host), state_machine_(state_machine), writes_(writes), wake_(std::move(wake)) {}
+
+ScriptStage::~ScriptStage() { abandon(); }
+
+ScriptStage::Staged ScriptStage::take_next(Version stamp) {
+  EntryDraft draft = writes_.take_gathered();
+  Batch batch{.stamp = stamp,
+              .began = host_.loop().precise_now(),
+              .speculation = kv::Speculation(state_machine_, stamp, kv::Speculation::View::kLive),
+              .finished = std::move(finished_)};
+  kv::begin_entry(batch.asked);
+  kv::begin_entry(batch.staged.entry);
+  kv::stamp_entry(batch.staged.entry, stamp);
+  std::vector<WaitingWrite> later;
+  bool is_open = true;
+  for_each_request(draft.bytes, draft.waiters, [&](std::string_view bytes, WriteWaiter waiter) {
+    const bool is_taken = is_open && stage(batch, bytes, waiter);
+    if (!is_taken) later.push_back({.request = std::string(bytes), .waiter = std::move(waiter)});
+    is_open = is_taken && !batch.is_full(host_.loop().precise_now());
+  });
+  writes_.gather_first(std::move(later));
+  batch.staged.asked.data = SharedBytes(std::move(batch.asked));
+  return std::move(batch.staged);
+}
+
+bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
+  if (running_ == nullptr && !api::has_scripts(bytes)) return batch.add_unchanged(bytes, waiter);
+  decode_checked(bytes, request_);
+  if (running_ != nullptr && is_latched(request_)) return keep_latched(bytes, waiter);
+  // The state machine refuses keys that have moved, and their request is routed again.
+  if (!request_.has_scripts || !batch.speculation.serves(request_)) return batch.add_unchanged(bytes, waiter);
+  if (!host_.scripting().make_engine) return refuse(waiter, {ErrorCode::kUnsupported, "this node runs no scripts"});
+  if (!batch.catch_up()) return false;
+  if (request_.commands.size() == 1 && std::holds_alternative<api::KillScript>(request_.commands.front())) {
+    if (running_ != nullptr) running_->is_killed = true;
+    batch.speculation.follow({});
+    return batch.add(bytes, waiter, kv::Evaluation::without_effects({.results = {{.applied = running_ != nullptr}}}));
+  }
+  if (batch.finished != nullptr && batch.finished->number == waiter.number) return take_finished(batch, bytes, waiter);
+  return waiter.runs < kRunsOnLoop ? run_on_loop(batch, bytes, waiter) : run_on_thread(batch, bytes, waiter);
+}
+
+bool ScriptStage::run_on_loop(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
+  api::ScriptEngine& engine = host_.script_engine();
+  ScriptRun run{.loop = host_.loop(),
+                .stamp = batch.stamp,
+                .stamped = batch.began,
+                .until = host_.loop().precise_now() + kScriptOnLoopMax,
+                .steps = host_.replica_options().script_steps_on_loop_max,
+                .is_out_of_memory = host_.admission().over_memory()};
+  Result<kv::Evaluation> evaluation = run.evaluate(batch.speculation, request_, engine);
+  if (evaluation.ok()) return batch.add(bytes, waiter, *std::move(evaluation));
+  if (evaluation.status().code() != ErrorCode::kCancelled) return refuse(waiter, evaluation.status());
+  ++waiter.runs;
+  return false;
+}
+
+bool ScriptStage::run_on_thread(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
+  if (running_ != nullptr) return keep_latched(bytes, waiter);
+  if (!batch.staged.asked.waiters.empty()) return false;  // the snapshot must include them
+  FLUX_PROBE("a slow script runs on the thread");
+  ++waiter.runs;
+  running_ = std::make_shared<SlowScript>();
+  running_->number = waiter.number;
+  const ReplicaOptions& options = host_.replica_options();
+  const ScriptRun limits{.loop = host_.loop(),
+                         .stamp = batch.stamp,
+                         .stamped = batch.began,
+                         .until = waiter.deadline - options.request_timeout / 5,  // leaves time for the commit
+                         .steps = options.script_steps_max,
+                         .is_out_of_memory = host_.admission().over_memory(),
+                         .is_killed = &running_->is_killed};
+  auto work = [script = running_, run = limits, copy = std::string(bytes), make_engine = host_.scripting().make_engine,
+               speculation = std::make_unique<kv::Speculation>(state_machine_, batch.stamp,
+                                                               kv::Speculation::View::kSnapshot)]() mutable {
+    api::DecodedRequest request;
+    decode_checked(copy, request);
+    script->evaluation = run.evaluate(*speculation, request, *make_engine());
+    speculation.reset();
+  };
+  auto done = [this, script = running_] {
+    if (script->is_abandoned) return;
+    finished_ = std::move(running_);
+    release_latches();
+    wake_();
+  };
+  host_.scripting().thread->submit(host_.loop(), std::move(work), [] {}, std::move(done));
+  return keep_latched(bytes, waiter);
+}
+
+bool ScriptStage::take_finished(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
+  Result<kv::Evaluation>& evaluation = *batch.finished->evaluation;
+  if (batch.finished->is_killed) {
+    return refuse(waiter, {ErrorCode::kPrecondition, "Script killed by user with SCRIPT KILL..."});
+  }
+  if (evaluation.status().code() == ErrorCode::kCancelled) {
+    log::warn("a script did not end within its request's time -> stopped, without effects");
+    return refuse(waiter, {ErrorCode::kPrecondition,
+                           "the script, or a slow one before it, did not end in time (--request-timeout); nothing was "
+                           "written"});
+  }
+  if (!evaluation.ok()) return refuse(waiter, evaluation.status());
+  api::DecodedRequest program;
+  decode_checked(evaluation->program, program);
+  if (batch.speculation.follow(program)) return batch.add(bytes, waiter, *std::move(evaluation));
+  FLUX_PROBE("a key has changed while a slow script ran");
+  batch.speculation.give_up();  // it has counted a request that the entry will not have
+  if (waiter.runs >= kRunsMax) {
+    return refuse(waiter, {ErrorCode::kOverloaded, "the keys of the script kept changing while it ran; declare them"});
+  }
+  if (!run_on_thread(batch, bytes, waiter)) return false;
+  latch(program);
+  return true;
+}
+
+bool ScriptStage::refuse(WriteWaiter& waiter, Status why) {
+  waiter.slot.free();
+  answer_later(host_.loop(), std::move(waiter.done), {.status = std::move(why)});
+  return true;
+}
+
+// --- Latches ---------------------------------------------------------------------------------------------------------
+
+// A request that waits latches all of its keys, so that the writes of each key keep their order.
+bool ScriptStage::keep_latched(std::string_view bytes, WriteWaiter& waiter) {
+  latch(request_);
+  writes_.add_latched({.request = std::string(bytes), .waiter = std::move(waiter)});
+  return true;
+}
+
+void ScriptStage::latch(const api::DecodedRequest& request) {
+  latches_all_ |= for_each_named_key(request, [&](std::string key) { latches_.insert(std::move(key)); });
+}
+
+bool ScriptStage::is_latched(const api::DecodedRequest& request) const {
+  bool found = false;
+  const auto look_up = [&](const std::string& key) { found = found || latches_all_ || latches_.contains(key); };
+  return for_each_named_key(request, look_up) || found;
+}
+
+void ScriptStage::release_latches() {
+  latches_.clear();
+  latches_all_ = false;
+  writes_.gather_latched();
+}
+
+void ScriptStage::abandon() {
+  finished_.reset();
+  if (running_ == nullptr) return;
+  running_->is_killed = running_->is_abandoned = true;
+  running_.reset();
+  release_latches();
+}
+
+}  // namespace flux::node

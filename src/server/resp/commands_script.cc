@@ -1,0 +1,165 @@
+// EVAL and its variants, and SCRIPT. The door only finds the text; the script runs at the leader (script_engine.h).
+#include <fmt/core.h>
+
+#include "base/text.h"
+#include "lua/interpreter.h"
+#include "server/resp/script_engine.h"
+#include "server/resp/session.h"
+
+namespace flux::server::resp {
+namespace {
+
+std::string script_too_long() { return fmt::format("ERR a script may have at most {} bytes", kScriptBytesMax); }
+
+// Lets later requests wait, and returns the callback that answers this one: with an error, or as `write` does.
+ScriptCache::Done answer_when_done(Session& session, std::function<void(Reply&)> write) {
+  session.pause_requests();
+  return [self = SessionPtr(&session), slot = session.open_slot(), write = std::move(write)](const Status& status) {
+    self->resume_requests();
+    self->complete(slot, [&](Reply& reply) { status.ok() ? write(reply) : reply.error(status); });
+  };
+}
+
+void script_load(Session& session, std::string_view text) {
+  if (text.size() > kScriptBytesMax) return session.reply_error(script_too_long());
+  if (const Status status = lua::Interpreter().check(text); !status.ok()) {
+    return session.reply_error("ERR " + status.message());
+  }
+  SessionContext& context = session.context();
+  const ScriptPtr script = context.scripts->remember(lua::sha1_hex(text), text);
+  context.scripts->store(context.catalog, script, kLoadedScriptsBytesMax,
+                         answer_when_done(session, [script](Reply& reply) { reply.bulk(script->sha); }));
+}
+
+void script_exists(Session& session, Arguments names) {
+  SessionContext& context = session.context();
+  std::vector<std::string> shas;
+  const auto known = std::make_shared<std::vector<bool>>();
+  for (const std::string_view name : names) {
+    shas.push_back(name.size() == kShaDigits ? lower(name) : std::string());
+    known->push_back(context.scripts->find(shas.back()) != nullptr);
+  }
+  ScriptCache::Done done = answer_when_done(session, [known](Reply& reply) {
+    reply.array(known->size());
+    for (const bool each : *known) reply.integer(each ? 1 : 0);
+  });
+  if (context.catalog == nullptr || std::find(known->begin(), known->end(), false) == known->end()) return done({});
+  const std::vector<std::string_view> keys(shas.begin(), shas.end());
+  context.catalog->read(
+      {.what = api::GetRequest{.keys = keys, .values = false}, .consistency = api::Consistency::kLinearizable},
+      [known, done = std::move(done)](const api::ReadReply& stored) mutable {
+        for (size_t i = 0; i < stored.items.size(); ++i) (*known)[i] = (*known)[i] || stored.items[i].found;
+        done(stored.status);
+      });
+}
+
+void script_flush(Session& session, Arguments options) {
+  if (options.size() > 1 || (!options.empty() && lower(options[0]) != "sync" && lower(options[0]) != "async")) {
+    return session.reply_error("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
+  }
+  SessionContext& context = session.context();
+  ScriptCache::Done done = answer_when_done(session, [](Reply& reply) { reply.ok(); });
+  context.scripts->flush(context.catalog, [&context, done = std::move(done)](Status status) mutable {
+    if (context.broadcast) context.broadcast(kScriptsFlushed);
+    done(std::move(status));
+  });
+}
+
+void script_kill(Session& session) {
+  const api::Command kill = api::KillScript{};
+  session.write({&kill, 1}, [](Reply& reply, const api::WriteReply& answer, int64_t) {
+    answer.results.front().applied ? reply.ok() : reply.error("NOTBUSY No scripts in execution right now.");
+  });
+}
+
+}  // namespace
+
+ScriptPtr script_of(Session& session, const Command& command, Arguments arguments) {
+  SessionContext& context = session.context();
+  if (command.handler == cmd_evalsha) {
+    return arguments[1].size() == kShaDigits ? context.scripts->find(lower(arguments[1])) : nullptr;
+  }
+  // A later EVALSHA of the same transaction must find the script.
+  const bool loads = command.handler == cmd_script && arguments.size() == 3 && equals_ignoring_case(arguments[1], "load");
+  if (!loads && !command.runs_script) return nullptr;
+  const std::string_view text = arguments[loads ? 2 : 1];
+  if (text.size() > kScriptBytesMax) return nullptr;
+  std::string sha = lua::sha1_hex(text);
+  if (ScriptPtr known = context.scripts->find(sha)) return known;
+  const ScriptPtr script = context.scripts->remember(std::move(sha), text);
+  if (!loads) context.scripts->store(context.catalog, script, kEvaluatedScriptsBytesMax, [](const Status&) {});
+  return script;
+}
+
+ScriptPlan::ScriptPlan(Session& session, const Command& command, Arguments arguments, const ScriptText* script,
+                       std::string_view keyspace, std::string_view other_key) {
+  const Result<Arguments> keys = declared_keys(arguments);
+  if (!keys.ok()) {
+    error = "ERR " + keys.status().message();
+    return;
+  }
+  if (script == nullptr) {
+    error = command.handler == cmd_evalsha ? "NOSCRIPT No matching script. Please use EVAL." : script_too_long();
+    return;
+  }
+  const Arguments others = arguments.subspan(3 + keys->size());
+  bytes = write_fields(ScriptRequest{.sha = script->sha,
+                                     .text = script->text,
+                                     .keyspace = keyspace,
+                                     .keys = {keys->begin(), keys->end()},
+                                     .arguments = {others.begin(), others.end()},
+                                     .is_resp3 = session.protocol() == 3,
+                                     .is_read_only = command.name.ends_with("_ro"),
+                                     .may_publish = session.context().proxy == nullptr});
+  commands.reserve(keys->size() + 1);
+  for (const std::string_view key : *keys) {
+    commands.push_back(api::Compare{.key = key, .condition = api::Condition::kAlways});
+  }
+  commands.push_back(
+      api::Script{.key = keys->empty() ? other_key : keys->front(), .user = session.principal().name(), .bytes = bytes});
+}
+
+std::string_view finish_script(Session& session, const api::CommandResult& result) {
+  Result<ScriptReply> reply = read_fields<ScriptReply>(result.value, "the reply of a script");
+  if (!reply.ok()) return "-UNKNOWN the leader's reply to the script is malformed\r\n";
+  for (Message& message : reply->messages) publish_everywhere(session.context(), std::move(message));
+  return reply->resp;
+}
+
+// EVAL script numkeys [key ...] [arg ...]
+void cmd_eval(Session& session, Arguments arguments) {
+  const ScriptPtr script = script_of(session, session.command(), arguments);
+  const ScriptPlan plan(session, session.command(), arguments, script.get(), session.keyspace_name(), "");
+  if (!plan.error.empty()) return session.reply_error(plan.error);
+  const auto keys = static_cast<uint32_t>(plan.commands.size() - 1);
+  // Without declared keys no latch would keep later writes of the connection behind a slow script.
+  const bool pauses = keys == 0;
+  if (pauses) session.pause_requests();
+  session.send_program({.commands = plan.commands, .keyspace = session.keyspace(), .branches = {.compares = keys}},
+                       plan.bytes.size(), [&session, pauses](uint64_t slot, const api::WriteReply& done) {
+                         const std::string_view resp = done.status.ok() ? finish_script(session, done.results.back()) : "";
+                         if (pauses) session.resume_requests();
+                         session.complete(slot, [&](Reply& reply) {
+                           done.status.ok() ? reply.encoded(resp) : reply.error(done.status);
+                         });
+                       });
+}
+
+// Session::must_fetch_script() has brought the text into memory, if the cluster has it.
+void cmd_evalsha(Session& session, Arguments arguments) { cmd_eval(session, arguments); }
+
+void cmd_script(Session& session, Arguments arguments) {
+  const std::string sub = lower(shown(arguments[1]));
+  const Arguments rest = arguments.subspan(2);
+  if (sub == "flush") return script_flush(session, rest);
+  if (sub == "load" && rest.size() == 1) return script_load(session, rest.front());
+  if (sub == "exists" && !rest.empty()) return script_exists(session, rest);
+  if (sub == "kill" && rest.empty()) return script_kill(session);
+  if (sub == "load" || sub == "exists" || sub == "kill") {
+    return session.reply_error(fmt::format("ERR wrong number of arguments for 'script|{}' command", sub));
+  }
+  session.reply_error(
+      fmt::format("ERR unknown subcommand '{}'. Try SCRIPT LOAD, EXISTS, FLUSH or KILL.", shown(arguments[1])));
+}
+
+}  // namespace flux::server::resp

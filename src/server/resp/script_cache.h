@@ -1,0 +1,60 @@
+// The texts of scripts by their SHA-1. They are stored in the catalog of the cluster, so that every node finds them,
+// also after a restart. A door keeps those that it has seen in memory.
+//
+// Thread-safe. Callbacks run on the loop of `catalog`; if that is null, as in a gateway, inside the call.
+#pragma once
+
+#include <absl/functional/any_invocable.h>
+
+#include <atomic>
+#include <deque>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <string>
+#include <vector>
+
+#include "api/kv_service.h"
+
+namespace flux::server::resp {
+
+inline constexpr size_t kShaDigits = 40;
+inline constexpr size_t kScriptBytesMax = 2_MiB;
+// All stored scripts. EVAL stores its script only while there are few: some programs make a new text for each call.
+inline constexpr size_t kLoadedScriptsBytesMax = 32_MiB;
+inline constexpr size_t kEvaluatedScriptsBytesMax = 4_MiB;
+
+// The broadcast after SCRIPT FLUSH. No published message begins with this byte.
+inline constexpr std::string_view kScriptsFlushed = "\x02";
+
+struct ScriptText {
+  std::string sha;  // lower case
+  std::string text;
+};
+using ScriptPtr = std::shared_ptr<const ScriptText>;
+
+class ScriptCache {
+ public:
+  using Done = absl::AnyInvocable<void(Status)>;
+
+  // Null if the script is not in memory.
+  ScriptPtr find(std::string_view sha) const;
+  // The oldest scripts leave the memory if there are too many.
+  ScriptPtr remember(std::string sha, std::string_view text);
+  void forget_all();
+
+  // Reads a script into memory, if the catalog has it. REQUIRES: `catalog` is set.
+  void fetch(api::KvService* catalog, std::string sha, Done done);
+  // kTooLarge if the stored scripts would have more than `bytes_max`.
+  void store(api::KvService* catalog, ScriptPtr script, size_t bytes_max, Done done);
+  void flush(api::KvService* catalog, Done done);
+
+ private:
+  mutable std::mutex mutex_;
+  std::map<std::string_view, ScriptPtr> by_sha_;  // guarded by mutex_
+  std::deque<ScriptPtr> by_age_;                  // guarded by mutex_
+  size_t bytes_ = 0;                              // guarded by mutex_
+  std::atomic<size_t> storing_bytes_ = 0;         // of calls of store() that are under way
+};
+
+}  // namespace flux::server::resp

@@ -1,0 +1,220 @@
+#include "server/resp/script_engine.h"
+
+#include <fmt/core.h>
+
+#include "api/request_codec.h"
+#include "base/glob.h"
+#include "lua/interpreter.h"
+#include "server/resp/program.h"
+#include "server/resp/script_cache.h"
+#include "server/resp/version.h"
+
+namespace flux::server::resp {
+namespace {
+
+// The messages that one script publishes.
+constexpr size_t kScriptMessagesBytesMax = 8_MiB;
+
+constexpr std::string_view kNotFromScript = "ERR This Redis command is not allowed from script";
+
+std::string_view denial_in_script(acl::Verdict verdict) {
+  if (verdict == acl::Verdict::kDeniedCommand) return "can't run this command or subcommand";
+  if (verdict == acl::Verdict::kDeniedChannel) return "can't publish to the channel mentioned in the command";
+  return "can't access at least one of the keys mentioned in the command arguments";
+}
+
+// The calls of one running script.
+class ScriptCalls final : public lua::Host, private ProgramCall {
+ public:
+  ScriptCalls(const ScriptRequest& request, const lua::Shebang& shebang, const acl::User& user, api::ScriptStore& store)
+      : request_(request),
+        user_(user),
+        store_(store),
+        is_read_only_(request.is_read_only || shebang.no_writes),
+        may_use_memory_(shebang.allow_oom || !store.is_out_of_memory()) {}
+
+  std::vector<Message> take_messages() { return std::move(messages_); }
+
+  void call(lua::Words words, int protocol, std::string& out) override {
+    Reply reply(out, protocol);
+    reply_ = &reply;
+    const Command* const called = find_command(words.front());
+    if (called == nullptr) return reply.error("ERR Unknown Redis command called from script");
+    if (!called->takes(words)) return reply.error("ERR Wrong number of args calling Redis command from script");
+    const Handler handler = called->handler;
+    if (handler == cmd_flushall || handler == cmd_flushdb) return reply.error(kNotFromScript);
+    if (const acl::Verdict verdict = judge(*called, words); verdict != acl::Verdict::kAllowed) {
+      return reply.error(fmt::format("ERR The user executing the script {}", denial_in_script(verdict)));
+    }
+    const bool publishes = handler == cmd_publish || handler == cmd_spublish;
+    if (is_read_only_ && (publishes || (handler.of_call != nullptr && called->effect == Effect::kWrite))) {
+      return reply.error("ERR Write commands are not allowed from read-only scripts.");
+    }
+    if (handler.of_call != nullptr) return plan(*called, words);
+    if (publishes) return publish_later(words, handler == cmd_spublish);
+    if (handler == cmd_keys) return list_keys(words[1], false);
+    if (handler == cmd_scan) return scan(words);
+    if (handler == cmd_dbsize) return count_all_keys();
+    if (handler == cmd_select) return select(words[1]);
+    // Scripts ask INFO for the version, to choose their commands.
+    if (handler == cmd_info) return reply.verbatim(fmt::format("# Server\r\nredis_version:{}\r\n", kRedisVersion));
+    reply.error(kNotFromScript);
+  }
+
+  Result<bool> may_call(lua::Words words) override {
+    const Command* const called = find_command(words.front());
+    if (called == nullptr || !called->takes(words)) {
+      return invalid_argument("Invalid command passed to redis.acl_check_cmd()");
+    }
+    return judge(*called, words) == acl::Verdict::kAllowed;
+  }
+
+  bool must_stop() override { return store_.must_stop(); }
+
+ private:
+  void answer(absl::FunctionRef<void(Reply&)> format) override { format(*reply_); }
+  api::KeyspaceRef keyspace() const override { return store_.keyspace(); }
+  std::string_view keyspace_name() const override { return request_.keyspace; }
+  WallMillis wall_now() const override { return store_.wall_now(); }
+
+  void add_step(std::span<const api::Command> commands, const StepFormat& format) override {
+    if (!may_use_memory_ && !api::erases_only(commands)) {
+      return reply_error("OOM command not allowed when used memory > 'maxmemory'.");
+    }
+    // As in Redis, a script that has begun to write is not stopped halfway.
+    if (command().effect == Effect::kWrite) may_use_memory_ = true;
+    api::WriteReply done = store_.run(commands);
+    done.status.ok() ? format.write(done.results, *reply_) : fail(done.status);
+  }
+
+  void fail(const Status& status) {
+    if (status.code() != ErrorCode::kWrongShard) return reply_->error(status);
+    reply_error("ERR Script attempted to access a non local key in a cluster node");
+  }
+
+  acl::Verdict judge(const Command& called, Arguments words) const {
+    return user_.may_everything() ? acl::Verdict::kAllowed : user_.check(use_of(called, words)).verdict;
+  }
+
+  void publish_later(Arguments words, bool is_sharded) {
+    if (!request_.may_publish) return reply_error("ERR a gateway does not pass 'publish' on; send it to a node");
+    message_bytes_ += sizeof(Message) + words[1].size() + words[2].size();
+    if (words[1].size() > kChannelBytesMax || message_bytes_ > kScriptMessagesBytesMax) {
+      return reply_error(fmt::format("ERR a script may publish {} bytes, to channels of at most {} bytes",
+                                     kScriptMessagesBytesMax, kChannelBytesMax));
+    }
+    messages_.push_back({.is_sharded = is_sharded, .channel = std::string(words[1]), .payload = std::string(words[2])});
+    reply_->integer(0);
+  }
+
+  void select(std::string_view database) {
+    if (resp::keyspace_name(database) == request_.keyspace) return reply_->ok();
+    reply_error("ERR a script works within one keyspace only");
+  }
+
+  void count_all_keys() {
+    int64_t count = 0;
+    const Status status = store_.for_each_key([&](std::string_view) { ++count; });
+    status.ok() ? reply_->integer(count) : fail(status);
+  }
+
+  // The first page has all keys.
+  void scan(Arguments words) {
+    std::string_view pattern = "*";
+    for (size_t i = 2; i < words.size(); i += 2) {
+      const bool matches = equals_ignoring_case(words[i], "match");
+      if (i + 1 == words.size() || !(matches || equals_ignoring_case(words[i], "count"))) {
+        return reply_error("ERR in a script, SCAN takes only MATCH and COUNT");
+      }
+      if (matches) pattern = words[i + 1];
+    }
+    list_keys(pattern, true);
+  }
+
+  void list_keys(std::string_view pattern, bool as_page) {
+    if (pattern.size() > kPatternBytesMax) {
+      return reply_error(fmt::format("ERR the pattern is longer than {} bytes", kPatternBytesMax));
+    }
+    const acl::CommandId rule = acl::find_command(as_page ? "scan" : "keys");
+    std::string keys;
+    size_t count = 0;
+    const Status status = store_.for_each_key([&](std::string_view key) {
+      if (keys.size() > api::kReadBytesMax || !glob_match(pattern, key)) return;
+      if (!user_.may({.command = rule, .keys = {&key, 1}, .access = acl::kReads})) return;
+      Reply(keys, 2).bulk(key);
+      ++count;
+    });
+    if (!status.ok()) return fail(status);
+    if (keys.size() > api::kReadBytesMax) {
+      return reply_error(fmt::format("ERR the keys that match have more than {} bytes", api::kReadBytesMax));
+    }
+    if (as_page) {
+      reply_->array(2);
+      reply_->bulk("0");
+    }
+    reply_->array(count);
+    reply_->encoded(keys);
+  }
+
+  const ScriptRequest& request_;
+  const acl::User& user_;
+  api::ScriptStore& store_;
+  const bool is_read_only_;
+  bool may_use_memory_;
+  Reply* reply_ = nullptr;  // of the current call
+  std::vector<Message> messages_;
+  size_t message_bytes_ = 0;
+};
+
+// The error with which the flags of a script forbid this call of it; empty if they allow it.
+std::string refusal_by_flags(const Result<lua::Shebang>& shebang, bool is_read_only, bool is_out_of_memory) {
+  if (!shebang.ok()) return "ERR " + shebang.status().message();
+  if (!shebang->is_present || shebang->no_writes) return {};
+  if (is_read_only) return "ERR Can not execute a script with write flag using *_ro command.";
+  if (shebang->allow_oom || !is_out_of_memory) return {};
+  return "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'";
+}
+
+class LuaEngine final : public api::ScriptEngine {
+ public:
+  explicit LuaEngine(access::Access* access) : access_(access) {}
+
+  Status run(const api::Script& script, api::ScriptStore& store, api::CommandResult& result) override {
+    const Result<ScriptRequest> request = read_fields<ScriptRequest>(script.bytes, "a script");
+    if (!request.ok() || request->text.size() > kScriptBytesMax) return invalid_argument("the script is malformed");
+    const access::AccountPtr account = access_ != nullptr ? access_->table()->find(script.user) : access::open_account();
+    if (account == nullptr) return {ErrorCode::kPermissionDenied, "the leader does not know the user of the script"};
+    const Result<lua::Shebang> shebang = lua::read_shebang(request->text);
+    const int protocol = request->is_resp3 ? 3 : 2;
+    std::string reply;
+    if (const std::string error = refusal_by_flags(shebang, request->is_read_only, store.is_out_of_memory());
+        !error.empty()) {
+      Reply(reply, protocol).error(error);
+      result.value = write_fields(ScriptReply{.resp = reply});
+      return {};
+    }
+    ScriptCalls calls(*request, *shebang, account->user, store);
+    const lua::End end =
+        interpreter_.run({request->sha, request->text, request->keys, request->arguments, protocol}, calls, reply);
+    if (end == lua::End::kStopped) return {ErrorCode::kCancelled, "the script had to stop"};
+    if (end == lua::End::kTooLarge) {
+      return {ErrorCode::kTooLarge,
+              fmt::format("a script may use {} bytes of memory and reply with {} bytes; nothing was written",
+                          lua::kMemoryBytesMax, lua::kReplyBytesMax)};
+    }
+    result.value = write_fields(ScriptReply{.resp = reply, .messages = calls.take_messages()});
+    return {};
+  }
+
+ private:
+  access::Access* const access_;
+  lua::Interpreter interpreter_;
+};
+
+}  // namespace
+
+std::unique_ptr<api::ScriptEngine> make_script_engine(access::Access* access) {
+  return std::make_unique<LuaEngine>(access);
+}
+
+}  // namespace flux::server::resp

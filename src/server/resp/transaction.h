@@ -1,0 +1,76 @@
+// The state of a connection from WATCH or MULTI up to EXEC. No other node knows of it: EXEC sends the watched versions
+// as the guards of one program, so a transaction outlives changes of the leader and moves of shards.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "server/resp/command.h"
+#include "server/resp/script_cache.h"
+
+namespace flux::server::resp {
+
+class Transaction {
+ public:
+  struct Queued {
+    const Command* command;
+    ScriptPtr script;  // null unless the command runs a script that is known
+    size_t first;      // its arguments, in ends_
+    size_t count;
+  };
+
+  // `version`: 0 if the key is absent. The first version of a key counts.
+  void watch(api::KeyspaceRef keyspace, std::string_view key, Version version);
+  const std::map<std::string, Version>& watched() const { return watched_; }  // by encoded key
+
+  void add(const Command& command, Arguments arguments, ScriptPtr script);
+  const std::vector<Queued>& queue() const { return queue_; }
+  // Valid until the next call of any member.
+  Arguments arguments_of(const Queued& queued);
+
+  // An error if the transaction cannot take so many more keys or commands, with these arguments.
+  Status check_room(size_t commands, Arguments arguments) const;
+  size_t bytes() const { return words_.size() + ends_.size() * sizeof(uint32_t) + other_bytes_; }
+
+  bool is_queuing = false;  // since MULTI
+  bool is_aborted = false;  // a command was refused since then: EXEC answers EXECABORT
+  bool is_dirty = false;    // a WATCH has failed: EXEC answers as if its key had changed
+
+ private:
+  std::map<std::string, Version> watched_;
+  std::vector<Queued> queue_;
+  std::string words_;           // the arguments of all commands, one after another
+  std::vector<uint32_t> ends_;  // the end of each in words_
+  size_t other_bytes_ = 0;      // watched keys and scripts
+  std::vector<std::string_view> views_;
+};
+
+// Whether the command runs at once even after MULTI.
+bool controls_transaction(const Command& command);
+// Queues the current request of a session, and answers it.
+void queue_command(Session& session, Arguments arguments);
+
+// --- Scripts (commands_script.cc), alone or in a transaction ---------------------------------------------------------
+
+// The script of an EVAL or EVALSHA; null if it is not known, or too long.
+ScriptPtr script_of(Session& session, const Command& command, Arguments arguments);
+
+// The commands that run a script. They point into this object, the arguments and the session's account.
+struct ScriptPlan {
+  // `keyspace`: its name. The script runs in the group of its first key; without one, in that of `other_key`.
+  ScriptPlan(Session& session, const Command& command, Arguments arguments, const ScriptText* script,
+             std::string_view keyspace, std::string_view other_key);
+  ScriptPlan(const ScriptPlan&) = delete;
+
+  std::string error;                   // if set, it is the reply, and there are no commands
+  std::vector<api::Command> commands;  // a comparison that always holds for each declared key, then the script
+  std::string bytes;
+};
+
+// Publishes the messages of a committed script, and returns its reply, which points into `result`.
+std::string_view finish_script(Session& session, const api::CommandResult& result);
+
+}  // namespace flux::server::resp
