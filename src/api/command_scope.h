@@ -52,6 +52,7 @@ inline CommandScope scope_of(const Command& command) {
           [&](const Append& c) { return one(c.key); },
           [&](const SetRange& c) { return one(c.key); },
           [&](const SetExpiry& c) { return one(c.key); },
+          [](const Look& c) { return CommandScope{.key_count = 1, .key_list = {KeyAccess{c.key, Access::kRead}}}; },
           [](const Copy& c) {
             const Access source = c.remove_source ? Access::kWrite : Access::kRead;
             return CommandScope{.key_count = 2, .key_list = {KeyAccess{c.source, source}, KeyAccess{c.destination}}};
@@ -62,6 +63,9 @@ inline CommandScope scope_of(const Command& command) {
           [](const ExpireDue& c) { return CommandScope{.kind = Kind::kEncodedKey, .start = c.encoded_key}; },
           [&](const OpenSession& c) { return c.key ? one(*c.key) : CommandScope{.kind = Kind::kEveryGroup}; },
           [](const CloseSession&) { return CommandScope{.kind = Kind::kEveryGroup}; },
+          [&](const Script& c) { return one(c.key); },
+          [](const KillScript&) { return CommandScope{.kind = Kind::kEveryGroup}; },
+          [](const Effects&) { return CommandScope{.kind = Kind::kOneGroup}; },
           [](const Control&) { return CommandScope{.kind = Kind::kOneGroup}; },
           [](const ShardChange&) { return CommandScope{.kind = Kind::kOneGroup}; },
       },
