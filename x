@@ -89,7 +89,7 @@ case "$command" in
   bench)
     build release fluxkv fluxctl grpc_load http_echo slow_sync rocks_scan read_history
     case "${1:-}" in
-      bars|curves|failover|million|moves|scaling|scan|groups|tls|doors|feeds|sinks|gateway) script=$1; shift; exec /usr/bin/python3 "bench/$script.py" "$@" ;;
+      bars|curves|failover|million|moves|scaling|scan|groups|tls|doors|feeds|sinks|gateway|programs) script=$1; shift; exec /usr/bin/python3 "bench/$script.py" "$@" ;;
       *) exec /usr/bin/python3 bench/bench.py "$@" ;;
     esac ;;
   fuzz)

@@ -6,6 +6,7 @@
 #include <set>
 
 #include "node/node_impl.h"
+#include "server/resp/script_engine.h"
 
 namespace flux::sim {
 namespace {
@@ -45,6 +46,7 @@ Knobs Knobs::draw(Rng rng) {
   node.shard_chunk_bytes = rng.chance(0.5) ? rng.between(100, 6'000) : rng.between(60, 300);
   if (rng.chance(0.2)) node.move_bytes_per_second = rng.between(4'000, 40'000);
   node.check_invariants = true;
+  node.script_steps_on_loop_max = 10;
   knobs.drift_ppm_max = node.clock_drift_ppm_max;
   knobs.chop = rng.chance(0.5) ? 0 : 0.1 * rng.unit();
   knobs.write_max = micros(50, 500);
@@ -151,6 +153,7 @@ void Cluster::make_process(size_t i) {
   host.loop = std::make_unique<SimLoop>(world_, host_id(i), host.clock);
   host.log_executor = std::make_unique<SimExecutor>(world_, *host.loop, knobs_.write_max, knobs_.sync_max);
   host.housekeeping = std::make_unique<SimExecutor>(world_, *host.loop, knobs_.background_max, knobs_.background_max);
+  host.scripts = std::make_unique<SimExecutor>(world_, *host.loop, Micros(100'000), Micros(100'000));
   host.background = std::make_unique<SimExecutor>(world_, *host.loop, knobs_.background_max, knobs_.background_max);
 }
 
@@ -206,14 +209,19 @@ void Cluster::launch(size_t i, const node::JoinTicket* ticket) {
                          .entropy = world_.rng().next(),
                          .memory_used = nullptr,
                          .fatal = [this, i](const Status& why) { failed(i, why); },
-                         .observer = &invariants_},
+                         .observer = &invariants_,
+                         .scripting = {.make_engine = [] { return server::resp::make_script_engine(nullptr); },
+                                       .thread = host.scripts.get()}},
                         options_of(i), ticket);
   if (!node.ok()) return failed(i, node.status().with("the node does not start"));
   host.node = std::move(node).value();
   host.id = host.node->identity().node;
-  auto door = server::resp::Door::open(
-      world_.network(), {{.loop = host.loop.get(), .kv = &host.node->kv(0), .admin = &host.node->admin(0)}},
-      {.listen = resp_address(i), .settings = {}});
+  auto door = server::resp::Door::open(world_.network(),
+                                       {{.loop = host.loop.get(),
+                                         .kv = &host.node->kv(0),
+                                         .admin = &host.node->admin(0),
+                                         .catalog = &host.node->catalog(0)}},
+                                       {.listen = resp_address(i), .settings = {}});
   FLUX_CHECK(door.ok(), "{}", door.status().to_string());
   host.door = std::move(door).value();
 }
@@ -241,6 +249,7 @@ void Cluster::end_process(size_t i) {
   host.log_executor.reset();
   host.housekeeping.reset();
   host.background.reset();
+  host.scripts.reset();
   host.loop.reset();
   host.ending = false;
   invariants_.ended(host.id);

@@ -137,6 +137,7 @@ class Cluster {
     std::unique_ptr<SimExecutor> log_executor;
     std::unique_ptr<SimExecutor> housekeeping;
     std::unique_ptr<SimExecutor> background;
+    std::unique_ptr<SimExecutor> scripts;
     std::unique_ptr<node::Node> node;
     std::unique_ptr<server::resp::Door> door;
     std::shared_ptr<void> asking;  // the request to join, if it is under way

@@ -6,6 +6,7 @@
 #include <set>
 
 #include "raft/message_codec.h"
+#include "server/resp/script_engine.h"
 
 namespace flux::sim {
 
@@ -88,20 +89,24 @@ Status Nodes::start(size_t i, const node::JoinTicket* ticket) {
   host.loop = std::make_unique<SimLoop>(world_, host_id(i), host.clock);
   host.log_executor = std::make_unique<SimExecutor>(world_, *host.loop, Micros(200), Micros(2000));
   host.housekeeping = std::make_unique<SimExecutor>(world_, *host.loop, Micros(20'000), Micros(20'000));
+  host.scripts = std::make_unique<SimExecutor>(world_, *host.loop, Micros(100'000), Micros(100'000));
   host.background = std::make_unique<SimExecutor>(world_, *host.loop, Micros(20'000), Micros(20'000));
-  Result<std::unique_ptr<node::Node>> started = node::Node::start({.fs = *host.fs,
-                                                                   .network = network_,
-                                                                   .loops = {host.loop.get()},
-                                                                   .log_executor = *host.log_executor,
-                                                                   .housekeeping = *host.housekeeping,
-                                                                   .background = *host.background,
-                                                                   .entropy = world_.rng().next(),
-                                                                   .memory_used = nullptr,
-                                                                   .fatal =
-                                                                       [&host](const Status& why) {
-                                                                         if (host.fatal.ok()) host.fatal = why;
-                                                                       }},
-                                                                  options_of(i), ticket);
+  Result<std::unique_ptr<node::Node>> started =
+      node::Node::start({.fs = *host.fs,
+                         .network = network_,
+                         .loops = {host.loop.get()},
+                         .log_executor = *host.log_executor,
+                         .housekeeping = *host.housekeeping,
+                         .background = *host.background,
+                         .entropy = world_.rng().next(),
+                         .memory_used = nullptr,
+                         .fatal =
+                             [&host](const Status& why) {
+                               if (host.fatal.ok()) host.fatal = why;
+                             },
+                         .scripting = {.make_engine = [] { return server::resp::make_script_engine(nullptr); },
+                                       .thread = host.scripts.get()}},
+                        options_of(i), ticket);
   if (!started.ok()) return started.status();
   host.node = std::move(started).value();
   const node::Identity& identity = host.node->identity();
@@ -133,6 +138,7 @@ void Nodes::end_process(size_t i) {
   host.log_executor.reset();
   host.housekeeping.reset();
   host.background.reset();
+  host.scripts.reset();
   host.loop.reset();
 }
 

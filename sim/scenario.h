@@ -146,6 +146,7 @@ class Nodes {
     std::unique_ptr<SimExecutor> log_executor;
     std::unique_ptr<SimExecutor> housekeeping;
     std::unique_ptr<SimExecutor> background;
+    std::unique_ptr<SimExecutor> scripts;
     std::unique_ptr<node::Node> node;
     std::unique_ptr<server::wire::Door> wire;
     Status fatal;

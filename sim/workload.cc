@@ -8,6 +8,7 @@
 #include "api/keyspace.h"
 #include "api/slot.h"
 #include "client.h"
+#include "history/script.h"
 #include "session_client.h"
 
 namespace flux::sim {
@@ -48,6 +49,7 @@ WorkloadOptions WorkloadOptions::draw(Rng rng) {
   options.session_clients = rng.below(4);
   if (options.session_clients == 0 && rng.chance(0.7)) options.flushes = 0.02 * rng.unit();
   options.in_order = rng.chance(0.3);
+  if (rng.chance(0.4)) options.scripts = 0.7 * rng.unit();
   return options;
 }
 
@@ -193,7 +195,33 @@ void Workload::sent(const Request& request) {
   for (const size_t each : operations_of(request)) history_[each].called_us = now_us();
 }
 
+// Locks and limiters; and scripts on keys that plain commands and sessions write, too.
+Workload::Request Workload::draw_script(uint64_t client, Rng& rng) {
+  const auto eval = [&](Kind kind, const std::string& key, std::string argument) {
+    const std::vector<std::string> words = history::eval_of(kind, key, argument, rng, 12'000);
+    return Request{.bytes = request_bytes({words.begin(), words.end()}),
+                   .form = Form::kValue,
+                   .operations = {add_operation(client, kind, known_as(client, key), std::move(argument))}};
+  };
+  switch (rng.below(5)) {
+    case 0:
+      return eval(Kind::kGet, draw_key("sckle"[rng.below(5)], rng), {});
+    case 1: {
+      const std::string key = draw_key('c', rng);
+      return eval(Kind::kAdd, key, std::to_string(rng.between(1, 1000)));
+    }
+    case 2:
+      return eval(Kind::kTake, draw_key('t', rng), "8");
+    default: {
+      const std::string key = draw_key('m', rng);
+      const auto held = holders_.extract(known_as(client, key));
+      return held ? eval(Kind::kUnlock, key, held.mapped()) : eval(Kind::kLock, key, fresh_value(client));
+    }
+  }
+}
+
 Workload::Request Workload::draw_request(uint64_t client, Rng& rng) {
+  if (options_.scripts > 0 && rng.chance(options_.scripts)) return draw_script(client, rng);
   if (rng.chance(options_.reads)) {
     constexpr char kTypes[] = {'s', 's', 'c', 'a', 'e'};
     if (!rng.chance(0.2)) return get(client, draw_key(kTypes[rng.below(std::size(kTypes))], rng));
@@ -269,6 +297,7 @@ void Workload::finish(const Request& request, Outcome outcome, const std::vector
     operation.returned_us = now_us();
     if (i < values.size()) operation.result = values[i];
     if (outcome == Outcome::kOk && operation.kind == Kind::kGet) check_expired(operation);
+    if (operation.kind == Kind::kLock && operation.result) holders_[operation.key] = *operation.result;
   }
   if (request.flush != 0 && outcome != Outcome::kUnknown) flushes_.erase(request.flush);
   switch (outcome) {

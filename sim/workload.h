@@ -32,6 +32,7 @@ struct WorkloadOptions {
   // Share of writes that are FLUSHALL; 0 if there are session clients, which check what they wrote.
   double flushes = 0;
   size_t session_clients = 0;
+  double scripts = 0;  // share of requests
   // The largest difference between two wall clocks. Expiry is only as exact as this.
   Micros wall_error_max{0};
 
@@ -88,6 +89,7 @@ class Workload {
     std::vector<size_t> operations;
   };
   Request draw_request(uint64_t client, Rng& rng);
+  Request draw_script(uint64_t client, Rng& rng);
   Request flush_all(uint64_t client);
   // Gives a repeated request new operations in the history, because it may take effect in addition to the first
   // attempt.
@@ -121,7 +123,8 @@ class Workload {
   Rng rng_;
   history::History history_;
   std::set<std::string> keys_used_;
-  std::map<uint64_t, Flush> flushes_;  // those that may still take effect
+  std::map<uint64_t, Flush> flushes_;           // those that may still take effect
+  std::map<std::string, std::string> holders_;  // of locks, as last seen
   uint64_t flushes_drawn_ = 0;
   std::map<std::string, int64_t> gone_by_;  // for each value, the time after which no client may read it
   std::vector<std::unique_ptr<Client>> clients_;

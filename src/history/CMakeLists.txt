@@ -1,5 +1,5 @@
 flux_library(history
-  SOURCES command.cc linearizability.cc operation.cc
+  SOURCES command.cc linearizability.cc operation.cc script.cc
   DEPS api base
   USES absl::flat_hash_map absl::flat_hash_set Boost::json)
 

@@ -24,8 +24,7 @@ api::Command command_of(Kind kind, std::string_view key, std::string_view argume
     }
     case Kind::kAppend:
       return api::Append{.key = key, .value = argument};
-    case Kind::kGet:
-    case Kind::kExpire:
+    default:
       break;
   }
   FLUX_CHECK(false, "clients cannot request a {}", to_string(kind));

@@ -10,7 +10,7 @@
 
 namespace flux::history {
 
-// The command points into `key` and `argument`. REQUIRES: clients can request this kind of write (not kGet, kExpire),
+// The command points into `key` and `argument`. REQUIRES: `kind` is one of kSet to kAppend,
 // and the argument of a kAdd is a number.
 api::Command command_of(Kind kind, std::string_view key, std::string_view argument);
 // REQUIRES: the command did not fail.

@@ -47,6 +47,21 @@ TEST(Linearizability, a_lost_write_is_found) {
   EXPECT_EQ(verdict.key, "k");
 }
 
+TEST(Linearizability, a_lock_that_is_held_twice_is_found) {
+  const Operation first = op(Kind::kLock, 1, 2, "a", "a");
+  const Operation second = op(Kind::kLock, 5, 6, "b", "b");
+  EXPECT_EQ(answer_of({first, second}), Answer::kNo);
+  EXPECT_EQ(answer_of({first, op(Kind::kUnlock, 3, 4, "a", "1"), second}), Answer::kYes);
+  EXPECT_EQ(answer_of({first, unknown(op(Kind::kUnlock, 3, 4, "c")), second}), Answer::kNo);
+}
+
+TEST(Linearizability, a_token_that_is_given_out_twice_is_found) {
+  const auto take = [](std::string token) { return op(Kind::kTake, 1, 2, "2", std::move(token)); };
+  EXPECT_EQ(answer_of({take("2"), take("0"), take("1")}), Answer::kYes);
+  EXPECT_EQ(answer_of({take("1"), take("1")}), Answer::kNo);
+  EXPECT_EQ(answer_of({take("1"), take("2"), take("3")}), Answer::kNo);
+}
+
 TEST(Linearizability, a_stale_read_is_found) {
   EXPECT_EQ(answer_of({set(1, 2, "a"), set(3, 4, "b"), get(5, 6, "a")}), Answer::kNo);
   // The operations overlap, so both orders are possible.
@@ -208,7 +223,7 @@ History random_history(Rng& rng, size_t operations, bool honest) {
         operation.result = std::to_string(before.value_or("").size() + operation.argument.size());
         break;
       case Kind::kSet:
-      case Kind::kExpire:
+      default:
         break;
     }
     const bool lost = operation.kind == Kind::kExpire || rng.chance(losses);

@@ -188,7 +188,7 @@ bool Search::remember(size_t state) {
 void Search::forget_unseen_values() {
   absl::flat_hash_set<std::string> seen;
   for (const Operation& operation : operations_) {
-    if (operation.kind == Kind::kAdd || operation.kind == Kind::kAppend) return;
+    if (operation.kind == Kind::kAdd || operation.kind == Kind::kAppend || operation.kind >= Kind::kLock) return;
     if (operation.result && (operation.kind == Kind::kGet || operation.kind == Kind::kGetSet)) {
       seen.insert(*operation.result);
     }
@@ -263,7 +263,10 @@ bool Search::worth_trying(size_t operation) const {
 bool Search::only_looked(size_t operation) const {
   const Operation& each = operations_[operation];
   if (!known(operation)) return false;
-  return each.kind == Kind::kGet || ((each.kind == Kind::kSetNx || each.kind == Kind::kDelete) && each.result == "0");
+  if (each.kind == Kind::kLock) return each.result != each.argument;
+  const bool may_decline =
+      each.kind == Kind::kSetNx || each.kind == Kind::kDelete || each.kind == Kind::kUnlock || each.kind == Kind::kTake;
+  return each.kind == Kind::kGet || (may_decline && each.result == "0");
 }
 
 size_t Search::find_free(size_t state) const {
@@ -418,6 +421,18 @@ Transition effect_of(const Operation& operation, const State& before) {
       const std::string sum =
           std::to_string(static_cast<int64_t>(static_cast<uint64_t>(*left) + static_cast<uint64_t>(*right)));
       return {.possible = !known || operation.result == sum, .after = sum};
+    }
+    case Kind::kLock: {
+      const std::string holder = before.value_or(operation.argument);
+      return {.possible = !known || operation.result == holder, .after = holder};
+    }
+    case Kind::kUnlock:
+      return {.possible = flag(before == operation.argument), .after = before == operation.argument ? State() : before};
+    case Kind::kTake: {
+      const int64_t taken = parse_number(before.value_or("0")).value_or(0);
+      if (taken >= parse_number(operation.argument).value_or(0)) return {.possible = flag(false), .after = before};
+      const std::string token = std::to_string(taken + 1);
+      return {.possible = !known || operation.result == token, .after = token};
     }
     case Kind::kExpire:  // if it had no effect, it can be left out
       return {.possible = before == operation.argument, .after = std::nullopt};

@@ -23,8 +23,11 @@ enum class Kind : uint8_t {
   kAdd,     // argument: a decimal number; result: the sum
   kAppend,  // argument: bytes; result: the length after
   kExpire,  // argument: an expired value; deletes it if the key still has it. The outcome is always unknown
+  kLock,    // argument: the new holder if there is none; result: the holder after
+  kUnlock,  // argument: a holder; result: whether it held the lock, which is free then
+  kTake,    // argument: the number of tokens of a limiter; result: the next token, from 1, or 0 if none is left
 };
-inline constexpr size_t kKinds = 8;
+inline constexpr size_t kKinds = 11;
 std::string_view to_string(Kind kind);
 
 enum class Outcome : uint8_t {

@@ -73,7 +73,7 @@ class Speculation final : private api::ScriptStore {
   bool must_stop() override;
 
   const std::unique_ptr<engine::Snapshot> snapshot_;  // null with View::kLive
-  const std::optional<Shards> shards_then_;         // likewise
+  const std::optional<Shards> shards_then_;           // likewise
   const Shards& shards_;
   StateMachine machine_;
   const Version stamp_;
@@ -86,7 +86,7 @@ class Speculation final : private api::ScriptStore {
   Status failure_;
   // The version that each key had before the request, 0 if it was absent; nullopt if it was overwritten unread.
   absl::btree_map<std::string, std::optional<Version>> touched_;
-  std::string writes_;  // an encoded request for each command that changed something
+  std::string writes_;   // an encoded request for each command that changed something
   size_t commands_ = 0;  // guards and writes
   size_t guard_bytes_ = 0;
 };

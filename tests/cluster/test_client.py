@@ -72,7 +72,8 @@ def test_the_example_does_what_it_says():
         for run, node in enumerate(cluster.nodes, start=1):
             done = subprocess.run([str(BIN / "hello_fluxkv"), f"127.0.0.1:{node.wire}"], capture_output=True, text=True,
                                   timeout=60)
-            assert (done.returncode, done.stdout) == (0, f"hello world, run {run}\n"), done.stdout + done.stderr
+            greeting = f"hello world, run {run}{', the first' if run == 1 else ''}\n"
+            assert (done.returncode, done.stdout) == (0, greeting), done.stdout + done.stderr
         for wrong, complaint in (("nowhere", "HOST:PORT"), (f"127.0.0.1:{cluster.nodes[0].peer}", "--listen-wire"),
                                  (f"127.0.0.1:{cluster.nodes[0].resp}", "--listen-wire")):
             done = subprocess.run([str(BIN / "hello_fluxkv"), wrong], capture_output=True, text=True, timeout=60)

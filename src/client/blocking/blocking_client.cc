@@ -6,6 +6,7 @@
 #include <future>
 #include <utility>
 
+#include "api/command_scope.h"
 #include "api/key_text.h"
 #include "base/entropy.h"
 #include "env/posix/tcp_network.h"
@@ -115,6 +116,28 @@ Result<bool> BlockingClient::erase(std::string_view key) {
   const api::CommandResult result = run(api::Delete{.key = key}, status);
   if (!status.ok()) return status;
   return result.applied;
+}
+
+Result<Transacted> BlockingClient::transaction(const std::vector<api::Compare>& guards,
+                                               const std::vector<api::Command>& commands, api::KeyspaceRef keyspace) {
+  std::vector<api::Command> program(guards.begin(), guards.end());
+  if (guards.empty()) {
+    const api::CommandScope first = commands.empty() ? api::CommandScope() : api::scope_of(commands.front());
+    if (first.keys().empty()) return invalid_argument("a transaction must begin with a guard or a command on a key");
+    // A guard keeps the program in one group.
+    program.push_back(api::Compare{.key = first.keys().front().key, .condition = api::Condition::kAlways});
+  }
+  const auto compares = static_cast<uint32_t>(program.size());
+  program.insert(program.end(), commands.begin(), commands.end());
+  api::WriteReply reply = write({.commands = program, .keyspace = keyspace, .branches = {.compares = compares}});
+  FLUX_RETURN_IF_ERROR(reply.status);
+  const auto own = reply.results.begin() + compares;
+  if (!std::all_of(reply.results.begin(), own, [](const api::CommandResult& guard) { return guard.applied; })) {
+    return Transacted();
+  }
+  return Transacted{.held = true,
+                    .results = {std::move_iterator(own), std::move_iterator(reply.results.end())},
+                    .version = reply.position.version};
 }
 
 Result<int64_t> BlockingClient::increment(std::string_view key, int64_t delta) {

@@ -20,6 +20,13 @@
 
 namespace flux::client {
 
+// The outcome of BlockingClient::transaction().
+struct Transacted {
+  bool held = false;                        // all guards held, so the commands ran
+  std::vector<api::CommandResult> results;  // one for each command, if they ran
+  Version version;                          // of all keys that were written
+};
+
 class BlockingClient {
  public:
   // Returns once a node has sent the map of the cluster. kUnavailable: no node did so within `request_timeout`.
@@ -38,6 +45,11 @@ class BlockingClient {
   Result<bool> erase(std::string_view key);
   // Returns the new value.
   Result<int64_t> increment(std::string_view key, int64_t delta = 1);
+
+  // Runs the commands together, in order, if all guards hold: see api::unchanged(). The error of one command is its
+  // result, and the others still run. kCrossShard: the keys are in several groups.
+  Result<Transacted> transaction(const std::vector<api::Compare>& guards, const std::vector<api::Command>& commands,
+                                 api::KeyspaceRef keyspace = {});
 
   // Follows the changes of a keyspace, of which the server keeps the recent ones: the first watch makes it begin to.
   // Returns when the place in them is known, so changes made after that are delivered. kNotFound: there is no such

@@ -26,6 +26,7 @@ namespace {
 struct BenchOptions {
   uint64_t connections = 50;
   uint64_t pipeline = 1;
+  uint64_t multi = 0;
   uint64_t threads = 1;
   double seconds = 10;
   double warmup_seconds = 1;
@@ -99,6 +100,7 @@ class Client final : public env::StreamHandler {
   struct Pending {
     MonoTime due;
     bool read;
+    uint64_t replies;  // that are still to come
   };
   BenchThread& thread_;
   std::unique_ptr<env::Stream> stream_;
@@ -143,7 +145,15 @@ class BenchThread {
     if (++ready_ == share_) start();
   }
   bool next_is_read() { return !options_.load && rng_.unit() < options_.read_ratio; }
-  void append_next(std::string& out, bool read) {
+  // Returns the number of replies.
+  uint64_t append_next(std::string& out, bool read) {
+    if (options_.multi == 0) return append_command(out, read), 1;
+    append_request(out, {"MULTI"});
+    for (uint64_t i = 0; i < options_.multi; ++i) append_command(out, read);
+    append_request(out, {"EXEC"});
+    return options_.multi + 2;
+  }
+  void append_command(std::string& out, bool read) {
     uint64_t rank = 0;
     if (options_.load) {
       rank = next_key_++;
@@ -283,9 +293,9 @@ void Client::log_in(const Login& login) {
 
 void Client::send(MonoTime due) {
   const bool read = thread_.next_is_read();
-  thread_.append_next(stream_->outbox(), read);
+  const uint64_t replies = thread_.append_next(stream_->outbox(), read);
   stream_->wrote();
-  pending_.push_back({.due = due, .read = read});
+  pending_.push_back({.due = due, .read = read, .replies = replies});
   thread_.count_sent();
 }
 
@@ -304,8 +314,10 @@ size_t Client::on_data(env::Stream&, std::string_view data) {
       thread_.is_ready();
       return next;
     }
-    thread_.answered(pending_.front().due, pending_.front().read, error, data.substr(at, next - at));
-    pending_.pop_front();
+    if (--pending_.front().replies == 0) {
+      thread_.answered(pending_.front().due, pending_.front().read, error, data.substr(at, next - at));
+      pending_.pop_front();
+    }
     at = next;
   }
   if (pending_.empty()) thread_.batch_done(*this);
@@ -405,6 +417,8 @@ void add_bench_command(CLI::App& app, const Common& common, Run& run) {
   };
   number("--connections", options->connections, 1, 100'000, "Connections, over all threads");
   number("--pipeline", options->pipeline, 1, 10'000, "Requests under way per connection");
+  number("--multi", options->multi, 0, 10'000,
+         "Make each request a transaction of this many commands; needs one group");
   number("--threads", options->threads, 1, 256, "Threads of this program");
   number("--requests", options->requests, 0, UINT64_MAX / 2,
          "Stop after this many requests instead of after --seconds");
@@ -427,7 +441,7 @@ void add_bench_command(CLI::App& app, const Common& common, Run& run) {
   bench->add_option("--distribution", options->distribution, "How keys are chosen")
       ->check(CLI::IsMember({"uniform", "zipf"}))
       ->capture_default_str();
-  bench->add_flag("--load", options->load, "Set every key once, in order, then stop");
+  bench->add_flag("--load", options->load, "Set every key once, in order, then stop")->excludes("--multi");
   bench->add_flag("--quiet", options->quiet, "Do not show progress");
   bench->callback([&common, &run, options] { run = [&common, options] { return run_bench(common, *options); }; });
 }

@@ -382,6 +382,7 @@ Status run_chaos(const Common& common, ChaosOptions options) {
   resolve_seed(options.load);
   options.load.timeout = common.timeout();
   options.load.prefix = "chaos:";
+  options.load.programs = true;
   LocalCluster cluster;
   FLUX_RETURN_IF_ERROR(cluster.start(options));
   if (!options.quiet) {

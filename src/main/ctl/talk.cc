@@ -1,6 +1,8 @@
 #include "main/ctl/talk.h"
 
+#include "base/text.h"
 #include "history/command.h"
+#include "history/script.h"
 #include "main/ctl/client.h"
 
 namespace flux::main::ctl {
@@ -26,8 +28,8 @@ std::vector<std::string> request_of(const Operation& operation) {
       return {"INCRBY", operation.key, operation.argument};
     case Kind::kAppend:
       return {"APPEND", operation.key, operation.argument};
-    case Kind::kExpire:
-      break;  // the load never sends it
+    default:
+      break;  // there is no such command
   }
   return {};
 }
@@ -54,8 +56,13 @@ void take_answer(Operation& operation, const RespValue& answer) {
 class RespTalker final : public Talker {
  public:
   RespTalker(std::shared_ptr<env::Network> network, const std::vector<env::Address>& servers, uint64_t first,
-             Micros timeout, Login login)
-      : network_(std::move(network)), servers_(servers), next_(first), timeout_(timeout), login_(std::move(login)) {}
+             Micros timeout, Login login, std::optional<Rng> programs)
+      : network_(std::move(network)),
+        servers_(servers),
+        next_(first),
+        timeout_(timeout),
+        login_(std::move(login)),
+        programs_(programs) {}
 
   bool connected() override {
     if (connection_ != nullptr) return true;
@@ -65,18 +72,47 @@ class RespTalker final : public Talker {
     return connection_ != nullptr;
   }
   void ask(Operation& operation) override {
-    const Result<RespValue> answer = connection_->call(request_of(operation));
+    const Result<RespValue> answer = call(operation);
     if (answer.ok()) return take_answer(operation, *answer);
     operation.outcome = Outcome::kUnknown;
     connection_.reset();  // a late answer must not be taken for that of the next request
   }
 
  private:
+  Result<RespValue> call(const Operation& operation) {
+    if (!programs_) return connection_->call(request_of(operation));
+    if (operation.kind == Kind::kAdd && programs_->chance(0.3)) return add_if_unchanged(operation);
+    const bool has_choice = operation.kind == Kind::kAdd || operation.kind == Kind::kGet;
+    const bool is_script = operation.kind >= Kind::kLock || (has_choice && programs_->chance(0.3));
+    if (!is_script) return connection_->call(request_of(operation));
+    const uint64_t slow_count = programs_->chance(0.03) ? 1'000'000 : 0;
+    return connection_->call(
+        history::eval_of(operation.kind, operation.key, operation.argument, *programs_, slow_count));
+  }
+
+  // Adds with WATCH and MULTI. A conflict counts as an error.
+  Result<RespValue> add_if_unchanged(const Operation& operation) {
+    using Type = RespValue::Kind;
+    FLUX_TRY(const RespValue watched, connection_->call({"WATCH", operation.key}));
+    FLUX_TRY(const RespValue value, connection_->call({"GET", operation.key}));
+    if (watched.kind == Type::kError || value.kind == Type::kError) {
+      FLUX_RETURN_IF_ERROR(connection_->call({"UNWATCH"}).status());
+      return RespValue{.kind = Type::kError};
+    }
+    const int64_t sum = parse_integer(value.text).value_or(0) + parse_integer(operation.argument).value_or(0);
+    FLUX_RETURN_IF_ERROR(connection_->call({"MULTI"}).status());
+    FLUX_RETURN_IF_ERROR(connection_->call({"SET", operation.key, std::to_string(sum)}).status());
+    FLUX_TRY(const RespValue done, connection_->call({"EXEC"}));
+    if (done.kind == Type::kArray && done.items.size() == 1) return RespValue{.kind = Type::kInteger, .integer = sum};
+    return RespValue{.kind = Type::kError, .text = done.text};
+  }
+
   const std::shared_ptr<env::Network> network_;
   const std::vector<env::Address>& servers_;
   uint64_t next_;
   const Micros timeout_;
   const Login login_;
+  std::optional<Rng> programs_;
   std::unique_ptr<RespClient> connection_;
 };
 
@@ -116,8 +152,8 @@ class WireTalker final : public Talker {
 
 std::unique_ptr<Talker> make_resp_talker(std::shared_ptr<env::Network> network,
                                          const std::vector<env::Address>& servers, uint64_t first, Micros timeout,
-                                         const Login& login) {
-  return std::make_unique<RespTalker>(std::move(network), servers, first, timeout, login);
+                                         const Login& login, std::optional<Rng> programs) {
+  return std::make_unique<RespTalker>(std::move(network), servers, first, timeout, login, programs);
 }
 
 std::unique_ptr<Talker> make_wire_talker(std::shared_ptr<client::BlockingClient> client) {

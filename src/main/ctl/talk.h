@@ -22,9 +22,10 @@ class Talker {
 
 // Uses a RESP connection to servers[first], or to the next server that can be reached. `servers` must outlive the
 // talker.
+// `programs`, if set, chooses the operations that are sent as scripts or transactions.
 std::unique_ptr<Talker> make_resp_talker(std::shared_ptr<env::Network> network,
                                          const std::vector<env::Address>& servers, uint64_t first, Micros timeout,
-                                         const Login& login);
+                                         const Login& login, std::optional<Rng> programs);
 // Uses the C++ client, which several talkers may share.
 std::unique_ptr<Talker> make_wire_talker(std::shared_ptr<client::BlockingClient> client);
 

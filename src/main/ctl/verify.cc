@@ -55,6 +55,17 @@ std::string explain(const history::Verdict& verdict) {
   return text;
 }
 
+void print_locks_and_tokens(const history::History& history) {
+  uint64_t locks = 0, tokens = 0;
+  for (const history::Operation& each : history) {
+    if (each.outcome != history::Outcome::kOk) continue;
+    if (each.kind == history::Kind::kLock && each.result == each.argument) ++locks;
+    if (each.kind == history::Kind::kTake && each.result != "0") ++tokens;
+  }
+  if (locks + tokens != 0)
+    fmt::print("{} locks taken, none held twice; {} tokens given out, none twice\n", locks, tokens);
+}
+
 }  // namespace
 
 Status write_history(const std::string& path, const history::History& history) {
@@ -92,6 +103,7 @@ Status report_verdict(const history::History& history, Format format) {
                counts[2]);
     if (verdict.answer == Answer::kYes && counts[0] != 0) {
       fmt::print("linearizable: every answer fits one copy of the data, and nothing took effect twice\n");
+      print_locks_and_tokens(history);
     }
   }
   if (counts[0] == 0) return Status(ErrorCode::kUnavailable, "no operation was answered, so nothing has been checked");

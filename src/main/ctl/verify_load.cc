@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include <chrono>
+#include <map>
 #include <memory>
 #include <set>
 #include <thread>
@@ -28,10 +29,10 @@ int64_t now_us() {
   return std::chrono::duration_cast<Micros>(std::chrono::steady_clock::now().time_since_epoch()).count();
 }
 
-// A third of the keys are registers (SET, SETNX, GETSET, DEL), a third counters (INCRBY), a third lists (APPEND). If a
-// list shows an element twice, the store has run an append twice.
-enum class KeyUse : uint8_t { kRegister, kCounter, kList };
-KeyUse use_of(uint64_t key) { return static_cast<KeyUse>(key % 3); }
+// Keys are registers (SET, SETNX, GETSET, DEL), counters (INCRBY) or lists (APPEND), in equal numbers. If a list shows
+// an element twice, the store has run an append twice. Locks and limiters are made of scripts.
+enum class KeyUse : uint8_t { kRegister, kCounter, kList, kLock, kLimiter };
+KeyUse use_of(uint64_t key, bool programs) { return static_cast<KeyUse>(key % (programs ? 5 : 3)); }
 
 std::string key_name(const VerifyLoadOptions& options, uint64_t key, int64_t generation) {
   return fmt::format("{}{}:{}", options.prefix, key, generation);
@@ -48,7 +49,8 @@ class LoadClient {
         rng_(options.seed * 1'000'003 + number),
         talker_(wire != nullptr
                     ? make_wire_talker(wire)
-                    : make_resp_talker(options.network, options.servers, number, options.timeout, options.login)) {}
+                    : make_resp_talker(options.network, options.servers, number, options.timeout, options.login,
+                                       options.programs ? std::optional(rng_.fork()) : std::nullopt)) {}
 
   void run(const std::atomic<bool>& stop) {
     while (!stop) {
@@ -73,6 +75,7 @@ class LoadClient {
     operation.returned_us = now_us();
     const bool ok = operation.outcome == Outcome::kOk;
     ++(ok ? progress_.ok : operation.outcome == Outcome::kFailed ? progress_.failed : progress_.unknown);
+    if (operation.kind == Kind::kLock && operation.result) holders_[operation.key] = *operation.result;
     seen_.push_back(std::move(operation));
     return ok;
   }
@@ -88,7 +91,7 @@ class LoadClient {
     operation.key = key_name(options_, key, (now_us() - began_us_) / kGenerationUs);
     if (rng_.chance(0.35)) return operation;  // kGet
     const std::string unique = fmt::format("{}.{}", number_, operations_ + 1);
-    switch (use_of(key)) {
+    switch (use_of(key, options_.programs)) {
       case KeyUse::kRegister: {
         static constexpr Kind kWrites[] = {Kind::kSet,   Kind::kSet,    Kind::kSet,
                                            Kind::kSetNx, Kind::kGetSet, Kind::kDelete};
@@ -100,6 +103,16 @@ class LoadClient {
         // Random amounts, so that a sum shows which of them it contains.
         operation.kind = Kind::kAdd;
         operation.argument = std::to_string(rng_.between(1, 1'000'000'000));
+        break;
+      case KeyUse::kLock: {
+        const auto held = holders_.extract(operation.key);
+        operation.kind = held ? Kind::kUnlock : Kind::kLock;
+        operation.argument = held ? held.mapped() : unique;
+        break;
+      }
+      case KeyUse::kLimiter:
+        operation.kind = Kind::kTake;
+        operation.argument = "100";
         break;
       case KeyUse::kList:
         operation.kind = Kind::kAppend;
@@ -116,6 +129,7 @@ class LoadClient {
   Rng rng_;
   std::unique_ptr<Talker> talker_;
   uint64_t operations_ = 0;
+  std::map<std::string, std::string> holders_;  // of locks, as last seen; the client tries to end their hold
   history::History seen_;
 };
 

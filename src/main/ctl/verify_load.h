@@ -30,6 +30,7 @@ struct VerifyLoadOptions {
   Micros timeout = Millis(2000);
   // The longest pause of a client between two requests.
   Micros think = Micros(0);
+  bool programs = false;  // there are locks and limiters, scripts and transactions, too. REQUIRES: `wire` is empty
   Login login;
   std::string prefix;  // the beginning of all keys; nothing else may use it
   uint64_t seed = 1;

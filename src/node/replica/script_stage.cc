@@ -107,7 +107,7 @@ struct ScriptStage::Batch {
 struct ScriptStage::SlowScript {
   uint64_t number = 0;  // of its waiter
   std::atomic<bool> is_killed = false;
-  bool is_abandoned = false;                        // only for the loop
+  bool is_abandoned = false;                         // only for the loop
   std::optional<Result<kv::Evaluation>> evaluation;  // only for the thread, until that has finished
 };
 

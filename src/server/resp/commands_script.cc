@@ -80,7 +80,8 @@ ScriptPtr script_of(Session& session, const Command& command, Arguments argument
     return arguments[1].size() == kShaDigits ? context.scripts->find(lower(arguments[1])) : nullptr;
   }
   // A later EVALSHA of the same transaction must find the script.
-  const bool loads = command.handler == cmd_script && arguments.size() == 3 && equals_ignoring_case(arguments[1], "load");
+  const bool loads =
+      command.handler == cmd_script && arguments.size() == 3 && equals_ignoring_case(arguments[1], "load");
   if (!loads && !command.runs_script) return nullptr;
   const std::string_view text = arguments[loads ? 2 : 1];
   if (text.size() > kScriptBytesMax) return nullptr;
@@ -115,8 +116,8 @@ ScriptPlan::ScriptPlan(Session& session, const Command& command, Arguments argum
   for (const std::string_view key : *keys) {
     commands.push_back(api::Compare{.key = key, .condition = api::Condition::kAlways});
   }
-  commands.push_back(
-      api::Script{.key = keys->empty() ? other_key : keys->front(), .user = session.principal().name(), .bytes = bytes});
+  commands.push_back(api::Script{
+      .key = keys->empty() ? other_key : keys->front(), .user = session.principal().name(), .bytes = bytes});
 }
 
 std::string_view finish_script(Session& session, const api::CommandResult& result) {
@@ -135,14 +136,14 @@ void cmd_eval(Session& session, Arguments arguments) {
   // Without declared keys no latch would keep later writes of the connection behind a slow script.
   const bool pauses = keys == 0;
   if (pauses) session.pause_requests();
-  session.send_program({.commands = plan.commands, .keyspace = session.keyspace(), .branches = {.compares = keys}},
-                       plan.bytes.size(), [&session, pauses](uint64_t slot, const api::WriteReply& done) {
-                         const std::string_view resp = done.status.ok() ? finish_script(session, done.results.back()) : "";
-                         if (pauses) session.resume_requests();
-                         session.complete(slot, [&](Reply& reply) {
-                           done.status.ok() ? reply.encoded(resp) : reply.error(done.status);
-                         });
-                       });
+  session.send_program(
+      {.commands = plan.commands, .keyspace = session.keyspace(), .branches = {.compares = keys}}, plan.bytes.size(),
+      [&session, pauses](uint64_t slot, const api::WriteReply& done) {
+        const std::string_view resp = done.status.ok() ? finish_script(session, done.results.back()) : "";
+        if (pauses) session.resume_requests();
+        session.complete(slot,
+                         [&](Reply& reply) { done.status.ok() ? reply.encoded(resp) : reply.error(done.status); });
+      });
 }
 
 // Session::must_fetch_script() has brought the text into memory, if the cluster has it.

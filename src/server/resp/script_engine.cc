@@ -182,7 +182,8 @@ class LuaEngine final : public api::ScriptEngine {
   Status run(const api::Script& script, api::ScriptStore& store, api::CommandResult& result) override {
     const Result<ScriptRequest> request = read_fields<ScriptRequest>(script.bytes, "a script");
     if (!request.ok() || request->text.size() > kScriptBytesMax) return invalid_argument("the script is malformed");
-    const access::AccountPtr account = access_ != nullptr ? access_->table()->find(script.user) : access::open_account();
+    const access::AccountPtr account =
+        access_ != nullptr ? access_->table()->find(script.user) : access::open_account();
     if (account == nullptr) return {ErrorCode::kPermissionDenied, "the leader does not know the user of the script"};
     const Result<lua::Shebang> shebang = lua::read_shebang(request->text);
     const int protocol = request->is_resp3 ? 3 : 2;

@@ -41,11 +41,11 @@ class Execution final : private ProgramCall {
     }
     if (self.pauses_) connection.pause_requests();
     if (commands.empty()) return self.finish(connection.open_slot(), {});
-    connection.send_program(
-        {.commands = commands, .keyspace = *self.keyspace_, .branches = {.compares = self.guards_}}, self.encoded_.size(),
-        [execution = std::move(execution)](uint64_t slot, api::WriteReply reply) {
-          execution->finish(slot, std::move(reply));
-        });
+    connection.send_program({.commands = commands, .keyspace = *self.keyspace_, .branches = {.compares = self.guards_}},
+                            self.encoded_.size(),
+                            [execution = std::move(execution)](uint64_t slot, api::WriteReply reply) {
+                              execution->finish(slot, std::move(reply));
+                            });
   }
 
  private:
@@ -114,7 +114,8 @@ class Execution final : private ProgramCall {
     const access::AccountPtr& account = session_->account();
     if (account != nullptr && account->user.may_everything()) return true;
     const acl::Use wanted = use_of(planned, arguments);
-    const acl::Verdict verdict = account != nullptr ? account->user.check(wanted).verdict : acl::Verdict::kDeniedCommand;
+    const acl::Verdict verdict =
+        account != nullptr ? account->user.check(wanted).verdict : acl::Verdict::kDeniedCommand;
     if (verdict == acl::Verdict::kAllowed || acl::commands()[wanted.command].is_free) return true;
     reply_error(
         fmt::format("NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. "
@@ -212,7 +213,8 @@ void Transaction::watch(api::KeyspaceRef keyspace, std::string_view key, Version
 
 void Transaction::add(const Command& command, Arguments arguments, ScriptPtr script) {
   other_bytes_ += sizeof(Queued) + (script != nullptr ? script->text.size() : 0);
-  queue_.push_back({.command = &command, .script = std::move(script), .first = ends_.size(), .count = arguments.size()});
+  queue_.push_back(
+      {.command = &command, .script = std::move(script), .first = ends_.size(), .count = arguments.size()});
   for (const std::string_view word : arguments) {
     words_.append(word);
     ends_.push_back(static_cast<uint32_t>(words_.size()));

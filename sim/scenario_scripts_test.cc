@@ -1,0 +1,142 @@
+// Goal: a script is atomic and runs once, whatever happens between its run, its proposal and its commit.
+#include <gtest/gtest.h>
+
+#include "lua/interpreter.h"
+#include "scenario.h"
+#include "server/resp/script_engine.h"
+
+namespace flux::sim {
+namespace {
+
+class Scripts : public ::testing::Test {
+ protected:
+  static constexpr std::string_view kDouble = "local v = redis.call('get', 'k') return redis.call('incrby', 'k', v)";
+  static constexpr std::string_view kSlowDouble =
+      "local v = redis.call('get', 'k') for i = 1, 50000 do end redis.call('set', 'k', 2 * v) return 2 * v";
+
+  Scripts() { EXPECT_TRUE(nodes.write(leader, {api::Put{.key = "k", .value = "1"}}).status.ok()); }
+
+  Pending<api::WriteReply> eval(size_t through, std::string_view text, std::string_view declared = "k") {
+    const std::string sha = lua::sha1_hex(text);
+    const std::string bytes = write_fields(server::resp::ScriptRequest{.sha = sha, .text = text});
+    return nodes.begin_write(through, {api::Compare{.key = declared, .condition = api::Condition::kAlways},
+                                       api::Script{.key = declared, .bytes = bytes}});
+  }
+  Pending<api::WriteReply> add(int64_t delta, api::SessionRef session = {}) {
+    return nodes.begin_write(leader, {api::Increment{.key = "k", .delta = delta}}, session);
+  }
+  // The first line of a script's reply, or its error.
+  std::string reply_of(const Pending<api::WriteReply>& pending) {
+    if (!nodes.until([&] { return pending->has_value(); })) return "no answer";
+    if (!(*pending)->status.ok()) return (*pending)->status.message();
+    const std::string_view resp = read_fields<server::resp::ScriptReply>((*pending)->results.back().value, "")->resp;
+    return std::string(resp.substr(0, resp.find('\r')));
+  }
+  std::string value_of(std::string_view key) {
+    nodes.pass(Millis(1000));
+    return nodes.get(follower, key).value.value_or("nothing");
+  }
+
+  Nodes nodes{7, 3, [](size_t, node::NodeOptions& options) {
+                options.script_steps_on_loop_max = 20;
+                options.script_steps_max = 200;
+              }};
+  const size_t leader = nodes.wait_leader();
+  const size_t follower = (leader + 1) % 3;
+};
+
+TEST_F(Scripts, share_an_entry_with_the_writes_between_them) {
+  const auto first = eval(leader, kDouble);
+  add(1);
+  const auto looks = eval(leader, "return redis.call('get', 'k') + 0");
+  const auto second = eval(leader, kDouble);
+  const auto third = eval(leader, kDouble);
+  EXPECT_EQ(reply_of(first) + reply_of(looks) + reply_of(second) + reply_of(third), ":2:3:6:12");
+  EXPECT_EQ((*second)->position.index, (*third)->position.index);
+  EXPECT_EQ(value_of("k"), "12");
+}
+
+// The leader expects the repeated write to run. The guard alone would hold: the next write has the expected version.
+TEST_F(Scripts, run_again_if_a_session_skips_a_write_before_them) {
+  ASSERT_TRUE(nodes.write(leader, {api::OpenSession{.client = 5}}).status.ok());
+  ASSERT_TRUE(nodes.write(leader, {api::Increment{.key = "k", .delta = 10}}, {5, 1}).status.ok());
+  eval(leader, "return 1");
+  eval(leader, "return 1");  // keeps the next requests in one entry
+  add(10, {5, 1});
+  add(1);
+  EXPECT_EQ(reply_of(eval(leader, kDouble)), ":24");
+  EXPECT_EQ(value_of("k"), "24");
+}
+
+TEST_F(Scripts, a_slow_one_holds_up_only_its_keys) {
+  const auto slow = eval(leader, kSlowDouble);
+  const auto behind = add(1);
+  ASSERT_TRUE(nodes.write(leader, {api::Put{.key = "other"}}).status.ok());
+  EXPECT_FALSE(slow->has_value() || behind->has_value());
+  EXPECT_EQ(reply_of(slow), ":2");
+  EXPECT_EQ(value_of("k"), "3");
+}
+
+TEST_F(Scripts, a_slow_one_sees_the_writes_before_it) {
+  add(1);
+  EXPECT_EQ(reply_of(eval(leader, "for i = 1, 50000 do end return redis.call('get', 'k') + 0")), ":2");
+}
+
+TEST_F(Scripts, a_slow_one_runs_again_if_an_undeclared_key_changes) {
+  const auto slow = eval(leader, kSlowDouble, "other");
+  int64_t value = 1;
+  while (!slow->has_value()) {
+    const int64_t sum = nodes.write(leader, {api::Increment{.key = "k", .delta = 1}}).results.at(0).integer;
+    if (sum == value + 1) value = sum;
+  }
+  EXPECT_GT(value, 1);
+  EXPECT_EQ(reply_of(slow), fmt::format(":{}", 2 * value));
+}
+
+TEST_F(Scripts, a_slow_one_has_one_clock) {
+  const auto slow = eval(leader, "redis.call('set', 'k', 5, 'px', 1) for i = 1, 50000 do end "
+                                 "redis.call('pexpireat', 'k', redis.call('pexpiretime', 'k')) return redis.call('incr', 'k')");
+  EXPECT_EQ(reply_of(slow), ":6");
+  EXPECT_EQ(value_of("k"), "nothing");
+}
+
+TEST_F(Scripts, an_endless_one_writes_nothing) {
+  const auto endless = eval(follower, "redis.call('set', 'k', 9) while true do end");
+  EXPECT_NE(reply_of(endless).find("did not end in time"), std::string::npos);
+  EXPECT_EQ(value_of("k"), "1");
+}
+
+TEST_F(Scripts, latches_end_with_the_leadership) {
+  const auto slow = eval(leader, kSlowDouble);
+  add(1);
+  nodes.pass(Millis(3));
+  nodes.make_leader(follower);
+  EXPECT_EQ(reply_of(slow), ":2");
+  EXPECT_EQ(value_of("k"), "3");
+}
+
+TEST_F(Scripts, the_log_has_the_reply_if_the_leader_is_lost) {
+  const Index before = nodes.replica(leader).core().last_index();
+  const auto once = eval(follower, kDouble);
+  nodes.until([&] { return nodes.replica(leader).core().last_index() > before; });
+  nodes.until([&] {
+    return nodes.replica(follower).core().last_index() > before &&
+           nodes.replica((leader + 2) % 3).core().last_index() > before;
+  });
+  nodes.crash(leader);
+  EXPECT_EQ(reply_of(once), ":2");
+  EXPECT_EQ(value_of("k"), "2");
+}
+
+TEST_F(Scripts, those_of_a_deposed_leader_run_again_on_the_newest_state) {
+  nodes.isolate(leader);
+  const auto looks = eval(leader, "return redis.call('get', 'k') + 0");
+  const auto writes = eval(leader, kDouble);
+  nodes.until([&] { return nodes.leader() != leader && nodes.leader() != SIZE_MAX; });
+  ASSERT_TRUE(nodes.write(follower, {api::Put{.key = "k", .value = "7"}}).status.ok());
+  nodes.heal();
+  EXPECT_EQ(reply_of(looks) + reply_of(writes), ":7:14");
+}
+
+}  // namespace
+}  // namespace flux::sim
