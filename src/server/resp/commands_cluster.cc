@@ -299,7 +299,7 @@ void cmd_cluster(Session& session, Arguments arguments) {
   if (arguments.size() != it->arity) {
     return session.reply_error(fmt::format("ERR wrong number of arguments for 'cluster|{}' command", it->name));
   }
-  it->handler(session, arguments);
+  it->handler.of_session(session, arguments);
 }
 
 }  // namespace flux::server::resp
