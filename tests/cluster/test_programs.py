@@ -87,6 +87,7 @@ def test_watches_and_loaded_scripts_outlive_a_leader_and_a_move():
         assert "non local key" in error_of(plain.eval, "redis.call('set', 'b', 1)", 1, "a")
         assert "non local key" in error_of(plain.eval, "return redis.call('keys', '*')", 1, "a")
         assert plain.dbsize() == 0
+        cluster.ctl("balance", "off")
         watchers = {}
         for key in ("{a}same", "{a}changed", "{b}same", "{b}changed", "{b}expires"):
             plain.set(key, 1, px=1500 if key == "{b}expires" else None)
