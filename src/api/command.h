@@ -1,7 +1,8 @@
 // Commands that change data, and their results. The log alone decides what a command does, when it is applied.
 //
 // Keys are users' keys in the keyspace that the request names. Views must stay valid during the call to which they are
-// passed, and no longer.
+// passed, and no longer. A command for one type of value fails with kWrongType on a key of another type. Lists and
+// operations on bits are encoded as in api/elements.h.
 #pragma once
 
 #include <cstdint>
@@ -117,6 +118,56 @@ struct Look {
   static void fields(auto& self, auto& io) { io(self.key, self.query); }
 };
 
+// HSET, HSETNX. The result's integer counts the new fields.
+struct HashPut {
+  std::string_view key;
+  std::string_view pairs;  // a list
+  bool only_new = false;   // fields that exist keep their values
+  static void fields(auto& self, auto& io) { io(self.key, self.pairs, self.only_new); }
+};
+
+// HDEL. The result's integer counts the deleted fields. The key is deleted with its last field.
+struct HashDelete {
+  std::string_view key;
+  std::string_view names;  // a list
+  static void fields(auto& self, auto& io) { io(self.key, self.names); }
+};
+
+// HINCRBY, HINCRBYFLOAT, with the errors of Increment and IncrementFloat. The result has the sum.
+struct HashIncrement {
+  std::string_view key;
+  std::string_view name;
+  std::string_view delta;  // decimal text
+  bool is_float = false;
+  static void fields(auto& self, auto& io) { io(self.key, self.name, self.delta, self.is_float); }
+};
+
+// SETBIT, BITFIELD. The result's value is Numbers, one for each operation. kTooLarge as for Append.
+struct SetBits {
+  std::string_view key;
+  std::string_view operations;  // BitFields
+  static void fields(auto& self, auto& io) { io(self.key, self.operations); }
+};
+
+// BITOP. The result's integer is the size of the new value. An empty value deletes the destination.
+struct CombineBits {
+  enum class Operation : uint8_t { kAnd = 1, kOr = 2, kXor = 3, kNot = 4 };
+  friend constexpr Operation last_of(Operation) { return Operation::kNot; }
+  Operation operation = Operation::kAnd;
+  std::string_view destination;
+  std::string_view sources;  // a list of keys; one for kNot
+  static void fields(auto& self, auto& io) { io(self.operation, self.destination, self.sources); }
+};
+
+// RESTORE: sets a key to a value of any type. kAlreadyExists if the key exists and `replace` is not set.
+struct Restore {
+  std::string_view key;
+  ValueType type = ValueType::kString;
+  std::string_view contents;  // as Aspect::kContents returns them
+  Expiry expiry;
+  bool replace = false;
+};
+
 // FLUSHALL: deletes all keys of all keyspaces. The router sends each group a DeleteRange for the ranges that it should
 // serve. A group refuses ranges that it does not serve, so shards that have just moved are deleted too.
 struct DeleteAll {};
@@ -158,7 +209,8 @@ struct CloseSession {
 };
 
 using Command = std::variant<Put, Delete, Increment, IncrementFloat, Append, SetRange, SetExpiry, Copy, DeleteAll,
-                             ExpireDue, OpenSession, CloseSession, Control, ShardChange, DeleteRange, Compare, Look>;
+                             ExpireDue, OpenSession, CloseSession, Control, ShardChange, DeleteRange, Compare, Look,
+                             HashPut, HashDelete, HashIncrement, SetBits, CombineBits, Restore>;
 
 // The result of one command.
 struct CommandResult {

@@ -4,6 +4,7 @@
 
 #include <array>
 #include <cstdint>
+#include <memory>
 #include <span>
 #include <string_view>
 
@@ -30,15 +31,19 @@ struct CommandScope {
   };
 
   // Points into this object, which therefore needs a name.
-  std::span<const KeyAccess> keys() const& { return std::span(key_list).first(key_count); }
+  std::span<const KeyAccess> keys() const& { return {long_list ? long_list.get() : key_list.data(), key_count}; }
   std::span<const KeyAccess> keys() && = delete;
 
   Kind kind = Kind::kKeys;
-  uint8_t key_count = 0;
+  uint32_t key_count = 0;
   std::array<KeyAccess, 2> key_list;
+  std::unique_ptr<KeyAccess[]> long_list;  // replaces key_list for a command with any number of keys
   std::string_view start;
   std::string_view end;
 };
+
+// The destination comes first. A malformed list of sources names no keys; such a command is refused.
+CommandScope scope_of_sources(std::string_view destination, std::string_view sources);
 
 inline CommandScope scope_of(const Command& command) {
   using Kind = CommandScope::Kind;
@@ -52,6 +57,12 @@ inline CommandScope scope_of(const Command& command) {
           [&](const Append& c) { return one(c.key); },
           [&](const SetRange& c) { return one(c.key); },
           [&](const SetExpiry& c) { return one(c.key); },
+          [&](const HashPut& c) { return one(c.key); },
+          [&](const HashDelete& c) { return one(c.key); },
+          [&](const HashIncrement& c) { return one(c.key); },
+          [&](const SetBits& c) { return one(c.key); },
+          [&](const Restore& c) { return one(c.key); },
+          [](const CombineBits& c) { return scope_of_sources(c.destination, c.sources); },
           [](const Look& c) { return CommandScope{.key_count = 1, .key_list = {KeyAccess{c.key, Access::kRead}}}; },
           [](const Copy& c) {
             const Access source = c.remove_source ? Access::kWrite : Access::kRead;

@@ -32,6 +32,8 @@ std::string_view event_of(const Change& change) {
       return is_gone ? "rename_from" : "rename_to";
     case ChangeCause::kExpiry:
       return "expired";
+    case ChangeCause::kHashDelete:
+      return "hdel";
     default:
       break;
   }
@@ -50,6 +52,16 @@ std::string_view event_of(const Change& change) {
       return change.deadline ? "expire" : "persist";
     case ChangeCause::kCopy:
       return "copy_to";
+    case ChangeCause::kHashPut:
+      return "hset";
+    case ChangeCause::kHashIncrement:
+      return "hincrby";
+    case ChangeCause::kHashIncrementFloat:
+      return "hincrbyfloat";
+    case ChangeCause::kSetBits:
+      return "setbit";
+    case ChangeCause::kRestore:
+      return "restore";
     default:
       return "set";
   }

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "api/keyspace.h"
+#include "api/query.h"
 #include "base/fields.h"
 #include "base/hlc.h"
 #include "base/status.h"
@@ -52,8 +53,14 @@ enum class ChangeCause : uint8_t {
   kDeleteRange = 10,
   kExpiry = 11,  // no command: the deadline
   kMove = 12,    // no command: a shard is copied to this group, or erased after it was given away
+  kHashPut = 13,
+  kHashDelete = 14,
+  kHashIncrement = 15,
+  kHashIncrementFloat = 16,
+  kSetBits = 17,
+  kRestore = 18,
 };
-constexpr ChangeCause last_of(ChangeCause) { return ChangeCause::kMove; }
+constexpr ChangeCause last_of(ChangeCause) { return ChangeCause::kRestore; }
 
 // Views point into the page that the change is from.
 struct Change {
@@ -64,14 +71,17 @@ struct Change {
   // after which the changes follow the keys.
   Version previous;
   std::optional<WallMillis> deadline;
-  std::string_view key;    // encoded; kClear, kTake: the start of the range
-  std::string_view value;  // kClear, kTake: the end of the range; empty: no bound
-  std::optional<std::string_view> old_value;
-  GroupId source;  // kTake: the group that had the range before
+  std::string_view key;                       // encoded; kClear, kTake: the start of the range
+  std::string_view value;                     // kClear, kTake: the end of the range; empty: no bound
+  std::optional<std::string_view> old_value;  // only of a string
+  GroupId source;                             // kTake: the group that had the range before
+  // kSet, kRead: the type of the key. A hash has no value, but edits for read_hash_change().
+  ValueType type = ValueType::kString;
+  std::string_view edits;
 
   static void fields(auto& self, auto& io) {
-    io(self.kind, self.cause, fixed(self.version), fixed(self.previous), self.deadline, self.key, self.value,
-       self.old_value, self.source);
+    io(nibbles(self.kind, self.type), self.cause, fixed(self.version), fixed(self.previous), self.deadline, self.key);
+    io(self.type == ValueType::kString ? self.value : self.edits, self.old_value, self.source);
   }
   bool operator==(const Change&) const = default;
 };

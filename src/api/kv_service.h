@@ -132,8 +132,8 @@ struct ReadRequest {
 struct Item {
   bool found = false;
   ValueType type = ValueType::kString;
-  std::string_view key;  // scans and random keys: the user's key
-  std::string_view value;
+  std::string_view key;    // scans and random keys: the user's key
+  std::string_view value;  // the answer to the query; in a scan the string, and empty for another type
   Version version;
   std::optional<WallMillis> deadline;
 };

@@ -39,6 +39,17 @@ static_assert(kReadBytesMax >= kValueBytesMax && kReadBytesMax < kPeerFrameBytes
 inline constexpr size_t kEntryWrittenBytesMax = 256_MiB;
 static_assert(kEntryWrittenBytesMax > 4 * kEntryBytesMax, "commands that write what they have are never refused");
 
+// The fields of a hash that one command names, copies or samples, and the operations of one command on bits.
+inline constexpr size_t kFieldsPerCommandMax = 100'000;
+// The names and values of a hash that COPY or RENAME copies.
+inline constexpr size_t kCopiedBytesMax = 64_MiB;
+// The strings that one BITOP reads.
+inline constexpr size_t kCombinedBytesMax = 256_MiB;
+// The answer to a query, such as all fields of a hash. The largest field fits, with its name.
+inline constexpr size_t kAnswerBytesMax = kValueBytesMax + kKeyBytesMax + 1_KiB;
+// A change feed does not list the fields of a larger change of a hash.
+inline constexpr size_t kHashEditsBytesMax = 1_MiB;
+
 // Positions that a read with Consistency::kSession may name: one of each group.
 inline constexpr size_t kPositionsMax = 4'096;
 
@@ -65,8 +76,7 @@ inline constexpr size_t kSessionReplyBytesMax = 64_KiB;
 
 // Changes in a moving shard that its destination has not read yet. With one more, the copy starts over.
 inline constexpr size_t kMigrationLogRecordsMax = 1'000'000;
-static_assert(kMigrationLogRecordsMax > 4 * kCommandsPerRequestMax,
-              "several requests must fit between two overflows, so that no epoch repeats");
+static_assert(kMigrationLogRecordsMax > 4 * kCommandsPerRequestMax, "several requests must fit between two overflows");
 // A source drops the changes that its destination has read, once there are this many.
 inline constexpr size_t kMigrationLogTrimRecords = 10'000;
 static_assert(kMigrationLogTrimRecords < kMigrationLogRecordsMax / 10,

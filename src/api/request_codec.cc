@@ -44,6 +44,12 @@ enum class Op : uint8_t {
   kOpenSessionOfKey = 17,
   kCompare = 18,
   kLook = 19,
+  kHashPut = 20,
+  kHashDelete = 21,
+  kHashIncrement = 22,
+  kSetBits = 23,
+  kCombineBits = 24,
+  kRestore = 25,
 };
 
 Status check_key(std::string_view key) {
@@ -72,7 +78,8 @@ Status check_limits(const Command& command) {
   return std::visit(
       Overloaded{
           [](const Put& c) { return check_key_value(c.key, c.value); },
-          [](const Delete& c) { return check_key(c.key); }, [](const Increment& c) { return check_key(c.key); },
+          [](const Delete& c) { return check_key(c.key); },
+          [](const Increment& c) { return check_key(c.key); },
           [](const IncrementFloat& c) { return check_key_value(c.key, c.delta); },
           [](const Append& c) { return check_key_value(c.key, c.value); },
           [](const SetRange& c) {
@@ -82,7 +89,14 @@ Status check_limits(const Command& command) {
             }
             return check_key_value(c.key, c.value);
           },
-          [](const SetExpiry& c) { return check_key(c.key); }, [](const Compare& c) { return check_key(c.key); },
+          [](const SetExpiry& c) { return check_key(c.key); },
+          [](const Compare& c) { return check_key(c.key); },
+          [](const HashPut& c) { return check_key(c.key); },
+          [](const HashDelete& c) { return check_key(c.key); },
+          [](const HashIncrement& c) { return check_key(c.key); },
+          [](const SetBits& c) { return check_key(c.key); },
+          [](const CombineBits& c) { return check_key(c.destination); },
+          [](const Restore& c) { return check_key(c.key); },
           [](const Look& c) { return check_key(c.key); },
           [](const Copy& c) {
             FLUX_RETURN_IF_ERROR(check_key(c.source));
@@ -95,7 +109,8 @@ Status check_limits(const Command& command) {
           },
           [](const ExpireDue& c) { return check_encoded_key(c.encoded_key); },
           [](const OpenSession& c) { return check_key(c.key.value_or("")); },
-          [](const CloseSession&) { return Status(); }, [](const Control& c) { return check_value(c.bytes); },
+          [](const CloseSession&) { return Status(); },
+          [](const Control& c) { return check_value(c.bytes); },
           [](const ShardChange&) { return Status(); },  // may be larger than a value: it also has cursors
       },
       command);
@@ -193,6 +208,17 @@ void encode_command(Encoder& e, const Command& command) {
                    encode_condition(e, c.condition, c.if_version);
                  },
                  [&](const Look& c) { op(Op::kLook), append_fields(e.out(), c); },
+                 [&](const HashPut& c) { op(Op::kHashPut), append_fields(e.out(), c); },
+                 [&](const HashDelete& c) { op(Op::kHashDelete), append_fields(e.out(), c); },
+                 [&](const HashIncrement& c) { op(Op::kHashIncrement), append_fields(e.out(), c); },
+                 [&](const SetBits& c) { op(Op::kSetBits), append_fields(e.out(), c); },
+                 [&](const CombineBits& c) { op(Op::kCombineBits), append_fields(e.out(), c); },
+                 [&](const Restore& c) {
+                   op(Op::kRestore);
+                   FieldWriter writer(e.out());
+                   writer(c.key, from_zero(c.type), c.contents, c.replace);
+                   encode_expiry(e, c.expiry);
+                 },
                  [&](const DeleteAll&) { op(Op::kDeleteAll); },
                  [&](const DeleteRange& c) {
                    op(Op::kDeleteRange);
@@ -227,7 +253,7 @@ void encode_command(Encoder& e, const Command& command) {
 }
 
 template <typename T>
-Status decode_fields(Decoder& decoder, Command& command) {
+[[gnu::noinline]] Status decode_fields(Decoder& decoder, Command& command) {
   FieldReader reader(decoder);
   reader(command.emplace<T>());
   return {};
@@ -312,6 +338,23 @@ Status decode_command(Decoder& d, Command& command) {
     }
     case Op::kLook:
       return decode_fields<Look>(d, command);
+    case Op::kHashPut:
+      return decode_fields<HashPut>(d, command);
+    case Op::kHashDelete:
+      return decode_fields<HashDelete>(d, command);
+    case Op::kHashIncrement:
+      return decode_fields<HashIncrement>(d, command);
+    case Op::kSetBits:
+      return decode_fields<SetBits>(d, command);
+    case Op::kCombineBits:
+      return decode_fields<CombineBits>(d, command);
+    case Op::kRestore: {
+      Restore& c = command.emplace<Restore>();
+      FieldReader reader(d);
+      reader(c.key, from_zero(c.type), c.contents, c.replace);
+      c.expiry = decode_expiry(d);
+      return {};
+    }
     case Op::kDeleteAll:
       command = DeleteAll{};
       return {};
@@ -530,6 +573,7 @@ bool erases_only(std::span<const Command> commands) {
            std::holds_alternative<SetExpiry>(command) ||  // it changes no value, and may delete the key
            std::holds_alternative<Compare>(command) || std::holds_alternative<DeleteRange>(command) ||
            std::holds_alternative<ExpireDue>(command) || std::holds_alternative<Look>(command) ||
+           std::holds_alternative<HashDelete>(command) ||
            std::holds_alternative<OpenSession>(command) ||  // it is small, and deletes may need one
            std::holds_alternative<CloseSession>(command) || std::holds_alternative<Control>(command) ||
            std::holds_alternative<ShardChange>(command);

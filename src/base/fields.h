@@ -7,7 +7,8 @@
 //   variant           1 byte, place from 1      optional       bool, then the value if there is one
 //   another struct    its fields                string_view    as string; it points into what is read
 //
-// Some fields have another form: fixed(), from_zero(), flags(), or_none().
+// Some fields have another form: fixed(), from_zero(), flags(), nibbles(), or_none(). Signed integers are zigzag
+// varints.
 //
 // Each value has one spelling, and the reader refuses every other.
 #pragma once
@@ -62,6 +63,18 @@ FlagsField<Bools...> flags(Bools&... values) {
   return {std::tie(values...)};
 }
 
+// Two enums in one byte. The values of the one in the high four bits begin with 0, so it can be added to a format
+// later.
+template <typename Low, typename High>
+struct NibblesField {
+  Low& low;
+  High& high;
+};
+template <typename Low, typename High>
+NibblesField<Low, High> nibbles(Low& low, High& high) {
+  return {low, high};
+}
+
 // An id that may be `none`, which is stored as 0.
 template <typename T>
 struct OrNoneField {
@@ -87,6 +100,11 @@ class FieldWriter {
   void put(StrongId<Tag, Rep> id) {
     encoder_.id(id);
   }
+  template <typename Low, typename High>
+  void put(const NibblesField<Low, High>& field) {
+    encoder_.u8(static_cast<uint8_t>(static_cast<int>(field.low) | static_cast<int>(field.high) << 4));
+  }
+  void put(int64_t number) { encoder_.zigzag(number); }
   void put(const std::string& text) { encoder_.bytes(text); }
   void put(std::string_view text) { encoder_.bytes(text); }
   template <typename T>
@@ -174,6 +192,16 @@ class FieldReader {
   void get(StrongId<Tag, Rep>& id) {
     id = decoder_.id<StrongId<Tag, Rep>>();
   }
+  template <typename Low, typename High>
+  void get(NibblesField<Low, High>& field) {
+    const uint8_t byte = decoder_.u8();
+    const auto low = static_cast<Low>(byte & 0xF);
+    const auto high = static_cast<High>(byte >> 4);
+    if (low == Low{} || low > last_of(low) || high > last_of(high)) return decoder_.fail();
+    field.low = low;
+    field.high = high;
+  }
+  void get(int64_t& number) { number = decoder_.zigzag(); }
   void get(std::string& text) { text = std::string(decoder_.bytes()); }
   void get(std::string_view& text) { text = decoder_.bytes(); }
   template <typename T>

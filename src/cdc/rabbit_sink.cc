@@ -28,7 +28,7 @@ amqp_table_entry_t header(std::string_view name, std::string_view value) {
 std::string without_values(std::string_view line) {
   boost::json::object change = boost::json::parse(boost::json::string_view(line.data(), line.size())).as_object();
   const Result<Event> event = parse_event(line);
-  for (const char* const name : {"value", "value_base64", "old", "old_base64"}) change.erase(name);
+  for (const char* const name : {"value", "value_base64", "old", "old_base64", "fields", "whole"}) change.erase(name);
   if (event.ok() && event->value) change["value_size"] = event->value->size();
   return boost::json::serialize(change);
 }

@@ -18,8 +18,8 @@ bool is_final(ErrorCode code) {
 }
 
 // If a request has changed a key several times, leaves one change: from what was there before to the last value. So a
-// version and a key name one change.
-void join_repeated(std::vector<api::Change>& changes) {
+// version and a key name one change. The edits of a hash are appended to each other, in `edits`.
+void join_repeated(std::vector<api::Change>& changes, std::map<size_t, std::string>& edits) {
   std::map<std::string_view, size_t> places;  // of the keys that the present request has changed
   size_t kept = 0;
   for (size_t next = 0; next < changes.size(); ++next) {
@@ -40,6 +40,8 @@ void join_repeated(std::vector<api::Change>& changes) {
     before = change;
     before.previous = joined.previous;
     before.old_value = joined.old_value;
+    if (change.type == api::ValueType::kString) continue;
+    before.edits = edits.try_emplace(place->second, joined.edits).first->second.append(change.edits);
   }
   changes.resize(kept);
 }
@@ -111,7 +113,7 @@ void FeedReader::take(GroupId group, const api::ReadReply& reply) {
   if (!changes.ok()) return retry_later();
   page->head = std::move(head).value();
   page->changes = std::move(changes).value();
-  join_repeated(page->changes);
+  join_repeated(page->changes, page->joined_edits);
   source.page = std::move(page);
   go_on();
 }

@@ -50,7 +50,8 @@ class FeedReader final : public api::FeedStream {
     std::string bytes;
     api::FeedPage head;  // points into `bytes`
     std::vector<api::Change> changes;
-    size_t next = 0;  // the first change that was not delivered yet
+    std::map<size_t, std::string> joined_edits;  // of the changes that were joined, by their places
+    size_t next = 0;                             // the first change that was not delivered yet
   };
   struct Source {
     Version through;  // where the next page begins

@@ -37,6 +37,12 @@ Result<uint64_t> state_hash(const Snapshot& snapshot) {
   return sum;
 }
 
+Result<std::optional<std::string>> Engine::last_key(Family family, std::string_view low, std::string_view high) {
+  const std::unique_ptr<Iterator> it = iterate_backward(family, low, high);
+  FLUX_RETURN_IF_ERROR(it->status());
+  return it->valid() ? std::optional<std::string>(it->key()) : std::nullopt;
+}
+
 Result<uint64_t> Engine::state_hash() { return engine::state_hash(*snapshot()); }
 
 }  // namespace flux::engine

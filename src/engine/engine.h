@@ -10,6 +10,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -56,7 +57,7 @@ struct Lookup {
 // The error of multi_get().
 Status values_too_large(size_t bytes_max);
 
-// Iterates over keys in ascending order of their bytes.
+// Iterates over keys in the order of their bytes: ascending, unless it comes from iterate_backward().
 //
 // The engine may be written between calls. A key that exists during the whole iteration is returned exactly once, with
 // a value that it had meanwhile. A key that is written or erased meanwhile may be returned or not. (RocksDB returns the
@@ -83,6 +84,8 @@ class Snapshot {
   // Iterates over the keys in [low, high); an empty `high` means no upper bound. The iterator must not outlive the
   // snapshot.
   virtual std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) const = 0;
+  virtual std::unique_ptr<Iterator> iterate_backward(Family family, std::string_view low,
+                                                     std::string_view high) const = 0;
   virtual Result<bool> get(Family family, std::string_view key, std::string& value) const = 0;
 };
 
@@ -101,6 +104,10 @@ class Engine {
   // Iterates over the keys in [low, high); an empty `high` means no upper bound. The iterator must not outlive the
   // engine.
   virtual std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) = 0;
+  // The same keys, from the last to the first.
+  virtual std::unique_ptr<Iterator> iterate_backward(Family family, std::string_view low, std::string_view high) = 0;
+  // The last key in [low, high), if there is one.
+  Result<std::optional<std::string>> last_key(Family family, std::string_view low, std::string_view high);
   // Costs the same for a store of any size.
   virtual std::unique_ptr<Snapshot> snapshot() = 0;
 
@@ -121,8 +128,8 @@ class Engine {
   // --- Sizes ---------------------------------------------------------------------------------------------------------
   // The exact number of keys in kData, in O(1).
   virtual uint64_t count() const = 0;
-  // The exact number of keys in kData in a range. The memory engine reads one number for each leaf, RocksDB all keys.
-  virtual Result<uint64_t> count_range(std::string_view low, std::string_view high) const = 0;
+  // The exact number of keys in a range. The memory engine reads one number for each leaf, RocksDB all keys.
+  virtual Result<uint64_t> count_range(Family family, std::string_view low, std::string_view high) const = 0;
   // Memory: exact; the cost grows with the number of leaves. RocksDB: estimated from file sizes, and may be far off for
   // small ranges.
   virtual uint64_t approximate_count(Family family, std::string_view low, std::string_view high) const = 0;

@@ -14,11 +14,12 @@ enum class Family : uint8_t {
   kSession = 2,  // exactly-once sessions
   kExpiry = 3,   // deadlines, in order
   kChanges = 4,  // changes to users' data, in order: migration logs of shards that move, and change feeds
+  kParts = 5,    // the elements of large collections
 };
 
-inline constexpr size_t kFamilyCount = 5;
-inline constexpr std::array<Family, kFamilyCount> kFamilies = {Family::kData, Family::kMeta, Family::kSession,
-                                                               Family::kExpiry, Family::kChanges};
+inline constexpr size_t kFamilyCount = 6;
+inline constexpr std::array<Family, kFamilyCount> kFamilies = {Family::kData,   Family::kMeta,    Family::kSession,
+                                                               Family::kExpiry, Family::kChanges, Family::kParts};
 
 // Whether a key is in [low, high). An empty `high` means no upper bound.
 constexpr bool is_within(std::string_view key, std::string_view low, std::string_view high) {
@@ -37,6 +38,8 @@ constexpr std::string_view to_string(Family family) {
       return "expiry";
     case Family::kChanges:
       return "changes";
+    case Family::kParts:
+      return "parts";
   }
   return "unknown";
 }

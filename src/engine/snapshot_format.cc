@@ -80,8 +80,11 @@ std::string encode_snapshot_footer(const SnapshotInfo& info) {
   std::string out;
   Encoder encoder(out);
   encoder.u32(info.chunks);
-  encoder.u32(kFamilyCount);
-  for (const uint64_t records : info.records) encoder.u64(records);
+  // Empty families at the end are left out, so that a version without them can read the file.
+  uint32_t families = kFamilyCount;
+  while (families > kSnapshotFamiliesMin && info.records[families - 1] == 0) --families;
+  encoder.u32(families);
+  for (size_t i = 0; i < families; ++i) encoder.u64(info.records[i]);
   encoder.u64(info.content_bytes);
   return out;
 }
@@ -90,8 +93,9 @@ Result<SnapshotInfo> decode_snapshot_footer(std::string_view payload) {
   Decoder decoder(payload);
   SnapshotInfo info;
   info.chunks = decoder.u32();
-  if (decoder.u32() != kFamilyCount) decoder.fail();
-  for (uint64_t& records : info.records) records = decoder.u64();
+  const uint32_t families = decoder.u32();
+  if (families < kSnapshotFamiliesMin || families > kFamilyCount) decoder.fail();
+  for (size_t i = 0; i < families && decoder.ok(); ++i) info.records[i] = decoder.u64();
   info.content_bytes = decoder.u64();
   FLUX_RETURN_IF_ERROR(decoder.finish("snapshot footer"));
   return info;

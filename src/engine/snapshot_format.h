@@ -41,6 +41,9 @@ inline constexpr size_t kFrameHeaderBytes = 32;
 inline constexpr size_t kChunkBytes = 256_KiB;
 inline constexpr uint32_t kFramePayloadBytesMax = 64u << 20;
 
+// Every footer counts the records of this many families. Later families that it leaves out are empty.
+inline constexpr uint32_t kSnapshotFamiliesMin = 5;
+
 enum class FrameKind : uint8_t { kHeader = 1, kChunk = 2, kFooter = 3 };
 
 struct FrameHeader {

@@ -10,6 +10,8 @@
 #include "base/overloaded.h"
 #include "base/probe.h"
 #include "base/text.h"
+#include "kv/bits.h"
+#include "kv/collection_format.h"
 #include "kv/numbers.h"
 #include "kv/state_machine.h"
 
@@ -40,21 +42,27 @@ std::optional<WallMillis> resolve(const api::Expiry& expiry, WallMillis clock, s
 
 api::ChangeCause cause_of(const api::Command& command) {
   using Cause = api::ChangeCause;
-  return std::visit(Overloaded{
-                        [](const api::Delete&) { return Cause::kDelete; },
-                        [](const api::Increment&) { return Cause::kIncrement; },
-                        [](const api::IncrementFloat&) { return Cause::kIncrementFloat; },
-                        [](const api::Append&) { return Cause::kAppend; },
-                        [](const api::SetRange&) { return Cause::kSetRange; },
-                        [](const api::SetExpiry&) { return Cause::kSetExpiry; },
-                        [](const api::Copy& copy) { return copy.remove_source ? Cause::kRename : Cause::kCopy; },
-                        [](const api::DeleteAll&) { return Cause::kDeleteRange; },
-                        [](const api::DeleteRange&) { return Cause::kDeleteRange; },
-                        [](const api::ExpireDue&) { return Cause::kExpiry; },
-                        [](const api::ShardChange&) { return Cause::kMove; },
-                        [](const auto&) { return Cause::kPut; },
-                    },
-                    command);
+  return std::visit(
+      Overloaded{
+          [](const api::Delete&) { return Cause::kDelete; },
+          [](const api::Increment&) { return Cause::kIncrement; },
+          [](const api::IncrementFloat&) { return Cause::kIncrementFloat; },
+          [](const api::Append&) { return Cause::kAppend; },
+          [](const api::SetRange&) { return Cause::kSetRange; },
+          [](const api::SetExpiry&) { return Cause::kSetExpiry; },
+          [](const api::Copy& copy) { return copy.remove_source ? Cause::kRename : Cause::kCopy; },
+          [](const api::HashPut&) { return Cause::kHashPut; },
+          [](const api::HashDelete&) { return Cause::kHashDelete; },
+          [](const api::SetBits&) { return Cause::kSetBits; },
+          [](const api::Restore&) { return Cause::kRestore; },
+          [](const api::HashIncrement& c) { return c.is_float ? Cause::kHashIncrementFloat : Cause::kHashIncrement; },
+          [](const api::DeleteAll&) { return Cause::kDeleteRange; },
+          [](const api::DeleteRange&) { return Cause::kDeleteRange; },
+          [](const api::ExpireDue&) { return Cause::kExpiry; },
+          [](const api::ShardChange&) { return Cause::kMove; },
+          [](const auto&) { return Cause::kPut; },
+      },
+      command);
 }
 
 bool allowed(const api::SetExpiry& command, std::optional<WallMillis> old, std::optional<WallMillis> now) {
@@ -69,38 +77,56 @@ bool allowed(const api::SetExpiry& command, std::optional<WallMillis> old, std::
   return true;
 }
 
+// Whether an error follows from the command and the state, so that all replicas get it. No read of an engine fails so.
+bool is_error_of_user(ErrorCode code) {
+  return code == ErrorCode::kWrongType || code == ErrorCode::kInvalidArgument || code == ErrorCode::kTooLarge ||
+         code == ErrorCode::kNotInteger || code == ErrorCode::kNotFloat || code == ErrorCode::kAlreadyExists;
+}
+
 }  // namespace
 
 Status StateMachine::apply_command(const api::Command& command, Version version, api::CommandResult& result) {
   draft_.set_cause(cause_of(command), version);
-  return std::visit(Overloaded{
-                        [&](const api::Put& c) { return apply_put(c, version, result); },
-                        [&](const api::Delete& c) { return apply_delete(c, result); },
-                        [&](const api::Increment& c) { return apply_increment(c, version, result); },
-                        [&](const api::IncrementFloat& c) { return apply_increment_float(c, version, result); },
-                        [&](const api::Append& c) { return apply_append(c, version, result); },
-                        [&](const api::SetRange& c) { return apply_set_range(c, version, result); },
-                        [&](const api::SetExpiry& c) { return apply_set_expiry(c, version, result); },
-                        [&](const api::Copy& c) { return apply_copy(c, version, result); },
-                        [&](const api::Compare& c) { return apply_compare(c, result); },
-                        [&](const api::Look& c) { return apply_look(c, result); },
-                        [&](const api::DeleteAll&) { return apply_delete_range({}, {}, version, result); },
-                        [&](const api::DeleteRange& c) { return apply_delete_range(c.start, c.end, version, result); },
-                        [&](const api::ExpireDue& c) { return apply_expire_due(c, result); },
-                        [&](const api::Control& c) { return apply_control(c, result); },
-                        [&](const api::ShardChange& c) { return apply_shard_change(c, version, result); },
-                        [&](const api::OpenSession& c) {
-                          sessions_.open(draft_, c.client, c.opened, version);
-                          result.applied = true;
-                          return Status();
-                        },
-                        [&](const api::CloseSession& c) {
-                          sessions_.close(draft_, c.client);
-                          result.applied = true;
-                          return Status();
-                        },
-                    },
-                    command);
+  Status status =
+      std::visit(Overloaded{
+                     [&](const api::Put& c) { return apply_put(c, version, result); },
+                     [&](const api::Delete& c) { return apply_delete(c, result); },
+                     [&](const api::Increment& c) { return apply_increment(c, version, result); },
+                     [&](const api::IncrementFloat& c) { return apply_increment_float(c, version, result); },
+                     [&](const api::Append& c) { return apply_append(c, version, result); },
+                     [&](const api::SetRange& c) { return apply_set_range(c, version, result); },
+                     [&](const api::SetExpiry& c) { return apply_set_expiry(c, version, result); },
+                     [&](const api::Copy& c) { return apply_copy(c, version, result); },
+                     [&](const api::Compare& c) { return apply_compare(c, result); },
+                     [&](const api::Look& c) { return apply_look(c, result); },
+                     [&](const api::HashPut& c) { return apply_hash_put(c, version, result); },
+                     [&](const api::HashDelete& c) { return apply_hash_delete(c, version, result); },
+                     [&](const api::HashIncrement& c) { return apply_hash_increment(c, version, result); },
+                     [&](const api::SetBits& c) { return apply_set_bits(c, version, result); },
+                     [&](const api::CombineBits& c) { return apply_combine_bits(c, version, result); },
+                     [&](const api::Restore& c) { return apply_restore(c, version, result); },
+                     [&](const api::DeleteAll&) { return apply_delete_range({}, {}, version, result); },
+                     [&](const api::DeleteRange& c) { return apply_delete_range(c.start, c.end, version, result); },
+                     [&](const api::ExpireDue& c) { return apply_expire_due(c, result); },
+                     [&](const api::Control& c) { return apply_control(c, result); },
+                     [&](const api::ShardChange& c) { return apply_shard_change(c, version, result); },
+                     [&](const api::OpenSession& c) {
+                       sessions_.open(draft_, c.client, c.opened, version);
+                       result.applied = true;
+                       return Status();
+                     },
+                     [&](const api::CloseSession& c) {
+                       sessions_.close(draft_, c.client);
+                       result.applied = true;
+                       return Status();
+                     },
+                 },
+                 command);
+  if (!status.ok() && is_error_of_user(status.code()) && api::is_for_clients(command)) {
+    result = {.code = status.code(), .value = status.message()};
+    status = {};
+  }
+  return status;
 }
 
 Status StateMachine::apply_control(const api::Control& command, api::CommandResult& result) {
@@ -130,26 +156,26 @@ bool StateMachine::Current::is(api::Condition condition, Version wanted) const {
   return false;
 }
 
-void StateMachine::store(std::string_view encoded_key, Version version, std::optional<WallMillis> deadline,
-                         std::string_view value, const std::optional<Record>& old) {
-  if (deadline && *deadline <= now_) {
+void StateMachine::store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old) {
+  if (record.expired_at(now_)) {
     FLUX_PROBE("a value is written after its deadline");
     if (old) draft_.erase(encoded_key, *old);
     return;
   }
-  written_bytes_ += value.size();
-  draft_.store(encoded_key, {.version = version, .deadline = deadline, .value = value}, old);
+  written_bytes_ += record.value.size();
+  draft_.store(encoded_key, record, old);
 }
 
 Status StateMachine::apply_put(const api::Put& put, Version version, api::CommandResult& result) {
   encode_key(put.key);
   FLUX_TRY(const Current now, current(key_));
   if (put.return_old && now.live) {
+    FLUX_RETURN_IF_ERROR(now.check_string());
     result.had_value = true;
     result.value = now.stored->value;
   }
   if (!now.is(put.condition, put.if_version)) return {};
-  const auto old_deadline = now.live ? now.stored->deadline : std::nullopt;
+  const auto old_deadline = now.deadline();
   store(key_, version, resolve(put.expiry, now_, old_deadline), put.value, now.stored);
   result.applied = true;
   return {};
@@ -173,6 +199,7 @@ Status StateMachine::apply_delete(const api::Delete& command, api::CommandResult
     result.applied = true;
     result.integer = 1;
     if (command.return_old) {
+      FLUX_RETURN_IF_ERROR(now.check_string());
       result.had_value = true;
       result.value = now.stored->value;
     }
@@ -184,6 +211,7 @@ Status StateMachine::apply_delete(const api::Delete& command, api::CommandResult
 Status StateMachine::apply_increment(const api::Increment& command, Version version, api::CommandResult& result) {
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
+  FLUX_RETURN_IF_ERROR(now.check_string());
   int64_t value = 0;
   if (now.live) {
     const std::optional<int64_t> stored = parse_integer(now.stored->value);
@@ -199,7 +227,7 @@ Status StateMachine::apply_increment(const api::Increment& command, Version vers
     result.value = "increment or decrement would overflow";
     return {};
   }
-  const auto deadline = now.live ? now.stored->deadline : std::nullopt;
+  const auto deadline = now.deadline();
   store(key_, version, deadline, std::to_string(value), now.stored);
   result.integer = value;
   result.applied = true;
@@ -210,6 +238,7 @@ Status StateMachine::apply_increment_float(const api::IncrementFloat& command, V
                                            api::CommandResult& result) {
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
+  FLUX_RETURN_IF_ERROR(now.check_string());
   const std::optional<long double> delta = parse_float(command.delta);
   const std::optional<long double> stored = now.live ? parse_float(now.stored->value) : 0.0L;
   if (!delta || !stored) {
@@ -223,7 +252,7 @@ Status StateMachine::apply_increment_float(const api::IncrementFloat& command, V
     result.value = "increment would produce NaN or Infinity";
     return {};
   }
-  const auto deadline = now.live ? now.stored->deadline : std::nullopt;
+  const auto deadline = now.deadline();
   const std::string text = format_float(sum);
   store(key_, version, deadline, text, now.stored);
   result.value = text;
@@ -235,14 +264,11 @@ Status StateMachine::apply_increment_float(const api::IncrementFloat& command, V
 Status StateMachine::apply_append(const api::Append& command, Version version, api::CommandResult& result) {
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
+  FLUX_RETURN_IF_ERROR(now.check_string());
   std::string value(now.live ? now.stored->value : std::string_view());
-  if (value.size() + command.value.size() > api::kValueBytesMax) {
-    result.code = ErrorCode::kTooLarge;
-    result.value = fmt::format("string exceeds maximum allowed size ({} bytes)", api::kValueBytesMax);
-    return {};
-  }
+  FLUX_RETURN_IF_ERROR(check_string_size(value.size() + command.value.size()));
   value.append(command.value);
-  const auto deadline = now.live ? now.stored->deadline : std::nullopt;
+  const auto deadline = now.deadline();
   store(key_, version, deadline, value, now.stored);
   result.integer = static_cast<int64_t>(value.size());
   result.applied = true;
@@ -252,20 +278,17 @@ Status StateMachine::apply_append(const api::Append& command, Version version, a
 Status StateMachine::apply_set_range(const api::SetRange& command, Version version, api::CommandResult& result) {
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
+  FLUX_RETURN_IF_ERROR(now.check_string());
   std::string value(now.live ? now.stored->value : std::string_view());
   if (command.value.empty()) {  // changes nothing and creates nothing, as in Redis
     result.integer = static_cast<int64_t>(value.size());
     return {};
   }
   const uint64_t end = command.offset + command.value.size();
-  if (end > api::kValueBytesMax) {
-    result.code = ErrorCode::kTooLarge;
-    result.value = fmt::format("string exceeds maximum allowed size ({} bytes)", api::kValueBytesMax);
-    return {};
-  }
+  FLUX_RETURN_IF_ERROR(check_string_size(end));
   if (value.size() < end) value.resize(end, '\0');
   value.replace(command.offset, command.value.size(), command.value);
-  const auto deadline = now.live ? now.stored->deadline : std::nullopt;
+  const auto deadline = now.deadline();
   store(key_, version, deadline, value, now.stored);
   result.integer = static_cast<int64_t>(value.size());
   result.applied = true;
@@ -277,6 +300,7 @@ Status StateMachine::apply_set_expiry(const api::SetExpiry& command, Version ver
   FLUX_TRY(const Current now, current(key_));
   if (!now.live) return {};
   if (command.return_value) {
+    FLUX_RETURN_IF_ERROR(now.check_string());
     result.had_value = true;
     result.value = now.stored->value;
   }
@@ -285,8 +309,10 @@ Status StateMachine::apply_set_expiry(const api::SetExpiry& command, Version ver
   if (command.expiry.kind == ExpiryKind::kKeep) return {};
   if (command.expiry.kind == ExpiryKind::kClear && !old) return {};
   if (!allowed(command, old, deadline)) return {};
-  const std::string value(now.stored->value);
-  store(key_, version, deadline, value, now.stored);
+  Record record = *now.stored;
+  record.version = version;
+  record.deadline = deadline;
+  store(key_, record, now.stored);
   result.applied = true;
   return {};
 }
@@ -301,16 +327,95 @@ Status StateMachine::apply_copy(const api::Copy& command, Version version, api::
     return {};
   }
   const std::string value(source.stored->value);
-  const std::optional<WallMillis> deadline = source.stored->deadline;
-  const Record source_record{.version = source.stored->version, .deadline = deadline, .value = value};
+  Record source_record = *source.stored;
+  source_record.value = value;
   if (source_key == destination_key) {
     result.applied = command.replace;
     return {};
   }
   FLUX_TRY(const Current destination, current(destination_key));
   if (destination.live && !command.replace) return {};
-  store(destination_key, version, deadline, value, destination.stored);
+  if (source_record.is_string()) {
+    store(destination_key, version, source_record.deadline, value, destination.stored);
+  } else if (source_record.is_spread && command.remove_source && home_of(source_key) == home_of(destination_key)) {
+    Record renamed = source_record;
+    renamed.version = version;
+    draft_.store(destination_key, renamed, destination.stored, api::unlisted_edits());
+    source_record.is_spread = false;  // the destination owns the parts now
+  } else {
+    FLUX_RETURN_IF_ERROR(copy_hash(source_key, source_record, destination_key, version, destination.stored));
+  }
   if (command.remove_source) draft_.erase(source_key, source_record);
+  result.applied = true;
+  return {};
+}
+
+Status StateMachine::apply_set_bits(const api::SetBits& command, Version version, api::CommandResult& result) {
+  FLUX_TRY(const api::BitFields fields, read_bit_fields(command.operations));
+  encode_key(command.key);
+  FLUX_TRY(const Current now, current(key_));
+  FLUX_RETURN_IF_ERROR(now.check_string());
+  std::string value(now.live ? now.stored->value : std::string_view());
+  size_t size = value.size();
+  for (const api::BitField& field : fields) {
+    if (field.action != api::BitField::Action::kGet)
+      size = std::max(size, (size_t{field.offset} + field.width + 7) / 8);
+  }
+  FLUX_RETURN_IF_ERROR(check_string_size(size));
+  result.applied = size > value.size();
+  value.resize(size);
+  api::Numbers numbers;
+  for (const api::BitField& field : fields) {
+    const int64_t old = get_bit_field(value, field);
+    numbers.push_back(run_bit_field(value, field));
+    result.applied = result.applied || get_bit_field(value, field) != old;
+  }
+  if (result.applied) store(key_, version, now.deadline(), value, now.stored);
+  result.had_value = true;
+  result.value = write_fields(numbers);
+  return {};
+}
+
+Status StateMachine::apply_combine_bits(const api::CombineBits& command, Version version, api::CommandResult& result) {
+  using Operation = api::CombineBits::Operation;
+  FLUX_TRY(const auto sources, api::read_strings(command.sources, api::kCommandsPerRequestMax));
+  const bool negates = command.operation == Operation::kNot;
+  if (negates && sources.size() != 1) return invalid_argument("BITOP NOT must be called with a single source key.");
+  std::string sum;
+  size_t bytes = 0;
+  for (size_t i = 0; i < sources.size(); ++i) {
+    FLUX_TRY(const Current source, current(api::encoded_key(keyspace_, sources[i])));
+    FLUX_RETURN_IF_ERROR(source.check_string());
+    combine_bits(i > 0 || negates ? command.operation : Operation::kOr, sum,
+                 source.live ? source.stored->value : std::string_view());
+    bytes += sum.size();
+    if (bytes > api::kCombinedBytesMax) {
+      return {ErrorCode::kTooLarge,
+              fmt::format("BITOP combines at most {} MiB; name fewer keys", api::kCombinedBytesMax / 1_MiB)};
+    }
+  }
+  encode_key(command.destination);
+  FLUX_TRY(const Current now, current(key_));
+  result.integer = static_cast<int64_t>(sum.size());
+  result.applied = now.live || !sum.empty();
+  if (result.applied) sum.empty() ? draft_.erase(key_, *now.stored) : store(key_, version, {}, sum, now.stored);
+  return {};
+}
+
+Status StateMachine::apply_restore(const api::Restore& command, Version version, api::CommandResult& result) {
+  encode_key(command.key);
+  FLUX_TRY(const Current now, current(key_));
+  if (now.live && !command.replace) return {ErrorCode::kAlreadyExists, "the key exists already"};
+  const std::optional<WallMillis> deadline = resolve(command.expiry, now_, now.deadline());
+  if (deadline && *deadline <= now_) {
+    if (!now.live) return {};
+    draft_.erase(key_, *now.stored);
+  } else if (command.type == api::ValueType::kHash) {
+    FLUX_RETURN_IF_ERROR(create_hash(key_, command.contents, version, deadline, now.stored));
+  } else {
+    FLUX_RETURN_IF_ERROR(check_string_size(command.contents.size()));
+    store(key_, version, deadline, command.contents, now.stored);
+  }
   result.applied = true;
   return {};
 }

@@ -8,6 +8,7 @@
 #include "api/keyspace.h"
 #include "api/limits.h"
 #include "base/probe.h"
+#include "kv/collection_format.h"
 #include "kv/config_cuts.h"
 #include "kv/state_machine.h"
 
@@ -27,12 +28,24 @@ bool in_range(std::string_view key, const ShardInfo& shard) {
   return key >= shard.start && (shard.end.empty() || key < shard.end);
 }
 
+bool is_record(std::string_view bytes) {
+  const Result<Record> record = read_record(bytes);
+  return record.ok() && (record->is_string() || read_head(*record).ok());
+}
+
+bool is_among(const ChunkItem& part, const api::KeyRange& parts) {
+  if (part.key.size() > kPartKeyBytesMax || !engine::is_within(part.key, parts.start, parts.end)) return false;
+  return !part.is_prefix || !parts.end.starts_with(part.key);
+}
+
 // Checks the whole chunk before any of it takes effect.
 Status check_chunk(const ShardInfo& shard, const ShardChunk& chunk) {
   const auto corrupt = [](std::string why) { return Status(ErrorCode::kCorruption, std::move(why)); };
+  const api::KeyRange parts = parts_range(shard.start, shard.end);
   for (const ChunkItem& item : chunk.items) {
-    if (!in_range(item.key, shard)) return corrupt(fmt::format("a key is outside the range of shard {}", shard.shard));
-    if (item.record) FLUX_RETURN_IF_ERROR(read_record(*item.record).ok() ? Status() : corrupt("a record is malformed"));
+    const bool is_inside = item.is_part ? is_among(item, parts) : in_range(item.key, shard);
+    if (!is_inside) return corrupt(fmt::format("a key is outside the range of shard {}", shard.shard));
+    if (!item.is_part && item.record && !is_record(*item.record)) return corrupt("a record is malformed");
   }
   if (chunk.clock > kClockMax) return corrupt("the source's clock is out of range");
   if (!chunk.frozen() && !chunk.sessions.empty()) return corrupt("a chunk has sessions before the shard is frozen");
@@ -191,7 +204,7 @@ Status StateMachine::apply_shard(const Import& command, Version version, api::Co
     FLUX_TRY(const bool none_left, erase_piece(*shard, api::kEraseKeysMax, result));
     if (!none_left) return {};
   }
-  FLUX_RETURN_IF_ERROR(import_items(chunk));
+  FLUX_RETURN_IF_ERROR(import_items(*shard, chunk));
   if (chunk.frozen() && chunk.holds_sessions()) sessions_.merge(draft_, chunk);
   ShardInfo further = *shard;
   further.cursor = chunk.next;
@@ -205,8 +218,20 @@ Status StateMachine::apply_shard(const Import& command, Version version, api::Co
   return {};
 }
 
-Status StateMachine::import_items(const ShardChunk& chunk) {
+// A part does not name its collection. The start of the shard stands in for that key.
+void StateMachine::import_part(const ShardInfo& shard, const ChunkItem& item) {
+  if (item.is_prefix) return draft_.erase_parts(shard.start, item.key);
+  if (!item.record) return draft_.erase_part(shard.start, item.key);
+  written_bytes_ += item.record->size();
+  draft_.put_part(shard.start, item.key, *item.record);
+}
+
+Status StateMachine::import_items(const ShardInfo& shard, const ShardChunk& chunk) {
   for (const ChunkItem& item : chunk.items) {
+    if (item.is_part) {
+      import_part(shard, item);
+      continue;
+    }
     FLUX_TRY(const std::optional<Record> old, draft_.find(item.key));
     if (!item.record) {
       if (old) draft_.erase(item.key, *old);
@@ -217,7 +242,8 @@ Status StateMachine::import_items(const ShardChunk& chunk) {
       FLUX_PROBE("a chunk of a shard holds an older version of a key");
       continue;
     }
-    store(item.key, record.version, record.deadline, record.value, old);
+    // A head is kept even after its deadline. Its expiry erases the parts, once the shard is served.
+    record.is_spread ? draft_.store(item.key, record, old) : store(item.key, record, old);
   }
   return {};
 }
@@ -307,11 +333,13 @@ Result<bool> StateMachine::erase_piece(const ShardInfo& shard, size_t keys_max, 
   Record record;
   for (size_t erased = 0;; ++erased) {
     FLUX_TRY(const bool more, walk.next(key, record));
-    if (!more) return true;
+    if (!more) break;
     if (erased == keys_max) return false;
     draft_.erase(key, record);
     ++result.integer;
   }
+  FLUX_RETURN_IF_ERROR(draft_.erase_parts_of_range(shard.start, shard.end));
+  return true;
 }
 
 }  // namespace flux::kv

@@ -133,7 +133,8 @@ void ChangeFeeds::append(Draft& draft, Feeds::value_type& feed, api::Change chan
   if (change.version <= to.head.begin) return;  // the feed has begun anew with this request
   const auto fits = [&] {
     const size_t old_bytes = change.old_value ? change.old_value->size() : 0;
-    return to.changes.size() + change.key.size() + change.value.size() + old_bytes <= kRecordBytesMax;
+    return to.changes.size() + change.key.size() + change.value.size() + change.edits.size() + old_bytes <=
+           kRecordBytesMax;
   };
   if (!fits()) {
     FLUX_PROBE("a request replaces more than a page of its feed can hold");
@@ -151,7 +152,7 @@ void ChangeFeeds::on_change(Draft& draft, const Change& change) {
   api::Change next{.cause = change.cause, .version = change.version, .key = change.encoded_key};
   if (change.old != nullptr) {
     next.previous = change.old->version;
-    if (feed->second.head.limits.old_values) next.old_value = change.old->value;
+    if (feed->second.head.limits.old_values && change.old->is_string()) next.old_value = change.old->value;
   }
   if (change.old != nullptr && change.old->expired_at(wall_of(change.version))) {
     next.kind = api::ChangeKind::kExpire;
@@ -164,7 +165,9 @@ void ChangeFeeds::on_change(Draft& draft, const Change& change) {
   next.kind = change.record != nullptr ? api::ChangeKind::kSet : api::ChangeKind::kDelete;
   if (change.record != nullptr) {
     next.deadline = change.record->deadline;
-    next.value = change.record->value;
+    next.value = change.record->string();
+    next.type = change.record->type;
+    next.edits = change.edits;
   }
   append(draft, *feed, next);
 }

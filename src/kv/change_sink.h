@@ -19,15 +19,25 @@ struct Change {
   const Record* old = nullptr;     // the record that is replaced or deleted; null: the key is new
   Version version;                 // of the request that makes the change
   api::ChangeCause cause = api::ChangeCause::kPut;
+  std::string_view edits;  // of a collection: api::Change::edits
+};
+
+// A change of the parts of a collection. Its head changes, too.
+struct PartChange {
+  std::string_view encoded_key;  // of the collection
+  std::string_view part_key;
+  bool is_prefix = false;  // all parts whose keys begin with `part_key` are erased
+  Version version;
 };
 
 // Called while a command is applied, before the change is in the draft. May add to the draft, but only to families
-// other than kData and kExpiry. What it does must follow from the log alone.
+// other than kData, kExpiry and kParts. What it does must follow from the log alone.
 class ChangeSink {
  public:
   // False spares the calls below.
   bool listens() const { return listens_; }
   virtual void on_change(Draft& draft, const Change& change) = 0;
+  virtual void on_part_change(Draft&, const PartChange&) {}
   // All keys in [low, high) were deleted at once; an empty `high` is no bound.
   virtual void on_clear(Draft& draft, std::string_view low, std::string_view high, Version version) = 0;
 

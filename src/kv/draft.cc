@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "api/keyspace.h"
+#include "kv/collection_format.h"
 
 namespace flux::kv {
 
@@ -30,11 +31,15 @@ Result<std::optional<Record>> Draft::find(std::string_view encoded_key) {
   return std::optional<Record>(record);
 }
 
-void Draft::tell(std::string_view encoded_key, const Record* record, const Record* old) {
+void Draft::tell(std::string_view encoded_key, const Record* record, const Record* old, std::string_view edits) {
   for (ChangeSink* const sink : sinks_) {
     if (!sink->listens()) continue;
-    sink->on_change(*this,
-                    {.encoded_key = encoded_key, .record = record, .old = old, .version = version_, .cause = cause_});
+    sink->on_change(*this, {.encoded_key = encoded_key,
+                            .record = record,
+                            .old = old,
+                            .version = version_,
+                            .cause = cause_,
+                            .edits = edits});
   }
 }
 
@@ -44,8 +49,10 @@ void Draft::tell_cleared(std::string_view low, std::string_view high) {
   }
 }
 
-void Draft::store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old) {
-  tell(encoded_key, &record, old ? &*old : nullptr);
+void Draft::store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old,
+                  std::string_view edits) {
+  tell(encoded_key, &record, old ? &*old : nullptr, edits);
+  if (old && old->is_spread) release_parts(encoded_key, *old, &record);
   if (old && old->deadline && old->deadline != record.deadline) {
     batch_.erase(Family::kExpiry, expiry_key(*old->deadline, encoded_key));
   }
@@ -65,7 +72,8 @@ void Draft::store(std::string_view encoded_key, const Record& record, const std:
 }
 
 void Draft::erase(std::string_view encoded_key, const Record& old) {
-  tell(encoded_key, nullptr, &old);
+  tell(encoded_key, nullptr, &old, {});
+  if (old.is_spread) release_parts(encoded_key, old, nullptr);
   if (old.deadline) batch_.erase(Family::kExpiry, expiry_key(*old.deadline, encoded_key));
   batch_.erase(Family::kData, encoded_key, Existed::kYes);
   count(encoded_key, -1);
@@ -74,6 +82,7 @@ void Draft::erase(std::string_view encoded_key, const Record& old) {
 void Draft::erase_all_data() {
   batch_.erase_range(Family::kData, {}, {}, count());
   batch_.erase_range(Family::kExpiry, {}, {});
+  batch_.erase_range(Family::kParts, {}, {});
   erase_raw_range(Family::kMeta, kCountPrefix, api::after_prefix(kCountPrefix));
   all_erased_ = true;
   count_delta_ = 0;
@@ -83,6 +92,7 @@ void Draft::erase_all_data() {
 
 Result<uint64_t> Draft::erase_data(std::string_view low, std::string_view high) {
   FLUX_RETURN_IF_ERROR(erase_deadlines(low, high));
+  FLUX_RETURN_IF_ERROR(erase_parts_of_range(low, high));
   uint64_t erased = 0;
   std::string key;
   Record record;
@@ -118,7 +128,7 @@ Result<uint64_t> Draft::count_data(std::string_view low, std::string_view high) 
     if (each.kind == engine::Batch::Kind::kErase) --change;
   }
   if (!has_range) {
-    FLUX_TRY(const uint64_t stored, engine_.count_range(low, high));
+    FLUX_TRY(const uint64_t stored, engine_.count_range(Family::kData, low, high));
     return stored + static_cast<uint64_t>(change);
   }
   uint64_t keys = 0;
@@ -187,6 +197,90 @@ Result<std::optional<std::string>> Draft::get_raw(Family family, std::string_vie
   return std::optional<std::string>(value.view());
 }
 
+std::string Draft::new_generation() {
+  if (std::exchange(generation_version_, version_) != version_) generation_count_ = 0;
+  std::string generation;
+  append_u64_ordered(generation, version_.value());
+  Encoder(generation).varint(generation_count_++);
+  return generation;
+}
+
+void Draft::tell_part(std::string_view encoded_key, std::string_view part_key, bool is_prefix) {
+  const PartChange change{
+      .encoded_key = encoded_key, .part_key = part_key, .is_prefix = is_prefix, .version = version_};
+  for (ChangeSink* const sink : sinks_) {
+    if (sink->listens()) sink->on_part_change(*this, change);
+  }
+}
+
+void Draft::put_part(std::string_view encoded_key, std::string_view part_key, std::string_view value) {
+  tell_part(encoded_key, part_key, false);
+  batch_.put(Family::kParts, part_key, value);
+  fresh_parts_.emplace(part_key);
+}
+
+void Draft::erase_part(std::string_view encoded_key, std::string_view part_key) {
+  tell_part(encoded_key, part_key, false);
+  batch_.erase(Family::kParts, part_key);
+}
+
+void Draft::erase_parts(std::string_view encoded_key, std::string_view prefix) {
+  tell_part(encoded_key, prefix, true);
+  erase_part_keys(prefix, api::after_prefix(prefix));
+}
+
+void Draft::release_parts(std::string_view encoded_key, const Record& old, const Record* record) {
+  if (cause_ == api::ChangeCause::kMove) return;
+  const std::string prefix = parts_prefix(encoded_key, old);
+  const bool is_taken_over = record != nullptr && parts_prefix(encoded_key, *record) == prefix;
+  if (!prefix.empty() && !is_taken_over) erase_parts(encoded_key, prefix);
+}
+
+Status Draft::erase_parts_of_range(std::string_view low, std::string_view high) {
+  if (is_between_homes(low) && is_between_homes(high)) {
+    const api::KeyRange parts = parts_range(low, high);
+    erase_part_keys(parts.start, parts.end);
+    return {};
+  }
+  std::string key;
+  Record record;
+  for (Walk walk(*this, low, high);;) {
+    FLUX_TRY(const bool more, walk.next(key, record));
+    if (!more) return {};
+    const std::string prefix = parts_prefix(key, record);
+    if (!prefix.empty()) erase_part_keys(prefix, api::after_prefix(prefix));
+  }
+}
+
+// Few parts are erased one by one, because many small erased ranges slow down the reads of RocksDB.
+void Draft::erase_part_keys(std::string_view low, std::string_view high) {
+  constexpr size_t kFewParts = 1'000;
+  std::vector<std::string> keys;
+  const Status listed = walk_parts(low, high, [&](std::string_view key, std::string_view) {
+    keys.emplace_back(key);
+    return keys.size() <= kFewParts;
+  });
+  if (!listed.ok() || keys.size() > kFewParts) return batch_.erase_range(Family::kParts, low, high);
+  for (const std::string& key : keys) batch_.erase(Family::kParts, key);
+}
+
+Status Draft::walk_parts(std::string_view low, std::string_view high,
+                         absl::FunctionRef<bool(std::string_view key, std::string_view value)> visit) {
+  const std::unique_ptr<engine::Iterator> stored = engine_.iterate(Family::kParts, low, high);
+  for (auto fresh = fresh_parts_.lower_bound(low);;) {
+    const bool has_fresh = fresh != fresh_parts_.end() && is_within(*fresh, low, high);
+    if (!has_fresh && !stored->valid()) break;
+    const bool is_stored = stored->valid() && (!has_fresh || stored->key() <= *fresh);
+    const std::string_view key = is_stored ? stored->key() : std::string_view(*fresh);
+    std::string_view value;
+    const Found found = batch_.empty() ? Found::kNothing : batch_.find(Family::kParts, key, value);
+    if (found != Found::kErased && !visit(key, found == Found::kPut ? value : stored->value())) break;
+    if (has_fresh && key == *fresh) ++fresh;
+    if (is_stored) stored->next();
+  }
+  return stored->status();
+}
+
 Draft::Walk::Walk(Draft& draft, std::string_view low, std::string_view high)
     : draft_(draft), stored_(draft.engine_.iterate(Family::kData, low, high)) {
   for (size_t i = 0; i < draft.batch_.size(); ++i) {
@@ -242,12 +336,14 @@ Status Draft::write() {
 }
 
 void Draft::drop() {
+  generation_count_ = 0;
   keyspace_deltas_.clear();
   begin();
 }
 
 void Draft::begin() {
   batch_.clear();
+  if (!fresh_parts_.empty()) fresh_parts_.clear();
   count_delta_ = 0;
   all_erased_ = false;
   earliest_deadline_ = WallMillis(UINT64_MAX);

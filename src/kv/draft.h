@@ -4,6 +4,8 @@
 // Owned by one worker; not thread-safe.
 #pragma once
 
+#include <absl/functional/function_ref.h>
+
 #include <map>
 #include <memory>
 #include <optional>
@@ -33,8 +35,11 @@ class Draft {
   // any member.
   Result<std::optional<Record>> find(std::string_view encoded_key);
 
-  // Replaces the record. `old` is the result of find() for this key; it may be invalid afterwards.
-  void store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old);
+  // Replaces the record. `old` is the result of find() for this key; it may be invalid afterwards. `edits` are for
+  // the sinks. Both functions erase the parts of `old`, unless the new record has the same ones, or a shard is moved:
+  // a move copies and erases parts by themselves.
+  void store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old,
+             std::string_view edits = {});
   void erase(std::string_view encoded_key, const Record& old);
   // Erases all keys. REQUIRES: the group serves all of them.
   void erase_all_data();
@@ -45,6 +50,19 @@ class Draft {
   uint64_t count() const;
   // The earliest deadline that was stored in this round.
   WallMillis earliest_deadline() const { return earliest_deadline_; }
+
+  // --- The parts of the collection at `encoded_key` (kv/collection_format.h). get_raw() reads one. ---
+  // Returns a generation that no collection has had. It follows from the version of set_cause().
+  std::string new_generation();
+  void put_part(std::string_view encoded_key, std::string_view part_key, std::string_view value);
+  void erase_part(std::string_view encoded_key, std::string_view part_key);
+  // Erases the parts whose keys begin with `prefix`.
+  void erase_parts(std::string_view encoded_key, std::string_view prefix);
+  // Erases the parts of all encoded keys in [low, high). The sinks are not told.
+  Status erase_parts_of_range(std::string_view low, std::string_view high);
+  // Calls `visit` for the parts in [low, high), in order, until it returns false. It must not change the draft.
+  Status walk_parts(std::string_view low, std::string_view high,
+                    absl::FunctionRef<bool(std::string_view key, std::string_view value)> visit);
 
   void put_raw(engine::Family family, std::string_view key, std::string_view value) { batch_.put(family, key, value); }
   // Saves a copy of a large value, if the engine can take it at once. REQUIRES: no drop() follows in this round.
@@ -91,7 +109,11 @@ class Draft {
   engine::PinnedValue pinned_;
   std::string scratch_;
   std::string record_;  // the bytes of the record that is being stored
-  void tell(std::string_view encoded_key, const Record* record, const Record* old);
+  void tell(std::string_view encoded_key, const Record* record, const Record* old, std::string_view edits);
+  void tell_part(std::string_view encoded_key, std::string_view part_key, bool is_prefix);
+  // Erases the parts of `old` that `record`, which may be null, does not take over.
+  void release_parts(std::string_view encoded_key, const Record& old, const Record* record);
+  void erase_part_keys(std::string_view low, std::string_view high);
   void tell_cleared(std::string_view low, std::string_view high);
   void count(std::string_view encoded_key, int64_t change);
   void count_in_keyspace(std::string_view encoded_key, int64_t change);
@@ -101,6 +123,9 @@ class Draft {
   Status erase_deadlines(std::string_view low, std::string_view high);
   void begin();
 
+  std::set<std::string, std::less<>> fresh_parts_;  // the part keys that this round has put
+  Version generation_version_;                      // of the newest generation
+  uint64_t generation_count_ = 0;                   // of that version
   int64_t count_delta_ = 0;
   bool all_erased_ = false;
   std::map<KeyspaceId, int64_t> keyspace_deltas_;  // changes to the counts since write_counts()

@@ -6,6 +6,7 @@
 #include "api/read_codec.h"
 #include "api/slot.h"
 #include "base/overloaded.h"
+#include "kv/queries.h"
 #include "kv/state_machine.h"
 
 namespace flux::kv {
@@ -27,6 +28,11 @@ constexpr size_t kLookupBytesKept = 64_KiB;
 constexpr size_t kFeedPageBytesMax = 4_MiB;
 
 Status not_served() { return Status(ErrorCode::kWrongShard, "the group does not serve all of the requested keys"); }
+
+// Without the key and the value.
+api::Item item_of(const Record& record) {
+  return {.found = true, .type = record.type, .version = record.version, .deadline = record.deadline};
+}
 
 }  // namespace
 
@@ -66,9 +72,10 @@ Status StateMachine::apply_look(const api::Look& look, api::CommandResult& resul
   encode_key(look.key);
   FLUX_TRY(const Current now, current(key_));
   api::Item item;
+  std::string buffer;
   if (now.live) {
-    item = {.found = true, .version = now.stored->version, .deadline = now.stored->deadline};
-    if (look.query.aspect != api::Aspect::kNothing) item.value = now.stored->value;
+    item = item_of(*now.stored);
+    FLUX_TRY(item.value, answer_query(draft_, key_, *now.stored, look.query, buffer));
   }
   result = api::look_result(item, now_);
   return {};
@@ -127,6 +134,10 @@ Result<uint64_t> StateMachine::count_served(api::KeyspaceRef keyspace) const {
 
 void StateMachine::read_get(const api::GetRequest& request, api::KeyspaceRef keyspace, WallMillis wall,
                             ReadOutcome& outcome) {
+  if (request.keys.size() > 1 && !api::is_for_many_keys(request.query.aspect)) {
+    outcome.status = invalid_argument("this kind of read takes one key");
+    return;
+  }
   outcome.lookups.resize(request.keys.size());
   outcome.items.resize(request.keys.size());
   size_t bytes = 0;
@@ -141,14 +152,17 @@ void StateMachine::read_get(const api::GetRequest& request, api::KeyspaceRef key
       return;
     }
   }
-  if (request.values) return read_records(0, request.keys.size(), true, wall, outcome);
+  if (request.wanted().aspect != api::Aspect::kNothing)
+    return read_records(0, request.keys.size(), request.query, wall, outcome);
   // The values of one part are dropped before the next part is read.
   for (size_t from = 0; from < request.keys.size() && outcome.status.ok(); from += kKeysPerLook) {
-    read_records(from, std::min(request.keys.size(), from + kKeysPerLook), false, wall, outcome);
+    read_records(from, std::min(request.keys.size(), from + kKeysPerLook), request.wanted(), wall, outcome);
   }
 }
 
-void StateMachine::read_records(size_t from, size_t to, bool values, WallMillis wall, ReadOutcome& outcome) {
+void StateMachine::read_records(size_t from, size_t to, const api::Query& query, WallMillis wall,
+                                ReadOutcome& outcome) {
+  const bool values = query.aspect != api::Aspect::kNothing;
   const auto lookups = std::span(outcome.lookups).subspan(from, to - from);
   outcome.status = engine_.multi_get(lookups, values ? api::kReadBytesMax : SIZE_MAX);
   for (size_t i = from; i < to && outcome.status.ok(); ++i) {
@@ -157,11 +171,15 @@ void StateMachine::read_records(size_t from, size_t to, bool values, WallMillis 
     const Result<Record> record = read_record(lookup.value.view());
     outcome.status = record.status();
     if (!record.ok() || !visible(*record, lookup.key, wall, outcome)) continue;
-    outcome.items[i] = {.found = true,
-                        .key = {},
-                        .value = values ? record->value : std::string_view(),
-                        .version = record->version,
-                        .deadline = record->deadline};
+    api::Item& item = outcome.items[i] = item_of(*record);
+    if (record->is_string() && query.aspect == api::Aspect::kString) {
+      item.value = record->value;
+      continue;
+    }
+    outcome.copies.resize(1);  // only a query of a single key needs its buffer
+    const Result<std::string_view> answer = answer_query(draft_, lookup.key, *record, query, outcome.copies.front());
+    outcome.status = answer.status();
+    if (answer.ok()) item.value = *answer;
     if (!values) lookup.value = {};
   }
 }
@@ -193,9 +211,9 @@ void StateMachine::read_scan(const api::ScanRequest& request, api::KeyspaceRef k
       return;
     }
     if (!visible(*record, it->key(), wall, outcome)) continue;
-    api::Item item{.found = true, .key = {}, .value = {}, .version = record->version, .deadline = record->deadline};
+    api::Item item = item_of(*record);
     item.key = outcome.copies.emplace_back(api::decoded_key(it->key()));
-    if (request.values) item.value = outcome.copies.emplace_back(record->value);
+    if (request.values) item.value = outcome.copies.emplace_back(record->string());
     outcome.items.push_back(item);
   }
   outcome.status = it->status();
@@ -229,11 +247,8 @@ void StateMachine::read_random(api::KeyspaceRef keyspace, WallMillis wall, Rng& 
       // A skipped key is not returned, so its expiry does not matter.
       outcome.overdue.erase(outcome.overdue.begin(), outcome.overdue.begin() + earlier);
       outcome.copies.assign(1, std::string(api::decoded_key(it->key())));
-      outcome.items.assign(1, {.found = true,
-                               .key = outcome.copies.front(),
-                               .value = {},
-                               .version = record->version,
-                               .deadline = record->deadline});
+      outcome.items.assign(1, item_of(*record));
+      outcome.items.front().key = outcome.copies.front();
       if (pass-- == 0) return;
     }
     outcome.status = it->status();

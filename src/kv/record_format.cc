@@ -1,13 +1,18 @@
 #include "kv/record_format.h"
 
+#include <fmt/core.h>
+
 #include <bit>
 
+#include "api/limits.h"
 #include "base/codec.h"
 
 namespace flux::kv {
 namespace {
 
 constexpr uint8_t kHasDeadline = 1;
+constexpr int kTypeShift = 1;
+constexpr uint8_t kIsSpread = 16;
 
 }  // namespace
 
@@ -21,9 +26,15 @@ uint64_t read_u64_ordered(std::string_view eight_bytes) {
   return __builtin_bswap64(get_fixed_at<uint64_t>(eight_bytes.data()));
 }
 
+Status check_string_size(uint64_t bytes) {
+  if (bytes <= api::kValueBytesMax) return {};
+  return {ErrorCode::kTooLarge, fmt::format("string exceeds maximum allowed size ({} bytes)", api::kValueBytesMax)};
+}
+
 void append_record(std::string& out, const Record& record) {
   Encoder encoder(out);
-  encoder.u8(record.deadline ? kHasDeadline : 0);
+  encoder.u8(static_cast<uint8_t>((record.deadline ? kHasDeadline : 0) | static_cast<int>(record.type) << kTypeShift |
+                                  (record.is_spread ? kIsSpread : 0)));
   encoder.u64(record.version.value());
   if (record.deadline) encoder.u64(record.deadline->value());
   encoder.raw(record.value);
@@ -35,8 +46,16 @@ Result<Record> read_record(std::string_view bytes) {
   const uint8_t flags = decoder.u8();
   record.version = Version(decoder.u64());
   if ((flags & kHasDeadline) != 0) record.deadline = WallMillis(decoder.u64());
-  if (!decoder.ok() || (flags & ~kHasDeadline) != 0) {
+  if (!decoder.ok()) {
     return Status(ErrorCode::kCorruption, "a stored value has a malformed header");
+  }
+  if (flags > kHasDeadline) {
+    record.type = static_cast<api::ValueType>((flags & ~kIsSpread) >> kTypeShift);
+    record.is_spread = (flags & kIsSpread) != 0;
+    if (record.is_string() || record.type > last_of(record.type)) {
+      return Status(ErrorCode::kUnsupported,
+                    "a stored value has flags that this version does not know; upgrade this node");
+    }
   }
   record.value = decoder.raw(decoder.remaining());
   return record;

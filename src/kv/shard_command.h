@@ -44,9 +44,10 @@ struct MoveCursor {
   uint64_t log_next = 0;      // every change before this one is here
   uint64_t session_next = 0;  // frozen shard: the sessions of all smaller clients are here
   bool sessions_done = false;
+  bool copies_parts = false;  // all records are here, and `copied_through` is a part key
   static void fields(auto& self, auto& io) {
-    io(self.copied_through, flags(self.copied_all, self.sessions_done), self.log_epoch, self.log_next,
-       self.session_next);
+    io(self.copied_through, flags(self.copied_all, self.sessions_done, self.copies_parts), self.log_epoch,
+       self.log_next, self.session_next);
   }
   bool operator==(const MoveCursor&) const = default;
 };
@@ -54,7 +55,15 @@ struct MoveCursor {
 struct ChunkItem {
   std::string key;                    // encoded
   std::optional<std::string> record;  // as in record_format.h; none: the key does not exist
-  static void fields(auto& self, auto& io) { io(self.key, self.record); }
+  bool is_part = false;               // the key and the record are those of a part (kv/collection_format.h)
+  bool is_prefix = false;             // with is_part: no part exists whose key begins with `key`
+  static void fields(auto& self, auto& io) {
+    bool exists = self.record.has_value();
+    io(self.key, flags(exists, self.is_part, self.is_prefix));
+    if (!exists) return;
+    if constexpr (requires { self.record.emplace(); }) self.record.emplace();  // the item is being read
+    io(*self.record);
+  }
   bool operator==(const ChunkItem&) const = default;
 };
 

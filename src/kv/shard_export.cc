@@ -3,6 +3,8 @@
 // The destination's cursor says what it has. Records are sent in the order of keys. Keys behind the cursor may change
 // meanwhile: the migration log names them, and their present records are sent. Every change that a chunk misses is in
 // the migration log after the chunk's cursor. So a replica that is behind sends older values, but leaves no gap.
+//
+// The parts of collections follow the records, in the same way. Heads and parts agree only when the copy is complete.
 #include <fmt/core.h>
 
 #include <algorithm>
@@ -10,6 +12,7 @@
 
 #include "api/limits.h"
 #include "base/probe.h"
+#include "kv/collection_format.h"
 #include "kv/state_machine.h"
 
 namespace flux::kv {
@@ -30,8 +33,10 @@ bool take(size_t& bytes, size_t more, size_t bytes_max) {
   return true;
 }
 
-bool copied(std::string_view key, const MoveCursor& cursor) {
-  return cursor.copied_all || (!cursor.copied_through.empty() && key <= cursor.copied_through);
+bool copied(std::string_view key, bool is_part, const MoveCursor& cursor) {
+  if (cursor.copied_all) return true;
+  if (is_part != cursor.copies_parts) return cursor.copies_parts;
+  return !cursor.copied_through.empty() && key <= cursor.copied_through;
 }
 
 // Returns the requested shard if it is in the state that the request needs.
@@ -122,15 +127,19 @@ Status StateMachine::export_migration_log(const ShardInfo& shard, size_t bytes_m
   auto it = engine_.iterate(Family::kChanges, migration_log_key(shard.shard, next.log_next),
                             migration_log_key(shard.shard, UINT64_MAX));
   for (size_t seen = 0; it->valid() && seen < kChangesPerChunkMax; it->next(), ++seen) {
-    FLUX_TRY(const std::string_view key, read_migration_log_record(it->value()));
+    FLUX_TRY(const MigrationLogRecord change, read_migration_log_record(it->value()));
+    const std::string_view key = change.key;
+    const bool is_part = change.kind != MigrationLogRecord::Kind::kKey;
     // A key that was not copied yet is copied later, with its record of that time.
-    if (copied(key, next) && !named.contains(key)) {
+    if (copied(key, is_part, next) && !named.contains(it->value())) {
       engine::PinnedValue value;
-      FLUX_TRY(const bool found, engine_.get(Family::kData, key, value));
+      FLUX_TRY(const bool found, engine_.get(is_part ? Family::kParts : Family::kData, key, value));
       if (!take(bytes, kItemBytes + key.size() + (found ? value.size() : 0), bytes_max)) break;
-      named.emplace(key);
+      named.emplace(it->value());
       ChunkItem& item = chunk.items.emplace_back();
       item.key = key;
+      item.is_part = is_part;
+      item.is_prefix = change.kind == MigrationLogRecord::Kind::kPrefix;
       if (found) item.record = value.view();
     }
     ++next.log_next;
@@ -141,17 +150,21 @@ Status StateMachine::export_migration_log(const ShardInfo& shard, size_t bytes_m
 Status StateMachine::export_records(const ShardInfo& shard, size_t bytes_max, size_t& bytes, ShardChunk& chunk) {
   MoveCursor& next = chunk.next;
   if (next.copied_all) return {};
-  const std::string low = next.copied_through.empty() ? shard.start : next.copied_through + '\0';
-  auto it = engine_.iterate(Family::kData, low, shard.end);
+  const api::KeyRange range =
+      next.copies_parts ? parts_range(shard.start, shard.end) : api::KeyRange{shard.start, shard.end};
+  const std::string low = next.copied_through.empty() ? range.start : next.copied_through + '\0';
+  auto it = engine_.iterate(next.copies_parts ? Family::kParts : Family::kData, low, range.end);
   for (; it->valid(); it->next()) {
     if (!take(bytes, kItemBytes + it->key().size() + it->value().size(), bytes_max)) return {};
     next.copied_through = it->key();
-    chunk.items.push_back({.key = std::string(it->key()), .record = std::string(it->value())});
+    chunk.items.push_back(
+        {.key = std::string(it->key()), .record = std::string(it->value()), .is_part = next.copies_parts});
   }
   FLUX_RETURN_IF_ERROR(it->status());
-  next.copied_all = true;
   next.copied_through.clear();
-  return {};
+  next.copied_all = next.copies_parts;
+  next.copies_parts = !next.copies_parts;
+  return export_records(shard, bytes_max, bytes, chunk);
 }
 
 }  // namespace flux::kv

@@ -13,8 +13,6 @@ namespace {
 
 using engine::Family;
 
-constexpr uint8_t kChanged = 1;
-
 // One key of kSampleEvery operations is sampled, and the last kSampleKeys of them are kept, each cut to
 // kSampleKeyBytes. That is enough to find the middle of the load.
 constexpr uint64_t kSampleEvery = 16;
@@ -58,11 +56,13 @@ std::string migration_log_key(ShardId shard, uint64_t sequence) {
   return key;
 }
 
-Result<std::string_view> read_migration_log_record(std::string_view bytes) {
-  if (bytes.empty() || static_cast<uint8_t>(bytes[0]) != kChanged) {
+Result<MigrationLogRecord> read_migration_log_record(std::string_view bytes) {
+  using Kind = MigrationLogRecord::Kind;
+  const auto kind = static_cast<Kind>(Decoder(bytes).u8());
+  if (kind < Kind::kKey || kind > Kind::kPrefix) {
     return Status(ErrorCode::kCorruption, "a record of a migration log has an unknown kind");
   }
-  return bytes.substr(1);
+  return MigrationLogRecord{.kind = kind, .key = bytes.substr(1)};
 }
 
 Status Shards::load(engine::Engine& engine) {
@@ -252,17 +252,28 @@ void Shards::trim_migration_log(Draft& draft, ShardId shard, uint64_t through) {
 }
 
 void Shards::on_change(Draft& draft, const Change& change) {
-  const ShardInfo* const found = at(change.encoded_key);
+  log_change(draft, change.encoded_key, {.key = change.encoded_key}, change.version);
+}
+
+void Shards::on_part_change(Draft& draft, const PartChange& change) {
+  using Kind = MigrationLogRecord::Kind;
+  log_change(draft, change.encoded_key,
+             {.kind = change.is_prefix ? Kind::kPrefix : Kind::kPart, .key = change.part_key}, change.version);
+}
+
+void Shards::log_change(Draft& draft, std::string_view encoded_key, const MigrationLogRecord& record, Version version) {
+  const ShardInfo* const found = at(encoded_key);
   if (found == nullptr || !found->migration_log) return;
   ShardInfo& info = table_[static_cast<size_t>(found - table_.data())];
   if (info.migration_log->length >= migration_log_records_max_) {
     FLUX_PROBE("a migration log is full, and its readers must start over");
-    // This epoch is unique: a full log has taken several requests, so the version of any later epoch is higher.
-    renumber_migration_log(draft, info.shard, info.migration_log->epoch + 1);
+    // The epoch stays below the versions of later requests. It repeats only within this request, where no reader sees
+    // it.
+    renumber_migration_log(draft, info.shard, std::min(info.migration_log->epoch + 1, version));
     return;
   }
-  std::string value(1, static_cast<char>(kChanged));
-  value.append(change.encoded_key);
+  std::string value(1, static_cast<char>(record.kind));
+  value.append(record.key);
   draft.put_raw(Family::kChanges, migration_log_key(info.shard, info.migration_log->next()), value);
   ++info.migration_log->length;
   write_migration_log_head(draft, info);

@@ -4,7 +4,7 @@
 //          "shard/" shard id (8, big endian)    state (1) | start, end (varint length, bytes) | since, peer, plan, step
 //                                               (varints) | cursor | migration_log (1): 0, or 1 | plan, step (varints)
 //   kChanges  shard id (8, big endian)             epoch (8) | first (8) | next (8): the numbers its records have
-//             shard id | sequence (8), big endian  kind (1) = 1: changed | encoded key
+//             shard id | sequence (8), big endian  kind (1) | key: a MigrationLogRecord
 //
 // A migration log names the keys that have changed since it was opened; readers look up the present records of these
 // keys. When it can no longer name all changes, it is numbered anew under another epoch, and readers of an older epoch
@@ -75,8 +75,17 @@ inline constexpr std::string_view kConfigKey = "config";
 inline constexpr std::string_view kShardPrefix = "shard/";
 
 std::string migration_log_key(ShardId shard, uint64_t sequence);
-// Returns the encoded key in a record of a migration log.
-Result<std::string_view> read_migration_log_record(std::string_view bytes);
+struct MigrationLogRecord {
+  // Stored: never change or reuse a number.
+  enum class Kind : uint8_t {
+    kKey = 1,     // the record of this encoded key has changed
+    kPart = 2,    // this part has changed
+    kPrefix = 3,  // the parts with this prefix were erased
+  };
+  Kind kind = Kind::kKey;
+  std::string_view key;
+};
+Result<MigrationLogRecord> read_migration_log_record(std::string_view bytes);
 
 // The table in memory. Every change goes into a draft, too, so the engine holds the same. Owned by one worker; not
 // thread-safe.
@@ -122,9 +131,12 @@ class Shards final : public ChangeSink {
   // ChangeSink: while a shard has a migration log, the log gets the changed keys. After a range was deleted, the
   // readers of its shards' logs start over.
   void on_change(Draft& draft, const Change& change) override;
+  void on_part_change(Draft& draft, const PartChange& change) override;
   void on_clear(Draft& draft, std::string_view low, std::string_view high, Version version) override;
 
  private:
+  // Appends to the migration log of the shard that has `encoded_key`, if there is such a log.
+  void log_change(Draft& draft, std::string_view encoded_key, const MigrationLogRecord& record, Version version);
   ShardInfo* mutable_find(ShardId shard);
   void write(Draft& draft, const ShardInfo& info);
   void write_migration_log_head(Draft& draft, const ShardInfo& info);

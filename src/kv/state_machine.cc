@@ -17,7 +17,8 @@ namespace {
 bool returns_value(const api::Command& command) {
   if (const auto* put = std::get_if<api::Put>(&command)) return put->return_old;
   if (const auto* erase = std::get_if<api::Delete>(&command)) return erase->return_old;
-  if (std::holds_alternative<api::Look>(command)) return true;
+  if (std::holds_alternative<api::Look>(command) || std::holds_alternative<api::SetBits>(command)) return true;
+  if (const auto* increment = std::get_if<api::HashIncrement>(&command)) return increment->is_float;
   const auto* expiry = std::get_if<api::SetExpiry>(&command);
   return expiry != nullptr && expiry->return_value;
 }
@@ -25,7 +26,8 @@ bool returns_value(const api::Command& command) {
 // Whether the command may write more bytes than it has in the log.
 bool writes_more(const api::Command& command) {
   return std::holds_alternative<api::SetRange>(command) || std::holds_alternative<api::Append>(command) ||
-         std::holds_alternative<api::Copy>(command) || std::holds_alternative<api::SetExpiry>(command);
+         std::holds_alternative<api::Copy>(command) || std::holds_alternative<api::SetExpiry>(command) ||
+         std::holds_alternative<api::SetBits>(command) || std::holds_alternative<api::CombineBits>(command);
 }
 
 constexpr std::string_view kTooMuch = "too many large values are read or written at once; try again";

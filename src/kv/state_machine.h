@@ -29,6 +29,8 @@
 
 namespace flux::kv {
 
+class Hash;
+
 // A key whose deadline has passed.
 struct Overdue {
   std::string encoded_key;
@@ -142,8 +144,9 @@ class StateMachine {
   Status admit_key(std::string_view key);
   Status admit_range(std::string_view low, std::string_view high);
 
-  // apply.cc: one function per command. A returned error is the engine's; errors of the user are in `result`.
+  // apply.cc. A returned error is the engine's; errors of the user are in `result`.
   Status apply_command(const api::Command& command, Version version, api::CommandResult& result);
+  // One function per command. It may also return an error of the user, before it has changed anything.
   Status apply_put(const api::Put& put, Version version, api::CommandResult& result);
   Status apply_delete(const api::Delete& command, api::CommandResult& result);
   Status apply_compare(const api::Compare& command, api::CommandResult& result);
@@ -153,9 +156,25 @@ class StateMachine {
   Status apply_set_range(const api::SetRange& command, Version version, api::CommandResult& result);
   Status apply_set_expiry(const api::SetExpiry& command, Version version, api::CommandResult& result);
   Status apply_copy(const api::Copy& command, Version version, api::CommandResult& result);
+  Status apply_set_bits(const api::SetBits& command, Version version, api::CommandResult& result);
+  Status apply_combine_bits(const api::CombineBits& command, Version version, api::CommandResult& result);
+  Status apply_restore(const api::Restore& command, Version version, api::CommandResult& result);
   Status apply_control(const api::Control& command, api::CommandResult& result);
   Status apply_expire_due(const api::ExpireDue& command, api::CommandResult& result);
   Status apply_delete_range(std::string_view low, std::string_view high, Version version, api::CommandResult& result);
+
+  // apply_hashes.cc: with errors as above.
+  Status apply_hash_put(const api::HashPut& command, Version version, api::CommandResult& result);
+  Status apply_hash_delete(const api::HashDelete& command, Version version, api::CommandResult& result);
+  Status apply_hash_increment(const api::HashIncrement& command, Version version, api::CommandResult& result);
+  // These replace the record `old` by a hash. REQUIRES: its deadline has not passed.
+  Status create_hash(std::string_view encoded_key, std::string_view pairs, Version version,
+                     std::optional<WallMillis> deadline, const std::optional<Record>& old);
+  Status copy_hash(std::string_view source_key, const Record& source, std::string_view destination_key, Version version,
+                   const std::optional<Record>& old);
+  // Erases the key if the hash has lost its last field.
+  void store_hash(std::string_view encoded_key, const Hash& hash, Version version, std::optional<WallMillis> deadline,
+                  const std::optional<Record>& old);
 
   // apply_shards.cc: one function per command, with errors as above.
   Status apply_shard_change(const api::ShardChange& change, Version version, api::CommandResult& result);
@@ -174,7 +193,8 @@ class StateMachine {
   void note_cleared(const std::vector<std::pair<std::string, std::string>>& parts, Version version);
   // Erases up to `keys_max` keys in the range of the shard. Returns whether none is left.
   Result<bool> erase_piece(const ShardInfo& shard, size_t keys_max, api::CommandResult& result);
-  Status import_items(const ShardChunk& chunk);
+  Status import_items(const ShardInfo& shard, const ShardChunk& chunk);
+  void import_part(const ShardInfo& shard, const ChunkItem& item);
 
   // shard_export.cc
   Status export_migration_log(const ShardInfo& shard, size_t bytes_max, size_t& bytes, ShardChunk& chunk);
@@ -185,18 +205,23 @@ class StateMachine {
     std::optional<Record> stored;  // the record in the engine
     bool live = false;             // the record exists and has not expired
     const Record* get() const { return live ? &*stored : nullptr; }
+    std::optional<WallMillis> deadline() const { return live ? stored->deadline : std::nullopt; }
+    Status check_string() const { return check_type(get(), api::ValueType::kString); }
     bool is(api::Condition condition, Version wanted) const;
   };
   Result<Current> current(std::string_view encoded_key);
   // Stores the value. If its deadline has passed already, erases the key instead.
   void store(std::string_view encoded_key, Version version, std::optional<WallMillis> deadline, std::string_view value,
-             const std::optional<Record>& old);
+             const std::optional<Record>& old) {
+    store(encoded_key, {.version = version, .deadline = deadline, .value = value}, old);
+  }
+  void store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old);
 
   // read.cc
   Status apply_look(const api::Look& look, api::CommandResult& result);
   void read_get(const api::GetRequest& request, api::KeyspaceRef keyspace, WallMillis wall, ReadOutcome& outcome);
   // Fills in the items [from, to) of a GetRequest.
-  void read_records(size_t from, size_t to, bool values, WallMillis wall, ReadOutcome& outcome);
+  void read_records(size_t from, size_t to, const api::Query& query, WallMillis wall, ReadOutcome& outcome);
   void read_scan(const api::ScanRequest& request, api::KeyspaceRef keyspace, WallMillis wall, ReadOutcome& outcome);
   void read_random(api::KeyspaceRef keyspace, WallMillis wall, Rng& rng, ReadOutcome& outcome);
   // Whether the group serves a part of the keyspace, or is about to.

@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "base/log.h"
+#include "kv/collection_format.h"
 #include "node/control/cluster_view.h"
 #include "node/version.h"
 
@@ -248,7 +249,7 @@ class LoopAdminService final : public api::AdminService {
       const kv::ShardInfo& info = *found->second;
       shard.state = std::string(kv::to_string(info.state));
       shard.keys = replica.engine().approximate_count(engine::Family::kData, info.start, info.end);
-      shard.bytes = replica.engine().approximate_bytes(engine::Family::kData, info.start, info.end);
+      shard.bytes = kv::stored_bytes(replica.engine(), info.start, info.end);
       shard.operations_per_second = replica.shard_rates().operations_per_second(shard.id);
     }
   }

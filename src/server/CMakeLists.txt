@@ -9,6 +9,7 @@ flux_library(server
     resp/cluster_map.cc resp/command_table.cc resp/commands_access.cc resp/commands_cluster.cc resp/commands_connection.cc resp/commands_key.cc resp/commands_pubsub.cc resp/commands_scan.cc
     resp/commands_server.cc resp/commands_slowlog.cc resp/commands_string.cc resp/door.cc resp/expiry_arguments.cc resp/key_events.cc resp/parser.cc
     resp/pubsub.cc resp/reply.cc resp/request_order.cc resp/scan_cursor.cc resp/session.cc resp/subscriptions.cc
+    resp/commands_bits.cc resp/commands_hash.cc resp/commands_lcs.cc resp/commands_object.cc resp/dump_format.cc resp/formatters.cc
     wire/door.cc
   DEPS rpc net acl api env base
   USES proto_fluxkv proto_grpc absl::flat_hash_map absl::strings absl::time Boost::headers Boost::json prometheus-cpp::core

@@ -12,6 +12,7 @@
 #include <string>
 #include <utility>
 
+#include "api/elements.h"
 #include "api/slot.h"
 #include "base/check.h"
 #include "base/codec.h"
@@ -69,6 +70,10 @@ class ObjectWriter {
     begin(name);
     append(std::to_string(number));
   }
+  void add_json(std::string_view name, std::string_view json_text) {
+    begin(name);
+    append(json_text);
+  }
   // As the other add_bytes().
   void add_bytes(std::string_view name, std::string_view bytes) {
     if (is_plain(bytes)) return add_plain(name, bytes);
@@ -100,6 +105,22 @@ void add_range(ObjectWriter& object, const ClearedRange& range, api::KeyspaceRef
   }
   object.add_bytes("start", range.start);
   if (!range.end.empty()) object.add_bytes("end", range.end);
+}
+
+void add_value(ObjectWriter& object, const api::Change& change) {
+  if (change.type == api::ValueType::kString) return object.add_bytes("value", change.value);
+  object.add("type", api::name_of(change.type));
+  const api::HashChange hash = api::read_hash_change(change.edits);
+  if (hash.is_unlisted) return;
+  if (hash.is_whole) object.add_json("whole", "true");
+  std::string fields = "[";
+  for (const api::HashEdit& edit : hash.edits) {
+    ObjectWriter field;
+    field.add_bytes("name", edit.name);
+    if (edit.kind == api::HashEdit::Kind::kSet) field.add_bytes("value", edit.value);
+    fields.append(fields.size() > 1 ? "," : "").append(field.finish());
+  }
+  object.add_json("fields", fields + "]");
 }
 
 }  // namespace
@@ -164,7 +185,7 @@ std::string change_json(const api::Change& change, api::KeyspaceRef keyspace, st
   object.add("keyspace", name);
   if (!is_range) object.add_bytes("key", api::decoded_key(change.key));
   if (is_range) add_range(object, cleared_range(change, keyspace), keyspace);
-  if (change.kind == api::ChangeKind::kSet || is_read) object.add_bytes("value", change.value);
+  if (change.kind == api::ChangeKind::kSet || is_read) add_value(object, change);
   if (change.old_value) object.add_bytes("old", *change.old_value);
   // Versions are too large for the numbers of JavaScript.
   object.add("version", std::to_string(change.version.value()));

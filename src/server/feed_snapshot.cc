@@ -4,6 +4,7 @@
 #include <deque>
 #include <utility>
 
+#include "api/elements.h"
 #include "api/limits.h"
 #include "base/probe.h"
 #include "server/listing.h"
@@ -76,12 +77,15 @@ class FeedWithSnapshot final : public api::FeedStream {
           if (!*alive) return 0;
           at_.newest = std::max(at_.newest, item.version);
           if (item.version > at_.start) return 0;
-          page->keys.push_back({.kind = api::ChangeKind::kRead,
-                                .version = item.version,
-                                .previous = at_.start,
-                                .deadline = item.deadline,
-                                .key = page->keep(api::encoded_key(keyspace_, item.key)),
-                                .value = page->keep(std::string(item.value))});
+          page->keys.push_back(
+              {.kind = api::ChangeKind::kRead,
+               .version = item.version,
+               .previous = at_.start,
+               .deadline = item.deadline,
+               .key = page->keep(api::encoded_key(keyspace_, item.key)),
+               .value = page->keep(std::string(item.value)),
+               .type = item.type,
+               .edits = item.type == api::ValueType::kString ? std::string_view() : api::unlisted_edits()});
           return item.key.size() + item.value.size();
         },
         [this, alive = alive_, page](const Result<std::string>& cursor) {

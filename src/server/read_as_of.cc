@@ -25,9 +25,10 @@ class PastRead : public std::enable_shared_from_this<PastRead> {
 
   void start() {
     const std::string_view keys[] = {api::decoded_key(encoded_key_)};
-    kv_.read(
-        {.what = api::GetRequest{.keys = keys}, .keyspace = keyspace_, .consistency = api::Consistency::kLinearizable},
-        [self = shared_from_this()](const api::ReadReply& reply) { self->take_present(reply); });
+    kv_.read({.what = api::GetRequest{.keys = keys, .query = {api::Aspect::kIfString}},
+              .keyspace = keyspace_,
+              .consistency = api::Consistency::kLinearizable},
+             [self = shared_from_this()](const api::ReadReply& reply) { self->take_present(reply); });
   }
 
  private:
@@ -48,6 +49,7 @@ class PastRead : public std::enable_shared_from_this<PastRead> {
                           fmt::format("that time is in the future; the cluster's time is {}", time_text(reply.clock))));
     }
     const api::Item& item = reply.items[0];
+    if (item.type != api::ValueType::kString && item.version <= at_) return done_(api::wrong_type());
     if (item.found && item.version <= at_)
       return done_(std::optional(PastValue{.value = std::string(item.value), .version = item.version}));
     if (reply.position.version <= at_) return done_(std::optional<PastValue>());
@@ -141,12 +143,14 @@ class PastRead : public std::enable_shared_from_this<PastRead> {
     is_known_ = true;
     past_.reset();
     const bool is_live = change.kind == api::ChangeKind::kSet && (!change.deadline || *change.deadline > wall_of(at_));
+    was_collection_ = is_live && change.type != api::ValueType::kString;
     if (is_live) past_ = {.value = std::string(change.value), .version = change.version};
   }
 
   void end_search() {
     // The former owner may have a change that is nearer to at_.
     if (former_) return search(wanted_, *former_);
+    if (is_known_ && was_collection_) return done_(api::wrong_type());
     if (is_known_) return done_(std::move(past_));
     // Also for a key that is absent and has no later change: its deadline may just have passed.
     if (wanted_ == Wanted::kNext)
@@ -180,6 +184,7 @@ class PastRead : public std::enable_shared_from_this<PastRead> {
   bool needs_old_value_ = false;  // the old value of the next change is the answer
   Version replaced_;              // by the next change; 0: none, or not known
   bool is_known_ = false;         // past_ is the answer
+  bool was_collection_ = false;   // the key held no string then
   std::optional<PastValue> past_;
 };
 

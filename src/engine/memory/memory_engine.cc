@@ -2,6 +2,7 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
 #include <optional>
 
 #include "engine/memory/table.h"
@@ -77,6 +78,42 @@ class LiveIterator final : public Iterator {
   bool valid_ = false;
 };
 
+// Iterates backwards, a leaf at a time. It shares the root like a snapshot, so it does not see later changes.
+class BackwardIterator final : public Iterator {
+ public:
+  BackwardIterator(Cow<Root> root, std::string_view low, std::string_view high) : root_(std::move(root)), low_(low) {
+    load_before(high);
+  }
+  bool valid() const override { return !records_.empty() && key() >= low_; }
+  void next() override {
+    const std::string_view passed = key();
+    records_.pop_back();
+    if (records_.empty() && !passed.empty()) load_before(passed);
+  }
+  std::string_view key() const override { return records_.back().key; }
+  std::string_view value() const override { return records_.back().value; }
+  Status status() const override { return {}; }
+
+ private:
+  // Loads the records before `high` from the last leaf that has any.
+  void load_before(std::string_view high) {
+    for (uint32_t number = high.empty() ? kBucketCount : bucket_number(high) + 1; number-- > bucket_number(low_);) {
+      const Bucket* const bucket = root_->bucket(number);
+      if (bucket == nullptr) continue;
+      for (size_t leaf = high.empty() ? bucket->size() : bucket->leaf_of(high) + 1; leaf-- > 0;) {
+        records_ = bucket->leaf(leaf)->records();
+        std::erase_if(records_, [&](const Leaf::Record& record) { return !before_end(record.key, high); });
+        std::ranges::sort(records_, {}, &Leaf::Record::key);
+        if (!records_.empty()) return;
+      }
+    }
+  }
+
+  const Cow<Root> root_;
+  const std::string low_;
+  std::vector<Leaf::Record> records_;  // ascending
+};
+
 class MemorySnapshot final : public Snapshot {
  public:
   // `meter` is shared with the engine, which may be destroyed first.
@@ -86,6 +123,10 @@ class MemorySnapshot final : public Snapshot {
   }
   std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) const override {
     return std::make_unique<FrozenIterator>(*roots_[static_cast<size_t>(family)], low, high);
+  }
+  std::unique_ptr<Iterator> iterate_backward(Family family, std::string_view low,
+                                             std::string_view high) const override {
+    return std::make_unique<BackwardIterator>(roots_[static_cast<size_t>(family)], low, high);
   }
   Result<bool> get(Family family, std::string_view key, std::string& value) const override {
     std::string_view found;
@@ -151,6 +192,10 @@ class MemoryEngine final : public Engine {
     return std::make_unique<LiveIterator>(tables_, family, changes_, low, high);
   }
 
+  std::unique_ptr<Iterator> iterate_backward(Family family, std::string_view low, std::string_view high) override {
+    return std::make_unique<BackwardIterator>(table(family).root(), low, high);
+  }
+
   std::unique_ptr<Snapshot> snapshot() override { return std::make_unique<MemorySnapshot>(meter_, seed_, tables_); }
 
   Status write(Batch&& batch) override {
@@ -189,8 +234,8 @@ class MemoryEngine final : public Engine {
   }
 
   uint64_t count() const override { return table(Family::kData).count(); }
-  Result<uint64_t> count_range(std::string_view low, std::string_view high) const override {
-    return range_size(*table(Family::kData).root(), low, high).count;
+  Result<uint64_t> count_range(Family family, std::string_view low, std::string_view high) const override {
+    return range_size(*table(family).root(), low, high).count;
   }
   uint64_t approximate_count(Family family, std::string_view low, std::string_view high) const override {
     return range_size(*table(family).root(), low, high).count;

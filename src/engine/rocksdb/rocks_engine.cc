@@ -23,26 +23,36 @@ rocksdb::PinnableSlice& pinned(PinnedValue& value) {
   return slice;
 }
 
+enum class Direction : uint8_t { kForward, kBackward };
+
 class RocksIterator final : public Iterator {
  public:
   // `snapshot` nullptr: the state at creation.
   RocksIterator(rocksdb::DB& db, GroupId group, Family family, std::string_view low, std::string_view high,
-                const rocksdb::Snapshot* snapshot)
-      : end_(RocksKey(group).end_of(family, high)), end_slice_(end_) {
+                const rocksdb::Snapshot* snapshot, Direction direction = Direction::kForward)
+      : is_backward_(direction == Direction::kBackward),
+        start_(RocksKey(group).of(family, low)),
+        start_slice_(start_),
+        end_(RocksKey(group).end_of(family, high)),
+        end_slice_(end_) {
     rocksdb::ReadOptions options;
     options.snapshot = snapshot;
     options.fill_cache = snapshot == nullptr;
     options.iterate_upper_bound = &end_slice_;
+    if (is_backward_) options.iterate_lower_bound = &start_slice_;
     it_.reset(db.NewIterator(options));
-    it_->Seek(slice(RocksKey(group).of(family, low)));
+    is_backward_ ? it_->SeekToLast() : it_->Seek(start_slice_);
   }
   bool valid() const override { return it_->Valid(); }
-  void next() override { it_->Next(); }
+  void next() override { is_backward_ ? it_->Prev() : it_->Next(); }
   std::string_view key() const override { return view(it_->key()).substr(kKeyPrefixBytes); }
   std::string_view value() const override { return view(it_->value()); }
   Status status() const override { return from_rocks(it_->status(), "iteration"); }
 
  private:
+  const bool is_backward_;
+  const std::string start_;
+  const rocksdb::Slice start_slice_;  // of start_
   const std::string end_;
   const rocksdb::Slice end_slice_;  // of end_
   std::unique_ptr<rocksdb::Iterator> it_;
@@ -55,6 +65,10 @@ class RocksSnapshot final : public Snapshot {
 
   std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) const override {
     return std::make_unique<RocksIterator>(db_, group_, family, low, high, snapshot_);
+  }
+  std::unique_ptr<Iterator> iterate_backward(Family family, std::string_view low,
+                                             std::string_view high) const override {
+    return std::make_unique<RocksIterator>(db_, group_, family, low, high, snapshot_, Direction::kBackward);
   }
   Result<bool> get(Family family, std::string_view key, std::string& value) const override {
     rocksdb::ReadOptions options;
@@ -136,6 +150,10 @@ std::unique_ptr<Iterator> RocksEngine::iterate(Family family, std::string_view l
   return std::make_unique<RocksIterator>(db_, group_, family, low, high, nullptr);
 }
 
+std::unique_ptr<Iterator> RocksEngine::iterate_backward(Family family, std::string_view low, std::string_view high) {
+  return std::make_unique<RocksIterator>(db_, group_, family, low, high, nullptr, Direction::kBackward);
+}
+
 std::unique_ptr<Snapshot> RocksEngine::snapshot() { return std::make_unique<RocksSnapshot>(db_, group_); }
 
 Result<bool> RocksEngine::get_durable(Family family, std::string_view key, std::string& value) const {
@@ -159,9 +177,13 @@ uint64_t RocksEngine::approximate_bytes(Family family, std::string_view low, std
   return bytes;
 }
 
-Result<uint64_t> RocksEngine::count_range(std::string_view low, std::string_view high) const {
-  if (low.empty() && high.empty()) return count_;
-  return KeyCounter(db_, group_).untouched(low, high);
+Result<uint64_t> RocksEngine::count_range(Family family, std::string_view low, std::string_view high) const {
+  if (family == Family::kData && low.empty() && high.empty()) return count_;
+  RocksIterator it(db_, group_, family, low, high, nullptr);
+  uint64_t keys = 0;
+  for (; it.valid(); it.next()) ++keys;
+  FLUX_RETURN_IF_ERROR(it.status());
+  return keys;
 }
 
 uint64_t RocksEngine::approximate_count(Family family, std::string_view low, std::string_view high) const {

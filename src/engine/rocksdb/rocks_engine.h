@@ -29,12 +29,13 @@ class RocksEngine final : public Engine {
   Result<bool> get(Family family, std::string_view key, PinnedValue& value) override;
   Status multi_get(std::span<Lookup> lookups, size_t bytes_max) override;
   std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) override;
+  std::unique_ptr<Iterator> iterate_backward(Family family, std::string_view low, std::string_view high) override;
   std::unique_ptr<Snapshot> snapshot() override;
   Status write(Batch&& batch) override;
   Status clear() override;
   Status load(SnapshotReader& reader) override;
   uint64_t count() const override { return count_; }
-  Result<uint64_t> count_range(std::string_view low, std::string_view high) const override;
+  Result<uint64_t> count_range(Family family, std::string_view low, std::string_view high) const override;
   uint64_t approximate_count(Family family, std::string_view low, std::string_view high) const override;
   uint64_t approximate_bytes(Family family, std::string_view low, std::string_view high) const override;
   uint64_t memory_used() const override { return 0; }

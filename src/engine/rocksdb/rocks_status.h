@@ -10,6 +10,7 @@
 namespace flux::engine {
 
 // `what` names the attempted operation. NotFound is an error here. If it is a valid answer, check for it first.
+// Never returns kInvalidArgument, which the state machine would take for an error of the user.
 inline Status from_rocks(const rocksdb::Status& status, std::string_view what) {
   if (status.ok()) return {};
   ErrorCode code = ErrorCode::kIo;
@@ -21,8 +22,6 @@ inline Status from_rocks(const rocksdb::Status& status, std::string_view what) {
     code = ErrorCode::kNotFound;
   } else if (status.IsNotSupported()) {
     code = ErrorCode::kUnsupported;
-  } else if (status.IsInvalidArgument()) {
-    code = ErrorCode::kInvalidArgument;
   } else if (status.IsShutdownInProgress() || status.IsAborted()) {
     code = ErrorCode::kCancelled;
   }

@@ -117,7 +117,8 @@ Status scan_in_order(const Common& common, RespClient& client, const ScanArgumen
     const std::vector<RespValue>& items = page.items[1].items;
     const size_t width = given.values ? 2 : 1;
     for (size_t at = 0; at + width <= items.size(); at += width) {
-      print_pair(common, items[at].text, given.values ? &items[at + 1].text : nullptr);
+      const bool has_value = given.values && items[at + 1].kind != RespValue::Kind::kNull;
+      print_pair(common, items[at].text, has_value ? &items[at + 1].text : nullptr);
       --left;
     }
     if (page.items[0].kind == RespValue::Kind::kNull) break;
@@ -137,14 +138,13 @@ Status scan_slots(const Common& common, RespClient& client, const ScanArguments&
     cursor = page.items[0].text;
     for (const RespValue& key : page.items[1].items) {
       if (printed == given.limit) return {};
-      std::string value;
+      std::optional<std::string> value;  // none for a hash, or for a key that was deleted since the scan
       if (given.values) {
-        FLUX_TRY(const RespValue found, call(client, {"GET", key.text}));
-        if (found.kind == RespValue::Kind::kNull) continue;  // deleted since the scan
-        value = found.text;
+        FLUX_TRY(const RespValue found, call(client, {"MGET", key.text}));
+        if (found.items.size() == 1 && found.items[0].kind != RespValue::Kind::kNull) value = found.items[0].text;
       }
       ++printed;
-      print_pair(common, key.text, given.values ? &value : nullptr);
+      print_pair(common, key.text, value ? &*value : nullptr);
     }
   } while (cursor != "0");
   return {};

@@ -36,6 +36,19 @@ json::object change_in(const Event& event) {
 
 std::string shown(const json::object& change, const std::string& name) { return api::key_text(bytes_of(change, name)); }
 
+// For example " (hash) a=1 -b", where b is deleted.
+std::string fields_text(const json::object& change) {
+  std::string line = fmt::format(" ({})", text(change, "type"));
+  if (!change.contains("fields")) return line;
+  for (const json::value& each : change.at("fields").as_array()) {
+    const json::object& field = each.as_object();
+    const bool is_set = field.contains("value") || field.contains("value_base64");
+    line += is_set ? fmt::format(" {}={}", shown(field, "name"), shown(field, "value"))
+                   : fmt::format(" -{}", shown(field, "name"));
+  }
+  return line;
+}
+
 std::string line_of(const Event& event) {
   const json::object change = change_in(event);
   const std::string time = text(change, "time");
@@ -50,6 +63,7 @@ std::string line_of(const Event& event) {
   }
   const bool is_read = event.name == "read";
   std::string line = fmt::format("{}  {:8} {}", time, is_read ? "read" : text(change, "cause"), shown(change, "key"));
+  if (change.contains("type")) return line + fields_text(change);
   if (event.name == "set" || is_read) line += " = " + shown(change, "value");
   return line;
 }

@@ -4,11 +4,10 @@
 
 #include "api/slot.h"
 #include "ctrl/fields.h"
+#include "kv/collection_format.h"
 
 namespace flux::node {
 namespace {
-
-using engine::Family;
 
 // The slots [first, end) of a shard in a hash keyspace, and the prefix of its encoded keys.
 struct SlotRange {
@@ -39,7 +38,7 @@ std::string middle_slot(const Replica& replica, const kv::ShardInfo& shard, cons
   while (low < high) {
     const auto middle = static_cast<uint16_t>(low + (high - low) / 2);
     const std::string end = slots.prefix + api::slot_start(middle);
-    const bool half = replica.engine().approximate_bytes(Family::kData, shard.start, end) >= bytes / 2;
+    const bool half = kv::stored_bytes(replica.engine(), shard.start, end) >= bytes / 2;
     half ? high = middle : low = static_cast<uint16_t>(middle + 1);
   }
   return cut_at(slots, low);
@@ -74,7 +73,7 @@ std::string middle_place(const Replica& replica, const kv::ShardInfo& shard, uin
   for (int step = 0; step < kStepsMax; ++step) {
     std::string middle = halfway(low, high);
     if (middle <= low || middle >= high) return {};
-    const uint64_t before = replica.engine().approximate_bytes(Family::kData, shard.start, middle);
+    const uint64_t before = kv::stored_bytes(replica.engine(), shard.start, middle);
     if (before >= bytes / 8 * 3 && before <= bytes / 8 * 5) return middle;
     (before < bytes / 2 ? low : high) = std::move(middle);
   }
@@ -109,7 +108,7 @@ Result<LoadReport> decode_load_report(std::string_view body) {
 ctrl::ShardReport measure(const Replica& replica, const kv::ShardInfo& shard, const SplitLimits& limits) {
   const api::KeyspaceRef keyspace = api::keyspace_at(shard.start).value_or(api::KeyspaceRef());
   ctrl::ShardReport report{
-      .bytes = replica.engine().approximate_bytes(Family::kData, shard.start, shard.end),
+      .bytes = kv::stored_bytes(replica.engine(), shard.start, shard.end),
       .operations_per_second = replica.shard_rates().operations_per_second(shard.shard),
       .middle = {},
   };

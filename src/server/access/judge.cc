@@ -3,6 +3,7 @@
 #include <array>
 
 #include "acl/commands.h"
+#include "api/command_scope.h"
 #include "base/overloaded.h"
 
 namespace flux::server::access {
@@ -33,6 +34,34 @@ acl::CommandId command_of(api::Aspect aspect) {
       return id<"exists">();
     case api::Aspect::kIfString:
       return id<"mget">();
+    case api::Aspect::kContents:
+      return id<"dump">();
+    case api::Aspect::kEncoding:
+      return id<"object|encoding">();
+    case api::Aspect::kMemory:
+      return id<"memory|usage">();
+    case api::Aspect::kBitCount:
+      return id<"bitcount">();
+    case api::Aspect::kBitPosition:
+      return id<"bitpos">();
+    case api::Aspect::kBitFields:
+      return id<"bitfield_ro">();
+    case api::Aspect::kHashCount:
+      return id<"hlen">();
+    case api::Aspect::kHashGet:
+      return id<"hmget">();
+    case api::Aspect::kHashValueSize:
+      return id<"hstrlen">();
+    case api::Aspect::kHashNames:
+      return id<"hkeys">();
+    case api::Aspect::kHashValues:
+      return id<"hvals">();
+    case api::Aspect::kHashPairs:
+      return id<"hgetall">();
+    case api::Aspect::kHashScan:
+      return id<"hscan">();
+    case api::Aspect::kHashSample:
+      return id<"hrandfield">();
   }
   return id<"get">();
 }
@@ -64,6 +93,17 @@ Status check_command(Principal& principal, const api::Command& command) {
             return c.condition == api::Condition::kAlways ? Status() : one(id<"exists">(), c.key);
           },
           [&](const api::Look& c) { return one(command_of(c.query.aspect), c.key); },
+          [&](const api::HashPut& c) { return one(c.only_new ? id<"hsetnx">() : id<"hset">(), c.key); },
+          [&](const api::HashDelete& c) { return one(id<"hdel">(), c.key); },
+          [&](const api::HashIncrement& c) { return one(c.is_float ? id<"hincrbyfloat">() : id<"hincrby">(), c.key); },
+          [&](const api::SetBits& c) { return one(id<"bitfield">(), c.key, acl::kReads | acl::kWrites); },
+          [&](const api::Restore& c) { return one(id<"restore">(), c.key); },
+          [&](const api::CombineBits&) {
+            const api::CommandScope scope = api::scope_of(command);
+            std::vector<std::string_view> keys;
+            for (const api::KeyAccess& each : scope.keys()) keys.push_back(each.key);
+            return principal.check({.command = id<"bitop">(), .keys = keys});
+          },
           [&](const api::DeleteAll&) { return principal.check({.command = id<"flushall">()}); },
           [&](const api::DeleteRange&) { return principal.check({.command = id<"flushall">()}); },
           [&](const api::OpenSession&) { return principal.check_session(); },

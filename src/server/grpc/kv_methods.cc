@@ -352,6 +352,7 @@ void read_page(const std::shared_ptr<Scan>& scan) {
         proto::KeyValue& each = *scan->page.add_items();
         each.set_key(item.key.data(), item.key.size());
         set_item(each, item, clock);
+        if (item.type != api::ValueType::kString) each.set_type(std::string(api::name_of(item.type)));
         return item.key.size() + item.value.size();
       },
       [scan](const Result<std::string>& cursor) {

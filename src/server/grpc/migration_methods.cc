@@ -4,7 +4,11 @@
 #include <algorithm>
 #include <memory>
 
+#include <deque>
 #include "acl/commands.h"
+
+#include "api/elements.h"
+#include "api/key_text.h"
 #include "api/limits.h"
 #include "api/slot.h"
 #include "server/grpc/convert.h"
@@ -21,7 +25,55 @@ struct SlotScan {
   CallPtr call;
   api::KvService& kv;
   ListRequest list;
+  std::deque<std::string> hashes;  // the keys of the last page whose fields are not sent yet
 };
+
+// The value of `item` is that of api::Aspect::kContents.
+void send_contents(Call& call, std::string_view key, const api::Item& item, WallMillis clock) {
+  proto::KeyValue message;
+  message.set_key(key.data(), key.size());
+  set_item(message, item, clock);
+  if (item.type == api::ValueType::kHash) {
+    message.clear_value();
+    message.set_type(std::string(api::name_of(item.type)));
+    for (Decoder pairs(item.value); pairs.remaining() > 0;) {
+      proto::Field& field = *message.add_fields();
+      field.mutable_name()->assign(pairs.bytes());
+      field.mutable_value()->assign(pairs.bytes());
+    }
+  }
+  send(call, message);
+}
+
+void read_slots_page(const std::shared_ptr<SlotScan>& scan);
+
+// Sends the hashes of a page one by one, and goes on with the next page.
+void finish_slots_page(const std::shared_ptr<SlotScan>& scan) {
+  if (scan->hashes.empty()) {
+    if (scan->list.cursor.empty()) return scan->call->finish();
+    return scan->call->when_writable([scan] { read_slots_page(scan); });
+  }
+  const std::string_view key = scan->hashes.front();
+  api::ReadRequest read{.what = api::GetRequest{.keys = {&key, 1}, .query = {api::Aspect::kContents}}};
+  scan->list.level.set_in(read);
+  scan->kv.read(read, [scan, key](const api::ReadReply& reply) {
+    if (!reply.status.ok()) return fail(*scan->call, reply.status.with(api::key_text(key)));
+    if (reply.items[0].found) send_contents(*scan->call, key, reply.items[0], reply.clock);
+    scan->hashes.pop_front();
+    scan->call->when_writable([scan] { finish_slots_page(scan); });
+  });
+}
+
+// The command points into `item` and `pairs`.
+Result<api::Command> command_to_set(const proto::KeyValue& item, std::string& pairs) {
+  FLUX_TRY(const api::Expiry expiry, expiry_of(item.ttl_ms(), false));
+  if (item.type().empty()) return api::Command(api::Put{.key = item.key(), .value = item.value(), .expiry = expiry});
+  if (item.type() != api::name_of(api::ValueType::kHash)) return invalid_argument("a key has an unknown type");
+  for (const proto::Field& field : item.fields())
+    Encoder(pairs).bytes(field.name()), Encoder(pairs).bytes(field.value());
+  return api::Command(api::Restore{
+      .key = item.key(), .type = api::ValueType::kHash, .contents = pairs, .expiry = expiry, .replace = true});
+}
 
 void read_slots_page(const std::shared_ptr<SlotScan>& scan) {
   // The user may have lost this right since the page before.
@@ -32,17 +84,17 @@ void read_slots_page(const std::shared_ptr<SlotScan>& scan) {
   list_page(
       scan->kv, scan->list,
       [scan](const api::Item& item, WallMillis clock) {
-        proto::KeyValue each;
-        each.set_key(item.key.data(), item.key.size());
-        set_item(each, item, clock);
-        send(*scan->call, each);
+        if (item.type == api::ValueType::kString) {
+          send_contents(*scan->call, item.key, item, clock);
+        } else {
+          scan->hashes.emplace_back(item.key);
+        }
         return item.key.size() + item.value.size();
       },
       [scan](const Result<std::string>& cursor) {
         if (!cursor.ok()) return fail(*scan->call, cursor.status());
-        if (cursor->empty()) return scan->call->finish();
         scan->list.cursor = *cursor;
-        scan->call->when_writable([scan] { read_slots_page(scan); });
+        finish_slots_page(scan);
       });
 }
 
@@ -93,10 +145,11 @@ class BatchSet final : public rpc::Receiver {
       return answer(call_, response);
     }
     std::vector<api::Command> commands;
+    std::deque<std::string> pairs;
     for (const proto::KeyValue& item : items_) {
-      const Result<api::Expiry> expiry = expiry_of(item.ttl_ms(), false);
-      if (!expiry.ok()) return fail(call_, expiry.status());
-      commands.push_back(api::Put{.key = item.key(), .value = item.value(), .expiry = *expiry});
+      const Result<api::Command> command = command_to_set(item, pairs.emplace_back());
+      if (!command.ok()) return fail(call_, command.status());
+      commands.push_back(*command);
     }
     api::WriteRequest request{.commands = commands};
     if (!prepare(call_, request, {})) return;
@@ -104,6 +157,9 @@ class BatchSet final : public rpc::Receiver {
     services_.kv->write(request, [this, kept = CallPtr(&call_), size = items_.size()](const api::WriteReply& reply) {
       is_writing_ = false;
       if (!reply.status.ok()) return fail(call_, reply.status);
+      for (const api::CommandResult& result : reply.results) {
+        if (result.code != ErrorCode::kOk) return fail(call_, Status(result.code, result.value));
+      }
       count_ += size;
       if (!items_.empty() || ended_) write();
       call_.resume_messages();

@@ -1,5 +1,6 @@
 // fluxkv.v1.KV/Watch: the changes of a keyspace as a stream.
 #include "acl/commands.h"
+#include "api/elements.h"
 #include "server/change_json.h"
 #include "server/grpc/convert.h"
 #include "server/grpc/services.h"
@@ -52,6 +53,16 @@ void add_change(proto::WatchResponse& response, const api::Change& change, api::
   if (change.old_value) set(out.mutable_old_value(), *change.old_value);
   out.set_previous(change.previous.value());
   if (change.deadline) out.set_expires_ms(change.deadline->value());
+  if (change.type == api::ValueType::kString) return;
+  const api::HashChange hash = api::read_hash_change(change.edits);
+  set(out.mutable_type(), api::name_of(change.type));
+  out.set_whole(hash.is_whole);
+  out.set_unlisted(hash.is_unlisted);
+  for (const api::HashEdit& edit : hash.edits) {
+    proto::Field& field = *out.add_fields();
+    set(field.mutable_name(), edit.name);
+    if (edit.kind == api::HashEdit::Kind::kSet) set(field.mutable_value(), edit.value);
+  }
 }
 
 void read_on(const std::shared_ptr<Watch>& watch) {

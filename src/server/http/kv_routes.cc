@@ -163,7 +163,9 @@ Response condition_failed() {
 json::object listed(const api::Item& item, bool values) {
   json::object object;
   add_bytes(object, "key", item.key);
-  if (values && item.value.size() <= kListedValueBytesMax) {
+  if (item.type != api::ValueType::kString) {
+    object["type"] = api::name_of(item.type);
+  } else if (values && item.value.size() <= kListedValueBytesMax) {
     add_bytes(object, "value", item.value);
   } else if (values) {
     object["value_bytes"] = item.value.size();

@@ -48,6 +48,8 @@ void cmd_cluster(Session& session, Arguments arguments);
 void cmd_command(Session& session, Arguments arguments);
 void cmd_config(Session& session, Arguments arguments);
 void cmd_function(Session& session, Arguments arguments);
+void cmd_memory(Call& call, Arguments arguments);
+void cmd_object(Call& call, Arguments arguments);
 void cmd_pubsub(Session& session, Arguments arguments);
 void cmd_slowlog(Session& session, Arguments arguments);
 
@@ -67,7 +69,8 @@ struct Command {
   // Whether the first argument is the name of a subcommand.
   bool has_subcommands() const {
     return handler == cmd_acl || handler == cmd_client || handler == cmd_cluster || handler == cmd_command ||
-           handler == cmd_config || handler == cmd_function || handler == cmd_pubsub || handler == cmd_slowlog;
+           handler == cmd_config || handler == cmd_function || handler == cmd_pubsub || handler == cmd_slowlog ||
+           handler == cmd_memory || handler == cmd_object;
   }
   // Whether its arguments are channels, or their patterns. Shard channels stand where other commands have keys, so that
   // clients find their slots.
@@ -92,12 +95,18 @@ using ReadFormatter = void (*)(Reply& reply, const api::ReadReply& answer, int64
 void cmd_append(Call& call, Arguments arguments);
 void cmd_asking(Session& session, Arguments arguments);
 void cmd_auth(Session& session, Arguments arguments);
+void cmd_bitcount(Call& call, Arguments arguments);
+void cmd_bitfield(Call& call, Arguments arguments);
+void cmd_bitfield_ro(Call& call, Arguments arguments);
+void cmd_bitop(Call& call, Arguments arguments);
+void cmd_bitpos(Call& call, Arguments arguments);
 void cmd_copy(Call& call, Arguments arguments);
 void cmd_dbsize(Session& session, Arguments arguments);
 void cmd_decr(Call& call, Arguments arguments);
 void cmd_decrby(Call& call, Arguments arguments);
 void cmd_del(Call& call, Arguments arguments);
 void cmd_discard(Session& session, Arguments arguments);
+void cmd_dump(Call& call, Arguments arguments);
 void cmd_echo(Call& call, Arguments arguments);
 void cmd_exec(Session& session, Arguments arguments);
 void cmd_exists(Call& call, Arguments arguments);
@@ -109,16 +118,34 @@ void cmd_flushdb(Session& session, Arguments arguments);
 void cmd_flux_forward(Session& session, Arguments arguments);
 void cmd_flux_scan(Session& session, Arguments arguments);
 void cmd_get(Call& call, Arguments arguments);
+void cmd_getbit(Call& call, Arguments arguments);
 void cmd_getdel(Call& call, Arguments arguments);
 void cmd_getex(Call& call, Arguments arguments);
 void cmd_getrange(Call& call, Arguments arguments);
 void cmd_getset(Call& call, Arguments arguments);
+void cmd_hdel(Call& call, Arguments arguments);
 void cmd_hello(Session& session, Arguments arguments);
+void cmd_hexists(Call& call, Arguments arguments);
+void cmd_hget(Call& call, Arguments arguments);
+void cmd_hgetall(Call& call, Arguments arguments);
+void cmd_hincrby(Call& call, Arguments arguments);
+void cmd_hincrbyfloat(Call& call, Arguments arguments);
+void cmd_hkeys(Call& call, Arguments arguments);
+void cmd_hlen(Call& call, Arguments arguments);
+void cmd_hmget(Call& call, Arguments arguments);
+void cmd_hmset(Call& call, Arguments arguments);
+void cmd_hrandfield(Call& call, Arguments arguments);
+void cmd_hscan(Call& call, Arguments arguments);
+void cmd_hset(Call& call, Arguments arguments);
+void cmd_hsetnx(Call& call, Arguments arguments);
+void cmd_hstrlen(Call& call, Arguments arguments);
+void cmd_hvals(Call& call, Arguments arguments);
 void cmd_incr(Call& call, Arguments arguments);
 void cmd_incrby(Call& call, Arguments arguments);
 void cmd_incrbyfloat(Call& call, Arguments arguments);
 void cmd_info(Session& session, Arguments arguments);
 void cmd_keys(Session& session, Arguments arguments);
+void cmd_lcs(Call& call, Arguments arguments);
 void cmd_mget(Call& call, Arguments arguments);
 void cmd_mset(Call& call, Arguments arguments);
 void cmd_msetnx(Call& call, Arguments arguments);
@@ -140,9 +167,11 @@ void cmd_readwrite(Session& session, Arguments arguments);
 void cmd_rename(Call& call, Arguments arguments);
 void cmd_renamenx(Call& call, Arguments arguments);
 void cmd_reset(Session& session, Arguments arguments);
+void cmd_restore(Call& call, Arguments arguments);
 void cmd_scan(Session& session, Arguments arguments);
 void cmd_select(Session& session, Arguments arguments);
 void cmd_set(Call& call, Arguments arguments);
+void cmd_setbit(Call& call, Arguments arguments);
 void cmd_setex(Call& call, Arguments arguments);
 void cmd_setnx(Call& call, Arguments arguments);
 void cmd_setrange(Call& call, Arguments arguments);

@@ -3,6 +3,7 @@
 
 #include "base/text.h"
 #include "server/resp/expiry_arguments.h"
+#include "server/resp/formatters.h"
 #include "server/resp/session.h"
 
 namespace flux::server::resp {
@@ -131,7 +132,7 @@ void cmd_touch(Call& call, Arguments arguments) { count_keys(call, arguments); }
 void cmd_type(Call& call, Arguments arguments) {
   call.read({.what = api::GetRequest{.keys = arguments.subspan(1), .values = false}},
             [](Reply& reply, const api::ReadReply& answer, int64_t) {
-              reply.simple(answer.items.front().found ? "string" : "none");
+              reply.simple(answer.items.front().found ? api::name_of(answer.items.front().type) : "none");
             });
 }
 
@@ -185,7 +186,10 @@ void cmd_copy(Call& call, Arguments arguments) {
     return call.reply_error("ERR source and destination objects are the same");
   }
   const api::Command commands[] = {api::Copy{.source = arguments[1], .destination = arguments[2], .replace = replace}};
-  call.write(commands, format_count);
+  call.write(commands, [](Reply& reply, const api::WriteReply& answer, int64_t) {
+    const api::CommandResult& result = answer.results.front();
+    if (result.code == ErrorCode::kNotFound || !reply_if_failed(reply, answer)) reply.integer(result.applied ? 1 : 0);
+  });
 }
 
 // A user who may read only some keys gets one of those, or null if it is not found soon.

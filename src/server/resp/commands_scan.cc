@@ -2,6 +2,7 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <set>
 
 #include "api/limits.h"
 #include "api/slot.h"
@@ -122,14 +123,15 @@ struct ScanWalk {
   api::KeyspaceRef keyspace;
   uint64_t slot = 0;
   std::optional<std::string> pattern;
-  access::AccountPtr account;  // sees only his keys
-  bool strings = true;         // false: the client asked for another type
+  access::AccountPtr account;       // sees only his keys
+  std::optional<std::string> type;  // in lower case
   size_t wanted = 10;
   ScanCursor cursor;                   // where the walk goes on
   api::KeyRange left;                  // the encoded keys that have not been read
   std::optional<ScanSection> section;  // the keys of cursor.section; nullopt: none has been read
   size_t reads = 0;
   std::vector<std::string> found;
+  std::set<std::string> of_other_types;  // they count towards the page, but are not shown
 
   static void next(std::unique_ptr<ScanWalk> walk) {
     ScanWalk& w = *walk;
@@ -157,6 +159,7 @@ struct ScanWalk {
       if (!enter(of_key)) return false;
       if (!section) section.emplace(cursor.order);
       section->add(item.key);
+      if (type && *type != api::name_of(item.type)) of_other_types.emplace(item.key);
     }
     left.start = page.scan_resume.empty() ? end : page.scan_resume;
     if (left.start.empty() || left.empty()) {
@@ -193,7 +196,7 @@ struct ScanWalk {
   void reply(ScanCursor next_cursor) const {
     std::vector<std::string_view> shown_keys;
     for (const std::string& key : found) {
-      const bool is_wanted = strings && (!pattern || glob_match(*pattern, key));
+      const bool is_wanted = !of_other_types.contains(key) && (!pattern || glob_match(*pattern, key));
       if (is_wanted && is_visible(*account, kScan, key)) shown_keys.push_back(key);
     }
     session->complete(slot, [&](Reply& reply) {
@@ -279,7 +282,7 @@ void cmd_scan(Session& session, Arguments arguments) {
       if (*count < 1) return session.reply_error(kSyntaxError);
       walk->wanted = static_cast<size_t>(std::min<int64_t>(*count, api::kScanKeysMax));
     } else if (equals_ignoring_case(arguments[i], "type")) {
-      walk->strings = equals_ignoring_case(value, "string");
+      walk->type = lower(value);
     } else {
       return session.reply_error(kSyntaxError);
     }
@@ -332,7 +335,7 @@ void cmd_flux_scan(Session& session, Arguments arguments) {
         reply.array(page.items.size() * (with_values != 0 ? 2 : 1));
         for (const api::Item& item : page.items) {
           reply.bulk(item.key);
-          if (with_values != 0) reply.bulk(item.value);
+          if (with_values != 0) item.type == api::ValueType::kString ? reply.bulk(item.value) : reply.null();
         }
       },
       values ? 1 : 0);

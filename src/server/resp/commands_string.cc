@@ -10,6 +10,7 @@
 #include "base/text.h"
 #include "server/read_as_of.h"
 #include "server/resp/expiry_arguments.h"
+#include "server/resp/formatters.h"
 #include "server/resp/session.h"
 
 namespace flux::server::resp {
@@ -19,18 +20,6 @@ using api::Put;
 
 void format_ok(Reply& reply, const api::WriteReply&, int64_t) { reply.ok(); }
 
-void format_integer(Reply& reply, const api::WriteReply& answer, int64_t) {
-  const api::CommandResult& result = answer.results.front();
-  if (result.code != ErrorCode::kOk) return reply.error("ERR " + result.value);
-  reply.integer(result.integer);
-}
-
-void format_value(Reply& reply, const api::WriteReply& answer, int64_t) {
-  const api::CommandResult& result = answer.results.front();
-  if (result.code != ErrorCode::kOk) return reply.error("ERR " + result.value);
-  result.had_value ? reply.bulk(result.value) : reply.null();
-}
-
 // Replies 1 if the command took effect, else 0.
 void format_applied(Reply& reply, const api::WriteReply& answer, int64_t) {
   reply.integer(answer.results.front().applied ? 1 : 0);
@@ -38,15 +27,6 @@ void format_applied(Reply& reply, const api::WriteReply& answer, int64_t) {
 
 void format_ok_or_null(Reply& reply, const api::WriteReply& answer, int64_t) {
   answer.results.front().applied ? reply.ok() : reply.null();
-}
-
-void format_get(Reply& reply, const api::ReadReply& answer, int64_t) {
-  const api::Item& item = answer.items.front();
-  item.found ? reply.bulk(item.value) : reply.null();
-}
-
-void write_one(Call& call, const api::Command& command, WriteFormatter format) {
-  call.write(std::span(&command, 1), format);
 }
 
 void read_one(Call& call, std::string_view key, ReadFormatter format, int64_t extra = 0) {
@@ -160,10 +140,13 @@ void cmd_getex(Call& call, Arguments arguments) {
 }
 
 void cmd_mget(Call& call, Arguments arguments) {
-  call.read({.what = api::GetRequest{.keys = arguments.subspan(1)}},
+  call.read({.what = api::GetRequest{.keys = arguments.subspan(1), .query = {api::Aspect::kIfString}}},
             [](Reply& reply, const api::ReadReply& answer, int64_t) {
               reply.array(answer.items.size());
-              for (const api::Item& item : answer.items) item.found ? reply.bulk(item.value) : reply.null();
+              for (const api::Item& item : answer.items) {
+                const bool is_string = item.found && item.type == api::ValueType::kString;
+                is_string ? reply.bulk(item.value) : reply.null();
+              }
             });
 }
 

@@ -26,6 +26,7 @@ constexpr EventClasses kAll = (EventClasses{1} << kLettersOfA) - 1;
 constexpr EventClasses class_of(char letter) { return EventClasses{1} << kLetters.find(letter); }
 constexpr EventClasses kGeneric = class_of('g');
 constexpr EventClasses kString = class_of('$');
+constexpr EventClasses kOfHash = class_of('h');
 constexpr EventClasses kExpired = class_of('x');
 constexpr EventClasses kNew = class_of('n');
 constexpr EventClasses kByKey = class_of('K');
@@ -70,7 +71,15 @@ std::vector<KeyEvent> events_of(const api::Change& change) {
     case api::ChangeCause::kExpiry:
       events.push_back({kExpired, name});
       break;
+    case api::ChangeCause::kHashPut:
+    case api::ChangeCause::kHashDelete:
+    case api::ChangeCause::kHashIncrement:
+    case api::ChangeCause::kHashIncrementFloat:
+      events.push_back({kOfHash, name});
+      if (change.kind == api::ChangeKind::kDelete) events.push_back({kGeneric, "del"});
+      break;
     case api::ChangeCause::kPut:
+    case api::ChangeCause::kSetBits:
     case api::ChangeCause::kIncrement:
     case api::ChangeCause::kIncrementFloat:
     case api::ChangeCause::kAppend:
@@ -118,7 +127,7 @@ void KeyEvents::answer(Waiter& waiter, const Status& status) {
 
 bool KeyEvents::is_wanted(int database) const {
   const EventClasses classes = classes_;
-  if ((classes & (kGeneric | kString | kExpired | kNew)) == 0) return false;
+  if ((classes & (kGeneric | kString | kOfHash | kExpired | kNew)) == 0) return false;
   return ((classes & kByKey) != 0 && pubsub_.has_listeners(database, EventChannel::kKeyspace)) ||
          ((classes & kByEvent) != 0 && pubsub_.has_listeners(database, EventChannel::kKeyevent));
 }

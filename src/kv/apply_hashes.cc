@@ -1,0 +1,133 @@
+// The effect of the commands on hashes. Each command checks all that it can be refused for before its first change.
+#include <fmt/core.h>
+
+#include <cmath>
+
+#include "base/text.h"
+#include "kv/collection_format.h"
+#include "kv/hash.h"
+#include "kv/numbers.h"
+#include "kv/state_machine.h"
+
+namespace flux::kv {
+namespace {
+
+// A field that is copied counts as this many written bytes beside its own, for the time that it takes.
+constexpr size_t kCopiedFieldBytes = 512;
+
+// Returns the number of new fields.
+Result<int64_t> set_pairs(Hash& hash, std::string_view list, bool only_new) {
+  FLUX_TRY(const auto pairs, api::read_strings(list, 2 * api::kFieldsPerCommandMax));
+  if (pairs.empty() || pairs.size() % 2 != 0) return invalid_argument("a hash needs pairs of names and values");
+  for (size_t i = 0; i < pairs.size(); i += 2) FLUX_RETURN_IF_ERROR(hash.check(pairs[i], pairs[i + 1]));
+  int64_t added = 0;
+  for (size_t i = 0; i < pairs.size(); i += 2) {
+    if (only_new) {
+      FLUX_TRY(const std::optional<std::string> old, hash.get(pairs[i]));
+      if (old) continue;
+    }
+    FLUX_TRY(const bool is_new, hash.set(pairs[i], pairs[i + 1]));
+    added += is_new ? 1 : 0;
+  }
+  return added;
+}
+
+Result<std::string> add_integers(std::string_view stored, std::string_view added) {
+  const std::optional<int64_t> value = parse_integer(stored), delta = parse_integer(added);
+  if (!delta) return Status(ErrorCode::kNotInteger, "value is not an integer or out of range");
+  if (!value) return Status(ErrorCode::kNotInteger, "hash value is not an integer");
+  int64_t sum = 0;
+  if (!__builtin_add_overflow(*value, *delta, &sum)) return std::to_string(sum);
+  return Status(ErrorCode::kNotInteger, "increment or decrement would overflow");
+}
+
+Result<std::string> add_floats(std::string_view stored, std::string_view added) {
+  const std::optional<long double> value = parse_float(stored), delta = parse_float(added);
+  if (!delta) return Status(ErrorCode::kNotFloat, "value is not a valid float");
+  if (!std::isfinite(*delta)) return Status(ErrorCode::kNotFloat, "value is NaN or Infinity");
+  if (!value) return Status(ErrorCode::kNotFloat, "hash value is not a float");
+  if (std::isfinite(*value + *delta)) return format_float(*value + *delta);
+  return Status(ErrorCode::kNotFloat, "increment would produce NaN or Infinity");
+}
+
+}  // namespace
+
+void StateMachine::store_hash(std::string_view encoded_key, const Hash& hash, Version version,
+                              std::optional<WallMillis> deadline, const std::optional<Record>& old) {
+  if (hash.count() == 0) return draft_.erase(encoded_key, *old);
+  const std::string head = hash.head();
+  written_bytes_ += head.size();
+  draft_.store(encoded_key,
+               {.version = version,
+                .deadline = deadline,
+                .value = head,
+                .type = api::ValueType::kHash,
+                .is_spread = hash.is_spread()},
+               old, hash.edits());
+}
+
+Status StateMachine::apply_hash_put(const api::HashPut& command, Version version, api::CommandResult& result) {
+  encode_key(command.key);
+  FLUX_TRY(const Current now, current(key_));
+  FLUX_TRY(Hash hash, Hash::open(draft_, key_, now.get()));
+  FLUX_TRY(result.integer, set_pairs(hash, command.pairs, command.only_new));
+  result.applied = !command.only_new || result.integer > 0;
+  if (!result.applied) return {};
+  if (hash.is_spread()) written_bytes_ += command.pairs.size();
+  store_hash(key_, hash, version, now.deadline(), now.stored);
+  return {};
+}
+
+Status StateMachine::apply_hash_delete(const api::HashDelete& command, Version version, api::CommandResult& result) {
+  FLUX_TRY(const auto names, api::read_strings(command.names, api::kFieldsPerCommandMax));
+  encode_key(command.key);
+  FLUX_TRY(const Current now, current(key_));
+  FLUX_TRY(Hash hash, Hash::open(draft_, key_, now.get()));
+  for (const std::string_view name : names) {
+    FLUX_TRY(const bool existed, hash.erase(name));
+    result.integer += existed ? 1 : 0;
+  }
+  result.applied = result.integer > 0;
+  if (result.applied) store_hash(key_, hash, version, now.deadline(), now.stored);
+  return {};
+}
+
+Status StateMachine::apply_hash_increment(const api::HashIncrement& command, Version version,
+                                          api::CommandResult& result) {
+  const auto add = command.is_float ? add_floats : add_integers;
+  FLUX_RETURN_IF_ERROR(add("0", command.delta).status());  // as in Redis, a bad delta comes before a wrong type
+  encode_key(command.key);
+  FLUX_TRY(const Current now, current(key_));
+  FLUX_TRY(Hash hash, Hash::open(draft_, key_, now.get()));
+  FLUX_TRY(const std::optional<std::string> old, hash.get(command.name));
+  FLUX_TRY(const std::string sum, add(old.value_or("0"), command.delta));
+  FLUX_RETURN_IF_ERROR(hash.check(command.name, sum));
+  FLUX_RETURN_IF_ERROR(hash.set(command.name, sum).status());
+  store_hash(key_, hash, version, now.deadline(), now.stored);
+  result = {.applied = true, .had_value = true, .integer = parse_integer(sum).value_or(0), .value = sum};
+  return {};
+}
+
+Status StateMachine::create_hash(std::string_view encoded_key, std::string_view pairs, Version version,
+                                 std::optional<WallMillis> deadline, const std::optional<Record>& old) {
+  FLUX_TRY(Hash hash, Hash::open(draft_, encoded_key, nullptr));
+  FLUX_RETURN_IF_ERROR(set_pairs(hash, pairs, false).status());
+  if (hash.is_spread()) written_bytes_ += pairs.size() + hash.count() * kCopiedFieldBytes;
+  store_hash(encoded_key, hash, version, deadline, old);
+  return {};
+}
+
+Status StateMachine::copy_hash(std::string_view source_key, const Record& source, std::string_view destination_key,
+                               Version version, const std::optional<Record>& old) {
+  FLUX_TRY(const Hash hash, Hash::open(draft_, source_key, &source));
+  if (hash.count() > api::kFieldsPerCommandMax || hash.bytes() > api::kCopiedBytesMax) {
+    return {
+        ErrorCode::kTooLarge,
+        fmt::format("a hash of more than {} fields or {} MiB cannot be copied, and can be renamed only within its slot",
+                    api::kFieldsPerCommandMax, api::kCopiedBytesMax / 1_MiB)};
+  }
+  FLUX_TRY(const std::string pairs, hash.list(Hash::Listed::kPairs, SIZE_MAX));
+  return create_hash(destination_key, pairs, version, source.deadline, old);
+}
+
+}  // namespace flux::kv

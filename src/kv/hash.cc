@@ -1,0 +1,173 @@
+#include "kv/hash.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+
+#include "base/crc32c.h"
+#include "kv/collection_format.h"
+
+namespace flux::kv {
+namespace {
+
+constexpr char kFieldTag = 'f';
+
+uint32_t place_of_field(std::string_view name) { return crc32c(name); }
+
+Status check_part_flags(std::string_view part) {
+  if (part.starts_with('\0')) return {};
+  return {ErrorCode::kUnsupported, "a field of a hash has flags that this version does not know"};
+}
+
+}  // namespace
+
+Hash::Hash(Draft& draft, std::string_view encoded_key)
+    : draft_(&draft), key_(encoded_key), home_(home_of(encoded_key)) {}
+
+Result<Hash> Hash::open(Draft& draft, std::string_view encoded_key, const Record* record) {
+  FLUX_RETURN_IF_ERROR(check_type(record, api::ValueType::kHash));
+  Hash hash(draft, encoded_key);
+  if (record == nullptr) {
+    hash.note({.kind = api::HashEdit::Kind::kClear});
+    return hash;
+  }
+  FLUX_TRY(const CollectionHead stored, read_head(*record));
+  hash.count_ = stored.count;
+  hash.bytes_ = stored.bytes;
+  (record->is_spread ? hash.generation_ : hash.packed_) = stored.body;
+  return hash;
+}
+
+std::string Hash::head() const {
+  return write_fields(CollectionHead{.count = count_, .bytes = bytes_, .body = is_spread() ? generation_ : packed_});
+}
+
+Hash::PackedField Hash::find_packed(std::string_view name) const {
+  for (Decoder decoder(packed_); decoder.remaining() > 0;) {
+    const size_t left = decoder.remaining();
+    const bool is_wanted = decoder.bytes() == name;
+    const std::string_view value = decoder.bytes();
+    if (is_wanted) return {.offset = packed_.size() - left, .size = left - decoder.remaining(), .value = value};
+  }
+  return {.offset = packed_.size()};
+}
+
+std::string Hash::part_key(uint32_t place, std::string_view name) const {
+  std::string key = home_ + generation_ + kFieldTag;
+  Encoder(key).u32(__builtin_bswap32(place));
+  key.append(name);
+  return key;
+}
+
+Result<std::optional<std::string>> Hash::get(std::string_view name) const {
+  if (!is_spread()) {
+    const PackedField field = find_packed(name);
+    return field.size > 0 ? std::optional<std::string>(field.value) : std::nullopt;
+  }
+  FLUX_TRY(std::optional<std::string> part,
+           draft_->get_raw(engine::Family::kParts, part_key(place_of_field(name), name)));
+  if (part) {
+    FLUX_RETURN_IF_ERROR(check_part_flags(*part));
+    part->erase(0, 1);
+  }
+  return part;
+}
+
+Status Hash::walk(uint32_t from, Visitor visit) const {
+  if (!is_spread()) {
+    for (Decoder decoder(packed_); from == 0 && decoder.remaining() > 0;) {
+      const std::string_view name = decoder.bytes();
+      if (!visit(0, name, decoder.bytes())) break;
+    }
+    return {};
+  }
+  const std::string prefix = home_ + generation_ + kFieldTag;
+  Status status;
+  const auto take_part = [&](std::string_view key, std::string_view part) {
+    Decoder decoder(key.substr(prefix.size()));
+    const uint32_t place = __builtin_bswap32(decoder.u32());
+    status = check_part_flags(part);
+    return status.ok() && visit(place, decoder.raw(decoder.remaining()), part.substr(1));
+  };
+  FLUX_RETURN_IF_ERROR(draft_->walk_parts(part_key(from, {}), api::after_prefix(prefix), take_part));
+  return status;
+}
+
+Result<std::string> Hash::list(Listed listed, size_t bytes_max) const {
+  std::string out;
+  FLUX_RETURN_IF_ERROR(walk(0, [&](uint32_t, std::string_view name, std::string_view value) {
+    if (listed != Listed::kValues) Encoder(out).bytes(name);
+    if (listed != Listed::kNames) Encoder(out).bytes(value);
+    return out.size() <= bytes_max;
+  }));
+  if (out.size() <= bytes_max) return out;
+  return Status(ErrorCode::kTooLarge,
+                fmt::format("the hash has more than {} MiB; read it with HSCAN", bytes_max / 1_MiB));
+}
+
+Status Hash::check(std::string_view name, std::string_view value) const {
+  // The field may spread the hash, so the packed names must fit into part keys, too.
+  if (home_.size() + std::max(name.size(), kPackedStringBytesMax) > kHomeAndNameBytesMax ||
+      name.size() > api::kKeyBytesMax) {
+    return {ErrorCode::kTooLarge,
+            fmt::format("the name of a field is over the limit of {} bytes, which in a range keyspace includes the key",
+                        api::kKeyBytesMax)};
+  }
+  return check_string_size(value.size());
+}
+
+Result<bool> Hash::set(std::string_view name, std::string_view value) {
+  FLUX_TRY(const std::optional<std::string> old, get(name));
+  count_ += old ? 0U : 1U;
+  bytes_ = (old ? bytes_ - old->size() : bytes_ + name.size()) + value.size();
+  const bool fits_head = count_ <= kPackedFieldsMax && bytes_ <= kPackedBytesMax &&
+                         std::max(name.size(), value.size()) <= kPackedStringBytesMax;
+  if (!is_spread() && !fits_head) spread();
+  if (is_spread()) {
+    put_part(name, value);
+  } else {
+    const PackedField field = find_packed(name);
+    const std::string_view pair[] = {name, value};
+    packed_.replace(field.offset, field.size, api::write_strings(pair));
+  }
+  note({.kind = api::HashEdit::Kind::kSet, .name = name, .value = value});
+  return !old;
+}
+
+Result<bool> Hash::erase(std::string_view name) {
+  FLUX_TRY(const std::optional<std::string> old, get(name));
+  if (!old) return false;
+  --count_;
+  bytes_ -= name.size() + old->size();
+  if (is_spread()) {
+    draft_->erase_part(key_, part_key(place_of_field(name), name));
+  } else {
+    const PackedField field = find_packed(name);
+    packed_.erase(field.offset, field.size);
+  }
+  note({.kind = api::HashEdit::Kind::kDelete, .name = name});
+  return true;
+}
+
+void Hash::spread() {
+  generation_ = draft_->new_generation();
+  for (Decoder decoder(packed_); decoder.remaining() > 0;) {
+    const std::string_view name = decoder.bytes();
+    put_part(name, decoder.bytes());
+  }
+  packed_.clear();
+}
+
+void Hash::put_part(std::string_view name, std::string_view value) {
+  draft_->put_part(key_, part_key(place_of_field(name), name), std::string(1, '\0').append(value));
+}
+
+void Hash::note(const api::HashEdit& edit) {
+  if (edits_.size() <= api::kHashEditsBytesMax) append_fields(edits_, edit);
+}
+
+std::string_view Hash::edits() const {
+  return edits_.size() <= api::kHashEditsBytesMax ? std::string_view(edits_) : api::unlisted_edits();
+}
+
+}  // namespace flux::kv

@@ -1,0 +1,82 @@
+// One hash, packed or spread, as a command or a query sees it through a draft (kv/collection_format.h).
+//
+//   packed elements  a list of pairs (api/elements.h), in the order in which the fields were added
+//   part key         ... | 'f' | place (4, big endian) | name          value  flags (1) = 0 | the field's value
+//
+// The place of a field is a checksum of its name. So a number can say where a scan goes on, and a random number finds
+// a random field.
+#pragma once
+
+#include <absl/functional/function_ref.h>
+
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "api/elements.h"
+#include "kv/draft.h"
+
+namespace flux::kv {
+
+// Changes of parts go to the draft at once. After a change the caller must store head(), or erase the key if the hash
+// is empty. Errors are those of the engine, except where noted.
+class Hash {
+ public:
+  // A hash stays packed within these limits, and is never packed again. They must be the same on all replicas.
+  static constexpr size_t kPackedFieldsMax = 128;
+  static constexpr size_t kPackedStringBytesMax = 64;
+  static constexpr size_t kPackedBytesMax = 2_KiB;
+
+  // A null record is a new hash. kWrongType if the record is of another type. The draft must outlive the hash.
+  static Result<Hash> open(Draft& draft, std::string_view encoded_key, const Record* record);
+
+  uint64_t count() const { return count_; }
+  // The size of all names and values.
+  uint64_t bytes() const { return bytes_; }
+  bool is_spread() const { return !generation_.empty(); }
+  std::string head() const;
+
+  Result<std::optional<std::string>> get(std::string_view name) const;
+  // Calls `visit` for each field from a place on, until it returns false. Places do not descend, and all fields of a
+  // packed hash have the place 0. `visit` must not change the draft.
+  using Visitor = absl::FunctionRef<bool(uint32_t place, std::string_view name, std::string_view value)>;
+  Status walk(uint32_t from, Visitor visit) const;
+  // Returns the names, the values or both as a string list. kTooLarge if that has more than `bytes_max`.
+  enum class Listed : uint8_t { kNames, kValues, kPairs };
+  Result<std::string> list(Listed listed, size_t bytes_max) const;
+
+  // kTooLarge if the hash cannot have such a field.
+  Status check(std::string_view name, std::string_view value) const;
+  // Returns whether the field is new. REQUIRES: check() is OK.
+  Result<bool> set(std::string_view name, std::string_view value);
+  // Returns whether the field existed.
+  Result<bool> erase(std::string_view name);
+  // The changes since open(), for api::Change::edits.
+  std::string_view edits() const;
+
+ private:
+  Hash(Draft& draft, std::string_view encoded_key);
+
+  // The bytes of a field in packed_. A missing field has size 0, at the end.
+  struct PackedField {
+    size_t offset = 0;
+    size_t size = 0;
+    std::string_view value;
+  };
+  PackedField find_packed(std::string_view name) const;
+  void spread();
+  std::string part_key(uint32_t place, std::string_view name) const;
+  void put_part(std::string_view name, std::string_view value);
+  void note(const api::HashEdit& edit);
+
+  Draft* draft_;
+  std::string key_;
+  std::string home_;
+  uint64_t count_ = 0;
+  uint64_t bytes_ = 0;
+  std::string generation_;  // empty: the hash is packed
+  std::string packed_;
+  std::string edits_;
+};
+
+}  // namespace flux::kv

@@ -1,0 +1,187 @@
+#include "kv/queries.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <vector>
+
+#include "base/glob.h"
+#include "base/rng.h"
+#include "base/text.h"
+#include "kv/bits.h"
+#include "kv/collection_format.h"
+#include "kv/hash.h"
+
+namespace flux::kv {
+namespace {
+
+using api::Aspect;
+
+// The memory that a record or a part takes beside the user's bytes, approximately.
+constexpr uint64_t kRecordOverheadBytes = 24;
+// Redis calls strings up to this size "embstr".
+constexpr size_t kEmbeddedBytesMax = 44;
+// A sample is drawn from at least this many neighbouring fields, so that uneven gaps between places hardly matter.
+constexpr uint64_t kSampledFieldsMin = 128;
+
+template <typename T>
+Result<T> read_arguments(const api::Query& query) {
+  Result<T> arguments = read_fields<T>(query.arguments, "the arguments of a read");
+  return arguments.ok() ? arguments : invalid_argument(arguments.status().message());
+}
+
+std::string one_number(auto number) { return write_fields(api::Numbers{static_cast<int64_t>(number)}); }
+
+Status check_answer_size(size_t bytes) {
+  if (bytes <= api::kAnswerBytesMax) return {};
+  return {ErrorCode::kTooLarge,
+          fmt::format("the reply would have more than {} MiB; ask for fewer fields", api::kAnswerBytesMax / 1_MiB)};
+}
+
+Result<std::string> values_of(const Hash& hash, const api::Query& query) {
+  FLUX_TRY(const auto names, api::read_strings(query.arguments, api::kFieldsPerCommandMax));
+  std::string out;
+  FieldWriter writer(out);
+  writer(names.size());
+  for (const std::string_view name : names) {
+    FLUX_TRY(const std::optional<std::string> value, hash.get(name));
+    writer(value);
+    FLUX_RETURN_IF_ERROR(check_answer_size(out.size()));
+  }
+  return out;
+}
+
+// A page ends only between places, because the cursor cannot tell the fields of one place apart.
+Result<std::string> page_of(const Hash& hash, const api::Query& query) {
+  FLUX_TRY(const api::HashScan scan, read_arguments<api::HashScan>(query));
+  if (scan.pattern && scan.pattern->size() > kPatternBytesMax) {
+    return invalid_argument(fmt::format("the pattern is over the limit of {} bytes", kPatternBytesMax));
+  }
+  const uint64_t fields_max = std::min<uint64_t>(scan.count, api::kScanKeysMax);
+  std::string pairs;
+  size_t seen = 0, bytes = 0;
+  uint32_t last = 0, next = 0;
+  const auto take_field = [&](uint32_t place, std::string_view name, std::string_view value) {
+    bytes += name.size() + value.size();
+    if (seen > 0 && place != last && (seen >= fields_max || bytes > api::kScanBytesTarget)) {
+      next = place;
+      return false;
+    }
+    ++seen;
+    last = place;
+    if (!scan.pattern || glob_match(*scan.pattern, name)) Encoder(pairs).bytes(name), Encoder(pairs).bytes(value);
+    return pairs.size() <= api::kAnswerBytesMax;
+  };
+  FLUX_RETURN_IF_ERROR(hash.walk(hash.is_spread() ? static_cast<uint32_t>(scan.cursor) : 0, take_field));
+  FLUX_RETURN_IF_ERROR(check_answer_size(pairs.size()));
+  return write_fields(std::to_string(next)) + pairs;
+}
+
+// Returns the names of `count` neighbours from a place on. The first field follows the last one.
+Result<std::vector<std::string>> neighbours_of(const Hash& hash, uint32_t start, uint64_t count) {
+  std::vector<std::string> names;
+  size_t bytes = 0;
+  const auto take_name = [&](uint32_t, std::string_view name, std::string_view) {
+    bytes += names.emplace_back(name).size();
+    return names.size() < count && bytes <= api::kAnswerBytesMax;
+  };
+  FLUX_RETURN_IF_ERROR(hash.walk(start, take_name));
+  if (names.size() < count) FLUX_RETURN_IF_ERROR(hash.walk(0, take_name));
+  FLUX_RETURN_IF_ERROR(check_answer_size(bytes));
+  if (names.empty() || names.size() < count) return Status(ErrorCode::kCorruption, "a hash lacks some of its fields");
+  return names;
+}
+
+Result<std::string> sample_of(const Hash& hash, const api::Query& query) {
+  FLUX_TRY(const api::HashSample sample, read_arguments<api::HashSample>(query));
+  const uint64_t count = sample.may_repeat ? sample.count : std::min(sample.count, hash.count());
+  if (count > api::kFieldsPerCommandMax) {
+    return Status(ErrorCode::kTooLarge,
+                  fmt::format("value is out of range: a sample has at most {} fields", api::kFieldsPerCommandMax));
+  }
+  Rng rng(sample.seed);
+  const uint64_t candidates = std::min(hash.count(), std::max(2 * count, kSampledFieldsMin));
+  FLUX_TRY(std::vector<std::string> names, neighbours_of(hash, static_cast<uint32_t>(rng.next()), candidates));
+  std::string out;
+  for (size_t i = 0; i < count; ++i) {
+    if (!sample.may_repeat && count < names.size()) names[i].swap(names[rng.between(i, names.size() - 1)]);
+    const std::string& name = names[sample.may_repeat ? rng.below(names.size()) : i];
+    Encoder(out).bytes(name);
+    if (sample.with_values) {
+      FLUX_TRY(const std::optional<std::string> value, hash.get(name));
+      Encoder(out).bytes(value.value_or(""));
+    }
+    FLUX_RETURN_IF_ERROR(check_answer_size(out.size()));
+  }
+  return out;
+}
+
+Result<std::string> ask_hash(Draft& draft, std::string_view encoded_key, const Record& record,
+                             const api::Query& query) {
+  FLUX_TRY(const Hash hash, Hash::open(draft, encoded_key, &record));
+  switch (query.aspect) {
+    case Aspect::kEncoding:
+      return std::string(hash.is_spread() ? "hashtable" : "listpack");
+    case Aspect::kMemory: {
+      const uint64_t parts = hash.is_spread() ? hash.bytes() + hash.count() * kRecordOverheadBytes : 0;
+      return one_number(kRecordOverheadBytes + encoded_key.size() + record.value.size() + parts);
+    }
+    case Aspect::kHashCount:
+      return one_number(hash.count());
+    case Aspect::kHashGet:
+      return values_of(hash, query);
+    case Aspect::kHashValueSize: {
+      FLUX_TRY(const std::optional<std::string> value, hash.get(query.arguments));
+      return value ? one_number(value->size()) : write_fields(api::Numbers(1));
+    }
+    case Aspect::kHashNames:
+      return hash.list(Hash::Listed::kNames, api::kAnswerBytesMax);
+    case Aspect::kHashValues:
+      return hash.list(Hash::Listed::kValues, api::kAnswerBytesMax);
+    case Aspect::kContents:
+    case Aspect::kHashPairs:
+      return hash.list(Hash::Listed::kPairs, api::kAnswerBytesMax);
+    case Aspect::kHashScan:
+      return page_of(hash, query);
+    case Aspect::kHashSample:
+      return sample_of(hash, query);
+    default:
+      return api::wrong_type();
+  }
+}
+
+Result<std::string> ask_string(std::string_view encoded_key, std::string_view value, const api::Query& query) {
+  switch (query.aspect) {
+    case Aspect::kEncoding:
+      return std::string(value.size() > kEmbeddedBytesMax ? "raw" : parse_integer(value) ? "int" : "embstr");
+    case Aspect::kMemory:
+      return one_number(kRecordOverheadBytes + encoded_key.size() + value.size());
+    case Aspect::kBitCount:
+    case Aspect::kBitPosition: {
+      FLUX_TRY(const api::BitRange range, read_arguments<api::BitRange>(query));
+      return one_number(query.aspect == Aspect::kBitCount ? count_bits(value, range) : find_bit(value, range));
+    }
+    case Aspect::kBitFields: {
+      FLUX_TRY(const api::BitFields fields, read_bit_fields(query.arguments));
+      api::Numbers numbers;
+      for (const api::BitField& field : fields) numbers.emplace_back(get_bit_field(value, field));
+      return write_fields(numbers);
+    }
+    default:
+      return api::wrong_type();
+  }
+}
+
+}  // namespace
+
+Result<std::string_view> answer_query(Draft& draft, std::string_view encoded_key, const Record& record,
+                                      const api::Query& query, std::string& buffer) {
+  if (query.aspect == Aspect::kNothing) return std::string_view();
+  if (query.aspect == Aspect::kIfString) return record.string();
+  if (record.is_string() && (query.aspect == Aspect::kString || query.aspect == Aspect::kContents)) return record.value;
+  FLUX_TRY(buffer, record.is_string() ? ask_string(encoded_key, record.value, query)
+                                      : ask_hash(draft, encoded_key, record, query));
+  return std::string_view(buffer);
+}
+
+}  // namespace flux::kv

@@ -1,0 +1,163 @@
+// Commands about values of any type: DUMP, RESTORE, OBJECT, MEMORY USAGE.
+#include <fmt/core.h>
+
+#include <array>
+
+#include "base/text.h"
+#include "server/resp/dump_format.h"
+#include "server/resp/formatters.h"
+
+namespace flux::server::resp {
+namespace {
+
+constexpr std::string_view kBusyKey = "BUSYKEY Target key name already exists.";
+
+// The errors of RESTORE that BUSYKEY comes before.
+enum RestoreError : int64_t { kTtlIsNoInteger, kTtlIsNegative, kBadChecksum, kBadBody };
+constexpr std::array<std::string_view, 4> kRestoreErrors = {kNotInteger, "ERR Invalid TTL value, must be >= 0",
+                                                            "ERR DUMP payload version or checksum are wrong",
+                                                            "ERR Bad data format"};
+
+void refuse_restore(Call& call, const api::Restore& restore, RestoreError error) {
+  if (restore.replace) return call.reply_error(kRestoreErrors[static_cast<size_t>(error)]);
+  // The key is read in the log, so that the command keeps its place among the writes of its connection.
+  const api::Command look = api::Look{.key = restore.key, .query = {api::Aspect::kNothing}};
+  const WriteFormatter format = [](Reply& reply, const api::WriteReply& answer, int64_t extra) {
+    reply.error(answer.results.front().had_value ? kBusyKey : kRestoreErrors[static_cast<size_t>(extra)]);
+  };
+  call.write(std::span(&look, 1), format, error);
+}
+
+// Returns the text of an error, or nothing. IDLETIME and FREQ are for eviction, so they are only checked.
+std::string_view read_restore_options(Arguments words, api::Restore& restore) {
+  std::string eviction_option;
+  for (size_t i = 0; i < words.size(); ++i) {
+    const std::string option = lower(words[i]);
+    const bool is_for_eviction =
+        eviction_option.empty() ? option == "idletime" || option == "freq" : option == eviction_option;
+    if (option == "replace") {
+      restore.replace = true;
+    } else if (option == "absttl") {
+      restore.expiry.kind = api::Expiry::Kind::kAt;
+    } else if (is_for_eviction && i + 1 < words.size()) {
+      const std::optional<int64_t> number = parse_integer(words[++i]);
+      if (!number) return kNotInteger;
+      if (option == "freq" && (*number < 0 || *number > 255)) return "ERR Invalid FREQ value, must be >= 0 and <= 255";
+      if (*number < 0) return "ERR Invalid IDLETIME value, must be >= 0";
+      eviction_option = option;
+    } else {
+      return kSyntaxError;
+    }
+  }
+  return {};
+}
+
+// Reads are not recorded, so the time counts from the last write.
+void format_idle_time(Reply& reply, const api::ReadReply& answer, int64_t) {
+  const api::Item& item = answer.items.front();
+  const WallMillis written = std::min(wall_of(item.version), answer.clock);
+  item.found ? reply.integer(static_cast<int64_t>((answer.clock.value() - written.value()) / 1000)) : reply.null();
+}
+
+// Gives the numbers of Redis, which shares the integers below 10,000 between keys.
+void format_references(Reply& reply, const api::ReadReply& answer, int64_t) {
+  const api::Item& item = answer.items.front();
+  const int64_t number = parse_integer(item.value).value_or(-1);
+  item.found ? reply.integer(number >= 0 && number < 10'000 ? INT32_MAX : 1) : reply.null();
+}
+
+void format_frequency(Reply& reply, const api::ReadReply& answer, int64_t) {
+  if (!answer.items.front().found) return reply.null();
+  reply.error(
+      "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching "
+      "between policies at runtime LRU and LFU data will take some time to adjust.");
+}
+
+// Answers HELP with the lines of `help`, and refuses any other request.
+void help_or_refuse(Call& call, Arguments arguments, bool is_known, std::initializer_list<std::string_view> help) {
+  const std::string name = lower(arguments[1]);
+  if (name == "help" && arguments.size() == 2) {
+    return call.answer([&](Reply& reply) {
+      reply.array(help.size());
+      for (const std::string_view line : help) reply.simple(line);
+    });
+  }
+  const std::string_view command = help.begin()->substr(0, help.begin()->find(' '));
+  call.reply_error(is_known || name == "help"
+                       ? fmt::format("ERR wrong number of arguments for '{}|{}' command", call.command().name, name)
+                       : fmt::format("ERR unknown subcommand '{}'. Try {} HELP.", shown(arguments[1]), command));
+}
+
+}  // namespace
+
+void cmd_dump(Call& call, Arguments arguments) {
+  query_key(call, arguments[1], {api::Aspect::kContents}, [](Reply& reply, const api::ReadReply& answer, int64_t) {
+    const api::Item& item = answer.items.front();
+    if (!item.found) return reply.null();
+    const Result<std::string> payload = write_dump(item.type, item.value);
+    payload.ok() ? reply.bulk(*payload) : reply.error(payload.status());
+  });
+}
+
+// RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME s|FREQ n]
+void cmd_restore(Call& call, Arguments arguments) {
+  api::Restore restore{.key = arguments[1], .expiry = {.kind = api::Expiry::Kind::kIn}};
+  const std::string_view error = read_restore_options(arguments.subspan(4), restore);
+  if (!error.empty()) return call.reply_error(error);
+  const std::optional<int64_t> ttl = parse_integer(arguments[2]);
+  if (!ttl || *ttl < 0) return refuse_restore(call, restore, ttl ? kTtlIsNegative : kTtlIsNoInteger);
+  const std::optional<std::string_view> body = body_of_dump(arguments[3]);
+  if (!body) return refuse_restore(call, restore, kBadChecksum);
+  const std::optional<DumpedValue> value = read_dump_body(*body);
+  if (!value) return refuse_restore(call, restore, kBadBody);
+  restore.type = value->type;
+  restore.contents = value->contents;
+  restore.expiry.millis = *ttl;
+  if (*ttl == 0) restore.expiry = {};
+  write_one(call, restore, [](Reply& reply, const api::WriteReply& answer, int64_t) {
+    if (answer.results.front().code == ErrorCode::kAlreadyExists) return reply.error(kBusyKey);
+    if (!reply_if_failed(reply, answer)) reply.ok();
+  });
+}
+
+// OBJECT ENCODING|FREQ|IDLETIME|REFCOUNT key
+void cmd_object(Call& call, Arguments arguments) {
+  struct Question {
+    std::string_view name;
+    api::Aspect aspect;
+    ReadFormatter format;
+  };
+  static constexpr Question kQuestions[] = {{"encoding", api::Aspect::kEncoding, format_get},
+                                            {"freq", api::Aspect::kNothing, format_frequency},
+                                            {"idletime", api::Aspect::kNothing, format_idle_time},
+                                            {"refcount", api::Aspect::kIfString, format_references}};
+  const Question* const found = std::ranges::find(kQuestions, lower(arguments[1]), &Question::name);
+  const bool is_known = found != std::end(kQuestions);
+  if (is_known && arguments.size() == 3) return query_key(call, arguments[2], {found->aspect}, found->format);
+  help_or_refuse(
+      call, arguments, is_known,
+      {"OBJECT <subcommand> <key>. Subcommands are:", "ENCODING: the name that Redis has for the form of the value.",
+       "FREQ: an error, because FluxKV does not count accesses.", "IDLETIME: the seconds since the key was written.",
+       "REFCOUNT: the number of references that Redis would have."});
+}
+
+// MEMORY USAGE key [SAMPLES n]
+void cmd_memory(Call& call, Arguments arguments) {
+  const bool is_known = equals_ignoring_case(arguments[1], "usage");
+  if (!is_known || arguments.size() < 3) {
+    return help_or_refuse(call, arguments, is_known,
+                          {"MEMORY <subcommand> <key>. Subcommands are:",
+                           "USAGE: the bytes of the key and its value in one replica, approximately."});
+  }
+  for (size_t i = 3; i < arguments.size(); i += 2) {
+    if (!equals_ignoring_case(arguments[i], "samples") || i + 1 == arguments.size())
+      return call.reply_error(kSyntaxError);
+    const std::optional<int64_t> samples = parse_integer(arguments[i + 1]);
+    if (!samples || *samples < 0) return call.reply_error(samples ? kSyntaxError : kNotInteger);
+  }
+  query_key(call, arguments[2], {api::Aspect::kMemory}, [](Reply& reply, const api::ReadReply& answer, int64_t) {
+    answer.items.front().found ? format_number(reply, answer, 0) : reply.null();
+  });
+}
+
+}  // namespace flux::server::resp
