@@ -94,8 +94,9 @@ TEST_F(Scripts, a_slow_one_runs_again_if_an_undeclared_key_changes) {
 }
 
 TEST_F(Scripts, a_slow_one_has_one_clock) {
-  const auto slow = eval(leader, "redis.call('set', 'k', 5, 'px', 1) for i = 1, 50000 do end "
-                                 "redis.call('pexpireat', 'k', redis.call('pexpiretime', 'k')) return redis.call('incr', 'k')");
+  const auto slow = eval(leader,
+                         "redis.call('set', 'k', 5, 'px', 1) for i = 1, 50000 do end "
+                         "redis.call('pexpireat', 'k', redis.call('pexpiretime', 'k')) return redis.call('incr', 'k')");
   EXPECT_EQ(reply_of(slow), ":6");
   EXPECT_EQ(value_of("k"), "nothing");
 }

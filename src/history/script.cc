@@ -19,7 +19,8 @@ std::string_view script_end(Kind kind) {
     case Kind::kUnlock:
       return "return value == given and redis.call('del', key) or 0";
     case Kind::kTake:
-      return "value = (value or 0) + 1 if value > given + 0 then return 0 end redis.call('set', key, value) return value";
+      return "value = (value or 0) + 1 if value > given + 0 then return 0 end redis.call('set', key, value) return "
+             "value";
     default:
       FLUX_CHECK(false, "there is no script for a {}", to_string(kind));
   }

@@ -9,6 +9,7 @@ flux_library(server
     resp/cluster_map.cc resp/command_table.cc resp/commands_access.cc resp/commands_cluster.cc resp/commands_connection.cc resp/commands_key.cc resp/commands_pubsub.cc resp/commands_scan.cc
     resp/commands_server.cc resp/commands_slowlog.cc resp/commands_string.cc resp/door.cc resp/expiry_arguments.cc resp/key_events.cc resp/parser.cc
     resp/pubsub.cc resp/reply.cc resp/request_order.cc resp/scan_cursor.cc resp/session.cc resp/subscriptions.cc
+    resp/commands_bits.cc resp/commands_hash.cc resp/commands_lcs.cc resp/commands_object.cc resp/dump_format.cc resp/formatters.cc
     resp/commands_script.cc resp/program.cc resp/script_cache.cc resp/script_engine.cc resp/transaction.cc
     wire/door.cc
   DEPS lua rpc net acl api env base
@@ -19,7 +20,7 @@ flux_test(server
   SOURCES
     access/access_test.cc change_json_test.cc open_feed_test.cc read_as_of_test.cc
     http/cluster_routes_test.cc http/http_test.cc http/users_test.cc
-    resp/cluster_map_test.cc resp/cluster_test.cc resp/pubsub_test.cc resp/resp_test.cc resp/scan_test.cc resp/users_test.cc
+    resp/cluster_map_test.cc resp/cluster_test.cc resp/dump_format_test.cc resp/pubsub_test.cc resp/resp_test.cc resp/scan_test.cc resp/users_test.cc
     wire/users_test.cc wire/wire_test.cc
   DEPS server env_testing)
 
