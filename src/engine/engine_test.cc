@@ -1,4 +1,5 @@
 // Goal: both engines follow the same contract.
+#include <algorithm>
 #include <map>
 #include <thread>
 
@@ -22,6 +23,28 @@ TEST_P(EngineTest, what_is_put_is_found) {
   EXPECT_EQ(get("a"), "(none)");
   erase("a");
   EXPECT_EQ(engine->count(), 1u);
+}
+
+TEST_P(EngineTest, a_range_is_walked_backwards_and_counted) {
+  put("of another family", "", Family::kChanges);
+  for (const char* key : {"", "a", "b", "\xFF\xFF\xFF"}) put(key, key, Family::kParts);
+  for (int i = 0; i < 3'000; ++i) put("key" + std::to_string(i), std::to_string(i), Family::kParts);
+  const auto all_of = [](std::unique_ptr<Iterator> it) {
+    std::vector<std::pair<std::string, std::string>> records;
+    for (; it->valid(); it->next()) records.emplace_back(it->key(), it->value());
+    return records;
+  };
+  const std::pair<const char*, const char*> ranges[] = {
+      {"", ""}, {"a", "b"}, {"key15", "key7"}, {"c", "d"}, {"k", "l"}};
+  for (const auto& [low, high] : ranges) {
+    auto wanted = all_of(engine->iterate(Family::kParts, low, high));
+    std::ranges::reverse(wanted);
+    EXPECT_EQ(all_of(engine->iterate_backward(Family::kParts, low, high)), wanted);
+    const auto snapshot = engine->snapshot();
+    EXPECT_EQ(all_of(snapshot->iterate_backward(Family::kParts, low, high)), wanted);
+    EXPECT_EQ(*engine->count_range(Family::kParts, low, high), wanted.size());
+    EXPECT_EQ(engine->last_key(Family::kParts, low, high)->value_or("none"), wanted.empty() ? "none" : wanted[0].first);
+  }
 }
 
 TEST_P(EngineTest, keys_and_values_are_any_bytes) {

@@ -1,10 +1,11 @@
 flux_library(kv
   SOURCES change_feeds.cc record_format.cc entry_codec.cc shard_command.cc numbers.cc draft.cc sessions.cc speculation.cc shards.cc config_cuts.cc
     state_machine.cc apply.cc apply_shards.cc shard_export.cc read.cc
+    apply_hashes.cc bits.cc collection_format.cc hash.cc queries.cc
   DEPS api engine base)
 
 flux_test(kv
-  SOURCES change_feeds_test.cc engines_agree_test.cc shard_model_test.cc shard_move_test.cc shards_test.cc
+  SOURCES change_feeds_test.cc engines_agree_test.cc hash_test.cc shard_model_test.cc shard_move_test.cc shards_test.cc
     state_machine_test.cc
   DEPS kv env_testing)
 
