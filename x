@@ -13,6 +13,7 @@ Usage: ./x COMMAND [ARGUMENTS]
   build [PRESET] [TARGET...]  build with a preset: release (default), dev, clang, asan, tsan
   test [PRESET] [PATTERN]     build a preset (default dev) and run its unit tests that match a pattern
   cluster [PATTERN]           run the multi-process tests on the release build
+  redis-suites CHECKOUT [SUITE...]  run the test suites of a checkout of Redis 7.0.15 against FluxKV and redis-server
   sim [OPTIONS]               run whole clusters in simulation: --seeds N --from S, --seed S --trace; sim --help
   sim --planted [NAME...]     apply known bugs to a copy of the tree, and count the seeds until each is found
   bench [NAME]                measure against redis-server and etcd; NAME: a load, bars, curves, failover, million, moves,
@@ -80,6 +81,12 @@ case "$command" in
   cluster)
     build release cluster_programs
     exec /usr/bin/python3 tests/cluster/run.py ${1:+"$1"} ;;
+  redis-suites)
+    [ $# -gt 0 ] || { usage >&2; exit 2; }
+    checkout=$(cd "$OLDPWD" && realpath "$1"); shift
+    scripts/install-packages tcl
+    [ -n "${FLUX_BIN:-}" ] || build release fluxkv
+    exec /usr/bin/python3 tests/redis_suites/run.py "$checkout" "$@" ;;
   sim)
     if [ "${1:-}" = --planted ]; then shift; exec /usr/bin/python3 sim/planted.py "$@"; fi
     # The release build is the fastest, and it checks the invariants of every core, too.

@@ -7,13 +7,14 @@ import sys
 
 import redis
 
-# FluxKV's own commands: name, categories, what they do with keys.
+# The commands that Redis 7.0 does not have: name, categories, what they do with keys.
 OWN = [
     ("flux.cluster", ["admin", "slow", "dangerous"], 0),
     ("flux.forward", ["fast", "connection"], 0),
     ("flux.rpc", ["slow"], 0),
     ("flux.scan", ["keyspace", "read", "slow"], 1),
     ("flux.watch", ["keyspace", "read", "slow"], 1),
+    ("waitaof", ["slow", "connection"], 0),
 ]
 
 

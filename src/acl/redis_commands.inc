@@ -336,6 +336,7 @@ constexpr Command kCommands[] = {
     {"unsubscribe", 0x9000, 0, 0, false},
     {"unwatch", 0x84000, 0, 0, false},
     {"wait", 0x48000, 0, 0, false},
+    {"waitaof", 0x48000, 0, 0, false},
     {"watch", 0x84000, 0, 0, false},
     {"xack", 0x4804, 2, 2, false},
     {"xadd", 0x4804, 2, 2, false},

@@ -54,20 +54,22 @@ class Interpreter::State {
   }
   ~State() { lua_close(vm_); }
 
-  Status check(std::string_view text) {
+  Status check(std::string_view text, std::function<bool()> must_stop) {
     Status status;
-    const End end = metered(nullptr, [&] { status = push_script(sha1_hex(text), text); });
-    return end == End::kReplied
+    const End end = metered(std::move(must_stop), [&] { status = push_script(sha1_hex(text), text); });
+    return end != End::kTooLarge
                ? status
                : Status(ErrorCode::kTooLarge, "Error compiling script (new function): not enough memory");
   }
 
   End run(const Invocation& invocation, Host& host, std::string& reply) {
     const size_t size_before = reply.size();
-    const End end = metered(&host, [&] {
-      push_result(invocation);
-      append_reply(vm_, invocation.protocol, reply);
-    });
+    sandbox_.run = {.host = &host};
+    const End end = metered([&host] { return host.must_stop(); },
+                            [&] {
+                              push_result(invocation);
+                              append_reply(vm_, invocation.protocol, reply);
+                            });
     if (end != End::kReplied) reply.resize(size_before);
     return end;
   }
@@ -96,9 +98,8 @@ class Interpreter::State {
   }
 
   template <typename Body>
-  End metered(Host* host, Body body) {
-    sandbox_.run = {.host = host};
-    sandbox_.start(vm_, host);
+  End metered(std::function<bool()> must_stop, Body body) {
+    sandbox_.start(vm_, std::move(must_stop));
     const bool is_complete = protect(body);
     const End end = sandbox_.finish();
     clean_up();
@@ -240,7 +241,9 @@ class Interpreter::State {
 Interpreter::Interpreter() : state_(std::make_unique<State>()) {}
 Interpreter::~Interpreter() = default;
 
-Status Interpreter::check(std::string_view text) { return state_->check(text); }
+Status Interpreter::check(std::string_view text, std::function<bool()> must_stop) {
+  return state_->check(text, std::move(must_stop));
+}
 
 End Interpreter::run(const Invocation& invocation, Host& host, std::string& reply) {
   return state_->run(invocation, host, reply);

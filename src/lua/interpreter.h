@@ -4,6 +4,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <span>
 #include <string>
@@ -67,7 +68,8 @@ class Interpreter {
   ~Interpreter();
 
   // Checks the shebang and the syntax. The message of an error is that of Redis, without "ERR ".
-  Status check(std::string_view text);
+  // `must_stop` is asked as a Host is. A check that it stops finds no error.
+  Status check(std::string_view text, std::function<bool()> must_stop = {});
   // Appends the script's reply.
   End run(const Invocation& invocation, Host& host, std::string& reply);
 

@@ -12,8 +12,8 @@ constexpr size_t kLargeBlockBytes = 8_KiB;
 
 }  // namespace
 
-void Meter::start(lua_State* vm, Host* host) {
-  host_ = host;
+void Meter::start(lua_State* vm, std::function<bool()> must_stop) {
+  must_stop_ = std::move(must_stop);
   steps_ = 0;
   limit_ = used_ + kMemoryBytesMax;
   plan_collection();
@@ -21,7 +21,7 @@ void Meter::start(lua_State* vm, Host* host) {
 }
 
 End Meter::finish() {
-  host_ = nullptr;
+  must_stop_ = nullptr;
   running_ = nullptr;
   limit_ = SIZE_MAX;
   return std::exchange(end_, End::kReplied);
@@ -73,7 +73,7 @@ void Meter::plan_collection() { collect_at_ = used_ + std::max<size_t>((limit_ -
 
 bool Meter::may_go_on() {
   steps_ = 0;
-  if (end_ == End::kReplied && host_ != nullptr && host_->must_stop()) end_ = End::kStopped;
+  if (end_ == End::kReplied && must_stop_ && must_stop_()) end_ = End::kStopped;
   return end_ == End::kReplied;
 }
 

@@ -17,8 +17,8 @@ inline constexpr size_t kStepsPerQuestion = 1000;
 // Once a script must end, every allocation fails. So the end is a memory error, for which Lua calls no error handler.
 class Meter {
  public:
-  // The limits hold between these two calls. Without a host, only the memory is limited.
-  void start(lua_State* vm, Host* host);
+  // The limits hold between these two calls. Without `must_stop`, only the memory is limited.
+  void start(lua_State* vm, std::function<bool()> must_stop);
   End finish();
 
   // Names the coroutine that runs from now on.
@@ -50,7 +50,7 @@ class Meter {
   void count_block(size_t size, int change);
   void plan_collection();
 
-  Host* host_ = nullptr;
+  std::function<bool()> must_stop_;
   lua_State* running_ = nullptr;
   End end_ = End::kReplied;
   size_t steps_ = 0;  // since the host was asked

@@ -7,8 +7,10 @@
 #include <sanitizer/allocator_interface.h>
 #endif
 #include <pthread.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <csignal>
 #include <future>
 
 #include "base/entropy.h"
@@ -223,7 +225,10 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                                              [this]() -> server::resp::Door& { return *resp_; }),
                 .owners = options.resp_cluster ? &node_->slot_owners() : nullptr,
                 .event_classes = options.event_classes,
-                .broadcast = [this](size_t loop, std::string_view message) { node_->broadcast(loop, message); }}));
+                .broadcast = [this](size_t loop, std::string_view message) { node_->broadcast(loop, message); },
+                .process = {
+                    .save = [this](size_t loop, api::AdminDone done) { node_->save_snapshots(loop, std::move(done)); },
+                    .shut_down = [] { ::kill(::getpid(), SIGTERM); }}}));
   FLUX_TRY(http_,
            server::http::Door::open(certificates_->door_network("http", {"http/1.1", "http/1.0"}), services,
                                     {.listen = options.listen_http,

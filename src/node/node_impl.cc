@@ -193,6 +193,16 @@ NodeStats NodeImpl::stats() const {
           .memory_used_bytes = admission_->memory_used()};
 }
 
+void NodeImpl::save_from(size_t worker, size_t home, api::AdminDone done) {
+  auto go_on = [this, worker, home, done = std::move(done)](const Status& status) mutable {
+    if (status.ok() && worker + 1 < workers_.size()) return save_from(worker + 1, home, std::move(done));
+    world_.loops[home]->post([status, done = std::move(done)]() mutable { done(status); });
+  };
+  Worker& owner = workers_.at(worker);
+  owner.loop().post(
+      [&owner, go_on = std::move(go_on)]() mutable { owner.save_snapshots(kControlGroup, std::move(go_on)); });
+}
+
 void NodeImpl::drain(env::Task done) {
   draining_ = true;
   struct Drain {

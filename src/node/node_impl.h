@@ -32,6 +32,7 @@ class NodeImpl final : public Node {
   api::AdminService& admin(size_t loop) override { return *admin_services_.at(loop); }
   api::KvService& catalog(size_t loop) override { return *catalogs_.at(loop); }
   void broadcast(size_t loop, std::string_view message) override { workers_.at(loop).broadcast(message); }
+  void save_snapshots(size_t loop, api::AdminDone done) override { save_from(0, loop, std::move(done)); }
   const api::SlotOwners& slot_owners() const override { return leaders_; }
   const api::ClusterMap& cluster_map() const override { return leaders_; }
   const api::UserSource& users() const override { return *users_; }
@@ -47,6 +48,7 @@ class NodeImpl final : public Node {
   Workers& workers() { return workers_; }
 
  private:
+  void save_from(size_t worker, size_t home, api::AdminDone done);
   Status open_storage();
   Status start_workers(ReplicaList replicas);
   Status start_controller();

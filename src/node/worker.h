@@ -104,6 +104,8 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   void snapshot_sent(GroupId group, NodeId to, uint64_t bytes, uint64_t bytes_total);
   // Records why a peer did not get a snapshot.
   void snapshot_failed(GroupId group, NodeId to, const Status& why);
+  // Saves a snapshot of each replica that has changed, from the group `first` on. Ends at the first error.
+  void save_snapshots(GroupId first, api::AdminDone done);
   // Saves a snapshot of the replica's present state.
   using SnapshotDone = absl::AnyInvocable<void(Result<SavedSnapshot>)>;
   void take_snapshot(Replica& replica, SnapshotDone done, LogLength log = LogLength::kUsual);

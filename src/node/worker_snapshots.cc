@@ -163,6 +163,24 @@ void Worker::shorten_log(Replica& replica, LogLength log) {
       });
 }
 
+void Worker::save_snapshots(GroupId first, api::AdminDone done) {
+  const auto next = std::find_if(replicas_.lower_bound(first), replicas_.end(), [](const auto& each) {
+    return !each.second->running() || each.second->state_machine().applied().index > each.second->last_snapshot().index;
+  });
+  if (next == replicas_.end()) return done({});
+  const GroupId id = next->first;
+  if (is_saving(id)) {
+    constexpr Micros kRetryPause = Millis(50);
+    loop_.call_after(kRetryPause, [this, alive = alive_, id, done = std::move(done)]() mutable {
+      if (*alive) save_snapshots(id, std::move(done));
+    });
+    return;
+  }
+  take_snapshot(*next->second, [this, id, done = std::move(done)](const Result<SavedSnapshot>& saved) mutable {
+    saved.ok() ? save_snapshots(GroupId(id.value() + 1), std::move(done)) : done(saved.status());
+  });
+}
+
 void Worker::take_snapshot(Replica& replica, SnapshotDone done, LogLength log) {
   // A replica that has stopped may have applied only a part of an entry, and its engine may hold that part.
   if (!replica.running()) return done(Status(ErrorCode::kUnavailable, "the replica has stopped"));

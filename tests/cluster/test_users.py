@@ -169,7 +169,7 @@ def normal(answer):
 def compare_permissions(ours, theirs):
     """The generated table of commands is that of the redis-server: categories, and what commands do with keys."""
     for category in reply(theirs, ["ACL", "CAT"]):
-        mine = {name for name in reply(ours, ["ACL", "CAT", category]) if not name.startswith(b"flux.")}
+        mine = {name for name in reply(ours, ["ACL", "CAT", category]) if not name.startswith((b"flux.", b"waitaof"))}
         assert mine == set(reply(theirs, ["ACL", "CAT", category])), category
     for rules in (["%R~a", "%W~b"], ["%W~a", "%R~b"], ["~a"], ["%R~a", "%R~b"], ["%W~*"]):
         for connection in (ours, theirs):

@@ -48,6 +48,7 @@ void cmd_cluster(Session& session, Arguments arguments);
 void cmd_command(Session& session, Arguments arguments);
 void cmd_config(Session& session, Arguments arguments);
 void cmd_function(Session& session, Arguments arguments);
+void cmd_latency(Session& session, Arguments arguments);
 void cmd_memory(Call& call, Arguments arguments);
 void cmd_object(Call& call, Arguments arguments);
 void cmd_pubsub(Session& session, Arguments arguments);
@@ -75,8 +76,8 @@ struct Command {
   // Whether the first argument is the name of a subcommand.
   bool has_subcommands() const {
     return handler == cmd_acl || handler == cmd_client || handler == cmd_cluster || handler == cmd_command ||
-           handler == cmd_config || handler == cmd_function || handler == cmd_pubsub || handler == cmd_script ||
-           handler == cmd_slowlog || handler == cmd_memory || handler == cmd_object;
+           handler == cmd_config || handler == cmd_function || handler == cmd_latency || handler == cmd_pubsub ||
+           handler == cmd_script || handler == cmd_slowlog || handler == cmd_memory || handler == cmd_object;
   }
   // Whether its arguments are channels, or their patterns. Shard channels stand where other commands have keys, so that
   // clients find their slots.
@@ -104,6 +105,7 @@ using ReadFormatter = void (*)(Reply& reply, const api::ReadReply& answer, int64
 void cmd_append(Call& call, Arguments arguments);
 void cmd_asking(Session& session, Arguments arguments);
 void cmd_auth(Session& session, Arguments arguments);
+void cmd_bgsave(Session& session, Arguments arguments);
 void cmd_bitcount(Call& call, Arguments arguments);
 void cmd_bitfield(Call& call, Arguments arguments);
 void cmd_bitfield_ro(Call& call, Arguments arguments);
@@ -111,6 +113,7 @@ void cmd_bitop(Call& call, Arguments arguments);
 void cmd_bitpos(Call& call, Arguments arguments);
 void cmd_copy(Call& call, Arguments arguments);
 void cmd_dbsize(Session& session, Arguments arguments);
+void cmd_debug(Session& session, Arguments arguments);
 void cmd_decr(Call& call, Arguments arguments);
 void cmd_decrby(Call& call, Arguments arguments);
 void cmd_del(Call& call, Arguments arguments);
@@ -156,8 +159,10 @@ void cmd_incrby(Call& call, Arguments arguments);
 void cmd_incrbyfloat(Call& call, Arguments arguments);
 void cmd_info(Session& session, Arguments arguments);
 void cmd_keys(Session& session, Arguments arguments);
+void cmd_lastsave(Session& session, Arguments arguments);
 void cmd_lcs(Call& call, Arguments arguments);
 void cmd_mget(Call& call, Arguments arguments);
+void cmd_monitor(Session& session, Arguments arguments);
 void cmd_mset(Call& call, Arguments arguments);
 void cmd_msetnx(Call& call, Arguments arguments);
 void cmd_multi(Session& session, Arguments arguments);
@@ -179,6 +184,8 @@ void cmd_rename(Call& call, Arguments arguments);
 void cmd_renamenx(Call& call, Arguments arguments);
 void cmd_reset(Session& session, Arguments arguments);
 void cmd_restore(Call& call, Arguments arguments);
+void cmd_role(Session& session, Arguments arguments);
+void cmd_save(Session& session, Arguments arguments);
 void cmd_scan(Session& session, Arguments arguments);
 void cmd_select(Session& session, Arguments arguments);
 void cmd_set(Call& call, Arguments arguments);
@@ -186,6 +193,7 @@ void cmd_setbit(Call& call, Arguments arguments);
 void cmd_setex(Call& call, Arguments arguments);
 void cmd_setnx(Call& call, Arguments arguments);
 void cmd_setrange(Call& call, Arguments arguments);
+void cmd_shutdown(Session& session, Arguments arguments);
 void cmd_spublish(Session& session, Arguments arguments);
 void cmd_ssubscribe(Session& session, Arguments arguments);
 void cmd_strlen(Call& call, Arguments arguments);
@@ -198,6 +206,7 @@ void cmd_type(Call& call, Arguments arguments);
 void cmd_unsubscribe(Session& session, Arguments arguments);
 void cmd_unwatch(Session& session, Arguments arguments);
 void cmd_wait(Session& session, Arguments arguments);
+void cmd_waitaof(Session& session, Arguments arguments);
 void cmd_watch(Session& session, Arguments arguments);
 
 // Which nodes of a Redis Cluster may serve a command.

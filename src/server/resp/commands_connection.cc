@@ -4,7 +4,6 @@
 #include <algorithm>
 #include <functional>
 #include <memory>
-#include <set>
 #include <vector>
 
 #include "base/text.h"
@@ -13,74 +12,6 @@
 
 namespace flux::server::resp {
 namespace {
-
-// A longer name of a client is cut.
-constexpr size_t kClientNameBytesMax = 256;
-
-// CLIENT LIST prints names, so they must not break its lines.
-bool printable_word(std::string_view text) {
-  for (const char c : text) {
-    if (c < '!' || c > '~') return false;
-  }
-  return true;
-}
-
-// CLIENT LIST [TYPE NORMAL|MASTER|REPLICA|PUBSUB] [ID id...]: a client with subscriptions has the type PUBSUB.
-void client_list(Session& session, Arguments options, MonoTime now) {
-  std::function<bool(const ClientInfo&)> is_wanted = [](const ClientInfo&) { return true; };
-  if (options.size() == 2 && equals_ignoring_case(options[0], "type")) {
-    constexpr std::string_view kOtherTypes[] = {"master", "replica", "slave"};
-    const bool other = std::any_of(std::begin(kOtherTypes), std::end(kOtherTypes),
-                                   [&](std::string_view type) { return equals_ignoring_case(options[1], type); });
-    if (other) {
-      is_wanted = [](const ClientInfo&) { return false; };
-    } else if (equals_ignoring_case(options[1], "normal")) {
-      is_wanted = [](const ClientInfo& client) { return !client.is_subscriber(); };
-    } else if (equals_ignoring_case(options[1], "pubsub")) {
-      is_wanted = [](const ClientInfo& client) { return client.is_subscriber(); };
-    } else {
-      return session.reply_error(fmt::format("ERR Unknown client type '{}'", shown(options[1])));
-    }
-  } else if (options.size() >= 2 && equals_ignoring_case(options[0], "id")) {
-    std::set<uint64_t> ids;
-    for (const std::string_view id : options.subspan(1)) {
-      const std::optional<int64_t> number = parse_integer(id);
-      if (!number || *number < 1) return session.reply_error("ERR Invalid client ID");
-      ids.insert(static_cast<uint64_t>(*number));
-    }
-    is_wanted = [ids = std::move(ids)](const ClientInfo& client) { return ids.contains(client.id); };
-  } else if (!options.empty()) {
-    return session.reply_error(kSyntaxError);
-  }
-  const uint64_t slot = session.open_slot();
-  session.context().door.clients(session.context().loop,
-                                 [self = SessionPtr(&session), slot, now,
-                                  is_wanted = std::move(is_wanted)](const std::vector<ClientInfo>& clients) {
-                                   std::string lines;
-                                   for (const ClientInfo& client : clients) {
-                                     if (is_wanted(client)) lines += client_line(client, now) + "\n";
-                                   }
-                                   self->complete(slot, [&](Reply& reply) { reply.verbatim(lines); });
-                                 });
-}
-
-bool arity(Session& session, Arguments arguments, size_t wanted) {
-  if (arguments.size() == wanted) return true;
-  session.reply_error(fmt::format("ERR wrong number of arguments for 'client|{}' command", lower(arguments[1])));
-  return false;
-}
-
-// CLIENT SETINFO is newer than Redis 7.0, whose CLIENT LIST has no place for the values. Clients send it all the same.
-void client_setinfo(Session& session, Arguments arguments) {
-  if (!equals_ignoring_case(arguments[2], "lib-name") && !equals_ignoring_case(arguments[2], "lib-ver")) {
-    return session.reply_error(fmt::format("ERR Unrecognized option '{}'", shown(arguments[2])));
-  }
-  if (!printable_word(arguments[3])) {
-    return session.reply_error(
-        fmt::format("ERR {} cannot contain spaces, newlines or special characters.", lower(arguments[2])));
-  }
-  session.reply([](Reply& reply) { reply.ok(); });
-}
 
 constexpr Micros kCreationTimeout = std::chrono::seconds(5);
 constexpr Micros kCreationPause = std::chrono::milliseconds(20);
@@ -128,14 +59,6 @@ struct DatabaseCreation {
   }
 };
 
-// CLIENT CONSISTENCY LEVEL, which Redis does not have. The level is that of all later reads of the connection.
-void client_consistency(Session& session, std::string_view text) {
-  Result<ReadLevel> level = text == "default" ? ReadLevel() : ReadLevel::parse(text);
-  if (!level.ok()) return session.reply_error("ERR " + level.status().message() + ", or default");
-  session.set_read_level(std::move(level).value());
-  session.reply([](Reply& reply) { reply.ok(); });
-}
-
 }  // namespace
 
 std::string client_line(const ClientInfo& client, MonoTime now) {
@@ -145,7 +68,10 @@ std::string client_line(const ClientInfo& client, MonoTime now) {
       "qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl={} oll={} omem=0 tot-mem={} events=r cmd={} user={} "
       "redir=-1 resp={}",
       client.id, client.address, client.local_address, client.name, seconds(client.connected),
-      seconds(client.last_request), client.is_subscriber() ? 'P' : 'N',
+      seconds(client.last_request),
+      client.is_monitor        ? 'O'
+      : client.is_subscriber() ? 'P'
+                               : 'N',
       client.keyspace == api::kDefaultKeyspaceName ? "0" : client.keyspace, client.subscriptions[0],
       client.subscriptions[1], client.subscriptions[2], client.unsent_bytes, client.pending, client.unsent_bytes,
       client.last_command.empty() ? "NULL" : client.last_command, client.user, client.protocol);
@@ -185,6 +111,7 @@ void cmd_quit(Session& session, Arguments) {
 void cmd_reset(Session& session, Arguments) {
   session.end_transaction();
   session.unsubscribe_all();
+  session.unmute();
   session.info().name.clear();
   session.set_protocol(2);
   session.set_reads(Served::kByLeader);
@@ -284,53 +211,6 @@ void cmd_hello(Session& session, Arguments arguments) {
     reply.array(0);
   };
   credentials ? session.log_in(*std::move(credentials), greet) : session.reply(greet);
-}
-
-void cmd_client(Session& session, Arguments arguments) {
-  const std::string_view sub = arguments[1];
-  const MonoTime now = session.context().loop.now();
-  if (equals_ignoring_case(sub, "id")) {
-    if (!arity(session, arguments, 2)) return;
-    return session.reply([&](Reply& reply) { reply.integer(static_cast<int64_t>(session.info().id)); });
-  }
-  if (equals_ignoring_case(sub, "getname")) {
-    if (!arity(session, arguments, 2)) return;
-    const std::string& name = session.info().name;
-    return session.reply([&](Reply& reply) { name.empty() ? reply.null() : reply.bulk(name); });
-  }
-  if (equals_ignoring_case(sub, "setname")) {
-    if (!arity(session, arguments, 3)) return;
-    if (!printable_word(arguments[2])) {
-      return session.reply_error("ERR Client names cannot contain spaces, newlines or special characters.");
-    }
-    session.info().name = arguments[2].substr(0, kClientNameBytesMax);
-    return session.reply([](Reply& reply) { reply.ok(); });
-  }
-  if (equals_ignoring_case(sub, "setinfo")) {
-    if (!arity(session, arguments, 4)) return;
-    return client_setinfo(session, arguments);
-  }
-  if (equals_ignoring_case(sub, "info")) {
-    if (!arity(session, arguments, 2)) return;
-    const std::string line = client_line(session.describe(), now) + "\n";
-    return session.reply([&](Reply& reply) { reply.verbatim(line); });
-  }
-  if (equals_ignoring_case(sub, "list")) return client_list(session, arguments.subspan(2), now);
-  if (equals_ignoring_case(sub, "consistency")) {
-    if (!arity(session, arguments, 3)) return;
-    return client_consistency(session, arguments[2]);
-  }
-  if (equals_ignoring_case(sub, "no-evict") || equals_ignoring_case(sub, "no-touch")) {
-    if (!arity(session, arguments, 3)) return;
-    if (!equals_ignoring_case(arguments[2], "on") && !equals_ignoring_case(arguments[2], "off")) {
-      return session.reply_error(kSyntaxError);
-    }
-    return session.reply([](Reply& reply) { reply.ok(); });
-  }
-  session.reply_error(
-      fmt::format("ERR unknown subcommand '{}'. Try CLIENT ID, GETNAME, SETNAME, SETINFO, INFO, LIST, "
-                  "CONSISTENCY or NO-EVICT.",
-                  shown(sub)));
 }
 
 }  // namespace flux::server::resp

@@ -5,9 +5,13 @@
 #include "lua/interpreter.h"
 #include "server/resp/script_engine.h"
 #include "server/resp/session.h"
+#include "server/resp/subcommands.h"
 
 namespace flux::server::resp {
 namespace {
+
+// A text can take a minute to compile. After this time SCRIPT LOAD accepts it, and its first run finds any mistake.
+constexpr Micros kSyntaxCheckTimeMax = Millis(20);
 
 std::string script_too_long() { return fmt::format("ERR a script may have at most {} bytes", kScriptBytesMax); }
 
@@ -20,9 +24,12 @@ ScriptCache::Done answer_when_done(Session& session, std::function<void(Reply&)>
   };
 }
 
-void script_load(Session& session, std::string_view text) {
+void script_load(Session& session, Arguments texts) {
+  const std::string_view text = texts.front();
   if (text.size() > kScriptBytesMax) return session.reply_error(script_too_long());
-  if (const Status status = lua::Interpreter().check(text); !status.ok()) {
+  env::Loop& loop = session.context().loop;
+  const auto is_late = [&loop, until = loop.precise_now() + kSyntaxCheckTimeMax] { return loop.precise_now() > until; };
+  if (const Status status = lua::Interpreter().check(text, is_late); !status.ok()) {
     return session.reply_error("ERR " + status.message());
   }
   SessionContext& context = session.context();
@@ -65,12 +72,19 @@ void script_flush(Session& session, Arguments options) {
   });
 }
 
-void script_kill(Session& session) {
+void script_kill(Session& session, Arguments) {
   const api::Command kill = api::KillScript{};
   session.write({&kill, 1}, [](Reply& reply, const api::WriteReply& answer, int64_t) {
     answer.results.front().applied ? reply.ok() : reply.error("NOTBUSY No scripts in execution right now.");
   });
 }
+
+constexpr Subcommand kScriptSubcommands[] = {
+    {"EXISTS <sha1> ...", 1, kManyArguments, script_exists, "Says which of the scripts the cluster knows."},
+    {"FLUSH [ASYNC|SYNC]", 0, kManyArguments, script_flush, "Forgets all scripts."},
+    {"KILL", 0, 0, script_kill, "Ends slow scripts. They write nothing."},
+    {"LOAD <script>", 1, 1, script_load, "Stores a script, and returns its SHA1 digest."},
+};
 
 }  // namespace
 
@@ -149,18 +163,6 @@ void cmd_eval(Session& session, Arguments arguments) {
 // Session::must_fetch_script() has brought the text into memory, if the cluster has it.
 void cmd_evalsha(Session& session, Arguments arguments) { cmd_eval(session, arguments); }
 
-void cmd_script(Session& session, Arguments arguments) {
-  const std::string sub = lower(shown(arguments[1]));
-  const Arguments rest = arguments.subspan(2);
-  if (sub == "flush") return script_flush(session, rest);
-  if (sub == "load" && rest.size() == 1) return script_load(session, rest.front());
-  if (sub == "exists" && !rest.empty()) return script_exists(session, rest);
-  if (sub == "kill" && rest.empty()) return script_kill(session);
-  if (sub == "load" || sub == "exists" || sub == "kill") {
-    return session.reply_error(fmt::format("ERR wrong number of arguments for 'script|{}' command", sub));
-  }
-  session.reply_error(
-      fmt::format("ERR unknown subcommand '{}'. Try SCRIPT LOAD, EXISTS, FLUSH or KILL.", shown(arguments[1])));
-}
+void cmd_script(Session& session, Arguments arguments) { run_subcommand(session, arguments, kScriptSubcommands); }
 
 }  // namespace flux::server::resp

@@ -9,6 +9,7 @@
 #include "base/text.h"
 #include "server/resp/cluster_map.h"
 #include "server/resp/session.h"
+#include "server/resp/subcommands.h"
 #include "server/resp/version.h"
 
 namespace flux::server::resp {
@@ -152,8 +153,9 @@ void info_persistence(Info& info) {
   const api::GroupStatus* group = first_group(info.status);
   info.line("loading", 0);
   info.line("rdb_changes_since_last_save", 0);
-  info.line("rdb_bgsave_in_progress", 0);
-  info.line("rdb_last_bgsave_status", "ok");
+  info.line("rdb_bgsave_in_progress", info.context.controls.is_saving ? 1 : 0);
+  info.line("rdb_last_save_time", info.context.controls.last_save_millis / 1000);
+  info.line("rdb_last_bgsave_status", info.context.controls.has_save_failed ? "err" : "ok");
   info.line("aof_enabled", 1);
   info.line("aof_rewrite_in_progress", 0);
   info.line("aof_last_write_status", "ok");
@@ -198,6 +200,11 @@ void info_cpu(Info& info) {
   }
 }
 
+void info_errorstats(Info& info) {
+  for (const auto& [word, count] : info.context.controls.errors.counts())
+    info.line("errorstat_" + word, fmt::format("count={}", count));
+}
+
 void info_cluster(Info& info) {
   info.line("cluster_enabled", info.context.owners != nullptr ? 1 : 0);
   info.line("fluxkv_cluster_id", info.status.cluster_id);
@@ -227,6 +234,7 @@ constexpr InfoSection kSections[] = {
     {"stats", "Stats", info_stats},
     {"replication", "Replication", info_replication},
     {"cpu", "CPU", info_cpu},
+    {"errorstats", "Errorstats", info_errorstats},
     {"cluster", "Cluster", info_cluster},
     {"keyspace", "Keyspace", info_keyspace},
 };
@@ -252,6 +260,7 @@ void config_get(Session& session, Arguments patterns) {
 }
 
 void config_set(Session& session, Arguments pairs) {
+  if (pairs.size() % 2 != 0) return session.reply_error(kSyntaxError);
   // All names and values are checked before anything changes.
   std::vector<std::function<void()>> changes;
   for (size_t i = 0; i < pairs.size(); i += 2) {
@@ -290,67 +299,108 @@ void flush(Call& call, Arguments arguments, const api::Command& command) {
   call.write(std::span(&command, 1), [](Reply& reply, const api::WriteReply&, int64_t) { reply.ok(); });
 }
 
+void config_resetstat(Session& session, Arguments) {
+  session.context().controls.errors.clear();
+  session.reply_ok();
+}
+
+void command_count(Session& session, Arguments) {
+  session.reply([](Reply& reply) { reply.integer(std::ssize(command_table())); });
+}
+
+void command_info(Session& session, Arguments names) {
+  const std::vector<const Command*> commands = names.empty() ? all_commands() : named_commands(names);
+  session.reply([&](Reply& reply) {
+    reply.array(commands.size());
+    for (const Command* command : commands) command != nullptr ? describe_command(reply, *command) : reply.null();
+  });
+}
+
+void command_docs(Session& session, Arguments names) {
+  std::vector<const Command*> commands = names.empty() ? all_commands() : named_commands(names);
+  std::erase(commands, nullptr);
+  session.reply([&](Reply& reply) {
+    reply.map(commands.size());
+    for (const Command* command : commands) document_command(reply, *command);
+  });
+}
+
+void command_getkeys(Session& session, Arguments request) {
+  const Command* const command = find_command(request.front());
+  if (command == nullptr) return session.reply_error("ERR Invalid command specified");
+  if ((command->first_key == 0 && !command->runs_script) || command->names_channels())
+    return session.reply_error("ERR The command has no key arguments");
+  if (!command->takes(request)) return session.reply_error("ERR Invalid number of arguments specified for command");
+  const acl::Use use = use_of(*command, request);
+  session.reply([&](Reply& reply) {
+    reply.array((use.keys.size() + use.key_step - 1) / use.key_step);
+    for (size_t i = 0; i < use.keys.size(); i += use.key_step) reply.bulk(use.keys[i]);
+  });
+}
+
+// There are no functions, but test suites begin by deleting them.
+void function_flush(Session& session, Arguments options) {
+  if (options.empty() || equals_ignoring_case(options[0], "async") || equals_ignoring_case(options[0], "sync"))
+    return session.reply_ok();
+  session.reply_error("ERR FUNCTION FLUSH only supports SYNC|ASYNC option");
+}
+
+void function_list(Session& session, Arguments) {
+  session.reply([](Reply& reply) { reply.array(0); });
+}
+
+constexpr Subcommand kCommandSubcommands[] = {
+    {"COUNT", 0, 0, command_count, "Returns the number of commands."},
+    {"DOCS [<name> ...]", 0, kManyArguments, command_docs, "Returns the summaries of commands."},
+    {"GETKEYS <command> [<argument> ...]", 1, kManyArguments, command_getkeys, "Returns the keys of a request."},
+    {"INFO [<name> ...]", 0, kManyArguments, command_info, "Returns the arity, flags and key positions of commands."},
+    {"LIST [FILTERBY (MODULE|ACLCAT|PATTERN) <value>]", 0, kManyArguments, command_list, "Returns names of commands."},
+};
+
+constexpr Subcommand kConfigSubcommands[] = {
+    {"GET <pattern> ...", 1, kManyArguments, config_get, "Returns the settings of this node that match."},
+    {"RESETSTAT", 0, 0, config_resetstat, "Empties the section errorstats of INFO."},
+    {"SET <name> <value> ...", 2, kManyArguments, config_set, "Changes settings of this node."},
+};
+
+constexpr Subcommand kFunctionSubcommands[] = {
+    {"FLUSH [ASYNC|SYNC]", 0, 1, function_flush, "Has no effect: FluxKV has no functions. Use EVAL."},
+    {"LIST", 0, 3, function_list, "Returns an empty list."},
+};
+
+void reply_from_status(Session& session, void (*write)(Reply&, const api::NodeStatus&)) {
+  session.context().admin.status(
+      [self = SessionPtr(&session), slot = session.open_slot(), write](const api::NodeStatus& status) {
+        self->complete(slot, [&](Reply& reply) { write(reply, status); });
+      });
+}
+
+// Answers with an error unless the arguments are numbers, of which the last one is a timeout.
+bool check_wait(Session& session, Arguments arguments) {
+  const std::optional<int64_t> timeout = parse_integer(arguments.back());
+  std::string_view error = !timeout       ? "ERR timeout is not an integer or out of range"
+                           : *timeout < 0 ? "ERR timeout is negative"
+                                          : "";
+  for (const std::string_view count : arguments.subspan(1, arguments.size() - 2)) {
+    if (!parse_integer(count)) error = kNotInteger;
+  }
+  if (!error.empty()) session.reply_error(error);
+  return error.empty();
+}
+
+int64_t followers_in_quorum(const api::NodeStatus& status) {
+  const api::GroupStatus* group = first_group(status);
+  return group != nullptr ? std::ssize(group->voters) / 2 : 0;
+}
+
 }  // namespace
 
 void cmd_command(Session& session, Arguments arguments) {
-  if (arguments.size() == 1) {
-    return session.reply([](Reply& reply) {
-      reply.array(command_table().size());
-      for (const Command& command : command_table()) describe_command(reply, command);
-    });
-  }
-  const std::string_view sub = arguments[1];
-  const Arguments names = arguments.subspan(2);
-  if (equals_ignoring_case(sub, "count")) {
-    return session.reply([](Reply& reply) { reply.integer(static_cast<int64_t>(command_table().size())); });
-  }
-  if (equals_ignoring_case(sub, "list")) return command_list(session, names);
-  if (equals_ignoring_case(sub, "info")) {
-    const std::vector<const Command*> commands = names.empty() ? all_commands() : named_commands(names);
-    return session.reply([&](Reply& reply) {
-      reply.array(commands.size());
-      for (const Command* command : commands) command != nullptr ? describe_command(reply, *command) : reply.null();
-    });
-  }
-  if (equals_ignoring_case(sub, "docs")) {
-    std::vector<const Command*> commands = names.empty() ? all_commands() : named_commands(names);
-    std::erase(commands, nullptr);
-    return session.reply([&](Reply& reply) {
-      reply.map(commands.size());
-      for (const Command* command : commands) document_command(reply, *command);
-    });
-  }
-  session.reply_error(fmt::format("ERR unknown subcommand '{}'. Try COMMAND COUNT, DOCS, INFO or LIST.", shown(sub)));
+  arguments.size() == 1 ? command_info(session, {}) : run_subcommand(session, arguments, kCommandSubcommands);
 }
 
-// FUNCTION FLUSH [ASYNC|SYNC] | LIST: there are no functions, but test suites begin by deleting them.
-void cmd_function(Session& session, Arguments arguments) {
-  const std::string_view sub = arguments[1];
-  if (equals_ignoring_case(sub, "flush") && arguments.size() <= 3) {
-    if (arguments.size() == 3 && !equals_ignoring_case(arguments[2], "async") &&
-        !equals_ignoring_case(arguments[2], "sync")) {
-      return session.reply_error("ERR FUNCTION FLUSH only supports SYNC|ASYNC option");
-    }
-    return session.reply([](Reply& reply) { reply.ok(); });
-  }
-  if (equals_ignoring_case(sub, "list") && arguments.size() == 2) {
-    return session.reply([](Reply& reply) { reply.array(0); });
-  }
-  session.reply_error(fmt::format(
-      "ERR unknown subcommand or wrong number of arguments for '{}'. Try FUNCTION FLUSH or LIST.", shown(sub)));
-}
-
-void cmd_config(Session& session, Arguments arguments) {
-  const std::string_view sub = arguments[1];
-  if (equals_ignoring_case(sub, "get") && arguments.size() >= 3) return config_get(session, arguments.subspan(2));
-  if (equals_ignoring_case(sub, "set") && arguments.size() >= 4 && arguments.size() % 2 == 0) {
-    return config_set(session, arguments.subspan(2));
-  }
-  if (equals_ignoring_case(sub, "get") || equals_ignoring_case(sub, "set")) {
-    return session.reply_error(fmt::format("ERR wrong number of arguments for 'config|{}' command", lower(sub)));
-  }
-  session.reply_error(fmt::format("ERR unknown subcommand '{}'. Try CONFIG GET or SET.", shown(sub)));
-}
+void cmd_function(Session& session, Arguments arguments) { run_subcommand(session, arguments, kFunctionSubcommands); }
+void cmd_config(Session& session, Arguments arguments) { run_subcommand(session, arguments, kConfigSubcommands); }
 
 void cmd_info(Session& session, Arguments arguments) {
   std::vector<std::string> wanted;
@@ -383,16 +433,30 @@ void cmd_flushdb(Call& call, Arguments arguments) {
 
 // WAIT replicas timeout: does not wait, because every write that was answered is already on a quorum.
 void cmd_wait(Session& session, Arguments arguments) {
-  const std::optional<int64_t> replicas = parse_integer(arguments[1]);
-  const std::optional<int64_t> timeout = parse_integer(arguments[2]);
-  if (!replicas) return session.reply_error(kNotInteger);
-  if (!timeout) return session.reply_error("ERR timeout is not an integer or out of range");
-  if (*timeout < 0) return session.reply_error("ERR timeout is negative");
-  const uint64_t slot = session.open_slot();
-  session.context().admin.status([self = SessionPtr(&session), slot](const api::NodeStatus& status) {
+  if (!check_wait(session, arguments)) return;
+  reply_from_status(session,
+                    [](Reply& reply, const api::NodeStatus& status) { reply.integer(followers_in_quorum(status)); });
+}
+
+// WAITAOF local replicas timeout: the local disk is that of the leader.
+void cmd_waitaof(Session& session, Arguments arguments) {
+  if (!check_wait(session, arguments)) return;
+  reply_from_status(session, [](Reply& reply, const api::NodeStatus& status) {
+    const bool syncs = status.fsync == "always";
+    reply.array(2);
+    reply.integer(syncs ? 1 : 0);
+    reply.integer(syncs ? followers_in_quorum(status) : 0);
+  });
+}
+
+// Every node takes every command, so it is a master. It names no replicas, which clients would treat as read-only.
+void cmd_role(Session& session, Arguments) {
+  reply_from_status(session, [](Reply& reply, const api::NodeStatus& status) {
     const api::GroupStatus* group = first_group(status);
-    const size_t voters = group != nullptr ? group->voters.size() : 1;
-    self->complete(slot, [&](Reply& reply) { reply.integer(static_cast<int64_t>(voters / 2)); });
+    reply.array(3);
+    reply.bulk("master");
+    reply.integer(group != nullptr ? static_cast<int64_t>(group->commit_index.value()) : 0);
+    reply.array(0);
   });
 }
 

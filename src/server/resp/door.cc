@@ -11,9 +11,17 @@ class DoorImpl final : public Door, public DoorView {
  public:
   explicit DoorImpl(DoorOptions options) : options_(std::move(options)), connections_max_(options_.connections_max) {}
 
+  // Requests under way can keep their sessions alive for longer than the door.
+  ~DoorImpl() override {
+    for (const auto& [loop, per_loop] : per_loop_) {
+      for (const auto& [id, session] : per_loop->sessions) session->detach();
+    }
+  }
+
   Status open(env::Network& network, const std::vector<LoopServices>& services) {
     std::vector<env::Loop*> loops;
     for (const LoopServices& each : services) loops.push_back(each.loop);
+    controls_ = std::make_unique<Controls>(loops, options_.process);
     pubsub_ = std::make_unique<PubSub>(loops);
     key_events_ = std::make_unique<KeyEvents>(services.front(), *pubsub_);
     key_events_->set_classes(options_.event_classes);
@@ -27,6 +35,7 @@ class DoorImpl final : public Door, public DoorView {
           .settings = options_.settings,
           .stats = per_loop.stats,
           .door = *this,
+          .controls = *controls_,
           .access = each.access,
           .requests = each.requests,
           .owners = options_.owners,
@@ -92,7 +101,9 @@ class DoorImpl final : public Door, public DoorView {
     return sum;
   }
 
-  void clients(env::Loop& loop, ClientsDone done) override { gather(per_loop_.begin(), {}, loop, std::move(done)); }
+  void visit_sessions(env::Loop& home, Visit visit, env::Task done) override {
+    visit_from(per_loop_.begin(), home, std::move(visit), std::move(done));
+  }
 
  private:
   struct PerLoop {
@@ -101,17 +112,16 @@ class DoorImpl final : public Door, public DoorView {
     std::map<uint64_t, SessionPtr> sessions;
   };
 
-  // Collects the clients of the loops from `next` on, each on its own thread, then runs `done` on `home`.
   using PerLoops = std::map<env::Loop*, std::unique_ptr<PerLoop>>;
-  void gather(PerLoops::const_iterator next, std::vector<ClientInfo> clients, env::Loop& home, ClientsDone done) {
+  void visit_from(PerLoops::const_iterator next, env::Loop& home, Visit visit, env::Task done) {
     const bool visited = next == per_loop_.end();
-    auto visit = [this, next, visited, clients = std::move(clients), &home, done = std::move(done)]() mutable {
-      if (visited) return done(clients);
-      for (const auto& [id, session] : next->second->sessions) clients.push_back(session->describe());
-      gather(std::next(next), std::move(clients), home, std::move(done));
+    auto step = [this, next, visited, &home, visit = std::move(visit), done = std::move(done)]() mutable {
+      if (visited) return done();
+      for (const auto& [id, session] : next->second->sessions) visit(*session);
+      visit_from(std::next(next), home, std::move(visit), std::move(done));
     };
-    if (per_loop_.size() == 1) return visit();
-    (visited ? home : *next->first).post(std::move(visit));
+    if (per_loop_.size() == 1) return step();
+    (visited ? home : *next->first).post(std::move(step));
   }
 
   void accept(PerLoop& per_loop, std::unique_ptr<env::Stream> stream) {
@@ -152,6 +162,7 @@ class DoorImpl final : public Door, public DoorView {
   const DoorOptions options_;
   env::Address local_;
   ScriptCache scripts_;
+  std::unique_ptr<Controls> controls_;
   std::unique_ptr<PubSub> pubsub_;
   PerLoops per_loop_;                      // does not change after open()
   std::unique_ptr<KeyEvents> key_events_;  // ends before the sessions that wait for it

@@ -26,6 +26,7 @@ struct DoorOptions {
   // Sends a published message to the doors of all other nodes: to Door::receive(). Runs on the loop with this place in
   // `services`. Null: there are no other nodes.
   std::function<void(size_t loop, std::string_view message)> broadcast = {};
+  ProcessControl process = {};
 };
 
 class Door {

@@ -203,7 +203,7 @@ class HeldService final : public api::KvService {
 
 class NoDoor final : public DoorView {
   DoorStats stats() const override { return {}; }
-  void clients(env::Loop&, ClientsDone done) override { done({}); }
+  void visit_sessions(env::Loop&, Visit, env::Task done) override { done(); }
 };
 
 class SessionTest : public ::testing::Test {
@@ -242,6 +242,7 @@ class SessionTest : public ::testing::Test {
   std::vector<Setting> settings;
   LoopStats stats;
   NoDoor door;
+  Controls controls{{&loop}};
   PubSub pubsub{{&loop}};
   KeyEvents key_events{{.loop = &loop, .kv = &kv, .admin = &admin}, pubsub};
   SessionContext context{.loop = loop,
@@ -250,6 +251,7 @@ class SessionTest : public ::testing::Test {
                          .settings = settings,
                          .stats = stats,
                          .door = door,
+                         .controls = controls,
                          .pubsub = pubsub,
                          .key_events = key_events};
   TestStream::State stream, dummy_state;

@@ -87,8 +87,14 @@ Session::Session(SessionContext& context, std::unique_ptr<env::Stream> stream, u
   });
 }
 
-Session::~Session() {
-  if (login_timeout_ != env::TimerId()) context_.loop.cancel(login_timeout_);
+Session::~Session() { detach(); }
+
+void Session::detach() {
+  monitor_.reset();
+  for (env::TimerId* const timer : {&login_timeout_, &pause_timer_}) {
+    if (*timer != env::TimerId()) context_.loop.cancel(std::exchange(*timer, {}));
+  }
+  for (const auto& [slot, timer] : std::exchange(sleeps_, {})) context_.loop.cancel(timer);
 }
 
 size_t Session::on_data(env::Stream&, std::string_view data) {
@@ -127,6 +133,7 @@ size_t Session::on_data(env::Stream&, std::string_view data) {
     if (command_ != nullptr && command_->runs_script && must_fetch_script(parser_.arguments())) continue;
     const bool runs = command_ != nullptr && (!is_queuing() || command_->handler == cmd_exec);
     touch_ = runs ? touch_of(*command_, parser_.arguments(), keyspace_.id) : Touch();
+    if (context_.controls.pause.may_be_on() && must_wait_for_pause()) break;
     const RequestOrder::Way way = order_.way_of(touch_, consumed + size < data.size());
     if (way == RequestOrder::Way::kWait) {
       order_.held_back(touch_);
@@ -148,6 +155,7 @@ size_t Session::on_data(env::Stream&, std::string_view data) {
 
 void Session::dispatch(Arguments arguments) {
   ++context_.stats.commands;
+  if (muted_requests_ != 0) --muted_requests_;
   arguments_ = arguments;
   if (!admit(arguments)) {
     if (is_queuing()) transaction_->is_aborted = true;
@@ -155,6 +163,7 @@ void Session::dispatch(Arguments arguments) {
     if (command_ != nullptr && command_->handler == cmd_exec) transaction_.reset();
     return;
   }
+  if (context_.controls.monitors.any()) show_to_monitors(arguments);
   if (is_queuing() && !controls_transaction(*command_)) return queue_command(*this, arguments);
   const Handler& handler = command_->handler;
   handler.of_call != nullptr ? handler.of_call(*this, arguments) : handler.of_session(*this, arguments);
@@ -295,8 +304,12 @@ bool Session::refuse_http(std::string_view word) {
 }
 
 uint64_t Session::open_slot() {
-  slots_.push_back(
-      {.touch = touch_, .in_log = in_log_, .protocol = protocol_, .command = command_, .began = context_.loop.now()});
+  slots_.push_back({.touch = touch_,
+                    .in_log = in_log_,
+                    .is_muted = muted_requests_ != 0,
+                    .protocol = protocol_,
+                    .command = command_,
+                    .began = context_.loop.now()});
   if (command_ != nullptr && command_->first_key > 0 && context_.requests != nullptr) {
     const auto first = static_cast<size_t>(command_->first_key);
     if (first < arguments_.size()) slots_.back().key.set(arguments_[first]);
@@ -575,6 +588,62 @@ bool Session::must_fetch_script(Arguments arguments) {
   return true;
 }
 
+// --- Operators -------------------------------------------------------------------------------------------------------
+
+bool Session::must_wait_for_pause() {
+  // An operator can always log in and end the pause.
+  constexpr Handler kNeverPaused[] = {cmd_auth, cmd_hello, cmd_client};
+  if (command_ == nullptr || std::ranges::count(kNeverPaused, command_->handler) != 0) return false;
+  const bool writes =
+      command_->effect == Effect::kWrite || command_->handler == cmd_publish || command_->handler == cmd_spublish;
+  const Micros left = context_.controls.pause.time_left(writes, context_.loop.now());
+  if (left <= Micros(0)) return false;
+  context_.loop.cancel(pause_timer_);
+  pause_timer_ = context_.loop.call_after(left, [this] {
+    pause_timer_ = {};
+    on_pause_ended();
+  });
+  hold_back({});
+  return true;
+}
+
+void Session::on_pause_ended() {
+  if (held_back_) go_on();
+}
+
+void Session::reply_ok_after(Micros time) {
+  const uint64_t slot = open_slot();
+  pause_requests();
+  sleeps_[slot] = context_.loop.call_after(time, [this, slot] {
+    const SessionPtr self(this);
+    sleeps_.erase(slot);
+    resume_requests();
+    complete(slot, [](Reply& out) { out.ok(); });
+  });
+}
+
+void Session::begin_monitor() {
+  const uint64_t slot = open_slot();
+  monitor_ =
+      std::make_unique<Monitor>(context_.controls.monitors, context_.loop_number, *this, slot, context_.waiting_bytes);
+  complete(slot, [](Reply& out) { out.ok(); });
+}
+
+void Session::show_to_monitors(Arguments arguments) {
+  static const uint32_t kAdmin = acl::find_category("admin");
+  if (monitor_ != nullptr || (acl::commands()[rule_name(*command_, arguments)].categories & kAdmin) != 0) return;
+  const uint64_t millis = wall_now().value();
+  context_.controls.monitors.show(
+      context_.loop_number,
+      fmt::format("{}.{:03}000 [{} {}]{}", millis / 1000, millis % 1000, keyspace_.is_default() ? "0" : info_.keyspace,
+                  info_.address, monitored_words(*command_, arguments)));
+}
+
+void Session::count_error(std::string_view error) {
+  ++context_.stats.errors;
+  context_.controls.errors.add(error);
+}
+
 // --- Subscribers -----------------------------------------------------------------------------------------------------
 
 Subscriptions& Session::subscriptions() {
@@ -600,8 +669,11 @@ void Session::disconnect(std::string_view why) {
   if (is_closing()) return;
   log::info("the subscriber {} is disconnected: {}", info_.address, why);
   ++context_.stats.subscribers_disconnected;
+  close_soon();
+}
+
+void Session::close_soon() {
   closing_ = true;
-  // This may run inside a call of another session.
   context_.loop.post([self = SessionPtr(this)] {
     if (self->stream_ != nullptr) self->on_closed(*self->stream_, {});
   });
@@ -611,7 +683,7 @@ void Session::on_closed(env::Stream&, const Status&) {
   const SessionPtr self(this);
   closed_ = true;
   unsubscribe_all();
-  context_.loop.cancel(std::exchange(login_timeout_, {}));
+  detach();
   count_waiting();
   stream_.reset();
   on_closed_();
@@ -621,6 +693,7 @@ ClientInfo Session::describe() const {
   ClientInfo info = info_;
   info.protocol = protocol_;
   info.user = principal_.name();
+  info.is_monitor = monitor_ != nullptr;
   info.pending = slots_.size();
   info.unsent_bytes = stream_ ? stream_->unsent_bytes() : 0;
   if (subscriptions_ != nullptr) {

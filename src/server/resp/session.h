@@ -31,6 +31,7 @@
 #include "server/loop_services.h"
 #include "server/read_level.h"
 #include "server/resp/call.h"
+#include "server/resp/controls.h"
 #include "server/resp/parser.h"
 #include "server/resp/pubsub.h"
 #include "server/resp/request_order.h"
@@ -40,6 +41,13 @@
 namespace flux::server::resp {
 
 class KeyEvents;
+
+// A longer name of a client is cut.
+inline constexpr size_t kClientNameBytesMax = 256;
+// CLIENT LIST prints names, so they must not break its lines.
+inline bool printable_word(std::string_view text) {
+  return std::ranges::all_of(text, [](char c) { return c >= '!' && c <= '~'; });
+}
 
 struct ClientInfo {
   uint64_t id = 0;
@@ -52,6 +60,7 @@ struct ClientInfo {
   std::string user;
   std::string keyspace{api::kDefaultKeyspaceName};
   int protocol = 2;
+  bool is_monitor = false;
   size_t pending = 0;
   size_t unsent_bytes = 0;
   std::array<size_t, kSubscriptionKinds.size()> subscriptions = {};  // by SubscriptionKind
@@ -96,9 +105,9 @@ class DoorView {
   virtual ~DoorView() = default;
   // The counts may lag slightly behind. Any thread.
   virtual DoorStats stats() const = 0;
-  // Lists the clients of all loops. `done` runs on `loop`.
-  using ClientsDone = absl::AnyInvocable<void(const std::vector<ClientInfo>&)>;
-  virtual void clients(env::Loop& loop, ClientsDone done) = 0;
+  // Calls `visit` for each session on the session's own loop, one loop after the other. Then `done` runs on `home`.
+  using Visit = std::function<void(Session&)>;
+  virtual void visit_sessions(env::Loop& home, Visit visit, env::Task done) = 0;
 };
 
 // Shared by the sessions of one loop.
@@ -109,6 +118,7 @@ struct SessionContext {
   const std::vector<Setting>& settings;
   LoopStats& stats;
   DoorView& door;
+  Controls& controls;
   access::Access* access = nullptr;         // see LoopServices
   api::RequestLog* requests = nullptr;      // likewise
   const api::SlotOwners* owners = nullptr;  // see DoorOptions
@@ -179,6 +189,9 @@ class Session final : public env::StreamHandler,
     const uint64_t slot = open_slot();
     complete(slot, std::forward<Write>(write));
   }
+  void reply_ok() {
+    reply([](Reply& out) { out.ok(); });
+  }
   void answer(absl::FunctionRef<void(Reply&)> write) override { reply(write); }
   std::string_view keyspace_name() const override { return info_.keyspace; }
   WallMillis wall_now() const override { return context_.loop.wall_now(); }
@@ -194,12 +207,14 @@ class Session final : public env::StreamHandler,
   void complete(uint64_t slot, Write&& write) {
     if (closed_) return finish(slot);
     const bool first = slot == first_slot_;
-    slots_[slot - first_slot_].bytes.clear();
-    std::string& out = first ? stream_->outbox() : slots_[slot - first_slot_].bytes;
+    Slot& place = slots_[slot - first_slot_];
+    place.bytes.clear();
+    std::string& out = first ? stream_->outbox() : place.bytes;
     const size_t before = out.size();
-    Reply reply(out, slots_[slot - first_slot_].protocol);
+    Reply reply(out, place.protocol);
     write(reply);
-    if (out.size() > before && out[before] == '-') ++context_.stats.errors;
+    if (out.size() > before && out[before] == '-') count_error(std::string_view(out).substr(before + 1));
+    if (place.is_muted) out.resize(before);
     finish(slot);
   }
   void close_after_reply() { closing_ = true; }
@@ -221,12 +236,27 @@ class Session final : public env::StreamHandler,
 
   // Answers the requests that have begun, takes no others, and closes the connection.
   void finish_and_close();
+  // Closes the connection without the replies that are still to come. May run inside a call of another session.
+  void close_soon();
+  // Ends the timers and the monitor, so that the destructor needs no context.
+  void detach();
+
+  // --- For operators -----------------------------------------------------------------------------------------------
+  // Drops the replies to at least this many requests, beginning with the current one.
+  void mute(uint64_t requests) { muted_requests_ = std::max(muted_requests_, requests); }
+  void unmute() { muted_requests_ = 0; }
+  // Answers the current request after a time. Later requests wait.
+  void reply_ok_after(Micros time);
+  // Answers the current request, and sends the lines of MONITOR until unsubscribe_all().
+  void begin_monitor();
+  void on_pause_ended();
 
   // --- For subscribers ---------------------------------------------------------------------------------------------
   Subscriptions& subscriptions();
   bool is_subscriber() const { return subscriptions_ != nullptr && subscriptions_->any(); }
   void unsubscribe_all() {
     if (subscriptions_ != nullptr) subscriptions_->clear();
+    monitor_.reset();
   }
   const access::AccountPtr& account() override { return principal_.account(); }
   bool is_closing() const override { return closing_ || closed_; }
@@ -258,7 +288,8 @@ class Session final : public env::StreamHandler,
     bool repeated = false;  // a read that is being sent again
     uint64_t sent = 0;      // a read: when it was sent last, as a number of sends_
     Touch touch;
-    bool in_log = false;     // a read that runs in the log
+    bool in_log = false;  // a read that runs in the log
+    bool is_muted = false;
     size_t write_bytes = 0;  // the size of the request, if it is a write
     int protocol = 2;        // at the time of the request: a later HELLO in the pipeline does not change it
     WriteFormatter write_format = nullptr;
@@ -284,6 +315,10 @@ class Session final : public env::StreamHandler,
   // Answers with an error if the current request may not run. Returns whether it may.
   bool admit(Arguments arguments);
   void refuse_arity();
+  // Whether the current request must wait because of CLIENT PAUSE. If so, holds it back.
+  bool must_wait_for_pause();
+  void show_to_monitors(Arguments arguments);
+  void count_error(std::string_view error);
   // Whether the current request must wait until its script is read from the catalog. If so, begins to read it.
   bool must_fetch_script(Arguments arguments);
   // Answers with an error if the user may not do what the current request wants. Returns whether he may.
@@ -361,6 +396,10 @@ class Session final : public env::StreamHandler,
   MonoTime held_since_;
   Touch next_;                                    // if held back: what the request that waits does
   std::unique_ptr<Subscriptions> subscriptions_;  // null: the client has never subscribed
+  std::unique_ptr<Monitor> monitor_;
+  uint64_t muted_requests_ = 0;
+  env::TimerId pause_timer_;
+  std::map<uint64_t, env::TimerId> sleeps_;  // by slot
   bool closing_ = false;
   bool closed_ = false;
 };

@@ -1,0 +1,227 @@
+// CLIENT: shows and controls the RESP connections of this node.
+#include <fmt/core.h>
+
+#include <set>
+#include <vector>
+
+#include "base/log.h"
+#include "base/text.h"
+#include "server/resp/session.h"
+#include "server/resp/subcommands.h"
+
+namespace flux::server::resp {
+namespace {
+
+constexpr Millis kClientPauseMax = std::chrono::hours(24 * 365);
+
+using ClientFilter = std::function<bool(const ClientInfo&)>;
+
+// A client with subscriptions has the type PUBSUB. Other nodes do not use this door.
+Result<ClientFilter> filter_by_type(std::string_view name) {
+  const std::string type = lower(shown(name));
+  if (type != "normal" && type != "pubsub" && type != "master" && type != "replica" && type != "slave") {
+    return invalid_argument(fmt::format("Unknown client type '{}'", shown(name)));
+  }
+  return ClientFilter(
+      [type](const ClientInfo& client) { return type == (client.is_subscriber() ? "pubsub" : "normal"); });
+}
+
+Result<ClientFilter> list_filter(Arguments options) {
+  if (options.empty()) return ClientFilter([](const ClientInfo&) { return true; });
+  if (options.size() == 2 && equals_ignoring_case(options[0], "type")) return filter_by_type(options[1]);
+  if (options.size() < 2 || !equals_ignoring_case(options[0], "id")) return invalid_argument("syntax error");
+  std::set<uint64_t> ids;
+  for (const std::string_view word : options.subspan(1)) {
+    const int64_t id = parse_integer(word).value_or(0);
+    if (id < 1) return invalid_argument("Invalid client ID");
+    ids.insert(static_cast<uint64_t>(id));
+  }
+  return ClientFilter([ids = std::move(ids)](const ClientInfo& client) { return ids.contains(client.id); });
+}
+
+void client_list(Session& session, Arguments options) {
+  const Result<ClientFilter> filter = list_filter(options);
+  if (!filter.ok()) return session.reply_error("ERR " + filter.status().message());
+  const auto lines = std::make_shared<std::string>();
+  session.context().door.visit_sessions(
+      session.context().loop,
+      [lines, is_wanted = *filter](Session& each) {
+        const ClientInfo client = each.describe();
+        if (is_wanted(client)) *lines += client_line(client, each.context().loop.now()) + "\n";
+      },
+      [lines, self = SessionPtr(&session), slot = session.open_slot()] {
+        self->complete(slot, [&](Reply& reply) { reply.verbatim(*lines); });
+      });
+}
+
+Result<ClientFilter> kill_filter(std::string_view name, std::string_view value, uint64_t own_id) {
+  const auto equal = [&](std::string ClientInfo::* field) {
+    return ClientFilter(
+        [field, wanted = std::string(value)](const ClientInfo& client) { return client.*field == wanted; });
+  };
+  if (name == "addr") return equal(&ClientInfo::address);
+  if (name == "laddr") return equal(&ClientInfo::local_address);
+  if (name == "user") return equal(&ClientInfo::user);
+  if (name == "type") return filter_by_type(value);
+  if (name == "id") {
+    const int64_t id = parse_integer(value).value_or(0);
+    if (id < 1) return invalid_argument("client-id should be greater than 0");
+    return ClientFilter([id](const ClientInfo& client) { return client.id == static_cast<uint64_t>(id); });
+  }
+  const bool skips = equals_ignoring_case(value, "yes");
+  if (name != "skipme" || !(skips || equals_ignoring_case(value, "no"))) return invalid_argument("syntax error");
+  return ClientFilter([skips, own_id](const ClientInfo& client) { return !skips || client.id != own_id; });
+}
+
+void client_kill(Session& session, Arguments options) {
+  const bool is_old_form = options.size() == 1;
+  if (!is_old_form && options.size() % 2 != 0) return session.reply_error(kSyntaxError);
+  std::map<std::string, std::string_view> given;
+  given[is_old_form ? "addr" : "skipme"] = is_old_form ? options[0] : "yes";
+  for (size_t i = 1; i < options.size(); i += 2) given[lower(shown(options[i - 1]))] = options[i];
+  const uint64_t own_id = session.info().id;
+  std::vector<ClientFilter> filters;
+  for (const auto& [name, value] : given) {
+    const Result<ClientFilter> filter = kill_filter(name, value, own_id);
+    if (!filter.ok()) return session.reply_error("ERR " + filter.status().message());
+    filters.push_back(*filter);
+  }
+  const auto killed = std::make_shared<int64_t>(0);
+  session.pause_requests();
+  session.context().door.visit_sessions(
+      session.context().loop,
+      [killed, own_id, filters = std::move(filters)](Session& each) {
+        const ClientInfo client = each.describe();
+        if (!std::ranges::all_of(filters, [&](const ClientFilter& filter) { return filter(client); })) return;
+        ++*killed;
+        client.id == own_id ? each.close_after_reply() : each.close_soon();
+      },
+      [killed, is_old_form, self = SessionPtr(&session), slot = session.open_slot()] {
+        self->resume_requests();
+        self->complete(slot, [&](Reply& reply) {
+          if (!is_old_form) return reply.integer(*killed);
+          *killed != 0 ? reply.ok() : reply.error("ERR No such client");
+        });
+      });
+}
+
+void client_pause(Session& session, Arguments options) {
+  const bool only_writes = options.size() == 2 && equals_ignoring_case(options[1], "write");
+  if (options.size() == 2 && !only_writes && !equals_ignoring_case(options[1], "all")) {
+    return session.reply_error("ERR CLIENT PAUSE mode must be WRITE or ALL");
+  }
+  const std::optional<int64_t> millis = parse_integer(options[0]);
+  if (!millis) return session.reply_error("ERR timeout is not an integer or out of range");
+  if (*millis < 0) return session.reply_error("ERR timeout is negative");
+  log::info("{} sent CLIENT PAUSE -> RESP {} wait for {} ms", session.info().address,
+            only_writes ? "writes" : "requests", *millis);
+  SessionContext& context = session.context();
+  context.controls.pause.extend(only_writes, context.loop.now() + std::min(Millis(*millis), kClientPauseMax));
+  session.reply_ok();
+}
+
+void client_unpause(Session& session, Arguments) {
+  session.context().controls.pause.end();
+  session.context().door.visit_sessions(
+      session.context().loop, [](Session& each) { each.on_pause_ended(); },
+      [self = SessionPtr(&session), slot = session.open_slot()] {
+        self->complete(slot, [](Reply& reply) { reply.ok(); });
+      });
+}
+
+void client_reply(Session& session, Arguments options) {
+  const std::string mode = lower(shown(options[0]));
+  if (mode != "on" && mode != "off" && mode != "skip") return session.reply_error(kSyntaxError);
+  mode == "on" ? session.unmute() : session.mute(mode == "off" ? UINT64_MAX : 2);
+  session.reply_ok();
+}
+
+void client_id(Session& session, Arguments) {
+  session.reply([&](Reply& reply) { reply.integer(static_cast<int64_t>(session.info().id)); });
+}
+
+void client_info(Session& session, Arguments) {
+  const std::string line = client_line(session.describe(), session.context().loop.now()) + "\n";
+  session.reply([&](Reply& reply) { reply.verbatim(line); });
+}
+
+void client_getname(Session& session, Arguments) {
+  const std::string& name = session.info().name;
+  session.reply([&](Reply& reply) { name.empty() ? reply.null() : reply.bulk(name); });
+}
+
+void client_setname(Session& session, Arguments options) {
+  if (!printable_word(options[0]))
+    return session.reply_error("ERR Client names cannot contain spaces, newlines or special characters.");
+  session.info().name = options[0].substr(0, kClientNameBytesMax);
+  session.reply_ok();
+}
+
+// CLIENT SETINFO is newer than Redis 7.0, whose CLIENT LIST has no place for the values. Clients send it all the same.
+void client_setinfo(Session& session, Arguments options) {
+  if (!equals_ignoring_case(options[0], "lib-name") && !equals_ignoring_case(options[0], "lib-ver")) {
+    return session.reply_error(fmt::format("ERR Unrecognized option '{}'", shown(options[0])));
+  }
+  if (printable_word(options[1])) return session.reply_ok();
+  session.reply_error(fmt::format("ERR {} cannot contain spaces, newlines or special characters.", lower(options[0])));
+}
+
+void client_consistency(Session& session, Arguments options) {
+  Result<ReadLevel> level = options[0] == "default" ? ReadLevel() : ReadLevel::parse(options[0]);
+  if (!level.ok()) return session.reply_error("ERR " + level.status().message() + ", or default");
+  session.set_read_level(std::move(level).value());
+  session.reply_ok();
+}
+
+void client_ignored_switch(Session& session, Arguments options) {
+  const bool is_valid = equals_ignoring_case(options[0], "on") || equals_ignoring_case(options[0], "off");
+  is_valid ? session.reply_ok() : session.reply_error(kSyntaxError);
+}
+
+void client_tracking(Session& session, Arguments options) {
+  if (!equals_ignoring_case(options[0], "on")) return client_ignored_switch(session, options);
+  session.reply_error("ERR FluxKV does not track keys; turn the client's cache off");
+}
+
+void client_trackinginfo(Session& session, Arguments) {
+  session.reply([](Reply& reply) {
+    reply.map(3);
+    reply.bulk("flags");
+    reply.set(1);
+    reply.bulk("off");
+    reply.bulk("redirect");
+    reply.integer(-1);
+    reply.bulk("prefixes");
+    reply.array(0);
+  });
+}
+
+void client_getredir(Session& session, Arguments) {
+  session.reply([](Reply& reply) { reply.integer(-1); });
+}
+
+constexpr Subcommand kClientSubcommands[] = {
+    {"CONSISTENCY <level>", 1, 1, client_consistency, "Sets the consistency of this connection's reads."},
+    {"GETNAME", 0, 0, client_getname, "Returns the name of this connection."},
+    {"GETREDIR", 0, 0, client_getredir, "Returns -1: tracking is always off."},
+    {"ID", 0, 0, client_id, "Returns the number of this connection."},
+    {"INFO", 0, 0, client_info, "Describes this connection."},
+    {"KILL <ip:port> | (ID|ADDR|LADDR|TYPE|USER|SKIPME) <value> ...", 1, kManyArguments, client_kill,
+     "Closes the connections to this node that match all filters."},
+    {"LIST [TYPE <type> | ID <id> ...]", 0, kManyArguments, client_list, "Describes the connections to this node."},
+    {"NO-EVICT (ON|OFF)", 1, 1, client_ignored_switch, "Has no effect."},
+    {"NO-TOUCH (ON|OFF)", 1, 1, client_ignored_switch, "Has no effect: keys have no time of last use."},
+    {"PAUSE <milliseconds> [WRITE|ALL]", 1, 2, client_pause, "Lets the RESP requests to this node wait."},
+    {"REPLY (ON|OFF|SKIP)", 1, 1, client_reply, "Turns replies on or off, or drops the next one."},
+    {"SETINFO (LIB-NAME|LIB-VER) <value>", 2, 2, client_setinfo, "Has no effect."},
+    {"SETNAME <name>", 1, 1, client_setname, "Names this connection."},
+    {"TRACKING OFF", 1, kManyArguments, client_tracking, "Has no effect: tracking is always off."},
+    {"TRACKINGINFO", 0, 0, client_trackinginfo, "Shows that tracking is off."},
+    {"UNPAUSE", 0, 0, client_unpause, "Ends a pause."},
+};
+
+}  // namespace
+
+void cmd_client(Session& session, Arguments arguments) { run_subcommand(session, arguments, kClientSubcommands); }
+
+}  // namespace flux::server::resp

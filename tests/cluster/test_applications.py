@@ -1,0 +1,21 @@
+"""Goal: libraries that were written for Redis run unmodified. The checks are in tests/applications."""
+import subprocess
+import sys
+
+from cluster import ROOT, Cluster
+
+FOLDER = ROOT / "tests/applications"
+# The interpreter, the program, and the number of its libraries.
+PROGRAMS = [("node", "applications.js", 10), (sys.executable, "applications.py", 8), ("ruby", "applications.rb", 7)]
+
+
+def test_applications_run_unmodified():
+    assert (FOLDER / "node_modules").exists(), "run scripts/install-node-packages first"
+    failures = []
+    with Cluster() as cluster:
+        for interpreter, program, count in PROGRAMS:
+            done = subprocess.run([interpreter, FOLDER / program, *(str(node.resp) for node in cluster.nodes)],
+                                  capture_output=True, text=True, timeout=120)
+            if done.returncode != 0 or sum(line.startswith("ok ") for line in done.stdout.split("\n")) != count:
+                failures.append(done.stdout + done.stderr)
+        assert not failures, "\n".join(failures)
