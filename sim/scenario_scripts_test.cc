@@ -131,12 +131,23 @@ TEST_F(Scripts, the_log_has_the_reply_if_the_leader_is_lost) {
 
 TEST_F(Scripts, those_of_a_deposed_leader_run_again_on_the_newest_state) {
   nodes.isolate(leader);
-  const auto looks = eval(leader, "return redis.call('get', 'k') + 0");
   const auto writes = eval(leader, kDouble);
   nodes.until([&] { return nodes.leader() != leader && nodes.leader() != SIZE_MAX; });
   ASSERT_TRUE(nodes.write(follower, {api::Put{.key = "k", .value = "7"}}).status.ok());
   nodes.heal();
-  EXPECT_EQ(reply_of(looks) + reply_of(writes), ":7:14");
+  EXPECT_EQ(reply_of(writes), ":14");
+}
+
+TEST_F(Scripts, one_that_only_reads_needs_a_quorum_but_no_entry) {
+  constexpr std::string_view kLook = "return redis.call('get', 'k') + 0";
+  const Index before = nodes.replica(leader).core().last_index();
+  EXPECT_EQ(reply_of(eval(follower, kLook)), ":1");
+  EXPECT_EQ(nodes.replica(leader).core().last_index(), before);
+  nodes.isolate(leader);
+  const auto looks = eval(leader, kLook);
+  nodes.until([&] { return nodes.leader() != leader && nodes.leader() != SIZE_MAX; });
+  nodes.heal();
+  EXPECT_EQ(reply_of(looks), "the group lost its leader; nothing was written");
 }
 
 }  // namespace

@@ -202,9 +202,9 @@ struct ShardChange {
 
 // A script (api/script_engine.h). The leader runs its request and puts the effects into the log. Not for sessions.
 struct Script {
-  std::string_view key;   // its group runs the script
-  std::string_view user;  // whose rights it has
-  std::string_view bytes;
+  std::string_view key;    // its group runs the script
+  std::string_view user;   // whose rights it has
+  std::string_view bytes;  // empty: it does nothing. This keeps a transaction that only reads out of the log
 };
 
 // Stops the slow script of each group. `applied` says whether there was one. Must be the only command of its request.

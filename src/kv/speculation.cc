@@ -103,6 +103,7 @@ Result<Evaluation> Speculation::evaluate(const api::DecodedRequest& request, con
 
 Status Speculation::run_command(const api::Command& command, api::CommandResult& result) {
   if (const auto* script = std::get_if<api::Script>(&command)) {
+    if (script->bytes.empty()) return {};
     const size_t returned = machine_.returned_bytes_;
     const Status status = environment_->engine.run(*script, *this, result);
     machine_.returned_bytes_ = returned;

@@ -54,9 +54,10 @@ class Interpreter::State {
   }
   ~State() { lua_close(vm_); }
 
-  Status check(std::string_view text) {
+  Status check(std::string_view text, Host* host) {
     Status status;
-    const End end = metered(nullptr, [&] { status = push_script(sha1_hex(text), text); });
+    const End end = metered(host, [&] { status = push_script(sha1_hex(text), text); });
+    if (end == End::kStopped) return {};
     return end == End::kReplied
                ? status
                : Status(ErrorCode::kTooLarge, "Error compiling script (new function): not enough memory");
@@ -240,7 +241,7 @@ class Interpreter::State {
 Interpreter::Interpreter() : state_(std::make_unique<State>()) {}
 Interpreter::~Interpreter() = default;
 
-Status Interpreter::check(std::string_view text) { return state_->check(text); }
+Status Interpreter::check(std::string_view text, Host* host) { return state_->check(text, host); }
 
 End Interpreter::run(const Invocation& invocation, Host& host, std::string& reply) {
   return state_->run(invocation, host, reply);

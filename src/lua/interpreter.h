@@ -67,7 +67,8 @@ class Interpreter {
   ~Interpreter();
 
   // Checks the shebang and the syntax. The message of an error is that of Redis, without "ERR ".
-  Status check(std::string_view text);
+  // A script passes unchecked if `host` stops the compiler.
+  Status check(std::string_view text, Host* host = nullptr);
   // Appends the script's reply.
   End run(const Invocation& invocation, Host& host, std::string& reply);
 

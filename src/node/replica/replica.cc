@@ -238,8 +238,9 @@ void Replica::expire_requests(MonoTime now) {
 bool Replica::has_room_for_next() const {
   if (!writes_.has_gathered()) return false;
   // Scripts read the state that their entry will find.
-  const bool has_room = scripts_.wants_next() ? is_readable() && core_->applied_index() == core_->last_index()
-                                              : core_->has_room_for(writes_.next_entry_bytes());
+  const bool has_room = scripts_.wants_next()
+                            ? !is_confirming_scripts_ && is_readable() && core_->applied_index() == core_->last_index()
+                            : core_->has_room_for(writes_.next_entry_bytes());
   return has_room || !core_->may_propose().ok();
 }
 
@@ -283,8 +284,7 @@ void Replica::step_inputs() {
   while (may_propose_next()) {
     const Version stamp = version_at(host_.wall_now());
     if (scripts_.wants_next() && core_->may_propose().ok()) {
-      ScriptStage::Staged staged = scripts_.take_next(stamp);
-      if (!staged.asked.waiters.empty()) propose(now, std::move(staged.asked), SharedBytes(std::move(staged.entry)));
+      stage_scripts(now, stamp);
       break;  // scripts take time, so the next ones wait for another turn
     }
     EntryDraft draft = writes_.take_gathered();
@@ -295,7 +295,7 @@ void Replica::step_inputs() {
   if (may_confirm_reads()) {
     // All new reads share one confirmation, and the strictest read decides which.
     read_groups_.begun(host_.loop().now());
-    const auto mode = by_lease ? raft::ReadMode::kLease : raft::ReadMode::kLinearizable;
+    const auto mode = by_lease && reads_.lease_is_enough() ? raft::ReadMode::kLease : raft::ReadMode::kLinearizable;
     const uint64_t ticket = next_ticket_++;
     reads_.ask(ticket, now);
     core_->step(now, raft::ReadRequested{.ticket = ticket, .mode = mode});

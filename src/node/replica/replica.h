@@ -259,6 +259,9 @@ class Replica final : public raft::LogReader {
   bool has_room_for_next() const;
   bool may_propose_next() const;
   void propose(MonoTime now, ProposedEntry asked, SharedBytes entry);
+  void stage_scripts(MonoTime now, Version stamp);
+  // Answers requests that have run without effects, once a quorum has confirmed this leader.
+  void confirm_then_answer(ProposedEntry asked);
   // Until when the next entry waits for more writes. REQUIRES: has_room_for_next().
   MonoTime gathers_until() const;
   // Until when new reads wait for others. REQUIRES: there are new reads.
@@ -357,6 +360,7 @@ class Replica final : public raft::LogReader {
   size_t successors_tried_ = 0;
   ExpirySweeper sweeper_;
   ScriptStage scripts_;
+  bool is_confirming_scripts_ = false;
   ShardRates shard_rates_;
 
   // The core's updates of this round, and the unfinished work of earlier ones.

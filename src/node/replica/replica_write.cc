@@ -209,6 +209,40 @@ void Replica::fail_unknown(std::vector<WriteWaiter> waiters) {
        Status(ErrorCode::kOutcomeUnknown, "leadership was lost before the outcome of the write was known"));
 }
 
+void Replica::stage_scripts(MonoTime now, Version stamp) {
+  ScriptStage::Staged staged = scripts_.take_next(stamp);
+  if (staged.asked.waiters.empty()) return;
+  if (staged.only_reads) return confirm_then_answer(std::move(staged.asked));
+  propose(now, std::move(staged.asked), SharedBytes(std::move(staged.entry)));
+}
+
+void Replica::confirm_then_answer(ProposedEntry asked) {
+  is_confirming_scripts_ = true;
+  MonoTime deadline = MonoTime::infinite();
+  for (WriteWaiter& waiter : asked.waiters) {
+    waiter.slot.free();
+    deadline = std::min(deadline, waiter.deadline);
+  }
+  auto done = [this, alive = alive_, term = core_->term(),
+               asked = std::move(asked)](const api::ReadReply& read) mutable {
+    if (*alive) {
+      is_confirming_scripts_ = false;
+      host_.wake(*this);
+    }
+    // The leader of a later term may have confirmed the read.
+    const bool is_confirmed = *alive && read.status.ok() && core_->term() == term;
+    for (auto& [place, reply] : asked.replies) {
+      reply.position = read.position;
+      if (!is_confirmed) reply = {.status = {ErrorCode::kNotLeader, "the group lost its leader; nothing was written"}};
+      asked.waiters[place].done(std::move(reply));
+    }
+  };
+  WaitingRead confirmation({.what = api::GetRequest{}, .consistency = api::Consistency::kLinearizable}, std::move(done),
+                           deadline);
+  confirmation.may_reroute = false;
+  submit(std::move(confirmation));
+}
+
 void Replica::on_proposal_result(raft::ProposalResult& result) {
   if (auto change = admin_.extract(result.ticket)) {
     if (!result.status.ok()) return change.mapped()(result.status);

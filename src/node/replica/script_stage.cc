@@ -135,6 +135,9 @@ ScriptStage::Staged ScriptStage::take_next(Version stamp) {
   });
   writes_.gather_first(std::move(later));
   batch.staged.asked.data = SharedBytes(std::move(batch.asked));
+  // If a script may have seen a key expire, the log's clock must get there, too.
+  batch.staged.only_reads = batch.staged.asked.replies.size() == batch.staged.asked.waiters.size() &&
+                            state_machine_.next_deadline() > std::max(wall_of(stamp), state_machine_.clock() + 1);
   return std::move(batch.staged);
 }
 

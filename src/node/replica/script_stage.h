@@ -46,8 +46,9 @@ class ScriptStage {
   bool wants_next() const { return writes_.next_entry_has_scripts() || running_ != nullptr; }
 
   struct Staged {
-    ProposedEntry asked;  // the requests as they came; there may be none
-    std::string entry;    // for the log: one request for each of them
+    ProposedEntry asked;      // the requests as they came; there may be none
+    std::string entry;        // for the log: one request for each of them
+    bool only_reads = false;  // `asked` has all replies, and the entry is not needed
   };
   // Takes the next gathered entry, or a first part of it. REQUIRES: the state machine has applied the whole log, and
   // the result is proposed at once.

@@ -69,6 +69,7 @@ acl::CommandId command_of(api::Aspect aspect) {
 // The leader judges each command that the script calls, by the rules of its user.
 Status check_script(Principal& principal, const api::Script& script) {
   const AccountPtr account = principal.account();
+  if (account != nullptr && script.bytes.empty()) return {};
   if (account != nullptr && script.user != principal.name()) {
     return {ErrorCode::kPermissionDenied, "a script runs with the rights of the user who sends it"};
   }

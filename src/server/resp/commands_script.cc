@@ -20,9 +20,23 @@ ScriptCache::Done answer_when_done(Session& session, std::function<void(Reply&)>
   };
 }
 
+// Keeps the compiler from holding up the loop.
+class CompileTimeLimit final : public lua::Host {
+ public:
+  explicit CompileTimeLimit(const env::Loop& loop) : loop_(loop), until_(loop.precise_now() + Millis(50)) {}
+  void call(lua::Words, int, std::string&) override {}
+  Result<bool> may_call(lua::Words) override { return false; }
+  bool must_stop() override { return loop_.precise_now() >= until_; }
+
+ private:
+  const env::Loop& loop_;
+  const MonoTime until_;
+};
+
 void script_load(Session& session, std::string_view text) {
   if (text.size() > kScriptBytesMax) return session.reply_error(script_too_long());
-  if (const Status status = lua::Interpreter().check(text); !status.ok()) {
+  CompileTimeLimit limit(session.context().loop);
+  if (const Status status = lua::Interpreter().check(text, &limit); !status.ok()) {
     return session.reply_error("ERR " + status.message());
   }
   SessionContext& context = session.context();

@@ -72,9 +72,18 @@ class Execution final : private ProgramCall {
     encoded_.reserve(transaction_->bytes());
     for (const Transaction::Queued& queued : transaction_->queue()) plan_step(queued);
     FLUX_RETURN_IF_ERROR(failure_);
-    if (keyspace_) return api::decode_commands(encoded_, commands);
-    commands.clear();
-    guards_ = 0;
+    if (!keyspace_) {  // each command has been answered already, or needs the connection
+      commands.clear();
+      guards_ = 0;
+      return {};
+    }
+    FLUX_RETURN_IF_ERROR(api::decode_commands(encoded_, commands));
+    const bool only_reads = std::all_of(commands.begin() + guards_, commands.end(), [](const api::Command& each) {
+      return std::holds_alternative<api::Look>(each);
+    });
+    if (only_reads && first_key_ && commands.size() < api::kCommandsPerRequestMax) {
+      commands.push_back(api::Script{.key = *first_key_});
+    }
     return {};
   }
 
