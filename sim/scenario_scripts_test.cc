@@ -146,8 +146,9 @@ TEST_F(Scripts, one_that_only_reads_needs_a_quorum_but_no_entry) {
   nodes.isolate(leader);
   const auto looks = eval(leader, kLook);
   nodes.until([&] { return nodes.leader() != leader && nodes.leader() != SIZE_MAX; });
+  ASSERT_TRUE(nodes.write(follower, {api::Put{.key = "k", .value = "7"}}).status.ok());
   nodes.heal();
-  EXPECT_EQ(reply_of(looks), "the group lost its leader; nothing was written");
+  EXPECT_EQ(reply_of(looks), ":7");
 }
 
 }  // namespace

@@ -225,15 +225,24 @@ void Replica::confirm_then_answer(ProposedEntry asked) {
   }
   auto done = [this, alive = alive_, term = core_->term(),
                asked = std::move(asked)](const api::ReadReply& read) mutable {
-    if (*alive) {
-      is_confirming_scripts_ = false;
-      host_.wake(*this);
-    }
+    if (!*alive) return;
+    is_confirming_scripts_ = false;
+    host_.wake(*this);
+    if (!running()) return fail(std::move(asked.waiters), {ErrorCode::kUnavailable, "the replica has stopped"});
     // The leader of a later term may have confirmed the read.
-    const bool is_confirmed = *alive && read.status.ok() && core_->term() == term;
+    if (!read.status.ok() || core_->term() != term) {
+      std::vector<WaitingWrite> again;
+      for_each_request(asked.data.view(), asked.waiters, [&](std::string_view request, WriteWaiter waiter) {
+        if (waiter.deadline <= host_.loop().now()) {
+          return refuse(std::move(waiter), {ErrorCode::kUnavailable, "no quorum has confirmed the leader in time"});
+        }
+        waiter.slot = take_slot();
+        again.push_back({.request = std::string(request), .waiter = std::move(waiter)});
+      });
+      return repeat(std::move(again));
+    }
     for (auto& [place, reply] : asked.replies) {
       reply.position = read.position;
-      if (!is_confirmed) reply = {.status = {ErrorCode::kNotLeader, "the group lost its leader; nothing was written"}};
       asked.waiters[place].done(std::move(reply));
     }
   };
