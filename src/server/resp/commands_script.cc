@@ -11,7 +11,7 @@ namespace flux::server::resp {
 namespace {
 
 // A text can take a minute to compile. After this time SCRIPT LOAD accepts it, and its first run finds any mistake.
-constexpr Micros kSyntaxCheckTimeMax = Millis(20);
+constexpr Micros kSyntaxCheckTimeMax = Millis(50);
 
 std::string script_too_long() { return fmt::format("ERR a script may have at most {} bytes", kScriptBytesMax); }
 
