@@ -30,7 +30,7 @@ Result<T> read_arguments(const api::Query& query) {
   return arguments.ok() ? arguments : invalid_argument(arguments.status().message());
 }
 
-std::string one_number(auto number) { return write_fields(api::Numbers{static_cast<int64_t>(number)}); }
+std::string one_number(auto number) { return write_fields(api::Numbers(1, static_cast<int64_t>(number))); }
 
 Status check_answer_size(size_t bytes) {
   if (bytes <= api::kAnswerBytesMax) return {};

@@ -260,15 +260,17 @@ def test_migration_copies_every_key():
         wanted = {b"key%d" % i: b"value%d" % i * (i % 50) for i in range(5_000)}
         plain.mset(wanted)
         plain.set("soon", "gone", px=100_000)
+        plain.hset("hash", mapping=wanted)
         old, new = Stub(source.nodes[0]), Stub(target.nodes[0])
         count = 0
         for start, end in ((0, 5_000), (5_000, 12_000), (12_000, 0)):
             keys = old.call("/fluxkv.v1.Migration/Scan", migration.MigrationScanRequest(hash_start=start, hash_end=end),
                             kv.KeyValue, "unary_stream", timeout=30)
             count += new.call("/fluxkv.v1.Migration/BatchSet", keys, migration.BatchSetResponse, "stream_unary", 30).count
-        assert count == len(wanted) + 1
+        assert count == len(wanted) + 2
         copy = redis.Redis(port=target.nodes[0].resp)
         assert dict(zip(wanted, copy.mget(list(wanted)))) == wanted
+        assert copy.hgetall("hash") == wanted
         assert 0 < copy.pttl("soon") <= 100_000
         assert refusal(lambda: list(old.call("/fluxkv.v1.Migration/Scan", migration.MigrationScanRequest(hash_start=20_000),
                                              kv.KeyValue, "unary_stream")))[0] == grpc.StatusCode.INVALID_ARGUMENT

@@ -20,6 +20,8 @@ import sys
 import tempfile
 import time
 
+import redis
+
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 sys.path.insert(0, str(ROOT / "tests/cluster"))
 from cluster import Cluster, free_ports, wait_for  # noqa: E402  (its folder must be known first)
@@ -48,12 +50,14 @@ FAR_AT = ["9999999999", "99999999999", "4102444800"]
 FAR_AT_MS = ["9999999999999", "99999999999999", "4102444800000"]
 TIMES = FAR + ["0", "-1", "-5", "abc", "", "9223372036854775807", "-9223372036854775808", "9223372036854775",
                "9223372036854776", "99999999999999999999", "1.5"]
+DUMPED = "\x00\xc0\n\t\x00\xbem\x06\x89Z(\x00\n"  # the string "10"
 ODD_WORDS = ["FOO", "NX", "XX", "GET", "KEEPTTL", "PERSIST", "GT", "LT", "REPLACE", "EX", "PX", "COUNT", "MATCH", "", "DB"]
 
 
 # With other arguments, these would use one of Redis's other databases, have partial effects although they are refused,
 # continue a scan that never was, wait for replicas that this Redis does not have, or get several replies.
-ONE_SHAPE = ("SELECT", "COPY", "HELLO", "SCAN", "WAIT", "UNSUBSCRIBE", "PUNSUBSCRIBE", "SUNSUBSCRIBE")
+ONE_SHAPE = ("SETBIT", "BITFIELD", "HRANDFIELD", "HSCAN",  # these would be huge, or random
+             "SELECT", "COPY", "HELLO", "SCAN", "WAIT", "UNSUBSCRIBE", "PUNSUBSCRIBE", "SUNSUBSCRIBE")
 
 
 class Maker:
@@ -88,6 +92,38 @@ class Maker:
             options += self.pick(["NX"], ["XX"], ["GET"], ["KEEPTTL"], self.expiry(), [self.pick(*ODD_WORDS)])
         return options
 
+    def of_hash(self):
+        key, pick = self.key, self.pick
+
+        def field():
+            return pick("f", "g", "f", "7", "", "\x00\xff", "n" * 65)
+        return pick(
+            [pick("HSET", "HMSET"), key()] + sum(self.some(lambda: [field(), self.value()]), []),
+            [pick("HSET", "HSETNX"), key(), field(), self.value()],
+            [pick("HGET", "HEXISTS", "HSTRLEN"), key(), field()], [pick("HMGET", "HDEL"), key()] + self.some(field),
+            [pick("HGETALL", "HKEYS", "HVALS", "HLEN"), key()],
+            [pick("HINCRBY", "HINCRBYFLOAT"), key(), field(), self.number()],
+            ["HRANDFIELD", key(), pick("0", "100", "x", str(2**62), str(-2**63))] + pick([], ["WITHVALUES"], ["FOO"]),
+            ["HSCAN", key(), pick("0", "0", "x")] + pick([], ["MATCH", pick("*", "?", "f*")], ["COUNT", pick("0", "99")]))
+
+    def of_bits(self):
+        key, pick = self.key, self.pick
+
+        def offset():
+            return pick(str(self.rng.randrange(200)), str(self.rng.randrange(20)), pick("#2", "#0", "-1", "x", str(2**32)))
+
+        def operation():
+            place = [pick("u1", "u8", "i8", "i5", "u63", "i64", "i32", pick("i1", "u13", "u64", "i0", "")), offset()]
+            number = pick(str(self.rng.randrange(-300, 300)), str(self.rng.randrange(-2**63, 2**63)))
+            return pick(["GET", *place], ["SET", *place, number], ["INCRBY", *place, number],
+                        ["OVERFLOW", pick("WRAP", "sat", "FAIL", "SAT", "FOO")])
+        ends = pick([], [self.number()], [self.number(), self.number()] + pick([], ["BIT"], ["byte"]), ["0", "1", "FOO"])
+        return pick(
+            ["SETBIT", key(), offset(), pick("0", "1", "1", "2")], ["GETBIT", key(), offset()],
+            ["BITCOUNT", key()] + ends, ["BITPOS", key(), pick("0", "1", "0", "1", "2", "x")] + ends,
+            ["BITOP", pick("AND", "or", "XOR", "NOT", "FOO"), key()] + self.some(key, 1, 3),
+            [pick("BITFIELD", "BITFIELD", "BITFIELD_RO"), key()] + sum(self.some(operation, 0, 4), []))
+
     def command(self):
         key, pick = self.key, self.pick
         command = self.rng.choice([
@@ -99,6 +135,12 @@ class Maker:
             lambda: ["MGET"] + self.some(key), lambda: ["MSET"] + self.pairs(), lambda: ["MSETNX"] + self.pairs(),
             lambda: ["MSET", key(), self.value(), key()],
             lambda: [pick("DEL", "UNLINK", "EXISTS", "TOUCH")] + self.some(key),
+            *[self.of_hash] * 8, *[self.of_bits] * 6,
+            lambda: ["LCS", key(), key()] + sum(self.some(
+                lambda: pick(["LEN"], ["IDX"], ["WITHMATCHLEN"], ["MINMATCHLEN", self.number()]), 0, 3), []),
+            lambda: pick(["OBJECT", pick("FREQ", "FOO"), key()], ["MEMORY", "USAGE", key()]),
+            lambda: ["RESTORE", key(), pick("0", "-1", "x", "1000000"), pick(DUMPED, DUMPED[1:])] + pick(
+                [], ["REPLACE"], ["ABSTTL", "REPLACE"], ["FREQ", self.number()], ["IDLETIME", "1", "FREQ", "1"]),
             lambda: ["APPEND", key(), self.value()],
             lambda: [pick("GETRANGE", "SUBSTR"), key(), self.number(), self.number()],
             lambda: ["SETRANGE", key(), pick("0", "1", "5", "40", "-1", "abc", "536870912", "9223372036854775807"),
@@ -233,8 +275,25 @@ def value_limit(theirs, ours):
 
 def time_of_no_key(theirs, ours):
     """Redis looks for the key before it checks the time."""
-    return theirs in (b"$-1\r\n", b"_\r\n") and ours in (b"-ERR value is not an integer or out of range\r\n",
-                                                       b"-ERR invalid expire time in 'getex' command\r\n")
+    return theirs.startswith((b"$-1\r\n", b"_\r\n", b"-WRONGTYPE ")) and ours in (
+        b"-ERR value is not an integer or out of range\r\n", b"-ERR invalid expire time in 'getex' command\r\n")
+
+
+def arguments_first(*for_no_key):
+    """Redis looks at the key before it checks these arguments."""
+    def alike(theirs, ours):
+        is_about_key = theirs.startswith((b"-WRONGTYPE ", b"-ERR The specified keys must", *for_no_key))
+        return is_about_key and ours.startswith(
+            (b"-ERR syntax error", b"-ERR value is not ", b"-ERR string exceeds ", b"-ERR If you want both "))
+    return alike
+
+
+def same_fields(theirs, ours):
+    return theirs[:1] in b"*%" and theirs[:1] == ours[:1] and in_any_order(theirs, ours)
+
+
+def another_hash_walk(theirs, ours):
+    return another_walk(theirs, ours) or arguments_first(b"*2\r\n$1\r\n0\r\n*0")(theirs, ours)
 
 
 def another_id(theirs, ours):
@@ -275,6 +334,10 @@ EXCEPTIONS = {
     # Each store returns keys in its own order.
     "KEYS": in_any_order, "SCAN": another_walk,
     "GETEX": time_of_no_key,
+    **dict.fromkeys(("HGETALL", "HKEYS", "HVALS", "HRANDFIELD"), same_fields), "HSCAN": another_hash_walk,
+    **dict.fromkeys(("INCRBYFLOAT", "SETRANGE", "LCS"), arguments_first()),
+    **dict.fromkeys(("BITCOUNT", "BITPOS"), arguments_first(b":0\r\n", b":-1\r\n")),
+    "MEMORY": two_numbers,
     "DBSIZE": overdue_keys_count,
 }
 
@@ -394,6 +457,22 @@ class Pair:
         return items
 
 
+def exchange_dumps(ports):
+    """Each server must restore the dumps of the other, in all encodings that Redis chooses."""
+    numbers = [b"%d" % (sign * 2**bits) for bits in (0, 6, 7, 11, 14, 22, 30, 62) for sign in (1, -1)]
+    texts = [b"", b"x" * 63, b"ab" * 32, b"abc" * 9_000, random.Random(1).randbytes(20_000)]
+    hashes = [dict(zip(numbers, numbers)), dict(zip(texts[:3], texts)), dict(zip(texts, texts)),
+              {b"%d" % i: b"value" for i in range(1_000)}]
+    clients = [redis.Redis(port=port) for port in ports]
+    for source, destination in (clients, clients[::-1]):
+        for value in numbers + texts + hashes:
+            is_hash = isinstance(value, dict)
+            source.delete("dumped")
+            source.hset("dumped", mapping=value) if is_hash else source.set("dumped", value)
+            destination.restore("dumped", 0, source.dump("dumped"), replace=True)
+            assert (destination.hgetall if is_hash else destination.get)("dumped") == value
+
+
 def tell(items, difference):
     item, expected, got = difference
     lines = [f"     {json.dumps(each)[:300]}" for each in items]
@@ -421,6 +500,7 @@ def main():
     problems, cases = [], 0
     with RedisServer() as theirs, Cluster(1) as cluster:
         pair = Pair(theirs.port, cluster.nodes[0].resp)
+        exchange_dumps([theirs.port, cluster.nodes[0].resp])
 
         def run(name, items):
             # On a busy machine, a missing answer may only be late.
