@@ -99,7 +99,11 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
   FLUX_RETURN_IF_ERROR(reader.status());
   while (!reader.done()) {
     size_t count = 0;
-    while (!reader.done() && count < window_.size()) FLUX_RETURN_IF_ERROR(reader.next(window_[count++]));
+    // The window ends when the keys of another request like the last one would not be prefetched.
+    for (size_t commands = 0, last = 0; !reader.done() && commands + last <= kWindow; commands += last) {
+      FLUX_RETURN_IF_ERROR(reader.next(window_[count]));
+      last = std::max<size_t>(window_[count++].commands.size(), 1);
+    }
     const auto requests = std::span(window_).first(count);
     prefetch(requests);
     for (size_t i = 0; i < count; ++i) {

@@ -58,6 +58,8 @@ ODD_WORDS = ["FOO", "NX", "XX", "GET", "KEEPTTL", "PERSIST", "GT", "LT", "REPLAC
 # continue a scan that never was, wait for replicas that this Redis does not have, or get several replies.
 ONE_SHAPE = ("SETBIT", "BITFIELD", "HRANDFIELD", "HSCAN",  # these would be huge, or random
              "SELECT", "COPY", "HELLO", "SCAN", "WAIT", "UNSUBSCRIBE", "PUNSUBSCRIBE", "SUNSUBSCRIBE")
+IN_PROGRAMS = """GET SET SETNX SETEX GETSET GETDEL MGET MSET MSETNX DEL EXISTS TYPE STRLEN APPEND GETRANGE INCR DECRBY EXPIRE
+PERSIST RENAME RENAMENX HSET HSETNX HGET HMGET HDEL HLEN HINCRBY HEXISTS SETBIT GETBIT BITOP BITFIELD PING""".split()
 
 
 class Maker:
@@ -201,8 +203,20 @@ class Maker:
             '"\\x4"\r\n', "$4\r\nPING\r\n", "+OK\r\n", "-ERR\r\n", ":1\r\n", "GET a\rb\r\n",
             "GET '\\'a'\r\n", 'SET a "\\n\\r\\t\\b\\a\\q"\r\n', "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$0\r\n\r\n")
 
+    def program(self):
+        """Commands in a transaction or in scripts, or in both. Their replies must be those of Redis exactly."""
+        commands = [each for each in self.some(self.command, 5, 40) if each[0].upper() in IN_PROGRAMS]
+        script = self.pick("return redis.pcall(unpack(ARGV))", "return {redis.call(unpack(ARGV))}")
+        share = self.pick(0, 0.5, 1)
+        commands = [["EVAL", script, "0", *each] if self.rng.random() < share else each for each in commands]
+        if share < 1:
+            commands = [["WATCH", self.key()], *commands[:1], ["MULTI"], *commands[1:], ["EXEC"]]
+        return [{"command": each} for each in commands + [["MGET", *KEYS]]]
+
     def case(self):
         items = [{"resp3": True}] if self.rng.random() < 0.25 else []
+        if self.rng.random() < 0.3:
+            return items + self.program()
         for _ in range(self.rng.randrange(1, 40)):
             items.append({"command": self.command()} if self.rng.random() < 0.8 else {"inline": self.inline()})
         if self.rng.random() < 0.3:  # at the end, because no later reply could be assigned to its request

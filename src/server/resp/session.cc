@@ -64,6 +64,28 @@ bool is_get_as_of(const Command& command, Arguments arguments) {
          equals_ignoring_case(arguments[3], "of");
 }
 
+// Whole strings are read with GETEX, which every version of FluxKV can apply. A Look would stop the older replicas of a
+// cluster that is being upgraded, although its clients use nothing new.
+api::Command read_as_command(const api::GetRequest& get) {
+  if (!api::is_for_many_keys(get.wanted().aspect)) return api::Look{.key = get.keys.front(), .query = get.query};
+  return api::SetExpiry{.key = get.keys.front(), .expiry = {.kind = api::Expiry::Kind::kKeep}, .return_value = true};
+}
+
+void format_read_in_log(Reply& reply, api::Aspect aspect, const api::CommandResult& result, ReadFormatter format,
+                        int64_t extra) {
+  static_assert(last_of(api::ValueType()) == api::ValueType::kHash, "kWrongType must tell the type");
+  const bool is_hash = result.code == ErrorCode::kWrongType && aspect != api::Aspect::kString;
+  if (api::is_for_many_keys(aspect) && (result.code == ErrorCode::kOk || is_hash)) {
+    api::Item item{.found = is_hash || result.had_value};
+    if (is_hash) item.type = api::ValueType::kHash;
+    if (!is_hash) item.value = result.value;
+    return format(reply, {.items = {&item, 1}}, extra);
+  }
+  api::OwnedReadReply found;
+  found.assign({&result, 1});
+  found.view().status.ok() ? format(reply, found.view(), extra) : reply.error(found.view().status);
+}
+
 }  // namespace
 
 Session::Session(SessionContext& context, std::unique_ptr<env::Stream> stream, uint64_t id,
@@ -444,8 +466,9 @@ bool Session::is_overtaken(uint64_t number) const {
 
 void Session::read_in_log(uint64_t number, const api::GetRequest& get) {
   slots_[number - first_slot_].sent = ++sends_;
-  const api::Command command = api::Look{.key = get.keys.front(), .query = get.wanted()};
-  kv().write({.commands = std::span(&command, 1), .keyspace = keyspace_}, [self = SessionPtr(this),
+  const api::Aspect aspect = get.wanted().aspect;
+  const api::Command command = read_as_command(get);
+  kv().write({.commands = std::span(&command, 1), .keyspace = keyspace_}, [self = SessionPtr(this), aspect,
                                                                            number](const api::WriteReply& answer) {
     const Slot& at = self->slots_[number - self->first_slot_];
     const ReadFormatter formatter = at.read_format;
@@ -467,9 +490,7 @@ void Session::read_in_log(uint64_t number, const api::GetRequest& get) {
     self->note_end(at, status.code(), answer.stages);
     self->complete(number, [&](Reply& reply) {
       if (!status.ok()) return reply.error(status);
-      api::OwnedReadReply found;
-      found.assign(answer.results);
-      found.view().status.ok() ? formatter(reply, found.view(), given) : reply.error(found.view().status);
+      format_read_in_log(reply, aspect, answer.results.front(), formatter, given);
     });
   });
 }
