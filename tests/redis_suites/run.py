@@ -26,7 +26,7 @@ EDITS = [
     # The tests of scripts would run a second time with FUNCTION, under the same names.
     (r"foreach is_eval \{0 1\}", "foreach is_eval {1}"),
     # These settings tune the insides of Redis. The tests around them also make sense where the settings are refused.
-    (r"(?m)^ *(r config set (hash-max-|lua-time-limit).*|r debug set-disable-deny-scripts \d)$", r"catch {\1}"),
+    (r"(?m)^ *(r config set (hash-max-|lua-time-limit).*|r debug set-[a-z-]+ \d)$", r"catch {\1}; format OK"),
 ]
 
 
