@@ -167,6 +167,18 @@ TEST_F(HashTest, random_changes_survive_moves) {
   owner->expect_log_makes_the_same();
 }
 
+TEST_F(HashTest, one_request_may_fill_a_migration_log_many_times) {
+  owner->now_ms = 0;  // the versions follow each other without gaps
+  EXPECT_TRUE(owner->did(BeginMigrationLog{ShardId(2), 1, 1}));
+  EXPECT_TRUE(other->did(BeginStaging{ShardId(2), kMiddle, "", GroupId(owner->id), 1, 1}));
+  run(api::HashPut{.key = key, .pairs = pairs_of(numbered_fields(600))});
+  pull_all(*owner, *other, 2);
+  EXPECT_EQ(parts_in(*other), 600u);
+  run(api::DeleteRange{.start = kMiddle});
+  pull_all(*owner, *other, 2);
+  EXPECT_EQ(parts_in(*other), 0u);
+}
+
 TEST_F(HashTest, a_packed_hash_keeps_its_order) {
   run(api::HashPut{.key = key, .pairs = "\1z\1v\1a\1v\1m\1v\1z\2vv"});
   EXPECT_FALSE(run(api::HashPut{.key = key, .pairs = "\1a\1w", .only_new = true}).applied);

@@ -232,7 +232,7 @@ void Shards::end_migration_log(Draft& draft, ShardId shard) {
 
 void Shards::renumber_migration_log(Draft& draft, ShardId shard, Version epoch) {
   ShardInfo& info = *mutable_find(shard);
-  FLUX_CHECK(epoch > info.migration_log->epoch);
+  FLUX_CHECK(epoch >= info.migration_log->epoch);
   draft.erase_raw_range(Family::kChanges, migration_log_key(shard, 0), migration_log_key(shard, UINT64_MAX));
   info.migration_log->epoch = epoch;
   info.migration_log->first = 1;

@@ -124,7 +124,7 @@ class Shards final : public ChangeSink {
   // --- Migration logs. REQUIRES: the shard exists, and its migration log is open, except for begin_migration_log().
   void begin_migration_log(Draft& draft, ShardId shard, uint64_t plan, uint32_t step, Version epoch);
   void end_migration_log(Draft& draft, ShardId shard);
-  // Numbers the log anew, so that every reader starts over. REQUIRES: `epoch` is newer than the present one.
+  // Numbers the log anew, so that every reader starts over. REQUIRES: no reader has seen `epoch` or a newer one.
   void renumber_migration_log(Draft& draft, ShardId shard, Version epoch);
   void trim_migration_log(Draft& draft, ShardId shard, uint64_t through);
 

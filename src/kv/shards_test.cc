@@ -354,6 +354,7 @@ TEST(Feeds, a_full_migration_log_is_numbered_anew) {
   Draft draft(*engine, {&shards});
   shards.put(draft, {.shard = ShardId(1), .start = "", .end = "", .cursor = {}});
   shards.begin_migration_log(draft, ShardId(1), 7, 1, Version(100));
+  draft.set_cause(api::ChangeCause::kPut, Version(101));
   const auto change = [&](int i) {
     const std::string key = "k" + std::to_string(i);
     draft.store(key, {.version = Version(101), .deadline = {}, .value = "v"}, draft.find(key).value());

@@ -55,7 +55,7 @@ def test_hashes_move_restart_and_are_no_strings():
         assert as_of(client, "small", as_hash).startswith("WRONGTYPE")
 
         lines = cluster.ctl("-o", "json", "history", "-k", "1", "small").splitlines()
-        _, made, edited, gone = sorted(map(json.loads, lines), key=lambda change: change["version"])
+        _, made, edited, gone = (change for change in map(json.loads, lines) if "key" in change)
         assert made["whole"] and made["fields"] == [{"name": "z", "value": "1"}, {"name": "a", "value": "2"}], made
         assert edited["type"] == "hash" and edited["fields"] == [{"name": "n", "value": "5"}, {"name": "a"}], edited
         assert not {"value", "value_base64", "old", "old_base64", "whole"} & {*edited, *gone}
