@@ -34,7 +34,7 @@ struct ScriptEnvironment {
   bool is_out_of_memory = false;
 };
 
-class Speculation final : private api::ScriptStore {
+class Speculation final : private Evaluator, private api::ScriptStore {
  public:
   enum class View : uint8_t {
     kLive,      // `base` must not change while this object exists
@@ -55,9 +55,8 @@ class Speculation final : private api::ScriptStore {
   Result<Evaluation> evaluate(const api::DecodedRequest& request, const ScriptEnvironment& environment);
 
  private:
-  friend class StateMachine;
   // Called by the state machine for each command that is evaluated, those of scripts included.
-  Status run_command(const api::Command& command, api::CommandResult& result);
+  Status run_command(const api::Command& command, api::CommandResult& result) override;
   Status guard(std::string_view key, bool is_read);
   Result<Evaluation> make_program(const api::DecodedRequest& request, const api::WriteReply& reply) const;
   bool serves(api::KeyspaceRef of, std::span<const api::Command> commands);

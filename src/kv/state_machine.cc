@@ -8,7 +8,6 @@
 #include "api/limits.h"
 #include "base/probe.h"
 #include "kv/entry_codec.h"
-#include "kv/speculation.h"
 
 namespace flux::kv {
 

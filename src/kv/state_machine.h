@@ -56,7 +56,14 @@ struct ReadOutcome {
   void clear();
 };
 
-class Speculation;
+// Runs the commands of a request in place of the state machine (speculation.h).
+class Evaluator {
+ public:
+  virtual Status run_command(const api::Command& command, api::CommandResult& result) = 0;
+
+ protected:
+  ~Evaluator() = default;
+};
 
 class StateMachine {
  public:
@@ -270,7 +277,7 @@ class StateMachine {
   size_t written_bytes_ = 0;
   // A request of the current entry has not run as the leader expected, so later scripts may have seen a wrong state.
   bool has_diverged_ = false;
-  Speculation* evaluator_ = nullptr;  // set while it evaluates a request on this state machine
+  Evaluator* evaluator_ = nullptr;  // set while it evaluates a request on this state machine
   EntryId applied_;
   Version last_version_;
   WallMillis next_deadline_{0};

@@ -119,6 +119,11 @@ void cmd_bitpos(Call& call, Arguments arguments) {
   const std::optional<int64_t> bit = parse_integer(arguments[2]);
   if (!bit) return call.reply_error(kNotInteger);
   if (*bit != 0 && *bit != 1) return call.reply_error("ERR The bit argument must be 1 or 0.");
+  // Unlike BITCOUNT, it checks the unit before `last`.
+  if (arguments.size() == 6 && parse_integer(arguments[3]) && lower(arguments[5]) != "bit" &&
+      lower(arguments[5]) != "byte") {
+    return call.reply_error(kSyntaxError);
+  }
   api::BitRange range{.bit = *bit == 1};
   if (const auto error = read_bit_range(arguments.subspan(3), range); !error.empty()) return call.reply_error(error);
   query_key(call, arguments[1], {api::Aspect::kBitPosition, write_fields(range)}, format_number, range.bit ? -1 : 0);

@@ -64,7 +64,7 @@ struct DatabaseCreation {
 std::string client_line(const ClientInfo& client, MonoTime now) {
   const auto seconds = [&](MonoTime since) { return (now - since).count() / 1'000'000; };
   return fmt::format(
-      "id={} addr={} laddr={} fd=0 name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} multi=-1 qbuf=0 "
+      "id={} addr={} laddr={} fd=0 name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} multi={} qbuf=0 "
       "qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl={} oll={} omem=0 tot-mem={} events=r cmd={} user={} "
       "redir=-1 resp={}",
       client.id, client.address, client.local_address, client.name, seconds(client.connected),
@@ -73,8 +73,8 @@ std::string client_line(const ClientInfo& client, MonoTime now) {
       : client.is_subscriber() ? 'P'
                                : 'N',
       client.keyspace == api::kDefaultKeyspaceName ? "0" : client.keyspace, client.subscriptions[0],
-      client.subscriptions[1], client.subscriptions[2], client.unsent_bytes, client.pending, client.unsent_bytes,
-      client.last_command.empty() ? "NULL" : client.last_command, client.user, client.protocol);
+      client.subscriptions[1], client.subscriptions[2], client.queued, client.unsent_bytes, client.pending,
+      client.unsent_bytes, client.last_command.empty() ? "NULL" : client.last_command, client.user, client.protocol);
 }
 
 void cmd_ping(Call& call, Arguments arguments) {

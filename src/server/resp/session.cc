@@ -233,6 +233,7 @@ bool Session::check_proxy(Arguments arguments) {
   // Commands of the connection are free: after a refused SELECT or AUTH, the next ones would do the wrong thing.
   if (command_->effect == Effect::kNone) return true;
   if (context_.proxy->admit().is_granted && principal_.caller()->admit().is_granted) return true;
+  if (command_->handler == cmd_watch) transaction().is_dirty = true;  // see cmd_watch
   reply([](Reply& reply) { reply.error(too_many_requests()); });
   return false;
 }
@@ -715,6 +716,7 @@ ClientInfo Session::describe() const {
   info.protocol = protocol_;
   info.user = principal_.name();
   info.is_monitor = monitor_ != nullptr;
+  if (is_queuing()) info.queued = std::ssize(transaction_->queue());
   info.pending = slots_.size();
   info.unsent_bytes = stream_ ? stream_->unsent_bytes() : 0;
   if (subscriptions_ != nullptr) {

@@ -61,6 +61,7 @@ struct ClientInfo {
   std::string keyspace{api::kDefaultKeyspaceName};
   int protocol = 2;
   bool is_monitor = false;
+  int64_t queued = -1;  // commands since MULTI; -1: there was none
   size_t pending = 0;
   size_t unsent_bytes = 0;
   std::array<size_t, kSubscriptionKinds.size()> subscriptions = {};  // by SubscriptionKind

@@ -48,6 +48,8 @@ class Transaction {
   std::vector<std::string_view> views_;
 };
 
+// --- commands_transaction.cc -----------------------------------------------------------------------------------------
+
 // Whether the command runs at once even after MULTI.
 bool controls_transaction(const Command& command);
 // Queues the current request of a session, and answers it.

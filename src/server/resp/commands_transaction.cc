@@ -1,0 +1,284 @@
+// WATCH, MULTI and EXEC.
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <memory>
+
+#include "api/command_scope.h"
+#include "api/errors.h"
+#include "api/limits.h"
+#include "api/request_codec.h"
+#include "server/resp/program.h"
+#include "server/resp/session.h"
+
+namespace flux::server::resp {
+namespace {
+
+std::string_view denial_in_transaction(acl::Verdict verdict) {
+  if (verdict == acl::Verdict::kDeniedCommand) return "execute the command or subcommand";
+  if (verdict == acl::Verdict::kDeniedKey) return "touch the specified keys";
+  return "access one of the channels used as arguments";
+}
+
+// One EXEC. The commands on keys form one program. Commands that need the connection, such as PUBLISH or INFO, run
+// after its commit.
+class Execution final : private ProgramCall {
+ public:
+  Execution(Session& of, std::unique_ptr<Transaction> transaction)
+      : session_(&of),
+        transaction_(std::move(transaction)),
+        protocol_(of.protocol()),
+        selected_(of.keyspace()),
+        selected_name_(of.keyspace_name()) {}
+
+  static void run(std::unique_ptr<Execution> execution) {
+    Execution& self = *execution;
+    Session& connection = *self.session_;
+    std::vector<api::Command> commands;
+    if (const Status status = self.make_program(commands); !status.ok()) {
+      return connection.reply_error("EXECABORT Transaction discarded because of: " + status.message());
+    }
+    if (self.pauses_) connection.pause_requests();
+    if (commands.empty()) return self.finish(connection.open_slot(), {});
+    connection.send_program({.commands = commands, .keyspace = *self.keyspace_, .branches = {.compares = self.guards_}},
+                            self.encoded_.size(),
+                            [execution = std::move(execution)](uint64_t slot, api::WriteReply reply) {
+                              execution->finish(slot, std::move(reply));
+                            });
+  }
+
+ private:
+  struct Step {
+    enum class Kind : uint8_t { kAnswered, kCommands, kScript, kOfConnection } kind = Kind::kAnswered;
+    size_t commands = 0;
+    StepFormat format;
+    std::string reply;
+  };
+
+  Status make_program(std::vector<api::Command>& commands) {
+    commands.reserve(transaction_->watched().size() + transaction_->queue().size() + 1);
+    for (const auto& [key, version] : transaction_->watched()) {
+      use(api::keyspace_at(key));
+      commands.push_back(api::unchanged(api::decoded_key(key), version));
+    }
+    find_first_key();
+    // A guard keeps the router from splitting the program.
+    if (commands.empty() && first_key_) {
+      commands.push_back(api::Compare{.key = *first_key_, .condition = api::Condition::kAlways});
+    }
+    guards_ = static_cast<uint32_t>(commands.size());
+    steps_.reserve(transaction_->queue().size());
+    encoded_.reserve(transaction_->bytes());
+    for (const Transaction::Queued& queued : transaction_->queue()) plan_step(queued);
+    FLUX_RETURN_IF_ERROR(failure_);
+    if (!keyspace_) {  // each command has been answered already, or needs the connection
+      commands.clear();
+      guards_ = 0;
+      return {};
+    }
+    FLUX_RETURN_IF_ERROR(api::decode_commands(encoded_, commands));
+    const bool only_reads = std::all_of(commands.begin() + guards_, commands.end(), [](const api::Command& each) {
+      return std::holds_alternative<api::Look>(each);
+    });
+    if (only_reads && first_key_ && commands.size() < api::kCommandsPerRequestMax) {
+      commands.push_back(api::Script{.key = *first_key_});
+    }
+    return {};
+  }
+
+  void find_first_key() {
+    if (!transaction_->watched().empty()) first_key_ = api::decoded_key(transaction_->watched().begin()->first);
+    for (const Transaction::Queued& queued : transaction_->queue()) {
+      if (first_key_) return;
+      const Arguments keys = use_of(*queued.command, transaction_->arguments_of(queued)).keys;
+      if (!keys.empty()) first_key_ = keys.front();
+    }
+  }
+
+  void plan_step(const Transaction::Queued& queued) {
+    const Command& planned = *queued.command;
+    const Arguments arguments = transaction_->arguments_of(queued);
+    Step& step = steps_.emplace_back();
+    if (!is_still_allowed(planned, arguments)) return;
+    if (planned.handler.of_call != nullptr) return plan(planned, arguments);
+    if (planned.runs_script) {
+      const ScriptPlan script(*session_, planned, arguments, queued.script.get(), selected_name_,
+                              first_key_.value_or(""));
+      if (!script.error.empty()) return reply_error(script.error);
+      add_step(script.commands, {});
+      step.kind = Step::Kind::kScript;
+      pauses_ = pauses_ || script.commands.size() == 1;  // see cmd_eval
+      return;
+    }
+    if (planned.handler == cmd_select) {
+      selected_name_ = resp::keyspace_name(arguments[1]);
+      selected_ = session_->context().admin.keyspace(selected_name_);
+    }
+    step.kind = Step::Kind::kOfConnection;
+    pauses_ = true;
+  }
+
+  bool is_still_allowed(const Command& planned, Arguments arguments) {
+    const access::AccountPtr& account = session_->account();
+    if (account != nullptr && account->user.may_everything()) return true;
+    const acl::Use wanted = use_of(planned, arguments);
+    const acl::Verdict verdict =
+        account != nullptr ? account->user.check(wanted).verdict : acl::Verdict::kDeniedCommand;
+    if (verdict == acl::Verdict::kAllowed || acl::commands()[wanted.command].is_free) return true;
+    reply_error(
+        fmt::format("NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. "
+                    "This command is no longer allowed for the following reason: no permission to {}",
+                    denial_in_transaction(verdict)));
+    return false;
+  }
+
+  void use(std::optional<api::KeyspaceRef> used) {
+    if (!used) failure_ = invalid_argument("the database does not exist yet; select it before MULTI");
+    if (keyspace_ && keyspace_ != used) failure_ = invalid_argument("its keys are in several databases");
+    keyspace_ = used;
+  }
+
+  void add_step(std::span<const api::Command> commands, const StepFormat& format) override {
+    use(selected_);
+    if (failure_.ok()) failure_ = api::append_request(encoded_, {.commands = commands});
+    steps_.back() = {.kind = Step::Kind::kCommands, .commands = commands.size(), .format = format};
+  }
+  void answer(absl::FunctionRef<void(Reply&)> format) override {
+    Reply reply(steps_.back().reply, protocol_);
+    format(reply);
+  }
+  api::KeyspaceRef keyspace() const override { return selected_.value_or(api::KeyspaceRef()); }
+  std::string_view keyspace_name() const override { return selected_name_; }
+  WallMillis wall_now() const override { return session_->wall_now(); }
+
+  void finish(uint64_t slot, api::WriteReply done) {
+    std::string first;
+    Reply reply(first, protocol_);
+    const std::span<api::CommandResult> results = done.results;
+    const auto holds = [](const api::CommandResult& guard) { return guard.applied; };
+    if (done.status.code() == ErrorCode::kOutOfMemory) {
+      reply.error("EXECABORT Transaction discarded because of: " + api::resp_error(done.status));
+    } else if (!done.status.ok()) {
+      reply.error(done.status);
+    } else if (!std::all_of(results.begin(), results.begin() + guards_, holds)) {
+      reply.null_array();
+    } else {
+      reply.array(steps_.size());
+      write_elements(results.subspan(guards_), first);
+    }
+    if (pauses_) session_->resume_requests();
+    session_->complete(slot, [&](Reply& out) { out.encoded(first); });
+  }
+
+  // Appends the elements to `first`. From the first command of the connection on, each has a slot of its own.
+  void write_elements(std::span<api::CommandResult> results, std::string& first) {
+    bool has_slots = false;
+    for (size_t i = 0; i < steps_.size(); ++i) {
+      Step& step = steps_[i];
+      if (step.kind == Step::Kind::kOfConnection) {
+        const Transaction::Queued& queued = transaction_->queue()[i];
+        session_->run_queued(*queued.command, transaction_->arguments_of(queued));
+        has_slots = true;
+        continue;
+      }
+      const std::span<api::CommandResult> own = results.first(step.commands);
+      results = results.subspan(step.commands);
+      Reply reply(step.reply, protocol_);
+      if (step.kind == Step::Kind::kCommands) step.format.write(own, reply);
+      if (step.kind == Step::Kind::kScript) reply.encoded(finish_script(*session_, own.back()));
+      if (!has_slots) first += step.reply;
+      if (has_slots) session_->reply([&](Reply& out) { out.encoded(step.reply); });
+    }
+  }
+
+  const SessionPtr session_;
+  const std::unique_ptr<Transaction> transaction_;
+  const int protocol_;
+  std::optional<api::KeyspaceRef> selected_;  // for the step that is being planned; nullopt: it does not exist
+  std::string selected_name_;
+  std::optional<api::KeyspaceRef> keyspace_;  // of the program; nullopt: there is none
+  std::optional<std::string_view> first_key_;
+  uint32_t guards_ = 0;
+  std::vector<Step> steps_;  // one for each queued command
+  std::string encoded_;      // a request for each step that has commands
+  bool pauses_ = false;      // later requests of the connection wait for this one
+  Status failure_;
+};
+
+Status check_room_of(Session& session, size_t commands, Arguments arguments) {
+  const ByteBudget* const budget = session.context().waiting_bytes;
+  if (budget != nullptr && budget->is_exceeded() && session.transaction().bytes() > ByteShare::kSmallBytes) {
+    return {ErrorCode::kOverloaded, "the clients of this node have too many bytes under way; try again later"};
+  }
+  return session.transaction().check_room(commands, arguments);
+}
+
+}  // namespace
+
+bool controls_transaction(const Command& command) {
+  constexpr Handler kHandlers[] = {cmd_multi, cmd_exec, cmd_discard, cmd_watch, cmd_quit, cmd_reset};
+  return command.handler.of_session != nullptr &&
+         std::find(std::begin(kHandlers), std::end(kHandlers), command.handler) != std::end(kHandlers);
+}
+
+void queue_command(Session& session, Arguments arguments) {
+  Transaction& transaction = session.transaction();
+  const Command& command = session.command();
+  Status status = transaction.is_aborted ? Status() : check_room_of(session, 1, arguments);
+  if (command.name == "save" || command.name == "shutdown" || command.name == "monitor") {
+    status = invalid_argument("Command not allowed inside a transaction");
+  }
+  if (!status.ok()) transaction.is_aborted = true;
+  if (!transaction.is_aborted) transaction.add(command, arguments, script_of(session, command, arguments));
+  session.reply([&](Reply& reply) { status.ok() ? reply.encoded("+QUEUED\r\n") : reply.error(status); });
+}
+
+void cmd_multi(Session& session, Arguments) {
+  if (std::exchange(session.transaction().is_queuing, true)) {
+    return session.reply_error("ERR MULTI calls can not be nested");
+  }
+  session.reply([](Reply& reply) { reply.ok(); });
+}
+
+void cmd_exec(Session& session, Arguments) {
+  if (!session.is_queuing()) return session.reply_error("ERR EXEC without MULTI");
+  std::unique_ptr<Transaction> transaction = session.end_transaction();
+  if (transaction->is_aborted) {
+    return session.reply_error("EXECABORT Transaction discarded because of previous errors.");
+  }
+  if (transaction->is_dirty) return session.reply([](Reply& reply) { reply.null_array(); });
+  Execution::run(std::make_unique<Execution>(session, std::move(transaction)));
+}
+
+void cmd_discard(Session& session, Arguments arguments) {
+  session.is_queuing() ? cmd_unwatch(session, arguments) : session.reply_error("ERR DISCARD without MULTI");
+}
+
+void cmd_unwatch(Session& session, Arguments) {
+  session.end_transaction();
+  session.reply([](Reply& reply) { reply.ok(); });
+}
+
+// A client may have sent its EXEC already. So a WATCH that fails makes the transaction dirty.
+void cmd_watch(Session& session, Arguments arguments) {
+  if (session.is_queuing()) return session.reply_error("ERR WATCH inside MULTI is not allowed");
+  const Arguments keys = arguments.subspan(1);
+  session.pause_requests();
+  auto done = [self = SessionPtr(&session), slot = session.open_slot(),
+               names = std::vector<std::string>(keys.begin(), keys.end())](const api::ReadReply& answer) {
+    Transaction& transaction = self->transaction();
+    if (!answer.status.ok()) transaction.is_dirty = true;
+    for (size_t i = 0; answer.status.ok() && i < names.size(); ++i) {
+      transaction.watch(self->keyspace(), names[i], answer.items[i].version);
+    }
+    self->resume_requests();
+    self->complete(slot, [&](Reply& reply) { answer.status.ok() ? reply.ok() : reply.error(answer.status); });
+  };
+  if (Status status = check_room_of(session, keys.size(), keys); !status.ok()) return done({.status = status});
+  session.kv().read({.what = api::GetRequest{.keys = keys, .values = false},
+                     .keyspace = session.keyspace(),
+                     .consistency = api::Consistency::kLinearizable},
+                    std::move(done));
+}
+
+}  // namespace flux::server::resp
