@@ -6,6 +6,9 @@ target_link_libraries(flux_sim PUBLIC flux_node flux_server flux_history flux_en
 
 add_executable(fluxsim campaign.cc fluxsim.cc)
 target_link_libraries(fluxsim PRIVATE flux_sim CLI11::CLI11)
+if(NOT FLUX_SANITIZE)
+  target_link_libraries(fluxsim PRIVATE PkgConfig::JEMALLOC)  # an eighth of its time would go to malloc
+endif()
 
 if(FLUX_TESTS)
   add_executable(cost cost.cc scenario.cc)

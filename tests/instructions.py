@@ -14,7 +14,7 @@ TOOLS = {
     "allocations": (["--tool=memcheck", "--leak-check=no", "--undef-value-errors=no"], r"total heap usage: ([\d,]+) allocs"),
 }
 # For one request, the work of all nodes and of the simulation.
-LIMITS = {("set", "instructions"): 28_000, ("set", "allocations"): 8.3, ("get", "instructions"): 10_250,
+LIMITS = {("set", "instructions"): 28_500, ("set", "allocations"): 8.3, ("get", "instructions"): 10_250,
           ("get", "allocations"): 6.1}
 
 
