@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "base/log.h"
+#include "lua/interpreter.h"
 #include "lua/libraries.h"
 #include "lua/replies.h"
 #include "lua/sandbox.h"

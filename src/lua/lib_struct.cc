@@ -92,13 +92,15 @@ double field_number(const RecordFormat& field, std::string_view bytes) {
 int struct_pack(lua_State* vm) {
   Buffer out(vm);
   int argument = 1;
+  lua_pushnil(vm);  // as in Redis, the message about a missing argument says "nil"
   for (RecordFormat field(vm); field.next();) {
     out.add(std::string(field.padding(out.text().size()), '\0'));
     if (field.letter() == 'x') {
       out.add('\0');
     } else if (field.is_string()) {
       const std::string_view text = check_text(vm, ++argument);
-      luaL_argcheck(vm, text.size() >= field.size(), argument, "string too short");
+      // The message of Redis names the argument after the wrong one.
+      luaL_argcheck(vm, text.size() >= field.size(), argument + 1, "string too short");
       out.add(field.size() == 0 ? text : text.substr(0, field.size()));
       if (field.letter() == 's') out.add('\0');
     } else {

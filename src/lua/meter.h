@@ -4,9 +4,10 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <lua.hpp>
 
-#include "lua/interpreter.h"
+#include "lua/host.h"
 
 namespace flux::lua {
 

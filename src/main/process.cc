@@ -228,7 +228,8 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                 .broadcast = [this](size_t loop, std::string_view message) { node_->broadcast(loop, message); },
                 .process = {
                     .save = [this](size_t loop, api::AdminDone done) { node_->save_snapshots(loop, std::move(done)); },
-                    .shut_down = [] { ::kill(::getpid(), SIGTERM); }}}));
+                    .shut_down = [] { ::kill(::getpid(), SIGTERM); },
+                    .check_memory = [this] { return node_->check_memory(); }}}));
   FLUX_TRY(http_,
            server::http::Door::open(certificates_->door_network("http", {"http/1.1", "http/1.0"}), services,
                                     {.listen = options.listen_http,

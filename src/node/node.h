@@ -52,6 +52,7 @@ class Node {
   virtual const Identity& identity() const = 0;
   virtual NodeStats stats() const = 0;
   // See NodeOptions::memory_bytes_max.
+  virtual Status check_memory() const = 0;
   virtual uint64_t memory_bytes_max() const = 0;
   virtual void set_memory_bytes_max(uint64_t bytes) = 0;
 

@@ -39,6 +39,7 @@ class NodeImpl final : public Node {
   env::Address peer_address() const override { return acceptor_->local(); }
   const Identity& identity() const override { return identity_; }
   NodeStats stats() const override;
+  Status check_memory() const override { return admission_->check_memory(false); }
   uint64_t memory_bytes_max() const override { return admission_->memory_bytes_max(); }
   void set_memory_bytes_max(uint64_t bytes) override { admission_->set_memory_bytes_max(bytes); }
   void drain(env::Task done) override;

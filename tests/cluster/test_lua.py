@@ -15,7 +15,7 @@ return show(pcall(function() return %s end))"""
 TEXT = list("aabb1 ()]-")
 PATTERN = [*"ab.()^$*+-?[]%", "%a", "%D", "%1", "%b()", "%f[%w]", "[^a]", "[a-c%]]", "(.)", "(a*)", "()"]
 JSON = [*'[]{},: "\\-', '"a"', '{"k":', "[1,", "1.5", "e3", "0x1", "true", "null", "\\u00e9", "\\ud83d", "\\n", "/"]
-FORMAT = [*"<>bBhHlifdxs ", "!4", "I2", "c2", "c0"]
+FORMAT = [*"<>bBhHlifdxs ", "!4", "I2", "c2", "Bc0"]
 NUMBER = [*"0123456789", "-", ".", "55", "27"]
 PACKED = [bytes([byte]) for byte in b"\0\1\2\x91\x92\xa1\xc0\xc3\xc4\xcc\xcd\xd0\xd1\xd9\xdc\xff"]
 # An expression, and the pieces of each of its arguments.

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs test suites of Redis 7.0.15 against redis-server and against a follower of a FluxKV cluster of three nodes.
+"""Runs test suites of Redis 7.0.15 against redis-server and against the leader of a FluxKV cluster of three nodes.
 
 FluxKV skips the tests in skipped.txt. Any other test that does not pass on both servers is a failure.
 """
@@ -26,7 +26,7 @@ EDITS = [
     # The tests of scripts would run a second time with FUNCTION, under the same names.
     (r"foreach is_eval \{0 1\}", "foreach is_eval {1}"),
     # These settings tune the insides of Redis. The tests around them also make sense where the settings are refused.
-    (r"(?m)^ *(r config set (hash-max-|lua-time-limit).*|r debug set-[a-z-]+ \d)$", r"catch {\1}; format OK"),
+    (r"(?m)^ *((r config set|config_set) (hash-max-|lua-time-limit).*|r debug set-[a-z-]+ \d)$", r"catch {\1}; format OK"),
 ]
 
 
@@ -94,9 +94,10 @@ def main():
         for suite in arguments.suites:
             with redis_server(folder) as port:
                 theirs = run_suite(folder, suite, port)
-            # The suites make many writes one after the other, and none of them tests durability.
+            # The suites make many writes one after the other, and none of them tests durability. They need the leader,
+            # because they set maxmemory on one node and expect scripts to notice.
             with Cluster(flags=["--fsync", "no"]) as cluster:
-                ours = run_suite(folder, suite, cluster.follower().resp, reasons)
+                ours = run_suite(folder, suite, cluster.leader().resp, reasons)
             missed = [test for test in theirs["ok"] if test not in ours["ok"]]
             failed = [test for test in missed if test not in reasons]
             skips = collections.Counter(reasons[test] for test in missed if test in reasons)

@@ -144,6 +144,7 @@ void info_clients(Info& info) {
 void info_memory(Info& info) {
   info.line("used_memory", info.status.memory_used_bytes);
   info.line("used_memory_human", human_bytes(info.status.memory_used_bytes));
+  info.line("number_of_cached_scripts", info.context.scripts != nullptr ? info.context.scripts->size() : 0);
   info.line("maxmemory", info.status.memory_max_bytes);
   info.line("maxmemory_human", human_bytes(info.status.memory_max_bytes));
   info.line("maxmemory_policy", "noeviction");

@@ -225,6 +225,8 @@ void queue_command(Session& session, Arguments arguments) {
   Transaction& transaction = session.transaction();
   const Command& command = session.command();
   Status status = transaction.is_aborted ? Status() : check_room_of(session, 1, arguments);
+  const ProcessControl& process = session.context().controls.process;
+  if (status.ok() && process.check_memory) status = process.check_memory();
   if (command.name == "save" || command.name == "shutdown" || command.name == "monitor") {
     status = invalid_argument("Command not allowed inside a transaction");
   }

@@ -18,6 +18,8 @@ struct ProcessControl {
   std::function<void(size_t loop, api::AdminDone done)> save = {};
   // Begins to end the process, as SIGTERM does.
   std::function<void()> shut_down = {};
+  // kOutOfMemory while the node uses more than --max-memory.
+  std::function<Status()> check_memory = {};
 };
 
 // CLIENT PAUSE.

@@ -37,6 +37,11 @@ ScriptPtr ScriptCache::remember(std::string sha, std::string_view text) {
   return script;
 }
 
+size_t ScriptCache::size() const {
+  const std::lock_guard lock(mutex_);
+  return by_sha_.size();
+}
+
 void ScriptCache::forget_all() {
   const std::lock_guard lock(mutex_);
   by_sha_.clear();

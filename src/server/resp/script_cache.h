@@ -42,6 +42,8 @@ class ScriptCache {
   // The oldest scripts leave the memory if there are too many.
   ScriptPtr remember(std::string sha, std::string_view text);
   void forget_all();
+  // The number of scripts in memory.
+  size_t size() const;
 
   // Reads a script into memory, if the catalog has it. REQUIRES: `catalog` is set.
   void fetch(api::KvService* catalog, std::string sha, Done done);
