@@ -31,7 +31,7 @@ class LuaTest : public ::testing::Test {
   FakeHost host_;
 };
 
-TEST_F(LuaTest, ValuesBecomeReplies) {
+TEST_F(LuaTest, values_become_replies) {
   EXPECT_EQ(run("return {3.99, true, false, KEYS, #ARGV[1], nil, 1}"),
             "*5\r\n:3\r\n:1\r\n$-1\r\n*1\r\n$3\r\nkey\r\n:8\r\n");
   EXPECT_EQ(run("return {ok = 'a\\r\\nb'}"), "+a  b\r\n");
@@ -40,7 +40,7 @@ TEST_F(LuaTest, ValuesBecomeReplies) {
   EXPECT_THAT(run("local a = {} a[1] = a return a"), EndsWith("*1\r\n-ERR reached lua stack limit\r\n"));
 }
 
-TEST_F(LuaTest, RepliesSurviveTheWayThroughAScript) {
+TEST_F(LuaTest, replies_survive_the_way_through_a_script) {
   for (const char* reply : {"+OK\r\n", "-NO way\r\n", ":-7\r\n", "_\r\n", "#f\r\n", ",1.5\r\n", "(123\r\n",
                             "$0\r\n\r\n", "=5\r\ntxt:a\r\n", "%1\r\n:1\r\n~1\r\n:2\r\n", "*2\r\n*0\r\n#t\r\n"}) {
     host_.answer = reply;
@@ -48,7 +48,7 @@ TEST_F(LuaTest, RepliesSurviveTheWayThroughAScript) {
   }
 }
 
-TEST_F(LuaTest, ErrorsNameTheScriptAndTheLine) {
+TEST_F(LuaTest, errors_name_the_script_and_the_line) {
   host_.answer = "-NO way\r\n";
   const std::string text = "#!lua\nreturn redis.call('x')";
   EXPECT_EQ(run(text), "-NO way script: " + sha1_hex(text) + ", on @user_script:2.\r\n");
@@ -61,7 +61,7 @@ TEST_F(LuaTest, ErrorsNameTheScriptAndTheLine) {
   EXPECT_TRUE(read_shebang("#!lua  flags=allow-stale,no-writes\r\n")->no_writes);
 }
 
-TEST_F(LuaTest, LibrariesAnswerAsInRedis) {
+TEST_F(LuaTest, libraries_answer_as_in_redis) {
   expect_values({
       {"redis.call(0.1), redis.call(1e17), redis.call(2^53)", "0.10000000000000001 1e+17 9007199254740992"},
       {"redis.sha1hex(''), redis.acl_check_cmd('set')", "da39a3ee5e6b4b0d3255bfef95601890afd80709 false"},
@@ -86,7 +86,7 @@ TEST_F(LuaTest, LibrariesAnswerAsInRedis) {
   });
 }
 
-TEST_F(LuaTest, ScriptsLeaveNothingBehind) {
+TEST_F(LuaTest, scripts_leave_nothing_behind) {
   for (const char* text :
        {"x = 1", "redis.call = 1", "rawset(_G, 'x', 1)", "table.insert(math, 1)", "setmetatable(_G, nil)",
         "getmetatable(_G).__index = 1", "getmetatable('').__index.rep = 1", "getfenv(type).x = 1", "getfenv(0).x = 1",
@@ -105,7 +105,7 @@ TEST_F(LuaTest, ScriptsLeaveNothingBehind) {
   EXPECT_NE(draw_after_seed(), draw_after_seed());
 }
 
-TEST_F(LuaTest, EveryLongScriptCanBeStopped) {
+TEST_F(LuaTest, every_long_script_can_be_stopped) {
   const std::string prelude =
       "local function spin() while true do end end "
       "local wide = {} for i = 1, 15 do wide = {wide, wide, wide, wide, wide, wide} end ";
@@ -128,7 +128,7 @@ TEST_F(LuaTest, EveryLongScriptCanBeStopped) {
   }
 }
 
-TEST_F(LuaTest, MemoryAndRepliesAreBounded) {
+TEST_F(LuaTest, memory_and_replies_are_bounded) {
   const std::string prelude = "local s, t = ('x'):rep(2^20), {} for i = 1, 100 do t[i] = s end ";
   for (const char* text : {"while true do pcall(function() s = s .. s end) end", "pcall(s.rep, s, 2^40)",
                            "table.concat(t)", "cmsgpack.pack(t)", "redis.pcall(unpack(t))", "return t"}) {
@@ -137,7 +137,7 @@ TEST_F(LuaTest, MemoryAndRepliesAreBounded) {
   EXPECT_EQ(run(prelude + "for i = 1, 200 do s = s .. 'y' end return 1"), ":1\r\n") << "garbage does not count";
 }
 
-TEST_F(LuaTest, TheCacheKeepsRecentScripts) {
+TEST_F(LuaTest, the_cache_keeps_recent_scripts) {
   const auto is_cached = [&](std::string_view text) {
     std::string reply;
     interpreter_.run({.sha = sha1_hex(text), .text = "another text"}, host_, reply);
