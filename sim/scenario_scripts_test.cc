@@ -93,6 +93,19 @@ TEST_F(Scripts, a_slow_one_runs_again_if_an_undeclared_key_changes) {
   EXPECT_EQ(reply_of(slow), fmt::format(":{}", 2 * value));
 }
 
+TEST_F(Scripts, a_slow_one_that_counts_keys_misses_no_new_one) {
+  const auto slow =
+      eval(leader, "local n = redis.call('dbsize') for i = 1, 50000 do end return redis.call('incrby', 'k', n)");
+  ASSERT_TRUE(nodes.write(leader, {api::Put{.key = "new"}}).status.ok());
+  ASSERT_FALSE(slow->has_value());
+  EXPECT_EQ(reply_of(slow), ":3");
+}
+
+TEST_F(Scripts, a_latch_holds_up_a_script_that_has_not_declared_the_key) {
+  eval(leader, kSlowDouble);
+  EXPECT_EQ(reply_of(eval(leader, kDouble, "other")), ":4");
+}
+
 TEST_F(Scripts, a_slow_one_has_one_clock) {
   const auto slow = eval(leader,
                          "redis.call('set', 'k', 5, 'px', 1) for i = 1, 50000 do end "

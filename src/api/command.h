@@ -204,7 +204,7 @@ struct ShardChange {
 struct Script {
   std::string_view key;    // its group runs the script
   std::string_view user;   // whose rights it has
-  std::string_view bytes;  // empty: it does nothing. This keeps a transaction that only reads out of the log
+  std::string_view bytes;  // the first 32 identify its text. Empty: it only makes the leader run its request
 };
 
 // Stops the slow script of each group. `applied` says whether there was one. Must be the only command of its request.

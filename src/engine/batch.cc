@@ -67,6 +67,13 @@ Batch::Found Batch::find(Family family, std::string_view key, std::string_view& 
   return Found::kPut;
 }
 
+bool Batch::overwrite(Family family, std::string_view key, std::string_view value) {
+  std::string_view old;
+  if (find(family, key, old) != Found::kPut || old.size() != value.size()) return false;
+  buffer_.replace(static_cast<size_t>(old.data() - buffer_.data()), old.size(), value);
+  return true;
+}
+
 void Batch::bring_index_up_to_date() const {
   for (; indexed_ < changes_.size(); ++indexed_) {
     const Change one = change(indexed_);

@@ -46,6 +46,9 @@ class Batch {
   // The first call reads the whole batch; later ones cost O(1) plus the number of erased ranges.
   Found find(Family family, std::string_view key, std::string_view& value) const;
 
+  // Replaces the value that the batch puts for the key, if it has the same size. Returns whether it did.
+  bool overwrite(Family family, std::string_view key, std::string_view value);
+
   bool empty() const { return changes_.empty(); }
   size_t size() const { return changes_.size(); }
   // Total size of keys and values.

@@ -78,6 +78,8 @@ void Draft::store(std::string_view encoded_key, const Record& record, const std:
     if (!old) count_in_keyspace(encoded_key, 1);
     return;
   }
+  // Each SETBIT would otherwise leave a copy of its bitmap in the batch.
+  if (record_.size() >= 1_KiB && batch_.overwrite(Family::kData, encoded_key, record_)) return;
   batch_.put(Family::kData, encoded_key, record_, existed);
   if (!old) count(encoded_key, 1);
 }

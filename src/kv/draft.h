@@ -52,6 +52,7 @@ class Draft {
   Result<uint64_t> erase_data(std::string_view low, std::string_view high);
   // The number of keys after this round.
   uint64_t count() const;
+  size_t unwritten_bytes() const { return batch_.bytes(); }
   // The earliest deadline that was stored in this round.
   WallMillis earliest_deadline() const { return earliest_deadline_; }
 

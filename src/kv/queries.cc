@@ -62,7 +62,8 @@ Result<std::string> page_of(const Hash& hash, const api::Query& query) {
   size_t seen = 0, bytes = 0;
   uint32_t last = 0, next = 0;
   const auto take_field = [&](uint32_t place, std::string_view name, std::string_view value) {
-    bytes += name.size() + value.size();
+    // A match may take the product of both sizes.
+    bytes += name.size() * (1 + (scan.pattern ? scan.pattern->size() : 0)) + value.size();
     if (seen > 0 && place != last && (seen >= fields_max || bytes > api::kScanBytesTarget)) {
       next = place;
       return false;

@@ -75,6 +75,13 @@ Status StateMachine::apply_look(const api::Look& look, api::CommandResult& resul
   std::string buffer;
   if (now.live) {
     item = item_of(*now.stored);
+    // Every replica does this work, so it counts like that of a write.
+    const api::Aspect aspect = look.query.aspect;
+    if (evaluator_ == nullptr) {
+      if (aspect == api::Aspect::kBitCount || aspect == api::Aspect::kBitPosition)
+        written_bytes_ += now.stored->value.size();
+      if (aspect >= api::Aspect::kHashScan) written_bytes_ += api::kScanBytesTarget;
+    }
     FLUX_TRY(item.value, answer_query(draft_, key_, *now.stored, look.query, buffer));
   }
   result = api::look_result(item, now_);

@@ -10,6 +10,11 @@
 namespace flux::kv {
 namespace {
 
+// The memory of the draft. It keeps each state of a value that grows.
+constexpr size_t kSpeculatedBytesMax = 96_MiB;
+// After this much, later requests wait for another entry, in which the limits begin anew.
+constexpr size_t kSharedWrittenBytesMax = 8_MiB;
+
 // The draft knows nothing of shards, so it cannot follow commands on ranges or on the group.
 bool is_predictable(const api::Command& command) {
   using Kind = api::CommandScope::Kind;
@@ -25,7 +30,7 @@ bool is_blind_write(const api::Command& command) {
 
 Status effects_too_large() {
   return {ErrorCode::kTooLarge,
-          fmt::format("a script that writes may have at most {} writes and keys read, and {} bytes with its reply; "
+          fmt::format("a script or transaction may have at most {} writes and keys read, and {} bytes with its reply; "
                       "nothing was written",
                       api::kCommandsPerRequestMax - 1, api::kRequestBytesMax)};
 }
@@ -71,7 +76,7 @@ Status Speculation::run_next(const api::DecodedRequest& request, api::WriteReply
     return run_next(plain, reply);
   }
   Status status = machine_.run(request, version_, reply);
-  if (!status.ok() || machine_.has_diverged_) is_exact_ = false;
+  if (!status.ok() || machine_.has_diverged_ || machine_.written_bytes_ > kSharedWrittenBytesMax) is_exact_ = false;
   return status.ok() ? reply.status : status;
 }
 
@@ -89,6 +94,7 @@ Result<Evaluation> Speculation::evaluate(const api::DecodedRequest& request, con
   touched_.clear();
   writes_.clear();
   commands_ = guard_bytes_ = 0;
+  has_listed_keys_ = false;
   environment_ = &environment;
   machine_.returned_bytes_ = 0;
   machine_.evaluator_ = this;
@@ -98,7 +104,24 @@ Result<Evaluation> Speculation::evaluate(const api::DecodedRequest& request, con
   if (status.ok() && writes_.empty()) return Evaluation::without_effects(std::move(reply));
   Result<Evaluation> evaluation = status.ok() ? make_program(request, reply) : status;
   if (!evaluation.ok()) is_exact_ = false;
+  if (evaluation.ok()) evaluation->has_listed_keys = has_listed_keys_;
   return evaluation;
+}
+
+bool Speculation::has_touched(absl::FunctionRef<bool(std::string_view key)> matches) const {
+  return std::any_of(touched_.begin(), touched_.end(), [&](const auto& each) { return matches(each.first); });
+}
+
+Status Speculation::check_limits(const api::CommandResult& newest) const {
+  if (machine_.returned_bytes_ + newest.value.size() > api::kReadBytesMax) {
+    return {ErrorCode::kTooLarge,
+            fmt::format("the results have more than {} bytes; nothing was written", api::kReadBytesMax)};
+  }
+  if (machine_.written_bytes_ > api::kEntryWrittenBytesMax || machine_.draft_.unwritten_bytes() > kSpeculatedBytesMax) {
+    return {ErrorCode::kTooLarge,
+            "the commands change large values too often; nothing was written: send fewer at once"};
+  }
+  return !writes_.empty() && is_too_large() ? effects_too_large() : Status();
 }
 
 Status Speculation::run_command(const api::Command& command, api::CommandResult& result) {
@@ -107,10 +130,8 @@ Status Speculation::run_command(const api::Command& command, api::CommandResult&
     const size_t returned = machine_.returned_bytes_;
     const Status status = environment_->engine.run(*script, *this, result);
     machine_.returned_bytes_ = returned;
-    if (returned + result.value.size() > api::kReadBytesMax) {
-      return {ErrorCode::kTooLarge, fmt::format("the replies have more than {} bytes", api::kReadBytesMax)};
-    }
-    return failure_.ok() ? status : failure_;
+    FLUX_RETURN_IF_ERROR(failure_);
+    return status.ok() ? check_limits(result) : status;
   }
   const auto* compare = std::get_if<api::Compare>(&command);
   if (compare != nullptr && compare->condition == api::Condition::kAlways) {
@@ -121,6 +142,7 @@ Status Speculation::run_command(const api::Command& command, api::CommandResult&
   if (scope.kind != api::CommandScope::Kind::kKeys) {
     return invalid_argument("a transaction with a script can only have commands that name their keys");
   }
+  if (must_stop()) return failure_;
   bool may_write = false;
   for (const api::KeyAccess& each : scope.keys()) {
     FLUX_RETURN_IF_ERROR(guard(each.key, !is_blind_write(command)));
@@ -131,8 +153,12 @@ Status Speculation::run_command(const api::Command& command, api::CommandResult&
   if (may_write && result.applied) {
     FLUX_RETURN_IF_ERROR(api::append_request(writes_, {.commands = {&command, 1}}));
     ++commands_;
+    // The time to print a decimal number grows with the square of its length.
+    const bool prints =
+        std::holds_alternative<api::IncrementFloat>(command) || std::holds_alternative<api::HashIncrement>(command);
+    if (prints) machine_.written_bytes_ += result.value.size() * result.value.size();
   }
-  return !writes_.empty() && is_too_large() ? effects_too_large() : Status();
+  return check_limits(result);
 }
 
 bool Speculation::is_too_large() const {
@@ -189,6 +215,7 @@ api::WriteReply Speculation::run(std::span<const api::Command> commands) {
 Status Speculation::for_each_key(absl::FunctionRef<void(std::string_view key)> visit) {
   const api::KeyRange range = api::keyspace_range(keyspace());
   if (!shards_.serves(range.start, range.end)) return {ErrorCode::kWrongShard, "other groups have keys, too"};
+  has_listed_keys_ = true;
   std::string key;
   Record record;
   for (Draft::Walk walk(machine_.draft_, range.start, range.end); !must_stop();) {

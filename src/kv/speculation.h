@@ -22,6 +22,7 @@ struct Evaluation {
   // Set if nothing was changed. The program then has neither results nor an origin: its commit only shows that the
   // leader had the newest state.
   std::optional<api::WriteReply> reply;
+  bool has_listed_keys = false;  // no guard notices a key that is added afterwards
 
   static Evaluation without_effects(api::WriteReply reply);
 };
@@ -53,6 +54,8 @@ class Speculation final : private Evaluator, private api::ScriptStore {
   // Runs a request with scripts. After an error it must not enter the log; kCancelled: it had to stop. REQUIRES:
   // serves(request).
   Result<Evaluation> evaluate(const api::DecodedRequest& request, const ScriptEnvironment& environment);
+  // Whether the request that was evaluated last has used a key for which `matches` is true.
+  bool has_touched(absl::FunctionRef<bool(std::string_view key)> matches) const;
 
  private:
   // Called by the state machine for each command that is evaluated, those of scripts included.
@@ -62,6 +65,7 @@ class Speculation final : private Evaluator, private api::ScriptStore {
   bool serves(api::KeyspaceRef of, std::span<const api::Command> commands);
   Status run_next(const api::DecodedRequest& request, api::WriteReply& reply);
   bool is_too_large() const;
+  Status check_limits(const api::CommandResult& newest) const;
 
   // api::ScriptStore
   api::WriteReply run(std::span<const api::Command> commands) override;
@@ -83,6 +87,7 @@ class Speculation final : private Evaluator, private api::ScriptStore {
   // Of the request that is being evaluated.
   const ScriptEnvironment* environment_ = nullptr;
   Status failure_;
+  bool has_listed_keys_ = false;
   // The version that each key had before the request, 0 if it was absent; nullopt if it was overwritten unread.
   absl::btree_map<std::string, std::optional<Version>> touched_;
   std::string writes_;   // an encoded request for each command that changed something

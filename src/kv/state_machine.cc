@@ -24,11 +24,12 @@ bool returns_value(const api::Command& command) {
   return expiry != nullptr && expiry->return_value;
 }
 
-// Whether the command may write more bytes than it has in the log.
+// Whether the command may write or examine more bytes than it has in the log.
 bool writes_more(const api::Command& command) {
   return std::holds_alternative<api::SetRange>(command) || std::holds_alternative<api::Append>(command) ||
          std::holds_alternative<api::Copy>(command) || std::holds_alternative<api::SetExpiry>(command) ||
-         std::holds_alternative<api::SetBits>(command) || std::holds_alternative<api::CombineBits>(command);
+         std::holds_alternative<api::SetBits>(command) || std::holds_alternative<api::CombineBits>(command) ||
+         std::holds_alternative<api::Look>(command);
 }
 
 constexpr std::string_view kTooMuch = "too many large values are read or written at once; try again";
@@ -188,7 +189,7 @@ Status StateMachine::run_commands(std::span<const api::Command> commands, api::B
     api::CommandResult& result = reply.results.emplace_back();
     const bool runs = i < branches.compares || (held == (i < otherwise) && i >= skipped_until);
     if (!runs) continue;
-    if (is_too_much(command)) {
+    if (evaluator_ == nullptr && is_too_much(command)) {
       result.code = ErrorCode::kOverloaded;
       result.value = kTooMuch;
       has_diverged_ = true;

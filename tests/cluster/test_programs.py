@@ -83,6 +83,7 @@ def test_watches_and_loaded_scripts_outlive_a_leader_and_a_move():
         sha = connect(leader).script_load("return redis.call('incr', KEYS[1])")
         # The slots of a and b are in different halves.
         assert "CROSSSLOT" in talk(stays.resp, ["MULTI", "SET a 1", "SET b 1", "EXEC"]).decode()
+        assert b"CROSSSLOT" in talk(stays.resp, ["MULTI", "FLUSHDB", 'EVAL "return 1" 0', "EXEC"])
         assert "different groups" in error_of(plain.eval, "return 1", 2, "a", "b")
         assert "non local key" in error_of(plain.eval, "redis.call('set', 'b', 1)", 1, "a")
         assert "non local key" in error_of(plain.eval, "return redis.call('keys', '*')", 1, "a")
@@ -139,6 +140,10 @@ def test_limits_of_size_and_memory():
         answers = talk(node.resp, ["MULTI"] + ["INCR n"] * 100_000 + ["EXEC"])
         assert b"at most 65535 commands" in answers and b"-EXECABORT" in answers and client.dbsize() == 0
         assert b"several databases" in talk(node.resp, ["SELECT 1", "MULTI", "SET a 1", "SELECT 0", "SET a 1", "EXEC"])
+        bits = ["SETBIT bits 80000000 1"] + [f"SETBIT bits {i} 1" for i in range(40)]
+        for queued, error in ((bits, b"too often"), (["COMMAND"] * 101, b"without keys"), (["SELECT 9"], b"not exist yet"),
+                              (["CLIENT REPLY OFF"], b"not allowed"), (["SETRANGE s 9000000 x"] + ["GET s"] * 4, b"results")):
+            assert error in talk(node.resp, ["MULTI", "SET a 1", *queued, "EXEC"]) and client.dbsize() == 0, error
         talk(node.resp, ["MULTI"] + ["INCR n"] * 65_535 + ["EXEC"])
         assert client.get("n") == b"65535"
         client.set("large", "x" * (8 << 20))

@@ -12,6 +12,8 @@ namespace {
 
 // An item costs as much time as this many bytes of values. A page of a scan has thousands of items.
 constexpr size_t kItemCostBytes = 1024;
+// Reads such as BITCOUNT take long and return little. After this time the others wait for the next round.
+constexpr Micros kReadsInRoundMax = Millis(10);
 
 // How long a read of a feed waits for a change. Whoever asks another node takes it for dead after an election timeout.
 constexpr Micros kFeedWait = Millis(100);
@@ -94,6 +96,7 @@ void Replica::retry_read(WaitingRead read, const Status& why) {
 
 void Replica::answer_reads() {
   served_bytes_ = 0;
+  MonoTime until;  // 0: all reads were small so far
   while (running() && !install_) {
     // Many large values: let others send these before more are copied.
     if (served_bytes_ >= api::kReadBytesMax) return host_.wake(*this);
@@ -101,7 +104,12 @@ void Replica::answer_reads() {
     if (ready_reads_.empty()) return;
     if (ready_reads_.size() > 1 && serve_together(ready_reads_)) continue;
     auto next = ready_reads_.begin();
-    while (next != ready_reads_.end() && served_bytes_ < api::kReadBytesMax) serve(std::move(*next++));
+    while (next != ready_reads_.end() && served_bytes_ < api::kReadBytesMax) {
+      const bool is_small = next->single_key().has_value();
+      if (!is_small && until == MonoTime()) until = host_.loop().precise_now() + kReadsInRoundMax;
+      serve(std::move(*next++));
+      if (!is_small && host_.loop().precise_now() >= until) served_bytes_ = api::kReadBytesMax;
+    }
     reads_.add_confirmed(state_machine_.applied().index,
                          {std::move_iterator(next), std::move_iterator(ready_reads_.end())});
   }

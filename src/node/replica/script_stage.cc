@@ -18,6 +18,8 @@ constexpr Micros kEntryOnLoopMax = Millis(10);
 // The first run may only seem slow: the script had to be compiled, or the process lost its processor.
 constexpr uint8_t kRunsOnLoop = 2;
 constexpr uint8_t kRunsMax = kRunsOnLoop + 16;
+// If so many calls of a script wait for the thread, the next ones are not tried on the loop.
+constexpr size_t kSlowCallsMax = 4;
 
 // Runs a request until `until`, for at most `steps` steps, or until `is_killed` is set.
 struct ScriptRun {
@@ -51,6 +53,14 @@ bool for_each_named_key(const api::DecodedRequest& request, absl::FunctionRef<vo
     for (const api::KeyAccess& each : scope.keys()) visit(api::encoded_key(request.keyspace, each.key));
   }
   return has_range;
+}
+
+// Empty for a transaction without scripts.
+std::string text_id_of(const api::DecodedRequest& request) {
+  for (const api::Command& command : request.commands) {
+    if (const auto* script = std::get_if<api::Script>(&command)) return std::string(script->bytes.substr(0, 32));
+  }
+  return {};
 }
 
 void decode_checked(std::string_view bytes, api::DecodedRequest& request) {
@@ -106,6 +116,7 @@ struct ScriptStage::Batch {
 
 struct ScriptStage::SlowScript {
   uint64_t number = 0;  // of its waiter
+  bool latches_all = false;
   std::atomic<bool> is_killed = false;
   bool is_abandoned = false;                         // only for the loop
   std::optional<Result<kv::Evaluation>> evaluation;  // only for the thread, until that has finished
@@ -155,6 +166,12 @@ bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waite
     return batch.add(bytes, waiter, kv::Evaluation::without_effects({.results = {{.applied = running_ != nullptr}}}));
   }
   if (batch.finished != nullptr && batch.finished->number == waiter.number) return take_finished(batch, bytes, waiter);
+  if (waiter.deadline <= batch.began) {
+    return refuse(waiter,
+                  {ErrorCode::kOverloaded, "the request has waited too long for other scripts; nothing was done"});
+  }
+  if (running_ != nullptr && slow_texts_.count(text_id_of(request_)) >= kSlowCallsMax)
+    return keep_latched(bytes, waiter);
   return waiter.runs < kRunsOnLoop ? run_on_loop(batch, bytes, waiter) : run_on_thread(batch, bytes, waiter);
 }
 
@@ -167,6 +184,13 @@ bool ScriptStage::run_on_loop(Batch& batch, std::string_view bytes, WriteWaiter&
                 .steps = host_.replica_options().script_steps_on_loop_max,
                 .is_out_of_memory = host_.admission().over_memory()};
   Result<kv::Evaluation> evaluation = run.evaluate(batch.speculation, request_, engine);
+  const auto has_latch = [&](std::string_view key) {
+    return latches_all_ || latches_.contains(api::encoded_key(request_.keyspace, key));
+  };
+  if (running_ != nullptr && batch.speculation.has_touched(has_latch)) {  // a key that it has not declared
+    batch.speculation.give_up();
+    return keep_latched(bytes, waiter);
+  }
   if (evaluation.ok()) return batch.add(bytes, waiter, *std::move(evaluation));
   if (evaluation.status().code() != ErrorCode::kCancelled) return refuse(waiter, evaluation.status());
   ++waiter.runs;
@@ -174,7 +198,10 @@ bool ScriptStage::run_on_loop(Batch& batch, std::string_view bytes, WriteWaiter&
 }
 
 bool ScriptStage::run_on_thread(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
-  if (running_ != nullptr) return keep_latched(bytes, waiter);
+  if (running_ != nullptr) {
+    if (std::string id = text_id_of(request_); !id.empty()) slow_texts_.insert(std::move(id));
+    return keep_latched(bytes, waiter);
+  }
   if (!batch.staged.asked.waiters.empty()) return false;  // the snapshot must include them
   FLUX_PROBE("a slow script runs on the thread");
   ++waiter.runs;
@@ -220,7 +247,8 @@ bool ScriptStage::take_finished(Batch& batch, std::string_view bytes, WriteWaite
   if (!evaluation.ok()) return refuse(waiter, evaluation.status());
   api::DecodedRequest program;
   decode_checked(evaluation->program, program);
-  if (batch.speculation.follow(program)) return batch.add(bytes, waiter, *std::move(evaluation));
+  const bool is_guarded = !evaluation->has_listed_keys || batch.finished->latches_all;
+  if (is_guarded && batch.speculation.follow(program)) return batch.add(bytes, waiter, *std::move(evaluation));
   FLUX_PROBE("a key has changed while a slow script ran");
   batch.speculation.give_up();  // it has counted a request that the entry will not have
   if (waiter.runs >= kRunsMax) {
@@ -228,6 +256,7 @@ bool ScriptStage::take_finished(Batch& batch, std::string_view bytes, WriteWaite
   }
   if (!run_on_thread(batch, bytes, waiter)) return false;
   latch(program);
+  if (evaluation->has_listed_keys) running_->latches_all = latches_all_ = true;
   return true;
 }
 
@@ -258,6 +287,7 @@ bool ScriptStage::is_latched(const api::DecodedRequest& request) const {
 
 void ScriptStage::release_latches() {
   latches_.clear();
+  slow_texts_.clear();
   latches_all_ = false;
   writes_.gather_latched();
 }

@@ -76,10 +76,11 @@ class ScriptStage {
   WriteQueue& writes_;
   const std::function<void()> wake_;
   std::shared_ptr<SlowScript> running_;
-  std::shared_ptr<SlowScript> finished_;  // its request is the first gathered one, unless its deadline has passed
-  std::set<std::string> latches_;         // encoded keys. Invariant: empty unless a script is running
-  bool latches_all_ = false;              // the deletion of a range waits
-  api::DecodedRequest request_;           // the one that is being staged
+  std::shared_ptr<SlowScript> finished_;   // its request is the first gathered one, unless its deadline has passed
+  std::set<std::string> latches_;          // encoded keys. Invariant: empty unless a script is running
+  bool latches_all_ = false;               // a range is to be deleted, or the script lists keys
+  std::multiset<std::string> slow_texts_;  // of the scripts that wait for the thread
+  api::DecodedRequest request_;            // the one that is being staged
 };
 
 }  // namespace flux::node

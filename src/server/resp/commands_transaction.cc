@@ -20,6 +20,27 @@ std::string_view denial_in_transaction(acl::Verdict verdict) {
   return "access one of the channels used as arguments";
 }
 
+// The replies of these have no limit together, and they run in one turn.
+constexpr size_t kConnectionCommandsMax = 100;
+
+// Whether the work and the result of a command are as small as its arguments.
+bool is_plain_write(const api::Command& command) {
+  if (const auto* put = std::get_if<api::Put>(&command)) return !put->return_old;
+  if (const auto* erase = std::get_if<api::Delete>(&command)) return !erase->return_old;
+  return std::holds_alternative<api::Increment>(command) || std::holds_alternative<api::Compare>(command) ||
+         std::holds_alternative<api::HashPut>(command) || std::holds_alternative<api::HashDelete>(command);
+}
+
+// Only plain writes enter the log untried. Other transactions run like scripts: their reads stay out of the log, and
+// they fail as a whole at a limit. The leader cannot try the deletion of a range.
+bool should_run_at_leader(std::span<const api::Command> commands) {
+  const auto has_range = [](const api::Command& each) {
+    return api::scope_of(each).kind == api::CommandScope::Kind::kRange;
+  };
+  return commands.empty() ||
+         (!std::ranges::all_of(commands, is_plain_write) && std::ranges::none_of(commands, has_range));
+}
+
 // One EXEC. The commands on keys form one program. Commands that need the connection, such as PUBLISH or INFO, run
 // after its commit.
 class Execution final : private ProgramCall {
@@ -69,7 +90,10 @@ class Execution final : private ProgramCall {
     guards_ = static_cast<uint32_t>(commands.size());
     steps_.reserve(transaction_->queue().size());
     encoded_.reserve(transaction_->bytes());
-    for (const Transaction::Queued& queued : transaction_->queue()) plan_step(queued);
+    for (const Transaction::Queued& queued : transaction_->queue()) {
+      plan_step(queued);
+      FLUX_RETURN_IF_ERROR(failure_);
+    }
     FLUX_RETURN_IF_ERROR(failure_);
     if (!keyspace_) {  // each command has been answered already, or needs the connection
       commands.clear();
@@ -77,10 +101,7 @@ class Execution final : private ProgramCall {
       return {};
     }
     FLUX_RETURN_IF_ERROR(api::decode_commands(encoded_, commands));
-    const bool only_reads = std::all_of(commands.begin() + guards_, commands.end(), [](const api::Command& each) {
-      return std::holds_alternative<api::Look>(each);
-    });
-    if (only_reads && first_key_ && commands.size() < api::kCommandsPerRequestMax) {
+    if (first_key_ && should_run_at_leader(std::span(commands).subspan(guards_))) {
       commands.push_back(api::Script{.key = *first_key_});
     }
     return {};
@@ -93,6 +114,8 @@ class Execution final : private ProgramCall {
       const Arguments keys = use_of(*queued.command, transaction_->arguments_of(queued)).keys;
       if (!keys.empty()) first_key_ = keys.front();
     }
+    const auto is_script = [](const Transaction::Queued& each) { return each.command->runs_script; };
+    if (!first_key_ && std::ranges::any_of(transaction_->queue(), is_script)) first_key_ = "";
   }
 
   void plan_step(const Transaction::Queued& queued) {
@@ -113,6 +136,11 @@ class Execution final : private ProgramCall {
     if (planned.handler == cmd_select) {
       selected_name_ = resp::keyspace_name(arguments[1]);
       selected_ = session_->context().admin.keyspace(selected_name_);
+      if (!selected_ && is_numbered_database(arguments[1])) use(selected_);  // the next commands cannot wait for it
+    }
+    if (planned.handler != cmd_publish && planned.handler != cmd_spublish &&
+        ++connection_commands_ > kConnectionCommandsMax) {
+      failure_ = invalid_argument(fmt::format("it has more than {} commands without keys", kConnectionCommandsMax));
     }
     step.kind = Step::Kind::kOfConnection;
     pauses_ = true;
@@ -134,13 +162,16 @@ class Execution final : private ProgramCall {
 
   void use(std::optional<api::KeyspaceRef> used) {
     if (!used) failure_ = invalid_argument("the database does not exist yet; select it before MULTI");
-    if (keyspace_ && keyspace_ != used) failure_ = invalid_argument("its keys are in several databases");
+    if (used && keyspace_ && keyspace_ != used) failure_ = invalid_argument("its keys are in several databases");
     keyspace_ = used;
   }
 
   void add_step(std::span<const api::Command> commands, const StepFormat& format) override {
     use(selected_);
     if (failure_.ok()) failure_ = api::append_request(encoded_, {.commands = commands});
+    if (encoded_.size() > api::kRequestBytesMax) {  // RESTORE unpacks its value
+      failure_ = invalid_argument(fmt::format("its commands have more than {} bytes", api::kRequestBytesMax));
+    }
     steps_.back() = {.kind = Step::Kind::kCommands, .commands = commands.size(), .format = format};
   }
   void answer(absl::FunctionRef<void(Reply&)> format) override {
@@ -199,6 +230,7 @@ class Execution final : private ProgramCall {
   std::optional<api::KeyspaceRef> keyspace_;  // of the program; nullopt: there is none
   std::optional<std::string_view> first_key_;
   uint32_t guards_ = 0;
+  size_t connection_commands_ = 0;
   std::vector<Step> steps_;  // one for each queued command
   std::string encoded_;      // a request for each step that has commands
   bool pauses_ = false;      // later requests of the connection wait for this one
@@ -227,7 +259,8 @@ void queue_command(Session& session, Arguments arguments) {
   Status status = transaction.is_aborted ? Status() : check_room_of(session, 1, arguments);
   const ProcessControl& process = session.context().controls.process;
   if (status.ok() && process.check_memory) status = process.check_memory();
-  if (command.name == "save" || command.name == "shutdown" || command.name == "monitor") {
+  const bool mutes = command.handler == cmd_client && equals_ignoring_case(arguments[1], "reply");
+  if (mutes || command.name == "save" || command.name == "shutdown" || command.name == "monitor") {
     status = invalid_argument("Command not allowed inside a transaction");
   }
   if (!status.ok()) transaction.is_aborted = true;
