@@ -22,6 +22,12 @@ class Scripts : public ::testing::Test {
     return nodes.begin_write(through, {api::Compare{.key = declared, .condition = api::Condition::kAlways},
                                        api::Script{.key = declared, .bytes = bytes}});
   }
+  // Returns during the script's first run on the thread.
+  Pending<api::WriteReply> begin_slow(std::string_view expression, std::string_view declared) {
+    const auto slow = eval(leader, fmt::format("for i = 1, 50000 do end return {}", expression), declared);
+    nodes.pass(Millis(3));
+    return slow;
+  }
   Pending<api::WriteReply> add(int64_t delta, api::SessionRef session = {}) {
     return nodes.begin_write(leader, {api::Increment{.key = "k", .delta = delta}}, session);
   }
@@ -91,6 +97,46 @@ TEST_F(Scripts, a_slow_one_runs_again_if_an_undeclared_key_changes) {
   }
   EXPECT_GT(value, 1);
   EXPECT_EQ(reply_of(slow), fmt::format(":{}", 2 * value));
+}
+
+TEST_F(Scripts, a_write_that_returns_the_old_value_has_a_guard) {
+  const auto slow = begin_slow("redis.call('getset', 'k', 5) + 0", "other");
+  add(1);
+  EXPECT_EQ(reply_of(slow), ":2");
+}
+
+TEST_F(Scripts, an_absent_key_has_a_guard) {
+  const auto slow = begin_slow("redis.call('setnx', 'lock', 'script')", "other");
+  nodes.begin_write(leader, {api::Put{.key = "lock", .value = "client"}});
+  EXPECT_EQ(reply_of(slow), ":0");
+}
+
+// The key is absent again by the log's clock. But the effects run by the script's clock, and would find the key.
+TEST_F(Scripts, a_slow_one_runs_again_if_a_key_is_created_and_expires) {
+  for (const std::string_view key : {"a", "b", "c", "d", "e"}) {
+    const auto slow = begin_slow(fmt::format("redis.call('incr', '{}')", key), "other");
+    const api::Put brief{.key = key, .value = "7", .expiry = in(1), .condition = api::Condition::kIfAbsent};
+    for (; !slow->has_value(); nodes.pass(Millis(5))) nodes.begin_write(leader, {brief});
+    EXPECT_EQ(reply_of(slow), ":1") << key;
+    EXPECT_EQ(value_of(key), "1") << key;
+  }
+}
+
+TEST_F(Scripts, do_not_list_expired_keys) {
+  nodes.begin_write(leader, {api::Put{.key = "brief", .expiry = in(1)}});
+  nodes.pass(Millis(2));
+  EXPECT_EQ(reply_of(eval(leader, "return redis.call('dbsize')")), ":1");
+}
+
+TEST_F(Scripts, a_write_behind_a_slow_one_latches_its_other_keys) {
+  const api::Command copy = api::Copy{.source = "k", .destination = "other", .replace = true};
+  for (const api::Command& waiting : {copy, api::Command(api::DeleteAll{})}) {
+    const auto slow = begin_slow("redis.call('incrby', 'k', 0)", "k");
+    nodes.begin_write(leader, {waiting});
+    nodes.begin_write(leader, {api::Put{.key = "other", .value = "last"}});
+    EXPECT_EQ(reply_of(slow), ":1") << waiting.index();
+    EXPECT_EQ(value_of("other"), "last") << waiting.index();
+  }
 }
 
 TEST_F(Scripts, a_slow_one_has_one_clock) {

@@ -218,13 +218,13 @@ TEST(OwnedReadReply, carries_why_it_failed) {
 }
 
 TEST(Requests, only_some_commands_are_for_clients) {
-  for (const Command& command :
-       {Command(Put{}), Command(Delete{}), Command(Increment{}), Command(IncrementFloat{}), Command(Append{}),
-        Command(SetRange{}), Command(SetExpiry{}), Command(Copy{}), Command(DeleteAll{}),
-        Command(OpenSession{.client = 1, .opened = {}}), Command(CloseSession{})}) {
+  for (const Command& command : {Command(Put{}), Command(Delete{}), Command(Increment{}), Command(IncrementFloat{}),
+                                 Command(Append{}), Command(SetRange{}), Command(SetExpiry{}), Command(Copy{}),
+                                 Command(DeleteAll{}), Command(OpenSession{.client = 1, .opened = {}}),
+                                 Command(CloseSession{}), Command(Script{}), Command(KillScript{})}) {
     EXPECT_TRUE(is_for_clients(command)) << command.index();
   }
-  for (const Command& command : {Command(ExpireDue{}), Command(Control{}), Command(ShardChange{}),
+  for (const Command& command : {Command(ExpireDue{}), Command(Control{}), Command(ShardChange{}), Command(Effects{}),
                                  Command(DeleteRange{}), Command(OpenSession{.client = 1, .opened = WallMillis(1)})}) {
     EXPECT_FALSE(is_for_clients(command)) << command.index();
   }
@@ -260,6 +260,33 @@ TEST(RequestCodec, a_transaction_begins_with_what_it_compares) {
     hostile[6] = static_cast<char>(wrong.otherwise);
     EXPECT_FALSE(check_request(hostile).ok());
   }
+}
+
+// Size (4), flags, number of commands, operation, fields.
+TEST(RequestCodec, golden_bytes_of_the_commands_of_programs) {
+  const std::pair<Command, std::string_view> cases[] = {
+      {Compare{.key = "k", .condition = Condition::kIfAbsent, .skips = 3}, "0a00000000011e03000000016b01"},
+      {Script{.key = "k", .user = "u", .bytes = "b"}, "0900000080011f016b01750162"},
+      {KillScript{}, "03000000800120"},
+      {Effects{.clock = WallMillis(300), .results = "r"}, "07000000000121ac020172"}};
+  for (const auto& [command, golden] : cases) {
+    SCOPED_TRACE(golden);
+    std::string bytes, again;
+    ASSERT_TRUE(append_request(bytes, {.commands = {&command, 1}}).ok());
+    EXPECT_EQ(hex(bytes), golden);
+    DecodedRequest decoded;
+    ASSERT_TRUE(decode_one_request(bytes, decoded).ok());
+    EXPECT_EQ(decoded.has_scripts, has_scripts(bytes));
+    ASSERT_TRUE(append_request(again, {.commands = decoded.commands}).ok());
+    EXPECT_EQ(hex(again), golden);
+    again[4] ^= '\x80';
+    EXPECT_FALSE(check_request(again).ok()) << "the flag for scripts must match the commands";
+    while (bytes[0]-- > 0) {
+      bytes.pop_back();
+      EXPECT_FALSE(check_request(bytes).ok()) << bytes.size();
+    }
+  }
+  EXPECT_FALSE(check_request(std::string_view("\x0a\0\0\0\0\1\x1e\0\0\0\0\1k\1", 14)).ok()) << "it skips nothing";
 }
 
 // Otherwise nobody could free memory once the limit is reached.

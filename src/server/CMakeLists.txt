@@ -21,7 +21,8 @@ flux_test(server
   SOURCES
     access/access_test.cc change_json_test.cc open_feed_test.cc read_as_of_test.cc
     http/cluster_routes_test.cc http/http_test.cc http/users_test.cc
-    resp/cluster_map_test.cc resp/cluster_test.cc resp/dump_format_test.cc resp/pubsub_test.cc resp/resp_test.cc resp/scan_test.cc resp/users_test.cc
+    resp/cluster_map_test.cc resp/cluster_test.cc resp/dump_format_test.cc resp/parser_test.cc
+    resp/pubsub_test.cc resp/resp_test.cc resp/scan_test.cc resp/users_test.cc
     wire/users_test.cc wire/wire_test.cc
   DEPS server env_testing)
 

@@ -61,6 +61,10 @@ EVAL_RO "return redis.call('set', 'a', 1)" 0|EVAL "return redis.call('multi')" 0
 SET ab 1|EVAL "redis.call('set', 'b', 1) return {redis.call('keys', 'a*'), redis.call('dbsize')}" 0
 SET a 1|EVAL "for i = 1, 5e6 do end return redis.call('incr', 'a')" 0|SET a 7|GET a
 EVAL "for i = 1, 3000 do redis.call('hset', 'h', i, i) end redis.call('rename', 'h', 'g')" 0|HLEN g|HGET g 77
+HSET h f 1|EXPIREAT h 9999999999|COPY h g|EXPIRETIME g
+EVAL "for i = 1, 200 do redis.call('hset', 'h', i, i) end" 0|EXPIREAT h 9999999999|COPY h g|EXPIRETIME g
+MULTI|SET b 1|EVAL "for i = 1, 5e6 do end return redis.call('incr', 'a')" 0|EXEC|SET a 7|GET a
+EVAL "#!lua flags=no-writes\\nreturn redis.pcall('set', 'a', 1)" 0|EVAL_RO "#!lua\\nreturn 1" 0|GET a
 SCRIPT KILL|SCRIPT FLUSH x|SCRIPT LOAD|SCRIPT LOAD (|SCRIPT FLUSH|SCRIPT EXISTS e0e1f9fabfc9d4800c877a703b823ac0578ff8db
 """
 
@@ -71,6 +75,8 @@ def test_dialogues_are_those_of_redis():
             expected = talk(peer.port, line.split("|"))
             for node in (cluster.leader(), cluster.follower()):
                 assert (got := talk(node.resp, line.split("|"))) == expected, (line, expected, got)
+        in_resp3 = ["HELLO 3", 'EVAL "return {map = {a = {double = 1.5}}}" 0']
+        assert b"%1\r\n$1\r\na\r\n,1.5\r\n" in talk(node.resp, in_resp3)
 
 
 test_dialogues_are_those_of_redis.quick = True
@@ -126,6 +132,7 @@ def test_bad_scripts_write_nothing_and_hold_up_nobody_else():
             assert error in (got := error_of(bad.eval, "redis.call('set', 'k', 1) " + rest, 1, "k")), got
         assert "nonexistent global" in error_of(bad.eval, "os.exit()", 0)
         assert "not allowed" in error_of(bad.eval, "redis.call('shutdown')", 0)
+        assert "one keyspace" in error_of(bad.eval, "redis.call('select', 1) redis.call('set', 'k', 1)", 0)
         assert "over the limit" in error_of(bad.eval, "redis.call('get', ('k'):rep(70000))", 0)
         assert good.keys() == [b"other"]
         assert bad.evalsha(good.script_load("local n = 0\n" + "n = n + 1 -- a b\n" * 65536 + "return n"), 0) == 65536
@@ -148,6 +155,7 @@ def test_limits_of_size_and_memory():
         client.config_set("maxmemory", 1)
         wait_for("the limit", lambda: "memory" in error_of(client.set, "a", 1))
         assert "memory" in error_of(client.eval, "redis.call('set', 'b', 1)", 0)
+        assert "memory" in error_of(client.eval, "redis.call('get', 'n') redis.call('set', 'b', 1)", 0)
         assert "memory" in error_of(client.pipeline().set("b", 1).execute) and not client.exists("b")
         assert client.eval("return redis.call('get', 'n') and redis.call('del', 'n')", 0) == 1
 
@@ -158,12 +166,14 @@ def test_rights_hold_inside_programs_and_through_a_gateway():
         admin.execute_command("ACL", "SETUSER", "app", "on", ">secret", "~app:*", "&news", "+@all", "-del")
         for node in cluster.nodes:
             wait_for("the user", lambda: "app" in connect(node).acl_users())
+        admin.set("other", 1)
         for door in (gateway, cluster.follower()):
             app = connect(door, username="app", password="secret")
             assert app.pipeline().set("app:n", 1).eval("return redis.call('incr', 'app:n')", 0).execute() == [True, 2]
             assert app.evalsha(app.script_load("return 5"), 0) == 5
             assert "no permissions" in error_of(app.eval, "return 1", 1, "other")
             assert "can't access" in error_of(app.eval, SLOW + "redis.call('get', 'other')", 0)
+            assert app.eval("return redis.call('keys', '*')", 0) == [b"app:n"]
             assert "can't run" in error_of(app.eval, "redis.call('del', 'app:n')", 0)
             assert "can't publish" in error_of(app.eval, "redis.call('publish', 'other', 1)", 0)
         listener = admin.pubsub()

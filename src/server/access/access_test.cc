@@ -6,6 +6,7 @@
 
 #include "env/testing/fake_net.h"
 #include "server/access/edit.h"
+#include "server/access/judge.h"
 #include "server/access/principal.h"
 #include "server/access/secret.h"
 #include "server/testing/fake_users.h"
@@ -236,6 +237,23 @@ TEST_F(AccessTest, a_certificate_says_who_a_client_is_until_he_logs_in) {
   EXPECT_EQ(principal.name(), "default");
   users.set("alice", rules({"on", "~*", "+get"}));
   EXPECT_NE(principal.account(), nullptr);
+}
+
+TEST_F(AccessTest, a_program_has_only_the_rights_of_its_sender) {
+  users.set("alice", rules({"on", "~*", "+eval", "+exists", "+hlen"}));
+  Principal principal(loop, &access, "10.0.0.1:5", "wire");
+  principal.set_certified_name("alice");
+  const auto may = [&](const api::Command& command) {
+    return check_write(principal, {.commands = {&command, 1}}).ok();
+  };
+  EXPECT_TRUE(may(api::Script{.user = "alice", .bytes = "script"}));
+  EXPECT_FALSE(may(api::Script{.user = "default", .bytes = "script"}));
+  EXPECT_TRUE(may(api::Look{.key = "k", .query = {api::Aspect::kHashCount}}));
+  EXPECT_FALSE(may(api::Look{.key = "k", .query = {api::Aspect::kHashPairs}}));
+  EXPECT_FALSE(may(api::KillScript{}));
+  EXPECT_FALSE(may(api::Effects{}));
+  users.set("alice", rules({"on", "~*", "+get"}));
+  EXPECT_FALSE(may(api::Script{.user = "alice", .bytes = "script"}));
 }
 
 TEST(UserTable, rules_of_a_later_version_allow_nothing) {

@@ -1,0 +1,88 @@
+// Goal: requests are parsed however their bytes arrive.
+#include "server/resp/parser.h"
+
+#include <gtest/gtest.h>
+
+namespace flux::server::resp {
+namespace {
+
+constexpr ParserLimits kLimits{.arguments_max = 10, .bulk_bytes_max = 100, .inline_bytes_max = 200};
+
+std::vector<std::string> parse_one(std::string_view data, size_t* consumed = nullptr) {
+  Parser parser(kLimits);
+  size_t size = 0;
+  EXPECT_EQ(parser.parse(data, size), Parsed::kRequest) << data;
+  if (consumed != nullptr) *consumed = size;
+  return {parser.arguments().begin(), parser.arguments().end()};
+}
+
+std::string parse_error(std::string_view data) {
+  Parser parser(kLimits);
+  size_t size = 0;
+  EXPECT_EQ(parser.parse(data, size), Parsed::kError) << data;
+  return parser.error();
+}
+
+TEST(Parser, arrays_of_bulk_strings) {
+  size_t consumed = 0;
+  EXPECT_EQ(parse_one("*2\r\n$3\r\nGET\r\n$2\r\n\r\n\r\nrest", &consumed), (std::vector<std::string>{"GET", "\r\n"}));
+  EXPECT_EQ(consumed, 21u);
+  EXPECT_TRUE(parse_one("*0\r\n").empty());
+  EXPECT_TRUE(parse_one("*-1\r\n").empty());
+}
+
+TEST(Parser, every_cut_is_incomplete) {
+  const std::string request = "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5\r\nvalue\r\n";
+  Parser parser(kLimits);
+  for (size_t size = 0; size < request.size(); ++size) {
+    size_t consumed = 1;
+    EXPECT_EQ(parser.parse(std::string_view(request).substr(0, size), consumed), Parsed::kIncomplete) << size;
+    EXPECT_EQ(consumed, 0u);
+  }
+}
+
+// A request that arrives in many pieces must not cost more with each piece.
+TEST(Parser, bytes_that_were_parsed_are_not_read_again) {
+  const std::string begin = "*4\r\n$3\r\nSET\r\n$1\r\nk\r\n";
+  Parser parser(kLimits);
+  size_t consumed = 0;
+  EXPECT_EQ(parser.parse(begin + "$5\r\nva", consumed), Parsed::kIncomplete);
+  // Only the arguments may be looked at later, when the request is complete.
+  const std::string other = "*!!!!!!!SET!!!!!!k!!";
+  ASSERT_EQ(other.size(), begin.size());
+  EXPECT_EQ(parser.parse(other + "$5\r\nvalue\r\n$2\r\nN", consumed), Parsed::kIncomplete);
+  const std::string complete = other + "!!!!value!!$2\r\nNX\r\nPING\r\n";
+  EXPECT_EQ(parser.parse(complete, consumed), Parsed::kRequest);
+  EXPECT_EQ(std::vector<std::string>(parser.arguments().begin(), parser.arguments().end()),
+            (std::vector<std::string>{"SET", "k", "value", "NX"}));
+  EXPECT_EQ(consumed, begin.size() + 19);
+  EXPECT_EQ(parser.parse("PING\r\n", consumed), Parsed::kRequest);
+
+  EXPECT_EQ(parser.parse("set a", consumed), Parsed::kIncomplete);
+  EXPECT_EQ(parser.parse("set\na b\n", consumed), Parsed::kRequest) << "the first line was searched before";
+  EXPECT_EQ(parser.arguments().size(), 2u);
+}
+
+TEST(Parser, inline_words_and_quotes) {
+  EXPECT_EQ(parse_one("  set  a 'b c' \"x\\x41\\n\"\r\n"), (std::vector<std::string>{"set", "a", "b c", "xA\n"}));
+  EXPECT_EQ(parse_one("PING\n"), (std::vector<std::string>{"PING"}));
+  EXPECT_TRUE(parse_one("\r\n").empty());
+  EXPECT_EQ(parse_error("set \"a\r\n"), "Protocol error: unbalanced quotes in request");
+}
+
+TEST(Parser, lengths_are_not_believed) {
+  for (const char* bad : {"*11\r\n", "*99999999999999999999\r\n", "*x\r\n", "*+1\r\n", "*01\r\n", "* 1\r\n",
+                          "*1\n$4\r\nPING\r\n", "*0x1\r\n", "*111111111111111111111111111111111111111"}) {
+    EXPECT_EQ(parse_error(bad), "Protocol error: invalid multibulk length") << bad;
+  }
+  for (const char* bad : {"*1\r\n$-2\r\n", "*1\r\n$101\r\n", "*1\r\n$9999999999999\r\n", "*1\r\n$+5\r\n",
+                          "*1\r\n$05\r\n", "*1\r\n$ 5\r\n"}) {
+    EXPECT_EQ(parse_error(bad), "Protocol error: invalid bulk length") << bad;
+  }
+  EXPECT_EQ(parse_error("*1\r\n$1\r\nabc"), "Protocol error: bulk string does not end with CRLF");
+  EXPECT_EQ(parse_error("*1\r\n:1\r\n"), "Protocol error: expected '$', got ':'");
+  EXPECT_EQ(parse_error(std::string(300, 'a')), "Protocol error: too big inline request");
+}
+
+}  // namespace
+}  // namespace flux::server::resp
