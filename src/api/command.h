@@ -110,6 +110,8 @@ struct Compare {
   Version if_version;
   uint32_t skips = 0;  // so many of the next commands do not run unless it holds: MSETNX in a transaction
 };
+// A guard that always holds. It keeps its request whole, in the group of the key, and a slow script latches the key.
+inline Compare declared(std::string_view key) { return {.key = key, .condition = Condition::kAlways}; }
 // A guard: holds if the key still has this version, or is still absent if that is 0.
 inline Compare unchanged(std::string_view key, Version version) {
   return {key, version == Version() ? Condition::kIfAbsent : Condition::kIfVersion, version};

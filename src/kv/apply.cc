@@ -380,6 +380,7 @@ Status StateMachine::apply_set_bits(const api::SetBits& command, Version version
     result.applied = result.applied || get_bit_field(value, field) != old;
   }
   if (result.applied) store(key_, version, now.deadline(), value, now.stored);
+  if (!result.applied && evaluator_ == nullptr) written_bytes_ += value.size();  // the copy took as long
   result.had_value = true;
   result.value = write_fields(numbers);
   return {};

@@ -214,6 +214,7 @@ Status StateMachine::run_effects(const api::DecodedRequest& request, const api::
     const auto& guard = std::get<api::Compare>(command);
     encode_key(guard.key);
     FLUX_TRY(const Current now, current(key_));
+    // The commands will run by the earlier clock, and must not find a key that has come and expired since.
     const bool was_live = now.stored && !now.stored->expired_at(effects.clock);
     held = held && now.live == was_live && now.is(guard.condition, guard.if_version);
   }

@@ -168,8 +168,8 @@ def test_a_request_takes_few_system_calls():
             return {kind: (count - before[kind]) / times for kind, count in calls().items()}
 
         for name, act, limits in (
-                # One each: wait until the request is there, receive it, send the answer.
-                ("GET", lambda: data.get("k"), {"syncs": 0, "waits": 1.1, "receives": 1.05, "sends": 1.05}),
+                # One each: wait until the request is there, receive it, send the answer. A new node still syncs spare segments.
+                ("GET", lambda: data.get("k"), {"syncs": 0.05, "waits": 1.1, "receives": 1.05, "sends": 1.05}),
                 # The loop also waits for the sync.
                 ("SET", lambda: data.set("k", "w"), {"syncs": 1.05, "waits": 2.3, "receives": 1.05, "sends": 1.05})):
             counted = calls_for(2000, act)

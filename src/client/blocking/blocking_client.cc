@@ -124,8 +124,7 @@ Result<Transacted> BlockingClient::transaction(const std::vector<api::Compare>& 
   if (guards.empty()) {
     const api::CommandScope first = commands.empty() ? api::CommandScope() : api::scope_of(commands.front());
     if (first.keys().empty()) return invalid_argument("a transaction must begin with a guard or a command on a key");
-    // A guard keeps the program in one group.
-    program.push_back(api::Compare{.key = first.keys().front().key, .condition = api::Condition::kAlways});
+    program.push_back(api::declared(first.keys().front().key));
   }
   const auto compares = static_cast<uint32_t>(program.size());
   program.insert(program.end(), commands.begin(), commands.end());

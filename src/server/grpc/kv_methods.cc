@@ -230,8 +230,7 @@ void transact(const proto::TxnRequest& request, const LoopServices& services, co
     commands.push_back(api::Compare{.key = compare.key(), .condition = wanted.condition, .if_version = wanted.version});
   }
   if (commands.empty() && request.then_size() > 0) {
-    // A comparison that always holds: it keeps the transaction in one group.
-    commands.push_back(api::Compare{.key = key_of(request.then(0)), .condition = api::Condition::kAlways});
+    commands.push_back(api::declared(key_of(request.then(0))));
   }
   const auto compares = static_cast<uint32_t>(commands.size());
   const auto otherwise = static_cast<uint32_t>(request.otherwise_size());

@@ -88,7 +88,7 @@ constexpr Subcommand kScriptSubcommands[] = {
 
 }  // namespace
 
-ScriptPtr script_of(Session& session, const Command& command, Arguments arguments) {
+ScriptPtr resolve_script(Session& session, const Command& command, Arguments arguments) {
   SessionContext& context = session.context();
   if (command.handler == cmd_evalsha) {
     return arguments[1].size() == kShaDigits ? context.scripts->find(lower(arguments[1])) : nullptr;
@@ -128,7 +128,7 @@ ScriptPlan::ScriptPlan(Session& session, const Command& command, Arguments argum
                                      .may_publish = session.context().proxy == nullptr});
   commands.reserve(keys->size() + 1);
   for (const std::string_view key : *keys) {
-    commands.push_back(api::Compare{.key = key, .condition = api::Condition::kAlways});
+    commands.push_back(api::declared(key));
   }
   commands.push_back(api::Script{
       .key = keys->empty() ? other_key : keys->front(), .user = session.principal().name(), .bytes = bytes});
@@ -143,12 +143,11 @@ std::string_view finish_script(Session& session, const api::CommandResult& resul
 
 // EVAL script numkeys [key ...] [arg ...]
 void cmd_eval(Session& session, Arguments arguments) {
-  const ScriptPtr script = script_of(session, session.command(), arguments);
+  const ScriptPtr script = resolve_script(session, session.command(), arguments);
   const ScriptPlan plan(session, session.command(), arguments, script.get(), session.keyspace_name(), "");
   if (!plan.error.empty()) return session.reply_error(plan.error);
   const auto keys = static_cast<uint32_t>(plan.commands.size() - 1);
-  // Without declared keys no latch would keep later writes of the connection behind a slow script.
-  const bool pauses = keys == 0;
+  const bool pauses = plan.must_pause_requests();
   if (pauses) session.pause_requests();
   session.send_program(
       {.commands = plan.commands, .keyspace = session.keyspace(), .branches = {.compares = keys}}, plan.bytes.size(),

@@ -83,9 +83,8 @@ class Execution final : private ProgramCall {
       commands.push_back(api::unchanged(api::decoded_key(key), version));
     }
     find_first_key();
-    // A guard keeps the router from splitting the program.
     if (commands.empty() && first_key_) {
-      commands.push_back(api::Compare{.key = *first_key_, .condition = api::Condition::kAlways});
+      commands.push_back(api::declared(*first_key_));
     }
     guards_ = static_cast<uint32_t>(commands.size());
     steps_.reserve(transaction_->queue().size());
@@ -130,7 +129,7 @@ class Execution final : private ProgramCall {
       if (!script.error.empty()) return reply_error(script.error);
       add_step(script.commands, {});
       step.kind = Step::Kind::kScript;
-      pauses_ = pauses_ || script.commands.size() == 1;  // see cmd_eval
+      pauses_ = pauses_ || script.must_pause_requests();
       return;
     }
     if (planned.handler == cmd_select) {
@@ -264,7 +263,7 @@ void queue_command(Session& session, Arguments arguments) {
     status = invalid_argument("Command not allowed inside a transaction");
   }
   if (!status.ok()) transaction.is_aborted = true;
-  if (!transaction.is_aborted) transaction.add(command, arguments, script_of(session, command, arguments));
+  if (!transaction.is_aborted) transaction.add(command, arguments, resolve_script(session, command, arguments));
   session.reply([&](Reply& reply) { status.ok() ? reply.encoded("+QUEUED\r\n") : reply.error(status); });
 }
 

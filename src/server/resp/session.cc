@@ -600,7 +600,7 @@ void Session::run_queued(const Command& queued, Arguments arguments) {
 bool Session::must_fetch_script(Arguments arguments) {
   if (std::exchange(has_fetched_script_, false) || command_->handler != cmd_evalsha) return false;
   if (context_.catalog == nullptr || is_stranger_ || !command_->takes(arguments)) return false;
-  if (arguments[1].size() != kShaDigits || script_of(*this, *command_, arguments) != nullptr) return false;
+  if (arguments[1].size() != kShaDigits || resolve_script(*this, *command_, arguments) != nullptr) return false;
   pause_requests();
   context_.scripts->fetch(context_.catalog, lower(arguments[1]), [self = SessionPtr(this)](const Status&) {
     self->has_fetched_script_ = true;

@@ -57,8 +57,8 @@ void queue_command(Session& session, Arguments arguments);
 
 // --- Scripts (commands_script.cc), alone or in a transaction ---------------------------------------------------------
 
-// The script of an EVAL or EVALSHA; null if it is not known, or too long.
-ScriptPtr script_of(Session& session, const Command& command, Arguments arguments);
+// The script of an EVAL or EVALSHA; null if it is not known, or too long. A new text is remembered and stored.
+ScriptPtr resolve_script(Session& session, const Command& command, Arguments arguments);
 
 // The commands that run a script. They point into this object, the arguments and the session's account.
 struct ScriptPlan {
@@ -66,9 +66,11 @@ struct ScriptPlan {
   ScriptPlan(Session& session, const Command& command, Arguments arguments, const ScriptText* script,
              std::string_view keyspace, std::string_view other_key);
   ScriptPlan(const ScriptPlan&) = delete;
+  // Without declared keys, no latch would keep later writes of the connection behind a slow script.
+  bool must_pause_requests() const { return commands.size() == 1; }
 
   std::string error;                   // if set, it is the reply, and there are no commands
-  std::vector<api::Command> commands;  // a comparison that always holds for each declared key, then the script
+  std::vector<api::Command> commands;  // api::declared() for each key, then the script
   std::string bytes;
 };
 
