@@ -242,8 +242,9 @@ Status StateMachine::import_items(const ShardInfo& shard, const ShardChunk& chun
       FLUX_PROBE("a chunk of a shard holds an older version of a key");
       continue;
     }
-    // A head is kept even after its deadline. Its expiry erases the parts, once the shard is served.
-    record.is_spread ? draft_.store(item.key, record, old) : store(item.key, record, old);
+    // A key is kept even after its deadline. Once the shard is served, its expiry enters the feed and erases its parts.
+    written_bytes_ += record.value.size();
+    draft_.store(item.key, record, old);
   }
   return {};
 }

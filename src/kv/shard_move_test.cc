@@ -495,6 +495,16 @@ TEST_F(ShardMoveTest, M24_ttl_expires_in_flight) {
   EXPECT_EQ(b.count(), 1u);
 }
 
+// Otherwise no feed would have its expiry.
+TEST_F(ShardMoveTest, a_key_that_arrives_after_its_deadline_is_expired_by_its_new_group) {
+  a.set(high_key(1), "v", {.kind = api::Expiry::Kind::kIn, .millis = 1000});
+  b.now_ms = kStart + 5000;
+  hand_over(2);
+  pull_all(a, b, 2, 2);
+  EXPECT_EQ(b.get(high_key(1)), "(none)");
+  EXPECT_EQ(b.machine().due(WallMillis(b.now_ms), 10).value().size(), 1u);
+}
+
 // M25: a chunk that was made before a key was deleted, and comes after that, does not bring the key back.
 TEST_F(ShardMoveTest, M25_tombstone_vs_late_chunk) {
   fill(a, 10);
