@@ -1,6 +1,6 @@
 """Usage: applications.py PORT PORT PORT. Prints a line for each library."""
 import sys
-import time
+import threading
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 
@@ -49,13 +49,16 @@ def check_celery():
     back, front = (celery.Celery(broker="memory://", backend=url) for url in URLS[:2])
     back.conf.broker_transport_options = {"polling_interval": 0.02}
 
+    sent = threading.Event()
+
     @back.task(name="divide")
     def divide(a, b):
-        time.sleep(0.1)  # so that the caller waits for the published result
+        assert sent.wait(20)  # the caller subscribes to the result when it sends the task
         return a / b
 
     with celery.contrib.testing.worker.start_worker(back, perform_ping_check=False, loglevel="critical"):
         good, bad = front.send_task("divide", (6, 3)), front.send_task("divide", (1, 0))
+        sent.set()
         assert good.get(timeout=20) == 2
         assert isinstance(bad.get(timeout=20, propagate=False), ZeroDivisionError)
     assert CLIENTS[2].ttl(f"celery-task-meta-{good.id}") > 0
@@ -112,14 +115,19 @@ def check_dogpile_cache():
     arguments = {"distributed_lock": True, "thread_local_lock": False, "lock_sleep": 0.005}
     regions = [dogpile.cache.make_region().configure("dogpile.cache.redis", arguments={"url": url, **arguments})
                for url in URLS]
-    computed = []
+    computed, callers = [], threading.Semaphore(0)
 
     def compute():
         computed.append(1)
-        time.sleep(0.1)
+        for _ in range(6):  # the value is missing until all callers have come
+            assert callers.acquire(timeout=20)
         return 42
 
-    assert race(regions, 6, lambda region: region.get_or_create("dogpile", compute)) == [42] * 6
+    def ask(region):
+        callers.release()
+        return region.get_or_create("dogpile", compute)
+
+    assert race(regions, 6, ask) == [42] * 6
     assert len(computed) == 1
 
 
