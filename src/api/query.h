@@ -25,17 +25,17 @@ enum class Aspect : uint8_t {
   kNothing = 2,   // only the type, the version and the deadline, which all aspects return
   kIfString = 3,  // the string; nothing for another type
 
-  // Of any type.
+  // Aspects of any type.
   kContents = 4,  // the string, or a list of pairs: all that Restore needs
   kEncoding = 5,  // the word of OBJECT ENCODING
   kMemory = 6,    // Numbers: the bytes that the key takes, approximately
 
-  // Of strings; kWrongType for another type.
+  // Aspects of strings; kWrongType for another type.
   kBitCount = 7,     // BitRange -> Numbers
   kBitPosition = 8,  // BitRange -> Numbers
   kBitFields = 9,    // BitFields -> Numbers; every action counts as kGet
 
-  // Of hashes; kWrongType for another type.
+  // Aspects of hashes; kWrongType for another type.
   kHashCount = 10,      // Numbers
   kHashGet = 11,        // a list of names -> Values
   kHashValueSize = 12,  // a name -> Numbers

@@ -84,7 +84,7 @@ class Speculation final : private Evaluator, private api::ScriptStore {
   bool is_exact_ = true;
   std::string key_;  // memory that is reused
 
-  // Of the request that is being evaluated.
+  // The state of the request that is being evaluated.
   const ScriptEnvironment* environment_ = nullptr;
   Status failure_;
   bool has_listed_keys_ = false;

@@ -119,7 +119,7 @@ class Buffer {
   std::string text_;
 };
 
-// Of more than 8 bytes, the lowest 8 count.
+// Reads an unsigned integer. Only its lowest 8 bytes count.
 uint64_t read_integer(std::string_view bytes, bool big_endian = true);
 // Interprets the lowest `size` bytes as a number with a sign.
 int64_t extend_sign(uint64_t value, size_t size);
