@@ -157,12 +157,16 @@ void client_setname(Session& session, Arguments options) {
   session.reply_ok();
 }
 
-// CLIENT SETINFO is newer than Redis 7.0, whose CLIENT LIST has no place for the values. Clients send it all the same.
+// CLIENT SETINFO and its two fields in CLIENT LIST are those of Redis 7.2.
 void client_setinfo(Session& session, Arguments options) {
   if (!equals_ignoring_case(options[0], "lib-name") && !equals_ignoring_case(options[0], "lib-ver")) {
     return session.reply_error(fmt::format("ERR Unrecognized option '{}'", shown(options[0])));
   }
-  if (printable_word(options[1])) return session.reply_ok();
+  if (printable_word(options[1])) {
+    ClientInfo& info = session.info();
+    (equals_ignoring_case(options[0], "lib-name") ? info.library_name : info.library_version) = options[1];
+    return session.reply_ok();
+  }
   session.reply_error(fmt::format("ERR {} cannot contain spaces, newlines or special characters.", lower(options[0])));
 }
 
@@ -213,7 +217,7 @@ constexpr Subcommand kClientSubcommands[] = {
     {"NO-TOUCH (ON|OFF)", 1, 1, client_ignored_switch, "Has no effect: keys have no time of last use."},
     {"PAUSE <milliseconds> [WRITE|ALL]", 1, 2, client_pause, "Lets the RESP requests to this node wait."},
     {"REPLY (ON|OFF|SKIP)", 1, 1, client_reply, "Turns replies on or off, or drops the next one."},
-    {"SETINFO (LIB-NAME|LIB-VER) <value>", 2, 2, client_setinfo, "Has no effect."},
+    {"SETINFO (LIB-NAME|LIB-VER) <value>", 2, 2, client_setinfo, "Names the library of this client."},
     {"SETNAME <name>", 1, 1, client_setname, "Names this connection."},
     {"TRACKING OFF", 1, kManyArguments, client_tracking, "Has no effect: tracking is always off."},
     {"TRACKINGINFO", 0, 0, client_trackinginfo, "Shows that tracking is off."},

@@ -66,7 +66,7 @@ std::string client_line(const ClientInfo& client, MonoTime now) {
   return fmt::format(
       "id={} addr={} laddr={} fd=0 name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} multi={} qbuf=0 "
       "qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl={} oll={} omem=0 tot-mem={} events=r cmd={} user={} "
-      "redir=-1 resp={}",
+      "redir=-1 resp={} lib-name={} lib-ver={}",
       client.id, client.address, client.local_address, client.name, seconds(client.connected),
       seconds(client.last_request),
       client.is_monitor        ? 'O'
@@ -74,7 +74,8 @@ std::string client_line(const ClientInfo& client, MonoTime now) {
                                : 'N',
       client.keyspace == api::kDefaultKeyspaceName ? "0" : client.keyspace, client.subscriptions[0],
       client.subscriptions[1], client.subscriptions[2], client.queued, client.unsent_bytes, client.pending,
-      client.unsent_bytes, client.last_command.empty() ? "NULL" : client.last_command, client.user, client.protocol);
+      client.unsent_bytes, client.last_command.empty() ? "NULL" : client.last_command, client.user, client.protocol,
+      client.library_name, client.library_version);
 }
 
 void cmd_ping(Call& call, Arguments arguments) {

@@ -57,6 +57,8 @@ struct ClientInfo {
   MonoTime connected;
   MonoTime last_request;
   std::string last_command;
+  std::string library_name;  // from CLIENT SETINFO
+  std::string library_version;
   std::string user;
   std::string keyspace{api::kDefaultKeyspaceName};
   int protocol = 2;
