@@ -146,10 +146,11 @@ Status Consumer::read_state() {
     const json::value* const found = object.find_pointer(name, error);
     return found != nullptr && found->is_string() ? std::string(found->get_string()) : std::string();
   };
-  if (error) return {};
-  known_keyspace_ = text(state, "/keyspace");
   const json::value* const sinks = state.find_pointer("/sinks", error);
-  if (sinks == nullptr || !sinks->is_array()) return {};
+  if (sinks == nullptr || !sinks->is_array()) {
+    return {ErrorCode::kCorruption, fmt::format("the state of stream '{}' cannot be decoded", options_.stream)};
+  }
+  known_keyspace_ = text(state, "/keyspace");
   for (const json::value& sink : sinks->get_array()) places_[text(sink, "/name")] = text(sink, "/place");
   return {};
 }

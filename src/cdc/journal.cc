@@ -63,7 +63,9 @@ Status Journal::load(uint64_t number) {
   Segment segment;
   FLUX_TRY(segment.file, fs_.open(path, env::OpenMode::kReadWrite));
   std::optional<uint64_t> begin_end;
+  bool begins_whole = false;
   FLUX_RETURN_IF_ERROR(for_each_line(*segment.file, 0, [&](std::string_view line, uint64_t end) {
+    begins_whole = line.starts_with('{') && line.ends_with('}');
     if (const std::optional<std::string_view> place = place_in(line)) {
       segment.begin = *place;
       begin_end = end;
@@ -71,7 +73,11 @@ Status Journal::load(uint64_t number) {
     return false;
   }));
   const bool is_last = segments_.empty();
-  if (!begin_end && is_last) return fs_.remove(path);
+  if (!begin_end && is_last && !begins_whole) {
+    // A crash can tear the first line only while the file has no appends.
+    FLUX_TRY(const std::optional<FoundLine> append, find_last_line(*segment.file, is_check));
+    if (!append) return fs_.remove(path);
+  }
   if (!begin_end) return {ErrorCode::kCorruption, fmt::format("{} does not begin with a place", path)};
   if (is_last) FLUX_RETURN_IF_ERROR(recover(segment, *begin_end));
   FLUX_TRY(segment.size, segment.file->size());

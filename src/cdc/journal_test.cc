@@ -70,6 +70,20 @@ TEST(CdcJournal, KeepsWhatIsBehindTheLastMark) {
   ASSERT_TRUE(journal->append(batch(2)).ok());
 }
 
+TEST(CdcJournal, KeepsAFileThatItCannotDecode) {
+  const std::string path = std::string(kDir) + "/000000000001.jsonl";
+  for (const bool has_changes : {false, true}) {
+    FakeFs fs;
+    if (const auto journal = open(fs); has_changes) {
+      ASSERT_TRUE(journal->append(batch(1)).ok());
+    }
+    fs.overwrite(path, 0, has_changes ? "rot" : R"({"op":"later")");
+    const std::string before = fs.contents(path);
+    EXPECT_EQ(Journal::open(fs, {.dir = std::string(kDir)}).status().code(), ErrorCode::kCorruption);
+    EXPECT_EQ(fs.contents(path), before);
+  }
+}
+
 TEST(CdcJournal, KeepsAllAcceptedBatchesInEveryCrash) {
   for (uint64_t seed = 0; seed < 300; ++seed) {
     FakeFs fs;

@@ -109,6 +109,11 @@ Result<Scanner::Step> Scanner::take_batch(const BatchHeader& header) {
     const std::string_view rest = std::string_view(records).substr(offset);
     const size_t size = record_size(rest);
     found.push_back({.offset = offset, .record = size == 0 ? std::nullopt : decode_record(rest, salt)});
+    // No crash leaves such a record, so it must not be cut off as a torn write.
+    if (!found.back().record && is_intact_record(rest, salt)) {
+      return Status(ErrorCode::kUnsupported,
+                    fmt::format("{}: a record is intact, but not known to this version", place(end_.offset)));
+    }
     good += found.back().record.has_value();
     offset += size == 0 ? records.size() : size;
   }

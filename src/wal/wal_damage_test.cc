@@ -528,5 +528,22 @@ TEST_F(WalWholeLogTest, a_log_without_any_batch_after_freed_segments_is_refused)
   EXPECT_EQ(try_open().code(), ErrorCode::kDataLoss);
 }
 
+TEST_F(WalDamageTest, an_intact_record_of_a_later_version_is_not_cut_off) {
+  open();
+  append(1, 1, 1, {"last"});
+  commit();
+  crash();
+  const uint64_t at = find(1, "last") - kRecordHeaderBytes;
+  const BatchHeader batch =
+      *decode_batch_header(fs.contents(segment(1)).substr(at - kBatchHeaderBytes), options.store_id);
+  std::string record;
+  append_record(record, {.type = static_cast<RecordType>(99), .group = GroupId(1), .payload = "last"});
+  seal_record(record.data(), record.size(), batch.salt(options.store_id));
+  fs.overwrite(segment(1), at, record);
+  const std::string before = fs.contents(segment(1));
+  EXPECT_EQ(try_open().code(), ErrorCode::kUnsupported);
+  EXPECT_EQ(fs.contents(segment(1)), before);
+}
+
 }  // namespace
 }  // namespace flux::wal::testing

@@ -147,12 +147,14 @@ static bool well_formed(const RecordView& record) {
   return false;
 }
 
-std::optional<RecordView> decode_record(std::string_view bytes, uint32_t salt) {
+bool is_intact_record(std::string_view bytes, uint32_t salt) {
   const size_t size = record_size(bytes);
-  if (size == 0) return std::nullopt;
-  const std::string_view record = bytes.substr(0, size);
-  if (record_crc(record, salt) != get_fixed_at<uint32_t>(&record[4])) return std::nullopt;
-  const RecordView fields = record_fields(record);
+  return size != 0 && record_crc(bytes.substr(0, size), salt) == get_fixed_at<uint32_t>(&bytes[4]);
+}
+
+std::optional<RecordView> decode_record(std::string_view bytes, uint32_t salt) {
+  if (!is_intact_record(bytes, salt)) return std::nullopt;
+  const RecordView fields = record_fields(bytes.substr(0, record_size(bytes)));
   return well_formed(fields) ? std::optional(fields) : std::nullopt;
 }
 

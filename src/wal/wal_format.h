@@ -141,6 +141,8 @@ RecordView record_fields(std::string_view bytes);
 size_t record_size(std::string_view bytes);
 // Decodes the record at the front of `bytes`. nullopt if it fails its checks.
 std::optional<RecordView> decode_record(std::string_view bytes, uint32_t salt);
+// Whether the record at the front of `bytes` has the right checksum, whatever its contents are.
+bool is_intact_record(std::string_view bytes, uint32_t salt);
 
 // The state of a group in a checkpoint.
 struct GroupSummary {
