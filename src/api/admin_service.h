@@ -11,6 +11,7 @@
 
 #include "api/cluster.h"
 #include "api/keyspace.h"
+#include "api/upgrade.h"
 #include "api/users.h"
 #include "base/status.h"
 #include "base/types.h"
@@ -68,7 +69,8 @@ struct NodeStatus {
   uint64_t uptime_seconds = 0;
   uint64_t process_id = 0;
   bool draining = false;
-  std::map<std::string, uint64_t> keyspaces;  // name -> number of its keys in this node's replicas
+  std::map<std::string, uint64_t> keyspaces;   // name -> number of its keys in this node's replicas
+  ClusterVersion cluster_version = kVersion1;  // as this node knows it
 };
 
 using StatusDone = absl::AnyInvocable<void(NodeStatus)>;
@@ -76,6 +78,7 @@ using ChecksDone = absl::AnyInvocable<void(std::vector<Check>)>;
 using AdminDone = absl::AnyInvocable<void(Status)>;
 using ClusterDone = absl::AnyInvocable<void(Result<ClusterView>)>;
 using ClusterReplyDone = absl::AnyInvocable<void(ClusterReply)>;
+using UpgradeDone = absl::AnyInvocable<void(Result<UpgradeStatus>)>;
 
 class AdminService {
  public:
@@ -100,6 +103,11 @@ class AdminService {
   virtual void change_users(UserChange change, AdminDone done) = 0;
   // `target` kNobody: the follower with the most entries.
   virtual void transfer_leader(GroupId group, NodeId target, AdminDone done) = 0;
+  // Asks all nodes for their versions. This and the next function are kUnsupported unless the service is a node's.
+  virtual void upgrade_status(UpgradeDone done) { done(Status(ErrorCode::kUnsupported, "ask a node")); }
+  // Raises the cluster version to the newest one of this node. OK means that the controller has committed it; the
+  // groups follow by themselves. May be repeated after any error.
+  virtual void finalize_upgrade(AdminDone done) { done(Status(ErrorCode::kUnsupported, "ask a node")); }
 };
 
 }  // namespace flux::api

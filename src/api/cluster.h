@@ -39,14 +39,26 @@ struct NodeRecord {
   NodeId id;
   std::string name;
   Addresses addresses;
+  // Copies of four addresses, for programs of cluster version 0. They are made with the record, when it is decoded, and
+  // by copy_addresses(). They are neither stored nor compared.
+  std::string peer_address{address(protocol::kPeer)};
+  std::string resp_address{address(protocol::kResp)};
+  std::string http_address{address(protocol::kHttp)};
+  std::string wire_address{address(protocol::kWire)};
 
   // Empty: the node does not offer the protocol, or has not announced itself yet.
   std::string_view address(std::string_view protocol) const {
     const auto found = addresses.find(protocol);
     return found == addresses.end() ? std::string_view() : std::string_view(found->second);
   }
-  static void fields(auto& self, auto& io) { io(self.id, self.name, self.addresses); }
-  bool operator==(const NodeRecord&) const = default;
+  void copy_addresses() { *this = NodeRecord{id, std::move(name), std::move(addresses)}; }
+  static void fields(auto& self, auto& io) {
+    io(self.id, self.name, self.addresses);
+    if constexpr (requires { self.copy_addresses(); }) self.copy_addresses();  // the record is being read
+  }
+  bool operator==(const NodeRecord& other) const {
+    return id == other.id && name == other.name && addresses == other.addresses;
+  }
 };
 
 // --- The cluster in one configuration --------------------------------------------------------------------------------

@@ -3,10 +3,13 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <array>
+#include <bit>
 
 #include "api/limits.h"
 #include "base/codec.h"
 #include "base/fields.h"
+#include "base/format_versions.h"
 #include "base/overloaded.h"
 
 namespace flux::api {
@@ -55,6 +58,22 @@ enum class Op : uint8_t {
   kKillScript = 32,
   kEffects = 33,
 };
+
+// The cluster version of each value that a byte can have, so that decoding does not search the table.
+using VersionsByByte = std::array<ClusterVersion, 256>;
+constexpr VersionsByByte kOperationVersions = [] {
+  VersionsByByte versions;
+  for (size_t op = 0; op < versions.size(); ++op) versions[op] = version_of(Numbering::kOperation, op);
+  return versions;
+}();
+constexpr VersionsByByte kFlagsVersions = [] {
+  VersionsByByte versions;
+  for (size_t flags = 1; flags < versions.size(); ++flags) {
+    const ClusterVersion of_lowest = version_of(Numbering::kRequestFlag, std::countr_zero(flags));
+    versions[flags] = std::max(of_lowest, versions[flags & (flags - 1)]);
+  }
+  return versions;
+}();
 
 bool is_of_scripts(const Command& command) {
   return std::holds_alternative<Script>(command) || std::holds_alternative<KillScript>(command);
@@ -288,8 +307,7 @@ template <typename T>
 }
 
 // Decodes the fields of one command. The members of a braced list are evaluated in order.
-Status decode_command(Decoder& d, Command& command) {
-  const uint8_t op = d.u8();
+Status decode_command(Decoder& d, uint8_t op, Command& command) {
   if (!d.ok()) return Status(ErrorCode::kCorruption, "a request ends before its commands do");
   switch (static_cast<Op>(op)) {
     case Op::kPut: {
@@ -453,6 +471,7 @@ Status decode_request(std::string_view body, DecodedRequest& request) {
   request.commands.clear();
   request.session = {};
   const uint8_t flags = decoder.u8();
+  request.version = kFlagsVersions[flags];
   request.all_or_nothing = (flags & kAllOrNothing) != 0;
   if ((flags & kHasSession) != 0) {
     request.session.client = decoder.u64();
@@ -479,7 +498,9 @@ Status decode_request(std::string_view body, DecodedRequest& request) {
   request.commands.resize(count);
   request.has_scripts = false;
   for (Command& command : request.commands) {
-    FLUX_RETURN_IF_ERROR(decode_command(decoder, command));
+    const uint8_t op = decoder.u8();
+    request.version = std::max(request.version, kOperationVersions[op]);
+    FLUX_RETURN_IF_ERROR(decode_command(decoder, op, command));
     if (!decoder.ok()) break;
     if (is_of_scripts(command)) request.has_scripts = true;
   }

@@ -19,6 +19,7 @@
 #include <vector>
 
 #include "api/kv_service.h"
+#include "base/cluster_version.h"
 #include "base/codec.h"
 #include "base/status.h"
 
@@ -49,6 +50,7 @@ struct DecodedRequest {
   std::optional<TraceContext> trace;
   std::vector<Command> commands;
   std::optional<Origin> origin;
+  ClusterVersion version;  // the lowest one that has all its operations and flags
 
   WriteRequest view() const {
     return {.commands = commands,

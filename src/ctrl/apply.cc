@@ -132,14 +132,16 @@ void Transition::commit() {
   draft_.reset();
 }
 
-Outcome apply(State& state, const Command& command) {
+namespace {
+
+Outcome apply_by(ClusterVersion rules, State& state, const Command& command) {
   const ConfigNum before = state.config().num;
   if (command.expected != ConfigNum() && command.expected != before) {
     return {.status = refuse(ErrorCode::kPrecondition, "the newest configuration is {}, but the command expects {}",
                              before, command.expected),
             .config = before};
   }
-  Transition transition(state);
+  Transition transition(state, rules);
   Status status = std::visit([&](const auto& body) { return on(transition, body); }, command.body);
   if (!status.ok()) return {.status = std::move(status), .config = before};
   transition.commit();
@@ -149,6 +151,12 @@ Outcome apply(State& state, const Command& command) {
           .group = transition.joined,
           .note = std::move(transition.note)};
 }
+
+}  // namespace
+
+Outcome apply(State& state, const Command& command) { return apply_by(state.version, state, command); }
+
+Outcome apply_version_0(State& state, const Command& command) { return apply_by(kVersion0, state, command); }
 
 std::string encode_outcome(const Outcome& outcome) {
   std::string out;

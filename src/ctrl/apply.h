@@ -24,5 +24,7 @@ Result<Outcome> decode_outcome(std::string_view bytes);
 
 // A command makes at most one new configuration.
 Outcome apply(State& state, const Command& command);
+// The same by the rules of version 0, for the commands in its logs.
+Outcome apply_version_0(State& state, const Command& command);
 
 }  // namespace flux::ctrl

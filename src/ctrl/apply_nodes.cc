@@ -89,7 +89,7 @@ Status on(Transition& transition, const AddNode& command) {
   }
   const auto present_nodes = std::count_if(nodes.begin(), nodes.end(),
                                            [](const auto& each) { return each.second.state != NodeState::kRemoved; });
-  if (present_nodes >= static_cast<ptrdiff_t>(kPresentNodesMax)) {
+  if (transition.rules() > kVersion0 && present_nodes >= static_cast<ptrdiff_t>(kPresentNodesMax)) {
     return refuse(ErrorCode::kTooLarge, "a cluster has at most {} nodes", kPresentNodesMax);
   }
   if (nodes.size() >= kNodesMax) return refuse(ErrorCode::kTooLarge, "too many nodes have been added and removed");
@@ -167,6 +167,16 @@ Status on(Transition& transition, const ReplaceNode& command) {
   FLUX_TRY(const std::vector<Task> tasks, replacements(transition, command.node, command.by));
   transition.draft().nodes[command.node].state = NodeState::kDraining;
   transition.begin(PlanKind::kReplaceNode, tasks, {}, command.node);
+  return {};
+}
+
+Status on(Transition& transition, const SetVersion& command) {
+  if (command.version <= transition.state().version) return {};
+  for (const auto& [id, node] : transition.config().nodes) {
+    if (node.state == NodeState::kRemoved || command.pinned.contains(id)) continue;
+    return refuse(ErrorCode::kPrecondition, "node {} ('{}') was added meanwhile", id, node.record.name);
+  }
+  transition.state().version = command.version;
   return {};
 }
 

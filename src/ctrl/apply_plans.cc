@@ -159,7 +159,9 @@ Status on(Transition& transition, const Rebalance& command) {
     for (const MoveShard& move : balancing_moves(transition.state())) tasks.emplace_back(move);
   }
   if (command.replicas) {
-    for (const ChangeReplica& change : balancing_changes(transition.state())) tasks.emplace_back(change);
+    for (const ChangeReplica& change : balancing_changes(transition.state(), SIZE_MAX, transition.rules())) {
+      tasks.emplace_back(change);
+    }
   }
   if (!tasks.empty()) transition.begin(PlanKind::kRebalance, tasks);
   return {};
@@ -215,7 +217,7 @@ Status on(Transition& transition, const ControlPlan& command) {
 Status on(Transition& transition, const ReportProgress& command) {
   FLUX_TRY(Step * step, find_step(transition, command.plan, command.step));
   if (command.reason.size() > kReasonBytesMax) return refuse(ErrorCode::kTooLarge, "the reason is too long");
-  if (command.phase == step->phase && takes_only_reason(step->phase)) {
+  if (transition.rules() > kVersion0 && command.phase == step->phase && takes_only_reason(step->phase)) {
     step->reason = command.reason;
     return {};
   }

@@ -91,7 +91,7 @@ std::map<GroupId, uint32_t> wanted_voters(const State& state, const Config& conf
 // Returns the changes that bring the group to `wanted` voters. `planned` collects the choices, so that those for
 // several groups spread.
 Result<std::vector<Task>> replica_changes(Config& planned, const std::set<NodeId>& silent, Group& group,
-                                          uint32_t wanted) {
+                                          uint32_t wanted, ClusterVersion rules) {
   std::vector<Task> tasks;
   std::set<NodeId> members = group.voters;
   members.insert(group.learners.begin(), group.learners.end());
@@ -111,7 +111,8 @@ Result<std::vector<Task>> replica_changes(Config& planned, const std::set<NodeId
   // Silent ones leave first. Otherwise the group might have no quorum afterwards.
   for (const bool is_silent : {true, false}) {
     for (auto node = group.voters.rbegin(); node != group.voters.rend(); ++node) {
-      if (silent.contains(*node) == is_silent && (is_silent || *node != group.leader)) leaving.push_back(*node);
+      const bool counts_as_silent = rules > kVersion0 && silent.contains(*node);
+      if (counts_as_silent == is_silent && (is_silent || *node != group.leader)) leaving.push_back(*node);
     }
   }
   for (size_t i = 0; i < surplus; ++i) {
@@ -225,8 +226,8 @@ Status on(Transition& transition, const SetReplication& command) {
     FLUX_RETURN_IF_ERROR(transition.check_unplanned(fmt::format("group {}", id), [&](const Step& step) {
       return std::holds_alternative<ChangeReplica>(step.task) && step.touches(id);
     }));
-    FLUX_TRY(const std::vector<Task> changes,
-             replica_changes(planned, transition.state().silent, planned.groups[id], wanted.at(id)));
+    FLUX_TRY(const std::vector<Task> changes, replica_changes(planned, transition.state().silent, planned.groups[id],
+                                                              wanted.at(id), transition.rules()));
     tasks.insert(tasks.end(), changes.begin(), changes.end());
   }
   // Repeating the command makes up for an earlier plan that was cancelled.

@@ -1,6 +1,7 @@
 #include "ctrl/command.h"
 
 #include <array>
+#include "base/format_versions.h"
 
 namespace flux::ctrl {
 
@@ -8,7 +9,16 @@ std::string encode_command(const Command& command) { return to_bytes(command); }
 
 Result<Command> decode_command(std::string_view bytes) {
   if (bytes.size() > kCommandBytesMax) return Status(ErrorCode::kTooLarge, "the command is too large");
-  return from_bytes<Command>(bytes, "controller command");
+  FLUX_TRY(Command command, from_bytes<Command>(bytes, "controller command"));
+  if (const auto* set = std::get_if<SetVersion>(&command.body)) FLUX_RETURN_IF_ERROR(check_version_known(set->version));
+  return command;
+}
+
+ClusterVersion version_needed(const Command& command) {
+  static_assert(has_version(Numbering::kControllerCommand, std::variant_size_v<CommandBody>));
+  // The sender of SetVersion has made sure that all nodes know it.
+  if (std::holds_alternative<SetVersion>(command.body)) return kVersion1;
+  return version_of(Numbering::kControllerCommand, command.body.index() + 1);
 }
 
 std::string_view name_of(const Command& command) {
@@ -17,7 +27,7 @@ std::string_view name_of(const Command& command) {
        "drop_keyspace", "add_node",      "drain_node",    "remove_node",     "replace_node", "set_replication",
        "rebalance",     "set_balance",   "control_plan",  "report_progress", "hand_over",    "settled",
        "report_group",  "announce_node", "report_silent", "set_limits",      "set_groups",   "change_users",
-       "set_feed"});
+       "set_feed",      "set_version"});
   static_assert(kNames.size() == std::variant_size_v<CommandBody>);
   return kNames.at(command.body.index());
 }

@@ -222,11 +222,18 @@ struct SetFeed {
   static void fields(auto& self, auto& io) { io(self.keyspace, self.limits); }
 };
 
+// Raises the cluster version. Refused if the cluster has a node that is not among `pinned`.
+struct SetVersion {
+  ClusterVersion version;
+  std::set<NodeId> pinned;  // the nodes whose data directories no older binary opens any more
+  static void fields(auto& self, auto& io) { io(self.version, self.pinned); }
+};
+
 // The order is the format: append new commands at the end, never remove one.
 using CommandBody =
     std::variant<Join, Leave, Move, Split, Merge, CreateKeyspace, DropKeyspace, AddNode, DrainNode, RemoveNode,
                  ReplaceNode, SetReplication, Rebalance, SetBalance, ControlPlan, ReportProgress, HandOver, Settled,
-                 ReportGroup, AnnounceNode, ReportSilent, SetLimits, SetGroups, ChangeUsers, SetFeed>;
+                 ReportGroup, AnnounceNode, ReportSilent, SetLimits, SetGroups, ChangeUsers, SetFeed, SetVersion>;
 
 struct Command {
   // The configuration that the sender has looked at: the command is refused if there is a newer one. 0: any.
@@ -238,6 +245,8 @@ struct Command {
 std::string encode_command(const Command& command);
 // kTooLarge, kUnsupported, or kCorruption unless the bytes are exactly one command.
 Result<Command> decode_command(std::string_view bytes);
+// The version that the cluster must have before the command is proposed.
+ClusterVersion version_needed(const Command& command);
 // "move", "split", ...: for log lines.
 std::string_view name_of(const Command& command);
 

@@ -6,6 +6,7 @@
 
 #include "ctrl/actions.h"
 #include "ctrl/apply.h"
+#include "ctrl/version_0.h"
 
 namespace {
 
@@ -55,6 +56,14 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (const Result<State> state = decode_state(bytes); state.ok()) {
     FLUX_CHECK(encode_state(*state) == bytes);
     static_cast<void>(next_actions(*state));
+  }
+  if (const Result<Command> command = decode_version_0_command(bytes); command.ok()) {
+    State state = cluster;
+    apply_version_0(state, *command);
+    FLUX_CHECK(decode_state(encode_state(state)).ok());
+  }
+  if (const Result<State> state = decode_version_0_state(bytes); state.ok()) {
+    FLUX_CHECK(decode_state(encode_state(*state)).ok());
   }
   return 0;
 }

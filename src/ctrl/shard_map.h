@@ -14,6 +14,7 @@
 namespace flux::ctrl {
 
 using api::KeyspaceKind;
+using flux::kNoGroup;  // programs of cluster version 0 name it here
 
 // A shard holds the keys from `start` up to the start of the next shard. A place in a keyspace is written without the
 // prefix of encoded keys (api/keyspace.h): as a slot in a hash keyspace, as a key in a range keyspace.

@@ -29,7 +29,7 @@ std::map<NodeId, Place> places_in(const State& state) {
 
 class Spread {
  public:
-  explicit Spread(const State& state) : state_(state), places_(places_in(state)) {
+  Spread(const State& state, ClusterVersion rules) : state_(state), rules_(rules), places_(places_in(state)) {
     for (const auto& [id, group] : state.config().groups) count(group);
     for (const auto& [id, plan] : state.plans) {
       if (!plan.active()) continue;
@@ -118,7 +118,10 @@ class Spread {
     });
     for (auto from = places.rbegin(); from != places.rend(); ++from) {
       for (const Place* to : places) {
-        if (more(to->replicas + 1, to->cores, (*from)->replicas - 1, (*from)->cores)) continue;
+        if (more(to->replicas + 1, to->cores, (*from)->replicas - 1, (*from)->cores)) {
+          if (rules_ == kVersion0) break;  // version 0 overlooks later nodes that have more cores
+          continue;
+        }
         const Group* group = choose_group(**from, *to);
         if (!group) continue;
         change(*group, (*from)->id, to->id);
@@ -141,6 +144,7 @@ class Spread {
   }
 
   const State& state_;
+  const ClusterVersion rules_;
   std::map<NodeId, Place> places_;
   std::set<GroupId> planned_;
   std::vector<const Group*> open_;  // groups that may get a change of members
@@ -167,8 +171,8 @@ ProposeGroups missing_groups(const State& state) {
   return {.count = wanted > alive ? wanted - alive : 0, .replicas = replicas};
 }
 
-std::vector<ChangeReplica> balancing_changes(const State& state, size_t changes_max) {
-  Spread spread(state);
+std::vector<ChangeReplica> balancing_changes(const State& state, size_t changes_max, ClusterVersion rules) {
+  Spread spread(state, rules);
   spread.leave_lost_nodes(changes_max);
   spread.even_out(changes_max);
   return spread.take();

@@ -28,6 +28,7 @@ ProposeGroups missing_groups(const State& state);
 // A node may get replicas if it is active, not silent, and has announced itself. A node that is draining or only silent
 // keeps what it has. Where there is a choice, a node that leads too many groups gives away a replica of a group that it
 // should lead: leadership moves along.
-std::vector<ChangeReplica> balancing_changes(const State& state, size_t changes_max = SIZE_MAX);
+std::vector<ChangeReplica> balancing_changes(const State& state, size_t changes_max = SIZE_MAX,
+                                             ClusterVersion rules = kNewestVersion);
 
 }  // namespace flux::ctrl

@@ -5,12 +5,29 @@
 #include <algorithm>
 
 #include "api/limits.h"
+#include "base/format_versions.h"
 
 namespace flux::ctrl {
 namespace {
 
 constexpr uint8_t kFormatWithUsers = 2;
-constexpr uint8_t kFormatWithFeeds = 3;  // and perhaps users
+constexpr uint8_t kFormatWithFeeds = 3;    // and perhaps users
+constexpr uint8_t kFormatWithVersion = 4;  // and perhaps users and feeds
+static_assert(has_version(Numbering::kControllerState, kFormatWithVersion));
+
+// The lowest format that can hold the state, so that nodes of older versions can read it for as long as possible.
+uint8_t format_of(const State& state) {
+  if (state.version > kVersion1) return kFormatWithVersion;
+  if (!state.feeds.empty()) return kFormatWithFeeds;
+  return state.users.revision != 0 ? kFormatWithUsers : kFormat;
+}
+
+void state_fields(uint8_t format, auto& state, auto& io) {
+  io(state);
+  if (format >= kFormatWithUsers) io(state.users);
+  if (format >= kFormatWithFeeds) io(state.feeds);
+  if (format >= kFormatWithVersion) io(state.version);
+}
 
 Status corrupt(std::string what) { return {ErrorCode::kCorruption, "controller state: " + std::move(what)}; }
 
@@ -125,31 +142,25 @@ bool State::has_quorum(const Group& group) const {
   return static_cast<size_t>(heard) >= group.voters.size() / 2 + 1;
 }
 
-// A state with users has another format, and so has one with feeds. So nodes of older versions can read all others.
 std::string encode_state(const State& state) {
-  std::string out = to_bytes(state);
-  if (state.users.revision == 0 && state.feeds.empty()) return out;
-  out.front() = static_cast<char>(state.feeds.empty() ? kFormatWithUsers : kFormatWithFeeds);
-  append_fields(out, state.users);
-  if (state.feeds.empty()) return out;
+  std::string out(1, static_cast<char>(format_of(state)));
   FieldWriter writer(out);
-  writer(state.feeds);
+  state_fields(format_of(state), state, writer);
   return out;
 }
 
 Result<State> decode_state(std::string_view bytes) {
-  State state;
-  const bool has_feeds = bytes.starts_with(static_cast<char>(kFormatWithFeeds));
-  if (has_feeds || bytes.starts_with(static_cast<char>(kFormatWithUsers))) {
-    Decoder decoder(bytes.substr(1));
-    FieldReader reader(decoder);
-    reader(state, state.users);
-    if (has_feeds) reader(state.feeds);
-    if (has_feeds ? state.feeds.empty() : state.users.revision == 0) decoder.fail();
-    FLUX_RETURN_IF_ERROR(decoder.finish("controller state"));
-  } else {
-    FLUX_TRY(state, from_bytes<State>(bytes, "controller state"));
+  Decoder decoder(bytes);
+  const uint8_t format = decoder.u8();
+  if (decoder.ok() && (format < kFormat || format > kFormatWithVersion)) {
+    return Status(ErrorCode::kUnsupported, fmt::format("controller state: format {} is not known", format));
   }
+  State state;
+  FieldReader reader(decoder);
+  state_fields(format, state, reader);
+  if (format != format_of(state)) decoder.fail();
+  FLUX_RETURN_IF_ERROR(decoder.finish("controller state"));
+  FLUX_RETURN_IF_ERROR(check_version_known(state.version));
   FLUX_RETURN_IF_ERROR(state.history.restore());
   FLUX_RETURN_IF_ERROR(check(state));
   return state;

@@ -12,6 +12,7 @@
 
 #include "api/feed.h"
 #include "api/users.h"
+#include "base/cluster_version.h"
 #include "ctrl/history.h"
 #include "ctrl/plan.h"
 
@@ -66,9 +67,10 @@ struct State {
   std::set<NodeId> silent;  // not heard from for a while: they get nothing new, but keep what they have
   std::set<NodeId> lost;    // the silent nodes whose replicas move to other nodes, as they were silent for too long
   PlanLimits limits;
-  // These two are stored apart from the other fields: see encode_state().
+  // These three are stored apart from the other fields: see encode_state().
   api::Users users;
   std::map<KeyspaceId, api::FeedLimits> feeds;  // the keyspaces whose groups keep a change feed
+  ClusterVersion version = kVersion1;
 
   const Config& config() const { return history.newest(); }
   const Plan* plan(PlanId id) const;

@@ -23,7 +23,10 @@ Status refuse(ErrorCode code, fmt::format_string<Args...> format, Args&&... args
 
 class Transition {
  public:
-  explicit Transition(State& state) : state_(state) {}
+  Transition(State& state, ClusterVersion rules) : state_(state), rules_(rules) {}
+
+  // The version under which the command was logged. A replay must decide as that version did, even where it was wrong.
+  ClusterVersion rules() const { return rules_; }
 
   // Handlers may change everything but the history directly, and only after the last check that can refuse the command.
   State& state() { return state_; }
@@ -90,6 +93,7 @@ class Transition {
   const Config& planned();
 
   State& state_;
+  const ClusterVersion rules_;
   std::optional<Config> draft_;
   std::optional<Config> planned_;  // the configuration with all planned replicas added, see planned()
   struct Place {
@@ -125,5 +129,6 @@ Status on(Transition& transition, const ControlPlan& command);
 Status on(Transition& transition, const ReportProgress& command);
 Status on(Transition& transition, const HandOver& command);
 Status on(Transition& transition, const ChangeUsers& command);
+Status on(Transition& transition, const SetVersion& command);
 
 }  // namespace flux::ctrl

@@ -6,7 +6,7 @@ flux_library(kv
 
 flux_test(kv
   SOURCES change_feeds_test.cc engines_agree_test.cc hash_test.cc shard_model_test.cc shard_move_test.cc shards_test.cc
-    state_machine_test.cc
+    state_machine_test.cc versions_test.cc
   DEPS kv env_testing)
 
 flux_fuzz(command command_fuzz.cc DEPS kv)

@@ -139,7 +139,7 @@ Status StateMachine::apply_command(const api::Command& command, Version version,
 }
 
 Status StateMachine::apply_control(const api::Control& command, api::CommandResult& result) {
-  if (system_ != nullptr) return system_->apply(draft_, command, result);
+  if (system_ != nullptr) return system_->apply(draft_, command, rules(), result);
   result.code = ErrorCode::kPrecondition;
   result.value = "this group has no controller";
   return {};

@@ -28,9 +28,22 @@ bool in_range(std::string_view key, const ShardInfo& shard) {
   return key >= shard.start && (shard.end.empty() || key < shard.end);
 }
 
-bool is_record(std::string_view bytes) {
-  const Result<Record> record = read_record(bytes);
-  return record.ok() && (record->is_string() || read_head(*record).ok());
+// Decodes the command, and checks that the records and replies in it can be decoded, too.
+Result<ShardCommand> decode_whole(const api::ShardChange& change) {
+  FLUX_TRY(ShardCommand command, decode_shard_command(change.bytes));
+  const auto* import = std::get_if<Import>(&command);
+  if (import == nullptr) return command;
+  for (const ChunkItem& item : import->chunk.items) {
+    if (item.is_part || !item.record) continue;
+    FLUX_TRY(const Record record, read_record(*item.record));
+    if (!record.is_string()) FLUX_RETURN_IF_ERROR(read_head(record).status());
+  }
+  api::WriteReply reply;
+  for (const MovedSession& session : import->chunk.sessions) {
+    for (const MovedSession::Reply& kept : session.replies)
+      FLUX_RETURN_IF_ERROR(api::decode_results(kept.bytes, reply));
+  }
+  return command;
 }
 
 bool is_among(const ChunkItem& part, const api::KeyRange& parts) {
@@ -45,7 +58,6 @@ Status check_chunk(const ShardInfo& shard, const ShardChunk& chunk) {
   for (const ChunkItem& item : chunk.items) {
     const bool is_inside = item.is_part ? is_among(item, parts) : in_range(item.key, shard);
     if (!is_inside) return corrupt(fmt::format("a key is outside the range of shard {}", shard.shard));
-    if (!item.is_part && item.record && !is_record(*item.record)) return corrupt("a record is malformed");
   }
   if (chunk.clock > kClockMax) return corrupt("the source's clock is out of range");
   if (!chunk.frozen() && !chunk.sessions.empty()) return corrupt("a chunk has sessions before the shard is frozen");
@@ -62,9 +74,6 @@ Status check_chunk(const ShardInfo& shard, const ShardChunk& chunk) {
     }
     before = &session;
     if (session.last_use > chunk.clock) return corrupt("a session was used later than the source's clock");
-    api::WriteReply reply;
-    for (const MovedSession::Reply& kept : session.replies)
-      FLUX_RETURN_IF_ERROR(api::decode_results(kept.bytes, reply));
   }
   const bool all = chunk.next.copied_all && chunk.next.sessions_done;
   if (chunk.frozen() && chunk.caught_up && !all) return corrupt("the last chunk does not complete the copy");
@@ -87,10 +96,21 @@ bool fits(const ShardInfo& shard, const Import& command) {
 
 Status StateMachine::apply_shard_change(const api::ShardChange& change, Version version, api::CommandResult& result) {
   if (!sharded()) return refuse(result, ErrorCode::kPrecondition, "this group has no shards");
-  const Result<ShardCommand> command = decode_shard_command(change.bytes);
-  if (!command.ok() && command.status().code() == ErrorCode::kUnsupported) return command.status();
-  if (!command.ok()) return refuse(result, command.status().code(), command.status().message());
-  return std::visit([&](const auto& each) { return apply_shard(each, version, result); }, *command);
+  FLUX_TRY(const ShardCommand command, decode_whole(change));
+  return std::visit([&](const auto& each) { return apply_shard(each, version, result); }, command);
+}
+
+Status StateMachine::check_proposal(const api::ShardChange& change) const {
+  FLUX_TRY(const ShardCommand command, decode_whole(change));
+  return check_version_reached(version_needed(command), cluster_version());
+}
+
+Status StateMachine::apply_shard(const SetVersion& command, Version, api::CommandResult& result) {
+  if (command.version <= cluster_version_) return {};
+  cluster_version_ = command.version;
+  draft_.put_raw(engine::Family::kMeta, kClusterVersionKey, write_fields(cluster_version_));
+  result.applied = true;
+  return {};
 }
 
 Status StateMachine::apply_shard(const ApplyConfig& command, Version version, api::CommandResult& result) {
@@ -244,7 +264,8 @@ Status StateMachine::import_items(const ShardInfo& shard, const ShardChunk& chun
     }
     // A key is kept even after its deadline. Once the shard is served, its expiry enters the feed and erases its parts.
     written_bytes_ += record.value.size();
-    draft_.store(item.key, record, old);
+    // Version 0 had neither, and left such a key out.
+    is_of_version_0_ ? store(item.key, record, old) : draft_.store(item.key, record, old);
   }
   return {};
 }

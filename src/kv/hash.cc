@@ -42,14 +42,16 @@ std::string Hash::head() const {
   return write_fields(CollectionHead{.count = count_, .bytes = bytes_, .body = is_spread() ? generation_ : packed_});
 }
 
-Hash::PackedField Hash::find_packed(std::string_view name) const {
+Result<Hash::PackedField> Hash::find_packed(std::string_view name) const {
   for (Decoder decoder(packed_); decoder.remaining() > 0;) {
     const size_t left = decoder.remaining();
     const bool is_wanted = decoder.bytes() == name;
     const std::string_view value = decoder.bytes();
-    if (is_wanted) return {.offset = packed_.size() - left, .size = left - decoder.remaining(), .value = value};
+    if (!decoder.ok()) return decoder.finish("a hash");
+    if (is_wanted)
+      return PackedField{.offset = packed_.size() - left, .size = left - decoder.remaining(), .value = value};
   }
-  return {.offset = packed_.size()};
+  return PackedField{.offset = packed_.size()};
 }
 
 std::string Hash::part_key(uint32_t place, std::string_view name) const {
@@ -61,7 +63,7 @@ std::string Hash::part_key(uint32_t place, std::string_view name) const {
 
 Result<std::optional<std::string>> Hash::get(std::string_view name) const {
   if (!is_spread()) {
-    const PackedField field = find_packed(name);
+    FLUX_TRY(const PackedField field, find_packed(name));
     return field.size > 0 ? std::optional<std::string>(field.value) : std::nullopt;
   }
   FLUX_TRY(std::optional<std::string> part,
@@ -77,7 +79,9 @@ Status Hash::walk(uint32_t from, Visitor visit) const {
   if (!is_spread()) {
     for (Decoder decoder(packed_); from == 0 && decoder.remaining() > 0;) {
       const std::string_view name = decoder.bytes();
-      if (!visit(0, name, decoder.bytes())) break;
+      const std::string_view value = decoder.bytes();
+      if (!decoder.ok()) return decoder.finish("a hash");
+      if (!visit(0, name, value)) break;
     }
     return {};
   }
@@ -122,11 +126,11 @@ Result<bool> Hash::set(std::string_view name, std::string_view value) {
   bytes_ = (old ? bytes_ - old->size() : bytes_ + name.size()) + value.size();
   const bool fits_head = count_ <= kPackedFieldsMax && bytes_ <= kPackedBytesMax &&
                          std::max(name.size(), value.size()) <= kPackedStringBytesMax;
-  if (!is_spread() && !fits_head) spread();
+  if (!is_spread() && !fits_head) FLUX_RETURN_IF_ERROR(spread());
   if (is_spread()) {
     put_part(name, value);
   } else {
-    const PackedField field = find_packed(name);
+    FLUX_TRY(const PackedField field, find_packed(name));
     const std::string_view pair[] = {name, value};
     packed_.replace(field.offset, field.size, api::write_strings(pair));
   }
@@ -142,20 +146,22 @@ Result<bool> Hash::erase(std::string_view name) {
   if (is_spread()) {
     draft_->erase_part(key_, part_key(place_of_field(name), name));
   } else {
-    const PackedField field = find_packed(name);
+    FLUX_TRY(const PackedField field, find_packed(name));
     packed_.erase(field.offset, field.size);
   }
   note({.kind = api::HashEdit::Kind::kDelete, .name = name});
   return true;
 }
 
-void Hash::spread() {
+Status Hash::spread() {
   generation_ = draft_->new_generation();
   for (Decoder decoder(packed_); decoder.remaining() > 0;) {
     const std::string_view name = decoder.bytes();
     put_part(name, decoder.bytes());
+    if (!decoder.ok()) return decoder.finish("a hash");
   }
   packed_.clear();
+  return {};
 }
 
 void Hash::put_part(std::string_view name, std::string_view value) {

@@ -63,8 +63,8 @@ class Hash {
     size_t size = 0;
     std::string_view value;
   };
-  PackedField find_packed(std::string_view name) const;
-  void spread();
+  Result<PackedField> find_packed(std::string_view name) const;
+  Status spread();
   std::string part_key(uint32_t place, std::string_view name) const;
   void put_part(std::string_view name, std::string_view value);
   void note(const api::HashEdit& edit);

@@ -28,6 +28,7 @@
 namespace flux::kv {
 
 inline constexpr std::string_view kAppliedKey = "applied";
+inline constexpr std::string_view kClusterVersionKey = "version";  // a varint; absent: version 1
 inline constexpr std::string_view kSystemPrefix = "system/";
 inline constexpr std::string_view kCountPrefix = "keys/";
 

@@ -1,6 +1,7 @@
 #include "kv/shard_command.h"
 
 #include <fmt/core.h>
+#include "base/format_versions.h"
 
 namespace flux::kv {
 namespace {
@@ -46,7 +47,15 @@ Result<ShardCommand> decode_shard_command(std::string_view bytes) {
   }
   FLUX_TRY(ShardCommand command, read_fields<ShardCommand>(bytes, "a shard command"));
   if (const auto* import = std::get_if<Import>(&command)) FLUX_RETURN_IF_ERROR(check(import->chunk));
+  if (const auto* set = std::get_if<SetVersion>(&command)) FLUX_RETURN_IF_ERROR(check_version_known(set->version));
   return command;
+}
+
+ClusterVersion version_needed(const ShardCommand& command) {
+  static_assert(has_version(Numbering::kShardCommand, std::variant_size_v<ShardCommand>));
+  // The controller has made sure that all nodes know SetVersion.
+  if (std::holds_alternative<SetVersion>(command)) return kVersion1;
+  return version_of(Numbering::kShardCommand, command.index() + 1);
 }
 
 std::string encode(const ShardChunk& chunk) { return write_fields(chunk); }

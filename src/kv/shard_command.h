@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "api/feed.h"
+#include "base/cluster_version.h"
 #include "base/codec.h"
 #include "base/fields.h"
 #include "base/hlc.h"
@@ -250,15 +251,24 @@ struct EndFeed {
   bool operator==(const EndFeed&) const = default;
 };
 
+// Raises the cluster version of the group, after the controller has committed it.
+struct SetVersion {
+  ClusterVersion version;
+  static void fields(auto& self, auto& io) { io(self.version); }
+  bool operator==(const SetVersion&) const = default;
+};
+
 // Stored in logs: the order never changes, and new commands go to the end.
 using ShardCommand = std::variant<ApplyConfig, BeginMigrationLog, TrimMigrationLog, EndMigrationLog, BeginStaging,
-                                  EndStaging, Import, Release, Confirm, EraseSome, BeginFeed, EndFeed>;
+                                  EndStaging, Import, Release, Confirm, EraseSome, BeginFeed, EndFeed, SetVersion>;
 
 std::string encode(const ShardCommand& command);
 // kCorruption unless the bytes are the one encoding of a command; kUnsupported for a kind of a newer version.
 Result<ShardCommand> decode_shard_command(std::string_view bytes);
+// The version that a group must have before the command is proposed.
+ClusterVersion version_needed(const ShardCommand& command);
 
-// The same for the messages between nodes.
+// Encode and decode the messages between nodes.
 std::string encode(const ShardChunk& chunk);
 Result<ShardChunk> decode_shard_chunk(std::string_view bytes);
 std::string encode(const ExportRequest& request);

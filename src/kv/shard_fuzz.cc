@@ -49,6 +49,7 @@ class Group {
     std::string entry;
     begin_entry(entry);
     if (!api::append_request(entry, {.commands = std::span(&change, 1)}).ok()) return false;
+    if (!machine_->check_proposal(std::string_view(entry).substr(kEntryHeaderBytes)).ok()) return false;
     stamp_entry(entry, version_at(WallMillis(1000)));
     std::vector<api::WriteReply> replies;
     FLUX_CHECK(machine_

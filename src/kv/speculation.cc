@@ -53,6 +53,7 @@ Speculation::Speculation(StateMachine& base, Version stamp, View view)
       stamp_(stamp),
       version_(base.last_version()) {
   FLUX_CHECK(!base.has_unwritten());
+  machine_.cluster_version_ = base.cluster_version();
   machine_.draft_.speculate(snapshot_.get());
 }
 
@@ -176,7 +177,7 @@ Status Speculation::guard(std::string_view key, bool is_read) {
   return {};
 }
 
-Result<Evaluation> Speculation::make_program(const api::DecodedRequest& request, const api::WriteReply& reply) const {
+Result<Evaluation> Speculation::make_program(const api::DecodedRequest& request, const api::WriteReply& reply) {
   std::vector<api::Command> commands;
   commands.reserve(commands_ + 1);
   for (const auto& [key, version] : touched_) {
@@ -191,6 +192,7 @@ Result<Evaluation> Speculation::make_program(const api::DecodedRequest& request,
   if (!api::append_request(program, {.commands = commands, .keyspace = request.keyspace, .branches = guards}).ok()) {
     return effects_too_large();
   }
+  if (machine_.cluster_version() < kNewestVersion) FLUX_RETURN_IF_ERROR(machine_.check_proposal(program));
   if (!request.origin) return Evaluation{.program = std::move(program)};
   Evaluation forwarded;
   api::append_with_origin(forwarded.program, program, *request.origin);

@@ -61,7 +61,7 @@ class Speculation final : private Evaluator, private api::ScriptStore {
   // Called by the state machine for each command that is evaluated, those of scripts included.
   Status run_command(const api::Command& command, api::CommandResult& result) override;
   Status guard(std::string_view key, bool is_read);
-  Result<Evaluation> make_program(const api::DecodedRequest& request, const api::WriteReply& reply) const;
+  Result<Evaluation> make_program(const api::DecodedRequest& request, const api::WriteReply& reply);
   bool serves(api::KeyspaceRef of, std::span<const api::Command> commands);
   Status run_next(const api::DecodedRequest& request, api::WriteReply& reply);
   bool is_too_large() const;

@@ -32,6 +32,12 @@ bool writes_more(const api::Command& command) {
          std::holds_alternative<api::Look>(command);
 }
 
+Result<api::WriteReply> reply_of(const api::Effects& effects) {
+  api::WriteReply reply;
+  if (!effects.results.empty()) FLUX_RETURN_IF_ERROR(api::decode_results(effects.results, reply));
+  return reply;
+}
+
 constexpr std::string_view kTooMuch = "too many large values are read or written at once; try again";
 
 }  // namespace
@@ -59,12 +65,29 @@ Status StateMachine::load() {
     applied_ = applied.id;
     last_version_ = applied.last_version;
   }
+  cluster_version_ = kVersion1;
+  FLUX_TRY(const std::optional<std::string> version, draft_.get_raw(Family::kMeta, kClusterVersionKey));
+  if (version) {
+    FLUX_TRY(cluster_version_, read_fields<ClusterVersion>(*version, "the cluster version of a group"));
+    FLUX_RETURN_IF_ERROR(check_version_known(cluster_version_));
+  }
   if (system_ != nullptr) FLUX_RETURN_IF_ERROR(system_->load(engine_));
   if (sharded()) {
     FLUX_RETURN_IF_ERROR(shards_.load(engine_));
     FLUX_RETURN_IF_ERROR(feeds_.load(engine_));
   }
   return sessions_.load(engine_);
+}
+
+Status StateMachine::check_proposal(std::string_view request) {
+  FLUX_RETURN_IF_ERROR(api::decode_one_request(request, proposal_));
+  for (const api::Command& command : proposal_.commands) {
+    if (const auto* change = std::get_if<api::ShardChange>(&command)) FLUX_RETURN_IF_ERROR(check_proposal(*change));
+    if (const auto* effects = std::get_if<api::Effects>(&command)) FLUX_RETURN_IF_ERROR(reply_of(*effects).status());
+    const auto* control = std::get_if<api::Control>(&command);
+    if (control != nullptr && system_ != nullptr) FLUX_RETURN_IF_ERROR(system_->check_proposal(*control));
+  }
+  return check_version_reached(proposal_.version, cluster_version());
 }
 
 Status StateMachine::apply(const Entry& entry, std::vector<api::WriteReply>* replies) {
@@ -97,6 +120,7 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
   has_diverged_ = false;
   EntryReader reader(entry.data.view());
   FLUX_RETURN_IF_ERROR(reader.status());
+  is_of_version_0_ = reader.is_of_version_0();
   while (!reader.done()) {
     size_t count = 0;
     // The window ends when the keys of another request like the last one would not be prefetched.
@@ -209,6 +233,7 @@ Status StateMachine::run_commands(std::span<const api::Command> commands, api::B
 Status StateMachine::run_effects(const api::DecodedRequest& request, const api::Effects& effects, Version version,
                                  api::WriteReply& reply) {
   const std::span<const api::Command> commands = std::span(request.commands).first(request.commands.size() - 1);
+  FLUX_TRY(api::WriteReply told, reply_of(effects));
   bool held = !has_diverged_;
   for (const api::Command& command : commands.first(request.branches.compares)) {
     const auto& guard = std::get<api::Compare>(command);
@@ -229,20 +254,19 @@ Status StateMachine::run_effects(const api::DecodedRequest& request, const api::
     api::CommandResult unused;
     FLUX_RETURN_IF_ERROR(apply_command(command, version, unused));
   }
-  api::WriteReply told;
-  if (!effects.results.empty() && api::decode_results(effects.results, told).ok()) {
-    reply.results = std::move(told.results);
-  }
+  reply.results = std::move(told.results);
   return {};
 }
 
 bool StateMachine::is_too_much(const api::Command& command) const {
+  if (is_of_version_0_) return false;
   return (returned_bytes_ > api::kReadBytesMax - api::kValueBytesMax && returns_value(command)) ||
          (written_bytes_ > api::kEntryWrittenBytesMax && writes_more(command));
 }
 
 // A few bytes of log must not ask for more than the memory can hold.
 Status StateMachine::check_size(const api::DecodedRequest& request) const {
+  if (is_of_version_0_) return {};  // that version has acknowledged such requests
   for (const api::Command& command : request.commands) {
     if (is_too_much(command)) return Status(ErrorCode::kOverloaded, std::string(kTooMuch));
     // Such a command may be refused later, when others have taken effect.

@@ -84,6 +84,12 @@ class StateMachine {
   Status write_changes();
   bool has_unwritten() const { return unwritten_; }
 
+  // The cluster version that the log has set.
+  ClusterVersion cluster_version() const { return system_ != nullptr ? system_->version() : cluster_version_; }
+  // OK if an encoded request may enter the log: apply() can decode all of it, and the group's version has all that it
+  // uses.
+  Status check_proposal(std::string_view request);
+
   // The values that the newest entry has written.
   size_t written_bytes() const { return written_bytes_; }
 
@@ -148,6 +154,8 @@ class StateMachine {
                      api::WriteReply& reply);
   Status diverge() { return has_diverged_ = true, Status(); }
   Result<bool> all_conditions_hold(const api::DecodedRequest& request);
+  // The version under which the current entry was logged. A replay must decide as that version did.
+  ClusterVersion rules() const { return is_of_version_0_ ? kVersion0 : cluster_version(); }
   bool sharded() const { return sharding_ == Sharding::kOn; }
   // Whether the command may return or write too much, after what the entry's commands have returned and written.
   bool is_too_much(const api::Command& command) const;
@@ -206,6 +214,8 @@ class StateMachine {
   Status apply_shard(const EraseSome& command, Version version, api::CommandResult& result);
   Status apply_shard(const BeginFeed& command, Version version, api::CommandResult& result);
   Status apply_shard(const EndFeed& command, Version version, api::CommandResult& result);
+  Status apply_shard(const SetVersion& command, Version version, api::CommandResult& result);
+  Status check_proposal(const api::ShardChange& change) const;
   void note_cleared(const std::vector<std::pair<std::string, std::string>>& parts, Version version);
   // Erases up to `keys_max` keys in the range of the shard. Returns whether none is left.
   Result<bool> erase_piece(const ShardInfo& shard, size_t keys_max, api::CommandResult& result);
@@ -278,6 +288,9 @@ class StateMachine {
   // A request of the current entry has not run as the leader expected, so later scripts may have seen a wrong state.
   bool has_diverged_ = false;
   Evaluator* evaluator_ = nullptr;  // set while it evaluates a request on this state machine
+  bool is_of_version_0_ = false;    // the current entry
+  api::DecodedRequest proposal_;    // reused by check_proposal(), to save allocations
+  ClusterVersion cluster_version_ = kVersion1;
   EntryId applied_;
   Version last_version_;
   WallMillis next_deadline_{0};

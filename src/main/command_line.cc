@@ -7,8 +7,8 @@
 #include <map>
 #include <sstream>
 
+#include "main/build_info.h"
 #include "main/gateway_options.h"
-#include "node/version.h"
 
 namespace flux::main {
 namespace {
@@ -40,7 +40,7 @@ Result<CommandLine> parse_command_line(std::vector<std::string> arguments) {
   CommandLine line;
   CLI::App app{"FluxKV: a distributed, linearizable key-value store that speaks the Redis protocol", "fluxkv"};
   app.require_subcommand(1);
-  app.set_version_flag("--version", std::string("fluxkv ") + std::string(node::kVersion));
+  app.set_version_flag("--version", version_line("fluxkv"));
   CLI::App* server = app.add_subcommand("server", "Run one node");
   server->footer(
       "Every setting may also be given in the environment (FLUXKV_DATA_DIR=DIR) or in the --config "

@@ -39,7 +39,9 @@ Result<ServerOptions> options_of(const DevOptions& dev, size_t i, const std::str
   if (certificates != nullptr) {
     for (auto& [name, value] : certificates->settings_of(node_name(i))) settings.set_flag(name, std::move(value));
   }
-  return server_options(settings);
+  FLUX_TRY(ServerOptions options, server_options(settings));
+  options.process.needs_grpc = dev.needs_grpc;
+  return options;
 }
 
 // Makes the certificates that are missing.
@@ -74,7 +76,9 @@ void add_dev_flags(CLI::App& command, DevOptions& options) {
   command.add_option("--peer-port", options.peer_port, "Peer port of the first node")->capture_default_str();
   command.add_option("--wire-port", options.wire_port, "Port of the first node for the wire protocol")
       ->capture_default_str();
-  command.add_option("--grpc-port", options.grpc_port, "gRPC port of the first node")->capture_default_str();
+  command.add_option("--grpc-port", options.grpc_port, "gRPC port of the first node")
+      ->each([&options](const std::string&) { options.needs_grpc = true; })
+      ->capture_default_str();
   command.add_option("--log-level", options.log_level, "debug, info, warn or error")->capture_default_str();
   command.add_flag("--tls", options.tls, "Use TLS on all ports, with new certificates in the data directory");
 }
@@ -106,8 +110,8 @@ Status run_dev(const DevOptions& dev) {
       nodes.size(), dev.data_dir);
   for (size_t i = 0; i < nodes.size(); ++i) {
     fmt::print("  {:<5} {:<17} {:<17} {:<17} http{}://{}/status\n", node_name(i), nodes[i]->resp_address().to_string(),
-               nodes[i]->grpc_address()->to_string(), nodes[i]->wire_address()->to_string(), dev.tls ? "s" : "",
-               nodes[i]->http_address().to_string());
+               nodes[i]->grpc_address() ? nodes[i]->grpc_address()->to_string() : "-",
+               nodes[i]->wire_address()->to_string(), dev.tls ? "s" : "", nodes[i]->http_address().to_string());
   }
   const std::string tls_flags =
       certificates ? fmt::format("--tls --cacert {}/ca.crt ", certificates->folder_of("client")) : "";

@@ -18,6 +18,7 @@ struct DevOptions {
   uint16_t peer_port = 7380;
   uint16_t wire_port = 7370;
   uint16_t grpc_port = 7360;
+  bool needs_grpc = false;  // see ProcessOptions
   std::string log_level = "warn";
   bool tls = false;
 };

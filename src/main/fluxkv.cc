@@ -5,6 +5,7 @@
 #include <cstdlib>
 
 #include "base/log.h"
+#include "discovery/services.h"
 #include "main/command_line.h"
 #include "main/etcd_agent.h"
 #include "main/exposure.h"
@@ -42,9 +43,7 @@ int run_server(Settings& settings) {
   if (listen.listen_grpc) addresses.push_back(*listen.listen_grpc);
   const Protection protection{.has_tls = listen.tls.clients && listen.tls.peers,
                               .has_password = !listen.password_file.empty()};
-  if (const Status status = check_exposure(addresses, protection); !status.ok() && !options->insecure) {
-    return fail(kExitUsage, status);
-  }
+  if (!options->insecure) options->process.node.exposure = check_exposure(addresses, protection);
   log::configure(options->log.level, options->log.format, options->process.node.name);
 
   Signals signals(options->process.tls.any() ? Signals::HangUp::kIsReported : Signals::HangUp::kEnds);
@@ -52,7 +51,13 @@ int run_server(Settings& settings) {
     log::error("{} -> this node stops", why.to_string());
     std::_Exit(kExitFailed);
   });
-  if (!process.ok()) return fail(kExitFailed, process.status());
+  if (!process.ok()) {
+    const bool is_exposed = process.status().message() == listen.node.exposure.message();
+    return fail(is_exposed ? kExitUsage : kExitFailed, process.status());
+  }
+  if (!(*process)->grpc_address()) {
+    std::erase_if(options->instances, [](const auto& each) { return each.service == discovery::kNodeGrpcService; });
+  }
   const auto etcd = options->etcd ? EtcdAgent::start(*options->etcd, options->instances) : std::unique_ptr<EtcdAgent>();
   if (!etcd.ok()) return fail(kExitUsage, etcd.status());
   const auto optional = [](const char* name, const std::optional<env::Address>& address) {

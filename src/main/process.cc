@@ -137,6 +137,10 @@ NodeProcess::~NodeProcess() {
 }
 
 Status NodeProcess::open(const ProcessOptions& options, std::function<void(const Status&)> failed) {
+  if (!options.node.exposure.ok()) {
+    FLUX_TRY(const bool may_be_of_version_0, node::has_identity(fs_, options.node.data_dir));
+    if (!may_be_of_version_0) return options.node.exposure;
+  }
   raise_descriptor_limit();  // each segment of the log is an open file
   for (size_t i = 0; i < options.workers; ++i) loops_.push_back(std::make_unique<env::EpollLoop>());
   if (options.sync_inline) {
@@ -240,24 +244,31 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                                        add_optional_doors(families);
                                        certificates_->add_metrics(families);
                                      }}));
-  if (options.listen_grpc) {
-    FLUX_TRY(grpc_, server::grpc::open(certificates_->door_network("grpc", {"h2"}), services,
-                                       {.listen = *options.listen_grpc,
-                                        .connections_max = connections_max,
-                                        .waiting_bytes = &waiting_bytes_}));
+  if (options.listen_wire) {
+    const node::Identity& identity = node_->identity();
+    FLUX_TRY(wire_, server::wire::Door::open(certificates_->door_network("wire"), services, node_->cluster_map(),
+                                             {.listen = *options.listen_wire,
+                                              .connections_max = connections_max,
+                                              .waiting_bytes = &waiting_bytes_,
+                                              .self = {.cluster = identity.cluster,
+                                                       .node = identity.node,
+                                                       .name = identity.name,
+                                                       .peer_address = {},
+                                                       .starts = {}},
+                                              .gateways = options.gateways}));
   }
-  if (!options.listen_wire) return {};
-  const node::Identity& identity = node_->identity();
-  FLUX_TRY(wire_, server::wire::Door::open(certificates_->door_network("wire"), services, node_->cluster_map(),
-                                           {.listen = *options.listen_wire,
-                                            .connections_max = connections_max,
-                                            .waiting_bytes = &waiting_bytes_,
-                                            .self = {.cluster = identity.cluster,
-                                                     .node = identity.node,
-                                                     .name = identity.name,
-                                                     .peer_address = {},
-                                                     .starts = {}},
-                                            .gateways = options.gateways}));
+  if (!options.listen_grpc) return {};
+  // This door opens last, so that its default port never takes one that the operator has chosen for another door.
+  auto grpc = server::grpc::open(
+      certificates_->door_network("grpc", {"h2"}), services,
+      {.listen = *options.listen_grpc, .connections_max = connections_max, .waiting_bytes = &waiting_bytes_});
+  if (!grpc.ok() && !options.needs_grpc) {
+    log::warn("{} -> this node runs without gRPC; choose another port for it with --listen-grpc",
+              grpc.status().message());
+    node_->withdraw(api::protocol::kGrpc);
+    return {};
+  }
+  FLUX_TRY(grpc_, std::move(grpc));
   return {};
 }
 

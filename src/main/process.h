@@ -30,6 +30,7 @@ struct ProcessOptions {
   env::Address listen_http;
   std::optional<env::Address> listen_wire;
   std::optional<env::Address> listen_grpc;
+  bool needs_grpc = true;  // false: nobody has asked for gRPC, so the node starts without it if its port is taken
   size_t workers = 1;
   // For a node that was added to a running cluster: nodes to ask for its identity.
   std::vector<env::Address> join;

@@ -147,6 +147,7 @@ Result<ServerOptions> server_options(const Settings& settings) {
   node.advertise = {{"resp", resp.to_string()}, {"http", http.to_string()}};
   FLUX_TRY(options.process.listen_wire, optional_door(settings, "wire", node.advertise));
   FLUX_TRY(options.process.listen_grpc, optional_door(settings, "grpc", node.advertise));
+  options.process.needs_grpc = settings.given("listen-grpc") || settings.given("advertise-grpc");
   FLUX_TRY(options.etcd, etcd_options(settings));
   if (options.process.listen_grpc) {
     options.instances.push_back({std::string(discovery::kNodeGrpcService), node.name, node.advertise["grpc"]});

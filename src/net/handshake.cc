@@ -2,7 +2,7 @@
 
 #include <fmt/core.h>
 
-#include "base/codec.h"
+#include "base/fields.h"
 
 namespace flux::net {
 
@@ -24,6 +24,7 @@ std::string encode_hello(const Hello& hello) {
   encoder.bytes(hello.peer_address);
   encoder.varint(hello.starts.size());
   for (const uint64_t start : hello.starts) encoder.u64(start);
+  if (hello.versions.max > kVersion1) append_fields(out, hello.versions);
   return out;
 }
 
@@ -43,7 +44,13 @@ Result<Hello> decode_hello(std::string_view body) {
   const uint64_t starts = decoder.count(8);
   if (starts > kStartsKept) decoder.fail();
   for (uint64_t i = 0; i < starts && decoder.ok(); ++i) hello.starts.push_back(decoder.u64());
-  // A later protocol may add fields, so more bytes are no error. The protocol number decides whether we accept it.
+  hello.versions = {kVersion1, kVersion1};
+  if (decoder.remaining() > 0) {
+    FieldReader reader(decoder);
+    reader(hello.versions);
+    if (hello.versions.min < kVersion1 || hello.versions.min > hello.versions.max) decoder.fail();
+  }
+  // A later release may add fields, so more bytes are no error.
   if (!decoder.ok()) return Status(ErrorCode::kCorruption, "a greeting between nodes is malformed");
   return hello;
 }

@@ -10,11 +10,13 @@
 #include <string_view>
 #include <vector>
 
+#include "base/cluster_version.h"
 #include "base/status.h"
 #include "base/types.h"
 
 namespace flux::net {
 
+// Never changes, because released nodes demand equality. Hello::versions tells the releases apart.
 inline constexpr uint32_t kProtocolVersion = 1;
 inline constexpr size_t kHelloBytesMax = 4_KiB;
 // The number of starts that a greeting lists. If a copy of a directory is started more often than this without meeting
@@ -37,6 +39,7 @@ struct Hello {
   std::string peer_address;  // the sender's own peer address
   // Random numbers of the newest starts, oldest first; at most kStartsKept.
   std::vector<uint64_t> starts;
+  VersionRange versions;  // a greeting that ends before them means version 1
   bool operator==(const Hello&) const = default;
 };
 

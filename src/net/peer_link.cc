@@ -167,6 +167,7 @@ Status PeerLink::on_greeting(const FrameMessage& message) {
                               theirs.node.value(), theirs.name, same_cluster ? "" : " of another cluster"));
   }
   if (events_.admit) FLUX_RETURN_IF_ERROR(events_.admit(theirs));
+  peer_versions_ = theirs.versions;
   up_ = true;
   pause_ = options_.pause_min;
   events_.up();

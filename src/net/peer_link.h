@@ -77,6 +77,8 @@ class PeerLink final : public env::StreamHandler {
   void set_address(env::Address address);
   const env::Address& address() const { return address_; }
   bool up() const { return up_; }
+  // From the greeting of the peer. REQUIRES: up().
+  VersionRange peer_versions() const { return peer_versions_; }
   // True if more output would only wait.
   bool congested() const;
   // Output that the peer has not taken yet, with that of this turn.
@@ -116,6 +118,7 @@ class PeerLink final : public env::StreamHandler {
   // The open frame. It moves to the stream only when complete, because a stream may send its outbox at any moment.
   std::string frame_;
   FrameWriter writer_{frame_};
+  VersionRange peer_versions_;
   bool up_ = false;  // the peer has accepted our greeting
   bool refused_ = false;
   bool failing_ = false;  // after a protocol error: the stream is being closed

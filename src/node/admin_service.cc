@@ -118,6 +118,21 @@ class LoopAdminService final : public api::AdminService {
     run({.group = group, .target = target}, std::move(done));
   }
 
+  void upgrade_status(api::UpgradeDone done) override {
+    on_control_loop([this, done = std::move(done)]() mutable {
+      parts_.upgrader.status([this, done = std::move(done)](Result<api::UpgradeStatus> status) mutable {
+        back(std::move(done), std::move(status));
+      });
+    });
+  }
+
+  void finalize_upgrade(api::AdminDone done) override {
+    on_control_loop([this, done = std::move(done)]() mutable {
+      parts_.upgrader.finalize(
+          [this, done = std::move(done)](Status status) mutable { back(std::move(done), std::move(status)); });
+    });
+  }
+
  private:
   api::NodeStatus describe() const {
     const Identity& identity = shared_.identity;
@@ -132,9 +147,11 @@ class LoopAdminService final : public api::AdminService {
       status.warnings.push_back(
           fmt::format("unsafe: --fsync {} may lose acknowledged writes in a power cut", status.fsync));
     }
+    if (!shared_.options.exposure.ok()) status.warnings.push_back("unsafe: " + shared_.options.exposure.message());
     if (shared_.admission.log_full()) status.warnings.emplace_back("no space left on the disk of the log");
     if (shared_.admission.over_memory()) status.warnings.emplace_back("memory is above max-memory: writes are refused");
     status.config_num = worker_.cluster_state()->config->num;
+    status.cluster_version = worker_.cluster_state()->version;
     status.nodes = shared_.registry.all();
     status.memory_used_bytes = shared_.admission.memory_used();
     status.memory_max_bytes = shared_.admission.memory_bytes_max();

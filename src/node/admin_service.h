@@ -9,6 +9,7 @@
 #include "node/control/controller.h"
 #include "node/control/leaders.h"
 #include "node/control/user_registry.h"
+#include "node/upgrader.h"
 #include "node/worker.h"
 
 namespace flux::node {
@@ -18,6 +19,7 @@ struct AdminParts {
   NodeShared& shared;
   Workers& workers;
   Controller& controller;
+  Upgrader& upgrader;
   const Leaders& leaders;
   const UserRegistry& users;
   const std::atomic<bool>& draining;

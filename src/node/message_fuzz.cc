@@ -59,6 +59,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   switch (data[0] % 13) {
     case 0:
       one_spelling<TransferCall>(bytes);
+      one_spelling<VersionCall>(bytes);
+      one_spelling<VersionReply>(bytes);
       break;
     case 1:
       one_spelling<ReleaseCall>(bytes);

@@ -35,6 +35,9 @@ class Node {
   static Result<std::unique_ptr<Node>> start(World world, NodeOptions options, const JoinTicket* ticket);
   virtual ~Node() = default;
 
+  // Keeps the node from announcing an address for the protocol. REQUIRES: the loops do not run yet.
+  virtual void withdraw(std::string_view protocol) = 0;
+
   // The services of World::loops[loop].
   virtual api::KvService& kv(size_t loop) = 0;
   virtual api::AdminService& admin(size_t loop) = 0;

@@ -6,6 +6,7 @@
 #include "api/limits.h"
 #include "base/log.h"
 #include "node/admin_service.h"
+#include "node/migration.h"
 #include "node/node_impl.h"
 #include "node/storage/replica_list.h"
 
@@ -17,11 +18,23 @@ constexpr Micros kDrainTimeout = Millis(3000);
 // Every worker of every other node has three connections to this one. This is enough for 64 nodes of 256 workers.
 constexpr size_t kPeerConnectionsMax = 50'000;
 
+// A replica that the list lacks would begin anew, and its data would be deleted as the leftovers of an earlier one.
+Status check_all_are_listed(const wal::Wal& wal, const ReplicaList& replicas, const std::string& data_dir) {
+  for (const GroupId group : wal.groups()) {
+    if (group == kControlGroup || replicas.find(group) != nullptr) continue;
+    return {ErrorCode::kDataLoss,
+            fmt::format("the log has group {}, but {}/replicas is missing or does not list it. Restore that file, or "
+                        "replace the node by a new one with 'fluxctl node replace'",
+                        group, data_dir)};
+  }
+  return {};
+}
+
 }  // namespace
 
 Result<std::unique_ptr<Node>> Node::start(World world, NodeOptions options, const JoinTicket* ticket) {
   auto node = std::make_unique<NodeImpl>(std::move(world), std::move(options));
-  FLUX_RETURN_IF_ERROR(node->start(ticket));
+  FLUX_RETURN_IF_ERROR(with_known_versions(node->start(ticket)));
   return std::unique_ptr<Node>(std::move(node));
 }
 
@@ -47,18 +60,24 @@ Status NodeImpl::start(const JoinTicket* ticket) {
   }
   FLUX_RETURN_IF_ERROR(check_log_is_there(world_.fs, options_, identity_));
   FLUX_RETURN_IF_ERROR(open_storage());
+  FLUX_RETURN_IF_ERROR(check_all_are_listed(*wal_, replicas, options_.data_dir));
+  FLUX_RETURN_IF_ERROR(migrate(replicas));
+  if (identity_.version_0_logs.empty()) FLUX_RETURN_IF_ERROR(options_.exposure);
   FLUX_RETURN_IF_ERROR(count_boot(world_.fs, options_, identity_, world_.entropy));
+  pin_ = std::make_unique<VersionPin>(world_.fs, options_, identity_);
+  const bool has_data = !replicas.all().empty();
   FLUX_RETURN_IF_ERROR(start_workers(std::move(replicas)));
-  peer_server_ = std::make_unique<PeerServer>(*shared_, workers_, *controller_);
+  peer_server_ = std::make_unique<PeerServer>(*shared_, workers_, *controller_, *upgrader_);
   FLUX_TRY(acceptor_, net::PeerAcceptor::listen(world_.network, world_.loops, options_.listen_peer,
                                                 {.frame_bytes_max = api::kPeerFrameBytesMax,
                                                  .connections_max = kPeerConnectionsMax,
                                                  .checks_certified_names = true},
                                                 *peer_server_));
-  controller_->start();
+  controller_->start(has_data);
   log::info("node {} ('{}') of cluster {:016x}, start number {}, engine {}, fsync {}, {} worker(s)", identity_.node,
             identity_.name, identity_.cluster.value(), identity_.boot, to_string(options_.engine),
             to_string(options_.fsync), workers_.size());
+  if (!options_.exposure.ok()) log::warn("unsafe: {}", options_.exposure.message());
   if (options_.fsync != FsyncMode::kAlways) {
     log::warn("--fsync {} is unsafe: a power cut may lose writes that were acknowledged", to_string(options_.fsync));
   }
@@ -83,6 +102,24 @@ Status NodeImpl::open_storage() {
   return {};
 }
 
+Status NodeImpl::migrate(const ReplicaList& replicas) {
+  if (!identity_.version_0_logs.empty()) return {};
+  FLUX_TRY(const std::unique_ptr<engine::Engine> control, engines_->make(kControlGroup));
+  FLUX_RETURN_IF_ERROR(snapshots_->restore(kControlGroup, *control).status());
+  FLUX_TRY(const DataOrigin origin, find_data_origin(*control, *wal_));
+  if (origin != DataOrigin::kVersion0Only || identity_.pinned > kVersion1) {
+    // No node of version 0 can have let this node join, so the log that it gets comes from version 1.
+    if (origin == DataOrigin::kVersion0ThenVersion1 || identity_.joined) control_machine_.refuse_records_of_version_0();
+    return {};
+  }
+  migrate_from_version_0(identity_, *wal_, replicas);
+  if (const Status saved = save_identity(world_.fs, options_, identity_); !saved.ok()) {
+    return saved.with("the migration from cluster version 0 has lost nothing, and continues at the next start");
+  }
+  log::info("the data directory was migrated from cluster version 0; once all nodes run, see 'fluxctl upgrade status'");
+  return {};
+}
+
 Status NodeImpl::start_workers(ReplicaList replicas) {
   const auto state_changed = [this](Replica& replica) {
     leaders_.set_leader(replica.id(), replica.running() ? replica.core().leader() : kNobody);
@@ -97,6 +134,13 @@ Status NodeImpl::start_workers(ReplicaList replicas) {
       });
     });
   };
+  const auto catch_up = [this](env::Loop& loop, api::AdminDone done) {
+    workers_.owner(kControlGroup).loop().post([this, &loop, done = std::move(done)]() mutable {
+      controller_->catch_up([&loop, done = std::move(done)](const Status& status) mutable {
+        loop.post([done = std::move(done), status]() mutable { done(status); });
+      });
+    });
+  };
   const auto report = [this](LoadReport load) {
     workers_.owner(kControlGroup).loop().post([this, load = std::move(load)] { report_load(load); });
   };
@@ -105,6 +149,7 @@ Status NodeImpl::start_workers(ReplicaList replicas) {
       .world = world_,
       .identity = identity_,
       .known_peers = *known_peers_,
+      .pin = *pin_,
       .wal = *wal_,
       .persister = *persister_,
       .admission = *admission_,
@@ -113,6 +158,7 @@ Status NodeImpl::start_workers(ReplicaList replicas) {
       .snapshots = *snapshots_,
       .state_changed = state_changed,
       .submit = submit,
+      .catch_up = catch_up,
       .report_load = report,
   });
   for (size_t i = 0; i < world_.loops.size(); ++i) {
@@ -121,11 +167,14 @@ Status NodeImpl::start_workers(ReplicaList replicas) {
     workers_.at(i).set_routing(*routers_.back());
   }
   FLUX_RETURN_IF_ERROR(start_controller());
-  replicas_ = std::make_unique<ReplicaSet>(*shared_, workers_, routers_, *engines_, leaders_, std::move(replicas));
+  upgrader_ = std::make_unique<Upgrader>(*shared_, workers_, *controller_);
+  replicas_ = std::make_unique<ReplicaSet>(*shared_, workers_, routers_, *engines_, leaders_,
+                                           controller_->state().history, std::move(replicas));
   FLUX_RETURN_IF_ERROR(replicas_->open());
   const AdminParts parts{.shared = *shared_,
                          .workers = workers_,
                          .controller = *controller_,
+                         .upgrader = *upgrader_,
                          .leaders = leaders_,
                          .users = *users_,
                          .draining = draining_,
@@ -150,12 +199,13 @@ Status NodeImpl::start_controller() {
                                                           .promised = identity_.boot > 1,
                                                           .system = &control_machine_}));
   controller_ = std::make_unique<Controller>(
-      identity_, options_, options_.advertise_peer.to_string(), worker.loop(), *worker.find(kControlGroup),
+      identity_, *pin_, options_, options_.advertise_peer.to_string(), worker.loop(), *worker.find(kControlGroup),
       control_machine_, [this](const ClusterStatePtr& cluster_state) { on_cluster_state(cluster_state); });
   return {};
 }
 
 void NodeImpl::on_cluster_state(const ClusterStatePtr& cluster_state) {
+  upgrader_->follow_cluster_version();
   refresh_registry(*cluster_state);
   leaders_.set_cluster_state(cluster_state);
   users_->set_cluster_state(*cluster_state);
@@ -246,6 +296,7 @@ void NodeImpl::stop_services() {
   peer_server_.reset();
   admin_services_.clear();
   replicas_.reset();
+  upgrader_.reset();
   controller_.reset();
   routers_.clear();
   workers_.clear();

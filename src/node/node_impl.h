@@ -28,6 +28,7 @@ class NodeImpl final : public Node {
   Status start(const JoinTicket* ticket);
 
   // Node
+  void withdraw(std::string_view protocol) override { options_.advertise.erase(std::string(protocol)); }
   api::KvService& kv(size_t loop) override { return *routers_.at(loop); }
   api::AdminService& admin(size_t loop) override { return *admin_services_.at(loop); }
   api::KvService& catalog(size_t loop) override { return *catalogs_.at(loop); }
@@ -51,6 +52,7 @@ class NodeImpl final : public Node {
  private:
   void save_from(size_t worker, size_t home, api::AdminDone done);
   Status open_storage();
+  Status migrate(const ReplicaList& replicas);
   Status start_workers(ReplicaList replicas);
   Status start_controller();
   // The next three functions run on the loop of group 0.
@@ -60,7 +62,7 @@ class NodeImpl final : public Node {
   void stop_services();
 
   World world_;
-  const NodeOptions options_;
+  NodeOptions options_;
   const MonoTime started_;
   std::atomic<bool> draining_ = false;
 
@@ -68,6 +70,7 @@ class NodeImpl final : public Node {
   std::unique_ptr<env::DirLock> lock_;
   Identity identity_;
   std::unique_ptr<KnownPeers> known_peers_;
+  std::unique_ptr<VersionPin> pin_;
   std::unique_ptr<wal::Wal> wal_;
   std::unique_ptr<Engines> engines_;
   std::unique_ptr<SnapshotStore> snapshots_;
@@ -87,6 +90,7 @@ class NodeImpl final : public Node {
   std::vector<std::unique_ptr<Router>> routers_;    // one per worker
   std::vector<std::unique_ptr<Catalog>> catalogs_;  // likewise
   std::unique_ptr<Controller> controller_;
+  std::unique_ptr<Upgrader> upgrader_;
   std::unique_ptr<ReplicaSet> replicas_;
   std::vector<std::unique_ptr<api::AdminService>> admin_services_;  // one per worker
   std::unique_ptr<PeerServer> peer_server_;

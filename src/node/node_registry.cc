@@ -15,6 +15,7 @@ void NodeRegistry::put(const api::NodeRecord& record) {
   merged.addresses.insert(stored.addresses.begin(), stored.addresses.end());  // keeps those that `record` has
   if (stored == merged) return;
   stored = std::move(merged);
+  stored.copy_addresses();
   ++generation_;
 }
 
@@ -28,6 +29,7 @@ void NodeRegistry::greeted(NodeId node, const std::string& name, const std::stri
   left_[node].insert(address);
   left_[node].erase(peer_address);
   address = peer_address;
+  it->second.copy_addresses();
   ++generation_;
 }
 

@@ -20,6 +20,9 @@ class Observer;
 
 struct NodeOptions : StorageOptions, ControlOptions {
   env::Address listen_peer;
+  // Why strangers can reach the node, if the operator has not allowed that. The node then fails to start with this
+  // error. Cluster version 0 had no passwords, so its data directories start with a warning.
+  Status exposure;
 
   // Writes that need memory are refused while the process uses more than this. 0: no limit.
   uint64_t memory_bytes_max = 0;

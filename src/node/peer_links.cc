@@ -6,6 +6,7 @@
 
 #include "api/limits.h"
 #include "base/codec.h"
+#include "base/format_versions.h"
 #include "base/log.h"
 #include "base/probe.h"
 #include "raft/message_codec.h"
@@ -13,12 +14,13 @@
 namespace flux::node {
 
 PeerLinks::PeerLinks(env::Loop& loop, env::Network& network, const Identity& identity, const NodeOptions& options,
-                     KnownPeers& known_peers, NodeRegistry& registry, Rng& rng, Events events)
+                     KnownPeers& known_peers, VersionPin& pin, NodeRegistry& registry, Rng& rng, Events events)
     : loop_(loop),
       network_(network),
       identity_(identity),
       options_(options),
       known_peers_(known_peers),
+      pin_(pin),
       registry_(registry),
       rng_(rng),
       events_(std::move(events)) {}
@@ -48,6 +50,9 @@ void PeerLinks::call(NodeId peer, PeerMessage type, std::string_view body, net::
   if (is_bulk) {
     if (!links->bulk) links->bulk = make_link(peer, links->messages->address(), net::Channel::kBulk);
     link = links->bulk.get();
+  }
+  if (link->up() && link->peer_versions().max < version_of(Numbering::kPeerMessage, type)) {
+    return done(Status(ErrorCode::kUnsupported, fmt::format("node {} runs an older release", peer)));
   }
   link->call(static_cast<uint8_t>(type), body, std::move(done));
 }
@@ -84,7 +89,10 @@ PeerLinks::Links* PeerLinks::links_to(NodeId peer) {
 
 std::unique_ptr<net::PeerLink> PeerLinks::make_link(NodeId peer, const env::Address& address, net::Channel channel) {
   net::PeerLinkEvents events;
-  events.admit = [this](const net::Hello& theirs) { return known_peers_.admit(theirs); };
+  events.admit = [this](const net::Hello& theirs) {
+    FLUX_RETURN_IF_ERROR(known_peers_.admit(theirs));
+    return pin_.admit(theirs);
+  };
   events.up = [this, peer, channel] {
     if (channel == net::Channel::kBulk) return;
     if (channel == net::Channel::kMessages) {

@@ -16,6 +16,7 @@
 #include "node/options.h"
 #include "node/peer_messages.h"
 #include "node/storage/identity.h"
+#include "node/storage/version_pin.h"
 #include "raft/message.h"
 
 namespace flux::node {
@@ -31,7 +32,7 @@ class PeerLinks {
 
   // All references must outlive the object.
   PeerLinks(env::Loop& loop, env::Network& network, const Identity& identity, const NodeOptions& options,
-            KnownPeers& known_peers, NodeRegistry& registry, Rng& rng, Events events);
+            KnownPeers& known_peers, VersionPin& pin, NodeRegistry& registry, Rng& rng, Events events);
   // The callbacks of calls that are under way are dropped, not called.
   ~PeerLinks();
   PeerLinks(const PeerLinks&) = delete;
@@ -39,7 +40,8 @@ class PeerLinks {
 
   // Sends a consensus message. It is dropped if there is no connection.
   void send(GroupId group, const raft::Message& message);
-  // Sends a request to another node. `done` gets kUnavailable if the node has not received it.
+  // Sends a request to another node. `done` gets kUnavailable if the node has not received it, and kUnsupported if its
+  // release does not know the type.
   void call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done);
   // Sends a message to all other nodes that are connected and do not have too much to take already.
   void broadcast(std::string_view message);
@@ -70,6 +72,7 @@ class PeerLinks {
   const Identity& identity_;
   const NodeOptions& options_;
   KnownPeers& known_peers_;
+  VersionPin& pin_;
   NodeRegistry& registry_;
   Rng& rng_;
   const Events events_;

@@ -34,6 +34,7 @@ enum class PeerMessage : uint8_t {
   kClock = net::kFirstUserType + 12,         // call: nothing -> the wall clock in milliseconds (8)
   kOutcomes = net::kFirstUserType + 13,      // call: OutcomesCall -> status, OutcomesReply
   kBroadcast = net::kFirstUserType + 14,     // a message between the doors of nodes (Node::broadcast)
+  kVersions = net::kFirstUserType + 15,      // call: VersionCall -> VersionReply
 };
 
 // The bodies below are written and read by their fields (base/fields.h).
@@ -70,6 +71,21 @@ struct OutcomesReply {
   static void fields(auto& self, auto& io) {
     io(self.leader, self.term, self.applied.index, self.applied.term, self.forgotten_through, self.outcomes);
   }
+};
+
+// Asks a node for its versions. It first pins its data directory to at least `pin`.
+struct VersionCall {
+  ClusterVersion pin = kVersion0;
+  static void fields(auto& self, auto& io) { io(self.pin); }
+};
+
+// See api::NodeVersions.
+struct VersionReply {
+  std::string release;
+  VersionRange versions;
+  std::string obstacle;
+  std::map<GroupId, ClusterVersion> groups;  // of the node's replicas
+  static void fields(auto& self, auto& io) { io(self.release, self.versions, self.obstacle, self.groups); }
 };
 
 struct JoinCall {

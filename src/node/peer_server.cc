@@ -69,6 +69,8 @@ Result<net::Hello> PeerServer::greet(const net::Hello& theirs) {
                   fmt::format("peer protocol {} is not supported, only {}; upgrade the older node", theirs.protocol,
                               net::kProtocolVersion));
   }
+  ours.versions = shared_.pin.range();
+  FLUX_RETURN_IF_ERROR(shared_.pin.check(theirs));
   // A node without an identity may ask for one, and nothing else.
   if (theirs.node == kNobody && theirs.cluster == net::ClusterId(0)) return ours;
   if (theirs.cluster != shared_.identity.cluster) {
@@ -88,6 +90,7 @@ Result<net::Hello> PeerServer::greet(const net::Hello& theirs) {
   }
   FLUX_RETURN_IF_ERROR(check_member(theirs));
   FLUX_RETURN_IF_ERROR(shared_.known_peers.admit(theirs));
+  FLUX_RETURN_IF_ERROR(shared_.pin.admit(theirs));
   // An unknown node was added while this node was away, or this node has restarted and not yet applied the addition.
   // The other node may lead group 0, or have the vote that is missing there. So this node must talk to it to learn
   // more. The same is true for a known node that has moved to another address.
@@ -97,7 +100,7 @@ Result<net::Hello> PeerServer::greet(const net::Hello& theirs) {
 
 // Called again at every ping. Otherwise a node that is removed while it is connected would not learn of it.
 Status PeerServer::check_member(const net::Hello& theirs) {
-  if (!shared_.registry.removed(theirs.node)) return {};
+  if (!shared_.registry.removed(theirs.node)) return shared_.pin.check(theirs);
   return {ErrorCode::kPrecondition, fmt::format("node {} ('{}') is not a member of this cluster; add it with "
                                                 "'fluxctl node add'",
                                                 theirs.node, theirs.name)};
@@ -140,6 +143,8 @@ Status PeerServer::on_peer_message(const Connection& connection, const net::Fram
       return on_snapshot_chunk(connection, message);
     case PeerMessage::kJoin:
       return on_join(connection, message);
+    case PeerMessage::kVersions:
+      return on_versions(connection, message);
     case PeerMessage::kBroadcast:
       return on_broadcast(connection, message.body);
   }
@@ -381,6 +386,15 @@ Status PeerServer::on_join(const Connection& connection, const net::FrameMessage
   encode_status(body, {});
   body += write_fields(reply);
   answer(std::move(body));
+  return {};
+}
+
+Status PeerServer::on_versions(const Connection& connection, const net::FrameMessage& message) {
+  FLUX_TRY(const VersionCall call, read_fields<VersionCall>(message.body, "a version call"));
+  const Answer answer(connection, message.request_id);
+  workers_.on_owner(kControlGroup, connection->loop(), [this, call, answer] {
+    upgrader_.answer(call, [answer](const VersionReply& reply) { answer(write_fields(reply)); });
+  });
   return {};
 }
 

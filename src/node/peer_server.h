@@ -7,6 +7,7 @@
 
 #include "net/peer_acceptor.h"
 #include "node/control/controller.h"
+#include "node/upgrader.h"
 #include "node/worker.h"
 
 namespace flux::node {
@@ -14,8 +15,8 @@ namespace flux::node {
 class PeerServer final : public net::PeerReceiver {
  public:
   // All references must outlive the server.
-  PeerServer(NodeShared& shared, Workers& workers, Controller& controller)
-      : shared_(shared), workers_(workers), controller_(controller) {}
+  PeerServer(NodeShared& shared, Workers& workers, Controller& controller, Upgrader& upgrader)
+      : shared_(shared), workers_(workers), controller_(controller), upgrader_(upgrader) {}
 
   // net::PeerReceiver
   Result<net::Hello> greet(const net::Hello& theirs) override;
@@ -40,11 +41,13 @@ class PeerServer final : public net::PeerReceiver {
   Status on_snapshot_open(const Connection& connection, const net::FrameMessage& message);
   Status on_snapshot_chunk(const Connection& connection, const net::FrameMessage& message);
   Status on_join(const Connection& connection, const net::FrameMessage& message);
+  Status on_versions(const Connection& connection, const net::FrameMessage& message);
   Status on_broadcast(const Connection& connection, std::string_view message);
 
   NodeShared& shared_;
   Workers& workers_;
   Controller& controller_;
+  Upgrader& upgrader_;
 };
 
 }  // namespace flux::node

@@ -24,15 +24,23 @@ constexpr Micros kAskAgain = Millis(200);
 // The pause before a file is written again for which there was no space.
 constexpr Micros kNoSpacePause = Millis(1'000);
 
+// Whether the controller has ended an earlier group with the same id. A controller that never knew such a group has not
+// decided to delete its data.
+bool has_predecessor(const ctrl::History& history, const ctrl::Group& group) {
+  const Result<ctrl::Config> before = history.query(group.born - 1);
+  return !before.ok() || before->group(group.id) != nullptr;
+}
+
 }  // namespace
 
 ReplicaSet::ReplicaSet(NodeShared& shared, Workers& workers, const std::vector<std::unique_ptr<Router>>& routers,
-                       Engines& engines, Leaders& leaders, ReplicaList list)
+                       Engines& engines, Leaders& leaders, const ctrl::History& history, ReplicaList list)
     : shared_(shared),
       workers_(workers),
       routers_(routers),
       engines_(engines),
       leaders_(leaders),
+      history_(history),
       list_(std::move(list)) {}
 
 Status ReplicaSet::open() {
@@ -61,7 +69,7 @@ Status ReplicaSet::open_replica(GroupId group, const ReplicaRecord& record, bool
   raft::Membership founding;
   for (const NodeId founder : record.founders) founding.voters.insert(founder);
   return workers_.owner(group).add_replica(
-      group, {.engine = std::move(engine), .founding = std::move(founding), .promised = promised, .system = nullptr});
+      group, {.engine = std::move(engine), .founding = std::move(founding), .promised = promised, .born = record.born});
 }
 
 void ReplicaSet::reconcile(ClusterStatePtr newest) {
@@ -73,8 +81,9 @@ void ReplicaSet::reconcile(ClusterStatePtr newest) {
     const bool wanted = cluster_state.has_replica(id, shared_.identity.node);
     // An older cluster state than the one for which the replica was started may not have it yet.
     const bool is_known = cluster_state.at >= (here ? record->known_from : Index(0));
-    if (here && is_known && (!wanted || record->born < group.born)) {
-      remove(id, !group.alive() || record->born < group.born);
+    const bool is_replaced = here && record->born < group.born && has_predecessor(history_, group);
+    if (here && is_known && (!wanted || is_replaced)) {
+      remove(id, !group.alive() || is_replaced);
     } else if (wanted && !here && !present_.contains(id)) {
       begin(group);
     }

@@ -25,7 +25,7 @@ class ReplicaSet {
  public:
   // All references outlive it.
   ReplicaSet(NodeShared& shared, Workers& workers, const std::vector<std::unique_ptr<Router>>& routers,
-             Engines& engines, Leaders& leaders, ReplicaList list);
+             Engines& engines, Leaders& leaders, const ctrl::History& history, ReplicaList list);
   ~ReplicaSet() { *alive_ = false; }
   ReplicaSet(const ReplicaSet&) = delete;
   ReplicaSet& operator=(const ReplicaSet&) = delete;
@@ -57,6 +57,7 @@ class ReplicaSet {
   const std::vector<std::unique_ptr<Router>>& routers_;
   Engines& engines_;
   Leaders& leaders_;
+  const ctrl::History& history_;  // the controller's, on the loop of group 0
   ReplicaList list_;
   ClusterStatePtr cluster_state_ = std::make_shared<const ClusterState>();
   std::set<GroupId> present_;   // groups whose replica runs, or has left data on the disk

@@ -22,7 +22,8 @@ Worker::Worker(NodeShared& shared, env::Loop& loop, uint64_t number)
       loop_(loop),
       rng_(shared.world.entropy + number * 0x9E3779B9),
       is_first_(number == 0),
-      peers_(loop, shared.world.network, shared.identity, shared.options, shared.known_peers, shared.registry, rng_,
+      peers_(loop, shared.world.network, shared.identity, shared.options, shared.known_peers, shared.pin,
+             shared.registry, rng_,
              {.up =
                   [this](NodeId peer) {
                     for (auto& [id, replica] : replicas_) replica->step(raft::PeerReachable{.node = peer});
@@ -54,7 +55,8 @@ Status Worker::add_replica(GroupId id, Opening opening) {
     FLUX_TRY(const std::optional<SavedSnapshot> newest, shared_.snapshots.newest(id));
     if (newest) first = newest->meta.membership;
   }
-  FLUX_RETURN_IF_ERROR(added.start(shared_.identity.node, first, opening.promised));
+  FLUX_RETURN_IF_ERROR(added.start(shared_.identity.node, first, opening.promised,
+                                   shared_.identity.last_term_of_version_0(id, opening.born)));
   added.set_low_traffic(low_traffic_ && id != kControlGroup);
   by_id_.emplace(id, &added);
   replicas_.emplace(id, std::move(replica));

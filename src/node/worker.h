@@ -35,6 +35,7 @@ struct NodeShared {
   World& world;
   const Identity& identity;
   KnownPeers& known_peers;
+  VersionPin& pin;
   wal::Wal& wal;
   Persister& persister;
   Admission& admission;
@@ -45,6 +46,8 @@ struct NodeShared {
   std::function<void(Replica&)> state_changed;
   // Proposes a command to the controller. `done` runs on `loop`.
   std::function<void(env::Loop& loop, const ctrl::Command& command, ReconcilerHost::Submitted done)> submit;
+  // See ReconcilerHost::catch_up. `done` runs on `loop`.
+  std::function<void(env::Loop& loop, api::AdminDone done)> catch_up;
   // See ReconcilerHost::report_load. Thread-safe.
   std::function<void(LoadReport report)> report_load;
 };
@@ -62,6 +65,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
     raft::Membership founding;                 // before the first entry; empty: the replica joins a running group
     bool promised = false;                     // the replica has run before
     kv::SystemStateMachine* system = nullptr;  // the controller; group 0 only
+    ConfigNum born;                            // ctrl::Group::born
   };
   // Opens a replica from its newest snapshot, engine and log.
   Status add_replica(GroupId id, Opening opening);
@@ -144,6 +148,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   void submit(const ctrl::Command& command, Submitted done) override {
     shared_.submit(loop_, command, std::move(done));
   }
+  void catch_up(api::AdminDone done) override { shared_.catch_up(loop_, std::move(done)); }
   void report_load(LoadReport report) override { shared_.report_load(std::move(report)); }
   void ask_to_lead(GroupId group, NodeId leader, api::AdminDone done) override {
     call_transfer(leader, {.group = group, .target = shared_.identity.node}, std::move(done));

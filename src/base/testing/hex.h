@@ -19,4 +19,13 @@ inline std::string hex(std::string_view bytes) {
   return text;
 }
 
+// The reverse of hex().
+inline std::string unhex(std::string_view text) {
+  std::string bytes;
+  for (size_t at = 0; at + 1 < text.size(); at += 2) {
+    bytes += static_cast<char>(std::stoi(std::string(text.substr(at, 2)), nullptr, 16));
+  }
+  return bytes;
+}
+
 }  // namespace flux::testing

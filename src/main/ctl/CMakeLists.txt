@@ -1,13 +1,12 @@
 flux_library(main_ctl
   SOURCES
     answers.cc bench.cc cert.cc change.cc chaos.cc client.cc cluster.cc data.cc output.cc plan.cc shard.cc slow.cc status.cc
-    stream.cc talk.cc test_hosts.cc verify.cc verify_load.cc wal.cc watch.cc
+    stream.cc talk.cc test_hosts.cc upgrade.cc verify.cc verify_load.cc wal.cc watch.cc
   DEPS main cdc client_blocking history wal api env_posix env base
   USES CLI11::CLI11 Boost::json)
 
 add_executable(fluxctl fluxctl.cc)
 target_link_libraries(fluxctl PRIVATE flux_main_ctl)
-target_compile_definitions(fluxctl PRIVATE FLUX_VERSION="${PROJECT_VERSION}")
 
 flux_test(main_ctl
   SOURCES output_test.cc

@@ -48,7 +48,7 @@ Rows group_rows(const json::object& view) {
 }
 
 Rows keyspace_rows(const json::object& view) {
-  Rows rows = {{"ID", "NAME", "KIND", "REPLICATION", "SHARDS"}};
+  Rows rows = {{"ID", "NAME", "KIND", "REPLICATION", "SHARDS", "FEED"}};
   for (const json::value& each : list(view, "keyspaces")) {
     const json::object& keyspace = each.as_object();
     rows.push_back({text(keyspace, "id"), text(keyspace, "name"), text(keyspace, "kind"), text(keyspace, "replication"),
@@ -68,13 +68,14 @@ Status print_keyspaces(const Common& common) {
     bytes += number(each.as_object(), "bytes");
   }
   Rows rows = keyspace_rows(view);
-  rows.front().insert(rows.front().end(), {"KEYS", "BYTES"});
+  // FEED stays last, so that KEYS and BYTES are where scripts expect them.
+  rows.front().insert(rows.front().end() - 1, {"KEYS", "BYTES"});
   json::array keyspaces;
   for (const json::value& each : list(view, "keyspaces")) {
     json::object keyspace = each.as_object();
     const auto [keys, bytes] = sizes[text(keyspace, "name")];
     std::vector<std::string>& row = rows.at(keyspaces.size() + 1);
-    row.insert(row.end(), {std::to_string(keys), human_bytes(static_cast<double>(bytes))});
+    row.insert(row.end() - 1, {std::to_string(keys), human_bytes(static_cast<double>(bytes))});
     keyspace["keys"] = keys;
     keyspace["bytes"] = bytes;
     keyspaces.push_back(std::move(keyspace));

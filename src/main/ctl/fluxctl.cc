@@ -8,6 +8,7 @@
 #include <set>
 #include <system_error>
 
+#include "main/build_info.h"
 #include "main/ctl/commands.h"
 #include "main/descriptors.h"
 #include "main/password.h"
@@ -34,7 +35,7 @@ Status open_network(Common& common) {
 int main_of(int argc, char** argv) {
   CLI::App app{"fluxctl: inspect, change and load a FluxKV cluster"};
   app.require_subcommand(1);
-  app.set_version_flag("--version", "fluxctl " FLUX_VERSION);
+  app.set_version_flag("--version", version_line("fluxctl"));
   Common common;
   app.add_option("--endpoints", common.endpoints, "HTTP addresses of nodes; the first one that answers is used")
       ->type_name("HOST:PORT,...")
@@ -71,6 +72,7 @@ int main_of(int argc, char** argv) {
   add_cluster_commands(app, common, run);
   add_shard_commands(app, common, run);
   add_plan_commands(app, common, run);
+  add_upgrade_commands(app, common, run);
   add_data_commands(app, common, run);
   add_watch_command(app, common, run);
   add_history_command(app, common, run);

@@ -29,6 +29,7 @@ struct ClusterState {
   std::vector<ctrl::Action> actions;  // due now, see ctrl/actions.h
   std::shared_ptr<const api::Users> users = std::make_shared<const api::Users>();
   std::map<KeyspaceId, api::FeedLimits> feeds;  // of the keyspaces that have a change feed
+  ClusterVersion version = kVersion1;
 
   // Calls `visit` for each open step of the active plans.
   template <typename Visit>

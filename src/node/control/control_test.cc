@@ -32,24 +32,27 @@ class ControlReplica {
     machine_ = std::make_unique<kv::StateMachine>(GroupId(0), *engine_, api::StateLimits{}, control_.get());
     ASSERT_TRUE(machine_->load().ok());
   }
-  ctrl::Outcome apply(std::string_view command_bytes) {
+  // An error: the replica must stop.
+  Result<ctrl::Outcome> try_apply(std::string_view command_bytes, bool is_of_version_0 = false) {
     const api::Command commands[] = {api::Control{.bytes = command_bytes}};
     std::string bytes;
     kv::begin_entry(bytes);
     EXPECT_TRUE(api::append_request(bytes, {.commands = commands}).ok());
     kv::stamp_entry(bytes, version_at(WallMillis(1'000'000 + machine_->applied().index.value())));
-    const Entry entry{.index = machine_->applied().index + 1,
-                      .term = Term(1),
-                      .type = EntryType::kCommand,
-                      .data = SharedBytes(std::move(bytes))};
+    Entry entry{.index = machine_->applied().index + 1,
+                .term = Term(1),
+                .type = EntryType::kCommand,
+                .data = SharedBytes(std::move(bytes))};
     std::vector<api::WriteReply> replies;
-    EXPECT_TRUE(machine_->apply(entry, &replies).ok());
+    if (is_of_version_0) kv::mark_version_0(entry);
+    FLUX_RETURN_IF_ERROR(machine_->apply(entry, &replies));
     EXPECT_TRUE(machine_->write_changes().ok());
     const api::CommandResult& result = replies.at(0).results.at(0);
     ctrl::Outcome outcome = ctrl::decode_outcome(result.value).value();
     EXPECT_EQ(result.applied, outcome.status.ok());
     return outcome;
   }
+  ctrl::Outcome apply(std::string_view command_bytes) { return try_apply(command_bytes).value(); }
   ctrl::Outcome apply(const ctrl::CommandBody& body) {
     return apply(ctrl::encode_command({.expected = {}, .body = body}));
   }
@@ -111,7 +114,7 @@ TEST(ControlMachine, folds_at_the_same_entry_on_every_replica) {
   EXPECT_EQ(steady.state(), restarted.state());
 }
 
-// A command that is refused or malformed has an answer, but no other effect.
+// A command that is refused has an answer, but no other effect.
 TEST(ControlMachine, refused_commands_leave_no_trace) {
   ControlReplica replica;
   ASSERT_TRUE(replica.apply(add_node(1)).status.ok());
@@ -120,10 +123,7 @@ TEST(ControlMachine, refused_commands_leave_no_trace) {
   EXPECT_TRUE(replica.take_changed());
   EXPECT_EQ(replica.apply(add_node(1)).status.code(), ErrorCode::kAlreadyExists);
   EXPECT_EQ(replica.apply(ctrl::RemoveNode{NodeId(9)}).status.code(), ErrorCode::kNotFound);
-  EXPECT_FALSE(replica.apply("no command").status.ok());
-  EXPECT_FALSE(replica.apply("").status.ok());
-  const std::string good = ctrl::encode_command({.expected = {}, .body = add_node(2)});
-  for (size_t size = 1; size < good.size(); ++size) EXPECT_FALSE(replica.apply(good.substr(0, size)).status.ok());
+  EXPECT_EQ(replica.apply(std::string(ctrl::kCommandBytesMax + 1, '\1')).status.code(), ErrorCode::kTooLarge);
   EXPECT_FALSE(replica.take_changed());
   EXPECT_EQ(replica.state(), state);
   EXPECT_EQ(replica.commands_kept(), kept);
@@ -133,6 +133,65 @@ TEST(ControlMachine, refused_commands_leave_no_trace) {
   replica.begin_anew();
   EXPECT_EQ(replica.state(), state);
   EXPECT_TRUE(replica.take_changed()) << "after a load nobody knows what has changed";
+}
+
+// Adds node 1, "n1" at "h:1", as version 0 encodes it.
+std::string add_node_of_version_0() { return flux::testing::unhex("01000801026e3103683a3100000001"); }
+
+TEST(ControlMachine, a_command_that_cannot_be_decoded_is_not_proposed_and_stops_the_replica) {
+  std::vector<std::string> commands = {"no command", flux::testing::unhex("01007f"), add_node_of_version_0(),
+                                       ctrl::encode_command({.body = ctrl::SetVersion{kNewestVersion + 1}})};
+  const std::string good = ctrl::encode_command({.expected = {}, .body = add_node(2)});
+  for (size_t size = 0; size < good.size(); ++size) commands.push_back(good.substr(0, size));
+  for (const std::string& command : commands) {
+    ControlReplica replica;
+    const uint64_t before = replica.kept();
+    EXPECT_FALSE(replica.control().check_proposal({command}).ok()) << hex(command);
+    EXPECT_FALSE(replica.try_apply(command).ok()) << hex(command);
+    EXPECT_EQ(replica.kept(), before);
+  }
+}
+
+TEST(ControlMachine, a_release_that_has_refused_the_node_record_of_another_is_followed) {
+  ControlReplica replica;
+  EXPECT_FALSE(replica.try_apply(ctrl::encode_command({.body = add_node(1)}), true)->status.ok());
+  EXPECT_FALSE(replica.try_apply(ctrl::encode_command({.body = ctrl::SetVersion{kVersion2}}), true)->status.ok());
+  replica.control().refuse_records_of_version_0();
+  EXPECT_FALSE(replica.try_apply(add_node_of_version_0())->status.ok());
+  EXPECT_EQ(replica.state(), ctrl::encode_state({}));
+}
+
+// One replica finds the command in its engine, as version 0 stored it. The other one finds it in the log.
+TEST(ControlMachine, commands_of_version_0_survive_restarts_and_end_in_the_same_bytes) {
+  ControlReplica stored;
+  ASSERT_TRUE(stored.apply(add_node(1)).status.ok());
+  engine::Batch batch;
+  batch.put(engine::Family::kMeta, "rider/log/" + flux::testing::unhex("0000000000000001"), add_node_of_version_0());
+  ASSERT_TRUE(stored.engine().write(std::move(batch)).ok());
+  ControlReplica replayed;
+  ASSERT_TRUE(replayed.try_apply(add_node_of_version_0(), true)->status.ok());
+  for (ControlReplica* replica : {&stored, &replayed}) {
+    replica->begin_anew();
+    EXPECT_EQ(replica->control().is_stored_by_version_0(), replica == &stored);
+    ASSERT_TRUE(replica->apply(add_node(2)).status.ok());
+    replica->begin_anew();
+    EXPECT_EQ(replica->control().state().config().node(NodeId(1))->record.addresses, api::peer_only("h:1"));
+    ASSERT_TRUE(replica->apply(ctrl::SetVersion{kVersion2, {NodeId(1), NodeId(2)}}).status.ok());
+  }
+  EXPECT_EQ(stored.kept(), replayed.kept());
+}
+
+TEST(ControlMachine, the_version_rises_only_if_all_nodes_are_pinned_and_never_falls) {
+  ControlReplica replica;
+  ASSERT_TRUE(add_next(replica, 1) && add_next(replica, 2) && replica.apply(add_node(3)).status.ok());
+  EXPECT_EQ(replica.apply(ctrl::SetVersion{kVersion2, {NodeId(2)}}).status.message(),
+            "node 3 ('n3') was added meanwhile");
+  EXPECT_EQ(replica.machine().cluster_version(), kVersion1);
+  for (const ClusterVersion version : {kVersion2, kVersion1}) {
+    EXPECT_TRUE(replica.apply(ctrl::SetVersion{version, {NodeId(2), NodeId(3)}}).status.ok());
+    replica.begin_anew();
+    EXPECT_EQ(replica.machine().cluster_version(), kVersion2);
+  }
 }
 
 // A replica that has lost one of the commands, or a piece of the state, does not start with the rest.

@@ -49,10 +49,11 @@ ctrl::Join join_of(uint32_t groups, uint32_t replicas) {
 
 }  // namespace
 
-Controller::Controller(const Identity& identity, const ControlOptions& options, std::string peer_address,
-                       env::Loop& loop, Replica& replica, ControlMachine& machine,
+Controller::Controller(const Identity& identity, const VersionPin& pin, const ControlOptions& options,
+                       std::string peer_address, env::Loop& loop, Replica& replica, ControlMachine& machine,
                        std::function<void(ClusterStatePtr)> published)
     : identity_(identity),
+      pin_(pin),
       options_(options),
       peer_address_(std::move(peer_address)),
       loop_(loop),
@@ -65,7 +66,8 @@ Controller::~Controller() {
   loop_.cancel(timer_);
 }
 
-void Controller::start() {
+void Controller::start(bool has_data) {
+  has_data_ = has_data;
   on_changed();
   timer_ = loop_.call_after(kTick, [this] { on_tick(); });
 }
@@ -135,6 +137,15 @@ void Controller::submit_and_see(const ctrl::Command& command, Submitted done) {
   });
 }
 
+void Controller::catch_up(api::AdminDone done) {
+  auto shared = std::make_shared<api::AdminDone>(std::move(done));
+  // The replica answers reads before it reports its new state, so `done` waits for the next turn.
+  replica_.read({.what = api::GetRequest{}, .consistency = api::Consistency::kLinearizable},
+                [&loop = loop_, shared](const api::ReadReply& reply) {
+                  loop.post([shared, status = reply.status] { (*shared)(status); });
+                });
+}
+
 void Controller::answer_seen() {
   const MonoTime now = loop_.now();
   std::vector<Unseen> ready;
@@ -166,6 +177,11 @@ void Controller::announce() {
 
 void Controller::lead() {
   if (!replica_.leads_with_newest_state() || loop_.now() < refused_until_) return;
+  if (has_data_ && state().config().groups.empty()) {
+    return replica_.halt({ErrorCode::kDataLoss,
+                          "the controller knows no group, but this node has data; a new cluster would replace it. "
+                          "Restore the data directories from a copy"});
+  }
   if (!changing_) change_members();
   if (submitting_) return;
   std::optional<ctrl::CommandBody> body = next_command();
@@ -272,10 +288,13 @@ std::optional<ctrl::CommandBody> Controller::next_advice() {
   return body;
 }
 
-// Returns the next command that a new cluster needs. In this order it gets its nodes, its groups and the default
-// keyspace.
+// Returns the next command that a new cluster needs. In this order it gets its version, its nodes, its groups and the
+// default keyspace.
 std::optional<ctrl::CommandBody> Controller::bootstrap() const {
   const ctrl::Config& config = *cluster_state_->config;
+  if (config.nodes.empty() && cluster_state_->version < pin_.newest_in_common()) {
+    return ctrl::SetVersion{.version = pin_.newest_in_common()};
+  }
   for (const FounderRecord& founder : identity_.founders) {
     if (identity_.joined || config.node(founder.id) != nullptr) continue;
     return ctrl::AddNode{

@@ -21,20 +21,22 @@
 #include "node/control/shard_load.h"
 #include "node/replica/replica.h"
 #include "node/storage/identity.h"
+#include "node/storage/version_pin.h"
 
 namespace flux::node {
 
 class Controller {
  public:
   // `peer_address`: the address at which other nodes reach this one. `published` is called with each new cluster state.
-  Controller(const Identity& identity, const ControlOptions& options, std::string peer_address, env::Loop& loop,
-             Replica& replica, ControlMachine& machine, std::function<void(ClusterStatePtr)> published);
+  Controller(const Identity& identity, const VersionPin& pin, const ControlOptions& options, std::string peer_address,
+             env::Loop& loop, Replica& replica, ControlMachine& machine,
+             std::function<void(ClusterStatePtr)> published);
   ~Controller();
   Controller(const Controller&) = delete;
   Controller& operator=(const Controller&) = delete;
 
-  // Publishes the first cluster state, and starts the timer.
-  void start();
+  // Publishes the first cluster state, and starts the timer. `has_data`: the node has replicas of other groups.
+  void start(bool has_data);
   // Call this when the replica of group 0 has applied entries or changed its role.
   void on_changed();
 
@@ -45,6 +47,8 @@ class Controller {
   // As submit(), but answers only when this node's cluster state shows the effect. So a client that asks this node next
   // sees the effect. If that takes longer than request_timeout, answers anyway; the command has taken effect.
   void submit_and_see(const ctrl::Command& command, Submitted done);
+  // Calls `done` once the published cluster state has every command that was committed before this call.
+  void catch_up(api::AdminDone done);
 
   const ClusterStatePtr& cluster_state() const { return cluster_state_; }
   const ctrl::State& state() const { return machine_.state(); }
@@ -74,6 +78,7 @@ class Controller {
   void change_members();
 
   const Identity& identity_;
+  const VersionPin& pin_;
   const ControlOptions& options_;
   const std::string peer_address_;
   env::Loop& loop_;
@@ -92,6 +97,7 @@ class Controller {
   bool changing_ = false;                // a change of group 0's members is under way
   bool announcing_ = false;
   bool quiet_ = false;
+  bool has_data_ = false;
   MonoTime refused_until_;  // pause after a refusal
 
   std::map<NodeId, MonoTime> leaving_;  // members that should be removed, and since when

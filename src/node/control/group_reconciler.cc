@@ -35,14 +35,43 @@ void GroupReconciler::reconcile() {
   }
   // A replica that is being removed must not speak for a new group with the same id.
   if (!is_known || replica_.retiring()) return;
-  if (follow_feeds()) follow_configuration();
+  if (follow_version() && follow_feeds()) follow_configuration();
   mover_.reconcile();
   if (!actions_.may_report()) return;
   members_.reconcile(*known);
   report_load();
 }
 
-// --- Feeds -----------------------------------------------------------------------------------------------------------
+// --- Version and feeds -----------------------------------------------------------------------------------------------
+
+bool GroupReconciler::propose(const kv::ShardCommand& command) {
+  applying_ = true;
+  actions_.propose(command, [this](const Status& status, bool) {
+    applying_ = false;
+    if (status.ok()) reconcile();
+  });
+  return false;
+}
+
+bool GroupReconciler::follow_version() {
+  const ClusterVersion wanted = host_.cluster_state()->version;
+  if (replica_.state_machine().cluster_version() >= wanted) return true;
+  return !applying_ && propose(kv::SetVersion{wanted});
+}
+
+bool GroupReconciler::has_caught_up() {
+  const Term term = replica_.core().term();
+  if (caught_up_in_ == term) return true;
+  applying_ = true;
+  host_.catch_up([this, alive = alive_, term](const Status& status) {
+    if (!*alive) return;
+    applying_ = false;
+    if (!status.ok()) return;
+    caught_up_in_ = term;
+    reconcile();
+  });
+  return false;
+}
 
 // A group begins a feed before it applies a later configuration. So it has the changes of all shards that come to it.
 bool GroupReconciler::follow_feeds() {
@@ -50,14 +79,8 @@ bool GroupReconciler::follow_feeds() {
   const std::map<KeyspaceId, api::FeedLimits> present = replica_.state_machine().feeds().limits();
   if (wanted == present) return true;
   if (applying_) return false;
-  const auto propose = [this](const kv::ShardCommand& command) {
-    applying_ = true;
-    actions_.propose(command, [this](const Status& status, bool) {
-      applying_ = false;
-      if (status.ok()) reconcile();
-    });
-    return false;
-  };
+  // After a restart, the cluster state may be older than a feed. Following it would erase the changes.
+  if (!present.empty() && !has_caught_up()) return false;
   for (const auto& [keyspace, limits] : wanted) {
     const auto found = present.find(keyspace);
     if (found == present.end() || found->second != limits) {

@@ -35,6 +35,12 @@ class GroupReconciler {
   void snapshot_failed(NodeId to, const Status& why) { members_.snapshot_failed(to, why); }
 
  private:
+  // Proposes a command of follow_version() or follow_feeds(). Returns false: something is left to do.
+  bool propose(const kv::ShardCommand& command);
+  // Logs the cluster version in the group. Returns whether nothing is left to do.
+  bool follow_version();
+  // Whether the cluster state is at least as new as that of all earlier leaders. If that is not known, finds out.
+  bool has_caught_up();
   // Begins and ends change feeds as the cluster state says. Returns whether nothing is left to do.
   bool follow_feeds();
   void follow_configuration();
@@ -49,9 +55,10 @@ class GroupReconciler {
   GroupActions actions_;
   MemberChanger members_;
   ShardMover mover_;
-  bool applying_ = false;  // a configuration, or a change of feeds, is being proposed
-  Trouble configuring_;    // of the newest configuration that the group has yet to apply
-  bool asking_ = false;    // to lead
+  bool applying_ = false;  // a configuration, a version or a change of feeds is being proposed
+  Term caught_up_in_;
+  Trouble configuring_;  // of the newest configuration that the group has yet to apply
+  bool asking_ = false;  // to lead
   MonoTime ask_not_before_;
   Term term_;  // the newest one that ask_to_lead() has seen
   MonoTime measure_not_before_;

@@ -83,7 +83,8 @@ Replica::~Replica() {
   host_.loop().cancel(timer);
 }
 
-Status Replica::start(NodeId self, const raft::Membership& founding, bool promised) {
+Status Replica::start(NodeId self, const raft::Membership& founding, bool promised, Term last_term_of_version_0) {
+  last_term_of_version_0_ = last_term_of_version_0;
   FLUX_RETURN_IF_ERROR(state_machine_.load());
   outcomes_.forget_through(state_machine_.applied().index);
   raft::SnapshotMeta base{.last = state_machine_.applied(), .membership = founding};
@@ -147,7 +148,11 @@ Status Replica::start(NodeId self, const raft::Membership& founding, bool promis
 }
 
 Result<std::vector<Entry>> Replica::read_entries(Index first, Index last, size_t bytes_max) {
-  return wal_.read(id_, first, last, bytes_max);
+  FLUX_TRY(std::vector<Entry> entries, wal_.read(id_, first, last, bytes_max));
+  for (Entry& entry : entries) {
+    if (entry.term <= last_term_of_version_0_) kv::mark_version_0(entry);
+  }
+  return entries;
 }
 
 // --- Inputs ----------------------------------------------------------------------------------------------------------
@@ -413,7 +418,8 @@ void Replica::apply_entry(const Entry& entry) {
   const bool remembered = has_writes_of_blind_nodes(entry);
   replies_.clear();
   if (Status status = state_machine_.apply(entry, awaited || remembered ? &replies_ : nullptr); !status.ok()) {
-    return halt(std::move(status).with("an entry cannot be applied"));
+    return halt(std::move(status).with(
+        fmt::format("at cluster version {}, an entry cannot be applied", state_machine_.cluster_version())));
   }
   if (Observer* observer = host_.observer()) observer->applied(*this, entry);
   bytes_since_snapshot_ += entry.data.size() + 64;
@@ -541,6 +547,7 @@ void Replica::on_role_change(const raft::RoleChange& change) {
 
 void Replica::halt(Status why) {
   if (!running()) return;
+  why = with_known_versions(std::move(why));
   log::error("group {}: {} -> this replica stops", id_, why.to_string());
   halted_ = std::move(why);
   // The core will not answer these requests any more.

@@ -103,7 +103,8 @@ class Replica final : public raft::LogReader {
 
   // Starts with the state in the engine and the log. `founding` is the membership before the first entry. `promised`:
   // this replica has run before, so a damaged log may have lost votes or entries that it promised to keep.
-  Status start(NodeId self, const raft::Membership& founding, bool promised);
+  // Cluster version 0 wrote the entries up to `last_term_of_version_0`.
+  Status start(NodeId self, const raft::Membership& founding, bool promised, Term last_term_of_version_0);
 
   // --- Inputs --------------------------------------------------------------------------------------------------------
   void write(const api::WriteRequest& request, api::WriteDone done);
@@ -153,6 +154,8 @@ class Replica final : public raft::LogReader {
   const engine::Engine& engine() const { return *engine_; }
   ShardRates& shard_rates() { return shard_rates_; }
   const ShardRates& shard_rates() const { return shard_rates_; }
+  // Stops the replica until the process starts again. Its data stays as it is.
+  void halt(Status why);
   // Why the replica has stopped. OK while it runs.
   const Status& halt_reason() const { return halted_; }
   bool running() const { return halted_.ok(); }
@@ -315,7 +318,6 @@ class Replica final : public raft::LogReader {
   // is. Fails those whose outcome cannot be known.
   void take_lost_forwarded(Term applied, std::vector<WaitingWrite>& lost);
   void on_role_change(const raft::RoleChange& change);
-  void halt(Status why);
   // Fails all requests that wait: proposed writes as unknown, the rest with `why`.
   void fail_all(const Status& why);
   void send(const raft::Message& message);
@@ -330,6 +332,7 @@ class Replica final : public raft::LogReader {
   Rng rng_;
   std::unique_ptr<raft::Core> core_;
   MonoTime clock_;  // the latest time that the core was given
+  Term last_term_of_version_0_;
 
   Status halted_;
   bool retiring_ = false;

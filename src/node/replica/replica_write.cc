@@ -68,7 +68,9 @@ void Replica::write(const api::WriteRequest& request, api::WriteDone done) {
       .may_reroute = !is_about_the_group(request.commands)};
   begin(waiter);
   const auto append = [&request](std::string& out) { return api::append_request(out, request); };
-  if (core_->may_propose().ok() && !must_wait()) {
+  // A group of the newest version can apply every command of a client. route() checks all other requests.
+  const bool needs_check = !waiter.may_reroute || state_machine_.cluster_version() < kNewestVersion;
+  if (core_->may_propose().ok() && !must_wait() && !needs_check) {
     if (request.trace) {  // it is only for the leader, which is here
       api::WriteRequest plain = request;
       plain.trace.reset();
@@ -97,12 +99,17 @@ void Replica::route(WaitingWrite write) {
   const std::optional<Term> only_in = write.waiter.only_in;
   const bool wait = only_in ? *only_in != core_->term() : must_wait();
   if (core_->may_propose().ok() && !wait) {
-    const Status gathered = writes_.gather(write.waiter, [&write](std::string& out) {
-      out.append(write.request);
-      return Status();
-    });
-    FLUX_CHECK(gathered.ok());
-    return host_.wake(*this);
+    const Status allowed = state_machine_.check_proposal(write.request);
+    if (allowed.ok()) {
+      const Status gathered = writes_.gather(write.waiter, [&write](std::string& out) {
+        out.append(write.request);
+        return Status();
+      });
+      FLUX_CHECK(gathered.ok());
+      return host_.wake(*this);
+    }
+    // A new leader may have yet to apply the entry that raises the version. Until then, the write waits.
+    if (leads_with_newest_state()) return refuse(std::move(write.waiter), allowed);
   }
   if (only_in) {
     write.waiter.slot.free();

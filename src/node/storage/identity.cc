@@ -41,10 +41,6 @@ Result<Identity> bootstrap(const StorageOptions& options, uint64_t entropy) {
   return identity;
 }
 
-Status save(env::Fs& fs, const StorageOptions& options, const Identity& identity) {
-  return env::write_file_atomically(fs, options.data_dir, "identity", encode_identity(identity));
-}
-
 }  // namespace
 
 std::string_view to_string(EngineKind kind) { return kind == EngineKind::kMemory ? "memory" : "rocksdb"; }
@@ -61,11 +57,29 @@ std::string_view to_string(FsyncMode mode) {
   return "unknown";
 }
 
-std::string encode_identity(const Identity& identity) { return seal(kIdentityMagic, write_fields(identity)); }
+Term Identity::last_term_of_version_0(GroupId group, ConfigNum born) const {
+  const auto found = version_0_logs.find(group);
+  return found != version_0_logs.end() && found->second.born == born ? found->second.last_term : Term(0);
+}
+
+std::string encode_identity(const Identity& identity) {
+  return seal(kIdentityMagic, write_fields(identity), identity.pinned.value());
+}
 
 Result<Identity> decode_identity(std::string_view bytes) {
-  FLUX_TRY(const std::string_view body, unseal(kIdentityMagic, bytes, "the identity file"));
-  return read_fields<Identity>(body, "the identity file");
+  FLUX_TRY(const Unsealed file, unseal_any(kIdentityMagic, bytes, "the identity file"));
+  Identity identity{.pinned = ClusterVersion(file.format)};
+  FLUX_RETURN_IF_ERROR(check_version_known(identity.pinned));
+  Decoder decoder(file.body);
+  if (identity.pinned < kVersion1) decoder.fail();
+  FieldReader reader(decoder);
+  reader(identity);
+  FLUX_RETURN_IF_ERROR(decoder.finish("the identity file"));
+  return identity;
+}
+
+Status save_identity(env::Fs& fs, const StorageOptions& options, const Identity& identity) {
+  return env::write_file_atomically(fs, options.data_dir, "identity", encode_identity(identity));
 }
 
 Result<bool> has_identity(env::Fs& fs, const std::string& data_dir) { return fs.exists(data_dir + "/identity"); }
@@ -113,7 +127,7 @@ Result<Identity> open_identity(env::Fs& fs, const StorageOptions& options, const
     }
     identity.engine = options.engine;
     identity.store = rng.next() | 1;
-    FLUX_RETURN_IF_ERROR(save(fs, options, identity));
+    FLUX_RETURN_IF_ERROR(save_identity(fs, options, identity));
   }
   return identity;
 }
@@ -123,7 +137,7 @@ Status count_boot(env::Fs& fs, const StorageOptions& options, Identity& identity
   std::vector<uint64_t>& starts = identity.starts;
   if (starts.size() >= net::kStartsKept) starts.erase(starts.begin());
   starts.push_back(Rng(entropy ^ identity.store).next());
-  return save(fs, options, identity);
+  return save_identity(fs, options, identity);
 }
 
 net::Hello hello_of(const Identity& identity, const StorageOptions& options, net::Channel channel) {
@@ -134,7 +148,8 @@ net::Hello hello_of(const Identity& identity, const StorageOptions& options, net
           .channel = channel,
           .name = identity.name,
           .peer_address = options.advertise_peer.to_string(),
-          .starts = identity.starts};
+          .starts = identity.starts,
+          .versions = {.min = identity.pinned, .max = options.newest_version}};
 }
 
 Status check_log_is_there(env::Fs& fs, const StorageOptions& options, const Identity& identity) {

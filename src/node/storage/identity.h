@@ -27,6 +27,15 @@ struct FounderRecord {
   bool operator==(const FounderRecord&) const = default;
 };
 
+// The end of the log that cluster version 0 left of a group. It wrote all entries up to this term.
+struct Version0Log {
+  ConfigNum born;  // ctrl::Group::born, because a later group may have the same id
+  Term last_term;
+
+  static void fields(auto& self, auto& io) { io(self.born, self.last_term); }
+  bool operator==(const Version0Log&) const = default;
+};
+
 struct Identity {
   net::ClusterId cluster;
   NodeId node;
@@ -39,10 +48,17 @@ struct Identity {
   bool joined = false;
   // The first members of the cluster. For a node that joined: the members at that time.
   std::vector<FounderRecord> founders;
+  // No binary opens the directory unless it supports this version: the number is the format of the file. While the node
+  // runs, VersionPin has the present value.
+  ClusterVersion pinned = kVersion1;
+  std::map<GroupId, Version0Log> version_0_logs;  // empty unless the directory was migrated from version 0
 
+  // The last term of the group in which version 0 wrote entries; 0: it wrote none.
+  Term last_term_of_version_0(GroupId group, ConfigNum born) const;
   static void fields(auto& self, auto& io) {
     io(fixed(self.cluster), fixed(self.node), fixed(self.store), fixed(self.boot), fixed(self.starts),
        from_zero(self.engine), self.name, self.joined, self.founders);
+    if (self.pinned >= kVersion2) io(self.version_0_logs);
   }
   bool operator==(const Identity&) const = default;
 };
@@ -74,10 +90,12 @@ struct JoinTicket {
 // Reads the identity of the directory. If there is none, makes one with boot 0: from the ticket, or as a founder.
 // kPrecondition or kInvalidArgument if the options do not fit the directory; the message says what to change.
 Result<Identity> open_identity(env::Fs& fs, const StorageOptions& options, const JoinTicket* ticket, uint64_t entropy);
+// Replaces the identity file. Durable on return.
+Status save_identity(env::Fs& fs, const StorageOptions& options, const Identity& identity);
 // Counts this start, draws its random number, and makes both durable. Call it after the log was opened, and before the
 // node talks to others. So a directory with a boot above 0 must have a log, and one with boot 0 has promised nothing.
 Status count_boot(env::Fs& fs, const StorageOptions& options, Identity& identity, uint64_t entropy);
-// Returns the greeting of this node.
+// Returns the greeting of this node, as it was when the node started.
 net::Hello hello_of(const Identity& identity, const StorageOptions& options, net::Channel channel);
 // kDataLoss if a directory that must have a log has none.
 Status check_log_is_there(env::Fs& fs, const StorageOptions& options, const Identity& identity);

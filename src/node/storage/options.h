@@ -6,6 +6,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/cluster_version.h"
 #include "base/types.h"
 #include "env/net.h"
 
@@ -32,6 +33,9 @@ struct StorageOptions {
   // The members of a new cluster, including this node; empty: a cluster of one. Ignored if the data directory belongs
   // to a node already.
   std::vector<Founder> initial_cluster;
+
+  // Simulations lower this, so that the node greets its peers as an earlier release does.
+  ClusterVersion newest_version = kNewestVersion;
 
   EngineKind engine = EngineKind::kMemory;
   FsyncMode fsync = FsyncMode::kAlways;

@@ -4,6 +4,7 @@
 
 #include "base/codec.h"
 #include "base/crc32c.h"
+#include "base/format_versions.h"
 
 namespace flux::node {
 namespace {
@@ -12,16 +13,16 @@ constexpr uint32_t kFormat = 1;
 
 }  // namespace
 
-std::string seal(std::string_view magic, std::string_view body) {
+std::string seal(std::string_view magic, std::string_view body, uint32_t format) {
   std::string out(magic);
   Encoder encoder(out);
-  encoder.u32(kFormat);
+  encoder.u32(format);
   encoder.bytes(body);
   encoder.u32(crc32c(out));
   return out;
 }
 
-Result<std::string_view> unseal(std::string_view magic, std::string_view bytes, std::string_view what) {
+Result<Unsealed> unseal_any(std::string_view magic, std::string_view bytes, std::string_view what) {
   if (bytes.size() < magic.size() + 8 || !bytes.starts_with(magic)) {
     return Status(ErrorCode::kCorruption, fmt::format("{} is not a FluxKV file", what));
   }
@@ -30,15 +31,18 @@ Result<std::string_view> unseal(std::string_view magic, std::string_view bytes, 
     return Status(ErrorCode::kCorruption, fmt::format("{} is damaged: its checksum differs", what));
   }
   Decoder decoder(covered.substr(magic.size()));
-  const uint32_t format = decoder.u32();
-  if (format != kFormat) {
-    return Status(ErrorCode::kUnsupported,
-                  fmt::format("{} has format {}, this version reads {}; use the version that wrote it, or a newer one",
-                              what, format, kFormat));
-  }
-  const std::string_view body = decoder.bytes();
-  FLUX_RETURN_IF_ERROR(decoder.finish(what));
-  return body;
+  const Unsealed file{.format = decoder.u32(), .body = decoder.bytes()};
+  // A later format may have another layout.
+  if (has_version(Numbering::kSealedFile, file.format)) FLUX_RETURN_IF_ERROR(decoder.finish(what));
+  return file;
+}
+
+Result<std::string_view> unseal(std::string_view magic, std::string_view bytes, std::string_view what) {
+  FLUX_TRY(const Unsealed file, unseal_any(magic, bytes, what));
+  if (file.format == kFormat) return file.body;
+  return Status(ErrorCode::kUnsupported,
+                fmt::format("{} has format {}, this version reads {}; use the version that wrote it, or a newer one",
+                            what, file.format, kFormat));
 }
 
 }  // namespace flux::node

@@ -1,6 +1,6 @@
 // The format of a node's small files: magic, format, body, checksum.
 //
-//   magic (8) | format (4) = 1 | body: varint length, bytes | crc32c (4) of all before it
+//   magic (8) | format (4) | body: varint length, bytes | crc32c (4) of all before it
 #pragma once
 
 #include <string>
@@ -10,9 +10,16 @@
 
 namespace flux::node {
 
-std::string seal(std::string_view magic, std::string_view body);
+std::string seal(std::string_view magic, std::string_view body, uint32_t format = 1);
 // Returns the body, which points into `bytes`. kCorruption if the bytes are damaged, kUnsupported for another format.
 // `what` names the file in the message.
 Result<std::string_view> unseal(std::string_view magic, std::string_view bytes, std::string_view what);
+
+// The same for a file that has several formats: the caller judges the number.
+struct Unsealed {
+  uint32_t format = 0;
+  std::string_view body;
+};
+Result<Unsealed> unseal_any(std::string_view magic, std::string_view bytes, std::string_view what);
 
 }  // namespace flux::node

@@ -55,7 +55,7 @@ Result<uint64_t> SnapshotStore::restore(GroupId group, engine::Engine& engine) {
   FLUX_RETURN_IF_ERROR(fs_.sync_dir(dir_));
   FLUX_TRY(std::vector<std::string> names, fs_.list(dir));
   for (const std::string& name : names) {
-    if (name.ends_with(kSuffix)) continue;
+    if (!name.ends_with(".tmp") && !name.ends_with(".incoming")) continue;
     FLUX_PROBE("a crash left a snapshot half done");
     FLUX_RETURN_IF_ERROR(fs_.remove(dir + "/" + name));
   }

@@ -160,6 +160,7 @@ json::value to_json(const api::NodeStatus& status) {
   out["node_id"] = status.node_id.value();
   out["version"] = status.version;
   out["config_num"] = status.config_num.value();
+  out["cluster_version"] = status.cluster_version.value();
   out["engine"] = status.engine;
   out["fsync"] = status.fsync;
   out["draining"] = status.draining;
@@ -195,6 +196,30 @@ json::value to_json(const api::ClusterView& view) {
   out["shards"] = std::move(shards);
   out["plans"] = array_of(view.plans);
   return out;
+}
+
+json::value to_json(const api::UpgradeStatus& status) {
+  json::array nodes;
+  for (const api::NodeVersions& node : status.nodes) {
+    nodes.push_back(
+        json::object{{"id", node.id.value()},
+                     {"name", node.name},
+                     {"answers", node.versions.has_value()},
+                     {"release", node.release},
+                     {"version_min", node.versions ? json::value(node.versions->min.value()) : json::value()},
+                     {"version_max", node.versions ? json::value(node.versions->max.value()) : json::value()},
+                     {"obstacle", node.obstacle}});
+  }
+  json::array groups;
+  for (const auto& [id, version] : status.groups) {
+    groups.push_back(
+        json::object{{"id", id.value()}, {"version", version ? json::value(version->value()) : json::value()}});
+  }
+  return json::object{{"cluster_version", status.cluster_version.value()},
+                      {"target_version", status.target_version.value()},
+                      {"state", status.state()},
+                      {"nodes", std::move(nodes)},
+                      {"groups", std::move(groups)}};
 }
 
 json::value to_json(const api::ClusterReply& reply) {

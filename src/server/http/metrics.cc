@@ -40,6 +40,10 @@ void add_status_metrics(MetricsBuilder& builder, const api::NodeStatus& status) 
   builder.gauge("fluxkv_unsafe_fsync",
                 "1 if acknowledged writes may be lost in a power cut (--fsync other than always).",
                 status.fsync == "always" ? 0 : 1);
+  builder.gauge("fluxkv_cluster_version", "The version of the formats that the cluster writes.",
+                status.cluster_version.value());
+  builder.gauge("fluxkv_cluster_version_max", "The newest cluster version that this binary supports.",
+                kNewestVersion.value());
   builder.gauge("fluxkv_draining", "1 while the node shuts down.", status.draining ? 1 : 0);
   builder.gauge("fluxkv_uptime_seconds", "Seconds since the node started.", static_cast<double>(status.uptime_seconds));
   builder.gauge("fluxkv_memory_used_bytes", "Memory the process has allocated.",

@@ -88,6 +88,20 @@ void post_transfer(const Request& request, api::AdminService& admin, Respond res
       group, target, [respond = std::move(respond)](const Status& status) mutable { respond_done(respond, status); });
 }
 
+void get_upgrade(api::AdminService& admin, Respond respond) {
+  admin.upgrade_status([respond = std::move(respond)](const Result<api::UpgradeStatus>& status) mutable {
+    if (!status.ok()) return respond(error_response(status.status()));
+    respond({.body = pretty(to_json(*status))});
+  });
+}
+
+void post_finalize(const Request& request, api::AdminService& admin, Respond respond) {
+  Result<Body> body = Body::parse(request.body);
+  if (Status status = body.ok() ? body->finish() : body.status(); !status.ok()) return respond(error_response(status));
+  admin.finalize_upgrade(
+      [respond = std::move(respond)](const Status& status) mutable { respond_done(respond, status); });
+}
+
 // Operation::command for changes of the cluster, and for sessions.
 constexpr std::string_view kAdministration = "flux.cluster";
 constexpr std::string_view kSessions = "session";
@@ -255,6 +269,17 @@ std::vector<Operation> all_operations() {
        .handler = with_request_and_admin<get_cluster>,
        .command = "info",
        .parameters = {{"query", "config", "The number of an older configuration"}}},
+      {.method = "GET",
+       .path = "/cluster/upgrade",
+       .what = "The cluster version, and the versions of all nodes and groups",
+       .handler = with_admin<get_upgrade>,
+       .command = "info"},
+      {.method = "POST",
+       .path = "/cluster/upgrade/finalize",
+       .what = "Raises the cluster version; older releases cannot run afterwards",
+       .handler = with_request_and_admin<post_finalize>,
+       .command = kAdministration,
+       .body_type = kJson},
       {.method = "POST",
        .path = "/leader/transfer",
        .what = "Makes another node the leader of a group",

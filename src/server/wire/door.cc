@@ -81,6 +81,11 @@ class DoorImpl final : public Door, public net::PeerReceiver {
                     fmt::format("protocol {} is not supported, only {}; upgrade the older side", theirs.protocol,
                                 net::kProtocolVersion));
     }
+    if (!theirs.versions.overlaps(options_.self.versions)) {
+      return Status(ErrorCode::kUnsupported,
+                    fmt::format("the client needs {}, but this node supports {}; upgrade the node",
+                                to_string(theirs.versions), to_string(options_.self.versions)));
+    }
     if (theirs.node != kNobody) {
       return Status(ErrorCode::kPrecondition, "this port is for clients; nodes connect to --listen-peer");
     }

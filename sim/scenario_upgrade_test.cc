@@ -1,0 +1,217 @@
+// Upgrades of whole clusters. A node of the old release is one whose newest version is 1; `./x upgrade` runs real ones.
+#include <gmock/gmock.h>
+
+#include "scenario.h"
+
+namespace flux::sim {
+namespace {
+
+class UpgradedNodes {
+ public:
+  // Creates a cluster of three nodes, of which these have the old release.
+  explicit UpgradedNodes(std::set<size_t> old = {0, 1, 2}, uint64_t seed = 1)
+      : old_(std::move(old)), nodes(seed, 3, [this](size_t i, node::NodeOptions& options) {
+          options.groups = 2;
+          if (old_.contains(i)) options.newest_version = kVersion1;
+        }) {}
+
+  void restart(size_t i, ClusterVersion newest) {
+    newest == kVersion1 ? void(old_.insert(i)) : void(old_.erase(i));
+    if (nodes.up(i)) nodes.kill(i);
+    ASSERT_TRUE(nodes.start(i).ok());
+    nodes.pass(Millis(3'000));
+  }
+  void upgrade_all() {
+    for (size_t i = 0; i < 3; ++i) restart(i, kVersion2);
+  }
+  Pending<Status> begin_finalize(size_t i) {
+    auto answer = std::make_shared<std::optional<Status>>();
+    nodes.in_turn(
+        i, [&] { nodes.node(i).admin(0).finalize_upgrade([answer](const Status& status) { *answer = status; }); });
+    return answer;
+  }
+  std::string finalize(size_t i) {
+    const Pending<Status> answer = begin_finalize(i);
+    return nodes.until([&] { return answer->has_value(); }) ? (*answer)->to_string() : "no answer";
+  }
+  std::string state(size_t i) {
+    std::string state;
+    nodes.in_turn(i, [&] {
+      nodes.node(i).admin(0).upgrade_status([&](const Result<api::UpgradeStatus>& status) { state = status->state(); });
+    });
+    nodes.until([&] { return !state.empty(); });
+    return state;
+  }
+  // The version that each data directory is pinned to, such as "211".
+  std::string pins() {
+    std::string pins;
+    for (size_t i = 0; i < nodes.size(); ++i) {
+      pins += std::to_string(node::decode_identity(nodes.fs(i).contents("/data/identity"))->pinned.value());
+    }
+    return pins;
+  }
+  // The number of running replicas that have logged version 2, of nine.
+  size_t raised_replicas() {
+    size_t count = 0;
+    for (size_t i = 0; i < 3; ++i) {
+      for (GroupId group; nodes.up(i) && group <= GroupId(2); ++group) {
+        count += nodes.replica(i, group).state_machine().cluster_version() == kVersion2 ? 1U : 0U;
+      }
+    }
+    return count;
+  }
+
+ private:
+  std::set<size_t> old_;
+
+ public:
+  Nodes nodes;
+};
+
+Fate drop_group(Passing& passing, GroupId dropped) {
+  GroupId group;
+  return raft_message(passing, group) && group == dropped ? Fate::kDrop : Fate::kPass;
+}
+
+TEST(Upgrade, a_new_cluster_has_the_newest_version_of_its_founders) {
+  UpgradedNodes fresh{std::set<size_t>()};
+  EXPECT_EQ(fresh.raised_replicas(), 9U);
+  fresh.nodes.join(0);
+  EXPECT_EQ(fresh.pins(), "2222");
+}
+
+TEST(Upgrade, a_new_cluster_with_an_old_founder_has_version_1) {
+  for (size_t old = 0; old < 3; ++old) {
+    UpgradedNodes cluster({old});
+    cluster.nodes.join(0);
+    EXPECT_EQ(cluster.raised_replicas(), 0U);
+    EXPECT_EQ(cluster.pins(), "1111");
+  }
+}
+
+TEST(Upgrade, nothing_is_pinned_while_a_node_is_old_down_or_stopped) {
+  UpgradedNodes cluster({2});
+  EXPECT_EQ(cluster.state(0), "mixed");
+  EXPECT_THAT(cluster.finalize(0), ::testing::HasSubstr("node 3 ('n3') supports only cluster version 1"));
+  cluster.nodes.kill(2);
+  EXPECT_THAT(cluster.finalize(0), ::testing::HasSubstr("node 3 ('n3') does not answer"));
+  cluster.restart(2, kVersion2);
+  EXPECT_EQ(cluster.state(0), "ready");
+  cluster.nodes.in_turn(2, [&] { cluster.nodes.replica(2).halt({ErrorCode::kCorruption, "bad bytes"}); });
+  EXPECT_THAT(cluster.finalize(0),
+              ::testing::HasSubstr("group 1: bad bytes (this binary reads data of cluster versions 0 to"));
+  EXPECT_EQ(cluster.pins(), "111");
+  EXPECT_EQ(cluster.raised_replicas(), 0U);
+}
+
+TEST(Upgrade, nothing_is_pinned_by_an_old_list_of_nodes) {
+  UpgradedNodes cluster;
+  cluster.upgrade_all();
+  cluster.nodes.network().set_tap([](Passing& passing) { return drop_group(passing, kControlGroup); });
+  EXPECT_THAT(cluster.finalize(0), ::testing::HasSubstr("nothing was changed"));
+  EXPECT_EQ(cluster.pins(), "111");
+}
+
+TEST(Upgrade, is_finalized_once_every_group_has_logged_it) {
+  UpgradedNodes cluster;
+  cluster.upgrade_all();
+  cluster.nodes.network().set_tap([](Passing& passing) { return drop_group(passing, GroupId(2)); });
+  EXPECT_EQ(cluster.finalize(1), "ok");
+  cluster.nodes.pass(Millis(1'000));
+  EXPECT_EQ(cluster.state(1), "finalizing");
+  cluster.nodes.network().set_tap(nullptr);
+  cluster.nodes.until([&] { return cluster.raised_replicas() == 9; });
+  cluster.nodes.kill(2);
+  EXPECT_EQ(cluster.state(1), "finalized");
+  EXPECT_EQ(cluster.finalize(0), "ok");
+}
+
+TEST(Upgrade, a_node_that_misses_its_pin_holds_the_version_back_and_cannot_return_old) {
+  UpgradedNodes cluster;
+  cluster.upgrade_all();
+  cluster.nodes.fs(2).fail_once(env::testing::FsOp::kWrite, 1, ErrorCode::kNoSpace, "identity");
+  EXPECT_THAT(cluster.finalize(0), ::testing::HasSubstr("must be repeated: node 3 ('n3') cannot pin"));
+  EXPECT_EQ(cluster.pins(), "221");
+  cluster.restart(2, kVersion1);
+  EXPECT_THAT(cluster.nodes.put(2, "k", "v").message(), ::testing::HasSubstr("start 'n3' with the newer release"));
+  cluster.restart(2, kVersion2);
+  EXPECT_EQ(cluster.pins(), "222");
+  EXPECT_EQ(cluster.raised_replicas(), 0U);
+  EXPECT_EQ(cluster.finalize(2), "ok");
+}
+
+TEST(Upgrade, a_power_cut_at_any_moment_leaves_no_version_without_all_pins) {
+  for (uint64_t seed = 1; seed <= 24; ++seed) {
+    UpgradedNodes cluster({0}, seed);
+    Nodes& nodes = cluster.nodes;
+    ASSERT_TRUE(nodes.put(0, "k", "v").ok());
+    cluster.restart(0, kVersion2);
+    nodes.watch([&] { ASSERT_TRUE(cluster.raised_replicas() == 0 || cluster.pins() == "222") << "seed " << seed; });
+    cluster.begin_finalize(0);
+    nodes.pass(Micros(static_cast<int64_t>(seed * seed * 20)));
+    nodes.crash(seed % 3, env::testing::CrashPolicy::random(seed));
+    cluster.restart(seed % 3, kVersion2);
+    ASSERT_EQ(cluster.finalize(1), "ok") << "seed " << seed;
+    nodes.until([&] { return cluster.raised_replicas() == 9; });
+    EXPECT_EQ(nodes.get(2, "k").value, "v");
+  }
+}
+
+TEST(Upgrade, a_leader_refuses_commands_that_would_stop_its_replicas) {
+  Nodes nodes(1, 3);
+  for (size_t i = 0; i < 3; ++i) {
+    for (const GroupId group : {kControlGroup, kDataGroup}) {
+      const api::Command command = group == kControlGroup ? api::Command(api::Control{"\1"}) : api::ShardChange{"\1"};
+      std::optional<Status> status;
+      nodes.in_turn(i, [&] {
+        nodes.replica(i, group).write({.commands = {&command, 1}},
+                                      [&](const api::WriteReply& reply) { status = reply.status; });
+      });
+      ASSERT_TRUE(nodes.until([&] { return status.has_value(); }));
+      EXPECT_EQ(status->code(), ErrorCode::kCorruption);
+      EXPECT_TRUE(nodes.replica(i, group).running());
+    }
+  }
+}
+
+// The groups elect their leaders before the controller has replayed the command that began the feed.
+TEST(Upgrade, a_feed_survives_a_restart_of_all_nodes) {
+  Nodes nodes(1, 3);
+  size_t saved = 0;
+  for (size_t i = 0; i < 3; ++i)
+    nodes.in_turn(i, [&] { nodes.node(i).save_snapshots(0, [&](const Status&) { ++saved; }); });
+  nodes.until([&] { return saved == 3; });
+  ASSERT_TRUE(nodes.change(0, api::SetFeed{"default", api::FeedLimits()}).status.ok());
+  nodes.pass(Millis(1'000));
+  ASSERT_TRUE(nodes.put(0, "k", "v").ok());
+  nodes.settle();
+  const uint64_t bytes = nodes.status(0).feed_bytes;
+  ASSERT_GT(bytes, 0U);
+  for (size_t i = 0; i < 3; ++i) nodes.kill(i);
+  nodes.network().set_tap([](Passing& passing) { return drop_group(passing, kControlGroup); });
+  for (size_t i = 0; i < 3; ++i) ASSERT_TRUE(nodes.start(i).ok());
+  nodes.pass(Millis(15'000));
+  nodes.network().set_tap(nullptr);
+  nodes.pass(Millis(3'000));
+  EXPECT_EQ(nodes.status(0).feed_bytes, bytes);
+  ASSERT_TRUE(nodes.change(0, api::SetFeed{"default", std::nullopt}).status.ok());
+  nodes.until([&] { return nodes.status(0).feed_bytes == 0; });
+}
+
+TEST(Upgrade, a_node_with_data_does_not_create_the_cluster_again) {
+  Nodes nodes(1, 1);
+  ASSERT_TRUE(nodes.put(0, "k", "v").ok());
+  const wal::Options options{.store_id = wal::StoreId(nodes.node(0).identity().store), .segment_bytes = 64_KiB};
+  nodes.kill(0);
+  {
+    const std::unique_ptr<wal::Wal> wal = wal::Wal::open(nodes.fs(0), "/data/wal", options).value();
+    ASSERT_TRUE(wal->remove(kControlGroup).ok() && wal->close().ok());
+  }
+  ASSERT_TRUE(nodes.start(0).ok());
+  nodes.pass(Millis(5'000));
+  EXPECT_THAT(nodes.status(0, kControlGroup).halted, ::testing::HasSubstr("this node has data"));
+  EXPECT_EQ(nodes.status(0).keys, 1U);
+}
+
+}  // namespace
+}  // namespace flux::sim

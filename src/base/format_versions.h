@@ -1,0 +1,84 @@
+// The cluster version that introduced each operation, flag, command, message and file format. A node writes and sends
+// a number only when its group or its peer has that version.
+//
+// Rows are only ever added. A change of fields or of meaning takes a new number, with a row for kNewestVersion.
+#pragma once
+
+#include <array>
+#include <cstdint>
+
+#include "base/cluster_version.h"
+
+namespace flux {
+
+enum class Numbering : uint8_t {
+  kOperation,    // docs/formats/commands.md
+  kRequestFlag,  // the place of the bit
+  kEntryFormat,
+  kShardCommand,       // docs/formats/shards.md
+  kControllerCommand,  // docs/formats/ctrl.md
+  kControllerState,
+  kPeerMessage,  // docs/formats/peer.md
+  kReadAspect,
+  kValueType,  // docs/formats/keys.md
+  kFamily,     // docs/formats/snapshot.md
+  kSnapshotFile,
+  kLogFile,     // docs/formats/wal.md
+  kSealedFile,  // docs/formats/identity.md
+};
+
+struct FormatVersion {
+  Numbering numbering;
+  uint32_t first;
+  uint32_t last;
+  ClusterVersion version;
+};
+
+inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
+    {Numbering::kOperation, 1, 10, kVersion0},
+    {Numbering::kOperation, 12, 16, kVersion0},
+    {Numbering::kRequestFlag, 0, 2, kVersion0},
+    {Numbering::kEntryFormat, 1, 1, kVersion0},
+    {Numbering::kShardCommand, 1, 10, kVersion0},
+    {Numbering::kControllerCommand, 1, 23, kVersion0},
+    {Numbering::kControllerState, 1, 1, kVersion0},
+    {Numbering::kPeerMessage, 16, 21, kVersion0},
+    {Numbering::kPeerMessage, 23, 27, kVersion0},
+    {Numbering::kValueType, 0, 0, kVersion0},
+    {Numbering::kFamily, 0, 4, kVersion0},
+    {Numbering::kSnapshotFile, 1, 1, kVersion0},
+    {Numbering::kLogFile, 1, 1, kVersion0},
+    {Numbering::kSealedFile, 1, 1, kVersion0},
+
+    {Numbering::kOperation, 17, 25, kVersion1},          // transactions, hashes, bits, RESTORE
+    {Numbering::kOperation, 30, 33, kVersion1},          // scripts
+    {Numbering::kRequestFlag, 3, 7, kVersion1},          // origin, branches, trace, scripts
+    {Numbering::kShardCommand, 11, 12, kVersion1},       // change feeds
+    {Numbering::kControllerCommand, 24, 25, kVersion1},  // users, change feeds
+    {Numbering::kControllerState, 2, 3, kVersion1},      // with users, with change feeds
+    {Numbering::kPeerMessage, 28, 30, kVersion1},        // clock, outcomes, broadcast
+    {Numbering::kReadAspect, 0, 16, kVersion1},          // queries on strings and hashes
+    {Numbering::kValueType, 1, 1, kVersion1},            // hash
+    {Numbering::kFamily, 5, 5, kVersion1},               // parts
+    {Numbering::kLogFile, 2, 2, kVersion1},              // with moved entries
+
+    {Numbering::kEntryFormat, 0, 0, kVersion2},          // marks an entry that version 0 wrote
+    {Numbering::kShardCommand, 13, 13, kVersion2},       // set version
+    {Numbering::kControllerCommand, 26, 26, kVersion2},  // set version
+    {Numbering::kControllerState, 4, 4, kVersion2},      // with the version
+    {Numbering::kPeerMessage, 31, 31, kVersion2},        // version
+    {Numbering::kSealedFile, 2, 2, kVersion2},           // a pinned identity
+});
+
+// A number without a row has a version above all that this build knows, so no node writes or sends it.
+constexpr ClusterVersion version_of(Numbering numbering, auto number) {
+  const auto wanted = static_cast<uint32_t>(number);
+  for (const FormatVersion& row : kFormatVersions) {
+    if (row.numbering == numbering && row.first <= wanted && wanted <= row.last) return row.version;
+  }
+  return kNewestVersion + 1;
+}
+
+constexpr bool has_version(Numbering numbering, auto number) { return version_of(numbering, number) <= kNewestVersion; }
+
+}  // namespace flux
