@@ -13,6 +13,7 @@ Usage: ./x COMMAND [ARGUMENTS]
   build [PRESET] [TARGET...]  build with a preset: release (default), dev, clang, asan, tsan
   test [PRESET] [PATTERN]     build a preset (default dev) and run its unit tests that match a pattern
   cluster [PATTERN]           run the multi-process tests on the release build
+  upgrade COMMIT [--rounds N] [--bin DIR]  build an earlier commit and upgrade its cluster to this tree; upgrade --help
   redis-suites CHECKOUT [SUITE...]  run the test suites of a checkout of Redis 7.0.15 against FluxKV and redis-server
   sim [OPTIONS]               run whole clusters in simulation: --seeds N --from S, --seed S --trace; sim --help
   sim --planted [NAME...]     apply known bugs to a copy of the tree, and count the seeds until each is found
@@ -81,6 +82,9 @@ case "$command" in
   cluster)
     build release cluster_programs
     exec /usr/bin/python3 tests/cluster/run.py ${1:+"$1"} ;;
+  upgrade)
+    cd "$OLDPWD"  # --bin may be a relative path
+    PYTHONPATH="$root/tests" exec /usr/bin/python3 -m upgrade.main "$@" ;;
   redis-suites)
     [ $# -gt 0 ] || { usage >&2; exit 2; }
     checkout=$(cd "$OLDPWD" && realpath "$1"); shift

@@ -80,6 +80,8 @@ class Node:
         self.cluster = cluster
         self.name = name
         self.peer, self.resp, self.http, self.wire, self.grpc = free_ports(5)
+        self.peer_host = "127.0.0.1"
+        self.bin = BIN            # the folder of the node's binary
         self.data = cluster.dir / name
         self.log = cluster.dir / f"{name}.log"
         self.process = None
@@ -90,11 +92,13 @@ class Node:
 
     def command(self):
         flags = ["server", "--name", self.name, "--data-dir", str(self.data),
-                 "--listen-peer", f"127.0.0.1:{self.peer}", "--listen-resp", f"127.0.0.1:{self.resp}",
+                 "--listen-peer", f"{self.peer_host}:{self.peer}", "--listen-resp", f"127.0.0.1:{self.resp}",
                  "--listen-http", f"127.0.0.1:{self.http}", "--listen-wire", f"127.0.0.1:{self.wire}",
-                 "--listen-grpc", f"127.0.0.1:{self.grpc}", "--engine", self.cluster.engine]
+                 "--engine", self.cluster.engine]
+        if self.grpc is not None:
+            flags += ["--listen-grpc", f"127.0.0.1:{self.grpc}"]
         founders = self.cluster.founders if self.founds else []
-        return ([str(BIN / "fluxkv")] + flags + founders + self.cluster.flags + self.cluster.general_flags() +
+        return ([str(self.bin / "fluxkv")] + flags + founders + self.cluster.flags + self.cluster.general_flags() +
                 self.extra)
 
     def start(self):
@@ -156,6 +160,7 @@ class Cluster:
     def __init__(self, size=3, engine="memory", flags=()):
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix="fluxkv-test-"))
         self.engine = engine
+        self.bin = BIN            # the folder of fluxctl
         self.crashes = []
         self.tls = None           # an ssl.SSLContext for the HTTP ports; `ctl` takes the same from its environment
         self.nodes = [Node(self, f"n{i + 1}") for i in range(size)]
@@ -216,7 +221,7 @@ class Cluster:
     def ctl(self, *arguments, ok=True, seconds=60, through=None):
         """Returns the output of fluxctl; with ok=False the command must fail, and its error is returned."""
         endpoints = ",".join(f"127.0.0.1:{n.http}" for n in through or self.running())
-        done = subprocess.run([str(BIN / "fluxctl"), "--endpoints", endpoints, *arguments], capture_output=True,
+        done = subprocess.run([str(self.bin / "fluxctl"), "--endpoints", endpoints, *arguments], capture_output=True,
                               text=True, timeout=seconds)
         assert (done.returncode == 0) == ok, (arguments, done.returncode, done.stdout, done.stderr)
         return done.stdout if ok else done.stderr
@@ -225,7 +230,7 @@ class Cluster:
         """Adds a node to the running cluster and starts it."""
         node = Node(self, name)
         self.ctl("node", "add", f"{name}=127.0.0.1:{node.peer}")
-        members = ",".join(f"127.0.0.1:{n.peer}" for n in self.running())
+        members = ",".join(f"{n.peer_host}:{n.peer}" for n in self.running())
         node.founds = False
         node.extra = ["--join", members]
         self.nodes.append(node.start())

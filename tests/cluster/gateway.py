@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 import cluster as clusters
-from cluster import BIN, free_ports, wait_for
+from cluster import free_ports, wait_for
 
 Answer = collections.namedtuple("Answer", "status headers body")
 
@@ -24,12 +24,13 @@ class Gateway:
                       **dict(zip(flags[::2], flags[1::2]))}
         self.first_probe = "/readyz" if ready else "/health"
         self.tls = tls
+        self.bin = cluster.bin
         self.process = None
 
     def __enter__(self):
         with open(self.log, "ab") as log:
             words = [str(word) for pair in self.flags.items() for word in pair]
-            self.process = subprocess.Popen([BIN / "fluxkv", "gateway", *words], stdout=log, stderr=log)
+            self.process = subprocess.Popen([self.bin / "fluxkv", "gateway", *words], stdout=log, stderr=log)
         try:
             wait_for("start of the gateway", lambda: self.process.poll() is not None or self.probe(self.first_probe) == 200)
             assert self.process.poll() is None, "the gateway did not start"

@@ -8,6 +8,7 @@ import traceback
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE))
+sys.path.append(str(HERE.parent))  # for the package upgrade
 
 
 def tests(pattern, quick):

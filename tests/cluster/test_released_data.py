@@ -1,0 +1,47 @@
+"""Goal: the data directories of every release open with all their contents (tests/upgrade/README.md)."""
+import concurrent.futures
+import traceback
+
+from upgrade.fixtures import names, open_fixture
+from upgrade.scenario import check_upgrade
+
+GROWN = {"5bb1ee9/memory-log", "1053ce1/rocksdb-log"}
+
+
+def replace_first_node(cluster, model):
+    """Moves all replicas to a new node, and reads from that node alone."""
+    old = cluster.nodes[0]
+    cluster.join("new")
+    cluster.wait_ready()
+    cluster.ctl("node", "drain", old.name, "--yes", "--wait")
+    cluster.wait_settled()
+    old.kill()
+    model.compare(cluster)
+
+
+def check(fixture):
+    cluster, model = open_fixture(fixture)
+    with cluster:
+        check_upgrade(cluster, model)
+        if fixture in GROWN:
+            replace_first_node(cluster, model)
+
+
+def test_data_of_version_0_opens_and_moves_to_a_new_node():
+    check("5bb1ee9/memory-log")
+
+
+def test_data_of_version_1_opens_and_moves_to_a_new_node():
+    check("1053ce1/rocksdb-log")
+
+
+def test_data_of_every_release_opens_whole():
+    with concurrent.futures.ThreadPoolExecutor(2) as pool:  # the clusters mostly wait
+        jobs = {fixture: pool.submit(check, fixture) for fixture in names() if fixture not in GROWN}
+    failures = [f"{fixture}: {''.join(traceback.format_exception(job.exception()))}" for fixture, job in jobs.items()
+                if job.exception()]
+    assert jobs and not failures, "\n".join([f"{len(failures)} of {len(jobs)} fixtures have failed", *failures])
+
+
+test_data_of_version_0_opens_and_moves_to_a_new_node.quick = True
+test_data_of_version_1_opens_and_moves_to_a_new_node.quick = True

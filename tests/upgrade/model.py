@@ -1,0 +1,123 @@
+"""The expected contents of a cluster, and the comparison with a running one."""
+import dataclasses
+import json
+import time
+
+import redis
+
+from cluster import http, wait_for
+
+NO_DEADLINE = -1
+FAR_MS = 7_258_118_400_000  # the year 2200; every earlier deadline passes within seconds of its write
+VERIFY_PREFIX = b"fluxctl-verify:"
+
+
+def raw(text):
+    """The model holds bytes as Latin-1 text, so that it can be stored as JSON."""
+    return text.encode("latin-1")
+
+
+def text_of(value):
+    if isinstance(value, dict):
+        return {text_of(name): text_of(each) for name, each in value.items()}
+    return None if value is None else value.decode("latin-1")
+
+
+def read_keys(client):
+    """Returns [value, deadline] by key, for all keys of a keyspace except those of `fluxctl verify`."""
+    keys = sorted({key for key in client.scan_iter(count=1000) if not key.startswith(VERIFY_PREFIX)})
+    pipeline = client.pipeline(transaction=False)
+    for key in keys:
+        pipeline.type(key)
+    for key, kind in zip(keys, pipeline.execute()):
+        pipeline.execute_command("HGETALL" if kind == b"hash" else "GET", key)
+        pipeline.execute_command("PEXPIRETIME", key)
+    answers = pipeline.execute()
+    return {text_of(key): [text_of(value), deadline] for key, value, deadline in zip(keys, answers[::2], answers[1::2])}
+
+
+def read_layout(view):
+    """Returns the controller's decisions in an answer of GET /cluster."""
+    layout = {"balance": view["balance"], "moves": view["limits"]["moves"]}
+    for each in view["keyspaces"]:
+        feed = [each["feed"][name] for name in ("bytes_max", "age_max_ms", "old_values")] if each.get("feed") else None
+        layout[f"keyspace {each['name']}"] = [each["id"], each["kind"], each["replication"], feed]
+    for each in view["shards"]:
+        layout[f"shard {each['id']}"] = {name: each[name] for name in ("keyspace", "start", "end", "group", "pinned")}
+    return layout
+
+
+def assert_same(what, found, expected):
+    wrong = [key for key in sorted({*found, *expected}) if found.get(key) != expected.get(key)]
+    shown = "".join(f"\n  {key!r}: {found.get(key)!r:.150}, expected {expected.get(key)!r:.150}" for key in wrong[:5])
+    assert not wrong, f"{what}: {len(wrong)} differences; {len(found)} found, {len(expected)} expected{shown}"
+
+
+def is_refused(request):
+    try:
+        request()
+    except (redis.AuthenticationError, redis.ResponseError):
+        return True
+    return False
+
+
+@dataclasses.dataclass
+class Model:
+    keys: dict = dataclasses.field(default_factory=lambda: {"default": {}})  # keyspace: key: [value, deadline]
+    layout: dict = dataclasses.field(default_factory=dict)   # see read_layout(); as it is after all moves
+    users: dict = dataclasses.field(default_factory=dict)    # name: password; a user may only read the keys NAME:*
+    scripts: dict = dataclasses.field(default_factory=dict)  # SHA-1: result
+    events: list = dataclasses.field(default_factory=list)   # [key, value or None]: the changes of keyspace `events`
+    versions: list = dataclasses.field(default_factory=list)  # of the first events, as the release reported them
+
+    def count(self):
+        return sum(len(self.alive(keyspace)) for keyspace in self.keys)
+
+    def alive(self, keyspace):
+        return {key: record for key, record in self.keys[keyspace].items() if not 0 < record[1] < FAR_MS}
+
+    def compare(self, cluster, nodes=None):
+        """Waits for moves to end, then compares everything through each of `nodes`, by default all running ones."""
+        cluster.wait_settled()
+        last = max((at for keys in self.keys.values() for _, at in keys.values() if at < FAR_MS), default=0)
+        wait_for("passing of the near deadlines", lambda: time.time() * 1000 > last + 1)
+        for node in nodes or cluster.running():
+            assert_same(f"layout at {node.name}", read_layout(cluster.view(node)), self.layout)
+            for keyspace in self.keys:
+                self.compare_keys(cluster, node, keyspace)
+            self.compare_users(cluster, node)
+            for sha, result in self.scripts.items():
+                assert text_of(cluster.client(node=node).evalsha(sha, 0)) == result, sha
+            if self.events:
+                changes = read_feed(node)
+                self.compare_events(f"feed at {node.name}", [(each["key"], each.get("value")) for each in changes])
+                assert [each["version"] for each in changes[:len(self.versions)]] == self.versions
+
+    def compare_keys(self, cluster, node, keyspace):
+        client, alive = cluster.client(keyspace, node), self.alive(keyspace)
+        assert_same(f"keyspace {keyspace} at {node.name}", read_keys(client), alive)
+        # DBSIZE counts an expired key until the index of deadlines has led to its deletion.
+        wait_for(f"DBSIZE {len(alive)} in {keyspace}",
+                 lambda: client.dbsize() == len(alive) + len(set(client.scan_iter(VERIFY_PREFIX + b"*", 1000))))
+
+    def compare_users(self, cluster, node):
+        for name, password in self.users.items():
+            client = cluster.client(node=node, username=name, password=password)
+            assert client.get(f"{name}:none") is None
+            assert is_refused(lambda: client.get("other")) and is_refused(lambda: client.set(f"{name}:none", 1)), name
+        if self.users:
+            assert set(cluster.client(node=node).acl_users()) == {"default", *self.users}
+
+    def compare_events(self, what, changes):
+        """Checks that `changes`, pairs of key and value, has every event once, and those of each key in order."""
+        def by_key(pairs):
+            return {key: [value for other, value in pairs if other == key] for key, _ in pairs}
+        assert_same(what, by_key(changes), by_key(self.events))
+
+
+def read_feed(node):
+    """Returns all changes of the keyspace `events`, in the order of their versions."""
+    code, text = http("GET", node.http, "/watch?keyspace=events&from=0&until=now", timeout=30)
+    assert code == 200 and "event: end" in text, (code, text[-500:])
+    events = [json.loads(line[6:]) for line in text.split("\n") if line.startswith("data: ")]
+    return sorted((each for each in events if each.get("op") in ("set", "del")), key=lambda each: int(each["version"]))

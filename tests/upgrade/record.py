@@ -1,0 +1,106 @@
+"""Records the fixtures and the interface list of a release. Existing files are never replaced."""
+import argparse
+import hashlib
+import pathlib
+import signal
+
+from . import fixtures, interface, streams
+from .model import Model, read_keys
+from .release import RECORDED, VERSION_1, find
+from .scenario import Scenario
+from .workload import Workload
+
+ALL_SNAPSHOTS = {"snapshots": True, "controller_snapshot": True}
+SCENARIOS = {
+    "memory-plain": Scenario(groups=1, keyspaces=False, killed=False),
+    "memory-log": Scenario(cdc=True),
+    "memory-snapshots": Scenario(groups=3, killed=False, **ALL_SNAPSHOTS),
+    "memory-folded-moving": Scenario(folded=True, moving=True, **ALL_SNAPSHOTS),
+    "memory-three-needs-snapshot": Scenario(nodes=3, groups=1, lagging="snapshot", **ALL_SNAPSHOTS),
+    "rocksdb-log": Scenario("rocksdb"),
+    "rocksdb-folded": Scenario("rocksdb", folded=True, cdc=True, killed=False, **ALL_SNAPSHOTS),
+    "rocksdb-three-lagging-moving": Scenario("rocksdb", nodes=3, lagging="log", moving=True, **ALL_SNAPSHOTS),
+}
+# In "refused" and "refounded", version 1 was started on the directory afterwards.
+ONLY_VERSION_0 = {
+    "memory-large-entry": Scenario(groups=1, keyspaces=False, large_entry=True),
+    "memory-refused": Scenario(**ALL_SNAPSHOTS),
+    "rocksdb-refused": Scenario("rocksdb", killed=False, **ALL_SNAPSHOTS),
+    "memory-plain-refounded": Scenario(groups=1, keyspaces=False),
+    "memory-refounded": Scenario(),
+}
+
+
+def be_refused(cluster):
+    node = cluster.nodes[0].start()
+    assert node.process.wait(30) == 1 and "controller command is malformed" in node.log.read_text()
+    node.process = None
+
+
+def be_refounded(cluster):
+    """Lets version 1 found the cluster again and acknowledge writes. Returns the Model of the data that it served."""
+    cluster.start()
+    work = Workload(cluster, Model(), "refounded")
+    work.note_layout()
+    work.model.keys["default"] = read_keys(cluster.client())
+    print(f"   {work.model.count()} keys have survived")
+    work.write(60)
+    work.users_and_scripts()
+    work.model.compare(cluster)
+    cluster.stop(signal.SIGKILL)
+    return work.model
+
+
+def record(fixture, scenario, release, version_1):
+    reader = release
+    with scenario.cluster(release) as cluster:
+        digest = hashlib.sha256(fixture.encode()).digest()
+        cluster.fix_peer_addresses("127." + ".".join(str(1 + byte % 254) for byte in digest[:3]))
+        model = scenario.play(cluster, fixture)
+        if fixture.endswith("-refused"):
+            cluster.use(version_1)
+            be_refused(cluster)
+        elif fixture.endswith("-refounded"):
+            cluster.use(version_1)
+            model, reader = be_refounded(cluster), version_1
+        fixtures.store(fixture, cluster, model)
+    try:
+        check_with(fixture, reader)
+    except BaseException:
+        fixtures.path_of(fixture).unlink()
+        raise
+    print(f"   {model.count()} keys, {fixtures.path_of(fixture).stat().st_size} bytes")
+
+
+def check_with(fixture, release):
+    """Checks that the release itself finds the expected contents in the stored fixture."""
+    cluster, model = fixtures.open_fixture(fixture, release)
+    with cluster:
+        cluster.start()
+        model.compare(cluster)
+        if (cluster.dir / "cdc").exists():
+            streams.check_continued(cluster, model)
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="python3 -m upgrade.record", description=__doc__)
+    parser.add_argument("commit")
+    parser.add_argument("--bin", type=pathlib.Path, metavar="DIR", help="binaries of the commit; default: build them")
+    parser.add_argument("--version-1-bin", type=pathlib.Path, metavar="DIR",
+                        help=f"binaries of {VERSION_1}, which some fixtures of version 0 need; default: build them")
+    arguments = parser.parse_args()
+    release = find(arguments.commit, arguments.bin)
+    version_1 = find(VERSION_1, arguments.version_1_bin) if release.is_version_0 else None
+    (RECORDED / release.name).mkdir(parents=True, exist_ok=True)
+    for name, scenario in {**SCENARIOS, **(ONLY_VERSION_0 if release.is_version_0 else {})}.items():
+        fixture = f"{release.name}/{name}"
+        if not fixtures.path_of(fixture).exists():
+            print(f"== {fixture}", flush=True)
+            record(fixture, scenario, release, version_1)
+    listed = RECORDED / release.name / "interface.txt"
+    if not listed.exists():
+        listed.write_text("".join(f"{line}\n" for line in sorted(interface.gather(release))))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,61 @@
+"""The binaries of a commit, and how to build them."""
+import dataclasses
+import pathlib
+import subprocess
+import sys
+
+from cluster import BIN, ROOT
+
+VERSION_0, VERSION_1 = "5bb1ee9", "1053ce1"
+RECORDED = ROOT / "tests/upgrade/releases"
+
+
+@dataclasses.dataclass(frozen=True)
+class Release:
+    name: str
+    bin: pathlib.Path
+
+    @property
+    def is_version_0(self):
+        """Version 0 has only strings: no hashes, users, scripts, feeds, gRPC, gateway or rolling upgrade."""
+        return self.name == VERSION_0
+
+
+CURRENT = Release("current", BIN.resolve())
+
+
+def git(*arguments):
+    return subprocess.run(["git", "-c", "safe.directory=*", *arguments], cwd=ROOT, capture_output=True)
+
+
+def find(commit, folder=None):
+    """Returns the Release of a commit, which is built unless `folder` has its binaries. Exits on bad input."""
+    found = git("rev-parse", "--verify", "--quiet", "--end-of-options", f"{commit}^{{commit}}")
+    if found.returncode != 0:
+        sys.exit(f"upgrade: this repository has no commit '{commit}'; a shallow clone needs 'git fetch --unshallow'")
+    full = found.stdout.decode().strip()
+    if not full.startswith(VERSION_0) and git("merge-base", "--is-ancestor", VERSION_1, full).returncode != 0:
+        sys.exit(f"upgrade: '{commit}' was never released; give {VERSION_0}, {VERSION_1} or a commit after {VERSION_1}")
+    folder = folder or build(full)
+    for program in ("fluxkv", "fluxctl"):
+        if not (folder / program).is_file():
+            sys.exit(f"upgrade: there is no {program} in {folder}")
+    return Release(full[:7], folder.resolve())
+
+
+def build(commit):
+    """Builds a commit under build/releases and returns the folder of its binaries. An interrupted build continues."""
+    tree = ROOT / "build/releases" / commit[:7]
+    if not tree.exists():
+        partial = tree.with_suffix(".partial")
+        partial.mkdir(parents=True, exist_ok=True)
+        subprocess.run(["tar", "-x", "-C", partial], input=git("archive", commit).stdout, check=True)
+        partial.rename(tree)
+    build_tree(tree)
+    return tree / "build/release/bin"
+
+
+def build_tree(tree):
+    print(f"== building {tree}", flush=True)
+    if subprocess.run([tree / "x", "build", "release", "fluxkv", "fluxctl"]).returncode != 0:
+        sys.exit(f"upgrade: the build of {tree} has failed; see its output above")
