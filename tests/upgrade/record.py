@@ -21,13 +21,15 @@ SCENARIOS = {
     "rocksdb-folded": Scenario("rocksdb", folded=True, cdc=True, killed=False, **ALL_SNAPSHOTS),
     "rocksdb-three-lagging-moving": Scenario("rocksdb", nodes=3, lagging="log", moving=True, **ALL_SNAPSHOTS),
 }
-# In "refused" and "refounded", version 1 was started on the directory afterwards.
+# In "refused" and "refounded", version 1 was started on the directory afterwards. In "emptied", it deleted the
+# replicas, which depends on a race.
 ONLY_VERSION_0 = {
     "memory-large-entry": Scenario(groups=1, keyspaces=False, large_entry=True),
     "memory-refused": Scenario(**ALL_SNAPSHOTS),
     "rocksdb-refused": Scenario("rocksdb", killed=False, **ALL_SNAPSHOTS),
     "memory-plain-refounded": Scenario(groups=1, keyspaces=False),
     "memory-refounded": Scenario(),
+    "memory-three-emptied-refounded": Scenario(nodes=3, keyspaces=False),
 }
 
 
@@ -52,6 +54,7 @@ def be_refounded(cluster):
 
 
 def record(fixture, scenario, release, version_1):
+    """Returns False if the attempt must be repeated."""
     reader = release
     with scenario.cluster(release) as cluster:
         digest = hashlib.sha256(fixture.encode()).digest()
@@ -63,6 +66,8 @@ def record(fixture, scenario, release, version_1):
         elif fixture.endswith("-refounded"):
             cluster.use(version_1)
             model, reader = be_refounded(cluster), version_1
+            if "emptied" in fixture and "removing this node's replica" not in cluster.nodes[0].log.read_text():
+                return False
         fixtures.store(fixture, cluster, model)
     try:
         check_with(fixture, reader)
@@ -70,6 +75,7 @@ def record(fixture, scenario, release, version_1):
         fixtures.path_of(fixture).unlink()
         raise
     print(f"   {model.count()} keys, {fixtures.path_of(fixture).stat().st_size} bytes")
+    return True
 
 
 def check_with(fixture, release):
@@ -96,7 +102,7 @@ def main():
         fixture = f"{release.name}/{name}"
         if not fixtures.path_of(fixture).exists():
             print(f"== {fixture}", flush=True)
-            record(fixture, scenario, release, version_1)
+            assert any(record(fixture, scenario, release, version_1) for _ in range(30)), "the race did not happen"
     listed = RECORDED / release.name / "interface.txt"
     if not listed.exists():
         listed.write_text("".join(f"{line}\n" for line in sorted(interface.gather(release))))
