@@ -8,16 +8,33 @@
 #include <rocksdb/table.h>
 #include <rocksdb/write_buffer_manager.h>
 
+#include <array>
 #include <condition_variable>
+#include <cstdio>
 #include <mutex>
 #include <set>
 
+#include "base/log.h"
 #include "engine/rocksdb/rocks_engine.h"
 #include "engine/rocksdb/rocks_slice.h"
 #include "engine/rocksdb/rocks_status.h"
 
 namespace flux::engine {
 namespace {
+
+// Passes RocksDB's messages to the log of the process. With its own log file, RocksDB aborts when the disk is full.
+class RocksLogger final : public rocksdb::Logger {
+ public:
+  void Logv(const char* format, va_list arguments) override { Logv(rocksdb::INFO_LEVEL, format, arguments); }
+  void Logv(rocksdb::InfoLogLevel severity, const char* format, va_list arguments) override {
+    const bool is_trouble = severity >= rocksdb::WARN_LEVEL && severity <= rocksdb::FATAL_LEVEL;
+    const log::Level level = is_trouble ? log::Level::kWarn : log::Level::kDebug;
+    if (!log::enabled(level)) return;
+    std::array<char, 4_KiB> line{};
+    std::vsnprintf(line.data(), line.size(), format, arguments);
+    log::write(level, fmt::format("RocksDB: {}", line.data()));
+  }
+};
 
 class RocksStoreImpl final : public RocksStore, public RocksHost {
  public:
@@ -135,6 +152,7 @@ rocksdb::Options options_for(const RocksOptions& options, const std::shared_ptr<
 
   rocksdb::Options out;
   out.create_if_missing = true;
+  out.info_log = std::make_shared<RocksLogger>();
   out.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   out.write_buffer_manager = std::make_shared<rocksdb::WriteBufferManager>(options.write_buffers_bytes, cache);
   out.write_buffer_size = options.write_buffer_bytes;
@@ -147,9 +165,6 @@ rocksdb::Options options_for(const RocksOptions& options, const std::shared_ptr<
   if (options.background_bytes_per_second > 0) {
     out.rate_limiter.reset(rocksdb::NewGenericRateLimiter(static_cast<int64_t>(options.background_bytes_per_second)));
   }
-  out.info_log_level = rocksdb::WARN_LEVEL;
-  out.max_log_file_size = 4_MiB;
-  out.keep_log_file_num = 3;
   return out;
 }
 
