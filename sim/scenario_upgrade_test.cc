@@ -198,6 +198,21 @@ TEST(Upgrade, a_feed_survives_a_restart_of_all_nodes) {
   nodes.until([&] { return nodes.status(0).feed_bytes == 0; });
 }
 
+TEST(Upgrade, a_replica_that_the_controller_never_knew_is_not_deleted) {
+  Nodes nodes(1, 1);
+  ASSERT_TRUE(nodes.put(0, "k", "v").ok());
+  nodes.kill(0);
+  node::ReplicaList list = node::ReplicaList::open(nodes.fs(0), "/data").value();
+  const node::ReplicaRecord record = *list.find(kDataGroup);
+  ASSERT_TRUE(list.put(kDataGroup, {.born = record.born - 1, .founders = record.founders}).ok());
+  ASSERT_TRUE(nodes.start(0).ok());
+  nodes.pass(Millis(5'000));
+  EXPECT_THAT(nodes.fatal(0).message(), ::testing::HasSubstr("Nothing was deleted"));
+  if (nodes.up(0)) nodes.kill(0);
+  ASSERT_TRUE(list.put(kDataGroup, record).ok() && nodes.start(0).ok());
+  EXPECT_EQ(nodes.get(0, "k").value, "v");
+}
+
 TEST(Upgrade, a_node_with_data_does_not_create_the_cluster_again) {
   Nodes nodes(1, 1);
   ASSERT_TRUE(nodes.put(0, "k", "v").ok());

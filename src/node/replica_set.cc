@@ -81,7 +81,14 @@ void ReplicaSet::reconcile(ClusterStatePtr newest) {
     const bool wanted = cluster_state.has_replica(id, shared_.identity.node);
     // An older cluster state than the one for which the replica was started may not have it yet.
     const bool is_known = cluster_state.at >= (here ? record->known_from : Index(0));
-    const bool is_replaced = here && record->born < group.born && has_predecessor(history_, group);
+    const bool is_replaced = here && record->born < group.born;
+    if (is_replaced && !has_predecessor(history_, group)) {
+      return shared_.world.fatal(
+          {ErrorCode::kDataLoss,
+           fmt::format("the cluster was created again, and does not know this node's data of group {}. Nothing was "
+                       "deleted. Restore the data directories from a copy, or replace this node",
+                       id)});
+    }
     if (here && is_known && (!wanted || is_replaced)) {
       remove(id, !group.alive() || is_replaced);
     } else if (wanted && !here && !present_.contains(id)) {
