@@ -23,6 +23,7 @@ Usage: ./x COMMAND [ARGUMENTS]
                               "all" (default), 30 seconds each; with new inputs every time, or with those of SEED
   fmt [--check]               format the sources, or list those that are not formatted
   tidy [FILE...]              clang-tidy over the sources: see .clang-tidy
+  lint                        linters and type checker over all files that scripts/lint-exempt.txt does not list
   house                       check folders, dependencies and names, and that the tests named in the documents exist
   install                     install the Debian packages that are missing
 TEXT
@@ -108,12 +109,15 @@ case "$command" in
   fmt)
     if [ "${1:-}" = --check ]; then sources | xargs clang-format-19 --dry-run --Werror; else sources | xargs clang-format-19 -i; fi ;;
   tidy)
-    configure clang
+    build clang commit_header
     # Tests are left out. The headers that they include are checked with the other sources.
     files=${*:-$(git ls-files 'src/*.cc' | grep -v -e '_\(fuzz\|test\|bench\)\.cc$' -e /testing/)}
     # shellcheck disable=SC2086  # a word per file
     printf '%s\n' $files | timeout 3600 xargs -P"$(nproc)" -n4 clang-tidy-19 --quiet -p build/clang
     echo "ok: $(wc -w <<<"$files") files are tidy" ;;
+  lint)
+    build clang commit_header
+    exec /usr/bin/python3 scripts/lint.py ;;
   house) /usr/bin/python3 tests/house_test.py && /usr/bin/python3 sim/planted.py --check && exec /usr/bin/python3 tests/names_test.py ;;
   install) exec scripts/install-packages ;;
   help|-h|--help) usage ;;
