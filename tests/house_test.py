@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Checks the rules for the source tree: declared dependencies, pure cores, sizes, words. Runs in a second and prints
 every violation."""
+import hashlib
 import re
 import sys
 
@@ -271,6 +272,14 @@ def check_unnamed_namespaces():
                     breach(path, 1, f"declares {name}, as {other[0].name} does; presets with unity builds compile both together")
 
 
+def check_released():
+    """What a release has produced is evidence, and must not be adapted to later code."""
+    for line in (ROOT / "tests/released.sha256").read_text().splitlines():
+        digest, name = line.split()
+        if not (ROOT / name).is_file() or hashlib.sha256((ROOT / name).read_bytes()).hexdigest() != digest:
+            breach(ROOT / name, 1, "was recorded from a release, and must not change or vanish")
+
+
 LIBS = libraries()
 check_edges(LIBS)
 check_purity()
@@ -282,6 +291,7 @@ check_circles(LIBS)
 check_unnamed_namespaces()
 check_symbols()
 check_stops()
+check_released()
 for line in breaches:
     print(line)
 print(f"{len(LIBS)} libraries, {len(FILES)} files, {len(breaches)} violations")
