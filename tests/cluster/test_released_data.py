@@ -3,9 +3,10 @@ import concurrent.futures
 import traceback
 
 from upgrade.fixtures import names, open_fixture
+from upgrade.release import VERSION_0, VERSION_1
 from upgrade.scenario import check_upgrade
 
-GROWN = {"5bb1ee9/memory-log", "1053ce1/rocksdb-log"}
+QUICK = {"5bb1ee9/memory-log", "1053ce1/rocksdb-log"}
 
 
 def replace_first_node(cluster, model):
@@ -22,8 +23,11 @@ def replace_first_node(cluster, model):
 def check(fixture):
     cluster, model = open_fixture(fixture)
     with cluster:
+        cluster.start()
+        if fixture.startswith((VERSION_0, VERSION_1)):
+            assert cluster.upgrade_status()["cluster_version"] == 1, "only an operator may finalize"
         check_upgrade(cluster, model)
-        if fixture in GROWN:
+        if len(cluster.nodes) == 1:
             replace_first_node(cluster, model)
 
 
@@ -37,7 +41,7 @@ def test_data_of_version_1_opens_and_moves_to_a_new_node():
 
 def test_data_of_every_release_opens_whole():
     with concurrent.futures.ThreadPoolExecutor(2) as pool:  # the clusters mostly wait
-        jobs = {fixture: pool.submit(check, fixture) for fixture in names() if fixture not in GROWN}
+        jobs = {fixture: pool.submit(check, fixture) for fixture in names() if fixture not in QUICK}
     failures = [f"{fixture}: {''.join(traceback.format_exception(job.exception()))}" for fixture, job in jobs.items()
                 if job.exception()]
     assert jobs and not failures, "\n".join([f"{len(failures)} of {len(jobs)} fixtures have failed", *failures])

@@ -104,7 +104,7 @@ def leave_behind(work, needs_snapshot):
 
 
 def check_upgrade(cluster, model, seed=0):
-    """Starts a stopped cluster. Compares its contents before and after writes, SIGKILL and finalize."""
+    """Starts the stopped nodes. Compares the contents before and after writes, SIGKILL and finalize."""
     work = Workload(cluster, model, f"after {seed}")
     cluster.start()
     model.compare(cluster)
