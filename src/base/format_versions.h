@@ -57,7 +57,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kControllerCommand, 24, 25, kVersion1},  // users, change feeds
     {Numbering::kControllerState, 2, 3, kVersion1},      // with users, with change feeds
     {Numbering::kPeerMessage, 28, 30, kVersion1},        // clock, outcomes, broadcast
-    {Numbering::kReadAspect, 0, 16, kVersion1},          // queries on strings and hashes
+    {Numbering::kReadAspect, 0, 17, kVersion1},          // queries on strings and hashes
     {Numbering::kValueType, 1, 1, kVersion1},            // hash
     {Numbering::kFamily, 5, 5, kVersion1},               // parts
     {Numbering::kLogFile, 2, 2, kVersion1},              // with moved entries

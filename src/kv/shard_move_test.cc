@@ -752,6 +752,7 @@ TEST_F(ShardMoveTest, a_copy_of_another_group_is_begun_anew) {
   EXPECT_EQ(b.hash(kMiddle), a.hash(kMiddle));
 }
 
+// versions_test.cc has the chunks that cannot be decoded.
 TEST_F(ShardMoveTest, pieces_that_are_wrong_are_refused_as_a_whole) {
   fill(a, 3);
   hand_over(2);
@@ -767,11 +768,8 @@ TEST_F(ShardMoveTest, pieces_that_are_wrong_are_refused_as_a_whole) {
     return result.code;
   };
   EXPECT_EQ(code([](ShardChunk& c) { c.items[1].key = api::encoded_key({}, low_key(1)); }), ErrorCode::kCorruption);
-  EXPECT_EQ(code([](ShardChunk& c) { c.items[2].record = "short"; }), ErrorCode::kCorruption);
   EXPECT_EQ(code([](ShardChunk& c) { c.next.copied_all = false; }), ErrorCode::kCorruption);
   EXPECT_EQ(code([](ShardChunk& c) { c.sessions.push_back({.client = 1, .last_use = c.clock + 1}); }),
-            ErrorCode::kCorruption);
-  EXPECT_EQ(code([](ShardChunk& c) { c.sessions.push_back({.client = 1, .replies = {{1, "x"}}}); }),
             ErrorCode::kCorruption);
   EXPECT_EQ(code([](ShardChunk& c) { c.start_over = true; }), ErrorCode::kCorruption);
   EXPECT_EQ(code([](ShardChunk& c) { c.clock = Version(UINT64_MAX); }), ErrorCode::kCorruption);

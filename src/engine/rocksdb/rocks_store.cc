@@ -41,6 +41,8 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
   explicit RocksStoreImpl(std::shared_ptr<rocksdb::Cache> cache) : cache_(std::move(cache)) {}
 
   Status open_db(const std::string& dir, const rocksdb::Options& options) {
+    // RocksDB would warn of a missing directory before it creates one.
+    FLUX_RETURN_IF_ERROR(from_rocks(options.env->CreateDirIfMissing(dir), "create " + dir));
     rocksdb::DB* db = nullptr;
     FLUX_RETURN_IF_ERROR(from_rocks(rocksdb::DB::Open(options, dir, &db), "open " + dir));
     db_.reset(db);
