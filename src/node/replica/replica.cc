@@ -394,9 +394,8 @@ void Replica::send_after_persist(wal::Lsn durable) {
 }
 
 void Replica::apply() {
-  if (!running()) return;
+  if (!running() || committed_.empty()) return;
   const std::vector<Entry> committed = std::exchange(committed_, {});
-  if (committed.empty()) return;
   FLUX_CHECK(!install_);
   size_t written = 0;
   for (const Entry& entry : committed) {
