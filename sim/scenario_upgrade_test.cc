@@ -157,6 +157,21 @@ TEST(Upgrade, a_power_cut_at_any_moment_leaves_no_version_without_all_pins) {
   }
 }
 
+TEST(Upgrade, a_migrated_node_is_kept_apart_from_data_of_version_1) {
+  UpgradedNodes cluster;
+  cluster.upgrade_all();
+  node::Identity migrated = cluster.nodes.node(2).identity();
+  migrated.pinned = kVersion2;
+  migrated.version_0_logs[kControlGroup] = {};
+  cluster.nodes.kill(2);
+  ASSERT_TRUE(node::save_identity(cluster.nodes.fs(2), {.data_dir = "/data"}, migrated).ok());
+  cluster.restart(2, kVersion2);
+  EXPECT_THAT(cluster.nodes.put(2, "k", "v").message(), ::testing::HasSubstr("has created the cluster again"));
+  EXPECT_TRUE(cluster.nodes.put(0, "k", "v").ok());
+  EXPECT_EQ(cluster.nodes.status(2).keys, 0U);
+  EXPECT_EQ(cluster.pins(), "112");
+}
+
 TEST(Upgrade, a_leader_refuses_commands_that_would_stop_its_replicas) {
   Nodes nodes(1, 3);
   for (size_t i = 0; i < 3; ++i) {

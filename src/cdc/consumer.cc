@@ -119,7 +119,8 @@ Result<bool> Consumer::acquire() {
       renewed_ = Clock::now();
       log::info("this consumer delivers the stream '{}'", options_.stream);
       // The last owner may have told more meanwhile.
-      while (!read_state().ok()) {
+      while (!(status = read_state()).ok()) {
+        if (std::exchange(problem, status.message()) != status.message()) log::warn("{} -> this one waits", problem);
         if (!wait(kTick)) return false;
       }
       return true;
@@ -147,7 +148,11 @@ Status Consumer::read_state() {
     return found != nullptr && found->is_string() ? std::string(found->get_string()) : std::string();
   };
   const json::value* const sinks = state.find_pointer("/sinks", error);
-  if (sinks == nullptr || !sinks->is_array()) {
+  const auto has_place = [&error](const json::value& sink) {
+    const json::value* const place = sink.find_pointer("/place", error);
+    return place != nullptr && place->is_string();
+  };
+  if (sinks == nullptr || !sinks->is_array() || !std::ranges::all_of(sinks->get_array(), has_place)) {
     return {ErrorCode::kCorruption, fmt::format("the state of stream '{}' cannot be decoded", options_.stream)};
   }
   known_keyspace_ = text(state, "/keyspace");

@@ -27,9 +27,9 @@
 #include "base/rng.h"
 #include "client/identity.h"
 #include "client/leader_cache.h"
+#include "client/option_text.h"
 #include "client/routing_map.h"
 #include "client/split.h"
-#include "client/string_or.h"
 #include "ctrl/config.h"
 #include "env/net.h"
 #include "net/peer_link.h"
@@ -44,12 +44,12 @@ struct ClientOptions {
   std::string name = "client";  // appears in the logs of nodes
   // With a password, the client logs in on each connection; an empty user is the default user.
   // Both are strings. Programs of cluster version 0 write {endpoints, name, request_timeout, requests_max}.
-  StringOr<Micros> user;
-  StringOr<size_t> password;
+  OptionText user;
+  OptionText password;
   // The time for a request, with all its attempts.
-  Micros request_timeout = user.other_or(Millis(10'000));
+  Micros request_timeout = user.time_or(Millis(10'000));
   // Further requests are refused with kOverloaded.
-  size_t requests_max = password.other_or(100'000);
+  size_t requests_max = password.count_or(100'000);
   size_t request_bytes_max = 1_GiB;  // of all requests together
 };
 

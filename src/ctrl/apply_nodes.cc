@@ -177,6 +177,12 @@ Status on(Transition& transition, const SetVersion& command) {
     return refuse(ErrorCode::kPrecondition, "node {} ('{}') was added meanwhile", id, node.record.name);
   }
   transition.state().version = command.version;
+  // Version 0 kept the reasons of steps that had ended, and a replay of its log does not. The replicas agree from here.
+  for (auto& [id, plan] : transition.state().plans) {
+    for (Step& step : plan.steps) {
+      if (step.phase == StepPhase::kDone || step.phase == StepPhase::kUndone) step.reason.clear();
+    }
+  }
   return {};
 }
 

@@ -264,8 +264,7 @@ Status StateMachine::import_items(const ShardInfo& shard, const ShardChunk& chun
     }
     // A key is kept even after its deadline. Once the shard is served, its expiry enters the feed and erases its parts.
     written_bytes_ += record.value.size();
-    // Version 0 had neither, and left such a key out.
-    is_of_version_0_ ? store(item.key, record, old) : draft_.store(item.key, record, old);
+    draft_.store(item.key, record, old);
   }
   return {};
 }

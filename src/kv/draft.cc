@@ -260,6 +260,7 @@ Status Draft::erase_parts_of_range(std::string_view low, std::string_view high) 
   for (Walk walk(*this, low, high);;) {
     FLUX_TRY(const bool more, walk.next(key, record));
     if (!more) return {};
+    if (record.is_spread) FLUX_RETURN_IF_ERROR(read_head(record).status());
     const std::string prefix = parts_prefix(key, record);
     if (!prefix.empty()) erase_part_keys(prefix, api::after_prefix(prefix));
   }

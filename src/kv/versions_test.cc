@@ -1,6 +1,7 @@
 // Tests the cluster version of a group, and what the state machine does with bytes that it cannot decode.
 #include <gtest/gtest.h>
 
+#include "api/elements.h"
 #include "kv/collection_format.h"
 #include "kv/testing/shard_group.h"
 
@@ -98,6 +99,13 @@ TEST_F(Versions, a_hash_that_cannot_be_decoded_does_not_look_smaller) {
     EXPECT_EQ(try_apply(encoded_request(command)).code(), ErrorCode::kCorruption) << command.index();
     group.reload();
   }
+}
+
+TEST_F(Versions, a_hash_is_not_deleted_without_its_parts) {
+  std::string record;
+  append_record(record, {.value = "no head", .type = api::ValueType::kHash, .is_spread = true});
+  store(engine::Family::kData, api::encoded_key({}, "h"), record);
+  EXPECT_EQ(try_apply(encoded_request(api::Delete{.key = "h"})).code(), ErrorCode::kCorruption);
 }
 
 TEST_F(Versions, an_entry_of_version_0_has_no_limit_on_returned_values) {

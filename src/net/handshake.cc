@@ -24,7 +24,8 @@ std::string encode_hello(const Hello& hello) {
   encoder.bytes(hello.peer_address);
   encoder.varint(hello.starts.size());
   for (const uint64_t start : hello.starts) encoder.u64(start);
-  if (hello.versions.max > kVersion1) append_fields(out, hello.versions);
+  FieldWriter writer(out);
+  if (hello.versions.max > kVersion1) writer(hello.versions, hello.is_migrated);
   return out;
 }
 
@@ -48,6 +49,7 @@ Result<Hello> decode_hello(std::string_view body) {
   if (decoder.remaining() > 0) {
     FieldReader reader(decoder);
     reader(hello.versions);
+    if (hello.versions.max > kVersion1) reader(hello.is_migrated);
     if (hello.versions.min < kVersion1 || hello.versions.min > hello.versions.max) decoder.fail();
   }
   // A later release may add fields, so more bytes are no error.

@@ -39,7 +39,8 @@ struct Hello {
   std::string peer_address;  // the sender's own peer address
   // Random numbers of the newest starts, oldest first; at most kStartsKept.
   std::vector<uint64_t> starts;
-  VersionRange versions;  // a greeting that ends before them means version 1
+  VersionRange versions;     // a greeting that ends before them means version 1
+  bool is_migrated = false;  // the data directory was migrated from version 0
   bool operator==(const Hello&) const = default;
 };
 

@@ -64,8 +64,8 @@ Status NodeImpl::start(const JoinTicket* ticket) {
   FLUX_RETURN_IF_ERROR(migrate(replicas));
   if (identity_.version_0_logs.empty()) FLUX_RETURN_IF_ERROR(options_.exposure);
   FLUX_RETURN_IF_ERROR(count_boot(world_.fs, options_, identity_, world_.entropy));
-  pin_ = std::make_unique<VersionPin>(world_.fs, options_, identity_);
   const bool has_data = !replicas.all().empty();
+  pin_ = std::make_unique<VersionPin>(world_.fs, options_, identity_, has_data);
   FLUX_RETURN_IF_ERROR(start_workers(std::move(replicas)));
   peer_server_ = std::make_unique<PeerServer>(*shared_, workers_, *controller_, *upgrader_);
   FLUX_TRY(acceptor_, net::PeerAcceptor::listen(world_.network, world_.loops, options_.listen_peer,
@@ -107,11 +107,8 @@ Status NodeImpl::migrate(const ReplicaList& replicas) {
   FLUX_TRY(const std::unique_ptr<engine::Engine> control, engines_->make(kControlGroup));
   FLUX_RETURN_IF_ERROR(snapshots_->restore(kControlGroup, *control).status());
   FLUX_TRY(const DataOrigin origin, find_data_origin(*control, *wal_));
-  if (origin != DataOrigin::kVersion0Only || identity_.pinned > kVersion1) {
-    // No node of version 0 can have let this node join, so the log that it gets comes from version 1.
-    if (origin == DataOrigin::kVersion0ThenVersion1 || identity_.joined) control_machine_.refuse_records_of_version_0();
-    return {};
-  }
+  if (origin == DataOrigin::kVersion0ThenVersion1) control_machine_.refuse_records_of_version_0();
+  if (origin != DataOrigin::kVersion0Only || identity_.pinned > kVersion1) return {};
   migrate_from_version_0(identity_, *wal_, replicas);
   if (const Status saved = save_identity(world_.fs, options_, identity_); !saved.ok()) {
     return saved.with("the migration from cluster version 0 has lost nothing, and continues at the next start");

@@ -37,7 +37,7 @@ def failed_start(node, code=1):
 
 def greet(port, versions):
     """Greets as a client or a new node does. Returns whether it is accepted, and the body of the answer."""
-    hello = struct.pack("<I", 1) + bytes(33) + b"\2n9\0\0" + bytes(versions)
+    hello = struct.pack("<I", 1) + bytes(33) + b"\2n9\0\0" + bytes(versions + [0] if versions else [])
     message = bytes([1, 0, len(hello)]) + hello
     with socket.create_connection(("127.0.0.1", port), timeout=10) as connection, connection.makefile("rb") as answers:
         connection.sendall(struct.pack("<I", len(message)) + crc32c(message) + message)
@@ -132,8 +132,8 @@ def test_greetings_and_programs_name_their_versions():
         for port, versions, is_accepted, ending in [
                 (node.peer, [], False, b"supports at most version 1; start 'n9' with the newer release"),
                 (node.peer, [3, 4], False, b"supports at most version 2; start 'n1' with the newer release"),
-                (node.peer, [1, 3], True, b"\2\2"),
-                (node.wire, [], True, b"\1\2"),
+                (node.peer, [1, 3], True, b"\2\2\0"),
+                (node.wire, [], True, b"\1\2\0"),
                 (node.wire, [3, 4], False, b"supports cluster versions 1 to 2; upgrade the node")]:
             accepted, answer = greet(port, versions)
             assert accepted == is_accepted and answer.endswith(ending), (versions, answer)

@@ -47,7 +47,7 @@ TEST(Golden, values_have_the_bytes_of_their_version) {
 TEST(Golden, a_greeting_without_versions_is_of_version_1) {
   const std::string old = samples_of_version_1().at("greeting");
   EXPECT_EQ(net::decode_hello(old)->versions, (VersionRange{kVersion1, kVersion1}));
-  EXPECT_EQ(net::decode_hello(old + "\2\7 and later fields")->versions, (VersionRange{kVersion2, ClusterVersion(7)}));
+  EXPECT_EQ(net::decode_hello(old + "\2\7\1 and later fields")->versions, (VersionRange{kVersion2, ClusterVersion(7)}));
   EXPECT_FALSE(net::decode_hello(old + "\2\1").ok());
 }
 

@@ -32,7 +32,7 @@ TEST(Sources, client_options_of_version_1) {
   std::string& reference = options.password;
   reference += options.user.empty() ? secret : options.user;
   EXPECT_EQ(std::string_view(options.password), "viewliteral");
-  options.password = {};
+  for (auto* text : {&options.user, &options.password}) *text = {};
   EXPECT_TRUE(options.password.empty());
 }
 

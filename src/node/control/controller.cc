@@ -49,7 +49,7 @@ ctrl::Join join_of(uint32_t groups, uint32_t replicas) {
 
 }  // namespace
 
-Controller::Controller(const Identity& identity, const VersionPin& pin, const ControlOptions& options,
+Controller::Controller(const Identity& identity, VersionPin& pin, const ControlOptions& options,
                        std::string peer_address, env::Loop& loop, Replica& replica, ControlMachine& machine,
                        std::function<void(ClusterStatePtr)> published)
     : identity_(identity),
@@ -186,6 +186,8 @@ void Controller::lead() {
   if (submitting_) return;
   std::optional<ctrl::CommandBody> body = next_command();
   if (!body) return;
+  // An old founder that connects later must not get this command. Without space for the pin, the next tick tries again.
+  if (const auto* set = std::get_if<ctrl::SetVersion>(&*body); set != nullptr && !pin_.raise(set->version).ok()) return;
   submitting_ = true;
   // The cluster state may not show the last command yet, and groups must not be created twice.
   const ConfigNum expected = std::holds_alternative<ctrl::Join>(*body) ? cluster_state_->config->num : ConfigNum();

@@ -28,7 +28,7 @@ namespace flux::node {
 class Controller {
  public:
   // `peer_address`: the address at which other nodes reach this one. `published` is called with each new cluster state.
-  Controller(const Identity& identity, const VersionPin& pin, const ControlOptions& options, std::string peer_address,
+  Controller(const Identity& identity, VersionPin& pin, const ControlOptions& options, std::string peer_address,
              env::Loop& loop, Replica& replica, ControlMachine& machine,
              std::function<void(ClusterStatePtr)> published);
   ~Controller();
@@ -78,7 +78,7 @@ class Controller {
   void change_members();
 
   const Identity& identity_;
-  const VersionPin& pin_;
+  VersionPin& pin_;
   const ControlOptions& options_;
   const std::string peer_address_;
   env::Loop& loop_;

@@ -149,7 +149,8 @@ net::Hello hello_of(const Identity& identity, const StorageOptions& options, net
           .name = identity.name,
           .peer_address = options.advertise_peer.to_string(),
           .starts = identity.starts,
-          .versions = {.min = identity.pinned, .max = options.newest_version}};
+          .versions = {.min = identity.pinned, .max = options.newest_version},
+          .is_migrated = !identity.version_0_logs.empty()};
 }
 
 Status check_log_is_there(env::Fs& fs, const StorageOptions& options, const Identity& identity) {

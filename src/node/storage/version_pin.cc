@@ -38,6 +38,14 @@ Status VersionPin::check(const net::Hello& theirs) const {
 
 Status VersionPin::admit(const net::Hello& theirs) {
   FLUX_RETURN_IF_ERROR(check(theirs));
+  // The two nodes would read the same log of group 0 differently.
+  if (theirs.is_migrated && has_data_ && identity_.pinned == kVersion1) {
+    return {
+        ErrorCode::kPrecondition,
+        fmt::format("'{0}' has the data of cluster version 0, but version 1 has created the cluster again on '{1}'. "
+                    "Keep a copy of the data directory of '{0}', and replace the nodes of the minority by new ones",
+                    theirs.name, identity_.name)};
+  }
   FLUX_RETURN_IF_ERROR(raise(theirs.versions.min));
   const std::lock_guard lock(mutex_);
   peers_newest_[theirs.node] = theirs.versions.max;

@@ -15,8 +15,9 @@ namespace flux::node {
 class VersionPin {
  public:
   // All references must outlive the pin, and `identity` must not change any more.
-  VersionPin(env::Fs& fs, const StorageOptions& options, const Identity& identity)
-      : fs_(fs), options_(options), identity_(identity), pinned_(identity.pinned) {}
+  // `has_data`: the directory had replicas of groups with keys when the node started.
+  VersionPin(env::Fs& fs, const StorageOptions& options, const Identity& identity, bool has_data)
+      : fs_(fs), options_(options), identity_(identity), has_data_(has_data), pinned_(identity.pinned) {}
 
   VersionRange range() const { return {.min = pinned_, .max = options_.newest_version}; }
   // Pins `version`, unless a higher one is pinned. Durable on return. kUnsupported: it is above range().
@@ -25,7 +26,7 @@ class VersionPin {
   // kUnsupported if this node and the sender of the greeting have no version in common.
   Status check(const net::Hello& theirs) const;
   // As check(), for a member of the cluster. Also takes over a higher pin of that member, which may send entries and
-  // snapshots that need it.
+  // snapshots that need it. kPrecondition if only the data of that member is still that of version 0.
   Status admit(const net::Hello& theirs);
   // The newest version that this node and all admitted peers support.
   ClusterVersion newest_in_common() const;
@@ -34,6 +35,7 @@ class VersionPin {
   env::Fs& fs_;
   const StorageOptions& options_;
   const Identity& identity_;
+  const bool has_data_;
   mutable std::mutex mutex_;
   std::atomic<ClusterVersion> pinned_;             // changed under mutex_
   std::map<NodeId, ClusterVersion> peers_newest_;  // guarded by mutex_
