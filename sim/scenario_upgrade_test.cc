@@ -1,6 +1,7 @@
 // Upgrades of whole clusters. A node of the old release is one whose newest version is 1; `./x upgrade` runs real ones.
 #include <gmock/gmock.h>
 
+#include "node/migration.h"
 #include "scenario.h"
 
 namespace flux::sim {
@@ -73,6 +74,14 @@ Fate drop_group(Passing& passing, GroupId dropped) {
   return raft_message(passing, group) && group == dropped ? Fate::kDrop : Fate::kPass;
 }
 
+// Replaces the pin in each call for versions.
+Fate ask_to_pin(Passing& passing, ClusterVersion pin) {
+  if (passing.type == static_cast<uint8_t>(node::PeerMessage::kVersions)) {
+    passing.body = write_fields(node::VersionCall{pin});
+  }
+  return Fate::kPass;
+}
+
 TEST(Upgrade, a_new_cluster_has_the_newest_version_of_its_founders) {
   UpgradedNodes fresh{std::set<size_t>()};
   EXPECT_EQ(fresh.raised_replicas(), 9U);
@@ -138,6 +147,86 @@ TEST(Upgrade, a_node_that_misses_its_pin_holds_the_version_back_and_cannot_retur
   EXPECT_EQ(cluster.pins(), "222");
   EXPECT_EQ(cluster.raised_replicas(), 0U);
   EXPECT_EQ(cluster.finalize(2), "ok");
+}
+
+TEST(Upgrade, does_not_wait_for_removed_nodes_and_groups) {
+  UpgradedNodes cluster;
+  Nodes& nodes = cluster.nodes;
+  cluster.upgrade_all();
+  nodes.wait_plan_done(0, nodes.change(0, api::RemoveGroup{GroupId(2)}).plan);
+  const NodeId absent = nodes.change(0, api::AddNode{.name = "n4", .peer_address = "10.0.0.4:7380"}).node;
+  EXPECT_EQ(cluster.state(0), "mixed");
+  ASSERT_TRUE(nodes.change(0, api::RemoveNode{absent}).status.ok());
+  nodes.pass(Millis(3'000));
+  EXPECT_EQ(cluster.finalize(0), "ok");
+  nodes.pass(Millis(1'000));
+  EXPECT_EQ(cluster.state(0), "finalized");
+}
+
+TEST(Upgrade, nothing_is_pinned_while_a_disk_is_full) {
+  UpgradedNodes cluster;
+  Nodes& nodes = cluster.nodes;
+  cluster.upgrade_all();
+  nodes.fs(2).set_fault([](env::testing::FsOp op, const std::string&) {
+    return op == env::testing::FsOp::kCreate ? Status(ErrorCode::kNoSpace, "the disk is full") : Status();
+  });
+  for (int i = 0; i < 200 && !nodes.node(2).stats().log_full; ++i) {
+    nodes.begin_write(0, {api::Put{.key = "filler", .value = std::string(50'000, 'f')}});
+    nodes.pass(Millis(20));
+  }
+  EXPECT_THAT(cluster.finalize(0), ::testing::HasSubstr("node 3 ('n3') has no space left"));
+  EXPECT_EQ(cluster.pins(), "111");
+}
+
+TEST(Upgrade, a_pin_that_was_not_stored_is_written_again) {
+  UpgradedNodes cluster;
+  cluster.upgrade_all();
+  cluster.nodes.fs(2).fail_once(env::testing::FsOp::kWrite, 1, ErrorCode::kNoSpace, "identity");
+  EXPECT_THAT(cluster.finalize(0), ::testing::HasSubstr("cannot pin"));
+  EXPECT_EQ(cluster.finalize(0), "ok");
+  EXPECT_EQ(cluster.pins(), "222");
+}
+
+// As in a new cluster, the version is committed before the node has its pin.
+TEST(Upgrade, a_pin_follows_the_cluster_version_once_the_disk_has_space) {
+  UpgradedNodes cluster;
+  Nodes& nodes = cluster.nodes;
+  cluster.upgrade_all();
+  nodes.fs(2).fail_once(env::testing::FsOp::kWrite, 1, ErrorCode::kNoSpace, "identity");
+  nodes.network().set_tap([](Passing& passing) { return ask_to_pin(passing, kVersion0); });
+  EXPECT_EQ(cluster.finalize(0), "ok");
+  nodes.pass(Millis(500));
+  EXPECT_EQ(cluster.pins(), "221");
+  nodes.pass(Millis(1'000));
+  EXPECT_EQ(cluster.pins(), "222");
+}
+
+// An old binary may connect between the two rounds of finalize.
+TEST(Upgrade, a_pin_ends_the_connections_of_an_old_node) {
+  UpgradedNodes cluster({2});
+  cluster.nodes.pass(Millis(3'000));
+  cluster.nodes.network().set_tap([](Passing& passing) { return ask_to_pin(passing, kVersion2); });
+  for (size_t i = 0; i < 2; ++i) EXPECT_EQ(cluster.state(i), "mixed");
+  ASSERT_EQ(cluster.pins(), "221");
+  cluster.nodes.pass(Millis(5'000));
+  EXPECT_THAT(cluster.nodes.put(2, "k", "v").message(), ::testing::HasSubstr("start 'n3' with the newer release"));
+}
+
+// After the upgrade, a leader may win the term of a failed campaign. A later group with the same id begins at term 1.
+TEST(Upgrade, only_the_terms_in_the_migrated_log_belong_to_version_0) {
+  env::testing::FakeFs fs;
+  ASSERT_TRUE(fs.create_dirs("/data").ok());
+  const std::unique_ptr<wal::Wal> wal =
+      wal::Wal::open(fs, "/data/wal", {.store_id = wal::StoreId(1), .segment_bytes = 64_KiB}).value();
+  const Entry entry{Index(1), Term(3), EntryType::kCommand, SharedBytes(std::string("entry"))};
+  ASSERT_TRUE(wal->set_hard_state(kDataGroup, {.term = Term(4), .vote = NodeId(1)}).ok());
+  ASSERT_TRUE(wal->append(kDataGroup, {&entry, 1}).ok());
+  node::ReplicaList list = node::ReplicaList::open(fs, "/data").value();
+  ASSERT_TRUE(list.put(kDataGroup, {.born = ConfigNum(5)}).ok());
+  node::Identity identity;
+  node::migrate_from_version_0(identity, *wal, list);
+  EXPECT_EQ(identity.last_term_of_version_0(kDataGroup, ConfigNum(5)), Term(3));
+  EXPECT_EQ(identity.last_term_of_version_0(kDataGroup, ConfigNum(9)), Term(0));
 }
 
 TEST(Upgrade, a_power_cut_at_any_moment_leaves_no_version_without_all_pins) {
@@ -211,6 +300,35 @@ TEST(Upgrade, a_replica_that_the_controller_never_knew_is_not_deleted) {
   if (nodes.up(0)) nodes.kill(0);
   ASSERT_TRUE(list.put(kDataGroup, record).ok() && nodes.start(0).ok());
   EXPECT_EQ(nodes.get(0, "k").value, "v");
+}
+
+TEST(Upgrade, a_replica_is_replaced_although_the_history_has_forgotten_its_group) {
+  Nodes nodes(1, 3, [](size_t, node::NodeOptions& options) { options.groups = 2; });
+  const GroupId group(2);
+  const std::vector<NodeId> voters = {nodes.id(0), nodes.id(1), nodes.id(2)};
+  const auto change = [&](const api::ClusterRequest& request) {
+    const api::ClusterReply reply = nodes.change(0, request);
+    EXPECT_TRUE(reply.status.ok()) << reply.status.to_string();
+    nodes.pass(Millis(500));
+    return reply;
+  };
+  change(api::SetBalance{"off"});
+  nodes.kill(2);
+  nodes.pass(Millis(3'000));
+  nodes.wait_plan_done(0, change(api::RemoveGroup{group}).plan);
+  const ConfigNum born = change(api::AddGroup{.id = group, .voters = voters}).config;
+  api::CreateKeyspace large{.name = "large", .kind = "range"};
+  for (int i = 100; i < 400; ++i) large.split_at.push_back(std::to_string(i) + std::string(1'000, 'k'));
+  for (size_t bytes = 0; bytes <= ctrl::kHistoryBytesMax && !HasFailure(); bytes += 300'000) {
+    change(large);
+    change(api::DropKeyspace{large.name});
+  }
+  for (size_t i = 0; i < 2; ++i) nodes.in_turn(i, [&] { nodes.node(i).save_snapshots(0, [](const Status&) {}); });
+  nodes.pass(Millis(3'000));
+  ASSERT_TRUE(nodes.start(2).ok());
+  nodes.pass(Millis(10'000));
+  ASSERT_TRUE(nodes.fatal(2).ok()) << nodes.fatal(2).to_string();
+  EXPECT_EQ(node::ReplicaList::open(nodes.fs(2), "/data")->find(group)->born, born);
 }
 
 TEST(Upgrade, a_node_with_data_does_not_create_the_cluster_again) {
