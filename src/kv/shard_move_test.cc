@@ -505,6 +505,20 @@ TEST_F(ShardMoveTest, a_key_that_arrives_after_its_deadline_is_expired_by_its_ne
   EXPECT_EQ(b.machine().due(WallMillis(b.now_ms), 10).value().size(), 1u);
 }
 
+// Version 0 compared the deadline with the version of the record, not with the time of the entry.
+TEST_F(ShardMoveTest, a_log_of_version_0_keeps_a_key_that_arrives_after_its_deadline) {
+  a.set(high_key(1), "v", {.kind = api::Expiry::Kind::kIn, .millis = 1000});
+  b.now_ms = kStart + 5000;
+  move_to_b(2);
+  ShardGroup replayed(2);
+  for (Entry entry : b.log) {
+    mark_version_0(entry);
+    ASSERT_TRUE(replayed.machine().apply(entry, nullptr).ok());
+  }
+  ASSERT_TRUE(replayed.machine().write_changes().ok());
+  EXPECT_EQ(replayed.machine().key_count(), 1u);
+}
+
 // M25: a chunk that was made before a key was deleted, and comes after that, does not bring the key back.
 TEST_F(ShardMoveTest, M25_tombstone_vs_late_chunk) {
   fill(a, 10);
