@@ -138,11 +138,12 @@ TEST(Upgrade, is_finalized_once_every_group_has_logged_it) {
 TEST(Upgrade, a_node_that_misses_its_pin_holds_the_version_back_and_cannot_return_old) {
   UpgradedNodes cluster;
   cluster.upgrade_all();
-  cluster.nodes.fs(2).fail_once(env::testing::FsOp::kWrite, 1, ErrorCode::kNoSpace, "identity");
+  cluster.nodes.fs(2).fail_once(env::testing::FsOp::kWrite, 2, ErrorCode::kNoSpace, "identity");
   EXPECT_THAT(cluster.finalize(0), ::testing::HasSubstr("must be repeated: node 3 ('n3') cannot pin"));
   EXPECT_EQ(cluster.pins(), "221");
   cluster.restart(2, kVersion1);
   EXPECT_THAT(cluster.nodes.put(2, "k", "v").message(), ::testing::HasSubstr("start 'n3' with the newer release"));
+  EXPECT_THAT(cluster.finalize(0), ::testing::HasSubstr("supports at most version 1"));
   cluster.restart(2, kVersion2);
   EXPECT_EQ(cluster.pins(), "222");
   EXPECT_EQ(cluster.raised_replicas(), 0U);
@@ -167,6 +168,8 @@ TEST(Upgrade, nothing_is_pinned_while_a_disk_is_full) {
   UpgradedNodes cluster;
   Nodes& nodes = cluster.nodes;
   cluster.upgrade_all();
+  nodes.fs(2).fail_once(env::testing::FsOp::kWrite, 1, ErrorCode::kNoSpace, "identity");
+  EXPECT_THAT(cluster.finalize(0), ::testing::HasSubstr("nothing was changed: node 3 ('n3') cannot pin"));
   nodes.fs(2).set_fault([](env::testing::FsOp op, const std::string&) {
     return op == env::testing::FsOp::kCreate ? Status(ErrorCode::kNoSpace, "the disk is full") : Status();
   });
@@ -181,7 +184,7 @@ TEST(Upgrade, nothing_is_pinned_while_a_disk_is_full) {
 TEST(Upgrade, a_pin_that_was_not_stored_is_written_again) {
   UpgradedNodes cluster;
   cluster.upgrade_all();
-  cluster.nodes.fs(2).fail_once(env::testing::FsOp::kWrite, 1, ErrorCode::kNoSpace, "identity");
+  cluster.nodes.fs(2).fail_once(env::testing::FsOp::kWrite, 2, ErrorCode::kNoSpace, "identity");
   EXPECT_THAT(cluster.finalize(0), ::testing::HasSubstr("cannot pin"));
   EXPECT_EQ(cluster.finalize(0), "ok");
   EXPECT_EQ(cluster.pins(), "222");
@@ -209,6 +212,7 @@ TEST(Upgrade, a_pin_ends_the_connections_of_an_old_node) {
   for (size_t i = 0; i < 2; ++i) EXPECT_EQ(cluster.state(i), "mixed");
   ASSERT_EQ(cluster.pins(), "221");
   cluster.nodes.pass(Millis(5'000));
+  EXPECT_EQ(cluster.nodes.status(2).leader, kNobody);
   EXPECT_THAT(cluster.nodes.put(2, "k", "v").message(), ::testing::HasSubstr("start 'n3' with the newer release"));
 }
 

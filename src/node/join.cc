@@ -82,7 +82,7 @@ class Joining final : public env::StreamHandler, public std::enable_shared_from_
     std::string_view body = message.body;
     if (Status status = take_status(body); !status.ok()) return retry(status);
     const Result<JoinReply> reply = read_fields<JoinReply>(body, "a join reply");
-    if (!reply.ok()) return retry(reply.status());
+    if (!reply.ok()) return retry(reply.status().with("if the cluster has version 0, upgrade it first"));
     JoinTicket ticket{.cluster = reply->cluster, .node = reply->node, .nodes = {}, .met = reply->met};
     for (const api::NodeRecord& record : reply->nodes) {
       ticket.nodes.push_back(

@@ -76,6 +76,12 @@ std::string NodeRegistry::refusal() const {
   return fmt::format("Node {} refuses this node: {}", node, why);
 }
 
+std::string NodeRegistry::refusal_of(NodeId node) const {
+  const std::lock_guard lock(mutex_);
+  const auto found = refusals_.find(node);
+  return found == refusals_.end() ? std::string() : found->second;
+}
+
 uint64_t NodeRegistry::generation() const {
   const std::lock_guard lock(mutex_);
   return generation_;

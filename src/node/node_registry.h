@@ -34,6 +34,8 @@ class NodeRegistry {
   void set_refusal(NodeId node, std::string why);
   // Names one of the nodes that refuse this one, and its reason. Empty if none does.
   std::string refusal() const;
+  // The reason of one node. Empty if it accepts this one.
+  std::string refusal_of(NodeId node) const;
 
  private:
   mutable std::mutex mutex_;

@@ -116,8 +116,12 @@ std::unique_ptr<net::PeerLink> PeerLinks::make_link(NodeId peer, const env::Addr
 }
 
 void PeerLinks::refresh() {
+  // After the pin has risen, links to older nodes begin anew, and their greetings are refused.
+  const size_t too_old = std::erase_if(links_, [this](const auto& entry) {
+    return entry.second.messages->up() && !entry.second.messages->peer_versions().overlaps(pin_.range());
+  });
   const uint64_t generation = registry_.generation();
-  if (generation == registry_generation_) return;
+  if (generation == registry_generation_ && too_old == 0) return;
   registry_generation_ = generation;
   for (const api::NodeRecord& record : registry_.all()) {
     const Result<env::Address> address = env::Address::parse(record.address(api::protocol::kPeer));

@@ -73,7 +73,7 @@ struct OutcomesReply {
   }
 };
 
-// Asks a node for its versions. It first pins its data directory to at least `pin`.
+// Asks a node for its versions. Unless `pin` is 0, it first writes its identity with at least that pin.
 struct VersionCall {
   ClusterVersion pin = kVersion0;
   static void fields(auto& self, auto& io) { io(self.pin); }

@@ -22,10 +22,9 @@ api::UpgradeStatus status_without_answers(const ClusterState& cluster_state, Clu
   api::UpgradeStatus status{.cluster_version = cluster_state.version, .target_version = target};
   for (const auto& [id, node] : cluster_state.config->nodes) {
     if (node.state == ctrl::NodeState::kRemoved) continue;
-    status.nodes.push_back(
-        {.id = id,
-         .name = node.record.name,
-         .obstacle = "does not answer: start it with the new release, or remove it from the cluster"});
+    status.nodes.push_back({.id = id,
+                            .name = node.record.name,
+                            .obstacle = "does not answer: start it with the new release, or replace it"});
   }
   status.groups[kControlGroup] = cluster_state.version;
   for (const auto& [id, group] : cluster_state.config->groups) {
@@ -52,8 +51,9 @@ void add_answer(api::UpgradeStatus& status, api::NodeVersions& node, const Versi
 
 void Upgrader::status(api::UpgradeDone done) {
   if (controller_.cluster_state()->config->nodes.empty()) {
-    return done(
-        Status(ErrorCode::kUnavailable, "this node does not know the cluster yet; a quorum of nodes must be up"));
+    const std::string refusal = shared_.registry.refusal();
+    return done(Status(ErrorCode::kUnavailable, "this node does not know the cluster yet. " +
+                                                    (refusal.empty() ? "A quorum of nodes must be up" : refusal)));
   }
   survey({}, std::move(done));
 }
@@ -62,9 +62,11 @@ void Upgrader::finalize(api::AdminDone done) {
   // A pin cannot be taken back, so it must not rest on an old list of nodes.
   controller_.catch_up([this, done = std::move(done)](const Status& caught_up) mutable {
     if (!caught_up.ok()) return done(caught_up.with("nothing was changed"));
-    if (controller_.cluster_state()->version >= shared_.pin.range().max) return done({});
-    status([this, done = std::move(done)](const Result<api::UpgradeStatus>& upgrade) mutable {
-      const Status ready = upgrade.ok() ? upgrade->check_nodes() : upgrade.status();
+    const ClusterState& cluster_state = *controller_.cluster_state();
+    if (cluster_state.version >= shared_.pin.range().max) return done({});
+    if (cluster_state.config->groups.empty()) return done({ErrorCode::kUnavailable, "the cluster is being set up"});
+    survey({.pin = cluster_state.version}, [this, done = std::move(done)](const api::UpgradeStatus& upgrade) mutable {
+      const Status ready = upgrade.check_nodes();
       ready.ok() ? pin_and_commit(std::move(done)) : done(ready.with("nothing was changed"));
     });
   });
@@ -72,7 +74,9 @@ void Upgrader::finalize(api::AdminDone done) {
 
 void Upgrader::pin_and_commit(api::AdminDone done) {
   auto finish = [done = std::move(done)](const Status& status) mutable {
-    done(status.ok() ? status : status.with("there is no way back any more, but finalize must be repeated"));
+    if (status.ok()) return done({});
+    done(
+        {ErrorCode::kOutcomeUnknown, "the way back may be closed, and finalize must be repeated: " + status.message()});
   };
   survey({.pin = shared_.pin.range().max}, [this,
                                             finish = std::move(finish)](const api::UpgradeStatus& status) mutable {
@@ -99,6 +103,8 @@ void Upgrader::survey(const VersionCall& call, Surveyed done) {
   const MonoTime deadline = worker_.loop().now() + (call.pin == kVersion0 ? kStatusWait : kPinWait);
   worker_.loop().call_at(deadline, [survey] { survey->end(); });
   for (api::NodeVersions& node : survey->status.nodes) {
+    const std::string refusal = shared_.registry.refusal_of(node.id);
+    if (!refusal.empty()) node.obstacle = "does not answer; its last connection was refused: " + refusal;
     ask(node.id, call, deadline, [survey, &node](const VersionReply& reply) {
       add_answer(survey->status, node, reply);
       if (++survey->answers == survey->status.nodes.size()) survey->end();
@@ -122,10 +128,10 @@ void Upgrader::ask(NodeId node, const VersionCall& call, MonoTime deadline, Answ
 }
 
 void Upgrader::answer(const VersionCall& call, Answered done) {
-  const Status pinned = shared_.pin.raise(call.pin);
+  const Status pinned = call.pin == kVersion0 ? Status() : shared_.pin.store(call.pin);
   VersionReply reply{.release = std::string(kVersion), .versions = shared_.pin.range()};
-  if (shared_.admission.log_full()) reply.obstacle = "has no space left on its disk";
   if (!pinned.ok()) reply.obstacle = "cannot pin the version: " + pinned.message();
+  if (shared_.admission.log_full()) reply.obstacle = "has no space left on its disk";
   add_replicas(0, std::move(reply), std::move(done));
 }
 

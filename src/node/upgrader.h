@@ -1,7 +1,7 @@
 // Finds out which versions the nodes of the cluster support, and raises the cluster version.
 //
-// Finalizing has three steps: all nodes tell their versions, all nodes pin the new one, and the controller commits it.
-// Any node can lead through them, and each step may be repeated. So no state is kept in between.
+// Finalizing has three steps: all nodes tell their versions and try their disks, all nodes pin the new one, and the
+// controller commits it. Any node can lead through them, and each step may be repeated. So no state is kept in between.
 //
 // Owned by the loop of group 0's worker; not thread-safe.
 #pragma once

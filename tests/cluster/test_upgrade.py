@@ -9,7 +9,8 @@ import subprocess
 
 import redis
 
-from cluster import BIN, Cluster, free_ports, http
+from cluster import BIN, Cluster, free_ports, http, wait_for
+from test_cdc import Consumer
 from test_startup import full_disk, preload
 from upgrade.fixtures import open_fixture
 
@@ -33,6 +34,11 @@ def failed_start(node, code=1):
     assert node.start().process.wait(30) == code
     node.process = None
     return node.log.read_text()
+
+
+def reminds_of_finalize(node):
+    command = [BIN / "fluxctl", "--endpoints", f"127.0.0.1:{node.http}", "status"]
+    return b"not finalized" in subprocess.run(command, capture_output=True, check=True, timeout=30).stderr
 
 
 def greet(port, versions):
@@ -103,21 +109,34 @@ def test_a_directory_that_cannot_be_understood_stays_as_it_is():
         assert unknown.exists()
 
 
+def test_a_state_of_a_stream_that_cannot_be_understood_is_not_overwritten():
+    with Cluster(1) as cluster:
+        cluster.ctl("keyspace", "create", "streams")
+        streams = redis.Redis(port=cluster.nodes[0].resp, db="streams")
+        for state in (b"no JSON", b'{"sinks": [{"name": "file", "place": 7}]}'):
+            streams.set("s/state", state)
+            with Consumer(cluster, f"file:{cluster.dir}/changes", flags=["--stream", "s"]) as consumer:
+                wait_for("the warning", lambda: "cannot be decoded" in consumer.text())
+                consumer.end()
+            assert streams.get("s/state") == state
+
+
 def test_finalize_needs_yes_and_every_node():
     cluster, model = open_fixture("1053ce1/memory-three-needs-snapshot")
     with cluster:
         cluster.flags += ["--workers", "2"]
         cluster.start()
         first, _, last = cluster.nodes
+        assert "can still go back" in cluster.ctl("upgrade", "status") and reminds_of_finalize(first)
         assert "add --yes" in cluster.ctl("upgrade", "finalize", ok=False)
         assert http("POST", first.http, "/cluster/upgrade/finalize", {"dry_run": True})[0] == 400
         last.kill()
         assert "node 3 ('n3') does not answer" in cluster.ctl("upgrade", "finalize", "--yes", ok=False)
-        assert "can still go back" in cluster.ctl("upgrade", "status", through=[last, first])
+        assert "unless a finalize was interrupted" in cluster.ctl("upgrade", "status", through=[last, first])
         assert [pin_of(node) for node in cluster.nodes] == [1, 1, 1] and first.status()["cluster_version"] == 1
         cluster.start()
         cluster.finalize()
-        assert [pin_of(node) for node in cluster.nodes] == [2, 2, 2]
+        assert [pin_of(node) for node in cluster.nodes] == [2, 2, 2] and not reminds_of_finalize(first)
         assert "\nfluxkv_cluster_version 2\n" in http("GET", first.http, "/metrics")[1]
         model.compare(cluster)
 

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <set>
 
+#include "base/cluster_version.h"
 #include "main/ctl/answers.h"
 #include "main/ctl/client.h"
 
@@ -96,6 +97,10 @@ Status print_status(const Common& common) {
   print_table(rows);
   for (const json::value& warning : list(first, "warnings")) {
     fmt::print("\nwarning: {}\n", std::string(warning.as_string()));
+  }
+  // This goes to standard error, so that scripts find the same table as before the upgrade.
+  if (first.contains("cluster_version") && number(first, "cluster_version") < kNewestVersion.value()) {
+    fmt::print(stderr, "The upgrade is not finalized; see 'fluxctl upgrade status'.\n");
   }
   return {};
 }

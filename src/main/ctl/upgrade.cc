@@ -11,7 +11,7 @@ namespace flux::main::ctl {
 namespace {
 
 // A node waits for all others twice, and for the controller twice, before it answers a request to finalize.
-constexpr double kFinalizeSeconds = 20;
+constexpr double kFinalizeSeconds = 30;
 constexpr std::chrono::seconds kGroupsWait(30);
 constexpr Millis kGroupsPause(100);
 
@@ -58,8 +58,12 @@ std::string upgrade_advice(const json::object& status) {
       state == "ready"
           ? fmt::format("All nodes support version {}; raise it with 'fluxctl upgrade finalize --yes'.", target)
           : fmt::format("Version {} needs every node.", target);
-  return next +
-         (is_pinned ? " There is no way back to the old release." : " Nodes can still go back to the old release.");
+  if (is_pinned) return next + " There is no way back to the old release.";
+  // A finalize that was interrupted may have pinned just the node that does not answer.
+  const auto answers = [](const json::value& node) { return flag(node.as_object(), "answers"); };
+  return next + (std::all_of(nodes.begin(), nodes.end(), answers)
+                     ? " Nodes can still go back to the old release."
+                     : " The nodes that answer can go back, unless a finalize was interrupted.");
 }
 
 void print_upgrade(const Common& common, const json::object& status) {

@@ -8,9 +8,9 @@
 
 namespace flux::node {
 
-Status VersionPin::raise(ClusterVersion version) {
+Status VersionPin::store(ClusterVersion version) {
   const std::lock_guard lock(mutex_);
-  if (version <= range().min) return {};
+  version = std::max(version, range().min);
   if (version > range().max) {
     return {ErrorCode::kUnsupported,
             fmt::format("'{}' supports {}, not {}", identity_.name, to_string(range()), version)};
@@ -18,7 +18,7 @@ Status VersionPin::raise(ClusterVersion version) {
   Identity raised = identity_;
   raised.pinned = version;
   FLUX_RETURN_IF_ERROR(save_identity(fs_, options_, raised));
-  pinned_ = version;
+  if (pinned_.exchange(version) == version) return {};
   log::info("the data directory is pinned to cluster version {}: older releases cannot open it", version);
   return {};
 }

@@ -21,7 +21,9 @@ class VersionPin {
 
   VersionRange range() const { return {.min = pinned_, .max = options_.newest_version}; }
   // Pins `version`, unless a higher one is pinned. Durable on return. kUnsupported: it is above range().
-  Status raise(ClusterVersion version);
+  Status raise(ClusterVersion version) { return version <= range().min ? Status() : store(version); }
+  // The same, but writes the file even if the pin stays. This shows whether the disk would take a higher pin.
+  Status store(ClusterVersion version);
 
   // kUnsupported if this node and the sender of the greeting have no version in common.
   Status check(const net::Hello& theirs) const;
