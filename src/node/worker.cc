@@ -274,6 +274,12 @@ void Worker::state_changed(Replica& replica) {
   }
 }
 
+void Worker::halted(Replica& replica, const Status& why) {
+  wake(replica);
+  // All replicas share the database, and only a new start replays the writes that it has missed.
+  if (options().engine == EngineKind::kRocksDb && why.code() == ErrorCode::kNoSpace) shared_.world.fatal(why);
+}
+
 void Worker::count_copied(uint64_t bytes) {
   if (options().move_bytes_per_second == 0) return;
   const uint64_t share = std::max<uint64_t>(options().move_bytes_per_second / shared_.world.loops.size(), 1);

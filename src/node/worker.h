@@ -140,7 +140,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   void wrote_much() override { measure_memory(); }
   void reroute(WaitingWrite write) override { routing_->reroute(std::move(write)); }
   void reroute(WaitingRead read) override { routing_->reroute(std::move(read)); }
-  void halted(Replica& replica, const Status&) override { wake(replica); }
+  void halted(Replica& replica, const Status& why) override;
   Observer* observer() override { return shared_.world.observer; }
 
   // --- ReconcilerHost

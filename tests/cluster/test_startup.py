@@ -243,7 +243,7 @@ def test_a_full_disk_refuses_writes_and_takes_them_again():
 
 
 def test_a_full_disk_under_rocksdb_loses_nothing():
-    """RocksDB may end the process if one of its own writes fails. Acknowledged writes are in the log."""
+    """The node ends if a write of RocksDB fails. Acknowledged writes are in the log."""
     cluster = Cluster(1, "rocksdb", flags=["--request-timeout", "500ms"])
     node = cluster.nodes[0]
     flag = full_disk(node)
@@ -256,7 +256,6 @@ def test_a_full_disk_under_rocksdb_loses_nothing():
         assert len(acknowledged) >= 3
         flag.unlink()
         node.kill()
-        cluster.crashes.clear()  # RocksDB may have ended the process
         node.start()
         cluster.wait_ready()
         for key, value in acknowledged.items():
@@ -312,7 +311,7 @@ def test_more_clients_than_descriptors():
 def test_a_directory_from_the_future_is_left_alone():
     with stopped_node(flags=["--snapshot-log-bytes", "1MiB"], values=3000, size=1000) as (cluster, node):
         def identity(good):
-            body = good[:8] + struct.pack("<I", 2) + good[12:-4]
+            body = good[:8] + struct.pack("<I", 3) + good[12:-4]
             return body + struct.pack("<I", crc32c(body))
 
         def segment(good):
@@ -325,7 +324,7 @@ def test_a_directory_from_the_future_is_left_alone():
             return frame[:4] + struct.pack("<I", crc32c(frame[8:])) + frame[8:] + good[32 + payload:]
 
         with changed(node.data / "identity", identity):
-            expect_failure(flags_of(node), "format 2", "reads 1", code=1)
+            expect_failure(flags_of(node), "cluster version 3", "cluster versions 0 to 2", code=1)
         for path in sorted((node.data / "wal").glob("wal-*.log")):
             with changed(path, segment):
                 expect_failure(flags_of(node), "log format 3", "reads 1 to 2", code=1)

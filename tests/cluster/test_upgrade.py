@@ -11,17 +11,12 @@ import redis
 
 from cluster import BIN, Cluster, free_ports, http, wait_for
 from test_cdc import Consumer
-from test_startup import full_disk, preload
+from test_startup import crc32c, full_disk, preload
 from upgrade.fixtures import open_fixture
 
 
-def crc32c(data):
-    crc = 0xFFFFFFFF
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
-    return struct.pack("<I", crc ^ 0xFFFFFFFF)
+def checksum(data):
+    return struct.pack("<I", crc32c(data))
 
 
 def pin_of(node):
@@ -46,7 +41,7 @@ def greet(port, versions):
     hello = struct.pack("<I", 1) + bytes(33) + b"\2n9\0\0" + bytes(versions + [0] if versions else [])
     message = bytes([1, 0, len(hello)]) + hello
     with socket.create_connection(("127.0.0.1", port), timeout=10) as connection, connection.makefile("rb") as answers:
-        connection.sendall(struct.pack("<I", len(message)) + crc32c(message) + message)
+        connection.sendall(struct.pack("<I", len(message)) + checksum(message) + message)
         answer = answers.read(struct.unpack("<II", answers.read(8))[0])
     return answer[0] == 2, answer[3:]
 
@@ -92,7 +87,7 @@ def test_a_directory_that_cannot_be_understood_stays_as_it_is():
             return {path: path.stat().st_mtime_ns for path in node.data.rglob("*") if path.name != "LOCK"}
         identity = (node.data / "identity").read_bytes()
         later = b"FLUXIDEN" + struct.pack("<I", 3) + b"any layout"
-        (node.data / "identity").write_bytes(later + crc32c(later))
+        (node.data / "identity").write_bytes(later + checksum(later))
         before = files()
         assert re.search("has cluster version 3.*cluster versions 0 to 2", failed_start(node))
         assert files() == before
