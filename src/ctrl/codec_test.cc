@@ -46,6 +46,7 @@ std::vector<Command> one_of_each() {
       {.body = ChangeUsers{.seen = 3, .rules = {{"alice", "on"}, {"bob", ""}}}},
       {.body =
            SetFeed{.keyspace = "k", .limits = api::FeedLimits{.bytes_max = 5, .age_max_ms = 6, .old_values = true}}},
+      {.body = SetVersion{.version = kVersion2, .pinned = {NodeId(1), NodeId(3)}}},
   };
 }
 
@@ -76,6 +77,7 @@ TEST(Codec, golden_commands) {
       "01001701",
       "010018030205616c696365026f6e03626f6200",
       "010019016b01050601",
+      "01001a02020103",
   };
   const std::vector<Command> commands = one_of_each();
   ASSERT_EQ(commands.size(), std::variant_size_v<CommandBody>);

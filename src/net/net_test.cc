@@ -58,10 +58,18 @@ TEST(Frame, every_flipped_bit_is_noticed) {
   EXPECT_EQ(take_frame(out, 5, messages).status().code(), ErrorCode::kTooLarge);
 }
 
+// The greeting of version 1 is the beginning of every later one, so that one truncation is a whole greeting.
 TEST(Hello, every_truncation_is_refused) {
+  Hello of_version_1 = hello_of(3);
+  of_version_1.versions = {kVersion1, kVersion1};
+  const std::string old_bytes = encode_hello(of_version_1);
   const std::string bytes = encode_hello(hello_of(3));
+  ASSERT_TRUE(bytes.starts_with(old_bytes));
+  EXPECT_EQ(decode_hello(old_bytes).value(), of_version_1);
   EXPECT_EQ(decode_hello(bytes).value(), hello_of(3));
-  for (size_t size = 0; size < bytes.size(); ++size) EXPECT_FALSE(decode_hello(bytes.substr(0, size)).ok());
+  for (size_t size = 0; size < bytes.size(); ++size) {
+    EXPECT_EQ(decode_hello(bytes.substr(0, size)).ok(), size == old_bytes.size()) << size;
+  }
 }
 
 // A node that answers kEcho, keeps kSilence waiting and counts kNote.
