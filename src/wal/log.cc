@@ -7,11 +7,11 @@
 namespace flux::wal {
 
 Result<std::unique_ptr<Wal>> Wal::open(env::Fs& fs, std::string dir, Options options) {
-  if (options.segment_bytes % kPageBytes != 0 || options.segment_bytes < kSegmentBytesMin ||
-      options.segment_bytes > kSegmentBytesMax) {
+  for (const uint64_t bytes : {options.segment_bytes, options.first_segment_bytes}) {
+    if (bytes % kPageBytes == 0 && bytes >= kSegmentBytesMin && bytes <= kSegmentBytesMax) continue;
     return Status(ErrorCode::kInvalidArgument,
-                  fmt::format("a log segment has {} bytes; it must be a multiple of {} from {} to {}",
-                              options.segment_bytes, kPageBytes, kSegmentBytesMin, kSegmentBytesMax));
+                  fmt::format("a log segment has {} bytes; it must be a multiple of {} from {} to {}", bytes,
+                              kPageBytes, kSegmentBytesMin, kSegmentBytesMax));
   }
   auto log = std::make_unique<Log>(fs, std::move(dir), options);
   FLUX_RETURN_IF_ERROR(log->recover_or_create());
@@ -34,8 +34,9 @@ Status Log::recover_or_create() {
   FLUX_TRY(free_bytes_, pool_.free_bytes());
   FLUX_TRY(std::vector<SegmentFile> files, open_segments(fs_, dir_, options_.store_id, env::OpenMode::kReadWrite));
   if (files.empty()) {
-    FLUX_TRY(active_, make_segment());
+    FLUX_TRY(active_, make_segment(std::min(options_.first_segment_bytes, options_.segment_bytes)));
     live_.push_back(active_);
+    room_left_ = active_->bytes - offset_;
     epoch_ = 1;
     return {};
   }
@@ -67,6 +68,7 @@ Status Log::adopt_segments(Recovered& recovered) {
     FLUX_RETURN_IF_ERROR(pool_.remove(spares_.back()));
   }
   offset_ = recovered.scan.offset;
+  room_left_ = active_->bytes - offset_;
   next_sequence_ = recovered.scan.next_sequence;
   durable_sequence_ = next_sequence_ - 1;  // everything that was read was synced before
   epoch_ = recovered.scan.epoch_max + 1;

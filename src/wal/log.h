@@ -90,7 +90,7 @@ class Log final : public Wal {
   // --- The cycle (log_write.cc). Only for the thread that writes and syncs. ---
   std::vector<PlannedBatch> plan(const std::string& records) const;
   Status ready_segments(size_t count);
-  Result<SegmentPtr> make_segment();
+  Result<SegmentPtr> make_segment(uint64_t bytes);
   Status write_batches(const std::vector<PlannedBatch>& batches);
   void add_checkpoint(std::string& out, uint32_t flags);
   void add_batch(std::string& out, std::string_view records, uint32_t flags);
@@ -107,6 +107,7 @@ class Log final : public Wal {
 
   // --- Housekeeping (log_housekeeping.cc) ---
   Position needed_from() const;
+  bool lacks_spares() const;
   std::vector<std::pair<Position, GroupId>> groups_before(Position limit) const;
   // A group and a limit: writing its entries before that limit again would free many times their size.
   using Pinned = std::pair<Position, GroupId>;

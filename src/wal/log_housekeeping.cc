@@ -58,9 +58,17 @@ std::vector<Log::SegmentPtr> Log::take_free_segments() {
   return free;
 }
 
+// REQUIRES: mutex_ is held.
+bool Log::lacks_spares() const {
+  const Segment& last = *live_.back();
+  const bool is_hardly_used =
+      last.id == SegmentId(1) && last.bytes < options_.segment_bytes && room_left_ > last.bytes / 4 * 3;
+  return !is_hardly_used && spares_.size() < options_.spare_segments;
+}
+
 bool Log::wants_maintenance() const {
   const std::lock_guard lock(mutex_);
-  return poison_.ok() && (housekeeping_due_ || spares_.size() < options_.spare_segments);
+  return poison_.ok() && (housekeeping_due_ || lacks_spares());
 }
 
 Status Log::maintain() {
@@ -84,9 +92,9 @@ Status Log::maintain() {
       const std::lock_guard lock(mutex_);
       free_bytes_ = *free_bytes;
       is_cramped_ = spares_.size() + *free_bytes / options_.segment_bytes < kRoomySegments;
-      if (spares_.size() >= options_.spare_segments) return {};
+      if (!lacks_spares()) return {};
     }
-    Result<SegmentPtr> made = make_segment();
+    Result<SegmentPtr> made = make_segment(options_.segment_bytes);
     if (!made.ok()) return made.status().code() == ErrorCode::kNoSpace ? made.status() : poison(made.status());
     const std::lock_guard lock(mutex_);
     spares_.push_back(std::move(made).value());

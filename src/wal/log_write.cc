@@ -92,15 +92,15 @@ Status Log::ready_segments(size_t count) {
       const std::lock_guard lock(mutex_);  // housekeeping may have made one meanwhile
       if (spares_.size() >= count) return {};
     }
-    FLUX_TRY(SegmentPtr segment, make_segment());
+    FLUX_TRY(SegmentPtr segment, make_segment(options_.segment_bytes));
     const std::lock_guard lock(mutex_);
     spares_.push_back(std::move(segment));
   }
 }
 
 // REQUIRES: making_mutex_ is held.
-Result<Log::SegmentPtr> Log::make_segment() {
-  FLUX_TRY(SegmentPtr segment, pool_.create(next_segment_id_));
+Result<Log::SegmentPtr> Log::make_segment(uint64_t bytes) {
+  FLUX_TRY(SegmentPtr segment, pool_.create(next_segment_id_, bytes));
   ++next_segment_id_;
   const std::lock_guard lock(mutex_);
   stats_.segments_created += 1;

@@ -20,7 +20,7 @@ class SegmentPool {
   // Removes an unfinished segment that a crash has left.
   Status clean_up();
   // Creates a segment whose name is durable. Leaves no file behind after an error.
-  Result<std::shared_ptr<Segment>> create(SegmentId id);
+  Result<std::shared_ptr<Segment>> create(SegmentId id, uint64_t bytes);
   // Reuses the file of `old` for a new id. REQUIRES: nothing else uses the file, and it has the size of new segments.
   Result<std::shared_ptr<Segment>> recycle(const std::shared_ptr<Segment>& old, SegmentId id);
   Result<uint64_t> free_bytes() const { return fs_.free_bytes(dir_); }
@@ -29,8 +29,8 @@ class SegmentPool {
 
  private:
   std::string unfinished_path() const { return dir_ + "/segment.tmp"; }
-  Status fill(env::File& file) const;
-  Result<std::shared_ptr<Segment>> finish(std::unique_ptr<env::File> file, SegmentId id);
+  Status fill(env::File& file, uint64_t bytes) const;
+  Result<std::shared_ptr<Segment>> finish(std::unique_ptr<env::File> file, SegmentId id, uint64_t bytes);
 
   env::Fs& fs_;
   const std::string dir_;

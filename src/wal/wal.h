@@ -49,6 +49,9 @@ struct Options {
   // If more segments than this are live, pinning_groups() names the groups that need the oldest ones. If the disk has
   // little space left, one is enough.
   uint32_t segments_max = 16;
+  // A log that is hardly used takes little disk. If this is below `segment_bytes`, it is the size of the first segment
+  // of a new log, and no spares are prepared until a quarter of that segment is written.
+  uint64_t first_segment_bytes = 32_MiB;
 };
 
 // The entries from `first` up to the next run have this term.

@@ -149,6 +149,7 @@ TEST_F(WalCrashTest, random_crashes) {
                .spare_segments_max = static_cast<uint32_t>(rng.below(4)),
                .prefill = rng.chance(0.5),
                .segments_max = static_cast<uint32_t>(rng.between(1, 3))};
+    if (seed % 2 == 0) options.first_segment_bytes = kSegmentBytesMin;
     model_.clear();
     for (int life = 0; life < 6; ++life) {
       const std::string story = fmt::format("seed {} life {}", seed, life);

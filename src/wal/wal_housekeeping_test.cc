@@ -36,6 +36,40 @@ TEST_F(WalHousekeepingTest, a_prefilled_segment_never_grows) {
   EXPECT_EQ(fs.durable_contents(segment(1)).size(), options.segment_bytes);
 }
 
+TEST_F(WalHousekeepingTest, a_new_log_takes_little_disk_until_it_is_used) {
+  options.prefill = true;
+  options.segment_bytes = 64 * kPageBytes;
+  options.first_segment_bytes = 32 * kPageBytes;
+  open();
+  // With the header and the checkpoint, these pages are just under a quarter.
+  for (uint64_t i = 1; i <= 5; ++i) append(1, i, 1, {"a"}), commit();
+  for (int life = 0; life < 2; ++life, reopen()) {
+    maintain();
+    EXPECT_FALSE(wal->wants_maintenance());
+    EXPECT_EQ(fs.list("wal").value().size(), 1u);
+    EXPECT_EQ(fs.durable_contents(segment(1)).size(), options.first_segment_bytes);
+  }
+  maintain();
+  append(1, 6, 1, {"a"});
+  commit();
+  EXPECT_TRUE(wal->wants_maintenance());
+  maintain();
+  EXPECT_EQ(wal->stats().segments_spare, 2u);
+  EXPECT_EQ(fs.durable_contents(segment(2)).size(), options.segment_bytes);
+}
+
+TEST_F(WalHousekeepingTest, the_first_entry_may_be_larger_than_the_first_segment) {
+  options.first_segment_bytes = kSegmentBytesMin;
+  open();
+  append_big(1, 1);
+  reopen();
+  EXPECT_EQ(log(1), fmt::format("1^1=b*{}", 9 * kPageBytes));
+  maintain();
+  EXPECT_FALSE(fs.exists(segment(1)).value());
+  reopen();
+  EXPECT_EQ(log(1), fmt::format("1^1=b*{}", 9 * kPageBytes));
+}
+
 TEST_F(WalHousekeepingTest, freed_segments_are_recycled_and_then_removed) {
   options.spare_segments_max = 4;
   open();

@@ -155,6 +155,18 @@ def test_writes_are_synced_as_often_as_promised():
             assert mode == "always" or counted <= max(60, writes // 50), (mode, counted, writes)
 
 
+def test_an_empty_node_takes_little_disk():
+    for engine in ("memory", "rocksdb"):
+        with Cluster(1, engine) as cluster:
+            node = cluster.nodes[0]
+            for _ in range(2):
+                assert redis.Redis(port=node.resp).incr("starts")
+                assert sum(path.stat().st_blocks * 512 for path in node.data.rglob("*")) < 50_000_000, engine
+                node.terminate()
+                node.start()
+                cluster.wait_ready()
+
+
 def test_a_request_takes_few_system_calls():
     """Whoever adds a call to the way of each request fails here. Timers of the node and a sync now and then are allowed."""
     with counted_node("--read-consistency", "lease") as (node, calls):
