@@ -1,7 +1,8 @@
 flux_library(main
   SOURCES
     build_info.cc cdc.cc certificate_folder.cc certificates.cc command_line.cc common_options.cc descriptors.cc dev.cc etcd_agent.cc
-    etcd_options.cc exposure.cc gateway.cc gateway_options.cc live_settings.cc password.cc process.cc server_options.cc settings.cc
+    etcd_options.cc exposure.cc gateway.cc gateway_options.cc live_settings.cc password.cc process.cc server_options.cc
+    service_manager.cc settings.cc
   DEPS gateway upstream discovery cdc tls observe node server client client_blocking history wal net api env_posix env base
   USES CLI11::CLI11 yaml-cpp Boost::json)
 # Sanitizers have their own allocator.
@@ -15,6 +16,7 @@ set(commit_header ${CMAKE_CURRENT_BINARY_DIR}/generated/flux_commit.h)
 add_custom_target(commit_header BYPRODUCTS ${commit_header}
   COMMAND ${CMAKE_COMMAND} -DSOURCE=${PROJECT_SOURCE_DIR} -DOUTPUT=${commit_header} -P ${PROJECT_SOURCE_DIR}/cmake/commit.cmake)
 add_dependencies(flux_main commit_header)
+add_dependencies(generated_sources commit_header)
 set_source_files_properties(build_info.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON
   INCLUDE_DIRECTORIES ${CMAKE_CURRENT_BINARY_DIR}/generated COMPILE_DEFINITIONS FLUX_VERSION="${PROJECT_VERSION}")
 

@@ -3,6 +3,8 @@
 #include <fmt/core.h>
 
 #include <atomic>
+#include <cstdlib>
+#include <filesystem>
 #include <thread>
 
 #include "base/log.h"
@@ -11,6 +13,7 @@
 #include "cdc/replay.h"
 #include "env/posix/posix_fs.h"
 #include "main/password.h"
+#include "main/service_manager.h"
 #include "main/signals.h"
 
 namespace flux::main {
@@ -28,11 +31,21 @@ Status run_until_signal(Consumer& consumer) {
     // Ends the wait for a signal.
     if (!status.ok()) ::kill(::getpid(), SIGTERM);
   });
+  notify_ready();
   const int signal = signals.wait();
+  notify_stopping();
   if (!has_ended) log::info("signal {} -> stopping", signal);
   consumer.stop();
   thread.join();
   return status;
+}
+
+// The tarball brings MariaDB's client library, and with it the plugins that log users in to MySQL 8.
+void use_bundled_mysql_plugins() {
+  std::error_code error;
+  const std::filesystem::path program = std::filesystem::read_symlink("/proc/self/exe", error);
+  const std::filesystem::path plugins = program.parent_path() / "../lib/fluxkv/mariadb";
+  if (!error && std::filesystem::is_directory(plugins, error)) ::setenv("MARIADB_PLUGIN_DIR", plugins.c_str(), 0);
 }
 
 Status check(const CdcOptions& options) {
@@ -85,6 +98,7 @@ Status run_cdc(const CdcOptions& options) {
   FLUX_TRY(const log::Level level, log::parse_level(options.log_level));
   FLUX_TRY(const log::Format format, log::parse_format(options.log_format));
   log::configure(level, format, "cdc");
+  use_bundled_mysql_plugins();
   env::PosixFs fs;
   const std::string dir = options.journal.empty() ? "fluxkv-cdc-" + options.stream : options.journal;
   constexpr std::string_view kFile = "file:";

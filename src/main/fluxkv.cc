@@ -10,6 +10,7 @@
 #include "main/etcd_agent.h"
 #include "main/exposure.h"
 #include "main/gateway.h"
+#include "main/service_manager.h"
 #include "main/signals.h"
 
 extern char** environ;
@@ -46,7 +47,7 @@ int run_server(Settings& settings) {
   if (!options->insecure) options->process.node.exposure = check_exposure(addresses, protection);
   log::configure(options->log.level, options->log.format, options->process.node.name);
 
-  Signals signals(options->process.tls.any() ? Signals::HangUp::kIsReported : Signals::HangUp::kEnds);
+  Signals signals(Signals::HangUp::kIsReported);
   Result<std::unique_ptr<NodeProcess>> process = NodeProcess::start(options->process, [](const Status& why) {
     log::error("{} -> this node stops", why.to_string());
     std::_Exit(kExitFailed);
@@ -66,11 +67,13 @@ int run_server(Settings& settings) {
   log::info("ready: RESP {}, HTTP {}, {}{}peers {}", (*process)->resp_address().to_string(),
             (*process)->http_address().to_string(), optional("gRPC", (*process)->grpc_address()),
             optional("wire", (*process)->wire_address()), (*process)->peer_address().to_string());
+  notify_ready();
   int signal = signals.wait();
   while (signal == SIGHUP) {
     (*process)->reload_certificates();
     signal = signals.wait();
   }
+  notify_stopping();
   log::info("signal {} -> handing over and stopping", signal);
   if (*etcd != nullptr) (*etcd)->deregister();
   if (Status status = (*process)->shut_down(); !status.ok()) return fail(kExitFailed, status);

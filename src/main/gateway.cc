@@ -12,6 +12,7 @@
 #include "gateway/routes.h"
 #include "main/descriptors.h"
 #include "main/etcd_agent.h"
+#include "main/service_manager.h"
 #include "main/signals.h"
 #include "observe/request_log.h"
 #include "server/http/door.h"
@@ -206,11 +207,13 @@ void GatewayProcess::finish() {
 
 Status run_gateway(const GatewayOptions& options) {
   log::configure(options.log.level, options.log.format, options.gateway.client.name);
-  Signals signals(options.tls.any() ? Signals::HangUp::kIsReported : Signals::HangUp::kEnds);
+  Signals signals(Signals::HangUp::kIsReported);
   GatewayProcess process(options);
   FLUX_RETURN_IF_ERROR(process.start());
+  notify_ready();
   int signal = signals.wait();
   for (; signal == SIGHUP; signal = signals.wait()) process.reload_certificates();
+  notify_stopping();
   // Ctrl-C comes from a person, and no load balancer has to notice first.
   const Micros delay = signal == SIGTERM ? options.drain_delay : Micros();
   log::info("signal {} -> not ready; the ports close in {} ms", signal, delay / Millis(1));
