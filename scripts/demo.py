@@ -267,9 +267,10 @@ def main():
         print(f"\n   {BIN.relative_to(ROOT)}/fluxctl status\n   redis-cli -p {nodes[0].resp} set hello world\n"
               f"   redis-cli -p {nodes[1].resp} get hello\n"
               f"   {BIN.relative_to(ROOT)}/hello_fluxkv 127.0.0.1:{nodes[0].wire}    (examples/hello.cc)", flush=True)
-        print(f"   curl -d 'key=hello&value=world' 127.0.0.1:{gateway.http}/api/v1/kv    (docs/GATEWAY.md)")
+        print(f"   curl -d 'key=hello&value=world' 127.0.0.1:{gateway.http}/api/v1/kv    (docs/guides/gateway.md)")
         for archive in archives:
-            print(f"   sqlite3 {archive.PATH.relative_to(ROOT)} \"SELECT count(*) FROM kv_changelog\"    (docs/CDC.md)")
+            print(f"   sqlite3 {archive.PATH.relative_to(ROOT)} \"SELECT count(*) FROM kv_changelog\""
+                  "    (docs/guides/cdc.md)")
         print("\nCtrl-C stops it; the data stays.", flush=True)
         signal.sigwait(STOPPING | {signal.SIGINT})
         print("\nStopping.")

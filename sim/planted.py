@@ -5,7 +5,8 @@ Each bug is a patch: a line that describes it, then the difference. If seeds har
 by: PROGRAM TEST" names the test that must fail instead.
 
   ./x sim --planted [--seeds N] [--jobs J] [--from S] [NAME...]   all bugs, or the named ones
-  sim/planted.py --check                                          whether every patch applies, is in docs/TESTING.md,
+  sim/planted.py --check                                          whether every patch applies, is in
+                                                                  docs/internals/testing.md,
                                                                   and names a test that exists
 """
 import argparse
@@ -20,7 +21,7 @@ import time
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 BUGS = ROOT / "sim" / "planted"
-TABLE = ROOT / "docs/TESTING.md"
+TABLE = ROOT / "docs/internals/testing.md"
 WORK = ROOT / "build" / "planted"
 # git apply skips files that are not tracked, so it must not see the repository.
 ENV = dict(os.environ, GIT_CEILING_DIRECTORIES=str(WORK.parent))

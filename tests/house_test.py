@@ -128,7 +128,7 @@ def check_words():
             breach(path, 1, "no #pragma once")
 
 
-# One word for one thing (docs/ARCHITECTURE.md, "Words"). Each of these had another name before.
+# One word for one thing (docs/internals/architecture.md, "Words"). Each of these had another name before.
 OLD_WORDS = {
     r"[Cc]harts?": "cluster state", r"[Ss]tewards?": "reconciler", r"[Gg]ivers?": "source", r"[Pp]arked": "pending",
     r"[Aa]nswerers?": "leader cache", r"frugal|crowded": "low-traffic mode", r"[Rr]iders?": "system state machine",
@@ -222,8 +222,8 @@ def has_function(path, name):
 
 
 def check_stops():
-    """Checks the tables of ARCHITECTURE.md: each row names a function and the file that defines it."""
-    document = ROOT / "docs/ARCHITECTURE.md"
+    """Checks the tables of docs/internals/architecture.md: each row names a function and the file that defines it."""
+    document = ROOT / "docs/internals/architecture.md"
     for number, line in enumerate(document.read_text().split("\n"), 1):
         stop = STOP.search(line)
         if stop is None:

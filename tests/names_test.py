@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Checks the documents against the tests: every test that docs/TESTING.md and docs/GUARANTEES.md name must exist, and
-every named edge case of the tests must be in the table."""
+"""Checks the documents against the tests: every test that docs/internals/testing.md and docs/reference/guarantees.md
+name must exist, and every named edge case of the tests must be in the table."""
 import re
 import sys
 
@@ -33,7 +33,7 @@ def tests():
 
 def check_table(found):
     """Checks the rows: | `R01_vote_persisted_before_reply` | `src/raft/election_test.cc` | what it shows |"""
-    document = "docs/TESTING.md"
+    document = "docs/internals/testing.md"
     rows, excused = {}, set()
     for number, line in enumerate((ROOT / document).read_text().split("\n"), 1):
         row = re.match(r"\| `([RSDM]\d\d_\w+)` \| `([^`]+)` \| .+ \|$", line)
@@ -62,7 +62,7 @@ def check_table(found):
 
 def check_guarantees(found):
     """Checks that each guarantee, a heading of the second level, ends with a paragraph "Held by `test`, `test`." """
-    document = "docs/GUARANTEES.md"
+    document = "docs/reference/guarantees.md"
     for section in re.split(r"^## ", (ROOT / document).read_text(), flags=re.M)[1:]:
         title = section.split("\n", 1)[0]
         held = re.search(r"^Held by (.+?)(?:\n\n|\Z)", section, re.M | re.S)

@@ -37,7 +37,7 @@ class Sink {
 };
 
 struct SinkOptions {
-  std::string target;  // such as sqlite:archive.db; docs/CDC.md lists them
+  std::string target;  // such as sqlite:archive.db; docs/guides/cdc.md lists them
   std::string stream;  // its name
   Version epoch;       // grows with each owner of the stream
 };

@@ -1,5 +1,5 @@
-// Carries out writes in exactly-once sessions (docs/GUARANTEES.md), which it opens itself. So a write takes effect
-// once, however often the client must send it until an answer comes.
+// Carries out writes in exactly-once sessions (docs/reference/guarantees.md), which it opens itself. So a write takes
+// effect once, however often the client must send it until an answer comes.
 //
 // Each session belongs to one group. A group that does not answer holds up only the writes of its own keys, and a
 // session does not expire because the program writes to other groups.

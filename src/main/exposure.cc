@@ -16,7 +16,7 @@ Status check_exposure(const std::vector<env::Address>& listen, const Protection&
     return Status(
         ErrorCode::kInvalidArgument,
         fmt::format("{} can be reached from other machines, but this server has no {}: set {}, or --insecure yes "
-                    "if the network keeps strangers out (docs/SECURITY.md)",
+                    "if the network keeps strangers out (docs/operations/security.md)",
                     address.to_string(), protection.has_password ? "TLS" : "password",
                     protection.has_password ? "up TLS" : "--password-file"));
   }

@@ -182,7 +182,7 @@ def test_an_archive_has_the_history_and_the_state():
 
 
 def test_the_examples_of_the_page():
-    page = (ROOT / "docs/CDC.md").read_text()
+    page = (ROOT / "docs/guides/cdc.md").read_text()
     steps = [step.partition("\n") for block in re.findall(r"```console\n(.*?)```", page, re.S)
              for step in re.split(r"^\$ ", block, flags=re.M)[1:]]
     assert steps[0][0].startswith("fluxkv cdc --to sqlite:archive.db ") and len(steps) > 5

@@ -1,5 +1,5 @@
 """Goal: FluxKV answers as Redis does. The same commands are sent to a real redis-server and to a cluster, and the
-replies are compared byte for byte, except for the differences in docs/differences.md."""
+replies are compared byte for byte, except for the differences in docs/reference/differences.md."""
 import random
 import socket
 import subprocess

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Sends the same bytes to redis-server and to fluxkv. The answers must be the same, except for the differences in
-docs/differences.md.
+docs/reference/differences.md.
 
     resp_differential.py [--seconds S] [--from SEED] [--seed N] [FILE...]
 

@@ -2,8 +2,8 @@
 // program. It has one thread and one connection to each node, and sends the requests of several threads together.
 //
 // Writes whose keys share a slot, or are the same key, are made in a session of the client. So they take effect once,
-// however often they are sent until an answer comes (docs/GUARANTEES.md). Other writes end with kOutcomeUnknown if the
-// answer is lost.
+// however often they are sent until an answer comes (docs/reference/guarantees.md). Other writes end with
+// kOutcomeUnknown if the answer is lost.
 #pragma once
 
 #include <memory>
