@@ -59,6 +59,7 @@ const SqlDialect kMysqlDialect{
     .key_bytes = "kv_key",
     .value_bytes = "?",
 };
+#undef FLUX_IS_NEWER
 
 MYSQL_BIND bound(const SqlValue& value) {
   MYSQL_BIND bind{};

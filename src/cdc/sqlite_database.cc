@@ -42,6 +42,7 @@ const SqlDialect kSqliteDialect{
     .key_bytes = "CAST(kv_key AS BLOB)",
     .value_bytes = "CAST(? AS BLOB)",
 };
+#undef FLUX_IS_NEWER
 
 int bind(sqlite3_stmt* statement, int at, const SqlValue& value) {
   return std::visit(

@@ -17,6 +17,14 @@ flux_library(server
   USES proto_fluxkv proto_grpc absl::flat_hash_map absl::strings absl::time Boost::headers Boost::json prometheus-cpp::core
        OpenSSL::Crypto profiler)
 
+# The doors have different headers, so each of the large ones is a unit of its own.
+set_target_properties(flux_server PROPERTIES UNITY_BUILD_MODE GROUP)
+get_target_property(sources flux_server SOURCES)
+foreach(source IN LISTS sources)
+  string(REGEX MATCH "^(grpc|http|resp)" door ${source})
+  set_source_files_properties(${source} PROPERTIES UNITY_GROUP server_${door})
+endforeach()
+
 flux_test(server
   SOURCES
     access/access_test.cc change_json_test.cc open_feed_test.cc read_as_of_test.cc

@@ -22,7 +22,7 @@ namespace json = boost::json;
 constexpr uint64_t kSecondsDefault = 10;
 constexpr uint64_t kSecondsMax = 60;
 
-json::object to_json(const api::SlowRequest& slow) {
+json::object slow_request_json(const api::SlowRequest& slow) {
   return {{"id", slow.id},
           {"at_ms", slow.at.value()},
           {"door", slow.door},
@@ -62,7 +62,7 @@ class ProfileFile {
 void get_slow(const Request&, const LoopServices& services, Respond respond) {
   json::array all;
   if (services.requests != nullptr) {
-    for (const api::SlowRequest& slow : services.requests->slow(SIZE_MAX)) all.push_back(to_json(slow));
+    for (const api::SlowRequest& slow : services.requests->slow(SIZE_MAX)) all.push_back(slow_request_json(slow));
   }
   respond({.body = pretty(json::object{{"requests", std::move(all)}})});
 }

@@ -35,7 +35,7 @@ void respond_done(Respond& respond, const Status& status) {
 
 void get_status(api::AdminService& admin, Respond respond) {
   admin.status([respond = std::move(respond)](const api::NodeStatus& status) mutable {
-    respond({.body = pretty(to_json(status))});
+    respond({.body = pretty(http::to_json(status))});
   });
 }
 
@@ -91,7 +91,7 @@ void post_transfer(const Request& request, api::AdminService& admin, Respond res
 void get_upgrade(api::AdminService& admin, Respond respond) {
   admin.upgrade_status([respond = std::move(respond)](const Result<api::UpgradeStatus>& status) mutable {
     if (!status.ok()) return respond(error_response(status.status()));
-    respond({.body = pretty(to_json(*status))});
+    respond({.body = pretty(http::to_json(*status))});
   });
 }
 

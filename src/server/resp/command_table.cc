@@ -14,7 +14,7 @@ constexpr Effect kReadValue = Effect::kReadValue;
 constexpr Effect kWrite = Effect::kWrite;
 
 // name, arity, effect, fast, admin, first key, last key, step, group, summary, handler; sorted by name.
-constexpr std::array kCommands = std::to_array<Command>({
+constexpr std::array kCommandTable = std::to_array<Command>({
     {"acl", -2, kNone, false, true, 0, 0, 0, "server", "Shows and changes who may do what.", cmd_acl},
     {"append", 3, kWrite, true, false, 1, 1, 1, "string", "Appends to a value, creating it if there is none.",
      cmd_append},
@@ -163,12 +163,12 @@ constexpr std::array kCommands = std::to_array<Command>({
      cmd_waitaof},
     {"watch", -2, kRead, true, false, 1, -1, 1, "transactions", "Lets the next EXEC fail if keys change.", cmd_watch},
 });
-static_assert(std::is_sorted(kCommands.begin(), kCommands.end(),
+static_assert(std::is_sorted(kCommandTable.begin(), kCommandTable.end(),
                              [](const Command& a, const Command& b) { return a.name < b.name; }));
 
 }  // namespace
 
-std::span<const Command> command_table() { return kCommands; }
+std::span<const Command> command_table() { return kCommandTable; }
 
 const Command* find_command(std::string_view name) {
   constexpr size_t kLongest = 32;
@@ -178,19 +178,19 @@ const Command* find_command(std::string_view name) {
     buffer[i] = name[i] >= 'A' && name[i] <= 'Z' ? static_cast<char>(name[i] - 'A' + 'a') : name[i];
   }
   const std::string_view wanted(buffer, name.size());
-  const auto it = std::lower_bound(kCommands.begin(), kCommands.end(), wanted,
+  const auto it = std::lower_bound(kCommandTable.begin(), kCommandTable.end(), wanted,
                                    [](const Command& command, std::string_view key) { return command.name < key; });
-  return it != kCommands.end() && it->name == wanted ? &*it : nullptr;
+  return it != kCommandTable.end() && it->name == wanted ? &*it : nullptr;
 }
 
 acl::CommandId rule_name(const Command& command, Arguments arguments) {
   static const std::vector<acl::CommandId> kNames = [] {
     std::vector<acl::CommandId> names;
-    for (const Command& each : kCommands) names.push_back(acl::find_command(each.name));
+    for (const Command& each : kCommandTable) names.push_back(acl::find_command(each.name));
     return names;
   }();
   if (command.has_subcommands() && arguments.size() > 1) return acl::find_command(command.name, arguments[1]);
-  return kNames[static_cast<size_t>(&command - kCommands.data())];
+  return kNames[static_cast<size_t>(&command - kCommandTable.data())];
 }
 
 acl::Use use_of(const Command& command, Arguments arguments) {
