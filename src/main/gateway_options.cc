@@ -73,7 +73,7 @@ std::vector<Setting> gateway_settings() {
       {"listen-http", "HOST:PORT", "Where HTTP clients connect", "127.0.0.1:8080"},
       {"listen-resp", "HOST:PORT", "Where Redis clients connect; empty: disabled", ""},
       {"name", "NAME", "Name of this gateway in logs and traces", "gateway"},
-      {"user", "NAME", "The gateway's own user, if the cluster needs a login; he needs no rights", "default"},
+      {"user", "NAME", "The gateway's own user, if the cluster needs a login; it needs no rights", "default"},
       {"password-file", "FILE", "File with the password of --user", ""},
       {"insecure", "yes|no", "Let other machines reach this gateway without a password or TLS", "no"},
       {"workers", "N", "Number of threads that serve connections", "1"},

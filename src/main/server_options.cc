@@ -69,7 +69,7 @@ std::vector<Setting> server_settings() {
       {"join", "HOST:PORT,...", "Peer addresses of a running cluster this node was added to with 'fluxctl node add'",
        ""},
       {"password-file", "FILE",
-       "File with the first password of the default user; has no effect once the cluster has stored rules for him", ""},
+       "File with the first password of the default user; has no effect once the cluster has stored rules for it", ""},
       {"insecure", "yes|no", "Let other machines reach this node without a password or TLS", "no"},
       {"trusted-gateways", "IP/BITS,...",
        "Gateways that may say where a login comes from, so that failed logins delay only that client", "127.0.0.1,::1"},
