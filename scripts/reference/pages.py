@@ -1,0 +1,95 @@
+"""The generated pages of docs/reference."""
+import re
+from collections.abc import Iterable
+
+from . import NOTICE
+from .servers import Metric, RedisCommand
+from .usage import Command, Parameter
+
+COMMANDS = """\
+FluxKV has these {count} commands of the Redis protocol. They have the syntax of Redis 7.0.
+[Differences from Redis](differences.md) lists the exceptions, and explains the commands that begin with `FLUX.`.
+The categories are those of [access rules](../operations/security.md#users-and-roles)."""
+
+SETTINGS = """\
+A size is written like `512MiB` or `2GiB`, a time like `300ms`, `5s`, `2m` or `1h`. A node reads its settings when it
+starts; `CONFIG SET` changes [a few](differences.md#info-and-config) while it runs. [fluxctl](fluxctl.md) has a page of
+its own."""
+
+FLUXCTL = """\
+`fluxctl` inspects, changes and loads a cluster. These flags, except `--version`, may also follow the command:"""
+
+METRICS = """\
+Nodes and gateways serve `/metrics` on their HTTP port, in the text format of Prometheus. A metric of an optional
+feature, such as TLS or traces, may be missing while that feature is off. A summary also has `_sum` and `_count`, and
+its quantiles cover the time since the start. [Monitoring](../operations/monitoring.md#alerts) suggests alerts.
+
+The label `door` names a protocol. The `state` of an upstream's instances is `healthy`, `unhealthy` or `ejected`.
+`fluxkv cdc` has no metrics: `fluxctl stream list` shows its progress."""
+
+
+def document(title: str, *blocks: str) -> str:
+    return "\n\n".join([f"# {title}", f"<!-- {NOTICE} -->", *filter(None, blocks)]) + "\n"
+
+
+def code(text: str) -> str:
+    return f"`{text}`" if text else ""
+
+
+def prose(text: str) -> str:
+    """Escapes the characters that Markdown would interpret."""
+    return re.sub(r"([\\<*`])", r"\\\1", text)
+
+
+def table(head: list[str], rows: Iterable[list[str]]) -> str:
+    lines = ["| " + " | ".join(cell.replace("|", r"\|") for cell in row) + " |" for row in [head, *rows]]
+    return "\n".join([lines[0], "|---" * len(head) + "|", *lines[1:]]) if len(lines) > 1 else ""
+
+
+def commands(all_commands: list[RedisCommand]) -> str:
+    blocks = [COMMANDS.format(count=len(all_commands))]
+    for group in sorted({each.group for each in all_commands}):
+        members = [each for each in all_commands if each.group == group]
+        blocks += [f"## {group.capitalize()}",
+                   table(["Command", "Arguments", "Does", "Categories"],
+                         ([code(each.name.upper()), f"{abs(each.arity) - 1}{'+' if each.arity < 0 else ''}",
+                           prose(each.summary), "by subcommand" if each.subcommands else " ".join(each.categories)]
+                          for each in members)),
+                   table(["Subcommand", "Does"],
+                         ([code(f"{each.name.upper()} {usage}"), prose(summary)]
+                          for each in members for usage, summary in each.subcommands))]
+    return document("Commands", *blocks)
+
+
+def metrics(of_node: list[Metric], of_gateway: list[Metric]) -> str:
+    blocks = [METRICS]
+    for title, members in (("Node", of_node), ("Gateway", of_gateway)):
+        blocks += [f"## {title}",
+                   table(["Metric", "Type", "Labels", "Meaning"],
+                         ([code(each.name), each.type, ", ".join(map(code, each.labels)), prose(each.help)]
+                          for each in members))]
+    return document("Metrics", *blocks)
+
+
+def parameters(command: Command) -> str:
+    def row(syntax: str, parameter: Parameter) -> list[str]:
+        return [code(syntax.strip()), code(parameter.default), prose(parameter.description)]
+    rows = [row(each.names[0], each) for each in command.arguments if each.description]
+    rows += [row(f"{', '.join(each.names)} {each.value}{' ...' * each.repeats}", each) for each in command.flags]
+    return table(["Parameter", "Default", "Meaning"], rows)
+
+
+def sections(program: Command) -> list[str]:
+    blocks = []
+    for each in program.leaves():
+        usage = f"    {each.name} {each.operands}" if each.operands else ""
+        blocks += [f"## {each.name}", prose(f"{each.summary}. {each.footer}".strip()), usage, parameters(each)]
+    return blocks
+
+
+def settings(program: Command) -> str:
+    return document("Settings", SETTINGS, *sections(program))
+
+
+def fluxctl(program: Command) -> str:
+    return document("fluxctl", FLUXCTL, parameters(program), *sections(program))

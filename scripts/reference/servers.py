@@ -1,0 +1,93 @@
+"""Starts nodes and a gateway on loopback, and asks them for their commands and metrics."""
+import dataclasses
+import importlib
+import json
+import pathlib
+import re
+import socket
+import subprocess
+import sys
+from typing import Any
+
+from . import ROOT
+
+# The helpers of the cluster tests have no type annotations.
+sys.path.insert(0, str(ROOT / "tests/cluster"))
+clusters = importlib.import_module("cluster")
+gateways = importlib.import_module("gateway")
+BIN: pathlib.Path = clusters.BIN
+
+
+@dataclasses.dataclass
+class RedisCommand:
+    name: str
+    group: str
+    summary: str
+    arity: int  # counts the name; negative: at least so many
+    categories: list[str]
+    subcommands: list[tuple[str, str]]  # usage and summary
+
+
+@dataclasses.dataclass
+class Metric:
+    name: str
+    type: str
+    help: str
+    labels: list[str]
+
+
+@dataclasses.dataclass
+class Answers:
+    commands: list[RedisCommand]
+    node_metrics: list[Metric]
+    gateway_metrics: list[Metric]
+
+
+def redis(port: int, *words: str) -> Any:
+    return json.loads(subprocess.check_output(["redis-cli", "--json", "-p", str(port), *words], timeout=30))
+
+
+def read_subcommands(port: int, name: str) -> list[tuple[str, str]]:
+    """Parses HELP: after a title, each usage has its summary after a colon, or on indented lines."""
+    text = "".join(f"{line}\n" for line in redis(port, name, "HELP")[1:])
+    found = re.findall(r"^(\S.*?)(?:: |\n )(.*\n(?: .*\n)*)", text, re.M)
+    return [(usage, " ".join(summary.split())) for usage, summary in found if usage != "HELP"]
+
+
+def read_commands(port: int) -> list[RedisCommand]:
+    docs = redis(port, "COMMAND", "DOCS")
+    # COMMAND leaves out subcommands, but access rules name them, as in "config|get".
+    containers = {name.split("|")[0] for name in redis(port, "ACL", "CAT", "slow") if "|" in name}
+    return [RedisCommand(name=name, group=docs[name]["group"], summary=docs[name]["summary"], arity=arity,
+                         categories=rest[4], subcommands=read_subcommands(port, name) if name in containers else [])
+            for name, arity, *rest in redis(port, "COMMAND")]
+
+
+def read_metrics(*ports: int) -> list[Metric]:
+    """Returns the metrics that at least one of the processes has, by name."""
+    text = "".join(clusters.http("GET", port, "/metrics")[1] for port in ports)
+    metrics = []
+    for name, help_text, kind in sorted(set(re.findall(r"^# HELP (\w+) (.*)\n# TYPE \1 (\w+)$", text, re.M))):
+        labels = re.findall(r'(\w+)="[^"]*"', "".join(re.findall(rf"^{name}\{{.*", text, re.M)))
+        metrics.append(Metric(name=name, type=kind, help=help_text, labels=sorted(set(labels))))
+    return metrics
+
+
+def ask() -> Answers:
+    # Some metrics exist only with TLS, a collector, an etcd or an upstream. The last three need not answer, so they
+    # get a port that this process holds without listening.
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", clusters.free_ports(1)[0]))
+        nobody = f"127.0.0.1:{closed.getsockname()[1]}"
+        cluster = clusters.Cluster(2, flags=["--trace-collector", f"http://{nobody}"])
+        certs = cluster.dir / "certs"
+        subprocess.run([BIN / "fluxctl", "cert", "create", "--dir", certs, "n1", "n2"], check=True, capture_output=True)
+        for node in cluster.nodes:
+            for setting, file in (("cert", "peer.crt"), ("key", "peer.key"), ("ca", "peer-ca.crt")):
+                node.extra += [f"--peer-tls-{setting}", str(certs / node.name / file)]
+        flags = ["--etcd", nobody, "--upstream", f"example={nobody}", "--trace-collector", f"http://{nobody}"]
+        with cluster, gateways.Gateway(cluster, *flags) as gateway:
+            gateway.ask("GET", "/kv/key")  # the counter of requests appears with the first one
+            return Answers(commands=read_commands(cluster.nodes[0].resp),
+                           node_metrics=read_metrics(*(node.http for node in cluster.nodes)),
+                           gateway_metrics=read_metrics(gateway.http))
