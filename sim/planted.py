@@ -6,7 +6,7 @@ by: PROGRAM TEST" names the test that must fail instead.
 
   ./x sim --planted [--seeds N] [--jobs J] [--from S] [NAME...]   all bugs, or the named ones
   sim/planted.py --check                                          whether every patch applies, is in
-                                                                  docs/internals/testing.md,
+                                                                  docs/internals/planted-bugs.md,
                                                                   and names a test that exists
 """
 import argparse
@@ -21,7 +21,7 @@ import time
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 BUGS = ROOT / "sim" / "planted"
-TABLE = ROOT / "docs/internals/testing.md"
+TABLE = ROOT / "docs/internals/planted-bugs.md"
 WORK = ROOT / "build" / "planted"
 # git apply skips files that are not tracked, so it must not see the repository.
 ENV = dict(os.environ, GIT_CEILING_DIRECTORIES=str(WORK.parent))
@@ -52,7 +52,7 @@ def copy_tree():
 def check():
     """Checks whether every patch applies to a copy of the files that it changes, and whether it is in the table."""
     failed = 0
-    table = set(re.findall(r"^\| `(\w+)` \|", TABLE.read_text().split("## Planted bugs")[1].split("\n## ")[0], re.M))
+    table = set(re.findall(r"^\| `(\w+)` \|", TABLE.read_text(), re.M))
     for name in sorted(table ^ {patch.stem for patch in BUGS.glob("*.patch")}):
         failed += 1
         print(f"{name} is in only one of {TABLE.relative_to(ROOT)} and {BUGS.relative_to(ROOT)}")

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Checks the documents against the tests: every test that docs/internals/testing.md and docs/reference/guarantees.md
-name must exist, and every named edge case of the tests must be in the table."""
+"""Checks the documents against the tests: every test that the catalogues and the guarantees name must exist, and
+every named edge case of the tests must be in the table."""
 import re
 import sys
 
@@ -33,7 +33,7 @@ def tests():
 
 def check_table(found):
     """Checks the rows: | `R01_vote_persisted_before_reply` | `src/raft/election_test.cc` | what it shows |"""
-    document = "docs/internals/testing.md"
+    document = "docs/internals/edge-cases.md"
     rows, excused = {}, set()
     for number, line in enumerate((ROOT / document).read_text().split("\n"), 1):
         row = re.match(r"\| `([RSDM]\d\d_\w+)` \| `([^`]+)` \| .+ \|$", line)
@@ -44,9 +44,6 @@ def check_table(found):
             rows[row.group(1)] = row.group(2)
             if row.group(2) not in found.get(row.group(1), set()):
                 breaches.append(f"{document}:{number}: there is no test {row.group(1)} in {row.group(2)}")
-        elif named := re.match(r"\| .+ \| `(\w+)` \| `([^`]+)` \|$", line):
-            if named.group(2) not in found.get(named.group(1), set()):
-                breaches.append(f"{document}:{number}: there is no test {named.group(1)} in {named.group(2)}")
         elif re.match(r"\| `?[RSDM]\d\d", line):
             breaches.append(f"{document}:{number}: not a row of the form | `name` | `file` | what it shows |")
     for name, files in sorted(found.items()):
@@ -58,6 +55,15 @@ def check_table(found):
             breaches.append(f"{document}: {each} has neither a test nor a reason why not")
         if each in shown & excused:
             breaches.append(f"{document}: {each} has a test and a reason why not")
+
+
+def check_failures(found):
+    """Checks the rows: | what is shown | `test` | `file` |"""
+    document = "docs/internals/failure-tests.md"
+    for number, line in enumerate((ROOT / document).read_text().split("\n"), 1):
+        named = re.match(r"\| .+ \| `(\w+)` \| `([^`]+)` \|$", line)
+        if named and named.group(2) not in found.get(named.group(1), set()):
+            breaches.append(f"{document}:{number}: there is no test {named.group(1)} in {named.group(2)}")
 
 
 def check_guarantees(found):
@@ -76,6 +82,7 @@ def check_guarantees(found):
 
 FOUND = tests()
 check_table(FOUND)
+check_failures(FOUND)
 check_guarantees(FOUND)
 for breach in breaches:
     print(breach)
