@@ -61,7 +61,8 @@ def test_the_examples_of_the_page():
     with (Cluster(1) as cluster, Greeter() as greeter,
           Gateway(cluster, "--cache-bytes", "64MiB", "--upstream", f"greeter={greeter.address}") as gateway):
         ports = {":8080": f":{gateway.http}", "-p 6390": f"-p {gateway.resp}"}
-        assert run_examples((ROOT / "docs/guides/gateway.md").read_text(), cluster.nodes[0], ports) > 8
+        pages = "".join((ROOT / "docs/guides" / name).read_text() for name in ("gateway.md", "grpc-services.md"))
+        assert run_examples(pages, cluster.nodes[0], ports) > 8
 
 
 test_the_examples_of_the_page.quick = True

@@ -1,0 +1,107 @@
+"""Goal: the examples and procedures of the manual work as its pages say."""
+import re
+import shutil
+import subprocess
+
+import redis
+
+from cluster import BIN, ROOT, Cluster, wait_for
+from pages import run_examples
+from test_redis import RedisServer
+
+
+def page(name):
+    return (ROOT / "docs" / name).read_text()
+
+
+def test_the_examples_of_the_guides():
+    for name in ("caches", "change-feeds", "keyspaces", "transactions"):
+        with Cluster(1) as cluster:
+            assert run_examples(page(f"guides/{name}.md"), cluster.nodes[0], {}) >= 3, name
+
+
+def test_keys_move_from_redis():
+    with RedisServer() as server, Cluster(1) as cluster:
+        node = cluster.nodes[0]
+        old, new = redis.Redis(port=server.port), redis.Redis(port=node.resp)
+        old.set("it's a key", b"\0\xff" * 1000, ex=3600)
+        old.hset("user:1", mapping={"name": "Ada"})
+        old.lpush("jobs", "one")
+        ports = {"-p 6400": f"-p {server.port}", "-p 6379": f"-p {node.resp}", "1 6379": f"1 {node.resp}"}
+        assert run_examples(page("guides/moving-from-redis.md"), node, ports) >= 5
+        assert new.get("it's a key") == old.get("it's a key") and 3000 < new.ttl("it's a key") <= 3600
+        assert old.dbsize() == 3
+
+
+def test_a_cluster_is_restored_from_copies():
+    """The steps of operations/backup.md."""
+    def restart(change):
+        for node in cluster.nodes:
+            assert node.terminate() == 0
+        for node in cluster.nodes:
+            change(node.data, node.data.with_suffix(".copy"))
+        for node in cluster.nodes:
+            node.start()
+        cluster.wait_ready()
+
+    def copy(data, backup):
+        subprocess.run(["cp", "-a", "--sparse=always", data, backup], check=True)
+
+    def restore(data, backup):
+        shutil.rmtree(data)
+        backup.rename(data)
+
+    with Cluster(3) as cluster:
+        cluster.ctl("put", "color", "red")
+        restart(copy)
+        cluster.ctl("put", "color", "blue")
+        restart(restore)
+        for node in cluster.nodes:
+            assert redis.Redis(port=node.resp).get("color") == b"red"
+        cluster.ctl("put", "color", "green")
+
+
+def test_a_cluster_is_deployed():
+    """The commands and the settings of operations/deploy.md, with loopback in place of the three machines."""
+    text = page("operations/deploy.md").split("## Create a cluster")[1]
+    prepare, _, ask = re.findall(r"(?:^    .*\n)+", text, re.M)[:3]
+    cluster = Cluster(3)
+
+    def local(text):
+        for number, node in enumerate(cluster.nodes, 1):
+            for shown, real in ((7380, node.peer), (6379, node.resp), (8379, node.http), (7379, node.grpc)):
+                text = text.replace(f"10.0.0.{number}:{shown}", f"127.0.0.1:{real}")
+        return re.sub(r"10\.0\.0\.\d", "127.0.0.1", text)
+
+    def shell(commands):
+        return subprocess.run(["bash", "-ec", f'PATH="{BIN}:$PATH"\n{local(commands)}'], cwd=cluster.dir,
+                              capture_output=True, text=True, timeout=60)
+
+    assert shell(prepare).returncode == 0
+    for number, node in enumerate(cluster.nodes, 1):
+        settings = re.search(r"```yaml\n(.*?)```", text, re.S)[1].replace("/var/lib/fluxkv", str(node.data))
+        settings = re.sub(r"(: |/)n1\b(?!=)", rf"\1{node.name}", settings).replace(": 10.0.0.1", f": 10.0.0.{number}")
+        (cluster.dir / f"{node.name}.yaml").write_text(local(settings))
+        node.command = lambda n=node: ["env", "-C", cluster.dir, BIN / "fluxkv", "server", "--config", f"{n.name}.yaml"]
+    cluster.wait_ready = lambda: wait_for("a write", lambda: shell(ask + "fluxctl put a b").returncode == 0, 60)
+    with cluster:
+        status = shell(ask).stdout
+        assert all(node.name in status for node in cluster.nodes), status
+
+
+def test_more_workers_make_more_groups():
+    """The warning of the README and of operations/deploy.md."""
+    def transaction(client, tag):
+        pipeline = client.pipeline()
+        for number in range(20):
+            pipeline.set(f"{tag}{number}", 1)
+        try:
+            return all(pipeline.execute())
+        except redis.ResponseError as error:
+            assert "CROSSSLOT" in str(error), error
+            return False
+
+    for flags, has_one_group in (([], False), (["--groups", "1"], True)):
+        with Cluster(3, flags=["--workers", "4", *flags]) as cluster:
+            client = redis.Redis(port=cluster.nodes[0].resp)
+            assert transaction(client, "{tag}") and transaction(client, "key") == has_one_group
