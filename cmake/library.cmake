@@ -1,8 +1,14 @@
-set_property(GLOBAL PROPERTY FLUX_LIBRARIES "")
-# What `./test` builds.
-add_custom_target(link_tests)
-add_custom_target(unit_tests)
-add_custom_target(fuzz_targets)
+if(FLUX_SERVER)
+  # What `./test` builds.
+  add_custom_target(link_tests)
+  add_custom_target(unit_tests)
+  add_custom_target(fuzz_targets)
+  add_custom_target(generated_sources)
+endif()
+
+# The client library, FluxKV::client, is made of these folders of src and their libraries.
+set(FLUX_CLIENT_FOLDERS base env tls api ctrl net client)
+set(FLUX_CLIENT_LIBRARIES ${FLUX_CLIENT_FOLDERS} env_posix client_blocking)
 
 # Where tests spend most of their time. With sanitizers only these libraries are optimized: for the others that would
 # take longer than the tests gain.
@@ -15,15 +21,25 @@ set(FLUX_HOT api base ctrl engine env_testing history kv net node node_control n
 # A file x_test.cc beside the sources belongs to the test program NAME_test; x_fuzz.cc becomes a libFuzzer target.
 function(flux_library name)
   cmake_parse_arguments(ARG "" "" "SOURCES;DEPS;USES" ${ARGN})
+  if(NOT FLUX_SERVER AND NOT name IN_LIST FLUX_CLIENT_LIBRARIES)
+    return()
+  endif()
   set(target flux_${name})
   add_library(${target} STATIC ${ARG_SOURCES})
-  target_include_directories(${target} PUBLIC ${CMAKE_SOURCE_DIR}/src)
+  target_include_directories(${target} PUBLIC $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/src>)
+  if(name IN_LIST FLUX_CLIENT_LIBRARIES)
+    # Programs may link the client into a shared library. Their warnings do not concern its headers.
+    target_compile_features(${target} PUBLIC cxx_std_20)
+    target_compile_options(${target} PRIVATE -fPIC -fno-semantic-interposition)
+    if(NOT PROJECT_IS_TOP_LEVEL)
+      set_target_properties(${target} PROPERTIES SYSTEM ON)
+    endif()
+  endif()
   list(TRANSFORM ARG_DEPS PREPEND flux_ OUTPUT_VARIABLE deps)
   target_link_libraries(${target} PUBLIC ${deps} ${ARG_USES})
   if(FLUX_SANITIZE AND NOT name IN_LIST FLUX_HOT)
     target_compile_options(${target} PRIVATE -O0)
   endif()
-  set_property(GLOBAL APPEND PROPERTY FLUX_LIBRARIES ${name})
   # The libraries are linked the same way in every build, so one without sanitizers is enough.
   if(FLUX_TESTS AND NOT FLUX_SANITIZE)
     flux_link_test(${name})
@@ -64,6 +80,8 @@ function(flux_test name)
     target_compile_options(${name}_test PRIVATE -O0)
     list(GET ARG_SOURCES 0 first)
     set_source_files_properties(${first} PROPERTIES COMPILE_OPTIONS -O1)
+  else()
+    target_compile_options(${name}_test PRIVATE -O1)  # a third less time to compile than -O2
   endif()
   add_dependencies(unit_tests ${name}_test)
   add_test(NAME ${ARG_LABEL}.${name} COMMAND ${name}_test)

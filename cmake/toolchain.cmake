@@ -1,5 +1,14 @@
 # Compiler settings that hold for every target: warnings as errors, hardening, ccache, mold, sanitizers.
 
+set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
+set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
+if(NOT CMAKE_BUILD_TYPE)
+  set(CMAKE_BUILD_TYPE Release CACHE STRING "Release, RelWithDebInfo or Debug" FORCE)
+endif()
+
+# Most of the time to compile a source goes to headers and their templates, which the sources of a unit share.
+set(CMAKE_UNITY_BUILD_BATCH_SIZE 24)
+
 find_program(CCACHE_PROGRAM ccache)
 if(CCACHE_PROGRAM)
   set(CMAKE_CXX_COMPILER_LAUNCHER ${CCACHE_PROGRAM})

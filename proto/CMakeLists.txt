@@ -9,8 +9,12 @@ function(flux_protos target)
       OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/${stem}.cc ${CMAKE_CURRENT_BINARY_DIR}/${stem}.h
       COMMAND protobuf::protoc -I ${ARG_ROOT} --cpp_out ${CMAKE_CURRENT_BINARY_DIR} ${file}
       DEPENDS ${ARG_ROOT}/${file} VERBATIM)
-    target_sources(${target} PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/${stem}.cc)
+    list(APPEND sources ${CMAKE_CURRENT_BINARY_DIR}/${stem}.cc)
   endforeach()
+  target_sources(${target} PRIVATE ${sources})
+  add_custom_target(${target}_sources DEPENDS ${sources})
+  add_dependencies(${target} ${target}_sources)
+  add_dependencies(generated_sources ${target}_sources)
 endfunction()
 
 function(flux_proto_library target)

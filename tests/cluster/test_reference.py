@@ -8,8 +8,6 @@ import tempfile
 from cluster import ROOT
 from project_files import NAMES
 
-NOT_WRITTEN_YET = {"docs/operations/install.md", "docs/operations/containers.md", "docs/guides/cpp-client.md"}
-
 
 def test_generated_files_are_current():
     done = subprocess.run([sys.executable, "-m", "reference", "--check"], capture_output=True, text=True, timeout=120,
@@ -72,8 +70,6 @@ def test_links_lead_somewhere():
             target = (page.parent / file).resolve() if file else page
             if file:
                 linked.add(target)
-            if target.relative_to(ROOT).as_posix() in NOT_WRITTEN_YET and not target.exists():
-                continue
             if not target.exists() or anchor and anchor not in anchors(target):
                 broken.append(f"{name}: {link}")
     assert not broken, "\n".join(broken)

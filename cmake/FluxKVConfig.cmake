@@ -1,0 +1,21 @@
+# find_package(FluxKV) reads this file of an installation. It provides the target FluxKV::client.
+include(CMakeFindDependencyMacro)
+find_dependency(PkgConfig)
+find_dependency(Threads)
+find_dependency(absl)
+find_dependency(fmt)
+find_dependency(spdlog)
+find_dependency(OpenSSL)
+find_dependency(Boost 1.81 CONFIG COMPONENTS json)
+pkg_check_modules(ISAL QUIET IMPORTED_TARGET libisal)
+if(NOT ISAL_FOUND)
+  set(FluxKV_FOUND FALSE)
+  set(FluxKV_NOT_FOUND_MESSAGE "FluxKV needs ISA-L; Debian has it in libisal-dev")
+  return()
+endif()
+
+include(${CMAKE_CURRENT_LIST_DIR}/FluxKVTargets.cmake)
+# The name that the client has inside the source tree.
+if(NOT TARGET flux_client_blocking)
+  add_library(flux_client_blocking ALIAS FluxKV::client)
+endif()

@@ -1,0 +1,63 @@
+# `cmake --install` has two components: client, the library, and programs. It writes nothing outside its prefix, and no
+# installed file names the prefix, so an installation can be moved.
+include(GNUInstallDirs)
+include(CMakePackageConfigHelpers)
+
+list(TRANSFORM FLUX_CLIENT_LIBRARIES PREPEND flux_ OUTPUT_VARIABLE libraries)
+list(TRANSFORM FLUX_CLIENT_FOLDERS PREPEND src/ OUTPUT_VARIABLE folders)
+set_target_properties(flux_client_blocking PROPERTIES EXPORT_NAME client)
+install(TARGETS ${libraries} EXPORT FluxKVTargets
+  ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR}/fluxkv COMPONENT client
+  INCLUDES DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/fluxkv)
+install(DIRECTORY ${folders} DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/fluxkv COMPONENT client
+  FILES_MATCHING PATTERN *.h PATTERN testing EXCLUDE)
+set(package_dir ${CMAKE_INSTALL_LIBDIR}/cmake/FluxKV)
+install(EXPORT FluxKVTargets NAMESPACE FluxKV:: DESTINATION ${package_dir} COMPONENT client)
+# Programs of a release keep working with every later one.
+write_basic_package_version_file(FluxKVConfigVersion.cmake COMPATIBILITY AnyNewerVersion)
+install(FILES cmake/FluxKVConfig.cmake ${PROJECT_BINARY_DIR}/FluxKVConfigVersion.cmake
+  DESTINATION ${package_dir} COMPONENT client)
+if(NOT FLUX_SERVER)
+  return()
+endif()
+
+# flux_unit(NAME DESCRIPTION AFTER LINES...): a systemd unit with these lines, and the hardening that all units share.
+function(flux_unit name description after)
+  list(JOIN ARGN "\n" service)
+  configure_file(packaging/systemd/service.in systemd/${name}.service @ONLY)
+  install(FILES ${PROJECT_BINARY_DIR}/systemd/${name}.service DESTINATION lib/systemd/system COMPONENT programs)
+endfunction()
+
+flux_unit(fluxkv "FluxKV node" network-online.target
+  "ExecStart=fluxkv server --config /etc/fluxkv/node.yaml"
+  "ExecReload=/bin/sh -c 'kill -HUP $MAINPID'"
+  "WorkingDirectory=/etc/fluxkv"
+  "StateDirectory=fluxkv"
+  "StateDirectoryMode=0750"
+  "# Loading a large state takes its time."
+  "TimeoutStartSec=infinity")
+flux_unit(fluxkv-gateway "FluxKV gateway" "network-online.target fluxkv.service"
+  "ExecStart=fluxkv gateway --config /etc/fluxkv/gateway.yaml"
+  "ExecReload=/bin/sh -c 'kill -HUP $MAINPID'"
+  "WorkingDirectory=/etc/fluxkv"
+  "InaccessiblePaths=-/var/lib/fluxkv -/var/lib/fluxkv-cdc")
+flux_unit(fluxkv-cdc "FluxKV change data capture" "network-online.target fluxkv.service"
+  "EnvironmentFile=/etc/fluxkv/cdc.env"
+  "ExecStart=fluxkv cdc $CDC_FLAGS"
+  "StateDirectory=fluxkv-cdc"
+  "StateDirectoryMode=0750"
+  "WorkingDirectory=/var/lib/fluxkv-cdc"
+  "InaccessiblePaths=-/var/lib/fluxkv")
+
+set(CMAKE_INSTALL_DEFAULT_COMPONENT_NAME programs)
+install(TARGETS fluxkv fluxctl)
+install(FILES packaging/systemd/fluxkv.sysusers DESTINATION lib/sysusers.d RENAME fluxkv.conf)
+install(DIRECTORY packaging/config proto DESTINATION ${CMAKE_INSTALL_DATADIR}/fluxkv PATTERN CMakeLists.txt EXCLUDE)
+install(DIRECTORY packaging/man/ DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
+install(DIRECTORY docs DESTINATION ${CMAKE_INSTALL_DOCDIR})
+install(FILES README.md LICENSE DESTINATION ${CMAKE_INSTALL_DOCDIR})
+foreach(program fluxkv fluxctl)
+  install(FILES packaging/completion/${program}.bash RENAME ${program}
+    DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
+  install(FILES packaging/completion/_${program} DESTINATION ${CMAKE_INSTALL_DATADIR}/zsh/site-functions)
+endforeach()

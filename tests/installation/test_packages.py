@@ -1,0 +1,145 @@
+"""The Debian packages and the tarball: their files, and the services as their units start them."""
+import atexit
+import contextlib
+import functools
+import os
+import pathlib
+import re
+import shutil
+import signal
+import socket
+import sqlite3
+import subprocess
+import tempfile
+
+import redis
+
+from cluster import BIN, ROOT, Cluster, free_ports, http, wait_for
+from commands import run
+
+
+@functools.cache
+def packages():
+    folder = pathlib.Path(tempfile.mkdtemp(prefix="fluxkv-packages-"))
+    atexit.register(shutil.rmtree, folder)
+    run(ROOT / "scripts/package", BIN.parent, folder)
+    return folder
+
+
+@functools.cache
+def unpacked():
+    """Returns the root of the files of the package fluxkv, with its scripts in DEBIAN."""
+    (package,) = packages().glob("fluxkv_*.deb")
+    run("dpkg-deb", "--raw-extract", package, packages() / "root")
+    return packages() / "root"
+
+
+def test_lintian_finds_no_error():
+    checked = [*packages().glob("fluxkv_*.deb"), *packages().glob("libfluxkv-client-dev_*.deb")]
+    assert len(checked) == 2
+    run("lintian", "--no-cfg", "--allow-root", "--fail-on=error", *checked)
+
+
+def test_the_package_has_what_an_operator_needs():
+    root = unpacked()
+    assert (root / "DEBIAN/conffiles").read_text().split() == [
+        "/etc/fluxkv/cdc.env", "/etc/fluxkv/gateway.yaml", "/etc/fluxkv/node.yaml"]
+    for program in ("fluxkv", "fluxctl"):
+        assert run(root / "usr/bin" / program, "--version") == run(BIN / program, "--version")
+        for path in (f"man/man1/{program}.1.gz", f"bash-completion/completions/{program}",
+                     f"zsh/vendor-completions/_{program}"):
+            assert (root / "usr/share" / path).stat().st_size > 0
+    for script in ("prerm", "postrm"):
+        assert not re.search(r"/var/lib/fluxkv|deluser|userdel", (root / "DEBIAN" / script).read_text())
+
+
+def test_each_setting_in_the_configuration_exists():
+    for name, command in (("node.yaml", "server"), ("gateway.yaml", "gateway"), ("cdc.env", "cdc")):
+        text = (unpacked() / "etc/fluxkv" / name).read_text()
+        named = set(re.findall(r"^#?([a-z-]+): ", text, re.M) + re.findall(r'[ "]--([a-z-]+)', text))
+        assert len(named) > 3 and named <= set(re.findall(r"--([a-z-]+)", run(BIN / "fluxkv", command, "--help")))
+
+
+class Service:
+    """Runs a unit as systemd would, but without its sandbox, and with paths and ports replaced."""
+
+    def __init__(self, name, localize, notify_address):
+        self.notices = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        self.notices.bind(re.sub("^@", "\0", notify_address))
+        self.notices.settimeout(60)
+        self.unit = dict(re.findall(r"^(\w+)=(.*)$", (unpacked() / f"lib/systemd/system/{name}.service").read_text(),
+                                    re.M))
+        assert self.unit["Type"] == "notify" and self.unit["User"] == "fluxkv"
+        script = "exec " + self.unit["ExecStart"]
+        if "EnvironmentFile" in self.unit:
+            script = f". {self.unit['EnvironmentFile']}; {script}"
+        if "StateDirectory" in self.unit:
+            os.makedirs(localize("/var/lib/" + self.unit["StateDirectory"]))
+        self.process = subprocess.Popen(["/bin/sh", "-c", localize(script)],
+                                        cwd=localize(self.unit.get("WorkingDirectory", "/")),
+                                        env={"PATH": str(unpacked() / "usr/bin"), "NOTIFY_SOCKET": notify_address})
+
+    def expect(self, notice):
+        assert self.notices.recv(100) == notice
+
+    def reload(self):
+        run("/bin/sh", "-c", self.unit["ExecReload"], env={"MAINPID": str(self.process.pid)})
+
+    def close(self):
+        self.process.kill()
+        self.process.wait()
+        self.notices.close()
+
+
+def archived(path, key):
+    with contextlib.suppress(sqlite3.OperationalError), contextlib.closing(sqlite3.connect(path)) as database:
+        return database.execute("SELECT kv_value FROM kv_current WHERE kv_key = ?", (key,)).fetchone()
+
+
+def test_the_three_services_work_together_as_they_are_configured():
+    ports = dict(zip(("7380", "6379", "8379", "7379", "7378", "8080"), free_ports(6)))
+    with contextlib.ExitStack() as stack:
+        folder = stack.enter_context(tempfile.TemporaryDirectory())
+
+        def localize(text):
+            text = re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda port: str(ports[port[0]]), text)
+            return re.sub(r"/(etc|var/lib)/fluxkv", lambda path: folder + path[0], text)
+
+        os.makedirs(localize("/etc/fluxkv"))
+        for path in (unpacked() / "etc/fluxkv").iterdir():
+            pathlib.Path(localize("/etc/fluxkv"), path.name).write_text(localize(path.read_text()))
+        services = []
+        # systemd names a path, or a socket in the abstract namespace.
+        for name, address in (("fluxkv", f"{folder}/node"), ("fluxkv-gateway", f"@{folder}/gateway"),
+                              ("fluxkv-cdc", f"{folder}/cdc")):
+            services.append(stack.enter_context(contextlib.closing(Service(name, localize, address))))
+            services[-1].expect(b"READY=1")
+            if name == "fluxkv":
+                assert redis.Redis(port=ports["6379"]).set("at-once", "1")
+        for service in services[:2]:
+            service.reload()
+        wait_for("readiness of the gateway", lambda: http("GET", ports["8080"], "/readyz")[0] == 200)
+        assert http("PUT", ports["8080"], "/kv/answer", 42)[0] in (200, 201, 204)
+        assert wait_for("key in the archive", lambda: archived(localize("/var/lib/fluxkv-cdc/archive.db"), "answer"),
+                        60) == ("42",)
+        for service in reversed(services):
+            service.process.send_signal(signal.SIGTERM)
+            service.expect(b"STOPPING=1")
+            assert service.process.wait(60) == 0
+
+
+def test_the_tarball_runs_where_it_is_unpacked():
+    (tarball,) = packages().glob("*.tar.gz")
+    with tempfile.TemporaryDirectory(prefix="with space ") as folder:
+        run("tar", "-xf", tarball, "-C", folder)
+        (tree,) = pathlib.Path(folder).iterdir()
+        cluster = Cluster(3, "rocksdb")
+        for each in (cluster, *cluster.nodes):
+            each.bin = tree / "bin"
+        with cluster:
+            assert redis.Redis(port=cluster.nodes[0].resp).set("k", "v")
+            assert cluster.ctl("get", "k").strip() == "v"
+            c_library = {pathlib.Path(path).name for path in run("dpkg-query", "--listfiles", "libc6").split()}
+            mapped = re.findall(r" (/.*\.so[.\d]*)$", pathlib.Path(f"/proc/{cluster.nodes[0].process.pid}/maps")
+                                .read_text(), re.M)
+            assert {pathlib.Path(path).name for path in mapped if not path.startswith(str(tree))} <= c_library
