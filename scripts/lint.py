@@ -28,13 +28,20 @@ def is_shell_script(name: str) -> bool:
         return re.match(rb"#!.*sh$", file.readline(100)) is not None
 
 
+def translation_units(files: list[str]) -> list[str]:
+    """A header is checked with a checked source that includes it, and otherwise by itself."""
+    sources = [name for name in files if name.endswith(".cc")]
+    included = tuple("/" + header for name in sources
+                     for header in re.findall(r'^#include "(.+)"', (ROOT / name).read_text(), re.M))
+    return sources + [name for name in files if name.endswith(".h") and not name.endswith(included)]
+
+
 def commands(files: list[str]) -> list[list[str]]:
     python = [name for name in files if name.endswith(".py")]
-    # A header is checked with the sources that include it.
     headers = "|".join(f"/{name}$" for name in files if name.endswith(".h"))
     tidy = ["clang-tidy-19", "--quiet", "-p", "build/clang", f"--header-filter={headers}"]
     mypy = [sys.executable, "-m", "mypy", "--strict", "--follow-imports=silent", "--cache-dir=build/mypy"]
-    jobs = [(tidy, [name]) for name in files if name.endswith(".cc")] + [
+    jobs = [(tidy, [name]) for name in translation_units(files)] + [
         ([sys.executable, "-m", "flake8", "--max-line-length=120"], python),
         (mypy, [name for name in python if not name.startswith("tests/")]),
         (["shellcheck"], [name for name in files if is_shell_script(name)])]

@@ -3,9 +3,8 @@
 
   scripts/progress.py LOG COMMAND...
 
-It understands "[12/340] ..." of ninja and of the cluster tests, "12/40 Test ..." of ctest, and "12 of 500 seeds" of
-fluxsim. On a terminal it keeps one line up to date; anywhere else it prints a line every 20 seconds. The exit code is
-the command's.
+It understands "[12/340] ..." of ninja. On a terminal it keeps one line up to date; anywhere else it prints a line every
+20 seconds. The exit code is the command's.
 """
 import re
 import signal
@@ -13,7 +12,7 @@ import subprocess
 import sys
 import time
 
-STEP = re.compile(rb"^\[(\d+)/(\d+)\]|^\s*(\d+)/(\d+) Test |^(\d+) of (\d+) seeds")
+STEP = re.compile(rb"^\[(\d+)/(\d+)\]")
 LINES_EVERY = 20  # seconds, when the output is no terminal
 
 
@@ -41,7 +40,7 @@ def main():
             for line in re.split(rb"[\r\n]", tail.read()):
                 if step := STEP.match(line):
                     before = total
-                    done, total = (int(each) for each in step.groups() if each)
+                    done, total = (int(each) for each in step.groups())
                     # After another total, the command has built something, and its own work begins now.
                     began = began if total == before else now
             if done in (0, total) or now - shown < pause:

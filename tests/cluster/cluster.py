@@ -14,6 +14,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 import urllib.error
 import urllib.request
@@ -24,27 +25,38 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 BIN = pathlib.Path(os.environ.get("FLUX_BIN", ROOT / "build/release/bin"))
 
 
-PORTS_GIVEN = set()
+def reserved_ports():
+    """Yields the ports of blocks that no other test process uses. A name in the abstract socket namespace reserves a
+    block until this process ends. `fluxctl chaos` has the ports from 28000 on."""
+    size = 100
+    blocks = range(12000, 28000, size)
+    with contextlib.ExitStack() as reservations:
+        for first in random.SystemRandom().sample(blocks, len(blocks)):
+            reservation = reservations.enter_context(socket.socket(socket.AF_UNIX))
+            try:
+                reservation.bind(f"\0fluxkv-test-ports-{first}")
+            except OSError:
+                continue
+            yield from range(first, first + size)
+    raise AssertionError("other tests have reserved all ports")
+
+
+PORTS = reserved_ports()
+PORTS_LOCK = threading.Lock()
 
 
 def free_ports(count):
-    """Returns ports that were just free, and that no earlier call of this process has returned: their servers may not
-    listen yet. They are below the range that the system uses for outgoing connections, since such a connection could
-    take a port before its server listens."""
-    with contextlib.ExitStack() as stack:
-        ports = []
-        while len(ports) < count:
-            s = stack.enter_context(socket.socket())
-            port = random.randrange(12000, 32000)
-            if port in PORTS_GIVEN:
-                continue
-            try:
-                s.bind(("127.0.0.1", port))
-            except OSError:
-                continue
-            PORTS_GIVEN.add(port)
+    """Returns ports that were just free, and that no earlier call of any test process has returned: their servers may
+    not listen yet. They are below the range that the system uses for outgoing connections, since such a connection
+    could take a port before its server listens."""
+    ports = []
+    while len(ports) < count:
+        with PORTS_LOCK:
+            port = next(PORTS)
+        with socket.socket() as probe, contextlib.suppress(OSError):
+            probe.bind(("127.0.0.1", port))
             ports.append(port)
-        return ports
+    return ports
 
 
 def wait_for(what, condition, seconds=20.0):

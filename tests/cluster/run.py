@@ -1,4 +1,9 @@
-"""Runs the multi-process tests: all functions test_* of test_*.py in this folder, or those that match an argument."""
+"""Runs the multi-process tests: the functions test_* of the files test_*.py, one after another.
+
+A test may have the attributes `quick` (part of ./test --quick) and `alone` (it judges time, or keeps all processors
+busy, so ./test runs no other servers beside it).
+"""
+import argparse
 import importlib
 import pathlib
 import re
@@ -11,21 +16,34 @@ sys.path.insert(0, str(HERE))
 sys.path.append(str(HERE.parent))  # for the package upgrade
 
 
-def tests(pattern, quick):
-    for path in sorted(HERE.glob("test_*.py")):
+def is_chosen(function, options):
+    is_alone = getattr(function, "alone", False)
+    return not (options.quick and not getattr(function, "quick", False) or
+                options.alone and not is_alone or options.shared and is_alone)
+
+
+def tests(options):
+    sys.path.insert(1, str(options.folder))
+    for path in sorted(options.folder.glob(f"test_{options.file}.py")):
         module = importlib.import_module(path.stem)
         for name in [n for n in vars(module) if n.startswith("test_")]:
             function = getattr(module, name)
             full = f"{path.stem[5:]}.{name[5:]}"
-            if re.search(pattern, full) and (not quick or getattr(function, "quick", False)):
+            if re.search(options.pattern, full) and is_chosen(function, options):
                 yield full, function
 
 
 def main():
-    quick = "--quick" in sys.argv
-    arguments = [a for a in sys.argv[1:] if not a.startswith("--")]
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("pattern", nargs="?", default="", help="a regular expression for FILE.TEST")
+    parser.add_argument("--folder", type=pathlib.Path, default=HERE)
+    parser.add_argument("--file", default="*", help="only test_FILE.py")
+    parser.add_argument("--quick", action="store_true", help="only the quick tests")
+    parser.add_argument("--alone", action="store_true", help="only the tests that run alone")
+    parser.add_argument("--shared", action="store_true", help="all but those")
+    options = parser.parse_args()
     passed, failed = 0, {}
-    chosen = list(tests(arguments[0] if arguments else "", quick))
+    chosen = list(tests(options))
     for number, (name, function) in enumerate(chosen, 1):
         started = time.monotonic()
         print(f"[{number}/{len(chosen)}] {name} ...", flush=True)
@@ -36,12 +54,13 @@ def main():
             failed[name] = traceback.format_exc()
         else:
             passed += 1
-        print(f"   {'FAILED' if name in failed else 'ok'}, {time.monotonic() - started:.1f} s", flush=True)
+        print(f"{'FAILED' if name in failed else 'ok'} {name}, {time.monotonic() - started:.1f} s", flush=True)
     # Once more at the end, where whoever sees only the last lines looks.
     for name, trace in failed.items():
         print(f"FAILED: {name}\n{trace}")
     print(f"{passed} passed, {len(failed)} failed")
-    return 1 if failed or passed == 0 else 0
+    return 1 if failed or (passed == 0 and not options.shared) else 0
 
 
-sys.exit(main())
+if __name__ == "__main__":
+    sys.exit(main())

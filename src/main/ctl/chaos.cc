@@ -55,7 +55,7 @@ struct ChaosOptions {
 // Returns different ports that were just free. They are below the range that the system uses for outgoing connections,
 // since such a connection could take a port before its node listens.
 Result<std::vector<uint16_t>> free_ports(size_t count) {
-  constexpr uint16_t kLow = 12'000, kHigh = 32'000;
+  constexpr uint16_t kLow = 28'000, kHigh = 32'000;
   Rng rng(std::random_device{}());
   std::vector<uint16_t> ports;
   std::vector<int> sockets;

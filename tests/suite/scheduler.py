@@ -1,0 +1,118 @@
+"""Runs jobs from one queue. Jobs that mostly wait share the processors with jobs that only compute."""
+import contextlib
+import dataclasses
+import os
+import pathlib
+import signal
+import subprocess
+import time
+
+PROCESSORS = len(os.sched_getaffinity(0))
+
+
+@dataclasses.dataclass(frozen=True)
+class Lane:
+    """At most `width` jobs of a lane run at once."""
+    name: str
+    width: int
+    niceness: int
+
+
+# Real servers have timeouts, so they get the processors first.
+SERVERS = Lane("servers", min(PROCESSORS + 1, 8), 0)
+TESTS = Lane("tests", PROCESSORS, 10)
+BUILDS = Lane("builds", 1, 15)  # a build uses all processors itself
+BATCH = Lane("batch", PROCESSORS, 19)
+
+
+@dataclasses.dataclass(eq=False)
+class Job:
+    stage: str
+    name: str
+    command: list
+    lane: Lane
+    after: tuple = ()  # jobs that must have passed
+    environment: dict = dataclasses.field(default_factory=dict)
+    is_alone: bool = False  # no other job of its lane runs meanwhile
+    seconds_max: int = 3000
+
+
+@dataclasses.dataclass
+class Outcome:
+    job: Job
+    passed: bool
+    output: str
+    seconds: float = 0
+    processor_seconds: float = 0
+
+
+class Run:
+    """A job in a process group of its own, so that its servers end with it."""
+
+    def __init__(self, job, folder, log):
+        self.job, self.log, self.began = job, log, time.monotonic()
+        with open(log, "wb") as output:
+            self.process = subprocess.Popen(["nice", f"-n{job.lane.niceness}", *job.command], cwd=folder,
+                                            env={**os.environ, **job.environment}, stdin=subprocess.DEVNULL,
+                                            stdout=output, stderr=output, process_group=0)
+
+    def signal(self, number):
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(self.process.pid, number)
+
+    def poll(self):
+        """Returns the Outcome once the job has ended."""
+        seconds = time.monotonic() - self.began
+        is_late = seconds > self.job.seconds_max
+        if is_late:
+            self.signal(signal.SIGKILL)
+        pid, status, usage = os.wait4(self.process.pid, os.WNOHANG)
+        if pid == 0:
+            return None
+        self.process.returncode = code = os.waitstatus_to_exitcode(status)
+        self.signal(signal.SIGKILL)
+        output = self.log.read_text(errors="replace")
+        if code != 0:
+            output += f"\nKilled after {self.job.seconds_max} s.\n" if is_late else f"\nExit code {code}.\n"
+        return Outcome(self.job, code == 0, output, seconds, usage.ru_utime + usage.ru_stime)
+
+    def interrupt(self):
+        """Lets the job remove its servers and files first."""
+        self.signal(signal.SIGINT)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self.process.wait(10)
+        self.signal(signal.SIGKILL)
+
+
+def has_room(job, running):
+    beside = [run.job for run in running if run.job.lane == job.lane]
+    if job.is_alone or any(other.is_alone for other in beside):
+        return not beside
+    return len(beside) < job.lane.width
+
+
+def run_all(jobs, folder, logs: pathlib.Path, on_tick):
+    """Yields the Outcome of each job. Earlier jobs start first. A job after a failed one fails without running.
+    `on_tick` gets the running jobs many times a second."""
+    waiting, running, passed = list(jobs), [], {}
+    try:
+        while waiting or running:
+            for job in list(waiting):
+                failed = [before.name for before in job.after if passed.get(before) is False]
+                if failed:
+                    waiting.remove(job)
+                    passed[job] = False
+                    yield Outcome(job, False, f"Not run, because {failed[0]} has failed.\n")
+                elif all(before in passed for before in job.after) and has_room(job, running):
+                    waiting.remove(job)
+                    running.append(Run(job, folder, logs / f"{job.name.replace('/', '-')}.log"))
+            time.sleep(0.05)
+            for run in list(running):
+                if outcome := run.poll():
+                    running.remove(run)
+                    passed[run.job] = outcome.passed
+                    yield outcome
+            on_tick(running)
+    finally:
+        for run in running:
+            run.interrupt()

@@ -1,0 +1,104 @@
+"""The jobs of each tier, the longest first."""
+import json
+import subprocess
+import sys
+
+from project_files import ROOT
+
+from .scheduler import BATCH, BUILDS, SERVERS, TESTS, Job
+
+PYTHON = sys.executable
+SEEDS_FIRST_TIER, SEEDS_ALL, SEEDS_A_JOB = 300, 2000, 100
+FUZZ_SECONDS = 5
+SHARDS = 4  # of a test program that simulates clusters
+# Tests that keep all threads of a node busy. A data race ends the server with code 66, and so fails the test.
+RACES = {"client": "", "kills": "", "resp_door": "", "shards": "", "gateway": "[.](large|limits|each_request|sigterm)"}
+THREADED = ("env_posix", "wal", "engine", "net")
+
+
+def build(preset, *targets):
+    return Job(f"build {preset}", f"build.{preset}.{targets[0]}", ["./x", "build", preset, *targets], BUILDS)
+
+
+def configured(preset, *command):
+    """Returns the output of a command that asks the build directory."""
+    subprocess.run(["./x", "configure", preset], cwd=ROOT, check=True)
+    return subprocess.run(command, cwd=ROOT / "build" / preset, capture_output=True, text=True, check=True).stdout
+
+
+def test_programs(preset, built, is_wanted=lambda name: True):
+    """Returns jobs for the tests that CMake declares: unit.NAME, link.NAME and sim.NAME."""
+    names = [test["name"] for test in json.loads(configured(preset, "ctest", "--show-only=json-v1"))["tests"]]
+    jobs = []
+    for name in sorted(filter(is_wanted, names), key=lambda name: not name.startswith("sim.")):
+        kind, library = name.split(".")
+        program = f"build/{preset}/bin/{library}{'_link' if kind == 'link' else ''}_test"
+        shards = SHARDS if kind == "sim" else 1
+        jobs += [Job(f"test programs, {preset}", f"{preset}.{name}" + (f".{shard + 1}" if shards > 1 else ""),
+                     [program], TESTS, (built,), {"GTEST_TOTAL_SHARDS": str(shards), "GTEST_SHARD_INDEX": str(shard)})
+                 for shard in range(shards)]
+    return jobs
+
+
+def cluster(name, built, *arguments, stage="clusters", **options):
+    return Job(stage, name, [PYTHON, "tests/cluster/run.py", *arguments], SERVERS, (built,), **options)
+
+
+def test_files(folder):
+    paths = sorted((ROOT / folder).glob("test_*.py"), key=lambda path: -path.stat().st_size)
+    return [path.stem.removeprefix("test_") for path in paths]
+
+
+def seeds(first, last, built):
+    return [Job("simulation", f"seeds.{start}-{start + SEEDS_A_JOB - 1}",
+                ["build/release/bin/fluxsim", "--from", str(start), "--seeds", str(SEEDS_A_JOB), "--jobs", "1"],
+                BATCH, (built,)) for start in range(first, last + 1, SEEDS_A_JOB)]
+
+
+def check(name, *command, after=()):
+    return Job("checks of the sources", name, list(command), BATCH, after)
+
+
+def quick():
+    programs, tests = build("release", "cluster_programs"), build("release", "unit_tests", "link_tests")
+    return [programs, tests, check("house", "./x", "house"), check("format", "./x", "fmt", "--check"),
+            cluster("cluster.quick", programs, "--quick"),
+            *test_programs("release", tests, lambda name: name != "sim.sim")]
+
+
+def standard():
+    programs = build("release", "cluster_programs")
+    tests = build("release", "unit_tests", "link_tests", "fluxsim", "cost")
+    return [programs, tests, check("house", "./x", "house"), check("format", "./x", "fmt", "--check"),
+            check("lint", "./x", "lint", after=(programs,)),
+            *[cluster(f"cluster.{name}", programs, f"--file={name}", "--shared")
+              for name in test_files("tests/cluster")],
+            cluster("cluster.alone", programs, "--alone", is_alone=True),
+            *[Job("installation", f"installation.{name}",
+                  [PYTHON, "tests/cluster/run.py", "--folder=tests/installation", f"--file={name}"], TESTS, (programs,))
+              for name in test_files("tests/installation")],
+            *test_programs("release", tests),
+            Job("budgets", "instructions", [PYTHON, "tests/instructions.py"], TESTS, (tests,)),
+            *seeds(1, SEEDS_FIRST_TIER, tests)]
+
+
+def deep():
+    release = build("release", "fluxsim", "fluxkv", "fluxctl")
+    tsan = build("tsan", "fluxkv", "hello_fluxkv", "watch_fluxkv", *[f"{name}_test" for name in THREADED])
+    asan = build("asan", "unit_tests", "fuzz_targets")
+    # fluxctl has one thread, so the release build serves.
+    fluxctl = Job("build tsan", "build.tsan.fluxctl", ["ln", "-sf", "../../release/bin/fluxctl", "build/tsan/bin/"],
+                  BUILDS, (release, tsan))
+    racing = {"TSAN_OPTIONS": "halt_on_error=1", "FLUX_BIN": str(ROOT / "build/tsan/bin"),
+              "FLUX_TEST_FLAGS": "--workers 3 --election-timeout 1500ms"}
+    fuzzers = subprocess.run(["./x", "fuzz", "--list"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
+    return [release, tsan, fluxctl, asan,
+            *[cluster(f"tsan.cluster.{name}", fluxctl, f"--file={name}", pattern, stage="clusters, tsan",
+                      environment=racing, is_alone=True) for name, pattern in RACES.items()],
+            Job("fuzzing", "fuzz.resp_differential", [PYTHON, "tests/differential/resp_differential.py", "--seconds",
+                                                      str(FUZZ_SECONDS), "--from", "1"], SERVERS, (release,)),
+            *test_programs("tsan", tsan, lambda name: name.removeprefix("unit.") in THREADED),
+            *test_programs("asan", asan),
+            *[Job("fuzzing", f"fuzz.{name}", ["scripts/fuzz", name, str(FUZZ_SECONDS), "1"], TESTS, (asan,))
+              for name in fuzzers.split()],
+            *seeds(SEEDS_FIRST_TIER + 1, SEEDS_ALL, release)]
