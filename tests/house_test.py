@@ -252,7 +252,7 @@ def check_symbols():
 
 
 UNNAMED = re.compile(r"^namespace ([\w:]+) \{\n+namespace \{\n(.*?)^\}  // namespace$", re.M | re.S)
-DECLARED = re.compile(r"^(?:(?:enum )?(?:struct|class) (\w+)[^;\n]*\{|(?:const|constexpr|using) (?:[^=({\n]* )?(\w+) ?[={\[])", re.M)
+DECLARED = re.compile(r"^(?:(?:enum )?(?:struct|class) (\w+)[^;\n]*\{|(?:const|constexpr|using) (?:[^=({\n]* )?(\w+) ?(?:[={\[]|\(\d))", re.M)
 
 
 def check_unnamed_namespaces():

@@ -76,10 +76,12 @@ class Report:
             print(f"{test.seconds:8.0f} s  {test.name}")
         print(f"The run took {time.monotonic() - self.began:.0f} s. The output of each job is in {logs}.\n")
         # Once more at the end, where a reader of the last lines looks.
-        for outcome in [each for each in self.outcomes if not each.passed and each.seconds > 0][:3]:
+        for outcome in [each for each in self.outcomes if not each.passed][:3]:
             print(f"{outcome.job.name}:\n{excerpt(outcome.output)}")
         failed = [test for test in self.tests if not test.passed]
         for test in failed:
             print(f"FAILED: {test.name}")
+        if len(self.outcomes) < self.total:
+            print(f"{self.total - len(self.outcomes)} jobs were not run.")
         print(f"{len(self.tests) - len(failed)} passed, {len(failed)} failed")
         return not failed

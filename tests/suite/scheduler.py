@@ -42,8 +42,8 @@ class Outcome:
     job: Job
     passed: bool
     output: str
-    seconds: float = 0
-    processor_seconds: float = 0
+    seconds: float
+    processor_seconds: float
 
 
 class Run:
@@ -92,26 +92,23 @@ def has_room(job, running):
 
 
 def run_all(jobs, folder, logs: pathlib.Path, on_tick):
-    """Yields the Outcome of each job. Earlier jobs start first. A job after a failed one fails without running.
+    """Yields the Outcome of each job. Earlier jobs start first. The run ends early if a job fails that others wait for.
     `on_tick` gets the running jobs many times a second."""
-    waiting, running, passed = list(jobs), [], {}
+    waiting, running, ended = list(jobs), [], set()
     try:
         while waiting or running:
             for job in list(waiting):
-                failed = [before.name for before in job.after if passed.get(before) is False]
-                if failed:
-                    waiting.remove(job)
-                    passed[job] = False
-                    yield Outcome(job, False, f"Not run, because {failed[0]} has failed.\n")
-                elif all(before in passed for before in job.after) and has_room(job, running):
+                if ended.issuperset(job.after) and has_room(job, running):
                     waiting.remove(job)
                     running.append(Run(job, folder, logs / f"{job.name.replace('/', '-')}.log"))
             time.sleep(0.05)
             for run in list(running):
                 if outcome := run.poll():
                     running.remove(run)
-                    passed[run.job] = outcome.passed
+                    ended.add(run.job)
                     yield outcome
+                    if not outcome.passed and any(run.job in job.after for job in waiting):
+                        return
             on_tick(running)
     finally:
         for run in running:

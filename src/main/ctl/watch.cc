@@ -16,7 +16,7 @@ namespace {
 
 namespace json = boost::json;
 
-constexpr std::chrono::milliseconds kReconnectPause(500);
+constexpr std::chrono::milliseconds kRewatchPause(500);
 
 using client::WatchRequest;
 using Event = client::WatchEvent;
@@ -84,7 +84,7 @@ class Follower {
       if (is_done_ || status.code() == ErrorCode::kInvalidArgument) return status;
       if (!has_begun_ && attempt + 1 >= endpoints.size()) return status;
       fmt::print(stderr, "{}: {} -> trying again\n", node.to_string(), status.message());
-      std::this_thread::sleep_for(kReconnectPause);
+      std::this_thread::sleep_for(kRewatchPause);
     }
   }
 
