@@ -130,7 +130,8 @@ def check_words():
 
 # One word for one thing (docs/internals/architecture.md, "Words"). Each of these had another name before.
 OLD_WORDS = {
-    r"[Cc]harts?": "cluster state", r"[Ss]tewards?": "reconciler", r"[Gg]ivers?": "source", r"[Pp]arked": "pending",
+    r"(?<!Helm )[Cc]harts?(?!\.yaml)": "cluster state",
+    r"[Ss]tewards?": "reconciler", r"[Gg]ivers?": "source", r"[Pp]arked": "pending",
     r"[Aa]nswerers?": "leader cache", r"frugal|crowded": "low-traffic mode", r"[Rr]iders?": "system state machine",
 }
 OLD_WORD = re.compile(r"(?<![A-Za-z])(" + "|".join(OLD_WORDS) + r")(?![A-Za-z]|/)")
