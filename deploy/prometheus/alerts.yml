@@ -1,0 +1,108 @@
+# Alerts for the jobs fluxkv (nodes) and fluxkv-gateway. tests/cluster/alerts_test.yml tests each of them.
+groups:
+  - name: fluxkv
+    rules:
+      - alert: FluxKVNodeDown
+        expr: up{job="fluxkv"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer. Start it before another node fails."
+
+      - alert: FluxKVAllNodesDown
+        expr: absent(up{job="fluxkv"} == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No node answers. Start the nodes.
+
+      - alert: FluxKVGroupWithoutLeader
+        expr: max by (group) (fluxkv_group_has_leader) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Group {{ $labels.group }} has no leader. Start or reconnect a majority of its nodes."
+
+      - alert: FluxKVFrequentElections
+        expr: max by (group) (delta(fluxkv_group_term[10m])) > 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} holds many elections. Check the network and the load of its nodes."
+
+      - alert: FluxKVReplicaHalted
+        expr: fluxkv_group_halted == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The replica of group {{ $labels.group }} on {{ $labels.instance }} has stopped. Read its log."
+
+      - alert: FluxKVReplicaLags
+        expr: max by (group, peer) (fluxkv_peer_lag_entries) > 10000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.peer }} lags behind group {{ $labels.group }}. Check its disk and its network."
+
+      - alert: FluxKVDiskFull
+        expr: fluxkv_wal_full == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is full. Free some space."
+
+      - alert: FluxKVSlowDisk
+        expr: rate(fluxkv_wal_sync_seconds_sum[5m]) / rate(fluxkv_wal_sync_seconds_count[5m]) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A sync takes over 100 ms on {{ $labels.instance }}. Check its disk."
+
+      - alert: FluxKVMemoryNearLimit
+        expr: fluxkv_memory_used_bytes / (fluxkv_memory_max_bytes > 0) > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses over 90% of --max-memory. Delete keys or raise the limit."
+
+      - alert: FluxKVUnsafeFsync
+        expr: fluxkv_unsafe_fsync == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} may lose acknowledged writes in a power cut. Set --fsync always."
+
+      - alert: FluxKVCertificateExpires
+        expr: fluxkv_tls_certificate_expires_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires within 14 days. Renew it."
+
+  - name: fluxkv-gateway
+    rules:
+      - alert: FluxKVGatewayDown
+        expr: up{job="fluxkv-gateway"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer. Start it."
+
+      - alert: FluxKVGatewayErrors
+        expr: >-
+          sum by (instance) (rate(fluxkv_gateway_requests_total{code=~"5.."}[5m]))
+          / sum by (instance) (rate(fluxkv_gateway_requests_total[5m])) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} fails over 5% of its requests. Run fluxctl status."
+
+      - alert: FluxKVGatewayBreakerOpen
+        expr: fluxkv_gateway_breaker_open == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses the requests for {{ $labels.target }}. Check that target."
+
+      - alert: FluxKVGatewayWithoutEtcd
+        expr: fluxkv_gateway_discovery_age_seconds > 300
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not reached etcd for five minutes. Check etcd."
