@@ -1,0 +1,29 @@
+# The image with fluxkv and fluxctl. Build it from the root of the checkout:
+#   docker build -f deploy/Dockerfile -t fluxkv .
+
+FROM debian:12-slim AS build
+WORKDIR /src
+COPY . .
+RUN ./x package
+
+FROM debian:12-slim
+COPY --from=build /src/build/package/fluxkv_*.deb /tmp/
+# The user exists before the package is installed, so volumes keep their owner from one image to the next.
+# A new volume takes its owner from the directory at which it is mounted.
+RUN groupadd --gid 10001 fluxkv \
+ && useradd --uid 10001 --gid fluxkv --home-dir /data --no-create-home --shell /usr/sbin/nologin fluxkv \
+ && apt-get update \
+ && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends curl /tmp/fluxkv_*.deb \
+ && rm -rf /tmp/fluxkv_*.deb /var/lib/apt/lists/* \
+ && install --directory --owner fluxkv --group fluxkv /data /passwords
+
+USER 10001:10001
+WORKDIR /data
+VOLUME /data
+EXPOSE 6379 8379
+HEALTHCHECK --interval=5s --timeout=3s --start-period=60s \
+  CMD ["curl", "--fail", "--silent", "--noproxy", "*", "http://127.0.0.1:8379/readyz"]
+# A cluster of one node. It starts only with a password and TLS, or with FLUXKV_INSECURE=yes.
+CMD ["fluxkv", "server", "--data-dir=/data", \
+     "--listen-resp=0.0.0.0:6379", "--advertise-resp=127.0.0.1:6379", \
+     "--listen-http=0.0.0.0:8379", "--advertise-http=127.0.0.1:8379"]
