@@ -1,0 +1,38 @@
+{{/* The name of the StatefulSet. It leaves room for the suffixes of pods and revisions. */}}
+{{- define "fluxkv.name" -}}
+{{- $name := ternary .Release.Name (printf "%s-fluxkv" .Release.Name) (contains "fluxkv" .Release.Name) -}}
+{{- $name | trunc 52 | trimSuffix "-" -}}
+{{- end }}
+
+{{- define "fluxkv.selector" -}}
+app.kubernetes.io/name: fluxkv
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "fluxkv.labels" -}}
+{{ include "fluxkv.selector" . }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end }}
+
+{{- define "fluxkv.secret" -}}
+{{ .Values.existingSecret | default (include "fluxkv.name" .) }}
+{{- end }}
+
+{{/* A pod is POD.DOMAIN. Nodes know each other by these names, because a new pod gets a new address. */}}
+{{- define "fluxkv.domain" -}}
+{{ include "fluxkv.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{/* Refuses values with which pods would wait for ever, or found a second cluster. */}}
+{{- define "fluxkv.checkFounders" -}}
+{{- $founders := int .Values.founders -}}
+{{- if or (lt $founders 1) (lt (int .Values.replicas) $founders) -}}
+{{- fail (printf "founders is %d; it must be from 1 to replicas, which is %d" $founders (int .Values.replicas)) -}}
+{{- end -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "fluxkv.name" .) -}}
+{{- $before := dig "metadata" "annotations" "fluxkv/founders" $founders $installed | int -}}
+{{- if ne $before $founders -}}
+{{- fail (printf "founders was %d at the install and cannot change; raise replicas to add nodes" $before) -}}
+{{- end -}}
+{{- end }}

@@ -1,0 +1,21 @@
+{{- if .Values.networkPolicy }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "fluxkv.name" . }}
+  labels: {{- include "fluxkv.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{- include "fluxkv.selector" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports:
+        {{- range omit .Values.ports "peer" }}
+        - port: {{ . }}
+        {{- end }}
+    - ports:
+        - port: {{ .Values.ports.peer }}
+      from:
+        - podSelector:
+            matchLabels: {{- include "fluxkv.selector" . | nindent 14 }}
+{{- end }}

@@ -1,0 +1,132 @@
+{{- include "fluxkv.checkFounders" . }}
+{{- $name := include "fluxkv.name" . }}
+{{- $domain := include "fluxkv.domain" . }}
+{{- $founders := list }}
+{{- range until (int .Values.founders) }}
+{{- $pod := printf "%s-%d" $name . }}
+{{- $founders = append $founders (printf "%s=%s.%s:%d" $pod $pod $domain (int $.Values.ports.peer)) }}
+{{- end }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{- include "fluxkv.labels" . | nindent 4 }}
+  annotations:
+    fluxkv/founders: {{ .Values.founders | quote }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ $name }}-nodes
+  # No node is ready before a majority runs, so pods must not wait for each other.
+  podManagementPolicy: Parallel
+  minReadySeconds: 5
+  selector:
+    matchLabels: {{- include "fluxkv.selector" . | nindent 6 }}
+  # The template does not depend on `replicas`, so scaling restarts no pod.
+  template:
+    metadata:
+      labels: {{- include "fluxkv.labels" . | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      # Service links would set FLUXKV_SERVICE_HOST and others, which a node refuses as unknown settings.
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      {{- with .Values.image.pullSecrets }}
+      imagePullSecrets: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.tolerations }}
+      tolerations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      affinity:
+        {{- if .Values.affinity }}
+        {{- toYaml .Values.affinity | nindent 8 }}
+        {{- else }}
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{- include "fluxkv.selector" . | nindent 20 }}
+        {{- end }}
+      containers:
+        - name: fluxkv
+          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command:
+            - sh
+            - -c
+            - | {{- .Files.Get "start-node" | trim | nindent 14 }}
+          env:
+            - name: FLUXKV_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - {name: FLUXKV_DATA_DIR, value: /data}
+            - {name: FLUXKV_PASSWORD_FILE, value: /passwords/password}
+            - {name: FLUXKV_INSECURE, value: "yes"}  # there is a password, but no TLS
+            {{- range $door, $port := .Values.ports }}
+            - {name: FLUXKV_LISTEN_{{ upper $door }}, value: "0.0.0.0:{{ $port }}"}
+            - {name: FLUXKV_ADVERTISE_{{ upper $door }}, value: "$(FLUXKV_NAME).{{ $domain }}:{{ $port }}"}
+            {{- end }}
+            {{- range $setting, $value := .Values.settings }}
+            {{- /* toJson prints a large number without an exponent. */}}
+            - name: FLUXKV_{{ $setting | upper | replace "-" "_" }}
+              value: {{ ternary $value (toJson $value) (kindIs "string" $value) | quote }}
+            {{- end }}
+            - {name: FOUNDERS, value: {{ join "," $founders | quote }}}
+            # fluxctl asks a node that is ready, because an unready one cannot change the cluster. Then it asks this pod.
+            - name: FLUXCTL_ENDPOINTS
+              value: "{{ $name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:{{ .Values.ports.http }},localhost:{{ .Values.ports.http }}"
+            - {name: FLUXCTL_PASSWORD_FILE, value: /passwords/password}
+          ports:
+            {{- range $door, $port := .Values.ports }}
+            - {name: {{ $door }}, containerPort: {{ $port }}}
+            {{- end }}
+          # A node answers after it has read its data, which may take many minutes.
+          startupProbe:
+            httpGet: {path: /livez, port: http}
+            periodSeconds: 2
+            failureThreshold: 900
+          # A restart does not bring a quorum back, so only readiness depends on the other nodes.
+          livenessProbe:
+            httpGet: {path: /livez, port: http}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: password, mountPath: /passwords, readOnly: true}
+      volumes:
+        - name: password
+          secret:
+            secretName: {{ include "fluxkv.secret" . }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ . | quote }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.storage.size }}

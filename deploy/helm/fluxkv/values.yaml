@@ -1,0 +1,46 @@
+image:
+  repository: fluxkv  # built from deploy/Dockerfile, and pushed to where the cluster can pull it
+  tag: ""             # empty: the appVersion of the chart
+  pullPolicy: IfNotPresent
+  pullSecrets: []     # such as [{name: my-login}]
+
+# The number of nodes. Raise it to add nodes. Before you lower it, drain and remove the last nodes with fluxctl.
+replicas: 3
+# The first pods found the cluster, and all later ones join it. This number cannot change after the install.
+founders: 3
+
+# A Secret whose key `password` has the password of the user `default`. Empty: the chart creates a random password.
+existingSecret: ""
+
+# Settings of `fluxkv server`, without their dashes. The chart itself sets names, addresses and the password.
+settings:
+  # With one group, every transaction and script may use any keys. More groups spread the data over more nodes.
+  groups: 1
+  # Pods share their processors, so they wait longer than the default before they hold an election.
+  election-timeout: 1s
+
+ports:
+  resp: 6379
+  http: 8379
+  wire: 7378
+  grpc: 7379
+  peer: 7380
+
+storage:
+  size: 10Gi
+  className: ""  # empty: the default class
+
+# With a limit for memory, also put a lower max-memory into `settings`.
+resources:
+  requests:
+    cpu: 500m
+    memory: 512Mi
+
+# Lets only the pods of this release reach the peer port, which asks for no login.
+networkPolicy: true
+
+clusterDomain: cluster.local
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+affinity: {}  # empty: pods prefer different machines
