@@ -1,4 +1,5 @@
 """Real servers of others for the tests: each on free ports, with a temporary folder, and ended by its process id."""
+import contextlib
 import os
 import pathlib
 import shutil
@@ -41,7 +42,8 @@ class Service:
     def end(self, number=signal.SIGKILL):
         """Ends the processes of the service."""
         process, self.process = self.process, None
-        os.killpg(process.pid, number)
+        with contextlib.suppress(ProcessLookupError):  # the service has ended by itself
+            os.killpg(process.pid, number)
         process.wait(30)
 
     def __enter__(self):
