@@ -1,0 +1,147 @@
+"""The Helm chart: checked by Helm and a Kubernetes control plane, and its pods run as processes."""
+import json
+import signal
+
+import redis
+import yaml
+
+from cluster import wait_for
+from control_plane import control_plane
+from helm import CHART, helm
+from pods import Release
+
+KEYS = {f"key:{number}".encode(): str(number).encode() for number in range(100)}
+
+
+def test_lint_and_values():
+    assert "WARNING" not in helm("lint", "--strict", CHART)
+    assert "from 1 to replicas" in helm("template", "db", CHART, "--set", "replicas=2", ok=False)
+    rendered = helm("template", "db", CHART, "--set", "existingSecret=mine,networkPolicy=false",
+                    "--set-json", 'settings={"split-rate": 2000000, "max-memory": "1GiB", "resp-cluster": true}')
+    objects = {each["kind"]: each for each in yaml.safe_load_all(rendered)}
+    assert objects.keys() == {"StatefulSet", "Service", "PodDisruptionBudget"}
+    pod = objects["StatefulSet"]["spec"]["template"]["spec"]
+    assert pod["volumes"][0]["secret"] == {"secretName": "mine"}
+    environment = {each["name"]: each.get("value") for each in pod["containers"][0]["env"]}
+    settings = {"FLUXKV_SPLIT_RATE": "2000000", "FLUXKV_MAX_MEMORY": "1GiB", "FLUXKV_RESP_CLUSTER": "true"}
+    assert settings.items() <= environment.items(), environment
+
+
+def test_install_and_upgrade_at_a_control_plane():
+    with control_plane() as api:
+        def release(command, *arguments, ok=True):
+            return helm(command, "fluxkv", CHART, "--namespace=db", *arguments, kubeconfig=api.kubeconfig, ok=ok)
+
+        def items(kind, group="api/v1"):
+            return api.get(f"/{group}/namespaces/db/{kind}")["items"]
+
+        def wait_pods(count):
+            wait_for(f"{count} pods", lambda: len(items("pods")) == count, 60)
+            assert len(items("persistentvolumeclaims")) == count
+            wait_for("pods in the disruption budget",
+                     lambda: items("poddisruptionbudgets", "apis/policy/v1")[0]["status"]["expectedPods"] == count, 60)
+            return items("pods")
+
+        def password():
+            return api.get("/api/v1/namespaces/db/secrets/fluxkv")["data"]["password"]
+
+        strictest = {"pod-security.kubernetes.io/enforce": "restricted"}
+        api.ask("/api/v1/namespaces", {"metadata": {"name": "db", "labels": strictest}})
+        wait_for("the service account", lambda: items("serviceaccounts"))
+        release("install")
+        services = {each["metadata"]["name"]: each["spec"] for each in items("services")}
+        for pod in wait_pods(3):
+            assert pod["spec"]["enableServiceLinks"] is False
+            assert services[pod["spec"]["subdomain"]]["publishNotReadyAddresses"]
+            assert all(each["selector"].items() <= pod["metadata"]["labels"].items() for each in services.values())
+        first_password = password()
+
+        release("upgrade", "--set", "replicas=5")
+        revisions = {pod["metadata"]["labels"]["controller-revision-hash"] for pod in wait_pods(5)}
+        assert len(revisions) == 1, "scaling restarts pods"
+        assert password() == first_password
+        assert "cannot change" in release("upgrade", "--set", "replicas=5,founders=5", ok=False)
+
+
+def write_keys(pod):
+    for key, value in KEYS.items():
+        assert pod.redis().set(key, value)
+
+
+def check_keys(release):
+    for pod in release.pods.values():
+        client = pod.redis()
+        assert {key: client.get(key) for key in KEYS} == KEYS, pod.name
+
+
+def nodes(pod):
+    return {node["name"]: node for node in json.loads(pod.exec("fluxctl", "-o", "json", "node", "list"))}
+
+
+def test_pods_found_a_cluster_and_return_at_new_addresses():
+    with Release() as release:
+        release.start(0, 1, 2)
+        write_keys(release.pods[0])
+        try:
+            redis.Redis(release.pods[0].address, release.ports["resp"], socket_timeout=20).get("key:1")
+            raise AssertionError("a client without the password can read")
+        except redis.AuthenticationError:
+            pass
+
+        for ordinal in (2, 1, 0):  # a rolling update
+            release.pods[ordinal].end(signal.SIGTERM)
+            release.start(ordinal)
+        check_keys(release)
+
+        for pod in release.pods.values():
+            pod.end(signal.SIGKILL)
+        release.start(0, 1, 2)
+        check_keys(release)
+
+        release.start(3, 4, 5)
+        assert len(nodes(release.pods[0])) == 6
+        assert "fluxkv-5" in release.pods[0].exec("fluxctl", "status")
+        assert release.pods[5].redis().mset(KEYS), "one group must serve any keys together"
+
+
+def test_new_pods_join_and_take_replicas():
+    with Release("settings.groups=3") as release:
+        release.start(0, 1, 2)
+        first = release.pods[0]
+        write_keys(first)
+        # Pod 4 continues after a start that added its node and then ended.
+        first.exec("fluxctl", "node", "add", f"fluxkv-4=fluxkv-4.{release.domain}:{release.ports['peer']}")
+        release.start(3, 4)
+        wait_for("replicas on all five nodes",
+                 lambda: [node["replicas"] > 0 for node in nodes(first).values()] == [True] * 5, 90)
+        release.pods[3].end(signal.SIGKILL)
+        release.start(3)
+        check_keys(release)
+
+        first.exec("fluxctl", "node", "drain", "fluxkv-4", "--yes", "--wait")
+        first.exec("fluxctl", "node", "remove", "fluxkv-4", "--yes")
+        release.pods.pop(4).end(signal.SIGTERM)
+        check_keys(release)
+        release.start(4)  # with a new volume
+        assert nodes(first)["fluxkv-4"]["state"] != "removed"
+        check_keys(release)
+
+
+def test_a_founder_that_lost_its_volume_is_replaced_and_joins_again():
+    with Release() as release:
+        release.start(0, 1, 2)
+        survivor = release.pods[1]
+        write_keys(survivor)
+        release.pods.pop(0).end()
+        refused = release.create(0).start()
+        wait_for("the refusal", lambda: "another data directory" in (refused.dir / "log").read_text())
+        assert not refused.passes("readinessProbe")
+
+        release.start(3)
+        survivor.exec("fluxctl", "node", "replace", "fluxkv-0", "fluxkv-3", "--yes", "--wait")
+        release.pods.pop(0).end()
+        release.start(0)
+        assert nodes(survivor)["fluxkv-0"]["id"] == 5
+        release.pods[0].end(signal.SIGTERM)
+        release.start(0)
+        check_keys(release)
