@@ -86,9 +86,11 @@ case "$command" in
     build release cluster_programs
     exec /usr/bin/python3 tests/cluster/run.py ${1:+"$1"} ;;
   interop)
+    command -v micromamba >/dev/null ||
+      { echo "x: these tests install programs from conda-forge with micromamba, which is not in PATH" >&2; exit 2; }
     scripts/install-packages @build @test
     [ -n "${FLUX_BIN:-}" ] || build release fluxkv fluxctl
-    exec /usr/bin/python3 tests/interop/run.py "$@" ;;
+    exec /usr/bin/python3 tests/cluster/run.py --folder=tests/interop "$@" ;;
   reference)
     [ -n "${FLUX_BIN:-}" ] || build release fluxkv fluxctl
     PYTHONPATH=scripts exec /usr/bin/python3 -m reference "$@" ;;

@@ -368,3 +368,7 @@ def test_a_trace_goes_through_gateway_and_node():
         server.shutdown()
     assert [(span["traceId"], span["parentSpanId"]) for span in spans["fluxkv"]] == [
         (span["traceId"], span["spanId"]) for span in (put, get)]
+
+
+test_a_hot_key_is_read_a_few_times_and_never_too_old.alone = True
+test_limits_hold_for_all_for_each_user_and_for_several_gateways.alone = True

@@ -455,3 +455,6 @@ def test_the_examples_of_the_protocol_page_are_true():
         assert done.returncode == 0 and "hello" in done.stdout, done.stderr
         for name in re.findall(r"rpc (\w+)\(", "".join(p.read_text() for p in (ROOT / "proto/fluxkv/v1").glob("*.proto"))):
             assert name in page, f"docs/protocols/grpc.md does not mention {name}"
+
+
+test_users_over_tls.alone = True

@@ -248,3 +248,4 @@ def test_a_leader_that_dies_is_hardly_noticed():
 
 
 test_a_leader_that_dies_is_hardly_noticed.quick = True
+test_a_leader_that_dies_is_hardly_noticed.alone = True

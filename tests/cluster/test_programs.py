@@ -191,3 +191,6 @@ def test_rights_hold_inside_programs_and_through_a_gateway():
         app.execute_command("APPEND", "app:n", "x")
         connect(door).execute_command("ACL", "SETUSER", "app", "-append")
         assert "rules changed" in str(app.execute_command("EXEC")[0]) and app.get("app:n") == b"1"
+
+
+test_bad_scripts_write_nothing_and_hold_up_nobody_else.alone = True

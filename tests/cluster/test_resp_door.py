@@ -186,3 +186,6 @@ def test_masters_answer_for_their_own_slots():
         wait_for("each key from one master", once)
         names = [redis.Redis(port=node.resp).execute_command("CLUSTER", "MYID") for node in cluster.nodes]
         assert len({name[:8] for name in names}) == 3, names
+
+
+test_a_slow_request_costs_little.alone = True

@@ -129,3 +129,6 @@ def test_a_node_describes_itself_and_refuses_strangers():
         assert "errorstat_NOPERM:count=8" in ask("INFO errorstats")
         for command in of_nodes:
             assert outside.ask(command).startswith("-ERR a gateway does not pass"), command
+
+
+test_a_node_describes_itself_and_refuses_strangers.alone = True

@@ -394,3 +394,6 @@ def test_what_cannot_be_is_refused_in_words():
         cluster.ctl("plan", "limits", "--moves", "20")
         limits = json.loads(cluster.ctl("-o", "json", "plan", "limits"))
         assert limits == {"moves": 20, "moves_per_group": 2, "member_changes": 4}, limits
+
+
+test_a_hot_spot_is_split_and_its_load_spread.alone = True

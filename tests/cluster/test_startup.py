@@ -436,3 +436,7 @@ def test_an_older_copy_of_a_directory_is_refused():
         others = [n for n in cluster.nodes if n is not victim]
         wait_for("refusal in the log", lambda: any("older copy" in n.log.read_text() for n in others), 10)
         assert redis.Redis(port=others[0].resp).get("a") == b"1"
+
+
+test_writes_are_synced_as_often_as_promised.alone = True
+test_a_request_takes_few_system_calls.alone = True

@@ -297,3 +297,4 @@ def test_a_node_that_others_can_reach_needs_protection():
 
 for quick in (test_answers_are_those_of_redis, test_a_node_that_others_can_reach_needs_protection):
     quick.quick = True
+test_a_revoked_user_is_out_on_all_nodes_within_a_second.alone = True

@@ -1,5 +1,6 @@
 """The Debian packages and the tarball: their files, and the services as their units start them."""
 import atexit
+import collections
 import contextlib
 import functools
 import os
@@ -97,7 +98,7 @@ def archived(path, key):
 
 
 def test_the_three_services_work_together_as_they_are_configured():
-    ports = dict(zip(("7380", "6379", "8379", "7379", "7378", "8080"), free_ports(6)))
+    ports = collections.defaultdict(lambda: free_ports(1)[0])
     with contextlib.ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory())
 

@@ -5,7 +5,7 @@ import sys
 
 from project_files import ROOT
 
-from .scheduler import BATCH, BUILDS, SERVERS, TESTS, Job
+from .scheduler import BATCH, BUILDS, INSTALLATIONS, SERVERS, TESTS, Job
 
 PYTHON = sys.executable
 SEEDS_FIRST_TIER, SEEDS_ALL, SEEDS_A_JOB = 300, 2000, 100
@@ -75,8 +75,8 @@ def standard():
               for name in test_files("tests/cluster")],
             cluster("cluster.alone", programs, "--alone", is_alone=True),
             *[Job("installation", f"installation.{name}",
-                  [PYTHON, "tests/cluster/run.py", "--folder=tests/installation", f"--file={name}"], TESTS, (programs,))
-              for name in test_files("tests/installation")],
+                  [PYTHON, "tests/cluster/run.py", "--folder=tests/installation", f"--file={name}"], INSTALLATIONS,
+                  (programs,)) for name in test_files("tests/installation")],
             *test_programs("release", tests),
             Job("budgets", "instructions", [PYTHON, "tests/instructions.py"], TESTS, (tests,)),
             *seeds(1, SEEDS_FIRST_TIER, tests)]
