@@ -42,6 +42,8 @@ def main():
     parser.add_argument("--alone", action="store_true", help="only the tests that run alone")
     parser.add_argument("--shared", action="store_true", help="all but those")
     options = parser.parse_args()
+    if not any(options.folder.glob(f"test_{options.file}.py")):
+        sys.exit(f"There is no test_{options.file}.py in {options.folder}.")
     passed, failed = 0, {}
     chosen = list(tests(options))
     for number, (name, function) in enumerate(chosen, 1):
@@ -49,7 +51,7 @@ def main():
         print(f"[{number}/{len(chosen)}] {name} ...", flush=True)
         try:
             function()
-        except Exception:  # a test may fail in any way
+        except (Exception, SystemExit):  # a test may fail in any way
             traceback.print_exc(file=sys.stdout)
             failed[name] = traceback.format_exc()
         else:

@@ -8,6 +8,7 @@ import subprocess
 import time
 
 PROCESSORS = len(os.sched_getaffinity(0))
+GRACE_SECONDS = 10  # from SIGINT to SIGKILL
 
 
 @dataclasses.dataclass(frozen=True)
@@ -48,10 +49,12 @@ class Outcome:
 
 
 class Run:
-    """A job in a process group of its own, so that its servers end with it."""
+    """A job in a process group of its own, so that its servers end with it. Some servers have their own group, and only
+    the job can end them. So a job gets SIGINT before SIGKILL."""
 
     def __init__(self, job, folder, log):
         self.job, self.log, self.began = job, log, time.monotonic()
+        self.interrupted = None  # when the job got SIGINT
         with open(log, "wb") as output:
             self.process = subprocess.Popen(["nice", f"-n{job.lane.niceness}", *job.command], cwd=folder,
                                             env={**os.environ, **job.environment}, stdin=subprocess.DEVNULL,
@@ -64,24 +67,35 @@ class Run:
     def poll(self):
         """Returns the Outcome once the job has ended."""
         seconds = time.monotonic() - self.began
-        is_late = seconds > self.job.seconds_max
-        if is_late:
-            self.signal(signal.SIGKILL)
+        if seconds > self.job.seconds_max:
+            self.interrupt()
+            if self.grace_left() == 0:
+                self.signal(signal.SIGKILL)
         pid, status, usage = os.wait4(self.process.pid, os.WNOHANG)
         if pid == 0:
             return None
         self.process.returncode = code = os.waitstatus_to_exitcode(status)
         self.signal(signal.SIGKILL)
         output = self.log.read_text(errors="replace")
-        if code != 0:
-            output += f"\nKilled after {self.job.seconds_max} s.\n" if is_late else f"\nExit code {code}.\n"
-        return Outcome(self.job, code == 0, output, seconds, usage.ru_utime + usage.ru_stime)
+        is_late = self.interrupted is not None
+        passed = code == 0 and not is_late
+        if not passed:
+            output += f"\nStopped after {self.job.seconds_max} s.\n" if is_late else f"\nExit code {code}.\n"
+        return Outcome(self.job, passed, output, seconds, usage.ru_utime + usage.ru_stime)
 
     def interrupt(self):
-        """Lets the job remove its servers and files first."""
-        self.signal(signal.SIGINT)
+        """Signals only once, because a second SIGINT would break off the job's cleanup."""
+        if self.interrupted is None:
+            self.interrupted = time.monotonic()
+            self.signal(signal.SIGINT)
+
+    def grace_left(self):
+        return max(0, self.interrupted + GRACE_SECONDS - time.monotonic())
+
+    def end(self):
+        """Lets the interrupted job remove its servers and files first."""
         with contextlib.suppress(subprocess.TimeoutExpired):
-            self.process.wait(10)
+            self.process.wait(self.grace_left())
         self.signal(signal.SIGKILL)
 
 
@@ -102,6 +116,8 @@ def run_all(jobs, folder, logs: pathlib.Path, on_tick):
                 if ended.issuperset(job.after) and has_room(job, running):
                     waiting.remove(job)
                     running.append(Run(job, folder, logs / f"{job.name.replace('/', '-')}.log"))
+            if not running:
+                raise ValueError(f"{waiting[0].name} waits for a job that never runs")
             time.sleep(0.05)
             for run in list(running):
                 if outcome := run.poll():
@@ -114,3 +130,5 @@ def run_all(jobs, folder, logs: pathlib.Path, on_tick):
     finally:
         for run in running:
             run.interrupt()
+        for run in running:
+            run.end()
