@@ -81,7 +81,7 @@ case "$command" in
   test)
     preset=${1:-dev}
     build "$preset"
-    ctest --test-dir "build/$preset" --output-on-failure -j2 ${2:+-R "$2"} ;;
+    ctest --test-dir "build/$preset" --output-on-failure --no-tests=error -j2 ${2:+-R "$2"} ;;
   cluster)
     build release cluster_programs
     exec /usr/bin/python3 tests/cluster/run.py ${1:+"$1"} ;;
