@@ -41,6 +41,8 @@ TEST_F(WalHousekeepingTest, a_new_log_takes_little_disk_until_it_is_used) {
   options.segment_bytes = 64 * kPageBytes;
   options.first_segment_bytes = 32 * kPageBytes;
   open();
+  maintain();
+  EXPECT_EQ(wal->stats().segments_spare, 0u) << "before the first write";
   // With the header and the checkpoint, these pages are just under a quarter.
   for (uint64_t i = 1; i <= 5; ++i) append(1, i, 1, {"a"}), commit();
   for (int life = 0; life < 2; ++life, reopen()) {
@@ -56,6 +58,17 @@ TEST_F(WalHousekeepingTest, a_new_log_takes_little_disk_until_it_is_used) {
   maintain();
   EXPECT_EQ(wal->stats().segments_spare, 2u);
   EXPECT_EQ(fs.durable_contents(segment(2)).size(), options.segment_bytes);
+}
+
+TEST_F(WalHousekeepingTest, a_used_log_gets_spares_after_its_segment_size_was_raised) {
+  options.segment_bytes = 32 * kPageBytes;
+  open();
+  // The second segment is then as empty as the first one of a log that is hardly used.
+  for (uint64_t i = 1; wal->stats().segments_live < 2; ++i) append(1, i, 1, {"a"}), commit();
+  options.segment_bytes *= 2;
+  reopen();
+  maintain();
+  EXPECT_EQ(wal->stats().segments_spare, 2u);
 }
 
 TEST_F(WalHousekeepingTest, the_first_entry_may_be_larger_than_the_first_segment) {

@@ -299,7 +299,10 @@ TEST_F(WalTest, options_that_cannot_be_are_refused) {
   for (const uint64_t bytes :
        {uint64_t{0}, kSegmentBytesMin - kPageBytes, kSegmentBytesMin + 1, 2 * kSegmentBytesMax}) {
     options.segment_bytes = bytes;
+    options.first_segment_bytes = kSegmentBytesMin;
     EXPECT_EQ(try_open().code(), ErrorCode::kInvalidArgument) << bytes;
+    std::swap(options.segment_bytes, options.first_segment_bytes);
+    EXPECT_EQ(try_open().code(), ErrorCode::kInvalidArgument) << "first segment: " << bytes;
   }
 }
 
