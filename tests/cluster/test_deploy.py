@@ -80,6 +80,16 @@ def test_rules_and_dashboard_name_only_metrics_that_exist():
     assert used and used <= served, used - served
 
 
+def test_prometheus_scrapes_each_node_and_the_gateway():
+    def http_addresses(command):
+        return [service["environment"]["FLUXKV_ADVERTISE_HTTP"] for service in SERVICES.values()
+                if service.get("command") == ["fluxkv", command]]
+
+    jobs = yaml.safe_load((DEPLOY / "prometheus/prometheus.yml").read_text())["scrape_configs"]
+    assert {job["job_name"]: job["static_configs"][0]["targets"] for job in jobs} == {
+        "fluxkv": http_addresses("server"), "fluxkv-gateway": http_addresses("gateway")}
+
+
 def test_promtool_accepts_the_configuration_and_each_alert_fires():
     for arguments in (["check", "config", DEPLOY / "prometheus/prometheus.yml"], ["test", "rules", RULE_TESTS]):
         done = subprocess.run(["promtool", *arguments], capture_output=True, text=True, timeout=60)

@@ -54,6 +54,11 @@ def test_the_package_has_what_an_operator_needs():
         assert not re.search(r"/var/lib/fluxkv|deluser|userdel", (root / "DEBIAN" / script).read_text())
 
 
+def test_installing_starts_no_service():
+    """A first start would create a cluster of one node, before the operator has named the others."""
+    assert set(re.findall(r"deb-systemd-invoke (\S+)", (unpacked() / "DEBIAN/postinst").read_text())) == {"try-restart"}
+
+
 def test_each_setting_in_the_configuration_exists():
     for name, command in (("node.yaml", "server"), ("gateway.yaml", "gateway"), ("cdc.env", "cdc")):
         text = (unpacked() / "etc/fluxkv" / name).read_text()
