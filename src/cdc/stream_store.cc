@@ -52,6 +52,8 @@ Result<client::HttpReply> StreamStore::ask(std::string_view method, std::string_
     constexpr int kServerErrors = 500;
     if (reply.ok() && reply->status < kServerErrors) return reply;
     last = reply.ok() ? refusal(*reply) : reply.status();
+    // TLS refuses a certificate with this code, which callers would take for a key that has changed.
+    if (last.code() == ErrorCode::kPrecondition) last = {ErrorCode::kUnavailable, last.message()};
     node_ = (node_ + 1) % cluster_.nodes.size();
     // Whether a write took effect has to be found out first.
     if (method != "GET" && last.code() == ErrorCode::kOutcomeUnknown) break;

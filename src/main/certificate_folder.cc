@@ -78,6 +78,12 @@ Status CertificateFolder::check_name(const std::string& name) {
                   name, kAuthorityFolder));
 }
 
+std::vector<std::string> CertificateFolder::present_hosts(const std::string& dir, const std::string& node) {
+  env::PosixFs fs;
+  const Result<std::string> certificate = env::read_file(fs, fmt::format("{}/{}/tls.crt", dir, node), kPemBytesMax);
+  return certificate.ok() ? tls::hosts_in(*certificate) : std::vector<std::string>();
+}
+
 Result<CertificateFolder::Signer> CertificateFolder::read_signer(const std::string& path) {
   env::PosixFs fs;
   tls::Pem pem;

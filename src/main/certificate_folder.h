@@ -27,6 +27,9 @@ class CertificateFolder {
   // Whether this can be the name in a certificate, and of a folder.
   static Status check_name(const std::string& name);
 
+  // The hosts in the certificate that a node has in `dir`. Empty if it has none that can be read.
+  static std::vector<std::string> present_hosts(const std::string& dir, const std::string& node);
+
   // kNotFound if the folder has no authorities.
   static Result<CertificateFolder> open(std::string dir);
   // Makes the authorities for `cluster` if there are none. kPrecondition if they are those of another cluster. An empty

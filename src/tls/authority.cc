@@ -1,5 +1,6 @@
 #include "tls/authority.h"
 
+#include <arpa/inet.h>
 #include <openssl/bn.h>
 #include <openssl/ec.h>
 #include <openssl/err.h>
@@ -126,6 +127,25 @@ Pem Authority::issue(const CertificateRequest& request) const {
   }
   must(X509_sign(it, key_.get(), EVP_sha256()) > 0);
   return to_pem(it, key.get());
+}
+
+std::vector<std::string> hosts_in(const std::string& certificate) {
+  const CertificatePtr parsed(PEM_read_bio_X509(read_bio(certificate).get(), nullptr, nullptr, nullptr));
+  const NamesPtr names(static_cast<GENERAL_NAMES*>(
+      parsed != nullptr ? X509_get_ext_d2i(parsed.get(), NID_subject_alt_name, nullptr, nullptr) : nullptr));
+  ERR_clear_error();
+  std::vector<std::string> hosts;
+  for (int i = 0; names != nullptr && i < sk_GENERAL_NAME_num(names.get()); ++i) {
+    const GENERAL_NAME* const name = sk_GENERAL_NAME_value(names.get(), i);
+    if (name->type == GEN_DNS) {
+      const ASN1_STRING& text = *name->d.dNSName;
+      hosts.emplace_back(text.data, text.data + text.length);
+    } else if (name->type == GEN_IPADD && (name->d.ip->length == 4 || name->d.ip->length == 16)) {
+      char text[INET6_ADDRSTRLEN];
+      hosts.emplace_back(inet_ntop(name->d.ip->length == 4 ? AF_INET : AF_INET6, name->d.ip->data, text, sizeof(text)));
+    }
+  }
+  return hosts;
 }
 
 Result<std::string> Authority::revoke(const std::string& list, const std::string& certificate) const {

@@ -31,6 +31,9 @@ struct CertificateRequest {
   Validity validity;
 };
 
+// The names and IP addresses that a server's certificate (PEM) is for. Empty if the text is no such certificate.
+std::vector<std::string> hosts_in(const std::string& certificate);
+
 // Not thread-safe.
 class Authority {
  public:

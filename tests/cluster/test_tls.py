@@ -196,6 +196,33 @@ def test_certificates_are_private_and_not_replaced_by_accident():
         assert "another --dir" in run(*create, "n2", "--cluster", "other")[2]
 
 
+def test_a_renewed_certificate_keeps_its_hosts_unless_others_are_named():
+    with tempfile.TemporaryDirectory() as folder:
+        def hosts_after(node):
+            assert run(BIN / "fluxctl", "cert", "create", "--dir", folder, "--overwrite", node)[0] == 0
+            shown = run("openssl", "x509", "-in", f"{folder}/n1/tls.crt", "-noout", "-ext", "subjectAltName")[1]
+            return shown.splitlines()[1].strip()
+
+        assert hosts_after("n1") == "DNS:localhost, IP Address:127.0.0.1, IP Address:0:0:0:0:0:0:0:1"
+        named = "IP Address:10.0.0.1, DNS:*.db.example, IP Address:FD00:0:0:0:0:0:0:5"
+        assert hosts_after("n1=10.0.0.1,*.db.example,fd00::5") == named
+        assert hosts_after("n1") == named
+
+
+def test_a_consumer_names_a_certificate_that_it_refuses():
+    cluster = TlsCluster(1)
+    with cluster, open(cluster.dir / "cdc.log", "w") as log:
+        other_ca = cluster.certs / "n1/peer-ca.crt"
+        consumer = subprocess.Popen([BIN / "fluxkv", "cdc", "--connect", f"127.0.0.1:{cluster.nodes[0].http}",
+                                     "--tls-ca", other_ca, "--to", "sqlite:archive.db"], cwd=cluster.dir, stderr=log)
+        try:
+            wait_for("a message", lambda: "this one waits" in (cluster.dir / "cdc.log").read_text())
+        finally:
+            consumer.kill()
+            consumer.wait()
+        assert "certificate" in (cluster.dir / "cdc.log").read_text()
+
+
 def test_clients_without_a_certificate_can_be_refused():
     cluster = TlsCluster(1)
     node = cluster.nodes[0]

@@ -32,13 +32,16 @@ bool is_host(const std::string& text) {
   });
 }
 
-// Reads "NAME" or "NAME=HOST,HOST".
-Result<Holder> parse_holder(const std::string& text, bool is_node) {
+// Reads "NAME" or "NAME=HOST,HOST". A node without hosts keeps those of its certificate in `dir`.
+Result<Holder> parse_holder(const std::string& text, bool is_node, const std::string& dir) {
   const size_t equals = is_node ? text.find('=') : std::string::npos;
   Holder holder{.name = text.substr(0, equals), .hosts = {}};
   FLUX_RETURN_IF_ERROR(CertificateFolder::check_name(holder.name));
   if (!is_node) return holder;
-  if (equals == std::string::npos) holder.hosts = {"localhost", "127.0.0.1", "::1"};
+  if (equals == std::string::npos) {
+    holder.hosts = CertificateFolder::present_hosts(dir, holder.name);
+    if (holder.hosts.empty()) holder.hosts = {"localhost", "127.0.0.1", "::1"};
+  }
   for (size_t start = equals; start != std::string::npos;) {
     const size_t end = text.find(',', ++start);
     holder.hosts.push_back(text.substr(start, end == std::string::npos ? end : end - start));
@@ -75,7 +78,7 @@ Status create(const Common& common, const CertArguments& arguments) {
   std::vector<Holder> holders;
   for (const bool is_node : {true, false}) {
     for (const std::string& text : is_node ? arguments.nodes : arguments.clients) {
-      FLUX_TRY(Holder holder, parse_holder(text, is_node));
+      FLUX_TRY(Holder holder, parse_holder(text, is_node, arguments.dir));
       const std::string path = fmt::format("{}/{}", arguments.dir, holder.name);
       if (!arguments.overwrite && std::filesystem::exists(path)) {
         return Status(ErrorCode::kAlreadyExists,
@@ -130,7 +133,8 @@ void add_cert_commands(CLI::App& app, const Common& common, Run& run) {
   auto arguments = std::make_shared<CertArguments>();
   creation
       ->add_option("nodes", arguments->nodes,
-                   "Nodes, each with the names and addresses at which clients reach it; without them: localhost")
+                   "Nodes, each with the names and addresses at which clients reach it; without them: those of its "
+                   "present certificate, or localhost")
       ->type_name("NAME[=HOST,...]");
   creation->add_option("--client", arguments->clients, "Also make a certificate for this client; may be repeated")
       ->allow_extra_args(false)
