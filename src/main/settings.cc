@@ -49,6 +49,26 @@ size_t edit_distance(std::string_view a, std::string_view b) {
   return row[b.size()];
 }
 
+// Returns the text as one YAML document, with the same line numbers. The parser would silently ignore all after a
+// second "---", and after a comment that ends with a lone carriage return.
+std::string as_one_document(std::string_view text) {
+  if (text.find('\0') != std::string_view::npos) return std::string(text);  // UTF-16, which the parser converts
+  std::string out;
+  bool has_content = false;
+  if (text.starts_with("\xEF\xBB\xBF")) text.remove_prefix(3);
+  while (!text.empty()) {
+    std::string_view line = text.substr(0, text.find_first_of("\r\n"));
+    text.remove_prefix(line.size());
+    text.remove_prefix(text.starts_with("\r\n") ? 2 : std::min<size_t>(text.size(), 1));
+    const bool is_marker = line.starts_with("---") || line.starts_with("...");
+    if (is_marker && has_content) line.remove_prefix(3);
+    const size_t first = line.find_first_not_of(" \t");
+    if (!is_marker && first != std::string_view::npos && line[first] != '#' && line[first] != '%') has_content = true;
+    out.append(line).push_back('\n');
+  }
+  return out;
+}
+
 }  // namespace
 
 std::string nearest_name(std::string_view wanted, const std::vector<std::string>& names) {
@@ -114,7 +134,7 @@ Status Settings::read_file(const std::string& path) {
 
 Status Settings::read_text(const std::string& text, const std::string& path) {
   try {
-    const YAML::Node root = YAML::Load(text);
+    const YAML::Node root = YAML::Load(as_one_document(text));
     if (root.IsNull()) return {};
     if (!root.IsMap()) return Status(ErrorCode::kInvalidArgument, path + " is not a map of settings, like 'name: n1'");
     for (const auto& pair : root) {
@@ -132,6 +152,10 @@ Status Settings::read_text(const std::string& text, const std::string& path) {
         return Status(ErrorCode::kInvalidArgument, fmt::format("{}: '{}' is set twice", where, name));
       file_[name] = pair.second.as<std::string>();
     }
+  } catch (const YAML::ParserException& error) {
+    return Status(ErrorCode::kInvalidArgument,
+                  fmt::format("{}:{} is not valid YAML ({}); a setting begins in the first column, like 'name: n1'",
+                              path, error.mark.line + 1, error.msg));
   } catch (const YAML::Exception& error) {
     return Status(ErrorCode::kInvalidArgument, fmt::format("the configuration file {}: {}", path, error.what()));
   }

@@ -112,6 +112,20 @@ TEST(Settings, the_file_is_told_the_line_and_the_nearest_name) {
   EXPECT_TRUE(settings.read_text("", "c.yaml").ok());
 }
 
+TEST(Settings, no_part_of_the_file_is_ignored) {
+  for (const char* text :
+       {"name: a\n---\nworkers: 2\n", "name: a\n...\n--- # more\nworkers: 2", "# one\rname: a\rworkers: 2\r",
+        "%YAML 1.2\n---\nname: a\nworkers: 2\n...\n", "\xEF\xBB\xBF---\r\nname: a\r\n---\r\nworkers: 2\r\n"}) {
+    Settings settings(server_settings());
+    ASSERT_TRUE(settings.read_text(text, "c.yaml").ok()) << text;
+    EXPECT_EQ(settings.get("name") + settings.get("workers"), "a2") << text;
+  }
+  EXPECT_THAT(Settings(server_settings()).read_text("name: a\r\n---\r\nname: b\r\n", "c.yaml").message(),
+              HasSubstr("c.yaml:3: 'name' is set twice"));
+  EXPECT_THAT(Settings(server_settings()).read_text("name: a\n# remark\n workers: 2\n", "c.yaml").message(),
+              AllOf(HasSubstr("c.yaml:3"), HasSubstr("first column")));
+}
+
 TEST(Settings, a_file_that_cannot_be_read_or_is_too_large_says_so) {
   const std::filesystem::path dir = ::testing::TempDir() + "flux_settings_test";
   std::filesystem::create_directory(dir);
