@@ -155,6 +155,17 @@ def test_writes_are_synced_as_often_as_promised():
             assert mode == "always" or counted <= max(60, writes // 50), (mode, counted, writes)
 
 
+def test_a_node_warns_of_first_members_that_come_too_late():
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+        for others, is_warned in (("", False), (",n2=127.0.0.1:1", True)):
+            node.kill()
+            node.extra = ["--initial-cluster", f"n1=127.0.0.1:{node.peer}{others}"]
+            node.start()
+            cluster.wait_ready()
+            assert ("the list is ignored" in node.log.read_text()) == is_warned
+
+
 def test_an_empty_node_takes_little_disk():
     for engine in ("memory", "rocksdb"):
         with Cluster(1, engine) as cluster:

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/codec.h"
+#include "base/log.h"
 #include "base/rng.h"
 #include "base/text.h"
 #include "node/storage/sealed.h"
@@ -39,6 +40,16 @@ Result<Identity> bootstrap(const StorageOptions& options, uint64_t entropy) {
   }
   identity.cluster = net::ClusterId(alone ? entropy : fnv1a(list));  // every founder computes the same
   return identity;
+}
+
+void warn_of_new_founders(const Identity& identity, const StorageOptions& options) {
+  for (const Founder& founder : options.initial_cluster) {
+    if (std::ranges::count(identity.founders, founder.name, &FounderRecord::name) > 0) continue;
+    return log::warn(
+        "--initial-cluster names '{}', but {} has a cluster that began without it -> the list is ignored. "
+        "Add nodes with 'fluxctl node add', or begin anew with an empty directory",
+        founder.name, options.data_dir);
+  }
 }
 
 }  // namespace
@@ -105,6 +116,7 @@ Result<Identity> open_identity(env::Fs& fs, const StorageOptions& options, const
                       "{}, or add a new node with the other engine and remove this one",
                       options.data_dir, to_string(identity.engine), to_string(identity.engine)));
     }
+    warn_of_new_founders(identity, options);
   } else {
     FLUX_TRY(const std::vector<std::string> names, fs.list(options.data_dir));
     const auto stray = std::find_if(names.begin(), names.end(),
