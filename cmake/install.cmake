@@ -1,5 +1,5 @@
-# `cmake --install` has two components: client, the library, and programs. It writes nothing outside its prefix, and no
-# installed file names the prefix, so an installation can be moved.
+# `cmake --install` has two components: client, the library, and programs. It writes nothing outside its prefix, and only
+# the systemd units name the prefix, so an installation can be moved.
 include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
 
@@ -11,6 +11,8 @@ install(TARGETS ${libraries} EXPORT FluxKVTargets
   INCLUDES DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/fluxkv)
 install(DIRECTORY ${folders} DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/fluxkv COMPONENT client
   FILES_MATCHING PATTERN *.h PATTERN testing EXCLUDE)
+install(FILES examples/hello.cc examples/watch.cc
+  DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/libfluxkv-client-dev/examples COMPONENT client)
 set(package_dir ${CMAKE_INSTALL_LIBDIR}/cmake/FluxKV)
 install(EXPORT FluxKVTargets NAMESPACE FluxKV:: DESTINATION ${package_dir} COMPONENT client)
 # Programs of a release keep working with every later one.
@@ -24,12 +26,18 @@ endif()
 # flux_unit(NAME DESCRIPTION AFTER LINES...): a systemd unit with these lines, and the hardening that all units share.
 function(flux_unit name description after)
   list(JOIN ARGN "\n" service)
-  configure_file(packaging/systemd/service.in systemd/${name}.service @ONLY)
-  install(FILES ${PROJECT_BINARY_DIR}/systemd/${name}.service DESTINATION lib/systemd/system COMPONENT programs)
+  configure_file(packaging/systemd/service.in systemd/${name}.service.in @ONLY)
+  # The prefix is known only when the unit is installed.
+  install(CODE "
+    set(bin \"\${CMAKE_INSTALL_PREFIX}/${CMAKE_INSTALL_BINDIR}\")
+    set(unit \"\$ENV{DESTDIR}\${CMAKE_INSTALL_PREFIX}/lib/systemd/system/${name}.service\")
+    configure_file(\"${PROJECT_BINARY_DIR}/systemd/${name}.service.in\" \"\${unit}\" @ONLY NO_SOURCE_PERMISSIONS)
+    list(APPEND CMAKE_INSTALL_MANIFEST_FILES \"\${CMAKE_INSTALL_PREFIX}/lib/systemd/system/${name}.service\")"
+    COMPONENT programs)
 endfunction()
 
 flux_unit(fluxkv "FluxKV node" network-online.target
-  "ExecStart=fluxkv server --config /etc/fluxkv/node.yaml"
+  "ExecStart=@bin@/fluxkv server --config /etc/fluxkv/node.yaml"
   "ExecReload=/bin/sh -c 'kill -HUP $MAINPID'"
   "WorkingDirectory=/etc/fluxkv"
   "StateDirectory=fluxkv"
@@ -37,13 +45,13 @@ flux_unit(fluxkv "FluxKV node" network-online.target
   "# Loading a large state takes its time."
   "TimeoutStartSec=infinity")
 flux_unit(fluxkv-gateway "FluxKV gateway" "network-online.target fluxkv.service"
-  "ExecStart=fluxkv gateway --config /etc/fluxkv/gateway.yaml"
+  "ExecStart=@bin@/fluxkv gateway --config /etc/fluxkv/gateway.yaml"
   "ExecReload=/bin/sh -c 'kill -HUP $MAINPID'"
   "WorkingDirectory=/etc/fluxkv"
   "InaccessiblePaths=-/var/lib/fluxkv -/var/lib/fluxkv-cdc")
 flux_unit(fluxkv-cdc "FluxKV change data capture" "network-online.target fluxkv.service"
   "EnvironmentFile=/etc/fluxkv/cdc.env"
-  "ExecStart=fluxkv cdc $CDC_FLAGS"
+  "ExecStart=@bin@/fluxkv cdc $CDC_FLAGS"
   "StateDirectory=fluxkv-cdc"
   "StateDirectoryMode=0750"
   "WorkingDirectory=/var/lib/fluxkv-cdc"

@@ -8,6 +8,7 @@ listen-http: 127.0.0.1:8080
 #listen-resp: 127.0.0.1:6390
 
 # For a cluster with a password and certificates. The group fluxkv must be able to read these files.
+# `fluxctl cert create gateway=HOST` makes the folder certs/gateway.
 #password-file: password
 #cluster-tls-ca: certs/gateway/ca.crt
 # A gateway that other machines can reach needs that password, and a certificate of its own.

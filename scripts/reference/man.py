@@ -9,6 +9,12 @@ DESCRIPTIONS = {
     "fluxctl": "fluxctl is the tool for operators of a FluxKV cluster. It inspects, changes and loads the cluster, "
                "and makes its certificates.",
 }
+FILES = {
+    "fluxkv": "The services fluxkv, fluxkv-gateway and fluxkv-cdc read node.yaml, gateway.yaml and cdc.env in "
+              "/etc/fluxkv. They keep their data in /var/lib/fluxkv and /var/lib/fluxkv-cdc. ",
+    "fluxctl": "",
+}
+MANUAL = "The Debian package has the manual in /usr/share/doc/fluxkv."
 EXIT_STATUS = "0 after success, 2 if the command line is wrong, and 1 after any other failure."
 
 
@@ -42,5 +48,6 @@ def page(program: Command) -> str:
     for each in program.leaves():
         lines += [f'.SS "{roff(f"{each.name} {each.operands}".strip())}"',
                   roff(f"{each.summary}. {each.footer}".strip()), *items(each)]
-    lines += ['.SH "EXIT STATUS"', EXIT_STATUS, '.SH "SEE ALSO"', f".BR {other} (1)"]
+    lines += ['.SH "EXIT STATUS"', EXIT_STATUS, ".SH FILES", roff(FILES[program.name] + MANUAL),
+              '.SH "SEE ALSO"', f".BR {other} (1)"]
     return "\n".join(lines) + "\n"

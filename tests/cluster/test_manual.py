@@ -69,7 +69,8 @@ def test_a_cluster_is_deployed():
 
     def local(text):
         for number, node in enumerate(cluster.nodes, 1):
-            for shown, real in ((7380, node.peer), (6379, node.resp), (8379, node.http), (7379, node.grpc)):
+            for shown, real in ((7380, node.peer), (6379, node.resp), (8379, node.http), (7379, node.grpc),
+                                (7378, node.wire)):
                 text = text.replace(f"10.0.0.{number}:{shown}", f"127.0.0.1:{real}")
         return re.sub(r"10\.0\.0\.\d", "127.0.0.1", text)
 

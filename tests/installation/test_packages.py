@@ -76,14 +76,16 @@ class Service:
         self.unit = dict(re.findall(r"^(\w+)=(.*)$", (unpacked() / f"lib/systemd/system/{name}.service").read_text(),
                                     re.M))
         assert self.unit["Type"] == "notify" and self.unit["User"] == "fluxkv"
-        script = "exec " + self.unit["ExecStart"]
+        assert self.unit["ProtectSystem"] == "strict" and "PrivateTmp" not in self.unit
+        assert self.unit["ExecStart"].startswith("/usr/bin/fluxkv ")
+        script = f"exec {unpacked()}{self.unit['ExecStart']}"
         if "EnvironmentFile" in self.unit:
             script = f". {self.unit['EnvironmentFile']}; {script}"
         if "StateDirectory" in self.unit:
             os.makedirs(localize("/var/lib/" + self.unit["StateDirectory"]))
         self.process = subprocess.Popen(["/bin/sh", "-c", localize(script)],
                                         cwd=localize(self.unit.get("WorkingDirectory", "/")),
-                                        env={"PATH": str(unpacked() / "usr/bin"), "NOTIFY_SOCKET": notify_address})
+                                        env={"NOTIFY_SOCKET": notify_address})
 
     def expect(self, notice):
         assert self.notices.recv(100) == notice
@@ -139,6 +141,7 @@ def test_the_tarball_runs_where_it_is_unpacked():
     with tempfile.TemporaryDirectory(prefix="with space ") as folder:
         run("tar", "-xf", tarball, "-C", folder)
         (tree,) = pathlib.Path(folder).iterdir()
+        assert "\nExecStart=/usr/local/bin/fluxkv " in (tree / "lib/systemd/system/fluxkv.service").read_text()
         cluster = Cluster(3, "rocksdb")
         for each in (cluster, *cluster.nodes):
             each.bin = tree / "bin"
