@@ -80,9 +80,11 @@ case "$command" in
   build) preset=${1:-release}; shift || true; build "$preset" "$@" ;;
   test)
     preset=${1:-dev}
+    scripts/install-packages @build @test
     build "$preset"
     ctest --test-dir "build/$preset" --output-on-failure --no-tests=error -j2 ${2:+-R "$2"} ;;
   cluster)
+    scripts/install-packages @build @test
     build release cluster_programs
     exec /usr/bin/python3 tests/cluster/run.py ${1:+"$1"} ;;
   interop)

@@ -25,6 +25,7 @@ INSTALLATIONS = Lane("installations", 2, 0)  # they mostly build, which they do 
 TESTS = Lane("tests", PROCESSORS, 10)
 BUILDS = Lane("builds", 1, 15)  # a build uses all processors itself
 BATCH = Lane("batch", PROCESSORS, 19)
+BACKGROUND = (BUILDS, BATCH)
 
 
 @dataclasses.dataclass(eq=False)
@@ -35,7 +36,7 @@ class Job:
     lane: Lane
     after: tuple = ()  # jobs that must have passed
     environment: dict = dataclasses.field(default_factory=dict)
-    is_alone: bool = False  # no other job of its lane runs meanwhile
+    is_alone: bool = False  # only builds and batch jobs run meanwhile
     seconds_max: int = 3000
 
 
@@ -100,10 +101,10 @@ class Run:
 
 
 def has_room(job, running):
-    beside = [run.job for run in running if run.job.lane == job.lane]
-    if job.is_alone or any(other.is_alone for other in beside):
-        return not beside
-    return len(beside) < job.lane.width
+    rivals = [run.job for run in running if run.job.lane not in BACKGROUND]
+    if job.lane not in BACKGROUND and rivals and (job.is_alone or rivals[0].is_alone):
+        return False
+    return sum(run.job.lane == job.lane for run in running) < job.lane.width
 
 
 def run_all(jobs, folder, logs: pathlib.Path, on_tick):

@@ -28,20 +28,22 @@ def configured(preset, *command):
 
 def test_programs(preset, built, is_wanted=lambda name: True):
     """Returns jobs for the tests that CMake declares: unit.NAME, link.NAME and sim.NAME."""
-    names = [test["name"] for test in json.loads(configured(preset, "ctest", "--show-only=json-v1"))["tests"]]
+    declared = json.loads(configured(preset, "ctest", "--show-only=json-v1"))["tests"]
+    timeouts = {test["name"]: next((each["value"] for each in test["properties"] if each["name"] == "TIMEOUT"), 60)
+                for test in declared}
     jobs = []
-    for name in sorted(filter(is_wanted, names), key=lambda name: not name.startswith("sim.")):
+    for name in sorted(filter(is_wanted, timeouts), key=lambda name: -timeouts[name]):
         kind, library = name.split(".")
         program = f"build/{preset}/bin/{library}{'_link' if kind == 'link' else ''}_test"
         shards = SHARDS if kind == "sim" else 1
         jobs += [Job(f"test programs, {preset}", f"{preset}.{name}" + (f".{shard + 1}" if shards > 1 else ""),
-                     [program], TESTS, (built,), {"GTEST_TOTAL_SHARDS": str(shards), "GTEST_SHARD_INDEX": str(shard)})
-                 for shard in range(shards)]
+                     [program], TESTS, (built,), {"GTEST_TOTAL_SHARDS": str(shards), "GTEST_SHARD_INDEX": str(shard)},
+                     seconds_max=timeouts[name]) for shard in range(shards)]
     return jobs
 
 
 def cluster(name, built, *arguments, stage="clusters", **options):
-    return Job(stage, name, [PYTHON, "tests/cluster/run.py", *arguments], SERVERS, (built,), **options)
+    return Job(stage, name, [PYTHON, "tests/cluster/run.py", *arguments], SERVERS, (built,), seconds_max=900, **options)
 
 
 def test_files(folder):
