@@ -144,7 +144,9 @@ class Node:
             self.cluster.crashes.append(f"{self.name} ended with {code}")
 
     def pause(self):
+        """Returns when all threads have stopped. On a busy machine they work on for a while after the signal."""
         self.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def resume(self):
         self.process.send_signal(signal.SIGCONT)

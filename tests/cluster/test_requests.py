@@ -122,3 +122,6 @@ def test_a_node_explains_itself():
         (status, _, body), (refused, _, _) = sorted(answers, key=lambda answer: answer[0])
         assert (status, refused) == (200, 429)
         assert len(body) > 1_000 and b"fluxkv" in body  # the map of the process at its end
+
+
+test_slow_requests_are_remembered.alone = True

@@ -20,7 +20,7 @@ class Lane:
 
 
 # Real servers have timeouts, so they get the processors first.
-SERVERS = Lane("servers", min(PROCESSORS + 1, 8), 0)
+SERVERS = Lane("servers", min(max(PROCESSORS, 2), 8), 0)
 INSTALLATIONS = Lane("installations", 2, 0)  # they mostly build, which they do at a lower priority
 TESTS = Lane("tests", PROCESSORS, 10)
 BUILDS = Lane("builds", 1, 15)  # a build uses all processors itself
