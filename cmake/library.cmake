@@ -13,6 +13,7 @@ set(FLUX_CLIENT_LIBRARIES ${FLUX_CLIENT_FOLDERS} env_posix client_blocking)
 # Where tests spend most of their time. With sanitizers only these libraries are optimized: for the others that would
 # take longer than the tests gain.
 set(FLUX_HOT api base ctrl engine env_testing history kv net node node_control node_replica node_storage raft wal)
+set(FLUX_LONG_TESTS ctrl engine feed history kv node_control raft scenario server sim wal)
 
 # flux_library(NAME SOURCES... [DEPS flux libraries...] [USES third-party targets...])
 #
@@ -76,10 +77,12 @@ function(flux_test name)
   target_link_libraries(${name}_test PRIVATE ${deps} ${ARG_USES} GTest::gmock GTest::gtest_main)
   if(FLUX_SANITIZE)
     # Optimizing the tests themselves would double the time to compile them with sanitizers. But the linker keeps the
-    # first copy of each inline function, also for the libraries. So the first source is optimized.
-    target_compile_options(${name}_test PRIVATE -O0)
-    list(GET ARG_SOURCES 0 first)
-    set_source_files_properties(${first} PROPERTIES COMPILE_OPTIONS -O1)
+    # first copy of each inline function, also for the libraries. So the first source of a long test is optimized.
+    target_compile_options(${name}_test PRIVATE -O0 ${FLUX_NO_COVERAGE})
+    if(name IN_LIST FLUX_LONG_TESTS)
+      list(GET ARG_SOURCES 0 first)
+      set_source_files_properties(${first} PROPERTIES COMPILE_OPTIONS -O1)
+    endif()
   else()
     target_compile_options(${name}_test PRIVATE -O1)  # a third less time to compile than -O2
   endif()

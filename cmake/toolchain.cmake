@@ -51,4 +51,5 @@ if(FLUX_FUZZ)
   # What libFuzzer needs to see new paths in the libraries. -fsanitize=fuzzer-no-link would also trace comparisons, which
   # makes all tests of the same build twice as slow.
   add_compile_options(-fsanitize-coverage=inline-8bit-counters,pc-table)
+  set(FLUX_NO_COVERAGE -fno-sanitize-coverage=inline-8bit-counters,pc-table)  # for code that no fuzz target links
 endif()

@@ -23,6 +23,9 @@ function(flux_proto_library target)
   target_include_directories(${target} SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR})
   target_link_libraries(${target} PUBLIC protobuf::libprotobuf)
   target_compile_options(${target} PRIVATE -w)  # generated code
+  if(FLUX_SANITIZE)
+    target_compile_options(${target} PRIVATE -O0)
+  endif()
   set_target_properties(${target} PROPERTIES UNITY_BUILD OFF)
 endfunction()
 

@@ -52,7 +52,7 @@ def test_fetch_content_builds_only_the_client():
                "-c", "commit.gpgSign=false"]
         for command in (["init", "--initial-branch=main"], ["add", "."], ["commit", "--message=Add all files"]):
             run(*git, *command)
-        build_and_run(folder, WITH_FETCH_CONTENT, f"-DFLUXKV_GIT_URL=file://{origin}")
+        build_and_run(folder, WITH_FETCH_CONTENT, f"-DFLUXKV_GIT_URL=file://{origin}", "-DCMAKE_UNITY_BUILD=ON")
         assert not list((folder / "build").rglob("libflux_node.a"))
         run("cmake", "--install", folder / "build", "--prefix", folder / "prefix")
         assert not (folder / "prefix").exists()
