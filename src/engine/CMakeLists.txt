@@ -1,7 +1,7 @@
 flux_library(engine
   SOURCES batch.cc engine.cc snapshot_format.cc snapshot_file.cc
           memory/leaf.cc memory/table.cc memory/table_iterator.cc memory/memory_engine.cc
-          rocksdb/key_counter.cc rocksdb/rocks_engine.cc rocksdb/rocks_store.cc
+          rocksdb/compactor.cc rocksdb/key_counter.cc rocksdb/rocks_engine.cc rocksdb/rocks_store.cc
   DEPS env
   USES absl::flat_hash_map RocksDB::rocksdb-shared)
 if(FLUX_SANITIZE STREQUAL "thread")

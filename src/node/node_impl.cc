@@ -96,6 +96,7 @@ Status NodeImpl::open_storage() {
   wal_ = std::move(opened).value();
   for (const std::string& finding : wal_->recovery().findings) log::warn("log: {}", finding);
   FLUX_TRY(engines_, Engines::open(options_, world_.entropy));
+  engines_->fit_into(options_.memory_bytes_max);
   snapshots_ = std::make_unique<SnapshotStore>(world_.fs, options_.data_dir + "/snapshots");
   persister_ = std::make_unique<Persister>(*wal_, world_.log_executor, world_.housekeeping, options_.fsync,
                                            world_.fatal, [this](bool full) { admission_->set_log_full(full); });

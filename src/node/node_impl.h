@@ -42,7 +42,10 @@ class NodeImpl final : public Node {
   NodeStats stats() const override;
   Status check_memory() const override { return admission_->check_memory(false); }
   uint64_t memory_bytes_max() const override { return admission_->memory_bytes_max(); }
-  void set_memory_bytes_max(uint64_t bytes) override { admission_->set_memory_bytes_max(bytes); }
+  void set_memory_bytes_max(uint64_t bytes) override {
+    admission_->set_memory_bytes_max(bytes);
+    engines_->fit_into(bytes);
+  }
   void drain(env::Task done) override;
   Status close() override;
 

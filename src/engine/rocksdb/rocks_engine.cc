@@ -1,5 +1,7 @@
 #include "engine/rocksdb/rocks_engine.h"
 
+#include <rocksdb/perf_context.h>
+
 #include "engine/rocksdb/key_counter.h"
 #include "engine/rocksdb/rocks_slice.h"
 #include "engine/rocksdb/rocks_status.h"
@@ -9,6 +11,12 @@ namespace flux::engine {
 namespace {
 
 constexpr size_t kLoadBatchBytes = 1_MiB;
+// A range is compacted after a walk has stepped over so many deleted keys, or after so much was erased in it.
+constexpr uint64_t kDeletedKeysMany = 1'000;
+constexpr uint64_t kErasedBytesMany = 1_MiB;
+
+// Counts for this thread.
+uint64_t deleted_keys_skipped() { return rocksdb::get_perf_context()->internal_delete_skipped_count; }
 
 class RocksPin final : public PinnedValue::Pin {
  public:
@@ -29,8 +37,10 @@ class RocksIterator final : public Iterator {
  public:
   // `snapshot` nullptr: the state at creation.
   RocksIterator(rocksdb::DB& db, GroupId group, Family family, std::string_view low, std::string_view high,
-                const rocksdb::Snapshot* snapshot, Direction direction = Direction::kForward)
-      : is_backward_(direction == Direction::kBackward),
+                const rocksdb::Snapshot* snapshot, Direction direction = Direction::kForward,
+                Compactor* compactor = nullptr)
+      : compactor_(compactor),
+        is_backward_(direction == Direction::kBackward),
         start_(RocksKey(group).of(family, low)),
         start_slice_(start_),
         end_(RocksKey(group).end_of(family, high)),
@@ -41,15 +51,30 @@ class RocksIterator final : public Iterator {
     options.iterate_upper_bound = &end_slice_;
     if (is_backward_) options.iterate_lower_bound = &start_slice_;
     it_.reset(db.NewIterator(options));
+    const uint64_t before = deleted_keys_skipped();
     is_backward_ ? it_->SeekToLast() : it_->Seek(start_slice_);
+    skipped_ = deleted_keys_skipped() - before;
+  }
+  ~RocksIterator() override {
+    if (compactor_ == nullptr || skipped_ < std::max(kDeletedKeysMany, steps_)) return;
+    const std::string reached = it_->Valid() ? it_->key().ToString() : is_backward_ ? start_ : end_;
+    is_backward_ ? compactor_->ask(reached, end_) : compactor_->ask(start_, reached);
   }
   bool valid() const override { return it_->Valid(); }
-  void next() override { is_backward_ ? it_->Prev() : it_->Next(); }
+  void next() override {
+    const uint64_t before = deleted_keys_skipped();
+    is_backward_ ? it_->Prev() : it_->Next();
+    skipped_ += deleted_keys_skipped() - before;
+    ++steps_;
+  }
   std::string_view key() const override { return view(it_->key()).substr(kKeyPrefixBytes); }
   std::string_view value() const override { return view(it_->value()); }
   Status status() const override { return from_rocks(it_->status(), "iteration"); }
 
  private:
+  Compactor* const compactor_;  // may be null
+  uint64_t skipped_ = 0;        // deleted keys
+  uint64_t steps_ = 0;
   const bool is_backward_;
   const std::string start_;
   const rocksdb::Slice start_slice_;  // of start_
@@ -147,11 +172,13 @@ Status RocksEngine::multi_get(std::span<Lookup> lookups, size_t bytes_max) {
 }
 
 std::unique_ptr<Iterator> RocksEngine::iterate(Family family, std::string_view low, std::string_view high) {
-  return std::make_unique<RocksIterator>(db_, group_, family, low, high, nullptr);
+  return std::make_unique<RocksIterator>(db_, group_, family, low, high, nullptr, Direction::kForward,
+                                         &host_.compactor());
 }
 
 std::unique_ptr<Iterator> RocksEngine::iterate_backward(Family family, std::string_view low, std::string_view high) {
-  return std::make_unique<RocksIterator>(db_, group_, family, low, high, nullptr, Direction::kBackward);
+  return std::make_unique<RocksIterator>(db_, group_, family, low, high, nullptr, Direction::kBackward,
+                                         &host_.compactor());
 }
 
 std::unique_ptr<Snapshot> RocksEngine::snapshot() { return std::make_unique<RocksSnapshot>(db_, group_); }
@@ -235,7 +262,28 @@ Status RocksEngine::write(Batch&& batch) {
   }
   FLUX_RETURN_IF_ERROR(write_rocks(out));
   count_ = count;
+  if (out.HasDelete() || out.HasDeleteRange()) compact_erased(batch);
   return {};
+}
+
+void RocksEngine::compact_erased(const Batch& batch) {
+  const auto compact_if_large = [this](Family family, std::string_view low, std::string_view high) {
+    if (approximate_bytes(family, low, high) < kErasedBytesMany) return;
+    std::string begin(key_.of(family, low));
+    host_.compactor().ask(std::move(begin), std::string(key_.end_of(family, high)));
+  };
+  bool has_erased_keys = false;
+  for (size_t i = 0; i < batch.size(); ++i) {
+    const Batch::Change one = batch.change(i);
+    const bool is_range = one.kind == Batch::Kind::kEraseRange && (one.value.empty() || one.key < one.value);
+    if (is_range) compact_if_large(one.family, one.key, one.value);
+    if (one.kind == Batch::Kind::kErase && one.family == Family::kData) ++erased_, has_erased_keys = true;
+  }
+  // More keys are gone than are left, so the compaction costs no more than their deletion did.
+  if (has_erased_keys && erased_ > count_ && (erased_ >= kDeletedKeysMany || count_ == 0)) {
+    erased_ = 0;
+    compact_if_large(Family::kData, {}, {});
+  }
 }
 
 Status RocksEngine::write_rocks(rocksdb::WriteBatch& batch) {
@@ -248,6 +296,7 @@ Status RocksEngine::clear() {
   rocksdb::WriteBatch out;
   FLUX_RETURN_IF_ERROR(from_rocks(out.DeleteRange(group_prefix(group_), group_end(group_)), "clear"));
   FLUX_RETURN_IF_ERROR(write_rocks(out));
+  host_.compactor().ask(group_prefix(group_), group_end(group_));
   count_ = 0;
   return {};
 }

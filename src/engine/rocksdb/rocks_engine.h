@@ -7,6 +7,7 @@
 #include <memory>
 
 #include "engine/engine.h"
+#include "engine/rocksdb/compactor.h"
 #include "engine/rocksdb/rocks_keys.h"
 
 namespace flux::engine {
@@ -16,6 +17,7 @@ class RocksHost {
  public:
   virtual ~RocksHost() = default;
   virtual rocksdb::DB& db() = 0;
+  virtual Compactor& compactor() = 0;
   virtual Status flush_all() = 0;
   virtual void engine_closed(GroupId group) = 0;
 };
@@ -47,12 +49,15 @@ class RocksEngine final : public Engine {
 
   Status load_records(SnapshotReader& reader);
   Status write_rocks(rocksdb::WriteBatch& batch);
+  // Frees the disk space of what a batch has erased, if that is much.
+  void compact_erased(const Batch& batch);
 
   RocksHost& host_;
   rocksdb::DB& db_;
   const GroupId group_;
   RocksKey key_;
   uint64_t count_ = 0;
+  uint64_t erased_ = 0;  // keys, one by one, since their last compaction
 };
 
 }  // namespace flux::engine

@@ -38,7 +38,8 @@ class RocksLogger final : public rocksdb::Logger {
 
 class RocksStoreImpl final : public RocksStore, public RocksHost {
  public:
-  explicit RocksStoreImpl(std::shared_ptr<rocksdb::Cache> cache) : cache_(std::move(cache)) {}
+  RocksStoreImpl(const RocksOptions& options, std::shared_ptr<rocksdb::Cache> cache)
+      : options_(options), cache_(std::move(cache)) {}
 
   Status open_db(const std::string& dir, const rocksdb::Options& options) {
     // RocksDB would warn of a missing directory before it creates one.
@@ -46,6 +47,7 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
     rocksdb::DB* db = nullptr;
     FLUX_RETURN_IF_ERROR(from_rocks(rocksdb::DB::Open(options, dir, &db), "open " + dir));
     db_.reset(db);
+    compactor_ = std::make_unique<Compactor>(*db_);
     return {};
   }
 
@@ -75,8 +77,10 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
     }
     rocksdb::WriteOptions options;
     options.disableWAL = true;
-    return from_rocks(db_->DeleteRange(options, db_->DefaultColumnFamily(), group_prefix(group), group_end(group)),
-                      "remove");
+    FLUX_RETURN_IF_ERROR(from_rocks(
+        db_->DeleteRange(options, db_->DefaultColumnFamily(), group_prefix(group), group_end(group)), "remove"));
+    compactor_->ask(group_prefix(group), group_end(group));
+    return {};
   }
 
   // A caller waits for a flush that began after the call. Callers that wait for the same flush share it.
@@ -114,12 +118,20 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
     return stats;
   }
 
+  void limit_memory(uint64_t bytes) override {
+    const uint64_t cache_bytes = std::min(options_.block_cache_bytes, bytes);
+    cache_->SetCapacity(cache_bytes);
+    db_->GetDBOptions().write_buffer_manager->SetBufferSize(
+        std::min(options_.write_buffers_bytes, std::max(bytes / 2, 1_MiB)));
+  }
+
   uint64_t memory_used() const override {
     // Memtables already count as part of the cache.
     return cache_->GetUsage() + property(rocksdb::DB::Properties::kEstimateTableReadersMem);
   }
 
   rocksdb::DB& db() override { return *db_; }
+  Compactor& compactor() override { return *compactor_; }
   Status flush_all() override { return flush(); }
   void engine_closed(GroupId group) override {
     const std::lock_guard lock(mutex_);
@@ -133,9 +145,11 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
     return value;
   }
 
+  const RocksOptions options_;
   const std::shared_ptr<rocksdb::Cache> cache_;  // shared with the database
   std::unique_ptr<rocksdb::DB> db_;
-  std::mutex mutex_;  // guards the members below
+  std::unique_ptr<Compactor> compactor_;  // ends before the database
+  std::mutex mutex_;                      // guards the members below
   std::condition_variable flush_done_;
   std::set<GroupId> engines_;
   bool flushing_ = false;
@@ -174,7 +188,7 @@ rocksdb::Options options_for(const RocksOptions& options, const std::shared_ptr<
 
 Result<std::unique_ptr<RocksStore>> RocksStore::open(const std::string& dir, const RocksOptions& options) {
   const std::shared_ptr<rocksdb::Cache> cache = rocksdb::NewLRUCache(options.block_cache_bytes);
-  auto store = std::make_unique<RocksStoreImpl>(cache);
+  auto store = std::make_unique<RocksStoreImpl>(options, cache);
   FLUX_RETURN_IF_ERROR(store->open_db(dir, options_for(options, cache)));
   return std::unique_ptr<RocksStore>(std::move(store));
 }

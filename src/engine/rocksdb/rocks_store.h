@@ -52,6 +52,8 @@ class RocksStore {
   // Makes everything written so far durable.
   virtual Status flush() = 0;
   virtual RocksStats stats() const = 0;
+  // Lets the cache and the memtables use about this much, or what the options say if that is less.
+  virtual void limit_memory(uint64_t bytes) = 0;
   // The memory of caches, memtables and table readers.
   virtual uint64_t memory_used() const = 0;
 };

@@ -17,6 +17,10 @@ class Engines {
   Result<std::unique_ptr<engine::Engine>> make(GroupId group);
   // Deletes the data of a group from the disk. REQUIRES: its engine is destroyed.
   Status remove(GroupId group);
+  // Sizes the caches for a process that may use this much memory; 0: no limit. Thread-safe.
+  void fit_into(uint64_t memory_bytes_max) {
+    if (rocks_) rocks_->limit_memory(memory_bytes_max == 0 ? UINT64_MAX : memory_bytes_max / 3);
+  }
   // Makes all writes and removals durable. Slow; thread-safe.
   Status flush();
 

@@ -1,0 +1,64 @@
+#include "engine/rocksdb/compactor.h"
+
+#include <algorithm>
+#include <chrono>
+#include <utility>
+
+#include "base/log.h"
+
+namespace flux::engine {
+namespace {
+
+constexpr size_t kRangesWaitingMax = 1024;
+// Each compaction flushes the memtables. The pause after it is at least this, and four times as long as it took.
+constexpr std::chrono::milliseconds kCompactionPause{200};
+
+}  // namespace
+
+Compactor::~Compactor() {
+  {
+    const std::lock_guard lock(mutex_);
+    stops_ = true;
+  }
+  if (!thread_.joinable()) return;
+  changed_.notify_all();
+  db_.DisableManualCompaction();
+  thread_.join();
+}
+
+void Compactor::ask(std::string begin, std::string end) {
+  const std::lock_guard lock(mutex_);
+  if (ranges_.size() >= kRangesWaitingMax) return;
+  std::string& known = ranges_[std::move(begin)];
+  if (known < end) known = std::move(end);
+  if (!thread_.joinable()) thread_ = std::thread([this] { run(); });
+  changed_.notify_all();
+}
+
+void Compactor::run() {
+  using Clock = std::chrono::steady_clock;
+  std::unique_lock lock(mutex_);
+  for (std::string last;;) {
+    changed_.wait(lock, [this] { return stops_ || !ranges_.empty(); });
+    if (stops_) return;
+    // The ranges take turns, so that one that is asked for again and again does not keep the others waiting.
+    const auto next = ranges_.upper_bound(last);
+    const auto range = ranges_.extract(next == ranges_.end() ? ranges_.begin() : next);
+    last = range.key();
+    lock.unlock();
+    const Clock::time_point began = Clock::now();
+    rocksdb::CompactRangeOptions options;
+    options.exclusive_manual_compaction = false;
+    // Otherwise a file is only moved to the last level, with its deletions.
+    options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForceOptimized;
+    const rocksdb::Slice begin(range.key());
+    const rocksdb::Slice end(range.mapped());
+    const rocksdb::Status status = db_.CompactRange(options, &begin, &end);
+    if (!status.ok()) log::debug("RocksDB: deleted data was not compacted: {}", status.ToString());
+    lock.lock();
+    changed_.wait_for(lock, std::max<Clock::duration>(kCompactionPause, 4 * (Clock::now() - began)),
+                      [this] { return stops_; });
+  }
+}
+
+}  // namespace flux::engine
