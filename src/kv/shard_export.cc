@@ -102,10 +102,23 @@ Result<ShardChunk> StateMachine::export_chunk(const ExportRequest& request) {
   FLUX_RETURN_IF_ERROR(meet_migration_log(*shard, request, chunk));
   if (chunk.start_over) return chunk;
   const size_t bytes_max = std::min(request.bytes_max, kChunkBytesMax);
+  const auto log_next = chunk.next.log_next;
   size_t bytes = 0;
   // The migration log and the records get half of the chunk each, so that neither waits for the other.
   FLUX_RETURN_IF_ERROR(export_migration_log(*shard, chunk.next.copied_all ? bytes_max : bytes_max / 2, bytes, chunk));
-  FLUX_RETURN_IF_ERROR(export_records(*shard, bytes_max, bytes, chunk));
+  // A large value that keeps changing fills every chunk. The records then get as much, so the copy still advances.
+  const size_t changes = chunk.items.size();
+  size_t record_bytes = 0;
+  FLUX_RETURN_IF_ERROR(export_records(
+      *shard, std::max(bytes_max, std::min(2 * bytes, kChunkBytesMax)) - std::min(bytes, kChunkBytesMax / 2),
+      record_bytes, chunk));
+  if (changes > 0 && record_bytes > 0 && bytes + record_bytes > kChunkBytesMax) {
+    // Both do not fit one request. The changes stay in the migration log, for a later chunk.
+    chunk.items.erase(chunk.items.begin(), chunk.items.begin() + static_cast<ptrdiff_t>(changes));
+    chunk.next.log_next = log_next;
+    bytes = 0;
+  }
+  bytes += record_bytes;
   MoveCursor& next = chunk.next;
   const bool no_more =
       next.copied_all && (next.log_epoch == Version(0) || next.log_next == shard->migration_log->next());
