@@ -509,6 +509,7 @@ TEST(ScenarioShards, twice_the_nodes_get_twice_the_groups) {
   Nodes nodes(143, 3, [](size_t, node::NodeOptions& options) {
     options.replication = 3;
     options.cores = 2;
+    options.spreads_keys = true;
   });
   Clients clients(nodes);
   clients.run(Millis(1'000));

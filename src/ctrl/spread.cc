@@ -159,6 +159,8 @@ ProposeGroups missing_groups(const State& state) {
     if (group.state == GroupState::kCreating) return {};
     alive += group.alive() ? 1U : 0U;
   }
+  // With one group, any keys work together in a transaction or a script. Only an operator may end that.
+  if (alive <= 1) return {};
   uint32_t replicas = 0;
   for (const auto& [id, keyspace] : state.config().keyspaces) replicas = std::max(replicas, keyspace.replication);
   const std::map<NodeId, Place> places = places_in(state);

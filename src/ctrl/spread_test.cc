@@ -82,19 +82,31 @@ TEST(Spread, groups_are_added_as_cores_are) {
 }
 
 TEST(Spread, no_group_is_added_that_could_not_have_its_replicas) {
-  Controller controller = cluster(3, 1);
+  Controller controller = cluster(3, 2);
   controller.ok(SetGroups{.by_cores = true});
-  EXPECT_EQ(missing_groups(controller.state()), (ProposeGroups{.count = 3, .replicas = 3}));
+  EXPECT_EQ(missing_groups(controller.state()), (ProposeGroups{.count = 2, .replicas = 3}));
   controller.ok(ReportSilent{.nodes = {NodeId(1)}, .lost = {}});
   EXPECT_EQ(missing_groups(controller.state()).count, 0U);
   controller.ok(ReportSilent{});
   controller.ok(SetBalance{BalanceMode::kOff});
   EXPECT_TRUE(next_actions(controller.state()).empty());
   controller.ok(SetBalance{BalanceMode::kShards});
-  controller.ok(join({2}));
+  controller.ok(join({3}));
   EXPECT_EQ(missing_groups(controller.state()).count, 0U) << "one is being made";
   controller.run();
   EXPECT_EQ(controller.config().groups.size(), 4U);
+}
+
+// A second group would break transactions and scripts that have worked.
+TEST(Spread, only_an_operator_adds_the_second_group) {
+  Controller controller = cluster(3, 1);
+  controller.ok(SetGroups{.by_cores = true});
+  arrive(controller, 4);
+  controller.run();
+  EXPECT_EQ(controller.config().groups.size(), 1U);
+  controller.ok(join({2}));
+  controller.run();
+  EXPECT_GT(controller.config().groups.size(), 2U);
 }
 
 // A group with a founder on a node that has never run would wait for it.
@@ -123,13 +135,13 @@ TEST(Spread, while_a_cluster_is_founded_it_does_not_matter_who_spoke_first) {
 
 TEST(Spread, who_keeps_nothing_twice_is_asked_before_it_is_spread) {
   Controller controller(1);
-  controller.ok(join({1}, 1));
+  controller.ok(join({1, 2}, 1));
   controller.run();
   controller.ok(hash_keyspace("default", 16, 1));
   controller.ok(SetGroups{.by_cores = true});
   for (const uint64_t id : {2U, 3U}) arrive(controller, id);
   controller.run();
-  EXPECT_EQ(controller.config().groups.size(), 1U);
+  EXPECT_EQ(controller.config().groups.size(), 2U);
   controller.ok(SetReplication{"default", 3});
   controller.run();
   EXPECT_EQ(controller.config().groups.size(), 4U);

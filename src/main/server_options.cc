@@ -74,8 +74,8 @@ std::vector<Setting> server_settings() {
       {"trusted-gateways", "IP/BITS,...",
        "Gateways that may say where a login comes from, so that failed logins delay only that client", "127.0.0.1,::1"},
       {"groups", "N",
-       "Raft groups of a new cluster, over which its keys are spread; 0: enough to keep every worker of every node "
-       "busy, and more as nodes join",
+       "Raft groups of a new cluster, over which its keys are spread; 0: one, or with --shards or --resp-cluster "
+       "enough to keep every worker of every node busy",
        "0"},
       {"replication", "N", "Copies of each key in a new cluster; 0: one on every node, but at most 5", "0"},
       {"shards", "N", "Shards into which the keys of a new cluster are split; 0: 16 per group", "0"},
@@ -194,6 +194,7 @@ Result<ServerOptions> server_options(const Settings& settings) {
   FLUX_TRY(node.memory_bytes_max, settings.bytes("max-memory"));
   FLUX_TRY(options.process.connections_max, settings.number("max-clients", 1, 1'000'000));
   FLUX_TRY(options.process.resp_cluster, settings.boolean("resp-cluster"));
+  node.spreads_keys = options.process.resp_cluster;
   const Result<server::resp::EventClasses> events =
       server::resp::parse_event_classes(settings.get("notify-keyspace-events"));
   if (!events.ok()) return events.status().with("--notify-keyspace-events");

@@ -92,7 +92,7 @@ def deep():
     fluxctl = Job("build tsan", "build.tsan.fluxctl", ["ln", "-sf", "../../release/bin/fluxctl", "build/tsan/bin/"],
                   BUILDS, (release, tsan))
     racing = {"TSAN_OPTIONS": "halt_on_error=1", "FLUX_BIN": str(ROOT / "build/tsan/bin"),
-              "FLUX_TEST_FLAGS": "--workers 3 --election-timeout 1500ms"}
+              "FLUX_TEST_FLAGS": "--workers 3 --shards 48 --election-timeout 1500ms"}
     fuzzers = subprocess.run(["./x", "fuzz", "--list"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
     return [release, tsan, fluxctl, asan,
             *[cluster(f"tsan.cluster.{name}", fluxctl, f"--file={name}", pattern, stage="clusters, tsan",

@@ -313,7 +313,10 @@ std::optional<ctrl::CommandBody> Controller::bootstrap() const {
   const uint32_t replication =
       std::min(nodes, options_.replication != 0 ? options_.replication : kReplicationMostByDefault);
   const bool by_cores = options_.groups == 0;
-  const uint32_t groups = by_cores ? ctrl::groups_for(nodes * options_.cores, replication) : options_.groups;
+  const bool spreads = options_.spreads_keys || options_.shards != 0;
+  const uint32_t groups = !by_cores ? options_.groups
+                          : spreads ? ctrl::groups_for(nodes * options_.cores, replication)
+                                    : 1;
   if (config.groups.empty()) {
     if (by_cores != cluster_state_->groups_by_cores) return ctrl::SetGroups{.by_cores = by_cores};
     return join_of(groups, replication);

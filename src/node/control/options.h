@@ -19,12 +19,14 @@ struct ControlOptions : ReplicaOptions {
   // The addresses at which clients reach this node, by protocol (api::NodeRecord).
   api::Addresses advertise;
 
-  // For a new cluster. `groups`: groups that hold data; 0: as many as keep every worker of every node busy.
+  // For a new cluster. `groups`: groups that hold data; 0: one, or with `spreads_keys` or `shards` as many as keep
+  // every worker of every node busy.
   // `replication`: voters of each; 0: one on every founder, kReplicationMostByDefault at most. `shards`: shards to
   // begin with; 0: kShardsPerGroup for each group.
   uint32_t groups = 0;
   uint32_t replication = 0;
   uint32_t shards = 0;
+  bool spreads_keys = false;  // its clients expect that keys of different slots do not work together
   // The rules of the default user while the cluster has stored none for him; then the controller stores these.
   std::string default_user_rules{api::kOpenRules};
   // The weight of this node: it gets replicas and leaders in proportion.
