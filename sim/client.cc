@@ -57,6 +57,12 @@ void Client::next_batch() {
   for (size_t i = rng_.between(1, workload_.options_.pipeline_max); i > 0; --i) {
     to_send_.push_back(workload_.draw_request(number_, rng_));
   }
+  // The answers of a counter show in which order the writes of a pipeline have taken effect.
+  if (workload_.options_.flushes == 0 && rng_.chance(0.1)) {
+    const Request count{
+        .bytes = fmt::format("INCR order{}\r\n", number_), .form = Workload::Form::kNumber, .counts = true};
+    to_send_.insert(to_send_.end(), rng_.between(2, 6), count);
+  }
   if (stream_ == nullptr || rng_.chance(0.02)) return connect(rng_.below(workload_.cluster_.hosts()));
   send();
 }
@@ -148,6 +154,13 @@ size_t Client::take_answer(std::string_view data) {
     if (unknown && rng_.chance(workload_.options_.retry)) again_.push_back(request);
     workload_.finish(request, unknown ? Outcome::kUnknown : Outcome::kFailed, {});
     return answer.bytes;
+  }
+  if (request.counts) {
+    const int64_t before = std::exchange(count_, std::stoll(std::string(answer.text)));
+    if (count_ <= before) {
+      workload_.cluster_.report(
+          fmt::format("the INCR of client {} after the one that returned {} has returned {}", number_, before, count_));
+    }
   }
   std::vector<std::optional<std::string>> values;
   size_t bytes = answer.bytes;

@@ -51,6 +51,7 @@ class Client final : public env::StreamHandler {
   uint64_t batch_ = 0;
   bool busy_ = false;      // a batch is under way
   bool selected_ = false;  // the connection uses the client's keyspace
+  int64_t count_ = 0;      // the newest answer of the counter
   std::vector<Request> to_send_;
   std::deque<Request> sent_;
   std::vector<Request> again_;

@@ -76,6 +76,7 @@ Knobs Knobs::draw(Rng rng) {
     node.groups = 0;
     node.cores = static_cast<uint32_t>(rng.between(1, 2));
   }
+  if (rng.chance(0.3)) node.apply_bytes_max = rng.between(1, 100);
   node.lost_after = rng.chance(0.5) ? Micros() : micros(1'000'000, 15'000'000);
   return knobs;
 }

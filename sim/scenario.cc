@@ -282,9 +282,13 @@ void Nodes::in_turn(size_t i, env::Task task) {
 
 Pending<api::WriteReply> Nodes::begin_write(size_t through, const std::vector<api::Command>& commands,
                                             api::SessionRef session) {
+  return begin_request(through, {.commands = commands, .session = session});
+}
+
+Pending<api::WriteReply> Nodes::begin_request(size_t through, const api::WriteRequest& request) {
   auto pending = std::make_shared<std::optional<api::WriteReply>>();
   in_turn(through, [&] {
-    node(through).kv(0).write({.commands = commands, .session = session}, [pending](api::WriteReply reply) {
+    node(through).kv(0).write(request, [pending](api::WriteReply reply) {
       EXPECT_FALSE(pending->has_value()) << "answered twice";
       *pending = std::move(reply);
     });

@@ -119,6 +119,7 @@ class Nodes {
   // --- Requests ------------------------------------------------------------------------------------------------------
   Pending<api::WriteReply> begin_write(size_t through, const std::vector<api::Command>& commands,
                                        api::SessionRef session = {});
+  Pending<api::WriteReply> begin_request(size_t through, const api::WriteRequest& request);
   Pending<Seen> begin_get(size_t through, std::string_view key,
                           api::Consistency consistency = api::Consistency::kLinearizable);
   api::WriteReply write(size_t through, const std::vector<api::Command>& commands, api::SessionRef session = {});

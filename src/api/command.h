@@ -23,6 +23,9 @@ enum class Condition : uint8_t {
   kIfAbsent = 1,
   kIfPresent = 2,
   kIfVersion = 3,  // the key exists and has exactly Command's if_version
+  // Only for a guard of a transaction without a session and without `otherwise`: the key is absent, and has been since
+  // if_version. The leader checks the past (kv/erasures.h), and the log only the present.
+  kIfAbsentSince = 4,
 };
 
 // Sets, keeps or removes the expiry of a key. The log's clock decides whether a deadline has passed.

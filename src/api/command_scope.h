@@ -83,4 +83,17 @@ inline CommandScope scope_of(const Command& command) {
       command);
 }
 
+// Whether a request is a read that the log orders among writes.
+inline bool is_lone_read(std::span<const Command> commands) {
+  return commands.size() == 1 && std::holds_alternative<Look>(commands.front());
+}
+
+// Whether the command may write or examine more bytes than it has in the log.
+inline bool writes_more(const Command& command) {
+  return std::holds_alternative<SetRange>(command) || std::holds_alternative<Append>(command) ||
+         std::holds_alternative<Copy>(command) || std::holds_alternative<SetExpiry>(command) ||
+         std::holds_alternative<SetBits>(command) || std::holds_alternative<CombineBits>(command) ||
+         std::holds_alternative<Look>(command);
+}
+
 }  // namespace flux::api

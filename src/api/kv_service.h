@@ -58,6 +58,9 @@ struct WriteRequest {
   // The caller needs no answer later than this. The service has its own time limit, too.
   MonoTime deadline = MonoTime::infinite();
   std::optional<TraceContext> trace;
+  // Writes with the same number take effect in the order of the calls, as far as one group owns their keys. A write
+  // that is delayed holds back the later ones. 0: the write may be overtaken (docs/design/0002-read-write-order.md).
+  uint64_t lane = 0;
 };
 
 // When a request reached each stage in this process. Zero: not known, for example because another node did the work.

@@ -22,6 +22,10 @@ inline constexpr size_t kEntryBytesTarget = 512_KiB;
 inline constexpr size_t kEntryBytesMax = kRequestBytesMax + 64_KiB;
 static_assert(kEntryBytesMax <= 32_MiB, "an entry must fit the log's and the consensus core's largest entry");
 
+// An entry also ends when its commands will copy about this many bytes of values. SETBIT has a few bytes in the log,
+// but writes its whole value. As many bytes of an entry's reads are answered; the others run again outside the log.
+inline constexpr size_t kEntryWorkTarget = 4_MiB;
+
 // One frame between nodes.
 inline constexpr size_t kPeerFrameBytesMax = 48_MiB;
 static_assert(kPeerFrameBytesMax > kEntryBytesMax + 1_MiB, "an append with one largest entry must fit a frame");

@@ -57,6 +57,7 @@ enum class Op : uint8_t {
   kScript = 31,
   kKillScript = 32,
   kEffects = 33,
+  kCompareSince = 34,
 };
 
 // The cluster version of each value that a byte can have, so that decoding does not search the table.
@@ -237,6 +238,8 @@ void encode_command(Encoder& e, const Command& command) {
                    e.u8(c.remove_source);
                  },
                  [&](const Compare& c) {
+                   if (c.condition == Condition::kIfAbsentSince)
+                     return op(Op::kCompareSince), e.bytes(c.key), e.id(c.if_version);
                    op(c.skips == 0 ? Op::kCompare : Op::kCompareAndSkip);
                    if (c.skips != 0) e.u32(c.skips);
                    e.bytes(c.key);
@@ -384,6 +387,9 @@ Status decode_command(Decoder& d, uint8_t op, Command& command) {
       command = c;
       return {};
     }
+    case Op::kCompareSince:
+      command = Compare{.key = d.bytes(), .condition = Condition::kIfAbsentSince, .if_version = d.id<Version>()};
+      return {};
     case Op::kLook:
       return decode_fields<Look>(d, command);
     case Op::kHashPut:
@@ -516,6 +522,16 @@ Status decode_request(std::string_view body, DecodedRequest& request) {
 }
 
 }  // namespace
+
+WriteRequest for_version_1(WriteRequest request, std::vector<Command>& memory) {
+  memory.assign(request.commands.begin(), request.commands.end());
+  for (Command& command : memory) {
+    auto* const guard = std::get_if<Compare>(&command);
+    if (guard != nullptr && guard->condition == Condition::kIfAbsentSince) guard->condition = Condition::kIfAbsent;
+  }
+  request.commands = memory;
+  return request;
+}
 
 bool read_bool(Decoder& decoder) {
   const uint8_t value = decoder.u8();

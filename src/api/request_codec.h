@@ -29,6 +29,9 @@ namespace flux::api {
 // kTooLarge and leaves `out` unchanged.
 Status append_request(std::string& out, const WriteRequest& request);
 
+// Returns the nearest request that cluster version 1 has. Its commands are in `memory`.
+WriteRequest for_version_1(WriteRequest request, std::vector<Command>& memory);
+
 // The node that forwarded a request to the leader, and the number of the request there. That node finds its requests
 // again in the log by their origins. Clients send none.
 struct Origin {

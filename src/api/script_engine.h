@@ -14,10 +14,13 @@ namespace flux::api {
 // The keys of one group and one keyspace, as a running script sees them: with its own changes, and at one time.
 class ScriptStore {
  public:
-  // Carries out the commands at once. After an error none has run; kWrongShard: a key belongs to another group.
+  // Carries out the commands at once. An error ends the script, like abort().
   virtual WriteReply run(std::span<const Command> commands) = 0;
-  // kWrongShard unless the group has the whole keyspace.
-  virtual Status for_each_key(absl::FunctionRef<void(std::string_view key)> visit) = 0;
+  // Visits the keys from the encoded key `from` on, until `visit` returns false. The group must have the whole
+  // keyspace. An error ends the script.
+  virtual Status for_each_key(std::string_view from, absl::FunctionRef<bool(std::string_view key)> visit) = 0;
+  // Ends the script without effects, also inside pcall. For errors that Redis would not raise: no script expects them.
+  virtual void abort(std::string_view why) = 0;
 
   virtual KeyspaceRef keyspace() const = 0;
   // The time of day. It goes on, unlike the clock by which keys expire.

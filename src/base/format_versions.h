@@ -62,11 +62,12 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kFamily, 5, 5, kVersion1},               // parts
     {Numbering::kLogFile, 2, 2, kVersion1},              // with moved entries
 
+    {Numbering::kOperation, 34, 34, kVersion2},          // a guard on the past of an absent key
     {Numbering::kEntryFormat, 0, 0, kVersion2},          // marks an entry that version 0 wrote
     {Numbering::kShardCommand, 13, 13, kVersion2},       // set version
     {Numbering::kControllerCommand, 26, 26, kVersion2},  // set version
     {Numbering::kControllerState, 4, 4, kVersion2},      // with the version
-    {Numbering::kPeerMessage, 31, 31, kVersion2},        // version
+    {Numbering::kPeerMessage, 31, 32, kVersion2},        // version, write in a lane
     {Numbering::kSealedFile, 2, 2, kVersion2},           // a pinned identity
 });
 

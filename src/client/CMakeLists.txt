@@ -1,5 +1,5 @@
 flux_library(client
-  SOURCES feed_hub.cc feed_reader.cc leader_cache.cc client.cc routing_map.cc session_writer.cc split.cc circuit_breaker.cc client_logins.cc
+  SOURCES feed_hub.cc feed_reader.cc leader_cache.cc client.cc routing_map.cc session_writer.cc split.cc circuit_breaker.cc client_lanes.cc client_logins.cc
   DEPS net ctrl api env base)
 
 flux_test(client

@@ -74,9 +74,13 @@ void Client::write(const api::WriteRequest& request, IdentityPtr login, MonoTime
   Write write{.bytes = {},
               .done = std::move(done),
               .commands = request.commands.size(),
-              .in_session = request.session.client != 0};
+              .in_session = request.session.client != 0,
+              .lane = request.lane};
   Status status = check_session(request);
-  if (status.ok()) status = api::append_request(write.bytes, request);
+  std::vector<api::Command> memory;
+  const bool needs_version_1 = request.branches.any() && !nodes_have_version_2();
+  if (status.ok())
+    status = api::append_request(write.bytes, needs_version_1 ? api::for_version_1(request, memory) : request);
   std::string context = context_of(request.keyspace, request.trace ? &*request.trace : nullptr);
   begin({.what = std::move(write), .login = std::move(login), .context = std::move(context)}, std::move(status),
         deadline);
@@ -87,6 +91,12 @@ void Client::read(const api::ReadRequest& request, IdentityPtr login, api::ReadD
   Status status = api::OwnedRead::encode(request, read.bytes);
   begin({.what = std::move(read), .login = std::move(login), .context = context_of(request.keyspace, request.trace)},
         std::move(status), new_deadline());
+}
+
+void Client::read_scripts(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done) {
+  Read read{.read = api::OwnedRead(request), .bytes = {}, .done = std::move(done), .of_scripts = true};
+  Status status = api::OwnedRead::encode(request, read.bytes);
+  begin({.what = std::move(read), .login = std::move(login), .context = {}}, std::move(status), new_deadline());
 }
 
 std::string Client::context_of(api::KeyspaceRef keyspace, const TraceContext* trace) const {
@@ -104,6 +114,7 @@ void Client::begin(Open request, Status status, MonoTime deadline) {
   const uint64_t number = next_number_++;
   Open& open = open_.emplace(number, std::move(request)).first->second;
   open_bytes_ += open.bytes().size();
+  if (Lane* const lane = lane_of(open)) lane->waiting.insert(number);
   if (!status.ok()) {
     // The callback must not run inside the call that makes the request.
     return loop_.post([this, alive = alive_, number, status = std::move(status)] {
@@ -129,9 +140,21 @@ GroupId Client::group_of(const Open& open) {
 }
 
 void Client::attempt(uint64_t number) {
+  const auto* const write = std::get_if<Write>(&open_.at(number).what);
+  const uint64_t lane = write != nullptr ? write->lane : 0;
+  attempt_once(number);
+  if (lane != 0) advance(lane);
+}
+
+void Client::attempt_once(uint64_t number) {
   Open& open = open_.at(number);
+  Lane* const lane = lane_of(open);
+  open.awaits_turn = lane != nullptr && !has_turn(number, *lane);
+  if (open.awaits_turn) return;
+  // It was refused, and a later write was not. Now it would take effect out of order.
+  if (lane != nullptr && number < lane->newest_done) return finish(number, open.refused);
   const GroupId group = group_of(open);
-  const std::string* const node = choose(group);
+  const std::string* const node = lane != nullptr && lane->out > 0 ? &lane->node : choose(group);
   if (node == nullptr) {
     const bool is_refused = refusal_.code() == ErrorCode::kUnauthenticated && open.login == nullptr;
     return try_again(number, open, is_refused ? refusal_ : out_of_reach());
@@ -141,17 +164,28 @@ void Client::attempt(uint64_t number) {
   auto done = [this, alive = alive_, number, group, at = *node](Result<std::string_view> answer) {
     if (*alive) on_answer(number, group, at, std::move(answer));
   };
-  if (open.login == nullptr) {
-    open.is_out = true;
-    return call(*node, writes ? kWrite : kRead, {}, open.bytes(), std::move(done));
+  const bool of_scripts = !writes && std::get<Read>(open.what).of_scripts;
+  if (of_scripts && nodes_.at(*node)->peer_versions().max < kVersion2) {
+    return loop_.post([this, alive = alive_, number] {
+      if (*alive) finish(number, Status(ErrorCode::kUnsupported, "the node is too old to tell its scripts"));
+    });
   }
-  const std::optional<uint64_t> login = number_of(*open.login, *node);
-  if (!login) return attempt_after_login(number, *node);
   std::string body;
-  Encoder(body).varint(*login);
-  body += open.bytes();
+  if (open.login != nullptr) {
+    const std::optional<uint64_t> login = number_of(*open.login, *node);
+    if (!login) return attempt_after_login(number, std::string(*node));
+    Encoder(body).varint(*login);
+    body += open.bytes();
+  }
   open.is_out = true;
-  call(*node, writes ? kWriteAs : kReadAs, open.context, body, std::move(done));
+  if (lane != nullptr) {
+    lane->waiting.erase(number);
+    if (lane->out++ == 0) lane->node = *node, lane->connection = connections_.at(*node);
+  }
+  const uint64_t in_lane =
+      lane != nullptr && nodes_.at(*node)->peer_versions().max >= kVersion2 ? std::get<Write>(open.what).lane : 0;
+  if (open.login == nullptr) return call(*node, writes ? kWrite : kRead, {}, open.bytes(), std::move(done), in_lane);
+  call(*node, writes ? kWriteAs : of_scripts ? kScriptsAs : kReadAs, open.context, body, std::move(done), in_lane);
 }
 
 void Client::attempt_after_login(uint64_t number, const std::string& node) {
@@ -166,15 +200,18 @@ void Client::attempt_after_login(uint64_t number, const std::string& node) {
 }
 
 void Client::call(const std::string& node, net::WireMessage type, std::string_view context, std::string_view body,
-                  net::CallDone done) {
+                  net::CallDone done, uint64_t lane) {
+  using enum net::WireMessage;
   net::PeerLink& link = *nodes_.at(node);
-  if (context.empty()) return link.call(static_cast<uint8_t>(type), body, std::move(done));
+  if (context.empty() && lane == 0) return link.call(static_cast<uint8_t>(type), body, std::move(done));
   std::string whole;
   Encoder encoder(whole);
-  encoder.bytes(context);
+  if (lane != 0) encoder.varint(lane);
+  if (lane != 0 && !context.empty()) encoder.u8(static_cast<uint8_t>(kWithContext));
+  if (!context.empty()) encoder.bytes(context);
   encoder.u8(static_cast<uint8_t>(type));
   encoder.raw(body);
-  link.call(static_cast<uint8_t>(net::WireMessage::kWithContext), whole, std::move(done));
+  link.call(static_cast<uint8_t>(lane != 0 ? kInLane : kWithContext), whole, std::move(done));
 }
 
 void Client::attempt_waiting() {
@@ -197,6 +234,8 @@ void Client::on_answer(uint64_t number, GroupId group, const std::string& node, 
   if (found == open_.end()) return;  // its time was over
   Open& open = found->second;
   open.is_out = false;
+  Lane* const lane = lane_of(open);
+  if (lane != nullptr) --lane->out, lane->waiting.insert(number);
 
   // `failure` becomes the result of this attempt. It stays OK for any complete answer, whatever the commands' results
   // are.
@@ -227,6 +266,8 @@ void Client::on_answer(uint64_t number, GroupId group, const std::string& node, 
     if (open.login == nullptr) {
       if (logged_in_.contains(node)) log_in(node);
     } else if (!open.login->is_anonymous() && !std::exchange(open.has_logged_in_again, true)) {
+      open.refused = failure;
+      ++open.attempts;
       return attempt_after_login(number, node);
     }
   }
@@ -241,13 +282,20 @@ void Client::on_answer(uint64_t number, GroupId group, const std::string& node, 
   }
   if (again) {
     if (code == ErrorCode::kOutcomeUnknown && writes) open.may_have_happened = true;
-    return try_again(number, open, std::move(failure));
+    try_again(number, open, std::move(failure));
+    if (lane != nullptr) advance(std::get<Write>(open.what).lane);
+    return;
   }
   if (!failure.ok() && open.may_have_happened) failure = after_unknown_attempt(failure);
   open_bytes_ -= open.bytes().size();
   Open done = std::move(open);
   open_.erase(found);
   loop_.cancel(done.deadline);
+  if (lane != nullptr) {
+    lane->waiting.erase(number);
+    if (failure.ok()) lane->newest_done = std::max(lane->newest_done, number);
+    advance(std::get<Write>(done.what).lane);
+  }
   if (writes) {
     written.status = std::move(failure);
     return std::get<Write>(done.what).done(std::move(written));
@@ -281,6 +329,12 @@ void Client::finish(uint64_t number, Status why) {
   open_bytes_ -= open.bytes().size();
   loop_.cancel(open.deadline);
   loop_.cancel(open.retry);
+  if (Lane* const lane = lane_of(open)) {
+    open.is_out ? --lane->out : lane->waiting.erase(number);
+    loop_.post([this, alive = alive_, of = std::get<Write>(open.what).lane] {
+      if (*alive) advance(of);
+    });
+  }
   std::visit(Overloaded{[&](Write& write) { write.done({.status = std::move(why)}); },
                         [&](Read& read) { read.done({.status = std::move(why)}); }},
              open.what);

@@ -75,6 +75,8 @@ class Client final : public api::KvService {
   // in all of its requests, because nodes take a request without one for that of the newest login.
   void write(const api::WriteRequest& request, IdentityPtr login, MonoTime deadline, api::WriteDone done);
   void read(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done);
+  // Reads scripts that the cluster has loaded; the keys are their SHA-1s. REQUIRES: `login` is set.
+  void read_scripts(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done);
   // Asks one node who the user is, and what he may do now. The answer may come inside the call. kUnauthenticated: the
   // node does not accept him.
   void identify(const IdentityPtr& login, LoginDone done);
@@ -113,11 +115,22 @@ class Client final : public api::KvService {
     api::WriteDone done;
     size_t commands = 0;
     bool in_session = false;
+    uint64_t lane = 0;
+  };
+  // The open writes with the same api::WriteRequest::lane. All that are out are on one connection, whose node keeps
+  // their order.
+  struct Lane {
+    size_t out = 0;
+    std::string node;
+    uint64_t connection = 0;     // see connections_
+    std::set<uint64_t> waiting;  // Invariant: if none is out, the first of them is being tried
+    uint64_t newest_done = 0;    // of the writes that have happened
   };
   struct Read {
     api::OwnedRead read;
     std::string bytes;
     api::ReadDone done;
+    bool of_scripts = false;
   };
   // A request that has not been answered yet.
   struct Open {
@@ -130,7 +143,8 @@ class Client final : public api::KvService {
     bool is_out = false;             // sent to a node, not answered yet
     bool may_have_happened = false;  // an earlier attempt had an unknown outcome
     bool has_logged_in_again = false;
-    Status refused = {};  // why the last attempt failed
+    bool awaits_turn = false;  // in its lane
+    Status refused = {};       // why the last attempt failed
 
     const std::string& bytes() const {
       return std::visit([](const auto& each) -> const std::string& { return each.bytes; }, what);
@@ -139,9 +153,18 @@ class Client final : public api::KvService {
   std::string context_of(api::KeyspaceRef keyspace, const TraceContext* trace) const;
   void begin(Open request, Status status, MonoTime deadline);
   void attempt(uint64_t number);
+  void attempt_once(uint64_t number);  // without the writes behind it
+  // Whether all nodes that are connected have cluster version 2.
+  bool nodes_have_version_2() const;
+  // --- client_lanes.cc
+  Lane* lane_of(const Open& open);
+  // Whether the write may be sent now. If not, it is attempted when its turn has come.
+  bool has_turn(uint64_t number, const Lane& lane) const;
+  // Call it when a write has left its lane, or was sent.
+  void advance(uint64_t lane);
   void attempt_after_login(uint64_t number, const std::string& node);
   void call(const std::string& node, net::WireMessage type, std::string_view context, std::string_view body,
-            net::CallDone done);
+            net::CallDone done, uint64_t lane = 0);
   void attempt_waiting();
   void on_answer(uint64_t number, GroupId group, const std::string& node, Result<std::string_view> answer);
   void try_again(uint64_t number, Open& open, Status why);
@@ -183,6 +206,7 @@ class Client final : public api::KvService {
   std::set<std::string> logged_in_;              // addresses of nodes
   std::map<std::string, uint64_t> connections_;  // how many there have been, by the address of the node
   std::map<uint64_t, Open> open_;
+  std::map<uint64_t, Lane> lanes_;
   size_t open_bytes_ = 0;
   uint64_t next_number_ = 1;
   api::DecodedRequest decoded_;

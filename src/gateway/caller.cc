@@ -7,6 +7,7 @@ namespace flux::gateway {
 Caller::Caller(const CallerContext& context, client::IdentityPtr login)
     : context_(context),
       client_(context.client, std::move(login)),
+      scripts_(*context.services.loop, context.client, client_.login()),
       breaking_(client_, context.breakers),
       coalescer_(*context.services.loop, breaking_, context.stats),
       cache_(*context.services.loop, coalescer_, context.cache, context.stats),
@@ -15,6 +16,7 @@ Caller::Caller(const CallerContext& context, client::IdentityPtr login)
       services_(context.services) {
   services_.kv = this;
   services_.feeds = &feeds_;
+  services_.catalog = &scripts_;
   // Before the first answer of a node, a client should hear that the cluster is away, not that he must log in.
   if (client_.login()->is_anonymous()) set_account(std::string(api::kDefaultUser), "on nopass ~* +@all -@admin");
 }

@@ -33,6 +33,26 @@ class ClientAs final : public api::KvService {
   const client::IdentityPtr login_;
 };
 
+// The scripts that nodes have loaded. A gateway only reads them, and keeps those of its own clients in memory.
+class LoadedScripts final : public api::KvService {
+ public:
+  LoadedScripts(env::Loop& loop, client::Client& client, client::IdentityPtr login)
+      : loop_(loop), client_(client), login_(std::move(login)) {}
+  void write(const api::WriteRequest&, api::WriteDone done) override {
+    loop_.post([done = std::move(done)]() mutable {
+      done({.status = {ErrorCode::kUnsupported, "a gateway stores no scripts"}});
+    });
+  }
+  void read(const api::ReadRequest& request, api::ReadDone done) override {
+    client_.read_scripts(request, login_, std::move(done));
+  }
+
+ private:
+  env::Loop& loop_;
+  client::Client& client_;
+  const client::IdentityPtr login_;
+};
+
 // The parts of a worker that its callers use.
 struct CallerContext {
   const server::LoopServices& services;
@@ -68,6 +88,7 @@ class Caller final : public server::Caller, private api::KvService, public std::
 
   const CallerContext context_;
   ClientAs client_;
+  LoadedScripts scripts_;
   Breaking breaking_;
   Coalescer coalescer_;
   ReadCache cache_;

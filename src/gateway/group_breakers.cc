@@ -3,6 +3,7 @@
 #include <memory>
 #include <utility>
 
+#include "api/command_scope.h"
 #include "api/errors.h"
 #include "base/log.h"
 #include "client/split.h"
@@ -12,7 +13,8 @@ namespace flux::gateway {
 using client::CircuitBreaker;
 
 template <typename Reply>
-absl::AnyInvocable<void(Reply)> GroupBreakers::admit(GroupId group, absl::AnyInvocable<void(Reply)> done) {
+absl::AnyInvocable<void(Reply)> GroupBreakers::admit(GroupId group, absl::AnyInvocable<void(Reply)> done,
+                                                     env::Task when_slow) {
   if (group == kNoGroup) return done;
   const auto [breaker, is_new] = breakers_.try_emplace(group);
   if (is_new) stats_.set_breaker(group, false);
@@ -24,16 +26,39 @@ absl::AnyInvocable<void(Reply)> GroupBreakers::admit(GroupId group, absl::AnyInv
     });
     return nullptr;
   }
-  auto is_late = std::make_unique<bool>(false);
-  const env::TimerId timer = loop_.call_after(CircuitBreaker::kPatience, [this, group, admission, &is_late = *is_late] {
-    is_late = true;
-    record(group, admission, true);
-  });
-  return [this, group, admission, timer, is_late = std::move(is_late), done = std::move(done)](Reply reply) mutable {
-    loop_.cancel(timer);
-    if (!*is_late) record(group, admission, api::is_outage(reply.status.code()));
+  struct Watch {
+    env::TimerId timer;
+    bool has_failed = false;
+  };
+  auto watch = std::make_unique<Watch>();
+  const auto judge = [this, group, admission, began = loop_.now(), &watch = *watch] {
+    watch.has_failed = health_[group].answered <= began;
+    if (watch.has_failed) record(group, admission, true);
+  };
+  constexpr Micros kHalf = CircuitBreaker::kPatience / 2;
+  watch->timer =
+      loop_.call_after(kHalf, [this, judge, kHalf, &watch = *watch, when_slow = std::move(when_slow)]() mutable {
+        watch.timer = loop_.call_after(kHalf, judge);
+        if (when_slow) when_slow();
+      });
+  return [this, group, admission, watch = std::move(watch), done = std::move(done)](Reply reply) mutable {
+    loop_.cancel(watch->timer);
+    if (reply.status.ok()) health_[group].answered = loop_.now();
+    if (!watch->has_failed) record(group, admission, api::is_outage(reply.status.code()));
     done(std::forward<Reply>(reply));
   };
+}
+
+void GroupBreakers::probe(api::KvService& next, GroupId group, api::KeyspaceRef keyspace, std::string_view key) {
+  Health& health = health_[group];
+  if (loop_.now() - std::max(health.answered, health.probed) < CircuitBreaker::kPatience / 4) return;
+  health.probed = loop_.now();
+  next.read({.what = api::GetRequest{.keys = {&key, 1}, .values = false},
+             .keyspace = keyspace,
+             .consistency = api::Consistency::kLinearizable},
+            [this, &health](const api::ReadReply& reply) {
+              if (reply.status.ok()) health.answered = loop_.now();
+            });
 }
 
 void GroupBreakers::record(GroupId group, CircuitBreaker::Admission admission, bool failed) {
@@ -48,7 +73,17 @@ void GroupBreakers::record(GroupId group, CircuitBreaker::Admission admission, b
 }
 
 void GroupBreakers::write(api::KvService& next, const api::WriteRequest& request, api::WriteDone done) {
-  done = admit(routes_.empty() ? kNoGroup : client::single_group(routes_, request), std::move(done));
+  const GroupId group = routes_.empty() ? kNoGroup : client::single_group(routes_, request);
+  env::Task when_slow;
+  if (group != kNoGroup) {
+    const api::CommandScope scope = api::scope_of(request.commands.front());
+    if (!scope.keys().empty()) {
+      when_slow = [this, &next, group, keyspace = request.keyspace, key = std::string(scope.keys().front().key)] {
+        probe(next, group, keyspace, key);
+      };
+    }
+  }
+  done = admit(group, std::move(done), std::move(when_slow));
   if (done) next.write(request, std::move(done));
 }
 
@@ -58,7 +93,7 @@ void GroupBreakers::read(api::KvService& next, const api::ReadRequest& request, 
   const bool needs_quorum =
       request.consistency == kDefault || request.consistency == kLinearizable || request.consistency == kLease;
   if (get != nullptr && needs_quorum && !routes_.empty()) {
-    done = admit(client::single_group(routes_, request.keyspace, *get), std::move(done));
+    done = admit(client::single_group(routes_, request.keyspace, *get), std::move(done), nullptr);
   }
   if (done) next.read(request, std::move(done));
 }

@@ -27,14 +27,23 @@ class GroupBreakers {
 
  private:
   // Returns a callback that records the outcome and then calls `done`. Null: the request was refused.
+  // `when_slow` runs if there is no answer after half of the breaker's patience.
   template <typename Reply>
-  absl::AnyInvocable<void(Reply)> admit(GroupId group, absl::AnyInvocable<void(Reply)> done);
+  absl::AnyInvocable<void(Reply)> admit(GroupId group, absl::AnyInvocable<void(Reply)> done, env::Task when_slow);
+  // Reads a key, to learn whether its group has a quorum.
+  void probe(api::KvService& next, GroupId group, api::KeyspaceRef keyspace, std::string_view key);
   void record(GroupId group, client::CircuitBreaker::Admission admission, bool failed);
 
   env::Loop& loop_;
   const client::RoutingMap& routes_;
   Stats& stats_;
   std::map<GroupId, client::CircuitBreaker> breakers_;
+  // A slow request counts as a failure only if its group has answered no other one meanwhile: it may wait for a script.
+  struct Health {
+    MonoTime answered;
+    MonoTime probed;
+  };
+  std::map<GroupId, Health> health_;
 };
 
 // The breakers as a decorator.

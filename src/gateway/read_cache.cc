@@ -86,7 +86,9 @@ void ReadCache::write(const api::WriteRequest& request, api::WriteDone done) {
   bool has_range = false;
   for (const api::Command& command : request.commands) {
     const api::CommandScope scope = api::scope_of(command);
-    has_range = has_range || scope.kind == api::CommandScope::Kind::kRange;
+    const auto* const script = std::get_if<api::Script>(&command);  // it may write keys that it has not declared
+    has_range =
+        has_range || scope.kind == api::CommandScope::Kind::kRange || (script != nullptr && !script->bytes.empty());
     for (const api::KeyAccess& each : scope.keys()) keys.push_back(api::encoded_key(request.keyspace, each.key));
   }
   next_.write(request, [&store = store_, keys = std::move(keys), has_range,

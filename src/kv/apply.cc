@@ -157,6 +157,7 @@ bool StateMachine::Current::is(api::Condition condition, Version wanted) const {
     case api::Condition::kAlways:
       return true;
     case api::Condition::kIfAbsent:
+    case api::Condition::kIfAbsentSince:
       return !live;
     case api::Condition::kIfPresent:
       return live;

@@ -232,6 +232,7 @@ Status StateMachine::apply_shard(const Import& command, Version version, api::Co
     further.state = ShardState::kGcing;
     further.cursor = {};
     next_deadline_ = WallMillis(0);
+    draft_.erasures().forget_through(chunk.clock);
     feeds_.take(draft_, further.start, further.end, further.peer, chunk.clock, version);
   }
   shards_.put(draft_, std::move(further));

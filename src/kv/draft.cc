@@ -63,6 +63,7 @@ void Draft::tell_cleared(std::string_view low, std::string_view high) {
 void Draft::store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old,
                   std::string_view edits) {
   tell(encoded_key, &record, old ? &*old : nullptr, edits);
+  if (!old || old->deadline) erasures_.note_created(record.version);
   if (old && old->is_spread) release_parts(encoded_key, *old, &record);
   if (old && old->deadline && old->deadline != record.deadline) {
     batch_.erase(Family::kExpiry, expiry_key(*old->deadline, encoded_key));
@@ -81,11 +82,13 @@ void Draft::store(std::string_view encoded_key, const Record& record, const std:
   // Each SETBIT would otherwise leave a copy of its bitmap in the batch.
   if (record_.size() >= 1_KiB && batch_.overwrite(Family::kData, encoded_key, record_)) return;
   batch_.put(Family::kData, encoded_key, record_, existed);
+  has_put_data_ = true;
   if (!old) count(encoded_key, 1);
 }
 
 void Draft::erase(std::string_view encoded_key, const Record& old) {
   tell(encoded_key, nullptr, &old, {});
+  if (cause_ != api::ChangeCause::kMove) erasures_.note_erased(encoded_key, old.version);
   if (old.is_spread) release_parts(encoded_key, old, nullptr);
   if (old.deadline) batch_.erase(Family::kExpiry, expiry_key(*old.deadline, encoded_key));
   batch_.erase(Family::kData, encoded_key, Existed::kYes);
@@ -93,6 +96,7 @@ void Draft::erase(std::string_view encoded_key, const Record& old) {
 }
 
 void Draft::erase_all_data() {
+  erasures_.note_range_erased();
   batch_.erase_range(Family::kData, {}, {}, count());
   batch_.erase_range(Family::kExpiry, {}, {});
   batch_.erase_range(Family::kParts, {}, {});
@@ -104,6 +108,11 @@ void Draft::erase_all_data() {
 }
 
 Result<uint64_t> Draft::erase_data(std::string_view low, std::string_view high) {
+  if (cause_ != api::ChangeCause::kMove) erasures_.note_range_erased();
+  if (is_speculative_) {  // nothing finds the deadlines and parts of keys that are gone
+    batch_.erase_range(Family::kData, low, high);
+    return uint64_t{0};
+  }
   FLUX_RETURN_IF_ERROR(erase_deadlines(low, high));
   FLUX_RETURN_IF_ERROR(erase_parts_of_range(low, high));
   uint64_t erased = 0;
@@ -295,9 +304,9 @@ Status Draft::walk_parts(std::string_view low, std::string_view high,
   return stored->status();
 }
 
-Draft::Walk::Walk(Draft& draft, std::string_view low, std::string_view high)
-    : draft_(draft), stored_(draft.iterate_stored(Family::kData, low, high)) {
-  for (size_t i = 0; i < draft.batch_.size(); ++i) {
+Draft::Walk::Walk(Draft& draft, std::string_view low, std::string_view high, bool is_erased)
+    : draft_(draft), stored_(draft.iterate_stored(Family::kData, is_erased ? high : low, high)) {
+  for (size_t i = 0; draft.has_put_data_ && i < draft.batch_.size(); ++i) {
     const engine::Batch::Change change = draft.batch_.change(i);
     const bool put = change.kind == engine::Batch::Kind::kPut && change.family == Family::kData;
     if (put && is_within(change.key, low, high)) fresh_.emplace(change.key);
@@ -357,6 +366,7 @@ void Draft::drop() {
 
 void Draft::begin() {
   batch_.clear();
+  has_put_data_ = false;
   if (!fresh_parts_.empty()) fresh_parts_.clear();
   count_delta_ = 0;
   all_erased_ = false;

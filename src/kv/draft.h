@@ -18,6 +18,7 @@
 #include "engine/batch.h"
 #include "engine/engine.h"
 #include "kv/change_sink.h"
+#include "kv/erasures.h"
 #include "kv/record_format.h"
 
 namespace flux::kv {
@@ -29,7 +30,7 @@ class Draft {
       : engine_(engine), sinks_(std::move(sinks)) {}
 
   // From now on the draft keeps all changes, and must not be written. With a snapshot, which must outlive it, it no
-  // longer uses the engine. REQUIRES: no ranges of keys are erased or counted afterwards.
+  // longer uses the engine. It no longer counts keys.
   void speculate(const engine::Snapshot* snapshot) { is_speculative_ = true, snapshot_ = snapshot; }
 
   // Sets the cause and the version that are reported with the changes that follow.
@@ -53,6 +54,7 @@ class Draft {
   // The number of keys after this round.
   uint64_t count() const;
   size_t unwritten_bytes() const { return batch_.bytes(); }
+  Erasures& erasures() { return erasures_; }
   // The earliest deadline that was stored in this round.
   WallMillis earliest_deadline() const { return earliest_deadline_; }
 
@@ -87,7 +89,8 @@ class Draft {
   // meanwhile. The constructor takes time for each change of the round.
   class Walk {
    public:
-    Walk(Draft& draft, std::string_view low, std::string_view high);
+    // `is_erased`: this round has erased the range, so only its later keys are left.
+    Walk(Draft& draft, std::string_view low, std::string_view high, bool is_erased = false);
     // Returns false at the end. The record is valid until the next call of any member of the draft.
     Result<bool> next(std::string& encoded_key, Record& record);
 
@@ -123,6 +126,8 @@ class Draft {
   api::ChangeCause cause_ = api::ChangeCause::kPut;
   Version version_;
   engine::Batch batch_;
+  bool has_put_data_ = false;  // into batch_
+  Erasures erasures_;
   engine::PinnedValue pinned_;
   std::string scratch_;
   std::string record_;  // the bytes of the record that is being stored

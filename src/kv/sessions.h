@@ -46,6 +46,11 @@ class Sessions {
   // Decides whether to run a request. With kAnswered, `reply` holds the earlier reply, kStaleRequest or
   // kSessionExpired.
   Result<Verdict> begin(Draft& draft, const api::SessionRef& ref, Version now, api::WriteReply& reply);
+  // False if begin() would certainly answer.
+  bool may_run(const api::SessionRef& ref) const {
+    const auto found = by_client_.find(ref.client);
+    return found != by_client_.end() && ref.sequence > found->second.low && !found->second.kept.contains(ref.sequence);
+  }
   // Keeps the reply of a request for which begin() returned kRun, unless the request has ended its own session.
   void finish(Draft& draft, const api::SessionRef& ref, Version now, const api::WriteReply& reply);
 

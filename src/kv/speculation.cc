@@ -15,12 +15,21 @@ constexpr size_t kSpeculatedBytesMax = 96_MiB;
 // After this much, later requests wait for another entry, in which the limits begin anew.
 constexpr size_t kSharedWrittenBytesMax = 8_MiB;
 
-// The draft knows nothing of shards, so it cannot follow commands on ranges or on the group.
+// A key that expires within so many milliseconds keeps its guard, even if the script runs with all keys latched.
+constexpr uint64_t kSoonMillis = 60'000;
+
+// The draft knows nothing of shards, so it cannot follow commands on the group.
 bool is_predictable(const api::Command& command) {
-  using Kind = api::CommandScope::Kind;
-  const Kind kind = api::scope_of(command).kind;
-  return std::holds_alternative<api::Effects>(command) || (kind != Kind::kRange && kind != Kind::kOneGroup);
+  if (std::holds_alternative<api::DeleteAll>(command)) return false;
+  return std::holds_alternative<api::Effects>(command) ||
+         api::scope_of(command).kind != api::CommandScope::Kind::kOneGroup;
 }
+
+Status nothing_written(ErrorCode code, std::string_view why) {
+  return {code, fmt::format("{}; nothing was written", why)};
+}
+
+constexpr std::string_view kOtherGroup = "Script attempted to access a non local key in a cluster node";
 
 bool is_blind_write(const api::Command& command) {
   const auto* put = std::get_if<api::Put>(&command);
@@ -30,7 +39,7 @@ bool is_blind_write(const api::Command& command) {
 
 Status effects_too_large() {
   return {ErrorCode::kTooLarge,
-          fmt::format("a script or transaction may have at most {} writes and keys read, and {} bytes with its reply; "
+          fmt::format("a script or transaction may have at most {} writes, and {} bytes with its reply; "
                       "nothing was written",
                       api::kCommandsPerRequestMax - 1, api::kRequestBytesMax)};
 }
@@ -46,7 +55,8 @@ Evaluation Evaluation::without_effects(api::WriteReply reply) {
 }
 
 Speculation::Speculation(StateMachine& base, Version stamp, View view)
-    : snapshot_(view == View::kSnapshot ? base.engine().snapshot() : nullptr),
+    : base_(view == View::kLive ? &base : nullptr),
+      snapshot_(view == View::kSnapshot ? base.engine().snapshot() : nullptr),
       shards_then_(view == View::kSnapshot ? std::optional(base.shards_) : std::nullopt),
       shards_(shards_then_ ? *shards_then_ : base.shards_),
       machine_(base.group_, base.engine()),
@@ -55,11 +65,13 @@ Speculation::Speculation(StateMachine& base, Version stamp, View view)
   FLUX_CHECK(!base.has_unwritten());
   machine_.cluster_version_ = base.cluster_version();
   machine_.draft_.speculate(snapshot_.get());
+  machine_.draft_.erasures().note_created(base.draft_.erasures().newest_created());
 }
 
 bool Speculation::serves(api::KeyspaceRef of, std::span<const api::Command> commands) {
   for (const api::Command& command : commands) {
     const api::CommandScope scope = api::scope_of(command);
+    if (scope.kind == api::CommandScope::Kind::kRange && !shards_.serves(scope.start, scope.end)) return false;
     for (const api::KeyAccess& each : scope.keys()) {
       key_.clear();
       api::append_encoded_key(key_, of, each.key);
@@ -86,7 +98,46 @@ bool Speculation::follow(const api::DecodedRequest& request) {
   version_ = next_version(version_, stamp_);
   is_exact_ = std::all_of(request.commands.begin(), request.commands.end(), is_predictable);
   api::WriteReply reply;
-  return is_exact_ && serves(request) && run_next(request, reply).ok();
+  const bool has_run = is_exact_ && serves(request) && run_next(request, reply).ok();
+  // A later script would have to step over each key of an erased range.
+  const auto erases_range = [](const api::Command& each) { return std::holds_alternative<api::DeleteRange>(each); };
+  if (std::ranges::any_of(request.commands, erases_range)) is_exact_ = false;
+  return has_run;
+}
+
+Status Speculation::try_out(const api::DecodedRequest& request) {
+  FLUX_CHECK(is_exact_ && base_ != nullptr);
+  is_exact_ = false;
+  const bool is_repeated = request.session.client != 0 && !base_->sessions_.may_run(request.session);
+  if (is_repeated || !std::ranges::all_of(request.commands, is_predictable)) return {};
+  version_ = next_version(version_, stamp_);
+  api::WriteReply reply;
+  if (!run_next(request, reply).ok()) return {};  // apply will have the same error, for the whole request
+  for (const api::CommandResult& result : reply.results) {
+    if (result.code == ErrorCode::kTooLarge) return nothing_written(result.code, result.value);
+    if (result.code == ErrorCode::kOverloaded) {
+      return nothing_written(ErrorCode::kTooLarge,
+                             fmt::format("the commands return more than {} bytes, or write more than {}",
+                                         api::kReadBytesMax - api::kValueBytesMax, api::kEntryWrittenBytesMax));
+    }
+  }
+  return {};
+}
+
+bool Speculation::has_missed_change(const api::DecodedRequest& request) {
+  FLUX_CHECK(is_exact_ && base_ != nullptr);
+  if (request.session.client != 0 || request.branches.otherwise != 0) return false;
+  for (const api::Command& command : std::span(request.commands).first(request.branches.compares)) {
+    const auto& guard = std::get<api::Compare>(command);
+    if (guard.condition != api::Condition::kIfAbsentSince) continue;
+    const std::string key = api::encoded_key(request.keyspace, guard.key);
+    const Result<std::optional<Record>> stored = machine_.draft_.find(key);  // it may have expired
+    if (!stored.ok() || (*stored && (*stored)->version > guard.if_version)) return true;
+    for (StateMachine* const machine : {base_, &machine_}) {
+      if (machine->draft_.erasures().may_have_erased(key, guard.if_version)) return true;
+    }
+  }
+  return false;
 }
 
 Result<Evaluation> Speculation::evaluate(const api::DecodedRequest& request, const ScriptEnvironment& environment) {
@@ -95,7 +146,7 @@ Result<Evaluation> Speculation::evaluate(const api::DecodedRequest& request, con
   touched_.clear();
   writes_.clear();
   commands_ = guard_bytes_ = 0;
-  has_listed_keys_ = false;
+  has_listed_keys_ = has_dropped_guards_ = has_flushed_ = false;
   environment_ = &environment;
   machine_.returned_bytes_ = 0;
   machine_.evaluator_ = this;
@@ -104,13 +155,16 @@ Result<Evaluation> Speculation::evaluate(const api::DecodedRequest& request, con
   machine_.evaluator_ = nullptr;
   if (status.ok() && writes_.empty()) return Evaluation::without_effects(std::move(reply));
   Result<Evaluation> evaluation = status.ok() ? make_program(request, reply) : status;
-  if (!evaluation.ok()) is_exact_ = false;
-  if (evaluation.ok()) evaluation->has_listed_keys = has_listed_keys_;
+  if (!evaluation.ok() || has_flushed_) is_exact_ = false;
+  if (!evaluation.ok()) return evaluation;
+  evaluation->lacks_guards = has_listed_keys_ || has_dropped_guards_;
+  if (has_dropped_guards_) evaluation->valid_until = wall_of(version_) + kSoonMillis;
   return evaluation;
 }
 
 bool Speculation::has_touched(absl::FunctionRef<bool(std::string_view key)> matches) const {
-  return std::any_of(touched_.begin(), touched_.end(), [&](const auto& each) { return matches(each.first); });
+  return has_dropped_guards_ ||
+         std::any_of(touched_.begin(), touched_.end(), [&](const auto& each) { return matches(each.first); });
 }
 
 Status Speculation::check_limits(const api::CommandResult& newest) const {
@@ -140,17 +194,19 @@ Status Speculation::run_command(const api::Command& command, api::CommandResult&
     return {};
   }
   const api::CommandScope scope = api::scope_of(command);
-  if (scope.kind != api::CommandScope::Kind::kKeys) {
+  bool may_write = std::holds_alternative<api::DeleteRange>(command);
+  if (may_write) FLUX_RETURN_IF_ERROR(note_range(scope));
+  if (!may_write && scope.kind != api::CommandScope::Kind::kKeys) {
     return invalid_argument("a transaction with a script can only have commands that name their keys");
   }
   if (must_stop()) return failure_;
-  bool may_write = false;
   for (const api::KeyAccess& each : scope.keys()) {
     FLUX_RETURN_IF_ERROR(guard(each.key, !is_blind_write(command)));
     may_write = may_write || each.access == api::Access::kWrite;
   }
   machine_.key_of_ = {};  // a script may use the same memory for another key
   FLUX_RETURN_IF_ERROR(machine_.apply_command(command, version_, result));
+  if (result.code == ErrorCode::kTooLarge) return nothing_written(result.code, result.value);
   if (may_write && result.applied) {
     FLUX_RETURN_IF_ERROR(api::append_request(writes_, {.commands = {&command, 1}}));
     ++commands_;
@@ -159,6 +215,7 @@ Status Speculation::run_command(const api::Command& command, api::CommandResult&
         std::holds_alternative<api::IncrementFloat>(command) || std::holds_alternative<api::HashIncrement>(command);
     if (prints) machine_.written_bytes_ += result.value.size() * result.value.size();
   }
+  if (is_too_large()) drop_lasting_guards();
   return check_limits(result);
 }
 
@@ -166,22 +223,51 @@ bool Speculation::is_too_large() const {
   return commands_ >= api::kCommandsPerRequestMax || guard_bytes_ + writes_.size() > api::kRequestBytesMax;
 }
 
+Status Speculation::note_range(const api::CommandScope& range) {
+  const api::KeyRange all = api::keyspace_range(keyspace());
+  const api::KeyRange erased = api::within(keyspace(), range.start, range.end);
+  if (erased.empty()) return {};
+  if (erased.start != all.start || erased.end != all.end) {
+    return invalid_argument("a transaction with a script cannot delete a part of its keyspace");
+  }
+  has_flushed_ = true;
+  return {};
+}
+
 Status Speculation::guard(std::string_view key, bool is_read) {
   if (is_too_large()) return {};  // the request may still read, and needs no guards for that
   const auto [place, is_new] = touched_.try_emplace(std::string(key));
-  if (!is_new || !is_read) return {};
-  FLUX_TRY(const StateMachine::Current now, machine_.current(api::encoded_key(keyspace(), key)));
-  place->second = now.live ? now.stored->version : Version();
-  ++commands_;
-  guard_bytes_ += key.size();
+  if (!is_new || has_flushed_) return {};
+  if (is_read) {
+    FLUX_TRY(const StateMachine::Current now, machine_.current(api::encoded_key(keyspace(), key)));
+    const Version version = now.live ? now.stored->version : Version();
+    const bool is_soon = now.deadline() && *now.deadline() <= machine_.now_ + kSoonMillis && version != version_;
+    if (is_soon || !has_dropped_guards_) {
+      place->second = {.version = version, .expires_soon = is_soon};
+      ++commands_;
+      guard_bytes_ += key.size();
+      return {};
+    }
+  }
+  if (has_dropped_guards_) touched_.erase(place);
   return {};
+}
+
+// Makes room for writes. The program then needs all keys latched, which holds up everything but their expiry.
+void Speculation::drop_lasting_guards() {
+  if (std::exchange(has_dropped_guards_, true)) return;
+  absl::erase_if(touched_, [this](const auto& each) {
+    if (each.second.expires_soon) return false;
+    if (each.second.version) --commands_, guard_bytes_ -= each.first.size();
+    return true;
+  });
 }
 
 Result<Evaluation> Speculation::make_program(const api::DecodedRequest& request, const api::WriteReply& reply) {
   std::vector<api::Command> commands;
   commands.reserve(commands_ + 1);
-  for (const auto& [key, version] : touched_) {
-    if (version) commands.push_back(api::unchanged(key, *version));
+  for (const auto& [key, touched] : touched_) {
+    if (touched.version) commands.push_back(api::unchanged(key, *touched.version));
   }
   const api::Branches guards{.compares = static_cast<uint32_t>(commands.size())};
   FLUX_RETURN_IF_ERROR(api::decode_commands(writes_, commands));
@@ -202,30 +288,35 @@ Result<Evaluation> Speculation::make_program(const api::DecodedRequest& request,
 // --- The store of a script -------------------------------------------------------------------------------------------
 
 api::WriteReply Speculation::run(std::span<const api::Command> commands) {
-  api::WriteReply reply;
   for (const api::Command& command : commands) {
-    reply.status = api::check_limits(command);
-    if (!reply.status.ok()) return reply;
+    if (const Status status = api::check_limits(command); !status.ok()) abort(status.message());
   }
-  if (!serves(keyspace(), commands)) return {.status = {ErrorCode::kWrongShard, "a key belongs to another group"}};
+  if (failure_.ok() && !serves(keyspace(), commands)) abort(kOtherGroup);
   machine_.returned_bytes_ = 0;  // the interpreter limits what a script keeps
+  api::WriteReply reply;
   if (failure_.ok()) failure_ = machine_.run_commands(commands, {}, version_, reply);
   reply.status = failure_;
   return reply;
 }
 
-Status Speculation::for_each_key(absl::FunctionRef<void(std::string_view key)> visit) {
-  const api::KeyRange range = api::keyspace_range(keyspace());
-  if (!shards_.serves(range.start, range.end)) return {ErrorCode::kWrongShard, "other groups have keys, too"};
+Status Speculation::for_each_key(std::string_view from, absl::FunctionRef<bool(std::string_view key)> visit) {
+  const api::KeyRange all = api::keyspace_range(keyspace());
+  if (!shards_.serves(all.start, all.end)) abort(kOtherGroup);
   has_listed_keys_ = true;
   std::string key;
   Record record;
-  for (Draft::Walk walk(machine_.draft_, range.start, range.end); !must_stop();) {
-    FLUX_TRY(const bool more, walk.next(key, record));
-    if (!more) break;
-    if (!record.expired_at(machine_.now_)) visit(api::decoded_key(key));
+  for (Draft::Walk walk(machine_.draft_, std::max<std::string_view>(from, all.start), all.end, has_flushed_);
+       !must_stop();) {
+    const Result<bool> more = walk.next(key, record);
+    if (!more.ok()) failure_ = more.status();
+    if (!more.ok() || !*more) break;
+    if (!record.expired_at(machine_.now_) && !visit(api::decoded_key(key))) break;
   }
   return failure_;
+}
+
+void Speculation::abort(std::string_view why) {
+  if (failure_.ok()) failure_ = nothing_written(ErrorCode::kPrecondition, why);
 }
 
 bool Speculation::must_stop() {

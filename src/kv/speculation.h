@@ -11,6 +11,7 @@
 #include <optional>
 #include <string>
 
+#include "api/command_scope.h"
 #include "api/script_engine.h"
 #include "kv/state_machine.h"
 
@@ -22,7 +23,9 @@ struct Evaluation {
   // Set if nothing was changed. The program then has neither results nor an origin: its commit only shows that the
   // leader had the newest state.
   std::optional<api::WriteReply> reply;
-  bool has_listed_keys = false;  // no guard notices a key that is added afterwards
+  // The program is right only if no key has changed: the script has listed keys, or read more than can have guards.
+  bool lacks_guards = false;
+  WallMillis valid_until{UINT64_MAX};  // afterwards a key without a guard may have expired
 
   static Evaluation without_effects(api::WriteReply reply);
 };
@@ -51,6 +54,11 @@ class Speculation final : private Evaluator, private api::ScriptStore {
 
   // Runs a request that enters the log as it is. Returns false if it is refused, or cannot be predicted.
   bool follow(const api::DecodedRequest& request);
+  // Runs a request that would be alone in its entry. An error: a limit would refuse some of its commands, and not the
+  // others. Call nothing else afterwards.
+  Status try_out(const api::DecodedRequest& request);
+  // Whether a key with the guard kIfAbsentSince may have come and gone.
+  bool has_missed_change(const api::DecodedRequest& request);
   // Runs a request with scripts. After an error it must not enter the log; kCancelled: it had to stop. REQUIRES:
   // serves(request).
   Result<Evaluation> evaluate(const api::DecodedRequest& request, const ScriptEnvironment& environment);
@@ -61,6 +69,8 @@ class Speculation final : private Evaluator, private api::ScriptStore {
   // Called by the state machine for each command that is evaluated, those of scripts included.
   Status run_command(const api::Command& command, api::CommandResult& result) override;
   Status guard(std::string_view key, bool is_read);
+  void drop_lasting_guards();
+  Status note_range(const api::CommandScope& range);
   Result<Evaluation> make_program(const api::DecodedRequest& request, const api::WriteReply& reply);
   bool serves(api::KeyspaceRef of, std::span<const api::Command> commands);
   Status run_next(const api::DecodedRequest& request, api::WriteReply& reply);
@@ -69,12 +79,14 @@ class Speculation final : private Evaluator, private api::ScriptStore {
 
   // api::ScriptStore
   api::WriteReply run(std::span<const api::Command> commands) override;
-  Status for_each_key(absl::FunctionRef<void(std::string_view key)> visit) override;
+  Status for_each_key(std::string_view from, absl::FunctionRef<bool(std::string_view key)> visit) override;
+  void abort(std::string_view why) override;
   api::KeyspaceRef keyspace() const override { return machine_.keyspace_; }
   WallMillis wall_now() const override { return environment_->wall_now(); }
   bool is_out_of_memory() const override { return environment_->is_out_of_memory; }
   bool must_stop() override;
 
+  StateMachine* const base_;                          // null with View::kSnapshot
   const std::unique_ptr<engine::Snapshot> snapshot_;  // null with View::kLive
   const std::optional<Shards> shards_then_;           // likewise
   const Shards& shards_;
@@ -88,8 +100,14 @@ class Speculation final : private Evaluator, private api::ScriptStore {
   const ScriptEnvironment* environment_ = nullptr;
   Status failure_;
   bool has_listed_keys_ = false;
-  // The version that each key had before the request, 0 if it was absent; nullopt if it was overwritten unread.
-  absl::btree_map<std::string, std::optional<Version>> touched_;
+  bool has_dropped_guards_ = false;
+  bool has_flushed_ = false;  // it has erased its keyspace, so nothing that it reads depends on other requests
+  struct Touched {
+    // The version that the key had before the request, 0 if it was absent; nullopt if it was overwritten unread.
+    std::optional<Version> version;
+    bool expires_soon = false;
+  };
+  absl::btree_map<std::string, Touched> touched_;
   std::string writes_;   // an encoded request for each command that changed something
   size_t commands_ = 0;  // guards and writes
   size_t guard_bytes_ = 0;

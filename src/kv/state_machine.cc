@@ -24,14 +24,6 @@ bool returns_value(const api::Command& command) {
   return expiry != nullptr && expiry->return_value;
 }
 
-// Whether the command may write or examine more bytes than it has in the log.
-bool writes_more(const api::Command& command) {
-  return std::holds_alternative<api::SetRange>(command) || std::holds_alternative<api::Append>(command) ||
-         std::holds_alternative<api::Copy>(command) || std::holds_alternative<api::SetExpiry>(command) ||
-         std::holds_alternative<api::SetBits>(command) || std::holds_alternative<api::CombineBits>(command) ||
-         std::holds_alternative<api::Look>(command);
-}
-
 Result<api::WriteReply> reply_of(const api::Effects& effects) {
   api::WriteReply reply;
   if (!effects.results.empty()) FLUX_RETURN_IF_ERROR(api::decode_results(effects.results, reply));
@@ -65,6 +57,7 @@ Status StateMachine::load() {
     applied_ = applied.id;
     last_version_ = applied.last_version;
   }
+  draft_.erasures().forget_through(last_version_);
   cluster_version_ = kVersion1;
   FLUX_TRY(const std::optional<std::string> version, draft_.get_raw(Family::kMeta, kClusterVersionKey));
   if (version) {
@@ -90,7 +83,9 @@ Status StateMachine::check_proposal(std::string_view request) {
   return check_version_reached(proposal_.version, cluster_version());
 }
 
-Status StateMachine::apply(const Entry& entry, std::vector<api::WriteReply>* replies) {
+Status StateMachine::apply(const Entry& entry, std::vector<api::WriteReply>* replies, NodeId reader) {
+  returned_bytes_ = written_bytes_ = read_bytes_ = 0;
+  reader_ = replies != nullptr ? std::optional(reader) : std::nullopt;
   FLUX_CHECK(entry.index == applied_.index + 1, "apply {} after {}", entry.id(), applied_);
   FLUX_CHECK(entry.term >= applied_.term);
   if (entry.type == EntryType::kCommand) {
@@ -116,7 +111,6 @@ Status StateMachine::write_draft() {
 }
 
 Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteReply>* replies) {
-  returned_bytes_ = written_bytes_ = 0;
   has_diverged_ = false;
   EntryReader reader(entry.data.view());
   FLUX_RETURN_IF_ERROR(reader.status());
@@ -185,6 +179,9 @@ Status StateMachine::run(const api::DecodedRequest& request, Version version, ap
   }
   const auto* effects = request.commands.empty() ? nullptr : std::get_if<api::Effects>(&request.commands.back());
   if (effects != nullptr) return run_effects(request, *effects, version, reply);
+  if (api::is_lone_read(request.commands) && request.session.client == 0 && rules() >= kVersion2) {
+    return run_read(request, version, reply);
+  }
   reply.status = check_size(request);
   if (!reply.status.ok()) return diverge();
   const bool in_session = request.session.client != 0;
@@ -229,6 +226,21 @@ Status StateMachine::run_commands(std::span<const api::Command> commands, api::B
   return {};
 }
 
+// The read has no effect, and does not count towards the limits of its entry. So each replica may leave it out.
+Status StateMachine::run_read(const api::DecodedRequest& request, Version version, api::WriteReply& reply) {
+  const bool is_wanted = reader_ == kNobody || (request.origin && reader_ == request.origin->node);
+  if (!is_wanted || read_bytes_ > api::kEntryWorkTarget) {
+    reply.status = Status(ErrorCode::kOverloaded, std::string(kTooMuch));
+    return {};
+  }
+  const size_t written = std::exchange(written_bytes_, 0);
+  api::CommandResult& result = reply.results.emplace_back();
+  Status status = apply_command(request.commands.front(), version, result);
+  read_bytes_ += std::exchange(written_bytes_, written);
+  read_bytes_ += result.code == ErrorCode::kTooLarge ? api::kAnswerBytesMax : result.value.size();
+  return status;
+}
+
 // The leader has run these commands before, within the limits of size. So they run whole, or not at all.
 Status StateMachine::run_effects(const api::DecodedRequest& request, const api::Effects& effects, Version version,
                                  api::WriteReply& reply) {
@@ -261,7 +273,7 @@ Status StateMachine::run_effects(const api::DecodedRequest& request, const api::
 bool StateMachine::is_too_much(const api::Command& command) const {
   if (is_of_version_0_) return false;
   return (returned_bytes_ > api::kReadBytesMax - api::kValueBytesMax && returns_value(command)) ||
-         (written_bytes_ > api::kEntryWrittenBytesMax && writes_more(command));
+         (written_bytes_ > api::kEntryWrittenBytesMax && api::writes_more(command));
 }
 
 // A few bytes of log must not ask for more than the memory can hold.
@@ -270,7 +282,8 @@ Status StateMachine::check_size(const api::DecodedRequest& request) const {
   for (const api::Command& command : request.commands) {
     if (is_too_much(command)) return Status(ErrorCode::kOverloaded, std::string(kTooMuch));
     // Such a command may be refused later, when others have taken effect.
-    if (request.all_or_nothing && request.commands.size() > 1 && (returns_value(command) || writes_more(command))) {
+    if (request.all_or_nothing && request.commands.size() > 1 &&
+        (returns_value(command) || api::writes_more(command))) {
       return Status(ErrorCode::kInvalidArgument,
                     "commands that take effect together can only set and delete keys, without returning values");
     }

@@ -76,11 +76,11 @@ class StateMachine {
   Status load();
 
   // Applies one entry. Entries must come in index order without gaps. Appends one reply per request of the entry to
-  // `replies`, unless that is null.
+  // `replies`, unless that is null. A request that only reads is answered if `reader` has forwarded it, or is kNobody.
   //
   // An error means that this replica cannot go on: it cannot read the log, or its engine has failed. It must halt
   // rather than skip the entry. It must not take a snapshot any more, because the engine may hold a part of the entry.
-  Status apply(const Entry& entry, std::vector<api::WriteReply>* replies);
+  Status apply(const Entry& entry, std::vector<api::WriteReply>* replies, NodeId reader = kNobody);
   Status write_changes();
   bool has_unwritten() const { return unwritten_; }
 
@@ -90,8 +90,11 @@ class StateMachine {
   // uses.
   Status check_proposal(std::string_view request);
 
-  // The values that the newest entry has written.
-  size_t written_bytes() const { return written_bytes_; }
+  // The request that check_proposal() has accepted last. It points into the bytes of that call.
+  const api::DecodedRequest& proposal() const { return proposal_; }
+
+  // The values that the newest entry has written and returned.
+  size_t work_bytes() const { return written_bytes_ + returned_bytes_ + read_bytes_; }
 
   // The newest applied entry; Index(0) before the first.
   EntryId applied() const { return applied_; }
@@ -152,6 +155,7 @@ class StateMachine {
                       api::WriteReply& reply);
   Status run_effects(const api::DecodedRequest& request, const api::Effects& effects, Version version,
                      api::WriteReply& reply);
+  Status run_read(const api::DecodedRequest& request, Version version, api::WriteReply& reply);
   Status diverge() { return has_diverged_ = true, Status(); }
   Result<bool> all_conditions_hold(const api::DecodedRequest& request);
   // The version under which the current entry was logged. A replay must decide as that version did.
@@ -285,6 +289,9 @@ class StateMachine {
   // Values that the commands of the current entry have returned and written.
   size_t returned_bytes_ = 0;
   size_t written_bytes_ = 0;
+  // The same for requests that only read. Replicas differ in these two.
+  size_t read_bytes_ = 0;
+  std::optional<NodeId> reader_;  // see apply(); nullopt: no read is answered
   // A request of the current entry has not run as the leader expected, so later scripts may have seen a wrong state.
   bool has_diverged_ = false;
   Evaluator* evaluator_ = nullptr;  // set while it evaluates a request on this state machine

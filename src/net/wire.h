@@ -25,6 +25,8 @@ enum class WireMessage : uint8_t {
   kReadAs = 69,
   kRules = 70,        // the number of a login (varint) -> LoginAnswer, as the user is now
   kWithContext = 71,  // a WireContext with its length, then the type (1) and the body of another call -> its answer
+  kInLane = 72,       // a lane (varint; api::WriteRequest), then the type (1) and the body of a write -> its answer
+  kScriptsAs = 73,    // as kReadAs, for a read of loaded scripts by their SHA-1s
 };
 
 // The circumstances of a call that a gateway passes on. Each part may be empty.

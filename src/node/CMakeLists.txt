@@ -4,7 +4,7 @@ add_subdirectory(control)
 
 flux_library(node
   SOURCES
-    admin_service.cc catalog.cc cluster_clock.cc join.cc migration.cc node_impl.cc node_registry.cc peer_links.cc peer_messages.cc peer_server.cc remote_writes.cc replica_set.cc router.cc
+    admin_service.cc catalog.cc cluster_clock.cc join.cc lanes.cc migration.cc node_impl.cc node_registry.cc peer_links.cc peer_messages.cc peer_server.cc remote_writes.cc replica_set.cc router.cc
     upgrader.cc worker.cc worker_snapshots.cc
   DEPS node_control node_replica node_storage net client ctrl kv wal api env base)
 

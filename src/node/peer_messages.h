@@ -35,6 +35,7 @@ enum class PeerMessage : uint8_t {
   kOutcomes = net::kFirstUserType + 13,      // call: OutcomesCall -> status, OutcomesReply
   kBroadcast = net::kFirstUserType + 14,     // a message between the doors of nodes (Node::broadcast)
   kVersions = net::kFirstUserType + 15,      // call: VersionCall -> VersionReply
+  kWriteInLane = net::kFirstUserType + 16,   // call: group | term | lane (varint) | request -> results
 };
 
 // The bodies below are written and read by their fields (base/fields.h).

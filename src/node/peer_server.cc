@@ -116,6 +116,7 @@ Status PeerServer::on_peer_message(const Connection& connection, const net::Fram
     case PeerMessage::kRaft:
       return on_raft(connection, message.body);
     case PeerMessage::kWrite:
+    case PeerMessage::kWriteInLane:
       return on_write(connection, message);
     case PeerMessage::kOutcomes:
       return on_outcomes(connection, message);
@@ -168,13 +169,16 @@ Status PeerServer::on_write(const Connection& connection, const net::FrameMessag
   Decoder decoder(message.body);
   const auto group_id = decoder.id<GroupId>();
   const auto only_in = decoder.id<Term>();
+  // Each node numbers its own lanes. If two get the same number here, one only waits for the other.
+  const bool has_lane = static_cast<PeerMessage>(message.type) == PeerMessage::kWriteInLane;
+  const uint64_t lane = has_lane ? decoder.varint() ^ (uint64_t{connection->peer().node.value()} << 48) : 0;
   std::string request(decoder.raw(decoder.remaining()));
   FLUX_TRY(const bool erases_only, api::check_request(request));
   std::string_view left = request;
   if (!api::take_origin(left)) return Status(ErrorCode::kCorruption, "a forwarded write has no origin");
   const Answer answer(connection, message.request_id, &workers_.owner(group_id).loop());
   workers_.on_owner(group_id, connection->loop(),
-                    [this, group_id, answer, erases_only, only_in, request = std::move(request)]() mutable {
+                    [this, group_id, answer, erases_only, only_in, lane, request = std::move(request)]() mutable {
                       env::Loop& loop = workers_.owner(group_id).loop();
                       const auto done = [this, answer, &loop, began = loop.now(),
                                          trace = api::trace_of(request)](const api::WriteReply& reply) {
@@ -187,10 +191,13 @@ Status PeerServer::on_write(const Connection& connection, const net::FrameMessag
                       if (replica == nullptr)
                         return done({.status = Status(ErrorCode::kNotLeader, "no such group here")});
                       const MonoTime deadline = workers_.owner(group_id).loop().now() + shared_.options.request_timeout;
-                      replica->submit(
-                          {.request = std::move(request),
-                           .waiter = {.done = done, .deadline = deadline, .only_in = only_in, .may_reroute = false}},
-                          erases_only);
+                      replica->submit({.request = std::move(request),
+                                       .waiter = {.done = done,
+                                                  .deadline = deadline,
+                                                  .only_in = only_in,
+                                                  .may_reroute = false,
+                                                  .order = {.lane = lane}}},
+                                      erases_only);
                     });
   return {};
 }

@@ -59,7 +59,8 @@ void RemoteWrites::send_unsent() {
                            .group = group_,
                            .term = term_,
                            .request = sent->second.pending.request,
-                           .origin = {.node = self_, .number = number, .sees_log = false}},
+                           .origin = {.node = self_, .number = number, .sees_log = false},
+                           .lane = sent->second.pending.waiter.order.lane},
                           [this, alive = alive_, term = term_, number](const Result<std::string_view>& answer) {
                             if (*alive) on_result(term, number, answer);
                           });

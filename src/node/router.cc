@@ -38,12 +38,21 @@ void merge(api::ReadReply& all, const api::ReadReply& part) {
   if (is_first || part.served != api::Consistency::kLinearizable) all.served = part.served;
 }
 
+bool opens_session(const api::Command& command) {
+  const auto* open = std::get_if<api::OpenSession>(&command);
+  return open != nullptr && open->opened == WallMillis(0);
+}
+
 Status dropped() { return {ErrorCode::kNotFound, "the keyspace of the request has been dropped"}; }
 
 }  // namespace
 
 Router::Router(NodeId self, Worker& worker, Workers& workers)
-    : self_(self), worker_(worker), workers_(workers), rng_(worker.fork_rng()) {}
+    : self_(self),
+      worker_(worker),
+      workers_(workers),
+      rng_(worker.fork_rng()),
+      lanes_(worker.loop(), *this, *this, worker.options().request_timeout) {}
 
 Router::~Router() {
   *alive_ = false;
@@ -108,8 +117,11 @@ void Router::retry(uint64_t number) {
 }
 
 void Router::retry_waiting() {
+  workers_.begin_epoch();
   for (auto& [group, writes] : remote_writes_) {
-    for (WaitingWrite& write : writes->take_unsent()) route(std::move(write));
+    for (WaitingWrite& write : writes->take_unsent()) {
+      write.waiter.order.home != nullptr ? reroute(std::move(write)) : route(std::move(write));
+    }
   }
   std::vector<uint64_t> numbers;
   for (const auto& [number, waiting] : waiting_) numbers.push_back(number);
@@ -117,6 +129,13 @@ void Router::retry_waiting() {
 }
 
 void Router::reroute(WaitingWrite write) {
+  Routing* const home = write.waiter.order.home;
+  if (home == nullptr) return send_after_pause(std::move(write));
+  if (home == this) return lanes_.hold(std::move(write), true);
+  home->loop().post([home, write = std::move(write)]() mutable { home->reroute(std::move(write)); });
+}
+
+void Router::send_after_pause(WaitingWrite write) {
   const uint32_t attempts = write.waiter.attempts++;
   wait({.request = std::move(write), .timer = {}}, attempts);
 }
@@ -133,30 +152,57 @@ void Router::write(const api::WriteRequest& request, api::WriteDone done) {
   if (Status status = client::check_session(request); !status.ok()) {
     return answer_later(worker_.loop(), std::move(done), {.status = std::move(status)});
   }
-  const auto opens = [](const api::Command& command) {
-    const auto* open = std::get_if<api::OpenSession>(&command);
-    return open != nullptr && open->opened == WallMillis(0);
-  };
-  if (std::any_of(request.commands.begin(), request.commands.end(), opens)) {
-    std::vector<api::Command> stamped(request.commands.begin(), request.commands.end());
-    for (api::Command& command : stamped) {
-      if (opens(command)) std::get<api::OpenSession>(command).opened = worker_.wall_now();
-    }
-    api::WriteRequest with_time = request;
-    with_time.commands = stamped;
-    return write(with_time, std::move(done));
+  const bool needs_version_1 = request.branches.any() && worker_.cluster_state()->version < kVersion2;
+  if (!needs_version_1 && std::none_of(request.commands.begin(), request.commands.end(), opens_session)) {
+    return write_complete(request, std::move(done));
   }
+  std::vector<api::Command> memory;
+  write_complete(complete(request, memory), std::move(done));
+}
+
+api::WriteRequest Router::complete(api::WriteRequest request, std::vector<api::Command>& memory) {
+  memory.assign(request.commands.begin(), request.commands.end());
+  if (worker_.cluster_state()->version < kVersion2) request = api::for_version_1(request, memory);
+  for (api::Command& command : memory) {
+    if (opens_session(command)) std::get<api::OpenSession>(command).opened = worker_.wall_now();
+  }
+  request.commands = memory;
+  return request;
+}
+
+void Router::write_complete(const api::WriteRequest& request, api::WriteDone done) {
   const GroupId single = client::single_group(routes(), request);
-  if (single == kNoGroup && !routes().empty()) return scatter(request, new_deadline(request.deadline), std::move(done));
-  if (Replica* replica = local_replica(single); replica != nullptr && single != kNoGroup) {
-    return replica->write(request, std::move(done));
-  }
-  WaitingWrite write{.request = {}, .waiter = {.done = std::move(done), .deadline = new_deadline(request.deadline)}};
+  Replica* const replica = single != kNoGroup ? local_replica(single) : nullptr;
+  if (replica != nullptr && !detours_.empty()) note_way(single, true);
+  InLane order;
+  const bool goes = request.lane == 0 || lanes_.begin(request.lane, epoch_of(single), done, order);
+  if (goes && replica != nullptr) return replica->write(request, std::move(done), order);
+  WaitingWrite write{.request = {},
+                     .waiter = {.done = std::move(done), .deadline = new_deadline(request.deadline), .order = order}};
+  if (goes && single == kNoGroup && !routes().empty()) return scatter(request, std::move(write.waiter));
   if (Status status = api::append_request(write.request, request); !status.ok()) {
     return answer_later(worker_.loop(), std::move(write.waiter.done), {.status = std::move(status)});
   }
+  if (!goes) return lanes_.hold(std::move(write), false);
   if (single == kNoGroup) return reroute(std::move(write));  // no configuration is known yet
   send(single, std::move(write));
+}
+
+uint64_t Router::epoch_of(GroupId group) const {
+  const auto& progress = worker_.cluster_state()->progress;
+  const auto is_busy = [](const auto& each) { return each.second.busy(); };
+  if (group == kNoGroup) return routes().empty() || std::ranges::any_of(progress, is_busy) ? 0 : workers_.epoch();
+  const auto found = progress.find(group);
+  return found == progress.end() || is_busy(*found) ? 0 : workers_.epoch();
+}
+
+uint64_t Router::epoch_of(const WaitingWrite& write) {
+  const bool is_routed = !write.waiter.bound && api::decode_one_request(write.request, decoded_).ok();
+  return epoch_of(is_routed ? client::single_group(routes(), decoded_.view()) : kNoGroup);
+}
+
+void Router::note_way(GroupId group, bool is_local) {
+  if (is_local ? detours_.erase(group) != 0 : detours_.insert(group).second) workers_.begin_epoch();
 }
 
 void Router::route(WaitingWrite write) {
@@ -174,19 +220,19 @@ void Router::route(WaitingWrite write) {
   const GroupId single = client::single_group(routes(), request);
   if (single != kNoGroup) return send(single, std::move(write));
   if (routes().empty()) return reroute(std::move(write));
-  scatter(request, write.waiter.deadline, std::move(write.waiter.done));
+  scatter(request, std::move(write.waiter));
 }
 
-void Router::scatter(const api::WriteRequest& request, MonoTime deadline, api::WriteDone done) {
+void Router::scatter(const api::WriteRequest& request, WriteWaiter whole) {
   Result<std::vector<client::WritePart>> parts = client::split_write(routes(), request);
-  if (!parts.ok()) return answer_later(worker_.loop(), std::move(done), {.status = parts.status()});
+  if (!parts.ok()) return answer_later(worker_.loop(), std::move(whole.done), {.status = parts.status()});
   FLUX_PROBE("a write concerns several groups");
   struct Gather {
     client::WriteMerge merge;
     api::WriteDone done;
   };
   auto gather = std::make_shared<Gather>(
-      Gather{.merge = client::WriteMerge(request.commands.size(), parts->size()), .done = std::move(done)});
+      Gather{.merge = client::WriteMerge(request.commands.size(), parts->size()), .done = std::move(whole.done)});
   // Encode all parts before the first is sent, so that a request over its limits has no effect.
   std::vector<WaitingWrite> writes;
   for (client::WritePart& part : *parts) {
@@ -200,14 +246,14 @@ void Router::scatter(const api::WriteRequest& request, MonoTime deadline, api::W
     if (!status.ok()) return answer_later(worker_.loop(), std::move(gather->done), {.status = status});
     const std::optional<GroupId> bound = part.bound() ? std::optional(part.group) : std::nullopt;
     part.commands.clear();  // they point into the caller's request
-    write.waiter = {.done =
-                        [gather, part](api::WriteReply reply) {
-                          gather->merge.add(part, std::move(reply));
-                          if (gather->merge.complete()) gather->done(gather->merge.take());
-                        },
-                    .deadline = deadline,
-                    .bound = bound};
+    auto done = [this, alive = alive_, gather, part, lane = whole.order.lane](api::WriteReply reply) {
+      gather->merge.add(part, std::move(reply));
+      if (gather->merge.complete()) return gather->done(gather->merge.take());
+      if (lane != 0 && *alive) lanes_.end_part(lane);
+    };
+    write.waiter = {.done = std::move(done), .deadline = whole.deadline, .bound = bound, .order = whole.order};
   }
+  if (whole.order.lane != 0) lanes_.split(whole.order.lane, writes.size());
   for (size_t i = 0; i < writes.size(); ++i) send((*parts)[i].group, std::move(writes[i]));
 }
 
@@ -216,12 +262,16 @@ void Router::send(GroupId group, WaitingWrite write) {
     const Result<bool> erases_only = api::check_request(bytes);
     return erases_only.ok() && *erases_only;
   };
-  if (Replica* replica = local_replica(group); replica != nullptr) {
+  Replica* const replica = local_replica(group);
+  Worker& owner = workers_.owner(group);
+  if (replica != nullptr || &owner == &worker_ || !is_on_this_node(group)) {
+    note_way(group, replica != nullptr);
+    const uint64_t epoch = write.waiter.order.epoch;
+    if (epoch != 0 && epoch != workers_.epoch()) return reroute(std::move(write));  // it might overtake earlier ones
+    if (replica == nullptr) return send_to_leader(group, std::move(write));
     const bool erases_only = erases(write.request);
     return replica->submit(std::move(write), erases_only);
   }
-  Worker& owner = workers_.owner(group);
-  if (&owner == &worker_ || !is_on_this_node(group)) return send_to_leader(group, std::move(write));
   // Another worker of this node owns the replica. The answer returns to this worker.
   write.waiter.done = [loop = &worker_.loop(), done = std::move(write.waiter.done)](api::WriteReply reply) mutable {
     loop->post([done = std::move(done), reply = std::move(reply)]() mutable { done(std::move(reply)); });

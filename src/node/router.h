@@ -10,12 +10,14 @@
 
 #include <map>
 #include <memory>
+#include <set>
 #include <variant>
 
 #include "api/kv_service.h"
 #include "api/request_codec.h"
 #include "client/leader_cache.h"
 #include "node/control/cluster_state.h"
+#include "node/lanes.h"
 #include "node/remote_writes.h"
 #include "node/replica/requests.h"
 #include "node/routing.h"
@@ -23,7 +25,7 @@
 
 namespace flux::node {
 
-class Router final : public api::KvService, public Routing {
+class Router final : public api::KvService, public Routing, private LaneHost {
  public:
   // `self`: this node. `worker` is one of `workers`; both outlive the router.
   Router(NodeId self, Worker& worker, Workers& workers);
@@ -40,6 +42,7 @@ class Router final : public api::KvService, public Routing {
   void send(GroupId group, WaitingRead read) override;
   void reroute(WaitingWrite write) override;
   void reroute(WaitingRead read) override;
+  env::Loop& loop() override { return worker_.loop(); }
   void retry_waiting() override;
   void pull_shard(GroupId source, const kv::ExportRequest& request, ReconcilerHost::Pulled done) override;
   void release_shard(GroupId source, ShardId shard, ConfigNum num, api::AdminDone done) override;
@@ -62,8 +65,19 @@ class Router final : public api::KvService, public Routing {
 
   // --- Writes
   void route(WaitingWrite write);
-  void scatter(const api::WriteRequest& request, MonoTime deadline, api::WriteDone done);
+  // Completes a request before it is routed. `memory` gets its commands.
+  api::WriteRequest complete(api::WriteRequest request, std::vector<api::Command>& memory);
+  void write_complete(const api::WriteRequest& request, api::WriteDone done);
+  void scatter(const api::WriteRequest& request, WriteWaiter whole);
   void send_to_leader(GroupId group, WaitingWrite write);
+  // 0 while the group may begin to serve a shard between two writes. kNoGroup: any group.
+  uint64_t epoch_of(GroupId group) const;
+  // Begins an epoch if the last write to the group took the other way.
+  void note_way(GroupId group, bool is_local);
+  // --- LaneHost
+  uint64_t epoch_of(const WaitingWrite& write) override;
+  void send_now(WaitingWrite write) override { route(std::move(write)); }
+  void send_after_pause(WaitingWrite write) override;
   // --- Reads
   void route(WaitingRead read);
   void get_from_many(const api::ReadRequest& request, MonoTime deadline, api::ReadDone done);
@@ -90,6 +104,8 @@ class Router final : public api::KvService, public Routing {
   Rng rng_;
   client::LeaderCache leader_cache_;
   std::map<GroupId, std::unique_ptr<RemoteWrites>> remote_writes_;
+  std::set<GroupId> detours_;  // the groups whose last write went to remote_writes_
+  Lanes lanes_;
   std::map<uint64_t, Waiting> waiting_;
   size_t waiting_bytes_ = 0;
   uint64_t next_number_ = 1;

@@ -17,6 +17,7 @@ class Routing {
   // carry out.
   virtual void reroute(WaitingWrite write) = 0;
   virtual void reroute(WaitingRead read) = 0;
+  virtual env::Loop& loop() = 0;  // thread-safe
   // Sends all waiting requests again. Call it after a change of the cluster state, or of the shards of a group on this
   // worker.
   virtual void retry_waiting() = 0;

@@ -262,8 +262,10 @@ void Worker::forward_write(const WriteForward& write, PeerReply reply) {
   Encoder encoder(body);
   encoder.id(write.group);
   encoder.id(write.term);
+  const bool names_lane = write.lane != 0 && cluster_state_->version >= kVersion2;
+  if (names_lane) encoder.varint(write.lane);
   api::append_with_origin(body, write.request, write.origin);
-  peers_.call(write.leader, PeerMessage::kWrite, body, std::move(reply));
+  peers_.call(write.leader, names_lane ? PeerMessage::kWriteInLane : PeerMessage::kWrite, body, std::move(reply));
 }
 
 void Worker::state_changed(Replica& replica) {
@@ -277,7 +279,9 @@ void Worker::state_changed(Replica& replica) {
 void Worker::halted(Replica& replica, const Status& why) {
   wake(replica);
   // All replicas share the database, and only a new start replays the writes that it has missed.
-  if (options().engine == EngineKind::kRocksDb && why.code() == ErrorCode::kNoSpace) shared_.world.fatal(why);
+  // After a failed write to a full disk, RocksDB may report any error of I/O.
+  const bool is_of_disk = why.code() == ErrorCode::kNoSpace || why.code() == ErrorCode::kIo;
+  if (options().engine == EngineKind::kRocksDb && is_of_disk) shared_.world.fatal(why);
 }
 
 void Worker::count_copied(uint64_t bytes) {
@@ -344,7 +348,12 @@ void Worker::on_tick() {
       reconciler->reconcile();
       reconciler->replica().shard_rates().count(replica.state_machine().shards(), now);
     }
-    for (const auto& [id, replica] : replicas_) replica->give_way_if_disk_is_late(now);
+    // Entries in memory only spare reads of the log, so they get a small part of the memory limit.
+    const uint64_t memory = shared_.admission.memory_bytes_max();
+    for (const auto& [id, replica] : replicas_) {
+      replica->give_way_if_disk_is_late(now);
+      replica->limit_tail(memory == 0 ? SIZE_MAX : memory / 16 / (replicas_.size() * shared_.world.loops.size()));
+    }
     const LogLength log = shared_.wal.must_shrink() ? LogLength::kTooLong : LogLength::kLong;
     for (const GroupId pinning : shared_.wal.pinning_groups()) {
       if (Replica* replica = find(pinning); replica != nullptr) shorten_log(*replica, log);

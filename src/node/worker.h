@@ -233,6 +233,9 @@ class Workers {
   Worker& at(size_t i) { return *workers_.at(i); }
   size_t index_of(GroupId group) const { return group.value() % workers_.size(); }
   Worker& owner(GroupId group) { return *workers_[index_of(group)]; }
+  // Changes whenever the next write may take another way to its group than the last one (lanes.h). Thread-safe.
+  uint64_t epoch() const { return epoch_.load(std::memory_order_relaxed); }
+  void begin_epoch() { ++epoch_; }
   // Runs the task on the loop of the group's worker; at once if that loop is `here`.
   void on_owner(GroupId group, const env::Loop& here, env::Task task) {
     env::Loop& there = owner(group).loop();
@@ -241,6 +244,7 @@ class Workers {
 
  private:
   std::vector<std::unique_ptr<Worker>> workers_;
+  std::atomic<uint64_t> epoch_ = 1;
 };
 
 }  // namespace flux::node

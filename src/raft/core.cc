@@ -129,11 +129,14 @@ Update Core::take_update() {
   }
   const RoleChange role{.role = role_, .term = term_, .leader = leader_};
   if (role != reported_role_) update.role_change = reported_role_ = role;
-  log_.trim(handed_, low_traffic_ ? options_.tail_bytes_max_low_traffic : options_.tail_bytes_max);
+  log_.trim(handed_, std::min(tail_bytes_allowed_,
+                              low_traffic_ ? options_.tail_bytes_max_low_traffic : options_.tail_bytes_max));
   return update;
 }
 
-bool Core::has_committed() const { return !installing_ && handed_ < std::min(commit_, log_.persisted()); }
+bool Core::has_committed() const {
+  return !installing_ && !is_apply_behind_ && handed_ < std::min(commit_, log_.persisted());
+}
 
 // Hands out the next entries that are committed and durable here, up to a limit in bytes. If entries that are
 // only committed were applied, a saved state could be ahead of this node's log after a power cut.

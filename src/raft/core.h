@@ -108,6 +108,10 @@ class Core {
   HardState hard_state() const { return {.term = term_, .vote = vote_}; }
   NodeId leader() const { return leader_; }  // kNobody: not known
   Index commit_index() const { return commit_; }
+  // While this is set, no more committed entries are handed out.
+  void set_apply_behind(bool is_behind) { is_apply_behind_ = is_behind; }
+  // Keeps fewer applied entries in memory than the options allow.
+  void limit_tail(size_t bytes) { tail_bytes_allowed_ = bytes; }
   Index applied_index() const { return applied_; }
   Index last_index() const { return log_.last().index; }
   EntryId last_id() const { return log_.last(); }
@@ -302,6 +306,8 @@ class Core {
   Index announced_;  // followers are told at once of commits up to here. Invariant: at most commit_
   Index handed_;     // last entry given to the driver to apply
   Index applied_;
+  bool is_apply_behind_ = false;
+  size_t tail_bytes_allowed_ = SIZE_MAX;
 
   Role role_ = Role::kFollower;
   NodeId leader_;  // of term_; kNobody if not known

@@ -12,6 +12,10 @@ Samples samples_of_version_2() {
   kv::begin_entry(header);
   Entry entry{.type = EntryType::kCommand, .data = SharedBytes(header)};
   kv::mark_version_0(entry);
+  std::string guard;
+  const api::Command since =
+      api::Compare{.key = "k", .condition = api::Condition::kIfAbsentSince, .if_version = Version(7)};
+  FLUX_CHECK(api::append_request(guard, {.commands = {&since, 1}, .branches = {.compares = 1}}).ok());
   return {
       {"controller/set_version", ctrl::encode_command({.body = ctrl::SetVersion{kVersion2, {NodeId(3)}}})},
       {"controller/set_version/state", ctrl::encode_state({.version = kVersion2})},
@@ -19,6 +23,7 @@ Samples samples_of_version_2() {
       {"file/identity",
        node::encode_identity({.pinned = kVersion2, .version_0_logs = {{GroupId(3), {ConfigNum(4), Term(5)}}}})},
       {"greeting", net::encode_hello({.name = "n", .versions = versions})},
+      {"operation/34", guard},
       {"peer/versions", write_fields(node::VersionCall{kVersion2})},
       {"peer/versions/reply", write_fields(node::VersionReply{"r", versions, "o", {{GroupId(3), kVersion2}}})},
       {"shard/13", kv::encode(kv::SetVersion{kVersion2})},

@@ -39,6 +39,9 @@ struct ReplicaOptions {
   // Entries kept behind a snapshot, so that a follower that is a little late needs no snapshot.
   uint64_t log_entries_kept = 10'000;
 
+  // A round applies no more entries once they have written and returned this many bytes.
+  size_t apply_bytes_max = 8_MiB;
+
   // Scripts are limited by time. Where no time passes while they run, as in the simulator, these count their steps.
   uint64_t script_steps_on_loop_max = UINT64_MAX;
   uint64_t script_steps_max = UINT64_MAX;

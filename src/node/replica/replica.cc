@@ -14,7 +14,7 @@ namespace {
 constexpr std::string_view kMembershipName = "membership";
 
 // See ReplicaHost::wrote_much().
-constexpr size_t kMuchWritten = 16_MiB;
+constexpr size_t kMuchWritten = 8_MiB;
 
 raft::Options raft_options(const ReplicaOptions& options, NodeId self, bool is_control) {
   raft::Options raft;
@@ -252,8 +252,7 @@ bool Replica::has_room_for_next() const {
 bool Replica::may_propose_next() const { return has_room_for_next() && gathers_until() <= host_.loop().now(); }
 
 MonoTime Replica::gathers_until() const {
-  const bool is_full = writes_.next_entry_bytes() >= api::kEntryBytesTarget;
-  if (is_full || !core_->may_propose().ok()) return {};
+  if (writes_.is_next_entry_full() || !core_->may_propose().ok()) return {};
   return writes_.has_proposed() ? write_groups_.waits_for_group_until(requests(), host_.log_cycle_time())
                                 : write_groups_.waits_for_clients_until(writes_.next_entry_writes());
 }
@@ -394,29 +393,32 @@ void Replica::send_after_persist(wal::Lsn durable) {
 }
 
 void Replica::apply() {
-  if (!running() || committed_.empty()) return;
-  const std::vector<Entry> committed = std::exchange(committed_, {});
-  FLUX_CHECK(!install_);
-  size_t written = 0;
-  for (const Entry& entry : committed) {
-    apply_entry(entry);
+  if (!running() || committed_.empty() || install_) return;
+  size_t work = 0;
+  auto next = committed_.begin();
+  while (next != committed_.end() && work < host_.replica_options().apply_bytes_max) {
+    apply_entry(*next++);
     if (!running()) return;
-    written += state_machine_.written_bytes();
+    work += state_machine_.work_bytes();
   }
-  if (written >= kMuchWritten) host_.wrote_much();
+  committed_.erase(committed_.begin(), next);
+  core_->set_apply_behind(!committed_.empty());
+  if (work >= kMuchWritten) host_.wrote_much();
   if (Status status = state_machine_.write_changes(); !status.ok())
     return halt(std::move(status).with("the engine failed"));
   // Other nodes act on changes of shards as soon as their replicas have them.
   const bool shards_changed = state_machine_.take_shards_changed();
   state_changed_ = state_changed_ || shards_changed;
-  core_->step(clock(host_.loop().now()), raft::Applied{.index = committed.back().index, .announce = shards_changed});
+  core_->step(clock(host_.loop().now()),
+              raft::Applied{.index = state_machine_.applied().index, .announce = shards_changed});
 }
 
 void Replica::apply_entry(const Entry& entry) {
   const bool awaited = writes_.appended().waits_for(entry.id()) || writes_.has_forwarded();
   const bool remembered = has_writes_of_blind_nodes(entry);
   replies_.clear();
-  if (Status status = state_machine_.apply(entry, awaited || remembered ? &replies_ : nullptr); !status.ok()) {
+  const NodeId reader = writes_.appended().waits_for(entry.id()) ? kNobody : core_->id();
+  if (Status status = state_machine_.apply(entry, awaited || remembered ? &replies_ : nullptr, reader); !status.ok()) {
     return halt(std::move(status).with(
         fmt::format("at cluster version {}, an entry cannot be applied", state_machine_.cluster_version())));
   }
@@ -530,7 +532,8 @@ void Replica::answer() {
 }
 
 bool Replica::more_to_do() const {
-  return running() && (core_->has_update() || !committed_.empty() || may_propose_next() || may_confirm_reads());
+  return running() &&
+         (core_->has_update() || (!committed_.empty() && !install_) || may_propose_next() || may_confirm_reads());
 }
 
 // --- Changes of state ------------------------------------------------------------------------------------------------
@@ -589,6 +592,8 @@ void Replica::installed(const raft::SnapshotMeta& meta, Status status) {
   FLUX_CHECK(install_ == meta);
   install_.reset();
   offered_.reset();
+  committed_.clear();  // the snapshot includes them
+  core_->set_apply_behind(false);
   if (status.ok()) status = state_machine_.load();
   if (!status.ok()) return halt(std::move(status).with("a snapshot could not be installed"));
   FLUX_CHECK(state_machine_.applied() == meta.last);
@@ -624,6 +629,7 @@ void Replica::install_declined(const raft::SnapshotMeta& meta, const Status& why
   install_.reset();
   offered_.reset();
   step(raft::SnapshotRefused{.meta = meta});
+  if (!committed_.empty()) host_.wake(*this);
 }
 
 // All followers that answer have the log up to this index, or get it with a snapshot.

@@ -30,6 +30,7 @@
 #include "node/replica/read_queue.h"
 #include "node/replica/script_stage.h"
 #include "node/replica/shard_rates.h"
+#include "node/replica/work_estimate.h"
 #include "node/replica/write_queue.h"
 #include "raft/core.h"
 #include "wal/wal.h"
@@ -48,6 +49,7 @@ struct WriteForward {
   Term term;  // in which the node leads; it refuses the write in any other
   std::string_view request;
   api::Origin origin;
+  uint64_t lane = 0;
 };
 
 // The interface of the worker for its replicas.
@@ -107,7 +109,7 @@ class Replica final : public raft::LogReader {
   Status start(NodeId self, const raft::Membership& founding, bool promised, Term last_term_of_version_0);
 
   // --- Inputs --------------------------------------------------------------------------------------------------------
-  void write(const api::WriteRequest& request, api::WriteDone done);
+  void write(const api::WriteRequest& request, api::WriteDone done, const InLane& order = {});
   // Takes an encoded request that was checked. `erases_only`: the request only frees memory, so it is accepted above
   // the memory limit.
   void submit(WaitingWrite write, bool erases_only);
@@ -207,6 +209,8 @@ class Replica final : public raft::LogReader {
   void install_declined(const raft::SnapshotMeta& meta, const Status& why);
 
   void set_low_traffic(bool low_traffic) { core_->set_low_traffic(low_traffic); }
+  // The memory for applied entries, which followers may still need.
+  void limit_tail(size_t bytes) { core_->limit_tail(bytes); }
   MonoTime next_deadline() const;
 
   // raft::LogReader
@@ -245,6 +249,7 @@ class Replica final : public raft::LogReader {
   RequestSlots::Slot take_slot();
   // Gives a new write its slot and its number.
   void begin(WriteWaiter& waiter);
+  ExpectedWork estimate_work(api::KeyspaceRef keyspace, std::span<const api::Command> commands);
   // Answers a write that was not accepted.
   void refuse(WriteWaiter waiter, const Status& why);
   // Gathers, forwards or keeps a write, depending on which node leads.
@@ -342,6 +347,7 @@ class Replica final : public raft::LogReader {
   // Invariant: as many slots are taken as requests are in the two queues.
   RequestSlots slots_;
   WriteQueue writes_;
+  WorkEstimate work_{*engine_};
   ReadQueue reads_;
   Outcomes outcomes_;
   std::map<uint64_t, api::AdminDone> admin_;  // changes of members and transfers, by ticket

@@ -58,19 +58,26 @@ void Replica::refuse(WriteWaiter waiter, const Status& why) {
   answer_later(host_.loop(), std::move(waiter.done), {.status = why});
 }
 
-void Replica::write(const api::WriteRequest& request, api::WriteDone done) {
+ExpectedWork Replica::estimate_work(api::KeyspaceRef keyspace, std::span<const api::Command> commands) {
+  if (!writes_.has_gathered() && !writes_.has_proposed()) work_.forget();
+  return install_ ? ExpectedWork() : work_.of(keyspace, commands);
+}
+
+void Replica::write(const api::WriteRequest& request, api::WriteDone done, const InLane& order) {
   if (Status status = admit(api::erases_only(request.commands)); !status.ok()) {
     return answer_later(host_.loop(), std::move(done), {.status = std::move(status)});
   }
   WriteWaiter waiter{
       .done = std::move(done),
       .deadline = std::min(request.deadline, host_.loop().now() + host_.replica_options().request_timeout),
-      .may_reroute = !is_about_the_group(request.commands)};
+      .may_reroute = !is_about_the_group(request.commands),
+      .order = order};
   begin(waiter);
   const auto append = [&request](std::string& out) { return api::append_request(out, request); };
   // A group of the newest version can apply every command of a client. route() checks all other requests.
   const bool needs_check = !waiter.may_reroute || state_machine_.cluster_version() < kNewestVersion;
   if (core_->may_propose().ok() && !must_wait() && !needs_check) {
+    waiter.work = estimate_work(request.keyspace, request.commands);
     if (request.trace) {  // it is only for the leader, which is here
       api::WriteRequest plain = request;
       plain.trace.reset();
@@ -96,11 +103,18 @@ void Replica::submit(WaitingWrite write, bool erases_only) {
 
 void Replica::route(WaitingWrite write) {
   if (retiring_) return send_elsewhere(std::move(write));
-  const std::optional<Term> only_in = write.waiter.only_in;
-  const bool wait = only_in ? *only_in != core_->term() : must_wait();
+  // A leader that hands over keeps the writes of other nodes: if it refused some and then went on leading, later ones
+  // would overtake them.
+  if (write.waiter.only_in && (*write.waiter.only_in != core_->term() || !leads())) {
+    write.waiter.slot.free();
+    return write.waiter.done(
+        {.status = Status(ErrorCode::kNotLeader, "this node does not lead the group in the sender's term")});
+  }
+  const bool wait = must_wait();
   if (core_->may_propose().ok() && !wait) {
     const Status allowed = state_machine_.check_proposal(write.request);
     if (allowed.ok()) {
+      write.waiter.work = estimate_work(state_machine_.proposal().keyspace, state_machine_.proposal().commands);
       const Status gathered = writes_.gather(write.waiter, [&write](std::string& out) {
         out.append(write.request);
         return Status();
@@ -110,11 +124,6 @@ void Replica::route(WaitingWrite write) {
     }
     // A new leader may have yet to apply the entry that raises the version. Until then, the write waits.
     if (leads_with_newest_state()) return refuse(std::move(write.waiter), allowed);
-  }
-  if (only_in) {
-    write.waiter.slot.free();
-    return write.waiter.done(
-        {.status = Status(ErrorCode::kNotLeader, "this node does not lead the group in the sender's term")});
   }
   const NodeId leader = core_->leader();
   if (wait || leader == kNobody || leader == core_->id()) return keep_pending(std::move(write));
@@ -134,7 +143,8 @@ void Replica::forward(WaitingWrite write) {
                        .group = id_,
                        .term = term,
                        .request = kept.request,
-                       .origin = {.node = core_->id(), .number = number}},
+                       .origin = {.node = core_->id(), .number = number},
+                       .lane = kept.waiter.order.lane},
                       [this, alive = alive_, term, number](const Result<std::string_view>& answer) {
                         if (*alive) on_forward_result(term, number, answer);
                       });

@@ -20,6 +20,22 @@
 
 namespace flux::node {
 
+class Routing;
+
+// The place of a write among those of its connection (node/lanes.h).
+struct InLane {
+  uint64_t lane = 0;  // 0: it has none
+  uint64_t place = 0;
+  uint64_t epoch = 0;       // in which it was sent behind others; 0: it was sent alone
+  Routing* home = nullptr;  // has the lane; null if another node has it
+};
+
+// What a leader expects of a write (work_estimate.h).
+struct ExpectedWork {
+  uint32_t bytes = 0;      // of values that it will copy, beyond its own
+  bool is_staged = false;  // it must pass the ScriptStage, although it may have no scripts
+};
+
 // The callback of a write, and the rules for its request. The bytes of the request are separate, because they may
 // already be part of a log entry.
 struct WriteWaiter {
@@ -40,6 +56,8 @@ struct WriteWaiter {
   // While the write waits in a replica: its slot, and its number there, which it keeps when it is sent again.
   RequestSlots::Slot slot;
   uint64_t number = 0;
+  InLane order;
+  ExpectedWork work;
 };
 
 // The reply in the answer of another node. If the call has failed, the reply has that error.
@@ -60,7 +78,8 @@ struct WaitingWrite {
 struct EntryDraft {
   std::string bytes;
   std::vector<WriteWaiter> waiters;  // one per request, in order
-  bool has_scripts = false;
+  bool has_scripts = false;          // or other requests for the ScriptStage
+  size_t work_bytes = 0;
 };
 
 // Calls `visit(request, waiter)` for each request of an entry. The waiters are moved out. A change of the membership

@@ -8,6 +8,7 @@
 #include "api/command_scope.h"
 #include "base/log.h"
 #include "base/probe.h"
+#include "node/replica/work_estimate.h"
 
 namespace flux::node {
 namespace {
@@ -153,14 +154,25 @@ ScriptStage::Staged ScriptStage::take_next(Version stamp) {
 }
 
 bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
-  if (running_ == nullptr && !api::has_scripts(bytes)) return batch.add_unchanged(bytes, waiter);
+  const bool is_looked_at = api::has_scripts(bytes) || waiter.work.is_staged;
+  if (running_ == nullptr && !is_looked_at) return batch.add_unchanged(bytes, waiter);
   decode_checked(bytes, request_);
-  if (running_ != nullptr && is_latched(request_)) return keep_latched(bytes, waiter);
+  const bool kills = request_.commands.size() == 1 && std::holds_alternative<api::KillScript>(request_.commands[0]);
+  const bool is_behind = !kills && latched_lanes_.contains(waiter.order.lane);
+  if (running_ != nullptr && (is_behind || is_latched(request_))) return keep_latched(bytes, waiter);
   // The state machine refuses keys that have moved, and their request is routed again.
-  if (!request_.has_scripts || !batch.speculation.serves(request_)) return batch.add_unchanged(bytes, waiter);
-  if (!host_.scripting().make_engine) return refuse(waiter, {ErrorCode::kUnsupported, "this node runs no scripts"});
+  if (!is_looked_at || !batch.speculation.serves(request_)) return batch.add_unchanged(bytes, waiter);
   if (!batch.catch_up()) return false;
-  if (request_.commands.size() == 1 && std::holds_alternative<api::KillScript>(request_.commands.front())) {
+  if (batch.speculation.has_missed_change(request_)) {
+    FLUX_PROBE("a watched key has come and gone");
+    api::WriteReply unmet;
+    unmet.results.resize(request_.commands.size());
+    batch.speculation.follow({});
+    return batch.add(bytes, waiter, kv::Evaluation::without_effects(std::move(unmet)));
+  }
+  if (!request_.has_scripts) return try_out(batch, bytes, waiter);
+  if (!host_.scripting().make_engine) return refuse(waiter, {ErrorCode::kUnsupported, "this node runs no scripts"});
+  if (kills) {
     if (running_ != nullptr) running_->is_killed = true;
     batch.speculation.follow({});
     return batch.add(bytes, waiter, kv::Evaluation::without_effects({.results = {{.applied = running_ != nullptr}}}));
@@ -173,6 +185,13 @@ bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waite
   if (running_ != nullptr && slow_texts_.count(text_id_of(request_)) >= kSlowCallsMax)
     return keep_latched(bytes, waiter);
   return waiter.runs < kRunsOnLoop ? run_on_loop(batch, bytes, waiter) : run_on_thread(batch, bytes, waiter);
+}
+
+bool ScriptStage::try_out(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
+  if (waiter.work.bytes < kTriedWorkMin) return batch.add_unchanged(bytes, waiter);
+  if (!batch.staged.asked.waiters.empty()) return false;  // the limits are those of an entry
+  Status whole = batch.speculation.try_out(request_);
+  return whole.ok() ? batch.add(bytes, waiter, bytes) : refuse(waiter, std::move(whole));
 }
 
 bool ScriptStage::run_on_loop(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
@@ -247,7 +266,8 @@ bool ScriptStage::take_finished(Batch& batch, std::string_view bytes, WriteWaite
   if (!evaluation.ok()) return refuse(waiter, evaluation.status());
   api::DecodedRequest program;
   decode_checked(evaluation->program, program);
-  const bool is_guarded = !evaluation->has_listed_keys || batch.finished->latches_all;
+  const bool is_guarded = (!evaluation->lacks_guards || batch.finished->latches_all) &&
+                          std::max(wall_of(batch.stamp), state_machine_.clock()) < evaluation->valid_until;
   if (is_guarded && batch.speculation.follow(program)) return batch.add(bytes, waiter, *std::move(evaluation));
   FLUX_PROBE("a key has changed while a slow script ran");
   batch.speculation.give_up();  // it has counted a request that the entry will not have
@@ -256,7 +276,7 @@ bool ScriptStage::take_finished(Batch& batch, std::string_view bytes, WriteWaite
   }
   if (!run_on_thread(batch, bytes, waiter)) return false;
   latch(program);
-  if (evaluation->has_listed_keys) running_->latches_all = latches_all_ = true;
+  if (evaluation->lacks_guards) running_->latches_all = latches_all_ = true;
   return true;
 }
 
@@ -268,9 +288,10 @@ bool ScriptStage::refuse(WriteWaiter& waiter, Status why) {
 
 // --- Latches ---------------------------------------------------------------------------------------------------------
 
-// A request that waits latches all of its keys, so that the writes of each key keep their order.
+// A request that waits latches all of its keys and its lane, so that the writes of each keep their order.
 bool ScriptStage::keep_latched(std::string_view bytes, WriteWaiter& waiter) {
   latch(request_);
+  if (waiter.order.lane != 0) latched_lanes_.insert(waiter.order.lane);
   writes_.add_latched({.request = std::string(bytes), .waiter = std::move(waiter)});
   return true;
 }
@@ -287,6 +308,7 @@ bool ScriptStage::is_latched(const api::DecodedRequest& request) const {
 
 void ScriptStage::release_latches() {
   latches_.clear();
+  latched_lanes_.clear();
   slow_texts_.clear();
   latches_all_ = false;
   writes_.gather_latched();

@@ -1,7 +1,8 @@
 // Runs the scripts of a leader's next log entry, and puts their effects in their place (docs/design/0019-programs.md).
 //
 // Scripts run on the loop, one after another, with the writes between them. A slow one runs again on the script thread,
-// over a snapshot. Its keys are latched meanwhile: writes to them wait, and all other requests go on.
+// over a snapshot. Its keys are latched meanwhile: writes to them wait, with the later writes of
+// their connections. All other requests go on.
 //
 // Owned by one worker; not thread-safe.
 #pragma once
@@ -61,6 +62,7 @@ class ScriptStage {
   struct SlowScript;
   // These return false if the request, and all after it, must wait for a later entry. Otherwise they take the waiter.
   bool stage(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
+  bool try_out(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
   bool run_on_loop(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
   bool run_on_thread(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
   bool take_finished(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
@@ -78,6 +80,7 @@ class ScriptStage {
   std::shared_ptr<SlowScript> running_;
   std::shared_ptr<SlowScript> finished_;   // its request is the first gathered one, unless its deadline has passed
   std::set<std::string> latches_;          // encoded keys. Invariant: empty unless a script is running
+  std::set<uint64_t> latched_lanes_;       // of the requests that wait
   bool latches_all_ = false;               // a range is to be deleted, or the script lists keys
   std::multiset<std::string> slow_texts_;  // of the scripts that wait for the thread
   api::DecodedRequest request_;            // the one that is being staged

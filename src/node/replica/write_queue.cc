@@ -11,7 +11,8 @@ namespace flux::node {
 // --- Gathered --------------------------------------------------------------------------------------------------------
 
 Status WriteQueue::gather(WriteWaiter& waiter, absl::FunctionRef<Status(std::string&)> append) {
-  const bool is_new = gathered_.empty() || gathered_.back().bytes.size() >= api::kEntryBytesTarget;
+  const bool is_new = gathered_.empty() || gathered_.back().bytes.size() >= api::kEntryBytesTarget ||
+                      gathered_.back().work_bytes + waiter.work.bytes > api::kEntryWorkTarget;
   if (is_new) kv::begin_entry(gathered_.emplace_back().bytes);
   std::string& entry = gathered_.back().bytes;
   const size_t before = entry.size();
@@ -32,7 +33,8 @@ Status WriteQueue::gather(WriteWaiter& waiter, absl::FunctionRef<Status(std::str
     kv::begin_entry(next);
     next.append(request);
   }
-  if (has_scripts) gathered_.back().has_scripts = true;
+  if (has_scripts || waiter.work.is_staged) gathered_.back().has_scripts = true;
+  gathered_.back().work_bytes += waiter.work.bytes;
   gathered_.back().waiters.push_back(std::move(waiter));
   return {};
 }

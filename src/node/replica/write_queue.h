@@ -22,6 +22,7 @@
 #include <string>
 #include <vector>
 
+#include "api/limits.h"
 #include "node/replica/requests.h"
 
 namespace flux::node {
@@ -35,6 +36,9 @@ class WriteQueue {
   // The size of the oldest entry, in bytes and in writes. REQUIRES: has_gathered().
   size_t next_entry_bytes() const { return gathered_.front().bytes.size(); }
   size_t next_entry_writes() const { return gathered_.front().waiters.size(); }
+  bool is_next_entry_full() const {
+    return next_entry_bytes() >= api::kEntryBytesTarget || (gathered_.size() > 1 && gathered_.front().work_bytes > 0);
+  }
   bool next_entry_has_scripts() const { return gathered_.front().has_scripts; }
   EntryDraft take_gathered();
   // Gathers writes again, before all others.

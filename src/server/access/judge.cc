@@ -1,5 +1,7 @@
 #include "server/access/judge.h"
 
+#include <absl/container/inlined_vector.h>
+
 #include <array>
 
 #include "acl/commands.h"
@@ -79,9 +81,75 @@ Status check_script(Principal& principal, const api::Script& script) {
   return principal.check({.command = id<"eval">()});
 }
 
+using Commands = absl::InlinedVector<acl::CommandId, 6>;
+
+// A gateway sends the operation of a command, and not its name. So the right to any command suffices with which a user
+// could have the same effect and learn as much.
+Commands commands_like(const api::Query& query) {
+  switch (query.aspect) {
+    case api::Aspect::kString:
+      return {id<"get">(), id<"getrange">(), id<"substr">()};
+    case api::Aspect::kNothing:
+      return {id<"type">(),       id<"touch">(),       id<"ttl">(),   id<"pttl">(),
+              id<"expiretime">(), id<"pexpiretime">(), id<"watch">(), id<"object|idletime">()};
+    case api::Aspect::kBitFields:
+      return {id<"getbit">(), id<"bitfield">()};
+    case api::Aspect::kHashGet:
+      return {id<"hget">()};
+    case api::Aspect::kHashValueSize:
+      return {id<"hexists">()};
+    default:
+      return {};
+  }
+}
+
+Commands commands_like(const api::Command& command) {
+  using Kind = api::Expiry::Kind;
+  using enum api::Condition;
+  return std::visit(
+      Overloaded{
+          [](const api::Put& c) -> Commands {
+            if (c.expiry.kind == Kind::kIn && c.condition == kAlways && !c.return_old)
+              return {id<"setex">(), id<"psetex">()};
+            if (c.expiry.kind != Kind::kClear) return {};
+            if (c.return_old) return c.condition == kAlways ? Commands{id<"getset">()} : Commands();
+            if (c.condition == kIfAbsent) return {id<"setnx">(), id<"msetnx">()};
+            return c.condition == kAlways ? Commands{id<"mset">()} : Commands();
+          },
+          [](const api::Delete& c) { return c.return_old ? Commands() : Commands{id<"unlink">()}; },
+          [](const api::Increment& c) -> Commands {
+            if (c.delta == 1 || c.delta == -1) return {id<"decrby">(), c.delta == 1 ? id<"incr">() : id<"decr">()};
+            return {id<"decrby">()};
+          },
+          [](const api::SetExpiry& c) -> Commands {
+            if (c.return_value || c.expiry.kind == Kind::kKeep) return {id<"getex">()};
+            if (c.expiry.kind == Kind::kClear) return {id<"persist">()};
+            return {id<"pexpire">(), id<"expireat">(), id<"pexpireat">()};
+          },
+          [](const api::Copy& c) { return c.remove_source && !c.replace ? Commands{id<"renamenx">()} : Commands(); },
+          [](const api::Compare&) { return Commands{id<"watch">(), id<"msetnx">()}; },
+          [](const api::Look& c) { return commands_like(c.query); },
+          [](const api::HashPut& c) { return c.only_new ? Commands() : Commands{id<"hmset">()}; },
+          [](const api::SetBits&) { return Commands{id<"setbit">()}; },
+          [](const auto&) { return Commands(); },
+      },
+      command);
+}
+
+// A refusal names the command of `use`.
+Status check_any(Principal& principal, const acl::Use& use, const Commands& others) {
+  const AccountPtr& account = principal.account();
+  for (const acl::CommandId other : others) {
+    acl::Use instead = use;
+    instead.command = other;
+    if (account != nullptr && account->user.may(instead)) return {};
+  }
+  return principal.check(use);
+}
+
 Status check_command(Principal& principal, const api::Command& command) {
   const auto one = [&](acl::CommandId of, std::string_view key, uint8_t access = acl::Use::kAsListed) {
-    return principal.check({.command = of, .keys = {&key, 1}, .access = access});
+    return check_any(principal, {.command = of, .keys = {&key, 1}, .access = access}, commands_like(command));
   };
   return std::visit(
       Overloaded{
@@ -100,7 +168,8 @@ Status check_command(Principal& principal, const api::Command& command) {
           },
           [&](const api::Copy& c) {
             const std::array keys = {c.source, c.destination};
-            return principal.check({.command = c.remove_source ? id<"rename">() : id<"copy">(), .keys = keys});
+            return check_any(principal, {.command = c.remove_source ? id<"rename">() : id<"copy">(), .keys = keys},
+                             commands_like(command));
           },
           [&](const api::Compare& c) {
             return c.condition == api::Condition::kAlways ? Status() : one(id<"exists">(), c.key);
@@ -118,7 +187,9 @@ Status check_command(Principal& principal, const api::Command& command) {
             return principal.check({.command = id<"bitop">(), .keys = keys});
           },
           [&](const api::DeleteAll&) { return principal.check({.command = id<"flushall">()}); },
-          [&](const api::DeleteRange&) { return principal.check({.command = id<"flushall">()}); },
+          [&](const api::DeleteRange&) {
+            return check_any(principal, {.command = id<"flushdb">()}, {id<"flushall">()});
+          },
           [&](const api::OpenSession&) { return principal.check_session(); },
           [&](const api::CloseSession&) { return principal.check_session(); },
           [&](const api::Script& c) { return check_script(principal, c); },
@@ -150,6 +221,13 @@ Status check_write(Principal& principal, const api::WriteRequest& request, std::
   return {};
 }
 
+Status check_script_read(Principal& principal, const api::ReadRequest& request, std::string_view) {
+  const auto* const get = std::get_if<api::GetRequest>(&request.what);
+  if (get == nullptr) return invalid_argument("scripts are read by their SHA-1");
+  if (!get->values) return principal.check({.command = id<"script|exists">()});
+  return check_any(principal, {.command = id<"evalsha">()}, {id<"evalsha_ro">()});
+}
+
 Status check_read(Principal& principal, const api::ReadRequest& request, std::string_view keyspace) {
   const AccountPtr& account = principal.account();
   if (account != nullptr && account->user.may_everything()) return {};
@@ -163,7 +241,7 @@ Status check_read(Principal& principal, const api::ReadRequest& request, std::st
             const api::Aspect aspect = get.wanted().aspect;
             const acl::CommandId of =
                 aspect == api::Aspect::kString && get.keys.size() != 1 ? id<"mget">() : command_of(aspect);
-            return principal.check({.command = of, .keys = get.keys});
+            return check_any(principal, {.command = of, .keys = get.keys}, commands_like(get.wanted()));
           },
           [&](const api::ScanRequest& scan) { return all(id<"flux.scan">(), prefix_of(scan, request.keyspace)); },
           [&](const api::CountRequest&) { return principal.check({.command = id<"dbsize">()}); },

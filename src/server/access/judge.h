@@ -12,5 +12,7 @@ namespace flux::server::access {
 // it; if its name is not given, the right to SELECT any.
 Status check_write(Principal& principal, const api::WriteRequest& request, std::string_view keyspace = {});
 Status check_read(Principal& principal, const api::ReadRequest& request, std::string_view keyspace = {});
+// For a read of loaded scripts. A user gets the text of a script if they know its SHA-1 and may run it.
+Status check_script_read(Principal& principal, const api::ReadRequest& request, std::string_view keyspace);
 
 }  // namespace flux::server::access

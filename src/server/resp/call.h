@@ -21,6 +21,8 @@ class Call {
   void reply_error(std::string_view text) {
     answer([&](Reply& reply) { reply.error(text); });
   }
+  // Replies with an error that Redis would not raise. A transaction or a script fails with it as a whole.
+  virtual void refuse(std::string_view why) { reply_error("ERR " + std::string(why)); }
 
   virtual api::KeyspaceRef keyspace() const = 0;
   virtual std::string_view keyspace_name() const = 0;

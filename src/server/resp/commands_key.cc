@@ -177,7 +177,7 @@ void cmd_copy(Call& call, Arguments arguments) {
       if (name == call.keyspace_name()) continue;
       const bool known = is_numbered_database(name) || call.session() == nullptr ||
                          call.session()->context().admin.keyspace(name).has_value();
-      return call.reply_error(known ? "ERR COPY works within one keyspace only" : no_keyspace(name));
+      return known ? call.refuse("COPY works within one keyspace only") : call.reply_error(no_keyspace(name));
     } else {
       return call.reply_error(kSyntaxError);
     }

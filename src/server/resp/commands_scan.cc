@@ -261,40 +261,23 @@ void cmd_keys(Session& session, Arguments arguments) {
 
 // SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]
 void cmd_scan(Session& session, Arguments arguments) {
-  const std::optional<int64_t> number = parse_integer(arguments[1]);
-  const std::optional<ScanCursor> cursor =
-      number && *number >= 0 ? ScanCursor::of(static_cast<uint64_t>(*number)) : std::nullopt;
   const api::KeyspaceRef keyspace = session.keyspace();
-  const bool hash = keyspace.kind == api::KeyspaceKind::kHash;
-  if (!cursor || (!hash && cursor->section != 0)) return session.reply_error("ERR invalid cursor");
+  Result<ScanArguments> asked = read_scan_arguments(arguments, keyspace);
+  if (!asked.ok()) return session.reply([&](Reply& reply) { reply.error(asked.status()); });
   auto walk = std::make_unique<ScanWalk>();
-  for (size_t i = 2; i < arguments.size(); i += 2) {
-    if (i + 1 == arguments.size()) return session.reply_error(kSyntaxError);
-    const std::string_view value = arguments[i + 1];
-    if (equals_ignoring_case(arguments[i], "match")) {
-      if (value.size() > kPatternBytesMax) {
-        return session.reply_error(fmt::format("ERR the pattern is longer than {} bytes", kPatternBytesMax));
-      }
-      walk->pattern = value;
-    } else if (equals_ignoring_case(arguments[i], "count")) {
-      const std::optional<int64_t> count = parse_integer(value);
-      if (!count) return session.reply_error(kNotInteger);
-      if (*count < 1) return session.reply_error(kSyntaxError);
-      walk->wanted = static_cast<size_t>(std::min<int64_t>(*count, api::kScanKeysMax));
-    } else if (equals_ignoring_case(arguments[i], "type")) {
-      walk->type = lower(value);
-    } else {
-      return session.reply_error(kSyntaxError);
-    }
-  }
+  walk->pattern = std::move(asked->pattern);
+  walk->wanted = asked->count;
+  walk->type = std::move(asked->type);
   walk->session = SessionPtr(&session);
   walk->account = session.principal().account();
   walk->owners = session.owners();
   walk->keyspace = keyspace;
   walk->slot = session.open_slot();
-  walk->cursor = *cursor;
+  walk->cursor = asked->cursor;
   walk->left = range_of_pattern(keyspace, walk->pattern.value_or("*"));
-  if (hash) walk->left.start = api::keyspace_prefix(keyspace) + api::slot_start(cursor->section);
+  if (keyspace.kind == api::KeyspaceKind::kHash) {
+    walk->left.start = api::keyspace_prefix(keyspace) + api::slot_start(asked->cursor.section);
+  }
   ScanWalk::next(std::move(walk));
 }
 
@@ -323,7 +306,7 @@ void cmd_flux_scan(Session& session, Arguments arguments) {
   if (!session.principal().account()->user.may(
           {.command = rule_name(session.command(), arguments), .keys = {&prefix, 1}, .are_prefixes = true})) {
     return session.reply_error(
-        "NOPERM this user has no permissions to access all keys of the range: it must be within one of his patterns");
+        "NOPERM this user has no permissions to access all keys of the range: it must be within one of its patterns");
   }
   const std::string start = api::encoded_key(keyspace, arguments[1]);
   const std::string end = arguments[2].empty() ? std::string() : api::encoded_key(keyspace, arguments[2]);

@@ -50,13 +50,14 @@ void script_exists(Session& session, Arguments names) {
     reply.array(known->size());
     for (const bool each : *known) reply.integer(each ? 1 : 0);
   });
-  if (context.catalog == nullptr || std::find(known->begin(), known->end(), false) == known->end()) return done({});
+  api::KvService* const catalog = session.loaded_scripts();
+  if (catalog == nullptr || std::find(known->begin(), known->end(), false) == known->end()) return done({});
   const std::vector<std::string_view> keys(shas.begin(), shas.end());
-  context.catalog->read(
+  catalog->read(
       {.what = api::GetRequest{.keys = keys, .values = false}, .consistency = api::Consistency::kLinearizable},
       [known, done = std::move(done)](const api::ReadReply& stored) mutable {
         for (size_t i = 0; i < stored.items.size(); ++i) (*known)[i] = (*known)[i] || stored.items[i].found;
-        done(stored.status);
+        done(stored.status.code() == ErrorCode::kUnsupported ? Status() : stored.status);  // an older node
       });
 }
 

@@ -180,7 +180,9 @@ void cmd_setrange(Call& call, Arguments arguments) {
   if (!offset) return call.reply_error(kNotInteger);
   if (*offset < 0) return call.reply_error("ERR offset is out of range");
   if (static_cast<uint64_t>(*offset) + arguments[3].size() > api::kValueBytesMax && !arguments[3].empty()) {
-    return call.reply_error(fmt::format("ERR string exceeds maximum allowed size ({} bytes)", api::kValueBytesMax));
+    const std::string why = fmt::format("string exceeds maximum allowed size ({} bytes)", api::kValueBytesMax);
+    const bool fits_redis = static_cast<uint64_t>(*offset) + arguments[3].size() <= 512_MiB;
+    return fits_redis ? call.refuse(why) : call.reply_error("ERR " + why);
   }
   const auto at = std::min<uint64_t>(static_cast<uint64_t>(*offset), api::kValueBytesMax);
   write_one(call, api::SetRange{.key = arguments[1], .offset = at, .value = arguments[3]}, format_integer);

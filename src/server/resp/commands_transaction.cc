@@ -32,7 +32,7 @@ bool is_plain_write(const api::Command& command) {
 }
 
 // Only plain writes enter the log untried. Other transactions run like scripts: their reads stay out of the log, and
-// they fail as a whole at a limit. The leader cannot try the deletion of a range.
+// they fail as a whole at a limit. A leader of cluster version 1 cannot run the deletion of a range like that.
 bool should_run_at_leader(std::span<const api::Command> commands) {
   const auto has_range = [](const api::Command& each) {
     return api::scope_of(each).kind == api::CommandScope::Kind::kRange;
@@ -78,9 +78,11 @@ class Execution final : private ProgramCall {
 
   Status make_program(std::vector<api::Command>& commands) {
     commands.reserve(transaction_->watched().size() + transaction_->queue().size() + 1);
-    for (const auto& [key, version] : transaction_->watched()) {
+    for (const auto& [key, seen] : transaction_->watched()) {
       use(api::keyspace_at(key));
-      commands.push_back(api::unchanged(api::decoded_key(key), version));
+      const auto condition = seen.exists ? api::Condition::kIfVersion : api::Condition::kIfAbsentSince;
+      commands.push_back(
+          api::Compare{.key = api::decoded_key(key), .condition = condition, .if_version = seen.version});
     }
     find_first_key();
     if (commands.empty() && first_key_) {
@@ -177,6 +179,7 @@ class Execution final : private ProgramCall {
     Reply reply(steps_.back().reply, protocol_);
     format(reply);
   }
+  void refuse(std::string_view why) override { failure_ = invalid_argument(std::string(why)); }
   api::KeyspaceRef keyspace() const override { return selected_.value_or(api::KeyspaceRef()); }
   std::string_view keyspace_name() const override { return selected_name_; }
   WallMillis wall_now() const override { return session_->wall_now(); }
@@ -303,7 +306,8 @@ void cmd_watch(Session& session, Arguments arguments) {
     Transaction& transaction = self->transaction();
     if (!answer.status.ok()) transaction.is_dirty = true;
     for (size_t i = 0; answer.status.ok() && i < names.size(); ++i) {
-      transaction.watch(self->keyspace(), names[i], answer.items[i].version);
+      const api::Item& item = answer.items[i];
+      transaction.watch(self->keyspace(), names[i], {item.found, item.found ? item.version : answer.position.version});
     }
     self->resume_requests();
     self->complete(slot, [&](Reply& reply) { answer.status.ok() ? reply.ok() : reply.error(answer.status); });

@@ -29,12 +29,9 @@ Touch touch_of(const Command& command, Arguments arguments, KeyspaceId keyspace)
   return touch;
 }
 
-// Two requests for the same key may both be in the log only if the earlier one is a write: then the versions tell
-// whether they ran in order. Requests can overtake each other while a shard moves or a group changes its leader.
+// Two requests for the same key may both be in the log only if the earlier one is a write: a read that the log
+// refuses runs again later, and must not see a later write.
 RequestOrder::Way RequestOrder::way_of(const Touch& touch, bool more_follow) const {
-  if (expects_overtaking_ && touch.effect != Effect::kNone && writes_ != 0) {
-    if (touch.key == 0 || wide_writes_ != 0 || keys_in_log_.contains(touch.key)) return Way::kWait;
-  }
   switch (touch.effect) {
     case Effect::kNone:
       return Way::kDirect;

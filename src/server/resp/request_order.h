@@ -27,9 +27,6 @@ class RequestOrder {
     kDirect,  // now
     kInLog,   // now, as a read that the log orders among the writes
   };
-  // Requests may take different ways to their group at any time, as those of a gateway do. Each request then waits for
-  // the earlier writes of its keys.
-  void expect_overtaking() { expects_overtaking_ = true; }
   // The next request. `more_follow`: the client has sent others after it.
   Way way_of(const Touch& touch, bool more_follow) const;
   // The request has to wait. goes_on() follows when its way is free; `soon`: still in the same turn.
@@ -65,7 +62,6 @@ class RequestOrder {
     uint32_t reads = 0;      // in the log
     Version newest_version;  // of the writes that have been answered
   };
-  bool expects_overtaking_ = false;
   size_t reads_ = 0;  // under way, without those in the log
   size_t walks_ = 0;  // of these, the ones that read many keys
   size_t reads_in_log_ = 0;

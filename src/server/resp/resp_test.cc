@@ -4,6 +4,7 @@
 
 #include <deque>
 
+#include "api/read_codec.h"
 #include "base/glob.h"
 #include "base/rng.h"
 #include "env/testing/fake_net.h"
@@ -109,7 +110,7 @@ class HeldService final : public api::KvService {
   // Answers a read in the log.
   void answer_value(size_t i, std::string_view value, uint64_t version = 0) {
     api::WriteReply reply;
-    reply.results.push_back({.had_value = true, .value = std::string(value)});
+    reply.results.push_back(api::look_result({.found = true, .value = value}, WallMillis()));
     reply.position.version = Version(version != 0 ? version : i + 1);
     std::exchange(writes.at(i), nullptr)(std::move(reply));
   }

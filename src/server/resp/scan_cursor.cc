@@ -1,8 +1,12 @@
 #include "server/resp/scan_cursor.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <utility>
 
+#include "api/limits.h"
+#include "base/glob.h"
 #include "base/text.h"
 
 namespace flux::server::resp {
@@ -11,6 +15,35 @@ std::optional<ScanCursor> ScanCursor::of(uint64_t number) {
   constexpr unsigned kSectionBits = 14;
   if (number >> (kScanOrderBits + kSectionBits) != 0) return std::nullopt;
   return ScanCursor{.section = static_cast<uint16_t>(number >> kScanOrderBits), .order = number & (kScanOrderEnd - 1)};
+}
+
+Result<ScanArguments> read_scan_arguments(Arguments arguments, api::KeyspaceRef keyspace) {
+  const std::optional<int64_t> number = parse_integer(arguments[1]);
+  const std::optional<ScanCursor> cursor =
+      number && *number >= 0 ? ScanCursor::of(static_cast<uint64_t>(*number)) : std::nullopt;
+  if (!cursor || (keyspace.kind != api::KeyspaceKind::kHash && cursor->section != 0))
+    return invalid_argument("invalid cursor");
+  ScanArguments scan{.cursor = *cursor};
+  for (size_t i = 2; i < arguments.size(); i += 2) {
+    if (i + 1 == arguments.size()) return invalid_argument("syntax error");
+    const std::string_view value = arguments[i + 1];
+    if (equals_ignoring_case(arguments[i], "match")) {
+      if (value.size() > kPatternBytesMax) {
+        return invalid_argument(fmt::format("the pattern is longer than {} bytes", kPatternBytesMax));
+      }
+      scan.pattern = value;
+    } else if (equals_ignoring_case(arguments[i], "count")) {
+      const std::optional<int64_t> count = parse_integer(value);
+      if (!count) return invalid_argument("value is not an integer or out of range");
+      if (*count < 1) return invalid_argument("syntax error");
+      scan.count = static_cast<size_t>(std::min<int64_t>(*count, api::kScanKeysMax));
+    } else if (equals_ignoring_case(arguments[i], "type")) {
+      scan.type = lower(value);
+    } else {
+      return invalid_argument("syntax error");
+    }
+  }
+  return scan;
 }
 
 // Nodes of different versions continue each other's scans, so this must never change.

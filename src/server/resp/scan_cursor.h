@@ -15,6 +15,10 @@
 #include <string_view>
 #include <vector>
 
+#include "api/keyspace.h"
+#include "base/status.h"
+#include "server/resp/command.h"
+
 namespace flux::server::resp {
 
 inline constexpr unsigned kScanOrderBits = 39;
@@ -29,6 +33,15 @@ struct ScanCursor {
   // nullopt: no scan returns this number.
   static std::optional<ScanCursor> of(uint64_t number);
 };
+
+// SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]
+struct ScanArguments {
+  ScanCursor cursor;
+  std::optional<std::string> pattern;
+  size_t count = 10;
+  std::optional<std::string> type;  // in lower case
+};
+Result<ScanArguments> read_scan_arguments(Arguments arguments, api::KeyspaceRef keyspace);
 
 // The place of a key in its section: below kScanOrderEnd.
 uint64_t scan_order(std::string_view key);
@@ -57,8 +70,8 @@ class ScanSection {
   // Drops the keys from some place on, so that about `count` keys stay, and at least one.
   void cut(size_t count);
 
-  const uint64_t from_;
-  const size_t bytes_max_;
+  uint64_t from_;
+  size_t bytes_max_;
   uint64_t end_ = kScanOrderEnd;  // Invariant: keys_ has all keys seen in [from_, end_)
   size_t seen_ = 0;
   size_t bytes_ = 0;

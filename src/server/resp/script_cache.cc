@@ -2,6 +2,10 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
+
+#include "api/keyspace.h"
+#include "api/limits.h"
 #include "base/text.h"
 
 namespace flux::server::resp {
@@ -10,11 +14,40 @@ namespace {
 // The key of the catalog that counts the bytes of its scripts. The other keys are their SHA-1s.
 constexpr std::string_view kScriptBytesKey = "script bytes";
 
-size_t cost_of(const ScriptText& script) { return script.text.size() + 256; }
+constexpr size_t kScriptOverheadBytes = 256;
+
+size_t cost_of(const ScriptText& script) { return script.text.size() + kScriptOverheadBytes; }
 
 Status too_many_scripts(size_t bytes_max) {
   return {ErrorCode::kTooLarge,
           fmt::format("the loaded scripts would have more than {} bytes; SCRIPT FLUSH removes them", bytes_max)};
+}
+
+// Removes the older half of one page of scripts. The page begins at the encoded key `from`.
+void evict_scripts(api::KvService& catalog, const std::string& from, ScriptCache::Done done) {
+  auto remove = [&catalog, is_first_page = from.empty(), done = std::move(done)](const api::ReadReply& page) mutable {
+    if (!page.status.ok()) return done(page.status);
+    std::vector<api::Item> old(page.items.begin(), page.items.end());
+    std::erase_if(old, [](const api::Item& item) { return item.key.size() != kShaDigits; });
+    if (old.size() < 2 && !is_first_page) return evict_scripts(catalog, {}, std::move(done));
+    if (old.empty()) return done(too_many_scripts(kLoadedScriptsBytesMax));
+    std::ranges::sort(old, {}, &api::Item::version);
+    old.resize((old.size() + 1) / 2);
+    // The guards keep the count right if two nodes evict at once.
+    std::vector<api::Command> commands;
+    int64_t bytes = 0;
+    for (const api::Item& item : old) commands.push_back(api::unchanged(item.key, item.version));
+    for (const api::Item& item : old) {
+      commands.push_back(api::Delete{.key = item.key});
+      bytes += static_cast<int64_t>(item.value.size() + kScriptOverheadBytes);
+    }
+    commands.push_back(api::Increment{.key = kScriptBytesKey, .delta = -bytes});
+    catalog.write({.commands = commands, .branches = {.compares = static_cast<uint32_t>(old.size())}},
+                  [done = std::move(done)](const api::WriteReply& written) mutable { done(written.status); });
+  };
+  catalog.read({.what = api::ScanRequest{.start = from, .keys_max = api::kScanKeysMax, .values = true},
+                .consistency = api::Consistency::kLinearizable},
+               std::move(remove));
 }
 
 }  // namespace
@@ -67,19 +100,29 @@ void ScriptCache::store(api::KvService* catalog, ScriptPtr script, size_t bytes_
     done(std::move(status));
   };
   if (storing > bytes_max) return end({ErrorCode::kOverloaded, "too many scripts are being loaded at once"});
-  auto put = [=, end = std::move(end)](const api::ReadReply& reply) mutable {
+  store_or_evict(*catalog, std::move(script), bytes_max, std::move(end));
+}
+
+void ScriptCache::store_or_evict(api::KvService& catalog, ScriptPtr script, size_t bytes_max, Done done) {
+  auto put = [&catalog, script, bytes_max, end = std::move(done)](const api::ReadReply& reply) mutable {
     if (!reply.status.ok() || reply.items[0].found) return end(reply.status);
     const auto stored = static_cast<size_t>(parse_integer(reply.items[1].value).value_or(0));
-    if (stored + storing > bytes_max) return end(too_many_scripts(bytes_max));
+    const size_t cost = cost_of(*script);
+    if (stored + cost > bytes_max) {
+      if (bytes_max < kLoadedScriptsBytesMax) return end(too_many_scripts(bytes_max));
+      auto again = [&catalog, script, bytes_max, end = std::move(end)](const Status& status) mutable {
+        status.ok() ? store_or_evict(catalog, script, bytes_max, std::move(end)) : end(status);
+      };
+      return evict_scripts(catalog, api::encoded_key({}, script->sha), std::move(again));
+    }
     const api::Command commands[] = {api::Compare{.key = script->sha, .condition = api::Condition::kIfAbsent},
                                      api::Put{.key = script->sha, .value = script->text},
                                      api::Increment{.key = kScriptBytesKey, .delta = static_cast<int64_t>(cost)}};
-    catalog->write({.commands = commands, .branches = {.compares = 1}},
-                   [end = std::move(end)](const api::WriteReply& written) mutable { end(written.status); });
+    catalog.write({.commands = commands, .branches = {.compares = 1}},
+                  [end = std::move(end)](const api::WriteReply& written) mutable { end(written.status); });
   };
   const std::string_view keys[] = {script->sha, kScriptBytesKey};
-  catalog->read({.what = api::GetRequest{.keys = keys}, .consistency = api::Consistency::kLinearizable},
-                std::move(put));
+  catalog.read({.what = api::GetRequest{.keys = keys}, .consistency = api::Consistency::kLinearizable}, std::move(put));
 }
 
 void ScriptCache::flush(api::KvService* catalog, Done done) {

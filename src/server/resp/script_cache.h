@@ -47,11 +47,14 @@ class ScriptCache {
 
   // Reads a script into memory, if the catalog has it. REQUIRES: `catalog` is set.
   void fetch(api::KvService* catalog, std::string sha, Done done);
-  // kTooLarge if the stored scripts would have more than `bytes_max`.
+  // If the stored scripts would have more than kLoadedScriptsBytesMax, old ones are evicted. With a smaller
+  // `bytes_max`, the script is refused instead.
   void store(api::KvService* catalog, ScriptPtr script, size_t bytes_max, Done done);
   void flush(api::KvService* catalog, Done done);
 
  private:
+  static void store_or_evict(api::KvService& catalog, ScriptPtr script, size_t bytes_max, Done done);
+
   mutable std::mutex mutex_;
   std::map<std::string_view, ScriptPtr> by_sha_;  // guarded by mutex_
   std::deque<ScriptPtr> by_age_;                  // guarded by mutex_

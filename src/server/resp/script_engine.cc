@@ -2,10 +2,18 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
+
+#include "api/limits.h"
+#include "api/read_codec.h"
 #include "api/request_codec.h"
+#include "api/slot.h"
 #include "base/glob.h"
+#include "base/text.h"
 #include "lua/interpreter.h"
+#include "server/resp/missing_commands.h"
 #include "server/resp/program.h"
+#include "server/resp/scan_cursor.h"
 #include "server/resp/script_cache.h"
 #include "server/resp/version.h"
 
@@ -16,6 +24,10 @@ namespace {
 constexpr size_t kScriptMessagesBytesMax = 8_MiB;
 
 constexpr std::string_view kNotFromScript = "ERR This Redis command is not allowed from script";
+
+// Redis runs these in a script. Here they concern more than the script's keyspace.
+constexpr std::string_view kBeyondScripts[] = {"cluster",  "command", "flushall", "flux.scan",
+                                               "lastsave", "pubsub",  "slowlog"};
 
 std::string_view denial_in_script(acl::Verdict verdict) {
   if (verdict == acl::Verdict::kDeniedCommand) return "can't run this command or subcommand";
@@ -39,10 +51,12 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
     Reply reply(out, protocol);
     reply_ = &reply;
     const Command* const called = find_command(words.front());
+    if (called == nullptr && is_missing_command(words.front())) {
+      return refuse(fmt::format("FluxKV does not have the command '{}'", lower(words.front())));
+    }
     if (called == nullptr) return reply.error("ERR Unknown Redis command called from script");
     if (!called->takes(words)) return reply.error("ERR Wrong number of args calling Redis command from script");
     const Handler handler = called->handler;
-    if (handler == cmd_flushall || handler == cmd_flushdb) return reply.error(kNotFromScript);
     if (const acl::Verdict verdict = judge(*called, words); verdict != acl::Verdict::kAllowed) {
       return reply.error(fmt::format("ERR The user executing the script {}", denial_in_script(verdict)));
     }
@@ -50,9 +64,13 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
     if (is_read_only_ && (publishes || (handler.of_call != nullptr && called->effect == Effect::kWrite))) {
       return reply.error("ERR Write commands are not allowed from read-only scripts.");
     }
+    if (std::ranges::count(kBeyondScripts, called->name) != 0) {
+      return refuse(fmt::format("'{}' is not allowed from script", called->name));
+    }
     if (handler.of_call != nullptr) return plan(*called, words);
     if (publishes) return publish_later(words, handler == cmd_spublish);
-    if (handler == cmd_keys) return list_keys(words[1], false);
+    if (handler == cmd_keys) return list_keys(words[1]);
+    if (handler == cmd_randomkey) return random_key();
     if (handler == cmd_scan) return scan(words);
     if (handler == cmd_dbsize) return count_all_keys();
     if (handler == cmd_select) return select(words[1]);
@@ -73,6 +91,10 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
 
  private:
   void answer(absl::FunctionRef<void(Reply&)> format) override { format(*reply_); }
+  void refuse(std::string_view why) override {
+    store_.abort(why);
+    Call::refuse(why);
+  }
   api::KeyspaceRef keyspace() const override { return store_.keyspace(); }
   std::string_view keyspace_name() const override { return request_.keyspace; }
   WallMillis wall_now() const override { return store_.wall_now(); }
@@ -84,12 +106,7 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
     // As in Redis, a script that has begun to write is not stopped halfway.
     if (command().effect == Effect::kWrite) may_use_memory_ = true;
     api::WriteReply done = store_.run(commands);
-    done.status.ok() ? format.write(done.results, *reply_) : fail(done.status);
-  }
-
-  void fail(const Status& status) {
-    if (status.code() != ErrorCode::kWrongShard) return reply_->error(status);
-    reply_error("ERR Script attempted to access a non local key in a cluster node");
+    done.status.ok() ? format.write(done.results, *reply_) : reply_->error(done.status);
   }
 
   acl::Verdict judge(const Command& called, Arguments words) const {
@@ -97,11 +114,11 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
   }
 
   void publish_later(Arguments words, bool is_sharded) {
-    if (!request_.may_publish) return reply_error("ERR a gateway does not pass 'publish' on; send it to a node");
+    if (!request_.may_publish) return refuse("a gateway does not pass 'publish' on; send it to a node");
     message_bytes_ += sizeof(Message) + words[1].size() + words[2].size();
     if (words[1].size() > kChannelBytesMax || message_bytes_ > kScriptMessagesBytesMax) {
-      return reply_error(fmt::format("ERR a script may publish {} bytes, to channels of at most {} bytes",
-                                     kScriptMessagesBytesMax, kChannelBytesMax));
+      return refuse(fmt::format("a script may publish {} bytes, to channels of at most {} bytes",
+                                kScriptMessagesBytesMax, kChannelBytesMax));
     }
     messages_.push_back({.is_sharded = is_sharded, .channel = std::string(words[1]), .payload = std::string(words[2])});
     reply_->integer(0);
@@ -109,49 +126,100 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
 
   void select(std::string_view database) {
     if (resp::keyspace_name(database) == request_.keyspace) return reply_->ok();
-    reply_error("ERR a script works within one keyspace only");
+    refuse("a script works within one keyspace only");
   }
 
   void count_all_keys() {
     int64_t count = 0;
-    const Status status = store_.for_each_key([&](std::string_view) { ++count; });
-    status.ok() ? reply_->integer(count) : fail(status);
+    const Status status = store_.for_each_key({}, [&](std::string_view) { return ++count > 0; });
+    status.ok() ? reply_->integer(count) : reply_->error(status);
   }
 
-  // The first page has all keys.
+  bool is_visible(std::string_view key) const {
+    return user_.may({.command = rule_, .keys = {&key, 1}, .access = acl::kReads});
+  }
+  // The encoded key with which a section of a scan begins.
+  std::string start_of(uint16_t section) const {
+    const bool has_slots = keyspace().kind == api::KeyspaceKind::kHash;
+    return has_slots ? api::keyspace_prefix(keyspace()) + api::slot_start(section) : std::string();
+  }
+
+  void random_key() {
+    rule_ = acl::find_command("randomkey");
+    const auto slot =
+        static_cast<uint16_t>(scan_order(std::to_string(wall_now().value() + ++draws_)) % api::kSlotCount);
+    std::optional<std::string> found;
+    for (const std::string& from : {start_of(slot), std::string()}) {
+      const Status status = store_.for_each_key(from, [&](std::string_view key) {
+        if (!found && is_visible(key)) found = key;
+        return !found;
+      });
+      if (!status.ok()) return reply_->error(status);
+    }
+    found ? reply_->bulk(*found) : reply_->null();
+  }
+
   void scan(Arguments words) {
-    std::string_view pattern = "*";
-    for (size_t i = 2; i < words.size(); i += 2) {
-      const bool matches = equals_ignoring_case(words[i], "match");
-      if (i + 1 == words.size() || !(matches || equals_ignoring_case(words[i], "count"))) {
-        return reply_error("ERR in a script, SCAN takes only MATCH and COUNT");
+    const Result<ScanArguments> asked = read_scan_arguments(words, keyspace());
+    if (!asked.ok()) return reply_->error(asked.status());
+    std::vector<std::string> page;
+    ScanCursor next = asked->cursor;
+    ScanSection section(next.order);
+    // Takes the keys of the section that has been read. Returns whether the page is complete.
+    const auto leave = [&] {
+      const std::optional<uint64_t> rest = section.take(asked->count - page.size(), page);
+      next.order = rest.value_or(0);
+      return rest.has_value();
+    };
+    bool is_cut = false;
+    const Status status = store_.for_each_key(start_of(next.section), [&](std::string_view key) {
+      const uint16_t of_key = keyspace().kind == api::KeyspaceKind::kHash ? api::slot_of(key).value() : uint16_t{0};
+      if (of_key != next.section) {
+        is_cut = leave();
+        if (!is_cut) next.section = of_key;
+        is_cut = is_cut || page.size() >= asked->count;
+        section = ScanSection(0);
       }
-      if (matches) pattern = words[i + 1];
-    }
-    list_keys(pattern, true);
+      section.add(key);
+      return !is_cut;
+    });
+    if (!status.ok()) return reply_->error(status);
+    if (!is_cut && !leave()) next = {};
+    rule_ = acl::find_command("scan");
+    std::erase_if(page, [&](const std::string& key) {
+      return !glob_match(asked->pattern.value_or("*"), key) || !is_visible(key) ||
+             (asked->type && type_of(key) != *asked->type);
+    });
+    reply_->array(2);
+    reply_->bulk(std::to_string(next.number()));
+    reply_->array(page.size());
+    for (const std::string& key : page) reply_->bulk(key);
   }
 
-  void list_keys(std::string_view pattern, bool as_page) {
-    if (pattern.size() > kPatternBytesMax) {
-      return reply_error(fmt::format("ERR the pattern is longer than {} bytes", kPatternBytesMax));
-    }
-    const acl::CommandId rule = acl::find_command(as_page ? "scan" : "keys");
+  std::string_view type_of(std::string_view key) {
+    const api::Command look = api::Look{.key = key, .query = {.aspect = api::Aspect::kNothing}};
+    api::WriteReply done = store_.run({&look, 1});
+    if (!done.status.ok()) return {};
+    api::OwnedReadReply seen;
+    seen.assign(std::span(done.results));
+    return api::name_of(seen.view().items.front().type);
+  }
+
+  void list_keys(std::string_view pattern) {
+    if (pattern.size() > kPatternBytesMax)
+      return refuse(fmt::format("the pattern is longer than {} bytes", kPatternBytesMax));
+    rule_ = acl::find_command("keys");
     std::string keys;
     size_t count = 0;
-    const Status status = store_.for_each_key([&](std::string_view key) {
-      if (keys.size() > api::kReadBytesMax || !glob_match(pattern, key)) return;
-      if (!user_.may({.command = rule, .keys = {&key, 1}, .access = acl::kReads})) return;
+    const Status status = store_.for_each_key({}, [&](std::string_view key) {
+      if (!glob_match(pattern, key) || !is_visible(key)) return true;
       Reply(keys, 2).bulk(key);
       ++count;
+      return keys.size() <= api::kReadBytesMax;
     });
-    if (!status.ok()) return fail(status);
-    if (keys.size() > api::kReadBytesMax) {
-      return reply_error(fmt::format("ERR the keys that match have more than {} bytes", api::kReadBytesMax));
-    }
-    if (as_page) {
-      reply_->array(2);
-      reply_->bulk("0");
-    }
+    if (!status.ok()) return reply_->error(status);
+    if (keys.size() > api::kReadBytesMax)
+      return refuse(fmt::format("the keys that match have more than {} bytes", api::kReadBytesMax));
     reply_->array(count);
     reply_->encoded(keys);
   }
@@ -164,6 +232,8 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
   Reply* reply_ = nullptr;  // of the current call
   std::vector<Message> messages_;
   size_t message_bytes_ = 0;
+  acl::CommandId rule_{};  // of the current call, if it lists keys
+  uint64_t draws_ = 0;
 };
 
 // The error with which the flags of a script forbid this call of it; empty if they allow it.

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <functional>
 
+#include "api/command_scope.h"
 #include "api/limits.h"
 #include "api/read_codec.h"
 #include "base/log.h"
@@ -20,6 +21,13 @@ constexpr size_t kPendingResume = kPendingMax / 2;
 // The size of the writes that one connection may have under way. Large values in a long pipeline would otherwise fill
 // the queue of their group, and a part of them would be refused.
 constexpr size_t kWriteBytesMax = 8_MiB;
+// A command that writes a whole value again counts as this large. So all that are under way end in time, even if their
+// values are as large as they can be.
+constexpr size_t kUnknownWorkBytes = 32_KiB;
+// Requests of a client that writes before it reads. Beyond this, and beyond the node's budget, the connection is not
+// read from; it is closed unless the client begins to read in time.
+constexpr size_t kBacklogBytesMax = 256_MiB;
+constexpr Micros kStallTimeout = Millis(10'000);
 // The size of replies that a client has not read yet. Above it, the client's requests wait.
 constexpr size_t kUnsentBytesMax = 16_MiB;
 // The same while all clients of the node have too much together.
@@ -64,23 +72,7 @@ bool is_get_as_of(const Command& command, Arguments arguments) {
          equals_ignoring_case(arguments[3], "of");
 }
 
-// Whole strings are read with GETEX, which every version of FluxKV can apply. A Look would stop the older replicas of a
-// cluster that is being upgraded, although its clients use nothing new.
-api::Command read_as_command(const api::GetRequest& get) {
-  if (!api::is_for_many_keys(get.wanted().aspect)) return api::Look{.key = get.keys.front(), .query = get.query};
-  return api::SetExpiry{.key = get.keys.front(), .expiry = {.kind = api::Expiry::Kind::kKeep}, .return_value = true};
-}
-
-void format_read_in_log(Reply& reply, api::Aspect aspect, const api::CommandResult& result, ReadFormatter format,
-                        int64_t extra) {
-  static_assert(last_of(api::ValueType()) == api::ValueType::kHash, "kWrongType must tell the type");
-  const bool is_hash = result.code == ErrorCode::kWrongType && aspect != api::Aspect::kString;
-  if (api::is_for_many_keys(aspect) && (result.code == ErrorCode::kOk || is_hash)) {
-    api::Item item{.found = is_hash || result.had_value};
-    if (is_hash) item.type = api::ValueType::kHash;
-    if (!is_hash) item.value = result.value;
-    return format(reply, {.items = {&item, 1}}, extra);
-  }
+void format_read_in_log(Reply& reply, api::CommandResult& result, ReadFormatter format, int64_t extra) {
   api::OwnedReadReply found;
   found.assign({&result, 1});
   found.view().status.ok() ? format(reply, found.view(), extra) : reply.error(found.view().status);
@@ -96,7 +88,6 @@ Session::Session(SessionContext& context, std::unique_ptr<env::Stream> stream, u
       principal_(context.loop, context.access, stream_->peer_address(), "resp", context.proxy),
       on_closed_(std::move(on_closed)),
       waiting_bytes_(context.waiting_bytes) {
-  if (context.proxy != nullptr) order_.expect_overtaking();
   info_.id = id;
   info_.address = stream_->peer_address();
   info_.local_address = stream_->local_address();
@@ -113,7 +104,7 @@ Session::~Session() { detach(); }
 
 void Session::detach() {
   monitor_.reset();
-  for (env::TimerId* const timer : {&login_timeout_, &pause_timer_}) {
+  for (env::TimerId* const timer : {&login_timeout_, &pause_timer_, &stall_timer_}) {
     if (*timer != env::TimerId()) context_.loop.cancel(std::exchange(*timer, {}));
   }
   for (const auto& [slot, timer] : std::exchange(sleeps_, {})) context_.loop.cancel(timer);
@@ -121,9 +112,51 @@ void Session::detach() {
 
 size_t Session::on_data(env::Stream&, std::string_view data) {
   const SessionPtr self(this);
-  size_t consumed = 0;
   info_.last_request = context_.loop.now();
   principal_.set_certified_name(stream_->peer_name());
+  if (backlog_.empty()) {
+    const size_t consumed = take_requests(data);
+    if (!held_back_ || closing_ || closed_ || !is_full()) return consumed;
+    data.remove_prefix(consumed);
+    backlog_.append(data);
+    input_bytes_ = 0;
+    read_ahead();
+    return consumed + data.size();
+  }
+  backlog_.append(data);
+  held_back_ ? read_ahead() : take_backlog();
+  return data.size();
+}
+
+// A client may write its whole pipeline before it reads. If this side stopped reading, too, both would wait for ever.
+void Session::read_ahead() {
+  count_waiting();
+  if (closing_ || !is_full()) return stream_->pause_reading();  // it waits for the store, which will go on
+  const size_t bytes_max = is_stranger_ || waiting_bytes_.is_budget_exceeded() ? kPartBytesMax : kBacklogBytesMax;
+  if (backlog_.size() <= bytes_max) return stream_->resume_reading();
+  stream_->pause_reading();
+  if (stall_timer_ != env::TimerId()) return;
+  stall_timer_ =
+      context_.loop.call_after(kStallTimeout, [this, replied = first_slot_, unsent = stream_->unsent_bytes()] {
+        stall_timer_ = {};
+        if (!held_back_) return;
+        if (first_slot_ != replied || stream_->unsent_bytes() < unsent) return read_ahead();
+        log::warn("{} has sent {} bytes of requests and reads no replies -> closed", info_.address, backlog_.size());
+        close_soon();
+      });
+}
+
+void Session::take_backlog() {
+  backlog_.consume(take_requests(backlog_.view()));
+  input_bytes_ = 0;
+  if (closed_) return;
+  count_waiting();
+  if (held_back_) return read_ahead();
+  has_input_ended_ ? finish_and_close() : stream_->resume_reading();
+}
+
+size_t Session::take_requests(std::string_view data) {
+  size_t consumed = 0;
   while (!closing_ && !closed_) {
     if (pauses_ != 0 || slots_.size() >= kPendingMax || write_bytes_ >= kWriteBytesMax || is_full()) {
       hold_back({});
@@ -343,11 +376,12 @@ uint64_t Session::open_slot() {
 }
 
 void Session::write(std::span<const api::Command> commands, WriteFormatter format, int64_t extra, bool all_or_nothing) {
+  if (!commands.empty() && api::writes_more(commands.front())) request_bytes_ += kUnknownWorkBytes;
   const uint64_t number = open_slot();
   Slot& slot = slots_.back();
   slot.write_format = format;
   slot.extra = extra;
-  kv().write({.commands = commands, .keyspace = keyspace_, .all_or_nothing = all_or_nothing},
+  kv().write({.commands = commands, .keyspace = keyspace_, .all_or_nothing = all_or_nothing, .lane = lane()},
              [self = SessionPtr(this), number](const api::WriteReply& answer) {
                const Slot& at = self->slots_[number - self->first_slot_];
                const WriteFormatter formatter = at.write_format;
@@ -442,7 +476,7 @@ size_t Session::unsent_bytes_max() const {
 }
 
 void Session::count_waiting() {
-  const size_t requests = input_bytes_ + (transaction_ != nullptr ? transaction_->bytes() : 0);
+  const size_t requests = input_bytes_ + backlog_.size() + (transaction_ != nullptr ? transaction_->bytes() : 0);
   waiting_bytes_.set(closed_ ? 0 : stream_->unsent_bytes() + queued_bytes_ + requests);
 }
 
@@ -480,10 +514,10 @@ bool Session::is_overtaken(uint64_t number) const {
 
 void Session::read_in_log(uint64_t number, const api::GetRequest& get) {
   slots_[number - first_slot_].sent = ++sends_;
-  const api::Aspect aspect = get.wanted().aspect;
-  const api::Command command = read_as_command(get);
-  kv().write({.commands = std::span(&command, 1), .keyspace = keyspace_}, [self = SessionPtr(this), aspect,
-                                                                           number](const api::WriteReply& answer) {
+  const api::Command command = api::Look{.key = get.keys.front(), .query = get.wanted()};
+  kv().write({.commands = std::span(&command, 1), .keyspace = keyspace_, .lane = lane()}, [self = SessionPtr(this),
+                                                                                           number](
+                                                                                              api::WriteReply answer) {
     const Slot& at = self->slots_[number - self->first_slot_];
     const ReadFormatter formatter = at.read_format;
     const int64_t given = at.extra;
@@ -491,7 +525,7 @@ void Session::read_in_log(uint64_t number, const api::GetRequest& get) {
     const bool failed = status.code() == ErrorCode::kNoSpace || status.code() == ErrorCode::kOverloaded ||
                         is_indeterminate(status.code());
     if (failed) self->order_.log_failed();
-    if ((failed || self->is_overtaken(number)) && !self->order_.is_being_written(at.touch)) {
+    if ((failed || self->is_overtaken(number) || !self->has_room(number)) && !self->order_.is_being_written(at.touch)) {
       // The read does not need the log: no earlier write of the key is left in it.
       return self->postpone(number);
     }
@@ -504,7 +538,7 @@ void Session::read_in_log(uint64_t number, const api::GetRequest& get) {
     self->note_end(at, status.code(), answer.stages);
     self->complete(number, [&](Reply& reply) {
       if (!status.ok()) return reply.error(status);
-      format_read_in_log(reply, aspect, answer.results.front(), formatter, given);
+      format_read_in_log(reply, answer.results.front(), formatter, given);
     });
   });
 }
@@ -531,7 +565,8 @@ void Session::finish(uint64_t number) {
   stream_->wrote();
   if (closing_ && slots_.empty()) return stream_->close_after_flush();
   if (!postponed_.empty()) repeat_postponed();
-  if (held_back_ && slots_.size() <= kPendingResume && write_bytes_ <= kWriteBytesMax / 2) go_on();
+  if (!held_back_) return;
+  if (is_full() || (slots_.size() <= kPendingResume && write_bytes_ <= kWriteBytesMax / 2)) go_on();
 }
 
 void Session::hold_back(Touch next) {
@@ -542,10 +577,15 @@ void Session::hold_back(Touch next) {
 }
 
 void Session::go_on() {
-  if (pauses_ != 0 || is_full() || order_.way_of(next_, false) == RequestOrder::Way::kWait) return;
+  if (is_full()) return read_ahead();
+  if (pauses_ != 0 || order_.way_of(next_, false) == RequestOrder::Way::kWait) return;
   held_back_ = false;
   order_.goes_on(context_.loop.now() == held_since_);
-  stream_->resume_reading();
+  if (backlog_.empty()) return stream_->resume_reading();
+  stream_->pause_reading();
+  context_.loop.post([self = SessionPtr(this)] {
+    if (!self->closed_ && !self->held_back_) self->take_backlog();
+  });
 }
 
 void Session::on_drained(env::Stream&) {
@@ -555,9 +595,10 @@ void Session::on_drained(env::Stream&) {
   if (held_back_) go_on();
 }
 
-// The client may still wait for replies. Input that is left is only a part of a request.
+// The client may still wait for replies. Input that is left in the stream is only a part of a request.
 bool Session::on_input_end(env::Stream&) {
-  finish_and_close();
+  has_input_ended_ = true;
+  if (backlog_.empty() || !held_back_) finish_and_close();
   return true;
 }
 
@@ -574,8 +615,9 @@ Transaction& Session::transaction() {
   return *transaction_;
 }
 
-void Session::send_program(const api::WriteRequest& request, size_t bytes, ProgramDone done) {
+void Session::send_program(api::WriteRequest request, size_t bytes, ProgramDone done) {
   request_bytes_ = bytes;
+  request.lane = lane();
   kv().write(request, [self = SessionPtr(this), number = open_slot(),
                        done = std::move(done)](api::WriteReply answer) mutable {
     self->note_end(self->slots_[number - self->first_slot_], answer.status.code(), answer.stages);
@@ -599,10 +641,10 @@ void Session::run_queued(const Command& queued, Arguments arguments) {
 
 bool Session::must_fetch_script(Arguments arguments) {
   if (std::exchange(has_fetched_script_, false) || command_->handler != cmd_evalsha) return false;
-  if (context_.catalog == nullptr || is_stranger_ || !command_->takes(arguments)) return false;
+  if (loaded_scripts() == nullptr || is_stranger_ || !command_->takes(arguments)) return false;
   if (arguments[1].size() != kShaDigits || resolve_script(*this, *command_, arguments) != nullptr) return false;
   pause_requests();
-  context_.scripts->fetch(context_.catalog, lower(arguments[1]), [self = SessionPtr(this)](const Status&) {
+  context_.scripts->fetch(loaded_scripts(), lower(arguments[1]), [self = SessionPtr(this)](const Status&) {
     self->has_fetched_script_ = true;
     self->resume_requests();
     if (!self->closed_) self->go_on();

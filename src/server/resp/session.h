@@ -30,6 +30,7 @@
 #include "server/access/principal.h"
 #include "server/loop_services.h"
 #include "server/read_level.h"
+#include "server/resp/backlog.h"
 #include "server/resp/call.h"
 #include "server/resp/controls.h"
 #include "server/resp/parser.h"
@@ -154,6 +155,10 @@ class Session final : public env::StreamHandler,
   SessionContext& context() { return context_; }
   // The store, for the requests of this connection.
   api::KvService& kv() { return principal_.caller() != nullptr ? *principal_.caller()->services().kv : context_.kv; }
+  // For reading the scripts of the cluster. May be null.
+  api::KvService* loaded_scripts() {
+    return principal_.caller() != nullptr ? principal_.caller()->services().catalog : context_.catalog;
+  }
   ClientInfo& info() { return info_; }
   int protocol() const { return protocol_; }
   void set_protocol(int version) { protocol_ = version; }
@@ -233,7 +238,7 @@ class Session final : public env::StreamHandler,
   // Sends a write of about `bytes` for the current request. `done` must complete the slot; the session lives until
   // then.
   using ProgramDone = absl::AnyInvocable<void(uint64_t slot, api::WriteReply)>;
-  void send_program(const api::WriteRequest& request, size_t bytes, ProgramDone done);
+  void send_program(api::WriteRequest request, size_t bytes, ProgramDone done);
   // Makes a command that needs the connection the current request, and runs it. REQUIRES: requests are paused.
   void run_queued(const Command& command, Arguments arguments);
 
@@ -314,6 +319,12 @@ class Session final : public env::StreamHandler,
   void report(const Slot& slot, ErrorCode outcome, const api::Stages& stages) const;
   // Answers with an error if a subscriber sends a command that RESP2 does not allow him. Returns whether he may.
   bool check_subscriber(Arguments arguments);
+  uint64_t lane() const { return info_.id + 1; }
+  // Begins the requests that may begin, and returns their size.
+  size_t take_requests(std::string_view data);
+  void take_backlog();
+  // Decides whether more input is read while requests are held back.
+  void read_ahead();
   void dispatch(Arguments arguments);
   // Answers with an error if the current request may not run. Returns whether it may.
   bool admit(Arguments arguments);
@@ -379,9 +390,10 @@ class Session final : public env::StreamHandler,
   std::map<uint64_t, std::string> pushes_;  // by the slot whose reply they follow
   size_t queued_bytes_ = 0;                 // replies and pushes that wait for earlier replies
   size_t input_bytes_ = 0;                  // input that was not consumed yet
-  ByteShare waiting_bytes_;                 // the part of this connection in SessionContext::waiting_bytes
-  std::set<uint64_t> postponed_;            // slots of reads that are sent again once there is room
-  size_t repeated_ = 0;                     // of these, the ones under way
+  Backlog backlog_;
+  ByteShare waiting_bytes_;       // the part of this connection in SessionContext::waiting_bytes
+  std::set<uint64_t> postponed_;  // slots of reads that are sent again once there is room
+  size_t repeated_ = 0;           // of these, the ones under way
   struct Repetition {
     uint64_t number;  // of the slot
     uint64_t sent;
@@ -402,6 +414,8 @@ class Session final : public env::StreamHandler,
   std::unique_ptr<Monitor> monitor_;
   uint64_t muted_requests_ = 0;
   env::TimerId pause_timer_;
+  env::TimerId stall_timer_;  // runs while the backlog is full
+  bool has_input_ended_ = false;
   std::map<uint64_t, env::TimerId> sleeps_;  // by slot
   bool closing_ = false;
   bool closed_ = false;

@@ -6,8 +6,8 @@
 
 namespace flux::server::resp {
 
-void Transaction::watch(api::KeyspaceRef keyspace, std::string_view key, Version version) {
-  if (watched_.emplace(api::encoded_key(keyspace, key), version).second) other_bytes_ += key.size() + 64;
+void Transaction::watch(api::KeyspaceRef keyspace, std::string_view key, Seen seen) {
+  if (watched_.emplace(api::encoded_key(keyspace, key), seen).second) other_bytes_ += key.size() + 64;
 }
 
 void Transaction::add(const Command& command, Arguments arguments, ScriptPtr script) {

@@ -22,9 +22,14 @@ class Transaction {
     size_t count;
   };
 
-  // `version`: 0 if the key is absent. The first version of a key counts.
-  void watch(api::KeyspaceRef keyspace, std::string_view key, Version version);
-  const std::map<std::string, Version>& watched() const { return watched_; }  // by encoded key
+  struct Seen {
+    bool exists = false;
+    Version version;  // of the key; if it is absent, of its group
+  };
+
+  // The first state of a key counts.
+  void watch(api::KeyspaceRef keyspace, std::string_view key, Seen seen);
+  const std::map<std::string, Seen>& watched() const { return watched_; }  // by encoded key
 
   void add(const Command& command, Arguments arguments, ScriptPtr script);
   const std::vector<Queued>& queue() const { return queue_; }
@@ -40,7 +45,7 @@ class Transaction {
   bool is_dirty = false;    // a WATCH has failed: EXEC answers as if its key had changed
 
  private:
-  std::map<std::string, Version> watched_;
+  std::map<std::string, Seen> watched_;
   std::vector<Queued> queue_;
   std::string words_;           // the arguments of all commands, one after another
   std::vector<uint32_t> ends_;  // the end of each in words_

@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <atomic>
 #include <map>
 
 #include "api/key_text.h"
@@ -113,6 +114,11 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     Call call{.connection = connection, .id = message.request_id};
     Decoder body(message.body);
     auto type = static_cast<net::WireMessage>(message.type);
+    uint64_t lane = 0;
+    if (type == net::WireMessage::kInLane) {
+      lane = body.varint() ^ logins_of(*connection).lanes;
+      type = static_cast<net::WireMessage>(body.u8());
+    }
     net::WireContext context;
     if (type == net::WireMessage::kWithContext) {
       FLUX_TRY(context, read_fields<net::WireContext>(body.bytes(), "the context of a call"));
@@ -121,18 +127,21 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     call.timer.begin(here.services, context.traceparent);
     Logins& logins = logins_of(*connection);
     using enum net::WireMessage;
-    const bool names_login = type == kWriteAs || type == kReadAs || type == kRules;
+    const bool names_login = type == kWriteAs || type == kReadAs || type == kScriptsAs || type == kRules;
     const uint64_t number = names_login ? body.varint() : 0;
     Login* const login = names_login ? logins.find(number) : logins.newest();
     const std::string_view rest = body.raw(body.remaining());
     switch (type) {
       case kWrite:
       case kWriteAs:
-        write(here, std::move(call), rest, login, context.keyspace);
+        write(here, std::move(call), rest, login, context.keyspace, lane);
         return {};
       case kRead:
       case kReadAs:
         read(here, std::move(call), rest, login, context.keyspace);
+        return {};
+      case kScriptsAs:
+        read_scripts(here, std::move(call), rest, login);
         return {};
       case kMap:
         // Without a login it would tell strangers where the nodes are.
@@ -144,6 +153,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
         answer(call, map_.leader_of(kControlGroup), write_fields(describe(login, number)));
         return {};
       case kWithContext:
+      case kInLane:
         break;
     }
     return Status(
@@ -196,6 +206,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     MonoTime since;  // of the client's first message or ping
     std::map<uint64_t, Login> by_number = {};
     uint64_t last = 0;
+    uint64_t lanes = 0;  // keeps the lanes of this connection apart from all others
   };
 
   Logins& logins_of(net::PeerConnection& connection) const {
@@ -205,6 +216,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
       auto logins =
           std::make_shared<Logins>(Logins{.own = nobody, .anonymous = nobody, .since = connection.loop().now()});
       logins->own.principal.set_certified_name(connection.certified_name());
+      logins->lanes = ++connections_met_ * 0x9E3779B97F4A7C15;
       attachment = std::move(logins);
     }
     return *static_cast<Logins*>(attachment.get());
@@ -265,10 +277,15 @@ class DoorImpl final : public Door, public net::PeerReceiver {
             .rules = access_ != nullptr ? access_->table()->public_rules(*account) : account->text};
   }
 
-  void write(PerLoop& here, Call call, std::string_view body, Login* login, std::string_view keyspace) {
+  void write(PerLoop& here, Call call, std::string_view body, Login* login, std::string_view keyspace, uint64_t lane) {
     Status status = api::decode_one_request(body, here.request);
-    const auto& commands = here.request.commands;
-    if (status.ok() && !std::all_of(commands.begin(), commands.end(), api::is_for_clients)) {
+    const auto is_allowed = [&](const api::Command& command) {
+      const auto* const range = std::get_if<api::DeleteRange>(&command);
+      if (range == nullptr) return api::is_for_clients(command);
+      const api::KeyRange all = api::keyspace_range(here.request.keyspace);  // FLUSHDB
+      return range->start == all.start && range->end == all.end;
+    };
+    if (status.ok() && !std::ranges::all_of(here.request.commands, is_allowed)) {
       status = Status(ErrorCode::kInvalidArgument, "the request has a command that is not for clients");
     }
     if (status.ok() && here.request.origin) {
@@ -278,7 +295,9 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     status = judge(here, login, access::check_write, here.request.view(), keyspace);
     if (!status.ok()) return answer_write(here, call, {.status = std::move(status)});
     if (const std::optional<TraceContext> trace = call.timer.context()) here.request.trace = trace;
-    here.kv->write(here.request.view(), [this, &here, call = std::move(call)](const api::WriteReply& reply) {
+    api::WriteRequest request = here.request.view();
+    request.lane = lane;
+    here.kv->write(request, [this, &here, call = std::move(call)](const api::WriteReply& reply) {
       answer_write(here, call, reply);
     });
   }
@@ -317,6 +336,18 @@ class DoorImpl final : public Door, public net::PeerReceiver {
                         });
     }
     pass_on(here, std::move(call), request);
+  }
+
+  void read_scripts(PerLoop& here, Call call, std::string_view body, Login* login) {
+    const Result<api::OwnedRead> asked = api::OwnedRead::decode(body);
+    if (!asked.ok()) return answer_read(here, call, {.status = as_argument(asked.status())});
+    const api::ReadRequest request = asked->view(here.keys);
+    Status status = judge(here, login, access::check_script_read, request, {});
+    if (status.ok() && here.services.catalog == nullptr) status = {ErrorCode::kUnsupported, "this node has no scripts"};
+    if (!status.ok()) return answer_read(here, call, {.status = std::move(status)});
+    here.services.catalog->read(request, [this, &here, call = std::move(call)](const api::ReadReply& reply) {
+      answer_read(here, call, reply);
+    });
   }
 
   // A watcher begins with reads that ask for ranges. His later ones must not bring back a feed that was ended.
@@ -374,6 +405,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
   const api::ClusterMap& map_;
   const DoorOptions options_;
   access::Access* access_ = nullptr;
+  mutable std::atomic<uint64_t> connections_met_ = 0;
   std::map<env::Loop*, PerLoop> per_loop_;  // does not change after open()
   std::unique_ptr<net::PeerAcceptor> acceptor_;
 };

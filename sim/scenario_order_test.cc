@@ -1,0 +1,141 @@
+// Goal: the writes of a connection take effect in order, and a transaction notices every change of its watched keys.
+#include <gtest/gtest.h>
+
+#include "lua/interpreter.h"
+#include "scenario_shards.h"
+#include "server/resp/script_engine.h"
+
+namespace flux::sim {
+namespace {
+
+// Increments one key in one lane. Each answer must be the number of its request.
+class Pipeline {
+ public:
+  Pipeline(Nodes& nodes, size_t through) : nodes_(nodes), through_(through) {}
+
+  void send() {
+    const std::string key = "counter" + std::to_string(through_);
+    const api::Command add = api::Increment{.key = key, .delta = 1};
+    answers_.push_back(nodes_.begin_request(through_, {.commands = {&add, 1}, .lane = 1}));
+  }
+  void check() {
+    for (size_t i = 0; i < answers_.size(); ++i) {
+      ASSERT_TRUE(nodes_.until([&] { return answers_[i]->has_value(); }));
+      const api::WriteReply& reply = **answers_[i];
+      ASSERT_TRUE(reply.status.ok()) << reply.status.to_string();
+      ASSERT_EQ(reply.results.at(0).integer, static_cast<int64_t>(i + 1)) << "through " << through_;
+    }
+  }
+
+ private:
+  Nodes& nodes_;
+  size_t through_;
+  std::vector<Pending<api::WriteReply>> answers_;
+};
+
+TEST(ScenarioOrder, holds_at_a_node_that_has_just_started) {
+  Nodes nodes(301, 3);
+  const size_t follower = (nodes.wait_leader() + 1) % 3;
+  nodes.crash(follower);
+  ASSERT_TRUE(nodes.start(follower).ok());
+  Pipeline pipeline(nodes, follower);
+  for (int i = 0; i < 200; ++i, nodes.pass(Millis(i / 100))) pipeline.send();
+  pipeline.check();
+}
+
+TEST(ScenarioOrder, holds_while_shards_move_and_leaders_change) {
+  Nodes nodes(302, 4, with(2, 3, 2));
+  balance(nodes, "off");
+  std::vector<Pipeline> pipelines;
+  for (size_t i = 0; i < nodes.size(); ++i) pipelines.emplace_back(nodes, i);
+  const auto send_until = [&](const std::function<bool()>& is_done) {
+    for (int sent = 0; sent < 20 || !is_done(); ++sent) {
+      ASSERT_LT(sent, 10'000);
+      for (Pipeline& pipeline : pipelines) pipeline.send();
+      nodes.pass(Micros(700));
+    }
+  };
+  for (const GroupId to : {kTwo, kOne, kTwo}) {
+    for (const ShardId shard : shards_of(nodes, 0, to == kOne ? kTwo : kOne)) begin_move(nodes, shard, to);
+    send_until([&] { return is_quiet(nodes); });
+    const size_t leader = nodes.wait_leader(to);
+    nodes.in_turn(leader, [&] { nodes.replica(leader, to).transfer(kNobody, [](const Status&) {}); });
+    send_until([] { return true; });
+  }
+  for (Pipeline& pipeline : pipelines) pipeline.check();
+}
+
+TEST(ScenarioOrder, a_write_behind_a_slow_script_holds_back_its_lane_and_no_other) {
+  Nodes nodes(303, 3, [](size_t, node::NodeOptions& options) {
+    options.script_steps_on_loop_max = 20;
+    options.script_steps_max = 2000;
+  });
+  const size_t leader = nodes.wait_leader();
+  constexpr std::string_view kSlow = "for i = 1, 500000 do end return redis.call('set', 'data', 0)";
+  const std::string sha = lua::sha1_hex(kSlow);
+  const std::string bytes = write_fields(server::resp::ScriptRequest{.sha = sha, .text = kSlow});
+  for (const size_t through : {leader, (leader + 1) % 3}) {
+    const auto slow = nodes.begin_write(leader, {api::declared("data"), api::Script{.key = "data", .bytes = bytes}});
+    const auto put = [&](std::string_view key, uint64_t lane) {
+      const api::Command command = api::Put{.key = key};
+      return nodes.begin_request(through, {.commands = {&command, 1}, .lane = lane});
+    };
+    const auto data = put("data", 1);
+    const auto ready = put("ready", 1);
+    const auto other = put("other", 2);
+    nodes.until([&] { return slow->has_value() && data->has_value() && ready->has_value() && other->has_value(); });
+    EXPECT_LT((*other)->position.version, (*slow)->position.version);
+    EXPECT_LT((*slow)->position.version, (*data)->position.version);
+    EXPECT_LT((*data)->position.version, (*ready)->position.version);
+  }
+}
+
+class WatchedAbsence : public ::testing::Test {
+ protected:
+  void watch() { since_ = nodes_.write(0, {api::Put{.key = "other"}}).position.version; }
+  void come_and_go(std::string_view key, const api::Command& erase) {
+    ASSERT_TRUE(nodes_.put(1, key, "1").ok());
+    ASSERT_TRUE(nodes_.write(2, {erase}).status.ok());
+  }
+  bool exec() {
+    const api::Command commands[] = {
+        api::Compare{.key = "k", .condition = api::Condition::kIfAbsentSince, .if_version = since_},
+        api::Increment{.key = "{k}paid", .delta = 1}};
+    const auto answer = nodes_.begin_request(1, {.commands = commands, .branches = {.compares = 1}});
+    nodes_.until([&] { return answer->has_value(); });
+    EXPECT_TRUE((*answer)->status.ok()) << (*answer)->status.to_string();
+    EXPECT_EQ((*answer)->results.at(0).applied, (*answer)->results.at(1).applied);
+    return (*answer)->results.at(0).applied;
+  }
+
+  Nodes nodes_{304, 3, with(2, 3, 2)};
+  Version since_;
+};
+
+TEST_F(WatchedAbsence, ends_however_the_key_has_gone) {
+  balance(nodes_, "off");
+  for (const ShardId shard : shards_of(nodes_, 0, kTwo)) begin_move(nodes_, shard, kOne);
+  wait_quiet(nodes_);
+  const api::Command erasures[] = {
+      api::Delete{.key = "k"}, api::SetExpiry{.key = "k", .expiry = in(1)},
+      api::Copy{.source = "k", .destination = "{k}2", .replace = true, .remove_source = true}, api::DeleteAll{}};
+  for (const api::Command& erase : erasures) {
+    watch();
+    come_and_go("k", erase);
+    nodes_.pass(Millis(2));
+    EXPECT_FALSE(exec()) << erase.index();
+    watch();
+    come_and_go("{k}another", api::Delete{.key = "{k}another"});
+    EXPECT_TRUE(exec()) << erase.index();
+  }
+  watch();
+  come_and_go("k", api::Delete{.key = "k"});
+  nodes_.make_leader((nodes_.wait_leader(kOne) + 1) % 3, kOne);
+  EXPECT_FALSE(exec()) << "another leader";
+  for (const ShardId shard : shards_of(nodes_, 0, kOne)) begin_move(nodes_, shard, kTwo);
+  wait_quiet(nodes_);
+  EXPECT_FALSE(exec()) << "another group";
+}
+
+}  // namespace
+}  // namespace flux::sim

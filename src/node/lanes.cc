@@ -1,0 +1,82 @@
+#include "node/lanes.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "api/limits.h"
+#include "base/probe.h"
+
+namespace flux::node {
+namespace {
+
+constexpr size_t kHeldBytesMax = 4 * api::kGroupQueuedBytesMax;
+
+}  // namespace
+
+bool Lanes::begin(uint64_t lane, uint64_t epoch, api::WriteDone& done, InLane& order) {
+  Lane& state = lanes_[lane];
+  const bool goes = state.held == nullptr && state.takes(epoch);
+  order = {.lane = lane, .place = state.next_place++, .epoch = state.under_way == 0 ? 0 : epoch, .home = &home_};
+  if (goes) state.epoch = epoch;
+  ++state.under_way;
+  done = [this, alive = alive_, lane, done = std::move(done)](api::WriteReply reply) mutable {
+    if (*alive) end(lane, reply.status.ok());
+    done(std::move(reply));
+  };
+  return goes;
+}
+
+void Lanes::hold(WaitingWrite write, bool is_refused) {
+  FLUX_PROBE("a write waits for earlier ones of its connection");
+  if (held_bytes_ >= kHeldBytesMax) {
+    return answer_later(loop_, std::move(write.waiter.done),
+                        {.status = Status(ErrorCode::kOverloaded, "too many requests are waiting for a group")});
+  }
+  const InLane order = write.waiter.order;
+  Lane& state = lanes_.at(order.lane);
+  held_bytes_ += write.request.size();
+  if (state.held == nullptr) state.held = std::make_unique<std::multimap<uint64_t, WaitingWrite>>();
+  state.held->emplace(order.place, std::move(write));
+  if (is_refused) {
+    state.was_refused = true;
+    state.epoch = 0;  // nothing joins the writes that are still under way
+  }
+  end(order.lane, false);
+}
+
+void Lanes::end(uint64_t lane, bool has_succeeded) {
+  const auto found = lanes_.find(lane);
+  Lane& state = found->second;
+  if (has_succeeded) state.succeeded = loop_.now();
+  if (--state.under_way > 0) return;
+  if (state.held == nullptr) return lanes_.erase(found);
+  // In another turn, because this may run inside a replica. Until then the task counts as under way.
+  state.under_way = 1;
+  loop_.post([this, alive = alive_, lane] {
+    if (*alive) release(lane);
+  });
+}
+
+void Lanes::release(uint64_t lane) {
+  for (bool is_first = true;; is_first = false) {
+    Lane& state = lanes_.at(lane);  // sending may have changed the table
+    if (state.held == nullptr) break;
+    // After a refusal, one write finds out whether the way is free again.
+    const bool pauses = is_first && std::exchange(state.was_refused, false);
+    const uint64_t epoch = pauses ? 0 : host_.epoch_of(state.held->begin()->second);
+    if (!is_first && !state.takes(epoch)) break;
+    WaitingWrite write = std::move(state.held->extract(state.held->begin()).mapped());
+    if (state.held->empty()) state.held.reset();
+    held_bytes_ -= write.request.size();
+    state.epoch = epoch;
+    ++state.under_way;
+    write.waiter.order.epoch = is_first ? 0 : epoch;
+    write.waiter.deadline = std::max(write.waiter.deadline, state.succeeded + patience_);
+    const bool is_late = write.waiter.deadline <= loop_.now();
+    if (is_late) state.epoch = 0;
+    pauses || is_late ? host_.send_after_pause(std::move(write)) : host_.send_now(std::move(write));
+  }
+  end(lane, false);
+}
+
+}  // namespace flux::node

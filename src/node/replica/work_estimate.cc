@@ -1,0 +1,108 @@
+#include "node/replica/work_estimate.h"
+
+#include <algorithm>
+#include <functional>
+
+#include "api/command_scope.h"
+#include "api/limits.h"
+#include "base/overloaded.h"
+#include "kv/bits.h"
+#include "kv/collection_format.h"
+
+namespace flux::node {
+namespace {
+
+constexpr size_t kNotedKeysMax = 65'536;
+// An element of a collection takes as long as this many bytes.
+constexpr size_t kElementWorkBytes = 256;
+
+size_t size_for_bits(std::string_view operations) {
+  size_t size = 0;
+  const Result<api::BitFields> fields = kv::read_bit_fields(operations);
+  if (!fields.ok()) return size;
+  for (const api::BitField& field : *fields) size = std::max(size, (size_t{field.offset} + field.width + 7) / 8);
+  return size;
+}
+
+}  // namespace
+
+ExpectedWork WorkEstimate::of(api::KeyspaceRef keyspace, std::span<const api::Command> commands) {
+  if (api::is_lone_read(commands)) return {};  // the state machine refuses it if there are too many
+  keyspace_ = keyspace;
+  size_t bytes = 0;
+  bool looks_back = false;
+  for (const api::Command& command : commands) {
+    bytes += work_of(command, commands.size() == 1);
+    const auto* const guard = std::get_if<api::Compare>(&command);
+    looks_back = looks_back || (guard != nullptr && guard->condition == api::Condition::kIfAbsentSince);
+    if (bytes > api::kEntryWrittenBytesMax)
+      return {.bytes = api::kEntryWrittenBytesMax, .is_staged = commands.size() > 1};
+  }
+  return {.bytes = static_cast<uint32_t>(bytes),
+          .is_staged = looks_back || (commands.size() > 1 && bytes >= kTriedWorkMin)};
+}
+
+size_t WorkEstimate::work_of(const api::Command& command, bool is_alone) {
+  // Only such long arguments can have too many fields, or too long a name.
+  const auto of_fields = [&](std::string_view key, std::string_view fields) {
+    return !is_alone && key.size() + fields.size() >= api::kKeyBytesMax / 2 ? kTriedWorkMin : 0;
+  };
+  return std::visit(Overloaded{
+                        [&](const api::Put& c) {
+                          const size_t old = c.return_old ? size_of(c.key) : 0;
+                          note_size(c.key, c.value.size());
+                          return old;
+                        },
+                        [&](const api::Delete& c) { return c.return_old ? size_of(c.key) : 0; },
+                        [&](const api::Append& c) { return note_size(c.key, size_of(c.key) + c.value.size(), 0); },
+                        [&](const api::SetRange& c) {
+                          const size_t end = std::min<uint64_t>(c.offset, api::kValueBytesMax) + c.value.size();
+                          return note_size(c.key, std::max(size_of(c.key), end));
+                        },
+                        [&](const api::SetBits& c) {
+                          return note_size(c.key, std::max(size_of(c.key), size_for_bits(c.operations)));
+                        },
+                        [&](const api::SetExpiry& c) { return size_of(c.key); },
+                        [&](const api::Copy& c) { return note_size(c.destination, size_of(c.source, true)); },
+                        [&](const api::Look& c) { return size_of(c.key, c.query.aspect != api::Aspect::kHashCount); },
+                        [&](const api::CombineBits& c) {
+                          const api::CommandScope scope = api::scope_of(command);
+                          size_t largest = 0;
+                          for (const api::KeyAccess& each : scope.keys())
+                            largest = std::max(largest, size_of(each.key));
+                          return note_size(c.destination, largest) * scope.keys().size();
+                        },
+                        [&](const api::Restore& c) { return note_size(c.key, c.contents.size()); },
+                        [&](const api::HashPut& c) { return of_fields(c.key, c.pairs); },
+                        [&](const api::HashDelete& c) { return of_fields(c.key, c.names); },
+                        [&](const api::HashIncrement& c) { return of_fields(c.key, c.name); },
+                        [](const auto&) { return size_t{0}; },
+                    },
+                    command);
+}
+
+size_t WorkEstimate::hash_of(std::string_view key) {
+  key_.clear();
+  api::append_encoded_key(key_, keyspace_, key);
+  return std::hash<std::string>()(key_);
+}
+
+size_t WorkEstimate::size_of(std::string_view key, bool with_parts) {
+  if (const auto noted = grown_.find(hash_of(key)); noted != grown_.end()) return noted->second;
+  engine::PinnedValue value;
+  const Result<bool> exists = engine_.get(engine::Family::kData, key_, value);
+  if (!exists.ok() || !*exists) return 0;  // apply meets an error again, and reports it
+  const Result<kv::Record> record = kv::read_record(value.view());
+  if (!with_parts || !record.ok() || !record->is_spread) return value.size();
+  const Result<kv::CollectionHead> head = kv::read_head(*record);
+  return head.ok() ? head->bytes + head->count * kElementWorkBytes : 0;
+}
+
+size_t WorkEstimate::note_size(std::string_view key, size_t size, size_t size_min) {
+  if (size < size_min) return size;
+  if (grown_.size() >= kNotedKeysMax) grown_.clear();
+  grown_[hash_of(key)] = std::min(size, api::kValueBytesMax);
+  return size;
+}
+
+}  // namespace flux::node

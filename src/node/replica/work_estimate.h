@@ -1,0 +1,49 @@
+// Estimates how many bytes a request will copy when it is applied, so that a leader can end an entry by its effect and
+// not only by its size (docs/design/0022-work.md). The state machine has limits of its own, in case this is too low.
+//
+// Owned by one worker; not thread-safe.
+#pragma once
+
+#include <absl/container/flat_hash_map.h>
+
+#include <span>
+#include <string>
+#include <string_view>
+
+#include "api/command.h"
+#include "api/keyspace.h"
+#include "api/limits.h"
+#include "engine/engine.h"
+#include "node/replica/requests.h"
+
+namespace flux::node {
+
+// A request of several commands with this much work may reach a limit halfway. So its leader tries it first.
+inline constexpr size_t kTriedWorkMin = api::kValueBytesMax / 2;
+
+class WorkEstimate {
+ public:
+  explicit WorkEstimate(engine::Engine& engine) : engine_(engine) {}
+
+  // Call it for each request that is gathered, in order.
+  ExpectedWork of(api::KeyspaceRef keyspace, std::span<const api::Command> commands);
+  // All gathered requests are applied, so the engine has the sizes.
+  void forget() {
+    if (!grown_.empty()) grown_.clear();
+  }
+
+ private:
+  size_t work_of(const api::Command& command, bool is_alone);
+  // The size that the value will have. `with_parts`: also if a collection has its elements outside its head.
+  size_t size_of(std::string_view key, bool with_parts = false);
+  // Returns `size`. Small values are too many to note, and too small to matter unless they keep growing.
+  size_t note_size(std::string_view key, size_t size, size_t size_min = 4_KiB);
+  size_t hash_of(std::string_view key);
+
+  engine::Engine& engine_;
+  absl::flat_hash_map<size_t, size_t> grown_;  // the sizes after requests that are not applied yet, by hash of the key
+  api::KeyspaceRef keyspace_;                  // of the current request
+  std::string key_;                            // encoded by hash_of()
+};
+
+}  // namespace flux::node

@@ -1,0 +1,221 @@
+"""Goal: programs are whole, connections keep their order, and load gets backpressure, at nodes and gateways."""
+import concurrent.futures
+import contextlib
+import socket
+import time
+
+import redis
+
+from cluster import Cluster, wait_for
+from gateway import Gateway
+
+
+def connect(server, **options):
+    return redis.Redis(port=server.resp, single_connection_client=True, socket_timeout=60, **options)
+
+
+def error_of(call, *arguments):
+    try:
+        return f"no error, but {call(*arguments)!r:.100}"
+    except redis.RedisError as error:
+        return str(error)
+
+
+def pipelined(client, commands, transaction=False):
+    pipeline = client.pipeline(transaction=transaction)
+    for command in commands:
+        pipeline.execute_command(*command)
+    return pipeline.execute()
+
+
+@contextlib.contextmanager
+def doors(*flags, size=1):
+    with Cluster(size, flags=list(flags)) as cluster, Gateway(cluster) as gateway:
+        yield cluster, cluster.nodes[-1], gateway
+
+
+def test_an_error_that_redis_would_not_raise_discards_the_program():
+    steps = ["for i = 1, 50 do redis.pcall('incr', 'account' .. i) end", "redis.pcall('lpush', '{a}l', 1)",
+             "redis.pcall('setrange', '{a}s', 2^25, 'x')", "redis.pcall('setbit', '{a}s', 2^30, 1)",
+             "redis.pcall('hset', '{a}h', string.rep('n', 70000), 1)", "redis.pcall('select', 1)",
+             "redis.pcall('flushall')", "redis.pcall('flushdb')", "redis.pcall('keys', '*')",
+             "redis.pcall('copy', KEYS[1], '{a}c', 'db', 1)", "redis.pcall('get', '{a}' .. string.rep('k', 70000))"]
+    transactions = [("SETRANGE", "{a}s", 2**25, "x"), ("SETBIT", "{a}s", 2**30, 1), ("HSET", "{a}h", "n" * 70000, 1)]
+    with doors("--groups", "2") as (_, *servers):
+        for client in map(connect, servers):
+            for step in steps:
+                error = error_of(client.eval, f"redis.call('incr', KEYS[1]) {step}", 1, "a")
+                assert "nothing was written" in error and client.get("a") is None, (step, error)
+            for command in transactions:
+                error = error_of(pipelined, client, [("INCR", "a"), command], True)
+                assert not error.startswith("no error") and client.get("a") is None, (command[0], error)
+            assert client.eval("redis.pcall('nosuch') redis.pcall('get') return redis.call('incr', KEYS[1])", 1, "a")
+            client.delete("a")
+
+
+def test_a_script_flushes_and_scans():
+    purge = """local cursor, pages = '0', 0
+               repeat
+                 local page = redis.call('scan', cursor, 'match', 'k*', 'count', 1000, 'type', 'string')
+                 cursor, pages = page[1], pages + 1
+                 if #page[2] > 0 then redis.call('del', unpack(page[2])) end
+               until cursor == '0'
+               return pages"""
+    with doors("--request-timeout", "30s") as (_, node, gateway):
+        client = connect(node)
+        client.mset({f"k{i}": i for i in range(40_000)})
+        client.hset("kh", "f", 1)
+        assert 35 <= client.eval(purge, 0) <= 45 and client.keys() == [b"kh"]
+        assert client.eval("return redis.call('randomkey')", 0) == b"kh"
+        for client in map(connect, (node, gateway)):
+            for pause in ("", "for i = 1, 5e6 do end"):
+                client.set("old", 1)
+                script = f"{pause} redis.call('flushdb') redis.call('incr', 'old') return redis.call('keys', '*')"
+                assert client.eval(script, 0) == [b"old"] and client.get("old") == b"1"
+            assert pipelined(client, [("SET", "a", 1), ("FLUSHDB",), ("EVAL", "return redis.call('incr', 'a')", 0)],
+                             True)[2] == 1
+            assert client.flushdb() and client.dbsize() == 0
+
+
+def test_watch_notices_a_key_that_came_and_went():
+    with doors() as (_, node, gateway):
+        other = connect(node)
+        for client in map(connect, (node, gateway)):
+            for key, runs in (("voucher", False), ("another", True)):
+                with client.pipeline() as transaction:
+                    transaction.watch("voucher")
+                    assert other.set(key, 1) and other.delete(key)
+                    transaction.multi()
+                    assert error_of(transaction.incr("paid").execute).startswith("no error") == runs
+
+
+def test_a_pipeline_keeps_its_order_behind_slow_programs():
+    with doors("--workers", "2", size=3) as (cluster, _, gateway), concurrent.futures.ThreadPoolExecutor() as pool:
+        for client in map(connect, (cluster.follower(), gateway)):
+            client.delete("n", "ready")
+            commands = [("MULTI",), *[("APPEND", "n", "x")] * 6000, ("EXEC",), ("SETNX", "ready", 1), ("STRLEN", "n")]
+            assert pipelined(client, commands)[-1] == 6000
+            script = "for i = 1, 2e7 do end return redis.call('exists', 'flag') + redis.call('incr', KEYS[1]) * 0"
+            client.delete("flag")
+            slow = pool.submit(connect(cluster.leader()).eval, script, 1, "data")
+            time.sleep(0.05)
+            reader = connect(cluster.leader())
+            writes = pool.submit(pipelined, client, [("SET", "data", 100), ("SET", "flag", 1)])
+            wait_for("flag", lambda: reader.get("flag"))
+            assert int(reader.get("data")) >= 100
+            slow.result(), writes.result()
+
+
+def test_a_pipeline_through_a_gateway_keeps_its_order_while_shards_move():
+    with doors("--groups", "2", "--shards", "2", size=3) as (cluster, _, gateway):
+        client = connect(gateway)
+        cluster.ctl("balance", "off")
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            moves = pool.submit(lambda: [cluster.ctl("shard", "move", str(shard), str(group), "--wait")
+                                         for shard, group in ((1, 2), (2, 1), (1, 1), (2, 2))])
+            count = 0
+            while not moves.done() or count == 0:
+                answers = pipelined(client, [("INCR", "a"), ("INCR", "b")] * 100)
+                assert answers == [count + i // 2 + 1 for i in range(200)]
+                count += 100
+            moves.result()
+
+
+def test_more_workers_do_not_spread_the_keys():
+    with Cluster(3, flags=["--workers", "4"]) as cluster:
+        cluster.join("n4")
+        cluster.wait_ready()
+        client = connect(cluster.nodes[-1])
+        assert len(pipelined(client, [("INCR", f"k{i}") for i in range(100)], True)) == 100
+        assert len(cluster.nodes[0].status()["groups"]) == 2  # with the controller's
+
+
+def test_small_commands_on_large_values_are_all_served():
+    with Cluster(1, "rocksdb") as cluster:
+        client = connect(cluster.nodes[0])
+        assert pipelined(client, [("SETBIT", "bits", 10_000_000 - i, 1) for i in range(400)]) == [0] * 400
+        value = b"v" * 100_000
+        commands = [("SET", "k", value), *[("GETEX", "k", "EX", 100)] * 200, *[("GET", "k")] * 400]
+        assert pipelined(client, commands)[1:] == [value] * 600
+
+
+def test_a_client_may_write_its_whole_pipeline_before_it_reads():
+    with Cluster(1) as cluster, socket.create_connection(("127.0.0.1", cluster.nodes[0].resp), 60) as connection:
+        key = b"k" * 200
+        connect(cluster.nodes[0]).set(key, b"v" * 500)
+        connection.sendall((b"GET " + key + b"\r\n") * 100_000)
+        connection.shutdown(socket.SHUT_WR)
+        assert sum(map(len, iter(lambda: connection.recv(1 << 20), b""))) == 100_000 * 508
+
+
+def test_old_scripts_make_room_for_new_ones():
+    with Cluster(1) as cluster:
+        client = connect(cluster.nodes[0])
+        shas = [client.script_load(f"return {i} --" + "x" * 1_000_000) for i in range(45)]
+        cluster.nodes[0].kill()
+        cluster.nodes[0].start()
+        cluster.wait_ready()
+        client = connect(cluster.nodes[0])
+        assert client.evalsha(shas[-1], 0) == 44 and 25 <= sum(client.script_exists(*shas)) <= 33
+
+
+def test_caches_leave_room_for_writes():
+    for engine, flags, keys in (("rocksdb", [], 1500), ("memory", ["--groups", "8"], 10)):
+        with Cluster(1, engine, flags=["--max-memory", "64MiB", *flags]) as cluster:
+            client = connect(cluster.nodes[0])
+            for i in range(1500):
+                assert client.set(f"k{i % keys * 7 + i // keys % 7}", bytes(70_000))
+            for key in client.scan_iter(count=1000):
+                assert len(client.get(key)) == 70_000 and client.set("small", 1) and client.delete("small")
+
+
+def test_rocksdb_frees_the_disk_after_flushall():
+    with Cluster(1, "rocksdb", flags=["--max-memory", "64MiB"]) as cluster, open("/dev/urandom", "rb") as noise:
+        def stored():
+            with contextlib.suppress(FileNotFoundError):
+                return sum(path.stat().st_size for path in cluster.dir.rglob("*.sst"))
+            return 10**7
+
+        client = connect(cluster.nodes[0])
+        for i in range(300):
+            client.set(f"k{i}", noise.read(100_000))
+        wait_for("files", lambda: stored() > 10**7)
+        client.flushall()
+        wait_for("free space", lambda: stored() < 10**6)
+
+
+def test_a_gateway_passes_what_a_user_was_granted():
+    commands = [("INCR", "n"), ("DECR", "n"), ("DECRBY", "n", 2), ("SETEX", "k", 99, "v"), ("SETNX", "k", 1),
+                ("GETSET", "k", 2), ("MSET", "k", 1, "l", 2), ("MSETNX", "m", 1), ("PEXPIRE", "k", 99999),
+                ("PERSIST", "k"), ("TTL", "k"), ("TYPE", "k"), ("GETRANGE", "k", 0, 1), ("SETBIT", "b", 1, 1),
+                ("GETBIT", "b", 1), ("HMSET", "h", "f", 1), ("HGET", "h", "f"), ("HEXISTS", "h", "f"),
+                ("RENAMENX", "l", "l2"), ("UNLINK", "k"), ("FLUSHDB",)]
+    with doors() as (_, node, gateway):
+        admin = connect(node)
+        for name, *_ in commands:
+            admin.execute_command("ACL", "SETUSER", name, "on", "nopass", "~*", f"+{name}")
+        for command in commands:
+            client = connect(gateway, username=command[0], password="any")
+            client.execute_command(*command)
+            assert "no permissions" in error_of(client.get, "k")
+
+
+def test_a_gateway_finds_the_scripts_of_the_cluster_and_sees_their_writes():
+    with Cluster(1) as cluster, Gateway(cluster, "--cache-bytes", "1MiB") as gateway:
+        sha = connect(cluster.nodes[0]).script_load("return redis.call('incr', 'undeclared')")
+        client = connect(gateway)
+        assert client.script_exists(sha, "0" * 40) == [True, False]
+        for count in (1, 2):
+            assert client.evalsha(sha, 0) == count
+            assert gateway.ask("GET", "/v1/kv/undeclared?consistency=bounded:60s").body == str(count).encode()
+
+
+def test_a_slow_script_does_not_open_the_breaker():
+    script = ("local function now() local t = redis.call('time') return t[1] + t[2] / 1e6 end "
+              "local began = now() while now() < began + 1.5 do end")
+    with doors() as (_, _, gateway), concurrent.futures.ThreadPoolExecutor() as pool:
+        slow = pool.submit(connect(gateway).eval, script, 1, "k")
+        time.sleep(0.1)
+        assert len(pipelined(connect(gateway), [("INCR", "k")] * 100)) == 100
+        slow.result()
+        assert "circuit breaker" not in gateway.log.read_text()
