@@ -7,6 +7,9 @@
 #include <memory>
 #include <mutex>
 
+#include "base/text.h"
+#include "base/values.h"
+
 namespace flux::log {
 namespace {
 
@@ -71,18 +74,21 @@ std::string json_escape(std::string_view text) {
 }  // namespace
 
 Result<Level> parse_level(std::string_view name) {
-  if (name == "debug") return Level::kDebug;
-  if (name == "info") return Level::kInfo;
-  if (name == "warn") return Level::kWarn;
-  if (name == "error") return Level::kError;
-  if (name == "off") return Level::kOff;
+  // The second and third names are those of Redis.
+  const std::string word = lower(trimmed(name));
+  if (word == "debug") return Level::kDebug;
+  if (word == "info" || word == "notice" || word == "verbose") return Level::kInfo;
+  if (word == "warn" || word == "warning") return Level::kWarn;
+  if (word == "error") return Level::kError;
+  if (word == "off" || word == "nothing") return Level::kOff;
   return Status(ErrorCode::kInvalidArgument,
                 fmt::format("log level '{}' is not one of debug, info, warn, error, off", name));
 }
 
 Result<Format> parse_format(std::string_view name) {
-  if (name == "text") return Format::kText;
-  if (name == "json") return Format::kJson;
+  const std::string word = lower(trimmed(name));
+  if (word == "text") return Format::kText;
+  if (word == "json") return Format::kJson;
   return Status(ErrorCode::kInvalidArgument, fmt::format("log format '{}' is not one of text, json", name));
 }
 

@@ -1,5 +1,5 @@
 flux_library(env
-  SOURCES fs.cc net.cc
+  SOURCES endpoints.cc fs.cc net.cc
   DEPS base
   USES absl::any_invocable)
 add_subdirectory(posix)

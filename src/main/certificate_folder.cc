@@ -10,6 +10,7 @@
 #include <ctime>
 #include <filesystem>
 
+#include "base/text_file.h"
 #include "base/types.h"
 #include "env/posix/posix_fs.h"
 #include "tls/node_name.h"
@@ -89,6 +90,8 @@ Result<CertificateFolder::Signer> CertificateFolder::read_signer(const std::stri
   tls::Pem pem;
   FLUX_TRY(pem.certificate, env::read_file(fs, path + ".crt", kPemBytesMax));
   FLUX_TRY(pem.key, env::read_file(fs, path + ".key", kPemBytesMax));
+  pem.certificate = decode_text_file(pem.certificate);
+  pem.key = decode_text_file(pem.key);
   Result<tls::Authority> authority = tls::Authority::load(std::move(pem));
   if (!authority.ok()) return authority.status().with(path);
   Result<std::string> revoked = env::read_file(fs, path + ".crl", kListBytesMax);

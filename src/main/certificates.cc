@@ -36,7 +36,7 @@ Result<std::optional<tls::ContextOptions>> client_tls_options(const Settings& se
   if (settings.given("tls-client-certs") && !has_client_ca) {
     return invalid_argument("--tls-client-certs is given without --tls-client-ca");
   }
-  const std::string demand = settings.get("tls-client-certs");
+  const std::string demand = settings.word("tls-client-certs");
   if (demand != "required" && demand != "optional") {
     return invalid_argument(fmt::format("--tls-client-certs is '{}'; expected required or optional", demand));
   }

@@ -57,6 +57,7 @@ Result<CommandLine> parse_command_line(std::vector<std::string> arguments) {
   gateway->footer("Every setting may also be given in the environment (FLUXKV_RATE=N) or in the --config file.");
   add_flags(*gateway, gateway_settings(), values);
   gateway->preparse_callback([&](size_t) { line.settings = Settings(gateway_settings()); });
+  accept_help_and_version_as_words(arguments);
   std::reverse(arguments.begin(), arguments.end());  // CLI11 takes arguments from the end
   try {
     app.parse(std::move(arguments));

@@ -4,38 +4,28 @@
 
 namespace flux::main {
 
-std::vector<std::string> split_commas(const std::string& text) {
-  std::vector<std::string> parts;
-  size_t start = 0;
-  while (start <= text.size() && !text.empty()) {
-    const size_t end = std::min(text.find(',', start), text.size());
-    parts.push_back(text.substr(start, end - start));
-    start = end + 1;
-  }
-  return parts;
+env::EndpointTls tls_by(const Settings& settings, std::string_view flag) {
+  return {.is_on = !settings.get(std::string(flag.substr(2))).empty(), .setting = flag};
 }
 
 Result<env::Address> listen_address(const Settings& settings, const std::string& name) {
-  Result<env::Address> address = env::Address::parse(settings.get(name));
+  const env::EndpointTls tls = tls_by(settings, name.ends_with("-peer") ? "--peer-tls-cert" : "--tls-cert");
+  Result<env::Address> address = env::parse_endpoint(settings.get(name), tls);
   if (!address.ok()) return address.status().with("--" + name);
   return address;
 }
 
-Result<std::vector<env::Address>> address_list(const Settings& settings, const std::string& name) {
-  std::vector<env::Address> all;
-  for (const std::string& text : split_commas(settings.get(name))) {
-    Result<env::Address> address = env::Address::parse(text);
-    if (!address.ok()) return address.status().with("--" + name);
-    all.push_back(std::move(address).value());
-  }
+Result<std::vector<env::Address>> address_list(const Settings& settings, const std::string& name,
+                                               env::EndpointTls tls) {
+  Result<std::vector<env::Address>> all = env::parse_endpoint_list(settings.get(name), tls);
+  if (!all.ok()) return all.status().with("--" + name);
   return all;
 }
 
 Result<env::Address> advertised(const Settings& settings, const std::string& door) {
   const std::string name = settings.given("advertise-" + door) ? "advertise-" + door : "listen-" + door;
-  Result<env::Address> address = env::Address::parse(settings.get(name));
-  if (!address.ok()) return address.status().with("--" + name);
-  if (address->host == "0.0.0.0" || address->host == "::") {
+  FLUX_TRY(env::Address address, listen_address(settings, name));
+  if (address.host == "0.0.0.0" || address.host == "::") {
     return Status(
         ErrorCode::kInvalidArgument,
         fmt::format("--listen-{} means every address of this machine; set --advertise-{} to the HOST:PORT where "

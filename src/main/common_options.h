@@ -6,17 +6,19 @@
 #include <vector>
 
 #include "base/log.h"
-#include "env/net.h"
+#include "env/endpoints.h"
 #include "main/settings.h"
 #include "observe/tracer.h"
 
 namespace flux::main {
 
-std::vector<std::string> split_commas(const std::string& text);
+// Whether connections use TLS, which they do if the setting `flag`, such as "--etcd-ca", has a value.
+env::EndpointTls tls_by(const Settings& settings, std::string_view flag);
 // HOST:PORT
 Result<env::Address> listen_address(const Settings& settings, const std::string& name);
 // HOST:PORT,HOST:PORT,...
-Result<std::vector<env::Address>> address_list(const Settings& settings, const std::string& name);
+Result<std::vector<env::Address>> address_list(const Settings& settings, const std::string& name,
+                                               env::EndpointTls tls = {});
 // The address at which others reach a door: --advertise-DOOR, or else --listen-DOOR.
 Result<env::Address> advertised(const Settings& settings, const std::string& door);
 

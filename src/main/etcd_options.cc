@@ -25,13 +25,11 @@ Result<std::optional<EtcdOptions>> etcd_options(const Settings& settings) {
     if (settings.get(name).empty() || !settings.get(needed).empty()) continue;
     return invalid_argument(fmt::format("--{} is given without --{}", name, needed));
   }
-  FLUX_TRY(std::vector<env::Address> endpoints, address_list(settings, "etcd"));
+  FLUX_TRY(std::vector<env::Address> endpoints, address_list(settings, "etcd", tls_by(settings, "--etcd-ca")));
   if (endpoints.empty()) return std::optional<EtcdOptions>();
-  const std::string file = settings.get("etcd-password-file");
-  const Result<std::string> password = read_password(file, "");
-  if (!password.ok()) return invalid_argument("--etcd-password-file: no password can be read from " + file);
+  FLUX_TRY(const std::string password, read_password(settings.get("etcd-password-file"), "", "--etcd-password-file"));
   return std::optional(EtcdOptions{
-      .config = {.endpoints = std::move(endpoints), .user = settings.get("etcd-user"), .password = *password},
+      .config = {.endpoints = std::move(endpoints), .user = settings.get("etcd-user"), .password = password},
       .ca_file = settings.get("etcd-ca")});
 }
 

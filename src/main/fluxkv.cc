@@ -35,6 +35,11 @@ Result<Options> read_options(Settings& settings, Result<Options> (*convert)(cons
   return convert(settings);
 }
 
+void begin_log(const LogOptions& options, std::string_view name, const Settings& settings) {
+  log::configure(options.level, options.format, name);
+  for (const std::string& warning : settings.warnings()) log::warn("{}", warning);
+}
+
 int run_server(Settings& settings) {
   Result<ServerOptions> options = read_options(settings, server_options);
   if (!options.ok()) return fail(kExitUsage, options.status());
@@ -45,7 +50,7 @@ int run_server(Settings& settings) {
   const Protection protection{.has_tls = listen.tls.clients && listen.tls.peers,
                               .has_password = !listen.password_file.empty()};
   if (!options->insecure) options->process.node.exposure = check_exposure(addresses, protection);
-  log::configure(options->log.level, options->log.format, options->process.node.name);
+  begin_log(options->log, options->process.node.name, settings);
 
   Signals signals(Signals::HangUp::kIsReported);
   Result<std::unique_ptr<NodeProcess>> process = NodeProcess::start(options->process, [](const Status& why) {
@@ -102,6 +107,7 @@ int main_of(int argc, char** argv) {
     case CommandLine::Command::kGateway: {
       const Result<GatewayOptions> options = read_options(line->settings, gateway_options);
       if (!options.ok()) return fail(kExitUsage, options.status());
+      begin_log(options->log, options->gateway.client.name, line->settings);
       const Status status = run_gateway(*options);
       return status.ok() ? kExitOk : fail(kExitFailed, status);
     }

@@ -206,7 +206,6 @@ void GatewayProcess::finish() {
 }  // namespace
 
 Status run_gateway(const GatewayOptions& options) {
-  log::configure(options.log.level, options.log.format, options.gateway.client.name);
   Signals signals(Signals::HangUp::kIsReported);
   GatewayProcess process(options);
   FLUX_RETURN_IF_ERROR(process.start());

@@ -25,7 +25,7 @@ Result<client::ClientOptions> client_options(const Settings& settings) {
     return invalid_argument("--name is empty or over 64 characters");
   const bool has_etcd = !settings.get("etcd").empty();
   if (settings.given("endpoints") || !has_etcd) {
-    FLUX_TRY(options.endpoints, address_list(settings, "endpoints"));
+    FLUX_TRY(options.endpoints, address_list(settings, "endpoints", tls_by(settings, "--cluster-tls-ca")));
   }
   if (options.endpoints.empty() && !has_etcd) return invalid_argument("--endpoints is empty");
   options.user = settings.get("user");
@@ -43,13 +43,15 @@ Result<client::ClientOptions> client_options(const Settings& settings) {
 Result<discovery::Services> fixed_upstreams(const Settings& settings) {
   discovery::Services services;
   std::string name;
-  for (const std::string& part : split_commas(settings.get("upstream"))) {
+  const std::string text = settings.get("upstream");
+  for (const std::string_view part : split_list(text)) {
     const size_t equals = part.find('=');
-    if (equals != std::string::npos) name = part.substr(0, equals);
+    if (equals != std::string::npos) name = trimmed(part.substr(0, equals));
     if (name.empty()) return invalid_argument(fmt::format("--upstream has '{}'; expected NAME=HOST:PORT", part));
     if (discovery::is_own_service(name))
       return invalid_argument(fmt::format("--upstream: the name {} is reserved", name));
-    const Result<env::Address> address = env::Address::parse(part.substr(equals + 1));
+    const Result<env::Address> address =
+        env::parse_endpoint(part.substr(equals + 1), tls_by(settings, "--upstream-ca"));
     if (!address.ok()) return address.status().with("--upstream");
     services[name].push_back(*address);
   }

@@ -3,12 +3,10 @@
 #include <fmt/core.h>
 
 #include <algorithm>
-#include <cctype>
-#include <charconv>
 #include <optional>
 
 #include "base/log.h"
-#include "base/text.h"
+#include "base/values.h"
 
 namespace flux::main {
 namespace {
@@ -16,35 +14,16 @@ namespace {
 using LiveSetting = server::resp::Setting;
 using Change = Result<std::function<void()>>;
 
-// Parses a number with one of Redis's units: 1k is 1000, 1kb is 1024.
-std::optional<uint64_t> parse_memory(std::string_view text) {
-  uint64_t value = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  if (error != std::errc()) return std::nullopt;
-  const std::string unit = lower(std::string_view(end, static_cast<size_t>(text.data() + text.size() - end)));
-  struct Unit {
-    std::string_view name;
-    uint64_t bytes;
-  };
-  static constexpr Unit kUnits[] = {{"", 1},          {"b", 1},       {"k", 1'000},         {"kb", 1_KiB},
-                                    {"m", 1'000'000}, {"mb", 1_MiB},  {"g", 1'000'000'000}, {"gb", 1_GiB},
-                                    {"kib", 1_KiB},   {"mib", 1_MiB}, {"gib", 1_GiB}};
-  for (const Unit& known : kUnits) {
-    if (known.name != unit) continue;
-    if (value > UINT64_MAX / known.bytes) return std::nullopt;
-    return value * known.bytes;
-  }
-  return std::nullopt;
-}
-
-// Redis's names for the log levels. CONFIG GET shows the first name that fits.
+// Redis's names for the log levels. CONFIG GET shows them.
 struct LevelName {
   std::string_view name;
   log::Level level;
 };
-constexpr LevelName kLevels[] = {{"debug", log::Level::kDebug},  {"notice", log::Level::kInfo},
-                                 {"verbose", log::Level::kInfo}, {"warning", log::Level::kWarn},
-                                 {"error", log::Level::kError},  {"nothing", log::Level::kOff}};
+constexpr LevelName kLevels[] = {{"debug", log::Level::kDebug},
+                                 {"notice", log::Level::kInfo},
+                                 {"warning", log::Level::kWarn},
+                                 {"error", log::Level::kError},
+                                 {"nothing", log::Level::kOff}};
 
 LiveSetting log_level() {
   const auto get = [] {
@@ -53,11 +32,8 @@ LiveSetting log_level() {
     return std::string(found->name);
   };
   const auto prepare = [](std::string_view value) -> Change {
-    const std::string wanted = lower(value);
-    for (const LevelName& each : kLevels) {
-      if (each.name != wanted) continue;
-      return std::function<void()>([level = each.level] { log::set_level(level); });
-    }
+    const Result<log::Level> wanted = log::parse_level(value);
+    if (wanted.ok()) return std::function<void()>([level = *wanted] { log::set_level(level); });
     return Status(ErrorCode::kInvalidArgument,
                   "argument(s) must be one of the following: debug, verbose, notice, warning, error, nothing");
   };
@@ -66,7 +42,7 @@ LiveSetting log_level() {
 
 LiveSetting max_memory(node::Node& node) {
   const auto prepare = [&node](std::string_view value) -> Change {
-    const std::optional<uint64_t> bytes = parse_memory(value);
+    const std::optional<uint64_t> bytes = parse_size(value);
     if (!bytes) return Status(ErrorCode::kInvalidArgument, "argument must be a memory value");
     return std::function<void()>([&node, bytes = *bytes] { node.set_memory_bytes_max(bytes); });
   };
@@ -75,9 +51,8 @@ LiveSetting max_memory(node::Node& node) {
 
 LiveSetting max_clients(size_t fit, std::function<server::resp::Door&()> door) {
   const auto prepare = [fit, door](std::string_view value) -> Change {
-    size_t count = 0;
-    const auto [end, error] = std::from_chars(value.data(), value.data() + value.size(), count);
-    if (error != std::errc() || end != value.data() + value.size() || count == 0) {
+    const size_t count = parse_whole_number(value).value_or(0);
+    if (count == 0) {
       return Status(ErrorCode::kInvalidArgument, "argument must be a positive number");
     }
     if (count > fit) {
@@ -100,8 +75,9 @@ LiveSetting key_events(std::function<server::resp::Door&()> door) {
 }
 
 std::optional<int64_t> parse_count(std::string_view text, int64_t low) {
-  const std::optional<int64_t> value = parse_integer(text);
-  return value && *value >= low ? value : std::nullopt;
+  if (low < 0 && trimmed(text) == "-1") return -1;
+  const std::optional<uint64_t> value = parse_whole_number(text);
+  return value ? std::optional(static_cast<int64_t>(*value)) : std::nullopt;
 }
 
 // In microseconds; -1 turns the log off.
@@ -111,7 +87,8 @@ LiveSetting slow_after(api::RequestLog& requests) {
     return time == Micros::max() ? std::string("-1") : std::to_string(time.count());
   };
   const auto prepare = [&requests](std::string_view value) -> Change {
-    const std::optional<int64_t> micros = parse_count(value, -1);
+    std::optional<int64_t> micros = parse_count(value, -1);
+    if (const std::optional<Micros> time = parse_duration(value)) micros = time->count();
     if (!micros) return Status(ErrorCode::kInvalidArgument, "argument must be between -1 and 9223372036854775807");
     return std::function<void()>(
         [&requests, micros = *micros] { requests.set_slow_after(micros < 0 ? Micros::max() : Micros(micros)); });

@@ -3,19 +3,21 @@
 #include <fmt/core.h>
 
 #include <cstdlib>
-#include <fstream>
+
+#include "base/text_file.h"
+#include "base/types.h"
+#include "main/user_file.h"
 
 namespace flux::main {
 
-Result<std::string> read_password(const std::string& path, const char* variable) {
+Result<std::string> read_password(const std::string& path, const char* variable, std::string_view setting) {
   const char* const given = std::getenv(variable);
   if (path.empty()) return std::string(given != nullptr ? given : "");
-  std::ifstream file(path);
-  std::string password;
-  std::getline(file, password);
-  while (password.ends_with('\r')) password.pop_back();
+  const Result<std::string> bytes = read_user_file(path, 1_MiB);
+  std::string password = bytes.ok() ? first_line_of_file(*bytes) : "";
   if (!password.empty()) return password;
-  return Status(ErrorCode::kInvalidArgument, fmt::format("--password-file: no password can be read from {}", path));
+  return invalid_argument(fmt::format("{}: no password can be read from {}: {}", setting, path,
+                                      bytes.ok() ? "its first line is empty" : bytes.status().message()));
 }
 
 }  // namespace flux::main

@@ -8,6 +8,8 @@
 namespace flux::main {
 
 // Returns the first line of the file. Without a path: the value of the environment's `variable`, or nothing.
-Result<std::string> read_password(const std::string& path, const char* variable);
+// kInvalidArgument names the `setting`.
+Result<std::string> read_password(const std::string& path, const char* variable,
+                                  std::string_view setting = "--password-file");
 
 }  // namespace flux::main

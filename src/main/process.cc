@@ -17,6 +17,7 @@
 #include "base/log.h"
 #include "main/descriptors.h"
 #include "main/live_settings.h"
+#include "main/password.h"
 #include "node/join.h"
 #include "server/access/edit.h"
 #include "server/grpc/door.h"
@@ -51,14 +52,8 @@ uint64_t allocated_bytes() {
 }
 
 // The rules of a default user who may do everything, but needs the password in the file.
-Result<std::string> rules_with_password(env::Fs& fs, const std::string& path) {
-  constexpr size_t kBytesMax = 4096;
-  Result<std::string> text = env::read_file(fs, path, kBytesMax);
-  if (!text.ok()) return text.status().with("--password-file");
-  const std::string password = text->substr(0, text->find_first_of("\r\n"));
-  if (password.empty()) {
-    return Status(ErrorCode::kInvalidArgument, fmt::format("--password-file: the first line of {} is empty", path));
-  }
+Result<std::string> rules_with_password(const std::string& path) {
+  FLUX_TRY(const std::string password, read_password(path, ""));
   return server::access::edit_rules(api::kOpenRules, {"resetpass", ">" + password});
 }
 
@@ -154,7 +149,7 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
   script_executor_ = std::make_unique<env::ThreadExecutor>("flux-scripts");
   node::NodeOptions node_options = options.node;
   if (!options.password_file.empty()) {
-    FLUX_TRY(node_options.default_user_rules, rules_with_password(fs_, options.password_file));
+    FLUX_TRY(node_options.default_user_rules, rules_with_password(options.password_file));
   }
   FLUX_TRY(certificates_, Certificates::open(fs_, network_, options.tls));
   std::optional<node::JoinTicket> ticket;

@@ -19,17 +19,23 @@ Result<std::optional<env::Address>> optional_door(const Settings& settings, cons
   return std::optional(std::move(address));
 }
 
-Result<std::vector<node::Founder>> founders(const std::string& text) {
+bool is_node_name(std::string_view name) {
+  return !name.empty() && name.size() <= 64 && name.find_first_of(" =,\t\n") == std::string::npos;
+}
+
+Result<std::vector<node::Founder>> founders(const Settings& settings) {
   std::vector<node::Founder> out;
-  for (const std::string& part : split_commas(text)) {
+  const std::string text = settings.get("initial-cluster");
+  for (const std::string_view part : split_list(text)) {
     const size_t equals = part.find('=');
-    if (equals == std::string::npos || equals == 0) {
+    const std::string_view name = trimmed(part.substr(0, equals));
+    if (equals == std::string::npos || !is_node_name(name)) {
       return Status(ErrorCode::kInvalidArgument,
                     fmt::format("--initial-cluster has '{}'; expected NAME=HOST:PORT,NAME=HOST:PORT,...", part));
     }
-    Result<env::Address> address = env::Address::parse(part.substr(equals + 1));
+    Result<env::Address> address = env::parse_endpoint(part.substr(equals + 1), tls_by(settings, "--peer-tls-cert"));
     if (!address.ok()) return address.status().with("--initial-cluster");
-    out.push_back({.name = part.substr(0, equals), .address = std::move(address).value()});
+    out.push_back({.name = std::string(name), .address = std::move(address).value()});
   }
   return out;
 }
@@ -40,7 +46,7 @@ Result<T> choice(const Settings& settings, const std::string& name,
   const std::string text = settings.get(name);
   std::string allowed;
   for (const auto& [word, value] : choices) {
-    if (word == text) return value;
+    if (word == settings.word(name)) return value;
     allowed += (allowed.empty() ? "" : ", ") + word;
   }
   return Status(ErrorCode::kInvalidArgument, fmt::format("--{} is '{}'; expected one of {}", name, text, allowed));
@@ -133,7 +139,7 @@ Result<ServerOptions> server_options(const Settings& settings) {
   ServerOptions options;
   node::NodeOptions& node = options.process.node;
   node.name = settings.get("name");
-  if (node.name.empty() || node.name.find_first_of(" =,\t\n") != std::string::npos || node.name.size() > 64) {
+  if (!is_node_name(node.name)) {
     return Status(ErrorCode::kInvalidArgument, "--name is empty, over 64 characters or has spaces, '=' or ','");
   }
   node.data_dir = settings.get("data-dir");
@@ -155,10 +161,11 @@ Result<ServerOptions> server_options(const Settings& settings) {
   if (options.process.listen_wire) {
     options.instances.push_back({std::string(discovery::kNodeWireService), node.name, node.advertise["wire"]});
   }
-  FLUX_TRY(node.initial_cluster, founders(settings.get("initial-cluster")));
-  FLUX_TRY(options.process.join, address_list(settings, "join"));
-  for (const std::string& text : split_commas(settings.get("trusted-gateways"))) {
-    const Result<server::access::Subnet> subnet = server::access::Subnet::parse(text);
+  FLUX_TRY(node.initial_cluster, founders(settings));
+  FLUX_TRY(options.process.join, address_list(settings, "join", tls_by(settings, "--peer-tls-cert")));
+  const std::string gateways = settings.get("trusted-gateways");
+  for (const std::string_view text : split_list(gateways)) {
+    const Result<server::access::Subnet> subnet = server::access::Subnet::parse(std::string(text));
     if (!subnet.ok()) return subnet.status().with("--trusted-gateways");
     options.process.gateways.push_back(*subnet);
   }

@@ -4,9 +4,12 @@
 #include <yaml-cpp/yaml.h>
 
 #include <algorithm>
-#include <charconv>
-#include <fstream>
 #include <numeric>
+#include <optional>
+
+#include "base/text.h"
+#include "base/text_file.h"
+#include "main/user_file.h"
 
 namespace flux::main {
 namespace {
@@ -15,25 +18,42 @@ constexpr std::string_view kPrefix = "FLUXKV_";
 // Limit for a configuration file. A file with all settings and a page of comments on each is far smaller.
 constexpr size_t kSettingsBytesMax = 1_MiB;
 
-char upper(char c) { return static_cast<char>(std::toupper(static_cast<unsigned char>(c))); }
-char lower(char c) { return static_cast<char>(std::tolower(static_cast<unsigned char>(c))); }
-
 Status bad(std::string_view name, std::string_view value, std::string_view wanted) {
   return Status(ErrorCode::kInvalidArgument, fmt::format("--{} is '{}'; expected {}", name, value, wanted));
 }
 
-std::string environment_name(std::string_view setting) {
-  std::string out(kPrefix);
-  for (const char c : setting) out += c == '-' ? '_' : upper(c);
-  return out;
+// "DATA_DIR" and "Data-Dir" are "data-dir".
+std::string setting_name(std::string_view spelled) {
+  std::string name = lower(trimmed(spelled));
+  std::ranges::replace(name, '_', '-');
+  return name;
 }
 
-// Splits a text into a number and the unit after it.
-bool split_unit(std::string_view text, uint64_t& number, std::string_view& unit) {
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-  if (error != std::errc()) return false;
-  unit = text.substr(static_cast<size_t>(end - text.data()));
+// For a service fluxkv or fluxkv-NAME, Kubernetes and Docker set FLUXKV_SERVICE_HOST, FLUXKV_NAME_PORT_6379_TCP and
+// the like.
+bool is_service_link(std::string_view variable, std::string_view value) {
+  const auto has = [&](std::string_view part) { return variable.find(part) != std::string_view::npos; };
+  return has("_SERVICE_") || has("_PORT_") || (variable.ends_with("_PORT") && value.find("://") != std::string::npos);
+}
+
+// Appends the items of a YAML list, or of a map as NAME=VALUE, with commas. Returns false for anything else. Aliases
+// can make a small file stand for an endless list, so the depth and the size are limited.
+bool append_items(const YAML::Node& node, int depth_left, std::string& out) {
+  if (node.IsScalar()) return out.append(node.Scalar()).size() <= kSettingsBytesMax;
+  if (depth_left == 0 || node.IsNull()) return false;
+  std::string_view separator;
+  for (const auto& item : node) {
+    out += std::exchange(separator, ",");
+    if (node.IsMap()) out += item.first.Scalar() + "=";
+    const YAML::Node& value = node.IsMap() ? item.second : static_cast<const YAML::Node&>(item);
+    if (out.size() > kSettingsBytesMax || !append_items(value, depth_left - 1, out)) return false;
+  }
   return true;
+}
+
+// The line end of a YAML block, or of a file with variables that was saved on Windows, is no part of a value.
+std::string without_line_end(std::string_view value) {
+  return std::string(value.substr(0, value.find_last_not_of("\r\n") + 1));
 }
 
 size_t edit_distance(std::string_view a, std::string_view b) {
@@ -50,16 +70,13 @@ size_t edit_distance(std::string_view a, std::string_view b) {
 }
 
 // Returns the text as one YAML document, with the same line numbers. The parser would silently ignore all after a
-// second "---", and after a comment that ends with a lone carriage return.
+// second "---".
 std::string as_one_document(std::string_view text) {
-  if (text.find('\0') != std::string_view::npos) return std::string(text);  // UTF-16, which the parser converts
   std::string out;
   bool has_content = false;
-  if (text.starts_with("\xEF\xBB\xBF")) text.remove_prefix(3);
   while (!text.empty()) {
-    std::string_view line = text.substr(0, text.find_first_of("\r\n"));
-    text.remove_prefix(line.size());
-    text.remove_prefix(text.starts_with("\r\n") ? 2 : std::min<size_t>(text.size(), 1));
+    std::string_view line = text.substr(0, text.find('\n'));
+    text.remove_prefix(std::min(line.size() + 1, text.size()));
     const bool is_marker = line.starts_with("---") || line.starts_with("...");
     if (is_marker && has_content) line.remove_prefix(3);
     const size_t first = line.find_first_not_of(" \t");
@@ -79,6 +96,12 @@ std::string nearest_name(std::string_view wanted, const std::vector<std::string>
     if (distance < best_distance) best = name, best_distance = distance;
   }
   return best;
+}
+
+void accept_help_and_version_as_words(std::vector<std::string>& arguments) {
+  if (arguments.empty() || (arguments.front() != "help" && arguments.front() != "version")) return;
+  arguments.push_back("--" + arguments.front());
+  arguments.erase(arguments.begin());
 }
 
 const Setting* Settings::find(std::string_view name) const {
@@ -107,50 +130,47 @@ Status Settings::read_environment(char** environment) {
     const size_t equals = entry.find('=');
     if (equals == std::string_view::npos) continue;  // not a variable, but a parent process may pass such an entry
     const std::string_view variable = entry.substr(0, equals);
-    const auto it = std::find_if(known_.begin(), known_.end(),
-                                 [&](const Setting& setting) { return environment_name(setting.name) == variable; });
-    if (it == known_.end()) {
-      std::string name(variable.substr(kPrefix.size()));
-      for (char& c : name) c = c == '_' ? '-' : lower(c);
-      return unknown(name, fmt::format("the environment ({})", variable));
+    const std::string name = setting_name(variable.substr(kPrefix.size()));
+    const std::string value = without_line_end(entry.substr(equals + 1));
+    if (find(name) != nullptr) {
+      if (environment_.try_emplace(name, value).first->second == value) continue;
+      return invalid_argument(fmt::format("the environment sets '{}' twice, once as {}", name, variable));
     }
-    environment_[it->name] = entry.substr(variable.size() + 1);
+    if (is_service_link(variable, value)) continue;
+    warnings_.push_back(unknown(name, fmt::format("the environment ({})", variable)).message() + " -> ignored");
   }
   return {};
 }
 
 Status Settings::read_file(const std::string& path) {
-  std::ifstream file(path, std::ios::binary);
-  std::string text(kSettingsBytesMax + 1, '\0');
-  file.read(text.data(), static_cast<std::streamsize>(text.size()));
-  if (!file.eof()) {
-    const bool large = file.good();
-    return Status(ErrorCode::kInvalidArgument,
-                  fmt::format("the configuration file {} {}", path, large ? "is larger than 1MiB" : "cannot be read"));
-  }
-  text.resize(static_cast<size_t>(file.gcount()));
-  return read_text(text, path);
+  const Result<std::string> bytes = read_user_file(path, kSettingsBytesMax);
+  if (!bytes.ok()) return invalid_argument("the configuration file " + bytes.status().message());
+  return read_text(*bytes, path);
 }
 
 Status Settings::read_text(const std::string& text, const std::string& path) {
   try {
-    const YAML::Node root = YAML::Load(as_one_document(text));
+    const YAML::Node root = YAML::Load(as_one_document(decode_text_file(text)));
     if (root.IsNull()) return {};
     if (!root.IsMap()) return Status(ErrorCode::kInvalidArgument, path + " is not a map of settings, like 'name: n1'");
     for (const auto& pair : root) {
-      const auto name = pair.first.as<std::string>();
+      const std::string name = setting_name(pair.first.as<std::string>());
       const std::string where = fmt::format("{}:{}", path, pair.first.Mark().line + 1);
       if (find(name) == nullptr) return unknown(name, where);
       if (name == "config") {
         return Status(ErrorCode::kInvalidArgument,
                       fmt::format("{}: a configuration file cannot name another one", where));
       }
-      if (!pair.second.IsScalar()) {
-        return Status(ErrorCode::kInvalidArgument, fmt::format("{}: '{}' is not a single value", where, name));
+      const bool is_list = find(name)->placeholder.ends_with("...");
+      std::string value;
+      if (!append_items(pair.second, is_list ? 2 : 0, value)) {
+        return invalid_argument(fmt::format("{}: '{}' is not a single value{}{}", where, name,
+                                            is_list ? " or a list" : "",
+                                            pair.second.IsNull() ? "; write '' for an empty one" : ""));
       }
       if (file_.contains(name))
         return Status(ErrorCode::kInvalidArgument, fmt::format("{}: '{}' is set twice", where, name));
-      file_[name] = pair.second.as<std::string>();
+      file_[name] = without_line_end(value);
     }
   } catch (const YAML::ParserException& error) {
     return Status(ErrorCode::kInvalidArgument,
@@ -178,57 +198,33 @@ bool Settings::given(const std::string& name) const {
 
 Result<uint64_t> Settings::number(const std::string& name, uint64_t low, uint64_t high) const {
   const std::string text = get(name);
-  uint64_t value = 0;
-  std::string_view unit;
-  if (!split_unit(text, value, unit) || !unit.empty() || value < low || value > high) {
-    return bad(name, text, fmt::format("a number from {} to {}", low, high));
-  }
-  return value;
+  const std::optional<uint64_t> value = parse_whole_number(text);
+  if (!value || *value < low || *value > high) return bad(name, text, fmt::format("a number from {} to {}", low, high));
+  return *value;
 }
 
 Result<Micros> Settings::duration(const std::string& name, Micros low, Micros high) const {
   const std::string text = get(name);
-  uint64_t value = 0;
-  std::string_view unit;
-  int64_t scale = 0;
-  if (split_unit(text, value, unit)) {
-    if (unit == "us") scale = 1;
-    if (unit == "ms") scale = 1000;
-    if (unit == "s") scale = 1'000'000;
-    if (unit == "m") scale = 60'000'000;
-    if (unit == "h") scale = 3'600'000'000;
-  }
-  if (scale == 0 || value > 1'000'000'000) return bad(name, text, "a duration like 300ms, 5s or 2m");
-  const Micros duration(static_cast<int64_t>(value) * scale);
-  if (duration < low || duration > high) {
+  const std::optional<Micros> value = parse_duration(text);
+  if (!value) return bad(name, text, "a duration like 300ms, 5s or 2m");
+  if (*value < low || *value > high) {
     return bad(name, text, fmt::format("a duration from {}ms to {}ms", low.count() / 1000, high.count() / 1000));
   }
-  return duration;
+  return *value;
 }
 
-Result<uint64_t> Settings::bytes(const std::string& name) const {
-  const std::string text = get(name);
-  uint64_t value = 0;
-  std::string_view unit;
-  unsigned shift = 64;
-  if (split_unit(text, value, unit)) {
-    if (unit == "B" || (unit.empty() && value == 0)) shift = 0;
-    if (unit == "KiB") shift = 10;
-    if (unit == "MiB") shift = 20;
-    if (unit == "GiB") shift = 30;
-    if (unit == "TiB") shift = 40;
-  }
-  if (shift == 64 || (shift != 0 && (value >> (63 - shift)) != 0)) {
-    return bad(name, text, "a size like 512MiB or 2GiB");
-  }
-  return value << shift;
+Result<uint64_t> Settings::bytes(const std::string& name, UnitLetter letter) const {
+  const std::optional<uint64_t> value = parse_size(get(name), letter);
+  if (!value) return bad(name, get(name), "a size like 512MiB or 2GiB");
+  return *value;
 }
+
+std::string Settings::word(const std::string& name) const { return lower(trimmed(get(name))); }
 
 Result<bool> Settings::boolean(const std::string& name) const {
-  const std::string text = get(name);
-  if (text == "yes" || text == "true") return true;
-  if (text == "no" || text == "false") return false;
-  return bad(name, text, "yes or no");
+  const std::optional<bool> value = parse_switch(get(name));
+  if (!value) return bad(name, get(name), "yes or no");
+  return *value;
 }
 
 }  // namespace flux::main

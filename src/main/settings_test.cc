@@ -81,10 +81,10 @@ TEST(Settings, every_setting_has_an_environment_name) {
 
 TEST(Settings, the_environment_is_told_what_it_has_wrong) {
   Settings settings(server_settings());
-  const Status status = read_environment(settings, {"FLUXKV_DATA_DRI=x"});
-  EXPECT_THAT(status.message(), AllOf(HasSubstr("FLUXKV_DATA_DRI"), HasSubstr("did you mean 'data-dir'?")));
-  EXPECT_TRUE(read_environment(settings, {"FLUXKV_STRANGE", "OTHER", ""}).ok()) << "not variables";
-  EXPECT_FALSE(read_environment(settings, {"FLUXKV_=x"}).ok());
+  ASSERT_TRUE(read_environment(settings, {"FLUXKV_DATA_DRI=x", "FLUXKV_STRANGE", "OTHER", ""}).ok());
+  EXPECT_THAT(settings.warnings(),
+              ::testing::ElementsAre(AllOf(HasSubstr("FLUXKV_DATA_DRI"), HasSubstr("did you mean 'data-dir'?"))));
+  EXPECT_THAT(read_environment(settings, {"FLUXKV_NAME=a", "FLUXKV_name=b"}).message(), HasSubstr("twice"));
 }
 
 TEST(Settings, the_file_is_told_the_line_and_the_nearest_name) {
@@ -194,7 +194,7 @@ TEST(Values, numbers) {
   const auto number = [](const std::string& text) { return with("workers", text).number("workers", 1, 256); };
   EXPECT_EQ(number("1").value(), 1u);
   EXPECT_EQ(number("256").value(), 256u);
-  for (const char* bad : {"", "0", "257", "-1", "+1", " 1", "1 ", "1.0", "1k", "0x1", "99999999999999999999", "one"}) {
+  for (const char* bad : {"", "0", "257", "-1", "1.0", "1k", "0x1", "99999999999999999999", "one"}) {
     EXPECT_THAT(number(bad).status().message(), AllOf(HasSubstr("--workers"), HasSubstr("1 to 256"))) << bad;
   }
 }
@@ -209,8 +209,8 @@ TEST(Values, durations) {
   EXPECT_EQ(duration("10m").value(), Millis(600'000));
   EXPECT_EQ(with("request-timeout", "1h").duration("request-timeout", Micros(0), Micros::max()).value(),
             Millis(3'600'000));
-  for (const char* bad : {"9ms", "9999us", "601s", "11m", "1h", "5", "", "ms", "5 s", "5S", "-5s", "1.5s", "0s", "5sec",
-                          "1000000001us", "18446744073709551615h", "18446744073709551616s"}) {
+  for (const char* bad : {"9ms", "9999us", "601s", "11m", "1h", "5", "", "ms", "-5s", "0s", "1000000001us",
+                          "18446744073709551615h", "18446744073709551616s"}) {
     EXPECT_THAT(duration(bad).status().message(), HasSubstr("--request-timeout")) << bad;
   }
 }
@@ -223,8 +223,8 @@ TEST(Values, sizes) {
   EXPECT_EQ(bytes("64MiB").value(), 64_MiB);
   EXPECT_EQ(bytes("2GiB").value(), 2_GiB);
   EXPECT_EQ(bytes("8388607TiB").value(), uint64_t{8388607} << 40);
-  for (const char* bad : {"", "5", "5 apples", "64MB", "64mib", "64M", "-1KiB", "1.5GiB", "8388608TiB",
-                          "18446744073709551615KiB", "99999999999999999999B", "KiB"}) {
+  for (const char* bad :
+       {"", "5 apples", "-1KiB", "8388608TiB", "18446744073709551615KiB", "99999999999999999999B", "KiB"}) {
     EXPECT_THAT(bytes(bad).status().message(), AllOf(HasSubstr("--max-memory"), HasSubstr("512MiB"))) << bad;
   }
 }
@@ -232,7 +232,7 @@ TEST(Values, sizes) {
 TEST(Values, yes_and_no) {
   for (const char* yes : {"yes", "true"}) EXPECT_TRUE(with("sync-thread", yes).boolean("sync-thread").value());
   for (const char* no : {"no", "false"}) EXPECT_FALSE(with("sync-thread", no).boolean("sync-thread").value());
-  for (const char* bad : {"", "1", "Yes", "on"}) EXPECT_THAT(problem("sync-thread", bad), HasSubstr("yes or no"));
+  for (const char* bad : {"", "2", "yess"}) EXPECT_THAT(problem("sync-thread", bad), HasSubstr("yes or no"));
   EXPECT_THAT(problem("resp-cluster", "maybe"), AllOf(HasSubstr("--resp-cluster"), HasSubstr("yes or no")));
 }
 
@@ -280,7 +280,7 @@ TEST(ServerOptions, each_value_reaches_the_server) {
 
 TEST(ServerOptions, each_choice_names_what_is_allowed) {
   EXPECT_THAT(problem("engine", "rock"), HasSubstr("--engine is 'rock'; expected one of memory, rocksdb"));
-  EXPECT_THAT(problem("fsync", "Always"), HasSubstr("always, everysec, no"));
+  EXPECT_THAT(problem("fsync", "often"), HasSubstr("always, everysec, no"));
   EXPECT_THAT(problem("read-consistency", ""), HasSubstr("linearizable, lease"));
   EXPECT_THAT(problem("log-level", "loud"), AllOf(HasSubstr("--log-level"), HasSubstr("debug")));
   EXPECT_THAT(problem("log-format", "xml"), AllOf(HasSubstr("--log-format"), HasSubstr("json")));

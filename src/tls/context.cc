@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "base/log.h"
+#include "base/text_file.h"
 #include "tls/openssl.h"
 
 namespace flux::tls {
@@ -216,7 +217,7 @@ Result<Context::Texts> Context::read() const {
       return wrong(*file,
                    found.status().code() == ErrorCode::kNotFound ? "there is no such file" : found.status().message());
     }
-    *text = std::move(found).value();
+    *text = decode_text_file(*found);
   }
   return texts;
 }

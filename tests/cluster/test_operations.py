@@ -179,7 +179,6 @@ def test_wrong_flags_and_directories_say_so():
         expect_failure(["server", "--max-memory", "5 apples"], "512MiB", code=2)
         expect_failure(["server", "--name", "n7", "--initial-cluster", "n1=127.0.0.1:1,n2=127.0.0.1:2"],
                        "does not name this node")
-        expect_failure(["server"], "data-dir", code=2, environment={"FLUXKV_DATA_DRI": "x"})
         config = cluster.dir / "bad.yaml"
         config.write_text("name: n1\nlisten-rsep: 127.0.0.1:1\n")
         expect_failure(["server", "--config", str(config)], "bad.yaml:2", "listen-resp", code=2)

@@ -7,16 +7,13 @@
 #include <boost/asio/buffer.hpp>
 #include <boost/beast/http.hpp>
 
+#include "env/endpoints.h"
+
 namespace flux::client {
 
 Result<std::vector<env::Address>> parse_endpoints(const std::string& all) {
-  std::vector<env::Address> out;
-  for (size_t start = 0; start <= all.size();) {
-    const size_t end = std::min(all.find(',', start), all.size());
-    FLUX_TRY(env::Address address, env::Address::parse(all.substr(start, end - start)));
-    out.push_back(std::move(address));
-    start = end + 1;
-  }
+  FLUX_TRY(std::vector<env::Address> out, env::parse_endpoint_list(all));
+  if (out.empty()) return invalid_argument("no address is given; expected HOST:PORT");
   return out;
 }
 

@@ -8,6 +8,7 @@
 #include <cctype>
 #include <filesystem>
 
+#include "base/values.h"
 #include "main/certificate_folder.h"
 #include "main/ctl/commands.h"
 
@@ -44,7 +45,7 @@ Result<Holder> parse_holder(const std::string& text, bool is_node, const std::st
   }
   for (size_t start = equals; start != std::string::npos;) {
     const size_t end = text.find(',', ++start);
-    holder.hosts.push_back(text.substr(start, end == std::string::npos ? end : end - start));
+    holder.hosts.emplace_back(trimmed(text.substr(start, end == std::string::npos ? end : end - start)));
     if (!is_host(holder.hosts.back())) {
       return Status(
           ErrorCode::kInvalidArgument,

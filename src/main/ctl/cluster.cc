@@ -3,6 +3,8 @@
 
 #include <map>
 
+#include "base/values.h"
+#include "env/endpoints.h"
 #include "main/ctl/change.h"
 
 namespace flux::main::ctl {
@@ -182,8 +184,9 @@ Status add_node(const Common& common, const std::string& node, uint64_t cores, c
   if (equals == std::string::npos || equals == 0) {
     return Status(ErrorCode::kInvalidArgument, fmt::format("'{}' is not NAME=HOST:PORT", node));
   }
-  const std::string name = node.substr(0, equals);
-  const std::string address = node.substr(equals + 1);
+  const std::string name(trimmed(node.substr(0, equals)));
+  FLUX_TRY(const env::Address peer, env::parse_endpoint(node.substr(equals + 1)));
+  const std::string address = peer.to_string();
   return change(common, "node/add", {{"name", name}, {"peer_address", address}, {"cores", cores}}, options,
                 fmt::format("Added. Now start it: fluxkv server --name {} --listen-peer {} --join PEER-ADDRESS-OF-A-"
                             "NODE --data-dir ...",
@@ -444,7 +447,7 @@ void add_keyspace_commands(CLI::App& app, const Common& common, Run& run) {
   feeds->add_option("name", given->name)->required();
   feeds->add_option("on|off", feed->keeps, "on or off")->required()->check(CLI::IsMember({"on", "off"}));
   feeds->add_option("--bytes", feed->bytes_max, "How much each group keeps at most, such as 256MiB")
-      ->transform(CLI::AsSizeValue(false))
+      ->type_name("SIZE")
       ->capture_default_str();
   feeds->add_option("--hours", feed->hours, "How long a change is kept at most")
       ->check(CLI::Range(1, 10'000))

@@ -5,11 +5,12 @@
 #include <algorithm>
 #include <cstdio>
 #include <cstdlib>
-#include <set>
 #include <system_error>
 
+#include "env/endpoints.h"
 #include "main/build_info.h"
 #include "main/ctl/commands.h"
+#include "main/ctl/spellings.h"
 #include "main/descriptors.h"
 #include "main/password.h"
 #include "main/settings.h"
@@ -17,17 +18,18 @@
 namespace flux::main::ctl {
 namespace {
 
-// CLI11 takes an empty number for 0. In a script, an unset variable would then turn off a check.
-void refuse_empty_numbers(CLI::App& app) {
-  const std::set<std::string> numbers = {"INT", "UINT", "FLOAT"};
-  for (CLI::Option* option : app.get_options()) {
-    if (!numbers.contains(option->get_type_name())) continue;
-    option->check([](const std::string& text) { return text.empty() ? "the number is missing" : ""; });
-  }
-  for (CLI::App* command : app.get_subcommands({})) refuse_empty_numbers(*command);
+// Rewrites a list of endpoints as HOST:PORT,HOST:PORT,...
+Status simplify_endpoints(std::string& text, const Common& common) {
+  FLUX_TRY(const std::vector<env::Address> all,
+           env::parse_endpoint_list(text, {.is_on = !common.tls.ca.empty(), .setting = "--tls-ca"}));
+  text.clear();
+  for (const env::Address& each : all) text += (text.empty() ? "" : ",") + each.to_string();
+  return {};
 }
 
 Status open_network(Common& common) {
+  FLUX_RETURN_IF_ERROR(simplify_endpoints(common.endpoints, common));
+  FLUX_RETURN_IF_ERROR(simplify_endpoints(common.resp, common));
   FLUX_TRY(common.network, client::open_network(common.tls));
   return {};
 }
@@ -82,9 +84,12 @@ int main_of(int argc, char** argv) {
   add_bench_command(app, common, run);
   add_verify_command(app, common, run);
   add_chaos_command(app, common, run);
-  refuse_empty_numbers(app);
+  accept_all_spellings(app);
+  std::vector<std::string> arguments(argv + 1, argv + argc);
+  accept_help_and_version_as_words(arguments);
+  std::reverse(arguments.begin(), arguments.end());  // CLI11 takes arguments from the end
   try {
-    app.parse(argc, argv);
+    app.parse(std::move(arguments));
   } catch (const CLI::ParseError& error) {
     if (error.get_exit_code() == 0) return app.exit(error);
     std::vector<std::string> names;

@@ -4,11 +4,15 @@
 #include <boost/json.hpp>
 #include <fstream>
 #include <random>
+#include <sstream>
 #include <thread>
 
+#include "base/text_file.h"
+#include "base/values.h"
 #include "history/linearizability.h"
 #include "main/ctl/commands.h"
 #include "main/ctl/verify_load.h"
+#include "main/user_file.h"
 
 namespace flux::main::ctl {
 namespace {
@@ -26,17 +30,17 @@ struct VerifyOptions {
 };
 
 Result<history::History> read_history(const std::string& path) {
-  std::ifstream file(path);
-  if (!file) return Status(ErrorCode::kNotFound, fmt::format("cannot read {}", path));
+  const Result<std::string> bytes = read_user_file(path, 16_GiB);
+  if (!bytes.ok()) return bytes.status().with("cannot read the history");
+  std::istringstream file(decode_text_file(*bytes));
   history::History history;
   std::string line;
   for (uint64_t number = 1; std::getline(file, line); ++number) {
-    if (line.empty()) continue;
+    if (trimmed(line).empty()) continue;
     Result<history::Operation> operation = history::operation_from_json(line);
     if (!operation.ok()) return operation.status().with(fmt::format("{} line {}", path, number));
     history.push_back(std::move(operation).value());
   }
-  if (file.bad()) return Status(ErrorCode::kIo, fmt::format("cannot read {} to its end", path));
   return history;
 }
 

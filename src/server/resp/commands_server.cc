@@ -7,6 +7,7 @@
 
 #include "base/glob.h"
 #include "base/text.h"
+#include "base/values.h"
 #include "server/resp/cluster_map.h"
 #include "server/resp/session.h"
 #include "server/resp/subcommands.h"
@@ -273,7 +274,9 @@ void config_set(Session& session, Arguments pairs) {
           fmt::format("ERR Unknown option or number of arguments for CONFIG SET - '{}'", shown(pairs[i])));
     }
     if (!it->prepare) {
-      if (it->get() == pairs[i + 1]) continue;  // as it is already; start-up scripts do that
+      // Start-up scripts set what is set already.
+      const std::optional<bool> is_on = parse_switch(it->get());
+      if (it->get() == pairs[i + 1] || (is_on && is_on == parse_switch(pairs[i + 1]))) continue;
       return session.reply_error(fmt::format(
           "ERR CONFIG SET failed (possibly related to argument '{}') - can't set immutable config", it->name));
     }
