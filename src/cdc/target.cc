@@ -6,6 +6,7 @@
 #include <boost/url.hpp>
 
 #include "base/text.h"
+#include "base/text_file.h"
 
 namespace flux::cdc {
 
@@ -52,7 +53,7 @@ Result<Target> parse_target(env::Fs& fs, std::string_view text, const std::vecto
     constexpr uint64_t kPasswordFileBytesMax = 4'096;
     Result<std::string> password = read_file(fs, password_file, kPasswordFileBytesMax);
     if (!password.ok()) return std::move(password).status().with("password-file");
-    target.password = password->substr(0, password->find_first_of("\r\n"));
+    target.password = first_line_of_file(*password);
   }
   return target;
 }

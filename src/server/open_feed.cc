@@ -1,7 +1,6 @@
 #include "server/open_feed.h"
 
 #include <absl/strings/escaping.h>
-#include <absl/time/time.h>
 #include <fmt/core.h>
 
 #include <algorithm>
@@ -9,6 +8,7 @@
 
 #include "api/key_text.h"
 #include "base/text.h"
+#include "base/values.h"
 #include "server/feed_snapshot.h"
 
 namespace flux::server {
@@ -101,13 +101,10 @@ void begin_feed(const LoopServices& services, api::KeyspaceRef keyspace, absl::A
 Result<Version> parse_place(const std::string& text, Edge edge) {
   const std::optional<int64_t> number = parse_integer(text);
   if (number && *number >= 0) return Version(static_cast<uint64_t>(*number));
-  absl::Time time;
-  if (absl::ParseTime(absl::RFC3339_full, text, &time, nullptr) && time > absl::UnixEpoch()) {
-    const auto millis = static_cast<uint64_t>(absl::ToUnixMillis(time));
-    return Version(version_at(WallMillis(edge == Edge::kBefore ? millis : millis + 1)).value() - 1);
-  }
-  return Status(ErrorCode::kInvalidArgument,
-                fmt::format("'{}' is neither a version nor a time such as 2026-01-31T12:00:00Z", api::key_text(text)));
+  const Result<WallMillis> time = parse_date_time(text);
+  if (time.ok()) return Version(version_at(edge == Edge::kBefore ? *time : *time + 1).value() - 1);
+  return invalid_argument(
+      fmt::format("'{}' is neither a version nor a time: it {}", api::key_text(text), time.status().message()));
 }
 
 std::string keys_read_text(const api::KeysRead& place) {
