@@ -64,9 +64,10 @@ class LoopAdminService final : public api::AdminService {
           {.name = "log_has_space", .ok = !log_full, .detail = log_full ? "no space left on the disk of the log" : ""});
       const bool serves = std::all_of(checks.begin(), checks.end(), [](const api::Check& check) { return check.ok; });
       if (!serves) return done(std::move(checks));
-      // A linearizable read needs everything that a client depends on.
+      // A linearizable read needs everything that a client depends on. It asks for no value, so its outcome does not
+      // depend on what a user keeps in that key.
       const std::string_view keys[] = {""};
-      kv_.read({.what = api::GetRequest{.keys = keys}, .consistency = api::Consistency::kLinearizable},
+      kv_.read({.what = api::GetRequest{.keys = keys, .values = false}, .consistency = api::Consistency::kLinearizable},
                [checks = std::move(checks), done = std::move(done)](const api::ReadReply& reply) mutable {
                  checks.push_back({.name = "linearizable_read",
                                    .ok = reply.status.ok(),
