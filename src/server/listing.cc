@@ -2,8 +2,10 @@
 
 #include <algorithm>
 #include <memory>
+#include <optional>
 
 #include "api/limits.h"
+#include "api/slot.h"
 
 namespace flux::server {
 namespace {
@@ -13,6 +15,21 @@ constexpr size_t kReadsMax = 16;
 constexpr size_t kReadKeysMin = 1000;
 // No page keeps the loop busy for long.
 constexpr size_t kPageBytesTarget = 1_MiB;
+
+// The first place from `encoded` on at which a key with the prefix can be; empty if there is none in the keyspace. It
+// has no part of a key without the prefix. In a hash keyspace, the keys with a prefix lie together in each slot.
+std::string next_place_with_prefix(api::KeyspaceRef keyspace, std::string_view prefix, std::string_view encoded) {
+  const std::string head = api::keyspace_prefix(keyspace);
+  if (!encoded.starts_with(head)) return {};
+  const bool has_slots = keyspace.kind == api::KeyspaceKind::kHash;
+  const uint16_t slot = has_slots ? api::slot_of_encoded(encoded.substr(head.size())).value() : uint16_t{0};
+  if (slot >= api::kSlotCount) return {};
+  const std::string first = head + (has_slots ? api::slot_start(slot) : std::string()) + std::string(prefix);
+  if (encoded < first) return first;
+  if (encoded.starts_with(first)) return std::string(encoded);
+  if (!has_slots || slot + 1 == api::kSlotCount) return {};
+  return head + api::slot_start(static_cast<uint16_t>(slot + 1)) + std::string(prefix);
+}
 
 struct Page {
   api::KvService& kv;
@@ -31,8 +48,12 @@ struct Page {
 
   bool is_full() const { return count == keys_max || bytes > kPageBytesTarget; }
 
-  // Keys may be long, so a cursor is the shortest text between what was seen and the encoded key `next`.
-  std::string cursor_to(std::string_view next) const {
+  // Keys may be long, so a cursor is the shortest text between what was seen and the next place. Neither of the two
+  // comes from a key without the prefix, which the user may not be allowed to know.
+  std::string cursor_to(std::string_view encoded) const {
+    const std::string place = next_place_with_prefix(keyspace, prefix, encoded);
+    if (place.empty() || (!left.end.empty() && place >= left.end)) return {};
+    const std::string_view next = place;
     const auto [at, ignored] = std::mismatch(next.begin(), next.end(), seen.begin(), seen.end());
     const auto common = static_cast<size_t>(at - next.begin());
     return std::string(next.substr(0, std::max(common + 1, api::kEncodedKeyPrefixMax)));
@@ -52,13 +73,15 @@ void read_on(std::unique_ptr<Page> page) {
     Page& at = *page;
     if (!reply.status.ok()) return at.done(reply.status);
     size_t taken = 0;
+    std::optional<std::string_view> last;
     for (; taken < reply.items.size() && !at.is_full(); ++taken) {
       const api::Item& item = reply.items[taken];
       if (!item.key.starts_with(at.prefix)) continue;
       at.bytes += at.add(item, reply.clock);
       ++at.count;
+      last = item.key;
     }
-    if (taken > 0) at.seen = api::encoded_key(at.keyspace, reply.items[taken - 1].key);
+    if (last) at.seen = api::encoded_key(at.keyspace, *last);
     if (taken < reply.items.size()) {
       return at.done(at.cursor_to(api::encoded_key(at.keyspace, reply.items[taken].key)));
     }

@@ -27,7 +27,7 @@ Result<api::KeyRange> list_range(api::KeyspaceRef keyspace, std::string_view sta
 
 // Takes an item, and returns how many bytes it adds to the page. `clock`: see api::ReadReply.
 using ListItem = absl::AnyInvocable<size_t(const api::Item& item, WallMillis clock)>;
-// The cursor of the next page; empty after the last one.
+// The cursor of the next page; empty after the last one. It has no part of a key outside the prefix and the range.
 using ListDone = absl::AnyInvocable<void(Result<std::string> cursor)>;
 
 // Reads one page. A page can have few items, or none, although others follow: it ends after about a MiB, or after many

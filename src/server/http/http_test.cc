@@ -7,6 +7,7 @@
 #include "server/http/cluster_routes.h"
 #include "server/http/door.h"
 #include "server/http/routes.h"
+#include "server/listing.h"
 #include "server/testing/fake_admin.h"
 #include "server/testing/fake_keys.h"
 
@@ -282,6 +283,32 @@ TEST_F(HttpTest, a_list_passes_many_empty_shards) {
     cursor = sent.substr(at, sent.find('"', at) - at);
   }
   EXPECT_EQ(found, 3u) << "keys are lost or repeated, or the list does not end";
+}
+
+// A user who may read only the keys with a prefix must learn nothing of the others.
+TEST_F(HttpTest, a_cursor_has_no_part_of_a_key_without_the_prefix) {
+  for (int i = 0; i < 200; ++i) {
+    for (const char* name : {"HIDDEN", "shop:", "~HIDDEN"}) {
+      if (name[0] == 's' && i % 50 >= 3) continue;
+      keys.keys.insert(api::encoded_key({}, name + std::to_string(i)));
+      keys.keys.insert(api::encoded_key({}, name + ("{tag}" + std::to_string(i))));
+    }
+  }
+  for (const size_t limit : {1U, 2U, 100U}) {
+    ListRequest request{.prefix = "shop:", .range = api::keyspace_range({}), .keys_max = limit};
+    std::multiset<std::string> found;
+    size_t pages = 0;
+    do {
+      list_page(
+          keys, request, [&](const api::Item& item, WallMillis) { return found.emplace(item.key)->size(); },
+          [&](const Result<std::string>& cursor) { request.cursor = cursor.value(); });
+      loop.settle();
+      const std::string name = request.cursor.substr(std::min<size_t>(request.cursor.size(), 2));
+      EXPECT_TRUE(name.starts_with("shop:") || request.prefix.starts_with(name)) << name;
+    } while (!request.cursor.empty() && ++pages < 1'000);
+    EXPECT_EQ(found.size(), 24u);
+    EXPECT_EQ(std::set(found.begin(), found.end()).size(), 24u);
+  }
 }
 
 // Joins the chunks of a body (RFC 9112, section 7.1). The rest after the last chunk stays in `text`.

@@ -129,6 +129,8 @@ struct SlotWalk {
   std::string end;           // an encoded key
   size_t count = 0;
   std::vector<std::string> found;
+  access::AccountPtr account;  // of a listing, which has only the keys that this user may read
+  acl::CommandId command = {};
 
   static void next(std::unique_ptr<SlotWalk> walk) {
     SlotWalk& w = *walk;
@@ -144,8 +146,11 @@ struct SlotWalk {
       }
       at.count += page.items.size();
       if (at.listing) {
-        for (const api::Item& item : page.items) at.found.emplace_back(item.key);
-        at.wanted -= std::min(at.wanted, page.items.size());
+        for (const api::Item& item : page.items) {
+          if (!at.account->user.may({.command = at.command, .keys = {&item.key, 1}, .access = acl::kReads})) continue;
+          at.found.emplace_back(item.key);
+          --at.wanted;
+        }
       }
       at.start = page.scan_resume;
       if (!at.start.empty() && at.wanted != 0) return next(std::move(walk));
@@ -184,6 +189,8 @@ void get_keys_in_slot(Session& session, Arguments arguments) {
   if (*count == 0) return session.reply([](Reply& reply) { reply.array(0); });
   std::unique_ptr<SlotWalk> walk = walk_of(session, static_cast<uint16_t>(*slot));
   walk->listing = true;
+  walk->account = session.principal().account();
+  walk->command = rule_name(session.command(), arguments);
   walk->wanted = static_cast<size_t>(*count);
   SlotWalk::next(std::move(walk));
 }
