@@ -97,7 +97,7 @@ class Network {
   virtual ~Network() = default;
   // Accepts on loops[0] and gives each new stream to the loop that has the fewest. `on_accept` runs on that loop and
   // must set a handler. REQUIRES: loops is not empty, and every loop outlives the listener.
-  // Errors: kInvalidArgument if the address does not resolve, kPrecondition if it is in use, kIo.
+  // Errors: kUnavailable if the address does not resolve, kPrecondition if it is in use, kIo.
   virtual Result<std::unique_ptr<Listener>> listen(const std::vector<Loop*>& loops, const Address& address,
                                                    const StreamOptions& options, AcceptFn on_accept) = 0;
   // Calls `done` on `loop` once, within `timeout`. Errors: kNotFound if the host refused the connection (no process

@@ -1,5 +1,5 @@
 flux_library(env_posix
-  SOURCES posix_fs.cc epoll_loop.cc tcp_stream.cc tcp_network.cc thread_executor.cc
+  SOURCES posix_fs.cc epoll_loop.cc resolver.cc tcp_stream.cc tcp_network.cc thread_executor.cc
   DEPS env
   USES Threads::Threads)
 

@@ -83,7 +83,6 @@ void EpollLoop::stop() {
 }
 
 void EpollLoop::drop_tasks() {
-  resolver_.reset();
   std::vector<Task> tasks;
   {
     const std::lock_guard lock(mutex_);
@@ -106,11 +105,6 @@ Status EpollLoop::watch(int fd, uint32_t before, uint32_t events, Watcher& watch
   }
   watched.watcher = events == 0 ? nullptr : &watcher;
   return {};
-}
-
-Executor& EpollLoop::resolver() {
-  if (!resolver_) resolver_ = std::make_unique<ThreadExecutor>("flux-resolver");
-  return *resolver_;
 }
 
 void EpollLoop::run() {

@@ -10,7 +10,6 @@
 #include "base/status.h"
 #include "env/loop.h"
 #include "env/posix/fd.h"
-#include "env/posix/thread_executor.h"
 #include "env/timers.h"
 
 namespace flux::env {
@@ -36,7 +35,8 @@ class EpollLoop final : public Loop {
 
   // Throws std::system_error if the process has no descriptors left.
   EpollLoop();
-  ~EpollLoop() override = default;
+  // Timers own the waits for look-ups, whose threads post to the loop. So they end before the members do.
+  ~EpollLoop() override { drop_tasks(); }
   EpollLoop(const EpollLoop&) = delete;
   EpollLoop& operator=(const EpollLoop&) = delete;
 
@@ -65,8 +65,6 @@ class EpollLoop final : public Loop {
   char* scratch() { return scratch_.get(); }
   // The number of open streams, for placing new ones. Thread-safe.
   std::atomic<size_t>& streams() { return streams_; }
-  // For looking up host names, which may take long.
-  Executor& resolver();
 
  private:
   struct Watched {
@@ -97,8 +95,6 @@ class EpollLoop final : public Loop {
   std::mutex mutex_;
   std::vector<Task> posted_;  // guarded by mutex_
   bool asleep_ = false;       // guarded by mutex_: the loop waits for events, or is about to
-
-  std::unique_ptr<ThreadExecutor> resolver_;  // comes last, because its thread posts to the loop
 };
 
 }  // namespace flux::env

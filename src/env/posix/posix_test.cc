@@ -125,7 +125,6 @@ TEST(TcpNetwork, listens_on_all_addresses_of_a_host) {
   EXPECT_EQ(accepted, 2);
 }
 
-// The look-up is skipped, because nobody waits for it any more, and its end is seen before the timer.
 TEST(TcpNetwork, a_host_that_is_looked_up_too_late_is_an_error) {
   EpollLoop loop;
   TcpNetwork network;
@@ -134,9 +133,6 @@ TEST(TcpNetwork, a_host_that_is_looked_up_too_late_is_an_error) {
     outcome = stream.status();
     loop.stop();
   });
-  std::promise<void> looked_up;
-  loop.resolver().submit(loop, [&] { looked_up.set_value(); }, [] {}, [] {});
-  looked_up.get_future().wait();
   loop.run();
   ASSERT_TRUE(outcome.has_value());
   EXPECT_EQ(outcome->code(), ErrorCode::kUnavailable);

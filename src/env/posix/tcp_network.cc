@@ -9,10 +9,12 @@
 #include <atomic>
 #include <cerrno>
 #include <cstring>
+#include <optional>
 #include <utility>
 
 #include "base/log.h"
 #include "env/posix/epoll_loop.h"
+#include "env/posix/resolver.h"
 #include "env/posix/tcp_stream.h"
 
 namespace flux::env {
@@ -22,38 +24,12 @@ constexpr int kBacklog = 1024;
 // Pause after a failed accept, usually because the process has no descriptors or memory left. Prevents a busy loop.
 constexpr Micros kAcceptPause = Millis(100);
 constexpr int kAcceptsPerTurn = 64;
+// A connection waits this long for a look-up before it uses the addresses that the host had earlier.
+constexpr Micros kLookUpPatience = Millis(100);
 
 EpollLoop& epoll(Loop& loop) { return static_cast<EpollLoop&>(loop); }
 
-struct Endpoint {
-  sockaddr_storage address{};
-  socklen_t size = 0;
-  const sockaddr* get() const { return reinterpret_cast<const sockaddr*>(&address); }
-};
-
-// Looks up the addresses of a host. `flags`: of getaddrinfo(3).
-Result<std::vector<Endpoint>> look_up(const Address& address, int flags) {
-  addrinfo wanted{};
-  wanted.ai_flags = flags | AI_NUMERICSERV;
-  wanted.ai_socktype = SOCK_STREAM;
-  const std::string port = std::to_string(address.port);
-  const char* const host = address.host.empty() ? nullptr : address.host.c_str();
-  addrinfo* first = nullptr;
-  if (const int error = ::getaddrinfo(host, port.c_str(), &wanted, &first); error != 0) {
-    const char* const why = error == EAI_SYSTEM ? std::strerror(errno) : ::gai_strerror(error);
-    return Status(ErrorCode::kInvalidArgument, fmt::format("cannot resolve {}: {}", address.host, why));
-  }
-  std::vector<Endpoint> found;
-  for (const addrinfo* each = first; each != nullptr; each = each->ai_next) {
-    Endpoint& endpoint = found.emplace_back();
-    endpoint.size = each->ai_addrlen;
-    std::memcpy(&endpoint.address, each->ai_addr, each->ai_addrlen);
-  }
-  ::freeaddrinfo(first);
-  return found;
-}
-
-Fd open_socket(const Endpoint& endpoint) {
+Fd open_socket(const SocketAddress& endpoint) {
   return Fd(::socket(endpoint.address.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
 }
 
@@ -137,14 +113,16 @@ class TcpListener final : public Listener {
   // Listens on all addresses of the host: "localhost" often is ::1 for some clients and 127.0.0.1 for others.
   Status open(const std::vector<Loop*>& loops, const Address& address, const StreamOptions& options,
               const AcceptFn& on_accept) {
-    FLUX_TRY(const std::vector<Endpoint> found, look_up(address, AI_PASSIVE));
+    const Result<SocketAddresses> looked_up = look_up_now(address.host, AI_PASSIVE);
+    if (!looked_up.ok()) return {ErrorCode::kUnavailable, looked_up.status().message()};
+    const SocketAddresses& found = *looked_up;
     int last = 0;
-    for (const Endpoint& endpoint : found) {
+    for (const SocketAddress& endpoint : found) {
       Address each = to_address(endpoint.address, endpoint.size);
       if (has(each.host)) continue;  // a host may be named twice with the same address
       // With port 0 the system chooses one for the first address, and the others get the same.
-      Endpoint wanted = endpoint;
-      if (address.port == 0 && !acceptors_.empty()) set_port(wanted, local().port);
+      SocketAddress wanted = endpoint;
+      wanted.set_port(acceptors_.empty() ? address.port : local().port);
       Fd fd = open_socket(wanted);
       if (!listen(fd, wanted, found.size() == 1)) {
         last = errno;
@@ -172,13 +150,8 @@ class TcpListener final : public Listener {
                        [&](const auto& acceptor) { return acceptor->local().host == host; });
   }
 
-  static void set_port(Endpoint& endpoint, uint16_t port) {
-    // The port is at the same place in both families.
-    reinterpret_cast<sockaddr_in&>(endpoint.address).sin_port = htons(port);
-  }
-
   // Returns false, with errno, if this fails.
-  static bool listen(const Fd& fd, const Endpoint& endpoint, bool is_only_one) {
+  static bool listen(const Fd& fd, const SocketAddress& endpoint, bool is_only_one) {
     const int yes = 1;
     if (fd.get() < 0 || ::setsockopt(fd.get(), SOL_SOCKET, SO_REUSEADDR, &yes, sizeof(yes)) != 0) return false;
     // By default, :: is also 0.0.0.0.
@@ -202,21 +175,16 @@ class Attempt final : public EpollLoop::Watcher, public std::enable_shared_from_
   void start(Micros timeout) {
     const std::shared_ptr<Attempt> self = shared_from_this();
     end_ = loop_.now() + timeout;
-    if (Result<std::vector<Endpoint>> number = look_up(address_, AI_NUMERICHOST); number.ok()) {
-      found_ = std::move(number);
+    if (Result<SocketAddresses> number = look_up_now(address_.host, AI_NUMERICHOST); number.ok()) {
+      found_ = std::move(number).value();
       return loop_.post([self] { self->try_next(); });
     }
-    timer_ = loop_.call_at(end_, [self] { self->give_up(); });
-    loop_.resolver().submit(
-        loop_,
-        [self] {
-          const bool is_wanted = !self->over_ && self->loop_.precise_now() < self->end_;
-          if (is_wanted) self->found_ = look_up(self->address_, 0);
-        },
-        [] {},
-        [self] {
-          if (!self->over_) self->try_next();
-        });
+    timer_ = loop_.call_after(std::min(kLookUpPatience, timeout / 2), [self] { self->use_earlier_answer(); });
+    look_up_.emplace(address_.host, [&loop = loop_, weak = weak_from_this()](const Result<SocketAddresses>& found) {
+      loop.post([weak, found] {
+        if (const std::shared_ptr<Attempt> waiting = weak.lock()) waiting->on_looked_up(found);
+      });
+    });
   }
 
   void on_ready(uint32_t) override {
@@ -230,13 +198,29 @@ class Attempt final : public EpollLoop::Watcher, public std::enable_shared_from_
   }
 
  private:
+  void on_looked_up(const Result<SocketAddresses>& found) {
+    if (!look_up_) return;
+    found_ = found.ok() ? *found : look_up_->earlier_answer();
+    found_.empty() ? finish(Status(ErrorCode::kUnavailable, found.status().message())) : try_next();
+  }
+
+  void use_earlier_answer() {
+    found_ = look_up_->earlier_answer();
+    if (!found_.empty()) return try_next();
+    timer_ = loop_.call_at(end_, [self = shared_from_this()] {
+      self->finish(Status(ErrorCode::kUnavailable,
+                          fmt::format("cannot resolve {}: DNS did not answer in time", self->address_.host)));
+    });
+  }
+
   void try_next() {
     const std::shared_ptr<Attempt> self = shared_from_this();
     loop_.cancel(timer_);
-    if (!found_.ok()) return finish(Status(ErrorCode::kUnavailable, found_.status().message()));
-    const Endpoint& endpoint = (*found_)[next_++];
+    look_up_.reset();
+    SocketAddress& endpoint = found_[next_++];
+    endpoint.set_port(address_.port);
     // An address that does not answer, such as one behind a firewall, leaves time for the others.
-    const auto left = static_cast<int64_t>(found_->size() - next_ + 1);
+    const auto left = static_cast<int64_t>(found_.size() - next_ + 1);
     timer_ =
         loop_.call_after((end_ - loop_.now()) / left, [self] { self->is_last() ? self->give_up() : self->try_next(); });
     close();
@@ -247,7 +231,7 @@ class Attempt final : public EpollLoop::Watcher, public std::enable_shared_from_
     watched_ = true;
   }
 
-  bool is_last() const { return next_ == found_->size(); }
+  bool is_last() const { return next_ == found_.size(); }
 
   void fail(int error) {
     if (!is_last()) return try_next();
@@ -260,7 +244,7 @@ class Attempt final : public EpollLoop::Watcher, public std::enable_shared_from_
   }
 
   void finish(Result<std::unique_ptr<Stream>> result) {
-    over_ = true;
+    look_up_.reset();
     loop_.cancel(timer_);
     close();
     std::exchange(done_, nullptr)(std::move(result));
@@ -279,8 +263,8 @@ class Attempt final : public EpollLoop::Watcher, public std::enable_shared_from_
   const Address address_;
   const StreamOptions options_;
   ConnectFn done_;
-  std::atomic<bool> over_ = false;
-  Result<std::vector<Endpoint>> found_ = Status(ErrorCode::kUnavailable, "the host was not looked up in time");
+  std::optional<LookUp> look_up_;  // while the attempt waits for it
+  SocketAddresses found_;
   size_t next_ = 0;  // of the addresses found
   Fd socket_;
   bool watched_ = false;
