@@ -70,7 +70,8 @@ std::vector<Setting> server_settings() {
       {"advertise-wire", "HOST:PORT", "Where wire clients reach this node, if not at --listen-wire", ""},
       {"advertise-grpc", "HOST:PORT", "Where gRPC clients reach this node, if not at --listen-grpc", ""},
       {"initial-cluster", "N1=H:P,N2=H:P,...",
-       "Names and peer addresses of all nodes of a new cluster, the same on each node; empty: a cluster of one node",
+       "Names and peer addresses of all nodes of a new cluster, the same on each node; empty: a cluster of one node. "
+       "Later: where to find nodes that have moved",
        ""},
       {"join", "HOST:PORT,...", "Peer addresses of a running cluster this node was added to with 'fluxctl node add'",
        ""},

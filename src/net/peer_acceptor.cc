@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include <map>
+#include <set>
 #include <utility>
 
 #include "base/log.h"
@@ -120,6 +121,16 @@ class Acceptor final : public PeerAcceptor {
     const std::lock_guard lock(mutex_);
     connections_.erase(number);
   }
+  // Whether the log should have this reason for closing a connection. A refused peer comes back again and again.
+  bool is_news(MonoTime now, const std::string& reason) {
+    constexpr size_t kReasonsMax = 256;
+    const std::lock_guard lock(mutex_);
+    if (now - reasons_since_ >= kRefusalPause) {
+      reasons_since_ = now;
+      reasons_.clear();
+    }
+    return reasons_.size() < kReasonsMax && reasons_.insert(reason).second;
+  }
   const PeerAcceptorOptions& options() const { return options_; }
   PeerReceiver& receiver() { return receiver_; }
 
@@ -136,6 +147,8 @@ class Acceptor final : public PeerAcceptor {
   mutable std::mutex mutex_;
   uint64_t last_number_ = 0;         // guarded by mutex_
   std::optional<MonoTime> refused_;  // guarded by mutex_: when the log last said that a connection was refused
+  std::set<std::string> reasons_;    // guarded by mutex_: those that the log has had since reasons_since_
+  MonoTime reasons_since_;           // guarded by mutex_
   // Guarded by mutex_. Ordered by arrival; destroyed in the same order.
   std::map<uint64_t, std::shared_ptr<Connection>> connections_;
   std::unique_ptr<env::Listener> listener_;
@@ -270,7 +283,9 @@ void Connection::watch() {
 void Connection::close(const Status& why) {
   if (closing_) return;
   closing_ = true;
-  log::warn("peer connection from {}: {} -> closed", stream_->peer_address(), why.to_string());
+  if (acceptor_.is_news(loop_.now(), why.message())) {
+    log::warn("peer connection from {}: {} -> closed", stream_->peer_address(), why.to_string());
+  }
   stream_->close_after_flush();
 }
 

@@ -5,6 +5,12 @@
 #include <algorithm>
 
 namespace flux::net {
+namespace {
+
+// Nodes that start together, or restart, miss each other for a moment.
+constexpr Micros kUnreachableAfter = Millis(2'000);
+
+}  // namespace
 
 PeerLink::PeerLink(env::Loop& loop, env::Network& network, env::Address address, NodeId expected, Hello hello,
                    PeerLinkOptions options, Rng rng, PeerLinkEvents events)
@@ -17,6 +23,7 @@ PeerLink::PeerLink(env::Loop& loop, env::Network& network, env::Address address,
       rng_(rng),
       events_(std::move(events)),
       pause_(options.pause_min),
+      down_since_(loop.now()),
       alive_(std::make_shared<bool>(true)) {
   connect();
 }
@@ -37,12 +44,17 @@ void PeerLink::set_address(env::Address address) {
 bool PeerLink::congested() const { return stream_ == nullptr || stream_->unsent_bytes() > options_.unsent_bytes_max; }
 
 void PeerLink::connect() {
-  network_.connect(loop_, address_, {.unconsumed_bytes_max = options_.frame_bytes_max + kFrameHeaderBytes},
+  network_.connect(loop_, dialled(), {.unconsumed_bytes_max = options_.frame_bytes_max + kFrameHeaderBytes},
                    options_.connect_timeout, [this, alive = alive_](Result<std::unique_ptr<env::Stream>> stream) {
                      if (!*alive) return;
                      if (stream.ok()) return connected(std::move(stream).value());
-                     if (stream.status().code() == ErrorCode::kPrecondition) refuse(stream.status());
-                     events_.down(stream.status().code() == ErrorCode::kNotFound);
+                     if (stream.status().code() == ErrorCode::kPrecondition) {
+                       refuse(stream.status());
+                     } else if (events_.unreachable && loop_.now() - down_since_ >= kUnreachableAfter) {
+                       events_.unreachable(stream.status());
+                     }
+                     // A closed port at the other address says nothing about the peer.
+                     events_.down(stream.status().code() == ErrorCode::kNotFound && !uses_other_address_);
                      retry();
                    });
 }
@@ -131,13 +143,13 @@ size_t PeerLink::on_data(env::Stream& stream, std::string_view data) {
     }
   }
   failing_ = true;
-  refuse(status.with(fmt::format("link to {}", address_.to_string())));
+  refuse(status.with(fmt::format("link to {}", dialled().to_string())));
   stream.close_after_flush();
   return data.size();
 }
 
 void PeerLink::refuse(const Status& why) {
-  events_.refused(why);
+  std::exchange(is_rejected_, false) && events_.rejected ? events_.rejected(why) : events_.refused(why);
   refused_ = true;
 }
 
@@ -159,14 +171,10 @@ Status PeerLink::on_greeting(const FrameMessage& message) {
   if (message.type == kHelloRefusedType) return Status(ErrorCode::kPrecondition, std::string(message.body));
   if (message.type != kHelloAcceptedType) return Status(ErrorCode::kCorruption, "the port is not one of FluxKV");
   FLUX_TRY(const Hello theirs, decode_hello(message.body));
-  if (options_.checks_certified_names) FLUX_RETURN_IF_ERROR(check_certified_name(theirs, stream_->peer_name()));
-  const bool same_cluster = hello_.cluster == ClusterId() || theirs.cluster == hello_.cluster;
-  if (!same_cluster || (expected_ != kNobody && theirs.node != expected_)) {
-    return Status(ErrorCode::kPrecondition,
-                  fmt::format("expected node {:x} there, found node {:x} ('{}'){}", expected_.value(),
-                              theirs.node.value(), theirs.name, same_cluster ? "" : " of another cluster"));
+  if (Status status = check_peer(theirs); !status.ok()) {
+    is_rejected_ = true;
+    return status;
   }
-  if (events_.admit) FLUX_RETURN_IF_ERROR(events_.admit(theirs));
   peer_versions_ = theirs.versions;
   up_ = true;
   pause_ = options_.pause_min;
@@ -174,9 +182,20 @@ Status PeerLink::on_greeting(const FrameMessage& message) {
   return {};
 }
 
+Status PeerLink::check_peer(const Hello& theirs) const {
+  if (options_.checks_certified_names) FLUX_RETURN_IF_ERROR(check_certified_name(theirs, stream_->peer_name()));
+  const bool same_cluster = hello_.cluster == ClusterId() || theirs.cluster == hello_.cluster;
+  if (!same_cluster || (expected_ != kNobody && theirs.node != expected_)) {
+    return Status(ErrorCode::kPrecondition,
+                  fmt::format("expected node {:x} there, found node {:x} ('{}'){}", expected_.value(),
+                              theirs.node.value(), theirs.name, same_cluster ? "" : " of another cluster"));
+  }
+  return events_.admit ? events_.admit(theirs) : Status();
+}
+
 void PeerLink::on_closed(env::Stream&, const Status& reason) {
   // The peer does not accept our certificate.
-  if (reason.code() == ErrorCode::kPrecondition) refuse(reason.with(fmt::format("link to {}", address_.to_string())));
+  if (reason.code() == ErrorCode::kPrecondition) refuse(reason.with(fmt::format("link to {}", dialled().to_string())));
   lost(reason.ok() && !refused_);
 }
 
@@ -189,11 +208,13 @@ void PeerLink::lost(bool gone) {
   std::unordered_map<uint64_t, CallDone> calls;
   calls.swap(calls_);
   for (auto& [id, done] : calls) done(Status(ErrorCode::kOutcomeUnknown, "the link was lost before the answer"));
+  if (was_up) down_since_ = loop_.now();
   if (was_up) events_.down(gone);
   retry();
 }
 
 void PeerLink::retry() {
+  uses_other_address_ = !uses_other_address_ && other_address_ && *other_address_ != address_;
   if (refused_) pause_ = options_.pause_max;
   const auto jitter = Micros(static_cast<int64_t>(rng_.below(static_cast<uint64_t>(pause_.count()) + 1)));
   retry_timer_ = loop_.call_after(pause_ / 2 + jitter / 2, [this] { connect(); });

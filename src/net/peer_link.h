@@ -7,6 +7,7 @@
 
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <unordered_map>
@@ -38,9 +39,12 @@ struct PeerLinkEvents {
   std::function<void()> up;
   // `gone`: the peer's process has ended. Nobody listens at the address, or the peer closed the connection normally.
   std::function<void(bool gone)> down;
-  // The peer refused us, or is not the expected node. The message of `reason` is for people. The link keeps trying,
-  // slowly.
+  // The peer refused us, or broke the protocol. The message of `reason` is for people. The link keeps trying, slowly.
   std::function<void(const Status& reason)> refused;
+  // The same, but we do not accept the node that has answered. Null: `refused` is called.
+  std::function<void(const Status& reason)> rejected = nullptr;
+  // An attempt to connect has failed, and the link has been down for a while. May be null.
+  std::function<void(const Status& reason)> unreachable = nullptr;
 };
 
 struct PeerLinkOptions {
@@ -75,6 +79,8 @@ class PeerLink final : public env::StreamHandler {
   PeerLink& operator=(const PeerLink&) = delete;
 
   void set_address(env::Address address);
+  // Names another address at which the peer may be. While the link is down, it tries the two by turns.
+  void set_other_address(env::Address address) { other_address_ = std::move(address); }
   const env::Address& address() const { return address_; }
   bool up() const { return up_; }
   // From the greeting of the peer. REQUIRES: up().
@@ -100,7 +106,9 @@ class PeerLink final : public env::StreamHandler {
   void connected(std::unique_ptr<env::Stream> stream);
   Status on_message(const FrameMessage& message);
   Status on_greeting(const FrameMessage& message);
+  Status check_peer(const Hello& theirs) const;
   void refuse(const Status& why);
+  const env::Address& dialled() const { return uses_other_address_ ? *other_address_ : address_; }
   void watch();
   void lost(bool gone);
   void retry();
@@ -108,6 +116,8 @@ class PeerLink final : public env::StreamHandler {
   env::Loop& loop_;
   env::Network& network_;
   env::Address address_;
+  std::optional<env::Address> other_address_;
+  bool uses_other_address_ = false;  // in the present attempt
   const NodeId expected_;
   const Hello hello_;
   const PeerLinkOptions options_;
@@ -121,8 +131,10 @@ class PeerLink final : public env::StreamHandler {
   VersionRange peer_versions_;
   bool up_ = false;  // the peer has accepted our greeting
   bool refused_ = false;
-  bool failing_ = false;  // after a protocol error: the stream is being closed
+  bool is_rejected_ = false;  // the present connection ends because we do not accept the peer
+  bool failing_ = false;      // after a protocol error: the stream is being closed
   Micros pause_;
+  MonoTime down_since_;
   env::TimerId retry_timer_;
   env::TimerId watch_timer_;
   MonoTime heard_;            // when the peer last sent or took any bytes

@@ -37,7 +37,7 @@ void NodeRegistry::erase(NodeId node) {
   const std::lock_guard lock(mutex_);
   left_.erase(node);
   removed_.insert(node);
-  refusals_.erase(node);
+  faults_.erase(node);
   if (records_.erase(node) != 0) ++generation_;
 }
 
@@ -60,26 +60,38 @@ std::vector<api::NodeRecord> NodeRegistry::all() const {
   return all;
 }
 
-void NodeRegistry::set_refusal(NodeId node, std::string why) {
+bool NodeRegistry::set_fault(NodeId node, Fault fault, const std::string& why) {
+  constexpr size_t kReasonsMax = 16;
   const std::lock_guard lock(mutex_);
-  if (why.empty()) {
-    refusals_.erase(node);
-  } else {
-    refusals_[node] = std::move(why);
-  }
+  Faults& faults = faults_[node];
+  faults.newest = fault;
+  faults.why = why;
+  if (faults.all.size() == kReasonsMax) faults.all.clear();
+  return faults.all.insert(why).second;
+}
+
+void NodeRegistry::clear_faults(NodeId node) {
+  const std::lock_guard lock(mutex_);
+  faults_.erase(node);
+}
+
+bool NodeRegistry::has_fault(NodeId node) const {
+  const std::lock_guard lock(mutex_);
+  return faults_.contains(node);
 }
 
 std::string NodeRegistry::refusal() const {
   const std::lock_guard lock(mutex_);
-  if (refusals_.empty()) return {};
-  const auto& [node, why] = *refusals_.begin();
-  return fmt::format("Node {} refuses this node: {}", node, why);
+  for (const auto& [node, faults] : faults_) {
+    if (faults.newest == Fault::kRefusesThisNode) return fmt::format("Node {} refuses this node: {}", node, faults.why);
+  }
+  return {};
 }
 
 std::string NodeRegistry::refusal_of(NodeId node) const {
   const std::lock_guard lock(mutex_);
-  const auto found = refusals_.find(node);
-  return found == refusals_.end() ? std::string() : found->second;
+  const auto found = faults_.find(node);
+  return found == faults_.end() || found->second.newest == Fault::kUnreachable ? std::string() : found->second.why;
 }
 
 uint64_t NodeRegistry::generation() const {

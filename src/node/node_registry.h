@@ -30,21 +30,36 @@ class NodeRegistry {
   // Increases with every change of a record.
   uint64_t generation() const;
 
-  // Records why a node refuses the connections of this one. Empty: it accepts them.
-  void set_refusal(NodeId node, std::string why);
+  // The ways in which a link to a node fails.
+  enum class Fault : uint8_t {
+    kRefusesThisNode,
+    kRejected,  // by this node
+    kUnreachable,
+  };
+  // Records why the link to a node is down. Returns false if that was recorded before, since the link was last up.
+  bool set_fault(NodeId node, Fault fault, const std::string& why);
+  // Records that the link is up.
+  void clear_faults(NodeId node);
+  bool has_fault(NodeId node) const;
   // Names one of the nodes that refuse this one, and its reason. Empty if none does.
   std::string refusal() const;
-  // The reason of one node. Empty if it accepts this one.
+  // Why a node refuses this one, or this one rejects it. Empty if neither does.
   std::string refusal_of(NodeId node) const;
 
  private:
+  struct Faults {
+    Fault newest;
+    std::string why;
+    std::set<std::string> all;  // reasons; a link may fail in several ways by turns
+  };
+
   mutable std::mutex mutex_;
   std::map<NodeId, api::NodeRecord> records_;  // guarded by mutex_
   // Guarded by mutex_: the peer addresses that nodes have left.
   std::map<NodeId, std::set<std::string, std::less<>>> left_;
-  std::set<NodeId> removed_;                // guarded by mutex_
-  std::map<NodeId, std::string> refusals_;  // guarded by mutex_
-  uint64_t generation_ = 1;                 // guarded by mutex_
+  std::set<NodeId> removed_;         // guarded by mutex_
+  std::map<NodeId, Faults> faults_;  // guarded by mutex_
+  uint64_t generation_ = 1;          // guarded by mutex_
 };
 
 }  // namespace flux::node

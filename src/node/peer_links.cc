@@ -97,22 +97,41 @@ std::unique_ptr<net::PeerLink> PeerLinks::make_link(NodeId peer, const env::Addr
     if (channel == net::Channel::kBulk) return;
     if (channel == net::Channel::kMessages) {
       log::info("link to node {} is up", peer);
-      registry_.set_refusal(peer, {});
+      registry_.clear_faults(peer);
     }
     events_.up(peer);
   };
   events.down = [this, peer, channel](bool gone) {
     if (channel != net::Channel::kBulk) events_.down(peer, gone && channel == net::Channel::kMessages);
   };
-  events.refused = [this, peer, channel](const Status& why) {
-    if (channel != net::Channel::kMessages) return;  // the peer refuses all channels for the same reason
-    log::warn("node {} refuses this node: {}", peer, why.message());
-    registry_.set_refusal(peer, why.message());
+  // All channels fail for the same reason, so only one of them reports it.
+  const auto is_news = [this, peer, channel](NodeRegistry::Fault fault, const Status& why) {
+    return channel == net::Channel::kMessages && registry_.set_fault(peer, fault, why.message());
   };
-  return std::make_unique<net::PeerLink>(
+  using enum NodeRegistry::Fault;
+  events.refused = [peer, is_news](const Status& why) {
+    if (is_news(kRefusesThisNode, why)) log::warn("node {} refuses this node: {}", peer, why.message());
+  };
+  events.rejected = [peer, is_news](const Status& why) {
+    if (is_news(kRejected, why)) log::warn("this node does not accept node {}: {}", peer, why.message());
+  };
+  events.unreachable = [peer, is_news](const Status& why) {
+    if (!is_news(kUnreachable, why)) return;
+    log::warn(
+        "node {} cannot be reached: {} -> trying again. If all nodes have moved, name their addresses in "
+        "--initial-cluster",
+        peer, why.message());
+  };
+  auto link = std::make_unique<net::PeerLink>(
       loop_, network_, address, peer, hello_of(identity_, options_, channel),
       net::PeerLinkOptions{.frame_bytes_max = api::kPeerFrameBytesMax, .checks_certified_names = true}, rng_.fork(),
       std::move(events));
+  // Either the stored address or the operator's list may be outdated, so the link tries both.
+  const std::optional<api::NodeRecord> record = registry_.find(peer);
+  for (const Founder& listed : options_.initial_cluster) {
+    if (record && record->name == listed.name) link->set_other_address(listed.address);
+  }
+  return link;
 }
 
 void PeerLinks::refresh() {

@@ -163,7 +163,7 @@ def test_a_node_warns_of_first_members_that_come_too_late():
             node.extra = ["--initial-cluster", f"n1=127.0.0.1:{node.peer}{others}"]
             node.start()
             cluster.wait_ready()
-            assert ("the list is ignored" in node.log.read_text()) == is_warned
+            assert ("the list adds no node" in node.log.read_text()) == is_warned
 
 
 def test_an_empty_node_takes_little_disk():

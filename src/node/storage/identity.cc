@@ -46,8 +46,8 @@ void warn_of_new_founders(const Identity& identity, const StorageOptions& option
   for (const Founder& founder : options.initial_cluster) {
     if (std::ranges::count(identity.founders, founder.name, &FounderRecord::name) > 0) continue;
     return log::warn(
-        "--initial-cluster names '{}', but {} has a cluster that began without it -> the list is ignored. "
-        "Add nodes with 'fluxctl node add', or begin anew with an empty directory",
+        "--initial-cluster names '{}', but {} has a cluster that began without it -> the list adds no node, and "
+        "only says where members are. Add nodes with 'fluxctl node add', or begin anew with an empty directory",
         founder.name, options.data_dir);
   }
 }

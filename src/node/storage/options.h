@@ -30,8 +30,8 @@ struct StorageOptions {
   std::string name;  // of the node
   std::string data_dir;
   env::Address advertise_peer;  // the address at which other nodes reach this one
-  // The members of a new cluster, including this node; empty: a cluster of one. Ignored if the data directory belongs
-  // to a node already.
+  // The members of a new cluster, including this node; empty: a cluster of one. If the data directory belongs
+  // to a node already, the list only says where members may be found.
   std::vector<Founder> initial_cluster;
 
   // Simulations lower this, so that the node greets its peers as an earlier release does.
