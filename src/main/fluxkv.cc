@@ -27,6 +27,12 @@ int fail(int code, const Status& status) {
   return code;
 }
 
+// A service manager does not start the program again after kExitUsage.
+int exit_with(const Status& status) {
+  if (status.ok()) return kExitOk;
+  return fail(status.code() == ErrorCode::kInvalidArgument ? kExitUsage : kExitFailed, status);
+}
+
 // Adds the settings from the environment and the file to the flags.
 template <typename Options>
 Result<Options> read_options(Settings& settings, Result<Options> (*convert)(const Settings&)) {
@@ -59,7 +65,7 @@ int run_server(Settings& settings) {
   });
   if (!process.ok()) {
     const bool is_exposed = process.status().message() == listen.node.exposure.message();
-    return fail(is_exposed ? kExitUsage : kExitFailed, process.status());
+    return is_exposed ? fail(kExitUsage, process.status()) : exit_with(process.status());
   }
   if (!(*process)->grpc_address()) {
     std::erase_if(options->instances, [](const auto& each) { return each.service == discovery::kNodeGrpcService; });
@@ -95,10 +101,8 @@ int main_of(int argc, char** argv) {
     case CommandLine::Command::kPrint:
       fmt::print("{}", line->text);
       return kExitOk;
-    case CommandLine::Command::kDev: {
-      const Status status = run_dev(line->dev);
-      return status.ok() ? kExitOk : fail(kExitFailed, status);
-    }
+    case CommandLine::Command::kDev:
+      return exit_with(run_dev(line->dev));
     case CommandLine::Command::kCdc: {
       const Status status = run_cdc(line->cdc);
       if (status.ok()) return kExitOk;
@@ -108,8 +112,7 @@ int main_of(int argc, char** argv) {
       const Result<GatewayOptions> options = read_options(line->settings, gateway_options);
       if (!options.ok()) return fail(kExitUsage, options.status());
       begin_log(options->log, options->gateway.client.name, line->settings);
-      const Status status = run_gateway(*options);
-      return status.ok() ? kExitOk : fail(kExitFailed, status);
+      return exit_with(run_gateway(*options));
     }
     case CommandLine::Command::kServer:
       return run_server(line->settings);

@@ -82,8 +82,10 @@ Status check_time(const PemFile& file, const X509* certificate) {
   const int64_t now = std::time(nullptr);
   if (now >= until) return wrong(file, fmt::format("the certificate expired on {}; make a new one", day_of(until)));
   if (now < from) {
-    return wrong(file,
-                 fmt::format("the certificate is valid only from {}; check the clock of this machine", day_of(from)));
+    // A machine that has just booted may not have the right time yet, so the setting need not be wrong.
+    const std::string why =
+        fmt::format("the certificate is valid only from {}; check the clock of this machine", day_of(from));
+    return {ErrorCode::kPrecondition, wrong(file, why).message()};
   }
   return {};
 }

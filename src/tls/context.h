@@ -56,7 +56,7 @@ int judge_revocation(int is_valid, X509_STORE_CTX* check);
 
 class Context {
  public:
-  // kInvalidArgument names the setting and says what is wrong with its file.
+  // kInvalidArgument names the setting and says what is wrong with its file. kPrecondition: it is not valid yet.
   static Result<std::shared_ptr<Context>> load(env::Fs& fs, ContextOptions options);
 
   // The content of the files when they were last loaded.

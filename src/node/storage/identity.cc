@@ -42,6 +42,14 @@ Result<Identity> bootstrap(const StorageOptions& options, uint64_t entropy) {
   return identity;
 }
 
+// Whether a file in a directory without a node is one that file systems and tools leave, or an interrupted first start.
+bool holds_no_data(const std::string& name) {
+  constexpr std::string_view kLeftOvers[] = {"lock",        "identity.tmp", "lost+found", "thumbs.db",
+                                             "desktop.ini", "$recycle.bin", "@eadir",     "system volume information"};
+  const std::string word = lower(name);
+  return word.starts_with('.') || word.starts_with("readme") || std::ranges::count(kLeftOvers, word) > 0;
+}
+
 void warn_of_new_founders(const Identity& identity, const StorageOptions& options) {
   for (const Founder& founder : options.initial_cluster) {
     if (std::ranges::count(identity.founders, founder.name, &FounderRecord::name) > 0) continue;
@@ -105,13 +113,13 @@ Result<Identity> open_identity(env::Fs& fs, const StorageOptions& options, const
     if (!stored.ok()) return stored.status().with(options.data_dir);
     identity = std::move(stored).value();
     if (identity.name != options.name) {
-      return Status(ErrorCode::kPrecondition,
+      return Status(ErrorCode::kInvalidArgument,
                     fmt::format("{} belongs to node '{}', this one is called '{}'; use --name {} or another --data-dir",
                                 options.data_dir, identity.name, options.name, identity.name));
     }
     if (identity.engine != options.engine) {
       return Status(
-          ErrorCode::kPrecondition,
+          ErrorCode::kInvalidArgument,
           fmt::format("{} was made with --engine {}; an engine cannot be changed in place. Start with --engine "
                       "{}, or add a new node with the other engine and remove this one",
                       options.data_dir, to_string(identity.engine), to_string(identity.engine)));
@@ -119,9 +127,13 @@ Result<Identity> open_identity(env::Fs& fs, const StorageOptions& options, const
     warn_of_new_founders(identity, options);
   } else {
     FLUX_TRY(const std::vector<std::string> names, fs.list(options.data_dir));
-    const auto stray = std::find_if(names.begin(), names.end(),
-                                    [](const std::string& name) { return name != "LOCK" && name != "lost+found"; });
-    if (stray != names.end() && *stray != "identity.tmp") {
+    const auto stray = std::ranges::find_if_not(names, [&](const std::string& name) {
+      if (holds_no_data(name)) return true;
+      // The directory for the log may be the mount point of another disk.
+      const Result<std::vector<std::string>> inner = fs.list(options.data_dir + "/" + name);
+      return inner.ok() && std::ranges::all_of(*inner, holds_no_data);
+    });
+    if (stray != names.end()) {
       return Status(ErrorCode::kPrecondition,
                     fmt::format("{} contains '{}' but no node, and a new node needs an empty directory. Choose "
                                 "another --data-dir, or restore the identity file",

@@ -88,7 +88,8 @@ struct JoinTicket {
 };
 
 // Reads the identity of the directory. If there is none, makes one with boot 0: from the ticket, or as a founder.
-// kPrecondition or kInvalidArgument if the options do not fit the directory; the message says what to change.
+// kInvalidArgument if the options do not fit the directory, kPrecondition if it has other data. The message says what
+// to change.
 Result<Identity> open_identity(env::Fs& fs, const StorageOptions& options, const JoinTicket* ticket, uint64_t entropy);
 // Replaces the identity file. Durable on return.
 Status save_identity(env::Fs& fs, const StorageOptions& options, const Identity& identity);
