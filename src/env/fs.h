@@ -57,7 +57,7 @@ class Fs {
   virtual Status remove(const std::string& path) = 0;
   // Replaces `to` if it exists. Durable after sync_dir().
   virtual Status rename(const std::string& from, const std::string& to) = 0;
-  // Creates the directory and its parents; OK if it exists.
+  // Creates the directory and its parents, durably; OK if it exists.
   virtual Status create_dirs(const std::string& path) = 0;
   // Makes creations, removals and renames in the directory durable.
   virtual Status sync_dir(const std::string& path) = 0;

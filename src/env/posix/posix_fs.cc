@@ -124,7 +124,11 @@ Status PosixFs::rename(const std::string& from, const std::string& to) {
 Status PosixFs::create_dirs(const std::string& path) {
   for (size_t end = path.find('/', 1);; end = path.find('/', end + 1)) {
     const std::string part = path.substr(0, end);
-    if (::mkdir(part.c_str(), 0750) != 0 && errno != EEXIST) return error_of(errno, "create", part);
+    const bool is_new = ::mkdir(part.c_str(), 0750) == 0;
+    if (!is_new && errno != EEXIST) return error_of(errno, "create", part);
+    // Otherwise a power cut could take the directory with all synced files in it. Only a readable parent can be synced.
+    const std::string parent = part + "/..";
+    if (is_new && ::access(parent.c_str(), R_OK) == 0) FLUX_RETURN_IF_ERROR(sync_dir(parent));
     if (end == std::string::npos) break;
   }
   struct stat info{};
