@@ -1,7 +1,7 @@
 flux_library(main
   SOURCES
     build_info.cc cdc.cc certificate_folder.cc certificates.cc command_line.cc common_options.cc descriptors.cc dev.cc etcd_agent.cc
-    etcd_options.cc exposure.cc gateway.cc gateway_options.cc live_settings.cc password.cc process.cc server_options.cc
+    etcd_options.cc exposure.cc gateway.cc gateway_options.cc live_settings.cc password.cc process.cc resources.cc server_options.cc
     service_manager.cc settings.cc user_file.cc
   DEPS gateway upstream discovery cdc tls observe node server client client_blocking history wal net api env_posix env base
   USES CLI11::CLI11 yaml-cpp Boost::json)
@@ -27,7 +27,7 @@ target_link_libraries(fluxkv PRIVATE flux_main)
 flux_sanitize_as(fluxkv cold)
 
 flux_test(main
-  SOURCES settings_test.cc spelling_test.cc
+  SOURCES resources_test.cc settings_test.cc spelling_test.cc
   DEPS main)
 
 flux_fuzz(settings settings_fuzz.cc DEPS main)

@@ -1,5 +1,6 @@
 #include "main/common_options.h"
 
+#include <algorithm>
 #include <cstdlib>
 
 namespace flux::main {
@@ -33,6 +34,14 @@ Result<env::Address> advertised(const Settings& settings, const std::string& doo
                     door, door));
   }
   return address;
+}
+
+Result<uint64_t> worker_count(const Settings& settings, const Resources& resources) {
+  constexpr uint64_t kWorkersMax = 256;
+  if (settings.word("workers") == "auto") return std::min(resources.processors, kWorkersMax);
+  Result<uint64_t> count = settings.number("workers", 1, kWorkersMax);
+  if (!count.ok()) return invalid_argument(count.status().message() + ", or auto");
+  return count;
 }
 
 Result<std::optional<observe::TracerOptions>> trace_options(const Settings& settings) {

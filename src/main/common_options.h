@@ -7,6 +7,7 @@
 
 #include "base/log.h"
 #include "env/endpoints.h"
+#include "main/resources.h"
 #include "main/settings.h"
 #include "observe/tracer.h"
 
@@ -21,6 +22,9 @@ Result<std::vector<env::Address>> address_list(const Settings& settings, const s
                                                env::EndpointTls tls = {});
 // The address at which others reach a door: --advertise-DOOR, or else --listen-DOOR.
 Result<env::Address> advertised(const Settings& settings, const std::string& door);
+
+// From --workers, which may be "auto".
+Result<uint64_t> worker_count(const Settings& settings, const Resources& resources);
 
 // From --trace-collector and --name. nullopt: traces are sent nowhere.
 Result<std::optional<observe::TracerOptions>> trace_options(const Settings& settings);

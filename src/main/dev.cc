@@ -39,7 +39,7 @@ Result<ServerOptions> options_of(const DevOptions& dev, size_t i, const std::str
   if (certificates != nullptr) {
     for (auto& [name, value] : certificates->settings_of(node_name(i))) settings.set_flag(name, std::move(value));
   }
-  FLUX_TRY(ServerOptions options, server_options(settings));
+  FLUX_TRY(ServerOptions options, server_options(settings, granted_resources()));
   options.process.needs_grpc = dev.needs_grpc;
   return options;
 }

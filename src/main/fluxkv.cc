@@ -35,10 +35,10 @@ int exit_with(const Status& status) {
 
 // Adds the settings from the environment and the file to the flags.
 template <typename Options>
-Result<Options> read_options(Settings& settings, Result<Options> (*convert)(const Settings&)) {
+Result<Options> read_options(Settings& settings, Result<Options> (*convert)(const Settings&, const Resources&)) {
   FLUX_RETURN_IF_ERROR(settings.read_environment(environ));
   if (const std::string file = settings.get("config"); !file.empty()) FLUX_RETURN_IF_ERROR(settings.read_file(file));
-  return convert(settings);
+  return convert(settings, granted_resources());
 }
 
 void begin_log(const LogOptions& options, std::string_view name, const Settings& settings) {

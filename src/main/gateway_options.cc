@@ -78,7 +78,7 @@ std::vector<Setting> gateway_settings() {
       {"user", "NAME", "The gateway's own user, if the cluster needs a login; it needs no rights", "default"},
       {"password-file", "FILE", "File with the password of --user", ""},
       {"insecure", "yes|no", "Let other machines reach this gateway without a password or TLS", "no"},
-      {"workers", "N", "Number of threads that serve connections", "1"},
+      {"workers", "N", "Number of threads that serve connections; auto: one for each processor that it may use", "1"},
       {"max-clients", "N", "Limit of open connections at each port", "20000"},
       {"timeout", "TIME", "How long a request waits for its answer", "3s"},
       {"idle-timeout", "TIME", "How long an HTTP connection stays open between two requests", "75s"},
@@ -109,7 +109,7 @@ std::vector<Setting> gateway_settings() {
   return with_etcd_settings(std::move(all));
 }
 
-Result<GatewayOptions> gateway_options(const Settings& settings) {
+Result<GatewayOptions> gateway_options(const Settings& settings, const Resources& resources) {
   GatewayOptions options;
   gateway::Options& gateway = options.gateway;
   FLUX_TRY(gateway.client, client_options(settings));
@@ -120,7 +120,7 @@ Result<GatewayOptions> gateway_options(const Settings& settings) {
     return invalid_argument("--rate-shared is given without --rate");
   }
   FLUX_TRY(gateway.cache_bytes, settings.bytes("cache-bytes"));
-  FLUX_TRY(options.workers, settings.number("workers", 1, 256));
+  FLUX_TRY(options.workers, worker_count(settings, resources));
   FLUX_TRY(options.connections_max, settings.number("max-clients", 1, 1'000'000));
   FLUX_TRY(options.idle_timeout, settings.duration("idle-timeout", Millis(1'000), Millis(3'600'000)));
   FLUX_TRY(options.drain_delay, settings.duration("drain-delay", Micros(), Millis(600'000)));

@@ -32,6 +32,6 @@ struct GatewayOptions {
 
 std::vector<Setting> gateway_settings();
 // kInvalidArgument names the setting that is wrong, and what is allowed.
-Result<GatewayOptions> gateway_options(const Settings& settings);
+Result<GatewayOptions> gateway_options(const Settings& settings, const Resources& resources = {});
 
 }  // namespace flux::main

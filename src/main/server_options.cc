@@ -2,6 +2,8 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
+
 namespace flux::main {
 namespace {
 
@@ -38,6 +40,14 @@ Result<std::vector<node::Founder>> founders(const Settings& settings) {
     out.push_back({.name = std::string(name), .address = std::move(address).value()});
   }
   return out;
+}
+
+// The system ends a process that exceeds its limit. A quarter is left for the allocator's waste, for buffers of
+// clients, and for the writes that a follower must apply anyway.
+void fit_memory_limit(const Settings& settings, uint64_t limit, node::NodeOptions& node) {
+  if (!settings.given("max-memory")) node.memory_bytes_max = limit / 4 * 3;
+  if (!settings.given("rocksdb-cache")) node.rocksdb_cache_bytes = std::min(node.rocksdb_cache_bytes, limit / 8);
+  node.rocksdb_write_buffer_bytes = std::min(node.rocksdb_write_buffer_bytes, limit / 16);
 }
 
 template <typename T>
@@ -93,9 +103,11 @@ std::vector<Setting> server_settings() {
        "How reads are confirmed; lease is faster and needs clocks that run at nearly the same rate", "linearizable"},
       {"clock-drift-ppm", "N", "Lease reads: how much too fast or slow a node's clock may run, in parts per million",
        "1000"},
-      {"workers", "N", "Number of threads that serve connections and groups", "1"},
+      {"workers", "N",
+       "Number of threads that serve connections and groups; auto: one for each processor that it may use", "1"},
       {"sync-thread", "yes|no", "Sync the log on a thread of its own, so that reads never wait for the disk", "yes"},
-      {"max-memory", "SIZE", "Refuse writes above this much memory; 0: no limit", "0"},
+      {"max-memory", "SIZE",
+       "Refuse writes above this much memory; 0: no limit. If not set, 3/4 of the memory limit of its cgroup", "0"},
       {"max-clients", "N", "Limit of open connections at each of the RESP, wire and gRPC ports", "10000"},
       {"resp-cluster", "yes|no",
        "Act as a node of Redis Cluster: redirect clients to the leader of a key's group (MOVED) instead of forwarding",
@@ -109,7 +121,8 @@ std::vector<Setting> server_settings() {
       {"snapshot-log-bytes", "SIZE",
        "A snapshot is taken after this much new log, or after half the size of the last one", "128MiB"},
       {"wal-segment-bytes", "SIZE", "Size of a log file, from 64MiB to 1GiB", "64MiB"},
-      {"rocksdb-cache", "SIZE", "RocksDB block cache", "256MiB"},
+      {"rocksdb-cache", "SIZE", "RocksDB block cache. If not set, at most 1/8 of the memory limit of its cgroup",
+       "256MiB"},
       {"move-rate", "SIZE", "Limit for the shards that move to this node, in bytes per second; 0: no limit", "16MiB"},
       {"split-size", "SIZE", "'fluxctl balance load': a shard of this size is split in two", "10GiB"},
       {"split-rate", "N", "'fluxctl balance load': a shard with this many operations per second is split in two",
@@ -136,7 +149,7 @@ std::vector<Setting> server_settings() {
   });
 }
 
-Result<ServerOptions> server_options(const Settings& settings) {
+Result<ServerOptions> server_options(const Settings& settings, const Resources& resources) {
   ServerOptions options;
   node::NodeOptions& node = options.process.node;
   node.name = settings.get("name");
@@ -189,7 +202,7 @@ Result<ServerOptions> server_options(const Settings& settings) {
                                                             {"lease", api::Consistency::kLease}}));
   FLUX_TRY(const uint64_t drift, settings.number("clock-drift-ppm", 1, 200'000));
   node.clock_drift_ppm_max = static_cast<uint32_t>(drift);
-  FLUX_TRY(options.process.workers, settings.number("workers", 1, 256));
+  FLUX_TRY(options.process.workers, worker_count(settings, resources));
   node.cores = static_cast<uint32_t>(options.process.workers);
   FLUX_TRY(const uint64_t groups, settings.number("groups", 0, 1'000));
   FLUX_TRY(const uint64_t replication, settings.number("replication", 0, 9));
@@ -231,6 +244,7 @@ Result<ServerOptions> server_options(const Settings& settings) {
   if (node.split_bytes < 1_MiB) return Status(ErrorCode::kInvalidArgument, "--split-size is less than 1MiB");
   FLUX_TRY(node.split_operations, settings.number("split-rate", 50, 1'000'000'000));
   FLUX_TRY(node.rocksdb_cache_bytes, settings.bytes("rocksdb-cache"));
+  if (resources.memory_bytes) fit_memory_limit(settings, *resources.memory_bytes, node);
   FLUX_TRY(options.process.tls, tls_options(settings));
   FLUX_TRY(options.process.traces, trace_options(settings));
   for (const Setting& setting : settings.known()) options.process.settings[setting.name] = settings.get(setting.name);

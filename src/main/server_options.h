@@ -22,6 +22,6 @@ struct ServerOptions {
 };
 
 // kInvalidArgument says which setting is wrong and which values are allowed.
-Result<ServerOptions> server_options(const Settings& settings);
+Result<ServerOptions> server_options(const Settings& settings, const Resources& resources = {});
 
 }  // namespace flux::main
