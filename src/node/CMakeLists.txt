@@ -11,7 +11,7 @@ flux_library(node
 target_compile_definitions(flux_node PRIVATE FLUX_VERSION="${PROJECT_VERSION}")
 
 flux_test(node
-  SOURCES node_test.cc
+  SOURCES cluster_clock_test.cc node_test.cc
   DEPS node env_testing)
 
 flux_fuzz(node_message message_fuzz.cc DEPS node)
