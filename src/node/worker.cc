@@ -307,8 +307,10 @@ void Worker::compare_clocks() {
   }
   const uint64_t ahead = loop_.wall_now().value() - wall_now().value();
   if (std::exchange(clock_is_ahead_, ahead != 0) || ahead == 0) return;
-  log::warn("the clock of this node is {} s ahead of most other nodes' -> writes get an earlier time; set the clock",
-            (ahead + static_cast<uint64_t>(ClusterClock::kAheadMax.count())) / 1000);
+  log::warn(
+      "the clock of this node is {} s ahead of the time that writes get, because it has jumped or most nodes "
+      "disagree -> check the clock",
+      ahead / 1000);
 }
 
 void Worker::measure_memory() {
