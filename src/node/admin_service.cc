@@ -13,6 +13,23 @@
 namespace flux::node {
 namespace {
 
+// New nodes do not raise the replication by themselves, and operators expect three nodes to survive the loss of one.
+void warn_of_few_copies(const ctrl::Config& config, std::vector<std::string>& warnings) {
+  constexpr uint32_t kSafeCopies = 3;
+  const auto nodes = std::ranges::count_if(
+      config.nodes, [](const auto& each) { return each.second.state == ctrl::NodeState::kActive; });
+  const auto has_few = [](const auto& each) { return each.second.replication < kSafeCopies; };
+  const auto first = std::ranges::find_if(config.keyspaces, has_few);
+  if (nodes < kSafeCopies || first == config.keyspaces.end()) return;
+  const ctrl::Keyspace& keyspace = first->second;
+  const auto others = std::ranges::count_if(config.keyspaces, has_few) - 1;
+  warnings.push_back(
+      fmt::format("keyspace {0} has {1} on {2} nodes, so it does not survive the loss of a node; run 'fluxctl keyspace "
+                  "replication {0} {3} --wait'{4}",
+                  keyspace.name, keyspace.replication == 1 ? "one copy" : "two copies", nodes, kSafeCopies,
+                  others == 0 ? "" : fmt::format(", and the same for {} more in 'fluxctl keyspace list'", others)));
+}
+
 class LoopAdminService final : public api::AdminService {
  public:
   LoopAdminService(const AdminParts& parts, size_t worker, api::KvService& kv)
@@ -151,6 +168,7 @@ class LoopAdminService final : public api::AdminService {
     if (!shared_.options.exposure.ok()) status.warnings.push_back("unsafe: " + shared_.options.exposure.message());
     if (shared_.admission.log_full()) status.warnings.emplace_back("no space left on the disk of the log");
     if (shared_.admission.over_memory()) status.warnings.emplace_back("memory is above max-memory: writes are refused");
+    warn_of_few_copies(*worker_.cluster_state()->config, status.warnings);
     status.config_num = worker_.cluster_state()->config->num;
     status.cluster_version = worker_.cluster_state()->version;
     status.nodes = shared_.registry.all();

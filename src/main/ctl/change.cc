@@ -60,6 +60,11 @@ Status change(const Common& common, const std::string& path, json::object body, 
               const std::string& done) {
   if (options.expect != 0) body["expected_config"] = options.expect;
   FLUX_TRY(const std::string answer, ask(common, "POST", "/cluster/" + path, json::serialize(body)));
+  return report_change(common, answer, options, done);
+}
+
+Status report_change(const Common& common, const std::string& answer, const ChangeOptions& options,
+                     const std::string& done) {
   FLUX_TRY(const json::object reply, parse_object(answer));
   const uint64_t plan = number(reply, "plan");
   const bool watch = options.wait && plan != 0;
@@ -77,6 +82,11 @@ CLI::App* add_command(CLI::App& family, Run& run, const std::string& name, const
   CLI::App* command = family.add_subcommand(name, help);
   command->callback([&run, body = std::move(body)] { run = body; });
   return command;
+}
+
+bool has_ended(const json::object& plan) {
+  const std::string state = text(plan, "state");
+  return state == "done" || state == "failed" || state == "cancelled";
 }
 
 Status await_plan(const Common& common, uint64_t wanted) {
@@ -97,7 +107,7 @@ Status await_plan(const Common& common, uint64_t wanted) {
     const std::string state = text(*plan, "state");
     line.show(fmt::format("plan {} {}: {} of {} steps, {}", wanted, state, totals.ended, totals.steps,
                           progress_text(totals.bytes_done, totals.bytes_total, rate.per_second())));
-    if (state != "done" && state != "failed" && state != "cancelled") continue;
+    if (!has_ended(*plan)) continue;
     if (common.format() == Format::kJson) fmt::print("{}\n", json::serialize(*plan));
     if (state == "done") return {};
     return Status(ErrorCode::kPrecondition, fmt::format("plan {} is {}{}", wanted, state,

@@ -28,9 +28,15 @@ Status confirm(const ChangeOptions& options, const std::string& what, const json
 Status change(const Common& common, const std::string& path, json::object body, const ChangeOptions& options,
               const std::string& done);
 
+// The second half of change(): prints the outcome, and waits for the plan in `answer` if the options say so.
+Status report_change(const Common& common, const std::string& answer, const ChangeOptions& options,
+                     const std::string& done);
+
 // Adds a command to a family. If the command is chosen, `run` is set to its body.
 CLI::App* add_command(CLI::App& family, Run& run, const std::string& name, const std::string& help, Run body);
 
+// Whether a plan of a view is done, has failed or was cancelled.
+bool has_ended(const json::object& plan);
 // Shows the progress of a plan until it has ended. An error unless the plan is done.
 Status await_plan(const Common& common, uint64_t plan);
 

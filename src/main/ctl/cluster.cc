@@ -1,6 +1,7 @@
 // The commands node, group, keyspace and config.
 #include <fmt/core.h>
 
+#include <algorithm>
 #include <map>
 
 #include "base/values.h"
@@ -393,6 +394,28 @@ Status drop_keyspace(const Common& common, const KeyspaceArguments& given) {
   return change(common, "keyspace/drop", {{"name", given.name}}, given.options, "Dropped.");
 }
 
+// May be repeated, also while the plan of an earlier call runs.
+Status set_replication(const Common& common, const KeyspaceArguments& given) {
+  const json::object request{{"keyspace", given.name}, {"replication", given.replication}};
+  const std::string done = fmt::format("{} gets {} copies.", given.name, given.replication);
+  FLUX_TRY(const json::object view, cluster_view(common));
+  const bool is_set = std::ranges::any_of(list(view, "keyspaces"), [&](const json::value& each) {
+    return text(each.as_object(), "name") == given.name && number(each.as_object(), "replication") == given.replication;
+  });
+  json::object reply{{"ok", true}, {"config_num", number(view, "config_num")}};
+  for (const json::value& each : list(view, "plans")) {
+    const json::object& plan = each.as_object();
+    if (text(plan, "kind") == "replicate" && !has_ended(plan)) reply["plan"] = number(plan, "id");
+  }
+  if (is_set && reply.contains("plan"))
+    return report_change(common, json::serialize(reply) + "\n", given.options, done);
+  Status status = change(common, "keyspace/replication", request, given.options, done);
+  if (status.code() != ErrorCode::kAlreadyExists) return status;
+  reply.erase("plan");
+  return report_change(common, json::serialize(reply) + "\n", given.options,
+                       fmt::format("{} has {} copies already.", given.name, given.replication));
+}
+
 void add_keyspace_commands(CLI::App& app, const Common& common, Run& run) {
   auto given = std::make_shared<KeyspaceArguments>();
   CLI::App* keyspace = app.add_subcommand("keyspace", "Show, create and drop keyspaces");
@@ -416,14 +439,11 @@ void add_keyspace_commands(CLI::App& app, const Common& common, Run& run) {
   drop->add_option("name", given->name)->required();
   add_change_flags(*drop, given->options, {.yes = true});
 
-  CLI::App* replication =
-      add_command(*keyspace, run, "replication", "Change the number of copies of a keyspace", [&common, given] {
-        return change(common, "keyspace/replication", {{"keyspace", given->name}, {"replication", given->replication}},
-                      given->options, fmt::format("{} gets {} copies.", given->name, given->replication));
-      });
+  CLI::App* replication = add_command(*keyspace, run, "replication", "Change the number of copies of a keyspace",
+                                      [&common, given] { return set_replication(common, *given); });
   replication->add_option("name", given->name)->required();
   replication->add_option("copies", given->replication, "Number of copies")->required();
-  add_change_flags(*replication, given->options, {});
+  add_change_flags(*replication, given->options, {.wait = true});
 
   struct Feed {
     std::string keeps;

@@ -36,6 +36,7 @@ struct Common {
 using Run = std::function<Status()>;
 
 void add_status_commands(CLI::App& app, const Common& common, Run& run);
+void add_health_command(CLI::App& app, const Common& common, Run& run);
 void add_slow_command(CLI::App& app, const Common& common, Run& run);
 void add_cluster_commands(CLI::App& app, const Common& common, Run& run);
 void add_shard_commands(CLI::App& app, const Common& common, Run& run);
@@ -52,7 +53,8 @@ void add_verify_command(CLI::App& app, const Common& common, Run& run);
 void add_chaos_command(CLI::App& app, const Common& common, Run& run);
 
 using client::parse_endpoints;
-// Returns the answer's body from the first endpoint that answers. An HTTP error becomes a Status with its message.
+// Returns the answer's body from the first endpoint that answers and is in touch with the controller, or else from any
+// that answers. An HTTP error becomes a Status with its message.
 Result<std::string> ask(const Common& common, std::string_view method, std::string_view path, std::string_view body);
 // The RESP addresses of the nodes: those of --resp, or else those that the nodes have announced.
 Result<std::vector<env::Address>> resp_endpoints(const Common& common);

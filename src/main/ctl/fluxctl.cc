@@ -39,7 +39,8 @@ int main_of(int argc, char** argv) {
   app.require_subcommand(1);
   app.set_version_flag("--version", version_line("fluxctl"));
   Common common;
-  app.add_option("--endpoints", common.endpoints, "HTTP addresses of nodes; the first one that answers is used")
+  app.add_option("--endpoints", common.endpoints,
+                 "HTTP addresses of nodes; the first one that is in touch with the cluster is used")
       ->type_name("HOST:PORT,...")
       ->envname("FLUXCTL_ENDPOINTS")
       ->capture_default_str();
@@ -70,6 +71,7 @@ int main_of(int argc, char** argv) {
   app.fallthrough();
   Run run;
   add_status_commands(app, common, run);
+  add_health_command(app, common, run);
   add_slow_command(app, common, run);
   add_cluster_commands(app, common, run);
   add_shard_commands(app, common, run);

@@ -105,10 +105,32 @@ Status print_status(const Common& common) {
   return {};
 }
 
+// Moves the first endpoint that knows the controller's leader to the front. A node that is cut off, or that the
+// cluster refuses, answers too, but it knows an old state and can change nothing.
+void prefer_connected_node(const Common& common, std::vector<env::Address>& endpoints) {
+  if (endpoints.size() < 2) return;
+  std::vector<env::Address> cut_off, silent;
+  while (!endpoints.empty()) {
+    const Result<HttpReply> reply =
+        http(*common.network, endpoints.front(), "GET", "/status", "", common.timeout(), common.login);
+    if (reply.ok()) {
+      // A user without the right to see the status gets no list of groups.
+      const Result<json::object> status = parse_object(reply->body);
+      const json::object* const control = status.ok() ? with_id(list(*status, "groups"), 0) : nullptr;
+      if (control == nullptr || number(*control, "leader") != 0) break;
+    }
+    (reply.ok() ? cut_off : silent).push_back(endpoints.front());
+    endpoints.erase(endpoints.begin());
+  }
+  endpoints.insert(endpoints.end(), cut_off.begin(), cut_off.end());
+  endpoints.insert(endpoints.end(), silent.begin(), silent.end());
+}
+
 }  // namespace
 
 Result<std::string> ask(const Common& common, std::string_view method, std::string_view path, std::string_view body) {
-  FLUX_TRY(const std::vector<env::Address> endpoints, parse_endpoints(common.endpoints));
+  FLUX_TRY(std::vector<env::Address> endpoints, parse_endpoints(common.endpoints));
+  prefer_connected_node(common, endpoints);
   Status last(ErrorCode::kUnavailable, "no endpoint was given");
   for (const env::Address& endpoint : endpoints) {
     Result<HttpReply> reply = http(*common.network, endpoint, method, path, body, common.timeout(), common.login);
@@ -129,7 +151,9 @@ Result<std::string> ask(const Common& common, std::string_view method, std::stri
     }
     const Result<json::object> error = parse_object(reply->body);
     if (error.ok() && error->contains("error") && error->at("error").is_object()) {
-      return Status(ErrorCode::kPrecondition, text(error->at("error").get_object(), "message"));
+      const json::object& details = error->at("error").get_object();
+      const bool exists = text(details, "code") == to_string(ErrorCode::kAlreadyExists);
+      return Status(exists ? ErrorCode::kAlreadyExists : ErrorCode::kPrecondition, text(details, "message"));
     }
     return Status(ErrorCode::kPrecondition, fmt::format("HTTP {}: {}", reply->status, reply->body));
   }

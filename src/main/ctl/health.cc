@@ -1,0 +1,97 @@
+// The command health: whether the cluster can serve all keys, as an exit code.
+#include <fmt/format.h>
+
+#include <map>
+#include <set>
+
+#include "main/ctl/change.h"
+
+namespace flux::main::ctl {
+namespace {
+
+struct NodeHealth {
+  std::string name;
+  std::string address;
+  std::string problem;           // empty: the node is ready
+  std::vector<uint64_t> groups;  // of its replicas
+};
+
+// The first check that /readyz reports as failed.
+std::string failed_check(const std::string& report) {
+  const size_t mark = report.find("[-]");
+  return mark == std::string::npos ? "not ready" : report.substr(mark + 3, report.find('\n', mark) - mark - 3);
+}
+
+// `node` has the address, and the name if it is known.
+NodeHealth examine_node(Common common, NodeHealth node) {
+  common.endpoints = node.address;
+  const Result<env::Address> address = env::Address::parse(node.address);
+  const Result<HttpReply> ready =
+      address.ok() ? http(*common.network, *address, "GET", "/readyz", "", common.timeout(), common.login)
+                   : Status(ErrorCode::kUnavailable, "its address is not known yet");
+  const Result<json::object> status = ready.ok() ? node_status(common) : ready.status();
+  if (!status.ok()) {
+    node.problem = status.status().message();
+    return node;
+  }
+  node.name = text(*status, "name");
+  if (ready->status != 200) node.problem = failed_check(ready->body);
+  for (const json::value& group : list(*status, "groups")) node.groups.push_back(number(group.as_object(), "id"));
+  return node;
+}
+
+// Examines the endpoints first, because the addresses that nodes announce may not be reachable from here.
+Result<std::map<std::string, NodeHealth>> examine_nodes(const Common& common, const json::object& view) {
+  FLUX_TRY(const std::vector<env::Address> endpoints, parse_endpoints(common.endpoints));
+  std::map<std::string, NodeHealth> by_address, by_name;
+  for (const env::Address& endpoint : endpoints) {
+    const NodeHealth node = examine_node(common, {.address = endpoint.to_string()});
+    by_address[node.address] = node;
+    if (!node.name.empty()) by_name[node.name] = node;
+  }
+  for (const json::value& each : list(view, "nodes")) {
+    const json::object& member = each.as_object();
+    NodeHealth node{.name = text(member, "name"), .address = text(member, "http_address")};
+    if (text(member, "state") == "removed" || by_name.contains(node.name)) continue;
+    const auto asked = by_address.find(node.address);
+    if (asked != by_address.end()) node.problem = asked->second.problem;
+    by_name[node.name] = asked != by_address.end() ? node : examine_node(common, node);
+  }
+  return by_name;
+}
+
+Status print_health(const Common& common) {
+  FLUX_TRY(const json::object view, cluster_view(common));
+  FLUX_TRY(const auto nodes, examine_nodes(common, view));
+  // A node is ready only if each of its groups has a leader, and a leader stays one only while it has a quorum.
+  std::set<uint64_t> unserved = {0};
+  for (const json::value& group : list(view, "groups")) {
+    if (text(group.as_object(), "state") != "gone") unserved.insert(number(group.as_object(), "id"));
+  }
+  Rows rows = {{"NAME", "HTTP", "HEALTH"}};
+  json::array listed;
+  for (const auto& [name, node] : nodes) {
+    const bool is_ready = node.problem.empty();
+    rows.push_back({name, node.address, is_ready ? "ready" : node.problem});
+    listed.push_back(
+        json::object{{"name", name}, {"http_address", node.address}, {"ready", is_ready}, {"problem", node.problem}});
+    if (!is_ready) continue;
+    for (const uint64_t group : node.groups) unserved.erase(group);
+  }
+  if (common.format() == Format::kJson) {
+    fmt::print("{}\n", json::serialize(json::object{{"healthy", unserved.empty()}, {"nodes", std::move(listed)}}));
+  } else {
+    print_table(rows);
+  }
+  if (unserved.empty()) return {};
+  return {ErrorCode::kUnavailable, fmt::format("no ready node serves these groups: {}", fmt::join(unserved, ", "))};
+}
+
+}  // namespace
+
+void add_health_command(CLI::App& app, const Common& common, Run& run) {
+  add_command(app, run, "health", "Show which nodes are ready; exit with 1 unless all groups can serve",
+              [&common] { return print_health(common); });
+}
+
+}  // namespace flux::main::ctl
