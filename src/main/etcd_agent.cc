@@ -10,7 +10,7 @@ Result<std::unique_ptr<EtcdAgent>> EtcdAgent::start(const EtcdOptions& options,
                                                     std::vector<discovery::Instance> instances,
                                                     discovery::ServiceWatcher::OnChange on_services) {
   std::unique_ptr<EtcdAgent> agent(new EtcdAgent);
-  FLUX_RETURN_IF_ERROR(agent->network_.open({.authorities = {.path = options.ca_file, .setting = "--etcd-ca"}}));
+  FLUX_RETURN_IF_ERROR(agent->network_.open(options.tls));
   const rpc::Transport transport = agent->network_.transport();
   agent->registration_.emplace(agent->loop_, transport, options.config, std::move(instances));
   if (on_services) agent->watcher_.emplace(agent->loop_, transport, options.config, std::move(on_services));

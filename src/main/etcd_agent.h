@@ -17,8 +17,8 @@ namespace flux::main {
 
 class EtcdAgent {
  public:
-  // Does not wait for etcd. `on_services` may be null; it runs on the agent's thread. kInvalidArgument: --etcd-ca
-  // cannot be used.
+  // Does not wait for etcd. `on_services` may be null; it runs on the agent's thread. kInvalidArgument: a file for
+  // TLS cannot be used.
   static Result<std::unique_ptr<EtcdAgent>> start(const EtcdOptions& options,
                                                   std::vector<discovery::Instance> instances,
                                                   discovery::ServiceWatcher::OnChange on_services = nullptr);

@@ -7,12 +7,13 @@
 
 #include "discovery/etcd_client.h"
 #include "main/settings.h"
+#include "tls/context.h"
 
 namespace flux::main {
 
 struct EtcdOptions {
   discovery::EtcdConfig config;
-  std::string ca_file;  // empty: no TLS
+  tls::ContextOptions tls;  // without authorities: no TLS
 };
 
 // Returns the settings of a program, followed by those for etcd.
