@@ -11,6 +11,7 @@
 #include "api/key_text.h"
 #include "api/limits.h"
 #include "base/entropy.h"
+#include "server/http/chunked_body.h"
 #include "server/http/routes.h"
 #include "server/request_timer.h"
 
@@ -117,12 +118,21 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
   // Whether the present request counts for the limits and traces of a gateway.
   bool is_proxied() const { return services_.proxy != nullptr && (operation_ == nullptr || !operation_->is_probe); }
 
+  bool is_complete() const { return chunks_ ? chunks_->is_done() : parser_->is_done(); }
+
   // Returns how much of the input belongs to the present request.
   size_t take(std::string_view data) {
     size_t consumed = 0;
-    while (consumed < data.size() && !parser_->is_done()) {
-      boost::system::error_code error;
+    while (consumed < data.size() && !is_complete()) {
       const std::string_view rest = data.substr(consumed);
+      if (chunks_) {
+        const Result<size_t> n = chunks_->take(rest, parser_->get().body());
+        if (!n.ok())
+          return reject(n.status().code() == ErrorCode::kTooLarge ? 413 : 400, n.status().message()), data.size();
+        consumed += *n;
+        break;
+      }
+      boost::system::error_code error;
       const size_t n = parser_->put(boost::asio::buffer(rest.data(), rest.size()), error);
       consumed += n;
       if (error == beast::error::need_more) {
@@ -143,7 +153,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     if (body_bytes() > ByteShare::kSmallBytes && waiting_bytes_.is_budget_exceeded()) {
       return reject(503, kTooMuchUnderWay, ErrorCode::kUnavailable), data.size();
     }
-    if (parser_->is_done()) answer();
+    if (is_complete()) answer();
     return consumed;
   }
 
@@ -172,6 +182,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     request_id_.clear();
     head_ = false;
     has_header_ = false;
+    chunks_.reset();
     parser_.emplace();
     parser_->eager(false);  // stop after the header
     parser_->header_limit(kHeaderBytesMax);
@@ -204,9 +215,14 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     };
     timer_.begin(services_, header_text("traceparent"));
     if (const std::string_view id = header_text("X-Request-Id"); is_request_id(id)) request_id_ = id;
-    // Beast 1.81 fails an assertion, which ends the process, if the last chunk arrives in pieces: "0\r\n", then "\r".
-    if (header.count(beast::field::transfer_encoding) > 0) {
-      return reject(411, "bodies with a Transfer-Encoding are not supported; send a Content-Length"), false;
+    const size_t codings = header.count(beast::field::transfer_encoding);
+    const bool is_chunked = codings == 1 && boost::beast::iequals(header[beast::field::transfer_encoding], "chunked");
+    if (codings > 0 && (!is_chunked || header.version() < 11 || header.count(beast::field::content_length) > 0)) {
+      return reject(400, "the only Transfer-Encoding is chunked, in HTTP/1.1 and without a Content-Length"), false;
+    }
+    // The part would be stored as the whole value (RFC 9110, section 14.5).
+    if ((method == "PUT" || method == "POST") && header.count(beast::field::content_range) > 0) {
+      return reject(400, "a body with a Content-Range is not supported; send the whole value"), false;
     }
     refusal_ = parse_target({header.target().data(), header.target().size()}, request_);
     operation_ = find_operation(*options_.operations, request_);
@@ -214,6 +230,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     if (parser_->content_length().value_or(0) > most) {
       return reject(413, fmt::format("the body is larger than {} bytes", most)), false;
     }
+    if (is_chunked) chunks_.emplace(most);
     if (is_spare_ && is_proxied()) {
       return reject(503, "there are too many connections; see --max-clients", ErrorCode::kUnavailable), false;
     }
@@ -245,18 +262,18 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     if (refusal_.ok()) {
       refusal_ = quota_.is_granted ? check_rights(operation_, request_, principal_) : too_many_requests();
     }
-    if (!refusal_.ok() && !parser_->is_done()) {
+    if (!refusal_.ok() && !is_complete()) {
       if (waited) stream_->resume_reading();
       return reject(error_response(refusal_));
     }
     // Clients wait for this before they send a large body (RFC 9110, section 10.1.1).
     const auto& header = parser_->get();
     const bool waits = beast::token_list(header[beast::field::expect]).exists("100-continue");
-    if (waits && header.version() > 10 && !parser_->is_done()) {
+    if (waits && header.version() > 10 && !is_complete()) {
       stream_->send("HTTP/1.1 100 Continue\r\n\r\n");
     }
     if (!waited) return;
-    parser_->is_done() ? answer() : stream_->resume_reading();
+    is_complete() ? answer() : stream_->resume_reading();
   }
 
   void answer() {
@@ -417,6 +434,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
   std::function<void()> on_closed_;
   ByteShare waiting_bytes_;
   std::optional<beast::request_parser<beast::string_body>> parser_;
+  std::optional<ChunkedBody> chunks_;  // if set, it reads the body instead of parser_
   env::TimerId timeout_;
   access::Principal principal_;
   bool has_header_ = false;               // take_header() was called

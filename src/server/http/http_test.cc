@@ -127,19 +127,35 @@ TEST_F(HttpTest, the_connection_stays_as_long_as_the_client_asked) {
   EXPECT_TRUE(old->closed());
 }
 
-// Guards against an assertion in Beast, which fails when the last chunk arrives in pieces.
-TEST_F(HttpTest, a_body_in_chunks_is_refused_however_it_arrives) {
-  const std::string request = "POST /cluster/node/remove HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n";
+TEST_F(HttpTest, a_body_in_chunks_is_taken_however_it_arrives) {
+  const std::string request =
+      "POST /cluster/keyspace/drop HTTP/1.1\r\nTransfer-Encoding: Chunked\r\n\r\n"
+      "9;a=b\r\n{\"name\": \r\n0A \r\n\"products\"\r\n1\r\n}\r\n0\r\nSum: 1\r\n\r\n" +
+      get("/livez");
   for (size_t cut = 1; cut < request.size(); ++cut) {
     for (size_t piece = 1; piece < 5; ++piece) {
       const auto wire = network.dial();
       wire->give(request.substr(0, cut));
       for (size_t at = cut; at < request.size(); at += piece) wire->give(request.substr(at, piece));
-      EXPECT_THAT(wire->sent(), StartsWith("HTTP/1.1 411 ")) << cut;
-      EXPECT_TRUE(ends(*wire));
+      ASSERT_EQ(count(wire->sent(), "HTTP/1.1 200 "), 2u) << cut << wire->sent();
+      EXPECT_EQ(std::get<api::DropKeyspace>(admin.changes.back().request).name, "products");
+      wire->hang_up();
     }
   }
-  EXPECT_TRUE(admin.changes.empty());
+}
+
+TEST_F(HttpTest, wrong_chunks_and_parts_of_values_write_nothing) {
+  const std::string put = "PUT /kv/a HTTP/1.1\r\nTransfer-Encoding: chunked\r\n";
+  for (const std::string& chunks :
+       std::vector<std::string>{"x\r\n", "\r\n", "-1\r\n", "1\nx\n0\n\n", "1\r\nxy\r\n", "1 1\r\n",
+                                "10000000000000000\r\n", std::string(5'000, '0')}) {
+    EXPECT_THAT(answer(put + "\r\n" + chunks), StartsWith("HTTP/1.1 400 ")) << chunks;
+  }
+  EXPECT_THAT(answer(put + "\r\n1\r\nx\r\n1000000\r\n"), StartsWith("HTTP/1.1 413 "));
+  EXPECT_THAT(answer(put + "Content-Length: 5\r\n\r\n0\r\n\r\n"), StartsWith("HTTP/1.1 400 "));
+  EXPECT_THAT(answer("PUT /kv/a HTTP/1.1\r\nContent-Range: bytes 1-1/2\r\nContent-Length: 1\r\n\r\nx"),
+              StartsWith("HTTP/1.1 400 "));
+  EXPECT_EQ(keys.writes, 0u);
 }
 
 // A door that ignored the coding would take the body for the next request.
