@@ -1,5 +1,5 @@
 flux_library(upstream
-  SOURCES exchange.cc http_mapping.cc invoker.cc reflection.cc schema.cc upstream.cc wire_check.cc
+  SOURCES editions.cc exchange.cc http_mapping.cc invoker.cc reflection.cc schema.cc upstream.cc wire_check.cc
   DEPS discovery server client rpc api env base
   USES proto_fluxkv proto_grpc absl::strings Boost::json)
 

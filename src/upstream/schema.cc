@@ -12,6 +12,7 @@
 #include <set>
 
 #include "rpc/framing.h"
+#include "upstream/editions.h"
 #include "upstream/wire_check.h"
 
 namespace flux::upstream {
@@ -227,6 +228,7 @@ Result<std::shared_ptr<const Schema>> Schema::build(pb::FileDescriptorSet files)
     FLUX_RETURN_IF_ERROR(check_element(file, 0, elements));
     for (pb::DescriptorProto& message : *file.mutable_message_type()) repair_map_entries(message);
   }
+  lower_editions(files);
   const auto schema = std::make_shared<PoolSchema>();
   FLUX_RETURN_IF_ERROR(schema->add_all(files));
   return std::shared_ptr<const Schema>(schema);

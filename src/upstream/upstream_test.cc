@@ -54,6 +54,32 @@ TEST(Schema, translates_valid_messages_only) {
   for (const std::string& bytes : malformed) EXPECT_FALSE(schema->response_to_json(method, bytes).ok());
 }
 
+TEST(Schema, translates_the_messages_of_editions) {
+  google::protobuf::FileDescriptorSet files = testing::files_of(R"(
+    file { name: "google/protobuf/go_features.proto" package: "pb" message_type { name: "GoFeatures" }
+      extension { name: "go" number: 1002 extendee: ".google.protobuf.FeatureSet" type_name: ".pb.GoFeatures" } }
+    file { name: "e" package: "t" syntax: "editions" dependency: "google/protobuf/go_features.proto"
+      enum_type { name: "E" value { name: "A" number: 0 } value { name: "B" number: 1 } }
+      message_type { name: "M"
+        field { name: "n" number: 1 type: TYPE_INT32 default_value: "7" }
+        field { name: "list" number: 2 type: TYPE_INT32 label: LABEL_REPEATED }
+        field { name: "delimited" number: 3 type: TYPE_MESSAGE type_name: ".t.M" }
+        field { name: "old" number: 4 type: TYPE_MESSAGE type_name: ".t.Old" } }
+      service { name: "S" method { name: "Echo" input_type: "M" output_type: "M" } } }
+    file { name: "o" package: "t" syntax: "proto3"
+      message_type { name: "Old" oneof_decl { name: "_s" }
+        field { name: "s" number: 1 type: TYPE_STRING oneof_index: 0 proto3_optional: true } } })");
+  files.mutable_file(1)->add_dependency("o");
+  auto& delimited = *files.mutable_file(1)->mutable_message_type(0)->mutable_field(2);
+  delimited.mutable_options()->mutable_unknown_fields()->AddLengthDelimited(21, "\x28\x02");
+  const auto schema = Schema::build(files).value();
+  const Method& method = schema->find_service("t.S")->at("Echo");
+  const std::string json = R"({"n":0,"list":[1,2],"old":{"s":""}})";
+  EXPECT_EQ(*schema->response_to_json(method, *schema->request_from_json(method, json)), json);
+  EXPECT_EQ(*schema->response_to_json(method, "\x12\x02\x01\x02"), R"({"list":[1,2]})") << "lists are packed";
+  EXPECT_FALSE(schema->request_from_json(method, R"({"delimited":{"n":1}})").ok());
+}
+
 class InvokerTest : public ::testing::Test {
  protected:
   InvokerTest() {
