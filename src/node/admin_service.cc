@@ -108,6 +108,10 @@ class LoopAdminService final : public api::AdminService {
           std::make_shared<api::ClusterView>(node::describe(newest ? *cluster_state.config : *older, cluster_state));
       if (!newest) return back(std::move(done), Result<api::ClusterView>(std::move(*view)));
       add_waits(*view, controller.state());
+      // Without a leader, the controller cannot say who is silent. The links of this node still can.
+      if (parts_.workers.owner(kControlGroup).find(kControlGroup)->core().leader() == kNobody) {
+        for (api::NodeView& node : view->nodes) node.silent = shared_.registry.has_fault(node.record.id);
+      }
       // The workers that own the replicas add their measurements.
       loop_.post([this, view, done = std::move(done)]() mutable { measure(0, view, std::move(done)); });
     });

@@ -36,20 +36,23 @@ class Builder {
       map_.members.push_back({.id = node.record.id,
                               .host = address->host,
                               .port = address->port,
-                              .peer_port = peer.ok() ? peer->port : uint16_t{0}});
+                              .peer_port = peer.ok() ? peer->port : uint16_t{0},
+                              .has_failed = node.silent});
     }
     std::sort(map_.members.begin(), map_.members.end(),
               [](const ClusterMember& a, const ClusterMember& b) { return a.id < b.id; });
     for (ClusterMember& member : map_.members) by_id_[member.id] = &member;
   }
 
-  // Returns the group's leader, or else the first voter that takes clients. Null: there is none.
+  // Returns the group's leader, or else the first voter that takes clients; a failed node only if there is no other.
+  // Null: there is none.
   ClusterMember* owner(const api::GroupView& group) {
-    if (ClusterMember* leader = find(group.leader); leader != nullptr) return leader;
+    ClusterMember* best = find(group.leader);
     for (const NodeId voter : group.voters) {
-      if (ClusterMember* member = find(voter); member != nullptr) return member;
+      ClusterMember* const member = find(voter);
+      if (best == nullptr || (best->has_failed && member != nullptr && !member->has_failed)) best = member;
     }
-    return nullptr;
+    return best;
   }
 
   void add_slots() {
@@ -130,9 +133,10 @@ std::string cluster_nodes_text(const ClusterMap& map, NodeId self) {
   std::string out;
   for (const ClusterMember& member : map.members) {
     const bool replica = member.master != kNobody;
-    out += fmt::format("{} {}:{}@{} {}{} {} 0 0 {} connected", member_name(member.id), member.host, member.port,
+    out += fmt::format("{} {}:{}@{} {}{}{} {} 0 0 {} {}", member_name(member.id), member.host, member.port,
                        member.peer_port, member.id == self ? "myself," : "", replica ? "slave" : "master",
-                       replica ? member_name(member.master) : "-", map.epoch);
+                       member.has_failed ? ",fail" : "", replica ? member_name(member.master) : "-", map.epoch,
+                       member.has_failed ? "disconnected" : "connected");
     for (const SlotRange range : member.slots) {
       out +=
           range.first == range.last ? fmt::format(" {}", range.first) : fmt::format(" {}-{}", range.first, range.last);

@@ -28,6 +28,7 @@ struct ClusterMember {
   NodeId master;                 // the master of this replica; kNobody: this is a master
   std::vector<SlotRange> slots;  // of a master; ascending, as few ranges as possible
   std::vector<NodeId> replicas;  // of a master
+  bool has_failed = false;       // the cluster has not heard from the node for a while
 };
 
 struct ClusterMap {

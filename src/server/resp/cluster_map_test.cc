@@ -55,6 +55,16 @@ TEST(ClusterMap, leaders_are_masters_and_neighbouring_ranges_are_one) {
   for (const ClusterMember& member : map.members) EXPECT_TRUE(member.replicas.empty());
 }
 
+TEST(ClusterMap, a_silent_node_has_failed_and_owns_no_slots) {
+  api::ClusterView view = view_of({node(1), node(2), node(3)}, {group(1, 0, {kOne, kTwo, kThree})});
+  cut(view, {0}, {1});
+  view.nodes[0].silent = true;
+  const ClusterMap map = cluster_map(view);
+  EXPECT_EQ(map.members[1].slots, (std::vector<SlotRange>{{0, 16383}}));
+  const std::string failed = " slave,fail " + member_name(kTwo) + " 0 0 7 disconnected\n";
+  EXPECT_NE(cluster_nodes_text(map, kTwo).find(failed), std::string::npos);
+}
+
 TEST(ClusterMap, who_leads_nothing_is_a_replica_and_they_are_spread) {
   api::ClusterView view =
       view_of({node(1), node(2), node(3), node(4), node(5)},

@@ -43,11 +43,14 @@ void slots(Session& session, Arguments) {
     std::sort(ranges.begin(), ranges.end(), [](const auto& a, const auto& b) { return a.first.first < b.first.first; });
     reply.array(ranges.size());
     for (const auto& [range, master] : ranges) {
-      reply.array(3 + master->replicas.size());
+      // Clients send reads to every replica that is listed.
+      std::vector<NodeId> replicas = master->replicas;
+      std::erase_if(replicas, [&](NodeId replica) { return map.find(replica)->has_failed; });
+      reply.array(3 + replicas.size());
       reply.integer(range.first);
       reply.integer(range.last);
       endpoint(reply, *master);
-      for (const NodeId replica : master->replicas) endpoint(reply, *map.find(replica));
+      for (const NodeId replica : replicas) endpoint(reply, *map.find(replica));
     }
   });
 }
@@ -67,7 +70,7 @@ void shard_node(Reply& reply, const ClusterMember& member) {
   reply.bulk("replication-offset");
   reply.integer(0);
   reply.bulk("health");
-  reply.bulk("online");
+  reply.bulk(member.has_failed ? "fail" : "online");
 }
 
 void shards(Session& session, Arguments) {
