@@ -17,6 +17,7 @@ struct FinishedRequest {
   std::string_view key;      // the first one; empty if there is none, or the door does not know it. Never a value
   std::string_view client;   // its address
   ErrorCode outcome = ErrorCode::kOk;
+  int http_status = 0;  // 0 at other doors
   MonoTime began;
   MonoTime ended;
   WallMillis at;  // the same moment as `ended`

@@ -1,7 +1,6 @@
 #include "main/common_options.h"
 
 #include <algorithm>
-#include <cstdlib>
 
 namespace flux::main {
 
@@ -42,18 +41,6 @@ Result<uint64_t> worker_count(const Settings& settings, const Resources& resourc
   Result<uint64_t> count = settings.number("workers", 1, kWorkersMax);
   if (!count.ok()) return invalid_argument(count.status().message() + ", or auto");
   return count;
-}
-
-Result<std::optional<observe::TracerOptions>> trace_options(const Settings& settings) {
-  std::string collector = settings.get("trace-collector");
-  if (const char* standard = std::getenv("OTEL_EXPORTER_OTLP_ENDPOINT"); collector.empty() && standard != nullptr) {
-    collector = standard;
-  }
-  if (collector.empty()) return std::optional<observe::TracerOptions>();
-  Result<observe::TracerOptions> traces = observe::parse_collector(collector);
-  if (!traces.ok()) return traces.status().with("--trace-collector");
-  traces->node = settings.get("name");
-  return std::optional(std::move(traces).value());
 }
 
 Result<LogOptions> log_options(const Settings& settings) {

@@ -9,7 +9,6 @@
 #include "env/endpoints.h"
 #include "main/resources.h"
 #include "main/settings.h"
-#include "observe/tracer.h"
 
 namespace flux::main {
 
@@ -25,9 +24,6 @@ Result<env::Address> advertised(const Settings& settings, const std::string& doo
 
 // From --workers, which may be "auto".
 Result<uint64_t> worker_count(const Settings& settings, const Resources& resources);
-
-// From --trace-collector and --name. nullopt: traces are sent nowhere.
-Result<std::optional<observe::TracerOptions>> trace_options(const Settings& settings);
 
 struct LogOptions {
   log::Level level = log::Level::kInfo;

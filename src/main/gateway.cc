@@ -14,6 +14,7 @@
 #include "main/etcd_agent.h"
 #include "main/service_manager.h"
 #include "main/signals.h"
+#include "main/tracing.h"
 #include "observe/request_log.h"
 #include "server/http/door.h"
 #include "server/resp/door.h"
@@ -84,8 +85,8 @@ Status GatewayProcess::start() {
   FLUX_TRY(cluster_network_, client::open_network(options_.cluster_tls));
   FLUX_TRY(const upstream::InvokerOptions calls, open_grpc_networks());
   for (size_t i = 0; i < options_.workers; ++i) loops_.push_back(std::make_unique<env::EpollLoop>());
-  requests_ = std::make_unique<observe::RequestLog>(
-      options_.traces ? std::make_unique<observe::Tracer>(*loops_.front(), network_, *options_.traces) : nullptr);
+  FLUX_TRY(std::unique_ptr<observe::Tracer> tracer, open_tracer(*loops_.front(), options_.traces));
+  requests_ = std::make_unique<observe::RequestLog>(std::move(tracer));
   for (const auto& loop : loops_) {
     workers_.push_back(std::make_unique<gateway::Worker>(*loop, *cluster_network_, calls, shared_, requests_.get(),
                                                          Rng(system_entropy())));

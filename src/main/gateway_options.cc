@@ -6,6 +6,7 @@
 #include "main/exposure.h"
 #include "main/password.h"
 #include "main/server_options.h"
+#include "main/tracing.h"
 
 namespace flux::main {
 namespace {
@@ -136,12 +137,9 @@ Result<GatewayOptions> gateway_options(const Settings& settings, const Resources
     FLUX_TRY(options.advertise_http, advertised(settings, "http"));
   }
   FLUX_TRY(options.log, log_options(settings));
-  FLUX_TRY(options.traces, trace_options(settings));
+  FLUX_TRY(options.traces, trace_options(settings, "fluxkv-gateway"));
   FLUX_TRY(const uint64_t trace_percent, settings.number("trace-percent", 0, 100));
-  if (options.traces) {
-    options.traces->service = "fluxkv-gateway";
-    gateway.trace_percent = trace_percent;
-  }
+  if (options.traces) gateway.trace_percent = trace_percent;
   FLUX_TRY(options.listen_http, listen_address(settings, "listen-http"));
   if (!settings.get("listen-resp").empty()) {
     FLUX_TRY(options.listen_resp, listen_address(settings, "listen-resp"));

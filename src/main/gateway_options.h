@@ -9,6 +9,7 @@
 #include "main/certificates.h"
 #include "main/common_options.h"
 #include "main/etcd_options.h"
+#include "observe/tracer_options.h"
 
 namespace flux::main {
 

@@ -18,6 +18,7 @@
 #include "main/descriptors.h"
 #include "main/live_settings.h"
 #include "main/password.h"
+#include "main/tracing.h"
 #include "node/join.h"
 #include "server/access/edit.h"
 #include "server/grpc/door.h"
@@ -169,8 +170,7 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
     }
   }
   settings_ = options.settings;
-  std::unique_ptr<observe::Tracer> tracer;
-  if (options.traces) tracer = std::make_unique<observe::Tracer>(*loops_.front(), network_, *options.traces);
+  FLUX_TRY(std::unique_ptr<observe::Tracer> tracer, open_tracer(*loops_.front(), options.traces));
   requests_ = std::make_unique<observe::RequestLog>(std::move(tracer));
   std::vector<env::Loop*> loops;
   for (const auto& loop : loops_) loops.push_back(loop.get());

@@ -4,6 +4,8 @@
 
 #include <algorithm>
 
+#include "main/tracing.h"
+
 namespace flux::main {
 namespace {
 
@@ -140,7 +142,7 @@ std::vector<Setting> server_settings() {
       {"peer-tls-key", "FILE", "Private key of --peer-tls-cert", ""},
       {"peer-tls-ca", "FILE", "Authority that signs the certificates of all nodes", ""},
       {"trace-collector", "URL",
-       "Where traces of requests are sent (OTLP over HTTP), such as http://127.0.0.1:4318; default: "
+       "Where traces of requests are sent (OTLP over HTTP or HTTPS), such as http://127.0.0.1:4318; default: "
        "OTEL_EXPORTER_OTLP_ENDPOINT",
        ""},
       {"log-level", "debug|info|warn|error", "Least severe messages that are logged, to standard error", "info"},
@@ -246,7 +248,7 @@ Result<ServerOptions> server_options(const Settings& settings, const Resources& 
   FLUX_TRY(node.rocksdb_cache_bytes, settings.bytes("rocksdb-cache"));
   if (resources.memory_bytes) fit_memory_limit(settings, *resources.memory_bytes, node);
   FLUX_TRY(options.process.tls, tls_options(settings));
-  FLUX_TRY(options.process.traces, trace_options(settings));
+  FLUX_TRY(options.process.traces, trace_options(settings, "fluxkv"));
   for (const Setting& setting : settings.known()) options.process.settings[setting.name] = settings.get(setting.name);
   FLUX_TRY(options.log, log_options(settings));
   return options;

@@ -1,5 +1,5 @@
 flux_library(observe
-  SOURCES request_log.cc tracer.cc
+  SOURCES request_log.cc spans.cc tracer.cc tracer_options.cc
   DEPS api env base
   USES Boost::json)
 

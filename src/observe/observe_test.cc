@@ -5,6 +5,7 @@
 
 #include "env/testing/fake_net.h"
 #include "observe/request_log.h"
+#include "observe/spans.h"
 
 namespace flux::observe {
 namespace {
@@ -74,16 +75,60 @@ TEST(TraceContext, follows_the_standard) {
   }
 }
 
+Result<std::optional<TracerOptions>> options_of(std::string_view collector,
+                                                std::map<std::string, std::string> variables = {}) {
+  return tracer_options(collector, {.service = "fluxkv", .instance = "n1"},
+                        [&](const std::string& name) { return variables[name]; });
+}
+
 TEST(Tracer, finds_its_collector) {
-  const TracerOptions plain = parse_collector("http://otel").value();
+  const TracerOptions plain = *options_of("http://otel").value();
   EXPECT_EQ(plain.collector, (env::Address{"otel", 4318}));
   EXPECT_EQ(plain.path, "/v1/traces");
-  const TracerOptions full = parse_collector("http://[::1]:99/base/").value();
+  const TracerOptions full = *options_of("http://[::1]:99/base/").value();
   EXPECT_EQ(full.collector, (env::Address{"::1", 99}));
   EXPECT_EQ(full.path, "/base/v1/traces");
-  for (const char* bad : {"", "otel:4318", "https://otel", "http://", "http://a b", "http://a:x"}) {
-    EXPECT_THAT(parse_collector(bad).status().message(), HasSubstr("http://127.0.0.1:4318")) << bad;
+  EXPECT_FALSE(options_of("").value());
+  for (const char* bad : {"otel:4318", "ftp://otel", "http://", "http://a b", "http://a:x", "http://u:p@a:1"}) {
+    EXPECT_THAT(options_of(bad).status().message(), HasSubstr("http://127.0.0.1:4318")) << bad;
   }
+}
+
+TEST(Tracer, follows_the_variables_of_opentelemetry) {
+  std::map<std::string, std::string> variables = {{"OTEL_EXPORTER_OTLP_ENDPOINT", "https://otel"},
+                                                  {"OTEL_EXPORTER_OTLP_HEADERS", "Authorization=Basic%20YQ==, a = b"},
+                                                  {"OTEL_RESOURCE_ATTRIBUTES", "service.name=loses,zone=1"},
+                                                  {"OTEL_SERVICE_NAME", "shop"}};
+  const TracerOptions options = *options_of("", variables).value();
+  EXPECT_TRUE(options.uses_tls && options.collector.port == 443);
+  using Pairs = std::map<std::string, std::string>;
+  EXPECT_EQ(options.headers, (Pairs{{"Authorization", "Basic YQ=="}, {"a", "b"}}));
+  EXPECT_EQ(options.resource, (Pairs{{"service.name", "shop"}, {"service.instance.id", "n1"}, {"zone", "1"}}));
+  variables["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"] = "http://traces/in";
+  EXPECT_EQ(options_of("", variables).value()->path, "/in");
+  variables["OTEL_EXPORTER_OTLP_HEADERS"] = "key=secret%0D%0AHost: other";
+  EXPECT_EQ(options_of("", variables).status().message(),
+            "OTEL_EXPORTER_OTLP_HEADERS is not like NAME=VALUE,NAME=VALUE");
+  variables["OTEL_TRACES_EXPORTER"] = "Zipkin";
+  EXPECT_EQ(options_of("http://jaeger", variables).value()->path, "/api/v2/spans");
+  variables["OTEL_TRACES_EXPORTER"] = "none";
+  EXPECT_FALSE(options_of("", variables).value());
+}
+
+TEST(Tracer, only_a_fault_of_the_server_is_an_error) {
+  api::FinishedRequest traced = request(10);
+  traced.parent = parse_traceparent("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01");
+  traced.span = 1;
+  const auto span = [&](int http_status, ErrorCode outcome) {
+    traced.http_status = http_status;
+    traced.outcome = outcome;
+    return encode_spans(traced, *options_of("http://otel").value()).at(0);
+  };
+  const auto is_error = HasSubstr(R"("status":{"code":2)");
+  EXPECT_THAT(span(404, ErrorCode::kNotFound), AllOf(Not(is_error), HasSubstr(R"({"intValue":"404"})")));
+  EXPECT_THAT(span(0, ErrorCode::kWrongType), Not(is_error));
+  EXPECT_THAT(span(503, ErrorCode::kUnavailable), is_error);
+  EXPECT_THAT(span(0, ErrorCode::kOutcomeUnknown), is_error);
 }
 
 }  // namespace

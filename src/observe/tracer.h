@@ -1,4 +1,4 @@
-// Sends the spans of traced requests to a collector: OTLP over HTTP, as JSON.
+// Sends the spans of traced requests to a collector.
 //
 // Spans wait in a queue until there are many or some time has passed. If the collector is slow or away, the queue fills
 // up, and further spans are dropped and counted. Requests never wait for it.
@@ -14,23 +14,15 @@
 
 #include "api/request_log.h"
 #include "env/net.h"
+#include "observe/tracer_options.h"
 
 namespace flux::observe {
 
-struct TracerOptions {
-  env::Address collector;
-  std::string path = "/v1/traces";
-  std::string node;  // the name of this node
-  std::string service = "fluxkv";
-};
-
-// Reads "http://HOST[:PORT][/PATH]". Without a port it is 4318. kInvalidArgument says what is allowed.
-Result<TracerOptions> parse_collector(std::string_view url);
-
 class Tracer {
  public:
-  // Sends on `loop`. Both must outlive the tracer, and the loop must have stopped when it is destroyed.
-  Tracer(env::Loop& loop, env::Network& network, TracerOptions options);
+  // Sends on `loop`, which must outlive the tracer, and must have stopped when it is destroyed. `network` speaks TLS if
+  // the options ask for it.
+  Tracer(env::Loop& loop, std::shared_ptr<env::Network> network, TracerOptions options);
   ~Tracer();
 
   // Adds the span of a request, and one for each of its stages. Thread-safe.
@@ -44,11 +36,11 @@ class Tracer {
 
   void send_later();
   void send();
-  // Ends the sending of batch_. `again`: try once more, later.
-  void finish(bool sent, bool again);
+  // Ends the sending of batch_. kUnavailable: try once more, later.
+  void finish(const Status& outcome);
 
   env::Loop& loop_;
-  env::Network& network_;
+  const std::shared_ptr<env::Network> network_;
   const TracerOptions options_;
   std::mutex mutex_;                 // for waiting_
   std::deque<std::string> waiting_;  // spans as JSON

@@ -173,7 +173,8 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
             .command = description_,
             .key = request_.key ? std::string_view(*request_.key) : std::string_view(),
             .client = principal_.address(),
-            .outcome = response.error ? response.error->code() : ErrorCode::kOk};
+            .outcome = response.error ? response.error->code() : ErrorCode::kOk,
+            .http_status = response.status};
   }
 
   void begin_request(Micros timeout) {
