@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <bit>
 #include <cmath>
+#include <numeric>
 
 namespace flux {
 namespace {
@@ -53,6 +54,11 @@ uint64_t Histogram::quantile(double q) const {
     if (seen >= std::max<uint64_t>(rank, 1)) return std::min(bucket_top(i), max_);
   }
   return max_;
+}
+
+uint64_t Histogram::count_up_to(uint64_t value) const {
+  return std::accumulate(buckets_.begin(), buckets_.begin() + static_cast<std::ptrdiff_t>(bucket_of(value)) + 1,
+                         uint64_t{0});
 }
 
 }  // namespace flux

@@ -23,6 +23,8 @@ class Histogram {
   // The smallest recorded value that at least a fraction `q` of all values do not exceed, within this error. 0 if there
   // are no values.
   uint64_t quantile(double q) const;
+  // The number of values up to `value`, within this error.
+  uint64_t count_up_to(uint64_t value) const;
 
  private:
   std::vector<uint64_t> buckets_;

@@ -11,6 +11,7 @@
 #include "env/posix/tcp_network.h"
 #include "gateway/routes.h"
 #include "main/descriptors.h"
+#include "main/door_times.h"
 #include "main/etcd_agent.h"
 #include "main/service_manager.h"
 #include "main/signals.h"
@@ -58,6 +59,7 @@ class GatewayProcess {
   std::unique_ptr<Certificates> certificates_;
   ByteBudget waiting_bytes_{1_GiB};  // of all clients
   gateway::Shared shared_;
+  DoorTimes times_;
   std::vector<std::unique_ptr<env::EpollLoop>> loops_;
   std::unique_ptr<observe::RequestLog> requests_;
   std::unique_ptr<server::http::Door> http_;
@@ -133,7 +135,8 @@ Status GatewayProcess::open_doors() {
       std::min(options_.connections_max, clients_that_fit(options_.connections_max, options_.listen_resp ? 2 : 1));
   std::vector<server::LoopServices> services;
   for (const auto& worker : workers_) services.push_back(worker->services());
-  FLUX_TRY(http_, server::http::Door::open(certificates_->door_network("http", {"http/1.1", "http/1.0"}), services,
+  FLUX_TRY(http_, server::http::Door::open(certificates_->door_network("http", {"http/1.1", "http/1.0"}),
+                                           times_.for_door("http", services),
                                            {.listen = options_.listen_http,
                                             .connections_max = connections_max,
                                             .waiting_bytes = &waiting_bytes_,
@@ -145,7 +148,7 @@ Status GatewayProcess::open_doors() {
   const auto shown = [](const char* name, std::string value) {
     return server::resp::Setting{.name = name, .get = [value = std::move(value)] { return value; }, .prepare = nullptr};
   };
-  FLUX_TRY(resp_, server::resp::Door::open(certificates_->door_network("resp"), services,
+  FLUX_TRY(resp_, server::resp::Door::open(certificates_->door_network("resp"), times_.for_door("resp", services),
                                            {.listen = *options_.listen_resp,
                                             .connections_max = connections_max,
                                             .waiting_bytes = &waiting_bytes_,
@@ -165,6 +168,7 @@ void GatewayProcess::add_metrics(std::vector<prometheus::MetricFamily>& families
     builder.counter("fluxkv_gateway_resp_commands_total", "RESP commands received.", number(resp.commands));
     builder.counter("fluxkv_gateway_resp_errors_total", "RESP commands answered with an error.", number(resp.errors));
   }
+  times_.add_metric("fluxkv_gateway_request_duration_seconds", builder);
   builder.counter("fluxkv_gateway_spans_dropped_total", "Spans of traces that the collector did not take.",
                   number(requests_->has_traces() ? requests_->tracer()->dropped() : 0));
   if (etcd_ != nullptr) {

@@ -74,6 +74,7 @@ void add_process_metrics(std::vector<prometheus::MetricFamily>& families, const 
                 node.log_full ? 1 : 0);
   builder.summary_seconds("fluxkv_wal_write_seconds", "Time to write one batch to the log.", node.sync.write_us);
   builder.summary_seconds("fluxkv_wal_sync_seconds", "Time to sync the log.", node.sync.sync_us);
+  builder.histogram_seconds("fluxkv_wal_sync_duration_seconds", "Time to sync the log.", node.sync.sync_us);
   builder.gauge("fluxkv_resp_connections", "Open RESP connections.", number(resp.connections));
   builder.counter("fluxkv_resp_connections_total", "RESP connections accepted.", number(resp.connections_accepted));
   builder.counter("fluxkv_resp_connections_refused_total", "RESP connections refused because of the limit.",
@@ -216,7 +217,7 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
   }
   FLUX_TRY(resp_,
            server::resp::Door::open(
-               certificates_->door_network("resp"), services,
+               certificates_->door_network("resp"), times_.for_door("resp", services),
                {.listen = options.listen_resp,
                 .connections_max = connections_max,
                 .waiting_bytes = &waiting_bytes_,
@@ -229,19 +230,20 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                     .save = [this](size_t loop, api::AdminDone done) { node_->save_snapshots(loop, std::move(done)); },
                     .shut_down = [] { ::kill(::getpid(), SIGTERM); },
                     .check_memory = [this] { return node_->check_memory(); }}}));
-  FLUX_TRY(http_,
-           server::http::Door::open(certificates_->door_network("http", {"http/1.1", "http/1.0"}), services,
-                                    {.listen = options.listen_http,
-                                     .connections_max = std::min(server::http::DoorOptions().connections_max, fit),
-                                     .waiting_bytes = &waiting_bytes_,
-                                     .extra_metrics = [this](std::vector<prometheus::MetricFamily>& families) {
-                                       add_process_metrics(families, node_->stats(), resp_->stats());
-                                       add_optional_doors(families);
-                                       certificates_->add_metrics(families);
-                                     }}));
+  FLUX_TRY(http_, server::http::Door::open(
+                      certificates_->door_network("http", {"http/1.1", "http/1.0"}), times_.for_door("http", services),
+                      {.listen = options.listen_http,
+                       .connections_max = std::min(server::http::DoorOptions().connections_max, fit),
+                       .waiting_bytes = &waiting_bytes_,
+                       .extra_metrics = [this](std::vector<prometheus::MetricFamily>& families) {
+                         add_process_metrics(families, node_->stats(), resp_->stats());
+                         add_doors(families);
+                         certificates_->add_metrics(families);
+                       }}));
   if (options.listen_wire) {
     const node::Identity& identity = node_->identity();
-    FLUX_TRY(wire_, server::wire::Door::open(certificates_->door_network("wire"), services, node_->cluster_map(),
+    FLUX_TRY(wire_, server::wire::Door::open(certificates_->door_network("wire"), times_.for_door("wire", services),
+                                             node_->cluster_map(),
                                              {.listen = *options.listen_wire,
                                               .connections_max = connections_max,
                                               .waiting_bytes = &waiting_bytes_,
@@ -255,7 +257,7 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
   if (!options.listen_grpc) return {};
   // This door opens last, so that its default port never takes one that the operator has chosen for another door.
   auto grpc = server::grpc::open(
-      certificates_->door_network("grpc", {"h2"}), services,
+      certificates_->door_network("grpc", {"h2"}), times_.for_door("grpc", services),
       {.listen = *options.listen_grpc, .connections_max = connections_max, .waiting_bytes = &waiting_bytes_});
   if (!grpc.ok() && !options.needs_grpc) {
     log::warn("{} -> this node runs without gRPC; choose another port for it with --listen-grpc",
@@ -267,13 +269,14 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
   return {};
 }
 
-void NodeProcess::add_optional_doors(std::vector<prometheus::MetricFamily>& families) const {
+void NodeProcess::add_doors(std::vector<prometheus::MetricFamily>& families) const {
+  server::http::MetricsBuilder builder;
+  times_.add_metric("fluxkv_request_duration_seconds", builder);
   if (requests_->tracer() != nullptr) {
-    server::http::MetricsBuilder builder;
     builder.counter("fluxkv_spans_dropped_total", "Spans of traces that the collector did not take.",
                     static_cast<double>(requests_->tracer()->dropped()));
-    for (prometheus::MetricFamily& family : builder.take()) families.push_back(std::move(family));
   }
+  for (prometheus::MetricFamily& family : builder.take()) families.push_back(std::move(family));
   if (wire_ != nullptr) {
     const server::wire::DoorStats stats = wire_->stats();
     add_door_metrics(families, "wire", stats.connections, stats.requests, stats.errors);

@@ -15,6 +15,7 @@
 #include "env/posix/tcp_network.h"
 #include "env/posix/thread_executor.h"
 #include "main/certificates.h"
+#include "main/door_times.h"
 #include "node/node.h"
 #include "observe/request_log.h"
 #include "rpc/server.h"
@@ -72,8 +73,8 @@ class NodeProcess {
   NodeProcess() = default;
   Status open(const ProcessOptions& options, std::function<void(const Status&)> failed);
   Status open_doors(const ProcessOptions& options);
-  // Adds the metrics of the doors that can be disabled.
-  void add_optional_doors(std::vector<prometheus::MetricFamily>& families) const;
+  // Adds the times of all doors, and the metrics of those that can be disabled.
+  void add_doors(std::vector<prometheus::MetricFamily>& families) const;
   void run_threads();
   void stop_threads();
 
@@ -87,6 +88,7 @@ class NodeProcess {
   std::unique_ptr<env::Executor> login_executor_;  // hashes passwords
   std::unique_ptr<env::Executor> script_executor_;
   std::map<std::string, std::string> settings_;
+  DoorTimes times_;
   std::unique_ptr<observe::RequestLog> requests_;
   std::unique_ptr<node::Node> node_;
   std::unique_ptr<server::access::Access> access_;

@@ -26,8 +26,9 @@ class RequestTimer {
   // `describe` returns an api::FinishedRequest without times. It is only called if somebody wants to know.
   template <typename Describe>
   void end(const LoopServices& services, Describe describe) {
-    if (services.requests == nullptr) return;
-    if (span_ == 0 && services.loop->precise_now() - began_ < services.requests->slow_after()) return;
+    const Micros took = services.loop->precise_now() - began_;
+    if (services.times != nullptr) services.times->record(took);
+    if (services.requests == nullptr || (span_ == 0 && took < services.requests->slow_after())) return;
     report(services, describe());
   }
 

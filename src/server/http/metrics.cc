@@ -2,6 +2,9 @@
 
 #include <fmt/core.h>
 
+#include <limits>
+#include <utility>
+
 namespace flux::server::http {
 
 prometheus::ClientMetric& MetricsBuilder::add(const std::string& name, const std::string& help,
@@ -32,6 +35,28 @@ void MetricsBuilder::summary_seconds(const std::string& name, const std::string&
   for (const double quantile : {0.5, 0.99, 0.999}) {
     summary.quantile.push_back({.quantile = quantile, .value = static_cast<double>(micros.quantile(quantile)) / 1e6});
   }
+}
+
+void MetricsBuilder::histogram_seconds(const std::string& name, const std::string& help, const TimeBuckets& times,
+                                       const Labels& labels) {
+  prometheus::ClientMetric::Histogram& histogram = add(name, help, prometheus::MetricType::Histogram, labels).histogram;
+  histogram.sample_sum = static_cast<double>(times.sum_us) / 1e6;
+  for (size_t i = 0; i < times.counts.size(); ++i) {
+    histogram.sample_count += times.counts[i];
+    const double bound = i < kTimeBoundsUs.size() ? static_cast<double>(kTimeBoundsUs[i]) / 1e6
+                                                  : std::numeric_limits<double>::infinity();
+    histogram.bucket.push_back({.cumulative_count = histogram.sample_count, .upper_bound = bound});
+  }
+}
+
+void MetricsBuilder::histogram_seconds(const std::string& name, const std::string& help, const Histogram& micros) {
+  TimeBuckets times{.sum_us = micros.sum()};
+  uint64_t below = 0;
+  for (size_t i = 0; i < times.counts.size(); ++i) {
+    const uint64_t up_to = i < kTimeBoundsUs.size() ? micros.count_up_to(kTimeBoundsUs[i]) : micros.count();
+    times.counts[i] = up_to - std::exchange(below, up_to);
+  }
+  histogram_seconds(name, help, times);
 }
 
 void add_status_metrics(MetricsBuilder& builder, const api::NodeStatus& status) {

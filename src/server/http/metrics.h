@@ -10,6 +10,7 @@
 
 #include "api/admin_service.h"
 #include "base/histogram.h"
+#include "server/request_times.h"
 
 namespace flux::server::http {
 
@@ -22,6 +23,10 @@ class MetricsBuilder {
   void counter(const std::string& name, const std::string& help, double value, const Labels& labels = {});
   // The histogram has microseconds, the metric seconds: quantiles 0.5, 0.99 and 0.999, sum and count.
   void summary_seconds(const std::string& name, const std::string& help, const Histogram& micros);
+  // Unlike summaries, histograms can be added up over nodes, and show a span of time.
+  void histogram_seconds(const std::string& name, const std::string& help, const TimeBuckets& times,
+                         const Labels& labels = {});
+  void histogram_seconds(const std::string& name, const std::string& help, const Histogram& micros);
 
   std::vector<prometheus::MetricFamily> take() { return std::move(families_); }
 
