@@ -28,6 +28,7 @@ class DoorImpl final : public Door, public DoorView {
     for (size_t i = 0; i < services.size(); ++i) {
       const LoopServices& each = services[i];
       PerLoop& per_loop = *per_loop_.emplace(each.loop, std::make_unique<PerLoop>()).first->second;
+      per_loop.stats.usage.set_times(each.times);
       per_loop.context = std::make_unique<SessionContext>(SessionContext{
           .loop = *each.loop,
           .kv = *each.kv,
@@ -93,6 +94,7 @@ class DoorImpl final : public Door, public DoorView {
     for (const auto& [loop, per_loop] : per_loop_) {
       sum.connections_accepted += per_loop->stats.connections_accepted.value();
       sum.connections_refused += per_loop->stats.connections_refused.value();
+      per_loop->stats.usage.add_to(sum.usage);
       sum.commands += per_loop->stats.commands.value();
       sum.errors += per_loop->stats.errors.value();
       sum.protocol_errors += per_loop->stats.protocol_errors.value();

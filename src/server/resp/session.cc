@@ -177,14 +177,17 @@ size_t Session::on_data(env::Stream&, std::string_view data) {
 
 void Session::dispatch(Arguments arguments) {
   ++context_.stats.commands;
+  context_.stats.usage.received(request_bytes_);
   if (muted_requests_ != 0) --muted_requests_;
   arguments_ = arguments;
   if (!admit(arguments)) {
+    context_.stats.usage.rejected(command_);
     if (is_queuing()) transaction_->is_aborted = true;
     // As in Redis, an EXEC ends its transaction even if it is refused.
     if (command_ != nullptr && command_->handler == cmd_exec) transaction_.reset();
     return;
   }
+  context_.stats.usage.called(command_);
   if (context_.controls.monitors.any()) show_to_monitors(arguments);
   if (is_queuing() && !controls_transaction(*command_)) return queue_command(*this, arguments);
   const Handler& handler = command_->handler;
@@ -396,6 +399,7 @@ void Session::send_read(uint64_t number, const api::ReadRequest& request) {
     const ReadFormatter formatter = at.read_format;
     const int64_t given = at.extra;
     self->note_end(at, answer.status.code(), answer.stages);
+    self->context_.stats.usage.looked_up(*at.command, answer.items);
     if (answer.status.ok()) self->note_seen(answer.position);
     self->complete(number, [&](Reply& reply) {
       if (!answer.status.ok()) return reply.error(answer.status);
@@ -502,6 +506,7 @@ void Session::read_in_log(uint64_t number, const api::GetRequest& get) {
       status = Status(ErrorCode::kNotLeader, "the read overtook an earlier write of its key; try again");
     }
     self->note_end(at, status.code(), answer.stages);
+    if (status.ok()) self->context_.stats.usage.looked_up(answer.results.front().had_value);
     self->complete(number, [&](Reply& reply) {
       if (!status.ok()) return reply.error(status);
       format_read_in_log(reply, aspect, answer.results.front(), formatter, given);
@@ -512,6 +517,7 @@ void Session::read_in_log(uint64_t number, const api::GetRequest& get) {
 void Session::finish(uint64_t number) {
   Slot& slot = slots_[number - first_slot_];
   slot.done = true;
+  context_.stats.usage.answered(slot.command, context_.loop.now() - slot.began);
   queued_bytes_ += slot.bytes.size();
   order_.end(slot.touch, slot.in_log);
   write_bytes_ -= slot.write_bytes;
@@ -683,6 +689,7 @@ void Session::push(uint64_t after, absl::FunctionRef<void(Reply&)> write) {
   Reply reply(out, protocol_);
   write(reply);
   if (waits) queued_bytes_ += out.size() - before;
+  context_.stats.usage.sent(out.size() - before);
   count_waiting();
   stream_->wrote();
 }

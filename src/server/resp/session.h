@@ -37,6 +37,7 @@
 #include "server/resp/request_order.h"
 #include "server/resp/subscriptions.h"
 #include "server/resp/transaction.h"
+#include "server/resp/usage.h"
 
 namespace flux::server::resp {
 
@@ -90,6 +91,7 @@ struct DoorStats {
   uint64_t protocol_errors = 0;
   uint64_t subscribers_disconnected = 0;  // by this node: they were too slow, or events were lost
   PubSubStats pubsub;
+  UsageTotals usage = {};
 };
 
 // The counters of one loop's sessions.
@@ -100,6 +102,7 @@ struct LoopStats {
   Counter errors;
   Counter protocol_errors;
   Counter subscribers_disconnected;
+  Usage usage;
 };
 
 // The interface of the door for its sessions: covers all loops.
@@ -217,7 +220,9 @@ class Session final : public env::StreamHandler,
     Reply reply(out, place.protocol);
     write(reply);
     if (out.size() > before && out[before] == '-') count_error(std::string_view(out).substr(before + 1));
+    if (out.size() > before && out[before] == '-') context_.stats.usage.failed(place.command);
     if (place.is_muted) out.resize(before);
+    context_.stats.usage.sent(out.size() - before);
     finish(slot);
   }
   void close_after_reply() { closing_ = true; }
