@@ -24,6 +24,10 @@ std::vector<api::Command> expire_commands(const std::vector<kv::Overdue>& overdu
   return commands;
 }
 
+uint64_t count_expired(const api::WriteReply& reply) {
+  return static_cast<uint64_t>(std::ranges::count(reply.results, true, &api::CommandResult::applied));
+}
+
 ExpirySweeper::ExpirySweeper(env::Loop& loop, std::function<WallMillis()> wall_now, kv::StateMachine& state_machine,
                              std::function<void()> wake, Expire expire)
     : loop_(loop),

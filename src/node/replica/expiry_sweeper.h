@@ -16,6 +16,8 @@ namespace flux::node {
 
 // Returns the commands that expire these keys. They point into `overdue`.
 std::vector<api::Command> expire_commands(const std::vector<kv::Overdue>& overdue);
+// The number of keys that these commands have erased.
+uint64_t count_expired(const api::WriteReply& reply);
 
 class ExpirySweeper {
  public:

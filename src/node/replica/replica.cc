@@ -72,7 +72,8 @@ Replica::Replica(ReplicaHost& host, GroupId id, wal::Wal& wal, std::unique_ptr<e
           [this](const std::vector<kv::Overdue>& overdue, absl::AnyInvocable<void(bool)> done) {
             const std::vector<api::Command> commands = expire_commands(overdue);
             write({.commands = commands},
-                  [alive = alive_, done = std::move(done)](const api::WriteReply& reply) mutable {
+                  [this, alive = alive_, done = std::move(done)](const api::WriteReply& reply) mutable {
+                    if (*alive) expired_keys_ += count_expired(reply);
                     if (*alive) done(reply.status.ok());
                   });
           }),

@@ -150,6 +150,8 @@ class Replica final : public raft::LogReader {
   const raft::Core& core() const { return *core_; }
   kv::StateMachine& state_machine() { return state_machine_; }
   const kv::StateMachine& state_machine() const { return state_machine_; }
+  // The keys that this replica has expired as the leader.
+  uint64_t expired_keys() const { return expired_keys_; }
   engine::Engine& engine() { return *engine_; }
   const engine::Engine& engine() const { return *engine_; }
   ShardRates& shard_rates() { return shard_rates_; }
@@ -361,6 +363,7 @@ class Replica final : public raft::LogReader {
   std::optional<MonoTime> disk_was_late_;  // when is_disk_late() was last true
   MonoTime give_way_not_before_;
   size_t successors_tried_ = 0;
+  uint64_t expired_keys_ = 0;
   ExpirySweeper sweeper_;
   ScriptStage scripts_;
   bool is_confirming_scripts_ = false;

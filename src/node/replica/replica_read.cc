@@ -235,6 +235,7 @@ void Replica::commit_expiry_then_read(const std::vector<kv::Overdue>& overdue, W
   reads_.add_expiring(ticket, std::move(read));
   write({.commands = commands}, [this, alive = alive_, ticket](const api::WriteReply& reply) {
     if (!*alive) return;
+    expired_keys_ += count_expired(reply);
     WaitingRead waiting = reads_.take_expiring(ticket);
     if (reply.status.code() == ErrorCode::kNoSpace) {
       waiting.slot.free();
