@@ -65,6 +65,7 @@ struct NodeStatus {
   std::vector<GroupStatus> groups;
   std::vector<NodeRecord> nodes;  // as this node knows them
   uint64_t memory_used_bytes = 0;
+  uint64_t memory_peak_bytes = 0;
   uint64_t memory_max_bytes = 0;
   uint64_t uptime_seconds = 0;
   uint64_t process_id = 0;
@@ -73,6 +74,13 @@ struct NodeStatus {
   ClusterVersion cluster_version = kVersion1;  // as this node knows it
 };
 
+struct ExpiryCounts {
+  // Name of a keyspace -> its keys with a deadline in this node's replicas; an estimate if there are many.
+  std::map<std::string, uint64_t> pending;
+  uint64_t expired = 0;  // by the replicas of this node while they led
+};
+
+using ExpiriesDone = absl::AnyInvocable<void(ExpiryCounts)>;
 using StatusDone = absl::AnyInvocable<void(NodeStatus)>;
 using ChecksDone = absl::AnyInvocable<void(std::vector<Check>)>;
 using AdminDone = absl::AnyInvocable<void(Status)>;
@@ -84,6 +92,8 @@ class AdminService {
  public:
   virtual ~AdminService() = default;
   virtual void status(StatusDone done) = 0;
+  // Costs more than status(). Empty unless the service is a node's.
+  virtual void count_expiries(ExpiriesDone done) { done({}); }
   // Finds a keyspace by its name. nullopt if this node knows no keyspace of that name now.
   virtual std::optional<KeyspaceRef> keyspace(std::string_view name) const = 0;
   // The groups that own parts of a keyspace, as this node knows them now; empty if it has been dropped.

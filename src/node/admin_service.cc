@@ -7,6 +7,7 @@
 
 #include "base/log.h"
 #include "kv/collection_format.h"
+#include "kv/record_format.h"
 #include "node/control/cluster_view.h"
 #include "node/version.h"
 
@@ -28,6 +29,27 @@ void warn_of_few_copies(const ctrl::Config& config, std::vector<std::string>& wa
                   "replication {0} {3} --wait'{4}",
                   keyspace.name, keyspace.replication == 1 ? "one copy" : "two copies", nodes, kSafeCopies,
                   others == 0 ? "" : fmt::format(", and the same for {} more in 'fluxctl keyspace list'", others)));
+}
+
+// Adds the keys with a deadline. The index of deadlines is not ordered by keyspace, so at most `sample_max` of its
+// entries are read, and they stand for all others.
+void add_pending_expiries(Replica& replica, const ctrl::Config& config, uint64_t sample_max,
+                          api::ExpiryCounts& counts) {
+  const std::string from = kv::expiry_key(replica.state_machine().clock(), {});
+  std::map<KeyspaceId, uint64_t> sample;
+  uint64_t read = 0;
+  const auto it = replica.engine().iterate(engine::Family::kExpiry, from, {});
+  for (; it->valid() && read < sample_max; it->next(), ++read) {
+    const Result<kv::ExpiryEntry> entry = kv::read_expiry_key(it->key());
+    const std::optional<api::KeyspaceRef> keyspace = entry.ok() ? api::keyspace_at(entry->encoded_key) : std::nullopt;
+    if (keyspace) ++sample[keyspace->id];
+  }
+  const uint64_t all =
+      it->valid() ? std::max(read, replica.engine().approximate_count(engine::Family::kExpiry, from, {})) : read;
+  for (const auto& [id, count] : sample) {
+    if (const ctrl::Keyspace* const keyspace = config.keyspace(id))
+      counts.pending[keyspace->name] += count * all / read;
+  }
 }
 
 class LoopAdminService final : public api::AdminService {
@@ -52,6 +74,8 @@ class LoopAdminService final : public api::AdminService {
     auto status = std::make_shared<api::NodeStatus>(describe());
     gather(0, status, std::move(done));
   }
+
+  void count_expiries(api::ExpiriesDone done) override { count_expiries_from(0, {}, std::move(done)); }
 
   void readiness(api::ChecksDone done) override {
     status([this, done = std::move(done)](const api::NodeStatus& status) mutable {
@@ -177,6 +201,7 @@ class LoopAdminService final : public api::AdminService {
     status.cluster_version = worker_.cluster_state()->version;
     status.nodes = shared_.registry.all();
     status.memory_used_bytes = shared_.admission.memory_used();
+    status.memory_peak_bytes = std::max(parts_.memory_peak_bytes.load(), status.memory_used_bytes);
     status.memory_max_bytes = shared_.admission.memory_bytes_max();
     status.uptime_seconds = static_cast<uint64_t>((loop_.now() - parts_.started).count() / 1'000'000);
     status.process_id = static_cast<uint64_t>(::getpid());
@@ -198,6 +223,22 @@ class LoopAdminService final : public api::AdminService {
     };
     if (parts_.workers.size() == 1) return visit();
     target.post(std::move(visit));
+  }
+
+  // Adds the counts of the workers from `next` on, as gather() does.
+  void count_expiries_from(size_t next, api::ExpiryCounts counts, api::ExpiriesDone done) {
+    if (next == parts_.workers.size()) return back(std::move(done), std::move(counts));
+    Worker& worker = parts_.workers.at(next);
+    worker.loop().post([this, &worker, next, counts = std::move(counts), done = std::move(done)]() mutable {
+      constexpr uint64_t kReadsMax = 20'000;  // for all replicas of a worker: a few milliseconds
+      for (const auto& [id, replica] : worker.replicas()) {
+        counts.expired += replica->expired_keys();
+        if (id == kControlGroup || replica->install()) continue;
+        add_pending_expiries(*replica, *worker.cluster_state()->config, kReadsMax / worker.replicas().size() + 1,
+                             counts);
+      }
+      count_expiries_from(next + 1, std::move(counts), std::move(done));
+    });
   }
 
   static void add_counts(const Replica& replica, const ClusterState& cluster_state, api::NodeStatus& status) {

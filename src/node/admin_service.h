@@ -23,6 +23,7 @@ struct AdminParts {
   const Leaders& leaders;
   const UserRegistry& users;
   const std::atomic<bool>& draining;
+  const std::atomic<uint64_t>& memory_peak_bytes;
   MonoTime started;
 };
 

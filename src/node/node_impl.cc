@@ -39,7 +39,14 @@ Result<std::unique_ptr<Node>> Node::start(World world, NodeOptions options, cons
 }
 
 NodeImpl::NodeImpl(World world, NodeOptions options)
-    : world_(std::move(world)), options_(std::move(options)), started_(world_.loops.front()->now()) {}
+    : world_(std::move(world)), options_(std::move(options)), started_(world_.loops.front()->now()) {
+  if (!world_.memory_used) return;
+  world_.memory_used = [this, measure = std::move(world_.memory_used)] {
+    const uint64_t used = measure();
+    if (used > memory_peak_bytes_) memory_peak_bytes_ = used;
+    return used;
+  };
+}
 
 NodeImpl::~NodeImpl() {
   if (persister_) persister_->stop();
@@ -175,6 +182,7 @@ Status NodeImpl::start_workers(ReplicaList replicas) {
                          .leaders = leaders_,
                          .users = *users_,
                          .draining = draining_,
+                         .memory_peak_bytes = memory_peak_bytes_,
                          .started = started_};
   for (size_t i = 0; i < workers_.size(); ++i) {
     catalogs_.push_back(std::make_unique<Catalog>(workers_.at(i).loop(), workers_.owner(kControlGroup)));

@@ -1,9 +1,11 @@
 // Commands about the server: description, settings, flushing, replication.
 #include <fmt/core.h>
 #include <sys/resource.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <bit>
+#include <fstream>
 
 #include "base/glob.h"
 #include "base/text.h"
@@ -109,6 +111,7 @@ const api::GroupStatus* first_group(const api::NodeStatus& status) {
 struct Info {
   SessionContext& context;
   const api::NodeStatus& status;
+  const api::ExpiryCounts& expiries;
   std::string text;
 
   template <typename Value>
@@ -142,9 +145,26 @@ void info_clients(Info& info) {
   info.line("blocked_clients", 0);
 }
 
+// 0 if the system does not tell.
+uint64_t resident_bytes() {
+  uint64_t mapped_pages = 0;
+  uint64_t resident_pages = 0;
+  std::ifstream("/proc/self/statm") >> mapped_pages >> resident_pages;
+  return resident_pages * static_cast<uint64_t>(::sysconf(_SC_PAGESIZE));
+}
+
 void info_memory(Info& info) {
   info.line("used_memory", info.status.memory_used_bytes);
   info.line("used_memory_human", human_bytes(info.status.memory_used_bytes));
+  const uint64_t resident = resident_bytes();
+  info.line("used_memory_rss", resident);
+  info.line("used_memory_rss_human", human_bytes(resident));
+  info.line("used_memory_peak", info.status.memory_peak_bytes);
+  info.line("used_memory_peak_human", human_bytes(info.status.memory_peak_bytes));
+  if (const uint64_t used = info.status.memory_used_bytes; used != 0) {
+    info.line("mem_fragmentation_ratio",
+              fmt::format("{:.2f}", static_cast<double>(resident) / static_cast<double>(used)));
+  }
   info.line("number_of_cached_scripts", info.context.scripts != nullptr ? info.context.scripts->size() : 0);
   info.line("maxmemory", info.status.memory_max_bytes);
   info.line("maxmemory_human", human_bytes(info.status.memory_max_bytes));
@@ -171,7 +191,12 @@ void info_stats(Info& info) {
   info.line("total_connections_received", stats.connections_accepted);
   info.line("total_commands_processed", stats.commands);
   info.line("rejected_connections", stats.connections_refused);
+  info.line("total_net_input_bytes", stats.usage.input_bytes);
+  info.line("total_net_output_bytes", stats.usage.output_bytes);
+  info.line("expired_keys", info.expiries.expired);
   info.line("evicted_keys", 0);
+  info.line("keyspace_hits", stats.usage.hits);
+  info.line("keyspace_misses", stats.usage.misses);
   info.line("pubsub_channels", stats.pubsub.channels);
   info.line("pubsub_patterns", stats.pubsub.patterns);
   info.line("pubsubshard_channels", stats.pubsub.shard_channels);
@@ -202,6 +227,18 @@ void info_cpu(Info& info) {
   }
 }
 
+void info_commandstats(Info& info) {
+  const UsageTotals usage = info.context.door.stats().usage;
+  for (size_t i = 0; i < usage.commands.size(); ++i) {
+    const CommandUsage<uint64_t>& each = usage.commands[i];
+    if (each.calls == 0 && each.rejected == 0) continue;
+    const double mean = static_cast<double>(each.micros) / static_cast<double>(std::max<uint64_t>(each.calls, 1));
+    info.line(fmt::format("cmdstat_{}", command_table()[i].name),
+              fmt::format("calls={},usec={},usec_per_call={:.2f},rejected_calls={},failed_calls={}", each.calls,
+                          each.micros, mean, each.rejected, each.errors - std::min(each.errors, each.rejected)));
+  }
+}
+
 void info_errorstats(Info& info) {
   for (const auto& [word, count] : info.context.controls.errors.counts())
     info.line("errorstat_" + word, fmt::format("count={}", count));
@@ -217,9 +254,11 @@ void info_cluster(Info& info) {
 void info_keyspace(Info& info) {
   for (const auto& [name, keys] : info.status.keyspaces) {
     if (keys == 0) continue;
+    const auto pending = info.expiries.pending.find(name);
+    const uint64_t expires = pending == info.expiries.pending.end() ? 0 : std::min(pending->second, keys);
     const bool numbered = parse_integer(name).has_value();
     info.line(name == api::kDefaultKeyspaceName ? "db0" : (numbered ? "db" : "fluxkv_keyspace_") + name,
-              fmt::format("keys={},expires=0,avg_ttl=0", keys));
+              fmt::format("keys={},expires={},avg_ttl=0", keys, expires));
   }
 }
 
@@ -227,6 +266,7 @@ struct InfoSection {
   std::string_view name;
   std::string_view title;
   void (*write)(Info& info);
+  bool is_default = true;
 };
 constexpr InfoSection kSections[] = {
     {"server", "Server", info_server},
@@ -236,10 +276,27 @@ constexpr InfoSection kSections[] = {
     {"stats", "Stats", info_stats},
     {"replication", "Replication", info_replication},
     {"cpu", "CPU", info_cpu},
+    {"commandstats", "Commandstats", info_commandstats, false},
     {"errorstats", "Errorstats", info_errorstats},
     {"cluster", "Cluster", info_cluster},
     {"keyspace", "Keyspace", info_keyspace},
 };
+
+// `wanted`: the arguments of INFO, in lower case.
+bool is_section_wanted(const std::vector<std::string>& wanted, std::string_view name, bool is_default = true) {
+  const auto has = [&](std::string_view word) { return std::ranges::count(wanted, word) > 0; };
+  return has(name) || has("all") || has("everything") || (is_default && (wanted.empty() || has("default")));
+}
+
+std::string info_text(Info info, const std::vector<std::string>& wanted) {
+  for (const InfoSection& section : kSections) {
+    if (!is_section_wanted(wanted, section.name, section.is_default)) continue;
+    info.text += fmt::format("{}# {}\r\n", info.text.empty() ? "" : "\r\n", section.title);
+    section.write(info);
+  }
+  for (const std::string& warning : info.status.warnings) info.text += fmt::format("\r\n# Warning: {}\r\n", warning);
+  return std::move(info.text);
+}
 
 void config_get(Session& session, Arguments patterns) {
   std::vector<std::pair<std::string, std::string>> found;
@@ -409,21 +466,15 @@ void cmd_config(Session& session, Arguments arguments) { run_subcommand(session,
 void cmd_info(Session& session, Arguments arguments) {
   std::vector<std::string> wanted;
   for (const std::string_view name : arguments.subspan(1)) wanted.push_back(lower(name));
-  const uint64_t slot = session.open_slot();
-  session.context().admin.status([self = SessionPtr(&session), slot, wanted](const api::NodeStatus& status) {
-    Info info{.context = self->context(), .status = status, .text = {}};
-    const auto any = [&](std::string_view name) {
-      return std::find(wanted.begin(), wanted.end(), name) != wanted.end();
-    };
-    const bool all = wanted.empty() || any("all") || any("everything") || any("default");
-    for (const InfoSection& section : kSections) {
-      if (!all && !any(section.name)) continue;
-      info.text += fmt::format("{}# {}\r\n", info.text.empty() ? "" : "\r\n", section.title);
-      section.write(info);
-    }
-    for (const std::string& warning : status.warnings) info.text += fmt::format("\r\n# Warning: {}\r\n", warning);
-    self->complete(slot, [&](Reply& reply) { reply.verbatim(info.text); });
-  });
+  auto answer = [self = SessionPtr(&session), slot = session.open_slot(), wanted](api::ExpiryCounts counts) {
+    self->context().admin.status([self, slot, wanted, expiries = std::move(counts)](const api::NodeStatus& status) {
+      const std::string text =
+          info_text({.context = self->context(), .status = status, .expiries = expiries, .text = {}}, wanted);
+      self->complete(slot, [&](Reply& reply) { reply.verbatim(text); });
+    });
+  };
+  const bool needs_expiries = is_section_wanted(wanted, "stats") || is_section_wanted(wanted, "keyspace");
+  needs_expiries ? session.context().admin.count_expiries(std::move(answer)) : answer({});
 }
 
 // FLUSHALL [ASYNC|SYNC]
