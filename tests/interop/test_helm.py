@@ -51,7 +51,6 @@ def test_install_and_upgrade_at_a_control_plane():
         release("install")
         services = {each["metadata"]["name"]: each["spec"] for each in items("services")}
         for pod in wait_pods(3):
-            assert pod["spec"]["enableServiceLinks"] is False
             assert services[pod["spec"]["subdomain"]]["publishNotReadyAddresses"]
             assert all(each["selector"].items() <= pod["metadata"]["labels"].items() for each in services.values())
         first_password = password()

@@ -30,7 +30,7 @@ storage:
   size: 10Gi
   className: ""  # empty: the default class
 
-# With a limit for memory, also put a lower max-memory into `settings`.
+# With a limit for memory, a node refuses writes at three quarters of it, unless `settings` has a max-memory.
 resources:
   requests:
     cpu: 500m

@@ -29,8 +29,6 @@ spec:
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      # Service links would set FLUXKV_SERVICE_HOST and others, which a node refuses as unknown settings.
-      enableServiceLinks: false
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true
