@@ -105,35 +105,36 @@ Status print_status(const Common& common) {
   return {};
 }
 
-// Moves the first endpoint that knows the controller's leader to the front. A node that is cut off, or that the
-// cluster refuses, answers too, but it knows an old state and can change nothing.
-void prefer_connected_node(const Common& common, std::vector<env::Address>& endpoints) {
-  if (endpoints.size() < 2) return;
-  std::vector<env::Address> cut_off, silent;
-  while (!endpoints.empty()) {
-    const Result<HttpReply> reply =
-        http(*common.network, endpoints.front(), "GET", "/status", "", common.timeout(), common.login);
-    if (reply.ok()) {
-      // A user without the right to see the status gets no list of groups.
-      const Result<json::object> status = parse_object(reply->body);
-      const json::object* const control = status.ok() ? with_id(list(*status, "groups"), 0) : nullptr;
-      if (control == nullptr || number(*control, "leader") != 0) break;
-    }
-    (reply.ok() ? cut_off : silent).push_back(endpoints.front());
-    endpoints.erase(endpoints.begin());
+Result<std::string> body_or_error(const Common& common, HttpReply reply) {
+  if (reply.status == 200) return std::move(reply.body);
+  if (reply.status == 401) {
+    return Status(ErrorCode::kUnauthenticated,
+                  common.login.password.empty()
+                      ? "the cluster wants a user and a password: --user and --password-file, or FLUXCTL_PASSWORD"
+                      : "the user or the password is wrong, or the user is off");
   }
-  endpoints.insert(endpoints.end(), cut_off.begin(), cut_off.end());
-  endpoints.insert(endpoints.end(), silent.begin(), silent.end());
+  const Result<json::object> error = parse_object(reply.body);
+  if (error.ok() && error->contains("error") && error->at("error").is_object()) {
+    const json::object& details = error->at("error").get_object();
+    const bool exists = text(details, "code") == to_string(ErrorCode::kAlreadyExists);
+    return Status(exists ? ErrorCode::kAlreadyExists : ErrorCode::kPrecondition, text(details, "message"));
+  }
+  return Status(ErrorCode::kPrecondition, fmt::format("HTTP {}: {}", reply.status, reply.body));
 }
 
 }  // namespace
 
 Result<std::string> ask(const Common& common, std::string_view method, std::string_view path, std::string_view body) {
   FLUX_TRY(std::vector<env::Address> endpoints, parse_endpoints(common.endpoints));
-  prefer_connected_node(common, endpoints);
+  // A node that is cut off, or that the cluster refuses, knows an old state and can change nothing. It answers 421 if
+  // a leader is required, and is asked again after all others.
+  const size_t given = endpoints.size();
   Status last(ErrorCode::kUnavailable, "no endpoint was given");
-  for (const env::Address& endpoint : endpoints) {
-    Result<HttpReply> reply = http(*common.network, endpoint, method, path, body, common.timeout(), common.login);
+  for (size_t i = 0; i < endpoints.size(); ++i) {
+    const env::Address endpoint = endpoints[i];
+    const bool requires_leader = given > 1 && i < given;
+    Result<HttpReply> reply = http(*common.network, endpoint, method, path, body, common.timeout(), common.login,
+                                   requires_leader ? "Flux-Require: leader\r\n" : "");
     if (!reply.ok()) {
       last = reply.status();
       // Another node would carry the change out a second time.
@@ -142,20 +143,8 @@ Result<std::string> ask(const Common& common, std::string_view method, std::stri
       }
       continue;
     }
-    if (reply->status == 200) return std::move(reply->body);
-    if (reply->status == 401) {
-      return Status(ErrorCode::kUnauthenticated,
-                    common.login.password.empty()
-                        ? "the cluster wants a user and a password: --user and --password-file, or FLUXCTL_PASSWORD"
-                        : "the user or the password is wrong, or the user is off");
-    }
-    const Result<json::object> error = parse_object(reply->body);
-    if (error.ok() && error->contains("error") && error->at("error").is_object()) {
-      const json::object& details = error->at("error").get_object();
-      const bool exists = text(details, "code") == to_string(ErrorCode::kAlreadyExists);
-      return Status(exists ? ErrorCode::kAlreadyExists : ErrorCode::kPrecondition, text(details, "message"));
-    }
-    return Status(ErrorCode::kPrecondition, fmt::format("HTTP {}: {}", reply->status, reply->body));
+    if (reply->status != 421 || !requires_leader) return body_or_error(common, std::move(reply).value());
+    endpoints.push_back(endpoint);
   }
   return last.with(fmt::format("no endpoint answers (--endpoints names the nodes' HTTP addresses{})",
                                common.tls.ca.empty() ? "; nodes with TLS need --tls-ca" : ""));

@@ -219,7 +219,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     const size_t codings = header.count(beast::field::transfer_encoding);
     const bool is_chunked = codings == 1 && boost::beast::iequals(header[beast::field::transfer_encoding], "chunked");
     if (codings > 0 && (!is_chunked || header.version() < 11 || header.count(beast::field::content_length) > 0)) {
-      return reject(400, "the only Transfer-Encoding is chunked, in HTTP/1.1 and without a Content-Length"), false;
+      return reject(400, "the only Transfer-Encoding is chunked; it excludes a Content-Length, and version 1.0"), false;
     }
     // The part would be stored as the whole value (RFC 9110, section 14.5).
     if ((method == "PUT" || method == "POST") && header.count(beast::field::content_range) > 0) {

@@ -330,6 +330,24 @@ Response refuse_path(const Operations& operations, std::string_view path) {
       {ErrorCode::kNotFound, fmt::format("there is nothing at {}; the paths are {}", path, fmt::join(known, ", "))});
 }
 
+// Routes a request with "Flux-Require: leader" only if this node knows the controller's leader. So a client with
+// several addresses need not wait at a node that is cut off. Status 421 tells it that another node may serve the
+// request.
+void route_if_led(const Operations& operations, Request request, const LoopServices& services,
+                  const AddMetrics& add_metrics, Respond respond) {
+  request.headers.erase("Flux-Require");
+  services.admin->status([&operations, request = std::move(request), &services, &add_metrics,
+                          respond = std::move(respond)](const api::NodeStatus& status) mutable {
+    const auto control = std::ranges::find(status.groups, kControlGroup, &api::GroupStatus::id);
+    if (control == status.groups.end() || control->leader != kNobody) {
+      return route(operations, request, services, add_metrics, std::move(respond));
+    }
+    Response response = error_response({ErrorCode::kUnavailable, "this node knows no leader of the controller"});
+    response.status = 421;
+    respond(std::move(response));
+  });
+}
+
 }  // namespace
 
 const Operations& node_operations() {
@@ -381,6 +399,9 @@ Status check_rights(const Operation* operation, const Request& request, access::
 
 void route(const Operations& operations, const Request& request, const LoopServices& services,
            const AddMetrics& add_metrics, Respond respond) {
+  if (services.proxy == nullptr && request.headers["Flux-Require"] == "leader") {
+    return route_if_led(operations, request, services, add_metrics, std::move(respond));
+  }
   const std::string_view method = request.method == "HEAD" ? "GET" : std::string_view(request.method);
   std::string allowed;
   for (const Operation& each : operations) {
