@@ -4,8 +4,10 @@
 
 #include <cstdlib>
 
+#include "base/log.h"
 #include "base/text_file.h"
 #include "base/types.h"
+#include "base/values.h"
 #include "main/user_file.h"
 
 namespace flux::main {
@@ -15,6 +17,9 @@ Result<std::string> read_password(const std::string& path, const char* variable,
   if (path.empty()) return std::string(given != nullptr ? given : "");
   const Result<std::string> bytes = read_user_file(path, 1_MiB);
   std::string password = bytes.ok() ? first_line_of_file(*bytes) : "";
+  if (trimmed(password).size() != password.size()) {
+    log::warn("the password in {} begins or ends with a space -> the space is part of the password", path);
+  }
   if (!password.empty()) return password;
   return invalid_argument(fmt::format("{}: no password can be read from {}: {}", setting, path,
                                       bytes.ok() ? "its first line is empty" : bytes.status().message()));

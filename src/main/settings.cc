@@ -173,6 +173,11 @@ Status Settings::read_text(const std::string& text, const std::string& path) {
       file_[name] = without_line_end(value);
     }
   } catch (const YAML::ParserException& error) {
+    if (decode_text_file(text).find("\u00A0") != std::string::npos) {
+      return invalid_argument(fmt::format(
+          "{}:{} is not valid YAML ({}); the file has no-break spaces, as text from a web page may: replace them", path,
+          error.mark.line + 1, error.msg));
+    }
     return Status(ErrorCode::kInvalidArgument,
                   fmt::format("{}:{} is not valid YAML ({}); a setting begins in the first column, like 'name: n1'",
                               path, error.mark.line + 1, error.msg));

@@ -69,6 +69,10 @@ TEST(Spelling, variables_of_other_programs_cost_a_warning_at_most) {
               AllOf(::testing::HasSubstr("FLUXKV_CDC_PASSWORD"), Not(::testing::HasSubstr("secret"))));
 }
 
+TEST(Spelling, an_invisible_mistake_is_named) {
+  EXPECT_THAT(server_from("name:\u00A0n1\nworkers: 2\n").status().message(), ::testing::HasSubstr("no-break spaces"));
+}
+
 TEST(Spelling, help_and_version_are_words_too) {
   EXPECT_THAT(parse_command_line({"help", "gateway"}).value().text, ::testing::HasSubstr("--rate-shared"));
   EXPECT_EQ(parse_command_line({"version"}).value().text, parse_command_line({"--version"}).value().text);
