@@ -158,6 +158,8 @@ struct ScanWalk {
       const uint16_t of_key = keyspace.kind == api::KeyspaceKind::kHash ? api::slot_of(item.key).value() : uint16_t{0};
       if (!enter(of_key)) return false;
       if (!section) section.emplace(cursor.order);
+      // A cursor has the hash of the next key, so it must not come from a key that the user may not see.
+      if (!is_visible(*account, kScan, item.key)) continue;
       section->add(item.key);
       if (type && *type != api::name_of(item.type)) of_other_types.emplace(item.key);
     }
@@ -197,7 +199,7 @@ struct ScanWalk {
     std::vector<std::string_view> shown_keys;
     for (const std::string& key : found) {
       const bool is_wanted = !of_other_types.contains(key) && (!pattern || glob_match(*pattern, key));
-      if (is_wanted && is_visible(*account, kScan, key)) shown_keys.push_back(key);
+      if (is_wanted) shown_keys.push_back(key);
     }
     session->complete(slot, [&](Reply& reply) {
       reply.array(2);
