@@ -12,9 +12,22 @@ FluxKV has these {count} commands of the Redis protocol. They have the syntax of
 The categories are those of [access rules](../operations/security.md#users-and-roles)."""
 
 SETTINGS = """\
-A size is written like `512MiB` or `2GiB`, a time like `300ms`, `5s`, `2m` or `1h`. A node reads its settings when it
-starts; `CONFIG SET` changes [a few](differences.md#info-and-config) while it runs. [fluxctl](fluxctl.md) has a page of
-its own."""
+A node reads its settings when it starts; `CONFIG SET` changes [a few](differences.md#info-and-config) while it runs.
+[fluxctl](fluxctl.md) has a page of its own. Values are written alike in flags, variables, files, `CONFIG SET` and
+`fluxctl`, in any letter case:
+
+| Kind | Examples | Note |
+|---|---|---|
+| size | `4096`, `512MiB`, `1.5gb`, `1Gi` | units are powers of 1024; one letter, as in `1G`, is a power of 1000 |
+| time | `300ms`, `1.5s`, `1h30m`, `2d`, `0` | where a flag of `fluxctl` names a unit, a plain number has that unit |
+| switch | `yes`, `true`, `on`, `1`; `no`, `false`, `off`, `0` | |
+| number | `10000`, `10_000`, `1e+04` | |
+| address | `HOST:PORT`, `http://HOST:PORT/` | `https://` is refused unless certificates turn TLS on |
+| list | `a,b`, `a, b`; in a file also a YAML list | |
+| date | `2026-01-31T12:00:00Z`, `2026-01-31 14:00 +0200` | it needs a time zone |
+
+The sizes of `fluxctl` take one letter for a power of 1024, too. Files may have UTF-8 or UTF-16, and any line ends. An
+unknown name in a file is an error; an unknown `FLUXKV_` variable costs only a warning."""
 
 FLUXCTL = """\
 `fluxctl` inspects, changes and loads a cluster. These flags, except `--version`, may also follow the command:"""
@@ -22,7 +35,8 @@ FLUXCTL = """\
 METRICS = """\
 Nodes and gateways serve `/metrics` on their HTTP port, in the text format of Prometheus. A metric of an optional
 feature, such as TLS or traces, may be missing while that feature is off. A summary also has `_sum` and `_count`, and
-its quantiles cover the time since the start. [Monitoring](../operations/monitoring.md#alerts) suggests alerts.
+its quantiles cover the time since the start. A histogram has `_bucket`, `_sum` and `_count`.
+[Monitoring](../operations/monitoring.md#alerts) suggests alerts.
 
 The label `door` names a protocol. The `state` of an upstream's instances is `healthy`, `unhealthy` or `ejected`.
 `fluxkv cdc` has no metrics: `fluxctl stream list` shows its progress."""

@@ -68,7 +68,7 @@ def read_metrics(*ports: int) -> list[Metric]:
     text = "".join(clusters.http("GET", port, "/metrics")[1] for port in ports)
     metrics = []
     for name, help_text, kind in sorted(set(re.findall(r"^# HELP (\w+) (.*)\n# TYPE \1 (\w+)$", text, re.M))):
-        labels = re.findall(r'(\w+)="[^"]*"', "".join(re.findall(rf"^{name}\{{.*", text, re.M)))
+        labels = re.findall(r'(\w+)="[^"]*"', "".join(re.findall(rf"^{name}(?:_count)?\{{.*", text, re.M)))
         metrics.append(Metric(name=name, type=kind, help=help_text, labels=sorted(set(labels))))
     return metrics
 
