@@ -111,7 +111,9 @@ std::vector<std::string> encode_spans(const api::FinishedRequest& request, const
 std::string encode_batch(std::span<const std::string> spans, const TracerOptions& options) {
   if (options.format == TraceFormat::kZipkin) return fmt::format("[{}]", fmt::join(spans, ","));
   json::array about;
-  for (const auto& [name, value] : options.resource) about.push_back(otlp_attribute(name, json::value(value)));
+  for (const auto& [name, value] : options.resource) {
+    about.insert(name == "service.name" ? about.begin() : about.end(), otlp_attribute(name, json::value(value)));
+  }
   return fmt::format(R"({{"resourceSpans":[{{"resource":{{"attributes":{}}},)"
                      R"("scopeSpans":[{{"scope":{{"name":"fluxkv"}},"spans":[{}]}}]}}]}})",
                      json::serialize(about), fmt::join(spans, ","));
