@@ -1,41 +1,31 @@
 #include "main/common_options.h"
 
-#include <cstdlib>
+#include <algorithm>
 
 namespace flux::main {
 
-std::vector<std::string> split_commas(const std::string& text) {
-  std::vector<std::string> parts;
-  size_t start = 0;
-  while (start <= text.size() && !text.empty()) {
-    const size_t end = std::min(text.find(',', start), text.size());
-    parts.push_back(text.substr(start, end - start));
-    start = end + 1;
-  }
-  return parts;
+env::EndpointTls tls_by(const Settings& settings, std::string_view flag) {
+  return {.is_on = !settings.get(std::string(flag.substr(2))).empty(), .setting = flag};
 }
 
 Result<env::Address> listen_address(const Settings& settings, const std::string& name) {
-  Result<env::Address> address = env::Address::parse(settings.get(name));
+  const env::EndpointTls tls = tls_by(settings, name.ends_with("-peer") ? "--peer-tls-cert" : "--tls-cert");
+  Result<env::Address> address = env::parse_endpoint(settings.get(name), tls);
   if (!address.ok()) return address.status().with("--" + name);
   return address;
 }
 
-Result<std::vector<env::Address>> address_list(const Settings& settings, const std::string& name) {
-  std::vector<env::Address> all;
-  for (const std::string& text : split_commas(settings.get(name))) {
-    Result<env::Address> address = env::Address::parse(text);
-    if (!address.ok()) return address.status().with("--" + name);
-    all.push_back(std::move(address).value());
-  }
+Result<std::vector<env::Address>> address_list(const Settings& settings, const std::string& name,
+                                               env::EndpointTls tls) {
+  Result<std::vector<env::Address>> all = env::parse_endpoint_list(settings.get(name), tls);
+  if (!all.ok()) return all.status().with("--" + name);
   return all;
 }
 
 Result<env::Address> advertised(const Settings& settings, const std::string& door) {
   const std::string name = settings.given("advertise-" + door) ? "advertise-" + door : "listen-" + door;
-  Result<env::Address> address = env::Address::parse(settings.get(name));
-  if (!address.ok()) return address.status().with("--" + name);
-  if (address->host == "0.0.0.0" || address->host == "::") {
+  FLUX_TRY(env::Address address, listen_address(settings, name));
+  if (address.host == "0.0.0.0" || address.host == "::") {
     return Status(
         ErrorCode::kInvalidArgument,
         fmt::format("--listen-{} means every address of this machine; set --advertise-{} to the HOST:PORT where "
@@ -45,16 +35,12 @@ Result<env::Address> advertised(const Settings& settings, const std::string& doo
   return address;
 }
 
-Result<std::optional<observe::TracerOptions>> trace_options(const Settings& settings) {
-  std::string collector = settings.get("trace-collector");
-  if (const char* standard = std::getenv("OTEL_EXPORTER_OTLP_ENDPOINT"); collector.empty() && standard != nullptr) {
-    collector = standard;
-  }
-  if (collector.empty()) return std::optional<observe::TracerOptions>();
-  Result<observe::TracerOptions> traces = observe::parse_collector(collector);
-  if (!traces.ok()) return traces.status().with("--trace-collector");
-  traces->node = settings.get("name");
-  return std::optional(std::move(traces).value());
+Result<uint64_t> worker_count(const Settings& settings, const Resources& resources) {
+  constexpr uint64_t kWorkersMax = 256;
+  if (settings.word("workers") == "auto") return std::min(resources.processors, kWorkersMax);
+  Result<uint64_t> count = settings.number("workers", 1, kWorkersMax);
+  if (!count.ok()) return invalid_argument(count.status().message() + ", or auto");
+  return count;
 }
 
 Result<LogOptions> log_options(const Settings& settings) {

@@ -6,22 +6,24 @@
 #include <vector>
 
 #include "base/log.h"
-#include "env/net.h"
+#include "env/endpoints.h"
+#include "main/resources.h"
 #include "main/settings.h"
-#include "observe/tracer.h"
 
 namespace flux::main {
 
-std::vector<std::string> split_commas(const std::string& text);
+// Whether connections use TLS, which they do if the setting `flag`, such as "--etcd-ca", has a value.
+env::EndpointTls tls_by(const Settings& settings, std::string_view flag);
 // HOST:PORT
 Result<env::Address> listen_address(const Settings& settings, const std::string& name);
 // HOST:PORT,HOST:PORT,...
-Result<std::vector<env::Address>> address_list(const Settings& settings, const std::string& name);
+Result<std::vector<env::Address>> address_list(const Settings& settings, const std::string& name,
+                                               env::EndpointTls tls = {});
 // The address at which others reach a door: --advertise-DOOR, or else --listen-DOOR.
 Result<env::Address> advertised(const Settings& settings, const std::string& door);
 
-// From --trace-collector and --name. nullopt: traces are sent nowhere.
-Result<std::optional<observe::TracerOptions>> trace_options(const Settings& settings);
+// From --workers, which may be "auto".
+Result<uint64_t> worker_count(const Settings& settings, const Resources& resources);
 
 struct LogOptions {
   log::Level level = log::Level::kInfo;

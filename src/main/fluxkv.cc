@@ -27,12 +27,23 @@ int fail(int code, const Status& status) {
   return code;
 }
 
+// A service manager does not start the program again after kExitUsage.
+int exit_with(const Status& status) {
+  if (status.ok()) return kExitOk;
+  return fail(status.code() == ErrorCode::kInvalidArgument ? kExitUsage : kExitFailed, status);
+}
+
 // Adds the settings from the environment and the file to the flags.
 template <typename Options>
-Result<Options> read_options(Settings& settings, Result<Options> (*convert)(const Settings&)) {
+Result<Options> read_options(Settings& settings, Result<Options> (*convert)(const Settings&, const Resources&)) {
   FLUX_RETURN_IF_ERROR(settings.read_environment(environ));
   if (const std::string file = settings.get("config"); !file.empty()) FLUX_RETURN_IF_ERROR(settings.read_file(file));
-  return convert(settings);
+  return convert(settings, granted_resources());
+}
+
+void begin_log(const LogOptions& options, std::string_view name, const Settings& settings) {
+  log::configure(options.level, options.format, name);
+  for (const std::string& warning : settings.warnings()) log::warn("{}", warning);
 }
 
 int run_server(Settings& settings) {
@@ -45,7 +56,7 @@ int run_server(Settings& settings) {
   const Protection protection{.has_tls = listen.tls.clients && listen.tls.peers,
                               .has_password = !listen.password_file.empty()};
   if (!options->insecure) options->process.node.exposure = check_exposure(addresses, protection);
-  log::configure(options->log.level, options->log.format, options->process.node.name);
+  begin_log(options->log, options->process.node.name, settings);
 
   Signals signals(Signals::HangUp::kIsReported);
   Result<std::unique_ptr<NodeProcess>> process = NodeProcess::start(options->process, [](const Status& why) {
@@ -54,7 +65,7 @@ int run_server(Settings& settings) {
   });
   if (!process.ok()) {
     const bool is_exposed = process.status().message() == listen.node.exposure.message();
-    return fail(is_exposed ? kExitUsage : kExitFailed, process.status());
+    return is_exposed ? fail(kExitUsage, process.status()) : exit_with(process.status());
   }
   if (!(*process)->grpc_address()) {
     std::erase_if(options->instances, [](const auto& each) { return each.service == discovery::kNodeGrpcService; });
@@ -90,10 +101,8 @@ int main_of(int argc, char** argv) {
     case CommandLine::Command::kPrint:
       fmt::print("{}", line->text);
       return kExitOk;
-    case CommandLine::Command::kDev: {
-      const Status status = run_dev(line->dev);
-      return status.ok() ? kExitOk : fail(kExitFailed, status);
-    }
+    case CommandLine::Command::kDev:
+      return exit_with(run_dev(line->dev));
     case CommandLine::Command::kCdc: {
       const Status status = run_cdc(line->cdc);
       if (status.ok()) return kExitOk;
@@ -102,8 +111,8 @@ int main_of(int argc, char** argv) {
     case CommandLine::Command::kGateway: {
       const Result<GatewayOptions> options = read_options(line->settings, gateway_options);
       if (!options.ok()) return fail(kExitUsage, options.status());
-      const Status status = run_gateway(*options);
-      return status.ok() ? kExitOk : fail(kExitFailed, status);
+      begin_log(options->log, options->gateway.client.name, line->settings);
+      return exit_with(run_gateway(*options));
     }
     case CommandLine::Command::kServer:
       return run_server(line->settings);

@@ -11,9 +11,11 @@
 #include "env/posix/tcp_network.h"
 #include "gateway/routes.h"
 #include "main/descriptors.h"
+#include "main/door_times.h"
 #include "main/etcd_agent.h"
 #include "main/service_manager.h"
 #include "main/signals.h"
+#include "main/tracing.h"
 #include "observe/request_log.h"
 #include "server/http/door.h"
 #include "server/resp/door.h"
@@ -57,6 +59,7 @@ class GatewayProcess {
   std::unique_ptr<Certificates> certificates_;
   ByteBudget waiting_bytes_{1_GiB};  // of all clients
   gateway::Shared shared_;
+  DoorTimes times_;
   std::vector<std::unique_ptr<env::EpollLoop>> loops_;
   std::unique_ptr<observe::RequestLog> requests_;
   std::unique_ptr<server::http::Door> http_;
@@ -84,8 +87,8 @@ Status GatewayProcess::start() {
   FLUX_TRY(cluster_network_, client::open_network(options_.cluster_tls));
   FLUX_TRY(const upstream::InvokerOptions calls, open_grpc_networks());
   for (size_t i = 0; i < options_.workers; ++i) loops_.push_back(std::make_unique<env::EpollLoop>());
-  requests_ = std::make_unique<observe::RequestLog>(
-      options_.traces ? std::make_unique<observe::Tracer>(*loops_.front(), network_, *options_.traces) : nullptr);
+  FLUX_TRY(std::unique_ptr<observe::Tracer> tracer, open_tracer(*loops_.front(), options_.traces));
+  requests_ = std::make_unique<observe::RequestLog>(std::move(tracer));
   for (const auto& loop : loops_) {
     workers_.push_back(std::make_unique<gateway::Worker>(*loop, *cluster_network_, calls, shared_, requests_.get(),
                                                          Rng(system_entropy())));
@@ -132,7 +135,8 @@ Status GatewayProcess::open_doors() {
       std::min(options_.connections_max, clients_that_fit(options_.connections_max, options_.listen_resp ? 2 : 1));
   std::vector<server::LoopServices> services;
   for (const auto& worker : workers_) services.push_back(worker->services());
-  FLUX_TRY(http_, server::http::Door::open(certificates_->door_network("http", {"http/1.1", "http/1.0"}), services,
+  FLUX_TRY(http_, server::http::Door::open(certificates_->door_network("http", {"http/1.1", "http/1.0"}),
+                                           times_.for_door("http", services),
                                            {.listen = options_.listen_http,
                                             .connections_max = connections_max,
                                             .waiting_bytes = &waiting_bytes_,
@@ -144,7 +148,7 @@ Status GatewayProcess::open_doors() {
   const auto shown = [](const char* name, std::string value) {
     return server::resp::Setting{.name = name, .get = [value = std::move(value)] { return value; }, .prepare = nullptr};
   };
-  FLUX_TRY(resp_, server::resp::Door::open(certificates_->door_network("resp"), services,
+  FLUX_TRY(resp_, server::resp::Door::open(certificates_->door_network("resp"), times_.for_door("resp", services),
                                            {.listen = *options_.listen_resp,
                                             .connections_max = connections_max,
                                             .waiting_bytes = &waiting_bytes_,
@@ -164,6 +168,7 @@ void GatewayProcess::add_metrics(std::vector<prometheus::MetricFamily>& families
     builder.counter("fluxkv_gateway_resp_commands_total", "RESP commands received.", number(resp.commands));
     builder.counter("fluxkv_gateway_resp_errors_total", "RESP commands answered with an error.", number(resp.errors));
   }
+  times_.add_metric("fluxkv_gateway_request_duration_seconds", builder);
   builder.counter("fluxkv_gateway_spans_dropped_total", "Spans of traces that the collector did not take.",
                   number(requests_->has_traces() ? requests_->tracer()->dropped() : 0));
   if (etcd_ != nullptr) {
@@ -206,7 +211,6 @@ void GatewayProcess::finish() {
 }  // namespace
 
 Status run_gateway(const GatewayOptions& options) {
-  log::configure(options.log.level, options.log.format, options.gateway.client.name);
   Signals signals(Signals::HangUp::kIsReported);
   GatewayProcess process(options);
   FLUX_RETURN_IF_ERROR(process.start());

@@ -6,6 +6,7 @@
 #include "main/exposure.h"
 #include "main/password.h"
 #include "main/server_options.h"
+#include "main/tracing.h"
 
 namespace flux::main {
 namespace {
@@ -25,7 +26,7 @@ Result<client::ClientOptions> client_options(const Settings& settings) {
     return invalid_argument("--name is empty or over 64 characters");
   const bool has_etcd = !settings.get("etcd").empty();
   if (settings.given("endpoints") || !has_etcd) {
-    FLUX_TRY(options.endpoints, address_list(settings, "endpoints"));
+    FLUX_TRY(options.endpoints, address_list(settings, "endpoints", tls_by(settings, "--cluster-tls-ca")));
   }
   if (options.endpoints.empty() && !has_etcd) return invalid_argument("--endpoints is empty");
   options.user = settings.get("user");
@@ -43,13 +44,15 @@ Result<client::ClientOptions> client_options(const Settings& settings) {
 Result<discovery::Services> fixed_upstreams(const Settings& settings) {
   discovery::Services services;
   std::string name;
-  for (const std::string& part : split_commas(settings.get("upstream"))) {
+  const std::string text = settings.get("upstream");
+  for (const std::string_view part : split_list(text)) {
     const size_t equals = part.find('=');
-    if (equals != std::string::npos) name = part.substr(0, equals);
+    if (equals != std::string::npos) name = trimmed(part.substr(0, equals));
     if (name.empty()) return invalid_argument(fmt::format("--upstream has '{}'; expected NAME=HOST:PORT", part));
     if (discovery::is_own_service(name))
       return invalid_argument(fmt::format("--upstream: the name {} is reserved", name));
-    const Result<env::Address> address = env::Address::parse(part.substr(equals + 1));
+    const Result<env::Address> address =
+        env::parse_endpoint(part.substr(equals + 1), tls_by(settings, "--upstream-ca"));
     if (!address.ok()) return address.status().with("--upstream");
     services[name].push_back(*address);
   }
@@ -76,7 +79,7 @@ std::vector<Setting> gateway_settings() {
       {"user", "NAME", "The gateway's own user, if the cluster needs a login; it needs no rights", "default"},
       {"password-file", "FILE", "File with the password of --user", ""},
       {"insecure", "yes|no", "Let other machines reach this gateway without a password or TLS", "no"},
-      {"workers", "N", "Number of threads that serve connections", "1"},
+      {"workers", "N", "Number of threads that serve connections; auto: one for each processor that it may use", "1"},
       {"max-clients", "N", "Limit of open connections at each port", "20000"},
       {"timeout", "TIME", "How long a request waits for its answer", "3s"},
       {"idle-timeout", "TIME", "How long an HTTP connection stays open between two requests", "75s"},
@@ -107,7 +110,7 @@ std::vector<Setting> gateway_settings() {
   return with_etcd_settings(std::move(all));
 }
 
-Result<GatewayOptions> gateway_options(const Settings& settings) {
+Result<GatewayOptions> gateway_options(const Settings& settings, const Resources& resources) {
   GatewayOptions options;
   gateway::Options& gateway = options.gateway;
   FLUX_TRY(gateway.client, client_options(settings));
@@ -118,7 +121,7 @@ Result<GatewayOptions> gateway_options(const Settings& settings) {
     return invalid_argument("--rate-shared is given without --rate");
   }
   FLUX_TRY(gateway.cache_bytes, settings.bytes("cache-bytes"));
-  FLUX_TRY(options.workers, settings.number("workers", 1, 256));
+  FLUX_TRY(options.workers, worker_count(settings, resources));
   FLUX_TRY(options.connections_max, settings.number("max-clients", 1, 1'000'000));
   FLUX_TRY(options.idle_timeout, settings.duration("idle-timeout", Millis(1'000), Millis(3'600'000)));
   FLUX_TRY(options.drain_delay, settings.duration("drain-delay", Micros(), Millis(600'000)));
@@ -134,12 +137,9 @@ Result<GatewayOptions> gateway_options(const Settings& settings) {
     FLUX_TRY(options.advertise_http, advertised(settings, "http"));
   }
   FLUX_TRY(options.log, log_options(settings));
-  FLUX_TRY(options.traces, trace_options(settings));
+  FLUX_TRY(options.traces, trace_options(settings, "fluxkv-gateway"));
   FLUX_TRY(const uint64_t trace_percent, settings.number("trace-percent", 0, 100));
-  if (options.traces) {
-    options.traces->service = "fluxkv-gateway";
-    gateway.trace_percent = trace_percent;
-  }
+  if (options.traces) gateway.trace_percent = trace_percent;
   FLUX_TRY(options.listen_http, listen_address(settings, "listen-http"));
   if (!settings.get("listen-resp").empty()) {
     FLUX_TRY(options.listen_resp, listen_address(settings, "listen-resp"));

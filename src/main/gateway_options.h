@@ -9,6 +9,7 @@
 #include "main/certificates.h"
 #include "main/common_options.h"
 #include "main/etcd_options.h"
+#include "observe/tracer_options.h"
 
 namespace flux::main {
 
@@ -32,6 +33,6 @@ struct GatewayOptions {
 
 std::vector<Setting> gateway_settings();
 // kInvalidArgument names the setting that is wrong, and what is allowed.
-Result<GatewayOptions> gateway_options(const Settings& settings);
+Result<GatewayOptions> gateway_options(const Settings& settings, const Resources& resources = {});
 
 }  // namespace flux::main

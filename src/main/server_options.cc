@@ -2,6 +2,10 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
+
+#include "main/tracing.h"
+
 namespace flux::main {
 namespace {
 
@@ -19,19 +23,33 @@ Result<std::optional<env::Address>> optional_door(const Settings& settings, cons
   return std::optional(std::move(address));
 }
 
-Result<std::vector<node::Founder>> founders(const std::string& text) {
+bool is_node_name(std::string_view name) {
+  return !name.empty() && name.size() <= 64 && name.find_first_of(" =,\t\n") == std::string::npos;
+}
+
+Result<std::vector<node::Founder>> founders(const Settings& settings) {
   std::vector<node::Founder> out;
-  for (const std::string& part : split_commas(text)) {
+  const std::string text = settings.get("initial-cluster");
+  for (const std::string_view part : split_list(text)) {
     const size_t equals = part.find('=');
-    if (equals == std::string::npos || equals == 0) {
+    const std::string_view name = trimmed(part.substr(0, equals));
+    if (equals == std::string::npos || !is_node_name(name)) {
       return Status(ErrorCode::kInvalidArgument,
                     fmt::format("--initial-cluster has '{}'; expected NAME=HOST:PORT,NAME=HOST:PORT,...", part));
     }
-    Result<env::Address> address = env::Address::parse(part.substr(equals + 1));
+    Result<env::Address> address = env::parse_endpoint(part.substr(equals + 1), tls_by(settings, "--peer-tls-cert"));
     if (!address.ok()) return address.status().with("--initial-cluster");
-    out.push_back({.name = part.substr(0, equals), .address = std::move(address).value()});
+    out.push_back({.name = std::string(name), .address = std::move(address).value()});
   }
   return out;
+}
+
+// The system ends a process that exceeds its limit. A quarter is left for the allocator's waste, for buffers of
+// clients, and for the writes that a follower must apply anyway.
+void fit_memory_limit(const Settings& settings, uint64_t limit, node::NodeOptions& node) {
+  if (!settings.given("max-memory")) node.memory_bytes_max = limit / 4 * 3;
+  if (!settings.given("rocksdb-cache")) node.rocksdb_cache_bytes = std::min(node.rocksdb_cache_bytes, limit / 8);
+  node.rocksdb_write_buffer_bytes = std::min(node.rocksdb_write_buffer_bytes, limit / 16);
 }
 
 template <typename T>
@@ -40,7 +58,7 @@ Result<T> choice(const Settings& settings, const std::string& name,
   const std::string text = settings.get(name);
   std::string allowed;
   for (const auto& [word, value] : choices) {
-    if (word == text) return value;
+    if (word == settings.word(name)) return value;
     allowed += (allowed.empty() ? "" : ", ") + word;
   }
   return Status(ErrorCode::kInvalidArgument, fmt::format("--{} is '{}'; expected one of {}", name, text, allowed));
@@ -64,7 +82,8 @@ std::vector<Setting> server_settings() {
       {"advertise-wire", "HOST:PORT", "Where wire clients reach this node, if not at --listen-wire", ""},
       {"advertise-grpc", "HOST:PORT", "Where gRPC clients reach this node, if not at --listen-grpc", ""},
       {"initial-cluster", "N1=H:P,N2=H:P,...",
-       "Names and peer addresses of all nodes of a new cluster, the same on each node; empty: a cluster of one node",
+       "Names and peer addresses of all nodes of a new cluster, the same on each node; empty: a cluster of one node. "
+       "Later: where to find nodes that have moved",
        ""},
       {"join", "HOST:PORT,...", "Peer addresses of a running cluster this node was added to with 'fluxctl node add'",
        ""},
@@ -86,9 +105,11 @@ std::vector<Setting> server_settings() {
        "How reads are confirmed; lease is faster and needs clocks that run at nearly the same rate", "linearizable"},
       {"clock-drift-ppm", "N", "Lease reads: how much too fast or slow a node's clock may run, in parts per million",
        "1000"},
-      {"workers", "N", "Number of threads that serve connections and groups", "1"},
+      {"workers", "N",
+       "Number of threads that serve connections and groups; auto: one for each processor that it may use", "1"},
       {"sync-thread", "yes|no", "Sync the log on a thread of its own, so that reads never wait for the disk", "yes"},
-      {"max-memory", "SIZE", "Refuse writes above this much memory; 0: no limit", "0"},
+      {"max-memory", "SIZE",
+       "Refuse writes above this much memory; 0: no limit. If not set, 3/4 of the memory limit of its cgroup", "0"},
       {"max-clients", "N", "Limit of open connections at each of the RESP, wire and gRPC ports", "10000"},
       {"resp-cluster", "yes|no",
        "Act as a node of Redis Cluster: redirect clients to the leader of a key's group (MOVED) instead of forwarding",
@@ -102,7 +123,8 @@ std::vector<Setting> server_settings() {
       {"snapshot-log-bytes", "SIZE",
        "A snapshot is taken after this much new log, or after half the size of the last one", "128MiB"},
       {"wal-segment-bytes", "SIZE", "Size of a log file, from 64MiB to 1GiB", "64MiB"},
-      {"rocksdb-cache", "SIZE", "RocksDB block cache", "256MiB"},
+      {"rocksdb-cache", "SIZE", "RocksDB block cache. If not set, at most 1/8 of the memory limit of its cgroup",
+       "256MiB"},
       {"move-rate", "SIZE", "Limit for the shards that move to this node, in bytes per second; 0: no limit", "16MiB"},
       {"split-size", "SIZE", "'fluxctl balance load': a shard of this size is split in two", "10GiB"},
       {"split-rate", "N", "'fluxctl balance load': a shard with this many operations per second is split in two",
@@ -120,7 +142,7 @@ std::vector<Setting> server_settings() {
       {"peer-tls-key", "FILE", "Private key of --peer-tls-cert", ""},
       {"peer-tls-ca", "FILE", "Authority that signs the certificates of all nodes", ""},
       {"trace-collector", "URL",
-       "Where traces of requests are sent (OTLP over HTTP), such as http://127.0.0.1:4318; default: "
+       "Where traces of requests are sent (OTLP over HTTP or HTTPS), such as http://127.0.0.1:4318; default: "
        "OTEL_EXPORTER_OTLP_ENDPOINT",
        ""},
       {"log-level", "debug|info|warn|error", "Least severe messages that are logged, to standard error", "info"},
@@ -129,11 +151,11 @@ std::vector<Setting> server_settings() {
   });
 }
 
-Result<ServerOptions> server_options(const Settings& settings) {
+Result<ServerOptions> server_options(const Settings& settings, const Resources& resources) {
   ServerOptions options;
   node::NodeOptions& node = options.process.node;
   node.name = settings.get("name");
-  if (node.name.empty() || node.name.find_first_of(" =,\t\n") != std::string::npos || node.name.size() > 64) {
+  if (!is_node_name(node.name)) {
     return Status(ErrorCode::kInvalidArgument, "--name is empty, over 64 characters or has spaces, '=' or ','");
   }
   node.data_dir = settings.get("data-dir");
@@ -155,10 +177,11 @@ Result<ServerOptions> server_options(const Settings& settings) {
   if (options.process.listen_wire) {
     options.instances.push_back({std::string(discovery::kNodeWireService), node.name, node.advertise["wire"]});
   }
-  FLUX_TRY(node.initial_cluster, founders(settings.get("initial-cluster")));
-  FLUX_TRY(options.process.join, address_list(settings, "join"));
-  for (const std::string& text : split_commas(settings.get("trusted-gateways"))) {
-    const Result<server::access::Subnet> subnet = server::access::Subnet::parse(text);
+  FLUX_TRY(node.initial_cluster, founders(settings));
+  FLUX_TRY(options.process.join, address_list(settings, "join", tls_by(settings, "--peer-tls-cert")));
+  const std::string gateways = settings.get("trusted-gateways");
+  for (const std::string_view text : split_list(gateways)) {
+    const Result<server::access::Subnet> subnet = server::access::Subnet::parse(std::string(text));
     if (!subnet.ok()) return subnet.status().with("--trusted-gateways");
     options.process.gateways.push_back(*subnet);
   }
@@ -181,7 +204,7 @@ Result<ServerOptions> server_options(const Settings& settings) {
                                                             {"lease", api::Consistency::kLease}}));
   FLUX_TRY(const uint64_t drift, settings.number("clock-drift-ppm", 1, 200'000));
   node.clock_drift_ppm_max = static_cast<uint32_t>(drift);
-  FLUX_TRY(options.process.workers, settings.number("workers", 1, 256));
+  FLUX_TRY(options.process.workers, worker_count(settings, resources));
   node.cores = static_cast<uint32_t>(options.process.workers);
   FLUX_TRY(const uint64_t groups, settings.number("groups", 0, 1'000));
   FLUX_TRY(const uint64_t replication, settings.number("replication", 0, 9));
@@ -224,8 +247,9 @@ Result<ServerOptions> server_options(const Settings& settings) {
   if (node.split_bytes < 1_MiB) return Status(ErrorCode::kInvalidArgument, "--split-size is less than 1MiB");
   FLUX_TRY(node.split_operations, settings.number("split-rate", 50, 1'000'000'000));
   FLUX_TRY(node.rocksdb_cache_bytes, settings.bytes("rocksdb-cache"));
+  if (resources.memory_bytes) fit_memory_limit(settings, *resources.memory_bytes, node);
   FLUX_TRY(options.process.tls, tls_options(settings));
-  FLUX_TRY(options.process.traces, trace_options(settings));
+  FLUX_TRY(options.process.traces, trace_options(settings, "fluxkv"));
   for (const Setting& setting : settings.known()) options.process.settings[setting.name] = settings.get(setting.name);
   FLUX_TRY(options.log, log_options(settings));
   return options;

@@ -7,11 +7,50 @@
 
 #include "base/log.h"
 #include "kv/collection_format.h"
+#include "kv/record_format.h"
 #include "node/control/cluster_view.h"
 #include "node/version.h"
 
 namespace flux::node {
 namespace {
+
+// New nodes do not raise the replication by themselves, and operators expect three nodes to survive the loss of one.
+void warn_of_few_copies(const ctrl::Config& config, std::vector<std::string>& warnings) {
+  constexpr uint32_t kSafeCopies = 3;
+  const auto nodes = std::ranges::count_if(
+      config.nodes, [](const auto& each) { return each.second.state == ctrl::NodeState::kActive; });
+  const auto has_few = [](const auto& each) { return each.second.replication < kSafeCopies; };
+  const auto first = std::ranges::find_if(config.keyspaces, has_few);
+  if (nodes < kSafeCopies || first == config.keyspaces.end()) return;
+  const ctrl::Keyspace& keyspace = first->second;
+  const auto others = std::ranges::count_if(config.keyspaces, has_few) - 1;
+  warnings.push_back(
+      fmt::format("keyspace {0} has {1} on {2} nodes, so it does not survive the loss of a node; run 'fluxctl keyspace "
+                  "replication {0} {3} --wait'{4}",
+                  keyspace.name, keyspace.replication == 1 ? "one copy" : "two copies", nodes, kSafeCopies,
+                  others == 0 ? "" : fmt::format(", and the same for {} more in 'fluxctl keyspace list'", others)));
+}
+
+// Adds the keys with a deadline. The index of deadlines is not ordered by keyspace, so at most `sample_max` of its
+// entries are read, and they stand for all others.
+void add_pending_expiries(Replica& replica, const ctrl::Config& config, uint64_t sample_max,
+                          api::ExpiryCounts& counts) {
+  const std::string from = kv::expiry_key(replica.state_machine().clock(), {});
+  std::map<KeyspaceId, uint64_t> sample;
+  uint64_t read = 0;
+  const auto it = replica.engine().iterate(engine::Family::kExpiry, from, {});
+  for (; it->valid() && read < sample_max; it->next(), ++read) {
+    const Result<kv::ExpiryEntry> entry = kv::read_expiry_key(it->key());
+    const std::optional<api::KeyspaceRef> keyspace = entry.ok() ? api::keyspace_at(entry->encoded_key) : std::nullopt;
+    if (keyspace) ++sample[keyspace->id];
+  }
+  const uint64_t all =
+      it->valid() ? std::max(read, replica.engine().approximate_count(engine::Family::kExpiry, from, {})) : read;
+  for (const auto& [id, count] : sample) {
+    if (const ctrl::Keyspace* const keyspace = config.keyspace(id))
+      counts.pending[keyspace->name] += count * all / read;
+  }
+}
 
 class LoopAdminService final : public api::AdminService {
  public:
@@ -35,6 +74,8 @@ class LoopAdminService final : public api::AdminService {
     auto status = std::make_shared<api::NodeStatus>(describe());
     gather(0, status, std::move(done));
   }
+
+  void count_expiries(api::ExpiriesDone done) override { count_expiries_from(0, {}, std::move(done)); }
 
   void readiness(api::ChecksDone done) override {
     status([this, done = std::move(done)](const api::NodeStatus& status) mutable {
@@ -64,9 +105,10 @@ class LoopAdminService final : public api::AdminService {
           {.name = "log_has_space", .ok = !log_full, .detail = log_full ? "no space left on the disk of the log" : ""});
       const bool serves = std::all_of(checks.begin(), checks.end(), [](const api::Check& check) { return check.ok; });
       if (!serves) return done(std::move(checks));
-      // A linearizable read needs everything that a client depends on.
+      // A linearizable read needs everything that a client depends on. It asks for no value, so its outcome does not
+      // depend on what a user keeps in that key.
       const std::string_view keys[] = {""};
-      kv_.read({.what = api::GetRequest{.keys = keys}, .consistency = api::Consistency::kLinearizable},
+      kv_.read({.what = api::GetRequest{.keys = keys, .values = false}, .consistency = api::Consistency::kLinearizable},
                [checks = std::move(checks), done = std::move(done)](const api::ReadReply& reply) mutable {
                  checks.push_back({.name = "linearizable_read",
                                    .ok = reply.status.ok(),
@@ -90,6 +132,10 @@ class LoopAdminService final : public api::AdminService {
           std::make_shared<api::ClusterView>(node::describe(newest ? *cluster_state.config : *older, cluster_state));
       if (!newest) return back(std::move(done), Result<api::ClusterView>(std::move(*view)));
       add_waits(*view, controller.state());
+      // Without a leader, the controller cannot say who is silent. The links of this node still can.
+      if (parts_.workers.owner(kControlGroup).find(kControlGroup)->core().leader() == kNobody) {
+        for (api::NodeView& node : view->nodes) node.silent = shared_.registry.has_fault(node.record.id);
+      }
       // The workers that own the replicas add their measurements.
       loop_.post([this, view, done = std::move(done)]() mutable { measure(0, view, std::move(done)); });
     });
@@ -150,10 +196,12 @@ class LoopAdminService final : public api::AdminService {
     if (!shared_.options.exposure.ok()) status.warnings.push_back("unsafe: " + shared_.options.exposure.message());
     if (shared_.admission.log_full()) status.warnings.emplace_back("no space left on the disk of the log");
     if (shared_.admission.over_memory()) status.warnings.emplace_back("memory is above max-memory: writes are refused");
+    warn_of_few_copies(*worker_.cluster_state()->config, status.warnings);
     status.config_num = worker_.cluster_state()->config->num;
     status.cluster_version = worker_.cluster_state()->version;
     status.nodes = shared_.registry.all();
     status.memory_used_bytes = shared_.admission.memory_used();
+    status.memory_peak_bytes = std::max(parts_.memory_peak_bytes.load(), status.memory_used_bytes);
     status.memory_max_bytes = shared_.admission.memory_bytes_max();
     status.uptime_seconds = static_cast<uint64_t>((loop_.now() - parts_.started).count() / 1'000'000);
     status.process_id = static_cast<uint64_t>(::getpid());
@@ -175,6 +223,22 @@ class LoopAdminService final : public api::AdminService {
     };
     if (parts_.workers.size() == 1) return visit();
     target.post(std::move(visit));
+  }
+
+  // Adds the counts of the workers from `next` on, as gather() does.
+  void count_expiries_from(size_t next, api::ExpiryCounts counts, api::ExpiriesDone done) {
+    if (next == parts_.workers.size()) return back(std::move(done), std::move(counts));
+    Worker& worker = parts_.workers.at(next);
+    worker.loop().post([this, &worker, next, counts = std::move(counts), done = std::move(done)]() mutable {
+      constexpr uint64_t kReadsMax = 20'000;  // for all replicas of a worker: a few milliseconds
+      for (const auto& [id, replica] : worker.replicas()) {
+        counts.expired += replica->expired_keys();
+        if (id == kControlGroup || replica->install()) continue;
+        add_pending_expiries(*replica, *worker.cluster_state()->config, kReadsMax / worker.replicas().size() + 1,
+                             counts);
+      }
+      count_expiries_from(next + 1, std::move(counts), std::move(done));
+    });
   }
 
   static void add_counts(const Replica& replica, const ClusterState& cluster_state, api::NodeStatus& status) {

@@ -1,8 +1,11 @@
 // The commands node, group, keyspace and config.
 #include <fmt/core.h>
 
+#include <algorithm>
 #include <map>
 
+#include "base/values.h"
+#include "env/endpoints.h"
 #include "main/ctl/change.h"
 
 namespace flux::main::ctl {
@@ -182,8 +185,9 @@ Status add_node(const Common& common, const std::string& node, uint64_t cores, c
   if (equals == std::string::npos || equals == 0) {
     return Status(ErrorCode::kInvalidArgument, fmt::format("'{}' is not NAME=HOST:PORT", node));
   }
-  const std::string name = node.substr(0, equals);
-  const std::string address = node.substr(equals + 1);
+  const std::string name(trimmed(node.substr(0, equals)));
+  FLUX_TRY(const env::Address peer, env::parse_endpoint(node.substr(equals + 1)));
+  const std::string address = peer.to_string();
   return change(common, "node/add", {{"name", name}, {"peer_address", address}, {"cores", cores}}, options,
                 fmt::format("Added. Now start it: fluxkv server --name {} --listen-peer {} --join PEER-ADDRESS-OF-A-"
                             "NODE --data-dir ...",
@@ -390,6 +394,28 @@ Status drop_keyspace(const Common& common, const KeyspaceArguments& given) {
   return change(common, "keyspace/drop", {{"name", given.name}}, given.options, "Dropped.");
 }
 
+// May be repeated, also while the plan of an earlier call runs.
+Status set_replication(const Common& common, const KeyspaceArguments& given) {
+  const json::object request{{"keyspace", given.name}, {"replication", given.replication}};
+  const std::string done = fmt::format("{} gets {} copies.", given.name, given.replication);
+  FLUX_TRY(const json::object view, cluster_view(common));
+  const bool is_set = std::ranges::any_of(list(view, "keyspaces"), [&](const json::value& each) {
+    return text(each.as_object(), "name") == given.name && number(each.as_object(), "replication") == given.replication;
+  });
+  json::object reply{{"ok", true}, {"config_num", number(view, "config_num")}};
+  for (const json::value& each : list(view, "plans")) {
+    const json::object& plan = each.as_object();
+    if (text(plan, "kind") == "replicate" && !has_ended(plan)) reply["plan"] = number(plan, "id");
+  }
+  if (is_set && reply.contains("plan"))
+    return report_change(common, json::serialize(reply) + "\n", given.options, done);
+  Status status = change(common, "keyspace/replication", request, given.options, done);
+  if (status.code() != ErrorCode::kAlreadyExists) return status;
+  reply.erase("plan");
+  return report_change(common, json::serialize(reply) + "\n", given.options,
+                       fmt::format("{} has {} copies already.", given.name, given.replication));
+}
+
 void add_keyspace_commands(CLI::App& app, const Common& common, Run& run) {
   auto given = std::make_shared<KeyspaceArguments>();
   CLI::App* keyspace = app.add_subcommand("keyspace", "Show, create and drop keyspaces");
@@ -413,14 +439,11 @@ void add_keyspace_commands(CLI::App& app, const Common& common, Run& run) {
   drop->add_option("name", given->name)->required();
   add_change_flags(*drop, given->options, {.yes = true});
 
-  CLI::App* replication =
-      add_command(*keyspace, run, "replication", "Change the number of copies of a keyspace", [&common, given] {
-        return change(common, "keyspace/replication", {{"keyspace", given->name}, {"replication", given->replication}},
-                      given->options, fmt::format("{} gets {} copies.", given->name, given->replication));
-      });
+  CLI::App* replication = add_command(*keyspace, run, "replication", "Change the number of copies of a keyspace",
+                                      [&common, given] { return set_replication(common, *given); });
   replication->add_option("name", given->name)->required();
   replication->add_option("copies", given->replication, "Number of copies")->required();
-  add_change_flags(*replication, given->options, {});
+  add_change_flags(*replication, given->options, {.wait = true});
 
   struct Feed {
     std::string keeps;
@@ -444,7 +467,7 @@ void add_keyspace_commands(CLI::App& app, const Common& common, Run& run) {
   feeds->add_option("name", given->name)->required();
   feeds->add_option("on|off", feed->keeps, "on or off")->required()->check(CLI::IsMember({"on", "off"}));
   feeds->add_option("--bytes", feed->bytes_max, "How much each group keeps at most, such as 256MiB")
-      ->transform(CLI::AsSizeValue(false))
+      ->type_name("SIZE")
       ->capture_default_str();
   feeds->add_option("--hours", feed->hours, "How long a change is kept at most")
       ->check(CLI::Range(1, 10'000))

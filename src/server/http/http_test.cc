@@ -7,6 +7,7 @@
 #include "server/http/cluster_routes.h"
 #include "server/http/door.h"
 #include "server/http/routes.h"
+#include "server/listing.h"
 #include "server/testing/fake_admin.h"
 #include "server/testing/fake_keys.h"
 
@@ -126,19 +127,35 @@ TEST_F(HttpTest, the_connection_stays_as_long_as_the_client_asked) {
   EXPECT_TRUE(old->closed());
 }
 
-// Guards against an assertion in Beast, which fails when the last chunk arrives in pieces.
-TEST_F(HttpTest, a_body_in_chunks_is_refused_however_it_arrives) {
-  const std::string request = "POST /cluster/node/remove HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n";
+TEST_F(HttpTest, a_body_in_chunks_is_taken_however_it_arrives) {
+  const std::string request =
+      "POST /cluster/keyspace/drop HTTP/1.1\r\nTransfer-Encoding: Chunked\r\n\r\n"
+      "9;a=b\r\n{\"name\": \r\n0A \r\n\"products\"\r\n1\r\n}\r\n0\r\nSum: 1\r\n\r\n" +
+      get("/livez");
   for (size_t cut = 1; cut < request.size(); ++cut) {
     for (size_t piece = 1; piece < 5; ++piece) {
       const auto wire = network.dial();
       wire->give(request.substr(0, cut));
       for (size_t at = cut; at < request.size(); at += piece) wire->give(request.substr(at, piece));
-      EXPECT_THAT(wire->sent(), StartsWith("HTTP/1.1 411 ")) << cut;
-      EXPECT_TRUE(ends(*wire));
+      ASSERT_EQ(count(wire->sent(), "HTTP/1.1 200 "), 2u) << cut << wire->sent();
+      EXPECT_EQ(std::get<api::DropKeyspace>(admin.changes.back().request).name, "products");
+      wire->hang_up();
     }
   }
-  EXPECT_TRUE(admin.changes.empty());
+}
+
+TEST_F(HttpTest, wrong_chunks_and_parts_of_values_write_nothing) {
+  const std::string put = "PUT /kv/a HTTP/1.1\r\nTransfer-Encoding: chunked\r\n";
+  for (const std::string& chunks :
+       std::vector<std::string>{"x\r\n", "\r\n", "-1\r\n", "1\nx\n0\n\n", "1\r\nxy\r\n", "1 1\r\n",
+                                "10000000000000000\r\n", std::string(5'000, '0')}) {
+    EXPECT_THAT(answer(put + "\r\n" + chunks), StartsWith("HTTP/1.1 400 ")) << chunks;
+  }
+  EXPECT_THAT(answer(put + "\r\n1\r\nx\r\n1000000\r\n"), StartsWith("HTTP/1.1 413 "));
+  EXPECT_THAT(answer(put + "Content-Length: 5\r\n\r\n0\r\n\r\n"), StartsWith("HTTP/1.1 400 "));
+  EXPECT_THAT(answer("PUT /kv/a HTTP/1.1\r\nContent-Range: bytes 1-1/2\r\nContent-Length: 1\r\n\r\nx"),
+              StartsWith("HTTP/1.1 400 "));
+  EXPECT_EQ(keys.writes, 0u);
 }
 
 // A door that ignored the coding would take the body for the next request.
@@ -282,6 +299,32 @@ TEST_F(HttpTest, a_list_passes_many_empty_shards) {
     cursor = sent.substr(at, sent.find('"', at) - at);
   }
   EXPECT_EQ(found, 3u) << "keys are lost or repeated, or the list does not end";
+}
+
+// A user who may read only the keys with a prefix must learn nothing of the others.
+TEST_F(HttpTest, a_cursor_has_no_part_of_a_key_without_the_prefix) {
+  for (int i = 0; i < 200; ++i) {
+    for (const char* name : {"HIDDEN", "shop:", "~HIDDEN"}) {
+      if (name[0] == 's' && i % 50 >= 3) continue;
+      keys.keys.insert(api::encoded_key({}, name + std::to_string(i)));
+      keys.keys.insert(api::encoded_key({}, name + ("{tag}" + std::to_string(i))));
+    }
+  }
+  for (const size_t limit : {1U, 2U, 100U}) {
+    ListRequest request{.prefix = "shop:", .range = api::keyspace_range({}), .keys_max = limit};
+    std::multiset<std::string> found;
+    size_t pages = 0;
+    do {
+      list_page(
+          keys, request, [&](const api::Item& item, WallMillis) { return found.emplace(item.key)->size(); },
+          [&](const Result<std::string>& cursor) { request.cursor = cursor.value(); });
+      loop.settle();
+      const std::string name = request.cursor.substr(std::min<size_t>(request.cursor.size(), 2));
+      EXPECT_TRUE(name.starts_with("shop:") || request.prefix.starts_with(name)) << name;
+    } while (!request.cursor.empty() && ++pages < 1'000);
+    EXPECT_EQ(found.size(), 24u);
+    EXPECT_EQ(std::set(found.begin(), found.end()).size(), 24u);
+  }
 }
 
 // Joins the chunks of a body (RFC 9112, section 7.1). The rest after the last chunk stays in `text`.

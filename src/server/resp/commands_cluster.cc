@@ -43,11 +43,14 @@ void slots(Session& session, Arguments) {
     std::sort(ranges.begin(), ranges.end(), [](const auto& a, const auto& b) { return a.first.first < b.first.first; });
     reply.array(ranges.size());
     for (const auto& [range, master] : ranges) {
-      reply.array(3 + master->replicas.size());
+      // Clients send reads to every replica that is listed.
+      std::vector<NodeId> replicas = master->replicas;
+      std::erase_if(replicas, [&](NodeId replica) { return map.find(replica)->has_failed; });
+      reply.array(3 + replicas.size());
       reply.integer(range.first);
       reply.integer(range.last);
       endpoint(reply, *master);
-      for (const NodeId replica : master->replicas) endpoint(reply, *map.find(replica));
+      for (const NodeId replica : replicas) endpoint(reply, *map.find(replica));
     }
   });
 }
@@ -67,7 +70,7 @@ void shard_node(Reply& reply, const ClusterMember& member) {
   reply.bulk("replication-offset");
   reply.integer(0);
   reply.bulk("health");
-  reply.bulk("online");
+  reply.bulk(member.has_failed ? "fail" : "online");
 }
 
 void shards(Session& session, Arguments) {
@@ -129,6 +132,8 @@ struct SlotWalk {
   std::string end;           // an encoded key
   size_t count = 0;
   std::vector<std::string> found;
+  access::AccountPtr account;  // of a listing, which has only the keys that this user may read
+  acl::CommandId command = {};
 
   static void next(std::unique_ptr<SlotWalk> walk) {
     SlotWalk& w = *walk;
@@ -144,8 +149,11 @@ struct SlotWalk {
       }
       at.count += page.items.size();
       if (at.listing) {
-        for (const api::Item& item : page.items) at.found.emplace_back(item.key);
-        at.wanted -= std::min(at.wanted, page.items.size());
+        for (const api::Item& item : page.items) {
+          if (!at.account->user.may({.command = at.command, .keys = {&item.key, 1}, .access = acl::kReads})) continue;
+          at.found.emplace_back(item.key);
+          --at.wanted;
+        }
       }
       at.start = page.scan_resume;
       if (!at.start.empty() && at.wanted != 0) return next(std::move(walk));
@@ -184,6 +192,8 @@ void get_keys_in_slot(Session& session, Arguments arguments) {
   if (*count == 0) return session.reply([](Reply& reply) { reply.array(0); });
   std::unique_ptr<SlotWalk> walk = walk_of(session, static_cast<uint16_t>(*slot));
   walk->listing = true;
+  walk->account = session.principal().account();
+  walk->command = rule_name(session.command(), arguments);
   walk->wanted = static_cast<size_t>(*count);
   SlotWalk::next(std::move(walk));
 }
