@@ -54,6 +54,16 @@ spdlog::level::level_enum to_spdlog(Level level) {
   return spdlog::level::info;
 }
 
+// A line may quote foreign text, which must neither begin another line nor command a terminal.
+std::string escape_controls(std::string_view text) {
+  std::string out;
+  for (const char c : text) {
+    const auto byte = static_cast<unsigned char>(c);
+    byte < 0x20 || byte == 0x7F ? out += fmt::format("\\x{:02x}", byte) : out += c;
+  }
+  return out;
+}
+
 std::string json_escape(std::string_view text) {
   std::string out;
   for (const char c : text) {
@@ -114,7 +124,7 @@ void write(Level level, std::string_view line) {
     if (s.format == Format::kJson) {
       text = fmt::format(R"("node":"{}","msg":"{}")", json_escape(s.node), json_escape(line));
     } else {
-      text = s.node.empty() ? std::string(line) : fmt::format("{} {}", s.node, line);
+      text = escape_controls(s.node.empty() ? std::string(line) : fmt::format("{} {}", s.node, line));
     }
   }
   s.logger->log(to_spdlog(level), "{}", text);
