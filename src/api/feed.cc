@@ -11,6 +11,13 @@ Result<std::vector<Change>> read_changes(std::string_view bytes) {
   return changes;
 }
 
+std::vector<Change> steps_of(const Change& change) {
+  if (change.steps.empty()) return {change};
+  std::vector<Change> steps = read_changes(change.steps).value();  // this process has encoded them
+  for (Change& step : steps) step.key = change.key;
+  return steps;
+}
+
 Status append_changes_of(std::string_view prefix, std::string_view changes, std::string& out) {
   Decoder decoder(changes);
   FieldReader reader(decoder);

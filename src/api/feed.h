@@ -78,6 +78,9 @@ struct Change {
   // kSet, kRead: the type of the key. A hash has no value, but edits for read_hash_change().
   ValueType type = ValueType::kString;
   std::string_view edits;
+  // If a reader has joined several changes that one request made to the key: those changes, for steps_of(). Neither
+  // stored nor sent between nodes.
+  std::string_view steps = {};
 
   static void fields(auto& self, auto& io) {
     io(nibbles(self.kind, self.type), self.cause, fixed(self.version), fixed(self.previous), self.deadline, self.key);
@@ -105,6 +108,9 @@ struct FeedPage {
 
 // Reads the changes of a page. kCorruption if they are malformed.
 Result<std::vector<Change>> read_changes(std::string_view bytes);
+
+// The changes that were joined to `change`, without values, or only `change`. Their versions count within the request.
+std::vector<Change> steps_of(const Change& change);
 
 // Appends to `out` the changes of keys that begin with `prefix`, and those of ranges. kCorruption as above.
 Status append_changes_of(std::string_view prefix, std::string_view changes, std::string& out);

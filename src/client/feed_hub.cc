@@ -150,7 +150,7 @@ void FeedHub::Tail::add(const api::FeedBatch& batch) {
   size_t bytes = sizeof(Entry) + batch.changes.size() * sizeof(api::Change);
   Version newest = entries_.empty() ? batch.resolved : std::max(entries_.back().newest, batch.resolved);
   for (const api::Change& change : batch.changes) {
-    bytes += change.key.size() + change.value.size() + change.edits.size() +
+    bytes += change.key.size() + change.value.size() + change.edits.size() + change.steps.size() +
              (change.old_value ? change.old_value->size() : 0);
     newest = std::max(newest, change.version);
   }

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/probe.h"
+#include "client/feed_join.h"
 
 namespace flux::client {
 namespace {
@@ -15,35 +16,6 @@ constexpr Version kEnd{UINT64_MAX};
 bool is_final(ErrorCode code) {
   return code == ErrorCode::kUnauthenticated || code == ErrorCode::kPermissionDenied ||
          code == ErrorCode::kInvalidArgument || code == ErrorCode::kUnsupported;
-}
-
-// If a request has changed a key several times, leaves one change: from what was there before to the last value. So a
-// version and a key name one change. The edits of a hash are appended to each other, in `edits`.
-void join_repeated(std::vector<api::Change>& changes, std::map<size_t, std::string>& edits) {
-  std::map<std::string_view, size_t> places;  // of the keys that the present request has changed
-  size_t kept = 0;
-  for (size_t next = 0; next < changes.size(); ++next) {
-    const api::Change& change = changes[next];
-    const bool is_first_of_request = kept == 0 || changes[kept - 1].version != change.version;
-    const bool is_last_of_request = next + 1 == changes.size() || changes[next + 1].version != change.version;
-    if (is_first_of_request) places.clear();
-    const bool is_alone = is_first_of_request && is_last_of_request;  // as in most requests
-    const bool has_key = change.kind != api::ChangeKind::kClear && change.kind != api::ChangeKind::kTake;
-    const auto [place, is_first] =
-        has_key && !is_alone ? places.emplace(change.key, kept) : std::pair(places.end(), true);
-    if (is_first) {
-      changes[kept++] = change;
-      continue;
-    }
-    api::Change& before = changes[place->second];
-    const api::Change joined = before;
-    before = change;
-    before.previous = joined.previous;
-    before.old_value = joined.old_value;
-    if (change.type == api::ValueType::kString) continue;
-    before.edits = edits.try_emplace(place->second, joined.edits).first->second.append(change.edits);
-  }
-  changes.resize(kept);
 }
 
 }  // namespace
@@ -113,7 +85,7 @@ void FeedReader::take(GroupId group, const api::ReadReply& reply) {
   if (!changes.ok()) return retry_later();
   page->head = std::move(head).value();
   page->changes = std::move(changes).value();
-  join_repeated(page->changes, page->joined_edits);
+  join_repeated(page->changes, page->joined_texts);
   source.page = std::move(page);
   go_on();
 }

@@ -7,6 +7,7 @@
 // Owned by one loop.
 #pragma once
 
+#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
@@ -50,8 +51,8 @@ class FeedReader final : public api::FeedStream {
     std::string bytes;
     api::FeedPage head;  // points into `bytes`
     std::vector<api::Change> changes;
-    std::map<size_t, std::string> joined_edits;  // of the changes that were joined, by their places
-    size_t next = 0;                             // the first change that was not delivered yet
+    std::deque<std::string> joined_texts;  // the changes that were joined point into them
+    size_t next = 0;                       // the first change that was not delivered yet
   };
   struct Source {
     Version through;  // where the next page begins

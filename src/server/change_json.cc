@@ -13,6 +13,7 @@
 #include <utility>
 
 #include "api/elements.h"
+#include "api/limits.h"
 #include "api/slot.h"
 #include "base/check.h"
 #include "base/codec.h"
@@ -107,10 +108,27 @@ void add_range(ObjectWriter& object, const ClearedRange& range, api::KeyspaceRef
   if (!range.end.empty()) object.add_bytes("end", range.end);
 }
 
+// A change lists no more than kHashEditsBytesMax. A hash that was read has each field, however large.
+api::HashChange hash_change_of(const api::Change& change) {
+  if (change.kind != api::ChangeKind::kRead || change.edits.size() <= api::kHashEditsBytesMax) {
+    return api::read_hash_change(change.edits);
+  }
+  const Result<api::HashEdit> field = read_fields<api::HashEdit>(change.edits, "a field");
+  return field.ok() ? api::HashChange{.edits = {*field}} : api::HashChange{.is_unlisted = true};
+}
+
+void add_causes(ObjectWriter& object, const api::Change& change) {
+  std::string causes = "[";
+  for (const api::Change& step : api::steps_of(change)) {
+    causes.append(causes.size() > 1 ? ",\"" : "\"").append(api::event_of(step)).append("\"");
+  }
+  object.add_json("causes", causes + "]");
+}
+
 void add_value(ObjectWriter& object, const api::Change& change) {
   if (change.type == api::ValueType::kString) return object.add_bytes("value", change.value);
   object.add("type", api::name_of(change.type));
-  const api::HashChange hash = api::read_hash_change(change.edits);
+  const api::HashChange hash = hash_change_of(change);
   if (hash.is_unlisted) return;
   if (hash.is_whole) object.add_json("whole", "true");
   std::string fields = "[";
@@ -182,6 +200,7 @@ std::string change_json(const api::Change& change, api::KeyspaceRef keyspace, st
   if (!is_range) object.add("id", id_of(change, keyspace));
   object.add("op", op_of(change));
   if (!is_range && !is_read) object.add("cause", api::event_of(change));
+  if (!change.steps.empty()) add_causes(object, change);
   object.add("keyspace", name);
   if (!is_range) object.add_bytes("key", api::decoded_key(change.key));
   if (is_range) add_range(object, cleared_range(change, keyspace), keyspace);
