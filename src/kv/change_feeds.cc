@@ -1,6 +1,8 @@
 #include "kv/change_feeds.h"
 
 #include <algorithm>
+#include <utility>
+#include <vector>
 
 #include "api/keyspace.h"
 #include "api/limits.h"
@@ -43,6 +45,25 @@ std::string record_key(KeyspaceId keyspace, Version last) {
 Version version_of(std::string_view record_key) { return Version(read_u64_ordered(record_key.substr(5))); }
 
 uint64_t age_ms(Version from, Version to) { return wall_of(to).value() - std::min(wall_of(from), wall_of(to)).value(); }
+
+// Of the changes that a request makes to one key, readers use the old value of the first and the value of the last.
+// Removes all other values, and returns their bytes.
+size_t drop_replaced_values(std::vector<api::Change>& changes) {
+  size_t dropped = 0;
+  std::map<std::string_view, api::Change*> newest;  // of the present request, by key
+  for (size_t i = 0; i < changes.size(); ++i) {
+    api::Change& change = changes[i];
+    if (i > 0 && changes[i - 1].version != change.version) newest.clear();
+    const bool is_last = i + 1 == changes.size() || changes[i + 1].version != change.version;
+    const bool is_range = change.kind == api::ChangeKind::kClear || change.kind == api::ChangeKind::kTake;
+    if (is_range || (is_last && newest.empty())) continue;
+    api::Change* const before = std::exchange(newest[change.key], &change);
+    if (before == nullptr) continue;
+    dropped += std::exchange(before->value, {}).size();
+    dropped += std::exchange(change.old_value, std::nullopt).value_or("").size();
+  }
+  return dropped;
+}
 
 }  // namespace
 
@@ -128,9 +149,16 @@ ChangeFeeds::Feeds::value_type* ChangeFeeds::feed_of(std::string_view encoded_ke
   return found == feeds_.end() ? nullptr : &*found;
 }
 
-void ChangeFeeds::append(Draft& draft, Feeds::value_type& feed, api::Change change) {
+void ChangeFeeds::append(Draft& draft, Feeds::value_type& feed, api::Change change) const {
   auto& [keyspace, to] = feed;
   if (change.version <= to.head.begin) return;  // the feed has begun anew with this request
+  if (joins_) {
+    append_fields(to.changes, change);
+    // Waiting for twice the size keeps the work linear.
+    if (to.changes.size() > std::max(2 * to.joined_bytes, kRecordBytesTarget))
+      join(draft, keyspace, to, change.version);
+    return;
+  }
   const auto fits = [&] {
     const size_t old_bytes = change.old_value ? change.old_value->size() : 0;
     return to.changes.size() + change.key.size() + change.value.size() + change.edits.size() + old_bytes <=
@@ -143,6 +171,22 @@ void ChangeFeeds::append(Draft& draft, Feeds::value_type& feed, api::Change chan
   if (fits()) return append_fields(to.changes, change);
   FLUX_PROBE("a request writes more than a page of its feed can hold");
   begin_anew(draft, keyspace, to, change.version);
+}
+
+void ChangeFeeds::join(Draft& draft, KeyspaceId keyspace, Feed& feed, Version version) {
+  std::vector<api::Change> changes = api::read_changes(feed.changes).value();  // append() has encoded them
+  size_t bytes = feed.changes.size() - drop_replaced_values(changes);
+  for (auto change = changes.rbegin(); change != changes.rend() && bytes > kRecordBytesMax; ++change) {
+    bytes -= std::exchange(change->old_value, std::nullopt).value_or("").size();
+  }
+  if (bytes > kRecordBytesMax) return begin_anew(draft, keyspace, feed, version);
+  if (bytes < feed.changes.size()) {
+    std::string shorter;
+    shorter.reserve(bytes);
+    for (const api::Change& change : changes) append_fields(shorter, change);
+    feed.changes = std::move(shorter);
+  }
+  feed.joined_bytes = feed.changes.size();
 }
 
 void ChangeFeeds::on_change(Draft& draft, const Change& change) {
@@ -208,6 +252,8 @@ void ChangeFeeds::give(std::string_view start, GroupId to, Version version) {
 
 void ChangeFeeds::end_request(Draft& draft, Version version) {
   for (auto& [keyspace, feed] : feeds_) {
+    const bool is_joined = feed.changes.size() == feed.joined_bytes;
+    if (joins_ && !is_joined && feed.changes.size() >= kRecordBytesTarget) join(draft, keyspace, feed, version);
     if (feed.changes.size() >= kRecordBytesTarget) store(draft, keyspace, feed, version);
   }
 }
@@ -225,6 +271,7 @@ void ChangeFeeds::store(Draft& draft, KeyspaceId keyspace, Feed& feed, Version l
   draft.put_large(Family::kChanges, record_key(keyspace, last), feed.changes);
   feed.open_bytes += feed.changes.size();
   feed.changes.clear();
+  feed.joined_bytes = 0;
   if (feed.changes.capacity() > 1_MiB) feed.changes.shrink_to_fit();
   std::deque<FeedHead::Segment>& segments = feed.head.segments;
   const Version opened = segments.empty() ? feed.head.begin : segments.back().through;

@@ -18,6 +18,7 @@
 #include <string_view>
 
 #include "api/feed.h"
+#include "base/cluster_version.h"
 #include "engine/engine.h"
 #include "kv/change_sink.h"
 
@@ -73,6 +74,8 @@ class ChangeFeeds final : public ChangeSink {
   // The group `to` will serve a range that this one has served.
   void give(std::string_view start, GroupId to, Version version);
 
+  // `rules`: the cluster version under which the next request is applied.
+  void begin_request(ClusterVersion rules) { joins_ = rules >= kVersion2; }
   // Stores large changes after each request, and all others at the end of the log entry.
   void end_request(Draft& draft, Version version);
   void end_entry(Draft& draft, Version last);
@@ -87,14 +90,17 @@ class ChangeFeeds final : public ChangeSink {
     FeedHead head;
     uint64_t open_bytes = 0;    // of the segment that is not complete yet
     std::string changes;        // those that are not stored yet
+    size_t joined_bytes = 0;    // the size of `changes` after join() has last run on them
     bool has_new_head = false;  // `head` has changed since it was stored
   };
   using Feeds = std::map<KeyspaceId, Feed>;
   // Null if the keyspace of the key has no feed.
   Feeds::value_type* feed_of(std::string_view encoded_key);
-  // Adds a change. If its request changes more than a page can hold, the change loses its old value, or the feed begins
+  // Adds a change. If its request changes more than a page can hold, changes lose their old values, or the feed begins
   // anew after that request.
-  static void append(Draft& draft, Feeds::value_type& feed, api::Change change);
+  void append(Draft& draft, Feeds::value_type& feed, api::Change change) const;
+  // Drops the values that a later change of the same request replaces, and makes the rest fit a page as append() says.
+  static void join(Draft& draft, KeyspaceId keyspace, Feed& feed, Version version);
   static void begin_anew(Draft& draft, KeyspaceId keyspace, Feed& feed, Version version);
   // Stores the changes as one record.
   static void store(Draft& draft, KeyspaceId keyspace, Feed& feed, Version last);
@@ -102,6 +108,7 @@ class ChangeFeeds final : public ChangeSink {
   static void cut(Draft& draft, KeyspaceId keyspace, Feed& feed, Version now);
 
   Feeds feeds_;
+  bool joins_ = false;  // older cluster versions store every value of a request
 };
 
 }  // namespace flux::kv
