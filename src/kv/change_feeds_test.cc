@@ -200,6 +200,37 @@ TEST_F(FeedTest, a_request_that_writes_too_much_is_a_gap) {
   EXPECT_THAT(events(), ElementsAre("set b=1"));
 }
 
+TEST_F(FeedTest, from_version_2_a_request_stores_one_value_of_a_key) {
+  EXPECT_TRUE(group.did(SetVersion{kVersion2}));
+  begin({.old_values = true});
+  group.set("a", std::string(6_MiB, 'v'));
+  const Version before = group.machine().last_version();
+  const std::vector<api::Command> seven(7, api::Append{.key = "a", .value = "x"});
+  group.apply({.commands = seven});
+  read(before);
+  EXPECT_LT(page.begin, before) << "there is no gap";
+  ASSERT_EQ(changes.size(), 7u) << "each cause stays";
+  EXPECT_EQ(changes.front().old_value->size(), 6_MiB);
+  EXPECT_EQ(changes.back().value.size(), 6_MiB + 7);
+  EXPECT_LT(page.changes.size(), 12_MiB + 1_KiB);
+}
+
+TEST_F(FeedTest, from_version_2_only_the_final_values_of_a_request_can_be_too_much) {
+  EXPECT_TRUE(group.did(SetVersion{kVersion2}));
+  std::vector<api::Command> appends;
+  for (const char* key : {"a", "b", "c"}) {
+    group.set(key, std::string(14_MiB, 'v'));
+    appends.emplace_back(api::Append{.key = key, .value = "x"});
+  }
+  begin({.old_values = true});
+  group.apply({.commands = std::span(appends).first(2)});
+  read();
+  ASSERT_EQ(changes.size(), 2u);
+  EXPECT_FALSE(changes[1].old_value);
+  group.apply({.commands = appends});
+  EXPECT_EQ(read().begin, group.machine().last_version());
+}
+
 TEST_F(FeedTest, old_changes_are_forgotten_by_size) {
   begin({.bytes_max = 1_MiB});
   for (int i = 0; i < 3'000; ++i) {

@@ -139,6 +139,7 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
       api::WriteReply reply;
       reply.position = {.group = group_, .index = entry.index, .version = last_version_};
       next_key_ = first_key_[i];
+      if (feeds_.listens()) feeds_.begin_request(rules());
       FLUX_RETURN_IF_ERROR(run(requests[i], last_version_, reply));
       if (feeds_.listens()) feeds_.end_request(draft_, last_version_);
       if (replies != nullptr) replies->push_back(std::move(reply));
