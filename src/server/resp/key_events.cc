@@ -3,9 +3,11 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <span>
 #include <utility>
 
 #include "api/keyspace.h"
+#include "api/slot.h"
 #include "base/log.h"
 #include "server/open_feed.h"
 
@@ -34,6 +36,39 @@ constexpr EventClasses kByEvent = class_of('E');
 
 std::string keyspace_of(int database) {
   return database == 0 ? std::string(api::kDefaultKeyspaceName) : std::to_string(database);
+}
+
+// Appends the changes that the commands of one request have made, in the order of the commands.
+void append_steps(std::span<const api::Change> request, std::vector<api::Change>& out) {
+  std::map<Version, api::Change> numbered;
+  for (const api::Change& change : request) {
+    if (change.steps.empty()) continue;
+    for (const api::Change& step : api::steps_of(change)) numbered.emplace(step.version, step);
+  }
+  // The changes that were not joined have the remaining numbers.
+  Version number(1);
+  for (const api::Change& change : request) {
+    while (change.steps.empty() && !numbered.emplace(number, change).second) number = number + 1;
+  }
+  for (const auto& [ignored, step] : numbered) out.push_back(step);
+}
+
+// The changes that each command has made, in the order in which Redis tells of them.
+std::vector<api::Change> in_order_of_redis(const std::vector<api::Change>& changes) {
+  std::vector<api::Change> steps;
+  for (auto next = changes.begin(); next != changes.end();) {
+    const auto end =
+        std::find_if(next, changes.end(), [&](const api::Change& each) { return each.version != next->version; });
+    append_steps({next, end}, steps);
+    next = end;
+  }
+  // A group writes the new name before it deletes the old one.
+  for (size_t i = 1; i < steps.size(); ++i) {
+    if (api::event_of(steps[i - 1]) != "rename_to" || api::event_of(steps[i]) != "rename_from") continue;
+    std::swap(steps[i - 1], steps[i]);
+    ++i;
+  }
+  return steps;
 }
 
 }  // namespace
@@ -93,7 +128,8 @@ std::vector<KeyEvent> events_of(const api::Change& change) {
   return events;
 }
 
-KeyEvents::KeyEvents(const LoopServices& services, PubSub& pubsub) : services_(services), pubsub_(pubsub) {
+KeyEvents::KeyEvents(const LoopServices& services, PubSub& pubsub, const api::SlotOwners* owners)
+    : services_(services), pubsub_(pubsub), owners_(owners) {
   pubsub_.set_on_listeners_changed([this] { reconcile_later(); });
 }
 
@@ -214,7 +250,7 @@ void KeyEvents::take(int database, const FeedPtr& feed, const api::FeedBatch& ba
   }
   feed->heard = services_.loop->now();
   if (batch.has_gap) disconnect_subscribers(database, "some of its changes are lost");
-  for (const api::Change& change : batch.changes) publish(database, change);
+  for (const api::Change& change : in_order_of_redis(batch.changes)) publish(database, change);
   if (!std::exchange(feed->is_ready, true)) reconcile();
   // The next changes wait until all loops have passed these on, so that they never pile up.
   pubsub_.when_delivered(kHomeLoop, [this, database, weak = std::weak_ptr(feed)] {
@@ -230,6 +266,7 @@ void KeyEvents::disconnect_subscribers(int database, std::string_view why) {
 void KeyEvents::publish(int database, const api::Change& change) {
   const EventClasses classes = classes_;
   const std::string key(api::decoded_key(change.key));
+  if (owners_ != nullptr && !owners_->redirect(api::slot_of(key)).empty()) return;
   const auto send = [&](EventChannel channel, std::string_view name, std::string_view payload) {
     if (!pubsub_.has_listeners(database, channel)) return;
     pubsub_.publish(kHomeLoop,

@@ -1,4 +1,5 @@
 // Publishes the events of keys that notify-keyspace-events allows. Each node publishes those of the whole cluster.
+// In cluster mode clients subscribe at every master, so a node publishes only the events of the slots that it leads.
 //
 // The events come from the change feeds of the databases. A feed is read only while a client of this node has a
 // subscription to such channels and the setting allows them. If changes are lost, or the feed is silent for long, these
@@ -17,6 +18,7 @@
 #include <vector>
 
 #include "api/feed_stream.h"
+#include "api/slot_owners.h"
 #include "server/loop_services.h"
 #include "server/resp/pubsub.h"
 
@@ -39,7 +41,8 @@ std::vector<KeyEvent> events_of(const api::Change& change);
 class KeyEvents {
  public:
   // `services`: those of the first loop of `pubsub`. Both must outlive this object, which must not outlive its loop.
-  KeyEvents(const LoopServices& services, PubSub& pubsub);
+  // `owners` likewise; null unless the door is in cluster mode.
+  KeyEvents(const LoopServices& services, PubSub& pubsub, const api::SlotOwners* owners = nullptr);
   ~KeyEvents();
   KeyEvents(const KeyEvents&) = delete;
   KeyEvents& operator=(const KeyEvents&) = delete;
@@ -83,6 +86,7 @@ class KeyEvents {
 
   const LoopServices services_;
   PubSub& pubsub_;
+  const api::SlotOwners* const owners_;
   std::atomic<EventClasses> classes_ = 0;
   std::map<int, FeedPtr> feeds_;  // by database
   std::vector<Waiter> waiters_;   // at most one for each connection
