@@ -164,6 +164,28 @@ def test_events_of_keys_come_from_every_node():
             message["channel"] == b"__keyevent@3__:set" for message in iter(lambda: by_event.get_message(timeout=0.1), None)))
 
 
+def test_each_command_of_a_transaction_has_its_event():
+    with Cluster(1, flags=["--groups", "1", "--notify-keyspace-events", "KA"]) as cluster:
+        subscriber = subscribed(cluster.nodes[0], patterns=["__keyspace@0__:*"])
+        writer = client(cluster.nodes[0])
+        writer.pipeline().hset("h", "a", 1).incr("n").expire("h", 1000).rename("h", "{h}2").execute()
+        expected = [b"hset", b"incrby", b"expire", b"rename_from", b"rename_to"]
+        assert [message["data"] for message in heard(subscriber, 5)] == expected
+        for _ in range(10):
+            while not writer.set("lock", 1, nx=True, px=5):
+                pass
+        assert [message["data"] for message in heard(subscriber, 30)] == [b"set", b"expire", b"expired"] * 10
+
+
+def test_in_cluster_mode_one_master_publishes_an_event():
+    with Cluster(3, flags=["--groups", "1", "--resp-cluster", "yes", "--notify-keyspace-events", "K$"]) as cluster:
+        subscribers = [subscribed(node, patterns=["__keyspace@0__:*"]) for node in cluster.nodes]
+        leader = cluster.leader()
+        client(leader).set("k", 1)
+        assert heard(subscribers.pop(cluster.nodes.index(leader)), 1)[0]["data"] == b"set"
+        assert [subscriber.get_message(timeout=0.5) for subscriber in subscribers] == [None, None]
+
+
 def test_events_go_on_while_leaders_die():
     with Cluster(3, flags=["--groups", "3", "--notify-keyspace-events", "K$"]) as cluster:
         victim = cluster.leader()

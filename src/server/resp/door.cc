@@ -23,7 +23,7 @@ class DoorImpl final : public Door, public DoorView {
     for (const LoopServices& each : services) loops.push_back(each.loop);
     controls_ = std::make_unique<Controls>(loops, options_.process);
     pubsub_ = std::make_unique<PubSub>(loops);
-    key_events_ = std::make_unique<KeyEvents>(services.front(), *pubsub_);
+    key_events_ = std::make_unique<KeyEvents>(services.front(), *pubsub_, options_.owners);
     key_events_->set_classes(options_.event_classes);
     for (size_t i = 0; i < services.size(); ++i) {
       const LoopServices& each = services[i];
