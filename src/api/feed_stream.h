@@ -30,7 +30,7 @@ struct FeedBatch {
   Version resolved;
   // Some changes before those of this batch are lost: a group has forgotten them, or was removed with them.
   bool has_gap = false;
-  // Set while the stream reads the keys, and with the last of them. `resolved` stands still until then.
+  // Set with the end of each page of keys that the stream reads. `resolved` stands still until the last page.
   std::optional<KeysRead> keys_read = {};
 };
 // The batch is valid during the call.

@@ -1,24 +1,17 @@
 #include "server/feed_snapshot.h"
 
 #include <algorithm>
-#include <deque>
+#include <map>
 #include <utility>
 
 #include "api/elements.h"
 #include "api/limits.h"
 #include "base/probe.h"
+#include "server/feed_snapshot_hashes.h"
 #include "server/listing.h"
 
 namespace flux::server {
 namespace {
-
-// The keys of one batch, which point into the texts.
-struct KeysPage {
-  std::deque<std::string> texts;
-  std::vector<api::Change> keys;
-
-  std::string_view keep(std::string text) { return texts.emplace_back(std::move(text)); }
-};
 
 class FeedWithSnapshot final : public api::FeedStream {
  public:
@@ -31,12 +24,15 @@ class FeedWithSnapshot final : public api::FeedStream {
                : after   ? State::kFollowing
                          : State::kBeginning),
         at_(std::move(keys_read).value_or(api::KeysRead())),
-        feed_(services.feeds->watch(keyspace, state_ == State::kReading ? at_.start : after)) {}
+        feed_(services.feeds->watch(keyspace, state_ == State::kReading ? at_.start : after)),
+        hashes_(*services.kv, keyspace),
+        after_(after.value_or(Version())) {}
   ~FeedWithSnapshot() override { *alive_ = false; }
 
   void next(api::TakeBatch done) override {
     FLUX_CHECK(done_ == nullptr);
     done_ = std::move(done);
+    if (!hashes_.is_done()) return read_hashes();
     if (state_ == State::kReading) return read_page(std::make_shared<KeysPage>());
     feed_->next([this](const api::FeedBatch& batch) { take(batch); });
   }
@@ -57,11 +53,40 @@ class FeedWithSnapshot final : public api::FeedStream {
       feed_ = services_.feeds->watch(keyspace_, at_.start);
       return give({.status = {}, .changes = {}, .memory = nullptr, .resolved = {}, .keys_read = at_});
     }
-    if (!batch.has_gap) return give(batch);
+    if (!batch.has_gap) return take_changes(batch);
     FLUX_PROBE("the keys are read anew after a gap in their feed");
     state_ = State::kBeginning;
     feed_ = services_.feeds->watch(keyspace_, std::nullopt);
     give({.status = {}, .changes = {}, .memory = nullptr, .resolved = {}, .has_gap = true});
+  }
+
+  // Passes changes on. The hashes whose changes do not list their fields are read before the next batch.
+  void take_changes(api::FeedBatch batch) {
+    std::map<std::string_view, api::Change> unlisted;  // by key, with the key's last change
+    for (const api::Change& change : batch.changes) {
+      const bool is_hash = change.kind == api::ChangeKind::kSet && change.type == api::ValueType::kHash;
+      if (!is_hash) {
+        unlisted.erase(change.key);
+      } else if (unlisted.contains(change.key) || api::read_hash_change(change.edits).is_unlisted) {
+        unlisted[change.key] = change;
+      }
+    }
+    for (auto& [key, last] : unlisted) {
+      last.previous = last.version;
+      if (api::decoded_key(key).starts_with(prefix_)) hashes_.add(last);
+    }
+    // A client that comes back before it has the fields must get these changes again.
+    if (!hashes_.is_done()) held_ = std::exchange(batch.resolved, after_);
+    give(std::move(batch));
+  }
+
+  void read_hashes() {
+    hashes_.next([this](const Status& status, const std::shared_ptr<KeysPage>& page) {
+      if (!status.ok()) return give({.status = status, .changes = {}, .memory = nullptr, .resolved = {}});
+      if (state_ == State::kReading) return give_keys(page);
+      const Version resolved = hashes_.is_done() ? held_ : Version();
+      give({.status = {}, .changes = std::move(page->keys), .memory = page, .resolved = resolved});
+    });
   }
 
   void read_page(const std::shared_ptr<KeysPage>& page) {
@@ -76,16 +101,16 @@ class FeedWithSnapshot final : public api::FeedStream {
         [this, alive = alive_, page](const api::Item& item, WallMillis) -> size_t {
           if (!*alive) return 0;
           at_.newest = std::max(at_.newest, item.version);
-          if (item.version > at_.start) return 0;
-          page->keys.push_back(
-              {.kind = api::ChangeKind::kRead,
-               .version = item.version,
-               .previous = at_.start,
-               .deadline = item.deadline,
-               .key = page->keep(api::encoded_key(keyspace_, item.key)),
-               .value = page->keep(std::string(item.value)),
-               .type = item.type,
-               .edits = item.type == api::ValueType::kString ? std::string_view() : api::unlisted_edits()});
+          // The feed brings the whole value of a string, but only the changed fields of a hash.
+          const bool is_string = item.type == api::ValueType::kString;
+          if (is_string && item.version > at_.start) return 0;
+          const api::Change read{.kind = api::ChangeKind::kRead,
+                                 .version = std::min(item.version, at_.start),
+                                 .previous = at_.start,
+                                 .deadline = item.deadline,
+                                 .key = page->keep(api::encoded_key(keyspace_, item.key)),
+                                 .value = page->keep(std::string(item.value))};
+          is_string ? page->keys.push_back(read) : hashes_.add(read);
           return item.key.size() + item.value.size();
         },
         [this, alive = alive_, page](const Result<std::string>& cursor) {
@@ -96,6 +121,14 @@ class FeedWithSnapshot final : public api::FeedStream {
   void take_page(const std::shared_ptr<KeysPage>& page, const Result<std::string>& cursor) {
     if (!cursor.ok()) return give({.status = cursor.status(), .changes = {}, .memory = nullptr, .resolved = {}});
     at_.cursor = *cursor;
+    give_keys(page);
+  }
+
+  void give_keys(const std::shared_ptr<KeysPage>& page) {
+    // Another stream can go on from the cursor only when the client has the hashes before it.
+    if (!hashes_.is_done())
+      return give({.status = {}, .changes = std::move(page->keys), .memory = page, .resolved = {}});
+    at_.newest = std::max(at_.newest, hashes_.newest());
     at_.is_complete = at_.cursor.empty();
     if (at_.is_complete) state_ = State::kFollowing;
     give({.status = {}, .changes = std::move(page->keys), .memory = page, .resolved = at_.start, .keys_read = at_});
@@ -114,7 +147,10 @@ class FeedWithSnapshot final : public api::FeedStream {
   State state_;
   api::KeysRead at_;  // keys that have changed after its start are left out
   std::unique_ptr<api::FeedStream> feed_;
-  Version told_;  // the last resolved version that the client got
+  HashReader hashes_;
+  const Version after_;  // the client had all changes up to here when it came
+  Version held_;         // the feed's resolved version, while hashes are read between changes
+  Version told_;         // the last resolved version that the client got
   api::TakeBatch done_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };

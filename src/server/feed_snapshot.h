@@ -13,10 +13,12 @@ namespace flux::server {
 // Only keys that begin with `prefix` are read; all changes come all the same. With `after`, the client has the keys of
 // that time, so they are read only after a gap. Then it should forget what it knew.
 //
-// Keys are read while others change them. Those that have changed since the reading began are left out, because the
+// Keys are read while others change them. Strings that have changed since the reading began are left out, because the
 // feed is about to bring them. So no older value follows a newer one, without locks or a copy of the keyspace.
-// `resolved` stands still until the client has all keys. Until then each batch tells in `keys_read` where another
-// stream can go on.
+// `resolved` stands still until the client has all keys. Until then `keys_read` tells where another stream can go on.
+//
+// Hashes come with their fields (server/feed_snapshot_hashes.h). A hash is also read after a change that does not list
+// its fields.
 std::unique_ptr<api::FeedStream> watch_with_snapshot(const LoopServices& services, api::KeyspaceRef keyspace,
                                                      std::string prefix, std::optional<Version> after,
                                                      std::optional<api::KeysRead> keys_read);
