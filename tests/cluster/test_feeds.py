@@ -157,6 +157,13 @@ def test_fluxctl_shows_changes_and_goes_back():
         cluster.ctl("keyspace", "feed", "default", "off")
 
 
+def test_a_history_tells_once_that_changes_are_missing():
+    with Cluster(1, flags=["--groups", "4"]) as cluster:
+        redis.Redis(port=cluster.nodes[0].resp).set("k", "1")
+        for _ in range(5):  # the pages of the groups come together or apart
+            assert cluster.ctl("history", "k", seconds=10).count("earlier changes are missing") == 1
+
+
 def test_a_watcher_leaves_when_he_loses_the_right():
     with Cluster(1) as cluster:
         client = redis.Redis(port=cluster.nodes[0].resp, decode_responses=True)

@@ -5,6 +5,7 @@
 #include <boost/json.hpp>
 #include <cstdio>
 #include <thread>
+#include <utility>
 
 #include "api/key_text.h"
 #include "client/blocking/watch_connection.h"
@@ -163,7 +164,9 @@ void add_history_command(CLI::App& app, const Common& common, Run& run) {
   command->add_option("--from", wanted->from, "Only changes after this version or time");
   command->callback([&common, &run, wanted] {
     run = [&common, wanted] {
-      const auto take = [&common, wanted](const Event& event) {
+      const auto take = [&common, wanted, has_gap = false](const Event& event) mutable {
+        // Each group reports its own gap.
+        if (event.name == "gap" && std::exchange(has_gap, true)) return true;
         if (is_of(event, wanted->prefix)) print(common, event);
         return true;
       };
