@@ -20,12 +20,17 @@ def logged_changes(stack):
     return [json.loads(line) for line in lines if line.startswith("{")]
 
 
-def wait_archived(stack, key, value):
-    """Waits for a change in the consumer's log. The consumer has stored it in SQL by then."""
+def wait_logged(stack, key, value):
     wait_for(f"{key} in the consumer's log",
              lambda: any((each["key"], each.get("value")) == (key, value) for each in logged_changes(stack)), 40)
-    rows = stack.services["mysql"].run(f"SELECT kv_value FROM flux_kv.kv_current WHERE kv_key = '{key}'")
-    assert rows == ((value.encode(),),), rows
+
+
+def wait_archived(stack, key, value):
+    """Waits for a change in the consumer's log and in SQL."""
+    wait_logged(stack, key, value)
+    wait_for("the tables", lambda: stack.services["mysql"].run("SHOW TABLES FROM flux_kv LIKE 'kv_current'"), 40)
+    query = f"SELECT kv_value FROM flux_kv.kv_current WHERE kv_key = '{key}'"
+    wait_for(f"{key} in SQL", lambda: stack.services["mysql"].run(query) == ((value.encode(),),), 40)
 
 
 def follow_one_write(stack):
