@@ -71,7 +71,7 @@ def replicas(options):
 def workers(options):
     for count in (1, 2):
         for nodes in (1, 3):
-            with Flux(nodes, ["--workers", str(count)]) as system:
+            with Flux(nodes, ["--workers", str(count), "--groups", str(count)]) as system:
                 fill(system, 100_000)
                 yield from sets_and_gets(options, system, f"fluxkv-{nodes}", count, MANY)
 

@@ -25,7 +25,7 @@ def thread_us(pids):
 def measure(nodes, workers, options):
     """Returns the microseconds that a request needs on each kind of thread, all nodes together."""
     found = {}
-    with Flux(nodes, ["--workers", str(workers)]) as system:
+    with Flux(nodes, ["--workers", str(workers), "--groups", str(workers)]) as system:
         system.drive(["--load", "--connections", "16", "--pipeline", "16", "--key-space", "100000"])
         for name, reads in LOADS.items():
             before = thread_us(system.pids())

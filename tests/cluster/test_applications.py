@@ -12,7 +12,7 @@ PROGRAMS = [("node", "applications.js", 10), (sys.executable, "applications.py",
 def test_applications_run_unmodified():
     assert (FOLDER / "node_modules").exists(), "run scripts/install-node-packages first"
     failures = []
-    with Cluster() as cluster:
+    with Cluster(flags=["--workers", "4"]) as cluster:
         for interpreter, program, count in PROGRAMS:
             done = subprocess.run([interpreter, FOLDER / program, *(str(node.resp) for node in cluster.nodes)],
                                   capture_output=True, text=True, timeout=120)

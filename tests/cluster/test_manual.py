@@ -102,7 +102,7 @@ def test_more_workers_make_more_groups():
             assert "CROSSSLOT" in str(error), error
             return False
 
-    for flags, has_one_group in (([], False), (["--groups", "1"], True)):
+    for flags, has_one_group in (([], True), (["--shards", "64"], False)):
         with Cluster(3, flags=["--workers", "4", *flags]) as cluster:
             client = redis.Redis(port=cluster.nodes[0].resp)
             assert transaction(client, "{tag}") and transaction(client, "key") == has_one_group

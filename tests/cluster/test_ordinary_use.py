@@ -207,7 +207,7 @@ def test_a_gateway_finds_the_scripts_of_the_cluster_and_sees_their_writes():
         assert client.script_exists(sha, "0" * 40) == [True, False]
         for count in (1, 2):
             assert client.evalsha(sha, 0) == count
-            assert gateway.ask("GET", "/v1/kv/undeclared?consistency=bounded:60s").body == str(count).encode()
+            assert gateway.ask("GET", "/kv/undeclared", Cache_Control="max-age=600").body == str(count).encode()
 
 
 def test_a_slow_script_does_not_open_the_breaker():

@@ -90,7 +90,7 @@ def subscribed(node, protocol=2, channels=(), patterns=()):
 
 
 def test_messages_cross_nodes_in_order():
-    with Cluster(3, flags=["--workers", "2"]) as cluster:
+    with Cluster(3, flags=["--workers", "2", "--groups", "2"]) as cluster:
         one, two, three = cluster.nodes
         subscribers = [subscribed(node, protocol, ["news"]) for node in cluster.nodes for protocol in (2, 3)]
         matching = subscribed(two, 3, patterns=["n?ws"])

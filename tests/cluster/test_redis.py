@@ -304,7 +304,7 @@ def test_expiry_leaves_at_its_time_on_every_node():
 
 
 def test_settings_change_while_the_server_runs():
-    with Cluster(1, flags=["--workers", "3"]) as cluster:
+    with Cluster(1, flags=["--workers", "3", "--groups", "3"]) as cluster:
         clients = [redis.Redis(port=cluster.nodes[0].resp) for _ in range(6)]
         for i, client in enumerate(clients):
             client.client_setname(f"client{i}")

@@ -31,7 +31,7 @@ class Line:
 
 
 def test_clients_are_paused_muted_and_killed():
-    with Cluster(1, flags=["--workers", "2"]) as cluster:
+    with Cluster(1, flags=["--workers", "2", "--groups", "2"]) as cluster:
         admin, a, b = (Line(cluster.nodes[0]) for _ in range(3))
         assert a.ask("CLIENT REPLY OFF", "INCR n", "NOPE", "CLIENT REPLY SKIP", "INCR n", "PING", "CLIENT REPLY ON") == "+OK"
         assert a.ask("CLIENT REPLY SKIP", "INCR n", "INCR n") == ":4"
@@ -56,7 +56,7 @@ def test_clients_are_paused_muted_and_killed():
 
 
 def test_a_monitor_sees_no_secrets_and_is_bounded():
-    with Cluster(1, flags=["--workers", "2"]) as cluster:
+    with Cluster(1, flags=["--workers", "2", "--groups", "2"]) as cluster:
         node = cluster.nodes[0]
         client, monitor, other = redis.Redis(port=node.resp), Line(node), Line(node)
         client.execute_command("ACL SETUSER ann on nopass +monitor")
@@ -82,7 +82,7 @@ def test_a_monitor_sees_no_secrets_and_is_bounded():
 
 def test_a_node_saves_snapshots_and_shuts_down():
     for engine in "memory", "rocksdb":
-        with Cluster(1, engine, flags=["--workers", "2"]) as cluster:
+        with Cluster(1, engine, flags=["--workers", "2", "--groups", "2"]) as cluster:
             node = cluster.nodes[0]
             client = redis.Redis(port=node.resp)
 

@@ -172,6 +172,7 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
       return rest.has_value();
     };
     bool is_cut = false;
+    rule_ = acl::find_command("scan");
     const Status status = store_.for_each_key(start_of(next.section), [&](std::string_view key) {
       const uint16_t of_key = keyspace().kind == api::KeyspaceKind::kHash ? api::slot_of(key).value() : uint16_t{0};
       if (of_key != next.section) {
@@ -180,15 +181,13 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
         is_cut = is_cut || page.size() >= asked->count;
         section = ScanSection(0);
       }
-      section.add(key);
+      if (is_visible(key)) section.add(key);  // a cursor has the hash of a key
       return !is_cut;
     });
     if (!status.ok()) return reply_->error(status);
     if (!is_cut && !leave()) next = {};
-    rule_ = acl::find_command("scan");
     std::erase_if(page, [&](const std::string& key) {
-      return !glob_match(asked->pattern.value_or("*"), key) || !is_visible(key) ||
-             (asked->type && type_of(key) != *asked->type);
+      return !glob_match(asked->pattern.value_or("*"), key) || (asked->type && type_of(key) != *asked->type);
     });
     reply_->array(2);
     reply_->bulk(std::to_string(next.number()));
