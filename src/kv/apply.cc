@@ -250,14 +250,15 @@ Status StateMachine::apply_increment_float(const api::IncrementFloat& command, V
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
   FLUX_RETURN_IF_ERROR(now.check_string());
-  const std::optional<long double> delta = parse_float(command.delta);
-  const std::optional<long double> stored = now.live ? parse_float(now.stored->value) : 0.0L;
+  const FloatBits bits = float_bits_of(rules());
+  const std::optional<long double> delta = parse_float(command.delta, bits);
+  const std::optional<long double> stored = now.live ? parse_float(now.stored->value, bits) : 0.0L;
   if (!delta || !stored) {
     result.code = ErrorCode::kNotFloat;
     result.value = "value is not a valid float";
     return {};
   }
-  const long double sum = *stored + *delta;
+  const long double sum = add_rounded(*stored, *delta, bits);
   if (!std::isfinite(sum)) {
     result.code = ErrorCode::kNotFloat;
     result.value = "increment would produce NaN or Infinity";

@@ -41,12 +41,12 @@ Result<std::string> add_integers(std::string_view stored, std::string_view added
   return Status(ErrorCode::kNotInteger, "increment or decrement would overflow");
 }
 
-Result<std::string> add_floats(std::string_view stored, std::string_view added) {
-  const std::optional<long double> value = parse_float(stored), delta = parse_float(added);
+Result<std::string> add_floats(std::string_view stored, std::string_view added, FloatBits bits) {
+  const std::optional<long double> value = parse_float(stored, bits), delta = parse_float(added, bits);
   if (!delta) return Status(ErrorCode::kNotFloat, "value is not a valid float");
   if (!std::isfinite(*delta)) return Status(ErrorCode::kNotFloat, "value is NaN or Infinity");
   if (!value) return Status(ErrorCode::kNotFloat, "hash value is not a float");
-  if (std::isfinite(*value + *delta)) return format_float(*value + *delta);
+  if (const long double sum = add_rounded(*value, *delta, bits); std::isfinite(sum)) return format_float(sum);
   return Status(ErrorCode::kNotFloat, "increment would produce NaN or Infinity");
 }
 
@@ -94,7 +94,9 @@ Status StateMachine::apply_hash_delete(const api::HashDelete& command, Version v
 
 Status StateMachine::apply_hash_increment(const api::HashIncrement& command, Version version,
                                           api::CommandResult& result) {
-  const auto add = command.is_float ? add_floats : add_integers;
+  const auto add = [&](std::string_view stored, std::string_view added) {
+    return command.is_float ? add_floats(stored, added, float_bits_of(rules())) : add_integers(stored, added);
+  };
   FLUX_RETURN_IF_ERROR(add("0", command.delta).status());  // as in Redis, a bad delta comes before a wrong type
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));

@@ -90,7 +90,7 @@ def test_a_cluster_is_deployed():
         assert all(node.name in status for node in cluster.nodes), status
 
 
-def test_more_workers_make_more_groups():
+def test_only_a_spread_cluster_refuses_transactions():
     """The warning of the README and of operations/deploy.md."""
     def transaction(client, tag):
         pipeline = client.pipeline()
