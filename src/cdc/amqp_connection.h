@@ -14,6 +14,9 @@
 
 namespace flux::cdc {
 
+// Of routing keys, and of the names of queues and exchanges.
+inline constexpr size_t kAmqpNameBytesMax = 255;
+
 inline amqp_bytes_t amqp_text(std::string_view text) {
   return {.len = text.size(), .bytes = const_cast<char*>(text.data())};  // the library only reads it
 }
@@ -28,17 +31,22 @@ class AmqpConnection {
   AmqpConnection(const AmqpConnection&) = delete;
   AmqpConnection& operator=(const AmqpConnection&) = delete;
 
+  // kInvalidArgument if the parameters contradict the scheme, or a name is too long for AMQP.
+  static Status check(const Target& target);
+
   const Target& target() const { return target_; }
   // Ends the old connection and opens a new one with a channel.
   Status connect();
+  // Opens the channel again after the broker has closed it with kNotFound.
+  Status reopen_channel();
   void close();
   // Makes a call that blocks return soon, with an error; later ones fail. Any thread.
   void interrupt() { socket_.interrupt(); }
 
   amqp_connection_state_t state() const { return state_; }
   static constexpr amqp_channel_t kChannel = 1;
-  // Whether the last call to the broker has worked. kInvalidArgument: the broker has refused it. kUnavailable: there is
-  // no connection any more.
+  // Whether the last call to the broker has worked. kNotFound: there is no such queue or exchange. kInvalidArgument:
+  // the broker has refused the call for another reason. kUnavailable: there is no connection any more.
   Status check(const amqp_rpc_reply_t& reply) const;
   Status check_last() const { return check(amqp_get_rpc_reply(state_)); }
 
@@ -46,7 +54,9 @@ class AmqpConnection {
   Result<std::optional<amqp_method_t>> next_method(Micros wait);
 
  private:
-  Status open_socket();
+  // The part of the broker's certificate that must match the host.
+  enum class Match : uint8_t { kAddress, kName };
+  Status open_socket(Match match);
   Status lost(std::string_view why) const;
 
   const Target target_;

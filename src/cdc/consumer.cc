@@ -6,7 +6,6 @@
 #include <algorithm>
 #include <array>
 #include <boost/json.hpp>
-#include <set>
 #include <utility>
 
 #include "base/entropy.h"
@@ -30,9 +29,6 @@ std::string host_name() {
   return ::gethostname(name.data(), name.size() - 1) == 0 ? name.data() : "unknown";
 }
 
-// A target without its parameters, which may change.
-std::string name_of(const std::string& target) { return target.substr(0, target.find('?')); }
-
 }  // namespace
 
 Consumer::Consumer(env::Fs& fs, Cluster cluster, ConsumerOptions options)
@@ -43,14 +39,7 @@ Consumer::Consumer(env::Fs& fs, Cluster cluster, ConsumerOptions options)
       store_(std::move(cluster)) {}
 
 Result<std::unique_ptr<Consumer>> Consumer::make(env::Fs& fs, Cluster cluster, ConsumerOptions options) {
-  std::set<std::string> names;
-  for (const std::string& sink : options.sinks) {
-    FLUX_RETURN_IF_ERROR(make_sink(fs, {.target = sink, .stream = options.stream, .epoch = {}}).status());
-    // The place of a sink is found by its name.
-    if (names.insert(name_of(sink)).second) continue;
-    return Status(ErrorCode::kInvalidArgument,
-                  fmt::format("--to has {} twice; use two streams for the same server", name_of(sink)));
-  }
+  FLUX_RETURN_IF_ERROR(check_sinks(fs, options.sinks));
   return std::unique_ptr<Consumer>(new Consumer(fs, std::move(cluster), std::move(options)));
 }
 
@@ -166,7 +155,7 @@ Status Consumer::start() {
   for (const std::string& target : options_.sinks) {
     FLUX_TRY(std::unique_ptr<Sink> sink,
              make_sink(fs_, {.target = target, .stream = options_.stream, .epoch = epoch_}));
-    Place& place = places_[name_of(target)];
+    Place& place = places_[sink_name(target)];
     if (place.empty()) {
       // The last owner may have died before it could tell, but the sink may remember.
       const Result<std::optional<Place>> own = sink->open();
@@ -184,7 +173,7 @@ Status Consumer::start() {
   std::vector<std::unique_ptr<Journal::Reader>> readers;
   for (size_t i = 0; i < sinks.size(); ++i) readers.push_back(journal_->read());
   for (size_t i = 0; i < sinks.size(); ++i) {
-    const std::string name = name_of(options_.sinks[i]);
+    const std::string name = sink_name(options_.sinks[i]);
     const SinkWorker::Options worker{.name = name,
                                      .known = places_[name],
                                      .too_large = fmt::format("{}/too-large-{}.json", options_.journal.dir, i + 1)};

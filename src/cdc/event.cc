@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <boost/json.hpp>
 
+#include "api/key_text.h"
 #include "base/text.h"
 
 namespace flux::cdc {
@@ -53,6 +54,37 @@ uint32_t slot(const json::object& object, std::string_view name) {
   return error ? 0 : number;
 }
 
+std::string causes_in(const json::object& object) {
+  const json::value* const list = object.if_contains("causes");
+  std::string causes;
+  if (list == nullptr || !list->is_array()) return causes;
+  for (const json::value& cause : list->get_array()) {
+    if (cause.is_string()) causes.append(causes.empty() ? "" : ",").append(std::string_view(cause.get_string()));
+  }
+  return causes;
+}
+
+void read_fields_of_hash(const json::object& object, Event& event) {
+  const json::value* const list = object.if_contains("fields");
+  if (list == nullptr || !list->is_array()) return;
+  std::vector<Field> fields;
+  for (const json::value& field : list->get_array()) {
+    std::optional<std::string> name = field.is_object() ? bytes(field.get_object(), "name") : std::nullopt;
+    if (!name) return;
+    fields.push_back({.name = std::move(*name), .value = bytes(field.get_object(), "value")});
+  }
+  event.fields = std::move(fields);
+  event.is_whole = object.contains("whole") && object.at("whole") == true;
+  event.edits = fmt::format(R"({{{}"fields":{}}})", event.is_whole ? R"("whole":true,)" : "", json::serialize(*list));
+}
+
+json::object object_without_old_value(std::string_view line) {
+  json::object change = json::parse(json::string_view(line.data(), line.size())).as_object();
+  change.erase("old");
+  change.erase("old_base64");
+  return change;
+}
+
 }  // namespace
 
 Version parse_version(std::string_view text) {
@@ -74,7 +106,7 @@ Result<Event> parse_event(std::string_view line) {
   const json::value parsed = json::parse(json::string_view(line.data(), line.size()), error);
   if (error || !parsed.is_object()) {
     return Status(ErrorCode::kCorruption,
-                  fmt::format("this is no line of a stream: '{}'", line.substr(0, std::min<size_t>(line.size(), 60))));
+                  fmt::format("this is no line of a stream: '{}'", api::key_text(line.substr(0, 60))));
   }
   const json::object& object = parsed.get_object();
   Event event;
@@ -83,6 +115,9 @@ Result<Event> parse_event(std::string_view line) {
   event.keyspace = text(object, "keyspace");
   event.key = bytes(object, "key").value_or("");
   event.value = bytes(object, "value");
+  event.causes = causes_in(object);
+  if (event.op == "set" || event.op == "read") event.type = object.contains("type") ? text(object, "type") : "string";
+  read_fields_of_hash(object, event);
   event.id = text(object, "id");
   event.key_hash = hash_in(event.id);
   event.version = version(object, "version");
@@ -101,6 +136,15 @@ Result<Event> parse_event(std::string_view line) {
     return Status(ErrorCode::kCorruption, "a line of a stream lacks its 'op' or its 'id'");
   }
   return event;
+}
+
+std::string without_old_value(std::string_view line) { return json::serialize(object_without_old_value(line)); }
+
+std::string without_values(std::string_view line) {
+  json::object change = object_without_old_value(line);
+  if (const std::optional<std::string> value = bytes(change, "value")) change["value_size"] = value->size();
+  for (const char* const name : {"value", "value_base64", "fields", "whole"}) change.erase(name);
+  return json::serialize(change);
 }
 
 std::string mark_line(std::string_view op, std::string_view place, std::string_view keyspace, std::string_view time) {

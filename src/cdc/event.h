@@ -4,6 +4,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "base/hlc.h"
 #include "base/status.h"
@@ -26,6 +27,12 @@ Place with_all_keys(std::string_view place);
 // Whether a place is before the first of all keys.
 bool is_before_all_keys(std::string_view place);
 
+// A field of a hash.
+struct Field {
+  std::string name;
+  std::optional<std::string> value;  // nullopt: the field is deleted
+};
+
 struct Event {
   // "set", "del", "expire", "read", "clear", "complete": as in a feed. "gap": changes are missing, and all keys follow.
   // "progress", "resolved": marks; see `place`.
@@ -33,9 +40,14 @@ struct Event {
   std::string cause;
   std::string keyspace;
   std::string key;
-  std::optional<std::string> value;
-  std::string id;        // the same for each delivery of the change
-  std::string key_hash;  // 16 bytes; those of the id
+  std::string causes;  // of the commands of one request, with commas between them; empty: there was only `cause`
+  std::string type;    // op "set" and "read": "string" or "hash"; otherwise empty
+  std::optional<std::string> value;          // nullopt for a string: the value was too large
+  std::optional<std::vector<Field>> fields;  // nullopt for a hash: they are not listed
+  bool is_whole = false;                     // the hash was empty before these fields
+  std::string edits;                         // `fields` and `whole` as a JSON object
+  std::string id;                            // the same for each delivery of the change
+  std::string key_hash;                      // 16 bytes; those of the id
   Version version;
   Version previous;  // 0: the key is new
   Version as_of;     // op "read": the key was so at this version
@@ -54,6 +66,11 @@ struct Event {
 
 // kCorruption: the line is none of a stream.
 Result<Event> parse_event(std::string_view line);
+
+// For a sink that cannot take a whole change: the line without its old value, or without all values and fields.
+// REQUIRES: parse_event() accepts the line.
+std::string without_old_value(std::string_view line);
+std::string without_values(std::string_view line);
 
 // Marks have a form that is recognised without parsing.
 std::string mark_line(std::string_view op, std::string_view place, std::string_view keyspace, std::string_view time);

@@ -38,6 +38,20 @@ TEST(StreamLine, RefusesWhatIsNone) {
   EXPECT_LT(parse_event(std::string(100'000, 'x')).status().message().size(), 200);
 }
 
+TEST(StreamLine, ShowsForeignBytesAsText) {
+  EXPECT_TRUE(parse_event("a\n\x1b[2J\xff").status().message().ends_with(R"('a\x0a\x1b[2J\xff')"));
+}
+
+TEST(StreamLine, LosesItsValuesButNotItsId) {
+  std::string line = set_line("k", "value", 17);
+  line.insert(line.find(R"("version")"), R"("old":"before",)");
+  EXPECT_EQ(parse_event(without_old_value(line))->value, "value");
+  EXPECT_EQ(without_old_value(line).find("before"), std::string::npos);
+  EXPECT_TRUE(without_values(line).starts_with(line.substr(0, line.find(R"("cause")"))));
+  EXPECT_NE(without_values(line).find(R"("value_size":5)"), std::string::npos);
+  EXPECT_EQ(parse_event(without_values(line))->value, std::nullopt);
+}
+
 TEST(StreamLine, KnowsMarksWithoutParsing) {
   EXPECT_EQ(place_in(resolved_line(17)), "17");
   EXPECT_EQ(place_in(mark_line("begin", "", "", "")), "");

@@ -239,18 +239,31 @@ Journal::Reader::~Reader() {
 }
 
 Result<bool> Journal::Reader::seek(const Place& place) {
+  FLUX_TRY(const bool is_found, find(place));
+  if (is_found) return true;
+  const std::lock_guard lock(journal_.mutex_);
+  const auto& [number, last] = *journal_.segments_.rbegin();
+  segment_ = needed_ = number;
+  offset_ = last.size;
+  journal_.trim();
+  return false;
+}
+
+Result<bool> Journal::Reader::seek_or_rewind(const Place& place) {
+  FLUX_TRY(const bool is_found, find(place));
+  if (is_found) return true;
+  const std::lock_guard lock(journal_.mutex_);
+  segment_ = needed_ = journal_.segments_.begin()->first;
+  offset_ = 0;
+  return false;
+}
+
+Result<bool> Journal::Reader::find(const Place& place) {
   std::unique_lock lock(journal_.mutex_);
   marks_.clear();
-  const auto go_to_end = [this] {
-    const auto& [number, last] = *journal_.segments_.rbegin();
-    segment_ = needed_ = number;
-    offset_ = last.size;
-    journal_.trim();
-    return false;
-  };
   const Version wanted = version_of(place);
   const Place first = journal_.segments_.begin()->second.begin;
-  if (place != first && (place.empty() || version_of(first) > wanted)) return go_to_end();
+  if (place != first && (place.empty() || version_of(first) > wanted)) return false;
   // The segments that may have the place. While all keys are read, the version is the same in several of them.
   std::vector<std::pair<uint64_t, Segment>> candidates;
   for (const auto& [number, segment] : journal_.segments_) {
@@ -276,7 +289,7 @@ Result<bool> Journal::Reader::seek(const Place& place) {
   }
   lock.lock();
   // A reader that begins among the keys must have those before.
-  if (found != place && (is_among_keys(place) || is_among_keys(*found))) return go_to_end();
+  if (found != place && (is_among_keys(place) || is_among_keys(*found))) return false;
   needed_ = segment_;
   journal_.trim();
   return true;

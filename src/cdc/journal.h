@@ -100,6 +100,8 @@ class Journal::Reader {
 
   // Goes to a place, or to the last mark before it. If the journal begins later, returns false and goes to the end.
   Result<bool> seek(const Place& place);
+  // The same, but goes to the first event of the journal if it returns false.
+  Result<bool> seek_or_rewind(const Place& place);
   // Waits for events and returns up to `lines_max` lines of about `bytes_max` bytes, without their ends. They are valid
   // until the next call. No lines: interrupted.
   Result<std::vector<std::string_view>> next(size_t lines_max, size_t bytes_max);
@@ -111,6 +113,8 @@ class Journal::Reader {
  private:
   friend class Journal;
   explicit Reader(Journal& journal) : journal_(journal) {}
+  // Goes to a place as seek() does. If it returns false, the caller must set the position.
+  Result<bool> find(const Place& place);
   // REQUIRES: the journal's mutex_ is held.
   bool has_unread() const;
   // Waits until there is something to read, and returns the segment. nullopt: interrupted.

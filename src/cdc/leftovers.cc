@@ -1,9 +1,19 @@
 #include "cdc/leftovers.h"
 
+#include <array>
+
 #include "base/log.h"
 #include "cdc/lines.h"
 
 namespace flux::cdc {
+namespace {
+
+// Whether the sink would refuse the same lines again.
+bool is_refusal(const Status& status) {
+  return status.code() == ErrorCode::kTooLarge || status.code() == ErrorCode::kCorruption;
+}
+
+}  // namespace
 
 Leftovers::Leftovers(env::Fs& fs, std::string path) : fs_(fs), path_(std::move(path)) {
   const Result<std::unique_ptr<env::File>> file = fs_.open(path_, env::OpenMode::kRead);
@@ -17,8 +27,14 @@ Leftovers::Leftovers(env::Fs& fs, std::string path) : fs_(fs), path_(std::move(p
 
 Status Leftovers::write(Sink& sink, std::span<const std::string_view> lines) {
   const Status status = sink.write(lines);
-  if (status.code() != ErrorCode::kTooLarge && status.code() != ErrorCode::kCorruption) return status;
-  if (lines.size() == 1) return keep(lines[0], status);
+  if (!is_refusal(status)) return status;
+  if (lines.size() == 1) {
+    FLUX_RETURN_IF_ERROR(keep(lines[0], status));
+    if (status.code() != ErrorCode::kTooLarge || !parse_event(lines[0]).ok()) return {};
+    const std::string shorter = without_values(lines[0]);
+    const Status rest = sink.write(std::array{std::string_view(shorter)});
+    return is_refusal(rest) ? Status() : rest;
+  }
   FLUX_RETURN_IF_ERROR(write(sink, lines.first(lines.size() / 2)));
   return write(sink, lines.subspan(lines.size() / 2));
 }

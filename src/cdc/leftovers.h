@@ -1,5 +1,5 @@
 // Delivers to a sink that cannot take every change. Those that are too large for it, or damaged, are kept in a file,
-// and the others go on.
+// and the others go on. Of a change that is too large the sink gets all but the values, so it keeps no older value.
 #pragma once
 
 #include <atomic>

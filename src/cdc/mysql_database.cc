@@ -25,41 +25,54 @@ constexpr unsigned kAnswerSeconds = 24 * 3600;
 // later one: the cluster may have been restored from a backup.
 #define FLUX_IS_NEWER "VALUES(seen)>=version"
 const SqlDialect kMysqlDialect{
-    .tables =
-        {"CREATE TABLE IF NOT EXISTS kv_changelog(version BIGINT UNSIGNED NOT NULL, key_hash BINARY(16) NOT NULL, "
-         "event_type VARCHAR(8) NOT NULL, cause VARCHAR(16) NOT NULL, keyspace VARCHAR(255) NOT NULL, "
-         "kv_key MEDIUMBLOB NOT NULL, kv_value LONGBLOB, prev_version BIGINT UNSIGNED, event_time DATETIME(3) NOT "
-         "NULL, "
-         "consumed_at DATETIME(3) NOT NULL DEFAULT CURRENT_TIMESTAMP(3), PRIMARY KEY(version,key_hash), "
-         "KEY kv_changelog_key(kv_key(255)), KEY kv_changelog_time(event_time)) "
-         "ENGINE=InnoDB CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
-         "CREATE TABLE IF NOT EXISTS kv_latest(key_hash BINARY(16) NOT NULL PRIMARY KEY, keyspace VARCHAR(255) NOT "
-         "NULL, "
-         "slot SMALLINT UNSIGNED NOT NULL, kv_key MEDIUMBLOB NOT NULL, kv_value LONGBLOB, seen BIGINT UNSIGNED NOT "
-         "NULL, "
-         "updated_at DATETIME(3) NOT NULL, version BIGINT UNSIGNED NOT NULL, KEY kv_latest_key(kv_key(255))) "
-         "ENGINE=InnoDB CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
-         "CREATE OR REPLACE VIEW kv_current AS SELECT keyspace, kv_key, kv_value, updated_at, version "
-         "FROM kv_latest WHERE kv_value IS NOT NULL",
-         "CREATE TABLE IF NOT EXISTS kv_streams(name VARCHAR(255) NOT NULL PRIMARY KEY, epoch BIGINT UNSIGNED NOT "
-         "NULL, "
-         "place MEDIUMTEXT NOT NULL, resolved BIGINT UNSIGNED NOT NULL) "
-         "ENGINE=InnoDB CHARACTER SET utf8mb4 COLLATE utf8mb4_bin"},
-    .ignore_known = " ON DUPLICATE KEY UPDATE version=version",
+    .log_table =
+        "CREATE TABLE IF NOT EXISTS {0}(version BIGINT UNSIGNED NOT NULL, key_hash BINARY(16) NOT NULL, "
+        "event_type VARCHAR(8) NOT NULL, cause VARCHAR(16) NOT NULL, keyspace VARCHAR(255) NOT NULL, "
+        "kv_key MEDIUMBLOB NOT NULL, kv_value LONGBLOB, prev_version BIGINT UNSIGNED, event_time DATETIME(3) NOT NULL, "
+        "consumed_at DATETIME(3) NOT NULL DEFAULT CURRENT_TIMESTAMP(3), PRIMARY KEY(version,key_hash), "
+        "KEY {0}_key(kv_key(255)), KEY {0}_time(event_time)) "
+        "ENGINE=InnoDB CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
+    .log_indexes = {},
+    .tables = {"CREATE TABLE IF NOT EXISTS kv_latest(key_hash BINARY(16) NOT NULL PRIMARY KEY, "
+               "keyspace VARCHAR(255) NOT NULL, slot SMALLINT UNSIGNED NOT NULL, kv_key MEDIUMBLOB NOT NULL, "
+               "kv_value LONGBLOB, seen BIGINT UNSIGNED NOT NULL, updated_at DATETIME(3) NOT NULL, "
+               "version BIGINT UNSIGNED NOT NULL, KEY kv_latest_key(kv_key(255))) "
+               "ENGINE=InnoDB CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
+               "CREATE TABLE IF NOT EXISTS kv_streams(name VARCHAR(255) NOT NULL PRIMARY KEY, "
+               "epoch BIGINT UNSIGNED NOT NULL, place MEDIUMTEXT NOT NULL, resolved BIGINT UNSIGNED NOT NULL) "
+               "ENGINE=InnoDB CHARACTER SET utf8mb4 COLLATE utf8mb4_bin"},
+    .elements_table =
+        "CREATE TABLE IF NOT EXISTS kv_elements(key_hash BINARY(16) NOT NULL, name_hash BINARY(16) NOT NULL, "
+        "name MEDIUMBLOB NOT NULL, value LONGBLOB NOT NULL, PRIMARY KEY(key_hash,name_hash)) ENGINE=InnoDB",
+    .find_column =
+        "SELECT 1 FROM information_schema.columns WHERE table_schema=DATABASE() AND table_name=_utf8mb4'{0}' "
+        "AND column_name=_utf8mb4'{1}'",
+    .replace_view = {"CREATE OR REPLACE VIEW kv_current AS {0}"},
+    .text_type = "LONGTEXT",
+    .complete_known =
+        " ON DUPLICATE KEY UPDATE kv_value=COALESCE(kv_value,VALUES(kv_value)), edits=COALESCE(edits,VALUES(edits))",
     .keep_newest =
         " ON DUPLICATE KEY UPDATE seen=GREATEST(seen,VALUES(seen)), "
         "updated_at=IF(" FLUX_IS_NEWER
         ",VALUES(updated_at),updated_at), "
         "kv_value=IF(" FLUX_IS_NEWER
         ",VALUES(kv_value),kv_value), "
+        "kv_type=IF(" FLUX_IS_NEWER
+        ",VALUES(kv_type),kv_type), "
+        "fields_version=IF(kv_type='hash',fields_version,NULL), "
         "version=IF(" FLUX_IS_NEWER ",VALUES(version),version)",
     .insert_stream =
         "INSERT INTO kv_streams(name,epoch,place,resolved) VALUES(?,0,'',0) "
         "ON DUPLICATE KEY UPDATE name=name",
     .key_bytes = "kv_key",
     .value_bytes = "?",
+    .plain_key = "CAST(kv_key AS BINARY)",
 };
 #undef FLUX_IS_NEWER
+
+std::string tls_mode(const Target& target) {
+  return target.parameter("tls", target.parameter("ca", "").empty() ? "no" : "verify-identity");
+}
 
 MYSQL_BIND bound(const SqlValue& value) {
   MYSQL_BIND bind{};
@@ -103,9 +116,11 @@ Status MysqlDatabase::error(unsigned code, const char* message) const {
       return {ErrorCode::kNoSpace, text};
     case ER_NET_PACKET_TOO_LARGE:
     case ER_DATA_TOO_LONG:
+    case ER_TRANS_CACHE_FULL:  // max_binlog_cache_size
       return {ErrorCode::kTooLarge, text};
-    case ER_NO_SUCH_TABLE:
-      return {ErrorCode::kNotFound, text};
+    case ER_TRUNCATED_WRONG_VALUE:  // such as the time of a foreign message
+    case ER_TRUNCATED_WRONG_VALUE_FOR_FIELD:
+      return {ErrorCode::kCorruption, text};
     case CR_CONNECTION_ERROR:
     case CR_CONN_HOST_ERROR:
     case CR_SERVER_GONE_ERROR:
@@ -119,6 +134,40 @@ Status MysqlDatabase::error(unsigned code, const char* message) const {
   }
 }
 
+Status MysqlDatabase::check(const Target& target) {
+  const std::string tls = tls_mode(target);
+  if (tls != "no" && tls != "required" && tls != "verify-ca" && tls != "verify-identity") {
+    return {ErrorCode::kInvalidArgument, "tls must be no, required, verify-ca or verify-identity"};
+  }
+  if (tls.starts_with("verify") == target.parameter("ca", "").empty()) {
+    return {ErrorCode::kInvalidArgument, "tls=verify-ca and tls=verify-identity need ca=FILE, and only they use it"};
+  }
+  return {};
+}
+
+Status MysqlDatabase::open_connection() {
+  const std::string tls = tls_mode(target_);
+  const std::string ca = target_.parameter("ca", "");
+  if (tls != "no") mysql_ssl_set(connection_, nullptr, nullptr, ca.empty() ? nullptr : ca.c_str(), nullptr, nullptr);
+  const my_bool verifies_name = tls == "verify-identity" ? 1 : 0;
+  mysql_options(connection_, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &verifies_name);
+  // The library takes a socket for the host "localhost" whatever the port is, and for no other host.
+  const std::string socket = target_.parameter("socket", "");
+  const unsigned tcp = MYSQL_PROTOCOL_TCP;
+  if (socket.empty() && target_.port != 0) mysql_options(connection_, MYSQL_OPT_PROTOCOL, &tcp);
+  // With CLIENT_FOUND_ROWS an UPDATE that changes nothing still finds its row.
+  if (mysql_real_connect(connection_, socket.empty() ? target_.host.c_str() : "localhost", target_.user.c_str(),
+                         target_.password.c_str(), target_.path.c_str(), target_.port,
+                         socket.empty() ? nullptr : socket.c_str(), CLIENT_FOUND_ROWS) == nullptr) {
+    return error(mysql_errno(connection_), mysql_error(connection_));
+  }
+  // Unless it verifies the name, the library goes on in plain text with a server that has no TLS.
+  if (tls != "no" && mysql_get_ssl_cipher(connection_) == nullptr) {
+    return {ErrorCode::kInvalidArgument, fmt::format("{}: the server offers no TLS", target_.shown())};
+  }
+  return socket_.set(static_cast<int>(mysql_get_socket(connection_)));
+}
+
 Status MysqlDatabase::connect() {
   close();
   static std::once_flag once;
@@ -128,22 +177,11 @@ Status MysqlDatabase::connect() {
   mysql_options(connection_, MYSQL_OPT_READ_TIMEOUT, &kAnswerSeconds);
   mysql_options(connection_, MYSQL_OPT_WRITE_TIMEOUT, &kAnswerSeconds);
   mysql_options(connection_, MYSQL_SET_CHARSET_NAME, "binary");
-  const std::string ca = target_.parameter("ca", "");
-  if (!ca.empty()) {
-    const my_bool verify = 1;
-    mysql_ssl_set(connection_, nullptr, nullptr, ca.c_str(), nullptr, nullptr);
-    mysql_options(connection_, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &verify);
-  }
-  const std::string socket = target_.parameter("socket", "");
-  // With CLIENT_FOUND_ROWS an UPDATE that changes nothing still finds its row.
-  if (mysql_real_connect(connection_, target_.host.c_str(), target_.user.c_str(), target_.password.c_str(),
-                         target_.path.c_str(), target_.port, socket.empty() ? nullptr : socket.c_str(),
-                         CLIENT_FOUND_ROWS) == nullptr) {
-    return error(mysql_errno(connection_), mysql_error(connection_));
-  }
-  FLUX_RETURN_IF_ERROR(socket_.set(static_cast<int>(mysql_get_socket(connection_))));
-  // Someone who holds a lock delays the archive, but does not block it for a day, as would be usual.
-  FLUX_RETURN_IF_ERROR(run("SET time_zone='+00:00', sql_mode='STRICT_ALL_TABLES', lock_wait_timeout=10, "
+  FLUX_RETURN_IF_ERROR(open_connection());
+  // The server's defaults must not change what the statements do. Someone who holds a lock delays the archive, but does
+  // not block it for a day, as would be usual.
+  FLUX_RETURN_IF_ERROR(run("SET time_zone='+00:00', sql_mode='STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', autocommit=1, "
+                           "completion_type=0, sql_safe_updates=0, sql_big_selects=1, lock_wait_timeout=10, "
                            "innodb_lock_wait_timeout=10",
                            {})
                            .status());

@@ -16,9 +16,12 @@ namespace flux::cdc {
 
 class MysqlDatabase final : public SqlDatabase {
  public:
-  // `target`: mysql://USER@HOST:PORT/DATABASE, with the parameters `ca` (a PEM file: use TLS) and `socket`.
+  // `target`: mysql://USER@HOST:PORT/DATABASE, with the parameters `tls`, `ca` (a PEM file) and `socket`.
   explicit MysqlDatabase(Target target) : target_(std::move(target)) {}
   ~MysqlDatabase() override { close(); }
+
+  // kInvalidArgument if the parameters contradict each other.
+  static Status check(const Target& target);
 
   const SqlDialect& dialect() const override;
   Status connect() override;
@@ -29,6 +32,7 @@ class MysqlDatabase final : public SqlDatabase {
   void interrupt() override { socket_.interrupt(); }
 
  private:
+  Status open_connection();
   void close();
   Result<st_mysql_stmt*> execute(std::string_view sql, std::span<const SqlValue> values);
   Status error(unsigned code, const char* message) const;

@@ -1,9 +1,11 @@
 // Publishes a stream to RabbitMQ: each line is a message to a topic exchange, with the routing key KEYSPACE.OP.
 //
 // The broker confirms what it has stored. After an error everything behind the last confirmed mark is sent again, so a
-// message may come twice, with the same message_id.
+// message may come twice, with the same message_id. If the sink has to create its queue, it reports that it has
+// nothing, because a queue that was deleted takes its messages with it.
 #pragma once
 
+#include <chrono>
 #include <deque>
 #include <memory>
 #include <string>
@@ -15,8 +17,8 @@ namespace flux::cdc {
 
 class RabbitSink final : public Sink {
  public:
-  // Parameters of `target`: exchange, queue (declared and bound to everything; empty: none), queue-type, value-max
-  // (bytes), mandatory (yes, no).
+  // Parameters of `target`: exchange, queue (declared and bound to everything; empty: none), queue-type, value-max and
+  // message-max (bytes), mandatory (yes, no).
   static Result<std::unique_ptr<RabbitSink>> make(Target target);
 
   Result<std::optional<Place>> open() override;
@@ -27,7 +29,14 @@ class RabbitSink final : public Sink {
 
  private:
   explicit RabbitSink(Target target) : connection_(std::move(target)) {}
+  // Creates the exchange and the queue if they are missing. Those that exist keep their type and their arguments.
   Status declare();
+  // kNotFound if the queue does not exist.
+  Status find_queue();
+  // Returns the line without the values that do not fit a message; nullopt: all fit.
+  std::optional<std::string> shortened(std::string_view line, const Event& event) const;
+  // If the broker has refused a message for its size, lowers message_max_ to the limit that the broker names.
+  void learn_message_max(const Status& refusal);
   Status publish(std::string_view line);
   // Takes what the broker has confirmed. Waits for something, or only looks.
   Status take_answers(Micros wait);
@@ -41,12 +50,17 @@ class RabbitSink final : public Sink {
 
   AmqpConnection connection_;
   std::string exchange_;
+  std::string queue_;  // empty: none
   size_t value_max_ = 0;
+  size_t message_max_ = 0;
   bool is_mandatory_ = true;
   std::deque<Message> open_;  // the messages that are not confirmed, and those behind them
   uint64_t first_ = 1;        // the number of open_.front()
   size_t open_bytes_ = 0;
   std::optional<Place> saved_;
+  bool has_new_queue_ = false;  // no mark was confirmed since the queue was created
+  bool is_blocked_ = false;     // the broker has said that it takes no messages for now
+  std::chrono::steady_clock::time_point queue_found_;
 };
 
 }  // namespace flux::cdc

@@ -8,6 +8,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "cdc/event.h"
 #include "env/fs.h"
@@ -41,6 +42,12 @@ struct SinkOptions {
   std::string stream;  // its name
   Version epoch;       // grows with each owner of the stream
 };
+
+// The name of a sink in reports, by which its place is found: the target without its parameters, which may change.
+std::string sink_name(const std::string& target);
+
+// kInvalidArgument if make_sink() refuses one of the targets, or two have the same name.
+Status check_sinks(env::Fs& fs, const std::vector<std::string>& targets);
 
 // Checks the target, and does not connect yet. kInvalidArgument says what is wrong with it. `fs` must outlive the sink.
 Result<std::unique_ptr<Sink>> make_sink(env::Fs& fs, const SinkOptions& options);

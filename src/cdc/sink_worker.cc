@@ -114,30 +114,48 @@ void SinkWorker::set_problem(const Status& status) {
   report_.problem = problem;
 }
 
+Result<SinkWorker::BeforeKeys> SinkWorker::seek(const std::optional<Place>& own) {
+  if (events_.needs_all_keys) {
+    FLUX_TRY(const bool is_covered, reader_->seek_or_rewind(own.value_or(report().place)));
+    if (is_covered) return BeforeKeys::kEverything;
+    FLUX_TRY(const bool goes_on, reader_->seek(report().place));
+    log::info("{}: the journal does not begin where the sink has ended -> all keys are read", name());
+    events_.needs_all_keys();
+    return goes_on ? BeforeKeys::kChanges : BeforeKeys::kNothing;
+  }
+  // A file that was rotated goes on where the old one has ended.
+  const Place place = own && !own->empty() ? *own : report().place;
+  FLUX_TRY(const bool is_covered, reader_->seek_or_rewind(place));
+  if (!is_covered && !place.empty()) {
+    log::warn(
+        "{}: the journal does not reach back to where the sink has ended -> changes may be missing; "
+        "'fluxctl stream snapshot' sends all keys again",
+        name());
+  }
+  return BeforeKeys::kEverything;
+}
+
 Status SinkWorker::deliver() {
   if (!wait_while_paused()) return {};
   set_working(true);
   FLUX_TRY(const std::optional<Place> own, sink_->open());
-  const Place place = own.value_or(report().place);
-  FLUX_TRY(const bool is_covered, reader_->seek(place));
-  bool waits_for_all_keys = !is_covered;
-  if (waits_for_all_keys) {
-    log::info("{}: the journal does not begin where the sink has ended -> all keys are read", name());
-    events_.needs_all_keys();
-  }
+  FLUX_TRY(BeforeKeys before_keys, seek(own));
   note_saved();
   if (!reader_->has_more()) set_problem({});
   while (wait_while_paused()) {
     set_working(false);
     FLUX_TRY(std::vector<std::string_view> lines, reader_->next(kBatchLinesMax, kBatchBytesMax));
     if (lines.empty()) break;
-    if (waits_for_all_keys) {
-      // With a place from before them, the sink would not get them after a restart.
-      lines.erase(lines.begin(), std::find_if(lines.begin(), lines.end(), [](std::string_view line) {
-                    return is_before_all_keys(place_in(line).value_or(""));
-                  }));
+    if (before_keys != BeforeKeys::kEverything) {
+      const auto keys = std::ranges::find_if(
+          lines, [](std::string_view line) { return is_before_all_keys(place_in(line).value_or("")); });
+      const auto is_unwanted = [&](std::string_view line) {
+        return before_keys == BeforeKeys::kNothing || place_in(line);
+      };
+      const auto wanted_end = std::remove_if(lines.begin(), keys, is_unwanted);
+      if (keys != lines.end()) before_keys = BeforeKeys::kEverything;
+      lines.erase(wanted_end, keys);
       if (lines.empty()) continue;
-      waits_for_all_keys = false;
     }
     set_working(true);
     FLUX_RETURN_IF_ERROR(leftovers_.write(*sink_, lines));
@@ -154,7 +172,7 @@ Status SinkWorker::deliver() {
 
 void SinkWorker::note_saved() {
   const std::optional<Place> place = sink_->saved();
-  if (!place) return;
+  if (!place || (place->empty() && !events_.needs_all_keys)) return;
   reader_->release(*place);
   const std::lock_guard lock(mutex_);
   report_.place = *place;

@@ -23,7 +23,8 @@ class SinkWorker {
     std::string too_large;  // a file for changes that the sink cannot take
   };
   struct Events {
-    // The journal does not reach back to what the sink needs.
+    // The journal does not reach back to what the sink needs. Null: the source cannot read all keys, so such a sink
+    // gets the whole journal.
     std::function<void()> needs_all_keys;
     // Another consumer has taken over the stream.
     std::function<void(const Status&)> lost;
@@ -56,6 +57,15 @@ class SinkWorker {
   void run();
   // Connects the sink and delivers until there is an error. OK: it was stopped.
   Status deliver();
+  // The lines that a sink gets until all keys begin. With a mark from before them, it would not get them after a
+  // restart.
+  enum class BeforeKeys : uint8_t {
+    kEverything,  // the sink needs no keys
+    kChanges,     // the sink was rotated or has lost its contents, and its history goes on without a gap
+    kNothing,
+  };
+  // Goes to the sink's place in the journal. `own`: as Sink::open() returns it.
+  Result<BeforeKeys> seek(const std::optional<Place>& own);
   void set_working(bool on);
   void note_saved();
   void set_problem(const Status& status);

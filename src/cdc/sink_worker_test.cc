@@ -32,6 +32,8 @@ class Shop {
   std::set<uint64_t> too_large;
   int failures = 0;  // so many of the next calls fail
   std::optional<Place> saved;
+  std::optional<Place> own;  // the answer of open()
+  size_t marks = 0;
   size_t opened = 0;
 };
 
@@ -42,7 +44,7 @@ class FakeSink final : public Sink {
     const std::lock_guard lock(shop_.mutex);
     ++shop_.opened;
     if (fails()) return Status(ErrorCode::kUnavailable, "the sink is closed");
-    return std::optional<Place>();
+    return shop_.own;
   }
   Status write(std::span<const std::string_view> lines) override {
     const std::lock_guard lock(shop_.mutex);
@@ -53,6 +55,7 @@ class FakeSink final : public Sink {
     for (const std::string_view line : lines) {
       if (const auto mark = place_in(line)) {
         shop_.saved = Place(*mark);
+        ++shop_.marks;
       } else {
         shop_.versions.push_back(parse_event(line)->version.value());
       }
@@ -127,6 +130,31 @@ TEST_F(SinkWorkerTest, AsksForAllKeysIfTheJournalBeginsTooLate) {
   shop_.wait_until_saved("102");
   EXPECT_EQ(asked, 1);
   EXPECT_THAT(shop_.versions, ElementsAre(102));
+}
+
+TEST_F(SinkWorkerTest, ASinkThatWasRotatedMissesNoChangeBeforeAllKeys) {
+  ASSERT_TRUE(journal_->restart("100").ok());
+  append(101);
+  append(102);
+  shop_.own = "";
+  const auto send_keys = [this] {
+    ASSERT_TRUE(journal_->append(mark_line("progress", "102.102.", "default", "") + "\n").ok());
+    append(103);
+  };
+  worker_ = std::make_unique<SinkWorker>(
+      fs_, journal_->read(), std::make_unique<FakeSink>(shop_), SinkWorker::Options{.name = "shop", .known = "101"},
+      SinkWorker::Events{.needs_all_keys = send_keys, .lost = [](const Status&) { FAIL(); }});
+  shop_.wait_until_saved("103");
+  EXPECT_THAT(shop_.versions, ElementsAre(102, 103));
+  EXPECT_EQ(shop_.marks, 2) << "a place before the keys would say that the sink has them";
+}
+
+TEST_F(SinkWorkerTest, GetsTheWholeJournalIfAllKeysCannotBeRead) {
+  ASSERT_TRUE(journal_->restart("100").ok());
+  append(101);
+  start({.needs_all_keys = nullptr, .lost = [](const Status&) { FAIL(); }});
+  shop_.wait_until_saved("101");
+  EXPECT_THAT(shop_.versions, ElementsAre(101));
 }
 
 }  // namespace

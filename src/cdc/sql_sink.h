@@ -1,5 +1,5 @@
 // Archives a stream in an SQL database: each change as a row of kv_changelog, and the present keys in kv_latest and its
-// view kv_current. docs/guides/cdc.md has the tables.
+// view kv_current, with the fields of hashes in kv_elements. docs/formats/stream.md has the tables.
 //
 // Rows and the stream's place are saved together, so nothing is missing and nothing comes twice. An older value never
 // replaces a newer one, whoever sends it.
@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "cdc/sink.h"
-#include "cdc/sql_database.h"
+#include "cdc/sql_tables.h"
 
 namespace flux::cdc {
 
@@ -23,12 +23,14 @@ class SqlSink final : public Sink {
   Result<std::optional<Place>> open() override;
   Status write(std::span<const std::string_view> lines) override;
   std::optional<Place> saved() const override { return saved_; }
+  Status flush() override { return database_->rest(); }
   void interrupt() override { database_->interrupt(); }
 
  private:
   // A transaction without its beginning and end.
   Status add(std::span<const std::string_view> lines);
-  Status save_place();
+  // `before`: the place that the database must have.
+  Status save_place(const Place& before);
   // Writes the rows of the changes that were collected.
   Status add_rows();
   Status add_log_rows(std::span<const Event* const> events);
@@ -45,6 +47,7 @@ class SqlSink final : public Sink {
   const std::unique_ptr<SqlDatabase> database_;
   const std::string stream_;
   const Version epoch_;
+  SqlLayout layout_;
   std::optional<Place> saved_;
   Place place_;  // with the transaction that is open
   std::vector<Event> events_;

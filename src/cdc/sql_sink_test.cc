@@ -15,6 +15,17 @@
 namespace flux::cdc {
 namespace {
 
+std::string field(std::string_view name, std::string_view value) {
+  return fmt::format(R"({{"name":"{}","value":"{}"}})", name, value);
+}
+std::string listed(std::string_view fields) { return fmt::format(R"("fields":[{}])", fields); }
+std::string whole(std::string_view fields) { return R"("whole":true,)" + listed(fields); }
+std::string hash_line(std::string_view key, std::string_view op, uint64_t version, std::string_view members) {
+  return fmt::format(
+      R"({{"id":"{}","op":"{}","keyspace":"default","key":"{}","type":"hash",{},"version":"{}","time":"{}"}})",
+      id_for_test(key, version), op, key, members, version, kTimeForTest);
+}
+
 class SqlSinkTest : public testing::Test {
  protected:
   SqlSinkTest() {
@@ -35,14 +46,24 @@ class SqlSinkTest : public testing::Test {
     return sink.write(std::vector<std::string_view>(lines.begin(), lines.end()));
   }
   // The first column of all rows, separated by spaces.
-  std::string ask(const std::string& sql) const {
-    SqliteDatabase database(path_);
+  std::string ask(const std::string& sql) const { return ask(sql, path_); }
+  static std::string ask(const std::string& sql, const std::string& path) {
+    SqliteDatabase database(path);
     EXPECT_TRUE(database.connect().ok());
     const auto row = database.first_row("SELECT coalesce(group_concat(x,' '),'') FROM (" + sql + ")", {});
     EXPECT_TRUE(row.ok()) << row.status().message();
     return row.ok() ? (**row)[0] : "";
   }
   std::string current() const { return ask("SELECT kv_key||'='||kv_value AS x FROM kv_current ORDER BY kv_key"); }
+  std::string fields(const std::string& key) const {
+    return ask("SELECT name||'='||value AS x FROM kv_current JOIN kv_elements USING(key_hash) WHERE kv_key='" + key +
+               "' ORDER BY name");
+  }
+  void run(const std::vector<std::string_view>& statements) const {
+    SqliteDatabase database(path_);
+    ASSERT_TRUE(database.connect().ok());
+    for (const std::string_view sql : statements) ASSERT_TRUE(database.run(sql, {}).ok()) << sql;
+  }
 
   std::filesystem::path dir_;
   std::string path_;
@@ -151,6 +172,136 @@ TEST_F(SqlSinkTest, WritesManyRows) {
   ASSERT_TRUE(write(*sink, lines).ok());
   EXPECT_EQ(ask("SELECT count(*) AS x FROM kv_changelog"), "1000");
   EXPECT_EQ(ask("SELECT count(*)||','||max(version)||','||min(version) AS x FROM kv_current"), "400,1000,601");
+}
+
+TEST_F(SqlSinkTest, KeepsSqlInKeysAndValuesAsText) {
+  auto sink = open();
+  const std::string sql = "'); DROP TABLE kv_latest; -- %_?{0}";
+  ASSERT_TRUE(write(*sink, {set_line(sql, sql, 10), hash_line("h", "set", 11, whole(field(sql, sql)))}).ok());
+  EXPECT_EQ(current(), sql + "=" + sql);
+  EXPECT_EQ(fields("h"), sql + "=" + sql);
+}
+
+TEST_F(SqlSinkTest, KeepsTheRowOfAValueThatWasTooLarge) {
+  auto sink = open();
+  const std::string large = set_line("a", "large", 11, 10);
+  ASSERT_TRUE(write(*sink, {set_line("a", "1", 10), without_values(large)}).ok());
+  EXPECT_EQ(ask("SELECT kv_key||':'||missing AS x FROM kv_current WHERE kv_value IS NULL"), "a:too large");
+  ASSERT_TRUE(write(*sink, {large}).ok());
+  EXPECT_EQ(ask("SELECT kv_value AS x FROM kv_current WHERE missing IS NULL"), "large");
+  EXPECT_EQ(ask("SELECT kv_value AS x FROM kv_changelog WHERE version=11"), "large");
+  ASSERT_TRUE(write(*sink, {without_values(set_line("a", "large", 12, 11)), clear_line(13, 0, 16'383)}).ok());
+  EXPECT_EQ(ask("SELECT kv_key AS x FROM kv_current"), "");
+}
+
+TEST_F(SqlSinkTest, RebuildsAHashAlsoAfterRepetitions) {
+  auto sink = open();
+  const std::vector<std::string> lines = {
+      hash_line("h", "read", 5, whole(field("a", "1")) + R"(,"as_of":"9")"),
+      hash_line("h", "read", 5, listed(field("b", "1")) + R"(,"as_of":"9")"),
+      hash_line("h", "set", 10, listed(field("c", "1") + R"(,{"name":"a"})") + R"(,"prev":"5")"),
+      hash_line("h", "set", 11, listed(field("c", "2")) + R"(,"prev":"10")")};
+  for (int round = 0; round < 2; ++round) {
+    for (const std::string& line : lines) ASSERT_TRUE(write(*sink, {line}).ok());
+    EXPECT_EQ(fields("h"), "b=1 c=2");
+  }
+  EXPECT_EQ(ask("SELECT kv_type AS x FROM kv_current WHERE missing IS NULL"), "hash");
+  EXPECT_EQ(ask("SELECT edits AS x FROM kv_changelog WHERE version=11"), R"({"fields":[{"name":"c","value":"2"}]})");
+}
+
+TEST_F(SqlSinkTest, SaysThatAHashLacksAChangeUntilItIsReadAgain) {
+  auto sink = open();
+  ASSERT_TRUE(
+      write(*sink, {hash_line("h", "set", 10, whole(field("a", "1"))), hash_line("h", "set", 11, R"("prev":"10")"),
+                    hash_line("h", "set", 12, listed(field("c", "1")) + R"(,"prev":"11")")})
+          .ok());
+  EXPECT_EQ(ask("SELECT missing AS x FROM kv_current"), "fields");
+  ASSERT_TRUE(write(*sink, {hash_line("h", "read", 12, whole(field("b", "1")) + R"(,"as_of":"12")")}).ok());
+  EXPECT_EQ(ask("SELECT missing AS x FROM kv_current"), "");
+  EXPECT_EQ(fields("h"), "b=1");
+}
+
+TEST_F(SqlSinkTest, ForgetsTheFieldsOfAHashThatIsGone) {
+  auto sink = open();
+  uint64_t version = 10;
+  for (const std::string& end :
+       {del_line("h", 11, 10), set_line("h", "v", 21, 20), clear_line(31, 0, 16'383), complete_line(41)}) {
+    const std::string created = hash_line("h", "set", version, whole(field("a", "1")));
+    ASSERT_TRUE(write(*sink, {created}).ok());
+    EXPECT_EQ(fields("h"), "a=1");
+    ASSERT_TRUE(write(*sink, {end}).ok());
+    ASSERT_TRUE(write(*sink, {created}).ok());  // comes again, too late
+    EXPECT_EQ(ask("SELECT count(*) AS x FROM kv_elements"), "0") << end;
+    version += 10;
+  }
+}
+
+TEST_F(SqlSinkTest, GoesOnWithTheArchiveOfRelease1) {
+  run(
+      {"CREATE TABLE kv_changelog(version INTEGER NOT NULL, key_hash BLOB NOT NULL, event_type TEXT NOT NULL, "
+       "cause TEXT NOT NULL, keyspace TEXT NOT NULL, kv_key, kv_value, prev_version INTEGER, event_time TEXT NOT NULL, "
+       "consumed_at TEXT NOT NULL DEFAULT (strftime('%Y-%m-%d %H:%M:%f','now')), PRIMARY KEY(version,key_hash))",
+       "CREATE TABLE kv_latest(key_hash BLOB PRIMARY KEY, keyspace TEXT NOT NULL, slot INTEGER NOT NULL, kv_key, "
+       "kv_value, seen INTEGER NOT NULL, updated_at TEXT NOT NULL, version INTEGER NOT NULL)",
+       "CREATE VIEW kv_current AS SELECT keyspace, kv_key, kv_value, updated_at, version FROM kv_latest "
+       "WHERE kv_value IS NOT NULL",
+       "CREATE TABLE kv_streams(name TEXT PRIMARY KEY, epoch INTEGER NOT NULL, place TEXT NOT NULL, "
+       "resolved INTEGER NOT NULL)",
+       "INSERT INTO kv_streams VALUES('s',1,'7',7)",
+       "INSERT INTO kv_latest VALUES(x'01','default',0,'old','1',6,'',6),(x'02','default',0,'deleted',NULL,7,'',7)"});
+  auto sink = open();
+  EXPECT_EQ(place_, "7");
+  ASSERT_TRUE(write(*sink, {hash_line("h", "set", 10, whole(field("a", "1")))}).ok());
+  EXPECT_EQ(ask("SELECT kv_key||':'||kv_type AS x FROM kv_current ORDER BY kv_key"), "h:hash old:string");
+  EXPECT_EQ(fields("h"), "a=1");
+}
+
+TEST_F(SqlSinkTest, FillsPlainTablesWithEachChangeOnce) {
+  run({"CREATE TABLE kv_changelog(id INTEGER PRIMARY KEY, event_type, kv_key, kv_value, event_time)",
+       "CREATE TABLE kv_current(kv_key PRIMARY KEY, kv_value NOT NULL, updated_at)"});
+  auto sink = open();
+  const std::vector<std::string> lines = {set_line("a", "1", 10), set_line("b", "1", 11), set_line("c", "1", 12),
+                                          del_line("b", 13, 11), set_line("c", std::string(70'000, 'v'), 14, 12)};
+  ASSERT_TRUE(write(*sink, lines).ok());
+  ASSERT_TRUE(write(*open(), lines).ok());
+  ASSERT_TRUE(write(*sink, {lines[1]}).ok());
+  EXPECT_EQ(current(), "a=1");
+  EXPECT_EQ(ask("SELECT length(kv_value) AS x FROM kv_history WHERE version=14"), "70000");
+  ASSERT_TRUE(write(*sink, {clear_line(20, 0, 16'383)}).ok());
+  EXPECT_EQ(current(), "");
+  EXPECT_EQ(ask("SELECT event_type||kv_key||coalesce(kv_value,'') AS x FROM kv_changelog ORDER BY id"),
+            "SETa1 SETb1 SETc1 DELb SETc DELa DELc");
+}
+
+TEST_F(SqlSinkTest, NoticesThatTheArchiveWentBack) {
+  auto sink = open();
+  ASSERT_TRUE(write(*sink, {resolved_line(20)}).ok());
+  run({"UPDATE kv_streams SET place='10'"});
+  EXPECT_EQ(write(*sink, {resolved_line(30)}).code(), ErrorCode::kUnavailable);
+  EXPECT_EQ(sink->open().value(), "10");
+}
+
+TEST_F(SqlSinkTest, AFileThatIsMovedHasAllItsChanges) {
+  for (const bool is_closed : {false, true}) {
+    auto sink = open();
+    ASSERT_TRUE(write(*sink, {set_line("a", "1", 10)}).ok());
+    const std::string moved = (dir_ / (is_closed ? "closed.db" : "reopened.db")).string();
+    std::filesystem::rename(path_, moved);
+    EXPECT_EQ(write(*sink, {set_line("b", "1", 11)}).code(), ErrorCode::kUnavailable);
+    if (!is_closed) {
+      EXPECT_EQ(sink->open().value(), "");
+    }
+    sink.reset();
+    EXPECT_EQ(ask("SELECT kv_key AS x FROM kv_changelog", moved), "a");
+  }
+}
+
+TEST_F(SqlSinkTest, AnIdleFileIsWholeWithoutItsLog) {
+  auto sink = open();
+  ASSERT_TRUE(write(*sink, {set_line("a", "1", 10)}).ok());
+  ASSERT_TRUE(sink->flush().ok());
+  std::filesystem::copy(path_, dir_ / "copy.db");
+  EXPECT_EQ(ask("SELECT kv_key AS x FROM kv_changelog", (dir_ / "copy.db").string()), "a");
 }
 
 TEST_F(SqlSinkTest, SaysWhatIsWrongWithADatabase) {

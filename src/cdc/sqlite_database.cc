@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 #include <sqlite3.h>
 
+#include "base/log.h"
 #include "base/overloaded.h"
 #include "base/text.h"
 
@@ -15,32 +16,44 @@ namespace {
 // later one: the cluster may have been restored from a backup.
 #define FLUX_IS_NEWER "excluded.seen>=version"
 const SqlDialect kSqliteDialect{
-    .tables = {"CREATE TABLE IF NOT EXISTS kv_changelog(version INTEGER NOT NULL, key_hash BLOB NOT NULL, "
-               "event_type TEXT NOT NULL, cause TEXT NOT NULL, keyspace TEXT NOT NULL, kv_key, kv_value, "
-               "prev_version INTEGER, event_time TEXT NOT NULL, "
-               "consumed_at TEXT NOT NULL DEFAULT (strftime('%Y-%m-%d %H:%M:%f','now')), "
-               "PRIMARY KEY(version,key_hash))",
-               "CREATE INDEX IF NOT EXISTS kv_changelog_key ON kv_changelog(kv_key,version)",
-               "CREATE INDEX IF NOT EXISTS kv_changelog_time ON kv_changelog(event_time)",
-               "CREATE TABLE IF NOT EXISTS kv_latest(key_hash BLOB PRIMARY KEY, keyspace TEXT NOT NULL, "
+    .log_table =
+        "CREATE TABLE IF NOT EXISTS {0}(version INTEGER NOT NULL, key_hash BLOB NOT NULL, "
+        "event_type TEXT NOT NULL, cause TEXT NOT NULL, keyspace TEXT NOT NULL, kv_key, kv_value, "
+        "prev_version INTEGER, event_time TEXT NOT NULL, "
+        "consumed_at TEXT NOT NULL DEFAULT (strftime('%Y-%m-%d %H:%M:%f','now')), "
+        "PRIMARY KEY(version,key_hash))",
+    .log_indexes = {"CREATE INDEX IF NOT EXISTS {0}_key ON {0}(kv_key,version)",
+                    "CREATE INDEX IF NOT EXISTS {0}_time ON {0}(event_time)"},
+    .tables = {"CREATE TABLE IF NOT EXISTS kv_latest(key_hash BLOB PRIMARY KEY, keyspace TEXT NOT NULL, "
                "slot INTEGER NOT NULL, kv_key, kv_value, seen INTEGER NOT NULL, updated_at TEXT NOT NULL, "
                "version INTEGER NOT NULL)",
                "CREATE INDEX IF NOT EXISTS kv_latest_key ON kv_latest(kv_key)",
-               "CREATE VIEW IF NOT EXISTS kv_current AS SELECT keyspace, kv_key, kv_value, updated_at, version "
-               "FROM kv_latest WHERE kv_value IS NOT NULL",
                "CREATE TABLE IF NOT EXISTS kv_streams(name TEXT PRIMARY KEY, epoch INTEGER NOT NULL, "
                "place TEXT NOT NULL, resolved INTEGER NOT NULL)"},
-    .ignore_known = " ON CONFLICT DO NOTHING",
+    .elements_table =
+        "CREATE TABLE IF NOT EXISTS kv_elements(key_hash BLOB NOT NULL, name_hash BLOB NOT NULL, name, "
+        "value, PRIMARY KEY(key_hash,name_hash))",
+    .find_column = "SELECT 1 FROM pragma_table_info('{0}') WHERE name='{1}'",
+    .replace_view = {"BEGIN IMMEDIATE", "DROP VIEW IF EXISTS kv_current", "CREATE VIEW kv_current AS {0}", "COMMIT"},
+    .text_type = "TEXT",
+    .complete_known =
+        " ON CONFLICT(version,key_hash) DO UPDATE SET kv_value=coalesce(kv_value,excluded.kv_value), "
+        "edits=coalesce(edits,excluded.edits)",
     .keep_newest =
         " ON CONFLICT(key_hash) DO UPDATE SET seen=max(seen,excluded.seen), "
         "kv_value=CASE WHEN " FLUX_IS_NEWER
         " THEN excluded.kv_value ELSE kv_value END, "
+        "kv_type=CASE WHEN " FLUX_IS_NEWER
+        " THEN excluded.kv_type ELSE kv_type END, "
+        "fields_version=CASE WHEN " FLUX_IS_NEWER
+        " AND excluded.kv_type IS NOT 'hash' THEN NULL ELSE fields_version END, "
         "updated_at=CASE WHEN " FLUX_IS_NEWER
         " THEN excluded.updated_at ELSE updated_at END, "
         "version=CASE WHEN " FLUX_IS_NEWER " THEN excluded.version ELSE version END",
     .insert_stream = "INSERT INTO kv_streams(name,epoch,place,resolved) VALUES(?,0,'',0) ON CONFLICT DO NOTHING",
     .key_bytes = "CAST(kv_key AS BLOB)",
     .value_bytes = "CAST(? AS BLOB)",
+    .plain_key = "kv_key",
 };
 #undef FLUX_IS_NEWER
 
@@ -63,6 +76,35 @@ int bind(sqlite3_stmt* statement, int at, const SqlValue& value) {
 }  // namespace
 
 const SqlDialect& SqliteDatabase::dialect() const { return kSqliteDialect; }
+
+bool SqliteDatabase::has_moved() const {
+  int moved = 0;
+  if (database_ != nullptr) sqlite3_file_control(database_, "main", SQLITE_FCNTL_HAS_MOVED, &moved);
+  return moved != 0;
+}
+
+Status SqliteDatabase::checkpoint(int mode) {
+  const int code = sqlite3_wal_checkpoint_v2(database_, "main", mode, nullptr, nullptr);
+  return code == SQLITE_OK ? Status() : error(code);
+}
+
+Status SqliteDatabase::rest() {
+  // So the file is whole without its log, for whoever copies or moves it. A reader may be in the way until next time.
+  const Status status = database_ == nullptr ? Status() : checkpoint(SQLITE_CHECKPOINT_PASSIVE);
+  return status.code() == ErrorCode::kOverloaded ? Status() : status;
+}
+
+Status SqliteDatabase::follow_moved_file() {
+  // The log keeps the old name, and SQLite does not write it back when it closes a file that has moved.
+  return has_moved() ? checkpoint(SQLITE_CHECKPOINT_TRUNCATE) : Status();
+}
+
+SqliteDatabase::~SqliteDatabase() {
+  if (const Status status = follow_moved_file(); !status.ok()) {
+    log::error("{} -> the file that was moved lacks the changes in {}-wal", status.message(), path_);
+  }
+  close();
+}
 
 void SqliteDatabase::close() {
   for (const auto& [sql, statement] : statements_) sqlite3_finalize(statement);
@@ -89,6 +131,7 @@ Status SqliteDatabase::error(int code) const {
 }
 
 Status SqliteDatabase::connect() {
+  FLUX_RETURN_IF_ERROR(follow_moved_file());
   close();
   constexpr int kFlags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX;
   if (const int code = sqlite3_open_v2(path_.c_str(), &database_, kFlags, nullptr); code != SQLITE_OK) {
@@ -115,10 +158,7 @@ Result<sqlite3_stmt*> SqliteDatabase::prepare(std::string_view sql, std::span<co
     sqlite3_stmt* statement = nullptr;
     const int code = sqlite3_prepare_v3(database_, sql.data(), static_cast<int>(sql.size()), SQLITE_PREPARE_PERSISTENT,
                                         &statement, nullptr);
-    if (code != SQLITE_OK) {
-      const bool has_no_table = std::string_view(sqlite3_errmsg(database_)).starts_with("no such table");
-      return has_no_table ? Status(ErrorCode::kNotFound, error(code).message()) : error(code);
-    }
+    if (code != SQLITE_OK) return error(code);
     found = statements_.emplace(sql, statement).first;
   }
   sqlite3_reset(found->second);
@@ -130,9 +170,7 @@ Result<sqlite3_stmt*> SqliteDatabase::prepare(std::string_view sql, std::span<co
 
 Status SqliteDatabase::begin() {
   // SQLite would go on with a file that nobody can find any more.
-  int has_moved = 0;
-  if (database_ != nullptr) sqlite3_file_control(database_, "main", SQLITE_FCNTL_HAS_MOVED, &has_moved);
-  if (has_moved != 0) {
+  if (has_moved()) {
     return {ErrorCode::kUnavailable, fmt::format("SQLite: {} was removed or renamed", path_)};
   }
   return run("BEGIN IMMEDIATE", {}).status();

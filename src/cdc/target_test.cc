@@ -42,6 +42,13 @@ TEST(CdcTarget, IsRefusedWithAReason) {
   EXPECT_THAT(refusal("mysql:/d"), HasSubstr("mysql://user@host"));
   EXPECT_THAT(refusal("mysql://h:99999/d"), HasSubstr("65535"));
   EXPECT_THAT(refusal("mysql://h/d?colour=red"), HasSubstr("colour"));
+  EXPECT_THAT(refusal("postgres://u:secret@h/d"), testing::Not(HasSubstr("secret")));
+  EXPECT_THAT(refusal("mysql://h/d?tls=maybe"), HasSubstr("verify-ca"));
+  EXPECT_THAT(refusal("mysql://h/d?tls=verify-ca"), HasSubstr("ca=FILE"));
+  EXPECT_THAT(refusal("mysql://h/d?tls=no&ca=x"), HasSubstr("ca=FILE"));
+  EXPECT_THAT(refusal("amqp://h/?ca=x"), HasSubstr("amqps://"));
+  EXPECT_THAT(refusal("amqp://h/?queue=" + std::string(256, 'q')), HasSubstr("255 bytes"));
+  EXPECT_THAT(refusal("amqp://h/?message-max=lots"), HasSubstr("message-max"));
   EXPECT_THAT(refusal("amqp://h/?value-max=lots"), HasSubstr("value-max"));
   EXPECT_THAT(refusal("amqp://h/?mandatory=maybe"), HasSubstr("yes or no"));
 }
