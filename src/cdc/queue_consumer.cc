@@ -3,37 +3,47 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <boost/json.hpp>
 #include <utility>
 
+#include "base/entropy.h"
 #include "base/log.h"
 #include "cdc/event.h"
 
 namespace flux::cdc {
 namespace {
 
-constexpr uint16_t kMessagesMax = 1'000;  // that the broker sends before they are acknowledged
-constexpr size_t kMessagesBytesMax = 8'000'000;
-constexpr std::chrono::seconds kPauseAfterError(1);
+constexpr Micros kQueueTick = Millis(1'000);
+// For the sinks, when the consumer is stopped.
+constexpr std::chrono::seconds kQueueStopMax(10);
+constexpr const char* kPlacesFile = "places.json";
+
+// With several readers of a queue nothing is complete up to a version. So this mark has the version 0, and only names
+// a place in this journal.
+std::string queue_mark() { return mark_line("resolved", fmt::format("0.0.{:016x}", random_id()), "", "") + "\n"; }
+
+Status journal_is_full() { return {ErrorCode::kOverloaded, "the journal has reached its limit"}; }
 
 }  // namespace
 
+QueueConsumer::QueueConsumer(env::Fs& fs, Target source, ConsumerOptions options)
+    : fs_(fs),
+      options_(std::move(options)),
+      subscription_(std::move(source)),
+      foreign_(fs, options_.journal.dir + "/too-large.json") {}
+
 Result<std::unique_ptr<QueueConsumer>> QueueConsumer::make(env::Fs& fs, const std::string& source,
-                                                           const std::vector<std::string>& sinks,
-                                                           const std::string& stream, const std::string& dir) {
+                                                           ConsumerOptions options) {
   if (!source.starts_with("amqp://") && !source.starts_with("amqps://")) {
     return Status(
         ErrorCode::kInvalidArgument,
         "--from: give a queue, such as amqp://guest@localhost/?queue=fluxkv, or a file, such as file:changes.json");
   }
   Result<Target> target = parse_target(fs, source, {"ca", "queue"});
-  if (!target.ok()) return std::move(target).status().with("--from");
-  std::unique_ptr<QueueConsumer> consumer(new QueueConsumer(fs, std::move(target).value(), dir));
-  for (const std::string& sink : sinks) {
-    // A stream of the cluster may have the same name, and its own place in the sink.
-    FLUX_TRY(std::unique_ptr<Sink> made, make_sink(fs, {.target = sink, .stream = stream + "/queue", .epoch = {}}));
-    consumer->sinks_.push_back(std::move(made));
-  }
-  return consumer;
+  Status status = target.ok() ? AmqpConnection::check(*target) : target.status();
+  if (!status.ok()) return std::move(status).with("--from");
+  FLUX_RETURN_IF_ERROR(check_sinks(fs, options.sinks));
+  return std::unique_ptr<QueueConsumer>(new QueueConsumer(fs, std::move(target).value(), std::move(options)));
 }
 
 void QueueConsumer::stop() {
@@ -42,88 +52,137 @@ void QueueConsumer::stop() {
     stopping_ = true;
   }
   changed_.notify_all();
-  connection_.interrupt();
-  for (const std::unique_ptr<Sink>& sink : sinks_) sink->interrupt();
-}
-
-bool QueueConsumer::is_stopping() {
-  const std::lock_guard lock(mutex_);
-  return stopping_;
+  subscription_.interrupt();
 }
 
 Status QueueConsumer::run() {
-  std::string problem;
-  while (true) {
-    const Status status = deliver();
-    if (status.ok() || is_stopping()) return {};
-    if (std::exchange(problem, status.message()) != status.message()) {
-      log::error("{} -> the messages stay in the queue", status.message());
-    }
-    std::unique_lock lock(mutex_);
-    if (changed_.wait_for(lock, kPauseAfterError, [this] { return stopping_; })) return {};
+  // A stream of the cluster may have the same name, and so the same directory.
+  Journal::Options journal = options_.journal;
+  journal.dir = journal_dir();
+  Result<std::unique_ptr<Journal>> opened = Journal::open(fs_, std::move(journal));
+  if (opened.status().code() == ErrorCode::kPrecondition) {
+    return {ErrorCode::kPrecondition,
+            fmt::format("another consumer uses {}; give each its own --journal", journal_dir())};
   }
+  FLUX_TRY(journal_, std::move(opened));
+  Status status = start();
+  for (Micros pause(0); status.ok() && wait(pause); pause = kQueueTick) {
+    const Status ended = journal_->is_full() ? journal_is_full() : follow();
+    const bool is_final = ended.code() == ErrorCode::kIo;
+    if (is_final) status = ended;
+    if (!is_final && wait(Micros(0))) report(ended);
+  }
+  journal_->interrupt();
+  const auto deadline = std::chrono::steady_clock::now() + kQueueStopMax;
+  for (const std::unique_ptr<SinkWorker>& worker : workers_) worker->stop(deadline);
+  return status.ok() ? write_places() : status;
 }
 
-Status QueueConsumer::deliver() {
-  for (const std::unique_ptr<Sink>& sink : sinks_) FLUX_RETURN_IF_ERROR(sink->open().status());
-  FLUX_RETURN_IF_ERROR(connection_.connect());
-  const amqp_connection_state_t state = connection_.state();
-  amqp_basic_qos(state, AmqpConnection::kChannel, 0, kMessagesMax, 0);
-  FLUX_RETURN_IF_ERROR(connection_.check_last());
-  const std::string queue = connection_.target().parameter("queue", "fluxkv");
-  amqp_basic_consume(state, AmqpConnection::kChannel, amqp_text(queue), amqp_empty_bytes, 0, 0, 0, amqp_empty_table);
-  FLUX_RETURN_IF_ERROR(connection_.check_last());
-  log::info("{}: reading the queue '{}'", connection_.target().shown(), queue);
-  while (!is_stopping()) {
-    FLUX_TRY(const std::vector<std::string> lines, take());
-    if (lines.empty()) continue;
-    FLUX_RETURN_IF_ERROR(write(lines));
-    constexpr amqp_boolean_t kAllBefore = 1;
-    if (amqp_basic_ack(state, AmqpConnection::kChannel, last_tag_, kAllBefore) != AMQP_STATUS_OK) {
-      return {ErrorCode::kUnavailable, fmt::format("{}: the connection is lost", connection_.target().shown())};
+Status QueueConsumer::start() {
+  FLUX_RETURN_IF_ERROR(read_places());
+  // A consumer that cannot write must end before it takes messages: each restart would count as their delivery.
+  FLUX_RETURN_IF_ERROR(write_places());
+  if (!journal_->is_full()) FLUX_RETURN_IF_ERROR(journal_->append(queue_mark()));
+  // None of them may let the journal forget what another has yet to read.
+  std::vector<std::unique_ptr<Journal::Reader>> readers;
+  for (size_t i = 0; i < options_.sinks.size(); ++i) readers.push_back(journal_->read());
+  for (size_t i = 0; i < options_.sinks.size(); ++i) {
+    // Other readers of the queue have other journals, so each has its own place in a database.
+    const std::string stream = fmt::format("{}/queue/{}", options_.stream, id_);
+    FLUX_TRY(std::unique_ptr<Sink> sink, make_sink(fs_, {.target = options_.sinks[i], .stream = stream, .epoch = {}}));
+    const std::string name = sink_name(options_.sinks[i]);
+    const SinkWorker::Options worker{
+        .name = name, .known = places_[name], .too_large = fmt::format("{}/too-large-{}.json", journal_dir(), i + 1)};
+    const auto lost = [](const Status& why) { log::error("{} -> this sink gets no more changes", why.message()); };
+    workers_.push_back(std::make_unique<SinkWorker>(fs_, std::move(readers[i]), std::move(sink), worker,
+                                                    SinkWorker::Events{.needs_all_keys = nullptr, .lost = lost}));
+  }
+  return {};
+}
+
+Status QueueConsumer::follow() {
+  FLUX_RETURN_IF_ERROR(subscription_.open());
+  while (!subscription_.has_ended() && wait(Micros(0))) {
+    FLUX_TRY(std::vector<std::string> messages, subscription_.take());
+    Status status;
+    // A new subscription would be another delivery, so the messages wait here while the disk is full.
+    while ((status = store(messages)).code() == ErrorCode::kNoSpace && wait(kQueueTick)) report(status);
+    if (status.code() == ErrorCode::kNoSpace) return {};  // the consumer is stopping
+    if (!status.ok()) return {ErrorCode::kIo, status.message()};
+    // Without acknowledgements the broker soon sends no more. The journal takes all that it has sent, so it does not
+    // matter what becomes of those messages at the broker.
+    if (journal_->is_full()) {
+      report(journal_is_full());
+    } else {
+      FLUX_RETURN_IF_ERROR(subscription_.acknowledge());
+      problem_.clear();
     }
   }
   return {};
 }
 
-Result<std::vector<std::string>> QueueConsumer::take() {
-  std::vector<std::string> lines;
-  size_t bytes = 0;
-  while (lines.size() < kMessagesMax && bytes < kMessagesBytesMax) {
-    amqp_envelope_t envelope;
-    amqp_maybe_release_buffers(connection_.state());
-    // After the first message, only those that are there already.
-    timeval wait{.tv_sec = lines.empty() ? 1 : 0, .tv_usec = 0};
-    const amqp_rpc_reply_t reply = amqp_consume_message(connection_.state(), &envelope, &wait, 0);
-    if (reply.reply_type == AMQP_RESPONSE_LIBRARY_EXCEPTION && reply.library_error == AMQP_STATUS_TIMEOUT) break;
-    FLUX_RETURN_IF_ERROR(connection_.check(reply));
-    lines.emplace_back(amqp_view(envelope.message.body));
-    last_tag_ = envelope.delivery_tag;
-    bytes += lines.back().size();
-    amqp_destroy_envelope(&envelope);
+Status QueueConsumer::store(std::vector<std::string>& messages) {
+  std::string lines;
+  for (std::string& message : messages) {
+    // In JSON, a line end is white space.
+    std::ranges::replace_if(message, [](char c) { return c == '\n' || c == '\r'; }, ' ');
+    const Result<Event> event = parse_event(message);
+    if (!event.ok()) {
+      FLUX_RETURN_IF_ERROR(foreign_.keep(message, event.status()));
+    } else if (!event->key_hash.empty() || event->op == "clear" || event->op == "complete" || event->op == "gap") {
+      lines.append(message).append("\n");
+    } else if (event->op != "resolved" && event->op != "progress") {
+      FLUX_RETURN_IF_ERROR(foreign_.keep(message, {ErrorCode::kCorruption, "a message has an unknown 'op'"}));
+    }
   }
-  return lines;
+  return lines.empty() ? Status() : journal_->append(lines + queue_mark());
 }
 
-Status QueueConsumer::write(const std::vector<std::string>& lines) {
-  std::vector<std::string_view> wanted;
-  for (const std::string& line : lines) {
-    // The queue knows where to go on. And with several readers nothing is complete up to a mark.
-    if (place_in(line)) continue;
-    const Result<Event> event = parse_event(line);
-    if (!event.ok()) {
-      FLUX_RETURN_IF_ERROR(leftovers_.keep(line, event.status()));
-      continue;
-    }
-    wanted.emplace_back(line);
+void QueueConsumer::report(const Status& problem) {
+  if (problem.ok() || std::exchange(problem_, problem.message()) == problem.message()) return;
+  log::error("{} -> the messages stay in the queue", problem.message());
+}
+
+bool QueueConsumer::wait(Micros time) {
+  if (const auto now = std::chrono::steady_clock::now(); now - kept_up_ >= kQueueTick) {
+    kept_up_ = now;
+    for (const std::unique_ptr<SinkWorker>& worker : workers_) worker->look_for_silence();
+    // With older places a sink only gets some changes again.
+    if (const Status status = write_places(); !status.ok()) log::debug("{}", status.message());
   }
-  // A file forgets what is behind its last mark, but these messages will not come again.
-  const std::string mark = mark_line("resolved", "", "", "");
-  wanted.emplace_back(mark);
-  for (const std::unique_ptr<Sink>& sink : sinks_) {
-    FLUX_RETURN_IF_ERROR(leftovers_.write(*sink, wanted));
-    FLUX_RETURN_IF_ERROR(sink->flush());
+  std::unique_lock lock(mutex_);
+  return !changed_.wait_for(lock, time, [this] { return stopping_; });
+}
+
+Status QueueConsumer::read_places() {
+  const std::string path = journal_dir() + "/" + kPlacesFile;
+  FLUX_TRY(const bool exists, fs_.exists(path));
+  id_ = fmt::format("{:016x}", random_id());
+  if (!exists) return {};
+  FLUX_TRY(const std::string text, env::read_file(fs_, path, 1_MiB));
+  boost::system::error_code error;
+  const boost::json::value state = boost::json::parse(text, error);
+  const boost::json::value* const id = state.find_pointer("/id", error);
+  const boost::json::value* const places = state.find_pointer("/places", error);
+  if (id == nullptr || !id->is_string() || places == nullptr || !places->is_object()) {
+    return {ErrorCode::kCorruption,
+            fmt::format("{} cannot be decoded; without it the sinks get the whole journal", path)};
   }
+  id_ = std::string_view(id->get_string());
+  for (const auto& sink : places->get_object()) {
+    if (sink.value().is_string()) places_[std::string(sink.key())] = std::string_view(sink.value().get_string());
+  }
+  return {};
+}
+
+Status QueueConsumer::write_places() {
+  for (const std::unique_ptr<SinkWorker>& worker : workers_) places_[worker->name()] = worker->report().place;
+  boost::json::object places;
+  for (const auto& [name, place] : places_) places[name] = place;
+  std::string text = boost::json::serialize(boost::json::object{{"id", id_}, {"places", std::move(places)}});
+  if (text == written_places_) return {};
+  FLUX_RETURN_IF_ERROR(env::write_file_atomically(fs_, journal_dir(), kPlacesFile, text));
+  written_places_ = std::move(text);
   return {};
 }
 

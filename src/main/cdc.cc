@@ -1,5 +1,7 @@
 #include "main/cdc.h"
 
+#include <absl/strings/ascii.h>
+#include <absl/strings/str_split.h>
 #include <fmt/core.h>
 
 #include <atomic>
@@ -14,6 +16,7 @@
 #include "env/posix/posix_fs.h"
 #include "main/password.h"
 #include "main/service_manager.h"
+#include "main/settings.h"
 #include "main/signals.h"
 
 namespace flux::main {
@@ -60,6 +63,41 @@ Status check(const CdcOptions& options) {
   return {};
 }
 
+// Splits a list of sinks at the commas before their schemes. A path may have commas, too.
+std::vector<std::string> split_sinks(std::string_view list) {
+  std::vector<std::string> sinks;
+  for (const absl::string_view part : absl::StrSplit(absl::string_view(list.data(), list.size()), ',')) {
+    const absl::string_view trimmed = absl::StripLeadingAsciiWhitespace(part);
+    const size_t scheme_end = trimmed.find_first_not_of("abcdefghijklmnopqrstuvwxyz");
+    if (sinks.empty() || (scheme_end != absl::string_view::npos && trimmed[scheme_end] == ':')) {
+      sinks.emplace_back(trimmed);
+    } else {
+      sinks.back().append(",").append(part.data(), part.size());
+    }
+  }
+  return sinks;
+}
+
+// Gives the values of a configuration file to the flags that have none yet.
+void read_config(CLI::App& command, const std::string& path) {
+  const std::vector<CLI::Option*> flags =
+      command.get_options([&command](CLI::Option* flag) { return flag != command.get_help_ptr(); });
+  std::vector<Setting> known;
+  for (const CLI::Option* const flag : flags) {
+    const std::string& name = flag->get_single_name();
+    known.push_back({.name = name, .placeholder = name == "to" ? "TARGET,..." : flag->get_type_name()});
+  }
+  Settings file(std::move(known));
+  // CLI11 takes the errors of a callback as exceptions.
+  if (const Status status = file.read_file(path); !status.ok()) throw CLI::ValidationError(status.message());
+  for (CLI::Option* const flag : flags) {
+    const std::string name = flag->get_single_name();
+    if (flag->count() > 0 || !file.given(name)) continue;
+    flag->add_result(name == "to" ? split_sinks(file.get(name)) : std::vector{file.get(name)});
+    flag->run_callback();
+  }
+}
+
 }  // namespace
 
 void add_cdc_flags(CLI::App& command, CdcOptions& options) {
@@ -91,6 +129,11 @@ void add_cdc_flags(CLI::App& command, CdcOptions& options) {
   add("--tls-key", options.tls.key, "FILE", "Private key of --tls-cert");
   add("--log-level", options.log_level, "LEVEL", "debug, info, warn or error")->capture_default_str();
   add("--log-format", options.log_format, "FORMAT", "text or json")->capture_default_str();
+  add("--config", options.config, "FILE",
+      "YAML file with settings, such as 'to: sqlite:archive.db'; flags take precedence");
+  command.callback([&command, &options] {
+    if (!options.config.empty()) read_config(command, options.config);
+  });
 }
 
 Status run_cdc(const CdcOptions& options) {
@@ -100,30 +143,29 @@ Status run_cdc(const CdcOptions& options) {
   log::configure(level, format, "cdc");
   use_bundled_mysql_plugins();
   env::PosixFs fs;
-  const std::string dir = options.journal.empty() ? "fluxkv-cdc-" + options.stream : options.journal;
   constexpr std::string_view kFile = "file:";
   if (options.from.starts_with(kFile)) {
     FLUX_TRY(const uint64_t lines, cdc::replay(fs, options.from.substr(kFile.size()), options.to));
     log::info("delivered {} lines", lines);
     return {};
   }
+  cdc::ConsumerOptions consumer{
+      .stream = options.stream, .keyspace = options.keyspace, .sinks = options.to, .journal = {}};
+  consumer.journal.dir = options.journal.empty() ? "fluxkv-cdc-" + options.stream : options.journal;
+  consumer.journal.bytes_max = options.journal_max;
+  // Each segment is an open file.
+  constexpr uint64_t kSegmentsMax = 256;
+  consumer.journal.segment_bytes = std::max(consumer.journal.segment_bytes, options.journal_max / kSegmentsMax);
   if (!options.from.empty()) {
-    FLUX_TRY(const std::unique_ptr<cdc::QueueConsumer> consumer,
-             cdc::QueueConsumer::make(fs, options.from, options.to, options.stream, dir));
-    return run_until_signal(*consumer);
+    FLUX_TRY(const std::unique_ptr<cdc::QueueConsumer> made,
+             cdc::QueueConsumer::make(fs, options.from, std::move(consumer)));
+    return run_until_signal(*made);
   }
   cdc::Cluster cluster;
   FLUX_TRY(cluster.nodes, client::parse_endpoints(options.connect));
   FLUX_TRY(cluster.network, client::open_network(options.tls));
   cluster.login.user = options.user;
   FLUX_TRY(cluster.login.password, read_password(options.password_file, "FLUXKV_CDC_PASSWORD"));
-  cdc::ConsumerOptions consumer{
-      .stream = options.stream, .keyspace = options.keyspace, .sinks = options.to, .journal = {}};
-  consumer.journal.dir = dir;
-  consumer.journal.bytes_max = options.journal_max;
-  // Each segment is an open file.
-  constexpr uint64_t kSegmentsMax = 256;
-  consumer.journal.segment_bytes = std::max(consumer.journal.segment_bytes, options.journal_max / kSegmentsMax);
   FLUX_TRY(const std::unique_ptr<cdc::Consumer> made, cdc::Consumer::make(fs, std::move(cluster), std::move(consumer)));
   return run_until_signal(*made);
 }

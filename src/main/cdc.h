@@ -23,6 +23,7 @@ struct CdcOptions {
   client::TlsFiles tls;
   std::string log_level{"info"};
   std::string log_format{"text"};
+  std::string config;  // the file that has filled in the others
 };
 
 void add_cdc_flags(CLI::App& command, CdcOptions& options);

@@ -1,14 +1,18 @@
 """Goal: `fluxkv cdc` delivers every change to files, databases and brokers, each key's in order, whatever happens to the
 nodes, to the consumer, and to those that take the changes."""
+import base64
 import collections
 import contextlib
 import json
 import os
+import pathlib
 import random
 import re
 import signal
+import socket
 import sqlite3
 import subprocess
+import tempfile
 import threading
 import time
 
@@ -17,6 +21,7 @@ import pymysql
 import redis
 
 from cluster import BIN, ROOT, Cluster, http, wait_for
+from gateway import Gateway
 from services import MariaDb, RabbitMq
 from test_feeds import count_up
 from test_startup import preload
@@ -179,6 +184,101 @@ def test_an_archive_has_the_history_and_the_state():
             assert has_last
             ids = [change["id"] for change in map(json.loads, lines.read_text().splitlines()) if "id" in change]
             assert len(ids) == len(set(ids)), collections.Counter(ids).most_common(3)
+
+
+def hashes(archive):
+    """Returns the fields of the hashes that the archive has whole."""
+    found = collections.defaultdict(dict)
+    for key, name, value in archive.run("SELECT kv_key, name, value FROM kv_current JOIN kv_elements USING (key_hash) "
+                                        "WHERE missing IS NULL"):
+        found[as_bytes(key)][as_bytes(name)] = as_bytes(value)
+    return found
+
+
+def check_hashes_reach(cluster, archive):
+    client = redis.Redis(port=cluster.nodes[0].resp)
+
+    def wait_for_hashes():
+        expected = {key: client.hgetall(key) for key in client.scan_iter(count=1000, _type="hash")}
+        wait_for("the same hashes", lambda: hashes(archive) == expected, 30)
+
+    for number in range(20):
+        client.hset(f"small{number}", mapping={"a": number, b"\xff": b"\x00"})
+    client.hset("{a}many", mapping={f"f{number}": number for number in range(2_500)})
+    client.hset("large", "field", os.urandom(1_200_000))
+    with Consumer(cluster, archive.address()):
+        deadline = time.monotonic() + 30
+        while not has_all_keys(archive):  # the hash changes while it is read
+            assert time.monotonic() < deadline
+            client.hincrby("{a}many", f"f{random.randrange(3_000)}")
+        wait_for_hashes()
+        client.rename("{a}many", "{a}moved")  # neither of these two changes lists its fields
+        client.hset("large", "other", os.urandom(1_200_000))
+        client.hdel("{a}moved", "f1")
+        client.pipeline().hset("small0", "b", 1).expire("small0", 1_000).execute()
+        client.set("small1", "a string")
+        client.delete("small2")
+        wait_for_hashes()
+        assert archive.run("SELECT count(*) FROM kv_changelog WHERE causes='hset,expire'")[0][0] == 1
+        client.pipeline().set("flushed", 1).flushdb().set("kept", 1).execute()
+        wait_for("the flush", lambda: current(archive) == {b"kept": b"1"})
+        assert archive.run("SELECT count(*) FROM kv_elements")[0][0] == 0
+
+
+def test_an_archive_rebuilds_hashes_and_follows_transactions():
+    with Cluster(1, flags=["--groups", "1"]) as cluster:
+        check_hashes_reach(cluster, Sqlite(cluster))
+
+
+def test_a_snapshot_needs_no_right_to_hscan():
+    def first_key(port):
+        login = base64.b64encode(b"archivist:secret").decode()
+        with socket.create_connection(("127.0.0.1", port), 10) as stream, stream.makefile() as lines:
+            stream.sendall(f"GET /watch?snapshot=yes HTTP/1.0\r\nAuthorization: Basic {login}\r\n\r\n".encode())
+            return next(json.loads(line[6:]) for line in lines if line.startswith('data: {"id"'))
+
+    with Cluster(1, flags=["--groups", "1"]) as cluster, Gateway(cluster) as gateway:
+        client = redis.Redis(port=cluster.nodes[0].resp)
+        client.hset("h", "a", "1")
+        assert client.execute_command("ACL", "SETUSER", "archivist", "on", ">secret", "allkeys", "+@all", "-hscan")
+        assert first_key(cluster.nodes[0].http)["fields"] == [{"name": "a", "value": "1"}]
+        read = first_key(gateway.http)  # it reads as the user
+        assert read["type"] == "hash" and "fields" not in read, read
+
+
+def test_settings_come_from_a_file_unless_a_flag_has_them():
+    with tempfile.TemporaryDirectory() as name:
+        folder = pathlib.Path(name)
+
+        def run(settings, *flags):
+            (folder / "cdc.yaml").write_text(settings)
+            return subprocess.run([str(BIN / "fluxkv"), "cdc", "--config", "cdc.yaml", *flags], cwd=folder,
+                                  capture_output=True, text=True, timeout=10)
+        (folder / "in").write_text('{"op":"gap","keyspace":"default"}\n')
+        settings = "from: file:in\nto: file:a,b, file:c\njournal-max: 1GiB\n"
+        assert run(settings, "--to", "file:d").returncode == 0
+        assert (folder / "d").exists() and not (folder / "c").exists()
+        assert run(settings).returncode == 0
+        assert "gap" in (folder / "a,b").read_text() and "gap" in (folder / "c").read_text()
+        for wrong, why in (("keyspase: a", "keyspace"), ("journal-max: much", "journal-max"), ("[", "cdc.yaml")):
+            done = run(wrong)
+            assert done.returncode == 2 and why in done.stderr, done
+
+
+def test_foreign_text_stays_on_its_line_of_the_log():
+    with tempfile.TemporaryDirectory() as folder:
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            server.settimeout(10)
+            command = [BIN / "fluxkv", "cdc", "--to", "file:e", "--connect", f"127.0.0.1:{server.getsockname()[1]}"]
+            with subprocess.Popen(command, cwd=folder, stderr=subprocess.PIPE) as process:
+                try:
+                    for _ in range(2):
+                        with server.accept()[0] as connection:
+                            connection.recv(65536)
+                            connection.sendall(b"HTTP/1.0 400 Bad\r\nContent-Length: 7\r\n\r\na\n\x1b[2Jb")
+                    assert rb"a\x0a\x1b[2Jb" in process.stderr.readline()
+                finally:
+                    process.kill()
 
 
 def test_the_examples_of_the_page():
@@ -400,6 +500,7 @@ def test_a_database_that_is_locked_changed_or_small():
             wait_for("the report", lambda: streams(cluster)[archive.address()].get("too_large") == 1)
             too_large = json.loads((consumer.journal / "too-large-1.json").read_text())
             assert too_large["key"] == "large"
+            assert as_bytes(archive.run("SELECT missing FROM kv_current WHERE kv_key='large'")[0][0]) == b"too large"
         server.end()
         server.flags = ["--max-allowed-packet=64M"]
         server.start().wait_ready()
