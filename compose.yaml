@@ -109,14 +109,12 @@ services:
   cdc-publisher:
     <<: *fluxkv
     container_name: flux-cdc-publisher
-    # A classic queue has no delivery limit. A quorum queue of RabbitMQ 4 drops a message after 20 deliveries, which
-    # a consumer reaches while MySQL refuses writes.
     command:
       - fluxkv
       - cdc
       - --connect=n1:8379,n2:8379,n3:8379
       - --journal=/data
-      - --to=amqp://fluxadmin@rabbitmq:5672/?queue=fluxkv&queue-type=classic&password-file=/passwords/rabbitmq
+      - --to=amqp://fluxadmin@rabbitmq:5672/?queue=fluxkv&password-file=/passwords/rabbitmq
     volumes: ["cdc-publisher:/data", "passwords:/passwords:ro"]
     healthcheck:
       test: [CMD-SHELL, "fluxctl --endpoints n1:8379,n2:8379,n3:8379 stream list | grep -q 'amqp:.* running'"]

@@ -5,36 +5,50 @@ import subprocess
 
 import pymysql
 
-from cluster import wait_for
+from cluster import free_ports, wait_for
 from compose import Broker
 from conda_forge import install
-from services import Service, listens
+from services import RabbitMq, Service, listens
 
 
-class RabbitMq4(Broker):
-    def __init__(self, container):
+class RabbitMq4(RabbitMq):
+    """`settings`: more lines of rabbitmq.conf."""
+
+    def __init__(self, settings=""):
         self.prefix = install("rabbitmq-server", "4")
         self.PROGRAMS = self.prefix / "lib/rabbitmq/sbin"
-        super().__init__(container)
+        super().__init__()
+        with open(self.dir / "rabbitmq.conf", "a") as file:
+            file.write("distribution.listener.interface = 127.0.0.1\n" + settings)
 
     def environment(self):
         return {**super().environment(), "PATH": f"{self.prefix}/bin:{os.environ['PATH']}"}  # with its own Erlang
 
 
-class MySql8(Service):
-    """Has the database and the user that MySQL's image creates from its environment. The user root has no password."""
+class ComposeRabbitMq4(Broker, RabbitMq4):
+    pass
 
-    def __init__(self, container):
+
+class MySql8(Service):
+    """Has a database and a user who may change it. The user root has no password."""
+
+    def __init__(self, port=None, database="archive", user="flux", password="secret"):
         self.program = install("mysql-server", "8") / "bin/mysqld"
         super().__init__()
-        self.port = container.port(3306)
-        database, user = container.environment["MYSQL_DATABASE"], container.environment["MYSQL_USER"]
-        password = pathlib.Path(container.environment["MYSQL_PASSWORD_FILE"]).read_text().strip()
+        self.port, self.database, self.user = port or free_ports(1)[0], database, user
+        (self.dir / "password").write_text(password)
         (self.dir / "init.sql").write_text(f"CREATE DATABASE {database};\n"
                                            f"CREATE USER '{user}'@'%' IDENTIFIED BY '{password}';\n"
                                            f"GRANT ALL ON {database}.* TO '{user}'@'%';\n")
         subprocess.run([*self.command(), "--initialize-insecure", f"--init-file={self.dir}/init.sql"], check=True,
                        capture_output=True, timeout=180)
+
+    @classmethod
+    def of_container(cls, container):
+        """Returns the server that MySQL's image creates from its environment."""
+        password = pathlib.Path(container.environment["MYSQL_PASSWORD_FILE"]).read_text().strip()
+        return cls(container.port(3306), container.environment["MYSQL_DATABASE"], container.environment["MYSQL_USER"],
+                   password)
 
     def command(self):
         own = ["--user=root"] if os.geteuid() == 0 else []
@@ -42,11 +56,15 @@ class MySql8(Service):
                 f"--port={self.port}", "--bind-address=127.0.0.1", "--mysqlx=OFF", *own]
 
     def wait_ready(self):
-        wait_for("mysqld", lambda: listens(self.port), 60)
+        wait_for("mysqld", lambda: listens(self.port) and (self.dir / "socket").exists(), 60)
+
+    def address(self, parameters="", host="127.0.0.1"):
+        return f"mysql://{self.user}@{host}:{self.port}/{self.database}?password-file={self.dir}/password{parameters}"
 
     def run(self, statement):
         """Returns the rows."""
-        with pymysql.connect(unix_socket=str(self.dir / "socket"), user="root", autocommit=True) as connection:
+        with pymysql.connect(unix_socket=str(self.dir / "socket"), user="root", database=self.database,
+                             autocommit=True) as connection:
             with connection.cursor() as cursor:
                 cursor.execute(statement)
                 return cursor.fetchall()

@@ -1,15 +1,14 @@
 """compose.yaml: read by Compose itself, and run as processes beside MySQL 8, RabbitMQ 4 and Prometheus."""
 import json
 import subprocess
-import time
 
 import yaml
 
 from cluster import ROOT, wait_for
 from compose import SERVICES, Stack
-from compose_steps import curl, follow_one_write, wait_archived, write
+from compose_steps import curl, follow_one_write, wait_archived, wait_logged, write
 from conda_forge import install
-from servers import MySql8, RabbitMq4
+from servers import ComposeRabbitMq4, MySql8
 from test_deploy import alert_rules, dashboard_queries
 
 
@@ -26,18 +25,13 @@ def test_old_and_new_compose_read_the_file_as_the_other_tests_do():
 
 
 def test_writes_reach_mysql_8_through_rabbitmq_4_also_after_an_outage():
-    with Stack(mysql=MySql8, rabbitmq=RabbitMq4) as stack:
+    with Stack(mysql=MySql8.of_container, rabbitmq=ComposeRabbitMq4) as stack:
         follow_one_write(stack)
-
-        def connections():
-            time.sleep(0.5)  # each call starts a process
-            overview = curl("--user", "fluxadmin:" + stack.password("rabbitmq"), stack.url(15672) + "/api/overview")
-            return json.loads(overview)["churn_rates"]["connection_created"]
-
         stack.services["mysql"].run("SET GLOBAL read_only = ON")
         write(stack, "during", "outage")
-        # The consumer connects again for each attempt. A quorum queue would drop the change after 20 of them.
-        wait_for("30 connections to the broker", lambda: connections() > 30, 90)
+        wait_logged(stack, "during", "outage")
+        wait_for("the report", lambda: "--read-only" in stack.log("flux-cdc-consumer"))
+        assert stack.log("flux-cdc-consumer").count("reading the queue") == 1
         stack.services["mysql"].run("SET GLOBAL read_only = OFF")
         wait_archived(stack, "during", "outage")
 
