@@ -59,6 +59,9 @@ void must_explain(const Status& status) {
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (size > 20'000) return 0;
   const Input input = split({reinterpret_cast<const char*>(data), size});
+  for (const std::string& argument : input.arguments) {
+    if (const Result<WallMillis> time = parse_date_time(argument); !time.ok()) must_explain(time.status());
+  }
   Result<CommandLine> line = parse_command_line(input.arguments);
   Settings flags(server_settings()), environment(server_settings()), file(server_settings());
   if (!line.ok()) {
