@@ -17,7 +17,7 @@ bool has_control_character(std::string_view text) {
 // Sets the collector and the path. `suffix` is appended to a path that does not end with it already; if `is_whole`,
 // only to an empty one.
 Status read_collector_url(std::string_view url, std::string_view suffix, bool is_whole, TracerOptions& options) {
-  const Status bad = invalid_argument("the collector's URL is not like http://127.0.0.1:4318");
+  Status bad = invalid_argument("the collector's URL is not like http://127.0.0.1:4318");
   const size_t scheme_end = url.find("://");
   const std::string scheme = lower(url.substr(0, scheme_end));
   if (scheme_end == std::string_view::npos || (scheme != "http" && scheme != "https")) return bad;
