@@ -10,9 +10,11 @@
 #include <thread>
 
 #include "base/log.h"
+#include "base/values.h"
 #include "cdc/consumer.h"
 #include "cdc/queue_consumer.h"
 #include "cdc/replay.h"
+#include "env/endpoints.h"
 #include "env/posix/posix_fs.h"
 #include "main/password.h"
 #include "main/service_manager.h"
@@ -78,6 +80,12 @@ std::vector<std::string> split_sinks(std::string_view list) {
   return sinks;
 }
 
+std::string size_as_bytes(const std::string& text) {
+  const std::optional<uint64_t> bytes = parse_size(text, UnitLetter::kBinary);  // as in the releases
+  if (!bytes) throw CLI::ValidationError("expected a size like 512MiB or 2GiB");
+  return std::to_string(*bytes);
+}
+
 // Gives the values of a configuration file to the flags that have none yet.
 void read_config(CLI::App& command, const std::string& path) {
   const std::vector<CLI::Option*> flags =
@@ -119,7 +127,7 @@ void add_cdc_flags(CLI::App& command, CdcOptions& options) {
   add("--journal", options.journal, "DIR",
       "Directory for changes that a sink has yet to get; default: fluxkv-cdc-NAME, after the stream");
   add("--journal-max", options.journal_max, "SIZE", "Size of the journal at which reading waits for the sinks")
-      ->transform(CLI::AsSizeValue(false))
+      ->transform(size_as_bytes)
       ->default_str("10GiB");
   add("--user", options.user, "NAME", "The user to log in as, if there is a password")->capture_default_str();
   add("--password-file", options.password_file, "FILE",
@@ -162,7 +170,9 @@ Status run_cdc(const CdcOptions& options) {
     return run_until_signal(*made);
   }
   cdc::Cluster cluster;
-  FLUX_TRY(cluster.nodes, client::parse_endpoints(options.connect));
+  FLUX_TRY(cluster.nodes,
+           env::parse_endpoint_list(options.connect, {.is_on = !options.tls.ca.empty(), .setting = "--tls-ca"}));
+  if (cluster.nodes.empty()) return invalid_argument("--connect names no node");
   FLUX_TRY(cluster.network, client::open_network(options.tls));
   cluster.login.user = options.user;
   FLUX_TRY(cluster.login.password, read_password(options.password_file, "FLUXKV_CDC_PASSWORD"));
