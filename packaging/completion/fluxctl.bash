@@ -4,7 +4,7 @@
 _fluxctl() {
   # The subcommands of each command, or the choices of its arguments.
   local -A operands=(
-    ['fluxctl']='status transfer-leader slow node group keyspace config shard plan rebalance balance upgrade get put del scan watch history stream wal cert bench verify chaos'
+    ['fluxctl']='status transfer-leader health slow node group keyspace config shard plan rebalance balance upgrade get put del scan watch history stream wal cert bench verify chaos'
     ['fluxctl node']='list add drain remove replace'
     ['fluxctl group']='list add auto remove'
     ['fluxctl group auto']='on off'
@@ -24,6 +24,7 @@ _fluxctl() {
     ['fluxctl']='--version'
     ['fluxctl status']=''
     ['fluxctl transfer-leader']='--to --group'
+    ['fluxctl health']=''
     ['fluxctl slow']='--count'
     ['fluxctl node']=''
     ['fluxctl node list']=''
@@ -40,7 +41,7 @@ _fluxctl() {
     ['fluxctl keyspace list']=''
     ['fluxctl keyspace create']='--kind --replication --shards --split-at --expect'
     ['fluxctl keyspace drop']='--expect --yes'
-    ['fluxctl keyspace replication']='--expect'
+    ['fluxctl keyspace replication']='--expect --wait'
     ['fluxctl keyspace feed']='--bytes --hours --old-values --expect'
     ['fluxctl config']=''
     ['fluxctl config show']=''

@@ -8,10 +8,10 @@ _fluxkv() {
   )
   local -A flags=(
     ['fluxkv']='--version'
-    ['fluxkv server']='--name --data-dir --listen-peer --listen-resp --listen-http --listen-wire --listen-grpc --advertise-peer --advertise-resp --advertise-http --advertise-wire --advertise-grpc --initial-cluster --join --password-file --insecure --trusted-gateways --groups --replication --shards --engine --fsync --read-consistency --clock-drift-ppm --workers --sync-thread --max-memory --max-clients --resp-cluster --notify-keyspace-events --request-timeout --heartbeat-interval --election-timeout --snapshot-log-bytes --wal-segment-bytes --rocksdb-cache --move-rate --split-size --split-rate --lost-after --tls-cert --tls-key --tls-client-ca --tls-client-certs --tls-client-users --peer-tls-cert --peer-tls-key --peer-tls-ca --trace-collector --log-level --log-format --config --etcd --etcd-user --etcd-password-file --etcd-ca'
+    ['fluxkv server']='--name --data-dir --listen-peer --listen-resp --listen-http --listen-wire --listen-grpc --advertise-peer --advertise-resp --advertise-http --advertise-wire --advertise-grpc --initial-cluster --join --password-file --insecure --trusted-gateways --groups --replication --shards --engine --fsync --read-consistency --clock-drift-ppm --workers --sync-thread --max-memory --max-clients --resp-cluster --notify-keyspace-events --request-timeout --heartbeat-interval --election-timeout --snapshot-log-bytes --wal-segment-bytes --rocksdb-cache --move-rate --split-size --split-rate --lost-after --tls-cert --tls-key --tls-client-ca --tls-client-certs --tls-client-users --peer-tls-cert --peer-tls-key --peer-tls-ca --trace-collector --log-level --log-format --config --etcd --etcd-user --etcd-password-file --etcd-ca --etcd-cert --etcd-key'
     ['fluxkv dev']='--nodes --data-dir --groups --engine --resp-port --http-port --peer-port --wire-port --grpc-port --log-level --tls'
-    ['fluxkv cdc']='--to --connect --from --stream --keyspace --journal --journal-max --user --password-file --tls-ca --tls-cert --tls-key --log-level --log-format'
-    ['fluxkv gateway']='--endpoints --listen-http --listen-resp --name --user --password-file --insecure --workers --max-clients --timeout --idle-timeout --drain-delay --rate --burst --rate-shared --rate-user --burst-user --cache-bytes --cluster-tls-ca --cluster-tls-cert --cluster-tls-key --upstream --upstream-ca --proto-set --advertise-http --trace-percent --config --tls-cert --tls-key --tls-client-ca --tls-client-certs --trace-collector --log-level --log-format --etcd --etcd-user --etcd-password-file --etcd-ca'
+    ['fluxkv cdc']='--to --connect --from --stream --keyspace --journal --journal-max --user --password-file --tls-ca --tls-cert --tls-key --log-level --log-format --config'
+    ['fluxkv gateway']='--endpoints --listen-http --listen-resp --name --user --password-file --insecure --workers --max-clients --timeout --idle-timeout --drain-delay --rate --burst --rate-shared --rate-user --burst-user --cache-bytes --cluster-tls-ca --cluster-tls-cert --cluster-tls-key --upstream --upstream-ca --proto-set --advertise-http --trace-percent --config --tls-cert --tls-key --tls-client-ca --tls-client-certs --trace-collector --log-level --log-format --etcd --etcd-user --etcd-password-file --etcd-ca --etcd-cert --etcd-key'
   )
   # The flags that take a value: its choices, / for a path, or nothing.
   local -A values=(
@@ -71,6 +71,8 @@ _fluxkv() {
     ['fluxkv server --etcd-user']=''
     ['fluxkv server --etcd-password-file']='/'
     ['fluxkv server --etcd-ca']='/'
+    ['fluxkv server --etcd-cert']='/'
+    ['fluxkv server --etcd-key']='/'
     ['fluxkv dev --nodes']=''
     ['fluxkv dev --data-dir']='/'
     ['fluxkv dev --groups']=''
@@ -95,6 +97,7 @@ _fluxkv() {
     ['fluxkv cdc --tls-key']='/'
     ['fluxkv cdc --log-level']=''
     ['fluxkv cdc --log-format']=''
+    ['fluxkv cdc --config']='/'
     ['fluxkv gateway --endpoints']=''
     ['fluxkv gateway --listen-http']=''
     ['fluxkv gateway --listen-resp']=''
@@ -133,6 +136,8 @@ _fluxkv() {
     ['fluxkv gateway --etcd-user']=''
     ['fluxkv gateway --etcd-password-file']='/'
     ['fluxkv gateway --etcd-ca']='/'
+    ['fluxkv gateway --etcd-cert']='/'
+    ['fluxkv gateway --etcd-key']='/'
   )
   local command=fluxkv current=${COMP_WORDS[COMP_CWORD]} flag='' word words
   # Bash makes three words of --flag=value.
