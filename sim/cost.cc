@@ -26,7 +26,9 @@ int main(int argc, char** argv) {
   const std::string value(100, 'v');
   const auto key_of = [](size_t i) { return "key:" + std::to_string(i % 1'000); };
   const auto set = [&](size_t i) -> sim::Nodes::Answered {
-    return [reply = nodes.begin_write(leader, {api::Put{.key = key_of(i), .value = value}})] {
+    const std::string key = key_of(i);
+    const api::Command put = api::Put{.key = key, .value = value};
+    return [reply = nodes.begin_request(leader, {.commands = {&put, 1}, .lane = 1 + i % 4})] {
       if (!reply->has_value()) return false;
       FLUX_CHECK((*reply)->status.ok());
       return true;

@@ -62,8 +62,9 @@ TEST_F(Scripts, share_an_entry_with_the_writes_between_them) {
   EXPECT_EQ(value_of("k"), "12");
 }
 
-// The leader expects the repeated write to run. The guard alone would hold: the next write has the expected version.
-TEST_F(Scripts, run_again_if_a_session_skips_a_write_before_them) {
+// If the leader expected the repeated write to run, the guard alone would hold: the next write has the expected
+// version.
+TEST_F(Scripts, see_that_a_session_skips_a_write_before_them) {
   ASSERT_TRUE(nodes.write(leader, {api::OpenSession{.client = 5}}).status.ok());
   ASSERT_TRUE(nodes.write(leader, {api::Increment{.key = "k", .delta = 10}}, {5, 1}).status.ok());
   eval(leader, "return 1");
@@ -145,6 +146,13 @@ TEST_F(Scripts, a_slow_one_that_counts_keys_misses_no_new_one) {
   ASSERT_TRUE(nodes.write(leader, {api::Put{.key = "new"}}).status.ok());
   ASSERT_FALSE(slow->has_value());
   EXPECT_EQ(reply_of(slow), ":3");
+}
+
+TEST_F(Scripts, a_latch_holds_up_a_script_that_flushes) {
+  const auto slow = eval(leader, kSlowDouble);
+  const auto flush = eval(leader, "redis.call('flushdb') return 1", "other");
+  EXPECT_EQ(reply_of(slow) + reply_of(flush), ":2:1");
+  EXPECT_EQ(value_of("k"), "nothing");
 }
 
 TEST_F(Scripts, a_latch_holds_up_a_script_that_has_not_declared_the_key) {

@@ -117,15 +117,15 @@ TEST(Scenario, R37_a_command_that_fails_fails_alike_on_every_replica) {
   Nodes nodes(3, 3);
   const size_t leader = nodes.wait_leader();
   ASSERT_TRUE(nodes.put(leader, "text", "abc").ok());
-  const auto reply = nodes.write(leader, {api::Put{.key = "a", .value = "1"}, api::Increment{.key = "text", .delta = 1},
-                                          api::IncrementFloat{.key = "text", .delta = "1"},
-                                          api::SetRange{.key = "a", .offset = api::kValueBytesMax, .value = "x"},
-                                          api::Increment{.key = "a", .delta = 1}});
+  const auto reply =
+      nodes.write(leader, {api::Put{.key = "a", .value = "1"}, api::Increment{.key = "text", .delta = 1},
+                           api::IncrementFloat{.key = "text", .delta = "1"}, api::Increment{.key = "a", .delta = 1}});
   ASSERT_TRUE(reply.status.ok()) << reply.status.to_string();
   EXPECT_EQ(reply.results.at(1).code, ErrorCode::kNotInteger);
   EXPECT_EQ(reply.results.at(2).code, ErrorCode::kNotFloat);
-  EXPECT_EQ(reply.results.at(3).code, ErrorCode::kTooLarge);
-  EXPECT_EQ(reply.results.at(4).integer, 2);
+  EXPECT_EQ(reply.results.at(3).integer, 2);
+  const api::SetRange too_far{.key = "a", .offset = api::kValueBytesMax, .value = "x"};
+  EXPECT_EQ(nodes.write(leader, {too_far}).results.at(0).code, ErrorCode::kTooLarge);
   nodes.settle();
   for (size_t i = 0; i < 3; ++i) EXPECT_EQ(nodes.hash(i), nodes.hash(leader)) << i;
 }

@@ -88,6 +88,15 @@ inline bool is_lone_read(std::span<const Command> commands) {
   return commands.size() == 1 && std::holds_alternative<Look>(commands.front());
 }
 
+inline bool returns_value(const Command& command) {
+  if (const auto* put = std::get_if<Put>(&command)) return put->return_old;
+  if (const auto* erase = std::get_if<Delete>(&command)) return erase->return_old;
+  if (std::holds_alternative<Look>(command) || std::holds_alternative<SetBits>(command)) return true;
+  if (const auto* increment = std::get_if<HashIncrement>(&command)) return increment->is_float;
+  const auto* expiry = std::get_if<SetExpiry>(&command);
+  return expiry != nullptr && expiry->return_value;
+}
+
 // Whether the command may write or examine more bytes than it has in the log.
 inline bool writes_more(const Command& command) {
   return std::holds_alternative<SetRange>(command) || std::holds_alternative<Append>(command) ||

@@ -293,7 +293,7 @@ void Client::on_answer(uint64_t number, GroupId group, const std::string& node, 
   loop_.cancel(done.deadline);
   if (lane != nullptr) {
     lane->waiting.erase(number);
-    if (failure.ok()) lane->newest_done = std::max(lane->newest_done, number);
+    if (failure.ok()) lane->newest_done = std::max(lane->newest_done, number), lane->succeeded = loop_.now();
     advance(std::get<Write>(done.what).lane);
   }
   if (writes) {
@@ -313,7 +313,13 @@ void Client::try_again(uint64_t number, Open& open, Status why) {
 }
 
 void Client::out_of_time(uint64_t number) {
-  const Open& open = open_.at(number);
+  Open& open = open_.at(number);
+  const Lane* const lane = lane_of(open);
+  if (lane != nullptr && lane->newest_done != 0 && lane->newest_done < number &&
+      lane->succeeded + options_.request_timeout > loop_.now()) {
+    open.deadline = loop_.call_at(lane->succeeded + options_.request_timeout, [this, number] { out_of_time(number); });
+    return;
+  }
   const bool writes = std::holds_alternative<Write>(open.what);
   if (writes && (open.is_out || open.may_have_happened)) {
     return finish(number, Status(ErrorCode::kOutcomeUnknown, "no answer came in time; the write may have happened"));

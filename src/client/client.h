@@ -125,6 +125,7 @@ class Client final : public api::KvService {
     uint64_t connection = 0;     // see connections_
     std::set<uint64_t> waiting;  // Invariant: if none is out, the first of them is being tried
     uint64_t newest_done = 0;    // of the writes that have happened
+    MonoTime succeeded;          // the others have their whole time from then on
   };
   struct Read {
     api::OwnedRead read;

@@ -48,7 +48,11 @@ void Caller::set_account(const std::string& user, const std::string& rules) {
   bucket_ = context_.buckets.of(user);
 }
 
-void Caller::write(const api::WriteRequest& request, api::WriteDone done) { cache_.write(request, std::move(done)); }
+void Caller::write(const api::WriteRequest& request, api::WriteDone done) {
+  cache_.write(request, [self = shared_from_this(), done = std::move(done)](api::WriteReply reply) mutable {
+    done(std::move(reply));
+  });
+}
 
 void Caller::read(const api::ReadRequest& request, api::ReadDone done) {
   api::KvService& first = is_identified_ ? static_cast<api::KvService&>(cache_) : coalescer_;

@@ -63,7 +63,7 @@ struct CallerContext {
   Stats& stats;
 };
 
-// Reads under way keep their caller alive.
+// Requests under way keep their caller alive.
 class Caller final : public server::Caller, private api::KvService, public std::enable_shared_from_this<Caller> {
  public:
   Caller(const CallerContext& context, client::IdentityPtr login);

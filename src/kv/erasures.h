@@ -7,10 +7,10 @@
 #include <absl/container/flat_hash_map.h>
 
 #include <algorithm>
-#include <functional>
 #include <string_view>
 #include <utility>
 
+#include "base/crc32c.h"
 #include "base/hlc.h"
 
 namespace flux::kv {
@@ -26,7 +26,8 @@ class Erasures {
       forget_through(older_.newest);
       older_ = std::exchange(newer_, {});
     }
-    newer_.by_hash[std::hash<std::string_view>()(encoded_key)] = written;
+    Version& known = newer_.by_hash[crc32c(encoded_key)];
+    known = std::max(known, written);
     newer_.newest = std::max(newer_.newest, written);
   }
   void note_range_erased() { forget_through(newest_created_); }
@@ -36,15 +37,15 @@ class Erasures {
 
   // False only if no record of the key that was written after `since` has been erased.
   bool may_have_erased(std::string_view encoded_key, Version since) const {
-    const size_t hash = std::hash<std::string_view>()(encoded_key);
+    const uint32_t hash = crc32c(encoded_key);
     return forgotten_ > since || newer_.written(hash) > since || older_.written(hash) > since;
   }
 
  private:
   struct Generation {
-    absl::flat_hash_map<size_t, Version> by_hash;
+    absl::flat_hash_map<uint32_t, Version> by_hash;
     Version newest;
-    Version written(size_t hash) const {
+    Version written(uint32_t hash) const {
       const auto found = by_hash.find(hash);
       return found == by_hash.end() ? Version() : found->second;
     }

@@ -81,7 +81,7 @@ bool Speculation::serves(api::KeyspaceRef of, std::span<const api::Command> comm
   return true;
 }
 
-// Sessions are left out: if one answers a request, the state machine refuses the programs after it.
+// Sessions are left out.
 Status Speculation::run_next(const api::DecodedRequest& request, api::WriteReply& reply) {
   if (request.session.client != 0) {
     api::DecodedRequest plain = request;
@@ -96,7 +96,9 @@ Status Speculation::run_next(const api::DecodedRequest& request, api::WriteReply
 bool Speculation::follow(const api::DecodedRequest& request) {
   FLUX_CHECK(is_exact_);
   version_ = next_version(version_, stamp_);
-  is_exact_ = std::all_of(request.commands.begin(), request.commands.end(), is_predictable);
+  // A session may skip its request. The programs after it would be refused, and overtaken by later writes of their
+  // lanes.
+  is_exact_ = request.session.client == 0 && std::ranges::all_of(request.commands, is_predictable);
   api::WriteReply reply;
   const bool has_run = is_exact_ && serves(request) && run_next(request, reply).ok();
   // A later script would have to step over each key of an erased range.
@@ -163,7 +165,7 @@ Result<Evaluation> Speculation::evaluate(const api::DecodedRequest& request, con
 }
 
 bool Speculation::has_touched(absl::FunctionRef<bool(std::string_view key)> matches) const {
-  return has_dropped_guards_ ||
+  return has_dropped_guards_ || has_flushed_ ||
          std::any_of(touched_.begin(), touched_.end(), [&](const auto& each) { return matches(each.first); });
 }
 

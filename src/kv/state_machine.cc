@@ -15,15 +15,6 @@ using engine::Family;
 
 namespace {
 
-bool returns_value(const api::Command& command) {
-  if (const auto* put = std::get_if<api::Put>(&command)) return put->return_old;
-  if (const auto* erase = std::get_if<api::Delete>(&command)) return erase->return_old;
-  if (std::holds_alternative<api::Look>(command) || std::holds_alternative<api::SetBits>(command)) return true;
-  if (const auto* increment = std::get_if<api::HashIncrement>(&command)) return increment->is_float;
-  const auto* expiry = std::get_if<api::SetExpiry>(&command);
-  return expiry != nullptr && expiry->return_value;
-}
-
 Result<api::WriteReply> reply_of(const api::Effects& effects) {
   api::WriteReply reply;
   if (!effects.results.empty()) FLUX_RETURN_IF_ERROR(api::decode_results(effects.results, reply));
@@ -273,7 +264,7 @@ Status StateMachine::run_effects(const api::DecodedRequest& request, const api::
 
 bool StateMachine::is_too_much(const api::Command& command) const {
   if (is_of_version_0_) return false;
-  return (returned_bytes_ > api::kReadBytesMax - api::kValueBytesMax && returns_value(command)) ||
+  return (returned_bytes_ > api::kReadBytesMax - api::kValueBytesMax && api::returns_value(command)) ||
          (written_bytes_ > api::kEntryWrittenBytesMax && api::writes_more(command));
 }
 
@@ -284,7 +275,7 @@ Status StateMachine::check_size(const api::DecodedRequest& request) const {
     if (is_too_much(command)) return Status(ErrorCode::kOverloaded, std::string(kTooMuch));
     // Such a command may be refused later, when others have taken effect.
     if (request.all_or_nothing && request.commands.size() > 1 &&
-        (returns_value(command) || api::writes_more(command))) {
+        (api::returns_value(command) || api::writes_more(command))) {
       return Status(ErrorCode::kInvalidArgument,
                     "commands that take effect together can only set and delete keys, without returning values");
     }

@@ -570,6 +570,8 @@ def test_an_archive_is_fed_from_a_queue():
         archive = Sqlite(cluster)
         with Consumer(cluster, broker.address()), \
                 Consumer(cluster, archive.address(), flags=["--from", broker.address("?queue=fluxkv")]) as reader:
+            # A key that changes while all keys are read has no first row, with which its chain could begin.
+            wait_for("all keys", lambda: has_all_keys(archive), 30)
             for _ in range(5):
                 for _ in range(50):
                     pipeline = client.pipeline(transaction=False)

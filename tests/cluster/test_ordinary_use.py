@@ -77,6 +77,13 @@ def test_a_script_flushes_and_scans():
             assert client.flushdb() and client.dbsize() == 0
 
 
+def test_a_transaction_with_flushdb_is_whole_at_the_limit_of_results():
+    with Cluster(1) as cluster:
+        client = connect(cluster.nodes[0])
+        commands = [("FLUSHDB",), ("SET", "k", bytes(4000)), *[("GET", "k")] * 5000, ("GETSET", "credit", 1)]
+        assert "nothing was written" in error_of(pipelined, client, commands, True) and client.dbsize() == 0
+
+
 def test_watch_notices_a_key_that_came_and_went():
     with doors() as (_, node, gateway):
         other = connect(node)

@@ -160,9 +160,9 @@ bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waite
   const bool kills = request_.commands.size() == 1 && std::holds_alternative<api::KillScript>(request_.commands[0]);
   const bool is_behind = !kills && latched_lanes_.contains(waiter.order.lane);
   if (running_ != nullptr && (is_behind || is_latched(request_))) return keep_latched(bytes, waiter);
+  if (is_looked_at && !batch.catch_up()) return false;
   // The state machine refuses keys that have moved, and their request is routed again.
   if (!is_looked_at || !batch.speculation.serves(request_)) return batch.add_unchanged(bytes, waiter);
-  if (!batch.catch_up()) return false;
   if (batch.speculation.has_missed_change(request_)) {
     FLUX_PROBE("a watched key has come and gone");
     api::WriteReply unmet;

@@ -12,6 +12,7 @@
 namespace flux::node {
 namespace {
 
+constexpr size_t kUnnotedBytesMax = 6_KiB;  // the longest decimal number fits
 constexpr size_t kNotedKeysMax = 65'536;
 // An element of a collection takes as long as this many bytes.
 constexpr size_t kElementWorkBytes = 256;
@@ -27,12 +28,20 @@ size_t size_for_bits(std::string_view operations) {
 }  // namespace
 
 ExpectedWork WorkEstimate::of(api::KeyspaceRef keyspace, std::span<const api::Command> commands) {
+  const auto* const only_put = commands.size() == 1 ? std::get_if<api::Put>(&commands.front()) : nullptr;
+  if (only_put != nullptr && !only_put->return_old && only_put->value.size() < kUnnotedBytesMax / 2) return {};
   if (api::is_lone_read(commands)) return {};  // the state machine refuses it if there are too many
   keyspace_ = keyspace;
   size_t bytes = 0;
   bool looks_back = false;
+  // A value may be larger than is noted: a small one, or one that this request builds.
+  size_t unnoted = kUnnotedBytesMax;
   for (const api::Command& command : commands) {
     bytes += work_of(command, commands.size() == 1);
+    if (commands.size() > 1) {
+      if (const auto* const put = std::get_if<api::HashPut>(&command)) unnoted += put->pairs.size();
+      if (api::writes_more(command) || api::returns_value(command)) bytes += unnoted;
+    }
     const auto* const guard = std::get_if<api::Compare>(&command);
     looks_back = looks_back || (guard != nullptr && guard->condition == api::Condition::kIfAbsentSince);
     if (bytes > api::kEntryWrittenBytesMax)
@@ -50,7 +59,8 @@ size_t WorkEstimate::work_of(const api::Command& command, bool is_alone) {
   return std::visit(Overloaded{
                         [&](const api::Put& c) {
                           const size_t old = c.return_old ? size_of(c.key) : 0;
-                          note_size(c.key, c.value.size());
+                          if (c.value.size() >= kUnnotedBytesMax / 2)
+                            note_size(c.key, std::max(size_of(c.key), c.value.size()));
                           return old;
                         },
                         [&](const api::Delete& c) { return c.return_old ? size_of(c.key) : 0; },

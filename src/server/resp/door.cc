@@ -47,7 +47,7 @@ class DoorImpl final : public Door, public DoorView {
           .key_events = *key_events_,
           .proxy = each.proxy,
           .feeds = each.feeds,
-          .catalog = each.catalog,
+          .catalog = each.proxy == nullptr ? each.catalog : nullptr,  // see Session::loaded_scripts()
           .scripts = &scripts_,
       });
       if (options_.broadcast) {

@@ -27,6 +27,7 @@ constexpr size_t kUnknownWorkBytes = 32_KiB;
 // Requests of a client that writes before it reads. Beyond this, and beyond the node's budget, the connection is not
 // read from; it is closed unless the client begins to read in time.
 constexpr size_t kBacklogBytesMax = 256_MiB;
+constexpr size_t kBacklogTurnBytes = 64_KiB;  // then other connections have their turn
 constexpr Micros kStallTimeout = Millis(10'000);
 // The size of replies that a client has not read yet. Above it, the client's requests wait.
 constexpr size_t kUnsentBytesMax = 16_MiB;
@@ -115,7 +116,7 @@ size_t Session::on_data(env::Stream&, std::string_view data) {
   info_.last_request = context_.loop.now();
   principal_.set_certified_name(stream_->peer_name());
   if (backlog_.empty()) {
-    const size_t consumed = take_requests(data);
+    const size_t consumed = take_requests(data, SIZE_MAX);
     if (!held_back_ || closing_ || closed_ || !is_full()) return consumed;
     data.remove_prefix(consumed);
     backlog_.append(data);
@@ -147,17 +148,26 @@ void Session::read_ahead() {
 }
 
 void Session::take_backlog() {
-  backlog_.consume(take_requests(backlog_.view()));
+  const size_t consumed = take_requests(backlog_.view(), kBacklogTurnBytes);
+  backlog_.consume(consumed);
   input_bytes_ = 0;
   if (closed_) return;
   count_waiting();
   if (held_back_) return read_ahead();
+  if (consumed >= kBacklogTurnBytes) return take_backlog_soon();
   has_input_ended_ ? finish_and_close() : stream_->resume_reading();
 }
 
-size_t Session::take_requests(std::string_view data) {
+void Session::take_backlog_soon() {
+  stream_->pause_reading();
+  context_.loop.post([self = SessionPtr(this)] {
+    if (!self->closed_ && !self->held_back_) self->take_backlog();
+  });
+}
+
+size_t Session::take_requests(std::string_view data, size_t bytes_max) {
   size_t consumed = 0;
-  while (!closing_ && !closed_) {
+  while (!closing_ && !closed_ && consumed < bytes_max) {
     if (pauses_ != 0 || slots_.size() >= kPendingMax || write_bytes_ >= kWriteBytesMax || is_full()) {
       hold_back({});
       break;
@@ -487,6 +497,7 @@ void Session::count_waiting() {
 void Session::postpone(uint64_t number) {
   postponed_.insert(number);
   repeat_postponed();  // there may be room by now, for this read or for an earlier one
+  if (held_back_ && !closed_ && is_full()) read_ahead();
 }
 
 void Session::repeat_postponed() {
@@ -587,11 +598,7 @@ void Session::go_on() {
   if (pauses_ != 0 || order_.way_of(next_, false) == RequestOrder::Way::kWait) return;
   held_back_ = false;
   order_.goes_on(context_.loop.now() == held_since_);
-  if (backlog_.empty()) return stream_->resume_reading();
-  stream_->pause_reading();
-  context_.loop.post([self = SessionPtr(this)] {
-    if (!self->closed_ && !self->held_back_) self->take_backlog();
-  });
+  backlog_.empty() ? stream_->resume_reading() : take_backlog_soon();
 }
 
 void Session::on_drained(env::Stream&) {

@@ -325,9 +325,10 @@ class Session final : public env::StreamHandler,
   // Answers with an error if a subscriber sends a command that RESP2 does not allow him. Returns whether he may.
   bool check_subscriber(Arguments arguments);
   uint64_t lane() const { return info_.id + 1; }
-  // Begins the requests that may begin, and returns their size.
-  size_t take_requests(std::string_view data);
+  // Begins the requests that may begin, until they have `bytes_max`, and returns their size.
+  size_t take_requests(std::string_view data, size_t bytes_max);
   void take_backlog();
+  void take_backlog_soon();
   // Decides whether more input is read while requests are held back.
   void read_ahead();
   void dispatch(Arguments arguments);
