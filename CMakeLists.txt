@@ -17,7 +17,7 @@ if(PROJECT_IS_TOP_LEVEL)
   enable_testing()
 endif()
 include(cmake/packages.cmake)
-include(cmake/sanitizers.cmake)
+include(cmake/build_time.cmake)
 include(cmake/library.cmake)
 
 # The floors of the house, from the ground up. A folder may only use folders before it.

@@ -2,7 +2,7 @@ add_library(flux_sim STATIC
   client.cc cluster.cc disk_damage.cc exactly_once.cc faults.cc faults_disk.cc feed_watcher.cc invariants.cc log_oracle.cc operator.cc
   promises.cc replay.cc session_client.cc stream.cc tap.cc trial.cc wire_faults.cc workload.cc world.cc)
 target_include_directories(flux_sim PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
-flux_sanitize_as(flux_sim hot)
+flux_build_as(flux_sim hot)
 target_compile_options(flux_sim PRIVATE ${FLUX_NO_COVERAGE})
 target_link_libraries(flux_sim PUBLIC flux_node flux_server flux_history flux_env_testing)
 

@@ -24,7 +24,7 @@ add_subdirectory(ctl)
 
 add_executable(fluxkv fluxkv.cc)
 target_link_libraries(fluxkv PRIVATE flux_main)
-flux_sanitize_as(fluxkv cold)
+flux_build_as(fluxkv cold)
 
 flux_test(main
   SOURCES resources_test.cc settings_test.cc spelling_test.cc

@@ -17,9 +17,7 @@ flux_test(raft
 if(FLUX_TESTS)
   # The folder of the golden dialogs. Only one file gets this definition, so that a compiler cache can reuse the others.
   set_source_files_properties(dialog_test.cc PROPERTIES COMPILE_DEFINITIONS FLUX_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
-  if(FLUX_SANITIZE)
-    # Most of the test's time.
-    set_source_files_properties(random_test.cc testing/cluster.cc testing/replica.cc PROPERTIES
-      COMPILE_OPTIONS -O1 SKIP_PRECOMPILE_HEADERS ON)
-  endif()
+  # Most of the test's time.
+  set_source_files_properties(random_test.cc testing/cluster.cc testing/replica.cc PROPERTIES
+    COMPILE_OPTIONS -O1 SKIP_PRECOMPILE_HEADERS ON)
 endif()

@@ -1,7 +1,7 @@
-# What keeps the builds with sanitizers short. Without FLUX_SANITIZE, nothing here has an effect.
+# What keeps builds short: less code is optimized, and with sanitizers the headers of other libraries are precompiled.
 
-# Where tests spend most of their time. Only these libraries are optimized: for the others that would take longer than
-# the tests gain.
+# Where tests spend most of their time. With sanitizers only these libraries are optimized: for the others that
+# would take longer than the tests gain.
 set(FLUX_HOT api base engine env_testing kv net node node_replica node_storage raft wal)
 if(NOT FLUX_SANITIZE STREQUAL "thread")
   list(APPEND FLUX_HOT ctrl history node_control)
@@ -28,17 +28,16 @@ if(FLUX_SANITIZE)
   endif()
 endif()
 
-# flux_sanitize_as(TARGET hot|cold|test): only hot code is optimized, and each kind has its precompiled headers.
-function(flux_sanitize_as target kind)
-  if(NOT FLUX_SANITIZE)
-    return()
+# flux_build_as(TARGET hot|cold|test): tests are never optimized, and cold code not with sanitizers.
+function(flux_build_as target kind)
+  if(FLUX_SANITIZE)
+    target_precompile_headers(${target} REUSE_FROM headers_${kind})
   endif()
-  target_precompile_headers(${target} REUSE_FROM headers_${kind})
-  if(kind STREQUAL "hot")
-    set_property(GLOBAL APPEND PROPERTY FLUX_HOT_TARGETS ${target})
-  else()
-    target_compile_options(${target} PRIVATE -O0)
+  if(kind STREQUAL "test" OR (kind STREQUAL "cold" AND FLUX_SANITIZE))
+    target_compile_options(${target} PRIVATE -O0 -U_FORTIFY_SOURCE)
     set_property(GLOBAL APPEND PROPERTY FLUX_COLD_TARGETS ${target})
+  else()
+    set_property(GLOBAL APPEND PROPERTY FLUX_HOT_TARGETS ${target})
   endif()
 endfunction()
 
