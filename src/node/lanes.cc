@@ -13,13 +13,20 @@ constexpr size_t kHeldBytesMax = 4 * api::kGroupQueuedBytesMax;
 
 }  // namespace
 
+// A write may own the last reference to its connection. The order of a hash table differs from run to run, and the
+// simulator needs connections to close in the same order.
+Lanes::~Lanes() {
+  *alive_ = false;
+  std::map<uint64_t, Lane> in_order(std::make_move_iterator(lanes_.begin()), std::make_move_iterator(lanes_.end()));
+}
+
 bool Lanes::begin(uint64_t lane, uint64_t epoch, api::WriteDone& done, InLane& order) {
   Lane& state = lanes_[lane];
   const bool goes = state.held == nullptr && state.takes(epoch);
   order = {.lane = lane, .place = state.next_place++, .epoch = state.under_way == 0 ? 0 : epoch, .home = &home_};
   if (goes) state.epoch = epoch;
   ++state.under_way;
-  done = [this, alive = alive_, lane, done = std::move(done)](api::WriteReply reply) mutable {
+  done = [this, alive = alive_, lane, done = std::move(done)](api::WriteReply&& reply) mutable {
     if (*alive) end(lane, reply.status.ok());
     done(std::move(reply));
   };

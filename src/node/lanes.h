@@ -32,7 +32,7 @@ class Lanes {
   // A held write has `patience` from the newest success of its lane.
   Lanes(env::Loop& loop, LaneHost& host, Routing& home, Micros patience)
       : loop_(loop), host_(host), home_(home), patience_(patience) {}
-  ~Lanes() { *alive_ = false; }
+  ~Lanes();
   Lanes(const Lanes&) = delete;
   Lanes& operator=(const Lanes&) = delete;
 
