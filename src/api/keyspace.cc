@@ -25,8 +25,8 @@ void append_encoded_key(std::string& out, KeyspaceRef keyspace, std::string_view
   append_prefix(out, keyspace);
   if (keyspace.kind == KeyspaceKind::kHash) {
     const uint16_t slot = slot_of(key).value();
-    out.push_back(static_cast<char>(slot >> 8));
-    out.push_back(static_cast<char>(slot & 0xFF));
+    const char bytes[kSlotBytes] = {static_cast<char>(slot >> 8), static_cast<char>(slot & 0xFF)};
+    out.append(bytes, kSlotBytes);
   }
   out.append(key);
 }

@@ -110,11 +110,18 @@ ShardInfo* Shards::mutable_find(ShardId shard) {
 }
 
 const ShardInfo* Shards::at(std::string_view encoded_key) const {
-  const auto above = std::upper_bound(table_.begin(), table_.end(), encoded_key,
-                                      [](std::string_view key, const ShardInfo& info) { return key < info.start; });
+  // Every write of every replica comes here. Borders have few bytes, so a loop is faster than a call of memcmp.
+  const auto is_before = [](std::string_view key, std::string_view border) {
+    const size_t common = std::min(key.size(), border.size());
+    for (size_t i = 0; i < common; ++i) {
+      if (key[i] != border[i]) return static_cast<uint8_t>(key[i]) < static_cast<uint8_t>(border[i]);
+    }
+    return key.size() < border.size();
+  };
+  const auto above = std::ranges::upper_bound(table_, encoded_key, is_before, &ShardInfo::start);
   if (above == table_.begin()) return nullptr;
   const ShardInfo& info = *std::prev(above);
-  return before_end(encoded_key, info.end) ? &info : nullptr;
+  return info.end.empty() || is_before(encoded_key, info.end) ? &info : nullptr;
 }
 
 bool Shards::serves(std::string_view encoded_key) const {

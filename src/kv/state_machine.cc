@@ -304,7 +304,9 @@ void StateMachine::encode_key(std::string_view key) {
   if (is_of(key_of_)) return;
   key_of_ = key;
   if (next_key_ < window_key_count_ && is_of(window_keys_[next_key_].of)) {
-    key_.swap(window_keys_[next_key_++].bytes);
+    // For a short string, a copy is cheaper than a swap.
+    key_.clear();
+    key_.append(window_keys_[next_key_++].bytes);
     return;
   }
   key_.clear();

@@ -17,7 +17,7 @@ class NodeSet {
     for (const NodeId node : nodes) insert(node);
   }
 
-  bool contains(NodeId node) const { return std::binary_search(nodes_.begin(), nodes_.end(), node); }
+  bool contains(NodeId node) const { return std::ranges::find(nodes_, node) != nodes_.end(); }
   bool empty() const { return nodes_.empty(); }
   size_t size() const { return nodes_.size(); }
   auto begin() const { return nodes_.begin(); }

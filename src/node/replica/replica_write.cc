@@ -76,7 +76,7 @@ void Replica::write(const api::WriteRequest& request, api::WriteDone done, const
   const auto append = [&request](std::string& out) { return api::append_request(out, request); };
   // A group of the newest version can apply every command of a client. route() checks all other requests.
   const bool needs_check = !waiter.may_reroute || state_machine_.cluster_version() < kNewestVersion;
-  if (core_->may_propose().ok() && !must_wait() && !needs_check) {
+  if (core_->may_propose().ok() && !holds_writes_back() && !writes_.has_pending() && !needs_check) {
     waiter.work = estimate_work(request.keyspace, request.commands);
     if (request.trace) {  // it is only for the leader, which is here
       api::WriteRequest plain = request;
