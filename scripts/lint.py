@@ -34,8 +34,8 @@ def main() -> int:
     files = checked_files()
     python = [name for name in files if name.endswith(".py")]
     mypy = [sys.executable, "-m", "mypy", "--strict", "--follow-imports=silent", "--cache-dir=build/mypy"]
-    units = {unit.name: unit for unit in tidy.units(files)}
-    jobs = {name: ["true"] if unit.receipt.exists() else unit.command for name, unit in units.items()} | {
+    units = {unit.name: unit for unit in tidy.units(files) if not unit.receipt.exists()}
+    jobs = {name: unit.command for name, unit in units.items()} | {
         "flake8": [sys.executable, "-m", "flake8", "--max-line-length=120", *python],
         "mypy": [*mypy, *[name for name in python if not name.startswith("tests/")]],
         "shellcheck": ["shellcheck", *filter(is_shell_script, files)]}
