@@ -100,6 +100,8 @@ class AdminService {
   virtual std::vector<GroupId> groups_of(KeyspaceRef keyspace) const = 0;
   // Whether its groups keep a change feed, or are about to.
   virtual bool has_feed(KeyspaceRef keyspace) const = 0;
+  // All nodes understand the requests of this version.
+  virtual ClusterVersion cluster_version() const { return kVersion1; }
   // Checks whether this node can serve: a leader is known, a linearizable read succeeds, no replica has stopped, and
   // the node is not draining.
   virtual void readiness(ChecksDone done) = 0;

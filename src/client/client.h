@@ -12,6 +12,7 @@
 // client/blocking/blocking_client.h.
 #pragma once
 
+#include <deque>
 #include <map>
 #include <memory>
 #include <optional>
@@ -77,6 +78,10 @@ class Client final : public api::KvService {
   void read(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done);
   // Reads scripts that the cluster has loaded; the keys are their SHA-1s. REQUIRES: `login` is set.
   void read_scripts(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done);
+  // Sends an encoded request of server/relay.h. All go to one node, in order, and none is repeated. `done` runs in a
+  // later turn. REQUIRES: `login` is set.
+  using RelayDone = absl::AnyInvocable<void(Result<std::string_view>)>;
+  void relay(std::string request, IdentityPtr login, RelayDone done);
   // Asks one node who the user is, and what he may do now. The answer may come inside the call. kUnauthenticated: the
   // node does not accept him.
   void identify(const IdentityPtr& login, LoginDone done);
@@ -104,6 +109,8 @@ class Client final : public api::KvService {
   void set_endpoints(std::vector<env::Address> endpoints);
   // Whether some node takes requests now.
   bool is_connected() const;
+  // Whether all nodes that are connected have cluster version 2.
+  bool nodes_have_version_2() const;
   // Why a node refused the last connection or login that was refused; OK: none was.
   const Status& refusal() const { return refusal_; }
   // Runs the task once, as soon as there is a map.
@@ -155,8 +162,16 @@ class Client final : public api::KvService {
   void begin(Open request, Status status, MonoTime deadline);
   void attempt(uint64_t number);
   void attempt_once(uint64_t number);  // without the writes behind it
-  // Whether all nodes that are connected have cluster version 2.
-  bool nodes_have_version_2() const;
+  // --- client_relay.cc
+  struct Relayed {
+    std::string request;
+    IdentityPtr login;
+    RelayDone done;
+  };
+  void send_relayed();
+  Relayed take_relayed();
+  void fail_relayed(RelayDone done, Status why);
+  const std::string* choose_relay_node();  // null: none is connected
   // --- client_lanes.cc
   Lane* lane_of(const Open& open);
   // Whether the write may be sent now. If not, it is attempted when its turn has come.
@@ -208,6 +223,8 @@ class Client final : public api::KvService {
   std::map<std::string, uint64_t> connections_;  // how many there have been, by the address of the node
   std::map<uint64_t, Open> open_;
   std::map<uint64_t, Lane> lanes_;
+  std::deque<Relayed> to_relay_;  // Invariant: the first waits for a login, or for room in its link
+  std::string relay_node_;
   size_t open_bytes_ = 0;
   uint64_t next_number_ = 1;
   api::DecodedRequest decoded_;

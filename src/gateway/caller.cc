@@ -15,10 +15,11 @@ Caller::Caller(const CallerContext& context, client::IdentityPtr login)
              [admin = context.services.admin](api::KeyspaceRef keyspace) { return admin->groups_of(keyspace); }),
       services_(context.services) {
   services_.kv = this;
+  services_.relay = this;
   services_.feeds = &feeds_;
   services_.catalog = &scripts_;
   // Before the first answer of a node, a client should hear that the cluster is away, not that he must log in.
-  if (client_.login()->is_anonymous()) set_account(std::string(api::kDefaultUser), "on nopass ~* +@all -@admin");
+  if (client_.login()->is_anonymous()) set_account(std::string(api::kDefaultUser), "on nopass ~* &* +@all -@admin");
 }
 
 server::Quota Caller::admit() {

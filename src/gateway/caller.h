@@ -64,7 +64,10 @@ struct CallerContext {
 };
 
 // Requests under way keep their caller alive.
-class Caller final : public server::Caller, private api::KvService, public std::enable_shared_from_this<Caller> {
+class Caller final : public server::Caller,
+                     private api::KvService,
+                     private server::RelayLink,
+                     public std::enable_shared_from_this<Caller> {
  public:
   Caller(const CallerContext& context, client::IdentityPtr login);
 
@@ -84,6 +87,9 @@ class Caller final : public server::Caller, private api::KvService, public std::
  private:
   void write(const api::WriteRequest& request, api::WriteDone done) override;
   void read(const api::ReadRequest& request, api::ReadDone done) override;
+  void send(const server::RelayRequest& request, server::RelayDone done) override {
+    context_.client.relay(write_fields(request), client_.login(), std::move(done));
+  }
   void set_account(const std::string& user, const std::string& rules);
 
   const CallerContext context_;

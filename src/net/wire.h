@@ -27,6 +27,7 @@ enum class WireMessage : uint8_t {
   kWithContext = 71,  // a WireContext with its length, then the type (1) and the body of another call -> its answer
   kInLane = 72,       // a lane (varint; api::WriteRequest), then the type (1) and the body of a write -> its answer
   kScriptsAs = 73,    // as kReadAs, for a read of loaded scripts by their SHA-1s
+  kRelayAs = 75,      // the number of a login (varint), then a request of server/relay.h -> RelayAnswer
 };
 
 // The circumstances of a call that a gateway passes on. Each part may be empty.
@@ -49,6 +50,12 @@ struct LoginAnswer {
   std::string user;
   std::string rules;  // of the user without his secrets, as in ACL LIST; then those of his roles, a line each
   static void fields(auto& self, auto& io) { io(self.code, self.message, self.number, self.user, self.rules); }
+};
+
+struct RelayAnswer {
+  uint8_t code = 0;       // ErrorCode
+  std::string_view text;  // the answer, or the message of the error
+  static void fields(auto& self, auto& io) { io(self.code, self.text); }
 };
 
 // The largest request, with room for the encoding around it.

@@ -66,6 +66,7 @@ class LoopAdminService final : public api::AdminService {
     return worker_.cluster_state()->routes->groups_of(keyspace);
   }
 
+  ClusterVersion cluster_version() const override { return worker_.cluster_state()->version; }
   bool has_feed(api::KeyspaceRef keyspace) const override {
     return worker_.cluster_state()->feeds.contains(keyspace.id);
   }

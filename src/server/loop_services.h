@@ -11,6 +11,7 @@
 #include "env/loop.h"
 #include "server/access/access.h"
 #include "server/proxy.h"
+#include "server/relay.h"
 #include "server/request_times.h"
 
 namespace flux::server {
@@ -31,6 +32,7 @@ struct LoopServices {
   Proxy* proxy = nullptr;
   // Keys that all nodes share and clients cannot name; belongs to the loop. Null in a gateway.
   api::KvService* catalog = nullptr;
+  RelayLink* relay = nullptr;     // set in a gateway
   RequestTimes* times = nullptr;  // of this door on this loop; may be null
 };
 

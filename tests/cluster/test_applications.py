@@ -3,19 +3,34 @@ import subprocess
 import sys
 
 from cluster import ROOT, Cluster
+from gateway import Gateway
 
 FOLDER = ROOT / "tests/applications"
 # The interpreter, the program, and the number of its libraries.
 PROGRAMS = [("node", "applications.js", 10), (sys.executable, "applications.py", 8), ("ruby", "applications.rb", 7)]
 
 
-def test_applications_run_unmodified():
+def run_all(servers):
     assert (FOLDER / "node_modules").exists(), "run scripts/install-node-packages first"
     failures = []
+    for interpreter, program, count in PROGRAMS:
+        done = subprocess.run([interpreter, FOLDER / program, *(str(server.resp) for server in servers)],
+                              capture_output=True, text=True, timeout=120)
+        if done.returncode != 0 or sum(line.startswith("ok ") for line in done.stdout.split("\n")) != count:
+            failures.append(done.stdout + done.stderr)
+    assert not failures, "\n".join(failures)
+
+
+def test_applications_run_unmodified():
+    with Cluster() as cluster:
+        run_all(cluster.nodes)
+
+
+def test_applications_run_with_four_workers():
     with Cluster(flags=["--workers", "4"]) as cluster:
-        for interpreter, program, count in PROGRAMS:
-            done = subprocess.run([interpreter, FOLDER / program, *(str(node.resp) for node in cluster.nodes)],
-                                  capture_output=True, text=True, timeout=120)
-            if done.returncode != 0 or sum(line.startswith("ok ") for line in done.stdout.split("\n")) != count:
-                failures.append(done.stdout + done.stderr)
-        assert not failures, "\n".join(failures)
+        run_all(cluster.nodes)
+
+
+def test_applications_run_through_gateways():
+    with Cluster() as cluster, Gateway(cluster) as one, Gateway(cluster) as two:
+        run_all([one, two, one])

@@ -84,7 +84,7 @@ def test_wrong_settings_and_requests_are_explained():
         assert gateway.ask("POST", "/leader/transfer", "{}").status == 404
         client = redis.Redis(port=gateway.resp)
         assert client.dbsize() == 0
-        for command in (["SUBSCRIBE", "a"], ["PUBLISH", "a", "b"], ["ACL", "LIST"], ["CLUSTER", "SLOTS"]):
+        for command in (["ACL", "LIST"], ["CLUSTER", "SLOTS"]):
             assert "a node" in refusal(client, *command), command
         with Gateway(cluster, "--endpoints", f"127.0.0.1:{cluster.nodes[0].http}", ready=False) as lost:
             assert b"--listen-wire" in lost.ask("GET", "/readyz").body

@@ -39,7 +39,8 @@ def test_an_error_that_redis_would_not_raise_discards_the_program():
              "redis.pcall('setrange', '{a}s', 2^25, 'x')", "redis.pcall('setbit', '{a}s', 2^30, 1)",
              "redis.pcall('hset', '{a}h', string.rep('n', 70000), 1)", "redis.pcall('select', 1)",
              "redis.pcall('flushall')", "redis.pcall('flushdb')", "redis.pcall('keys', '*')",
-             "redis.pcall('copy', KEYS[1], '{a}c', 'db', 1)", "redis.pcall('get', '{a}' .. string.rep('k', 70000))"]
+             "redis.pcall('copy', KEYS[1], '{a}c', 'db', 1)", "redis.pcall('get', '{a}' .. string.rep('k', 70000))",
+             "redis.call('set', '{a}s', string.rep('s', 5000)) redis.pcall('lcs', '{a}s', '{a}s')"]
     transactions = [("SETRANGE", "{a}s", 2**25, "x"), ("SETBIT", "{a}s", 2**30, 1), ("HSET", "{a}h", "n" * 70000, 1)]
     with doors("--groups", "2") as (_, *servers):
         for client in map(connect, servers):
@@ -215,6 +216,14 @@ def test_a_gateway_finds_the_scripts_of_the_cluster_and_sees_their_writes():
         for count in (1, 2):
             assert client.evalsha(sha, 0) == count
             assert gateway.ask("GET", "/kv/undeclared", Cache_Control="max-age=600").body == str(count).encode()
+
+
+def test_a_gateway_creates_numbered_databases():
+    with doors() as (_, node, gateway):
+        connect(node).execute_command("ACL SETUSER narrow on nopass ~* +@all -select +select|0")
+        assert "no permissions" in error_of(connect(gateway, username="narrow", password="any").select, 2)
+        assert connect(gateway, db=1).set("k", "in 1")
+        assert connect(node, db=1).get("k") == b"in 1" and connect(node).get("k") is None
 
 
 def test_a_slow_script_does_not_open_the_breaker():

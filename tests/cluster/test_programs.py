@@ -70,10 +70,10 @@ SCRIPT KILL|SCRIPT FLUSH x|SCRIPT LOAD|SCRIPT LOAD (|SCRIPT FLUSH|SCRIPT EXISTS 
 
 
 def test_dialogues_are_those_of_redis():
-    with RedisServer() as peer, Cluster(3, flags=["--groups", "1"]) as cluster:
+    with RedisServer() as peer, Cluster(3, flags=["--groups", "1"]) as cluster, Gateway(cluster) as gateway:
         for line in DIALOGUES.strip().split("\n"):
             expected = talk(peer.port, line.split("|"))
-            for node in (cluster.leader(), cluster.follower()):
+            for node in (cluster.leader(), cluster.follower(), gateway):
                 assert (got := talk(node.resp, line.split("|"))) == expected, (line, expected, got)
         in_resp3 = ["HELLO 3", 'EVAL "return {map = {a = {double = 1.5}}}" 0']
         assert b"%1\r\n$1\r\na\r\n,1.5\r\n" in talk(node.resp, in_resp3)

@@ -11,6 +11,7 @@ import time
 import redis
 
 from cluster import Cluster, free_ports, wait_for
+from gateway import Gateway
 
 
 def client(node):
@@ -121,6 +122,71 @@ def test_messages_cross_nodes_in_order():
         wait_for("node", three.ready)
         back = subscribed(three, 3, ["news"])
         wait_for("link", lambda: publisher.publish("news", "late") and back.get_message(timeout=0.1))
+
+
+def test_gateways_publish_and_subscribe_like_nodes():
+    with Cluster(1, flags=["--workers", "2", "--notify-keyspace-events", "E$"]) as cluster, \
+            Gateway(cluster) as one, Gateway(cluster) as two:
+        node = cluster.nodes[0]
+        subscribers = [subscribed(server, protocol, ["news"]) for server in (one, two, node) for protocol in (2, 3)]
+        subscribers.append(subscribed(one, patterns=["n?ws"]))
+        payloads = [b"%d" % number * (1 if number % 100 else 100_000) for number in range(1000)]
+        pipeline = client(one).pipeline(transaction=False)
+        for payload in payloads:
+            pipeline.publish("news", payload)
+        assert set(pipeline.execute()) == {3}
+        assert client(two).eval("return redis.call('publish', 'news', 'script')", 0) == 2
+        assert client(two).pipeline().set("k", 1).publish("news", "exec").execute() == [True, 2]
+        for subscriber in subscribers:
+            assert [message["data"] for message in heard(subscriber, 1002)] == [*payloads, b"script", b"exec"]
+        # One who leaves does not end the subscription of the others.
+        subscribers[0].close()
+        wait_for("its end", lambda: client(one).pubsub_numsub("news") == [(b"news", 1)])
+        client(node).publish("news", "last")
+        assert heard(subscribers[1], 1)[0]["data"] == b"last"
+        events = subscribed(two, channels=["__keyevent@0__:set"])
+        client(one).set("changed", 1)
+        assert heard(events, 1)[0]["data"] == b"changed"
+        events.close()
+        wait_for("the end at the node", lambda: client(node).pubsub_channels() == [b"news"])
+
+
+def test_a_gateway_disconnects_subscribers_who_may_miss_messages():
+    def subscribe(user):
+        stream = socket.create_connection(("127.0.0.1", gateway.resp), 20)
+        stream.sendall(f"AUTH {user} any\r\nSUBSCRIBE news\r\n".encode())
+        replies = stream.makefile("rb")
+        assert [replies.readline() for _ in range(7)][-1] == b":1\r\n"
+        return replies
+
+    with Cluster(1) as cluster, Gateway(cluster) as gateway:
+        node = cluster.nodes[0]
+        client(node).execute_command("ACL SETUSER reader on nopass &news +subscribe")
+        reader, default = subscribe("reader"), subscribe("default")
+        client(node).execute_command("ACL SETUSER reader resetchannels")
+        client(node).publish("news", "secret")
+        assert reader.read() == b""
+        assert [default.readline() for _ in range(7)][-1] == b"secret\r\n"
+        node.kill()
+        assert default.read() == b""
+        node.start()
+        wait_for("the gateway", lambda: node.ready() and gateway.probe() == 200)
+        again = subscribed(gateway, channels=["news"])
+        assert client(gateway).publish("news", "back") == 1 and heard(again, 1)[0]["data"] == b"back"
+
+
+def test_publish_in_a_script_counts_as_outside():
+    with Cluster(3) as cluster:
+        for node in cluster.nodes:
+            many = [f"crowd:{number}" for number in range(5000)]
+            held = [subscribed(node, channels=["news:1"], patterns=["news:*", "other*"])]
+            data = client(node)
+            assert data.eval("return redis.call('publish', 'news:' .. 1, 'm')", 0) == data.publish("news:1", "m") == 2
+            assert data.eval("return redis.call('spublish', 'news:1', 'm')", 0) == 0
+            held.append(subscribed(node, channels=[*many, "zoo"]))
+            assert data.eval("return redis.call(ARGV[1], ARGV[2], 'm')", 0, "PUBLISH", "zoo") == 1
+            for subscriber in held:
+                subscriber.close()
 
 
 def test_a_slow_subscriber_is_disconnected_and_disturbs_nobody():
@@ -244,13 +310,16 @@ def answers(port, dialog):
 
 def test_answers_are_those_of_redis():
     (port,) = free_ports(1)
-    with tempfile.TemporaryDirectory() as folder, Cluster(1) as cluster:
+    with tempfile.TemporaryDirectory() as folder, Cluster(1) as cluster, Gateway(cluster) as gateway:
         server = subprocess.Popen(["redis-server", "--port", str(port), "--save", "", "--dir", folder],
                                   stdout=subprocess.DEVNULL)
         try:
             wait_for("redis-server", lambda: socket.socket().connect_ex(("127.0.0.1", port)) == 0)
             for dialog in DIALOGS.strip().split("\n"):
-                assert answers(cluster.nodes[0].resp, dialog) == answers(port, dialog), dialog
+                expected = answers(port, dialog)
+                assert answers(cluster.nodes[0].resp, dialog) == expected, dialog
+                if not dialog.startswith("CONFIG"):  # a gateway has settings of its own
+                    assert answers(gateway.resp, dialog) == expected, dialog
         finally:
             server.kill()
             server.wait()

@@ -2,7 +2,7 @@
 """Sends the same bytes to redis-server and to fluxkv. The answers must be the same, except for the differences in
 docs/reference/differences.md.
 
-    resp_differential.py [--seconds S] [--from SEED] [--seed N] [FILE...]
+    resp_differential.py [--seconds S] [--from SEED] [--seed N] [--gateway] [FILE...]
 
 Without --seed or files, it runs the cases in tests/fuzz/resp_differential and then new ones until the time is over,
 beginning with SEED or a random one. A case is all input of one connection: commands as clients send them, incompatible
@@ -25,6 +25,7 @@ import redis
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 sys.path.insert(0, str(ROOT / "tests/cluster"))
 from cluster import Cluster, free_ports, wait_for  # noqa: E402  (its folder must be known first)
+from gateway import Gateway  # noqa: E402
 
 KEPT = ROOT / "tests/fuzz/resp_differential"
 FAILURES = ROOT / "build/fuzz/failures"
@@ -509,12 +510,14 @@ def main():
     parser.add_argument("--seconds", type=float, default=30)
     parser.add_argument("--from", type=int, dest="first", metavar="SEED", help="the first new case; default: random")
     parser.add_argument("--seed", type=int, help="run only this case")
+    parser.add_argument("--gateway", action="store_true", help="send the cases through a gateway")
     parser.add_argument("files", nargs="*", type=pathlib.Path, help="stored cases to run")
     options = parser.parse_args()
     problems, cases = [], 0
-    with RedisServer() as theirs, Cluster(1) as cluster:
-        pair = Pair(theirs.port, cluster.nodes[0].resp)
-        exchange_dumps([theirs.port, cluster.nodes[0].resp])
+    with RedisServer() as theirs, Cluster(1) as cluster, Gateway(cluster) as gateway:
+        ours = gateway if options.gateway else cluster.nodes[0]
+        pair = Pair(theirs.port, ours.resp)
+        exchange_dumps([theirs.port, ours.resp])
 
         def run(name, items):
             # On a busy machine, a missing answer may only be late.

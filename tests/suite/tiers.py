@@ -95,13 +95,14 @@ def deep():
     fluxctl = Job("build tsan", "build.tsan.fluxctl", ["ln", "-sf", "../../release/bin/fluxctl", "build/tsan/bin/"],
                   BUILDS, (release, tsan))
     racing = {"TSAN_OPTIONS": "halt_on_error=1", "FLUX_BIN": str(ROOT / "build/tsan/bin"),
-              "FLUX_TEST_FLAGS": "--workers 3 --shards 48 --election-timeout 1500ms"}
+              "FLUX_TEST_FLAGS": "--workers 3 --groups 3 --election-timeout 1500ms"}
     fuzzers = subprocess.run(["./x", "fuzz", "--list"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
+    differential = [PYTHON, "tests/differential/resp_differential.py", "--seconds", str(FUZZ_SECONDS), "--from", "1"]
     return [release, tsan, fluxctl, asan,
             *[cluster(f"tsan.cluster.{name}", fluxctl, f"--file={name}", pattern, stage="clusters, tsan",
                       environment=racing, is_alone=True) for name, pattern in RACES.items()],
-            Job("fuzzing", "fuzz.resp_differential", [PYTHON, "tests/differential/resp_differential.py", "--seconds",
-                                                      str(FUZZ_SECONDS), "--from", "1"], SERVERS, (release,)),
+            Job("fuzzing", "fuzz.resp_differential", differential, SERVERS, (release,)),
+            Job("fuzzing", "fuzz.resp_differential.gateway", [*differential, "--gateway"], SERVERS, (release,)),
             *test_programs("tsan", tsan, lambda name: name.removeprefix("unit.") in THREADED),
             *test_programs("asan", asan),
             *[Job("fuzzing", f"fuzz.{name}", ["scripts/fuzz", name, str(FUZZ_SECONDS), "1"], TESTS, (asan,))

@@ -26,7 +26,7 @@ class Principal {
     return account_;
   }
   // Null unless there is a proxy.
-  Caller* caller() const { return caller_.get(); }
+  const CallerPtr& caller() const { return caller_; }
   // The name of the user, also if he exists no longer.
   const std::string& name() const { return name_; }
   const std::string& address() const { return address_; }

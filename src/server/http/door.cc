@@ -293,7 +293,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     stream_->pause_reading();
     // The user may have lost his rights while the body came.
     if (refusal_.ok() && !request.body.empty()) refusal_ = check_rights(operation_, request_, principal_);
-    const Caller* const caller = principal_.caller();
+    const Caller* const caller = principal_.caller().get();
     if (refusal_.ok()) {
       route(*options_.operations, request, caller != nullptr ? caller->services() : services_, options_.extra_metrics,
             [self = shared_from_this()](Response response) { self->send(std::move(response)); });

@@ -97,6 +97,9 @@ acl::Use use_of(const Command& command, Arguments arguments);
 // The keys of an EVAL, which follow their number.
 Result<Arguments> declared_keys(Arguments arguments);
 
+// An error if LCS does not take strings of these sizes.
+Status check_lcs_sizes(size_t first, size_t second);
+
 // Writes the reply from a service's answer. `extra` is the value that the handler passed to Session::write() or read().
 using WriteFormatter = void (*)(Reply& reply, const api::WriteReply& answer, int64_t extra);
 using ReadFormatter = void (*)(Reply& reply, const api::ReadReply& answer, int64_t extra);

@@ -25,18 +25,22 @@ struct DatabaseCreation {
 
   static void attempt(const std::shared_ptr<DatabaseCreation>& creation) {
     if (creation->select()) return;
+    if (RelayLink* const relay = creation->session->relay()) {
+      return relay->send({.subscriber = 0, .words = {"select", creation->name}},
+                         [creation](const Result<std::string_view>& answer) { go_on(creation, answer.status()); });
+    }
     creation->session->context().admin.change_cluster(
         {.request = api::CreateKeyspace{.name = creation->name}, .expected = {}},
-        [creation](const api::ClusterReply& reply) {
-          if (creation->select()) return;
-          // Another connection may have created it, and this node may not know of it yet.
-          const ErrorCode code = reply.status.code();
-          const bool again =
-              code == ErrorCode::kOk || code == ErrorCode::kAlreadyExists || code == ErrorCode::kUnavailable;
-          env::Loop& loop = creation->session->context().loop;
-          if (!again || loop.now() >= creation->until) return creation->fail(reply.status);
-          loop.call_after(kCreationPause, [creation] { attempt(creation); });
-        });
+        [creation](const api::ClusterReply& reply) { go_on(creation, reply.status); });
+  }
+  static void go_on(const std::shared_ptr<DatabaseCreation>& creation, const Status& created) {
+    if (creation->select()) return;
+    // Another connection may have created it, and this node may not know of it yet.
+    const ErrorCode code = created.code();
+    const bool again = code == ErrorCode::kOk || code == ErrorCode::kAlreadyExists || code == ErrorCode::kUnavailable;
+    env::Loop& loop = creation->session->context().loop;
+    if (!again || loop.now() >= creation->until) return creation->fail(created);
+    loop.call_after(kCreationPause, [creation] { attempt(creation); });
   }
   // Returns false if this node does not know the keyspace.
   bool select() {

@@ -73,9 +73,7 @@ void format_lcs(Reply& reply, const api::ReadReply& answer, int64_t extra) {
     if (item.type != api::ValueType::kString) return reply.error("ERR The specified keys must contain string values");
   }
   const std::string_view first = answer.items.front().value, second = answer.items.back().value;
-  if (first.size() * second.size() > kLcsCellsMax) {
-    return reply.error(fmt::format("ERR String too long for LCS: the product of both sizes is over {}", kLcsCellsMax));
-  }
+  if (const Status fits = check_lcs_sizes(first.size(), second.size()); !fits.ok()) return reply.error(fits);
   const std::vector<CommonRun> runs = common_runs(first, second);
   std::string text;
   for (auto run = runs.rbegin(); run != runs.rend(); ++run) text.append(first.substr(run->in_first, run->size));
@@ -91,6 +89,11 @@ void format_lcs(Reply& reply, const api::ReadReply& answer, int64_t extra) {
 }
 
 }  // namespace
+
+Status check_lcs_sizes(size_t first, size_t second) {
+  if (first * second <= kLcsCellsMax) return {};
+  return invalid_argument(fmt::format("String too long for LCS: the product of both sizes is over {}", kLcsCellsMax));
+}
 
 // LCS key key [LEN] [IDX] [MINMATCHLEN n] [WITHMATCHLEN]
 void cmd_lcs(Call& call, Arguments arguments) {

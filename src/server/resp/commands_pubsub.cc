@@ -13,6 +13,9 @@
 namespace flux::server::resp {
 namespace {
 
+// A gateway relays larger messages of a client one at a time, so that its pipeline takes little memory.
+constexpr size_t kPipelinedPayloadBytesMax = 16_KiB;
+
 constexpr std::string_view kPubsubHelp[] = {
     "PUBSUB <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "CHANNELS [<pattern>]",
@@ -56,18 +59,20 @@ void subscribe(Session& session, Arguments names, SubscriptionKind kind) {
   }
   const uint64_t slot = session.open_slot();
   own.follow(slot);
-  if (!has_events) return session.complete(slot, [&](Reply& reply) { reply.encoded(confirmations); });
-  // The client may change a key next, and expects the event.
+  const bool is_relayed = session.relay() != nullptr;
+  if (!has_events && !is_relayed) return session.complete(slot, [&](Reply& reply) { reply.encoded(confirmations); });
+  // The client may change a key or publish next, and expects the message.
   session.pause_requests();
-  session.context().key_events.when_ready(
-      session.context().loop, [self = SessionPtr(&session), slot, kind, added = std::move(added),
-                               confirmations = std::move(confirmations)](const Status& status) {
-        for (const std::string& each : added) {
-          if (!status.ok()) self->subscriptions().remove(kind, each);
-        }
-        self->resume_requests();
-        self->complete(slot, [&](Reply& reply) { status.ok() ? reply.encoded(confirmations) : reply.error(status); });
-      });
+  auto done = [self = SessionPtr(&session), slot, kind, added = std::move(added),
+               confirmations = std::move(confirmations)](const Status& status) {
+    for (const std::string& each : added) {
+      if (!status.ok()) self->subscriptions().remove(kind, each);
+    }
+    self->resume_requests();
+    self->complete(slot, [&](Reply& reply) { status.ok() ? reply.encoded(confirmations) : reply.error(status); });
+  };
+  if (!is_relayed) return session.context().key_events.when_ready(session.context().loop, std::move(done));
+  own.relay(session.context().relayed, session.principal().caller(), kind, names, std::move(done));
 }
 
 void unsubscribe(Session& session, Arguments names, SubscriptionKind kind) {
@@ -85,11 +90,30 @@ void unsubscribe(Session& session, Arguments names, SubscriptionKind kind) {
   });
 }
 
+RelayRequest to_relay(std::string_view channel, std::string_view payload, bool is_sharded) {
+  return {.subscriber = 0, .words = {is_sharded ? "spublish" : "publish", channel, payload}};
+}
+
+// Like a node, a gateway counts its own subscribers.
+void relay_message(Session& session, Arguments arguments, bool is_sharded) {
+  const auto count = static_cast<int64_t>(session.context().pubsub.count_receivers(arguments[1], is_sharded));
+  // A subscriber must get its own message before its next request ends the subscription.
+  const bool pauses = arguments[2].size() > kPipelinedPayloadBytesMax || session.is_subscriber();
+  if (pauses) session.pause_requests();
+  session.relay()->send(
+      to_relay(arguments[1], arguments[2], is_sharded),
+      [self = SessionPtr(&session), slot = session.open_slot(), count, pauses](const Result<std::string_view>& answer) {
+        if (pauses) self->resume_requests();
+        self->complete(slot, [&](Reply& reply) { answer.ok() ? reply.integer(count) : reply.error(answer.status()); });
+      });
+}
+
 void publish(Session& session, Arguments arguments, bool is_sharded) {
   SessionContext& context = session.context();
   if (arguments[1].size() > kChannelBytesMax) {
     return session.reply_error(fmt::format("ERR a channel has more than {} bytes", kChannelBytesMax));
   }
+  if (session.relay() != nullptr) return relay_message(session, arguments, is_sharded);
   const size_t count = publish_everywhere(
       context, {.is_sharded = is_sharded, .channel = std::string(arguments[1]), .payload = std::string(arguments[2])});
   session.reply([&](Reply& reply) { reply.integer(static_cast<int64_t>(count)); });
@@ -122,6 +146,11 @@ void reply_counts(Session& session, Arguments names, SubscriptionKind kind) {
 size_t publish_everywhere(SessionContext& context, Message message) {
   if (context.broadcast) context.broadcast(write_fields(message));
   return context.pubsub.publish(context.loop_number, std::make_shared<const Message>(std::move(message)));
+}
+
+void publish_for(Session& session, Message message) {
+  if (session.relay() == nullptr) return void(publish_everywhere(session.context(), std::move(message)));
+  session.relay()->send(to_relay(message.channel, message.payload, message.is_sharded), [](const auto&) {});
 }
 
 void cmd_subscribe(Session& session, Arguments arguments) {

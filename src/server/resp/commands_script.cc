@@ -80,6 +80,17 @@ void script_kill(Session& session, Arguments) {
   });
 }
 
+// A script runs at the leader, but PUBLISH counts the subscribers at its client's node. So these travel with it.
+constexpr size_t kAudiencesBytesMax = 64_KiB;
+
+bool may_publish(std::string_view text, Arguments arguments) {
+  const auto is_command = [](std::string_view word) {
+    return equals_ignoring_case(word, "publish") || equals_ignoring_case(word, "spublish");
+  };
+  return text.find("ublish") != std::string_view::npos || text.find("UBLISH") != std::string_view::npos ||
+         std::ranges::any_of(arguments, is_command);
+}
+
 constexpr Subcommand kScriptSubcommands[] = {
     {"EXISTS <sha1> ...", 1, kManyArguments, script_exists, "Says which of the scripts the cluster knows."},
     {"FLUSH [ASYNC|SYNC]", 0, kManyArguments, script_flush, "Forgets all scripts."},
@@ -126,7 +137,12 @@ ScriptPlan::ScriptPlan(Session& session, const Command& command, Arguments argum
                                      .arguments = {others.begin(), others.end()},
                                      .is_resp3 = session.protocol() == 3,
                                      .is_read_only = command.name.ends_with("_ro"),
-                                     .may_publish = session.context().proxy == nullptr});
+                                     .may_publish = true});
+  if (may_publish(script->text, others) && session.context().admin.cluster_version() >= kVersion2) {
+    const std::vector<Audience> audiences =
+        session.context().pubsub.audiences(arguments.subspan(3), kAudiencesBytesMax);
+    if (!audiences.empty()) append_fields(bytes, audiences);
+  }
   commands.reserve(keys->size() + 1);
   for (const std::string_view key : *keys) {
     commands.push_back(api::declared(key));
@@ -138,7 +154,7 @@ ScriptPlan::ScriptPlan(Session& session, const Command& command, Arguments argum
 std::string_view finish_script(Session& session, const api::CommandResult& result) {
   Result<ScriptReply> reply = read_fields<ScriptReply>(result.value, "the reply of a script");
   if (!reply.ok()) return "-UNKNOWN the leader's reply to the script is malformed\r\n";
-  for (Message& message : reply->messages) publish_everywhere(session.context(), std::move(message));
+  for (Message& message : reply->messages) publish_for(session, std::move(message));
   return reply->resp;
 }
 

@@ -4,6 +4,8 @@
 #include <map>
 #include <mutex>
 
+#include "server/resp/relay_host.h"
+
 namespace flux::server::resp {
 namespace {
 
@@ -29,7 +31,7 @@ class DoorImpl final : public Door, public DoorView {
       const LoopServices& each = services[i];
       PerLoop& per_loop = *per_loop_.emplace(each.loop, std::make_unique<PerLoop>()).first->second;
       per_loop.stats.usage.set_times(each.times);
-      per_loop.context = std::make_unique<SessionContext>(SessionContext{
+      per_loop.context = std::make_shared<SessionContext>(SessionContext{
           .loop = *each.loop,
           .kv = *each.kv,
           .admin = *each.admin,
@@ -86,6 +88,9 @@ class DoorImpl final : public Door, public DoorView {
     pubsub_->publish(loop, std::make_shared<const Message>(std::move(decoded)));
     return {};
   }
+  std::unique_ptr<RelayHost> make_relay_host(env::Loop& loop) override {
+    return resp::make_relay_host(per_loop_.at(&loop)->context);
+  }
   EventClasses event_classes() const override { return key_events_->classes(); }
   void set_event_classes(EventClasses classes) override { key_events_->set_classes(classes); }
 
@@ -110,7 +115,7 @@ class DoorImpl final : public Door, public DoorView {
  private:
   struct PerLoop {
     LoopStats stats;
-    std::unique_ptr<SessionContext> context;
+    std::shared_ptr<SessionContext> context;
     std::map<uint64_t, SessionPtr> sessions;
   };
 

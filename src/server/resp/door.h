@@ -47,6 +47,8 @@ class Door {
   // Passes on a message that another node has sent. Call it on the loop with this place in `services`. An error: the
   // message is malformed.
   virtual Status receive(size_t loop, std::string_view message) = 0;
+  // Serves the requests that a gateway relays on one connection, on its loop.
+  virtual std::unique_ptr<RelayHost> make_relay_host(env::Loop& loop) = 0;
   // The events of keys that are published: notify-keyspace-events. Any thread.
   virtual EventClasses event_classes() const = 0;
   virtual void set_event_classes(EventClasses classes) = 0;

@@ -81,6 +81,48 @@ size_t PubSub::count(SubscriptionKind kind, std::string_view name) const {
   return entry == index_[place_of(kind)].end() ? 0 : entry->second.total;
 }
 
+bool Audience::gets(std::string_view channel, bool is_sharded) const {
+  if (is_sharded != (kind == place_of(SubscriptionKind::kShardChannel))) return false;
+  return kind == place_of(SubscriptionKind::kPattern) ? glob_match(name, channel) : name == channel;
+}
+
+size_t PubSub::count_receivers(std::string_view channel, bool is_sharded) const {
+  if (is_sharded) return count(SubscriptionKind::kShardChannel, channel);
+  size_t receivers = count(SubscriptionKind::kChannel, channel);
+  const std::shared_lock lock(mutex_);
+  for (const auto& [pattern, entry] : index_[place_of(SubscriptionKind::kPattern)]) {
+    if (glob_match(pattern, channel)) receivers += entry.total;
+  }
+  return receivers;
+}
+
+std::vector<Audience> PubSub::audiences(std::span<const std::string_view> likely, size_t bytes_max) const {
+  using enum SubscriptionKind;
+  const std::shared_lock lock(mutex_);
+  std::vector<Audience> found;
+  std::set<const Entry*> taken;
+  size_t bytes = 0;
+  const auto take = [&](SubscriptionKind kind, const auto& named) {
+    if (bytes >= bytes_max) return false;
+    if (!taken.insert(&named.second).second) return true;
+    bytes += named.first.size() + sizeof(Audience);
+    found.push_back({.kind = static_cast<uint8_t>(kind), .name = named.first, .size = named.second.total});
+    return true;
+  };
+  for (const SubscriptionKind kind : {kChannel, kShardChannel}) {
+    const auto& by_name = index_[place_of(kind)];
+    for (const std::string_view name : likely) {
+      if (const auto named = by_name.find(name); named != by_name.end()) take(kind, *named);
+    }
+  }
+  for (const SubscriptionKind kind : {kPattern, kChannel, kShardChannel}) {
+    for (const auto& named : index_[place_of(kind)]) {
+      if (!take(kind, named)) break;
+    }
+  }
+  return found;
+}
+
 PubSubStats PubSub::stats() const {
   PubSubStats stats{.messages = messages_};
   for (const auto& part : parts_) stats.dropped += part->dropped;

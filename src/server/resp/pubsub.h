@@ -16,6 +16,7 @@
 #include <memory>
 #include <set>
 #include <shared_mutex>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -30,6 +31,22 @@ namespace flux::server::resp {
 enum class SubscriptionKind : uint8_t { kChannel, kPattern, kShardChannel };
 inline constexpr std::array kSubscriptionKinds = {SubscriptionKind::kChannel, SubscriptionKind::kPattern,
                                                   SubscriptionKind::kShardChannel};
+
+constexpr std::string_view subscribe_command(SubscriptionKind kind) {
+  return std::array{"subscribe", "psubscribe", "ssubscribe"}[static_cast<size_t>(kind)];
+}
+constexpr std::string_view unsubscribe_command(SubscriptionKind kind) {
+  return std::array{"unsubscribe", "punsubscribe", "sunsubscribe"}[static_cast<size_t>(kind)];
+}
+
+// The number of subscriptions to one name.
+struct Audience {
+  uint8_t kind = 0;  // SubscriptionKind
+  std::string name;
+  uint64_t size = 0;
+  static void fields(auto& self, auto& io) { io(self.kind, self.name, self.size); }
+  bool gets(std::string_view channel, bool is_sharded) const;
+};
 
 // The databases that clients select by number. The keys of each have their own events.
 inline constexpr int kDatabases = 16;
@@ -56,7 +73,7 @@ class Subscriber {
   virtual ~Subscriber() = default;
   // `pattern`: the subscription that matches, if it is a pattern. Must not change any subscription.
   virtual void receive(const Message& message, const std::string* pattern) = 0;
-  // Closes its connection soon.
+  // Closes its connection soon, because messages are lost.
   virtual void disconnect() = 0;
 };
 
@@ -90,6 +107,10 @@ class PubSub {
   // The channels with subscribers that match `pattern`, sorted.
   std::vector<std::string> names(SubscriptionKind kind, std::string_view pattern) const;
   size_t count(SubscriptionKind kind, std::string_view name) const;
+  // What publish() would return.
+  size_t count_receivers(std::string_view channel, bool is_sharded) const;
+  // Those of the `likely` channels, then of patterns, then of other channels, until they have about `bytes_max`.
+  std::vector<Audience> audiences(std::span<const std::string_view> likely, size_t bytes_max) const;
   PubSubStats stats() const;
   // Whether a client has a subscription that may match such channels of this database.
   bool has_listeners(int database, EventChannel channel) const {

@@ -35,10 +35,29 @@ std::string_view denial_in_script(acl::Verdict verdict) {
   return "can't access at least one of the keys mentioned in the command arguments";
 }
 
+struct AskedScript : ScriptRequest {
+  std::vector<Audience> audiences;
+};
+
+Result<AskedScript> read_script(std::string_view bytes) {
+  Decoder decoder(bytes);
+  FieldReader reader(decoder);
+  AskedScript script;
+  reader(static_cast<ScriptRequest&>(script));
+  if (decoder.remaining() != 0) reader(script.audiences);
+  FLUX_RETURN_IF_ERROR(decoder.finish("a script"));
+  if (std::ranges::any_of(script.audiences, [](const Audience& each) {
+        return each.kind == static_cast<uint8_t>(SubscriptionKind::kPattern) && each.name.size() > kPatternBytesMax;
+      })) {
+    return invalid_argument("a pattern is too long");
+  }
+  return script;
+}
+
 // The calls of one running script.
 class ScriptCalls final : public lua::Host, private ProgramCall {
  public:
-  ScriptCalls(const ScriptRequest& request, const lua::Shebang& shebang, const acl::User& user, api::ScriptStore& store)
+  ScriptCalls(const AskedScript& request, const lua::Shebang& shebang, const acl::User& user, api::ScriptStore& store)
       : request_(request),
         user_(user),
         store_(store),
@@ -106,6 +125,13 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
     // As in Redis, a script that has begun to write is not stopped halfway.
     if (command().effect == Effect::kWrite) may_use_memory_ = true;
     api::WriteReply done = store_.run(commands);
+    if (done.status.ok() && command().handler == cmd_lcs) {
+      api::OwnedReadReply read;
+      read.assign(std::span(done.results));
+      const auto items = read.view().items;
+      const Status fits = items.size() == 2 ? check_lcs_sizes(items[0].value.size(), items[1].value.size()) : Status();
+      if (!fits.ok()) return refuse(fits.message());
+    }
     done.status.ok() ? format.write(done.results, *reply_) : reply_->error(done.status);
   }
 
@@ -121,7 +147,9 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
                                 kScriptMessagesBytesMax, kChannelBytesMax));
     }
     messages_.push_back({.is_sharded = is_sharded, .channel = std::string(words[1]), .payload = std::string(words[2])});
-    reply_->integer(0);
+    uint64_t receivers = 0;
+    for (const Audience& each : request_.audiences) receivers += each.gets(words[1], is_sharded) ? each.size : 0;
+    reply_->integer(static_cast<int64_t>(receivers));
   }
 
   void select(std::string_view database) {
@@ -223,7 +251,7 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
     reply_->encoded(keys);
   }
 
-  const ScriptRequest& request_;
+  const AskedScript& request_;
   const acl::User& user_;
   api::ScriptStore& store_;
   const bool is_read_only_;
@@ -249,7 +277,7 @@ class LuaEngine final : public api::ScriptEngine {
   explicit LuaEngine(access::Access* access) : access_(access) {}
 
   Status run(const api::Script& script, api::ScriptStore& store, api::CommandResult& result) override {
-    const Result<ScriptRequest> request = read_fields<ScriptRequest>(script.bytes, "a script");
+    const Result<AskedScript> request = read_script(script.bytes);
     if (!request.ok() || request->text.size() > kScriptBytesMax) return invalid_argument("the script is malformed");
     const access::AccountPtr account =
         access_ != nullptr ? access_->table()->find(script.user) : access::open_account();

@@ -12,7 +12,7 @@
 
 namespace flux::server::resp {
 
-// The bytes of an api::Script.
+// The bytes of an api::Script. From cluster version 2 on, a vector of Audience may follow: what PUBLISH counts.
 struct ScriptRequest {
   std::string_view sha;
   std::string_view text;
@@ -21,7 +21,7 @@ struct ScriptRequest {
   std::vector<std::string_view> arguments;
   bool is_resp3 = false;
   bool is_read_only = false;
-  bool may_publish = false;
+  bool may_publish = false;  // false only from the gateways of cluster version 1
   static void fields(auto& self, auto& io) {
     io(self.sha, self.text, self.keyspace, self.keys, self.arguments,
        flags(self.is_resp3, self.is_read_only, self.may_publish));

@@ -271,8 +271,7 @@ void Session::refuse_arity() {
 }
 
 bool Session::check_proxy(Arguments arguments) {
-  const bool needs_users = command_->handler == cmd_acl && !equals_ignoring_case(arguments[1], "whoami");
-  if (needs_users || command_->group == "pubsub") {
+  if (command_->handler == cmd_acl && !equals_ignoring_case(arguments[1], "whoami")) {
     reply_error(fmt::format("ERR a gateway does not pass '{}' on; send it to a node", command_->name));
     return false;
   }

@@ -35,6 +35,7 @@
 #include "server/resp/controls.h"
 #include "server/resp/parser.h"
 #include "server/resp/pubsub.h"
+#include "server/resp/relayed_channels.h"
 #include "server/resp/request_order.h"
 #include "server/resp/subscriptions.h"
 #include "server/resp/transaction.h"
@@ -137,14 +138,18 @@ struct SessionContext {
   KeyEvents& key_events;
   // Passes an encoded message to the other nodes. Null: there are none.
   std::function<void(std::string_view message)> broadcast = {};
-  Proxy* proxy = nullptr;             // see LoopServices
-  api::FeedService* feeds = nullptr;  // see LoopServices
-  api::KvService* catalog = nullptr;  // see LoopServices
-  ScriptCache* scripts = nullptr;     // of all loops
+  Proxy* proxy = nullptr;              // see LoopServices
+  api::FeedService* feeds = nullptr;   // see LoopServices
+  api::KvService* catalog = nullptr;   // see LoopServices
+  ScriptCache* scripts = nullptr;      // of all loops
+  RelayedChannels::Open relayed = {};  // in a gateway
 };
 
-// Passes a message to the subscribers of all nodes, and returns the number of those on this one.
+// Passes a message to the subscribers of all nodes, and returns the number of those on this one. Not in a gateway.
 size_t publish_everywhere(SessionContext& context, Message message);
+
+// The same for a client of a node or a gateway, who learns nothing of the outcome.
+void publish_for(Session& session, Message message);
 
 class Session final : public env::StreamHandler,
                       public Call,
@@ -162,6 +167,8 @@ class Session final : public env::StreamHandler,
   api::KvService* loaded_scripts() {
     return principal_.caller() != nullptr ? principal_.caller()->services().catalog : context_.catalog;
   }
+  // Null unless this is a gateway.
+  RelayLink* relay() { return principal_.caller() != nullptr ? principal_.caller()->services().relay : nullptr; }
   ClientInfo& info() { return info_; }
   int protocol() const { return protocol_; }
   void set_protocol(int version) { protocol_ = version; }

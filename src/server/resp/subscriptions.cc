@@ -41,14 +41,22 @@ Status Subscriptions::add(SubscriptionKind kind, std::string_view name) {
   return {};
 }
 
+void Subscriptions::relay(RelayedChannels::Open& open, const CallerPtr& caller, SubscriptionKind kind, Arguments names,
+                          absl::AnyInvocable<void(const Status&)> done) {
+  if (relayed_ == nullptr) relayed_ = RelayedChannels::of(open, caller);
+  relayed_->add(*this, kind, names, std::move(done));
+}
+
 void Subscriptions::remove(SubscriptionKind kind, std::string_view name) {
   std::set<std::string, std::less<>>& names = names_[static_cast<size_t>(kind)];
   const auto found = names.find(name);
   if (found == names.end()) return;
   pubsub_.remove(loop_number_, *this, kind, *found);
+  if (relayed_ != nullptr) relayed_->remove(*this, kind, *found);
   name_bytes_ -= found->size() + kSubscriptionOverhead;
   names_share_.set(name_bytes_);
   names.erase(found);
+  if (!any()) relayed_.reset();
 }
 
 void Subscriptions::clear() {
@@ -78,11 +86,10 @@ bool Subscriptions::is_allowed() {
   const access::AccountPtr& account = connection_.account();
   if (account == nullptr) return false;
   if (account == checked_ || account->user.may_everything()) return true;
-  constexpr std::string_view kCommands[] = {"subscribe", "psubscribe", "ssubscribe"};
   for (const SubscriptionKind kind : kSubscriptionKinds) {
     const std::vector<std::string_view> channels(names(kind).begin(), names(kind).end());
     if (channels.empty()) continue;
-    const acl::Use use{.command = acl::find_command(kCommands[static_cast<size_t>(kind)]),
+    const acl::Use use{.command = acl::find_command(subscribe_command(kind)),
                        .channels = channels,
                        .are_patterns = kind == SubscriptionKind::kPattern};
     if (!account->user.may(use)) return false;
@@ -106,6 +113,6 @@ bool Subscriptions::has_room(size_t bytes) {
   return true;
 }
 
-void Subscriptions::disconnect() { connection_.disconnect("events of keys are lost"); }
+void Subscriptions::disconnect() { connection_.disconnect("messages for it are lost"); }
 
 }  // namespace flux::server::resp

@@ -15,6 +15,7 @@
 #include "env/loop.h"
 #include "server/access/access.h"
 #include "server/resp/pubsub.h"
+#include "server/resp/relayed_channels.h"
 #include "server/resp/reply.h"
 
 namespace flux::server::resp {
@@ -49,6 +50,9 @@ class Subscriptions final : public Subscriber {
 
   // kTooLarge: the name is too long, or the names of this connection, or of all, take too much memory.
   Status add(SubscriptionKind kind, std::string_view name);
+  // In a gateway, after add(): asks a node for the messages of these names. See RelayedChannels::add().
+  void relay(RelayedChannels::Open& open, const CallerPtr& caller, SubscriptionKind kind, Arguments names,
+             absl::AnyInvocable<void(const Status&)> done);
   // Does nothing if there is no such subscription.
   void remove(SubscriptionKind kind, std::string_view name);
   // Ends all. Call it when the connection has ended.
@@ -90,7 +94,8 @@ class Subscriptions final : public Subscriber {
   std::array<std::set<std::string, std::less<>>, kSubscriptionKinds.size()> names_;
   size_t name_bytes_ = 0;
   ByteShare names_share_;
-  access::AccountPtr checked_;  // the rules that allow all subscriptions; null: they were not checked
+  access::AccountPtr checked_;                // the rules that allow all subscriptions; null: they were not checked
+  std::shared_ptr<RelayedChannels> relayed_;  // in a gateway, while there are subscriptions
   uint64_t confirmation_ = 0;
   env::TimerId unread_timer_;  // runs while there is more than kUnreadBytesForLong
 };

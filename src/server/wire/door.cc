@@ -127,7 +127,8 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     call.timer.begin(here.services, context.traceparent);
     Logins& logins = logins_of(*connection);
     using enum net::WireMessage;
-    const bool names_login = type == kWriteAs || type == kReadAs || type == kScriptsAs || type == kRules;
+    const bool names_login =
+        type == kWriteAs || type == kReadAs || type == kScriptsAs || type == kRelayAs || type == kRules;
     const uint64_t number = names_login ? body.varint() : 0;
     Login* const login = names_login ? logins.find(number) : logins.newest();
     const std::string_view rest = body.raw(body.remaining());
@@ -142,6 +143,9 @@ class DoorImpl final : public Door, public net::PeerReceiver {
         return {};
       case kScriptsAs:
         read_scripts(here, std::move(call), rest, login);
+        return {};
+      case kRelayAs:
+        relay(std::move(call), *connection, rest, login);
         return {};
       case kMap:
         // Without a login it would tell strangers where the nodes are.
@@ -207,6 +211,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     std::map<uint64_t, Login> by_number = {};
     uint64_t last = 0;
     uint64_t lanes = 0;  // keeps the lanes of this connection apart from all others
+    std::unique_ptr<RelayHost> relay_host = {};
   };
 
   Logins& logins_of(net::PeerConnection& connection) const {
@@ -348,6 +353,22 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     here.services.catalog->read(request, [this, &here, call = std::move(call)](const api::ReadReply& reply) {
       answer_read(here, call, reply);
     });
+  }
+
+  void relay(Call call, net::PeerConnection& connection, std::string_view body, Login* login) {
+    RelayDone done = [this, call = std::move(call)](const Result<std::string_view>& result) {
+      const Status status = as_argument(result.status());
+      answer(call, kNobody,
+             write_fields(net::RelayAnswer{.code = static_cast<uint8_t>(status.code()),
+                                           .text = result.ok() ? *result : std::string_view(status.message())}));
+    };
+    const Result<RelayRequest> request = read_fields<RelayRequest>(body, "a relayed request");
+    if (!request.ok()) return done(request.status());
+    if (login == nullptr) return done(Status(ErrorCode::kUnauthenticated, "there is no such login on this connection"));
+    if (!options_.make_relay_host) return done(Status(ErrorCode::kUnsupported, "this node has no channels"));
+    std::unique_ptr<RelayHost>& host = logins_of(connection).relay_host;
+    if (host == nullptr) host = options_.make_relay_host(connection.loop());
+    host->serve(login->principal, *request, std::move(done));
   }
 
   // A watcher begins with reads that ask for ranges. His later ones must not bring back a feed that was ended.

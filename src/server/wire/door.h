@@ -1,6 +1,7 @@
 // The door for FluxKV's own clients: listens on the loops of all workers (docs/protocols/wire.md).
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <vector>
 
@@ -22,6 +23,8 @@ struct DoorOptions {
   net::Hello self;
   // Clients at these addresses are believed when they say where a login comes from.
   std::vector<access::Subnet> gateways = {};
+  // For a connection on this loop. May be null.
+  std::function<std::unique_ptr<RelayHost>(env::Loop&)> make_relay_host = {};
 };
 
 struct DoorStats {

@@ -1,0 +1,85 @@
+// The requests that a gateway relays to one node (server/relay.h).
+#include <utility>
+
+#include "client/client.h"
+
+namespace flux::client {
+namespace {
+
+constexpr Micros kFullLinkPause = Millis(5);
+
+Result<std::string_view> decode_relayed(std::string_view body) {
+  FLUX_TRY(const net::RelayAnswer answer, read_fields<net::RelayAnswer>(body, "the answer to a relayed request"));
+  if (answer.code == 0) return answer.text;
+  const bool is_known = answer.code <= static_cast<uint8_t>(kLastErrorCode);
+  return Status(is_known ? static_cast<ErrorCode>(answer.code) : ErrorCode::kUnsupported, std::string(answer.text));
+}
+
+}  // namespace
+
+void Client::relay(std::string request, IdentityPtr login, RelayDone done) {
+  if (open_bytes_ + request.size() > options_.request_bytes_max) {
+    return fail_relayed(std::move(done), {ErrorCode::kOverloaded, "too many requests are open"});
+  }
+  open_bytes_ += request.size();
+  to_relay_.push_back({.request = std::move(request), .login = std::move(login), .done = std::move(done)});
+  if (to_relay_.size() == 1) send_relayed();
+}
+
+void Client::fail_relayed(RelayDone done, Status why) {
+  loop_.post([alive = alive_, done = std::move(done), why = std::move(why)]() mutable {
+    if (*alive) done(why);
+  });
+}
+
+Client::Relayed Client::take_relayed() {
+  Relayed first = std::move(to_relay_.front());
+  to_relay_.pop_front();
+  open_bytes_ -= first.request.size();
+  return first;
+}
+
+const std::string* Client::choose_relay_node() {
+  const auto serves = [&](const auto& node) {
+    return is_ready(node.first, *node.second) && node.second->peer_versions().max >= kVersion2;
+  };
+  if (const auto last = nodes_.find(relay_node_); last != nodes_.end() && serves(*last)) return &relay_node_;
+  const auto first = std::ranges::find_if(nodes_, serves);
+  return first == nodes_.end() ? nullptr : &(relay_node_ = first->first);
+}
+
+void Client::send_relayed() {
+  while (!to_relay_.empty()) {
+    const std::string* const node = choose_relay_node();
+    if (node == nullptr) {
+      fail_relayed(take_relayed().done, {ErrorCode::kUnavailable, "no node with cluster version 2 can be reached"});
+      continue;
+    }
+    if (nodes_.at(*node)->congested()) {
+      loop_.call_after(kFullLinkPause, [this, alive = alive_] {
+        if (*alive) send_relayed();
+      });
+      return;
+    }
+    const std::optional<uint64_t> number = number_of(*to_relay_.front().login, *node);
+    if (!number) {
+      return log_in(to_relay_.front().login, *node, [this](const Result<net::LoginAnswer>& answer) {
+        if (!answer.ok()) fail_relayed(take_relayed().done, answer.status());
+        send_relayed();
+      });
+    }
+    Relayed relayed = take_relayed();
+    std::string body;
+    Encoder(body).varint(*number);
+    call(*node, net::WireMessage::kRelayAs, {}, body + relayed.request,
+         [this, alive = alive_, at = *node, done = std::move(relayed.done)](Result<std::string_view> bytes) mutable {
+           if (!*alive) return;
+           const Result<net::WireAnswer> answer = bytes.ok() ? net::decode_wire_answer(*bytes) : bytes.status();
+           if (!answer.ok()) return fail_relayed(std::move(done), answer.status());
+           if (answer->config > looked_at_) ask_map(at);
+           done(decode_relayed(answer->body));
+         });
+  }
+}
+
+}  // namespace flux::client

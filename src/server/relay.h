@@ -1,0 +1,46 @@
+// What a gateway cannot do with keys alone: publish, subscribe, and create a numbered database. It relays these
+// requests to the RESP door of one node (docs/protocols/wire.md).
+//
+// All of these objects belong to one loop.
+#pragma once
+
+#include <absl/functional/any_invocable.h>
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/fields.h"
+#include "base/status.h"
+
+namespace flux::server {
+
+namespace access {
+class Principal;
+}
+
+// A command of Redis: PUBLISH, SELECT, a kind of SUBSCRIBE or UNSUBSCRIBE. Without words it waits for messages, and
+// its answer has them in RESP2. It fails once the subscriber has no subscription left, or has lost a message.
+struct RelayRequest {
+  uint64_t subscriber = 0;  // chosen by the gateway; exists from its first subscription to its last
+  std::vector<std::string_view> words;
+  static void fields(auto& self, auto& io) { io(self.subscriber, self.words); }
+};
+
+using RelayDone = absl::AnyInvocable<void(Result<std::string_view>)>;
+
+// The end of a gateway, for one user. Requests reach the node in order. `done` runs in a later turn.
+class RelayLink {
+ public:
+  virtual ~RelayLink() = default;
+  virtual void send(const RelayRequest& request, RelayDone done) = 0;
+};
+
+// The end of a node, for one connection. `done` may run inside the call, and never runs after the destructor.
+class RelayHost {
+ public:
+  virtual ~RelayHost() = default;
+  virtual void serve(access::Principal& user, const RelayRequest& request, RelayDone done) = 0;
+};
+
+}  // namespace flux::server
