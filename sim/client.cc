@@ -61,7 +61,11 @@ void Client::next_batch() {
   if (workload_.options_.flushes == 0 && rng_.chance(0.1)) {
     const Request count{
         .bytes = fmt::format("INCR order{}\r\n", number_), .form = Workload::Form::kNumber, .counts = true};
-    to_send_.insert(to_send_.end(), rng_.between(2, 6), count);
+    const Request look{
+        .bytes = fmt::format("EVAL \"return tonumber(redis.call('get', KEYS[1]) or 0)\" 1 order{}\r\n", number_),
+        .form = Workload::Form::kNumber,
+        .sees_count = true};
+    for (size_t i = rng_.between(2, 6); i > 0; --i) to_send_.push_back(rng_.chance(0.3) ? look : count);
   }
   if (stream_ == nullptr || rng_.chance(0.02)) return connect(rng_.below(workload_.cluster_.hosts()));
   send();
@@ -155,11 +159,11 @@ size_t Client::take_answer(std::string_view data) {
     workload_.finish(request, unknown ? Outcome::kUnknown : Outcome::kFailed, {});
     return answer.bytes;
   }
-  if (request.counts) {
+  if (request.counts || request.sees_count) {
     const int64_t before = std::exchange(count_, std::stoll(std::string(answer.text)));
-    if (count_ <= before) {
+    if (count_ < before + (request.counts ? 1 : 0)) {
       workload_.cluster_.report(
-          fmt::format("the INCR of client {} after the one that returned {} has returned {}", number_, before, count_));
+          fmt::format("client {} has seen its counter at {}, and with a later request at {}", number_, before, count_));
     }
   }
   std::vector<std::optional<std::string>> values;

@@ -78,10 +78,11 @@ class Workload {
     std::string bytes;
     Form form = Form::kOk;
     std::vector<size_t> operations;
-    Micros lives{0};      // the value expires after this time; 0: never
-    bool counts = false;  // an INCR of the client's own counter; it has no operations
-    bool pair = false;    // both values must be equal
-    uint64_t flush = 0;   // key in `flushes_`, which has its operations; 0: this is not a FLUSHALL
+    Micros lives{0};          // the value expires after this time; 0: never
+    bool counts = false;      // an INCR of the client's own counter; it has no operations
+    bool sees_count = false;  // a script that reads that counter
+    bool pair = false;        // both values must be equal
+    uint64_t flush = 0;       // key in `flushes_`, which has its operations; 0: this is not a FLUSHALL
   };
   // A FLUSHALL deletes all keys, including keys that are first used while it may still take effect.
   struct Flush {

@@ -15,6 +15,9 @@ constexpr size_t kSpeculatedBytesMax = 96_MiB;
 // After this much, later requests wait for another entry, in which the limits begin anew.
 constexpr size_t kSharedWrittenBytesMax = 8_MiB;
 
+// A node whose leader is lost takes the replies of its forwarded requests from the log. Reads must not bloat the log.
+constexpr size_t kLoggedReplyBytesMax = 16_KiB;
+
 // A key that expires within so many milliseconds keeps its guard, even if the script runs with all keys latched.
 constexpr uint64_t kSoonMillis = 60'000;
 
@@ -46,11 +49,19 @@ Status effects_too_large() {
 
 }  // namespace
 
-Evaluation Evaluation::without_effects(api::WriteReply reply) {
-  Evaluation evaluation{.program = {}, .reply = std::move(reply)};
-  const api::Command none = api::Effects{};
-  const Status encoded = api::append_request(evaluation.program, {.commands = {&none, 1}});
+Evaluation Evaluation::without_effects(api::WriteReply reply, const std::optional<api::Origin>& origin) {
+  size_t bytes = reply.results.size();
+  for (const api::CommandResult& result : reply.results) bytes += result.value.size();
+  const bool logs_reply = origin && bytes <= kLoggedReplyBytesMax;
+  std::string results;
+  if (logs_reply) api::encode_results(results, reply);
+  const api::Command none = api::Effects{.clock = {}, .results = results};
+  std::string program;
+  const Status encoded = api::append_request(program, {.commands = {&none, 1}});
   FLUX_CHECK(encoded.ok());
+  if (!logs_reply) return {.program = std::move(program), .reply = std::move(reply)};
+  Evaluation evaluation{.program = {}, .reply = std::move(reply)};
+  api::append_with_origin(evaluation.program, program, *origin);
   return evaluation;
 }
 
@@ -155,7 +166,7 @@ Result<Evaluation> Speculation::evaluate(const api::DecodedRequest& request, con
   api::WriteReply reply;
   const Status status = run_next(request, reply);
   machine_.evaluator_ = nullptr;
-  if (status.ok() && writes_.empty()) return Evaluation::without_effects(std::move(reply));
+  if (status.ok() && writes_.empty()) return Evaluation::without_effects(std::move(reply), request.origin);
   Result<Evaluation> evaluation = status.ok() ? make_program(request, reply) : status;
   if (!evaluation.ok() || has_flushed_) is_exact_ = false;
   if (!evaluation.ok()) return evaluation;

@@ -27,7 +27,7 @@ struct Evaluation {
   bool lacks_guards = false;
   WallMillis valid_until{UINT64_MAX};  // afterwards a key without a guard may have expired
 
-  static Evaluation without_effects(api::WriteReply reply);
+  static Evaluation without_effects(api::WriteReply reply, const std::optional<api::Origin>& origin);
 };
 
 // Everything that scripts use and the state does not decide; see api::ScriptStore.

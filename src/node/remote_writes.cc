@@ -84,9 +84,17 @@ void RemoteWrites::on_result(Term term, uint64_t number, const Result<std::strin
   } else {
     // The reply to a repeated write of a session has the position of the first one, which may be in another group.
     if (reply.position.group == group_) seen_ = std::max(seen_, reply.position.index);
+    if (reply.status.ok()) note_served(sent);
     WaitingWrite write = take(sent_, sent);
     send_unsent();
     finish(std::move(write), std::move(reply));
+  }
+}
+
+void RemoteWrites::note_served(Writes::iterator served) {
+  const uint64_t lane = served->second.pending.waiter.order.lane;
+  for (auto earlier = sent_.begin(); lane != 0 && earlier != served; ++earlier) {
+    if (earlier->second.pending.waiter.order.lane == lane) earlier->second.is_overtaken = true;
   }
 }
 
@@ -142,12 +150,13 @@ void RemoteWrites::on_outcomes(Term asked_in, uint64_t last, const Result<std::s
     const auto sent = sent_.find(number);
     if (!outcomes.ok() || !decoded.ok() || sent == sent_.end()) continue;
     FLUX_PROBE("a replica tells the outcome of a write whose leader did not answer");
+    if (reply.status.ok()) note_served(sent);
     finished.emplace_back(take(sent_, sent), std::move(reply));
   }
   // Terms never go back in the log, so the log will never have a write of term_ that it does not have yet.
   while (asked_in == term_ && told->applied.term > term_ && !sent_.empty() && sent_.begin()->first <= last) {
     const auto sent = sent_.begin();
-    if (told->forgotten_through <= sent->second.after) {
+    if (told->forgotten_through <= sent->second.after && !sent->second.is_overtaken) {
       FLUX_PROBE("a write to another node's group is sent again");
       unsent_.insert(sent_.extract(sent));
       continue;

@@ -35,14 +35,16 @@ class RemoteWrites {
  private:
   struct Write {
     WaitingWrite pending;
-    Index after;       // the log had this entry before the write was sent
-    MonoTime sent_at;  // to the leader of term_
+    Index after;                // the log had this entry before the write was sent
+    MonoTime sent_at;           // to the leader of term_
+    bool is_overtaken = false;  // a later write of its lane has succeeded, so it must not run again
   };
   using Writes = std::map<uint64_t, Write>;  // by number
 
   void send_unsent();
   void on_result(Term term, uint64_t number, const Result<std::string_view>& answer);
   WaitingWrite take(Writes& writes, Writes::iterator at);
+  void note_served(Writes::iterator served);
   void finish(WaitingWrite write, api::WriteReply reply);
   // Asks the next replica for the leader, and for the outcomes of all writes that are with a leader.
   void ask();

@@ -138,6 +138,9 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   void send_snapshot(Replica& replica, const raft::SnapshotRequest& request) override;
   void state_changed(Replica& replica) override;
   void wrote_much() override { measure_memory(); }
+  void has_paused(Micros pause) override {
+    for (auto& [id, replica] : replicas_) replica->excuse_silence(pause);
+  }
   void reroute(WaitingWrite write) override { routing_->reroute(std::move(write)); }
   void reroute(WaitingRead read) override { routing_->reroute(std::move(read)); }
   void halted(Replica& replica, const Status& why) override;

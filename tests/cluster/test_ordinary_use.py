@@ -129,6 +129,35 @@ def test_a_pipeline_through_a_gateway_keeps_its_order_while_shards_move():
             moves.result()
 
 
+def test_a_program_that_only_reads_sees_no_later_write_of_its_pipeline():
+    def write_and_read(server):
+        client, key, number = connect(server), f"k{server.resp}", 0
+        while not transfers.done():
+            numbers = range(number, number := number + 50)
+            reads = [[("EVAL", "return redis.call('get', KEYS[1])", 1, key)], [("MULTI",), ("GET", key), ("EXEC",)]]
+            replies = pipelined(client, [each for n in numbers for each in (("SET", key, n), *reads[n % 2])])
+            values = [each for each in replies if each not in (True, b"OK", b"QUEUED")]
+            seen = [each[0] if isinstance(each, list) else each for each in values]
+            assert seen == [b"%d" % n for n in numbers]
+
+    def transfer():
+        for node in cluster.nodes * 5:
+            cluster.ctl("transfer-leader", "--group", "1", "--to", node.name)
+            time.sleep(0.1)
+
+    with Cluster(3) as cluster, concurrent.futures.ThreadPoolExecutor(4) as pool:
+        transfers = pool.submit(transfer)
+        list(pool.map(write_and_read, cluster.nodes))
+        transfers.result()
+
+
+def test_a_pipeline_may_take_longer_than_the_request_timeout():
+    script = ("local function now() local t = redis.call('time') return t[1] + t[2] / 1e6 end "
+              "local began = now() while now() < began + 0.02 do end return redis.call('incr', KEYS[1])")
+    with Cluster(3, flags=["--request-timeout", "2s"]) as cluster:
+        assert pipelined(connect(cluster.follower()), [("EVAL", script, 1, "n")] * 150) == list(range(1, 151))
+
+
 def test_more_workers_do_not_spread_the_keys():
     with Cluster(3, flags=["--workers", "4"]) as cluster:
         cluster.join("n4")

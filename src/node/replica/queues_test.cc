@@ -281,7 +281,7 @@ TEST_F(ReadQueueTest, reads_of_one_value_each_are_ready_together) {
   add({.what = api::CountRequest{}});
   EXPECT_EQ(ready(Index(5)), ReadQueue::kTogetherMax);
   EXPECT_EQ(queue_.count(), 7u);
-  EXPECT_EQ(queue_.take_late_confirmed(MonoTime(Millis(99))).size(), 0u);
+  EXPECT_EQ(queue_.take_late_confirmed(MonoTime(Millis(99)), Index(4)).size(), 0u);
   for (const size_t together : {3u, 1u, 1u, 1u, 1u, 0u}) EXPECT_EQ(ready(Index(5)), together);
   EXPECT_EQ(slots_.taken(), 0u);
 }
@@ -295,7 +295,8 @@ TEST_F(ReadQueueTest, late_reads_leave_whatever_they_wait_for) {
   }
   queue_.ask(1, {});
   EXPECT_EQ(queue_.take_late_unconfirmed(now).size(), 2u);
-  EXPECT_EQ(queue_.take_late_confirmed(now).size(), 1u);
+  EXPECT_EQ(queue_.take_late_confirmed(now, Index(5)).size(), 0u) << "it only waits for its turn";
+  EXPECT_EQ(queue_.take_late_confirmed(now, Index(4)).size(), 1u);
   EXPECT_EQ(slots_.taken(), 3u);
   EXPECT_EQ(queue_.take_asked(1).reads.size(), 1u);
   EXPECT_EQ(ready(Index(5)), 1u);

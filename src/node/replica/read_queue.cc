@@ -84,9 +84,9 @@ std::vector<WaitingRead> ReadQueue::take_late_unconfirmed(MonoTime now) {
   return late;
 }
 
-std::vector<WaitingRead> ReadQueue::take_late_confirmed(MonoTime now) {
+std::vector<WaitingRead> ReadQueue::take_late_confirmed(MonoTime now, Index applied) {
   std::vector<WaitingRead> late;
-  for (auto it = confirmed_.begin(); it != confirmed_.end();) {
+  for (auto it = confirmed_.upper_bound(applied); it != confirmed_.end();) {
     auto& [reads, taken] = it->second;
     reads.erase(reads.begin(), reads.begin() + static_cast<ptrdiff_t>(std::exchange(taken, 0)));
     take_late(reads, now, late);

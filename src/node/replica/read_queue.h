@@ -51,7 +51,8 @@ class ReadQueue {
   // The reads in stages asked and pending whose deadline has passed.
   std::vector<WaitingRead> take_late_unconfirmed(MonoTime now);
   // The reads in stage confirmed whose deadline has passed.
-  std::vector<WaitingRead> take_late_confirmed(MonoTime now);
+  // Reads up to `applied` only wait for their turn, and are never late.
+  std::vector<WaitingRead> take_late_confirmed(MonoTime now, Index applied);
 
   void add_expiring(uint64_t ticket, WaitingRead read) { expiring_.emplace(ticket, std::move(read)); }
   // REQUIRES: the ticket was added and not taken yet.

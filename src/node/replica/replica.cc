@@ -15,6 +15,8 @@ constexpr std::string_view kMembershipName = "membership";
 
 // See ReplicaHost::wrote_much().
 constexpr size_t kMuchWritten = 8_MiB;
+// Less than this is applied too fast to be worth a look at the clock.
+constexpr size_t kTimedWork = 256_KiB;
 
 raft::Options raft_options(const ReplicaOptions& options, NodeId self, bool is_control) {
   raft::Options raft;
@@ -213,13 +215,14 @@ void Replica::expire_requests(MonoTime now) {
   const Status unavailable(ErrorCode::kUnavailable,
                            refusal.empty() ? "no leader could be reached in time; a quorum of nodes is needed"
                                            : "no leader could be reached in time. " + refusal);
+  writes_.extend_deadlines(now + host_.replica_options().request_timeout);
   fail(writes_.take_late_pending(now), unavailable);
   if (!has_room_for_next()) {
     fail(writes_.take_late_gathered(now),
          Status(ErrorCode::kOverloaded, "too much was waiting for a quorum, for too long; nothing was done"));
   }
   for (WaitingRead& read : reads_.take_late_unconfirmed(now)) read.done({.status = unavailable});
-  for (WaitingRead& read : reads_.take_late_confirmed(now)) {
+  for (WaitingRead& read : reads_.take_late_confirmed(now, install_ ? Index() : state_machine_.applied().index)) {
     if (read.feed() != nullptr) {
       end_feed_wait(std::move(read));
       continue;
@@ -242,11 +245,11 @@ void Replica::expire_requests(MonoTime now) {
 // Entries for which there is no room wait until earlier ones are committed. A replica that does not lead proposes them
 // all the same: the core refuses them, and their requests find another way.
 bool Replica::has_room_for_next() const {
-  if (!writes_.has_gathered()) return false;
+  // Programs that are being confirmed may have to run again, and must not see later writes then.
+  if (!writes_.has_gathered() || is_confirming_scripts_) return false;
   // Scripts read the state that their entry will find.
-  const bool has_room = scripts_.wants_next()
-                            ? !is_confirming_scripts_ && is_readable() && core_->applied_index() == core_->last_index()
-                            : core_->has_room_for(writes_.next_entry_bytes());
+  const bool has_room = scripts_.wants_next() ? is_readable() && core_->applied_index() == core_->last_index()
+                                              : core_->has_room_for(writes_.next_entry_bytes());
   return has_room || !core_->may_propose().ok();
 }
 
@@ -398,6 +401,7 @@ void Replica::apply() {
   size_t work = 0;
   auto next = committed_.begin();
   while (next != committed_.end() && work < host_.replica_options().apply_bytes_max) {
+    if (must_announce_first(*next)) break;
     apply_entry(*next++);
     if (!running()) return;
     work += state_machine_.work_bytes();
@@ -407,11 +411,25 @@ void Replica::apply() {
   if (work >= kMuchWritten) host_.wrote_much();
   if (Status status = state_machine_.write_changes(); !status.ok())
     return halt(std::move(status).with("the engine failed"));
+  if (work >= kTimedWork) {
+    const Micros pause = host_.loop().precise_now() - host_.loop().now();
+    if (pause >= host_.replica_options().election_timeout_min / 4) host_.has_paused(pause);
+  }
   // Other nodes act on changes of shards as soon as their replicas have them.
   const bool shards_changed = state_machine_.take_shards_changed();
   state_changed_ = state_changed_ || shards_changed;
   core_->step(clock(host_.loop().now()),
               raft::Applied{.index = state_machine_.applied().index, .announce = shards_changed});
+}
+
+// A long entry silences its leader. So the followers must learn of its commit first, and be busy for the same time.
+bool Replica::must_announce_first(const Entry& entry) {
+  if (writes_.appended().work_bytes_of(entry.id()) <= api::kEntryWorkTarget) return false;
+  if (rounds_announced_ == 0) core_->announce_commit();
+  // The next round sends the message, which leaves at the end of that turn.
+  if (++rounds_announced_ <= 2) return true;
+  rounds_announced_ = 0;
+  return false;
 }
 
 void Replica::apply_entry(const Entry& entry) {
@@ -461,6 +479,7 @@ void Replica::answer_writes(const Entry& entry) {
   if (!waiters.empty()) {
     const size_t gathered = writes_.has_gathered() ? writes_.next_entry_writes() : 0;
     write_groups_.answered(host_.loop().now(), waiters.size(), gathered);
+    if (entry.type == EntryType::kCommand) writes_.note_served(waiters.front().number);
   }
   for (auto& [place, reply] : prepared) {
     if (replies_[place].status.ok()) replies_[place].results = std::move(reply.results);
@@ -513,6 +532,7 @@ void Replica::answer_forwarded(const Entry& entry) {
     if (reply.status.code() == ErrorCode::kWrongShard && write->waiter.may_reroute) {
       send_elsewhere(std::move(*write));
     } else {
+      if (reply.status.ok()) writes_.note_forwarded_served(write->waiter);
       answers_.push_back({.done = std::move(write->waiter.done), .reply = std::move(reply)});
     }
   }

@@ -71,6 +71,8 @@ class ReplicaHost : public ScriptHost {
   virtual void state_changed(Replica& replica) = 0;
   // Called when a replica has written so much at once that the process may have reached its memory limit.
   virtual void wrote_much() = 0;
+  // Called when a replica has held up the loop by applying entries.
+  virtual void has_paused(Micros pause) = 0;
   // Returns a request to the router, because the group does not serve its keys, or not on this node.
   virtual void reroute(WaitingWrite write) = 0;
   virtual void reroute(WaitingRead read) = 0;
@@ -211,6 +213,7 @@ class Replica final : public raft::LogReader {
   void install_declined(const raft::SnapshotMeta& meta, const Status& why);
 
   void set_low_traffic(bool low_traffic) { core_->set_low_traffic(low_traffic); }
+  void excuse_silence(Micros pause) { core_->excuse_silence(clock(host_.loop().precise_now()), pause); }
   // The memory for applied entries, which followers may still need.
   void limit_tail(size_t bytes) { core_->limit_tail(bytes); }
   MonoTime next_deadline() const;
@@ -315,6 +318,7 @@ class Replica final : public raft::LogReader {
   void send_elsewhere(WaitingRead read);
 
   void take_updates();
+  bool must_announce_first(const Entry& entry);
   void apply_entry(const Entry& entry);
   void apply_membership(const Entry& entry);
   void remember_outcomes(const Entry& entry);
@@ -373,6 +377,7 @@ class Replica final : public raft::LogReader {
   ExpirySweeper sweeper_;
   ScriptStage scripts_;
   bool is_confirming_scripts_ = false;
+  uint8_t rounds_announced_ = 0;  // see must_announce_first()
   ShardRates shard_rates_;
 
   // The core's updates of this round, and the unfinished work of earlier ones.

@@ -132,7 +132,7 @@ void Replica::route(WaitingWrite write) {
 
 bool Replica::holds_writes_back() const {
   if (writes_.has_forwarded()) return writes_.doubts_forwarded() || writes_.forwarded_in() != core_->term();
-  return !leads() && !writes_.appended().empty();
+  return !leads() && (!writes_.appended().empty() || is_confirming_scripts_);
 }
 
 void Replica::forward(WaitingWrite write) {
@@ -167,6 +167,7 @@ void Replica::on_forward_result(Term term, uint64_t number, const Result<std::st
   } else if (code == ErrorCode::kWrongShard && write->waiter.may_reroute) {
     send_elsewhere(std::move(*write));
   } else {
+    if (reply.status.ok()) writes_.note_forwarded_served(write->waiter);
     write->waiter.slot.free();
     write->waiter.done(std::move(reply));
   }
@@ -248,20 +249,24 @@ void Replica::confirm_then_answer(ProposedEntry asked) {
     if (!running()) return fail(std::move(asked.waiters), {ErrorCode::kUnavailable, "the replica has stopped"});
     // The leader of a later term may have confirmed the read.
     if (!read.status.ok() || core_->term() != term) {
-      std::vector<WaitingWrite> again;
+      // All that wait become pending, which sorts them by their arrival.
+      scripts_.abandon();
+      for (WaitingWrite& write : writes_.take_all_unproposed()) keep_pending(std::move(write));
       for_each_request(asked.data.view(), asked.waiters, [&](std::string_view request, WriteWaiter waiter) {
         if (waiter.deadline <= host_.loop().now()) {
           return refuse(std::move(waiter), {ErrorCode::kUnavailable, "no quorum has confirmed the leader in time"});
         }
         waiter.slot = take_slot();
-        again.push_back({.request = std::string(request), .waiter = std::move(waiter)});
+        keep_pending({.request = std::string(request), .waiter = std::move(waiter)});
       });
-      return repeat(std::move(again));
+      return retry_pending();
     }
+    writes_.note_served(asked.waiters.back().number);
     for (auto& [place, reply] : asked.replies) {
       reply.position = read.position;
       asked.waiters[place].done(std::move(reply));
     }
+    retry_pending();
   };
   WaitingRead confirmation({.what = api::GetRequest{}, .consistency = api::Consistency::kLinearizable}, std::move(done),
                            deadline);

@@ -140,6 +140,18 @@ class Waiters {
   std::vector<WriteWaiter> take_all();
   // Returns the callbacks of waiters whose deadline has passed. Their entries stay and are resolved without them.
   std::vector<api::WriteDone> take_late(MonoTime now);
+  // `visit` may put a deadline off.
+  template <typename Visit>
+  void for_each(Visit visit) {
+    for (Entry& entry : entries_) {
+      for (WriteWaiter& waiter : entry.content.waiters) visit(waiter);
+    }
+  }
+  // The work that the leader has expected of the next entry to be applied, if it is this one.
+  size_t work_bytes_of(EntryId id) const {
+    const bool is_next = !entries_.empty() && entries_.front().id == id && !entries_.front().content.waiters.empty();
+    return is_next ? entries_.front().content.waiters.front().work.bytes : 0;
+  }
   // Whether resolve() would have a result.
   bool waits_for(EntryId id) const { return !entries_.empty() && shows_fate(id, entries_.front().id); }
   bool empty() const { return entries_.empty(); }

@@ -168,14 +168,15 @@ bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waite
     api::WriteReply unmet;
     unmet.results.resize(request_.commands.size());
     batch.speculation.follow({});
-    return batch.add(bytes, waiter, kv::Evaluation::without_effects(std::move(unmet)));
+    return batch.add(bytes, waiter, kv::Evaluation::without_effects(std::move(unmet), request_.origin));
   }
   if (!request_.has_scripts) return try_out(batch, bytes, waiter);
   if (!host_.scripting().make_engine) return refuse(waiter, {ErrorCode::kUnsupported, "this node runs no scripts"});
   if (kills) {
     if (running_ != nullptr) running_->is_killed = true;
     batch.speculation.follow({});
-    return batch.add(bytes, waiter, kv::Evaluation::without_effects({.results = {{.applied = running_ != nullptr}}}));
+    return batch.add(bytes, waiter,
+                     kv::Evaluation::without_effects({.results = {{.applied = running_ != nullptr}}}, request_.origin));
   }
   if (batch.finished != nullptr && batch.finished->number == waiter.number) return take_finished(batch, bytes, waiter);
   if (waiter.deadline <= batch.began) {

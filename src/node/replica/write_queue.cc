@@ -100,10 +100,20 @@ std::optional<WaitingWrite> WriteQueue::take_forwarded(Term term, uint64_t numbe
 std::vector<WaitingWrite> WriteQueue::take_lost_forwarded(std::vector<WriteWaiter>& unknown) {
   std::vector<WaitingWrite> lost;
   for (auto& [number, each] : std::exchange(forwarded_, {})) {
-    each.may_be_in_snapshot ? unknown.push_back(std::move(each.write.waiter)) : lost.push_back(std::move(each.write));
+    const auto served = newest_served_.find(each.write.waiter.order.lane);
+    const bool is_overtaken = served != newest_served_.end() && served->second > number;
+    each.may_be_in_snapshot || is_overtaken ? unknown.push_back(std::move(each.write.waiter))
+                                            : lost.push_back(std::move(each.write));
   }
   in_doubt_ = 0;
   return lost;
+}
+
+void WriteQueue::note_forwarded_served(const WriteWaiter& waiter) {
+  note_served(waiter.number);
+  if (waiter.order.lane == 0 || forwarded_.empty() || forwarded_.begin()->first > waiter.number) return;
+  uint64_t& newest = newest_served_[waiter.order.lane];
+  newest = std::max(newest, waiter.number);
 }
 
 void WriteQueue::doubt_forwarded(Term term, uint64_t number, MonoTime deadline) {
@@ -133,6 +143,22 @@ std::vector<WaitingWrite> WriteQueue::take_pending() {
 }
 
 // --- Deadlines, and removal ------------------------------------------------------------------------------------------
+
+void WriteQueue::extend_deadlines(MonoTime deadline) {
+  const uint64_t oldest = forwarded_.empty() ? UINT64_MAX : forwarded_.begin()->first;
+  std::erase_if(newest_served_, [oldest](const auto& each) { return each.second < oldest; });
+  const uint64_t served = std::exchange(first_served_, UINT64_MAX);
+  if (served == UINT64_MAX) return;
+  const auto extend = [&](WriteWaiter& waiter) {
+    if (waiter.order.lane != 0 && waiter.number > served) waiter.deadline = std::max(waiter.deadline, deadline);
+  };
+  for (EntryDraft& draft : gathered_) std::ranges::for_each(draft.waiters, extend);
+  for (WaitingWrite& write : latched_) extend(write.waiter);
+  appended_.for_each(extend);
+  for (auto& [number, each] : forwarded_) {
+    if (!each.in_doubt) extend(each.write.waiter);
+  }
+}
 
 std::vector<WriteWaiter> WriteQueue::take_late_gathered(MonoTime now) {
   const auto is_late = [now](const WriteWaiter& waiter) { return waiter.deadline <= now; };

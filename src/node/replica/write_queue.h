@@ -15,6 +15,7 @@
 
 #include <absl/functional/function_ref.h>
 
+#include <algorithm>
 #include <cstdint>
 #include <deque>
 #include <map>
@@ -70,7 +71,7 @@ class WriteQueue {
   // Null if the write, as it was sent in this term, is not forwarded any more.
   std::optional<WaitingWrite> take_forwarded(Term term, uint64_t number);
   // Takes all of them, because the log shows that none will be applied. Those that a snapshot may include are added to
-  // `unknown`.
+  // `unknown`, and so are programs that have run without a trace in the log before later writes of their lanes.
   std::vector<WaitingWrite> take_lost_forwarded(std::vector<WriteWaiter>& unknown);
   // The leader's answer was lost: only the log can show the outcome. The write waits for it until `deadline` or its
   // own.
@@ -78,6 +79,13 @@ class WriteQueue {
   bool doubts_forwarded() const { return in_doubt_ > 0; }
   // A snapshot has replaced a part of the log, and may include forwarded writes.
   void hide_forwarded();
+
+  // Call these when a write has succeeded.
+  void note_served(uint64_t number) { first_served_ = std::min(first_served_, number); }
+  void note_forwarded_served(const WriteWaiter& waiter);
+  // Waiting in a queue that moves is no fault. So the writes of connections that are behind one that was served since
+  // the last call get at least this deadline.
+  void extend_deadlines(MonoTime deadline);
 
   // Writes whose deadline has passed.
   std::vector<WriteWaiter> take_late_gathered(MonoTime now);
@@ -113,7 +121,9 @@ class WriteQueue {
   };
   std::map<uint64_t, Forwarded> forwarded_;  // by number
   Term forwarded_in_;
-  size_t in_doubt_ = 0;  // Invariant: as many as in forwarded_
+  size_t in_doubt_ = 0;                         // Invariant: as many as in forwarded_
+  std::map<uint64_t, uint64_t> newest_served_;  // by lane: the numbers of writes that were served before earlier ones
+  uint64_t first_served_ = UINT64_MAX;          // since extend_deadlines()
 };
 
 }  // namespace flux::node

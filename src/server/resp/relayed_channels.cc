@@ -24,11 +24,11 @@ void RelayedChannels::add(Subscriber& subscriber, SubscriptionKind kind, Argumen
     subscribers_[static_cast<size_t>(kind)][std::string(name)].insert(&subscriber);
     request.words.push_back(name);
   }
-  link().send(request, [self = shared_from_this(),
-                        done = std::move(done)](const Result<std::string_view>& answer) mutable {
-    if (answer.ok() && !self->is_closed_ && !std::exchange(self->is_listening_, true)) self->listen();
-    done(answer.status());
-  });
+  link().send(request,
+              [self = shared_from_this(), done = std::move(done)](const Result<std::string_view>& answer) mutable {
+                if (answer.ok() && !self->is_closed_ && !std::exchange(self->is_listening_, true)) self->listen();
+                done(answer.status());
+              });
 }
 
 void RelayedChannels::remove(Subscriber& subscriber, SubscriptionKind kind, std::string_view name) {

@@ -28,7 +28,8 @@ class RelayedChannels final : public std::enable_shared_from_this<RelayedChannel
   RelayedChannels(Open& open, CallerPtr caller) : open_(open), caller_(std::move(caller)), number_(++open.count) {}
 
   // `done` runs in a later turn: with OK when all later messages will come. Also after an error, remove() the names.
-  void add(Subscriber& subscriber, SubscriptionKind kind, Arguments names, absl::AnyInvocable<void(const Status&)> done);
+  void add(Subscriber& subscriber, SubscriptionKind kind, Arguments names,
+           absl::AnyInvocable<void(const Status&)> done);
   void remove(Subscriber& subscriber, SubscriptionKind kind, std::string_view name);
 
  private:
