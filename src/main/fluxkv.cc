@@ -27,11 +27,7 @@ int fail(int code, const Status& status) {
   return code;
 }
 
-// A service manager does not start the program again after kExitUsage.
-int exit_with(const Status& status) {
-  if (status.ok()) return kExitOk;
-  return fail(status.code() == ErrorCode::kInvalidArgument ? kExitUsage : kExitFailed, status);
-}
+int exit_with(const Status& status) { return status.ok() ? kExitOk : fail(kExitFailed, status); }
 
 // Adds the settings from the environment and the file to the flags.
 template <typename Options>
@@ -65,7 +61,7 @@ int run_server(Settings& settings) {
   });
   if (!process.ok()) {
     const bool is_exposed = process.status().message() == listen.node.exposure.message();
-    return is_exposed ? fail(kExitUsage, process.status()) : exit_with(process.status());
+    return fail(is_exposed ? kExitUsage : kExitFailed, process.status());
   }
   if (!(*process)->grpc_address()) {
     std::erase_if(options->instances, [](const auto& each) { return each.service == discovery::kNodeGrpcService; });

@@ -188,9 +188,9 @@ def test_wrong_flags_and_directories_say_so():
         expect_failure(["server", "--listen-resp", f"127.0.0.1:{node.resp}", "--listen-peer", "127.0.0.1:0",
                         "--listen-http", "127.0.0.1:0", "--listen-grpc", "127.0.0.1:0", "--data-dir", str(cluster.dir / "d2")], "another process has this port")
         node.kill()
-        expect_failure(base + ["--name", "other", "--data-dir", str(node.data)], "belongs to node 'n1'", code=2)
+        expect_failure(base + ["--name", "other", "--data-dir", str(node.data)], "belongs to node 'n1'", code=1)
         expect_failure(base + ["--name", "n1", "--data-dir", str(node.data), "--engine", "rocksdb"], "engine cannot be changed",
-                       code=2)
+                       code=1)
         stray = cluster.dir / "stray"
         stray.mkdir()
         (stray / "photo.jpg").write_text("x")

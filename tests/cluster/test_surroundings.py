@@ -68,14 +68,14 @@ def test_a_new_data_directory_is_synced_in_its_parents():
             assert f"fsync {parent.resolve()}\n" in node.log.read_text()
 
 
-def test_a_missing_file_is_a_wrong_setting():
+def test_a_missing_file_ends_the_start_with_code_1():
     with Cluster(1) as cluster:
         node, missing = cluster.nodes[0], str(cluster.dir / "missing")
         node.kill()
         certificate = ["--tls-cert", missing, "--tls-key", missing]
-        expect_failure(flags_of(node) + certificate, "--tls-cert", code=2)
+        expect_failure(flags_of(node) + certificate, "--tls-cert", code=1)
         expect_failure(["gateway", "--listen-http", "127.0.0.1:0", "--endpoints", f"127.0.0.1:{node.wire}",
-                        *certificate], "--tls-cert", code=2)
+                        *certificate], "--tls-cert", code=1)
 
 
 def test_values_and_passwords_are_read_as_people_write_them():

@@ -292,7 +292,7 @@ def test_a_node_that_others_can_reach_needs_protection():
             assert done.returncode == 2 and "--password-file" in done.stderr and "--insecure" in done.stderr, done
         done = subprocess.run([str(BIN / "fluxkv"), "server", "--data-dir", folder + "/d", "--password-file", "/nowhere"],
                               capture_output=True, text=True, timeout=10)
-        assert done.returncode == 2 and "--password-file" in done.stderr, done
+        assert done.returncode == 1 and "--password-file" in done.stderr, done
 
 
 for quick in (test_answers_are_those_of_redis, test_a_node_that_others_can_reach_needs_protection):
