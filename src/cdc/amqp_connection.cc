@@ -8,6 +8,8 @@
 #include <array>
 #include <utility>
 
+#include "base/log.h"
+
 namespace flux::cdc {
 namespace {
 
@@ -24,9 +26,6 @@ amqp_table_entry_t capability(std::string_view name) {
 AmqpConnection::AmqpConnection(Target target) : target_(std::move(target)) {}
 
 Status AmqpConnection::check(const Target& target) {
-  if (target.scheme != "amqps" && target.parameters.contains("ca")) {
-    return {ErrorCode::kInvalidArgument, "amqp:// does not encrypt, so ca has no effect; write amqps://"};
-  }
   for (const char* const name : {"queue", "exchange"}) {
     if (target.parameter(name, "").size() <= kAmqpNameBytesMax) continue;
     return {ErrorCode::kInvalidArgument, fmt::format("{} may have {} bytes at most", name, kAmqpNameBytesMax)};
@@ -69,6 +68,10 @@ Status AmqpConnection::open_socket(Match match) {
 }
 
 Status AmqpConnection::connect() {
+  if (target_.scheme != "amqps" && target_.parameters.contains("ca") && !std::exchange(has_warned_, true)) {
+    log::warn("{}: amqp:// ignores ca -> the password and the changes travel as plain text; write amqps:// for TLS",
+              target_.shown());
+  }
   close();
   state_ = amqp_new_connection();
   timeval timeout = timeval_of(kBrokerAnswerMax);

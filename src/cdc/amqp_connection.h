@@ -31,7 +31,7 @@ class AmqpConnection {
   AmqpConnection(const AmqpConnection&) = delete;
   AmqpConnection& operator=(const AmqpConnection&) = delete;
 
-  // kInvalidArgument if the parameters contradict the scheme, or a name is too long for AMQP.
+  // kInvalidArgument if a name is too long for AMQP.
   static Status check(const Target& target);
 
   const Target& target() const { return target_; }
@@ -62,6 +62,7 @@ class AmqpConnection {
   const Target target_;
   amqp_connection_state_t state_ = nullptr;
   InterruptibleSocket socket_;
+  bool has_warned_ = false;  // about plain text
 };
 
 }  // namespace flux::cdc

@@ -29,14 +29,16 @@ const SqlDialect kMysqlDialect{
         "CREATE TABLE IF NOT EXISTS {0}(version BIGINT UNSIGNED NOT NULL, key_hash BINARY(16) NOT NULL, "
         "event_type VARCHAR(8) NOT NULL, cause VARCHAR(16) NOT NULL, keyspace VARCHAR(255) NOT NULL, "
         "kv_key MEDIUMBLOB NOT NULL, kv_value LONGBLOB, prev_version BIGINT UNSIGNED, event_time DATETIME(3) NOT NULL, "
-        "consumed_at DATETIME(3) NOT NULL DEFAULT CURRENT_TIMESTAMP(3), PRIMARY KEY(version,key_hash), "
+        "consumed_at DATETIME(3) NOT NULL DEFAULT CURRENT_TIMESTAMP(3), kv_type VARCHAR(16), edits LONGTEXT, "
+        "causes LONGTEXT, PRIMARY KEY(version,key_hash), "
         "KEY {0}_key(kv_key(255)), KEY {0}_time(event_time)) "
         "ENGINE=InnoDB CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
     .log_indexes = {},
     .tables = {"CREATE TABLE IF NOT EXISTS kv_latest(key_hash BINARY(16) NOT NULL PRIMARY KEY, "
                "keyspace VARCHAR(255) NOT NULL, slot SMALLINT UNSIGNED NOT NULL, kv_key MEDIUMBLOB NOT NULL, "
                "kv_value LONGBLOB, seen BIGINT UNSIGNED NOT NULL, updated_at DATETIME(3) NOT NULL, "
-               "version BIGINT UNSIGNED NOT NULL, KEY kv_latest_key(kv_key(255))) "
+               "version BIGINT UNSIGNED NOT NULL, kv_type VARCHAR(16), fields_version BIGINT UNSIGNED, "
+               "KEY kv_latest_key(kv_key(255))) "
                "ENGINE=InnoDB CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
                "CREATE TABLE IF NOT EXISTS kv_streams(name VARCHAR(255) NOT NULL PRIMARY KEY, "
                "epoch BIGINT UNSIGNED NOT NULL, place MEDIUMTEXT NOT NULL, resolved BIGINT UNSIGNED NOT NULL) "
@@ -47,20 +49,20 @@ const SqlDialect kMysqlDialect{
     .find_column =
         "SELECT 1 FROM information_schema.columns WHERE table_schema=DATABASE() AND table_name=_utf8mb4'{0}' "
         "AND column_name=_utf8mb4'{1}'",
-    .replace_view = {"CREATE OR REPLACE VIEW kv_current AS {0}"},
+    .replace_view = {"CREATE OR REPLACE VIEW {0} AS {1}"},
     .text_type = "LONGTEXT",
-    .complete_known =
-        " ON DUPLICATE KEY UPDATE kv_value=COALESCE(kv_value,VALUES(kv_value)), edits=COALESCE(edits,VALUES(edits))",
+    .complete_known = " ON DUPLICATE KEY UPDATE kv_value=COALESCE(kv_value,VALUES(kv_value))",
+    .complete_edits = ", edits=COALESCE(edits,VALUES(edits))",
     .keep_newest =
         " ON DUPLICATE KEY UPDATE seen=GREATEST(seen,VALUES(seen)), "
         "updated_at=IF(" FLUX_IS_NEWER
         ",VALUES(updated_at),updated_at), "
         "kv_value=IF(" FLUX_IS_NEWER
         ",VALUES(kv_value),kv_value), "
-        "kv_type=IF(" FLUX_IS_NEWER
-        ",VALUES(kv_type),kv_type), "
-        "fields_version=IF(kv_type='hash',fields_version,NULL), "
-        "version=IF(" FLUX_IS_NEWER ",VALUES(version),version)",
+        "{0}version=IF(" FLUX_IS_NEWER ",VALUES(version),version)",
+    .keep_newest_type = "kv_type=IF(" FLUX_IS_NEWER
+                        ",VALUES(kv_type),kv_type), "
+                        "fields_version=IF(kv_type='hash',fields_version,NULL), ",
     .insert_stream =
         "INSERT INTO kv_streams(name,epoch,place,resolved) VALUES(?,0,'',0) "
         "ON DUPLICATE KEY UPDATE name=name",

@@ -8,6 +8,7 @@
 
 #include "base/entropy.h"
 #include "base/log.h"
+#include "base/text.h"
 #include "cdc/event.h"
 
 namespace flux::cdc {
@@ -24,11 +25,19 @@ std::string queue_mark() { return mark_line("resolved", fmt::format("0.0.{:016x}
 
 Status journal_is_full() { return {ErrorCode::kOverloaded, "the journal has reached its limit"}; }
 
+// A stream of the cluster, and the readers of other queues, may have the same directory.
+std::string journal_name(const Target& source) {
+  const std::string queue =
+      fmt::format("{}:{}/{}?{}", source.host, source.port, source.path, source.parameter("queue", "fluxkv"));
+  return fmt::format("queue-{:016x}", fnv1a(queue));
+}
+
 }  // namespace
 
 QueueConsumer::QueueConsumer(env::Fs& fs, Target source, ConsumerOptions options)
     : fs_(fs),
       options_(std::move(options)),
+      journal_dir_(options_.journal.dir + "/" + journal_name(source)),
       subscription_(std::move(source)),
       foreign_(fs, options_.journal.dir + "/too-large.json") {}
 
@@ -42,7 +51,7 @@ Result<std::unique_ptr<QueueConsumer>> QueueConsumer::make(env::Fs& fs, const st
   Result<Target> target = parse_target(fs, source, {"ca", "queue"});
   Status status = target.ok() ? AmqpConnection::check(*target) : target.status();
   if (!status.ok()) return std::move(status).with("--from");
-  FLUX_RETURN_IF_ERROR(check_sinks(fs, options.sinks));
+  for (const std::string& sink : options.sinks) FLUX_RETURN_IF_ERROR(check_sinks(fs, {sink}));
   return std::unique_ptr<QueueConsumer>(new QueueConsumer(fs, std::move(target).value(), std::move(options)));
 }
 
@@ -50,22 +59,91 @@ void QueueConsumer::stop() {
   {
     const std::lock_guard lock(mutex_);
     stopping_ = true;
+    if (sinks_ != nullptr) sinks_->interrupt();
   }
   changed_.notify_all();
   subscription_.interrupt();
 }
 
 Status QueueConsumer::run() {
-  // A stream of the cluster may have the same name, and so the same directory.
-  Journal::Options journal = options_.journal;
-  journal.dir = journal_dir();
-  Result<std::unique_ptr<Journal>> opened = Journal::open(fs_, std::move(journal));
-  if (opened.status().code() == ErrorCode::kPrecondition) {
-    return {ErrorCode::kPrecondition,
-            fmt::format("another consumer uses {}; give each its own --journal", journal_dir())};
+  if (Status status = open_journal(); !status.ok()) {
+    if (status.code() == ErrorCode::kCorruption) return status;
+    log::warn("{} -> reading without a journal, so all sinks wait for the slowest; name another with --journal",
+              status.message());
+    FLUX_RETURN_IF_ERROR(run_without_journal());
   }
-  FLUX_TRY(journal_, std::move(opened));
-  Status status = start();
+  return journal_ == nullptr ? Status() : run_with_journal();
+}
+
+Status QueueConsumer::open_journal() {
+  tried_journal_ = std::chrono::steady_clock::now();
+  Journal::Options options = options_.journal;
+  options.dir = journal_dir_;
+  Result<std::unique_ptr<Journal>> opened = Journal::open(fs_, std::move(options));
+  if (opened.status().code() == ErrorCode::kPrecondition) {
+    return {ErrorCode::kPrecondition, fmt::format("another reader uses {}", journal_dir_)};
+  }
+  FLUX_TRY(std::unique_ptr<Journal> journal, std::move(opened));
+  FLUX_RETURN_IF_ERROR(read_places());
+  FLUX_RETURN_IF_ERROR(write_places());
+  if (!journal->is_full()) FLUX_RETURN_IF_ERROR(journal->append(queue_mark()));
+  journal_ = std::move(journal);
+  return {};
+}
+
+// --- Without a journal -----------------------------------------------------------------------------------------------
+
+Status QueueConsumer::run_without_journal() {
+  // A stream of the cluster may have the same name, and its own place in a database.
+  FLUX_TRY(std::unique_ptr<SinkSet> sinks, SinkSet::make(fs_, options_.sinks, options_.stream + "/queue", foreign_));
+  std::unique_lock lock(mutex_);
+  sinks_ = std::move(sinks);
+  lock.unlock();
+  for (Micros pause(0); wait_without_journal(pause); pause = kQueueTick) {
+    const Status ended = relay();
+    if (wait(Micros(0))) report(ended);
+  }
+  lock.lock();
+  sinks_.reset();  // gives up the locks of files
+  return {};
+}
+
+Status QueueConsumer::relay() {
+  FLUX_RETURN_IF_ERROR(sinks_->open());
+  FLUX_RETURN_IF_ERROR(subscription_.open());
+  while (!subscription_.has_ended() && wait_without_journal(Micros(0))) {
+    FLUX_TRY(std::vector<std::string> messages, subscription_.take());
+    // A new subscription would be another delivery, so the messages wait here while a sink is down.
+    for (Status status; !(status = write_to_sinks(messages)).ok();) {
+      if (wait(Micros(0))) report(status);
+      if (!wait_without_journal(kQueueTick)) return {};
+    }
+    FLUX_RETURN_IF_ERROR(subscription_.acknowledge());
+    problem_.clear();
+  }
+  return {};
+}
+
+Status QueueConsumer::write_to_sinks(std::vector<std::string>& messages) {
+  FLUX_TRY(std::vector<std::string_view> lines, changes_in(messages));
+  if (lines.empty()) return {};
+  // A file forgets what is behind its last mark. Without a journal, the mark names no place.
+  const std::string mark = mark_line("resolved", "", "", "");
+  lines.emplace_back(mark);
+  return sinks_->write(lines);
+}
+
+bool QueueConsumer::wait_without_journal(Micros time) {
+  if (journal_ != nullptr || !wait(time)) return false;
+  if (std::chrono::steady_clock::now() - tried_journal_ < kQueueTick || !open_journal().ok()) return true;
+  log::info("{} is free -> reading with this journal", journal_dir_);
+  return false;
+}
+
+// --- With a journal --------------------------------------------------------------------------------------------------
+
+Status QueueConsumer::run_with_journal() {
+  Status status = start_workers();
   for (Micros pause(0); status.ok() && wait(pause); pause = kQueueTick) {
     const Status ended = journal_->is_full() ? journal_is_full() : follow();
     const bool is_final = ended.code() == ErrorCode::kIo;
@@ -75,14 +153,17 @@ Status QueueConsumer::run() {
   journal_->interrupt();
   const auto deadline = std::chrono::steady_clock::now() + kQueueStopMax;
   for (const std::unique_ptr<SinkWorker>& worker : workers_) worker->stop(deadline);
-  return status.ok() ? write_places() : status;
+  FLUX_RETURN_IF_ERROR(status);
+  FLUX_RETURN_IF_ERROR(write_places());
+  const Place end = journal_->end();
+  const bool is_delivered =
+      std::ranges::all_of(workers_, [&](const auto& each) { return each->report().place == end; });
+  workers_.clear();
+  // The next reader may have other sinks, which would get the whole journal.
+  return is_delivered ? journal_->restart(end) : Status();
 }
 
-Status QueueConsumer::start() {
-  FLUX_RETURN_IF_ERROR(read_places());
-  // A consumer that cannot write must end before it takes messages: each restart would count as their delivery.
-  FLUX_RETURN_IF_ERROR(write_places());
-  if (!journal_->is_full()) FLUX_RETURN_IF_ERROR(journal_->append(queue_mark()));
+Status QueueConsumer::start_workers() {
   // None of them may let the journal forget what another has yet to read.
   std::vector<std::unique_ptr<Journal::Reader>> readers;
   for (size_t i = 0; i < options_.sinks.size(); ++i) readers.push_back(journal_->read());
@@ -90,9 +171,13 @@ Status QueueConsumer::start() {
     // Other readers of the queue have other journals, so each has its own place in a database.
     const std::string stream = fmt::format("{}/queue/{}", options_.stream, id_);
     FLUX_TRY(std::unique_ptr<Sink> sink, make_sink(fs_, {.target = options_.sinks[i], .stream = stream, .epoch = {}}));
-    const std::string name = sink_name(options_.sinks[i]);
+    std::string name = sink_name(options_.sinks[i]);
+    // Two sinks may differ only in their parameters, such as two queues of one broker.
+    if (std::ranges::any_of(workers_, [&](const auto& each) { return each->name() == name; })) {
+      name += fmt::format(" ({})", i + 1);
+    }
     const SinkWorker::Options worker{
-        .name = name, .known = places_[name], .too_large = fmt::format("{}/too-large-{}.json", journal_dir(), i + 1)};
+        .name = name, .known = places_[name], .too_large = fmt::format("{}/too-large-{}.json", journal_dir_, i + 1)};
     const auto lost = [](const Status& why) { log::error("{} -> this sink gets no more changes", why.message()); };
     workers_.push_back(std::make_unique<SinkWorker>(fs_, std::move(readers[i]), std::move(sink), worker,
                                                     SinkWorker::Events{.needs_all_keys = nullptr, .lost = lost}));
@@ -122,20 +207,32 @@ Status QueueConsumer::follow() {
 }
 
 Status QueueConsumer::store(std::vector<std::string>& messages) {
+  FLUX_TRY(const std::vector<std::string_view> changes, changes_in(messages));
   std::string lines;
+  for (const std::string_view change : changes) lines.append(change).append("\n");
+  return lines.empty() ? Status() : journal_->append(lines + queue_mark());
+}
+
+// --- Both ------------------------------------------------------------------------------------------------------------
+
+Result<std::vector<std::string_view>> QueueConsumer::changes_in(std::vector<std::string>& messages) {
+  std::vector<std::string_view> changes;
   for (std::string& message : messages) {
+    if (message.empty()) continue;
     // In JSON, a line end is white space.
     std::ranges::replace_if(message, [](char c) { return c == '\n' || c == '\r'; }, ' ');
     const Result<Event> event = parse_event(message);
-    if (!event.ok()) {
-      FLUX_RETURN_IF_ERROR(foreign_.keep(message, event.status()));
-    } else if (!event->key_hash.empty() || event->op == "clear" || event->op == "complete" || event->op == "gap") {
-      lines.append(message).append("\n");
-    } else if (event->op != "resolved" && event->op != "progress") {
-      FLUX_RETURN_IF_ERROR(foreign_.keep(message, {ErrorCode::kCorruption, "a message has an unknown 'op'"}));
+    if (event.ok() && (event->op == "resolved" || event->op == "progress")) continue;
+    if (event.ok() &&
+        (!event->key_hash.empty() || event->op == "clear" || event->op == "complete" || event->op == "gap")) {
+      changes.emplace_back(message);
+      continue;
     }
+    const Status why = event.ok() ? Status(ErrorCode::kCorruption, "a message has an unknown 'op'") : event.status();
+    FLUX_RETURN_IF_ERROR(foreign_.keep(message, why));
+    message.clear();  // so that another attempt does not keep it again
   }
-  return lines.empty() ? Status() : journal_->append(lines + queue_mark());
+  return changes;
 }
 
 void QueueConsumer::report(const Status& problem) {
@@ -155,9 +252,10 @@ bool QueueConsumer::wait(Micros time) {
 }
 
 Status QueueConsumer::read_places() {
-  const std::string path = journal_dir() + "/" + kPlacesFile;
+  const std::string path = journal_dir_ + "/" + kPlacesFile;
   FLUX_TRY(const bool exists, fs_.exists(path));
   id_ = fmt::format("{:016x}", random_id());
+  written_places_.clear();
   if (!exists) return {};
   FLUX_TRY(const std::string text, env::read_file(fs_, path, 1_MiB));
   boost::system::error_code error;
@@ -181,7 +279,7 @@ Status QueueConsumer::write_places() {
   for (const auto& [name, place] : places_) places[name] = place;
   std::string text = boost::json::serialize(boost::json::object{{"id", id_}, {"places", std::move(places)}});
   if (text == written_places_) return {};
-  FLUX_RETURN_IF_ERROR(env::write_file_atomically(fs_, journal_dir(), kPlacesFile, text));
+  FLUX_RETURN_IF_ERROR(env::write_file_atomically(fs_, journal_dir_, kPlacesFile, text));
   written_places_ = std::move(text);
   return {};
 }

@@ -19,22 +19,24 @@ using SqlValue = std::variant<std::monostate, uint64_t, std::string_view>;
 
 // The same statements in the words of each database.
 struct SqlDialect {
-  // The tables of the first release, one statement each; cdc/sql_tables.h adds the rest. Those that exist stay.
+  // Statements that create the tables. Those that exist stay.
   std::string_view log_table;                 // with {0} for its name
   std::vector<std::string_view> log_indexes;  // likewise
   std::vector<std::string_view> tables;
   std::string_view elements_table;
   std::string_view find_column;                // finds a row if the table or view {0} has the column {1}
-  std::vector<std::string_view> replace_view;  // makes kv_current the view of the query {0}
+  std::vector<std::string_view> replace_view;  // makes {0} the view of the query {1}
   std::string_view text_type;                  // of a column for long texts
   // The end of an INSERT into the log whose row exists: the row only gains the values that it lacks.
   std::string_view complete_known;
+  std::string_view complete_edits;  // follows it if the log has that column
   // The end of an INSERT into kv_latest whose row exists: the newer value stays.
   std::string_view keep_newest;
-  std::string_view insert_stream;  // adds a row for a stream to kv_streams unless there is one
-  std::string_view key_bytes;      // the key, to be compared byte by byte
-  std::string_view value_bytes;    // a parameter that is compared with it
-  std::string_view plain_key;      // the key in a plain table, to be compared with that of kv_latest
+  std::string_view keep_newest_type;  // its {0} if kv_latest has the columns for types
+  std::string_view insert_stream;     // adds a row for a stream to kv_streams unless there is one
+  std::string_view key_bytes;         // the key, to be compared byte by byte
+  std::string_view value_bytes;       // a parameter that is compared with it
+  std::string_view plain_key;         // the key in a plain table, to be compared with that of kv_latest
 };
 
 // For one thread. Errors: kUnavailable: connect again; kOverloaded: try again, for another client was in the way;

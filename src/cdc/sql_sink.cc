@@ -10,6 +10,7 @@
 #include "api/key_text.h"
 #include "api/slot.h"
 #include "base/codec.h"
+#include "base/log.h"
 #include "base/text.h"
 #include "cdc/sql_elements.h"
 #include "cdc/sql_plain_tables.h"
@@ -39,7 +40,14 @@ std::string hash_of(const Event& event) {
 Result<std::optional<Place>> SqlSink::open() {
   saved_.reset();
   FLUX_RETURN_IF_ERROR(database_->connect());
-  FLUX_TRY(layout_, prepare_tables(*database_));
+  FLUX_TRY(SqlLayout layout, prepare_tables(*database_));
+  if (!layout.refusal.empty() && layout.refusal != layout_.refusal) {
+    log::warn(
+        "{} -> the archive gets all strings, but may lack hashes; for them, grant CREATE, ALTER, CREATE VIEW, "
+        "DROP and DELETE, and start the consumer again",
+        layout.refusal);
+  }
+  layout_ = std::move(layout);
   const std::array<SqlValue, 1> name = {text(stream_)};
   FLUX_TRY(const auto row, database_->first_row("SELECT place FROM kv_streams WHERE name=?", name));
   if (!row) FLUX_RETURN_IF_ERROR(run(database_->dialect().insert_stream, name));
@@ -115,7 +123,7 @@ Status SqlSink::add_rows() {
   FLUX_RETURN_IF_ERROR(add_plain_log_rows(*database_, layout_, events_));
   FLUX_RETURN_IF_ERROR(add_log_rows(all));
   FLUX_RETURN_IF_ERROR(add_latest_rows(latest));
-  FLUX_RETURN_IF_ERROR(update_elements(*database_, events_));
+  if (layout_.has_elements) FLUX_RETURN_IF_ERROR(update_elements(*database_, events_));
   for (const Latest& key : latest) FLUX_RETURN_IF_ERROR(update_plain_current(*database_, layout_, *key.event));
   // An event without a key is the last one.
   if (!events_.empty() && events_.back().key_hash.empty()) FLUX_RETURN_IF_ERROR(clear(events_.back()));
@@ -131,18 +139,20 @@ Status SqlSink::add_log_rows(std::span<const Event* const> events) {
     texts.push_back(hash_of(*event));
     texts.push_back(sql_time(event->time));
     const SqlValue previous = event->previous == Version() ? SqlValue() : number(event->previous.value());
-    // A hash that is read may have several lines, but has one row.
-    const SqlValue edits = event->op == "read" ? SqlValue() : null_if_empty(event->edits);
     values.insert(values.end(),
                   {number(event->version.value()), text(texts[texts.size() - 2]), text(event->op), text(event->cause),
-                   text(event->keyspace), text(event->key), text_or_null(event->value), previous, text(texts.back()),
-                   null_if_empty(event->type), edits, null_if_empty(event->causes)});
+                   text(event->keyspace), text(event->key), text_or_null(event->value), previous, text(texts.back())});
+    if (!layout_.has_types) continue;
+    // A hash that is read may have several lines, but has one row.
+    const SqlValue edits = event->op == "read" ? SqlValue() : null_if_empty(event->edits);
+    values.insert(values.end(), {null_if_empty(event->type), edits, null_if_empty(event->causes)});
   }
   const std::string begin = fmt::format(
-      "INSERT INTO {} (version,key_hash,event_type,cause,keyspace,kv_key,kv_value,prev_version,event_time,kv_type,"
-      "edits,causes) VALUES",
-      layout_.log());
-  return run_for_rows(*database_, begin, database_->dialect().complete_known, 12, values);
+      "INSERT INTO {} (version,key_hash,event_type,cause,keyspace,kv_key,kv_value,prev_version,event_time{}) VALUES",
+      layout_.log(), layout_.has_types ? ",kv_type,edits,causes" : "");
+  const SqlDialect& dialect = database_->dialect();
+  const std::string end = fmt::format("{}{}", dialect.complete_known, layout_.has_types ? dialect.complete_edits : "");
+  return run_for_rows(*database_, begin, end, layout_.has_types ? 12 : 9, values);
 }
 
 Status SqlSink::add_latest_rows(std::span<const Latest> latest) {
@@ -151,20 +161,24 @@ Status SqlSink::add_latest_rows(std::span<const Latest> latest) {
   times.reserve(latest.size());
   for (const auto& [event, seen] : latest) {
     times.push_back(sql_time(event->time));
-    values.insert(values.end(),
-                  {text(event->key_hash), text(event->keyspace), number(api::slot_of(event->key).value()),
-                   text(event->key), text_or_null(event->value), number(seen.value()), text(times.back()),
-                   number(event->version.value()), event->value ? SqlValue() : null_if_empty(event->type)});
+    values.insert(values.end(), {text(event->key_hash), text(event->keyspace), number(api::slot_of(event->key).value()),
+                                 text(event->key), text_or_null(event->value), number(seen.value()), text(times.back()),
+                                 number(event->version.value())});
+    if (layout_.has_types) values.push_back(event->value ? SqlValue() : null_if_empty(event->type));
   }
-  return run_for_rows(
-      *database_,
-      "INSERT INTO kv_latest (key_hash,keyspace,slot,kv_key,kv_value,seen,updated_at,version,kv_type) VALUES",
-      database_->dialect().keep_newest, 9, values);
+  const std::string begin =
+      fmt::format("INSERT INTO kv_latest (key_hash,keyspace,slot,kv_key,kv_value,seen,updated_at,version{}) VALUES",
+                  layout_.has_types ? ",kv_type" : "");
+  const SqlDialect& dialect = database_->dialect();
+  const std::string end =
+      fmt::format(fmt::runtime(dialect.keep_newest), layout_.has_types ? dialect.keep_newest_type : "");
+  return run_for_rows(*database_, begin, end, layout_.has_types ? 9 : 8, values);
 }
 
 Status SqlSink::clear(const Event& event) {
   const SqlValue version = number(event.version.value());
-  std::string condition = "keyspace=? AND version<=? AND seen<? AND (kv_value IS NOT NULL OR kv_type IS NOT NULL)";
+  std::string condition = fmt::format("keyspace=? AND version<=? AND seen<? AND (kv_value IS NOT NULL{})",
+                                      layout_.has_types ? " OR kv_type IS NOT NULL" : "");
   std::vector<SqlValue> values = {text(event.keyspace), version, version};
   const SqlDialect& dialect = database_->dialect();
   if (event.op == "clear" && event.has_slots) {
@@ -180,11 +194,13 @@ Status SqlSink::clear(const Event& event) {
   }
   const std::string time = sql_time(event.time);
   FLUX_RETURN_IF_ERROR(clear_plain_tables(*database_, layout_, condition, values, time));
-  FLUX_RETURN_IF_ERROR(run(
-      "DELETE FROM kv_elements WHERE key_hash IN (SELECT key_hash FROM kv_latest WHERE " + condition + ")", values));
+  if (layout_.has_elements) {
+    FLUX_RETURN_IF_ERROR(run(
+        "DELETE FROM kv_elements WHERE key_hash IN (SELECT key_hash FROM kv_latest WHERE " + condition + ")", values));
+  }
   values.insert(values.begin(), {text(time), version});
-  return run("UPDATE kv_latest SET kv_value=NULL, kv_type=NULL, fields_version=NULL, updated_at=?, version=? WHERE " +
-                 condition,
+  return run(fmt::format("UPDATE kv_latest SET kv_value=NULL, {}updated_at=?, version=? WHERE {}",
+                         layout_.has_types ? "kv_type=NULL, fields_version=NULL, " : "", condition),
              values);
 }
 

@@ -56,7 +56,7 @@ class SqlSinkTest : public testing::Test {
   }
   std::string current() const { return ask("SELECT kv_key||'='||kv_value AS x FROM kv_current ORDER BY kv_key"); }
   std::string fields(const std::string& key) const {
-    return ask("SELECT name||'='||value AS x FROM kv_current JOIN kv_elements USING(key_hash) WHERE kv_key='" + key +
+    return ask("SELECT name||'='||value AS x FROM kv_keys JOIN kv_elements USING(key_hash) WHERE kv_key='" + key +
                "' ORDER BY name");
   }
   void run(const std::vector<std::string_view>& statements) const {
@@ -205,7 +205,8 @@ TEST_F(SqlSinkTest, RebuildsAHashAlsoAfterRepetitions) {
     for (const std::string& line : lines) ASSERT_TRUE(write(*sink, {line}).ok());
     EXPECT_EQ(fields("h"), "b=1 c=2");
   }
-  EXPECT_EQ(ask("SELECT kv_type AS x FROM kv_current WHERE missing IS NULL"), "hash");
+  EXPECT_EQ(ask("SELECT kv_type AS x FROM kv_keys WHERE missing IS NULL"), "hash");
+  EXPECT_EQ(ask("SELECT kv_key AS x FROM kv_current"), "") << "its readers expect a value in each row";
   EXPECT_EQ(ask("SELECT edits AS x FROM kv_changelog WHERE version=11"), R"({"fields":[{"name":"c","value":"2"}]})");
 }
 
@@ -215,9 +216,9 @@ TEST_F(SqlSinkTest, SaysThatAHashLacksAChangeUntilItIsReadAgain) {
       write(*sink, {hash_line("h", "set", 10, whole(field("a", "1"))), hash_line("h", "set", 11, R"("prev":"10")"),
                     hash_line("h", "set", 12, listed(field("c", "1")) + R"(,"prev":"11")")})
           .ok());
-  EXPECT_EQ(ask("SELECT missing AS x FROM kv_current"), "fields");
+  EXPECT_EQ(ask("SELECT missing AS x FROM kv_keys"), "fields");
   ASSERT_TRUE(write(*sink, {hash_line("h", "read", 12, whole(field("b", "1")) + R"(,"as_of":"12")")}).ok());
-  EXPECT_EQ(ask("SELECT missing AS x FROM kv_current"), "");
+  EXPECT_EQ(ask("SELECT missing AS x FROM kv_keys"), "");
   EXPECT_EQ(fields("h"), "b=1");
 }
 
@@ -252,7 +253,7 @@ TEST_F(SqlSinkTest, GoesOnWithTheArchiveOfRelease1) {
   auto sink = open();
   EXPECT_EQ(place_, "7");
   ASSERT_TRUE(write(*sink, {hash_line("h", "set", 10, whole(field("a", "1")))}).ok());
-  EXPECT_EQ(ask("SELECT kv_key||':'||kv_type AS x FROM kv_current ORDER BY kv_key"), "h:hash old:string");
+  EXPECT_EQ(ask("SELECT kv_key||':'||kv_type AS x FROM kv_keys ORDER BY kv_key"), "h:hash old:string");
   EXPECT_EQ(fields("h"), "a=1");
 }
 

@@ -21,12 +21,12 @@ const SqlDialect kSqliteDialect{
         "event_type TEXT NOT NULL, cause TEXT NOT NULL, keyspace TEXT NOT NULL, kv_key, kv_value, "
         "prev_version INTEGER, event_time TEXT NOT NULL, "
         "consumed_at TEXT NOT NULL DEFAULT (strftime('%Y-%m-%d %H:%M:%f','now')), "
-        "PRIMARY KEY(version,key_hash))",
+        "kv_type VARCHAR(16), edits TEXT, causes TEXT, PRIMARY KEY(version,key_hash))",
     .log_indexes = {"CREATE INDEX IF NOT EXISTS {0}_key ON {0}(kv_key,version)",
                     "CREATE INDEX IF NOT EXISTS {0}_time ON {0}(event_time)"},
     .tables = {"CREATE TABLE IF NOT EXISTS kv_latest(key_hash BLOB PRIMARY KEY, keyspace TEXT NOT NULL, "
                "slot INTEGER NOT NULL, kv_key, kv_value, seen INTEGER NOT NULL, updated_at TEXT NOT NULL, "
-               "version INTEGER NOT NULL)",
+               "version INTEGER NOT NULL, kv_type VARCHAR(16), fields_version BIGINT UNSIGNED)",
                "CREATE INDEX IF NOT EXISTS kv_latest_key ON kv_latest(kv_key)",
                "CREATE TABLE IF NOT EXISTS kv_streams(name TEXT PRIMARY KEY, epoch INTEGER NOT NULL, "
                "place TEXT NOT NULL, resolved INTEGER NOT NULL)"},
@@ -34,22 +34,21 @@ const SqlDialect kSqliteDialect{
         "CREATE TABLE IF NOT EXISTS kv_elements(key_hash BLOB NOT NULL, name_hash BLOB NOT NULL, name, "
         "value, PRIMARY KEY(key_hash,name_hash))",
     .find_column = "SELECT 1 FROM pragma_table_info('{0}') WHERE name='{1}'",
-    .replace_view = {"BEGIN IMMEDIATE", "DROP VIEW IF EXISTS kv_current", "CREATE VIEW kv_current AS {0}", "COMMIT"},
+    .replace_view = {"BEGIN IMMEDIATE", "DROP VIEW IF EXISTS {0}", "CREATE VIEW {0} AS {1}", "COMMIT"},
     .text_type = "TEXT",
-    .complete_known =
-        " ON CONFLICT(version,key_hash) DO UPDATE SET kv_value=coalesce(kv_value,excluded.kv_value), "
-        "edits=coalesce(edits,excluded.edits)",
+    .complete_known = " ON CONFLICT(version,key_hash) DO UPDATE SET kv_value=coalesce(kv_value,excluded.kv_value)",
+    .complete_edits = ", edits=coalesce(edits,excluded.edits)",
     .keep_newest =
         " ON CONFLICT(key_hash) DO UPDATE SET seen=max(seen,excluded.seen), "
         "kv_value=CASE WHEN " FLUX_IS_NEWER
         " THEN excluded.kv_value ELSE kv_value END, "
-        "kv_type=CASE WHEN " FLUX_IS_NEWER
-        " THEN excluded.kv_type ELSE kv_type END, "
-        "fields_version=CASE WHEN " FLUX_IS_NEWER
-        " AND excluded.kv_type IS NOT 'hash' THEN NULL ELSE fields_version END, "
-        "updated_at=CASE WHEN " FLUX_IS_NEWER
+        "{0}updated_at=CASE WHEN " FLUX_IS_NEWER
         " THEN excluded.updated_at ELSE updated_at END, "
         "version=CASE WHEN " FLUX_IS_NEWER " THEN excluded.version ELSE version END",
+    .keep_newest_type = "kv_type=CASE WHEN " FLUX_IS_NEWER
+                        " THEN excluded.kv_type ELSE kv_type END, "
+                        "fields_version=CASE WHEN " FLUX_IS_NEWER
+                        " AND excluded.kv_type IS NOT 'hash' THEN NULL ELSE fields_version END, ",
     .insert_stream = "INSERT INTO kv_streams(name,epoch,place,resolved) VALUES(?,0,'',0) ON CONFLICT DO NOTHING",
     .key_bytes = "CAST(kv_key AS BLOB)",
     .value_bytes = "CAST(? AS BLOB)",

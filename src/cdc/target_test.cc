@@ -46,7 +46,6 @@ TEST(CdcTarget, IsRefusedWithAReason) {
   EXPECT_THAT(refusal("mysql://h/d?tls=maybe"), HasSubstr("verify-ca"));
   EXPECT_THAT(refusal("mysql://h/d?tls=verify-ca"), HasSubstr("ca=FILE"));
   EXPECT_THAT(refusal("mysql://h/d?tls=no&ca=x"), HasSubstr("ca=FILE"));
-  EXPECT_THAT(refusal("amqp://h/?ca=x"), HasSubstr("amqps://"));
   EXPECT_THAT(refusal("amqp://h/?queue=" + std::string(256, 'q')), HasSubstr("255 bytes"));
   EXPECT_THAT(refusal("amqp://h/?message-max=lots"), HasSubstr("message-max"));
   EXPECT_THAT(refusal("amqp://h/?value-max=lots"), HasSubstr("value-max"));

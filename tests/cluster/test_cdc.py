@@ -189,7 +189,7 @@ def test_an_archive_has_the_history_and_the_state():
 def hashes(archive):
     """Returns the fields of the hashes that the archive has whole."""
     found = collections.defaultdict(dict)
-    for key, name, value in archive.run("SELECT kv_key, name, value FROM kv_current JOIN kv_elements USING (key_hash) "
+    for key, name, value in archive.run("SELECT kv_key, name, value FROM kv_keys JOIN kv_elements USING (key_hash) "
                                         "WHERE missing IS NULL"):
         found[as_bytes(key)][as_bytes(name)] = as_bytes(value)
     return found

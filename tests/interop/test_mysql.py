@@ -7,7 +7,7 @@ import redis
 from cluster import BIN, Cluster, wait_for
 from servers import MySql8
 from services import MariaDb
-from test_cdc import Consumer, InMariaDb, as_bytes, check_hashes_reach, current, has_all_keys, wait_for_state
+from test_cdc import Consumer, InMariaDb, as_bytes, check_hashes_reach, current, has_all_keys, hashes, wait_for_state
 
 PLAIN_TABLES = """
 CREATE TABLE kv_changelog (
@@ -24,6 +24,7 @@ CREATE TABLE kv_current (
 TO_RELEASE_1 = """
 CREATE OR REPLACE VIEW kv_current AS
     SELECT keyspace, kv_key, kv_value, updated_at, version FROM kv_latest WHERE kv_value IS NOT NULL;
+DROP VIEW kv_keys;
 DROP TABLE kv_elements;
 ALTER TABLE kv_latest DROP COLUMN kv_type, DROP COLUMN fields_version;
 ALTER TABLE kv_changelog DROP COLUMN kv_type, DROP COLUMN edits, DROP COLUMN causes
@@ -81,7 +82,34 @@ def test_an_archive_has_hashes_and_goes_on_from_release_1():
                 redis.Redis(port=cluster.nodes[0].resp).set(SQL_TEXT, SQL_TEXT)
                 with Consumer(cluster, archive.address()):
                     wait_for_state(cluster, archive)
-                    assert archive.run("SELECT count(*) FROM kv_current WHERE kv_type='string'") == ((2,),)
+                    assert archive.run("SELECT count(*) FROM kv_keys WHERE kv_type='string'") == ((2,),)
+
+
+def test_an_archive_is_filled_with_the_rights_that_release_1_needed():
+    with Cluster(1) as cluster, MySql8() as server:
+        client = redis.Redis(port=cluster.nodes[0].resp)
+
+        def consumer_with(rights):
+            run_all(server, f"REVOKE ALL ON archive.* FROM flux; GRANT {rights} ON archive.* TO flux")
+            return Consumer(cluster, server.address(), journal=cluster.dir / "journal")
+
+        def check_strings(rights):
+            with consumer_with(rights) as consumer:
+                client.mset({"flushed": rights, "k": rights})
+                wait_for_state(cluster, server)
+                client.flushdb()
+                client.hset("h", "a", "1")
+                client.set("k", "after the flush")
+                wait_for_state(cluster, server)
+                assert consumer.text().count("may lack hashes") == 1 and " E cdc " not in consumer.text()
+
+        check_strings("SELECT, INSERT, UPDATE, CREATE, CREATE VIEW, DROP")
+        run_all(server, TO_RELEASE_1)
+        check_strings("SELECT, INSERT, UPDATE")
+        with consumer_with("ALL"):
+            client.hset("new", "a", "1")
+            wait_for("the hash", lambda: server.run("SHOW TABLES LIKE 'kv_keys'") and b"new" in hashes(server))
+            assert current(server) == {b"k": b"after the flush"}
 
 
 def check_plain_tables(cluster, archive):
