@@ -130,35 +130,36 @@ Status OwnedRead::encode(const ReadRequest& request, std::string& out) {
     }
     append_keyspace(encoder, request.keyspace);
   };
-  std::visit(Overloaded{
-                 [&](const GetRequest& get) {
-                   begin(kind_of(get));
-                   encoder.varint(get.keys.size());
-                   for (const std::string_view key : get.keys) encoder.bytes(key);
-                   if (kind_of(get) == Kind::kQuery) append_fields(out, get.query);
-                 },
-                 [&](const ScanRequest& scan) {
-                   begin(Kind::kScan);
-                   encoder.u8(scan.values ? 1 : 0);
-                   encoder.varint(scan.keys_max);
-                   encoder.varint(2);
-                   encoder.bytes(scan.start);
-                   encoder.bytes(scan.end);
-                 },
-                 [&](const CountRequest&) { begin(Kind::kCount), encoder.varint(0); },
-                 [&](const RandomKeyRequest&) { begin(Kind::kRandomKey), encoder.varint(0); },
-                 [&](const FeedRequest& feed) {
-                   begin(Kind::kFeed);
-                   encoder.id(feed.group);
-                   encoder.u64(feed.after.value());
-                   encoder.u64(feed.until.value());
-                   encoder.varint(feed.bytes_max);
-                   encoder.u8(static_cast<uint8_t>((feed.wait ? 1 : 0) | (feed.ranges ? 2 : 0)));
-                   encoder.varint(feed.prefix.empty() ? 0 : 1);
-                   if (!feed.prefix.empty()) encoder.bytes(feed.prefix);
-                 },
-             },
-             request.what);
+  std::visit(
+      Overloaded{
+          [&](const GetRequest& get) {
+            begin(kind_of(get));
+            encoder.varint(get.keys.size());
+            for (const std::string_view key : get.keys) encoder.bytes(key);
+            if (kind_of(get) == Kind::kQuery) append_fields(out, get.query);
+          },
+          [&](const ScanRequest& scan) {
+            begin(Kind::kScan);
+            encoder.u8(scan.values ? 1 : 0);
+            encoder.varint(scan.keys_max);
+            encoder.varint(2);
+            encoder.bytes(scan.start);
+            encoder.bytes(scan.end);
+          },
+          [&](const CountRequest&) { begin(Kind::kCount), encoder.varint(0); },
+          [&](const RandomKeyRequest&) { begin(Kind::kRandomKey), encoder.varint(0); },
+          [&](const FeedRequest& feed) {
+            begin(Kind::kFeed);
+            encoder.id(feed.group);
+            encoder.u64(feed.after.value());
+            encoder.u64(feed.until.value());
+            encoder.varint(feed.bytes_max);
+            encoder.u8(static_cast<uint8_t>((feed.wait ? 1 : 0) | (feed.ranges ? 2 : 0) | (feed.keys_only ? 4 : 0)));
+            encoder.varint(feed.prefix.empty() ? 0 : 1);
+            if (!feed.prefix.empty()) encoder.bytes(feed.prefix);
+          },
+      },
+      request.what);
   if (out.size() - start <= kRequestBytesMax) return {};
   return Status(ErrorCode::kTooLarge, fmt::format("the read is over the limit of {} bytes", kRequestBytesMax));
 }
@@ -198,9 +199,10 @@ Result<OwnedRead> OwnedRead::decode(std::string_view bytes) {
     read.feed_.until = Version(decoder.u64());
     read.feed_.bytes_max = decoder.varint();
     const uint8_t flags = decoder.u8();
-    if (flags > 3) decoder.fail();
+    if (flags > 7) decoder.fail();
     read.feed_.wait = (flags & 1) != 0;
     read.feed_.ranges = (flags & 2) != 0;
+    read.feed_.keys_only = (flags & 4) != 0;
   }
   const uint64_t count = decoder.count();
   const bool has_keys = read.kind_ == Kind::kGet || read.kind_ == Kind::kLook || read.kind_ == Kind::kQuery;

@@ -180,6 +180,12 @@ std::unique_ptr<api::FeedStream> FeedHub::read(api::KeyspaceRef keyspace, Versio
   return open(keyspace, after, until);
 }
 
+std::unique_ptr<api::FeedStream> FeedHub::watch_keys(api::KeyspaceRef keyspace) {
+  return std::make_unique<FeedReader>(
+      loop_, kv_, [this, keyspace] { return groups_(keyspace); },
+      FeedReader::Options{.keyspace = keyspace, .after = {}, .keys_only = true});
+}
+
 std::unique_ptr<api::FeedStream> FeedHub::watch(api::KeyspaceRef keyspace, std::optional<Version> after) {
   std::erase_if(tails_, [](const auto& each) { return each.second.expired(); });
   std::weak_ptr<Tail>& known = tails_[keyspace.id];

@@ -28,6 +28,7 @@ class FeedHub final : public api::FeedService {
 
   std::unique_ptr<api::FeedStream> watch(api::KeyspaceRef keyspace, std::optional<Version> after) override;
   std::unique_ptr<api::FeedStream> read(api::KeyspaceRef keyspace, Version after, Version until) override;
+  std::unique_ptr<api::FeedStream> watch_keys(api::KeyspaceRef keyspace) override;
 
  private:
   std::unique_ptr<FeedReader> open(api::KeyspaceRef keyspace, std::optional<Version> after, Version until = {});

@@ -56,6 +56,7 @@ void FeedReader::ask(GroupId group, Source& source) {
                                      .wait = is_started_,
                                      .until = is_started_ ? options_.until : least_,
                                      .ranges = !is_started_,
+                                     .keys_only = options_.keys_only,
                                      .prefix = options_.prefix},
             .keyspace = options_.keyspace,
             .consistency = api::Consistency::kStale},

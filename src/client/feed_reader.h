@@ -31,6 +31,7 @@ class FeedReader final : public api::FeedStream {
     Version until = {};            // each group must go so far soon, even if it is idle
     size_t page_bytes = 1_MiB;
     std::string prefix = {};  // leaves out the changes of keys that do not begin with it
+    bool keys_only = false;   // as in api::FeedRequest
   };
 
   // `kv` must outlive the reader.

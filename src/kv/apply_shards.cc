@@ -233,6 +233,9 @@ Status StateMachine::apply_shard(const Import& command, Version version, api::Co
     further.cursor = {};
     next_deadline_ = WallMillis(0);
     draft_.erasures().forget_through(chunk.clock);
+    // The first changes here must not wait for a reader of the source to ask for them.
+    const std::optional<api::KeyspaceRef> keyspace = api::keyspace_at(further.start);
+    if (chunk.has_key_feed && keyspace) begin_key_feed(keyspace->id, chunk.key_feed_bytes, version);
     feeds_.take(draft_, further.start, further.end, further.peer, chunk.clock, version);
   }
   shards_.put(draft_, std::move(further));
@@ -275,12 +278,30 @@ Status StateMachine::apply_shard(const BeginFeed& command, Version version, api:
   if (limits.bytes_max < api::kFeedBytesMin || limits.age_max_ms < api::kFeedAgeMinMs) {
     return refuse(result, ErrorCode::kInvalidArgument, "the limits of a feed are too small");
   }
-  const auto shards = shards_.all();
-  const bool has_any = std::any_of(shards.begin(), shards.end(), [&](const ShardInfo& shard) {
-    const std::optional<api::KeyspaceRef> keyspace = api::keyspace_at(shard.start);
-    return shard.served() && keyspace && keyspace->id == command.keyspace;
+  feeds_.begin(draft_, command.keyspace, limits, version, !serves_part_of(command.keyspace));
+  result.applied = true;
+  return {};
+}
+
+bool StateMachine::serves_part_of(KeyspaceId keyspace) const {
+  return std::ranges::any_of(shards_.all(), [&](const ShardInfo& shard) {
+    const std::optional<api::KeyspaceRef> of_shard = api::keyspace_at(shard.start);
+    return shard.served() && of_shard && of_shard->id == keyspace;
   });
-  feeds_.begin(draft_, command.keyspace, limits, version, !has_any);
+}
+
+void StateMachine::begin_key_feed(KeyspaceId keyspace, uint64_t bytes_max, Version version) {
+  // Its readers give up after a shorter silence.
+  constexpr uint64_t kAgeMaxMs = 60'000;
+  if (feeds_.find(key_feed_of(keyspace)) != nullptr) return;
+  const api::FeedLimits limits{.bytes_max = std::max(bytes_max, api::kFeedBytesMin), .age_max_ms = kAgeMaxMs};
+  feeds_.begin(draft_, key_feed_of(keyspace), limits, version, !serves_part_of(keyspace));
+}
+
+Status StateMachine::apply_shard(const SetKeyFeed& command, Version version, api::CommandResult& result) {
+  if (command.keyspace > api::kKeyspaceIdMax) return refuse(result, ErrorCode::kInvalidArgument, "no such keyspace");
+  if (command.bytes_max == 0) feeds_.end(draft_, key_feed_of(command.keyspace));
+  if (command.bytes_max != 0) begin_key_feed(command.keyspace, command.bytes_max, version);
   result.applied = true;
   return {};
 }

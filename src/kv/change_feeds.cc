@@ -28,21 +28,30 @@ void append_u32_ordered(std::string& out, uint64_t value) {
   for (int shift = 24; shift >= 0; shift -= 8) out.push_back(static_cast<char>(value >> shift));
 }
 
+bool is_key_feed(KeyspaceId id) { return id > api::kKeyspaceIdMax; }
+
+void append_feed_id(std::string& out, KeyspaceId id) {
+  if (is_key_feed(id)) append_u32_ordered(out, 0);  // no keyspace has this id
+  append_u32_ordered(out, id.value());
+}
+
 std::string head_key(KeyspaceId keyspace) {
   std::string key(kFeedPrefix);
-  append_u32_ordered(key, keyspace.value());
+  append_feed_id(key, keyspace);
   return key;
 }
 
 // The ids of shards, with which the keys of migration logs begin, never begin with this byte.
 std::string record_key(KeyspaceId keyspace, Version last) {
   std::string key(1, '\xFF');
-  append_u32_ordered(key, keyspace.value());
+  append_feed_id(key, keyspace);
   append_u64_ordered(key, last.value());
   return key;
 }
 
-Version version_of(std::string_view record_key) { return Version(read_u64_ordered(record_key.substr(5))); }
+Version version_of(std::string_view record_key) {
+  return Version(read_u64_ordered(record_key.substr(record_key.size() - 8)));
+}
 
 uint64_t age_ms(Version from, Version to) { return wall_of(to).value() - std::min(wall_of(from), wall_of(to)).value(); }
 
@@ -72,10 +81,12 @@ Status ChangeFeeds::load(engine::Engine& engine) {
   auto it = engine.iterate(Family::kMeta, kFeedPrefix, api::after_prefix(kFeedPrefix));
   for (; it->valid(); it->next()) {
     const std::string_view id = it->key().substr(kFeedPrefix.size());
-    if (id.size() != 4) return Status(ErrorCode::kCorruption, "the key of a feed's head is malformed");
+    if (id.size() != 4 && id.size() != 8)
+      return Status(ErrorCode::kCorruption, "the key of a feed's head is malformed");
     uint64_t keyspace = 0;
     for (const char byte : id) keyspace = keyspace << 8 | static_cast<uint8_t>(byte);
-    FLUX_TRY(feeds_[KeyspaceId(keyspace)].head, read_fields<FeedHead>(it->value(), "the head of a feed"));
+    const KeyspaceId feed = id.size() == 4 ? KeyspaceId(keyspace) : key_feed_of(KeyspaceId(keyspace));
+    FLUX_TRY(feeds_[feed].head, read_fields<FeedHead>(it->value(), "the head of a feed"));
   }
   FLUX_RETURN_IF_ERROR(it->status());
   for (auto& [keyspace, feed] : feeds_) {
@@ -106,13 +117,25 @@ uint64_t ChangeFeeds::bytes() const {
 
 Version ChangeFeeds::begin() const {
   Version latest;
-  for (const auto& [keyspace, feed] : feeds_) latest = std::max(latest, feed.head.begin);
+  for (const auto& [keyspace, feed] : feeds_) {
+    if (!is_key_feed(keyspace)) latest = std::max(latest, feed.head.begin);
+  }
   return latest;
 }
 
 std::map<KeyspaceId, api::FeedLimits> ChangeFeeds::limits() const {
   std::map<KeyspaceId, api::FeedLimits> all;
-  for (const auto& [keyspace, feed] : feeds_) all.emplace(keyspace, feed.head.limits);
+  for (const auto& [keyspace, feed] : feeds_) {
+    if (!is_key_feed(keyspace)) all.emplace(keyspace, feed.head.limits);
+  }
+  return all;
+}
+
+std::vector<KeyspaceId> ChangeFeeds::key_feeds() const {
+  std::vector<KeyspaceId> all;
+  for (const auto& [id, feed] : feeds_) {
+    if (is_key_feed(id)) all.emplace_back(id.value() & api::kKeyspaceIdMax.value());
+  }
   return all;
 }
 
@@ -143,10 +166,12 @@ void ChangeFeeds::end(Draft& draft, KeyspaceId keyspace) {
   set_listens(!feeds_.empty());
 }
 
-ChangeFeeds::Feeds::value_type* ChangeFeeds::feed_of(std::string_view encoded_key) {
+void ChangeFeeds::for_each_feed(std::string_view encoded_key, absl::FunctionRef<void(Feeds::value_type&)> visit) {
   const std::optional<api::KeyspaceRef> keyspace = api::keyspace_at(encoded_key);
-  const auto found = keyspace ? feeds_.find(keyspace->id) : feeds_.end();
-  return found == feeds_.end() ? nullptr : &*found;
+  if (!keyspace) return;
+  for (const KeyspaceId id : {keyspace->id, key_feed_of(keyspace->id)}) {
+    if (const auto found = feeds_.find(id); found != feeds_.end()) visit(*found);
+  }
 }
 
 void ChangeFeeds::append(Draft& draft, Feeds::value_type& feed, api::Change change) const {
@@ -191,17 +216,19 @@ void ChangeFeeds::join(Draft& draft, KeyspaceId keyspace, Feed& feed, Version ve
 
 void ChangeFeeds::on_change(Draft& draft, const Change& change) {
   if (change.cause == api::ChangeCause::kMove) return;
-  Feeds::value_type* const feed = feed_of(change.encoded_key);
-  if (feed == nullptr) return;
+  for_each_feed(change.encoded_key, [&](Feeds::value_type& feed) { add_change(draft, feed, change); });
+}
+
+void ChangeFeeds::add_change(Draft& draft, Feeds::value_type& feed, const Change& change) const {
   api::Change next{.cause = change.cause, .version = change.version, .key = change.encoded_key};
   if (change.old != nullptr) {
     next.previous = change.old->version;
-    if (feed->second.head.limits.old_values && change.old->is_string()) next.old_value = change.old->value;
+    if (feed.second.head.limits.old_values && change.old->is_string()) next.old_value = change.old->value;
   }
   if (change.old != nullptr && change.old->expired_at(wall_of(change.version))) {
     next.kind = api::ChangeKind::kExpire;
     next.cause = api::ChangeCause::kExpiry;
-    append(draft, *feed, next);
+    append(draft, feed, next);
     if (change.record == nullptr) return;
     FLUX_PROBE("a key is written again after its deadline, and before it was expired");
     next = {.cause = change.cause, .version = change.version, .key = change.encoded_key};
@@ -209,45 +236,47 @@ void ChangeFeeds::on_change(Draft& draft, const Change& change) {
   next.kind = change.record != nullptr ? api::ChangeKind::kSet : api::ChangeKind::kDelete;
   if (change.record != nullptr) {
     next.deadline = change.record->deadline;
-    next.value = change.record->string();
     next.type = change.record->type;
+  }
+  if (change.record != nullptr && !is_key_feed(feed.first)) {
+    next.value = change.record->string();
     next.edits = change.edits;
   }
-  append(draft, *feed, next);
+  append(draft, feed, next);
 }
 
 void ChangeFeeds::clear(Draft& draft, std::string_view start, std::string_view end, Version version) {
-  if (Feeds::value_type* const feed = feed_of(start)) {
-    append(draft, *feed,
+  for_each_feed(start, [&](Feeds::value_type& feed) {
+    append(draft, feed,
            {.kind = api::ChangeKind::kClear,
             .cause = api::ChangeCause::kDeleteRange,
             .version = version,
             .key = start,
             .value = end});
-  }
+  });
 }
 
 void ChangeFeeds::take(Draft& draft, std::string_view start, std::string_view end, GroupId source, Version source_clock,
                        Version version) {
-  Feeds::value_type* const feed = feed_of(start);
-  if (feed == nullptr) return;
-  append(draft, *feed,
-         {.kind = api::ChangeKind::kTake,
-          .cause = api::ChangeCause::kMove,
-          .version = version,
-          .previous = source_clock,
-          .key = start,
-          .value = end,
-          .source = source});
-  feed->second.head.peers[source] = version;
-  feed->second.has_new_head = true;
+  for_each_feed(start, [&](Feeds::value_type& feed) {
+    append(draft, feed,
+           {.kind = api::ChangeKind::kTake,
+            .cause = api::ChangeCause::kMove,
+            .version = version,
+            .previous = source_clock,
+            .key = start,
+            .value = end,
+            .source = source});
+    feed.second.head.peers[source] = version;
+    feed.second.has_new_head = true;
+  });
 }
 
 void ChangeFeeds::give(std::string_view start, GroupId to, Version version) {
-  Feeds::value_type* const feed = feed_of(start);
-  if (feed == nullptr) return;
-  feed->second.head.peers[to] = version;
-  feed->second.has_new_head = true;
+  for_each_feed(start, [&](Feeds::value_type& feed) {
+    feed.second.head.peers[to] = version;
+    feed.second.has_new_head = true;
+  });
 }
 
 void ChangeFeeds::end_request(Draft& draft, Version version) {

@@ -5,17 +5,23 @@
 //   kChanges  0xFF | keyspace (4, BE) | version (8, BE)    the changes of one or more requests of a log entry; the
 //                                                          version of the last request
 //
+// A keyspace may also have a key feed: the same changes without values, for the events of keys. It is a feed of its
+// own, whose stored keys have 4 zero bytes before the keyspace.
+//
 // A feed consists of segments. When the whole feed is too large, or its first segment too old, that segment is
 // forgotten. So a feed is cut at the same place on all replicas, without a command for it.
 //
 // Owned by one worker; not thread-safe.
 #pragma once
 
+#include <absl/functional/function_ref.h>
+
 #include <deque>
 #include <map>
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "api/feed.h"
 #include "base/cluster_version.h"
@@ -27,6 +33,9 @@ namespace flux::kv {
 class Draft;
 
 inline constexpr std::string_view kFeedPrefix = "feed/";
+
+// Returns the id by which ChangeFeeds knows the key feed of a keyspace. No keyspace has such an id.
+constexpr KeyspaceId key_feed_of(KeyspaceId keyspace) { return keyspace + (api::kKeyspaceIdMax.value() + 1); }
 
 struct FeedHead {
   struct Segment {
@@ -50,9 +59,12 @@ class ChangeFeeds final : public ChangeSink {
 
   // Null if the keyspace has no feed.
   const FeedHead* find(KeyspaceId keyspace) const;
-  std::map<KeyspaceId, api::FeedLimits> limits() const;
-  // Of all feeds: their bytes, and the version after which each of them has every change.
+  // The keyspaces that have a key feed.
+  std::vector<KeyspaceId> key_feeds() const;
+  // The bytes of all feeds.
   uint64_t bytes() const;
+  // Of the feeds with values: their limits, and the version after which each of them has every change.
+  std::map<KeyspaceId, api::FeedLimits> limits() const;
   Version begin() const;
 
   // Begins the feed of a keyspace, or changes its limits. `is_first`: this group has never had a key of the keyspace,
@@ -94,8 +106,9 @@ class ChangeFeeds final : public ChangeSink {
     bool has_new_head = false;  // `head` has changed since it was stored
   };
   using Feeds = std::map<KeyspaceId, Feed>;
-  // Null if the keyspace of the key has no feed.
-  Feeds::value_type* feed_of(std::string_view encoded_key);
+  // Calls `visit` with each feed that the keyspace of the key has.
+  void for_each_feed(std::string_view encoded_key, absl::FunctionRef<void(Feeds::value_type&)> visit);
+  void add_change(Draft& draft, Feeds::value_type& feed, const Change& change) const;
   // Adds a change. If its request changes more than a page can hold, changes lose their old values, or the feed begins
   // anew after that request.
   void append(Draft& draft, Feeds::value_type& feed, api::Change change) const;

@@ -272,15 +272,15 @@ bool StateMachine::has_part_of(api::KeyspaceRef keyspace) const {
 }
 
 void StateMachine::read_feed(const api::FeedRequest& request, api::KeyspaceRef keyspace, ReadOutcome& outcome) {
-  const FeedHead* const head = feeds_.find(keyspace.id);
+  const KeyspaceId feed = request.keys_only ? key_feed_of(keyspace.id) : keyspace.id;
+  const FeedHead* const head = feeds_.find(feed);
   if (head == nullptr) {
     outcome.status = Status(ErrorCode::kUnavailable, "this group has not begun the feed of the keyspace yet");
     return;
   }
   std::string changes;
-  const Result<std::optional<Version>> through =
-      ChangeFeeds::read(engine_, keyspace.id, std::max(request.after, head->begin),
-                        std::min(request.bytes_max, kFeedPageBytesMax), changes);
+  const Result<std::optional<Version>> through = ChangeFeeds::read(
+      engine_, feed, std::max(request.after, head->begin), std::min(request.bytes_max, kFeedPageBytesMax), changes);
   if (!through.ok()) {
     outcome.status = through.status();
     return;

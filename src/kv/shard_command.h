@@ -102,14 +102,18 @@ struct ShardChunk {
   // The source may have forgotten sessions that were opened before `sessions_forgotten`.
   std::vector<MovedSession> sessions;
   WallMillis sessions_forgotten;
+  // From cluster version 2 on: the source keeps a key feed of this size, so the destination must keep one, too.
+  bool has_key_feed = false;
+  uint64_t key_feed_bytes = 0;
 
   bool holds_sessions() const {
     return !from.sessions_done && (next.sessions_done || next.session_next != from.session_next);
   }
   bool frozen() const { return num != ConfigNum(0); }
   static void fields(auto& self, auto& io) {
-    io(self.from, self.next, self.num, flags(self.caught_up, self.start_over), fixed(self.clock), self.items,
-       self.sessions_forgotten, self.sessions);
+    io(self.from, self.next, self.num, flags(self.caught_up, self.start_over, self.has_key_feed), fixed(self.clock),
+       self.items, self.sessions_forgotten, self.sessions);
+    if (self.has_key_feed) io(self.key_feed_bytes);
   }
   bool operator==(const ShardChunk&) const = default;
 };
@@ -258,9 +262,18 @@ struct SetVersion {
   bool operator==(const SetVersion&) const = default;
 };
 
+// Begins the key feed of a keyspace (change_feeds.h), or ends it.
+struct SetKeyFeed {
+  KeyspaceId keyspace;
+  uint64_t bytes_max = 0;  // 0: ends it
+  static void fields(auto& self, auto& io) { io(self.keyspace, self.bytes_max); }
+  bool operator==(const SetKeyFeed&) const = default;
+};
+
 // Stored in logs: the order never changes, and new commands go to the end.
-using ShardCommand = std::variant<ApplyConfig, BeginMigrationLog, TrimMigrationLog, EndMigrationLog, BeginStaging,
-                                  EndStaging, Import, Release, Confirm, EraseSome, BeginFeed, EndFeed, SetVersion>;
+using ShardCommand =
+    std::variant<ApplyConfig, BeginMigrationLog, TrimMigrationLog, EndMigrationLog, BeginStaging, EndStaging, Import,
+                 Release, Confirm, EraseSome, BeginFeed, EndFeed, SetVersion, SetKeyFeed>;
 
 std::string encode(const ShardCommand& command);
 // kCorruption unless the bytes are the one encoding of a command; kUnsupported for a kind of a newer version.

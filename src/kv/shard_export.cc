@@ -99,6 +99,11 @@ Result<ShardChunk> StateMachine::export_chunk(const ExportRequest& request) {
   FLUX_CHECK(!unwritten_);
   FLUX_TRY(const ShardInfo* const shard, source_of(shards_, request));
   ShardChunk chunk{.from = request.from, .next = request.from, .num = request.num, .clock = last_version_};
+  const std::optional<api::KeyspaceRef> keyspace = api::keyspace_at(shard->start);
+  if (const FeedHead* const key_feed = keyspace ? feeds_.find(key_feed_of(keyspace->id)) : nullptr) {
+    chunk.has_key_feed = true;
+    chunk.key_feed_bytes = key_feed->limits.bytes_max;
+  }
   FLUX_RETURN_IF_ERROR(meet_migration_log(*shard, request, chunk));
   if (chunk.start_over) return chunk;
   const size_t bytes_max = std::min(request.bytes_max, kChunkBytesMax);

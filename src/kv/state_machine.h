@@ -219,7 +219,11 @@ class StateMachine {
   Status apply_shard(const BeginFeed& command, Version version, api::CommandResult& result);
   Status apply_shard(const EndFeed& command, Version version, api::CommandResult& result);
   Status apply_shard(const SetVersion& command, Version version, api::CommandResult& result);
+  Status apply_shard(const SetKeyFeed& command, Version version, api::CommandResult& result);
   Status check_proposal(const api::ShardChange& change) const;
+  bool serves_part_of(KeyspaceId keyspace) const;
+  // Does nothing if the keyspace has a key feed.
+  void begin_key_feed(KeyspaceId keyspace, uint64_t bytes_max, Version version);
   void note_cleared(const std::vector<std::pair<std::string, std::string>>& parts, Version version);
   // Erases up to `keys_max` keys in the range of the shard. Returns whether none is left.
   Result<bool> erase_piece(const ShardInfo& shard, size_t keys_max, api::CommandResult& result);

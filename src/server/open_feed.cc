@@ -87,6 +87,16 @@ void open_feed(const LoopServices& services, const FeedPlace& place, FeedOpened 
       });
 }
 
+void open_key_feed(const LoopServices& services, const std::string& keyspace, FeedOpened done) {
+  services.admin->status([&services, keyspace, done = std::move(done)](const api::NodeStatus& node) mutable {
+    const std::optional<api::KeyspaceRef> found = services.admin->keyspace(keyspace);
+    if (node.cluster_version >= kVersion2 && found && services.feeds != nullptr) {
+      return done(services.feeds->watch_keys(*found));
+    }
+    open_feed(services, {.keyspace = keyspace, .after = {}}, std::move(done));
+  });
+}
+
 void begin_feed(const LoopServices& services, api::KeyspaceRef keyspace, absl::AnyInvocable<void(const Status&)> done) {
   services.admin->cluster({}, [&services, keyspace, done = std::move(done)](Result<api::ClusterView> view) mutable {
     if (!view.ok()) return done(view.status());

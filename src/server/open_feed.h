@@ -27,6 +27,9 @@ struct FeedPlace {
 using FeedOpened = absl::AnyInvocable<void(Result<std::unique_ptr<api::FeedStream>>)>;
 void open_feed(const LoopServices& services, const FeedPlace& place, FeedOpened done);
 
+// Opens the changes from now on, for a caller that needs no values. Below cluster version 2 this is open_feed().
+void open_key_feed(const LoopServices& services, const std::string& keyspace, FeedOpened done);
+
 // Begins the feed of a keyspace that has none, for clients that read the groups' feeds themselves. Calls `done` now or
 // later.
 void begin_feed(const LoopServices& services, api::KeyspaceRef keyspace, absl::AnyInvocable<void(const Status&)> done);

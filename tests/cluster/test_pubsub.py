@@ -10,7 +10,8 @@ import time
 
 import redis
 
-from cluster import Cluster, free_ports, wait_for
+from cluster import Cluster, free_ports, http, wait_for
+from test_shards import add_group
 
 
 def client(node):
@@ -162,6 +163,44 @@ def test_events_of_keys_come_from_every_node():
         other = redis.Redis(port=one.resp, db=3)
         wait_for("events of database 3", lambda: other.set("k", 1) and any(
             message["channel"] == b"__keyevent@3__:set" for message in iter(lambda: by_event.get_message(timeout=0.1), None)))
+
+
+def test_events_keep_no_values_and_nothing_after_the_last_subscriber():
+    with Cluster(3, flags=["--groups", "1", "--notify-keyspace-events", "K$"]) as cluster:
+        def feed_bytes():
+            pages = [http("GET", node.http, "/metrics")[1] for node in cluster.nodes]
+            return [float(page.split('fluxkv_group_feed_bytes{group="1"}')[1].split()[0]) for page in pages]
+
+        leaving, staying = [subscribed(node, patterns=["__keyspace@0__:*"]) for node in cluster.nodes[1:]]
+        writer = client(cluster.nodes[0])
+        for _ in range(20):
+            writer.set("k", "x" * 100_000)
+        assert len(heard(leaving, 20)) == len(heard(staying, 20)) == 20
+        wait_for("the keys at all replicas", lambda: min(feed_bytes()) > 0)
+        assert max(feed_bytes()) < 10_000
+        leaving.close()
+        for state in ("on", "off"):  # a feed with values comes and goes
+            cluster.ctl("keyspace", "feed", "default", state)
+            writer.set("k", state)
+            assert heard(staying, 1)[0]["data"] == b"set"
+        staying.close()
+        wait_for("the end of the feed", lambda: feed_bytes() == [0, 0, 0], 40)
+        again = subscribed(cluster.nodes[0], patterns=["__keyspace@0__:*"])
+        writer.set("k", 1)
+        assert heard(again, 1)[0]["data"] == b"set"
+
+
+def test_events_follow_shards_to_a_new_group():
+    with Cluster(1, flags=["--groups", "1", "--notify-keyspace-events", "K$"]) as cluster:
+        subscriber, writer = subscribed(cluster.nodes[0], patterns=["__keyspace@0__:*"]), client(cluster.nodes[0])
+        adding = threading.Thread(target=add_group, args=(cluster,))
+        adding.start()
+        count = 0
+        while adding.is_alive():
+            writer.set(f"k{count}", 1)
+            count += 1
+        assert len(cluster.nodes[0].status()["groups"]) == 3
+        assert len({message["channel"] for message in heard(subscriber, count)}) == count
 
 
 def test_each_command_of_a_transaction_has_its_event():

@@ -106,6 +106,12 @@ def grow_and_shrink(flags, connect):
         print(f"   {requests} requests, no error; slowest {slowest * 1000:.0f} ms, p99 {p99 * 1000:.1f} ms")
 
 
+def add_group(cluster):
+    """Adds the second group, and waits until it has its shards."""
+    cluster.ctl("group", "add")
+    wait_for("shards in two groups", lambda: spread(cluster).get(2) and not running_plans(cluster), 60)
+
+
 def test_grows_from_three_to_six_and_back_under_plain_clients():
     grow_and_shrink([], plain)
 

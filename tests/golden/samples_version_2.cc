@@ -16,6 +16,9 @@ Samples samples_of_version_2() {
   const api::Command since =
       api::Compare{.key = "k", .condition = api::Condition::kIfAbsentSince, .if_version = Version(7)};
   FLUX_CHECK(api::append_request(guard, {.commands = {&since, 1}, .branches = {.compares = 1}}).ok());
+  kv::ShardChunk chunk;
+  chunk.has_key_feed = true;
+  chunk.key_feed_bytes = 3;
   return {
       {"controller/set_version", ctrl::encode_command({.body = ctrl::SetVersion{kVersion2, {NodeId(3)}}})},
       {"controller/set_version/state", ctrl::encode_state({.version = kVersion2})},
@@ -27,6 +30,8 @@ Samples samples_of_version_2() {
       {"peer/versions", write_fields(node::VersionCall{kVersion2})},
       {"peer/versions/reply", write_fields(node::VersionReply{"r", versions, "o", {{GroupId(3), kVersion2}}})},
       {"shard/13", kv::encode(kv::SetVersion{kVersion2})},
+      {"shard/14", kv::encode(kv::SetKeyFeed{KeyspaceId(2), 3})},
+      {"shard/chunk/key_feed", kv::encode(chunk)},
   };
 }
 

@@ -24,6 +24,7 @@
 #include "node/replica/admission.h"
 #include "node/replica/expiry_sweeper.h"
 #include "node/replica/grouping.h"
+#include "node/replica/key_feed_keeper.h"
 #include "node/replica/observer.h"
 #include "node/replica/options.h"
 #include "node/replica/outcomes.h"
@@ -122,6 +123,8 @@ class Replica final : public raft::LogReader {
   // If this node's disk is late, other nodes do the replica's work: they lead the group and answer the reads that wait
   // here. Call it at intervals.
   void give_way_if_disk_is_late(MonoTime now);
+  // Call it at intervals.
+  void end_idle_key_feeds(MonoTime now) { key_feeds_.end_idle_feeds(now, leads()); }
   void step(raft::Event event);
   // Offers a peer's snapshot to the core. REQUIRES: its file is complete and verified.
   void offer(OfferedSnapshot snapshot);
@@ -308,6 +311,7 @@ class Replica final : public raft::LogReader {
   bool must_wait_for_feed(const WaitingRead& read);
   void end_feed_wait(WaitingRead read);
   void move_clock();
+  void set_key_feed(const kv::SetKeyFeed& command, absl::AnyInvocable<void()> done);
   void commit_expiry_then_read(const std::vector<kv::Overdue>& overdue, WaitingRead read);
 
   // Returns the request to the router. If the request may not be routed again, it fails, and its sender retries.
@@ -374,6 +378,7 @@ class Replica final : public raft::LogReader {
   ScriptStage scripts_;
   bool is_confirming_scripts_ = false;
   ShardRates shard_rates_;
+  KeyFeedKeeper key_feeds_{state_machine_.feeds(), std::bind_front(&Replica::set_key_feed, this)};
 
   // The core's updates of this round, and the unfinished work of earlier ones.
   std::vector<raft::Update> updates_;

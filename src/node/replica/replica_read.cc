@@ -139,6 +139,13 @@ bool Replica::serve_together(std::span<WaitingRead> reads) {
 }
 
 void Replica::serve(WaitingRead read) {
+  if (const api::FeedRequest* const feed = read.feed(); feed != nullptr && feed->keys_only) {
+    if (!leads()) {
+      read.slot.free();
+      return read.done({.status = Status(ErrorCode::kUnavailable, "only the leader answers reads of a key feed")});
+    }
+    key_feeds_.note_read(read.keyspace().id, host_.loop().now(), host_.admission().memory_bytes_max());
+  }
   const WallMillis wall = leads() ? host_.wall_now() : WallMillis(0);
   state_machine_.read(read.view(read_keys_), wall, rng_, outcome_);
   if (outcome_.status.code() == ErrorCode::kWrongShard && read.may_reroute) {
@@ -190,6 +197,14 @@ void Replica::move_clock() {
   const api::Command commands[] = {api::ShardChange{.bytes = bytes}};
   write({.commands = commands}, [this, alive = alive_](const api::WriteReply&) {
     if (*alive) is_moving_clock_ = false;
+  });
+}
+
+void Replica::set_key_feed(const kv::SetKeyFeed& command, absl::AnyInvocable<void()> done) {
+  const std::string bytes = kv::encode(command);
+  const api::Command commands[] = {api::ShardChange{.bytes = bytes}};
+  write({.commands = commands}, [alive = alive_, done = std::move(done)](const api::WriteReply&) mutable {
+    if (*alive) done();
   });
 }
 

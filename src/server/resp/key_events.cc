@@ -222,19 +222,19 @@ bool KeyEvents::is_ready() const {
 
 void KeyEvents::open(int database) {
   const FeedPtr feed = feeds_[database] = std::make_shared<Feed>();
-  open_feed(services_, {.keyspace = keyspace_of(database), .after = {}},
-            [this, database, weak = std::weak_ptr(feed)](Result<std::unique_ptr<api::FeedStream>> stream) {
-              const FeedPtr opened = weak.lock();
-              if (opened == nullptr) return;
-              if (!stream.ok()) {
-                log::warn("the events of database {} cannot be read: {} -> trying again", database,
-                          stream.status().to_string());
-                feeds_.erase(database);
-                return;
-              }
-              opened->stream = std::move(stream).value();
-              read_on(database, opened);
-            });
+  open_key_feed(services_, keyspace_of(database),
+                [this, database, weak = std::weak_ptr(feed)](Result<std::unique_ptr<api::FeedStream>> stream) {
+                  const FeedPtr opened = weak.lock();
+                  if (opened == nullptr) return;
+                  if (!stream.ok()) {
+                    log::warn("the events of database {} cannot be read: {} -> trying again", database,
+                              stream.status().to_string());
+                    feeds_.erase(database);
+                    return;
+                  }
+                  opened->stream = std::move(stream).value();
+                  read_on(database, opened);
+                });
 }
 
 void KeyEvents::read_on(int database, const FeedPtr& feed) {

@@ -1,7 +1,7 @@
 // Publishes the events of keys that notify-keyspace-events allows. Each node publishes those of the whole cluster.
 // In cluster mode clients subscribe at every master, so a node publishes only the events of the slots that it leads.
 //
-// The events come from the change feeds of the databases. A feed is read only while a client of this node has a
+// The events come from the key feeds of the databases. A feed is read only while a client of this node has a
 // subscription to such channels and the setting allows them. If changes are lost, or the feed is silent for long, these
 // clients are disconnected: Redis's protocol has no other way to tell them.
 //

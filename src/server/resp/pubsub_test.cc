@@ -26,6 +26,7 @@ class FakeFeeds final : public api::FeedService {
     return std::make_unique<Stream>(*this);
   }
   std::unique_ptr<api::FeedStream> read(api::KeyspaceRef, Version, Version) override { return nullptr; }
+  std::unique_ptr<api::FeedStream> watch_keys(api::KeyspaceRef keyspace) override { return watch(keyspace, {}); }
   void give(std::vector<api::Change> changes, bool has_gap = false) {
     std::exchange(next, nullptr)({.status = {}, .changes = std::move(changes), .memory = {}, .has_gap = has_gap});
   }

@@ -328,6 +328,9 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (Status status = judge(here, login, access::check_read, request, keyspace); !status.ok()) {
       return answer_read(here, call, {.status = std::move(status)});
     }
+    if (const auto* feed = std::get_if<api::FeedRequest>(&request.what); feed != nullptr && feed->keys_only) {
+      return answer_read(here, call, {.status = invalid_argument("only nodes read the key feed")});
+    }
     if (begins_feed(here, request)) {
       return begin_feed(here.services, request.keyspace,
                         [this, &here, call = std::move(call), read = *asked](const Status& status) mutable {
