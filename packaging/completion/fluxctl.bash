@@ -4,7 +4,7 @@
 _fluxctl() {
   # The subcommands of each command, or the choices of its arguments.
   local -A operands=(
-    ['fluxctl']='status transfer-leader health slow node group keyspace config shard plan rebalance balance upgrade get put del scan watch history stream wal cert bench verify chaos'
+    ['fluxctl']='status transfer-leader health slow node group keyspace config shard plan rebalance balance upgrade clock get put del scan watch history stream wal cert bench verify chaos'
     ['fluxctl node']='list add drain remove replace'
     ['fluxctl group']='list add auto remove'
     ['fluxctl group auto']='on off'
@@ -15,6 +15,7 @@ _fluxctl() {
     ['fluxctl plan']='list show pause resume cancel limits'
     ['fluxctl balance']='off shards load'
     ['fluxctl upgrade']='status finalize'
+    ['fluxctl clock']='repair'
     ['fluxctl stream']='list pause resume snapshot remove'
     ['fluxctl wal']='dump'
     ['fluxctl wal dump']='/'
@@ -64,6 +65,8 @@ _fluxctl() {
     ['fluxctl upgrade']=''
     ['fluxctl upgrade status']=''
     ['fluxctl upgrade finalize']='--yes'
+    ['fluxctl clock']=''
+    ['fluxctl clock repair']=''
     ['fluxctl get']='--keyspace --at'
     ['fluxctl put']='--keyspace --ttl'
     ['fluxctl del']='--keyspace'

@@ -217,6 +217,9 @@ Status StateMachine::apply_shard(const Import& command, Version version, api::Co
   if (Status bad = check_chunk(*shard, chunk); !bad.ok()) return refuse(result, bad.code(), bad.message());
   // Versions must not go back when this group serves the shard, and keys that have expired at the source must not be
   // seen again.
+  if (chunk.has_own_clock || own_clock_ != kNoOwnClock) {
+    own_clock_ = std::max(clock(), chunk.has_own_clock ? chunk.own_clock : wall_of(chunk.clock));
+  }
   last_version_ = std::max(last_version_, chunk.clock);
   result.applied = true;
   if (chunk.start_over) {

@@ -225,7 +225,7 @@ void ChangeFeeds::add_change(Draft& draft, Feeds::value_type& feed, const Change
     next.previous = change.old->version;
     if (feed.second.head.limits.old_values && change.old->is_string()) next.old_value = change.old->value;
   }
-  if (change.old != nullptr && change.old->expired_at(wall_of(change.version))) {
+  if (change.old != nullptr && change.old->expired_at(clock_)) {
     next.kind = api::ChangeKind::kExpire;
     next.cause = api::ChangeCause::kExpiry;
     append(draft, feed, next);

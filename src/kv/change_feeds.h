@@ -86,8 +86,11 @@ class ChangeFeeds final : public ChangeSink {
   // The group `to` will serve a range that this one has served.
   void give(std::string_view start, GroupId to, Version version);
 
-  // `rules`: the cluster version under which the next request is applied.
-  void begin_request(ClusterVersion rules) { joins_ = rules >= kVersion2; }
+  // `rules`: the cluster version under which the next request is applied. `clock`: the log's clock for it.
+  void begin_request(ClusterVersion rules, WallMillis clock) {
+    joins_ = rules >= kVersion2;
+    clock_ = clock;
+  }
   // Stores large changes after each request, and all others at the end of the log entry.
   void end_request(Draft& draft, Version version);
   void end_entry(Draft& draft, Version last);
@@ -121,6 +124,7 @@ class ChangeFeeds final : public ChangeSink {
   static void cut(Draft& draft, KeyspaceId keyspace, Feed& feed, Version now);
 
   Feeds feeds_;
+  WallMillis clock_;    // of the current request
   bool joins_ = false;  // older cluster versions store every value of a request
 };
 

@@ -90,6 +90,7 @@ Status StateMachine::apply_look(const api::Look& look, api::CommandResult& resul
 
 bool StateMachine::visible(const Record& record, std::string_view encoded_key, WallMillis wall,
                            ReadOutcome& outcome) const {
+  if (!record.deadline) return true;
   if (record.expired_at(clock())) return false;
   if (record.expired_at(wall)) {
     outcome.overdue.push_back({.encoded_key = std::string(encoded_key), .deadline = *record.deadline});

@@ -28,7 +28,9 @@
 namespace flux::kv {
 
 inline constexpr std::string_view kAppliedKey = "applied";
-inline constexpr std::string_view kClusterVersionKey = "version";  // a varint; absent: version 1
+inline constexpr std::string_view kClusterVersionKey = "version";    // a varint; absent: version 1
+inline constexpr std::string_view kOwnClockKey = "clock";            // a varint; absent: the clock was never repaired
+inline constexpr std::string_view kClockRepairKey = "clock/repair";  // exists during a repair (clock_repair.cc)
 inline constexpr std::string_view kSystemPrefix = "system/";
 inline constexpr std::string_view kCountPrefix = "keys/";
 

@@ -56,7 +56,7 @@ ClusterVersion version_needed(const ShardCommand& command) {
   // The controller has made sure that all nodes know SetVersion.
   if (std::holds_alternative<SetVersion>(command)) return kVersion1;
   const auto* import = std::get_if<Import>(&command);
-  if (import != nullptr && import->chunk.has_key_feed) return kVersion2;
+  if (import != nullptr && (import->chunk.has_key_feed || import->chunk.has_own_clock)) return kVersion2;
   return version_of(Numbering::kShardCommand, command.index() + 1);
 }
 

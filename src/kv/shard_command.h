@@ -105,15 +105,19 @@ struct ShardChunk {
   // From cluster version 2 on: the source keeps a key feed of this size, so the destination must keep one, too.
   bool has_key_feed = false;
   uint64_t key_feed_bytes = 0;
+  // From cluster version 2 on: the source's clock was repaired, so it shows this time, and not that of `clock`.
+  bool has_own_clock = false;
+  WallMillis own_clock = {};
 
   bool holds_sessions() const {
     return !from.sessions_done && (next.sessions_done || next.session_next != from.session_next);
   }
   bool frozen() const { return num != ConfigNum(0); }
   static void fields(auto& self, auto& io) {
-    io(self.from, self.next, self.num, flags(self.caught_up, self.start_over, self.has_key_feed), fixed(self.clock),
-       self.items, self.sessions_forgotten, self.sessions);
+    io(self.from, self.next, self.num, flags(self.caught_up, self.start_over, self.has_key_feed, self.has_own_clock),
+       fixed(self.clock), self.items, self.sessions_forgotten, self.sessions);
     if (self.has_key_feed) io(self.key_feed_bytes);
+    if (self.has_own_clock) io(self.own_clock);
   }
   bool operator==(const ShardChunk&) const = default;
 };
@@ -270,10 +274,17 @@ struct SetKeyFeed {
   bool operator==(const SetKeyFeed&) const = default;
 };
 
+// Does the next step of setting the log's clock back to the time of the leader (clock_repair.cc). The result is not
+// `applied` if nothing is left to do. kPrecondition: a shard is moving.
+struct RepairClock {
+  static void fields(auto&, auto&) {}
+  bool operator==(const RepairClock&) const = default;
+};
+
 // Stored in logs: the order never changes, and new commands go to the end.
 using ShardCommand =
     std::variant<ApplyConfig, BeginMigrationLog, TrimMigrationLog, EndMigrationLog, BeginStaging, EndStaging, Import,
-                 Release, Confirm, EraseSome, BeginFeed, EndFeed, SetVersion, SetKeyFeed>;
+                 Release, Confirm, EraseSome, BeginFeed, EndFeed, SetVersion, SetKeyFeed, RepairClock>;
 
 std::string encode(const ShardCommand& command);
 // kCorruption unless the bytes are the one encoding of a command; kUnsupported for a kind of a newer version.

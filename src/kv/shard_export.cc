@@ -104,6 +104,8 @@ Result<ShardChunk> StateMachine::export_chunk(const ExportRequest& request) {
     chunk.has_key_feed = true;
     chunk.key_feed_bytes = key_feed->limits.bytes_max;
   }
+  chunk.has_own_clock = clock() < wall_of(last_version_);
+  if (chunk.has_own_clock) chunk.own_clock = clock();
   FLUX_RETURN_IF_ERROR(meet_migration_log(*shard, request, chunk));
   if (chunk.start_over) return chunk;
   const size_t bytes_max = std::min(request.bytes_max, kChunkBytesMax);

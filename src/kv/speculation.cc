@@ -64,6 +64,7 @@ Speculation::Speculation(StateMachine& base, Version stamp, View view)
       version_(base.last_version()) {
   FLUX_CHECK(!base.has_unwritten());
   machine_.cluster_version_ = base.cluster_version();
+  machine_.own_clock_ = std::max(base.own_clock_, wall_of(stamp));
   machine_.draft_.speculate(snapshot_.get());
   machine_.draft_.erasures().note_created(base.draft_.erasures().newest_created());
 }
@@ -160,7 +161,7 @@ Result<Evaluation> Speculation::evaluate(const api::DecodedRequest& request, con
   if (!evaluation.ok() || has_flushed_) is_exact_ = false;
   if (!evaluation.ok()) return evaluation;
   evaluation->lacks_guards = has_listed_keys_ || has_dropped_guards_;
-  if (has_dropped_guards_) evaluation->valid_until = wall_of(version_) + kSoonMillis;
+  if (has_dropped_guards_) evaluation->valid_until = machine_.clock_at(version_) + kSoonMillis;
   return evaluation;
 }
 
@@ -275,7 +276,7 @@ Result<Evaluation> Speculation::make_program(const api::DecodedRequest& request,
   FLUX_RETURN_IF_ERROR(api::decode_commands(writes_, commands));
   std::string results;
   api::encode_results(results, reply);
-  commands.push_back(api::Effects{.clock = wall_of(version_), .results = results});
+  commands.push_back(api::Effects{.clock = machine_.clock_at(version_), .results = results});
   std::string program;
   if (!api::append_request(program, {.commands = commands, .keyspace = request.keyspace, .branches = guards}).ok()) {
     return effects_too_large();

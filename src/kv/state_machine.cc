@@ -55,6 +55,11 @@ Status StateMachine::load() {
     FLUX_TRY(cluster_version_, read_fields<ClusterVersion>(*version, "the cluster version of a group"));
     FLUX_RETURN_IF_ERROR(check_version_known(cluster_version_));
   }
+  own_clock_ = kNoOwnClock;
+  FLUX_TRY(const std::optional<std::string> own_clock, draft_.get_raw(Family::kMeta, kOwnClockKey));
+  if (own_clock) {
+    FLUX_TRY(own_clock_, read_fields<WallMillis>(*own_clock, "the clock of a group"));
+  }
   if (system_ != nullptr) FLUX_RETURN_IF_ERROR(system_->load(engine_));
   if (sharded()) {
     FLUX_RETURN_IF_ERROR(shards_.load(engine_));
@@ -92,6 +97,7 @@ Status StateMachine::write_changes() {
   if (!unwritten_) return {};
   FLUX_RETURN_IF_ERROR(draft_.write_counts());
   draft_.put_raw(Family::kMeta, kAppliedKey, encode_applied({.id = applied_, .last_version = last_version_}));
+  if (own_clock_ != kNoOwnClock) draft_.put_raw(Family::kMeta, kOwnClockKey, write_fields(own_clock_));
   unwritten_ = false;
   return write_draft();
 }
@@ -106,6 +112,9 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
   EntryReader reader(entry.data.view());
   FLUX_RETURN_IF_ERROR(reader.status());
   is_of_version_0_ = reader.is_of_version_0();
+  stamp_ = reader.stamp();
+  own_clock_ = std::max(own_clock_, wall_of(stamp_));
+  const bool writes_often = engine_.small_writes_are_cheap();
   while (!reader.done()) {
     size_t count = 0;
     // The window ends when the keys of another request like the last one would not be prefetched.
@@ -118,20 +127,20 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
     for (size_t i = 0; i < count; ++i) {
       // An engine in memory gets the changes of each request before the next request runs, and those of the last one
       // with write_changes(). Reading through a growing batch would cost more.
-      if (unwritten_ && engine_.small_writes_are_cheap()) FLUX_RETURN_IF_ERROR(write_draft());
+      if (unwritten_ && writes_often) FLUX_RETURN_IF_ERROR(write_draft());
       unwritten_ = true;
-      last_version_ = next_version(last_version_, reader.stamp());
+      last_version_ = next_version(last_version_, stamp_);
       api::WriteReply reply;
       reply.position = {.group = group_, .index = entry.index, .version = last_version_};
       next_key_ = first_key_[i];
-      if (feeds_.listens()) feeds_.begin_request(rules());
+      if (feeds_.listens()) feeds_.begin_request(rules(), clock());
       FLUX_RETURN_IF_ERROR(run(requests[i], last_version_, reply));
       if (feeds_.listens()) feeds_.end_request(draft_, last_version_);
       if (replies != nullptr) replies->push_back(std::move(reply));
     }
   }
   if (feeds_.listens()) {
-    if (engine_.small_writes_are_cheap()) FLUX_RETURN_IF_ERROR(write_draft());
+    if (writes_often) FLUX_RETURN_IF_ERROR(write_draft());
     feeds_.end_entry(draft_, last_version_);
   }
   return {};
@@ -162,7 +171,7 @@ void StateMachine::prefetch(std::span<const api::DecodedRequest> requests) {
 Status StateMachine::run(const api::DecodedRequest& request, Version version, api::WriteReply& reply) {
   keyspace_ = request.keyspace;
   key_of_ = {};
-  now_ = wall_of(version);
+  now_ = clock_at(version);
   if (sharded()) {
     // Check this before the session: if the shard has moved away, the kept reply has moved, too, and the new owner must
     // give it.

@@ -7,6 +7,7 @@
 // Owned by one worker; not thread-safe.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <map>
 #include <span>
@@ -99,8 +100,8 @@ class StateMachine {
   // The newest applied entry; Index(0) before the first.
   EntryId applied() const { return applied_; }
   Version last_version() const { return last_version_; }
-  // The log's clock, which decides expiry: the wall time of the newest version.
-  WallMillis clock() const { return wall_of(last_version_); }
+  // The log's clock, which decides expiry: the wall time of the newest version, or an earlier time after a repair.
+  WallMillis clock() const { return clock_at(last_version_); }
 
   // `wall` is the leader's wall clock, or 0 to decide expiry by the log's clock alone. REQUIRES: !has_unwritten().
   void read(const api::ReadRequest& request, WallMillis wall, Rng& rng, ReadOutcome& outcome);
@@ -160,6 +161,7 @@ class StateMachine {
   Result<bool> all_conditions_hold(const api::DecodedRequest& request);
   // The version under which the current entry was logged. A replay must decide as that version did.
   ClusterVersion rules() const { return is_of_version_0_ ? kVersion0 : cluster_version(); }
+  WallMillis clock_at(Version version) const { return std::min(wall_of(version), own_clock_); }
   bool sharded() const { return sharding_ == Sharding::kOn; }
   // Whether the command may return or write too much, after what the entry's commands have returned and written.
   bool is_too_much(const api::Command& command) const;
@@ -229,6 +231,12 @@ class StateMachine {
   Result<bool> erase_piece(const ShardInfo& shard, size_t keys_max, api::CommandResult& result);
   Status import_items(const ShardInfo& shard, const ShardChunk& chunk);
   void import_part(const ShardInfo& shard, const ChunkItem& item);
+
+  // clock_repair.cc
+  struct ClockRepair;
+  Status apply_shard(const RepairClock& command, Version version, api::CommandResult& result);
+  // Visits the next keys. Returns whether they were the last ones.
+  Result<bool> repair_keys(ClockRepair& repair, Version version);
 
   // shard_export.cc
   Status export_migration_log(const ShardInfo& shard, size_t bytes_max, size_t& bytes, ShardChunk& chunk);
@@ -304,6 +312,10 @@ class StateMachine {
   ClusterVersion cluster_version_ = kVersion1;
   EntryId applied_;
   Version last_version_;
+  Version stamp_;  // of the current entry
+  // Versions never go back, so after a repair they are ahead of the clock. This is then the newest stamp since.
+  static constexpr WallMillis kNoOwnClock{UINT64_MAX};
+  WallMillis own_clock_ = kNoOwnClock;
   WallMillis next_deadline_{0};
   bool unwritten_ = false;
 };

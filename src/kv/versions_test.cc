@@ -61,6 +61,17 @@ TEST_F(Versions, a_request_above_the_version_is_not_proposed) {
   EXPECT_TRUE(group.machine().check_proposal(put).ok());
 }
 
+TEST_F(Versions, key_feeds_and_repaired_clocks_need_version_2) {
+  const ShardCommand commands[] = {SetKeyFeed{}, RepairClock{}, Import{.chunk = {.has_key_feed = true}},
+                                   Import{.chunk = {.has_own_clock = true}}};
+  for (const bool has_version_2 : {false, true}) {
+    if (has_version_2) group.shard(SetVersion{kVersion2});
+    for (const ShardCommand& command : commands) {
+      EXPECT_EQ(group.machine().check_proposal(encoded_request(api::ShardChange{encode(command)})).ok(), has_version_2);
+    }
+  }
+}
+
 TEST_F(Versions, a_request_that_cannot_be_decoded_is_not_proposed_and_stops_the_replica) {
   const auto change = [](const std::string& bytes) { return encoded_request(api::ShardChange{bytes}); };
   const std::string of_unknown_type =

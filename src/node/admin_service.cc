@@ -179,7 +179,35 @@ class LoopAdminService final : public api::AdminService {
     });
   }
 
+  void repair_clock(GroupId group, api::RepairDone done) override {
+    Worker& worker = parts_.workers.owner(group);
+    worker.loop().post([this, &worker, group, done = std::move(done)]() mutable {
+      repair_clock_on(worker, group, [this, done = std::move(done)](Result<bool> has_worked) mutable {
+        back(std::move(done), std::move(has_worked));
+      });
+    });
+  }
+
  private:
+  // Runs on the loop of the group's worker.
+  static void repair_clock_on(Worker& worker, GroupId group, api::RepairDone done) {
+    Replica* const replica = group == kControlGroup ? nullptr : worker.find(group);
+    if (replica == nullptr) {
+      return done(Status(ErrorCode::kNotFound, fmt::format("this node has no keys of group {}", group)));
+    }
+    // A leader of an older release could not decode the command.
+    if (Status status = check_version_reached(kVersion2, worker.cluster_state()->version); !status.ok()) {
+      return done(std::move(status));
+    }
+    const std::string bytes = kv::encode(kv::RepairClock{});
+    const api::Command commands[] = {api::ShardChange{.bytes = bytes}};
+    replica->write({.commands = commands}, [done = std::move(done)](const api::WriteReply& reply) mutable {
+      if (!reply.status.ok()) return done(reply.status);
+      const api::CommandResult& result = reply.results.at(0);
+      result.code == ErrorCode::kOk ? done(result.applied) : done(Status(result.code, result.value));
+    });
+  }
+
   api::NodeStatus describe() const {
     const Identity& identity = shared_.identity;
     api::NodeStatus status;

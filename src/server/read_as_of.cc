@@ -44,7 +44,8 @@ class PastRead : public std::enable_shared_from_this<PastRead> {
 
   void take_present(const api::ReadReply& reply) {
     if (!reply.status.ok()) return done_(reply.status);
-    if (wall_of(at_) > reply.clock) {
+    // After a repair of the clock, versions are ahead of it.
+    if (wall_of(at_) > std::max(reply.clock, wall_of(reply.position.version))) {
       return done_(Status(ErrorCode::kInvalidArgument,
                           fmt::format("that time is in the future; the cluster's time is {}", time_text(reply.clock))));
     }

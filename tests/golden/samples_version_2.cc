@@ -19,6 +19,9 @@ Samples samples_of_version_2() {
   kv::ShardChunk chunk;
   chunk.has_key_feed = true;
   chunk.key_feed_bytes = 3;
+  kv::ShardChunk repaired;
+  repaired.has_own_clock = true;
+  repaired.own_clock = WallMillis(5);
   return {
       {"controller/set_version", ctrl::encode_command({.body = ctrl::SetVersion{kVersion2, {NodeId(3)}}})},
       {"controller/set_version/state", ctrl::encode_state({.version = kVersion2})},
@@ -31,7 +34,9 @@ Samples samples_of_version_2() {
       {"peer/versions/reply", write_fields(node::VersionReply{"r", versions, "o", {{GroupId(3), kVersion2}}})},
       {"shard/13", kv::encode(kv::SetVersion{kVersion2})},
       {"shard/14", kv::encode(kv::SetKeyFeed{KeyspaceId(2), 3})},
+      {"shard/15", kv::encode(kv::RepairClock{})},
       {"shard/chunk/key_feed", kv::encode(chunk)},
+      {"shard/chunk/own_clock", kv::encode(repaired)},
   };
 }
 

@@ -42,6 +42,7 @@ void add_cluster_commands(CLI::App& app, const Common& common, Run& run);
 void add_shard_commands(CLI::App& app, const Common& common, Run& run);
 void add_plan_commands(CLI::App& app, const Common& common, Run& run);
 void add_upgrade_commands(CLI::App& app, const Common& common, Run& run);
+void add_clock_commands(CLI::App& app, const Common& common, Run& run);
 void add_data_commands(CLI::App& app, const Common& common, Run& run);
 void add_watch_command(CLI::App& app, const Common& common, Run& run);
 void add_history_command(CLI::App& app, const Common& common, Run& run);

@@ -77,6 +77,7 @@ int main_of(int argc, char** argv) {
   add_shard_commands(app, common, run);
   add_plan_commands(app, common, run);
   add_upgrade_commands(app, common, run);
+  add_clock_commands(app, common, run);
   add_data_commands(app, common, run);
   add_watch_command(app, common, run);
   add_history_command(app, common, run);

@@ -102,6 +102,17 @@ void post_finalize(const Request& request, api::AdminService& admin, Respond res
       [respond = std::move(respond)](const Status& status) mutable { respond_done(respond, status); });
 }
 
+void post_clock_repair(const Request& request, api::AdminService& admin, Respond respond) {
+  Result<Body> body = Body::parse(request.body);
+  if (!body.ok()) return respond(error_response(body.status()));
+  GroupId group(1);
+  body->number("group", group, Need::kOptional);
+  if (Status status = body->finish(); !status.ok()) return respond(error_response(status));
+  admin.repair_clock(group, [respond = std::move(respond)](const Result<bool>& has_worked) mutable {
+    has_worked.ok() ? respond_json(respond, {{"done", !*has_worked}}) : respond(error_response(has_worked.status()));
+  });
+}
+
 // Operation::command for changes of the cluster, and for sessions.
 constexpr std::string_view kAdministration = "flux.cluster";
 constexpr std::string_view kSessions = "session";
@@ -278,6 +289,12 @@ std::vector<Operation> all_operations() {
        .path = "/cluster/upgrade/finalize",
        .what = "Raises the cluster version; older releases cannot run afterwards",
        .handler = with_request_and_admin<post_finalize>,
+       .command = kAdministration,
+       .body_type = kJson},
+      {.method = "POST",
+       .path = "/cluster/clock/repair",
+       .what = "Does one step of setting back the clock of a group that is far ahead",
+       .handler = with_request_and_admin<post_clock_repair>,
        .command = kAdministration,
        .body_type = kJson},
       {.method = "POST",

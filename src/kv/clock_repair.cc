@@ -1,0 +1,97 @@
+// Sets the log's clock back after a leader has stamped entries with a time far ahead. Versions stay where they are.
+//
+// A repair passes twice over the keys, a bounded piece with each command:
+//   1. It erases the keys that have expired by the wrong clock. They would be visible again otherwise.
+//   2. It sets the clock, and moves back the deadlines that were computed from the wrong clock.
+#include <algorithm>
+#include <string>
+#include <vector>
+
+#include "kv/state_machine.h"
+
+namespace flux::kv {
+namespace {
+
+// A clock that is ahead by less is right soon by itself.
+constexpr uint64_t kRepairAheadMinMs = 60'000;
+
+constexpr size_t kRepairKeysMax = 2'000;
+constexpr size_t kRepairBytesMax = 4_MiB;
+
+}  // namespace
+
+struct StateMachine::ClockRepair {
+  WallMillis wrong;  // the clock just before it was set; 0: this is the first pass
+  WallMillis right;  // the clock just after
+  std::string next;  // the encoded key at which the pass goes on
+  static void fields(auto& self, auto& io) { io(self.wrong, self.right, self.next); }
+  bool has_set_clock() const { return wrong != WallMillis(); }
+};
+
+Status StateMachine::apply_shard(const RepairClock&, Version version, api::CommandResult& result) {
+  ClockRepair repair;
+  FLUX_TRY(const std::optional<std::string> stored, draft_.get_raw(engine::Family::kMeta, kClockRepairKey));
+  if (stored) {
+    FLUX_TRY(repair, read_fields<ClockRepair>(*stored, "the repair of a clock"));
+  }
+  if (!repair.has_set_clock() && clock() <= wall_of(stamp_) + kRepairAheadMinMs) {
+    if (stored) draft_.erase_raw(engine::Family::kMeta, kClockRepairKey);
+    return {};
+  }
+  // The keys of a moving shard could miss a pass.
+  const auto moves = [](const ShardInfo& shard) {
+    return shard.migration_log || (!shard.served() && shard.state != ShardState::kErasing);
+  };
+  if (std::ranges::any_of(shards_.all(), moves)) {
+    result.code = ErrorCode::kPrecondition;
+    result.value = "a shard is moving; try again when 'fluxctl plan list' shows no active plan";
+    return {};
+  }
+  result.applied = true;
+  FLUX_TRY(const bool is_at_end, repair_keys(repair, version));
+  if (is_at_end && repair.has_set_clock()) {
+    draft_.erase_raw(engine::Family::kMeta, kClockRepairKey);
+    return {};
+  }
+  if (is_at_end) {
+    repair = {.wrong = clock(), .right = wall_of(stamp_), .next = {}};
+    own_clock_ = repair.right;
+  }
+  draft_.put_raw(engine::Family::kMeta, kClockRepairKey, write_fields(repair));
+  return {};
+}
+
+Result<bool> StateMachine::repair_keys(ClockRepair& repair, Version version) {
+  std::vector<Overdue> found;
+  bool more = true;
+  {
+    Draft::Walk walk(draft_, repair.next, {});
+    std::string key;
+    Record record;
+    for (size_t keys = 0, bytes = 0; keys < kRepairKeysMax && bytes < kRepairBytesMax; ++keys) {
+      FLUX_TRY(more, walk.next(key, record));
+      if (!more) break;
+      bytes += key.size() + record.value.size();
+      if (!record.deadline || !serves(key)) continue;
+      // A key from before the jump has its true deadline, however late that is.
+      const bool is_late = *record.deadline > repair.wrong && wall_of(record.version) > repair.right;
+      if (repair.has_set_clock() ? is_late : record.expired_at(now_)) found.push_back({key, *record.deadline});
+    }
+    repair.next = key + '\0';
+  }
+  for (const auto& [key, deadline] : found) {
+    api::Command command = api::ExpireDue{.encoded_key = key, .deadline = deadline};
+    if (repair.has_set_clock()) {
+      const auto right = static_cast<int64_t>(deadline.value() - (repair.wrong.value() - repair.right.value()));
+      command =
+          api::SetExpiry{.key = api::decoded_key(key), .expiry = {.kind = api::Expiry::Kind::kAt, .millis = right}};
+      keyspace_ = api::keyspace_at(key).value_or(api::KeyspaceRef());
+    }
+    api::CommandResult unused;
+    FLUX_RETURN_IF_ERROR(apply_command(command, version, unused));
+  }
+  key_of_ = {};  // it points into `found`
+  return !more;
+}
+
+}  // namespace flux::kv

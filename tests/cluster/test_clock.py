@@ -1,0 +1,83 @@
+"""Goal: after the clocks of all nodes were a year ahead, `fluxctl clock repair` makes expiry right again."""
+import json
+import urllib.request
+
+import redis
+
+from cluster import Cluster, wait_for
+from test_shards import add_group
+from test_startup import preload
+
+YEAR = 365 * 86_400
+
+
+def restart(cluster, ahead):
+    for node in cluster.nodes:
+        node.kill()
+    for node in cluster.nodes:
+        preload(node, "wrong_clock", CLOCK_AHEAD=str(ahead))
+        node.start()
+    cluster.wait_ready()
+    return redis.Redis(port=cluster.nodes[0].resp, socket_timeout=10)
+
+
+def repaired(cluster, node):
+    answer = json.loads(cluster.ctl("-o", "json", "clock", "repair", through=[node]))
+    return [group["repaired"] for group in answer["groups"]]
+
+
+def version_of(cluster, key):
+    with urllib.request.urlopen(f"http://127.0.0.1:{cluster.nodes[0].http}/kv/{key}", timeout=10) as answer:
+        return int(answer.headers["ETag"].strip('"'))
+
+
+def check_expiry(client):
+    keys = [f"short{number}" for number in range(20)]
+    for key in keys:
+        client.set(key, 1, px=200)
+    assert client.eval("redis.call('SET', KEYS[1], 1, 'PX', 200) return redis.call('PTTL', KEYS[1])", 1, "lua") == 200
+    wait_for("the expiry", lambda: client.exists("lua", *keys) == 0)
+    assert 2 * YEAR - 300 < client.ttl("before") <= 2 * YEAR
+    pipeline = client.pipeline(transaction=False)
+    for key in ["hash", *(f"during{number}" for number in range(5_000))]:
+        pipeline.ttl(key)
+    assert all(700 < seconds <= 1_000 for seconds in pipeline.execute())
+    assert client.ttl("lasting") == -1 and client.hlen("hash") == 500 and not client.exists("gone")
+
+
+def check_repair(cluster):
+    client = redis.Redis(port=cluster.nodes[0].resp)
+    client.set("before", 1, ex=2 * YEAR)
+    client.set("gone", 1, ex=1_000)
+    assert repaired(cluster, cluster.nodes[0]) == [False]
+    restart(cluster, YEAR).set("lasting", 1)
+    client = restart(cluster, 0)
+    pipeline = client.pipeline(transaction=False)
+    for number in range(5_000):
+        pipeline.set(f"during{number}", 1, ex=1_000)
+    pipeline.hset("hash", mapping={f"f{number}": 1 for number in range(500)}).expire("hash", 1_000).execute()
+    wrong = version_of(cluster, "during0")
+    follower = next((node for node in cluster.nodes if not node.leads()), cluster.nodes[0])
+    assert repaired(cluster, follower) == [True]
+    assert repaired(cluster, follower) == [False]
+    check_expiry(client)
+    client.set("lasting", 2)
+    assert version_of(cluster, "lasting") > wrong
+    # A key with a deadline is not taken for expired when it is written again.
+    cluster.ctl("keyspace", "feed", "default", "on")
+    cluster.ctl("history", "lock")
+    client.set("lock", 1, ex=1_000)
+    client.set("lock", 2, ex=1_000)
+    assert "expire" not in cluster.ctl("history", "lock").replace("expires", "")
+    # A group that gets shards takes over their versions, but not the time of those.
+    add_group(cluster)
+    check_expiry(client)
+    for node in cluster.nodes:
+        assert redis.Redis(port=node.resp).save()
+    check_expiry(restart(cluster, 0))
+
+
+def test_a_repair_makes_expiry_right_again():
+    for nodes, engine in ((3, "memory"), (1, "rocksdb")):
+        with Cluster(nodes, engine, flags=["--groups", "1"]) as cluster:
+            check_repair(cluster)
