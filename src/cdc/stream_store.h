@@ -12,12 +12,13 @@
 #include <string_view>
 #include <vector>
 
+#include "api/system_keys.h"
 #include "base/hlc.h"
 #include "client/blocking/http_client.h"
 
 namespace flux::cdc {
 
-inline constexpr std::string_view kStreamsKeyspace = "streams";
+using api::kStreamsKeyspace;
 
 struct Cluster {
   std::shared_ptr<env::Network> network;

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "api/system_keys.h"
+
 namespace flux::client {
 namespace {
 
@@ -35,7 +37,10 @@ void RoutingMap::add(const ctrl::Keyspace& keyspace) {
     if (at > 0 && runs_.back().group == group) {
       runs_.back().end = std::move(range.end);
     } else {
-      runs_.push_back({.start = std::move(range.start), .end = std::move(range.end), .group = group});
+      runs_.push_back({.start = std::move(range.start),
+                       .end = std::move(range.end),
+                       .group = group,
+                       .is_system = keyspace.name == api::kStreamsKeyspace});
     }
   }
 }

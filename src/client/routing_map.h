@@ -39,6 +39,7 @@ class RoutingMap {
     std::string start;
     std::string end;  // excluded
     GroupId group;
+    bool is_system = false;  // the keys are FluxKV's own state, not the data of users
   };
   // The run that holds an encoded key. Null: the key belongs to no keyspace.
   const Run* run_at(std::string_view encoded_key) const;

@@ -18,10 +18,12 @@ struct Piece {
   api::DeleteRange range;
 };
 
-// Splits the range where its owner changes. The ends point into the map.
+// Splits the range where its owner changes. The ends point into the map. The range of FLUSHALL, which has no bounds,
+// leaves out the system's own keys.
 std::vector<Piece> pieces(const RoutingMap& map, const api::CommandScope& range) {
   std::vector<Piece> all;
   for (const RoutingMap::Run& run : map.runs_in(range.start, range.end)) {
+    if (run.is_system && range.start.empty() && range.end.empty()) continue;
     const bool last = !range.end.empty() && range.end < run.end;
     all.push_back({.group = run.group,
                    .range = {.start = std::max(range.start, std::string_view(run.start)),

@@ -338,6 +338,18 @@ def test_orders_of_an_operator():
             assert "There are no streams" in cluster.ctl("stream", "list")
 
 
+def test_flushall_leaves_the_state_of_streams():
+    with Cluster(1) as cluster, Gateway(cluster) as gateway, Consumer(cluster, Sqlite(cluster).address()):
+        wait_for("the stream", lambda: has_all_keys(Sqlite(cluster)) and streams(cluster))
+        cluster.ctl("stream", "pause", "default")
+        state, data, later = [redis.Redis(port=cluster.nodes[0].resp, db=db) for db in ("streams", 0, 1)]
+        for flush in (data.flushall, redis.Redis(port=gateway.resp).flushall,
+                      lambda: data.pipeline().set("k", 2).flushall().execute()):
+            assert data.set("k", 1) and later.set("k", 1) and flush()
+            assert data.dbsize() == later.dbsize() == 0
+            assert state.get("default/order").startswith(b"pause")
+
+
 def test_another_consumer_takes_over():
     with Cluster(3) as cluster, MariaDb() as server:
         archive, lines = InMariaDb(server), cluster.dir / "changes.json"
