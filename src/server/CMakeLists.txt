@@ -1,6 +1,6 @@
 flux_library(server
   SOURCES
-    change_json.cc feed_snapshot.cc feed_snapshot_hashes.cc listing.cc open_feed.cc read_as_of.cc read_level.cc request_timer.cc
+    change_json.cc feed_snapshot.cc feed_snapshot_hashes.cc listing.cc open_feed.cc prefix_filter.cc read_as_of.cc read_level.cc request_timer.cc
     grpc/answer.cc grpc/cluster_methods.cc grpc/convert.cc grpc/door.cc grpc/health_methods.cc grpc/kv_methods.cc
     grpc/migration_methods.cc grpc/reflection_methods.cc grpc/watch_method.cc
     access/access.cc access/authorization.cc access/edit.cc access/judge.cc access/login_delays.cc access/principal.cc access/secret.cc

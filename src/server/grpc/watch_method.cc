@@ -5,6 +5,7 @@
 #include "server/grpc/convert.h"
 #include "server/grpc/services.h"
 #include "server/open_feed.h"
+#include "server/prefix_filter.h"
 
 namespace flux::server::grpc {
 namespace {
@@ -76,10 +77,9 @@ void read_on(const std::shared_ptr<Watch>& watch) {
     if (!self->call->is_open() || !may_read(*self)) return;
     if (!batch.status.ok()) return fail(*self->call, batch.status);
     proto::WatchResponse response;
-    for (const api::Change& change : batch.changes) {
-      const bool has_key = change.kind != api::ChangeKind::kClear;
-      if (has_key && !api::decoded_key(change.key).starts_with(self->prefix)) continue;
-      add_change(response, change, self->ref);
+    const PrefixFilter filter(self->ref, self->prefix);
+    for (const api::Change& each : batch.changes) {
+      if (const std::optional<api::Change> change = filter.narrow(each)) add_change(response, *change, self->ref);
     }
     if (response.changes_size() == 0 && !batch.has_gap && batch.resolved == self->told) return read_on(self);
     self->told = batch.resolved;

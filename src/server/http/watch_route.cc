@@ -9,6 +9,7 @@
 #include "base/text.h"
 #include "server/change_json.h"
 #include "server/open_feed.h"
+#include "server/prefix_filter.h"
 
 namespace flux::server::http {
 namespace {
@@ -50,11 +51,10 @@ class Events : public std::enable_shared_from_this<Events> {
   void add(const api::FeedBatch& batch) {
     is_reading_ = false;
     if (batch.has_gap) append("gap", {{"resolved", fmt::format("{}", batch.resolved.value())}});
-    for (const api::Change& change : batch.changes) {
-      const bool is_range = change.kind == api::ChangeKind::kClear;
-      if (!is_range && !api::decoded_key(change.key).starts_with(what_.prefix)) continue;
-      if (what_.until && change.version > *what_.until) continue;
-      append_text(op_of(change), change_json(change, what_.keyspace, what_.name));
+    for (const api::Change& each : batch.changes) {
+      const std::optional<api::Change> change = filter_.narrow(each);
+      if (!change || (what_.until && change->version > *what_.until)) continue;
+      append_text(op_of(*change), change_json(*change, what_.keyspace, what_.name));
     }
     const MonoTime now = loop_.now();
     if (!batch.status.ok()) return end(batch.status);
@@ -108,6 +108,7 @@ class Events : public std::enable_shared_from_this<Events> {
   env::Loop& loop_;
   const std::unique_ptr<api::FeedStream> stream_;
   const What what_;
+  const PrefixFilter filter_{what_.keyspace, what_.prefix};
   TakePiece take_;    // null: the client has not taken the last events yet
   std::string text_;  // events that nobody has taken
   env::TimerId silence_;
