@@ -94,9 +94,17 @@ void Client::read(const api::ReadRequest& request, IdentityPtr login, api::ReadD
 }
 
 void Client::read_scripts(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done) {
-  Read read{.read = api::OwnedRead(request), .bytes = {}, .done = std::move(done), .of_scripts = true};
+  Read read{.read = api::OwnedRead(request), .bytes = {}, .done = std::move(done)};
   Status status = api::OwnedRead::encode(request, read.bytes);
-  begin({.what = std::move(read), .login = std::move(login), .context = {}}, std::move(status), new_deadline());
+  begin({.what = std::move(read), .login = std::move(login), .context = {}, .special = net::WireMessage::kScriptsAs},
+        std::move(status), new_deadline());
+}
+
+void Client::write_catalog(const api::WriteRequest& request, IdentityPtr login, api::WriteDone done) {
+  Write write{.bytes = {}, .done = std::move(done), .commands = request.commands.size()};
+  Status status = api::append_request(write.bytes, request);
+  begin({.what = std::move(write), .login = std::move(login), .context = {}, .special = net::WireMessage::kCatalogAs},
+        std::move(status), new_deadline());
 }
 
 std::string Client::context_of(api::KeyspaceRef keyspace, const TraceContext* trace) const {
@@ -133,7 +141,7 @@ GroupId Client::group_of(const api::ReadRequest& request) const {
 }
 
 GroupId Client::group_of(const Open& open) {
-  if (routes_.empty()) return kNoGroup;
+  if (routes_.empty() || open.special == net::WireMessage::kCatalogAs) return kNoGroup;
   if (const auto* read = std::get_if<Read>(&open.what)) return group_of(read->read.view(keys_));
   FLUX_CHECK(api::decode_one_request(open.bytes(), decoded_).ok());
   return group_of(decoded_.view());
@@ -164,10 +172,9 @@ void Client::attempt_once(uint64_t number) {
   auto done = [this, alive = alive_, number, group, at = *node](Result<std::string_view> answer) {
     if (*alive) on_answer(number, group, at, std::move(answer));
   };
-  const bool of_scripts = !writes && std::get<Read>(open.what).of_scripts;
-  if (of_scripts && nodes_.at(*node)->peer_versions().max < kVersion2) {
+  if (open.special && nodes_.at(*node)->peer_versions().max < kVersion2) {
     return loop_.post([this, alive = alive_, number] {
-      if (*alive) finish(number, Status(ErrorCode::kUnsupported, "the node is too old to tell its scripts"));
+      if (*alive) finish(number, Status(ErrorCode::kUnsupported, "the node is too old for this request"));
     });
   }
   std::string body;
@@ -185,7 +192,7 @@ void Client::attempt_once(uint64_t number) {
   const uint64_t in_lane =
       lane != nullptr && nodes_.at(*node)->peer_versions().max >= kVersion2 ? std::get<Write>(open.what).lane : 0;
   if (open.login == nullptr) return call(*node, writes ? kWrite : kRead, {}, open.bytes(), std::move(done), in_lane);
-  call(*node, writes ? kWriteAs : of_scripts ? kScriptsAs : kReadAs, open.context, body, std::move(done), in_lane);
+  call(*node, open.special.value_or(writes ? kWriteAs : kReadAs), open.context, body, std::move(done), in_lane);
 }
 
 void Client::attempt_after_login(uint64_t number, const std::string& node) {

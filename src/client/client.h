@@ -77,6 +77,10 @@ class Client final : public api::KvService {
   void read(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done);
   // Reads scripts that the cluster has loaded; the keys are their SHA-1s. REQUIRES: `login` is set.
   void read_scripts(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done);
+  // Writes to the catalog, as docs/protocols/wire.md allows it. REQUIRES: `login` is set.
+  void write_catalog(const api::WriteRequest& request, IdentityPtr login, api::WriteDone done);
+  // Whether all nodes that are connected have cluster version 2. Older ones make the calls above kUnsupported.
+  bool nodes_have_version_2() const;
   // Asks one node who the user is, and what he may do now. The answer may come inside the call. kUnauthenticated: the
   // node does not accept him.
   void identify(const IdentityPtr& login, LoginDone done);
@@ -131,13 +135,13 @@ class Client final : public api::KvService {
     api::OwnedRead read;
     std::string bytes;
     api::ReadDone done;
-    bool of_scripts = false;
   };
   // A request that has not been answered yet.
   struct Open {
     std::variant<Write, Read> what;
-    IdentityPtr login;    // may be null
-    std::string context;  // an encoded net::WireContext, or empty
+    IdentityPtr login;                             // may be null
+    std::string context;                           // an encoded net::WireContext, or empty
+    std::optional<net::WireMessage> special = {};  // a call of cluster version 2, in place of kWriteAs or kReadAs
     env::TimerId deadline = {};
     env::TimerId retry = {};
     uint32_t attempts = 0;
@@ -155,8 +159,6 @@ class Client final : public api::KvService {
   void begin(Open request, Status status, MonoTime deadline);
   void attempt(uint64_t number);
   void attempt_once(uint64_t number);  // without the writes behind it
-  // Whether all nodes that are connected have cluster version 2.
-  bool nodes_have_version_2() const;
   // --- client_lanes.cc
   Lane* lane_of(const Open& open);
   // Whether the write may be sent now. If not, it is attempted when its turn has come.

@@ -7,7 +7,7 @@ namespace flux::gateway {
 Caller::Caller(const CallerContext& context, client::IdentityPtr login)
     : context_(context),
       client_(context.client, std::move(login)),
-      scripts_(*context.services.loop, context.client, client_.login()),
+      scripts_(context.client, client_.login()),
       breaking_(client_, context.breakers),
       coalescer_(*context.services.loop, breaking_, context.stats),
       cache_(*context.services.loop, coalescer_, context.cache, context.stats),

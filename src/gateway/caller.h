@@ -33,22 +33,33 @@ class ClientAs final : public api::KvService {
   const client::IdentityPtr login_;
 };
 
-// The scripts that nodes have loaded. A gateway only reads them, and keeps those of its own clients in memory.
+// The counters of --rate-shared. Nodes of release 1053ce1 can only keep them in the default keyspace.
+class RateCounters final : public api::KvService {
+ public:
+  RateCounters(client::Client& client, client::IdentityPtr login) : client_(client), login_(std::move(login)) {}
+  void write(const api::WriteRequest& request, api::WriteDone done) override {
+    if (client_.nodes_have_version_2()) return client_.write_catalog(request, login_, std::move(done));
+    client_.write(request, login_, client_.new_deadline(), std::move(done));
+  }
+  void read(const api::ReadRequest&, api::ReadDone) override { FLUX_CHECK(false, "counters are only written"); }
+
+ private:
+  client::Client& client_;
+  const client::IdentityPtr login_;
+};
+
+// The scripts that the cluster has loaded. A Put loads its value, and a DeleteAll flushes them.
 class LoadedScripts final : public api::KvService {
  public:
-  LoadedScripts(env::Loop& loop, client::Client& client, client::IdentityPtr login)
-      : loop_(loop), client_(client), login_(std::move(login)) {}
-  void write(const api::WriteRequest&, api::WriteDone done) override {
-    loop_.post([done = std::move(done)]() mutable {
-      done({.status = {ErrorCode::kUnsupported, "a gateway stores no scripts"}});
-    });
+  LoadedScripts(client::Client& client, client::IdentityPtr login) : client_(client), login_(std::move(login)) {}
+  void write(const api::WriteRequest& request, api::WriteDone done) override {
+    client_.write_catalog(request, login_, std::move(done));
   }
   void read(const api::ReadRequest& request, api::ReadDone done) override {
     client_.read_scripts(request, login_, std::move(done));
   }
 
  private:
-  env::Loop& loop_;
   client::Client& client_;
   const client::IdentityPtr login_;
 };

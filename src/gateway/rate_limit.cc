@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "api/system_keys.h"
 #include "base/log.h"
 
 namespace flux::gateway {
@@ -54,11 +55,10 @@ bool SharedRate::take(WallMillis now, api::KvService& kv) {
 }
 
 void SharedRate::reserve(uint64_t second, int64_t count, api::KvService& kv) {
-  constexpr int64_t kKeyLifeMs = 10'000;
-  const std::string key = fmt::format("fluxkv:rate:{}", second);
+  const std::string key = fmt::format("{}{}", api::kRateKeyPrefix, second);
   const api::Command commands[] = {
       api::Increment{.key = key, .delta = count},
-      api::SetExpiry{.key = key, .expiry = {.kind = api::Expiry::Kind::kIn, .millis = kKeyLifeMs}}};
+      api::SetExpiry{.key = key, .expiry = {.kind = api::Expiry::Kind::kIn, .millis = api::kRateKeyLifeMs}}};
   kv.write({.commands = commands}, [this, second, count](const api::WriteReply& reply) {
     const std::lock_guard lock(mutex_);
     is_reserving_ = false;

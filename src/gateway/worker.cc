@@ -41,7 +41,7 @@ Worker::Worker(env::Loop& loop, env::Network& network, upstream::InvokerOptions 
       shared_(shared),
       rng_(rng),
       client_(loop, network, shared.options.client, rng_.fork()),
-      own_(client_, own_login(shared.options.client)),
+      rate_counters_(client_, own_login(shared.options.client)),
       cluster_(loop, client_, shared.options.client.name, shared.lifecycle),
       breakers_(loop, client_.routes(), stats_),
       invoker_(loop, std::move(calls)),
@@ -60,7 +60,7 @@ Worker::Worker(env::Loop& loop, env::Network& network, upstream::InvokerOptions 
 server::Quota Worker::admit() {
   server::Quota quota = shared_.bucket.take(loop_.now());
   if (quota.is_granted && shared_.options.is_rate_shared) {
-    quota.is_granted = shared_.shared_rate.take(loop_.wall_now(), own_);
+    quota.is_granted = shared_.shared_rate.take(loop_.wall_now(), rate_counters_);
   }
   if (!quota.is_granted) ++stats_.limited_globally;
   return quota;

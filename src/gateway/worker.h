@@ -84,7 +84,7 @@ class Worker final : public server::Proxy {
   Rng rng_;
   Stats stats_;
   client::Client client_;
-  ClientAs own_;  // as the gateway's own user
+  RateCounters rate_counters_;  // as the gateway's own user
   ClusterInfo cluster_;
   GroupBreakers breakers_;
   upstream::Invoker invoker_;

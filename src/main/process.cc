@@ -242,17 +242,19 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                        }}));
   if (options.listen_wire) {
     const node::Identity& identity = node_->identity();
-    FLUX_TRY(wire_, server::wire::Door::open(certificates_->door_network("wire"), times_.for_door("wire", services),
-                                             node_->cluster_map(),
-                                             {.listen = *options.listen_wire,
-                                              .connections_max = connections_max,
-                                              .waiting_bytes = &waiting_bytes_,
-                                              .self = {.cluster = identity.cluster,
-                                                       .node = identity.node,
-                                                       .name = identity.name,
-                                                       .peer_address = {},
-                                                       .starts = {}},
-                                              .gateways = options.gateways}));
+    FLUX_TRY(wire_, server::wire::Door::open(
+                        certificates_->door_network("wire"), times_.for_door("wire", services), node_->cluster_map(),
+                        {.listen = *options.listen_wire,
+                         .connections_max = connections_max,
+                         .waiting_bytes = &waiting_bytes_,
+                         .self = {.cluster = identity.cluster,
+                                  .node = identity.node,
+                                  .name = identity.name,
+                                  .peer_address = {},
+                                  .starts = {}},
+                         .gateways = options.gateways,
+                         .scripts = {.load = std::bind_front(&server::resp::Door::load_script, resp_.get()),
+                                     .flush = std::bind_front(&server::resp::Door::flush_scripts, resp_.get())}}));
   }
   if (!options.listen_grpc) return {};
   // This door opens last, so that its default port never takes one that the operator has chosen for another door.

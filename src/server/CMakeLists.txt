@@ -12,7 +12,7 @@ flux_library(server
     resp/commands_bits.cc resp/commands_hash.cc resp/commands_lcs.cc resp/commands_object.cc resp/dump_format.cc resp/formatters.cc
     resp/commands_script.cc resp/commands_transaction.cc resp/program.cc resp/script_cache.cc resp/script_engine.cc resp/transaction.cc
     resp/commands_client.cc resp/commands_process.cc resp/controls.cc resp/monitor.cc resp/subcommands.cc
-    wire/door.cc
+    wire/catalog_writes.cc wire/door.cc
   DEPS lua rpc net acl api env base
   USES proto_fluxkv proto_grpc absl::flat_hash_map absl::strings absl::time Boost::headers Boost::json prometheus-cpp::core
        OpenSSL::Crypto profiler)

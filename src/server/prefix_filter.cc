@@ -8,7 +8,8 @@ PrefixFilter::PrefixFilter(api::KeyspaceRef keyspace, std::string_view prefix)
     : prefix_(prefix), range_(api::keyspace_range(keyspace)) {
   if (keyspace.kind != api::KeyspaceKind::kRange) return;
   range_.start = api::encoded_key(keyspace, prefix);
-  if (const std::string after = api::after_prefix(prefix); !after.empty()) range_.end = api::encoded_key(keyspace, after);
+  if (const std::string after = api::after_prefix(prefix); !after.empty())
+    range_.end = api::encoded_key(keyspace, after);
 }
 
 std::optional<api::Change> PrefixFilter::narrow(api::Change change) const {

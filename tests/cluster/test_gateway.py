@@ -265,7 +265,12 @@ def test_limits_hold_for_all_for_each_user_and_for_several_gateways():
         with Gateway(cluster, *shared) as one, Gateway(cluster, *shared) as other:
             # The buckets of the gateways would grant far more.
             wait_for("refusal", lambda: granted(one, 10) + granted(other, 10) == 0, 5)
-            assert redis.Redis(port=cluster.nodes[0].resp).keys("fluxkv:rate:*")
+            assert not redis.Redis(port=cluster.nodes[0].resp).keys("fluxkv:rate:*")
+        redis.Redis(port=cluster.nodes[0].resp).execute_command(
+            "ACL", "SETUSER", "counter", "on", ">x", "~fluxkv:rate:*", "+incrby", "+expire")
+        (cluster.dir / "counter").write_text("x")
+        with Gateway(cluster, *shared, "--user", "counter", "--password-file", cluster.dir / "counter") as gateway:
+            wait_for("refusal", lambda: granted(gateway, 10) == 0, 5)
 
 
 def test_a_group_without_a_quorum_then_all_nodes_gone_and_back():

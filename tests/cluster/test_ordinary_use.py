@@ -217,6 +217,19 @@ def test_a_gateway_finds_the_scripts_of_the_cluster_and_sees_their_writes():
             assert gateway.ask("GET", "/kv/undeclared", Cache_Control="max-age=600").body == str(count).encode()
 
 
+def test_scripts_are_loaded_and_flushed_through_a_gateway():
+    with doors(size=3) as (cluster, node, gateway), Gateway(cluster) as other:
+        sha = connect(gateway).script_load("return 7")
+        assert [connect(door).evalsha(sha, 0) for door in (*cluster.nodes, other)] == [7] * 4
+        connect(node).execute_command("ACL", "SETUSER", "loader", "on", "nopass", "+script|load")
+        loader = connect(gateway, username="loader", password="any")
+        assert connect(node).script_exists(loader.script_load("return 8")) == [True]
+        assert "no permissions" in error_of(loader.script_flush)
+        assert connect(gateway).script_flush()
+        assert connect(gateway).script_exists(sha) == [False]
+        wait_for("the flush", lambda: not any(connect(each).script_exists(sha)[0] for each in cluster.nodes))
+
+
 def test_a_slow_script_does_not_open_the_breaker():
     script = ("local function now() local t = redis.call('time') return t[1] + t[2] / 1e6 end "
               "local began = now() while now() < began + 1.5 do end")

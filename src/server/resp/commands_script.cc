@@ -24,6 +24,18 @@ ScriptCache::Done answer_when_done(Session& session, std::function<void(Reply&)>
   };
 }
 
+// Lets a node change the scripts of the cluster. With nodes of release 1053ce1, a gateway keeps its scripts to itself.
+void pass_to_node(Session& session, const api::Command& command, ScriptCache::Done done) {
+  session.loaded_scripts()->write({.commands = {&command, 1}},
+                                  [done = std::move(done)](const api::WriteReply& reply) mutable {
+                                    done(reply.status.code() == ErrorCode::kUnsupported ? Status() : reply.status);
+                                  });
+}
+
+bool is_at_gateway(Session& session) {
+  return session.context().catalog == nullptr && session.loaded_scripts() != nullptr;
+}
+
 void script_load(Session& session, Arguments texts) {
   const std::string_view text = texts.front();
   if (text.size() > kScriptBytesMax) return session.reply_error(script_too_long());
@@ -34,8 +46,9 @@ void script_load(Session& session, Arguments texts) {
   }
   SessionContext& context = session.context();
   const ScriptPtr script = context.scripts->remember(lua::sha1_hex(text), text);
-  context.scripts->store(context.catalog, script, kLoadedScriptsBytesMax,
-                         answer_when_done(session, [script](Reply& reply) { reply.bulk(script->sha); }));
+  ScriptCache::Done done = answer_when_done(session, [script](Reply& reply) { reply.bulk(script->sha); });
+  if (is_at_gateway(session)) return pass_to_node(session, api::Put{.key = {}, .value = text}, std::move(done));
+  context.scripts->store(context.catalog, script, kLoadedScriptsBytesMax, std::move(done));
 }
 
 void script_exists(Session& session, Arguments names) {
@@ -67,8 +80,9 @@ void script_flush(Session& session, Arguments options) {
   }
   SessionContext& context = session.context();
   ScriptCache::Done done = answer_when_done(session, [](Reply& reply) { reply.ok(); });
-  context.scripts->flush(context.catalog, [&context, done = std::move(done)](Status status) mutable {
-    if (context.broadcast) context.broadcast(kScriptsFlushed);
+  if (!is_at_gateway(session)) return flush_scripts(context, std::move(done));
+  pass_to_node(session, api::DeleteAll{}, [&context, done = std::move(done)](Status status) mutable {
+    context.scripts->forget_all();
     done(std::move(status));
   });
 }
@@ -88,6 +102,19 @@ constexpr Subcommand kScriptSubcommands[] = {
 };
 
 }  // namespace
+
+void load_script(SessionContext& context, std::string_view text, ScriptCache::Done done) {
+  if (text.size() > kScriptBytesMax) return done({ErrorCode::kTooLarge, "the script is too long"});
+  const ScriptPtr script = context.scripts->remember(lua::sha1_hex(text), text);
+  context.scripts->store(context.catalog, script, kLoadedScriptsBytesMax, std::move(done));
+}
+
+void flush_scripts(SessionContext& context, ScriptCache::Done done) {
+  context.scripts->flush(context.catalog, [&context, done = std::move(done)](Status status) mutable {
+    if (context.broadcast) context.broadcast(kScriptsFlushed);
+    done(std::move(status));
+  });
+}
 
 ScriptPtr resolve_script(Session& session, const Command& command, Arguments arguments) {
   SessionContext& context = session.context();

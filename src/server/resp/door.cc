@@ -86,6 +86,12 @@ class DoorImpl final : public Door, public DoorView {
     pubsub_->publish(loop, std::make_shared<const Message>(std::move(decoded)));
     return {};
   }
+  void load_script(env::Loop& loop, std::string_view text, api::AdminDone done) override {
+    resp::load_script(*per_loop_.at(&loop)->context, text, std::move(done));
+  }
+  void flush_scripts(env::Loop& loop, api::AdminDone done) override {
+    resp::flush_scripts(*per_loop_.at(&loop)->context, std::move(done));
+  }
   EventClasses event_classes() const override { return key_events_->classes(); }
   void set_event_classes(EventClasses classes) override { key_events_->set_classes(classes); }
 

@@ -47,6 +47,9 @@ class Door {
   // Passes on a message that another node has sent. Call it on the loop with this place in `services`. An error: the
   // message is malformed.
   virtual Status receive(size_t loop, std::string_view message) = 0;
+  // SCRIPT LOAD and SCRIPT FLUSH for the client of a gateway. Call them on `loop`.
+  virtual void load_script(env::Loop& loop, std::string_view text, api::AdminDone done) = 0;
+  virtual void flush_scripts(env::Loop& loop, api::AdminDone done) = 0;
   // The events of keys that are published: notify-keyspace-events. Any thread.
   virtual EventClasses event_classes() const = 0;
   virtual void set_event_classes(EventClasses classes) = 0;

@@ -130,7 +130,8 @@ void ScriptCache::flush(api::KvService* catalog, Done done) {
     forget_all();
     done(reply.status);
   };
-  const api::Command all = api::DeleteAll{};
+  const api::KeyRange scripts = api::keyspace_range({});  // the catalog has other keys, too
+  const api::Command all = api::DeleteRange{.start = scripts.start, .end = scripts.end};
   catalog != nullptr ? catalog->write({.commands = {&all, 1}}, std::move(forget)) : forget({});
 }
 

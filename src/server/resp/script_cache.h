@@ -62,4 +62,9 @@ class ScriptCache {
   std::atomic<size_t> storing_bytes_ = 0;         // of calls of store() that are under way
 };
 
+// The effects of SCRIPT LOAD and SCRIPT FLUSH at a node. Call them on the loop of `context`.
+struct SessionContext;
+void load_script(SessionContext& context, std::string_view text, ScriptCache::Done done);
+void flush_scripts(SessionContext& context, ScriptCache::Done done);
+
 }  // namespace flux::server::resp

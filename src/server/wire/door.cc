@@ -33,6 +33,8 @@ struct Call {
   RequestTimer timer = {};
 };
 
+Status no_such_login() { return {ErrorCode::kUnauthenticated, "there is no such login on this connection"}; }
+
 class DoorImpl final : public Door, public net::PeerReceiver {
  public:
   DoorImpl(const api::ClusterMap& map, DoorOptions options) : map_(map), options_(std::move(options)) {}
@@ -127,7 +129,8 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     call.timer.begin(here.services, context.traceparent);
     Logins& logins = logins_of(*connection);
     using enum net::WireMessage;
-    const bool names_login = type == kWriteAs || type == kReadAs || type == kScriptsAs || type == kRules;
+    const bool names_login =
+        type == kWriteAs || type == kReadAs || type == kScriptsAs || type == kCatalogAs || type == kRules;
     const uint64_t number = names_login ? body.varint() : 0;
     Login* const login = names_login ? logins.find(number) : logins.newest();
     const std::string_view rest = body.raw(body.remaining());
@@ -142,6 +145,9 @@ class DoorImpl final : public Door, public net::PeerReceiver {
         return {};
       case kScriptsAs:
         read_scripts(here, std::move(call), rest, login);
+        return {};
+      case kCatalogAs:
+        change_catalog(here, std::move(call), rest, login);
         return {};
       case kMap:
         // Without a login it would tell strangers where the nodes are.
@@ -226,7 +232,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
   template <typename Check, typename Request>
   static Status judge(const PerLoop& here, Login* login, Check check, const Request& request,
                       std::string_view keyspace) {
-    if (login == nullptr) return {ErrorCode::kUnauthenticated, "there is no such login on this connection"};
+    if (login == nullptr) return no_such_login();
     const api::AdminService* const admin = here.services.admin;
     const bool is_its_name = !keyspace.empty() && admin != nullptr && admin->keyspace(keyspace) == request.keyspace;
     return check(login->principal, request, is_its_name ? keyspace : std::string_view());
@@ -302,6 +308,15 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     });
   }
 
+  void change_catalog(PerLoop& here, Call call, std::string_view body, Login* login) {
+    if (login == nullptr) return answer_write(here, call, {.status = no_such_login()});
+    Status status = api::decode_one_request(body, here.request);
+    if (!status.ok()) return answer_write(here, call, {.status = as_argument(std::move(status))});
+    write_catalog(
+        here.services, options_.scripts, login->principal, here.request.view(),
+        [this, &here, call = std::move(call)](const api::WriteReply& reply) { answer_write(here, call, reply); });
+  }
+
   // For the log of slow requests. The request itself is no longer known here.
   static void note_end(const PerLoop& here, Call& call, std::string_view command, const Status& status,
                        const api::Stages& stages) {
@@ -346,6 +361,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (!asked.ok()) return answer_read(here, call, {.status = as_argument(asked.status())});
     const api::ReadRequest request = asked->view(here.keys);
     Status status = judge(here, login, access::check_script_read, request, {});
+    if (status.ok() && !request.keyspace.is_default()) status = invalid_argument("scripts have no keyspace");
     if (status.ok() && here.services.catalog == nullptr) status = {ErrorCode::kUnsupported, "this node has no scripts"};
     if (!status.ok()) return answer_read(here, call, {.status = std::move(status)});
     here.services.catalog->read(request, [this, &here, call = std::move(call)](const api::ReadReply& reply) {

@@ -10,6 +10,7 @@
 #include "net/handshake.h"
 #include "server/access/subnet.h"
 #include "server/loop_services.h"
+#include "server/wire/catalog_writes.h"
 
 namespace flux::server::wire {
 
@@ -22,6 +23,7 @@ struct DoorOptions {
   net::Hello self;
   // Clients at these addresses are believed when they say where a login comes from.
   std::vector<access::Subnet> gateways = {};
+  ScriptControl scripts = {};
 };
 
 struct DoorStats {

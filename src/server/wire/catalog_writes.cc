@@ -1,0 +1,58 @@
+#include "server/wire/catalog_writes.h"
+
+#include <utility>
+
+#include "acl/commands.h"
+#include "api/system_keys.h"
+#include "base/text.h"
+#include "server/access/judge.h"
+
+namespace flux::server::wire {
+namespace {
+
+// The default keyspace of the catalog has the scripts.
+constexpr api::KeyspaceRef kRateKeyspace{.id = KeyspaceId(2), .kind = api::KeyspaceKind::kHash};
+
+Status not_for_the_catalog() { return invalid_argument("the request is no change of scripts or of a counter"); }
+
+void count_requests(api::KvService& catalog, access::Principal& principal, const api::Increment& increment,
+                    api::WriteDone done) {
+  const std::string_view key = increment.key;
+  if (!key.starts_with(api::kRateKeyPrefix) || !parse_integer(key.substr(api::kRateKeyPrefix.size()))) {
+    return done({.status = not_for_the_catalog()});
+  }
+  const api::Command commands[] = {
+      increment, api::SetExpiry{.key = key, .expiry = {.kind = api::Expiry::Kind::kIn, .millis = api::kRateKeyLifeMs}}};
+  // The rights are those for a key of that name.
+  if (Status status = access::check_write(principal, {.commands = commands}); !status.ok()) {
+    return done({.status = std::move(status)});
+  }
+  catalog.write({.commands = commands, .keyspace = kRateKeyspace}, std::move(done));
+}
+
+}  // namespace
+
+void write_catalog(const LoopServices& services, const ScriptControl& scripts, access::Principal& principal,
+                   const api::WriteRequest& request, api::WriteDone done) {
+  if (services.catalog == nullptr || !scripts.load) {
+    return done({.status = {ErrorCode::kUnsupported, "this node has no catalog"}});
+  }
+  if (request.commands.empty()) return done({.status = not_for_the_catalog()});
+  const api::Command& first = request.commands.front();
+  if (const auto* increment = std::get_if<api::Increment>(&first)) {
+    return count_requests(*services.catalog, principal, *increment, std::move(done));
+  }
+  const auto* const load = std::get_if<api::Put>(&first);
+  if (load == nullptr && !std::holds_alternative<api::DeleteAll>(first)) return done({.status = not_for_the_catalog()});
+  const acl::CommandId command = acl::find_command(load != nullptr ? "script|load" : "script|flush");
+  if (Status status = principal.check({.command = command}); !status.ok()) return done({.status = std::move(status)});
+  api::AdminDone answer = [done = std::move(done)](Status status) mutable {
+    api::WriteReply reply{.status = std::move(status)};
+    if (reply.status.ok()) reply.results.emplace_back();
+    done(std::move(reply));
+  };
+  if (load == nullptr) return scripts.flush(*services.loop, std::move(answer));
+  scripts.load(*services.loop, load->value, std::move(answer));
+}
+
+}  // namespace flux::server::wire
