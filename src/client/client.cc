@@ -100,6 +100,13 @@ void Client::read_scripts(const api::ReadRequest& request, IdentityPtr login, ap
         std::move(status), new_deadline());
 }
 
+void Client::probe(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done) {
+  Read read{.read = api::OwnedRead(request), .bytes = {}, .done = std::move(done)};
+  Status status = api::OwnedRead::encode(request, read.bytes);
+  begin({.what = std::move(read), .login = std::move(login), .context = {}, .special = net::WireMessage::kProbeAs},
+        std::move(status), new_deadline());
+}
+
 void Client::write_catalog(const api::WriteRequest& request, IdentityPtr login, api::WriteDone done) {
   Write write{.bytes = {}, .done = std::move(done), .commands = request.commands.size()};
   Status status = api::append_request(write.bytes, request);

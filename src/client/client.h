@@ -77,6 +77,8 @@ class Client final : public api::KvService {
   void read(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done);
   // Reads scripts that the cluster has loaded; the keys are their SHA-1s. REQUIRES: `login` is set.
   void read_scripts(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done);
+  // Reads one key for the status alone, which needs no rights. REQUIRES: `login` is set.
+  void probe(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done);
   // Writes to the catalog, as docs/protocols/wire.md allows it. REQUIRES: `login` is set.
   void write_catalog(const api::WriteRequest& request, IdentityPtr login, api::WriteDone done);
   // Whether all nodes that are connected have cluster version 2. Older ones make the calls above kUnsupported.

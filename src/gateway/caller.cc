@@ -8,7 +8,7 @@ Caller::Caller(const CallerContext& context, client::IdentityPtr login)
     : context_(context),
       client_(context.client, std::move(login)),
       scripts_(context.client, client_.login()),
-      breaking_(client_, context.breakers),
+      breaking_(client_, std::bind_front(&Caller::probe, this), context.breakers),
       coalescer_(*context.services.loop, breaking_, context.stats),
       cache_(*context.services.loop, coalescer_, context.cache, context.stats),
       feeds_(*context.services.loop, *this,
@@ -40,6 +40,11 @@ void Caller::identify(absl::AnyInvocable<void(const Status&)> done) {
 
 void Caller::refresh() {
   if (!std::exchange(is_refreshing_, true)) identify([this](const Status&) { is_refreshing_ = false; });
+}
+
+void Caller::probe(const api::ReadRequest& request, api::ReadDone done) {
+  if (!context_.client.nodes_have_version_2()) return client_.read(request, std::move(done));
+  context_.client.probe(request, client_.login(), std::move(done));
 }
 
 void Caller::set_account(const std::string& user, const std::string& rules) {

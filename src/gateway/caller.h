@@ -95,6 +95,7 @@ class Caller final : public server::Caller, private api::KvService, public std::
  private:
   void write(const api::WriteRequest& request, api::WriteDone done) override;
   void read(const api::ReadRequest& request, api::ReadDone done) override;
+  void probe(const api::ReadRequest& request, api::ReadDone done);
   void set_account(const std::string& user, const std::string& rules);
 
   const CallerContext context_;

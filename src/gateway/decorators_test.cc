@@ -81,7 +81,8 @@ class DecoratorTest : public ::testing::Test, public api::KvService {
   ReadCache cache{loop, *this, store, stats};
   client::RoutingMap routes = two_groups();
   GroupBreakers breakers{loop, routes, stats};
-  Breaking breaking{*this, breakers};
+  Breaking breaking{
+      *this, [this](const api::ReadRequest& request, api::ReadDone done) { read(request, std::move(done)); }, breakers};
 };
 
 TEST_F(DecoratorTest, a_thousand_reads_of_a_key_are_two) {

@@ -49,16 +49,16 @@ absl::AnyInvocable<void(Reply)> GroupBreakers::admit(GroupId group, absl::AnyInv
   };
 }
 
-void GroupBreakers::probe(api::KvService& next, GroupId group, api::KeyspaceRef keyspace, std::string_view key) {
+void GroupBreakers::probe(const Probe& send_probe, GroupId group, api::KeyspaceRef keyspace, std::string_view key) {
   Health& health = health_[group];
   if (loop_.now() - std::max(health.answered, health.probed) < CircuitBreaker::kPatience / 4) return;
   health.probed = loop_.now();
-  next.read({.what = api::GetRequest{.keys = {&key, 1}, .values = false},
-             .keyspace = keyspace,
-             .consistency = api::Consistency::kLinearizable},
-            [this, &health](const api::ReadReply& reply) {
-              if (reply.status.ok()) health.answered = loop_.now();
-            });
+  send_probe({.what = api::GetRequest{.keys = {&key, 1}, .values = false},
+              .keyspace = keyspace,
+              .consistency = api::Consistency::kLinearizable},
+             [this, &health](const api::ReadReply& reply) {
+               if (reply.status.ok()) health.answered = loop_.now();
+             });
 }
 
 void GroupBreakers::record(GroupId group, CircuitBreaker::Admission admission, bool failed) {
@@ -72,14 +72,15 @@ void GroupBreakers::record(GroupId group, CircuitBreaker::Admission admission, b
       : log::warn("half of the requests for group {} fail -> its circuit breaker is open; see 'fluxctl status'", group);
 }
 
-void GroupBreakers::write(api::KvService& next, const api::WriteRequest& request, api::WriteDone done) {
+void GroupBreakers::write(api::KvService& next, const Probe& send_probe, const api::WriteRequest& request,
+                          api::WriteDone done) {
   const GroupId group = routes_.empty() ? kNoGroup : client::single_group(routes_, request);
   env::Task when_slow;
   if (group != kNoGroup) {
     const api::CommandScope scope = api::scope_of(request.commands.front());
     if (!scope.keys().empty()) {
-      when_slow = [this, &next, group, keyspace = request.keyspace, key = std::string(scope.keys().front().key)] {
-        probe(next, group, keyspace, key);
+      when_slow = [this, &send_probe, group, keyspace = request.keyspace, key = std::string(scope.keys().front().key)] {
+        probe(send_probe, group, keyspace, key);
       };
     }
   }

@@ -3,6 +3,7 @@
 // Owned by one loop.
 #pragma once
 
+#include <functional>
 #include <map>
 
 #include "api/kv_service.h"
@@ -13,6 +14,9 @@
 
 namespace flux::gateway {
 
+// Makes a read whose status tells whether a group answers. It must work for a user who may only write.
+using Probe = std::function<void(const api::ReadRequest& request, api::ReadDone done)>;
+
 // Shared by all callers of a loop.
 class GroupBreakers {
  public:
@@ -22,7 +26,7 @@ class GroupBreakers {
 
   // Pass the request on to `next`, or refuse it with kUnavailable. Requests for several groups always pass, and so do
   // reads that need no quorum.
-  void write(api::KvService& next, const api::WriteRequest& request, api::WriteDone done);
+  void write(api::KvService& next, const Probe& send_probe, const api::WriteRequest& request, api::WriteDone done);
   void read(api::KvService& next, const api::ReadRequest& request, api::ReadDone done);
 
  private:
@@ -31,7 +35,7 @@ class GroupBreakers {
   template <typename Reply>
   absl::AnyInvocable<void(Reply)> admit(GroupId group, absl::AnyInvocable<void(Reply)> done, env::Task when_slow);
   // Reads a key, to learn whether its group has a quorum.
-  void probe(api::KvService& next, GroupId group, api::KeyspaceRef keyspace, std::string_view key);
+  void probe(const Probe& send_probe, GroupId group, api::KeyspaceRef keyspace, std::string_view key);
   void record(GroupId group, client::CircuitBreaker::Admission admission, bool failed);
 
   env::Loop& loop_;
@@ -49,9 +53,10 @@ class GroupBreakers {
 // The breakers as a decorator.
 class Breaking final : public api::KvService {
  public:
-  Breaking(api::KvService& next, GroupBreakers& breakers) : next_(next), breakers_(breakers) {}
+  Breaking(api::KvService& next, Probe probe, GroupBreakers& breakers)
+      : next_(next), probe_(std::move(probe)), breakers_(breakers) {}
   void write(const api::WriteRequest& request, api::WriteDone done) override {
-    breakers_.write(next_, request, std::move(done));
+    breakers_.write(next_, probe_, request, std::move(done));
   }
   void read(const api::ReadRequest& request, api::ReadDone done) override {
     breakers_.read(next_, request, std::move(done));
@@ -59,6 +64,7 @@ class Breaking final : public api::KvService {
 
  private:
   api::KvService& next_;
+  const Probe probe_;
   GroupBreakers& breakers_;
 };
 

@@ -28,6 +28,7 @@ enum class WireMessage : uint8_t {
   kInLane = 72,       // a lane (varint; api::WriteRequest), then the type (1) and the body of a write -> its answer
   kScriptsAs = 73,    // as kReadAs, for a read of loaded scripts by their SHA-1s
   kCatalogAs = 74,    // as kWriteAs, for a change of the loaded scripts or of a counter of requests
+  kProbeAs = 75,      // as kReadAs, for one key; needs no rights, and only tells whether the key's group answers
 };
 
 // The circumstances of a call that a gateway passes on. Each part may be empty.

@@ -233,9 +233,11 @@ def test_scripts_are_loaded_and_flushed_through_a_gateway():
 def test_a_slow_script_does_not_open_the_breaker():
     script = ("local function now() local t = redis.call('time') return t[1] + t[2] / 1e6 end "
               "local began = now() while now() < began + 1.5 do end")
-    with doors() as (_, _, gateway), concurrent.futures.ThreadPoolExecutor() as pool:
-        slow = pool.submit(connect(gateway).eval, script, 1, "k")
-        time.sleep(0.1)
-        assert len(pipelined(connect(gateway), [("INCR", "k")] * 100)) == 100
-        slow.result()
-        assert "circuit breaker" not in gateway.log.read_text()
+    for rights in ("+@all", "+incr"):  # the second user may not read the key
+        with doors() as (_, node, gateway), concurrent.futures.ThreadPoolExecutor() as pool:
+            connect(node).execute_command("ACL", "SETUSER", "writer", "on", "nopass", "~*", rights, "+eval", "+time")
+            slow = pool.submit(connect(gateway, username="writer", password="any").eval, script, 1, "k")
+            time.sleep(0.1)
+            assert len(pipelined(connect(gateway, username="writer", password="any"), [("INCR", "k")] * 100)) == 100
+            slow.result()
+            assert "circuit breaker" not in gateway.log.read_text()

@@ -129,8 +129,8 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     call.timer.begin(here.services, context.traceparent);
     Logins& logins = logins_of(*connection);
     using enum net::WireMessage;
-    const bool names_login =
-        type == kWriteAs || type == kReadAs || type == kScriptsAs || type == kCatalogAs || type == kRules;
+    const bool names_login = type == kWriteAs || type == kReadAs || type == kScriptsAs || type == kCatalogAs ||
+                             type == kProbeAs || type == kRules;
     const uint64_t number = names_login ? body.varint() : 0;
     Login* const login = names_login ? logins.find(number) : logins.newest();
     const std::string_view rest = body.raw(body.remaining());
@@ -148,6 +148,9 @@ class DoorImpl final : public Door, public net::PeerReceiver {
         return {};
       case kCatalogAs:
         change_catalog(here, std::move(call), rest, login);
+        return {};
+      case kProbeAs:
+        probe(here, std::move(call), rest, login);
         return {};
       case kMap:
         // Without a login it would tell strangers where the nodes are.
@@ -367,6 +370,27 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     here.services.catalog->read(request, [this, &here, call = std::move(call)](const api::ReadReply& reply) {
       answer_read(here, call, reply);
     });
+  }
+
+  void probe(PerLoop& here, Call call, std::string_view body, Login* login) {
+    if (login == nullptr || login->principal.account() == nullptr) {
+      return answer_read(here, call, {.status = no_such_login()});
+    }
+    const Result<api::OwnedRead> asked = api::OwnedRead::decode(body);
+    if (!asked.ok()) return answer_read(here, call, {.status = as_argument(asked.status())});
+    const api::ReadRequest request = asked->view(here.keys);
+    const auto* const get = std::get_if<api::GetRequest>(&request.what);
+    if (get == nullptr || get->keys.size() != 1) {
+      return answer_read(here, call, {.status = invalid_argument("a probe names one key")});
+    }
+    here.kv->read({.what = api::GetRequest{.keys = get->keys, .values = false},
+                   .keyspace = request.keyspace,
+                   .consistency = api::Consistency::kLinearizable},
+                  [this, &here, call = std::move(call)](const api::ReadReply& reply) {
+                    const api::Item absent;  // whatever the key holds
+                    answer_read(here, call,
+                                {.status = reply.status, .items = {&absent, 1}, .position = reply.position});
+                  });
   }
 
   // A watcher begins with reads that ask for ranges. His later ones must not bring back a feed that was ended.
