@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "api/memory_usage.h"
 #include "base/glob.h"
 #include "base/rng.h"
 #include "base/text.h"
@@ -17,8 +18,7 @@ namespace {
 
 using api::Aspect;
 
-// The memory that a record or a part takes beside the user's bytes, approximately.
-constexpr uint64_t kRecordOverheadBytes = 24;
+using api::kRecordOverheadBytes;
 // Redis calls strings up to this size "embstr".
 constexpr size_t kEmbeddedBytesMax = 44;
 // A sample is drawn from at least this many neighbouring fields, so that uneven gaps between places hardly matter.

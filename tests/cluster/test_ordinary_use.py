@@ -207,6 +207,19 @@ def test_a_gateway_passes_what_a_user_was_granted():
             assert "no permissions" in error_of(client.get, "k")
 
 
+def test_strlen_needs_no_other_right_at_a_gateway():
+    with doors() as (_, node, gateway):
+        connect(node).execute_command("ACL", "SETUSER", "measurer", "on", "nopass", "~*", "+strlen", "+select")
+        for db in (0, 1):
+            connect(node, db=db).mset({"empty": "", "long": "x" * 1_000})
+            connect(node, db=db).hset("hash", "a", 1)
+            client = connect(gateway, username="measurer", password="any")
+            wait_for("the keyspace at the gateway", lambda c=client, d=db: "no error" in error_of(c.select, d))
+            assert [client.strlen(key) for key in ("missing", "empty", "long")] == [0, 0, 1_000]
+            assert "WRONGTYPE" in error_of(client.strlen, "hash")
+            assert "no permissions" in error_of(client.get, "long")
+
+
 def test_a_gateway_finds_the_scripts_of_the_cluster_and_sees_their_writes():
     with Cluster(1) as cluster, Gateway(cluster, "--cache-bytes", "1MiB") as gateway:
         sha = connect(cluster.nodes[0]).script_load("return redis.call('incr', 'undeclared')")

@@ -6,7 +6,9 @@
 #include <cmath>
 #include <cstdlib>
 
+#include "acl/commands.h"
 #include "api/limits.h"
+#include "api/memory_usage.h"
 #include "base/text.h"
 #include "server/read_as_of.h"
 #include "server/resp/expiry_arguments.h"
@@ -32,6 +34,21 @@ void format_ok_or_null(Reply& reply, const api::WriteReply& answer, int64_t) {
 void read_one(Call& call, std::string_view key, ReadFormatter format, int64_t extra = 0) {
   const std::string_view keys[] = {key};
   call.read({.what = api::GetRequest{.keys = keys}}, format, extra);
+}
+
+// Whether a gateway serves the call, and a node would refuse to send it the value of the key.
+bool lacks_right_to_value(Call& call, std::string_view key) {
+  static const acl::CommandId kGet = acl::find_command("get");
+  if (call.session() == nullptr || call.session()->principal().caller() == nullptr) return false;
+  const access::AccountPtr& account = call.session()->principal().account();
+  return account != nullptr && !account->user.may({.command = kGet, .keys = {&key, 1}});
+}
+
+// Replies with the length of a string, given an answer to Aspect::kMemory.
+void format_length(Reply& reply, const api::ReadReply& answer, int64_t overhead) {
+  const api::Item& item = answer.items.front();
+  if (item.found && item.type != api::ValueType::kString) return reply.error(api::wrong_type());
+  reply.integer(first_number(item.value).value_or(overhead) - overhead);
 }
 
 // EX, PX, EXAT or PXAT with its time. The time is parsed after all options were found to be compatible. The same option
@@ -217,6 +234,10 @@ void cmd_getrange(Call& call, Arguments arguments) {
 }
 
 void cmd_strlen(Call& call, Arguments arguments) {
+  if (lacks_right_to_value(call, arguments[1])) {
+    const size_t overhead = api::kRecordOverheadBytes + api::encoded_key(call.keyspace(), arguments[1]).size();
+    return query_key(call, arguments[1], {api::Aspect::kMemory}, format_length, static_cast<int64_t>(overhead));
+  }
   read_one(call, arguments[1], [](Reply& reply, const api::ReadReply& answer, int64_t) {
     reply.integer(static_cast<int64_t>(answer.items.front().value.size()));
   });
