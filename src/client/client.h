@@ -78,6 +78,12 @@ class Client final : public api::KvService {
   void read(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done);
   // Reads scripts that the cluster has loaded; the keys are their SHA-1s. REQUIRES: `login` is set.
   void read_scripts(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done);
+  // Reads one key for the status alone, which needs no rights. REQUIRES: `login` is set.
+  void probe(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done);
+  // Writes to the catalog, as docs/protocols/wire.md allows it. REQUIRES: `login` is set.
+  void write_catalog(const api::WriteRequest& request, IdentityPtr login, api::WriteDone done);
+  // Whether all nodes that are connected have cluster version 2. Older ones make the calls above kUnsupported.
+  bool nodes_have_version_2() const;
   // Sends an encoded request of server/relay.h. All go to one node, in order, and none is repeated. `done` runs in a
   // later turn. REQUIRES: `login` is set.
   using RelayDone = absl::AnyInvocable<void(Result<std::string_view>)>;
@@ -109,8 +115,6 @@ class Client final : public api::KvService {
   void set_endpoints(std::vector<env::Address> endpoints);
   // Whether some node takes requests now.
   bool is_connected() const;
-  // Whether all nodes that are connected have cluster version 2.
-  bool nodes_have_version_2() const;
   // Why a node refused the last connection or login that was refused; OK: none was.
   const Status& refusal() const { return refusal_; }
   // Runs the task once, as soon as there is a map.
@@ -138,13 +142,13 @@ class Client final : public api::KvService {
     api::OwnedRead read;
     std::string bytes;
     api::ReadDone done;
-    bool of_scripts = false;
   };
   // A request that has not been answered yet.
   struct Open {
     std::variant<Write, Read> what;
-    IdentityPtr login;    // may be null
-    std::string context;  // an encoded net::WireContext, or empty
+    IdentityPtr login;                             // may be null
+    std::string context;                           // an encoded net::WireContext, or empty
+    std::optional<net::WireMessage> special = {};  // a call of cluster version 2, in place of kWriteAs or kReadAs
     env::TimerId deadline = {};
     env::TimerId retry = {};
     uint32_t attempts = 0;

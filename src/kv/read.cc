@@ -90,6 +90,7 @@ Status StateMachine::apply_look(const api::Look& look, api::CommandResult& resul
 
 bool StateMachine::visible(const Record& record, std::string_view encoded_key, WallMillis wall,
                            ReadOutcome& outcome) const {
+  if (!record.deadline) return true;
   if (record.expired_at(clock())) return false;
   if (record.expired_at(wall)) {
     outcome.overdue.push_back({.encoded_key = std::string(encoded_key), .deadline = *record.deadline});
@@ -272,15 +273,15 @@ bool StateMachine::has_part_of(api::KeyspaceRef keyspace) const {
 }
 
 void StateMachine::read_feed(const api::FeedRequest& request, api::KeyspaceRef keyspace, ReadOutcome& outcome) {
-  const FeedHead* const head = feeds_.find(keyspace.id);
+  const KeyspaceId feed = request.keys_only ? key_feed_of(keyspace.id) : keyspace.id;
+  const FeedHead* const head = feeds_.find(feed);
   if (head == nullptr) {
     outcome.status = Status(ErrorCode::kUnavailable, "this group has not begun the feed of the keyspace yet");
     return;
   }
   std::string changes;
-  const Result<std::optional<Version>> through =
-      ChangeFeeds::read(engine_, keyspace.id, std::max(request.after, head->begin),
-                        std::min(request.bytes_max, kFeedPageBytesMax), changes);
+  const Result<std::optional<Version>> through = ChangeFeeds::read(
+      engine_, feed, std::max(request.after, head->begin), std::min(request.bytes_max, kFeedPageBytesMax), changes);
   if (!through.ok()) {
     outcome.status = through.status();
     return;

@@ -253,6 +253,8 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                                   .peer_address = {},
                                   .starts = {}},
                          .gateways = options.gateways,
+                         .scripts = {.load = std::bind_front(&server::resp::Door::load_script, resp_.get()),
+                                     .flush = std::bind_front(&server::resp::Door::flush_scripts, resp_.get())},
                          .make_relay_host = [this](env::Loop& loop) { return resp_->make_relay_host(loop); }}));
   }
   if (!options.listen_grpc) return {};

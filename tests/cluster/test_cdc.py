@@ -189,7 +189,7 @@ def test_an_archive_has_the_history_and_the_state():
 def hashes(archive):
     """Returns the fields of the hashes that the archive has whole."""
     found = collections.defaultdict(dict)
-    for key, name, value in archive.run("SELECT kv_key, name, value FROM kv_current JOIN kv_elements USING (key_hash) "
+    for key, name, value in archive.run("SELECT kv_key, name, value FROM kv_keys JOIN kv_elements USING (key_hash) "
                                         "WHERE missing IS NULL"):
         found[as_bytes(key)][as_bytes(name)] = as_bytes(value)
     return found
@@ -336,6 +336,18 @@ def test_orders_of_an_operator():
             assert "nobody delivers it" in cluster.ctl("stream", "list")
             cluster.ctl("stream", "remove", "default")
             assert "There are no streams" in cluster.ctl("stream", "list")
+
+
+def test_flushall_leaves_the_state_of_streams():
+    with Cluster(1) as cluster, Gateway(cluster) as gateway, Consumer(cluster, Sqlite(cluster).address()):
+        wait_for("the stream", lambda: has_all_keys(Sqlite(cluster)) and streams(cluster))
+        cluster.ctl("stream", "pause", "default")
+        state, data, later = [redis.Redis(port=cluster.nodes[0].resp, db=db) for db in ("streams", 0, 1)]
+        for flush in (data.flushall, redis.Redis(port=gateway.resp).flushall,
+                      lambda: data.pipeline().set("k", 2).flushall().execute()):
+            assert data.set("k", 1) and later.set("k", 1) and flush()
+            assert data.dbsize() == later.dbsize() == 0
+            assert state.get("default/order").startswith(b"pause")
 
 
 def test_another_consumer_takes_over():

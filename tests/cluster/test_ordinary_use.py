@@ -237,6 +237,19 @@ def test_a_gateway_passes_what_a_user_was_granted():
             assert "no permissions" in error_of(client.get, "k")
 
 
+def test_strlen_needs_no_other_right_at_a_gateway():
+    with doors() as (_, node, gateway):
+        connect(node).execute_command("ACL", "SETUSER", "measurer", "on", "nopass", "~*", "+strlen", "+select")
+        for db in (0, 1):
+            connect(node, db=db).mset({"empty": "", "long": "x" * 1_000})
+            connect(node, db=db).hset("hash", "a", 1)
+            client = connect(gateway, username="measurer", password="any")
+            wait_for("the keyspace at the gateway", lambda c=client, d=db: "no error" in error_of(c.select, d))
+            assert [client.strlen(key) for key in ("missing", "empty", "long")] == [0, 0, 1_000]
+            assert "WRONGTYPE" in error_of(client.strlen, "hash")
+            assert "no permissions" in error_of(client.get, "long")
+
+
 def test_a_gateway_finds_the_scripts_of_the_cluster_and_sees_their_writes():
     with Cluster(1) as cluster, Gateway(cluster, "--cache-bytes", "1MiB") as gateway:
         sha = connect(cluster.nodes[0]).script_load("return redis.call('incr', 'undeclared')")
@@ -247,6 +260,23 @@ def test_a_gateway_finds_the_scripts_of_the_cluster_and_sees_their_writes():
             assert gateway.ask("GET", "/kv/undeclared", Cache_Control="max-age=600").body == str(count).encode()
 
 
+def test_a_user_of_some_keys_lists_them_through_a_gateway():
+    own = {b"shop:%d" % number for number in range(300)}
+    with Cluster(1, flags=["--groups", "2"]) as cluster:
+        node = cluster.nodes[0]
+        cluster.ctl("keyspace", "create", "ordered", "--kind", "range")
+        for rules in ("lister ~shop:* +@all", "scanner ~shop:* +scan +select"):
+            connect(node).execute_command(f"ACL SETUSER {rules} on nopass")
+        with Gateway(cluster) as gateway:
+            for database in (0, "ordered"):
+                others = (f"{name}:{number}" for name in ("bank", "zoo") for number in range(1200))
+                connect(node, db=database).mset(dict.fromkeys([*own, *others], 1))
+                lister, scanner = (connect(gateway, db=database, username=name, password="any")
+                                   for name in ("lister", "scanner"))
+                assert sorted(scanner.scan_iter(count=50)) == sorted(lister.keys()) == sorted(own)
+                assert lister.randomkey() in own | ({None} if database else set())
+
+
 def test_a_gateway_creates_numbered_databases():
     with doors() as (_, node, gateway):
         connect(node).execute_command("ACL SETUSER narrow on nopass ~* +@all -select +select|0")
@@ -255,12 +285,27 @@ def test_a_gateway_creates_numbered_databases():
         assert connect(node, db=1).get("k") == b"in 1" and connect(node).get("k") is None
 
 
+def test_scripts_are_loaded_and_flushed_through_a_gateway():
+    with doors(size=3) as (cluster, node, gateway), Gateway(cluster) as other:
+        sha = connect(gateway).script_load("return 7")
+        assert [connect(door).evalsha(sha, 0) for door in (*cluster.nodes, other)] == [7] * 4
+        connect(node).execute_command("ACL", "SETUSER", "loader", "on", "nopass", "+script|load")
+        loader = connect(gateway, username="loader", password="any")
+        assert connect(node).script_exists(loader.script_load("return 8")) == [True]
+        assert "no permissions" in error_of(loader.script_flush)
+        assert connect(gateway).script_flush()
+        assert connect(gateway).script_exists(sha) == [False]
+        wait_for("the flush", lambda: not any(connect(each).script_exists(sha)[0] for each in cluster.nodes))
+
+
 def test_a_slow_script_does_not_open_the_breaker():
     script = ("local function now() local t = redis.call('time') return t[1] + t[2] / 1e6 end "
               "local began = now() while now() < began + 1.5 do end")
-    with doors() as (_, _, gateway), concurrent.futures.ThreadPoolExecutor() as pool:
-        slow = pool.submit(connect(gateway).eval, script, 1, "k")
-        time.sleep(0.1)
-        assert len(pipelined(connect(gateway), [("INCR", "k")] * 100)) == 100
-        slow.result()
-        assert "circuit breaker" not in gateway.log.read_text()
+    for rights in ("+@all", "+incr"):  # the second user may not read the key
+        with doors() as (_, node, gateway), concurrent.futures.ThreadPoolExecutor() as pool:
+            connect(node).execute_command("ACL", "SETUSER", "writer", "on", "nopass", "~*", rights, "+eval", "+time")
+            slow = pool.submit(connect(gateway, username="writer", password="any").eval, script, 1, "k")
+            time.sleep(0.1)
+            assert len(pipelined(connect(gateway, username="writer", password="any"), [("INCR", "k")] * 100)) == 100
+            slow.result()
+            assert "circuit breaker" not in gateway.log.read_text()

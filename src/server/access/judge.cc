@@ -92,6 +92,8 @@ Commands commands_like(const api::Query& query) {
     case api::Aspect::kNothing:
       return {id<"type">(),       id<"touch">(),       id<"ttl">(),   id<"pttl">(),
               id<"expiretime">(), id<"pexpiretime">(), id<"watch">(), id<"object|idletime">()};
+    case api::Aspect::kMemory:
+      return {id<"strlen">()};
     case api::Aspect::kBitFields:
       return {id<"getbit">(), id<"bitfield">()};
     case api::Aspect::kHashGet:
@@ -219,6 +221,15 @@ Status check_write(Principal& principal, const api::WriteRequest& request, std::
   FLUX_RETURN_IF_ERROR(check_keyspace(principal, request.keyspace, keyspace));
   for (const api::Command& command : request.commands) FLUX_RETURN_IF_ERROR(check_command(principal, command));
   return {};
+}
+
+Status check_listing(Principal& principal, const api::ReadRequest& request, std::string_view keyspace) {
+  FLUX_RETURN_IF_ERROR(check_keyspace(principal, request.keyspace, keyspace));
+  if (std::holds_alternative<api::RandomKeyRequest>(request.what))
+    return principal.check({.command = id<"randomkey">()});
+  const auto* const scan = std::get_if<api::ScanRequest>(&request.what);
+  if (scan == nullptr || scan->values) return invalid_argument("the read lists no keys, or their values, too");
+  return check_any(principal, {.command = id<"scan">()}, {id<"keys">()});
 }
 
 Status check_script_read(Principal& principal, const api::ReadRequest& request, std::string_view) {

@@ -15,6 +15,7 @@
 #include "server/access/judge.h"
 #include "server/open_feed.h"
 #include "server/request_timer.h"
+#include "server/wire/visible_keys.h"
 
 namespace flux::server::wire {
 namespace {
@@ -32,6 +33,8 @@ struct Call {
   uint64_t id;
   RequestTimer timer = {};
 };
+
+Status no_such_login() { return {ErrorCode::kUnauthenticated, "there is no such login on this connection"}; }
 
 class DoorImpl final : public Door, public net::PeerReceiver {
  public:
@@ -127,8 +130,8 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     call.timer.begin(here.services, context.traceparent);
     Logins& logins = logins_of(*connection);
     using enum net::WireMessage;
-    const bool names_login =
-        type == kWriteAs || type == kReadAs || type == kScriptsAs || type == kRelayAs || type == kRules;
+    const bool names_login = type == kWriteAs || type == kReadAs || type == kScriptsAs || type == kCatalogAs ||
+                             type == kProbeAs || type == kRelayAs || type == kRules;
     const uint64_t number = names_login ? body.varint() : 0;
     Login* const login = names_login ? logins.find(number) : logins.newest();
     const std::string_view rest = body.raw(body.remaining());
@@ -143,6 +146,12 @@ class DoorImpl final : public Door, public net::PeerReceiver {
         return {};
       case kScriptsAs:
         read_scripts(here, std::move(call), rest, login);
+        return {};
+      case kCatalogAs:
+        change_catalog(here, std::move(call), rest, login);
+        return {};
+      case kProbeAs:
+        probe(here, std::move(call), rest, login);
         return {};
       case kRelayAs:
         relay(std::move(call), *connection, rest, login);
@@ -231,7 +240,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
   template <typename Check, typename Request>
   static Status judge(const PerLoop& here, Login* login, Check check, const Request& request,
                       std::string_view keyspace) {
-    if (login == nullptr) return {ErrorCode::kUnauthenticated, "there is no such login on this connection"};
+    if (login == nullptr) return no_such_login();
     const api::AdminService* const admin = here.services.admin;
     const bool is_its_name = !keyspace.empty() && admin != nullptr && admin->keyspace(keyspace) == request.keyspace;
     return check(login->principal, request, is_its_name ? keyspace : std::string_view());
@@ -307,6 +316,15 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     });
   }
 
+  void change_catalog(PerLoop& here, Call call, std::string_view body, Login* login) {
+    if (login == nullptr) return answer_write(here, call, {.status = no_such_login()});
+    Status status = api::decode_one_request(body, here.request);
+    if (!status.ok()) return answer_write(here, call, {.status = as_argument(std::move(status))});
+    write_catalog(
+        here.services, options_.scripts, login->principal, here.request.view(),
+        [this, &here, call = std::move(call)](const api::WriteReply& reply) { answer_write(here, call, reply); });
+  }
+
   // For the log of slow requests. The request itself is no longer known here.
   static void note_end(const PerLoop& here, Call& call, std::string_view command, const Status& status,
                        const api::Stages& stages) {
@@ -331,7 +349,15 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (!asked.ok()) return answer_read(here, call, {.status = as_argument(asked.status())});
     const api::ReadRequest request = asked->view(here.keys);
     if (Status status = judge(here, login, access::check_read, request, keyspace); !status.ok()) {
-      return answer_read(here, call, {.status = std::move(status)});
+      if (!judge(here, login, access::check_listing, request, keyspace).ok()) {
+        return answer_read(here, call, {.status = std::move(status)});
+      }
+      return read_visible_keys(
+          *here.kv, login->principal.account(), request,
+          [this, &here, call = std::move(call)](const api::ReadReply& reply) { answer_read(here, call, reply); });
+    }
+    if (const auto* feed = std::get_if<api::FeedRequest>(&request.what); feed != nullptr && feed->keys_only) {
+      return answer_read(here, call, {.status = invalid_argument("only nodes read the key feed")});
     }
     if (begins_feed(here, request)) {
       return begin_feed(here.services, request.keyspace,
@@ -348,6 +374,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (!asked.ok()) return answer_read(here, call, {.status = as_argument(asked.status())});
     const api::ReadRequest request = asked->view(here.keys);
     Status status = judge(here, login, access::check_script_read, request, {});
+    if (status.ok() && !request.keyspace.is_default()) status = invalid_argument("scripts have no keyspace");
     if (status.ok() && here.services.catalog == nullptr) status = {ErrorCode::kUnsupported, "this node has no scripts"};
     if (!status.ok()) return answer_read(here, call, {.status = std::move(status)});
     here.services.catalog->read(request, [this, &here, call = std::move(call)](const api::ReadReply& reply) {
@@ -369,6 +396,27 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     std::unique_ptr<RelayHost>& host = logins_of(connection).relay_host;
     if (host == nullptr) host = options_.make_relay_host(connection.loop());
     host->serve(login->principal, *request, std::move(done));
+  }
+
+  void probe(PerLoop& here, Call call, std::string_view body, Login* login) {
+    if (login == nullptr || login->principal.account() == nullptr) {
+      return answer_read(here, call, {.status = no_such_login()});
+    }
+    const Result<api::OwnedRead> asked = api::OwnedRead::decode(body);
+    if (!asked.ok()) return answer_read(here, call, {.status = as_argument(asked.status())});
+    const api::ReadRequest request = asked->view(here.keys);
+    const auto* const get = std::get_if<api::GetRequest>(&request.what);
+    if (get == nullptr || get->keys.size() != 1) {
+      return answer_read(here, call, {.status = invalid_argument("a probe names one key")});
+    }
+    here.kv->read({.what = api::GetRequest{.keys = get->keys, .values = false},
+                   .keyspace = request.keyspace,
+                   .consistency = api::Consistency::kLinearizable},
+                  [this, &here, call = std::move(call)](const api::ReadReply& reply) {
+                    const api::Item absent;  // whatever the key holds
+                    answer_read(here, call,
+                                {.status = reply.status, .items = {&absent, 1}, .position = reply.position});
+                  });
   }
 
   // A watcher begins with reads that ask for ranges. His later ones must not bring back a feed that was ended.

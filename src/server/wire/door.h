@@ -11,6 +11,7 @@
 #include "net/handshake.h"
 #include "server/access/subnet.h"
 #include "server/loop_services.h"
+#include "server/wire/catalog_writes.h"
 
 namespace flux::server::wire {
 
@@ -23,6 +24,7 @@ struct DoorOptions {
   net::Hello self;
   // Clients at these addresses are believed when they say where a login comes from.
   std::vector<access::Subnet> gateways = {};
+  ScriptControl scripts = {};
   // For a connection on this loop. May be null.
   std::function<std::unique_ptr<RelayHost>(env::Loop&)> make_relay_host = {};
 };
