@@ -176,7 +176,8 @@ Status Consumer::start() {
     const std::string name = sink_name(options_.sinks[i]);
     const SinkWorker::Options worker{.name = name,
                                      .known = places_[name],
-                                     .too_large = fmt::format("{}/too-large-{}.json", options_.journal.dir, i + 1)};
+                                     .too_large = fmt::format("{}/too-large-{}.json", options_.journal.dir, i + 1),
+                                     .is_file = is_file_sink(options_.sinks[i])};
     workers_.push_back(
         std::make_unique<SinkWorker>(fs_, std::move(readers[i]), std::move(sinks[i]), worker,
                                      SinkWorker::Events{.needs_all_keys = [this] { source_->read_all_keys(); },

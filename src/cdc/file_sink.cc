@@ -2,6 +2,8 @@
 
 #include <fmt/core.h>
 
+#include <filesystem>
+
 #include "base/text.h"
 #include "cdc/lines.h"
 
@@ -23,6 +25,23 @@ constexpr std::string_view kSince = R"(,"since":)";
 // Without marks nothing would ever be forgotten.
 constexpr size_t kAheadMax = 1'000'000;
 
+constexpr size_t kHeadBytes = 4_KiB;
+
+Result<std::optional<FoundLine>> find_last_mark(env::File& file) {
+  // A crash may leave zeros in the midst of a long line.
+  return find_last_line(
+      file, [](std::string_view line) { return place_in(line) && line.find('\0') == std::string_view::npos; });
+}
+
+// Returns the place of the last mark of a file, if the file begins like `head`.
+Result<std::optional<Place>> end_if_copy(env::Fs& fs, const std::string& path, std::string_view head) {
+  FLUX_TRY(const std::unique_ptr<env::File> file, fs.open(path, env::OpenMode::kRead));
+  FLUX_TRY(const std::string begin, file->read_at(0, head.size()));
+  if (begin.empty() || !head.starts_with(begin)) return std::optional<Place>();
+  FLUX_TRY(const std::optional<FoundLine> mark, find_last_mark(*file));
+  return mark ? std::optional(Place(*place_in(mark->text))) : std::nullopt;
+}
+
 }  // namespace
 
 Result<std::optional<Place>> FileSink::open() {
@@ -37,12 +56,13 @@ Result<std::optional<Place>> FileSink::open() {
     }
     FLUX_TRY(lock_, std::move(lock));
   }
+  if (file_ != nullptr) {
+    FLUX_TRY(const uint64_t size, file_->size());
+    if (size < size_) copied_through_ = end_of_copy();
+  }
   FLUX_TRY(file_, open_or_create(fs_, path_));
   FLUX_TRY(size_, file_->size());
-  // A crash may leave zeros in the midst of a long line.
-  FLUX_TRY(const std::optional<FoundLine> mark, find_last_line(*file_, [](std::string_view line) {
-             return place_in(line) && line.find('\0') == std::string_view::npos;
-           }));
+  FLUX_TRY(const std::optional<FoundLine> mark, find_last_mark(*file_));
   if (!mark && size_ > 0) {
     // Nobody else's file is overwritten. But after a crash a stream may have no mark yet, or zeros instead of its
     // first lines.
@@ -56,6 +76,7 @@ Result<std::optional<Place>> FileSink::open() {
   const uint64_t end = mark ? mark->end : 0;
   if (size_ != end) FLUX_RETURN_IF_ERROR(file_->truncate(end));
   size_ = end;
+  FLUX_TRY(head_, file_->read_at(0, kHeadBytes));
   // Another process may have died before its last mark was durable.
   FLUX_RETURN_IF_ERROR(file_->sync());
   if (mark && mark->text.rfind(kSince) != std::string::npos) {
@@ -98,6 +119,22 @@ Status FileSink::check_path() const {
   return {};
 }
 
+// Lines that were written between the copy and the truncation are in neither file, so only the copy can tell where the
+// new file must begin. Tools name it like the original: a.json.1, a-2024.json. Of several, the shortest counts.
+Place FileSink::end_of_copy() const {
+  const std::filesystem::path path(path_);
+  const std::filesystem::path dir = path.has_parent_path() ? path.parent_path() : ".";
+  const Result<std::vector<std::string>> names = fs_.list(dir.string());
+  if (!names.ok()) return {};
+  std::optional<Place> least;
+  for (const std::string& name : *names) {
+    if (name == path.filename().string() || !name.starts_with(path.stem().string())) continue;
+    const Result<std::optional<Place>> end = end_if_copy(fs_, (dir / name).string(), head_);
+    if (end.ok() && *end && (!least || version_of(**end) < version_of(*least))) least = *end;
+  }
+  return least.value_or(Place());
+}
+
 Status FileSink::write(std::span<const std::string_view> lines) {
   FLUX_RETURN_IF_ERROR(check_path());
   // Only the last mark is of use.
@@ -123,6 +160,7 @@ Status FileSink::append(std::span<const std::string_view> lines) {
 Status FileSink::append_text(std::string_view text) {
   FLUX_RETURN_IF_ERROR(file_->write_at(size_, text));
   size_ += text.size();
+  head_ += text.substr(0, kHeadBytes - head_.size());
   return {};
 }
 
@@ -131,6 +169,7 @@ Status FileSink::append_mark(std::string_view line) {
   FLUX_RETURN_IF_ERROR(file_->sync());
   saved_ = place_;
   place_ = *place_in(line);
+  copied_through_.reset();
   forget();
   const uint64_t since = ahead_.empty() ? size_ : ahead_.front().offset;
   return append_text(fmt::format("{}{}{}}}\n", line.substr(0, line.rfind('}')), kSince, since));

@@ -19,6 +19,7 @@ class FileSink final : public Sink {
   FileSink(env::Fs& fs, std::string path) : fs_(fs), path_(std::move(path)) {}
 
   Result<std::optional<Place>> open() override;
+  std::optional<Place> copied_through() const override { return copied_through_; }
   Status write(std::span<const std::string_view> lines) override;
   std::optional<Place> saved() const override { return saved_; }
   Status flush() override;
@@ -31,6 +32,8 @@ class FileSink final : public Sink {
   };
   // kUnavailable if the path no longer has the lines that were written, as after logrotate.
   Status check_path() const;
+  // Returns the last mark of the copy that was made before the file was truncated; empty if there is no copy.
+  Place end_of_copy() const;
   // Appends those lines that are no marks and were not written yet.
   Status append(std::span<const std::string_view> lines);
   Status append_mark(std::string_view line);
@@ -45,6 +48,8 @@ class FileSink final : public Sink {
   std::unique_ptr<env::DirLock> lock_;  // of the directory PATH.lock, because a file has none
   std::unique_ptr<env::File> file_;
   uint64_t size_ = 0;
+  std::string head_;  // the first bytes of the file, by which a copy is recognized
+  std::optional<Place> copied_through_;
   Place place_;  // of the last mark
   Place saved_;  // of the last one that is durable
   // The changes that come again if the stream goes on from the last mark, in the order of the file, and perhaps others.

@@ -13,6 +13,8 @@ namespace flux::cdc {
 
 std::string sink_name(const std::string& target) { return target.substr(0, target.find('?')); }
 
+bool is_file_sink(std::string_view target) { return target.starts_with("file:") || target.starts_with("sqlite:"); }
+
 Status check_sinks(env::Fs& fs, const std::vector<std::string>& targets) {
   std::set<std::string> names;
   for (const std::string& target : targets) {

@@ -23,6 +23,10 @@ class Sink {
   // remember; the caller does. kInvalidArgument, kPermissionDenied: somebody has to change something first.
   virtual Result<std::optional<Place>> open() = 0;
 
+  // Set from when open() finds that the sink's file was truncated until the next mark is written: the place up to which
+  // a copy of the file has everything. An empty place: no copy was found.
+  virtual std::optional<Place> copied_through() const { return std::nullopt; }
+
   // Takes the next lines of the stream, in order. kTooLarge: one of them is too large for the sink, and none was taken.
   // kPrecondition: another consumer has taken over the stream. After any other error the caller opens the sink again.
   virtual Status write(std::span<const std::string_view> lines) = 0;
@@ -45,6 +49,9 @@ struct SinkOptions {
 
 // The name of a sink in reports, by which its place is found: the target without its parameters, which may change.
 std::string sink_name(const std::string& target);
+
+// Whether the target is a file, which operators rotate.
+bool is_file_sink(std::string_view target);
 
 // kInvalidArgument if make_sink() refuses one of the targets, or two have the same name.
 Status check_sinks(env::Fs& fs, const std::vector<std::string>& targets);

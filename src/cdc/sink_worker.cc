@@ -114,7 +114,27 @@ void SinkWorker::set_problem(const Status& status) {
   report_.problem = problem;
 }
 
+Result<SinkWorker::BeforeKeys> SinkWorker::seek_after_rotation() {
+  const std::optional<Place> copied = sink_->copied_through();
+  // Without a copy, no change of the truncated file is known to be kept.
+  if (!copied || !copied->empty()) file_begin_ = copied.value_or(report().place);
+  {
+    const std::lock_guard lock(mutex_);
+    if (!file_begin_.empty()) report_.place = file_begin_;
+  }
+  FLUX_TRY(const bool is_covered, reader_->seek_or_rewind(file_begin_));
+  if (!is_covered) {
+    log::warn("{}: the journal does not reach back to where the old file is known to end -> changes may be missing",
+              name());
+  }
+  if (!events_.needs_all_keys || (is_covered && file_begin_.empty())) return BeforeKeys::kEverything;
+  log::info("{}: a new file begins -> all keys are read", name());
+  events_.needs_all_keys();
+  return BeforeKeys::kChanges;
+}
+
 Result<SinkWorker::BeforeKeys> SinkWorker::seek(const std::optional<Place>& own) {
+  if (options_.is_file && own && own->empty() && !report().place.empty()) return seek_after_rotation();
   if (events_.needs_all_keys) {
     FLUX_TRY(const bool is_covered, reader_->seek_or_rewind(own.value_or(report().place)));
     if (is_covered) return BeforeKeys::kEverything;
@@ -123,7 +143,7 @@ Result<SinkWorker::BeforeKeys> SinkWorker::seek(const std::optional<Place>& own)
     events_.needs_all_keys();
     return goes_on ? BeforeKeys::kChanges : BeforeKeys::kNothing;
   }
-  // A file that was rotated goes on where the old one has ended.
+  // A sink that has lost its contents goes on where it has ended.
   const Place place = own && !own->empty() ? *own : report().place;
   FLUX_TRY(const bool is_covered, reader_->seek_or_rewind(place));
   if (!is_covered && !place.empty()) {
@@ -172,7 +192,8 @@ Status SinkWorker::deliver() {
 
 void SinkWorker::note_saved() {
   const std::optional<Place> place = sink_->saved();
-  if (!place || (place->empty() && !events_.needs_all_keys)) return;
+  // Until a new file has a mark, the end of the old one stays the place to go on from.
+  if (!place || (place->empty() && (options_.is_file || !events_.needs_all_keys))) return;
   reader_->release(*place);
   const std::lock_guard lock(mutex_);
   report_.place = *place;

@@ -21,6 +21,7 @@ class SinkWorker {
     std::string name;       // the target without its parameters
     Place known;            // up to where the sink has everything, if it does not remember that itself
     std::string too_large;  // a file for changes that the sink cannot take
+    bool is_file = false;   // if the sink is found empty, it was rotated: the old file keeps what was saved
   };
   struct Events {
     // The journal does not reach back to what the sink needs. Null: the source cannot read all keys, so such a sink
@@ -66,6 +67,8 @@ class SinkWorker {
   };
   // Goes to the sink's place in the journal. `own`: as Sink::open() returns it.
   Result<BeforeKeys> seek(const std::optional<Place>& own);
+  // Goes to where the old file of a rotated sink ends.
+  Result<BeforeKeys> seek_after_rotation();
   void set_working(bool on);
   void note_saved();
   void set_problem(const Status& status);
@@ -77,6 +80,7 @@ class SinkWorker {
   const Events events_;
   const std::unique_ptr<Journal::Reader> reader_;
   Leftovers leftovers_;
+  Place file_begin_;  // where the sink's file has begun after the last rotation; empty: not known
 
   mutable std::mutex mutex_;
   std::condition_variable changed_;

@@ -437,6 +437,50 @@ def test_an_archive_and_the_state_of_its_stream_are_removed():
             wait_for_state(cluster, archive)
 
 
+def test_a_rotated_archive_has_each_change_once():
+    def sets(path):
+        if path.suffix == ".db":
+            rows = Sqlite(cluster, path.name).run("SELECT kv_value FROM kv_changelog WHERE event_type='set'")
+            return sorted(int(value) for value, in rows)
+        lines = [json.loads(line) for line in path.read_text().split("\n")[:-1]]
+        return [int(line["value"]) for line in lines if line["op"] == "set"]
+
+    def has_mark_after(path, number):
+        with contextlib.suppress(OSError, sqlite3.Error):
+            if path.suffix == ".db":
+                query = "SELECT 1 FROM kv_streams WHERE resolved >= (SELECT max(version) FROM kv_latest)"
+                return path.exists() and number in sets(path) and Sqlite(cluster, path.name).run(query)
+            lines = [json.loads(line) for line in path.read_text().split("\n")[:-1]]
+            last = [int(line["id"].split("-")[0]) for line in lines
+                    if line["op"] == "set" and line["value"] == str(number)]
+            return last and any(line["op"] == "resolved" and int(line["place"]) >= last[0] for line in lines)
+
+    def count_to(number):
+        while client.incr("n") < number:
+            pass
+        for path in files:
+            wait_for(f"{number} in {path.name}", lambda: has_mark_after(path, number))
+
+    with Cluster(1) as cluster:
+        client = redis.Redis(port=cluster.nodes[0].resp)
+        files = [cluster.dir / name for name in ("a.db", "m.json", "c.json", "h.json")]
+        database, moved, copied, hidden = files
+        with Consumer(cluster, f"sqlite:{database}", *(f"file:{path}" for path in files[1:])):
+            wait_for("all keys", lambda: database.exists() and has_all_keys(Sqlite(cluster, database.name)))
+            count_to(10)
+            (cluster.dir / "c.json.1").write_bytes(copied.read_bytes())
+            count_to(20)  # the copy lacks these
+            for path in (database, moved):
+                path.rename(path.with_stem("old"))
+            for path in (copied, hidden):
+                os.truncate(path, 0)
+            count_to(30)
+            assert sets(cluster.dir / "old.db") == sets(cluster.dir / "old.json") == list(range(1, 21))
+            assert sets(database) == sets(moved) == list(range(21, 31))
+            assert sets(copied) == list(range(11, 31))
+            assert sets(hidden) == list(range(1, 31)), "no copy is known to have any of them"
+
+
 def test_the_largest_key_and_value_reach_the_archive():
     with Cluster(1) as cluster:
         archive = Sqlite(cluster)
