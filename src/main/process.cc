@@ -229,7 +229,8 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                 .process = {
                     .save = [this](size_t loop, api::AdminDone done) { node_->save_snapshots(loop, std::move(done)); },
                     .shut_down = [] { ::kill(::getpid(), SIGTERM); },
-                    .check_memory = [this] { return node_->check_memory(); }}}));
+                    .check_memory = [this] { return node_->check_memory(); },
+                    .memory_bytes_max = [this] { return node_->memory_bytes_max(); }}}));
   FLUX_TRY(http_, server::http::Door::open(
                       certificates_->door_network("http", {"http/1.1", "http/1.0"}), times_.for_door("http", services),
                       {.listen = options.listen_http,

@@ -43,6 +43,15 @@ def test_replies_do_not_fill_the_memory():
             assert most < 1500, f"{node.name} used {most} MiB"
 
 
+def test_scripts_leave_the_memory_to_the_data():
+    with Cluster(1, flags=["--max-memory", "64MiB"]) as cluster:
+        client = redis.Redis(port=cluster.nodes[0].resp)
+        for number in range(400):
+            sha = client.script_load(f"return {number} --" + "y" * 100_000)
+        assert client.info("memory")["used_memory"] < 40 << 20
+        assert client.set("a", 1) and client.evalsha(sha, 0) == 399
+
+
 def test_clients_that_do_not_read_share_one_limit():
     """Each of many clients may leave 16 MiB unread, but not all of them at once."""
     with Cluster(1) as cluster, contextlib.ExitStack() as stack:

@@ -20,6 +20,8 @@ struct ProcessControl {
   std::function<void()> shut_down = {};
   // kOutOfMemory while the node uses more than --max-memory.
   std::function<Status()> check_memory = {};
+  // Returns --max-memory. Any thread.
+  std::function<uint64_t()> memory_bytes_max = {};
 };
 
 // CLIENT PAUSE.

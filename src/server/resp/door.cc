@@ -168,7 +168,7 @@ class DoorImpl final : public Door, public DoorView {
 
   const DoorOptions options_;
   env::Address local_;
-  ScriptCache scripts_;
+  ScriptCache scripts_{options_.process.memory_bytes_max};
   std::unique_ptr<Controls> controls_;
   std::unique_ptr<PubSub> pubsub_;
   PerLoops per_loop_;                      // does not change after open()

@@ -15,6 +15,7 @@ namespace {
 constexpr std::string_view kScriptBytesKey = "script bytes";
 
 constexpr size_t kScriptOverheadBytes = 256;
+constexpr uint64_t kScriptsPartOfMemory = 8;
 
 size_t cost_of(const ScriptText& script) { return script.text.size() + kScriptOverheadBytes; }
 
@@ -52,6 +53,12 @@ void evict_scripts(api::KvService& catalog, const std::string& from, ScriptCache
 
 }  // namespace
 
+size_t ScriptCache::capacity() const {
+  const uint64_t memory = memory_bytes_max_ ? memory_bytes_max_() : 0;
+  if (memory == 0) return kLoadedScriptsBytesMax;
+  return std::clamp<uint64_t>(memory / kScriptsPartOfMemory, kEvaluatedScriptsBytesMax, kLoadedScriptsBytesMax);
+}
+
 ScriptPtr ScriptCache::find(std::string_view sha) const {
   const std::lock_guard lock(mutex_);
   const auto found = by_sha_.find(sha);
@@ -63,7 +70,7 @@ ScriptPtr ScriptCache::remember(std::string sha, std::string_view text) {
   const std::lock_guard lock(mutex_);
   if (!by_sha_.emplace(script->sha, script).second) return script;
   by_age_.push_back(script);
-  for (bytes_ += cost_of(*script); bytes_ > kLoadedScriptsBytesMax; by_age_.pop_front()) {
+  for (bytes_ += cost_of(*script); bytes_ > capacity(); by_age_.pop_front()) {
     bytes_ -= cost_of(*by_age_.front());
     by_sha_.erase(by_age_.front()->sha);
   }
@@ -104,13 +111,13 @@ void ScriptCache::store(api::KvService* catalog, ScriptPtr script, size_t bytes_
 }
 
 void ScriptCache::store_or_evict(api::KvService& catalog, ScriptPtr script, size_t bytes_max, Done done) {
-  auto put = [&catalog, script, bytes_max, end = std::move(done)](const api::ReadReply& reply) mutable {
+  auto put = [this, &catalog, script, bytes_max, end = std::move(done)](const api::ReadReply& reply) mutable {
     if (!reply.status.ok() || reply.items[0].found) return end(reply.status);
     const auto stored = static_cast<size_t>(parse_integer(reply.items[1].value).value_or(0));
     const size_t cost = cost_of(*script);
-    if (stored + cost > bytes_max) {
+    if (stored + cost > std::min(bytes_max, capacity())) {
       if (bytes_max < kLoadedScriptsBytesMax) return end(too_many_scripts(bytes_max));
-      auto again = [&catalog, script, bytes_max, end = std::move(end)](const Status& status) mutable {
+      auto again = [this, &catalog, script, bytes_max, end = std::move(end)](const Status& status) mutable {
         status.ok() ? store_or_evict(catalog, script, bytes_max, std::move(end)) : end(status);
       };
       return evict_scripts(catalog, api::encoded_key({}, script->sha), std::move(again));

@@ -8,6 +8,7 @@
 
 #include <atomic>
 #include <deque>
+#include <functional>
 #include <map>
 #include <memory>
 #include <mutex>
@@ -37,6 +38,11 @@ class ScriptCache {
  public:
   using Done = absl::AnyInvocable<void(Status)>;
 
+  // `memory_bytes_max` returns the memory limit of the node, 0 for none; it may be null. Under a limit, the scripts in
+  // memory and the stored ones each get only a part of it.
+  explicit ScriptCache(std::function<uint64_t()> memory_bytes_max = {})
+      : memory_bytes_max_(std::move(memory_bytes_max)) {}
+
   // Null if the script is not in memory.
   ScriptPtr find(std::string_view sha) const;
   // The oldest scripts leave the memory if there are too many.
@@ -53,8 +59,11 @@ class ScriptCache {
   void flush(api::KvService* catalog, Done done);
 
  private:
-  static void store_or_evict(api::KvService& catalog, ScriptPtr script, size_t bytes_max, Done done);
+  void store_or_evict(api::KvService& catalog, ScriptPtr script, size_t bytes_max, Done done);
+  // kLoadedScriptsBytesMax, or less under a memory limit.
+  size_t capacity() const;
 
+  const std::function<uint64_t()> memory_bytes_max_;
   mutable std::mutex mutex_;
   std::map<std::string_view, ScriptPtr> by_sha_;  // guarded by mutex_
   std::deque<ScriptPtr> by_age_;                  // guarded by mutex_
