@@ -1,7 +1,9 @@
 """Goal: who may do what is decided by the users of the cluster, with the rules and answers of Redis, on every door and every
 node."""
 import base64
+import contextlib
 import pathlib
+import socket
 import subprocess
 import tempfile
 import time
@@ -279,6 +281,29 @@ def ask_http_quietly(port):
         return ask_http(port, "/livez")[0] == 200
     except OSError:
         return False
+
+
+def test_a_login_at_the_first_start_holds():
+    cluster = Cluster(3)
+    (cluster.dir / "password").write_text("secret\n")
+    cluster.flags = ["--password-file", str(cluster.dir / "password")]
+    first, *others = cluster.nodes
+
+    def connect():
+        with contextlib.suppress(ConnectionRefusedError):
+            return socket.create_connection(("127.0.0.1", first.resp), 10)
+
+    with contextlib.ExitStack() as stack:
+        stack.push(cluster)
+        first.start()
+        early = stack.enter_context(wait_for("the port", connect))
+        early.sendall(b"AUTH secret\r\n")
+        for node in others:
+            node.start()
+        assert early.recv(100) == b"+OK\r\n"
+        cluster.wait_ready()
+        early.sendall(b"SET k v\r\n")
+        assert early.recv(100) == b"+OK\r\n"
 
 
 def test_a_node_that_others_can_reach_needs_protection():

@@ -26,6 +26,7 @@ constexpr int kAuditLinesPerSecond = 10;
 // Another node may have changed a user, and this one may not know it yet.
 constexpr Micros kChangeTimeout = Millis(5'000);
 constexpr Micros kChangePause = Millis(20);
+constexpr Micros kFirstUsersWaitMax = Millis(5'000);
 
 }  // namespace
 
@@ -98,8 +99,23 @@ void Access::log_in(env::Loop& loop, Credentials credentials, Client client, std
   loop.call_after(*wait, [this, login = std::move(login)]() mutable { check(std::move(login)); });
 }
 
+// A new cluster stores the default user of --password-file once it has a leader, and a node that joins learns the users
+// a little after its start. A login before that would be refused, or be ended by the stored user. The wait has an end,
+// so that an operator can ask a node whose cluster does not come up.
+bool Access::awaits_first_users(const UserTable& users, MonoTime now) {
+  const AccountPtr first = users.find(api::kDefaultUser);
+  if (first == nullptr || first->created != 0 || first->rules().nopass) return false;
+  const std::lock_guard lock(mutex_);
+  if (!first_users_until_) first_users_until_ = now + kFirstUsersWaitMax;
+  return now < *first_users_until_;
+}
+
 void Access::check(std::shared_ptr<Login> login) {
   const std::shared_ptr<const UserTable> users = table();
+  if (env::Loop& loop = *login->loop; awaits_first_users(*users, loop.now())) {
+    loop.call_after(kChangePause, [this, login = std::move(login)]() mutable { check(std::move(login)); });
+    return;
+  }
   const Credentials& given = login->credentials;
   const bool is_token = given.user.empty();
   login->account = is_token ? users->find_token(sha256_hex(given.secret)) : users->find(given.user);
@@ -130,7 +146,11 @@ void Access::finish(std::shared_ptr<Login> login, bool fits) {
   const std::string& name = login->account->user.name();
   const std::shared_ptr<const UserTable> users = table();
   const AccountPtr newest = users->find(name);
-  if (newest == nullptr || newest->created != login->account->created) return refuse(*login);
+  if (newest == nullptr) return refuse(*login);
+  if (newest->created != login->account->created) {
+    // The default user is never removed: the cluster has stored him for the first time.
+    return name == api::kDefaultUser ? check(std::move(login)) : refuse(*login);
+  }
   // The user was changed while his password was checked. It may still be right.
   if (newest->text != login->account->text) return check(std::move(login));
   {

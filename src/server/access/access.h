@@ -8,6 +8,7 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -76,6 +77,8 @@ class Access {
  private:
   struct Login;
   struct Change;
+  // Whether logins must wait, because the cluster is about to replace the default user that this node began with.
+  bool awaits_first_users(const UserTable& users, MonoTime now);
   void check(std::shared_ptr<Login> login);
   void finish(std::shared_ptr<Login> login, bool fits);
   void refuse(Login& login);
@@ -98,8 +101,9 @@ class Access {
   std::atomic<size_t> hashes_ = 0;  // waiting or being computed, for logins
 
   mutable std::mutex mutex_;
-  uint64_t compiled_ = 0;                   // the version of table_; guarded by mutex_
-  std::shared_ptr<const UserTable> table_;  // guarded by mutex_
+  uint64_t compiled_ = 0;                      // the version of table_; guarded by mutex_
+  std::shared_ptr<const UserTable> table_;     // guarded by mutex_
+  std::optional<MonoTime> first_users_until_;  // see awaits_first_users(); guarded by mutex_
   // The logins that have succeeded since users changed last: the name by fingerprint. Guarded by mutex_.
   std::map<std::string, std::string> known_;
   // Logins under way by fingerprint, each with those that came later with the same secret: programs open many
