@@ -58,7 +58,7 @@ Result<T> choice(const Settings& settings, const std::string& name,
   const std::string text = settings.get(name);
   std::string allowed;
   for (const auto& [word, value] : choices) {
-    if (word == settings.word(name)) return value;
+    if (word == settings.word(name) || (word == "no" && parse_switch(text) == false)) return value;
     allowed += (allowed.empty() ? "" : ", ") + word;
   }
   return Status(ErrorCode::kInvalidArgument, fmt::format("--{} is '{}'; expected one of {}", name, text, allowed));
@@ -75,7 +75,7 @@ std::vector<Setting> server_settings() {
       {"listen-http", "HOST:PORT", "Keys over HTTP, status, metrics and administration", "127.0.0.1:8379"},
       {"listen-wire", "HOST:PORT",
        "Where clients of the wire protocol connect, such as 127.0.0.1:7378; empty: disabled", ""},
-      {"listen-grpc", "HOST:PORT", "Where gRPC clients connect; empty: disabled", "127.0.0.1:7379"},
+      {"listen-grpc", "HOST:PORT", "Where gRPC clients connect; empty: disabled", "127.0.0.1:7379", true},
       {"advertise-peer", "HOST:PORT", "Where other nodes reach this one, if not at --listen-peer", ""},
       {"advertise-resp", "HOST:PORT", "Where clients reach this node, if not at --listen-resp", ""},
       {"advertise-http", "HOST:PORT", "Where operators reach this node, if not at --listen-http", ""},
@@ -91,7 +91,8 @@ std::vector<Setting> server_settings() {
        "File with the first password of the default user; has no effect once the cluster has stored rules for it", ""},
       {"insecure", "yes|no", "Let other machines reach this node without a password or TLS", "no"},
       {"trusted-gateways", "IP/BITS,...",
-       "Gateways that may say where a login comes from, so that failed logins delay only that client", "127.0.0.1,::1"},
+       "Gateways that may say where a login comes from, so that failed logins delay only that client", "127.0.0.1,::1",
+       true},
       {"groups", "N",
        "Raft groups of a new cluster, over which its keys are spread; 0: one, or with --shards or --resp-cluster "
        "enough to keep every worker of every node busy",

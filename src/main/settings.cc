@@ -99,9 +99,16 @@ std::string nearest_name(std::string_view wanted, const std::vector<std::string>
 }
 
 void accept_help_and_version_as_words(std::vector<std::string>& arguments) {
-  if (arguments.empty() || (arguments.front() != "help" && arguments.front() != "version")) return;
-  arguments.push_back("--" + arguments.front());
-  arguments.erase(arguments.begin());
+  // Options may come first. Each has a value: in the next argument, or attached as in --output=json and -ojson.
+  size_t at = 0;
+  while (at < arguments.size() && arguments[at].starts_with('-')) {
+    const std::string& option = arguments[at];
+    const bool has_value = option.starts_with("--") ? option.find('=') != std::string::npos : option.size() > 2;
+    at += has_value ? 1 : 2;
+  }
+  if (at >= arguments.size() || (arguments[at] != "help" && arguments[at] != "version")) return;
+  arguments.push_back("--" + arguments[at]);
+  arguments.erase(arguments.begin() + static_cast<ptrdiff_t>(at));
 }
 
 const Setting* Settings::find(std::string_view name) const {
@@ -132,7 +139,9 @@ Status Settings::read_environment(char** environment) {
     const std::string_view variable = entry.substr(0, equals);
     const std::string name = setting_name(variable.substr(kPrefix.size()));
     const std::string value = without_line_end(entry.substr(equals + 1));
-    if (find(name) != nullptr) {
+    if (const Setting* const setting = find(name)) {
+      // Templates such as FLUXKV_WORKERS=${WORKERS} leave a variable empty to say nothing.
+      if (value.empty() && !setting->default_value.empty() && !setting->may_be_empty) continue;
       if (environment_.try_emplace(name, value).first->second == value) continue;
       return invalid_argument(fmt::format("the environment sets '{}' twice, once as {}", name, variable));
     }

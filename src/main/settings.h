@@ -22,6 +22,7 @@ struct Setting {
   std::string placeholder;  // "DIR"; that of a list ends with "..."
   std::string help;
   std::string default_value;  // shown in the help; empty: none
+  bool may_be_empty = false;  // the empty text is a valid value, although it is not the default
 };
 
 // The values of all settings.
@@ -33,7 +34,8 @@ class Settings {
   // Sets a value that was given as a flag.
   void set_flag(const std::string& name, std::string value) { flags_[name] = std::move(value); }
   // Reads the FLUXKV_* variables. Other programs share the environment, so a variable that is not a setting only
-  // adds to warnings(). kInvalidArgument: two variables are the same setting, and their values differ.
+  // adds to warnings(). kInvalidArgument: two variables are the same setting, and their values differ. An empty
+  // variable counts as not set, unless the empty text is a valid value of its setting.
   Status read_environment(char** environment);
   // For the log, once it is configured.
   const std::vector<std::string>& warnings() const { return warnings_; }

@@ -61,12 +61,15 @@ TEST(Settings, a_flag_wins_over_the_environment_that_over_the_file_that_over_the
   EXPECT_EQ(options.process.node.name, "file");
 }
 
-TEST(Settings, an_empty_value_is_a_value) {
+TEST(Settings, an_empty_variable_is_a_value_only_if_the_setting_may_be_empty) {
   Settings settings(server_settings());
-  ASSERT_TRUE(settings.read_text("name: n7\n", "f").ok());
-  ASSERT_TRUE(read_environment(settings, {"FLUXKV_NAME="}).ok());
-  EXPECT_TRUE(settings.given("name"));
-  EXPECT_EQ(settings.get("name"), "");
+  ASSERT_TRUE(settings.read_text("name: n7\njoin: h:1\n", "f").ok());
+  ASSERT_TRUE(read_environment(settings, {"FLUXKV_NAME=", "FLUXKV_WORKERS=", "FLUXKV_JOIN=", "FLUXKV_LISTEN_GRPC=",
+                                          "FLUXKV_TRUSTED_GATEWAYS="})
+                  .ok());
+  EXPECT_EQ(settings.get("name"), "n7");
+  EXPECT_FALSE(settings.given("workers"));
+  for (const char* const name : {"join", "listen-grpc", "trusted-gateways"}) EXPECT_EQ(settings.get(name), "") << name;
 }
 
 TEST(Settings, every_setting_has_an_environment_name) {

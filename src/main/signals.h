@@ -4,6 +4,7 @@
 
 #include <csignal>
 #include <cstdint>
+#include <initializer_list>
 
 namespace flux::main {
 
@@ -11,7 +12,8 @@ class Signals {
  public:
   enum class HangUp : uint8_t { kEnds, kIsReported };
   explicit Signals(HangUp hang_up = HangUp::kEnds) {
-    std::signal(SIGPIPE, SIG_IGN);
+    // Scripts for log rotation send SIGUSR1 or SIGUSR2, which would end the process.
+    for (const int ignored : {SIGPIPE, SIGUSR1, SIGUSR2}) std::signal(ignored, SIG_IGN);
     sigemptyset(&set_);
     sigaddset(&set_, SIGTERM);
     sigaddset(&set_, SIGINT);

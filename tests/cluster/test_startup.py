@@ -6,6 +6,7 @@ import os
 import pathlib
 import resource
 import shutil
+import signal
 import socket
 import struct
 import subprocess
@@ -164,6 +165,18 @@ def test_a_node_warns_of_first_members_that_come_too_late():
             node.start()
             cluster.wait_ready()
             assert ("the list adds no node" in node.log.read_text()) == is_warned
+
+
+def test_habits_of_operators_stop_nothing():
+    cluster = Cluster(1, flags=["--fsync", "off"])
+    node = cluster.nodes[0]
+    node.environment = {"FLUXKV_WORKERS": ""}
+    with cluster:
+        for number in (signal.SIGUSR1, signal.SIGUSR2):
+            node.process.send_signal(number)
+        assert redis.Redis(port=node.resp).config_get("appendfsync") == {"appendfsync": "no"}
+        assert cluster.ctl("-ojson", "help", "shard") == cluster.ctl("shard", "--help")
+        assert node.terminate() == 0
 
 
 def test_an_empty_node_takes_little_disk():
