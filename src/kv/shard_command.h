@@ -46,6 +46,13 @@ struct MoveCursor {
   uint64_t session_next = 0;  // frozen shard: the sessions of all smaller clients are here
   bool sessions_done = false;
   bool copies_parts = false;  // all records are here, and `copied_through` is a part key
+
+  // Whether the first pass over the records and parts is beyond this key, so that it comes only as a change.
+  bool has_passed(std::string_view key, bool is_part) const {
+    if (copied_all) return true;
+    if (is_part != copies_parts) return copies_parts;
+    return !copied_through.empty() && key <= copied_through;
+  }
   static void fields(auto& self, auto& io) {
     io(self.copied_through, flags(self.copied_all, self.sessions_done, self.copies_parts), self.log_epoch,
        self.log_next, self.session_next);

@@ -3,12 +3,14 @@
 // The destination's cursor says what it has. Records are sent in the order of keys. Keys behind the cursor may change
 // meanwhile: the migration log names them, and their present records are sent. Every change that a chunk misses is in
 // the migration log after the chunk's cursor. So a replica that is behind sends older values, but leaves no gap.
+// A key that the log names again later is sent only then, so the cost follows the keys that change, not the writes.
 //
 // The parts of collections follow the records, in the same way. Heads and parts agree only when the copy is complete.
 #include <fmt/core.h>
 
 #include <algorithm>
-#include <set>
+#include <unordered_map>
+#include <vector>
 
 #include "api/limits.h"
 #include "base/probe.h"
@@ -20,8 +22,14 @@ namespace {
 
 using engine::Family;
 
-constexpr size_t kItemBytes = 16;               // of an item, without its key and record
-constexpr size_t kChangesPerChunkMax = 20'000;  // read for one chunk, whether or not they become items
+constexpr size_t kItemBytes = 16;                  // of an item, without its key and record
+constexpr size_t kChangesPerChunkMax = 20'000;     // read for one chunk, whether or not they become items
+constexpr size_t kChangeBytesPerChunkMax = 2_MiB;  // of their keys
+// The changes of a chunk get their usual room once more for each kBacklogStep of them that wait.
+constexpr size_t kBacklogStep = 1'000;
+constexpr size_t kBacklogFactorMax = 32;
+// With more changes waiting, the migration log may overflow, so the records do not share that room.
+constexpr size_t kBacklogUrgent = api::kMigrationLogRecordsMax / 4;
 constexpr size_t kChunkBytesMax = api::kRequestBytesMax / 2;
 static_assert(api::kRequestBytesMax > api::kValueBytesMax + 4 * api::kKeyBytesMax,
               "one item must fit, with its cursors");
@@ -33,10 +41,16 @@ bool take(size_t& bytes, size_t more, size_t bytes_max) {
   return true;
 }
 
-bool copied(std::string_view key, bool is_part, const MoveCursor& cursor) {
-  if (cursor.copied_all) return true;
-  if (is_part != cursor.copies_parts) return cursor.copies_parts;
-  return !cursor.copied_through.empty() && key <= cursor.copied_through;
+// Returns the records of a migration log from `first` on, as many as one chunk looks at.
+Result<std::vector<std::string>> read_changes(engine::Engine& engine, ShardId shard, uint64_t first) {
+  std::vector<std::string> changes;
+  size_t bytes = 0;
+  auto it = engine.iterate(Family::kChanges, migration_log_key(shard, first), migration_log_key(shard, UINT64_MAX));
+  for (; it->valid() && changes.size() < kChangesPerChunkMax && bytes < kChangeBytesPerChunkMax; it->next()) {
+    bytes += changes.emplace_back(it->value()).size();
+  }
+  FLUX_RETURN_IF_ERROR(it->status());
+  return changes;
 }
 
 // Returns the requested shard if it is in the state that the request needs.
@@ -105,12 +119,17 @@ Result<ShardChunk> StateMachine::export_chunk(const ExportRequest& request) {
   const auto log_next = chunk.next.log_next;
   size_t bytes = 0;
   // The migration log and the records get half of the chunk each, so that neither waits for the other.
-  FLUX_RETURN_IF_ERROR(export_migration_log(*shard, chunk.next.copied_all ? bytes_max : bytes_max / 2, bytes, chunk));
+  // Each chunk costs a round trip and a sync, so only larger chunks keep up with clients that write in batches.
+  const uint64_t backlog = chunk.next.log_epoch == Version(0) ? 0 : shard->migration_log->next() - log_next;
+  const size_t factor = std::min<size_t>(1 + backlog / kBacklogStep, kBacklogFactorMax);
+  const size_t room = std::min(bytes_max * factor, kChunkBytesMax);
+  FLUX_RETURN_IF_ERROR(export_migration_log(*shard, chunk.next.copied_all ? room : room / 2, bytes, chunk));
   // A large value that keeps changing fills every chunk. The records then get as much, so the copy still advances.
   const size_t changes = chunk.items.size();
+  const size_t share = backlog > kBacklogUrgent ? bytes / factor : bytes;
   size_t record_bytes = 0;
   FLUX_RETURN_IF_ERROR(export_records(
-      *shard, std::max(bytes_max, std::min(2 * bytes, kChunkBytesMax)) - std::min(bytes, kChunkBytesMax / 2),
+      *shard, std::max(bytes_max, std::min(2 * share, kChunkBytesMax)) - std::min(share, kChunkBytesMax / 2),
       record_bytes, chunk));
   if (changes > 0 && record_bytes > 0 && bytes + record_bytes > kChunkBytesMax) {
     // Both do not fit one request. The changes stay in the migration log, for a later chunk.
@@ -136,19 +155,18 @@ Result<ShardChunk> StateMachine::export_chunk(const ExportRequest& request) {
 Status StateMachine::export_migration_log(const ShardInfo& shard, size_t bytes_max, size_t& bytes, ShardChunk& chunk) {
   MoveCursor& next = chunk.next;
   if (next.log_epoch == Version(0)) return {};
-  std::set<std::string, std::less<>> named;
-  auto it = engine_.iterate(Family::kChanges, migration_log_key(shard.shard, next.log_next),
-                            migration_log_key(shard.shard, UINT64_MAX));
-  for (size_t seen = 0; it->valid() && seen < kChangesPerChunkMax; it->next(), ++seen) {
-    FLUX_TRY(const MigrationLogRecord change, read_migration_log_record(it->value()));
+  FLUX_TRY(const std::vector<std::string> changes, read_changes(engine_, shard.shard, next.log_next));
+  std::unordered_map<std::string_view, size_t> last_place(changes.size());
+  for (size_t i = 0; i < changes.size(); ++i) last_place[changes[i]] = i;
+  for (size_t i = 0; i < changes.size(); ++i) {
+    FLUX_TRY(const MigrationLogRecord change, read_migration_log_record(changes[i]));
     const std::string_view key = change.key;
     const bool is_part = change.kind != MigrationLogRecord::Kind::kKey;
     // A key that was not copied yet is copied later, with its record of that time.
-    if (copied(key, is_part, next) && !named.contains(it->value())) {
+    if (next.has_passed(key, is_part) && last_place[changes[i]] == i) {
       engine::PinnedValue value;
       FLUX_TRY(const bool found, engine_.get(is_part ? Family::kParts : Family::kData, key, value));
       if (!take(bytes, kItemBytes + key.size() + (found ? value.size() : 0), bytes_max)) break;
-      named.emplace(it->value());
       ChunkItem& item = chunk.items.emplace_back();
       item.key = key;
       item.is_part = is_part;
@@ -157,7 +175,7 @@ Status StateMachine::export_migration_log(const ShardInfo& shard, size_t bytes_m
     }
     ++next.log_next;
   }
-  return it->status();
+  return {};
 }
 
 Status StateMachine::export_records(const ShardInfo& shard, size_t bytes_max, size_t& bytes, ShardChunk& chunk) {

@@ -1,4 +1,5 @@
 """Goal: a cluster grows, shrinks and rebalances while clients use it. No client sees an error, and no data is lost."""
+import concurrent.futures
 import json
 import random
 import threading
@@ -257,6 +258,36 @@ def test_a_hot_spot_is_split_and_its_load_spread():
         count = len(json.loads(cluster.ctl("-o", "json", "shard", "list")))
         assert count > 2, count
         print(f"   2 shards became {count}; {busy.rounds * len(keys)} writes, no error")
+
+
+def test_a_shard_moves_although_its_values_change_faster_than_they_are_copied():
+    with Cluster(3, flags=["--groups", "2", "--shards", "2", "--move-rate", "0"]) as cluster:
+        cluster.ctl("balance", "off")
+        client = plain(cluster.nodes[0].resp)
+        values = {f"{{b}}{i}": bytearray(100_000) for i in range(40)}
+        pipeline = client.pipeline(transaction=False)
+        for key, value in values.items():
+            pipeline.set(key, bytes(value))
+        pipeline.execute()
+        keys, stop = list(values), threading.Event()
+
+        def change():
+            while not stop.is_set():
+                for key in random.choices(keys, k=20):
+                    offset = random.randrange(100_000)
+                    values[key][offset] = ord("y")
+                    pipeline.setrange(key, offset, "y")
+                pipeline.execute()
+
+        with concurrent.futures.ThreadPoolExecutor() as threads:
+            writer = threads.submit(change)
+            try:
+                for group in ("2", "1"):
+                    cluster.ctl("shard", "move", "1", group, "--wait", seconds=25)
+            finally:
+                stop.set()
+            writer.result()
+        assert client.mget(keys) == list(values.values())
 
 
 class Scanner(threading.Thread):

@@ -22,6 +22,23 @@ constexpr Micros kRetry = Millis(4);
 constexpr Micros kRetryMost = Millis(500);
 constexpr uint32_t kQuickRetries = 16;
 constexpr Micros kProgressEvery = Millis(500);
+// However small a shard is, its copy may try to catch up for this many full chunks.
+constexpr uint64_t kCatchUpChunksMin = 16;
+
+struct ChunkBytes {
+  uint64_t first_pass = 0;
+  uint64_t changes = 0;
+  uint64_t all() const { return first_pass + changes; }
+};
+
+ChunkBytes bytes_of(const kv::ShardChunk& chunk) {
+  ChunkBytes bytes;
+  for (const kv::ChunkItem& item : chunk.items) {
+    uint64_t& kind = chunk.from.has_passed(item.key, item.is_part) ? bytes.changes : bytes.first_pass;
+    kind += item.key.size() + (item.record ? item.record->size() : 0);
+  }
+  return bytes;
+}
 
 }  // namespace
 
@@ -275,23 +292,33 @@ void ShardMover::imported(ShardId shard, const Status& status, const kv::ShardCh
     return retry_after(shard, kRetryMost);
   }
   goes_on(shard);
+  const ChunkBytes bytes = bytes_of(chunk);
   if (applied) {
-    uint64_t bytes = 0;
-    for (const kv::ChunkItem& item : chunk.items) bytes += item.key.size() + (item.record ? item.record->size() : 0);
     job.keys += chunk.items.size();
-    job.bytes += bytes;
-    if (!chunk.frozen()) host_.count_copied(bytes);
+    job.bytes += bytes.all();
+    job.first_pass_bytes = chunk.start_over ? 0 : job.first_pass_bytes + bytes.first_pass;
+    if (chunk.from.copied_all) job.catch_up_bytes += bytes.changes;
+    if (!chunk.frozen()) host_.count_copied(bytes.first_pass);
   }
   if (const ctrl::CopyShard* action = copy_action(shard); action != nullptr) {
-    const bool first = chunk.caught_up && !std::exchange(job.ready, true);
+    const bool is_ready = chunk.caught_up || (chunk.next.copied_all && is_outrun(job));
+    const bool first = is_ready && !std::exchange(job.ready, true);
     report(shard, action->plan, action->step, first);
     if (chunk.caught_up) return retry_after(shard, kFollow);
   }
   const bool may_rest = host_.control_options().move_bytes_per_second != 0;
   if (may_rest && !chunk.frozen() && !chunk.next.copied_all && !chunk.start_over) {
-    return retry_after(shard, std::min((host_.loop().now() - job.called_at) * kRests, kRestMost));
+    // The time that the changes took earns no rest, or the migration log of a busy shard would overflow.
+    const auto percent = static_cast<int64_t>(bytes.changes == 0 ? 100 : 100 * bytes.first_pass / bytes.all());
+    return retry_after(shard, std::min((host_.loop().now() - job.called_at) * kRests * percent / 100, kRestMost));
   }
   if (actions_.leads()) reconcile();
+}
+
+// Once the changes have cost as much as the whole shard, more of them would not shorten the pause of the hand-over.
+bool ShardMover::is_outrun(const Job& job) const {
+  return job.catch_up_bytes >
+         std::max(job.first_pass_bytes, kCatchUpChunksMin * host_.control_options().shard_chunk_bytes);
 }
 
 void ShardMover::report(ShardId shard, ctrl::PlanId plan, uint32_t step, bool phase_changed) {

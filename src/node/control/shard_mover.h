@@ -43,8 +43,10 @@ class ShardMover {
     ConfigNum num;                               // the configuration that handed the shard over; 0: not yet
     MonoTime not_before;                         // the next attempt
     MonoTime report_after;                       // the next report of progress
-    bool ready = false;                          // the copy has caught up with the source once
+    bool ready = false;                          // the copy has caught up with the source once, or never will
     uint64_t bytes = 0;
+    uint64_t first_pass_bytes = 0;  // of the records and parts, without changes: the size of the shard
+    uint64_t catch_up_bytes = 0;    // of the changes after the first pass
     uint64_t keys = 0;
     uint64_t keys_reported = 0;
     uint32_t failures = 0;  // in a row
@@ -59,6 +61,8 @@ class ShardMover {
   void pulled(const kv::ShardInfo& shard, Result<kv::ShardChunk> chunk);
   void import(ShardId shard, uint64_t plan, uint32_t step, kv::ShardChunk chunk);
   void imported(ShardId shard, const Status& status, const kv::ShardChunk& chunk, bool applied);
+  // Whether the copy cannot catch up while the source takes writes.
+  bool is_outrun(const Job& job) const;
   void release(const kv::ShardInfo& shard);
   void propose(ShardId shard, const kv::ShardCommand& command, Micros pause_if_refused);
   // Reports the progress of a step, at most every half second unless `phase_changed` or the reason why the step cannot
