@@ -71,11 +71,11 @@ void list_on(const std::shared_ptr<Listing>& listing) {
 
 void read_visible_keys(api::KvService& kv, access::AccountPtr account, const api::ReadRequest& request,
                        api::ReadDone done) {
-  const auto listing = std::make_shared<Listing>(
-      Listing{.kv = kv,
-              .account = std::move(account),
-              .request = {.what = request.what, .keyspace = request.keyspace, .consistency = api::Consistency::kLinearizable},
-              .done = std::move(done)});
+  const auto listing = std::make_shared<Listing>(Listing{
+      .kv = kv,
+      .account = std::move(account),
+      .request = {.what = request.what, .keyspace = request.keyspace, .consistency = api::Consistency::kLinearizable},
+      .done = std::move(done)});
   if (auto* const scan = std::get_if<api::ScanRequest>(&listing->request.what)) {
     scan->start = listing->start = scan->start;
     scan->end = listing->end = scan->end;
