@@ -20,13 +20,16 @@ Result<bool> repair_group(const Common& common, uint64_t group) {
 // may not be reachable from here.
 Result<bool> repair_at_any_replica(Common common, const json::object& view, const json::object& group) {
   Result<bool> has_worked = repair_group(common, number(group, "id"));
+  std::string problems = has_worked.status().message();
   for (const json::value& voter : list(group, "voters")) {
     const json::object* const node = with_id(list(view, "nodes"), voter.to_number<uint64_t>());
     if (has_worked.ok() || node == nullptr) continue;
     common.endpoints = text(*node, "http_address");
     has_worked = repair_group(common, number(group, "id"));
+    if (!has_worked.ok()) problems += fmt::format("; at {}: {}", text(*node, "name"), has_worked.status().message());
   }
-  return has_worked;
+  if (has_worked.ok()) return has_worked;
+  return Status(has_worked.status().code(), problems);
 }
 
 Status repair_clocks(const Common& common) {
