@@ -218,5 +218,30 @@ TEST_F(Scripts, one_that_only_reads_needs_a_quorum_but_no_entry) {
   EXPECT_EQ(reply_of(looks), ":7");
 }
 
+TEST_F(Scripts, one_that_only_reads_sees_no_later_write_after_its_leader_is_lost) {
+  const Index before = nodes.replica(leader).core().last_index();
+  const auto looks = eval(follower, "return redis.call('get', 'k') + 0");
+  nodes.begin_write(follower, {api::Increment{.key = "k", .delta = 1}});
+  nodes.until([&] { return nodes.replica(follower).core().last_index() > before; });
+  nodes.pass(Micros(1));
+  nodes.crash(leader);
+  EXPECT_EQ(reply_of(looks), ":1");
+  EXPECT_EQ(value_of("k"), "2");
+}
+
+TEST_F(Scripts, no_write_is_proposed_while_one_that_only_reads_may_have_to_run_again) {
+  nodes.isolate(leader);
+  const Index before = nodes.replica(leader).core().last_index();
+  const auto looks = eval(leader, "return redis.call('get', 'k') + 0");
+  nodes.pass(Millis(10));
+  add(1);
+  nodes.pass(Millis(10));
+  EXPECT_EQ(nodes.replica(leader).core().last_index(), before);
+  nodes.until([&] { return nodes.leader() != leader && nodes.leader() != SIZE_MAX; });
+  nodes.heal();
+  EXPECT_EQ(reply_of(looks), ":1");
+  EXPECT_EQ(value_of("k"), "2");
+}
+
 }  // namespace
 }  // namespace flux::sim
