@@ -58,7 +58,11 @@ Result<std::optional<Place>> FileSink::open() {
   }
   if (file_ != nullptr) {
     FLUX_TRY(const uint64_t size, file_->size());
-    if (size < size_) copied_through_ = end_of_copy();
+    FLUX_TRY(const bool is_hollow, has_hole());
+    if (size < size_ || is_hollow) copied_through_ = end_of_copy();
+    if (is_hollow) FLUX_RETURN_IF_ERROR(file_->truncate(0));
+    size_ = 0;
+    head_.clear();
   }
   FLUX_TRY(file_, open_or_create(fs_, path_));
   FLUX_TRY(size_, file_->size());
@@ -166,8 +170,7 @@ Status FileSink::append_text(std::string_view text) {
 
 Status FileSink::append_mark(std::string_view line) {
   // A crash may leave any part of a write. So the mark is written when everything before it is durable.
-  FLUX_RETURN_IF_ERROR(file_->sync());
-  saved_ = place_;
+  FLUX_RETURN_IF_ERROR(flush());
   place_ = *place_in(line);
   copied_through_.reset();
   forget();
@@ -175,8 +178,16 @@ Status FileSink::append_mark(std::string_view line) {
   return append_text(fmt::format("{}{}{}}}\n", line.substr(0, line.rfind('}')), kSince, since));
 }
 
+Result<bool> FileSink::has_hole() const {
+  if (!head_.starts_with('{')) return false;
+  FLUX_TRY(const std::string first, file_->read_at(0, 1));
+  return first.starts_with('\0');
+}
+
 Status FileSink::flush() {
   FLUX_RETURN_IF_ERROR(file_->sync());
+  FLUX_TRY(const bool is_hollow, has_hole());
+  if (is_hollow) return {ErrorCode::kUnavailable, fmt::format("{} was truncated or replaced", path_)};
   saved_ = place_;
   return {};
 }

@@ -32,6 +32,8 @@ class FileSink final : public Sink {
   };
   // kUnavailable if the path no longer has the lines that were written, as after logrotate.
   Status check_path() const;
+  // Whether the file was truncated just before a write, which has then left zeros in place of all earlier lines.
+  Result<bool> has_hole() const;
   // Returns the last mark of the copy that was made before the file was truncated; empty if there is no copy.
   Place end_of_copy() const;
   // Appends those lines that are no marks and were not written yet.

@@ -446,7 +446,7 @@ def test_a_rotated_archive_has_each_change_once():
         return [int(line["value"]) for line in lines if line["op"] == "set"]
 
     def has_mark_after(path, number):
-        with contextlib.suppress(OSError, sqlite3.Error):
+        with contextlib.suppress(OSError, sqlite3.Error, json.JSONDecodeError):
             if path.suffix == ".db":
                 query = "SELECT 1 FROM kv_streams WHERE resolved >= (SELECT max(version) FROM kv_latest)"
                 return path.exists() and number in sets(path) and Sqlite(cluster, path.name).run(query)
@@ -479,6 +479,11 @@ def test_a_rotated_archive_has_each_change_once():
             assert sets(database) == sets(moved) == list(range(21, 31))
             assert sets(copied) == list(range(11, 31))
             assert sets(hidden) == list(range(1, 31)), "no copy is known to have any of them"
+            # A truncation that meets a write leaves a file of the old size, with zeros.
+            with open(copied, "r+b") as file:
+                file.write(bytes(copied.stat().st_size))
+            count_to(40)
+            assert sets(copied) == list(range(11, 41))
 
 
 def test_the_largest_key_and_value_reach_the_archive():
