@@ -119,8 +119,8 @@ struct FeedRequest {
   bool wait = false;         // for the next change, if there is none; but not for long
   Version until;             // waits until the feed goes so far, but not for long
   bool ranges = false;       // the page also says what the group serves
-  bool keys_only = false;    // reads the key feed (kv/change_feeds.h); REQUIRES: cluster version 2
   std::string_view prefix;   // leaves out the changes of keys that do not begin with it
+  bool keys_only = false;    // reads the key feed (kv/change_feeds.h); REQUIRES: cluster version 2
 };
 
 struct ReadRequest {

@@ -56,8 +56,8 @@ void FeedReader::ask(GroupId group, Source& source) {
                                      .wait = is_started_,
                                      .until = is_started_ ? options_.until : least_,
                                      .ranges = !is_started_,
-                                     .keys_only = options_.keys_only,
-                                     .prefix = options_.prefix},
+                                     .prefix = options_.prefix,
+                                     .keys_only = options_.keys_only},
             .keyspace = options_.keyspace,
             .consistency = api::Consistency::kStale},
            [this, alive = alive_, group, start = starts_](const api::ReadReply& reply) {
