@@ -95,7 +95,7 @@ class TableMaker {
   Status add_column(std::string_view table, std::string_view column, std::string_view type) {
     FLUX_TRY(const bool exists, has(table, column));
     if (exists) return {};
-    const Status status = run(fmt::format("ALTER TABLE {} ADD COLUMN {} {}", table, column, type));
+    Status status = run(fmt::format("ALTER TABLE {} ADD COLUMN {} {}", table, column, type));
     if (status.code() != ErrorCode::kInvalidArgument) return status;
     FLUX_TRY(const bool another_consumer_has_added_it, has(table, column));
     return another_consumer_has_added_it ? Status() : status;

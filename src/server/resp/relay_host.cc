@@ -3,6 +3,7 @@
 #include <map>
 #include <utility>
 
+#include "server/resp/key_events.h"
 #include "server/resp/session.h"
 #include "server/resp/subscriptions.h"
 
