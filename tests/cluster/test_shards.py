@@ -130,7 +130,7 @@ def replicas(cluster):
 def test_a_cluster_grows_and_heals_by_itself():
     """The test only adds nodes: groups, replicas, leaders and shards are spread to them. Replicas also leave a node
     that stays away."""
-    with Cluster(3, flags=["--workers", "2", "--shards", "32", "--lost-after", "3s"]) as cluster:
+    with Cluster(3, flags=["--groups", "0", "--workers", "2", "--shards", "32", "--lost-after", "3s"]) as cluster:
         clients = [Checked(i, lambda port=n.resp: plain(port)) for i, n in enumerate(cluster.nodes)]
         for client in clients:
             client.start()
