@@ -108,6 +108,8 @@ TEST_F(RocksStoreTest, S09_rocksdb_wal_mode) {
       ASSERT_TRUE(engine->flush().ok());
     }
   }
+  // A removal begins a compaction, which flushes at any moment. So the power is cut first.
+  const std::unique_ptr<RocksStore> crashed = after_power_cut();
   ASSERT_TRUE(engines.store().remove(GroupId(2)).ok());
   size_t options_files = 0;
   for (const auto& file : std::filesystem::directory_iterator(engines.dir() + "/db")) {
@@ -122,7 +124,6 @@ TEST_F(RocksStoreTest, S09_rocksdb_wal_mode) {
     EXPECT_NE(text.str().find("wal_recovery_mode="), std::string::npos);
   }
   EXPECT_GT(options_files, 0u);
-  const std::unique_ptr<RocksStore> crashed = after_power_cut();
   const std::unique_ptr<Engine> recovered = std::move(crashed->engine(GroupId(1))).value();
   EXPECT_EQ(applied(*recovered), "60");
   EXPECT_EQ(recovered->count(), 60u);
