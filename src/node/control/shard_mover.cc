@@ -164,12 +164,19 @@ void ShardMover::reconcile_shard(const kv::ShardInfo& shard) {
 // The source keeps a migration log for as long as a destination copies from it.
 void ShardMover::keep_migration_log(const kv::ShardInfo& shard) {
   const GroupId self = replica_.id();
+  // A configuration that is still to be applied may split the shard, which a migration log would forbid for ever.
+  const auto progress = host_.cluster_state()->progress.find(self);
+  const bool is_behind = progress != host_.cluster_state()->progress.end() &&
+                         replica_.state_machine().config_num() < progress->second.changed;
+  bool is_superseded = false;
   for (const ctrl::Action& action : host_.cluster_state()->actions) {
     const auto* copy = std::get_if<ctrl::CopyShard>(&action);
     if (copy == nullptr || copy->move.shard != shard.shard || copy->move.from != self) continue;
     if (shard.migration_log && shard.migration_log->plan == copy->plan.value() &&
         shard.migration_log->step == copy->step)
       return;
+    is_superseded = true;
+    if (is_behind) break;
     return propose(shard.shard,
                    kv::BeginMigrationLog{.shard = shard.shard, .plan = copy->plan.value(), .step = copy->step}, kRetry);
   }
@@ -178,7 +185,7 @@ void ShardMover::keep_migration_log(const kv::ShardInfo& shard) {
     const auto* move = std::get_if<ctrl::MoveShard>(&step.task);
     return move != nullptr && move->shard == shard.shard && move->from == self;
   });
-  if (open.step != nullptr) return;  // paused, or about to be handed over
+  if (open.step != nullptr && !is_superseded) return;  // paused, or about to be handed over
   propose(
       shard.shard,
       kv::EndMigrationLog{.shard = shard.shard, .plan = shard.migration_log->plan, .step = shard.migration_log->step},
