@@ -63,7 +63,7 @@ class ChangeFeeds final : public ChangeSink {
   std::vector<KeyspaceId> key_feeds() const;
   // The bytes of all feeds.
   uint64_t bytes() const;
-  // Of the feeds with values: their limits, and the version after which each of them has every change.
+  // Return the limits of the feeds with values, and the version after which each of them has every change.
   std::map<KeyspaceId, api::FeedLimits> limits() const;
   Version begin() const;
 

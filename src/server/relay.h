@@ -1,5 +1,5 @@
-// What a gateway cannot do with keys alone: publish, subscribe, and create a numbered database. It relays these
-// requests to the RESP door of one node (docs/protocols/wire.md).
+// A gateway cannot publish, subscribe or create a numbered database with keys alone. It relays these requests to the
+// RESP door of one node (docs/protocols/wire.md).
 //
 // All of these objects belong to one loop.
 #pragma once

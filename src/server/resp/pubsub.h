@@ -107,9 +107,9 @@ class PubSub {
   // The channels with subscribers that match `pattern`, sorted.
   std::vector<std::string> names(SubscriptionKind kind, std::string_view pattern) const;
   size_t count(SubscriptionKind kind, std::string_view name) const;
-  // What publish() would return.
+  // Returns the number of subscriptions that a message would reach.
   size_t count_receivers(std::string_view channel, bool is_sharded) const;
-  // Those of the `likely` channels, then of patterns, then of other channels, until they have about `bytes_max`.
+  // Returns about `bytes_max` of audiences: first of the `likely` channels, then of patterns, then of other channels.
   std::vector<Audience> audiences(std::span<const std::string_view> likely, size_t bytes_max) const;
   PubSubStats stats() const;
   // Whether a client has a subscription that may match such channels of this database.

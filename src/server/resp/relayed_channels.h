@@ -19,7 +19,7 @@ namespace flux::server::resp {
 
 class RelayedChannels final : public std::enable_shared_from_this<RelayedChannels> {
  public:
-  // Those of one loop that take subscribers. It must outlive them, unless they are only destroyed.
+  // The table of one loop, with the objects that take subscribers. Their destructors do not need it.
   struct Open {
     std::map<Caller*, std::weak_ptr<RelayedChannels>> by_caller;
     uint64_t count = 0;  // so far
