@@ -272,10 +272,13 @@ void Router::send(GroupId group, WaitingWrite write) {
     const bool erases_only = erases(write.request);
     return replica->submit(std::move(write), erases_only);
   }
-  // Another worker of this node owns the replica. The answer returns to this worker.
-  write.waiter.done = [loop = &worker_.loop(), done = std::move(write.waiter.done)](api::WriteReply reply) mutable {
-    loop->post([done = std::move(done), reply = std::move(reply)]() mutable { done(std::move(reply)); });
-  };
+  // Another worker of this node owns the replica. The answer returns to this worker, in one step however often the
+  // write is sent: with more steps, the answers of later writes would overtake it.
+  if (!std::exchange(write.waiter.posts_answer, true)) {
+    write.waiter.done = [loop = &worker_.loop(), done = std::move(write.waiter.done)](api::WriteReply reply) mutable {
+      loop->post([done = std::move(done), reply = std::move(reply)]() mutable { done(std::move(reply)); });
+    };
+  }
   owner.loop().post(
       [&owner, group, write = std::move(write)]() mutable { owner.routing().send(group, std::move(write)); });
 }

@@ -48,8 +48,9 @@ struct WriteWaiter {
   // Whether a replica whose group does not serve the request's keys has it routed again. If false, the request fails
   // instead, and its sender decides what to do.
   bool may_reroute = true;
-  uint8_t runs = 0;       // how often its scripts have begun on this node
-  uint32_t attempts = 0;  // how often the request was routed again
+  bool posts_answer = false;  // `done` may be called by any worker
+  uint8_t runs = 0;           // how often its scripts have begun on this node
+  uint32_t attempts = 0;      // how often the request was routed again
   // Set if the request has no keys to route by: only this group can carry it out. If the group is gone, there is
   // nothing left to do.
   std::optional<GroupId> bound;

@@ -321,24 +321,37 @@ TEST_F(SessionTest, a_read_waits_for_writes_of_many_keys) {
   }
 }
 
-// While a shard moves, requests are sent again, each for itself. A GET that came before the SET in front of it must not
-// answer with the old value.
-TEST_F(SessionTest, a_read_that_overtook_a_write_is_an_error) {
-  const std::string error = "-TRYAGAIN the read overtook an earlier write of its key; try again\r\n";
+TEST_F(SessionTest, a_read_that_is_answered_before_the_write_of_its_key_runs_again_after_it) {
   feed("SET a 2\r\nGET a\r\n");
   kv.answer_value(1, "1", 10);
+  EXPECT_EQ(kv.reads.size(), 0u);
   kv.answer_write(0, true, 11);
-  EXPECT_EQ(taken(), "+OK\r\n" + error);
-  // The answers may arrive in order all the same.
+  ASSERT_EQ(kv.reads.size(), 1u);
+  kv.answer_read(0, "2");
+  EXPECT_EQ(taken(), "+OK\r\n$1\r\n2\r\n");
+}
+
+TEST_F(SessionTest, a_read_with_an_older_version_than_the_write_of_its_key_runs_again) {
   feed("SET a 2\r\nGET a\r\n");
-  kv.answer_write(2, true, 21);
-  kv.answer_value(3, "1", 20);
-  EXPECT_EQ(taken(), "+OK\r\n" + error);
-  // A read has no effect that could be unknown.
-  feed("SET a 2\r\nGET a\r\n");
-  std::exchange(kv.writes.at(5), nullptr)({.status = Status(ErrorCode::kOutcomeUnknown, "gone")});
-  kv.answer_write(4);
-  EXPECT_EQ(taken(), "+OK\r\n-CLUSTERDOWN the group lost its leader before it answered the read; try again\r\n");
+  kv.answer_write(0, true, 21);
+  kv.answer_value(1, "1", 20);
+  ASSERT_EQ(kv.reads.size(), 1u);
+  kv.answer_read(0, "2");
+  EXPECT_EQ(taken(), "+OK\r\n$1\r\n2\r\n");
+}
+
+TEST_F(SessionTest, a_read_that_the_log_fails_waits_for_the_write_of_its_key) {
+  for (const ErrorCode code : {ErrorCode::kOutcomeUnknown, ErrorCode::kOverloaded, ErrorCode::kNoSpace}) {
+    const size_t writes = kv.writes.size();
+    const size_t reads = kv.reads.size();
+    feed("SET a 2\r\nGET a\r\n");
+    std::exchange(kv.writes.at(writes + 1), nullptr)({.status = Status(code, "failed")});
+    EXPECT_EQ(kv.reads.size(), reads);
+    kv.answer_write(writes);
+    ASSERT_EQ(kv.reads.size(), reads + 1);
+    kv.answer_read(reads, "2");
+    EXPECT_EQ(taken(), "+OK\r\n$1\r\n2\r\n");
+  }
 }
 
 // The keys of two keyspaces have nothing to do with each other, whatever their names.

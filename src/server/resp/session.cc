@@ -502,8 +502,11 @@ void Session::postpone(uint64_t number) {
 void Session::repeat_postponed() {
   std::vector<std::string_view> keys;
   while (!closed_ && repeated_ < repeated_max_ && !postponed_.empty() && has_room(*postponed_.begin())) {
-    const uint64_t number = postponed_.extract(postponed_.begin()).value();
+    const uint64_t number = *postponed_.begin();
     Slot& slot = slots_[number - first_slot_];
+    // The read leaves the log, so the log no longer orders it after the writes of its key.
+    if (slot.in_log && order_.is_being_written(slot.touch)) return;
+    postponed_.erase(postponed_.begin());
     slot.repeated = true;
     ++repeated_;
     note_repeated(number);
@@ -529,33 +532,26 @@ bool Session::is_overtaken(uint64_t number) const {
 void Session::read_in_log(uint64_t number, const api::GetRequest& get) {
   slots_[number - first_slot_].sent = ++sends_;
   const api::Command command = api::Look{.key = get.keys.front(), .query = get.wanted()};
-  kv().write({.commands = std::span(&command, 1), .keyspace = keyspace_, .lane = lane()}, [self = SessionPtr(this),
-                                                                                           number](
-                                                                                              api::WriteReply answer) {
-    const Slot& at = self->slots_[number - self->first_slot_];
-    const ReadFormatter formatter = at.read_format;
-    const int64_t given = at.extra;
-    Status status = answer.status;
-    const bool failed = status.code() == ErrorCode::kNoSpace || status.code() == ErrorCode::kOverloaded ||
-                        is_indeterminate(status.code());
-    if (failed) self->order_.log_failed();
-    if ((failed || self->is_overtaken(number) || !self->has_room(number)) && !self->order_.is_being_written(at.touch)) {
-      // The read does not need the log: no earlier write of the key is left in it.
-      return self->postpone(number);
-    }
-    if (is_indeterminate(status.code())) {
-      status = Status(ErrorCode::kUnavailable, "the group lost its leader before it answered the read; try again");
-    } else if (status.ok() && !self->order_.saw_earlier_writes(at.touch, answer.position.version)) {
-      FLUX_PROBE("a read in the log overtook a write of its connection");
-      status = Status(ErrorCode::kNotLeader, "the read overtook an earlier write of its key; try again");
-    }
-    self->note_end(at, status.code(), answer.stages);
-    if (status.ok()) self->context_.stats.usage.looked_up(answer.results.front().had_value);
-    self->complete(number, [&](Reply& reply) {
-      if (!status.ok()) return reply.error(status);
-      format_read_in_log(reply, answer.results.front(), formatter, given);
-    });
-  });
+  kv().write({.commands = std::span(&command, 1), .keyspace = keyspace_, .lane = lane()},
+             [self = SessionPtr(this), number](api::WriteReply answer) {
+               const Slot& at = self->slots_[number - self->first_slot_];
+               const ReadFormatter formatter = at.read_format;
+               const int64_t given = at.extra;
+               const Status& status = answer.status;
+               const bool failed = status.code() == ErrorCode::kNoSpace || status.code() == ErrorCode::kOverloaded ||
+                                   is_indeterminate(status.code());
+               if (failed) self->order_.log_failed();
+               const bool may_be_early =
+                   status.ok() && !self->order_.saw_earlier_writes(at.touch, answer.position.version);
+               if (failed || may_be_early || self->is_overtaken(number) || !self->has_room(number))
+                 return self->postpone(number);
+               self->note_end(at, status.code(), answer.stages);
+               if (status.ok()) self->context_.stats.usage.looked_up(answer.results.front().had_value);
+               self->complete(number, [&](Reply& reply) {
+                 if (!status.ok()) return reply.error(status);
+                 format_read_in_log(reply, answer.results.front(), formatter, given);
+               });
+             });
 }
 
 void Session::finish(uint64_t number) {
