@@ -14,6 +14,8 @@ namespace {
 constexpr Micros kTick = Millis(50);
 // After this many ticks the clocks of the nodes are compared again: they drift by seconds a day.
 constexpr uint64_t kClockTicks = 200;
+// Shorter pauses are a part of the load, which will need the log's files again.
+constexpr uint64_t kQuietTicks = 100;
 
 }  // namespace
 
@@ -330,6 +332,7 @@ void Worker::on_tick() {
   }
   ++ticks_;
   if (is_first_ && ticks_ % kClockTicks == 0) compare_clocks();
+  if (ticks_ % kQuietTicks == 0) free_disk_if_quiet();
   for (Replica* replica : std::exchange(holding_requests_, {})) {
     replica->in_request_list = false;
     if (replica->requests() == 0) continue;

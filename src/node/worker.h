@@ -189,6 +189,8 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   void maybe_snapshot(Replica& replica);
   // How much the log may grow before a state of this size is saved again, if that is more than usual.
   uint64_t log_growth(uint64_t state_bytes) const;
+  // If hardly anything was written since the last call, frees the disk of logs and snapshots that outweigh their data.
+  void free_disk_if_quiet();
   // `log`: see Replica::snapshot_saved().
   void shorten_log(Replica& replica, LogLength log);
   void snapshot_saved(Replica& replica, EntryId last, LogLength log);
@@ -223,6 +225,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   bool clock_is_ahead_ = false;  // and that was logged
   env::TimerId tick_timer_;
   uint64_t ticks_ = 0;
+  uint64_t appended_bytes_ = 0;                                 // to the log, at the last free_disk_if_quiet()
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);  // for callbacks: false once this is destroyed
   PeerLinks peers_;                                             // last, because its callbacks use the other members
 };

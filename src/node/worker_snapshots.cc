@@ -120,6 +120,32 @@ void Worker::maybe_snapshot(Replica& replica) {
   if (replica.running()) shorten_log(replica, LogLength::kUsual);
 }
 
+// Only a log that is larger than its data is cut, because a follower that is away then needs a snapshot.
+void Worker::free_disk_if_quiet() {
+  const uint64_t segment_bytes = options().wal_segment_bytes;
+  const wal::Stats stats = shared_.wal.stats();
+  const bool is_quiet =
+      stats.bytes_appended - std::exchange(appended_bytes_, stats.bytes_appended) < segment_bytes / 64;
+  if (is_first_) shared_.wal.set_quiet(is_quiet);
+  if (!is_quiet) return;
+  const auto data_bytes = [this](Replica& replica) {
+    if (options().engine == EngineKind::kMemory) return shared_.admission.memory_used();
+    uint64_t bytes = 0;
+    for (const engine::Family family : engine::kFamilies) bytes += replica.engine().approximate_bytes(family, "", "");
+    return bytes;
+  };
+  for (const GroupId id : shared_.wal.groups_in_old_segments()) {
+    Replica* const replica = find(id);
+    if (replica == nullptr || !replica->running() || replica->install()) continue;
+    if (data_bytes(*replica) < (stats.segments_live - 1) * segment_bytes) shorten_log(*replica, LogLength::kLong);
+  }
+  for (const auto& [id, replica] : replicas_) {
+    if (options().engine != EngineKind::kMemory) break;
+    if (replica->snapshot_bytes > segment_bytes + 2 * data_bytes(*replica)) shorten_log(*replica, LogLength::kUsual);
+  }
+  if (shared_.wal.wants_maintenance()) shared_.persister.kick(loop_);
+}
+
 void Worker::shorten_log(Replica& replica, LogLength log) {
   if (saving_.contains(replica.id()) || !replica.running() || replica.install()) return;
   if (loop_.now() < replica.shorten_not_before) return;

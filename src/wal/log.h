@@ -53,6 +53,8 @@ class Log final : public Wal {
   bool wants_maintenance() const override;
   Status maintain() override;
   std::vector<GroupId> pinning_groups() const override;
+  std::vector<GroupId> groups_in_old_segments() const override;
+  void set_quiet(bool is_quiet) override;
   void allow_more_segments(uint64_t segments) override;
   uint64_t free_bytes() const override;
   bool must_shrink() const override;
@@ -108,6 +110,9 @@ class Log final : public Wal {
   // --- Housekeeping (log_housekeeping.cc) ---
   Position needed_from() const;
   bool lacks_spares() const;
+  bool has_surplus_spares() const;
+  Status remove_surplus_spares();
+  std::vector<GroupId> groups_before_newest(size_t segments) const;
   std::vector<std::pair<Position, GroupId>> groups_before(Position limit) const;
   // A group and a limit: writing its entries before that limit again would free many times their size.
   using Pinned = std::pair<Position, GroupId>;
@@ -152,6 +157,7 @@ class Log final : public Wal {
   Stats stats_;
   bool housekeeping_due_ = true;
   bool is_cramped_ = false;  // the disk has space for only a few more segments
+  bool is_quiet_ = false;
   uint64_t free_bytes_ = 0;
   uint64_t more_segments_ = 0;  // allowed besides options_.segments_max
   // Segments that end at or before floor_ hold nothing that is still needed, even after a power cut.

@@ -66,9 +66,30 @@ bool Log::lacks_spares() const {
   return !is_hardly_used && spares_.size() < options_.spare_segments;
 }
 
+// REQUIRES: mutex_ is held. A write that is under way may have counted on all spares.
+bool Log::has_surplus_spares() const {
+  return is_quiet_ && flight_.bytes.empty() && spares_.size() > options_.spare_segments;
+}
+
+// REQUIRES: making_mutex_ is held. Starts at the end, so that the ids have no gap.
+Status Log::remove_surplus_spares() {
+  for (;;) {
+    SegmentPtr spare;
+    {
+      const std::lock_guard lock(mutex_);
+      if (!has_surplus_spares()) return {};
+      spare = std::move(spares_.back());
+      spares_.pop_back();
+      stats_.segments_removed += 1;
+    }
+    next_segment_id_ = spare->id;
+    FLUX_RETURN_IF_ERROR(pool_.remove(spare));
+  }
+}
+
 bool Log::wants_maintenance() const {
   const std::lock_guard lock(mutex_);
-  return poison_.ok() && (housekeeping_due_ || lacks_spares());
+  return poison_.ok() && (housekeeping_due_ || lacks_spares() || has_surplus_spares());
 }
 
 Status Log::maintain() {
@@ -85,6 +106,7 @@ Status Log::maintain() {
   for (SegmentPtr& segment : free) {
     if (Status disposed = dispose(segment); !disposed.ok()) return poison(std::move(disposed));
   }
+  if (Status removed = remove_surplus_spares(); !removed.ok()) return poison(std::move(removed));
   for (;;) {
     const Result<uint64_t> free_bytes = pool_.free_bytes();
     if (!free_bytes.ok()) return poison(free_bytes.status());
@@ -119,6 +141,11 @@ Status Log::dispose(const SegmentPtr& segment) {
   return {};
 }
 
+void Log::set_quiet(bool is_quiet) {
+  const std::lock_guard lock(mutex_);
+  is_quiet_ = is_quiet;
+}
+
 void Log::allow_more_segments(uint64_t segments) {
   const std::lock_guard lock(mutex_);
   more_segments_ = segments;
@@ -146,13 +173,21 @@ std::vector<std::pair<Position, GroupId>> Log::groups_before(Position limit) con
   return groups;
 }
 
+std::vector<GroupId> Log::groups_before_newest(size_t segments) const {
+  if (live_.size() <= segments) return {};
+  std::vector<GroupId> ids;
+  for (const auto& [position, id] : groups_before(live_[live_.size() - segments - 1]->end)) ids.push_back(id);
+  return ids;
+}
+
 std::vector<GroupId> Log::pinning_groups() const {
   const std::lock_guard lock(mutex_);
-  const size_t segments_max = is_cramped_ ? 1 : options_.segments_max + more_segments_;
-  if (live_.size() <= segments_max) return {};
-  std::vector<GroupId> ids;
-  for (const auto& [position, id] : groups_before(live_[live_.size() - segments_max - 1]->end)) ids.push_back(id);
-  return ids;
+  return groups_before_newest(is_cramped_ ? 1 : options_.segments_max + more_segments_);
+}
+
+std::vector<GroupId> Log::groups_in_old_segments() const {
+  const std::lock_guard lock(mutex_);
+  return groups_before_newest(1);
 }
 
 uint64_t Log::bytes_of(GroupId group) const {

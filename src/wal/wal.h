@@ -197,6 +197,10 @@ class Wal {
   // If more segments are live than there should be: the groups whose entries need the oldest ones, those with the
   // oldest entries first. The caller should take snapshots of them and compact() them.
   virtual std::vector<GroupId> pinning_groups() const = 0;
+  // The groups with entries before the segment that is written to, in the same order.
+  virtual std::vector<GroupId> groups_in_old_segments() const = 0;
+  // A quiet log keeps only Options::spare_segments spares. Takes effect with maintain().
+  virtual void set_quiet(bool is_quiet) = 0;
   // Allows this many segments more than Options::segments_max.
   virtual void allow_more_segments(uint64_t segments) = 0;
   // The free space of the disk, as maintain() has seen it last.

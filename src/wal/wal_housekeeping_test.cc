@@ -177,6 +177,25 @@ TEST_F(WalHousekeepingTest, groups_that_hold_old_segments_are_named) {
   EXPECT_EQ(wal->stats().segments_live, 2u);
 }
 
+TEST_F(WalHousekeepingTest, a_quiet_log_gives_up_its_surplus_spares) {
+  options.spare_segments = 1;
+  open();
+  append(7, 1, 1, {"old"});
+  for (uint64_t index = 1; index <= 6; ++index) append_big(1, index);
+  EXPECT_EQ(wal->groups_in_old_segments(), (std::vector<GroupId>{GroupId(7), GroupId(1)}));
+  compact(1, 6, 1), compact(7, 1, 1), commit(), maintain();
+  EXPECT_TRUE(wal->groups_in_old_segments().empty());
+  ASSERT_GT(wal->stats().segments_spare, 2u);
+  wal->set_quiet(true);
+  EXPECT_TRUE(wal->wants_maintenance());
+  maintain();
+  EXPECT_EQ(wal->stats().segments_spare, 1u);
+  // The ids of the removed spares are used again.
+  for (uint64_t index = 7; index <= 12; ++index) append_big(1, index);
+  reopen();
+  EXPECT_EQ(state(1).last.index, Index(12));
+}
+
 // A group without a quorum cannot compact its log, and others go on writing.
 TEST_F(WalHousekeepingTest, groups_that_cannot_compact_do_not_keep_old_segments) {
   options.segments_max = 2;

@@ -15,6 +15,8 @@ namespace {
 constexpr std::string_view kSuffix = ".snap";
 // Complete snapshots kept per group: the newest, and one to fall back on if that one rots.
 constexpr size_t kKept = 2;
+// An older snapshot is not kept if it has this much more than twice the newest: who deletes data expects free space.
+constexpr uint64_t kShrunkBytes = 16_MiB;
 
 std::string name_of(EntryId last) {
   return fmt::format("{:016x}-{:016x}{}", last.index.value(), last.term.value(), kSuffix);
@@ -132,10 +134,19 @@ void SnapshotStore::forget_older(GroupId group) {
   const std::string dir = group_dir(group);
   const Result<std::vector<std::string>> names = fs_.list(dir);
   if (!names.ok()) return;
+  const auto size_of = [this](const std::string& path) -> uint64_t {
+    const Result<std::unique_ptr<env::File>> file = fs_.open(path, env::OpenMode::kRead);
+    const Result<uint64_t> bytes = file.ok() ? (*file)->size() : file.status();
+    return bytes.ok() ? *bytes : 0;
+  };
   size_t seen = 0;
+  uint64_t newest_bytes = 0;
   for (auto name = names->rbegin(); name != names->rend(); ++name) {
-    if (!parse_name(*name, kSuffix) || ++seen <= kKept) continue;
-    if (Status status = fs_.remove(dir + "/" + *name); !status.ok()) log::warn("{}", status.to_string());
+    if (!parse_name(*name, kSuffix)) continue;
+    const std::string path = dir + "/" + *name;
+    if (++seen == 1) newest_bytes = size_of(path);
+    if (seen == 1 || (seen <= kKept && size_of(path) < kShrunkBytes + 2 * newest_bytes)) continue;
+    if (Status status = fs_.remove(path); !status.ok()) log::warn("{}", status.to_string());
   }
 }
 
