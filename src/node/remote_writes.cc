@@ -92,6 +92,8 @@ void RemoteWrites::on_result(Term term, uint64_t number, const Result<std::strin
 }
 
 void RemoteWrites::note_served(Writes::iterator served) {
+  newest_served_ = served->first;
+  patient_until_ = worker_.loop().now() + worker_.options().request_timeout;
   const uint64_t lane = served->second.pending.waiter.order.lane;
   for (auto earlier = sent_.begin(); lane != 0 && earlier != served; ++earlier) {
     if (earlier->second.pending.waiter.order.lane == lane) earlier->second.is_overtaken = true;
@@ -201,7 +203,9 @@ void RemoteWrites::expire(MonoTime now) {
   const auto take_late = [&](Writes& writes, const Status& why) {
     for (auto it = writes.begin(); it != writes.end();) {
       const auto at = it++;
-      if (at->second.pending.waiter.deadline <= now) late.emplace_back(take(writes, at), why);
+      const WriteWaiter& waiter = at->second.pending.waiter;
+      const bool queue_advances = waiter.order.lane != 0 && at->first > newest_served_ && now < patient_until_;
+      if (waiter.deadline <= now && (in_doubt_ || !queue_advances)) late.emplace_back(take(writes, at), why);
     }
   };
   take_late(unsent_, Status(ErrorCode::kUnavailable, "the keys' group has no leader that takes writes"));

@@ -65,6 +65,9 @@ class RemoteWrites {
   bool in_doubt_ = false;  // the leader's answer to some of sent_ was lost
   size_t bytes_ = 0;       // of all requests
   uint64_t next_number_;
+  // The writes of a lane that are behind the one that was served last outlast their deadlines until this time.
+  uint64_t newest_served_ = 0;
+  MonoTime patient_until_;
   NodeId asked_ = kNobody;  // the replica that was asked last
   std::optional<env::TimerId> timer_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
