@@ -6,7 +6,7 @@
 
 namespace flux::api {
 
-// The keyspace in which `fluxkv cdc` keeps the state of its streams. FLUSHALL leaves it alone.
+// The keyspace in which `fluxkv cdc` keeps the state of its streams. FLUSHALL leaves it alone if it has one shard.
 inline constexpr std::string_view kStreamsKeyspace = "streams";
 
 // Gateways count their requests in keys of the catalog that have this prefix, and then the second in decimal.

@@ -31,16 +31,16 @@ RoutingMap::RoutingMap(const ctrl::Config& config) : num_(config.num) {
 
 void RoutingMap::add(const ctrl::Keyspace& keyspace) {
   keyspaces_.emplace(keyspace.id, keyspace.kind);
+  // The state of streams has one shard. A keyspace of this name with more is a user's own.
+  const bool is_system = keyspace.name == api::kStreamsKeyspace && keyspace.shards.size() == 1;
   for (size_t at = 0; at < keyspace.shards.size(); ++at) {
     api::KeyRange range = keyspace.encoded_range(at);
     const GroupId group = keyspace.shards[at].group;
     if (at > 0 && runs_.back().group == group) {
       runs_.back().end = std::move(range.end);
     } else {
-      runs_.push_back({.start = std::move(range.start),
-                       .end = std::move(range.end),
-                       .group = group,
-                       .is_system = keyspace.name == api::kStreamsKeyspace});
+      runs_.push_back(
+          {.start = std::move(range.start), .end = std::move(range.end), .group = group, .is_system = is_system});
     }
   }
 }
