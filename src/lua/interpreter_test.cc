@@ -71,6 +71,8 @@ TEST_F(LuaTest, libraries_answer_as_in_redis) {
       {"('a.b'):find('.', 1, true), ('ab'):rep(3), ('x]'):gmatch('[]]')()", "2 ababab ]"},
       {"('a'):match('[a')", "malformed pattern (missing ']')"},
       {"cjson.encode({{}, {a = '/\\1'}, 1/3, cjson.null})", R"([{},{"a":"\/\u0001"},0.33333333333333,null])"},
+      {"(function(own) own.encode_number_precision(2) return own.encode(1/3), cjson.encode(1/3) end)(cjson.new())",
+       "0.33 0.33333333333333"},
       {"cjson.encode({[20] = 1})", "Cannot serialise table: excessively sparse array"},
       {R"(unpack(cjson.decode('{"a": [1e2, true, "\\ud83d\\ude00"]}').a))", "100 true \xF0\x9F\x98\x80"},
       {"cjson.decode('[1,]')", "Expected value but found T_ARR_END at character 4"},

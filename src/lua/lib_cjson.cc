@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <cmath>
 #include <cstdlib>
+#include <new>
 
 #include "base/text.h"
 #include "lua/libraries.h"
@@ -16,9 +17,15 @@ namespace {
 constexpr std::string_view kJsonEscaped = "\"\\/\b\f\n\r\t";
 constexpr std::string_view kJsonEscapes = "\"\\/bfnrt";
 
+// The functions of a module from cjson.new() have its settings as their upvalue.
+JsonSettings& settings_of(lua_State* vm) {
+  void* const own = lua_touserdata(vm, lua_upvalueindex(1));
+  return own != nullptr ? *static_cast<JsonSettings*>(own) : sandbox_of(vm).run.json;
+}
+
 class JsonEncoder {
  public:
-  JsonEncoder(lua_State* vm, Buffer& out) : vm_(vm), settings_(sandbox_of(vm).run.json), out_(out) {}
+  JsonEncoder(lua_State* vm, Buffer& out) : vm_(vm), settings_(settings_of(vm)), out_(out) {}
 
   void add_value(int index, int depth) {
     switch (lua_type(vm_, index)) {
@@ -128,7 +135,7 @@ class JsonDecoder {
     if (token_ == "T_STRING" || token_ == "T_NUMBER" || token_ == "T_BOOLEAN" || token_ == "T_NULL") return;
     const bool is_object = token_ == "T_OBJ_BEGIN";
     if (!is_object && token_ != "T_ARR_BEGIN") refuse("value");
-    if (++depth > std::min(sandbox_.run.json.decode_depth, kDepthMax) || lua_checkstack(vm_, 6) == 0) {
+    if (++depth > std::min(settings_of(vm_).decode_depth, kDepthMax) || lua_checkstack(vm_, 6) == 0) {
       fail(vm_, fmt::format("Found too many nested data structures ({}) at character {}", depth, at_ - text_));
     }
     lua_newtable(vm_);
@@ -193,7 +200,7 @@ class JsonDecoder {
         is_digit(digits[0]) && (digits[0] != '0' || !(is_digit(digits[1]) || (digits[1] | 0x20) == 'x'));
     char* end = nullptr;
     const double number = std::strtod(at_, &end);
-    if (end == at_ || *at_ == '.' || *at_ < ' ' || (!is_json && sandbox_.run.json.decode_invalid_numbers == 0)) {
+    if (end == at_ || *at_ == '.' || *at_ < ' ' || (!is_json && settings_of(vm_).decode_invalid_numbers == 0)) {
       return *at_ == '-' || is_digit(*at_) ? "invalid number" : "invalid token";
     }
     at_ = end;
@@ -280,7 +287,7 @@ int json_decode(lua_State* vm) {
 // These functions change a setting if their argument is given, and push the setting.
 template <int JsonSettings::* kSetting, int kLeast = 1, int kMost = INT32_MAX, int kArgument = 1>
 int json_number(lua_State* vm) {
-  int& setting = sandbox_of(vm).run.json.*kSetting;
+  int& setting = settings_of(vm).*kSetting;
   const int64_t wanted = luaL_optinteger(vm, kArgument, setting);
   luaL_argcheck(vm, wanted >= kLeast && wanted <= kMost, kArgument,
                 fmt::format("expected integer between {} and {}", kLeast, kMost).c_str());
@@ -292,7 +299,7 @@ int json_number(lua_State* vm) {
 template <int JsonSettings::* kSetting, bool kAllowsNull = false>
 int json_switch(lua_State* vm) {
   static constexpr const char* kNames[] = {"off", "on", kAllowsNull ? "null" : nullptr, nullptr};
-  int& setting = sandbox_of(vm).run.json.*kSetting;
+  int& setting = settings_of(vm).*kSetting;
   setting = lua_isboolean(vm, 1) ? lua_toboolean(vm, 1) : luaL_checkoption(vm, 1, kNames[setting], kNames);
   setting == 2 ? push(vm, "null") : lua_pushboolean(vm, setting);
   return 1;
@@ -306,21 +313,43 @@ int json_sparse_array(lua_State* vm) {
   return 3;
 }
 
+int json_new(lua_State* vm);
+
+// Replaces the settings on top of the stack by a module that uses them. Nil stands for those of the running script.
+void make_module(lua_State* vm) {
+  constexpr luaL_Reg kFunctions[] = {
+      {"decode", json_decode},
+      {"decode_invalid_numbers", json_switch<&JsonSettings::decode_invalid_numbers>},
+      {"decode_max_depth", json_number<&JsonSettings::decode_depth>},
+      {"encode", json_encode},
+      {"encode_invalid_numbers", json_switch<&JsonSettings::encode_invalid_numbers, true>},
+      {"encode_keep_buffer", json_switch<&JsonSettings::keep_buffer>},
+      {"encode_max_depth", json_number<&JsonSettings::encode_depth>},
+      {"encode_number_precision", json_number<&JsonSettings::precision, 1, 14>},
+      {"encode_sparse_array", json_sparse_array},
+      {"new", json_new}};
+  lua_newtable(vm);
+  for (const luaL_Reg& each : kFunctions) {
+    lua_pushvalue(vm, -2);
+    lua_pushcclosure(vm, each.func, 1);
+    lua_setfield(vm, -2, each.name);
+  }
+  lua_pushlightuserdata(vm, nullptr);
+  lua_setfield(vm, -2, "null");
+  lua_replace(vm, -2);
+}
+
+int json_new(lua_State* vm) {
+  new (lua_newuserdata(vm, sizeof(JsonSettings))) JsonSettings();
+  make_module(vm);
+  return 1;
+}
+
 }  // namespace
 
 void open_cjson(lua_State* vm) {
-  lua_newtable(vm);
-  define(vm, {{"decode", json_decode},
-              {"decode_invalid_numbers", json_switch<&JsonSettings::decode_invalid_numbers>},
-              {"decode_max_depth", json_number<&JsonSettings::decode_depth>},
-              {"encode", json_encode},
-              {"encode_invalid_numbers", json_switch<&JsonSettings::encode_invalid_numbers, true>},
-              {"encode_keep_buffer", json_switch<&JsonSettings::keep_buffer>},
-              {"encode_max_depth", json_number<&JsonSettings::encode_depth>},
-              {"encode_number_precision", json_number<&JsonSettings::precision, 1, 14>},
-              {"encode_sparse_array", json_sparse_array}});
-  lua_pushlightuserdata(vm, nullptr);
-  lua_setfield(vm, -2, "null");
+  lua_pushnil(vm);
+  make_module(vm);
 }
 
 }  // namespace flux::lua
