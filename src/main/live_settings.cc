@@ -69,7 +69,7 @@ LiveSetting key_events(std::function<server::resp::Door&()> door) {
     FLUX_TRY(const server::resp::EventClasses classes, server::resp::parse_event_classes(value));
     return std::function<void()>([door, classes] { door().set_event_classes(classes); });
   };
-  return {.name = "notify-keyspace-events",
+  return {.name = std::string(server::resp::kEventsSetting),
           .get = [door] { return server::resp::event_letters(door().event_classes()); },
           .prepare = prepare};
 }

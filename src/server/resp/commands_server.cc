@@ -11,6 +11,7 @@
 #include "base/text.h"
 #include "base/values.h"
 #include "server/resp/cluster_map.h"
+#include "server/resp/key_events.h"
 #include "server/resp/session.h"
 #include "server/resp/subcommands.h"
 #include "server/resp/version.h"
@@ -298,28 +299,71 @@ std::string info_text(Info info, const std::vector<std::string>& wanted) {
   return std::move(info.text);
 }
 
-void config_get(Session& session, Arguments patterns) {
-  std::vector<std::pair<std::string, std::string>> found;
-  for (const Setting& setting : session.context().settings) {
-    const auto wanted = std::find_if(patterns.begin(), patterns.end(), [&](std::string_view pattern) {
-      return glob_match(lower(pattern.substr(0, kPatternBytesMax)), setting.name);
-    });
-    if (wanted == patterns.end()) continue;
-    // A name is returned as the client spelled it, like in Redis: some clients look for their own spelling.
-    const bool spelled = equals_ignoring_case(*wanted, setting.name);
-    found.emplace_back(spelled ? *wanted : std::string_view(setting.name), setting.get());
+// The name for the reply, if a pattern asks for this setting. A name is returned as the client spelled it, like in
+// Redis: some clients look for their own spelling.
+std::optional<std::string> wanted_as(Arguments patterns, std::string_view name) {
+  const auto wanted = std::ranges::find_if(
+      patterns, [&](std::string_view pattern) { return glob_match(lower(pattern.substr(0, kPatternBytesMax)), name); });
+  if (wanted == patterns.end()) return std::nullopt;
+  return std::string(equals_ignoring_case(*wanted, name) ? *wanted : name);
+}
+
+using SettingValues = std::vector<std::pair<std::string, std::string>>;
+
+void write_settings(Reply& reply, const SettingValues& settings) {
+  reply.map(settings.size());
+  for (const auto& [name, value] : settings) {
+    reply.bulk(name);
+    reply.bulk(value);
   }
-  session.reply([&](Reply& reply) {
-    reply.map(found.size());
-    for (const auto& [name, value] : found) {
-      reply.bulk(name);
-      reply.bulk(value);
-    }
-  });
+}
+
+// Nodes publish the events of keys, so a gateway passes that setting on. Later requests wait for the answer.
+void relay_config(Session& session, std::vector<std::string_view> words,
+                  absl::AnyInvocable<void(Reply&, const Result<std::string_view>&)> write) {
+  session.pause_requests();
+  session.relay()->send({.subscriber = 0, .words = std::move(words)},
+                        [self = SessionPtr(&session), slot = session.open_slot(),
+                         write = std::move(write)](const Result<std::string_view>& answer) mutable {
+                          self->resume_requests();
+                          self->complete(slot, [&](Reply& reply) { write(reply, answer); });
+                        });
+}
+
+void config_get(Session& session, Arguments patterns) {
+  SettingValues found;
+  for (const Setting& setting : session.context().settings) {
+    if (auto name = wanted_as(patterns, setting.name)) found.emplace_back(std::move(*name), setting.get());
+  }
+  auto relayed = session.relay() != nullptr ? wanted_as(patterns, kEventsSetting) : std::nullopt;
+  if (!relayed) return session.reply([&](Reply& reply) { write_settings(reply, found); });
+  relay_config(session, {"config", "get", kEventsSetting},
+               [found = std::move(found), name = std::move(*relayed)](Reply& reply,
+                                                                      const Result<std::string_view>& letters) mutable {
+                 if (letters.ok()) found.emplace_back(name, *letters);
+                 write_settings(reply, found);
+               });
+}
+
+std::string set_failed(std::string_view name, std::string_view why) {
+  return fmt::format("ERR CONFIG SET failed (possibly related to argument '{}') - {}", name, why);
+}
+
+void set_events_at_nodes(Session& session, std::string_view letters) {
+  if (const Result<EventClasses> classes = parse_event_classes(letters); !classes.ok()) {
+    return session.reply_error(set_failed(kEventsSetting, classes.status().message()));
+  }
+  relay_config(session, {"config", "set", kEventsSetting, letters},
+               [](Reply& reply, const Result<std::string_view>& answer) {
+                 answer.ok() ? reply.ok() : reply.error(answer.status());
+               });
 }
 
 void config_set(Session& session, Arguments pairs) {
   if (pairs.size() % 2 != 0) return session.reply_error(kSyntaxError);
+  if (session.relay() != nullptr && pairs.size() == 2 && equals_ignoring_case(pairs[0], kEventsSetting)) {
+    return set_events_at_nodes(session, pairs[1]);
+  }
   // All names and values are checked before anything changes.
   std::vector<std::function<void()>> changes;
   for (size_t i = 0; i < pairs.size(); i += 2) {
@@ -334,18 +378,13 @@ void config_set(Session& session, Arguments pairs) {
       // Start-up scripts set what is set already.
       const std::optional<bool> is_on = parse_switch(it->get());
       if (it->get() == pairs[i + 1] || (is_on && is_on == parse_switch(pairs[i + 1]))) continue;
-      return session.reply_error(fmt::format(
-          "ERR CONFIG SET failed (possibly related to argument '{}') - can't set immutable config", it->name));
+      return session.reply_error(set_failed(it->name, "can't set immutable config"));
     }
     Result<std::function<void()>> change = it->prepare(pairs[i + 1]);
-    if (!change.ok()) {
-      return session.reply_error(fmt::format("ERR CONFIG SET failed (possibly related to argument '{}') - {}", it->name,
-                                             change.status().message()));
-    }
+    if (!change.ok()) return session.reply_error(set_failed(it->name, change.status().message()));
     for (size_t before = 0; before < i; before += 2) {
       if (!equals_ignoring_case(pairs[before], pairs[i])) continue;
-      return session.reply_error(
-          fmt::format("ERR CONFIG SET failed (possibly related to argument '{}') - duplicate parameter", it->name));
+      return session.reply_error(set_failed(it->name, "duplicate parameter"));
     }
     changes.push_back(std::move(change).value());
   }

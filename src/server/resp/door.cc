@@ -84,6 +84,10 @@ class DoorImpl final : public Door, public DoorView {
 
   Status receive(size_t loop, std::string_view message) override {
     if (message == kScriptsFlushed) return scripts_.forget_all(), Status();
+    if (message.starts_with(kEventsChanged)) {
+      FLUX_TRY(const EventClasses classes, parse_event_classes(message.substr(kEventsChanged.size())));
+      return set_event_classes(classes), Status();
+    }
     FLUX_TRY(Message decoded, read_fields<Message>(message, "a published message"));
     pubsub_->publish(loop, std::make_shared<const Message>(std::move(decoded)));
     return {};

@@ -31,6 +31,10 @@ Result<EventClasses> parse_event_classes(std::string_view letters);
 // The letters in Redis's order, and A for all classes that it stands for.
 std::string event_letters(EventClasses classes);
 
+inline constexpr std::string_view kEventsSetting = "notify-keyspace-events";
+// Begins the broadcast by which all nodes take the letters after it. No published message begins with this byte.
+inline constexpr std::string_view kEventsChanged = "\x03";
+
 struct KeyEvent {
   EventClasses of_class = 0;
   std::string_view name;

@@ -101,6 +101,7 @@ class DoorRelayHost final : public RelayHost {
       if (command->name == subscribe_command(kind)) return subscribe(user, request, kind, std::move(done));
     }
     if (command->handler == cmd_select && is_numbered_database(words[1])) return create(words[1], std::move(done));
+    if (command->handler == cmd_config) return configure(words.subspan(1), std::move(done));
     const bool is_sharded = command->handler == cmd_spublish;
     if ((!is_sharded && command->handler != cmd_publish) || words[1].size() > kChannelBytesMax) {
       return done(not_relayed());
@@ -146,6 +147,20 @@ class DoorRelayHost final : public RelayHost {
     if (found == subscribers_.end()) return;
     for (const std::string_view name : names) found->second->subscriptions().remove(kind, name);
     if (!found->second->subscriptions().any()) subscribers_.extract(found).mapped()->end();
+  }
+
+  // The gateway's subscribers may be at any node, so all nodes take the setting.
+  void configure(Arguments words, RelayDone done) {
+    const std::shared_ptr<SessionContext> context = context_.lock();
+    if (words.size() < 2 || words[1] != kEventsSetting) return done(not_relayed());
+    if (words.size() == 2 && words[0] == "get")
+      return done(std::string_view(event_letters(context->key_events.classes())));
+    if (words.size() != 3 || words[0] != "set") return done(not_relayed());
+    const Result<EventClasses> classes = parse_event_classes(words[2]);
+    if (!classes.ok()) return done(classes.status());
+    context->key_events.set_classes(*classes);
+    if (context->broadcast) context->broadcast(std::string(kEventsChanged) + event_letters(*classes));
+    done(std::string_view());
   }
 
   void create(std::string_view database, RelayDone done) {
