@@ -1,6 +1,8 @@
 """Goal: programs are whole, connections keep their order, and load gets backpressure, at nodes and gateways."""
 import concurrent.futures
 import contextlib
+import os
+import re
 import socket
 import time
 
@@ -155,7 +157,12 @@ def test_a_pipeline_may_take_longer_than_the_request_timeout():
     script = ("local function now() local t = redis.call('time') return t[1] + t[2] / 1e6 end "
               "local began = now() while now() < began + 0.02 do end return redis.call('incr', KEYS[1])")
     with Cluster(3, flags=["--request-timeout", "2s"]) as cluster:
-        assert pipelined(connect(cluster.follower()), [("EVAL", script, 1, "n")] * 150) == list(range(1, 151))
+        cluster.ctl("balance", "off")
+        follower = cluster.follower()
+        cluster.join("n4")  # has no replica
+        cluster.wait_ready()
+        for node in (follower, cluster.nodes[-1]):
+            assert pipelined(connect(node), [("EVAL", script, 1, node.name)] * 150) == list(range(1, 151))
 
 
 def test_more_workers_do_not_spread_the_keys():
@@ -219,6 +226,80 @@ def test_rocksdb_frees_the_disk_after_flushall():
         wait_for("files", lambda: stored() > 10**7)
         client.flushall()
         wait_for("free space", lambda: stored() < 10**6)
+
+
+def test_a_quiet_node_frees_its_log_and_snapshots_after_flushall():
+    segment = 64 * 2**20
+
+    def stored(cluster):
+        with contextlib.suppress(FileNotFoundError):
+            return sum(path.stat().st_size for path in cluster.dir.rglob("*") if path.is_file())
+        return 100 * segment
+
+    with Cluster(1) as memory, Cluster(1, "rocksdb") as rocksdb:
+        for cluster in (memory, rocksdb):
+            client = connect(cluster.nodes[0])
+            for i in range(280):
+                client.set(f"k{i}", os.urandom(2**20))
+            assert stored(cluster) > 5 * segment
+            client.flushall()
+            client.set("later", 1)
+        for cluster in (memory, rocksdb):
+            wait_for("free space", lambda: stored(cluster) < 3.5 * segment, 60)
+            cluster.nodes[0].kill()
+            cluster.nodes[0].start()
+            cluster.wait_ready()
+            assert connect(cluster.nodes[0]).keys() == [b"later"]
+
+
+def test_a_transaction_lists_the_keys_of_its_own_moment():
+    with doors(size=3) as (_, node, gateway):
+        for client in (connect(node), connect(gateway), connect(node, db=2)):
+            assert client.flushdb() and client.set("old", 1)
+            commands = [("KEYS", "*"), ("RANDOMKEY",), ("SCAN", 0), ("DBSIZE",), ("SET", "new", 1), ("DBSIZE",)]
+            assert pipelined(client, commands, True) == [[b"old"], b"old", (0, [b"old"]), 1, True, 2]
+            assert pipelined(client, [("DBSIZE",), ("FLUSHDB",), ("DBSIZE",)], True) == [2, True, 0]
+            assert pipelined(client, [("RANDOMKEY",), ("SET", "k", 1), ("DBSIZE",), ("FLUSHALL",)], True) == [
+                None, True, 1, True]
+            assert client.dbsize() == 0
+
+
+def test_only_an_unknown_subcommand_discards_a_transaction():
+    with Cluster(1) as cluster:
+        client = connect(cluster.nodes[0])
+        client.response_callbacks = {}
+        for name in "ACL CLIENT CLUSTER COMMAND CONFIG FUNCTION LATENCY MEMORY OBJECT PUBSUB SCRIPT SLOWLOG".split():
+            assert "unknown subcommand" in error_of(pipelined, client, [("SET", "k", 1), (name, "WRONG")], True)
+            assert client.exists("k") == 0
+            lines = client.execute_command(name, "HELP")[1:]
+            client.execute_command("MULTI")
+            for line in lines:
+                if known := re.match(rb"[A-Z][A-Z-]+\b", line):
+                    assert "unknown" not in error_of(client.execute_command, name, known[0]), (name, line)
+            client.execute_command("DISCARD")
+
+
+def test_flushall_empties_a_keyspace_of_users_that_is_named_streams():
+    with Cluster(1) as cluster:
+        cluster.ctl("keyspace", "create", "streams")
+        client = connect(cluster.nodes[0], db="streams")
+        assert client.set("video", 1) and client.flushall() and client.dbsize() == 0
+
+
+def test_an_application_turns_on_events_of_keys_through_a_gateway():
+    name = "notify-keyspace-events"
+    with doors(size=3) as (cluster, _, gateway):
+        client = connect(gateway)
+        assert client.config_get(name) == {name: ""}
+        assert "CONFIG SET failed" in error_of(client.config_set, name, "?")
+        assert client.config_set(name, "Egx")
+        for server in (gateway, *cluster.nodes):
+            wait_for("the setting", lambda: connect(server).config_get("*")[name] == "gxE")
+        subscriber = redis.Redis(port=gateway.resp).pubsub()
+        subscriber.subscribe("__keyevent@0__:expired")
+        assert subscriber.get_message(timeout=20)["type"] == "subscribe"
+        client.set("session", 1, px=10)
+        assert subscriber.get_message(timeout=20)["data"] == b"session"
 
 
 def test_a_gateway_passes_what_a_user_was_granted():

@@ -1,4 +1,5 @@
 // WATCH, MULTI and EXEC.
+#include <absl/strings/ascii.h>
 #include <fmt/core.h>
 
 #include <algorithm>
@@ -8,6 +9,7 @@
 #include "api/errors.h"
 #include "api/limits.h"
 #include "api/request_codec.h"
+#include "lua/interpreter.h"
 #include "server/resp/program.h"
 #include "server/resp/session.h"
 
@@ -39,6 +41,18 @@ bool should_run_at_leader(std::span<const api::Command> commands) {
   };
   return commands.empty() ||
          (!std::ranges::all_of(commands, is_plain_write) && std::ranges::none_of(commands, has_range));
+}
+
+bool lists_keys(const Command& command) {
+  const Handler handler = command.handler;
+  return handler == cmd_keys || handler == cmd_scan || handler == cmd_dbsize || handler == cmd_randomkey;
+}
+
+// Runs the command that its arguments spell.
+const ScriptText& calling_script() {
+  constexpr std::string_view kText = "return redis.pcall(unpack(ARGV))";
+  static const ScriptText kScript{.sha = lua::sha1_hex(kText), .text = std::string(kText)};
+  return kScript;
 }
 
 // One EXEC. The commands on keys form one program. Commands that need the connection, such as PUBLISH or INFO, run
@@ -84,6 +98,7 @@ class Execution final : private ProgramCall {
       commands.push_back(
           api::Compare{.key = api::decoded_key(key), .condition = condition, .if_version = seen.version});
     }
+    find_listings();
     find_first_key();
     if (commands.empty() && first_key_) {
       commands.push_back(api::declared(*first_key_));
@@ -108,6 +123,26 @@ class Execution final : private ProgramCall {
     return {};
   }
 
+  // A command that lists keys must not see the writes after it, so it runs in the program, as a script. That needs a
+  // keyspace in one group, and through a gateway the right to run scripts.
+  void find_listings() {
+    const auto& queue = transaction_->queue();
+    bool has_listed = false;
+    for (const Transaction::Queued& queued : queue) {
+      if (queued.command->handler == cmd_select) return void(last_write_ = nullptr);
+      if (has_listed && queued.command->effect == Effect::kWrite) last_write_ = &queued;
+      has_listed = has_listed || lists_keys(*queued.command);
+    }
+    if (last_write_ == nullptr) return;
+    const SessionContext& context = session_->context();
+    const access::AccountPtr& account = session_->account();
+    const bool may_run =
+        context.proxy == nullptr || (account != nullptr && account->user.may({.command = acl::find_command("eval")}));
+    const bool is_in_one_group =
+        (!keyspace_ || keyspace_ == selected_) && context.admin.groups_of(*selected_).size() == 1;
+    if (!may_run || !is_in_one_group || context.admin.cluster_version() < kVersion2) last_write_ = nullptr;
+  }
+
   void find_first_key() {
     if (!transaction_->watched().empty()) first_key_ = api::decoded_key(transaction_->watched().begin()->first);
     for (const Transaction::Queued& queued : transaction_->queue()) {
@@ -116,23 +151,22 @@ class Execution final : private ProgramCall {
       if (!keys.empty()) first_key_ = keys.front();
     }
     const auto is_script = [](const Transaction::Queued& each) { return each.command->runs_script; };
-    if (!first_key_ && std::ranges::any_of(transaction_->queue(), is_script)) first_key_ = "";
+    if (!first_key_ && (last_write_ != nullptr || std::ranges::any_of(transaction_->queue(), is_script)))
+      first_key_ = "";
   }
 
   void plan_step(const Transaction::Queued& queued) {
     const Command& planned = *queued.command;
     const Arguments arguments = transaction_->arguments_of(queued);
     Step& step = steps_.emplace_back();
+    if (&queued == last_write_) last_write_ = nullptr;
     if (!is_still_allowed(planned, arguments)) return;
     if (planned.handler.of_call != nullptr) return plan(planned, arguments);
-    if (planned.runs_script) {
-      const ScriptPlan script(*session_, planned, arguments, queued.script.get(), selected_name_,
-                              first_key_.value_or(""));
-      if (!script.error.empty()) return reply_error(script.error);
-      add_step(script.commands, {});
-      step.kind = Step::Kind::kScript;
-      pauses_ = pauses_ || script.must_pause_requests();
-      return;
+    if (planned.runs_script) return plan_script(planned, arguments, queued.script.get());
+    if (last_write_ != nullptr && lists_keys(planned)) {
+      std::vector<std::string_view> words = {"eval", "", "0"};
+      words.insert(words.end(), arguments.begin(), arguments.end());
+      return plan_script(*find_command("eval"), words, &calling_script());
     }
     if (planned.handler == cmd_select) {
       selected_name_ = resp::keyspace_name(arguments[1]);
@@ -145,6 +179,14 @@ class Execution final : private ProgramCall {
     }
     step.kind = Step::Kind::kOfConnection;
     pauses_ = true;
+  }
+
+  void plan_script(const Command& planned, Arguments arguments, const ScriptText* text) {
+    const ScriptPlan script(*session_, planned, arguments, text, selected_name_, first_key_.value_or(""));
+    if (!script.error.empty()) return reply_error(script.error);
+    add_step(script.commands, {});
+    steps_.back().kind = Step::Kind::kScript;
+    pauses_ = pauses_ || script.must_pause_requests();
   }
 
   bool is_still_allowed(const Command& planned, Arguments arguments) {
@@ -231,6 +273,7 @@ class Execution final : private ProgramCall {
   std::string selected_name_;
   std::optional<api::KeyspaceRef> keyspace_;  // of the program; nullopt: there is none
   std::optional<std::string_view> first_key_;
+  const Transaction::Queued* last_write_ = nullptr;  // until this is planned, commands that list keys run as scripts
   uint32_t guards_ = 0;
   size_t connection_commands_ = 0;
   std::vector<Step> steps_;  // one for each queued command
@@ -238,6 +281,15 @@ class Execution final : private ProgramCall {
   bool pauses_ = false;      // later requests of the connection wait for this one
   Status failure_;
 };
+
+// The access rules know the subcommands of Redis 7.0. For any other word they name the command itself.
+bool has_unknown_subcommand(const Command& command, Arguments arguments) {
+  if (!command.has_subcommands() || arguments.size() < 2) return false;
+  constexpr std::string_view kNewerOfClient[] = {"consistency", "no-touch", "setinfo"};
+  const auto is_named = [&](std::string_view name) { return equals_ignoring_case(arguments[1], name); };
+  if (command.handler == cmd_client && std::ranges::any_of(kNewerOfClient, is_named)) return false;
+  return acl::has_subcommands(rule_name(command, arguments));
+}
 
 Status check_room_of(Session& session, size_t commands, Arguments arguments) {
   const ByteBudget* const budget = session.context().waiting_bytes;
@@ -264,6 +316,10 @@ void queue_command(Session& session, Arguments arguments) {
   const bool mutes = command.handler == cmd_client && equals_ignoring_case(arguments[1], "reply");
   if (mutes || command.name == "save" || command.name == "shutdown" || command.name == "monitor") {
     status = invalid_argument("Command not allowed inside a transaction");
+  }
+  if (has_unknown_subcommand(command, arguments)) {
+    status = invalid_argument(fmt::format("unknown subcommand '{}'. Try {} HELP.", shown(arguments[1]),
+                                          absl::AsciiStrToUpper(std::string(command.name))));
   }
   if (!status.ok()) transaction.is_aborted = true;
   if (!transaction.is_aborted) transaction.add(command, arguments, resolve_script(session, command, arguments));

@@ -478,13 +478,14 @@ TEST_F(SessionTest, a_read_that_the_full_log_refuses_runs_outside_the_log) {
   std::exchange(kv.writes.at(1), nullptr)({.status = full});
   EXPECT_EQ(kv.reads.size(), 1u);
   kv.answer_write(0);
-  EXPECT_EQ(taken(), "+OK\r\n-OOM disk full\r\n$1\r\nb\r\n");
+  kv.answer_read(1, "2");
+  EXPECT_EQ(taken(), "+OK\r\n$1\r\n2\r\n$1\r\nb\r\n");
   feed("SET a 2\r\nGET a\r\nSET a 3\r\n");
   std::exchange(kv.writes.at(3), nullptr)({.status = full});
   std::exchange(kv.writes.at(4), nullptr)({.status = full});
   resume();
   EXPECT_EQ(kv.writes.size(), 5u) << "GET a might see SET a 3";
-  kv.answer_read(1, "1");
+  kv.answer_read(kv.reads.size() - 1, "1");
   resume();
   EXPECT_EQ(kv.writes.size(), 6u);
   EXPECT_EQ(taken(), "-OOM disk full\r\n$1\r\n1\r\n");
