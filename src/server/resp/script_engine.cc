@@ -84,7 +84,7 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
       return reply.error("ERR Write commands are not allowed from read-only scripts.");
     }
     if (std::ranges::count(kBeyondScripts, called->name) != 0) {
-      return refuse(fmt::format("'{}' is not allowed from script", called->name));
+      return refuse(fmt::format("This Redis command is not allowed from script: '{}'", called->name));
     }
     if (handler.of_call != nullptr) return plan(*called, words);
     if (publishes) return publish_later(words, handler == cmd_spublish);
