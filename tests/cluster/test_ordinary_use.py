@@ -307,7 +307,7 @@ def test_a_gateway_passes_what_a_user_was_granted():
                 ("GETSET", "k", 2), ("MSET", "k", 1, "l", 2), ("MSETNX", "m", 1), ("PEXPIRE", "k", 99999),
                 ("PERSIST", "k"), ("TTL", "k"), ("TYPE", "k"), ("GETRANGE", "k", 0, 1), ("SETBIT", "b", 1, 1),
                 ("GETBIT", "b", 1), ("HMSET", "h", "f", 1), ("HGET", "h", "f"), ("HEXISTS", "h", "f"),
-                ("RENAMENX", "l", "l2"), ("UNLINK", "k"), ("FLUSHDB",)]
+                ("LCS", "k", "l"), ("RENAMENX", "l", "l2"), ("UNLINK", "k"), ("FLUSHDB",)]
     with doors() as (_, node, gateway):
         admin = connect(node)
         for name, *_ in commands:
@@ -320,13 +320,15 @@ def test_a_gateway_passes_what_a_user_was_granted():
 
 def test_strlen_needs_no_other_right_at_a_gateway():
     with doors() as (_, node, gateway):
-        connect(node).execute_command("ACL", "SETUSER", "measurer", "on", "nopass", "~*", "+strlen", "+select")
+        connect(node).execute_command("ACL", "SETUSER", "measurer", "on", "nopass", "~*", "+strlen", "+select", "+multi",
+                                      "+exec")
         for db in (0, 1):
             connect(node, db=db).mset({"empty": "", "long": "x" * 1_000})
             connect(node, db=db).hset("hash", "a", 1)
             client = connect(gateway, username="measurer", password="any")
             wait_for("the keyspace at the gateway", lambda c=client, d=db: "no error" in error_of(c.select, d))
             assert [client.strlen(key) for key in ("missing", "empty", "long")] == [0, 0, 1_000]
+            assert pipelined(client, [("STRLEN", "long"), ("STRLEN", "missing")], True) == [1_000, 0]
             assert "WRONGTYPE" in error_of(client.strlen, "hash")
             assert "no permissions" in error_of(client.get, "long")
 

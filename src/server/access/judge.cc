@@ -92,6 +92,8 @@ Commands commands_like(const api::Query& query) {
     case api::Aspect::kNothing:
       return {id<"type">(),       id<"touch">(),       id<"ttl">(),   id<"pttl">(),
               id<"expiretime">(), id<"pexpiretime">(), id<"watch">(), id<"object|idletime">()};
+    case api::Aspect::kIfString:
+      return {id<"lcs">()};  // of a key with itself
     case api::Aspect::kMemory:
       return {id<"strlen">()};
     case api::Aspect::kBitFields:

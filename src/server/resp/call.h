@@ -29,6 +29,8 @@ class Call {
   virtual WallMillis wall_now() const = 0;
   // The connection of a plain request; null in a transaction or a script.
   virtual Session* session() = 0;
+  // The same, but also in a transaction. Only to ask about the client.
+  virtual Session* connection() { return session(); }
 
  protected:
   ~Call() = default;

@@ -39,8 +39,9 @@ void read_one(Call& call, std::string_view key, ReadFormatter format, int64_t ex
 // Whether a gateway serves the call, and a node would refuse to send it the value of the key.
 bool lacks_right_to_value(Call& call, std::string_view key) {
   static const acl::CommandId kGet = acl::find_command("get");
-  if (call.session() == nullptr || call.session()->principal().caller() == nullptr) return false;
-  const access::AccountPtr& account = call.session()->principal().account();
+  Session* const connection = call.connection();
+  if (connection == nullptr || connection->principal().caller() == nullptr) return false;
+  const access::AccountPtr& account = connection->principal().account();
   return account != nullptr && !account->user.may({.command = kGet, .keys = {&key, 1}});
 }
 

@@ -225,6 +225,7 @@ class Execution final : private ProgramCall {
   api::KeyspaceRef keyspace() const override { return selected_.value_or(api::KeyspaceRef()); }
   std::string_view keyspace_name() const override { return selected_name_; }
   WallMillis wall_now() const override { return session_->wall_now(); }
+  Session* connection() override { return &*session_; }
 
   void finish(uint64_t slot, api::WriteReply done) {
     std::string first;

@@ -9,6 +9,7 @@
 #include "base/rng.h"
 #include "env/testing/fake_net.h"
 #include "server/resp/door.h"
+#include "server/resp/relay_host.h"
 #include "server/resp/script_cache.h"
 #include "server/resp/session.h"
 #include "server/testing/fake_admin.h"
@@ -490,6 +491,33 @@ TEST_F(SessionTest, a_read_that_the_full_log_refuses_runs_outside_the_log) {
   EXPECT_EQ(kv.writes.size(), 6u);
   EXPECT_EQ(taken(), "-OOM disk full\r\n$1\r\n1\r\n");
   kv.answer_write(5);
+}
+
+TEST_F(SessionTest, any_relayed_words_are_answered_once) {
+  const std::string long_name(kChannelBytesMax + 1, 'x');
+  const std::vector<std::string_view> commands = {"subscribe",    "psubscribe", "ssubscribe", "unsubscribe",
+                                                  "punsubscribe", "publish",    "spublish",   "sunsubscribe",
+                                                  "select",       "config",     "flushall",   "nonsense"};
+  const std::vector<std::string_view> arguments = {"a",      "*", "[", "", "3", "-1", "get", "set", kEventsSetting,
+                                                   long_name};
+  const std::shared_ptr<SessionContext> shared(&context, [](SessionContext*) {});
+  const std::unique_ptr<RelayHost> host = make_relay_host(shared);
+  access::Principal user(loop, nullptr, "p", "wire");
+  Rng rng(1);
+  std::vector<int> answers(20'000);
+  for (size_t i = 0; i < answers.size(); ++i) {
+    RelayRequest request{.subscriber = rng.below(3), .words = {}};
+    for (size_t count = rng.below(5); request.words.size() < count;) {
+      const auto& choices = request.words.empty() ? commands : arguments;
+      request.words.push_back(choices[rng.below(choices.size())]);
+    }
+    host->serve(user, request, [&answers, i](const Result<std::string_view>&) { ++answers[i]; });
+    if (rng.chance(0.5)) loop.run();
+  }
+  loop.run();
+  EXPECT_LE(std::ranges::count(answers, 0), 3) << "each subscriber may wait for messages";
+  EXPECT_EQ(std::ranges::max(answers), 1);
+  EXPECT_TRUE(kv.writes.empty());
 }
 
 // D19: an error is answered exactly once, in the place of its request.
