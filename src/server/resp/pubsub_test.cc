@@ -199,6 +199,28 @@ TEST_F(PubSubTest, users_hear_only_channels_that_they_may) {
   EXPECT_TRUE(client->closed());
 }
 
+// Any client of the wire protocol can send these requests, so the check at a gateway does not suffice.
+TEST_F(PubSubTest, a_node_judges_what_a_gateway_relays) {
+  users.set("default", access::edit_rules({}, {"on", "nopass", "+@pubsub", "&news"}).value());
+  access::Principal user(loop, &access, "h:1", "wire");
+  const std::unique_ptr<RelayHost> host = door->make_relay_host(loop);
+  const auto is_served = [&](std::vector<std::string_view> words) {
+    bool is_ok = false;
+    host->serve(user, {.subscriber = 1, .words = std::move(words)},
+                [&](const Result<std::string_view>& answer) { is_ok = answer.ok(); });
+    loop.settle();
+    return is_ok;
+  };
+  EXPECT_FALSE(is_served({"subscribe", "other"}));
+  EXPECT_FALSE(is_served({"psubscribe", "*"}));
+  EXPECT_FALSE(is_served({"publish", "other", "x"}));
+  EXPECT_FALSE(is_served({"select", "1"}));
+  EXPECT_TRUE(broadcasts.empty());
+  EXPECT_TRUE(admin.changes.empty());
+  EXPECT_TRUE(is_served({"subscribe", "news"}));
+  EXPECT_TRUE(is_served({"publish", "news", "x"}));
+}
+
 TEST_F(PubSubTest, events_of_keys_are_read_only_while_somebody_listens) {
   const Wire client = network.dial();
   EXPECT_THAT(ask(client, "PSUBSCRIBE *\r\n"), EndsWith(":1\r\n"));

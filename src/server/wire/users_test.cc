@@ -31,9 +31,11 @@ class WireUsersTest : public ::testing::Test {
     set("root", {"on", ">secret", "~*", "+@all"});
     door =
         Door::open(
-            network, {{.loop = &loop, .kv = &keys, .admin = &admin, .access = &access}}, map,
+            network, {{.loop = &loop, .kv = &keys, .admin = &admin, .access = &access, .catalog = &keys}}, map,
             {.listen = {"h", 1},
-             .self = {.cluster = net::ClusterId(7), .node = NodeId(1), .name = "n", .peer_address = {}, .starts = {}}})
+             .self = {.cluster = net::ClusterId(7), .node = NodeId(1), .name = "n", .peer_address = {}, .starts = {}},
+             .scripts = {.load = [](env::Loop&, std::string_view, api::AdminDone done) { done({}); },
+                         .flush = [](env::Loop&, api::AdminDone done) { done({}); }}})
             .value();
     wire = network.dial();
     wire->give(
@@ -145,6 +147,49 @@ TEST_F(WireUsersTest, the_name_of_a_keyspace_in_the_context_is_not_believed) {
   api::WriteReply reply;
   ASSERT_TRUE(api::decode_results(ask(WireMessage::kWithContext, body), reply).ok());
   EXPECT_EQ(reply.status.code(), ErrorCode::kPermissionDenied);
+}
+
+TEST_F(WireUsersTest, each_change_of_the_catalog_needs_its_own_right) {
+  const api::Command changes[] = {api::Put{.key = {}, .value = "return 1"}, api::DeleteAll{},
+                                  api::Increment{.key = "fluxkv:rate:7", .delta = 1}};
+  const std::vector<std::string> rules[] = {{"on", ">secret", "+script|load"},
+                                            {"on", ">secret", "+script|flush"},
+                                            {"on", ">secret", "~fluxkv:rate:*", "+incrby", "+expire"}};
+  for (size_t granted = 0; granted < std::size(rules); ++granted) {
+    set("eve", rules[granted]);
+    const uint64_t login = log_in("eve", "secret").number;
+    for (size_t asked = 0; asked < std::size(changes); ++asked) {
+      std::string body;
+      Encoder(body).varint(login);
+      ASSERT_TRUE(api::append_request(body, {.commands = {&changes[asked], 1}}).ok());
+      api::WriteReply reply;
+      ASSERT_TRUE(api::decode_results(ask(WireMessage::kCatalogAs, body), reply).ok());
+      EXPECT_EQ(reply.status.code(), asked == granted ? ErrorCode::kOk : ErrorCode::kPermissionDenied)
+          << "right " << granted << ", change " << asked;
+    }
+  }
+}
+
+TEST_F(WireUsersTest, a_scan_goes_on_at_a_place_that_names_no_other_key) {
+  set("eve", {"on", ">secret", "~app:*", "+scan"});
+  EXPECT_EQ(log_in("eve", "secret").code, 0);
+  for (int i = 0; i < 30; ++i) keys.keys.insert(api::encoded_key({}, "hidden:" + std::to_string(i)));
+  keys.keys.insert(api::encoded_key({}, "app:1"));
+  std::vector<std::string> listed;
+  std::string start;
+  for (size_t page = 0; page == 0 || !start.empty(); ++page) {
+    ASSERT_LE(page, keys.keys.size());
+    std::string read;
+    const api::ScanRequest scan{.start = start, .keys_max = 3, .values = false};
+    ASSERT_TRUE(api::OwnedRead::encode({.what = scan}, read).ok());
+    api::OwnedReadReply reply;
+    ASSERT_TRUE(reply.decode(ask(WireMessage::kRead, read)).ok());
+    ASSERT_TRUE(reply.view().status.ok()) << reply.view().status.to_string();
+    for (const api::Item& item : reply.view().items) listed.emplace_back(item.key);
+    start = reply.view().scan_resume;
+    EXPECT_EQ(start.find("hidden"), std::string::npos);
+  }
+  EXPECT_EQ(listed, std::vector<std::string>{"app:1"});
 }
 
 TEST(Subnet, contains_the_addresses_with_its_first_bits) {
