@@ -65,6 +65,26 @@ TEST(ScenarioOrder, holds_while_shards_move_and_leaders_change) {
   for (Pipeline& pipeline : pipelines) pipeline.check();
 }
 
+// The first write waits in the node's replica. The second one goes around that replica, straight to the leader.
+TEST(ScenarioOrder, holds_when_the_disk_of_a_follower_stalls_between_two_writes) {
+  Nodes nodes(304, 3);
+  const size_t leader = nodes.wait_leader();
+  const size_t slow = (leader + 1) % 3;
+  nodes.settle();
+  nodes.slow_log(slow, 1'000'000);
+  ASSERT_TRUE(nodes.put(leader, "other", "v").ok());
+  const api::Command add = api::Increment{.key = "n", .delta = 1};
+  nodes.network().set_tap(
+      [](Passing& passing) { return is(passing, node::PeerMessage::kWriteInLane) ? Fate::kDrop : Fate::kPass; });
+  const auto first = nodes.begin_request(slow, {.commands = {&add, 1}, .lane = 1});
+  nodes.until([&] { return !nodes.replica(slow).takes_requests(nodes.loop(slow).now()); });
+  nodes.network().set_tap(nullptr);
+  ASSERT_FALSE(first->has_value());
+  const auto second = nodes.begin_request(slow, {.commands = {&add, 1}, .lane = 1});
+  nodes.until([&] { return first->has_value() || second->has_value(); });
+  EXPECT_TRUE(first->has_value());
+}
+
 TEST(ScenarioOrder, a_write_behind_a_slow_script_holds_back_its_lane_and_no_other) {
   Nodes nodes(303, 3, [](size_t, node::NodeOptions& options) {
     options.script_steps_on_loop_max = 20;

@@ -212,6 +212,32 @@ TEST_F(ClientLinkTest, a_watch_outlasts_a_node_that_is_behind_and_ends_without_t
   EXPECT_EQ(ends, std::vector{ErrorCode::kPermissionDenied});
 }
 
+TEST_F(ClientLinkTest, a_refused_write_waits_for_the_later_ones_of_its_lane_and_does_not_follow_them) {
+  const net::Hello hello{.cluster = net::ClusterId(7),
+                         .node = NodeId(1),
+                         .name = "n1",
+                         .peer_address = {},
+                         .starts = {},
+                         .versions = {.min = kVersion1, .max = kVersion2}};
+  give(net::kHelloAcceptedType, 0, net::encode_hello(hello));
+  const api::Command command = api::Append{.key = "k", .value = "x"};
+  std::optional<ErrorCode> outcomes[2];
+  for (std::optional<ErrorCode>& outcome : outcomes) {
+    client->write({.commands = std::span(&command, 1), .lane = 1},
+                  [&outcome](const api::WriteReply& reply) { outcome = reply.status.code(); });
+  }
+  loop.settle();
+  const std::vector<uint64_t> ids = arrived(net::WireMessage::kInLane);
+  ASSERT_EQ(ids.size(), 2u);
+  refuse(ids[0], ErrorCode::kUnavailable);
+  loop.advance(Millis(100));
+  answer_write(ids[1], {.results = {{.integer = 1, .value = {}}}});
+  loop.advance(Millis(100));
+  EXPECT_TRUE(arrived(net::WireMessage::kInLane).empty());
+  EXPECT_EQ(outcomes[0], ErrorCode::kUnavailable);
+  EXPECT_EQ(outcomes[1], ErrorCode::kOk);
+}
+
 TEST_F(ClientLinkTest, more_requests_than_it_keeps_are_refused) {
   open({.requests_max = 2});
   begin_increment();

@@ -1,10 +1,15 @@
-// The encoding of messages between nodes.
+// The encoding of messages between nodes, and the lanes of connections.
 #include <gtest/gtest.h>
 
+#include <optional>
 #include <string>
 
+#include "api/limits.h"
 #include "base/testing/hex.h"
+#include "env/testing/fake_net.h"
+#include "node/lanes.h"
 #include "node/peer_messages.h"
+#include "node/routing.h"
 
 namespace flux::node {
 namespace {
@@ -65,6 +70,37 @@ TEST(PeerMessages, a_join_is_answered_with_whom_the_others_have_met) {
   EXPECT_EQ(again.nodes, reply.nodes);
   for (size_t size = 0; size < bytes.size(); ++size)
     EXPECT_FALSE(read_fields<JoinReply>(bytes.substr(0, size), "a join reply").ok());
+}
+
+// Plays the router, and answers each write that the lanes send.
+class LanesTest : public ::testing::Test, public LaneHost, public Routing {
+ protected:
+  uint64_t epoch_of(const WaitingWrite&) override { return 0; }
+  void send_now(WaitingWrite write) override { answer_later(loop_, std::move(write.waiter.done), {}); }
+  void send_after_pause(WaitingWrite write) override { send_now(std::move(write)); }
+  void send(GroupId, WaitingWrite) override {}
+  void send(GroupId, WaitingRead) override {}
+  void reroute(WaitingWrite) override {}
+  void reroute(WaitingRead) override {}
+  env::Loop& loop() override { return loop_; }
+  void retry_waiting() override {}
+  void pull_shard(GroupId, const kv::ExportRequest&, ReconcilerHost::Pulled) override {}
+  void release_shard(GroupId, ShardId, ConfigNum, api::AdminDone) override {}
+
+  env::testing::FakeLoop loop_;
+  Lanes lanes_{loop_, *this, *this, Millis(1'000)};
+};
+
+TEST_F(LanesTest, a_write_that_has_gone_on_leaves_its_room_to_others) {
+  for (size_t held = 0; held < 5 * api::kGroupQueuedBytesMax; held += api::kValueBytesMax) {
+    std::optional<ErrorCode> outcome;
+    WaitingWrite write{.request = std::string(api::kValueBytesMax, 'x'),
+                       .waiter = {.done = [&](const api::WriteReply& reply) { outcome = reply.status.code(); }}};
+    ASSERT_TRUE(lanes_.begin(1, 0, write.waiter.done, write.waiter.order));
+    lanes_.hold(std::move(write), true);
+    loop_.settle();
+    ASSERT_EQ(outcome, ErrorCode::kOk) << "after " << held << " bytes";
+  }
 }
 
 }  // namespace

@@ -172,6 +172,23 @@ TEST_F(WriteQueueTest, a_snapshot_may_include_what_was_forwarded_before) {
   EXPECT_EQ(unknown[0].number, 1u);
 }
 
+TEST_F(WriteQueueTest, a_lost_write_is_not_sent_again_after_a_later_one_of_its_lane_was_served) {
+  // Writes 1, 3 and 4 share a lane.
+  for (const uint64_t number : {1u, 2u, 3u, 4u}) {
+    WaitingWrite write = numbered(number);
+    write.waiter.order.lane = number == 2 ? 8 : 7;
+    queue_.add_forwarded(Term(1), std::move(write));
+  }
+  queue_.note_forwarded_served(queue_.take_forwarded(Term(1), 3).value().waiter);
+  queue_.extend_deadlines(MonoTime(Millis(200)));  // it also forgets the served writes that no longer matter
+  std::vector<WriteWaiter> unknown;
+  std::vector<uint64_t> sent_again;
+  for (const WaitingWrite& write : queue_.take_lost_forwarded(unknown)) sent_again.push_back(write.waiter.number);
+  EXPECT_EQ(sent_again, (std::vector<uint64_t>{2, 4}));
+  ASSERT_EQ(unknown.size(), 1u);
+  EXPECT_EQ(unknown[0].number, 1u);
+}
+
 TEST(OutcomesTest, the_newest_are_remembered_for_the_node_that_asks) {
   const auto origin = [](uint64_t node, uint64_t number) {
     return api::Origin{.node = NodeId(node), .number = number};
