@@ -128,6 +128,24 @@ TEST(FileSink, NoticesThatTheFileWasTruncatedOrReplaced) {
   }
 }
 
+// An operator may have made a copy of their own, and may remove it again.
+TEST(FileSink, GoesOnAfterTheShortestCopyOfATruncatedFile) {
+  FakeFs fs;
+  ASSERT_TRUE(fs.create_dirs("/data").ok());
+  ASSERT_TRUE(env::write_file_atomically(fs, "/data", "archive.older", resolved_line(1) + "\n").ok());
+  FileSink sink(fs, kPath);
+  ASSERT_TRUE(sink.open().ok());
+  uint64_t version = 1;
+  for (const char* const copy : {"archive.jsonl.2", "archive.jsonl.1", "archive.jsonl.3"}) {
+    ++version;
+    ASSERT_TRUE(write(sink, {set_line("a", "1", version), resolved_line(version)}).ok());
+    ASSERT_TRUE(env::write_file_atomically(fs, "/data", copy, env::read_file(fs, kPath, 1_MiB).value()).ok());
+  }
+  ASSERT_TRUE(open_or_create(fs, kPath).value()->truncate(0).ok());
+  EXPECT_EQ(*sink.open(), "");
+  EXPECT_EQ(sink.copied_through(), "2");
+}
+
 TEST(FileSink, LeavesTheFilesOfOthersAlone) {
   FakeFs fs;
   ASSERT_TRUE(fs.create_dirs("/data").ok());

@@ -487,5 +487,25 @@ TEST(ShardCommand, golden_bytes) {
                                        48));
 }
 
+TEST(ClockRepair, waits_while_a_shard_is_copied) {
+  constexpr uint64_t kHourMs = 3'600'000;
+  ShardGroup source{1};
+  ShardGroup destination{2};
+  ASSERT_TRUE(source.configure(1, {cut(Cut::kOwn, 1), cut(Cut::kOwn, 2)}));
+  ASSERT_TRUE(destination.configure(1, {}));
+  ASSERT_TRUE(source.did(BeginMigrationLog{ShardId(2), 7, 1}));
+  ASSERT_TRUE(destination.did(BeginStaging{ShardId(2), kMiddle, "", GroupId(1), 7, 1}));
+  for (ShardGroup* group : {&source, &destination}) {
+    group->now_ms += kHourMs;
+    ASSERT_TRUE(group->did(SetVersion{kVersion2}));
+    group->now_ms -= kHourMs;
+    EXPECT_EQ(group->shard(RepairClock{}).code, ErrorCode::kPrecondition);
+    EXPECT_GT(group->machine().clock(), WallMillis(group->now_ms));
+  }
+  ASSERT_TRUE(source.did(EndMigrationLog{ShardId(2), 7, 1}));
+  EXPECT_TRUE(source.did(RepairClock{}));
+  EXPECT_LE(source.machine().clock(), WallMillis(source.now_ms));
+}
+
 }  // namespace
 }  // namespace flux::kv::testing
