@@ -86,7 +86,11 @@ using ChecksDone = absl::AnyInvocable<void(std::vector<Check>)>;
 using AdminDone = absl::AnyInvocable<void(Status)>;
 using ClusterDone = absl::AnyInvocable<void(Result<ClusterView>)>;
 using ClusterReplyDone = absl::AnyInvocable<void(ClusterReply)>;
-using RepairDone = absl::AnyInvocable<void(Result<bool>)>;
+struct RepairStep {
+  bool has_worked = false;  // false: nothing was left to do
+  Version version;          // of the group
+};
+using RepairDone = absl::AnyInvocable<void(Result<RepairStep>)>;
 using UpgradeDone = absl::AnyInvocable<void(Result<UpgradeStatus>)>;
 
 class AdminService {
@@ -121,9 +125,11 @@ class AdminService {
   // Raises the cluster version to the newest one of this node. OK means that the controller has committed it; the
   // groups follow by themselves. May be repeated after any error.
   virtual void finalize_upgrade(AdminDone done) { done(Status(ErrorCode::kUnsupported, "ask a node")); }
-  // Does one step of setting back the clock of a group that is far ahead of its leader's. `done` gets false if nothing
-  // was left to do. kNotFound: this node has no replica of the group. May be repeated after any error.
-  virtual void repair_clock(GroupId, RepairDone done) { done(Status(ErrorCode::kUnsupported, "ask a node")); }
+  // Does one step of setting back the clock of a group that is far ahead of its leader's. With `raise_to`, see
+  // kv::RepairClock. kNotFound: this node has no replica of the group. May be repeated after any error.
+  virtual void repair_clock(GroupId, [[maybe_unused]] Version raise_to, RepairDone done) {
+    done(Status(ErrorCode::kUnsupported, "ask a node"));
+  }
 };
 
 }  // namespace flux::api

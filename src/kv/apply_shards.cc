@@ -221,6 +221,7 @@ Status StateMachine::apply_shard(const Import& command, Version version, api::Co
     own_clock_ = std::max(clock(), chunk.has_own_clock ? chunk.own_clock : wall_of(chunk.clock));
   }
   last_version_ = std::max(last_version_, chunk.clock);
+  if (chunk.has_own_clock) note_versions_ahead();
   result.applied = true;
   if (chunk.start_over) {
     FLUX_PROBE("the copy of a shard starts over");

@@ -28,7 +28,19 @@ struct StateMachine::ClockRepair {
   bool has_set_clock() const { return wrong != WallMillis(); }
 };
 
-Status StateMachine::apply_shard(const RepairClock&, Version version, api::CommandResult& result) {
+void StateMachine::note_versions_ahead() {
+  draft_.put_raw(engine::Family::kMeta, kVersionsAheadKey, write_fields(wall_of(last_version_)));
+}
+
+Status StateMachine::apply_shard(const RepairClock& command, Version version, api::CommandResult& result) {
+  if (command.raise_to != Version()) {
+    const bool is_healthy = own_clock_ == kNoOwnClock && wall_of(command.raise_to) <= clock() + kRepairAheadMinMs;
+    if (is_healthy || command.raise_to <= last_version_) return {};
+    own_clock_ = std::min(own_clock_, clock());
+    last_version_ = command.raise_to;
+    note_versions_ahead();
+    return {};
+  }
   ClockRepair repair;
   FLUX_TRY(const std::optional<std::string> stored, draft_.get_raw(engine::Family::kMeta, kClockRepairKey));
   if (stored) {
@@ -50,6 +62,7 @@ Status StateMachine::apply_shard(const RepairClock&, Version version, api::Comma
   result.applied = true;
   FLUX_TRY(const bool is_at_end, repair_keys(repair, version));
   if (is_at_end && repair.has_set_clock()) {
+    note_versions_ahead();
     draft_.erase_raw(engine::Family::kMeta, kClockRepairKey);
     return {};
   }
@@ -62,6 +75,13 @@ Status StateMachine::apply_shard(const RepairClock&, Version version, api::Comma
 }
 
 Result<bool> StateMachine::repair_keys(ClockRepair& repair, Version version) {
+  // Only a later version shows that its key was written after the jump. In doubt a key lives too long, not too short.
+  WallMillis before_jump = repair.right;
+  FLUX_TRY(const std::optional<std::string> ahead, draft_.get_raw(engine::Family::kMeta, kVersionsAheadKey));
+  if (ahead) {
+    FLUX_TRY(const WallMillis earlier, read_fields<WallMillis>(*ahead, "the time of versions that were ahead"));
+    before_jump = std::max(before_jump, earlier + kRepairAheadMinMs);
+  }
   std::vector<Overdue> found;
   bool more = true;
   {
@@ -74,7 +94,7 @@ Result<bool> StateMachine::repair_keys(ClockRepair& repair, Version version) {
       bytes += key.size() + record.value.size();
       if (!record.deadline || !serves(key)) continue;
       // A key from before the jump has its true deadline, however late that is.
-      const bool is_late = *record.deadline > repair.wrong && wall_of(record.version) > repair.right;
+      const bool is_late = *record.deadline > repair.wrong && wall_of(record.version) > before_jump;
       if (repair.has_set_clock() ? is_late : record.expired_at(now_)) found.push_back({key, *record.deadline});
     }
     repair.next = key + '\0';

@@ -31,6 +31,8 @@ inline constexpr std::string_view kAppliedKey = "applied";
 inline constexpr std::string_view kClusterVersionKey = "version";    // a varint; absent: version 1
 inline constexpr std::string_view kOwnClockKey = "clock";            // a varint; absent: the clock was never repaired
 inline constexpr std::string_view kClockRepairKey = "clock/repair";  // exists during a repair (clock_repair.cc)
+// A varint: the time of the versions when they were last known to be ahead of the clock.
+inline constexpr std::string_view kVersionsAheadKey = "clock/ahead";
 inline constexpr std::string_view kSystemPrefix = "system/";
 inline constexpr std::string_view kCountPrefix = "keys/";
 

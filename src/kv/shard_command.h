@@ -284,7 +284,10 @@ struct SetKeyFeed {
 // Does the next step of setting the log's clock back to the time of the leader (clock_repair.cc). The result is not
 // `applied` if nothing is left to do. kPrecondition: a shard is moving.
 struct RepairClock {
-  static void fields(auto&, auto&) {}
+  // Unless this is 0, the command only raises the group's version to it, and leaves its clock. A feed of several groups
+  // needs versions that keep step.
+  Version raise_to = {};
+  static void fields(auto& self, auto& io) { io(self.raise_to); }
   bool operator==(const RepairClock&) const = default;
 };
 

@@ -235,6 +235,8 @@ class StateMachine {
   // clock_repair.cc
   struct ClockRepair;
   Status apply_shard(const RepairClock& command, Version version, api::CommandResult& result);
+  // Lets a later repair know that the present versions say nothing about the time of their writes.
+  void note_versions_ahead();
   // Visits the next keys. Returns whether they were the last ones.
   Result<bool> repair_keys(ClockRepair& repair, Version version);
 

@@ -180,18 +180,18 @@ class LoopAdminService final : public api::AdminService {
     });
   }
 
-  void repair_clock(GroupId group, api::RepairDone done) override {
+  void repair_clock(GroupId group, Version raise_to, api::RepairDone done) override {
     Worker& worker = parts_.workers.owner(group);
-    worker.loop().post([this, &worker, group, done = std::move(done)]() mutable {
-      repair_clock_on(worker, group, [this, done = std::move(done)](Result<bool> has_worked) mutable {
-        back(std::move(done), std::move(has_worked));
+    worker.loop().post([this, &worker, group, raise_to, done = std::move(done)]() mutable {
+      repair_clock_on(worker, group, raise_to, [this, done = std::move(done)](Result<api::RepairStep> step) mutable {
+        back(std::move(done), std::move(step));
       });
     });
   }
 
  private:
   // Runs on the loop of the group's worker.
-  static void repair_clock_on(Worker& worker, GroupId group, api::RepairDone done) {
+  static void repair_clock_on(Worker& worker, GroupId group, Version raise_to, api::RepairDone done) {
     Replica* const replica = group == kControlGroup ? nullptr : worker.find(group);
     if (replica == nullptr) {
       return done(Status(ErrorCode::kNotFound, fmt::format("this node has no keys of group {}", group)));
@@ -200,12 +200,13 @@ class LoopAdminService final : public api::AdminService {
     if (Status status = check_version_reached(kVersion2, worker.cluster_state()->version); !status.ok()) {
       return done(std::move(status));
     }
-    const std::string bytes = kv::encode(kv::RepairClock{});
+    const std::string bytes = kv::encode(kv::RepairClock{.raise_to = raise_to});
     const api::Command commands[] = {api::ShardChange{.bytes = bytes}};
     replica->write({.commands = commands}, [done = std::move(done)](const api::WriteReply& reply) mutable {
       if (!reply.status.ok()) return done(reply.status);
       const api::CommandResult& result = reply.results.at(0);
-      result.code == ErrorCode::kOk ? done(result.applied) : done(Status(result.code, result.value));
+      if (result.code != ErrorCode::kOk) return done(Status(result.code, result.value));
+      done(api::RepairStep{.has_worked = result.applied, .version = reply.position.version});
     });
   }
 

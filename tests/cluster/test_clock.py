@@ -81,3 +81,27 @@ def test_a_repair_makes_expiry_right_again():
     for nodes, engine in ((3, "memory"), (1, "rocksdb")):
         with Cluster(nodes, engine, flags=["--groups", "1"]) as cluster:
             check_repair(cluster)
+
+
+def test_feeds_of_several_groups_go_on_after_a_repair():
+    with Cluster(1, flags=["--groups", "3", "--notify-keyspace-events", "E$"]) as cluster:
+        restart(cluster, YEAR).set("a", 1)
+        client = restart(cluster, 0)
+        assert True in repaired(cluster, cluster.nodes[0])
+        subscriber = client.pubsub()
+        subscriber.subscribe("__keyevent@0__:set")
+        assert subscriber.get_message(timeout=20)["type"] == "subscribe"
+        for key in [b"a"] * 5 + [b"k%d" % number for number in range(10)]:
+            client.set(key, 1, ex=1_000)
+            assert subscriber.get_message(timeout=20)["data"] == key
+            assert 900 < client.ttl(key) <= 1_000
+
+
+def test_a_second_repair_keeps_the_deadlines_from_between_the_jumps():
+    with Cluster(1) as cluster:
+        for number, ahead in enumerate((3_600, 1_800, 5_400)):
+            restart(cluster, ahead).set("wrong", 1)
+            client = restart(cluster, 0)
+            assert repaired(cluster, cluster.nodes[0]) == [True]
+            client.set(f"healthy{number}", 1, ex=7_200)
+        assert all(client.ttl(f"healthy{number}") > 7_000 for number in range(3))

@@ -34,7 +34,7 @@ Samples samples_of_version_2() {
       {"peer/versions/reply", write_fields(node::VersionReply{"r", versions, "o", {{GroupId(3), kVersion2}}})},
       {"shard/13", kv::encode(kv::SetVersion{kVersion2})},
       {"shard/14", kv::encode(kv::SetKeyFeed{KeyspaceId(2), 3})},
-      {"shard/15", kv::encode(kv::RepairClock{})},
+      {"shard/15", kv::encode(kv::RepairClock{Version(7)})},
       {"shard/chunk/key_feed", kv::encode(chunk)},
       {"shard/chunk/own_clock", kv::encode(repaired)},
   };

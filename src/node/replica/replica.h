@@ -313,7 +313,7 @@ class Replica final : public raft::LogReader {
   // Whether the read in outcome_ is one of a feed that has nothing to tell yet.
   bool must_wait_for_feed(const WaitingRead& read);
   void end_feed_wait(WaitingRead read);
-  void move_clock();
+  void move_clock(const kv::ShardCommand& command = kv::EndFeed{.keyspace = KeyspaceId()});
   void set_key_feed(const kv::SetKeyFeed& command, absl::AnyInvocable<void()> done);
   void commit_expiry_then_read(const std::vector<kv::Overdue>& overdue, WaitingRead read);
 

@@ -20,6 +20,10 @@ constexpr Micros kFeedWait = Millis(100);
 // While somebody reads a feed, the clock of its group is at most so many milliseconds old.
 constexpr uint64_t kFeedClockAge = 2'000;
 
+// After a repair of the clock, the versions of all groups are far ahead and advance only by their counters. A group
+// then follows the others on request, but no further than this at once.
+constexpr uint64_t kVersionStepMaxMs = 1'000;
+
 }  // namespace
 
 void Replica::read(const api::ReadRequest& request, api::ReadDone done) {
@@ -184,16 +188,21 @@ bool Replica::must_wait_for_feed(const WaitingRead& read) {
   if (feed == nullptr || !outcome_.status.ok()) return false;
   if (state_machine_.last_version() < feed->until) {
     // Entries cannot carry the clock beyond the present.
-    if (host_.wall_now() >= wall_of(feed->until)) move_clock();
+    if (host_.wall_now() >= wall_of(feed->until)) {
+      move_clock();
+    } else if (const WallMillis own = wall_of(state_machine_.last_version());
+               state_machine_.clock() < own && wall_of(feed->until) <= own + kVersionStepMaxMs) {
+      move_clock(kv::RepairClock{.raise_to = feed->until});
+    }
     return true;
   }
   return feed->wait && outcome_.count == 0;
 }
 
 // Commits a command that has no other effect.
-void Replica::move_clock() {
+void Replica::move_clock(const kv::ShardCommand& command) {
   if (std::exchange(is_moving_clock_, true)) return;
-  const std::string bytes = kv::encode(kv::EndFeed{.keyspace = KeyspaceId()});
+  const std::string bytes = kv::encode(command);
   const api::Command commands[] = {api::ShardChange{.bytes = bytes}};
   write({.commands = commands}, [this, alive = alive_](const api::WriteReply&) {
     if (*alive) is_moving_clock_ = false;

@@ -107,9 +107,12 @@ void post_clock_repair(const Request& request, api::AdminService& admin, Respond
   if (!body.ok()) return respond(error_response(body.status()));
   GroupId group(1);
   body->number("group", group, Need::kOptional);
+  Version raise_to;
+  body->number("raise_to", raise_to, Need::kOptional);
   if (Status status = body->finish(); !status.ok()) return respond(error_response(status));
-  admin.repair_clock(group, [respond = std::move(respond)](const Result<bool>& has_worked) mutable {
-    has_worked.ok() ? respond_json(respond, {{"done", !*has_worked}}) : respond(error_response(has_worked.status()));
+  admin.repair_clock(group, raise_to, [respond = std::move(respond)](const Result<api::RepairStep>& step) mutable {
+    if (!step.ok()) return respond(error_response(step.status()));
+    respond_json(respond, {{"done", !step->has_worked}, {"version", step->version.value()}});
   });
 }
 
