@@ -176,8 +176,10 @@ Status QueueConsumer::start_workers() {
     if (std::ranges::any_of(workers_, [&](const auto& each) { return each->name() == name; })) {
       name += fmt::format(" ({})", i + 1);
     }
-    const SinkWorker::Options worker{
-        .name = name, .known = places_[name], .too_large = fmt::format("{}/too-large-{}.json", journal_dir_, i + 1)};
+    const SinkWorker::Options worker{.name = name,
+                                     .known = places_[name],
+                                     .too_large = fmt::format("{}/too-large-{}.json", journal_dir_, i + 1),
+                                     .is_file = is_file_sink(options_.sinks[i])};
     const auto lost = [](const Status& why) { log::error("{} -> this sink gets no more changes", why.message()); };
     workers_.push_back(std::make_unique<SinkWorker>(fs_, std::move(readers[i]), std::move(sink), worker,
                                                     SinkWorker::Events{.needs_all_keys = nullptr, .lost = lost}));
