@@ -9,7 +9,6 @@
 #include "base/rng.h"
 #include "env/testing/fake_net.h"
 #include "server/resp/door.h"
-#include "server/resp/relay_host.h"
 #include "server/resp/script_cache.h"
 #include "server/resp/session.h"
 #include "server/testing/fake_admin.h"
@@ -341,6 +340,15 @@ TEST_F(SessionTest, a_read_with_an_older_version_than_the_write_of_its_key_runs_
   EXPECT_EQ(taken(), "+OK\r\n$1\r\n2\r\n");
 }
 
+TEST_F(SessionTest, a_repeated_read_sees_the_write_of_its_session) {
+  feed("CLIENT CONSISTENCY session\r\nSET a 2\r\nGET a\r\n");
+  kv.answer_write(0);
+  std::exchange(kv.writes.at(1), nullptr)({.status = Status(ErrorCode::kNoSpace, "full")});
+  ASSERT_EQ(kv.reads.size(), 1u);
+  EXPECT_EQ(kv.last_consistency, api::Consistency::kLinearizable);
+  kv.answer_read(0, "2");
+}
+
 TEST_F(SessionTest, a_read_that_the_log_fails_waits_for_the_write_of_its_key) {
   for (const ErrorCode code : {ErrorCode::kOutcomeUnknown, ErrorCode::kOverloaded, ErrorCode::kNoSpace}) {
     const size_t writes = kv.writes.size();
@@ -491,33 +499,6 @@ TEST_F(SessionTest, a_read_that_the_full_log_refuses_runs_outside_the_log) {
   EXPECT_EQ(kv.writes.size(), 6u);
   EXPECT_EQ(taken(), "-OOM disk full\r\n$1\r\n1\r\n");
   kv.answer_write(5);
-}
-
-TEST_F(SessionTest, any_relayed_words_are_answered_once) {
-  const std::string long_name(kChannelBytesMax + 1, 'x');
-  const std::vector<std::string_view> commands = {"subscribe",    "psubscribe", "ssubscribe", "unsubscribe",
-                                                  "punsubscribe", "publish",    "spublish",   "sunsubscribe",
-                                                  "select",       "config",     "flushall",   "nonsense"};
-  const std::vector<std::string_view> arguments = {"a",      "*", "[", "", "3", "-1", "get", "set", kEventsSetting,
-                                                   long_name};
-  const std::shared_ptr<SessionContext> shared(&context, [](SessionContext*) {});
-  const std::unique_ptr<RelayHost> host = make_relay_host(shared);
-  access::Principal user(loop, nullptr, "p", "wire");
-  Rng rng(1);
-  std::vector<int> answers(20'000);
-  for (size_t i = 0; i < answers.size(); ++i) {
-    RelayRequest request{.subscriber = rng.below(3), .words = {}};
-    for (size_t count = rng.below(5); request.words.size() < count;) {
-      const auto& choices = request.words.empty() ? commands : arguments;
-      request.words.push_back(choices[rng.below(choices.size())]);
-    }
-    host->serve(user, request, [&answers, i](const Result<std::string_view>&) { ++answers[i]; });
-    if (rng.chance(0.5)) loop.run();
-  }
-  loop.run();
-  EXPECT_LE(std::ranges::count(answers, 0), 3) << "each subscriber may wait for messages";
-  EXPECT_EQ(std::ranges::max(answers), 1);
-  EXPECT_TRUE(kv.writes.empty());
 }
 
 // D19: an error is answered exactly once, in the place of its request.

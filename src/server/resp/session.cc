@@ -511,7 +511,13 @@ void Session::repeat_postponed() {
     ++repeated_;
     note_repeated(number);
     const Result<api::OwnedRead> read = api::OwnedRead::decode(slot.bytes);
-    send_read(number, read.value().view(keys));
+    api::ReadRequest request = read.value().view(keys);
+    // The positions of a read in the log lack the writes that were under way.
+    if (slot.in_log && request.consistency == api::Consistency::kSession) {
+      request.consistency = api::Consistency::kLinearizable;
+      request.after = {};
+    }
+    send_read(number, request);
   }
 }
 
