@@ -171,7 +171,10 @@ class Client final : public api::KvService {
     std::string request;
     IdentityPtr login;
     RelayDone done;
+    uint64_t place = 0;  // in the order of relay()
+    bool is_repeated = false;
   };
+  void queue_relayed(Relayed relayed);
   void send_relayed();
   Relayed take_relayed();
   void fail_relayed(RelayDone done, Status why);
@@ -227,7 +230,8 @@ class Client final : public api::KvService {
   std::map<std::string, uint64_t> connections_;  // how many there have been, by the address of the node
   std::map<uint64_t, Open> open_;
   std::map<uint64_t, Lane> lanes_;
-  std::deque<Relayed> to_relay_;  // Invariant: the first waits for a login, or for room in its link
+  std::deque<Relayed> to_relay_;
+  uint64_t relayed_count_ = 0;  // Invariant: the first waits for a login, or for room in its link
   std::string relay_node_;
   size_t open_bytes_ = 0;
   uint64_t next_number_ = 1;

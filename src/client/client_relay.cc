@@ -1,4 +1,5 @@
 // The requests that a gateway relays to one node (server/relay.h).
+#include <algorithm>
 #include <utility>
 
 #include "client/client.h"
@@ -21,8 +22,14 @@ void Client::relay(std::string request, IdentityPtr login, RelayDone done) {
   if (open_bytes_ + request.size() > options_.request_bytes_max) {
     return fail_relayed(std::move(done), {ErrorCode::kOverloaded, "too many requests are open"});
   }
-  open_bytes_ += request.size();
-  to_relay_.push_back({.request = std::move(request), .login = std::move(login), .done = std::move(done)});
+  queue_relayed(
+      {.request = std::move(request), .login = std::move(login), .done = std::move(done), .place = ++relayed_count_});
+}
+
+void Client::queue_relayed(Relayed relayed) {
+  open_bytes_ += relayed.request.size();
+  const auto later = std::ranges::upper_bound(to_relay_, relayed.place, {}, &Relayed::place);
+  to_relay_.insert(later, std::move(relayed));
   if (to_relay_.size() == 1) send_relayed();
 }
 
@@ -71,13 +78,21 @@ void Client::send_relayed() {
     Relayed relayed = take_relayed();
     std::string body;
     Encoder(body).varint(*number);
-    call(*node, net::WireMessage::kRelayAs, {}, body + relayed.request,
-         [this, alive = alive_, at = *node, done = std::move(relayed.done)](Result<std::string_view> bytes) mutable {
+    body += relayed.request;
+    call(*node, net::WireMessage::kRelayAs, {}, body,
+         [this, alive = alive_, at = *node, number = *number,
+          relayed = std::move(relayed)](Result<std::string_view> bytes) mutable {
            if (!*alive) return;
            const Result<net::WireAnswer> answer = bytes.ok() ? net::decode_wire_answer(*bytes) : bytes.status();
-           if (!answer.ok()) return fail_relayed(std::move(done), answer.status());
+           if (!answer.ok()) return fail_relayed(std::move(relayed.done), answer.status());
            if (answer->config > looked_at_) ask_map(at);
-           done(decode_relayed(answer->body));
+           const Result<std::string_view> result = decode_relayed(answer->body);
+           // The user was changed since the login, or the node has forgotten it.
+           const bool is_forgotten =
+               result.status().code() == ErrorCode::kUnauthenticated && !relayed.login->is_anonymous();
+           if (!is_forgotten || std::exchange(relayed.is_repeated, true)) return relayed.done(result);
+           if (Identity::AtNode& login = relayed.login->nodes_[at]; login.number == number) login.connection = 0;
+           queue_relayed(std::move(relayed));
          });
   }
 }

@@ -1,6 +1,8 @@
 """Goal: programs are whole, connections keep their order, and load gets backpressure, at nodes and gateways."""
+import base64
 import concurrent.futures
 import contextlib
+import http.client
 import os
 import re
 import socket
@@ -300,6 +302,65 @@ def test_an_application_turns_on_events_of_keys_through_a_gateway():
         assert subscriber.get_message(timeout=20)["type"] == "subscribe"
         client.set("session", 1, px=10)
         assert subscriber.get_message(timeout=20)["data"] == b"session"
+
+
+def subscribed(server, *patterns, **options):
+    subscriber = redis.Redis(port=server.resp, **options).pubsub()
+    for pattern in patterns:
+        subscriber.psubscribe(pattern)
+        assert subscriber.get_message(timeout=20)["type"] == "psubscribe"
+    return subscriber
+
+
+def test_a_large_message_for_many_patterns_disconnects_nobody_at_a_gateway():
+    with doors() as (_, node, gateway):
+        subscribers = [subscribed(gateway, pattern) for pattern in ("a*", "*c", "a?c", "?b?", "ab*", "other")]
+        payload = b"x" * 8_000_000
+        connect(node).publish("abc", payload)
+        connect(node).publish("other", "small")
+        assert [each.get_message(timeout=20)["data"] for each in subscribers] == [payload] * 5 + [b"small"]
+
+
+def test_a_gateway_relays_for_a_user_who_was_created_anew():
+    with doors(size=3) as (cluster, node, gateway):
+        for leader in cluster.nodes[:2]:
+            cluster.ctl("transfer-leader", "--group", "0", "--to", leader.name)
+            connect(node).execute_command("ACL", "DELUSER", "app")
+            connect(node).execute_command("ACL", "SETUSER", "app", "on", ">secret", "&*", "+@all", f"~{leader.name}")
+            for each in map(connect, cluster.nodes):
+                wait_for("the new user", lambda: f"~{leader.name}" in " ".join(each.acl_list()))
+            assert connect(gateway, username="app", password="secret").publish("news", 1) == 0
+
+
+def test_a_subscriber_at_a_gateway_may_become_another_user():
+    with doors() as (_, node, gateway), socket.create_connection(("127.0.0.1", gateway.resp), 20) as connection:
+        def expect(text):
+            seen = b""
+            while text not in seen:
+                seen += connection.recv(4096)
+                assert b"NOPERM" not in seen, seen
+
+        connect(node).execute_command("ACL", "SETUSER", "u1", "on", ">x", "&a", "+@all")
+        connect(node).execute_command("ACL", "SETUSER", "u2", "on", ">x", "&a", "&b", "+@all")
+        connection.sendall(b"HELLO 3 AUTH u1 x\r\nSUBSCRIBE a\r\nAUTH u2 x\r\nSUBSCRIBE b\r\n")
+        expect(b"b\r\n:2\r\n")
+        for channel in ("a", "b"):
+            connect(node).publish(channel, f"for {channel}")
+            expect(f"for {channel}".encode())
+
+
+def test_only_refusals_of_a_gateway_are_logged_as_such():
+    with doors() as (_, node, gateway):
+        admin = connect(node)
+        admin.execute_command("ACL", "SETUSER", "shop", "on", ">x", "~shop:*", "+@all")
+        admin.mset({"shop:1": 1, "other": 2})
+        assert connect(gateway, username="shop", password="x").keys() == [b"shop:1"]
+        assert admin.acl_log() == []
+        login = {"Authorization": "Basic " + base64.b64encode(b"shop:x").decode()}
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.http, timeout=20)) as connection:
+            connection.request("GET", "/kv/other", headers=login)
+            assert connection.getresponse().status == 403
+        assert [entry["client-info"]["cmd"] for entry in admin.acl_log()] == ["http"]
 
 
 def test_a_gateway_passes_what_a_user_was_granted():

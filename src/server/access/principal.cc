@@ -96,7 +96,7 @@ Status Principal::check(const acl::Use& use) {
   if (decision.ok()) return {};
   const std::string_view command = acl::commands()[use.command].name;
   const bool is_key = decision.verdict == acl::Verdict::kDeniedKey;
-  if (access_ != nullptr) {
+  if (access_ != nullptr && !is_only_trying_) {
     access_->note_refusal({.reason = is_key ? Refusal::Reason::kKey : Refusal::Reason::kCommand,
                            .object = std::string(is_key ? use.keys[decision.place] : command),
                            .user = name_,
@@ -109,6 +109,13 @@ Status Principal::check(const acl::Use& use) {
                  : fmt::format("the user '{}' has no permission for '{}'", api::key_text(name_), command)};
 }
 
+bool Principal::passes(absl::FunctionRef<Status()> checks) {
+  is_only_trying_ = true;
+  const bool is_ok = checks().ok();
+  is_only_trying_ = false;
+  return is_ok;
+}
+
 Status Principal::check_session() {
   const AccountPtr& user = account();
   if (user != nullptr && user->user.may_write()) return {};
@@ -117,7 +124,11 @@ Status Principal::check_session() {
 }
 
 std::string Principal::details() const {
-  return fmt::format("addr={} cmd={} user={}", address_, door_, api::key_text(name_));
+  // Clients of Redis fail on an entry of ACL LOG that lacks the numbers.
+  return fmt::format(
+      "addr={} cmd={} user={} id=0 age=0 idle=0 db=0 sub=0 psub=0 ssub=0 multi=-1 qbuf=0 qbuf-free=0 argv-mem=0 "
+      "multi-mem=0 obl=0 oll=0 omem=0 tot-mem=0",
+      address_, door_, api::key_text(name_));
 }
 
 }  // namespace flux::server::access

@@ -4,6 +4,8 @@
 // Owned by one loop; may be copied, for example for each stream of a connection.
 #pragma once
 
+#include <absl/functional/function_ref.h>
+
 #include <memory>
 #include <string>
 #include <string_view>
@@ -53,6 +55,8 @@ class Principal {
   Status check(const acl::Use& use);
   // The same for sessions, which only serve writes: the user must be allowed to write something.
   Status check_session();
+  // Returns whether `checks`, which call check(), succeed. Their refusals stay out of the log of refusals.
+  bool passes(absl::FunctionRef<Status()> checks);
 
  private:
   // How the client has shown who he is.
@@ -72,6 +76,7 @@ class Principal {
   CallerPtr caller_;
   std::string address_;
   std::string_view door_;
+  bool is_only_trying_ = false;  // inside passes()
   std::string name_{api::kDefaultUser};
   uint64_t created_ = 0;  // of the user who has logged in
   Proof proof_ = Proof::kNone;

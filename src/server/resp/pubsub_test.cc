@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/rng.h"
 #include "env/testing/fake_net.h"
 #include "server/access/edit.h"
 #include "server/resp/door.h"
@@ -197,6 +198,31 @@ TEST_F(PubSubTest, users_hear_only_channels_that_they_may) {
   loop.settle();
   EXPECT_EQ(client->take(), "") << "the right was taken away";
   EXPECT_TRUE(client->closed());
+}
+
+TEST_F(PubSubTest, any_relayed_words_are_answered_once) {
+  const std::string long_name(kChannelBytesMax + 1, 'x');
+  const std::vector<std::string_view> commands = {"subscribe",    "psubscribe", "ssubscribe", "unsubscribe",
+                                                  "punsubscribe", "publish",    "spublish",   "sunsubscribe",
+                                                  "select",       "config",     "flushall",   "nonsense"};
+  const std::vector<std::string_view> arguments = {"a",      "*", "[", "", "3", "-1", "get", "set", kEventsSetting,
+                                                   long_name};
+  const std::unique_ptr<RelayHost> host = door->make_relay_host(loop);
+  access::Principal user(loop, nullptr, "p", "wire");
+  Rng rng(1);
+  std::vector<int> answers(5'000);
+  for (size_t i = 0; i < answers.size(); ++i) {
+    RelayRequest request{.subscriber = rng.below(3), .words = {}};
+    for (size_t count = rng.below(5); request.words.size() < count;) {
+      const auto& choices = request.words.empty() ? commands : arguments;
+      request.words.push_back(choices[rng.below(choices.size())]);
+    }
+    host->serve(user, request, [&answers, i](const Result<std::string_view>&) { ++answers[i]; });
+    if (rng.chance(0.5)) loop.settle();
+  }
+  loop.settle();
+  EXPECT_LE(std::ranges::count(answers, 0), 3) << "each subscriber may wait for messages";
+  EXPECT_EQ(std::ranges::max(answers), 1);
 }
 
 // Any client of the wire protocol can send these requests, so the check at a gateway does not suffice.

@@ -1,5 +1,6 @@
 #include "server/resp/relay_host.h"
 
+#include <deque>
 #include <map>
 #include <utility>
 
@@ -12,6 +13,10 @@ namespace {
 
 // A worker of a gateway has one for each of its users.
 constexpr size_t kRelayedSubscribersMax = 2'048;
+// Each of these stands for many clients, and gets a message once for each of their patterns.
+constexpr size_t kRelayedUnreadBytesMax = 8 * kUnreadBytesMax;
+// An answer to the gateway ends with the message that exceeds this.
+constexpr size_t kAnswerBytesTarget = 1_MiB;
 
 // Stands for the clients of one user at one worker of a gateway, and keeps their messages until the gateway asks.
 class RelayedSubscriber final : public SubscriberConnection, public std::enable_shared_from_this<RelayedSubscriber> {
@@ -38,11 +43,15 @@ class RelayedSubscriber final : public SubscriberConnection, public std::enable_
   bool is_closing() const override { return !ended_.ok(); }
   void push(uint64_t, absl::FunctionRef<void(Reply&)> write) override {
     if (unread_.empty()) answer_soon();
-    Reply reply(unread_, 2);
+    if (unread_.empty() || unread_.back().size() >= kAnswerBytesTarget) unread_.emplace_back();
+    const size_t before = unread_.back().size();
+    Reply reply(unread_.back(), 2);
     write(reply);
-    unread_share_.set(unread_.size());
+    unread_bytes_ += unread_.back().size() - before;
+    unread_share_.set(unread_bytes_);
   }
-  size_t unread_bytes() const override { return unread_.size(); }
+  size_t unread_bytes() const override { return unread_bytes_; }
+  size_t unread_bytes_max() const override { return kRelayedUnreadBytesMax; }
   void disconnect(std::string_view why) override {
     ended_ = {ErrorCode::kCancelled, std::string(why)};
     answer_soon();
@@ -56,15 +65,19 @@ class RelayedSubscriber final : public SubscriberConnection, public std::enable_
   }
   void answer() {
     if (listener_ == nullptr || (ended_.ok() && unread_.empty())) return;
-    const std::string messages = std::exchange(unread_, {});
-    unread_share_.set(0);
-    subscriptions_.on_drained();
+    if (!ended_.ok()) unread_.assign(1, {});
+    const std::string messages = std::move(unread_.front());
+    unread_.pop_front();
+    unread_bytes_ = unread_.empty() ? 0 : unread_bytes_ - messages.size();
+    unread_share_.set(unread_bytes_);
+    if (unread_bytes_ <= kUnreadBytesForLong) subscriptions_.on_drained();
     std::exchange(listener_, nullptr)(ended_.ok() ? Result<std::string_view>(messages) : ended_);
   }
 
   env::Loop& loop_;
   access::Principal user_;
-  std::string unread_;
+  std::deque<std::string> unread_;  // the next answers
+  size_t unread_bytes_ = 0;
   ByteShare unread_share_;
   RelayDone listener_;
   Status ended_;

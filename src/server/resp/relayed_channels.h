@@ -31,6 +31,7 @@ class RelayedChannels final : public std::enable_shared_from_this<RelayedChannel
   void add(Subscriber& subscriber, SubscriptionKind kind, Arguments names,
            absl::AnyInvocable<void(const Status&)> done);
   void remove(Subscriber& subscriber, SubscriptionKind kind, std::string_view name);
+  bool is_closed() const { return is_closed_; }
 
  private:
   void listen();

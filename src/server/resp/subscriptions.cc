@@ -15,6 +15,8 @@ constexpr size_t kSubscriptionOverhead = 256;
 
 }  // namespace
 
+size_t SubscriberConnection::unread_bytes_max() const { return kUnreadBytesMax; }
+
 Subscriptions::Subscriptions(SubscriberConnection& connection, env::Loop& loop, PubSub& pubsub, size_t loop_number,
                              ByteBudget* waiting_bytes)
     : connection_(connection), loop_(loop), pubsub_(pubsub), loop_number_(loop_number), names_share_(waiting_bytes) {}
@@ -43,8 +45,14 @@ Status Subscriptions::add(SubscriptionKind kind, std::string_view name) {
 
 void Subscriptions::relay(RelayedChannels::Open& open, const CallerPtr& caller, SubscriptionKind kind, Arguments names,
                           absl::AnyInvocable<void(const Status&)> done) {
-  if (relayed_ == nullptr) relayed_ = RelayedChannels::of(open, caller);
-  relayed_->add(*this, kind, names, std::move(done));
+  const std::shared_ptr<RelayedChannels> present = RelayedChannels::of(open, caller);
+  for (const std::shared_ptr<RelayedChannels>& each : relayed_) {
+    if (each == present) continue;
+    for (const std::string_view name : names) each->remove(*this, kind, name);
+  }
+  std::erase_if(relayed_, [&](const auto& each) { return each == present || each->is_closed(); });
+  relayed_.push_back(present);
+  present->add(*this, kind, names, std::move(done));
 }
 
 void Subscriptions::remove(SubscriptionKind kind, std::string_view name) {
@@ -52,11 +60,11 @@ void Subscriptions::remove(SubscriptionKind kind, std::string_view name) {
   const auto found = names.find(name);
   if (found == names.end()) return;
   pubsub_.remove(loop_number_, *this, kind, *found);
-  if (relayed_ != nullptr) relayed_->remove(*this, kind, *found);
+  for (const std::shared_ptr<RelayedChannels>& each : relayed_) each->remove(*this, kind, *found);
   name_bytes_ -= found->size() + kSubscriptionOverhead;
   names_share_.set(name_bytes_);
   names.erase(found);
-  if (!any()) relayed_.reset();
+  if (!any()) relayed_.clear();
 }
 
 void Subscriptions::clear() {
@@ -100,7 +108,8 @@ bool Subscriptions::is_allowed() {
 
 bool Subscriptions::has_room(size_t bytes) {
   const size_t unread = connection_.unread_bytes() + bytes;
-  if (unread > (names_share_.is_budget_exceeded() ? ByteShare::kSmallBytes : kUnreadBytesMax)) return false;
+  if (unread > (names_share_.is_budget_exceeded() ? ByteShare::kSmallBytes : connection_.unread_bytes_max()))
+    return false;
   if (unread <= kUnreadBytesForLong) {
     on_drained();
   } else if (unread_timer_ == env::TimerId()) {

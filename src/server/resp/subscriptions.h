@@ -10,6 +10,7 @@
 #include <string>
 #include <string_view>
 #include <utility>
+#include <vector>
 
 #include "base/byte_budget.h"
 #include "env/loop.h"
@@ -32,6 +33,7 @@ class SubscriberConnection {
   virtual void push(uint64_t after, absl::FunctionRef<void(Reply&)> write) = 0;
   // What the client has yet to read.
   virtual size_t unread_bytes() const = 0;
+  virtual size_t unread_bytes_max() const;  // kUnreadBytesMax
   // Closes the connection soon, without what the client has yet to read.
   virtual void disconnect(std::string_view why) = 0;
 };
@@ -94,8 +96,9 @@ class Subscriptions final : public Subscriber {
   std::array<std::set<std::string, std::less<>>, kSubscriptionKinds.size()> names_;
   size_t name_bytes_ = 0;
   ByteShare names_share_;
-  access::AccountPtr checked_;                // the rules that allow all subscriptions; null: they were not checked
-  std::shared_ptr<RelayedChannels> relayed_;  // in a gateway, while there are subscriptions
+  access::AccountPtr checked_;  // the rules that allow all subscriptions; null: they were not checked
+  // In a gateway, while there are subscriptions: one for each user as whom the client has subscribed.
+  std::vector<std::shared_ptr<RelayedChannels>> relayed_;
   uint64_t confirmation_ = 0;
   env::TimerId unread_timer_;  // runs while there is more than kUnreadBytesForLong
 };

@@ -348,9 +348,14 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     const Result<api::OwnedRead> asked = api::OwnedRead::decode(body);
     if (!asked.ok()) return answer_read(here, call, {.status = as_argument(asked.status())});
     const api::ReadRequest request = asked->view(here.keys);
-    if (Status status = judge(here, login, access::check_read, request, keyspace); !status.ok()) {
-      if (!judge(here, login, access::check_listing, request, keyspace).ok()) {
-        return answer_read(here, call, {.status = std::move(status)});
+    const auto passes = [&](auto check) {
+      return login != nullptr && login->principal.passes([&] { return judge(here, login, check, request, keyspace); });
+    };
+    if (!passes(access::check_read)) {
+      if (!passes(access::check_listing)) {
+        Status refusal = judge(here, login, access::check_read, request, keyspace);
+        if (refusal.ok()) refusal = Status(ErrorCode::kUnavailable, "the rights of the user have just changed");
+        return answer_read(here, call, {.status = std::move(refusal)});
       }
       return read_visible_keys(
           *here.kv, login->principal.account(), request,
