@@ -326,7 +326,8 @@ def test_a_gateway_relays_for_a_user_who_was_created_anew():
         for leader in cluster.nodes[:2]:
             cluster.ctl("transfer-leader", "--group", "0", "--to", leader.name)
             connect(node).execute_command("ACL", "DELUSER", "app")
-            connect(node).execute_command("ACL", "SETUSER", "app", "on", ">secret", "&*", "+@all", f"~{leader.name}")
+            connect(node).execute_command("ACL", "SETUSER", "app", "on", ">secret", "&*", "+@all",
+                                          f"~{leader.name}")
             for each in map(connect, cluster.nodes):
                 wait_for("the new user", lambda: f"~{leader.name}" in " ".join(each.acl_list()))
             assert connect(gateway, username="app", password="secret").publish("news", 1) == 0
@@ -381,8 +382,8 @@ def test_a_gateway_passes_what_a_user_was_granted():
 
 def test_strlen_needs_no_other_right_at_a_gateway():
     with doors() as (_, node, gateway):
-        connect(node).execute_command("ACL", "SETUSER", "measurer", "on", "nopass", "~*", "+strlen", "+select", "+multi",
-                                      "+exec")
+        connect(node).execute_command("ACL", "SETUSER", "measurer", "on", "nopass", "~*", "+strlen", "+select",
+                                      "+multi", "+exec")
         for db in (0, 1):
             connect(node, db=db).mset({"empty": "", "long": "x" * 1_000})
             connect(node, db=db).hset("hash", "a", 1)
