@@ -84,8 +84,8 @@ class Client final : public api::KvService {
   void write_catalog(const api::WriteRequest& request, IdentityPtr login, api::WriteDone done);
   // Whether all nodes that are connected have cluster version 2. Older ones make the calls above kUnsupported.
   bool nodes_have_version_2() const;
-  // Sends an encoded request of server/relay.h. All go to one node, in order, and none is repeated. `done` runs in a
-  // later turn. REQUIRES: `login` is set.
+  // Sends an encoded request of server/relay.h. All go to one node, in order; only one that the node refuses for
+  // its login is repeated. `done` runs in a later turn. REQUIRES: `login` is set.
   using RelayDone = absl::AnyInvocable<void(Result<std::string_view>)>;
   void relay(std::string request, IdentityPtr login, RelayDone done);
   // Asks one node who the user is, and what he may do now. The answer may come inside the call. kUnauthenticated: the

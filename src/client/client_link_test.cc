@@ -85,6 +85,35 @@ TEST_F(ClientLinkTest, what_was_turned_away_is_asked_again) {
   EXPECT_TRUE((*outcome)->ok()) << (*outcome)->to_string();
 }
 
+TEST_F(ClientLinkTest, a_relayed_request_logs_in_again_once) {
+  give(net::kHelloAcceptedType, 0,
+       net::encode_hello({.cluster = net::ClusterId(7),
+                          .node = NodeId(1),
+                          .name = "n1",
+                          .peer_address = {},
+                          .starts = {},
+                          .versions = {.min = kVersion1, .max = kVersion2}}));
+  const auto answer = [&](net::WireMessage type, const std::string& fields) {
+    std::string body;
+    net::begin_wire_answer(body, {}, kNobody);
+    give(net::kReplyType, await(type), body + fields);
+  };
+  uint64_t logins = 0;
+  const auto log_in_and_answer = [&](ErrorCode code) {
+    answer(net::WireMessage::kWithContext, write_fields(net::LoginAnswer{.number = ++logins}));
+    answer(net::WireMessage::kRelayAs, write_fields(net::RelayAnswer{.code = static_cast<uint8_t>(code)}));
+  };
+  for (const ErrorCode second : {ErrorCode::kOk, ErrorCode::kUnauthenticated}) {
+    std::optional<ErrorCode> outcome;
+    client->relay("request", std::make_shared<Identity>("app", "secret", ""),
+                  [&](const Result<std::string_view>& result) { outcome = result.status().code(); });
+    log_in_and_answer(ErrorCode::kUnauthenticated);
+    EXPECT_FALSE(outcome.has_value());
+    log_in_and_answer(second);
+    EXPECT_EQ(outcome, second);
+  }
+}
+
 TEST_F(ClientLinkTest, other_refusals_are_passed_on) {
   greet();
   for (const ErrorCode code : {ErrorCode::kOverloaded, ErrorCode::kOutOfMemory, ErrorCode::kTooLarge,

@@ -321,18 +321,6 @@ def test_a_large_message_for_many_patterns_disconnects_nobody_at_a_gateway():
         assert [each.get_message(timeout=20)["data"] for each in subscribers] == [payload] * 5 + [b"small"]
 
 
-def test_a_gateway_relays_for_a_user_who_was_created_anew():
-    with doors(size=3) as (cluster, node, gateway):
-        for leader in cluster.nodes[:2]:
-            cluster.ctl("transfer-leader", "--group", "0", "--to", leader.name)
-            connect(node).execute_command("ACL", "DELUSER", "app")
-            connect(node).execute_command("ACL", "SETUSER", "app", "on", ">secret", "&*", "+@all",
-                                          f"~{leader.name}")
-            for each in map(connect, cluster.nodes):
-                wait_for("the new user", lambda: f"~{leader.name}" in " ".join(each.acl_list()))
-            assert connect(gateway, username="app", password="secret").publish("news", 1) == 0
-
-
 def test_a_subscriber_at_a_gateway_may_become_another_user():
     with doors() as (_, node, gateway), socket.create_connection(("127.0.0.1", gateway.resp), 20) as connection:
         def expect(text):
