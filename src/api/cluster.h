@@ -161,7 +161,8 @@ struct DrainNode {
 struct RemoveNode {
   NodeId node;
 };
-// Moves all replicas of `node`, which may be dead, to `by`, then removes `node`. Runs as a plan.
+// Moves all replicas of `node`, which may be dead, to `by`, then removes `node`. Runs as a plan. If `by` is `node`,
+// which must then be silent, a new node with its name and its peer address takes its place.
 struct ReplaceNode {
   NodeId node;
   NodeId by;

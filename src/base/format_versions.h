@@ -65,7 +65,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kOperation, 34, 34, kVersion2},          // a guard on the past of an absent key
     {Numbering::kEntryFormat, 0, 0, kVersion2},          // marks an entry that version 0 wrote
     {Numbering::kShardCommand, 13, 15, kVersion2},       // set version, set key feed, repair clock
-    {Numbering::kControllerCommand, 26, 26, kVersion2},  // set version
+    {Numbering::kControllerCommand, 26, 27, kVersion2},  // set version, renew node
     {Numbering::kControllerState, 4, 4, kVersion2},      // with the version
     {Numbering::kPeerMessage, 31, 32, kVersion2},        // version, write in a lane
     {Numbering::kSealedFile, 2, 2, kVersion2},           // a pinned identity

@@ -170,6 +170,36 @@ Status on(Transition& transition, const ReplaceNode& command) {
   return {};
 }
 
+Status on(Transition& transition, const RenewNode& command) {
+  const Node* const found = present(transition.config(), command.node);
+  if (!found) return refuse(ErrorCode::kNotFound, "there is no node {}", command.node);
+  const Node old = *found;
+  if (old.state != NodeState::kActive) return refuse(ErrorCode::kPrecondition, "node {} is not active", command.node);
+  const std::set<NodeId>& silent = transition.state().silent;
+  if (!silent.contains(command.node)) {
+    return refuse(ErrorCode::kPrecondition, "node {} still answers: stop it, and wait until it is shown as silent",
+                  command.node);
+  }
+  // The old directory is refused from now on, so no group may need it to change its members.
+  for (const auto& [id, group] : transition.config().groups) {
+    const auto answering = std::ranges::count_if(group.voters, [&](NodeId voter) { return !silent.contains(voter); });
+    if (!group.has(command.node) || 2 * answering > std::ssize(group.voters)) continue;
+    return refuse(ErrorCode::kPrecondition, "group {} has no quorum without node {}: start its other nodes first", id,
+                  command.node);
+  }
+  const std::string suffix = fmt::format("~{}", command.node);
+  const std::string former_name = old.record.name.substr(0, kNameBytesMax - suffix.size()) + suffix;
+  for (const auto& [id, node] : transition.config().nodes) {
+    if (node.state == NodeState::kRemoved || node.record.name != former_name) continue;
+    return refuse(ErrorCode::kAlreadyExists, "node {} is called '{}' already", id, former_name);
+  }
+  transition.draft().nodes[command.node].record = {.id = command.node, .name = former_name, .addresses = {}};
+  const api::Addresses peer = api::peer_only(old.record.address(api::protocol::kPeer));
+  FLUX_RETURN_IF_ERROR(on(
+      transition, AddNode{.record = {.id = kNobody, .name = old.record.name, .addresses = peer}, .cores = old.cores}));
+  return on(transition, ReplaceNode{.node = command.node, .by = transition.added});
+}
+
 Status on(Transition& transition, const SetVersion& command) {
   if (command.version <= transition.state().version) return {};
   for (const auto& [id, node] : transition.config().nodes) {

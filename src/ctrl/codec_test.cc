@@ -47,6 +47,7 @@ std::vector<Command> one_of_each() {
       {.body =
            SetFeed{.keyspace = "k", .limits = api::FeedLimits{.bytes_max = 5, .age_max_ms = 6, .old_values = true}}},
       {.body = SetVersion{.version = kVersion2, .pinned = {NodeId(1), NodeId(3)}}},
+      {.body = RenewNode{NodeId(7)}},
   };
 }
 
@@ -78,6 +79,7 @@ TEST(Codec, golden_commands) {
       "010018030205616c696365026f6e03626f6200",
       "010019016b01050601",
       "01001a02020103",
+      "01001b07",
   };
   const std::vector<Command> commands = one_of_each();
   ASSERT_EQ(commands.size(), std::variant_size_v<CommandBody>);

@@ -229,11 +229,18 @@ struct SetVersion {
   static void fields(auto& self, auto& io) { io(self.version, self.pinned); }
 };
 
+// Gives the name and the peer address of a silent node to a new node, which then replaces it as in ReplaceNode. Until
+// it is removed, the old one is called NAME~ID.
+struct RenewNode {
+  NodeId node;
+  static void fields(auto& self, auto& io) { io(self.node); }
+};
+
 // The order is the format: append new commands at the end, never remove one.
-using CommandBody =
-    std::variant<Join, Leave, Move, Split, Merge, CreateKeyspace, DropKeyspace, AddNode, DrainNode, RemoveNode,
-                 ReplaceNode, SetReplication, Rebalance, SetBalance, ControlPlan, ReportProgress, HandOver, Settled,
-                 ReportGroup, AnnounceNode, ReportSilent, SetLimits, SetGroups, ChangeUsers, SetFeed, SetVersion>;
+using CommandBody = std::variant<Join, Leave, Move, Split, Merge, CreateKeyspace, DropKeyspace, AddNode, DrainNode,
+                                 RemoveNode, ReplaceNode, SetReplication, Rebalance, SetBalance, ControlPlan,
+                                 ReportProgress, HandOver, Settled, ReportGroup, AnnounceNode, ReportSilent, SetLimits,
+                                 SetGroups, ChangeUsers, SetFeed, SetVersion, RenewNode>;
 
 struct Command {
   // The configuration that the sender has looked at: the command is refused if there is a newer one. 0: any.

@@ -178,6 +178,7 @@ class Model {
       case 10:
         return RemoveNode{any_node()};
       case 11:
+        if (!a_.state().silent.empty() && rng_.chance(0.3)) return RenewNode{*a_.state().silent.begin()};
         return ReplaceNode{.node = any_node(), .by = any_node()};
       case 12:
         return SetReplication{any_name(), static_cast<uint32_t>(rng_.below(6))};

@@ -251,6 +251,27 @@ TEST(Plans, a_replaced_node_is_removed_at_the_end) {
   for (const auto& [id, group] : controller.config().groups) EXPECT_TRUE(group.voters.contains(NodeId(7)));
 }
 
+TEST(Plans, a_silent_node_is_renewed_under_its_name) {
+  Controller controller = three_groups(3);
+  const api::NodeRecord old = controller.config().node(NodeId(1))->record;
+  EXPECT_EQ(controller.refused(RenewNode{NodeId(9)}), ErrorCode::kNotFound);
+  EXPECT_EQ(controller.refused(RenewNode{NodeId(1)}), ErrorCode::kPrecondition) << "it answers";
+  controller.ok(ReportSilent{{NodeId(1), NodeId(2)}});
+  EXPECT_EQ(controller.refused(RenewNode{NodeId(1)}), ErrorCode::kPrecondition) << "the groups need it";
+  controller.ok(ReportSilent{{NodeId(1)}});
+  const Outcome renewed = controller.ok(RenewNode{NodeId(1)});
+  ASSERT_EQ(renewed.node, NodeId(4));
+  const api::NodeRecord fresh = controller.config().node(renewed.node)->record;
+  EXPECT_EQ(fresh.name, old.name);
+  EXPECT_EQ(fresh.address(api::protocol::kPeer), old.address(api::protocol::kPeer));
+  EXPECT_EQ(controller.config().node(NodeId(1))->record.name, old.name + "~1");
+  EXPECT_EQ(controller.refused(RenewNode{NodeId(1)}), ErrorCode::kPrecondition) << "it is leaving";
+  controller.run();
+  EXPECT_EQ(controller.state().plan(renewed.plan)->state, PlanState::kDone);
+  EXPECT_EQ(controller.config().node(NodeId(1))->state, NodeState::kRemoved);
+  for (const auto& [id, group] : controller.config().groups) EXPECT_TRUE(group.voters.contains(renewed.node));
+}
+
 TEST(Plans, who_is_silent_is_chosen_for_nothing_new) {
   Controller controller = three_groups();  // on five nodes
   EXPECT_EQ(controller.refused(ReportSilent{{NodeId(9)}}), ErrorCode::kNotFound);

@@ -120,6 +120,7 @@ Status on(Transition& transition, const ReportSilent& command);
 Status on(Transition& transition, const DrainNode& command);
 Status on(Transition& transition, const RemoveNode& command);
 Status on(Transition& transition, const ReplaceNode& command);
+Status on(Transition& transition, const RenewNode& command);
 Status on(Transition& transition, const Move& command);
 Status on(Transition& transition, const Rebalance& command);
 Status on(Transition& transition, const SetBalance& command);

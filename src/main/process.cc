@@ -106,6 +106,30 @@ void add_door_metrics(std::vector<prometheus::MetricFamily>& families, const std
   for (prometheus::MetricFamily& family : builder.take()) families.push_back(std::move(family));
 }
 
+// Null if the node has an identity already, or founds a cluster.
+Result<std::optional<node::JoinTicket>> ask_for_ticket(env::Fs& fs, env::Network& network,
+                                                       const ProcessOptions& options) {
+  Result<std::optional<node::JoinTicket>> outcome = std::optional<node::JoinTicket>();
+  FLUX_TRY(const bool known, node::has_identity(fs, options.node.data_dir));
+  const std::string& name = options.node.name;
+  const bool is_founder = std::ranges::count(options.node.initial_cluster, name, &node::Founder::name) != 0;
+  if (known || (options.join.empty() && !is_founder)) return outcome;
+  env::EpollLoop loop;
+  const auto decided = [&](Result<std::optional<node::JoinTicket>> result) {
+    outcome = std::move(result);
+    loop.stop();
+  };
+  const auto answered = [&](const Result<node::JoinTicket>& ticket) {
+    const Status status = ticket.ok() ? node::check_is_unused(*ticket, name) : ticket.status();
+    status.ok() ? decided(std::optional(*ticket)) : decided(status.with("cannot join"));
+  };
+  const auto asking = options.join.empty()
+                          ? node::ask_before_founding(loop, network, options.node.initial_cluster, name, decided)
+                          : node::ask_to_join(loop, network, options.join, name, answered);
+  loop.run();
+  return outcome;
+}
+
 }  // namespace
 
 Result<std::unique_ptr<NodeProcess>> NodeProcess::start(const ProcessOptions& options,
@@ -154,22 +178,7 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
     FLUX_TRY(node_options.default_user_rules, rules_with_password(options.password_file));
   }
   FLUX_TRY(certificates_, Certificates::open(fs_, network_, options.tls));
-  std::optional<node::JoinTicket> ticket;
-  if (!options.join.empty()) {
-    FLUX_TRY(const bool known, node::has_identity(fs_, options.node.data_dir));
-    if (!known) {
-      env::EpollLoop loop;
-      Result<node::JoinTicket> answer = Status(ErrorCode::kUnavailable, "nobody was asked");
-      const auto asking = node::ask_to_join(loop, certificates_->peer_network(), options.join, options.node.name,
-                                            [&](Result<node::JoinTicket> result) {
-                                              answer = std::move(result);
-                                              loop.stop();
-                                            });
-      loop.run();
-      if (!answer.ok()) return answer.status().with("cannot join");
-      ticket = *answer;
-    }
-  }
+  FLUX_TRY(const std::optional<node::JoinTicket> ticket, ask_for_ticket(fs_, certificates_->peer_network(), options));
   settings_ = options.settings;
   FLUX_TRY(std::unique_ptr<observe::Tracer> tracer, open_tracer(*loops_.front(), options.traces));
   requests_ = std::make_unique<observe::RequestLog>(std::move(tracer));

@@ -14,17 +14,22 @@ namespace {
 constexpr size_t kAnswerBytesMax = 1_MiB;
 constexpr Micros kTimeout = Millis(10'000);
 constexpr Micros kAttemptTimeout = Millis(2000);
+// A founder tries only once, and must not take a slow name server for a node that is down.
+constexpr Micros kOnlyAttemptTimeout = Millis(5000);
 constexpr Micros kAnswerTimeout = Millis(3000);
 constexpr Micros kPause = Millis(200);
 
 class Joining final : public env::StreamHandler, public std::enable_shared_from_this<Joining> {
  public:
   using Done = absl::AnyInvocable<void(Result<JoinTicket>)>;
-  Joining(env::Loop& loop, env::Network& network, std::vector<env::Address> nodes, std::string name, Done done)
+  enum class Attempts : uint8_t { kOne, kUntilTimeout };
+  Joining(env::Loop& loop, env::Network& network, std::vector<env::Address> nodes, std::string name, Attempts attempts,
+          Done done)
       : loop_(loop),
         network_(network),
         nodes_(std::move(nodes)),
         name_(std::move(name)),
+        tries_once_(attempts == Attempts::kOne),
         done_(std::move(done)),
         deadline_(loop.now() + kTimeout) {}
 
@@ -32,9 +37,11 @@ class Joining final : public env::StreamHandler, public std::enable_shared_from_
     waiting_ = false;
     if (loop_.now() >= deadline_) return finish(last_error_);
     const env::Address& node = nodes_[next_++ % nodes_.size()];
-    network_.connect(loop_, node, {.unconsumed_bytes_max = kAnswerBytesMax}, kAttemptTimeout,
+    network_.connect(loop_, node, {.unconsumed_bytes_max = kAnswerBytesMax},
+                     tries_once_ ? kOnlyAttemptTimeout : kAttemptTimeout,
                      [self = shared_from_this()](Result<std::unique_ptr<env::Stream>> stream) {
-                       if (!stream.ok()) return self->retry(stream.status());
+                       // A refused connection has the code kNotFound, which here means that the name is unknown.
+                       if (!stream.ok()) return self->retry({ErrorCode::kUnavailable, stream.status().message()});
                        self->ask(std::move(stream).value());
                      });
   }
@@ -57,7 +64,7 @@ class Joining final : public env::StreamHandler, public std::enable_shared_from_
   }
 
   void on_closed(env::Stream&, const Status& reason) override {
-    retry(reason.ok() ? Status(ErrorCode::kUnavailable, "the node closed the connection") : reason);
+    retry({ErrorCode::kUnavailable, reason.ok() ? "the node closed the connection" : reason.message()});
   }
 
  private:
@@ -93,6 +100,7 @@ class Joining final : public env::StreamHandler, public std::enable_shared_from_
 
   void retry(Status why) {
     if (!done_ || std::exchange(waiting_, true)) return;
+    if (tries_once_) return finish(std::move(why));
     last_error_ = std::move(why);
     loop_.post([self = shared_from_this()] { self->stream_.reset(); });
     loop_.call_after(kPause, [self = shared_from_this()] { self->attempt(); });
@@ -109,6 +117,7 @@ class Joining final : public env::StreamHandler, public std::enable_shared_from_
   env::Network& network_;
   const std::vector<env::Address> nodes_;
   const std::string name_;
+  const bool tries_once_;
   Done done_;
   const MonoTime deadline_;
   size_t next_ = 0;
@@ -121,9 +130,64 @@ class Joining final : public env::StreamHandler, public std::enable_shared_from_
 
 std::shared_ptr<void> ask_to_join(env::Loop& loop, env::Network& network, const std::vector<env::Address>& nodes,
                                   const std::string& name, absl::AnyInvocable<void(Result<JoinTicket>)> done) {
-  auto joining = std::make_shared<Joining>(loop, network, nodes, name, std::move(done));
+  auto joining =
+      std::make_shared<Joining>(loop, network, nodes, name, Joining::Attempts::kUntilTimeout, std::move(done));
   joining->attempt();
   return joining;
+}
+
+Status check_is_unused(const JoinTicket& ticket, const std::string& name) {
+  if (!ticket.met.contains(ticket.node)) return {};
+  return {ErrorCode::kDataLoss,
+          fmt::format("the data directory is empty, but the cluster knows node {} ('{}') with another data directory. "
+                      "Give the node that directory. If it is lost, run 'fluxctl node replace {} --yes', and start "
+                      "this node again",
+                      ticket.node, name, name)};
+}
+
+Result<std::optional<JoinTicket>> judge_founding(const std::vector<Result<JoinTicket>>& answers, size_t founders,
+                                                 const std::string& name) {
+  // A node that has the name anew has a higher id, which a peer that lags does not know yet.
+  const JoinTicket* newest = nullptr;
+  for (const Result<JoinTicket>& answer : answers) {
+    if (answer.ok() && (newest == nullptr || answer->node > newest->node)) newest = &*answer;
+  }
+  for (const Result<JoinTicket>& answer : answers) {
+    if (answer.ok() && answer->node == newest->node) FLUX_RETURN_IF_ERROR(check_is_unused(*answer, name));
+  }
+  if (newest != nullptr && newest->node.value() > founders) return std::optional(*newest);
+  for (const Result<JoinTicket>& answer : answers) {
+    if (answer.status().code() != ErrorCode::kNotFound) continue;
+    return answer.status().with("a node of --initial-cluster has a cluster already");
+  }
+  return std::optional<JoinTicket>();
+}
+
+std::shared_ptr<void> ask_before_founding(env::Loop& loop, env::Network& network, const std::vector<Founder>& founders,
+                                          const std::string& name, FoundingDone done) {
+  struct Poll {
+    std::vector<std::shared_ptr<Joining>> asked;
+    std::vector<Result<JoinTicket>> answers;
+    FoundingDone done;
+  };
+  const auto poll = std::make_shared<Poll>(Poll{.asked = {}, .answers = {}, .done = std::move(done)});
+  const auto finish_if_all_answered = [weak = std::weak_ptr(poll), count = founders.size(), name] {
+    const std::shared_ptr<Poll> self = weak.lock();
+    if (self == nullptr || self->answers.size() < self->asked.size() || !self->done) return;
+    std::exchange(self->done, nullptr)(judge_founding(self->answers, count, name));
+  };
+  for (const Founder& founder : founders) {
+    if (founder.name == name) continue;
+    auto answered = [weak = std::weak_ptr(poll), finish_if_all_answered](Result<JoinTicket> answer) {
+      if (const std::shared_ptr<Poll> self = weak.lock()) self->answers.push_back(std::move(answer));
+      finish_if_all_answered();
+    };
+    poll->asked.push_back(std::make_shared<Joining>(loop, network, std::vector{founder.address}, name,
+                                                    Joining::Attempts::kOne, std::move(answered)));
+  }
+  for (const std::shared_ptr<Joining>& each : poll->asked) each->attempt();
+  loop.post(finish_if_all_answered);  // there may be nobody to ask
+  return poll;
 }
 
 }  // namespace flux::node

@@ -1,7 +1,8 @@
-// How a node that was added to a running cluster gets its identity.
+// How a node with an empty data directory learns from other nodes whether it joins a cluster or founds one.
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -16,5 +17,20 @@ namespace flux::node {
 [[nodiscard]] std::shared_ptr<void> ask_to_join(env::Loop& loop, env::Network& network,
                                                 const std::vector<env::Address>& nodes, const std::string& name,
                                                 absl::AnyInvocable<void(Result<JoinTicket>)> done);
+
+// kDataLoss if the cluster has met another directory under the ticket's node id.
+Status check_is_unused(const JoinTicket& ticket, const std::string& name);
+
+// Asks each of the other founders once, because the directory may be empty for a disk that was lost. Called as
+// ask_to_join(). No ticket: none of those that answered knows of an earlier life of this node, so it is a founder.
+// kDataLoss, kNotFound: one of them has a cluster that this node must not found again.
+using FoundingDone = absl::AnyInvocable<void(Result<std::optional<JoinTicket>>)>;
+[[nodiscard]] std::shared_ptr<void> ask_before_founding(env::Loop& loop, env::Network& network,
+                                                        const std::vector<Founder>& founders, const std::string& name,
+                                                        FoundingDone done);
+
+// The decision of ask_before_founding(), from the answers.
+Result<std::optional<JoinTicket>> judge_founding(const std::vector<Result<JoinTicket>>& answers, size_t founders,
+                                                 const std::string& name);
 
 }  // namespace flux::node

@@ -230,6 +230,8 @@ void NodeImpl::refresh_registry(const ClusterState& cluster_state) {
       registry_.erase(id);
     } else {
       registry_.put(node.record);
+      if (node.state != ctrl::NodeState::kActive && node.record.addresses.empty())
+        registry_.forget_addresses(id);  // ctrl::RenewNode
     }
   }
 }

@@ -33,6 +33,16 @@ void NodeRegistry::greeted(NodeId node, const std::string& name, const std::stri
   ++generation_;
 }
 
+void NodeRegistry::forget_addresses(NodeId node) {
+  const std::lock_guard lock(mutex_);
+  faults_.erase(node);
+  const auto found = records_.find(node);
+  if (found == records_.end() || found->second.addresses.empty()) return;
+  found->second.addresses.clear();
+  found->second.copy_addresses();
+  ++generation_;
+}
+
 void NodeRegistry::erase(NodeId node) {
   const std::lock_guard lock(mutex_);
   left_.erase(node);

@@ -22,6 +22,8 @@ class NodeRegistry {
   // A node says where it is reached now. Records with an address that it has left do not count for that any more: the
   // controller learns of the new address only after the node has been reached there.
   void greeted(NodeId node, const std::string& name, const std::string& peer_address);
+  // Another node has taken over the addresses of this one.
+  void forget_addresses(NodeId node);
   // Erases the record of a node that was removed from the cluster. removed() is true for it from then on.
   void erase(NodeId node);
   bool removed(NodeId node) const;

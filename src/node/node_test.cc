@@ -1,4 +1,4 @@
-// The encoding of messages between nodes, and the lanes of connections.
+// The encoding of messages between nodes, the lanes of connections, and the decision to found a cluster.
 #include <gtest/gtest.h>
 
 #include <optional>
@@ -7,6 +7,7 @@
 #include "api/limits.h"
 #include "base/testing/hex.h"
 #include "env/testing/fake_net.h"
+#include "node/join.h"
 #include "node/lanes.h"
 #include "node/peer_messages.h"
 #include "node/routing.h"
@@ -101,6 +102,26 @@ TEST_F(LanesTest, a_write_that_has_gone_on_leaves_its_room_to_others) {
     loop_.settle();
     ASSERT_EQ(outcome, ErrorCode::kOk) << "after " << held << " bytes";
   }
+}
+
+JoinTicket ticket_for(uint64_t node, std::initializer_list<uint64_t> met) {
+  JoinTicket ticket{.cluster = net::ClusterId(7), .node = NodeId(node), .nodes = {}, .met = {}};
+  for (const uint64_t each : met) ticket.met[NodeId(each)] = {.store = 1, .boot = 1, .start = 1};
+  return ticket;
+}
+
+TEST(Founding, depends_on_what_the_other_founders_remember) {
+  const Status down(ErrorCode::kUnavailable, "down");
+  const Status unknown(ErrorCode::kNotFound, "no such node");
+  const auto judged = [](const std::vector<Result<JoinTicket>>& answers) { return judge_founding(answers, 3, "n2"); };
+  EXPECT_FALSE(judged({}).value());
+  EXPECT_FALSE(judged({down, down}).value());
+  EXPECT_FALSE(judged({ticket_for(2, {1, 3}), down}).value()) << "a founder that starts late";
+  EXPECT_EQ(judged({ticket_for(2, {1}), ticket_for(2, {2, 3})}).status().code(), ErrorCode::kDataLoss);
+  EXPECT_EQ(judged({ticket_for(2, {1}), unknown}).status().code(), ErrorCode::kNotFound);
+  EXPECT_EQ(judged({ticket_for(2, {2}), ticket_for(4, {2})}).value().value().node, NodeId(4)) << "the first one lags";
+  EXPECT_EQ(judged({unknown, ticket_for(4, {2})}).value().value().node, NodeId(4));
+  EXPECT_EQ(judged({ticket_for(4, {2, 4}), down}).status().code(), ErrorCode::kDataLoss);
 }
 
 }  // namespace

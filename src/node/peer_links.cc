@@ -149,7 +149,10 @@ void PeerLinks::refresh() {
     if (links == nullptr || !address.ok()) continue;
     links->for_each([&](net::PeerLink& link) { link.set_address(*address); });
   }
-  std::erase_if(links_, [this](const auto& entry) { return !registry_.find(entry.first).has_value(); });
+  std::erase_if(links_, [this](const auto& entry) {
+    const std::optional<api::NodeRecord> record = registry_.find(entry.first);
+    return !record || record->addresses.empty();
+  });
 }
 
 }  // namespace flux::node

@@ -152,9 +152,16 @@ def test_a_wiped_node_is_refused():
         victim = cluster.follower()
         victim.kill()
         shutil.rmtree(victim.data)
-        victim.start()
         others = [n for n in cluster.nodes if n is not victim]
+        # Nobody tells the node at its start that it had a directory before.
+        for node in others:
+            node.kill()
+        victim.start()
+        wait_for("the start", lambda: victim.log.read_text().count("ready: RESP") == 2)
+        for node in others:
+            node.start()
         wait_for("refusal in the log", lambda: any("another data directory" in n.log.read_text() for n in others), 10)
+        wait_for("a leader", others[0].ready)
         assert redis.Redis(port=others[0].resp).get("a") == b"1"
 
 

@@ -135,7 +135,15 @@ def test_a_node_without_its_disk_is_named_once_and_does_not_block_its_replacemen
         wait_for("all links", lambda: all(node.log.read_text().count(" is up") >= 2 for node in others))
         wiped.kill()
         shutil.rmtree(wiped.data)
+        # Paused nodes do not tell it at its start that it had a directory before.
+        for node in others:
+            node.pause()
         wiped.start()
+        wait_for("the start", lambda: wiped.log.read_text().count("ready: RESP") == 2)
+        for node in others:
+            node.resume()
+        wait_for("the refusals", lambda: "refuses this node" in wiped.log.read_text()
+                 and all("does not accept node" in node.log.read_text() and node.ready() for node in others))
         # By then the links have tried several times.
         wait_for("silence", lambda: "silent" in cluster.ctl("node", "list", through=others))
         cluster.ctl("node", "add", f"n4=127.0.0.1:{free_ports(1)[0]}", through=[wiped, *others])

@@ -23,6 +23,7 @@ Samples samples_of_version_2() {
   repaired.has_own_clock = true;
   repaired.own_clock = WallMillis(5);
   return {
+      {"controller/renew_node", ctrl::encode_command({.body = ctrl::RenewNode{NodeId(3)}})},
       {"controller/set_version", ctrl::encode_command({.body = ctrl::SetVersion{kVersion2, {NodeId(3)}}})},
       {"controller/set_version/state", ctrl::encode_state({.version = kVersion2})},
       {"entry/of_version_0", std::string(entry.data.view())},

@@ -134,13 +134,13 @@ def test_a_founder_that_lost_its_volume_is_replaced_and_joins_again():
         release.pods.pop(0).end()
         refused = release.create(0).start()
         wait_for("the refusal", lambda: "another data directory" in (refused.dir / "log").read_text())
-        assert not refused.passes("readinessProbe")
-
-        release.start(3)
-        survivor.exec("fluxctl", "node", "replace", "fluxkv-0", "fluxkv-3", "--yes", "--wait")
         release.pods.pop(0).end()
+
+        wait_for("silence", lambda: nodes(survivor)["fluxkv-0"]["silent"])
+        survivor.exec("fluxctl", "node", "replace", "fluxkv-0", "--yes")
         release.start(0)
-        assert nodes(survivor)["fluxkv-0"]["id"] == 5
+        assert nodes(survivor)["fluxkv-0"]["id"] == 4
+        wait_for("the replacement", lambda: nodes(survivor)["fluxkv-0~1"]["state"] == "removed", 60)
         release.pods[0].end(signal.SIGTERM)
         release.start(0)
         check_keys(release)

@@ -239,10 +239,23 @@ Status remove_node(const Common& common, const NodeArguments& given) {
   return change(common, "node/remove", {{"node", id}}, given.options, "Removed.");
 }
 
+Status renew_node(const Common& common, const ChangeOptions& options, const json::object& view, uint64_t id) {
+  const std::string name = node_name(view, id);
+  FLUX_RETURN_IF_ERROR(
+      confirm(options,
+              fmt::format("Node {} ({}) holds {}: a new node with its name and its address will get them "
+                          "from the other nodes, and its data directory becomes useless.",
+                          id, name, replicas_of(view, id)),
+              view));
+  return change(common, "node/replace", {{"node", id}, {"by", id}}, options,
+                fmt::format("Replacing. Now start {} with an empty data directory and its usual settings.", name));
+}
+
 Status replace_node(const Common& common, const NodeArguments& given) {
   FLUX_TRY(const json::object view, cluster_view(common));
   FLUX_TRY(const uint64_t id, node_id(view, given.node));
-  FLUX_TRY(const uint64_t by, node_id(view, given.by));
+  FLUX_TRY(const uint64_t by, node_id(view, given.by.empty() ? given.node : given.by));
+  if (by == id) return renew_node(common, given.options, view, id);
   FLUX_RETURN_IF_ERROR(confirm(
       given.options,
       fmt::format("Node {} ({}) holds {}: all of them will move to node {} ({}), then node {} leaves the cluster for "
@@ -279,7 +292,8 @@ void add_node_commands(CLI::App& app, const Common& common, Run& run) {
       add_command(*node, run, "replace", "Move all replicas of a node to one other node, then remove the node",
                   [&common, given] { return replace_node(common, *given); });
   replace->add_option("node", given->node, "Id or name of the node to remove, which may be dead")->required();
-  replace->add_option("by", given->by, "Id or name of the node that gets the replicas")->required();
+  replace->add_option("by", given->by,
+                      "Id or name of the node that gets the replicas; default: a new one with the same name");
   add_change_flags(*replace, given->options, {.yes = true, .wait = true});
 }
 

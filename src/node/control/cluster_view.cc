@@ -110,6 +110,7 @@ Result<ctrl::Command> to_command(const api::ClusterChange& change, const Cluster
           [](const api::DrainNode& c) -> Body { return ctrl::CommandBody(ctrl::DrainNode{c.node}); },
           [](const api::RemoveNode& c) -> Body { return ctrl::CommandBody(ctrl::RemoveNode{c.node}); },
           [](const api::ReplaceNode& c) -> Body {
+            if (c.by == c.node) return ctrl::CommandBody(ctrl::RenewNode{c.node});
             return ctrl::CommandBody(ctrl::ReplaceNode{.node = c.node, .by = c.by});
           },
           [&](const api::AddGroup& c) -> Body {
