@@ -58,6 +58,11 @@ void Compactor::run() {
     lock.lock();
     changed_.wait_for(lock, std::max<Clock::duration>(kCompactionPause, 4 * (Clock::now() - began)),
                       [this] { return stops_; });
+    lock.unlock();
+    // If a read still used the old files when the compaction ended, RocksDB keeps them until its next job. Allowing
+    // deletions anew makes it look for them.
+    if (db_.DisableFileDeletions().ok()) db_.EnableFileDeletions().PermitUncheckedError();
+    lock.lock();
   }
 }
 
