@@ -423,6 +423,7 @@ def test_scripts_are_loaded_and_flushed_through_a_gateway():
         sha = connect(gateway).script_load("return 7")
         assert [connect(door).evalsha(sha, 0) for door in (*cluster.nodes, other)] == [7] * 4
         connect(node).execute_command("ACL", "SETUSER", "loader", "on", "nopass", "+script|load")
+        wait_for("the user at all nodes", lambda: all("loader" in connect(each).acl_users() for each in cluster.nodes))
         loader = connect(gateway, username="loader", password="any")
         assert connect(node).script_exists(loader.script_load("return 8")) == [True]
         assert "no permissions" in error_of(loader.script_flush)
