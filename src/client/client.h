@@ -230,8 +230,8 @@ class Client final : public api::KvService {
   std::map<std::string, uint64_t> connections_;  // how many there have been, by the address of the node
   std::map<uint64_t, Open> open_;
   std::map<uint64_t, Lane> lanes_;
-  std::deque<Relayed> to_relay_;
-  uint64_t relayed_count_ = 0;  // Invariant: the first waits for a login, or for room in its link
+  std::deque<Relayed> to_relay_;  // Invariant: the first waits for a login, or for room in its link
+  uint64_t relayed_count_ = 0;
   std::string relay_node_;
   size_t open_bytes_ = 0;
   uint64_t next_number_ = 1;
