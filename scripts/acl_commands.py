@@ -9,8 +9,10 @@ import redis
 
 # The commands that Redis 7.0 does not have: name, categories, what they do with keys.
 OWN = [
+    ("flux.backup", ["admin", "slow", "dangerous"], 0),
     ("flux.cluster", ["admin", "slow", "dangerous"], 0),
     ("flux.forward", ["fast", "connection"], 0),
+    ("flux.restore", ["admin", "slow", "dangerous"], 0),
     ("flux.rpc", ["slow"], 0),
     ("flux.scan", ["keyspace", "read", "slow"], 1),
     ("flux.watch", ["keyspace", "read", "slow"], 1),

@@ -4,7 +4,7 @@ add_library(flux_sim STATIC
 target_include_directories(flux_sim PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 flux_build_as(flux_sim hot)
 target_compile_options(flux_sim PRIVATE ${FLUX_NO_COVERAGE})
-target_link_libraries(flux_sim PUBLIC flux_node flux_server flux_history flux_env_testing)
+target_link_libraries(flux_sim PUBLIC flux_backup flux_node flux_server flux_history flux_env_testing)
 
 add_executable(fluxsim campaign.cc fluxsim.cc)
 target_link_libraries(fluxsim PRIVATE flux_sim CLI11::CLI11)

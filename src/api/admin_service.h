@@ -4,6 +4,7 @@
 #include <absl/functional/any_invocable.h>
 
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -17,6 +18,8 @@
 #include "base/types.h"
 
 namespace flux::api {
+
+struct Upkeep;  // api/upkeep.h
 
 struct PeerProgress {
   NodeId id;
@@ -72,6 +75,8 @@ struct NodeStatus {
   bool draining = false;
   std::map<std::string, uint64_t> keyspaces;   // name -> number of its keys in this node's replicas
   ClusterVersion cluster_version = kVersion1;  // as this node knows it
+  std::shared_ptr<const Upkeep> upkeep;        // likewise; null unless the status is a node's
+  WallMillis now;
 };
 
 struct ExpiryCounts {
@@ -92,6 +97,10 @@ struct RepairStep {
 };
 using RepairDone = absl::AnyInvocable<void(Result<RepairStep>)>;
 using UpgradeDone = absl::AnyInvocable<void(Result<UpgradeStatus>)>;
+using CallDone = absl::AnyInvocable<void(Result<std::string>)>;
+
+// The programs that have calls of their own, each with a right of its own.
+enum class Tool : uint8_t { kBackup, kRestore, kRecovery };
 
 class AdminService {
  public:
@@ -128,6 +137,10 @@ class AdminService {
   // Does one step of setting back the clock of a group that is far ahead of its leader's. With `raise_to`, see
   // kv::RepairClock. kNotFound: this node has no replica of the group. May be repeated after any error.
   virtual void repair_clock(GroupId, [[maybe_unused]] Version raise_to, RepairDone done) {
+    done(Status(ErrorCode::kUnsupported, "ask a node"));
+  }
+  // Carries out an encoded call of a tool (docs/formats/backup.md). kUnsupported unless the service is a node's.
+  virtual void call(Tool, std::string /*request*/, CallDone done) {
     done(Status(ErrorCode::kUnsupported, "ask a node"));
   }
 };

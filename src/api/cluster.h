@@ -232,9 +232,28 @@ struct ControlPlan {
   std::string verb;  // pause, resume, cancel
 };
 
-using ClusterRequest = std::variant<AddNode, DrainNode, RemoveNode, ReplaceNode, AddGroup, RemoveGroup, MoveShard,
-                                    SplitShard, MergeShards, CreateKeyspace, DropKeyspace, SetReplication, SetFeed,
-                                    Rebalance, SetBalance, SetGroups, SetLimits, ControlPlan>;
+// Forgets the report of a backup, with its alarm and the log that is kept for it. Repository 0: all reports.
+struct ForgetBackups {
+  uint64_t repository = 0;
+};
+// Sets how often the replicas of each group are compared; 0: only on request.
+struct SetScrub {
+  uint64_t every_ms = 0;
+};
+// Compares the replicas of a group soon. kNoGroup: those of all groups.
+struct RequestScrub {
+  GroupId group = kNoGroup;
+};
+// Repairs the replicas of a group that differ from the one on `node`, where no majority agrees.
+struct TrustReplica {
+  GroupId group;
+  NodeId node;
+};
+
+using ClusterRequest =
+    std::variant<AddNode, DrainNode, RemoveNode, ReplaceNode, AddGroup, RemoveGroup, MoveShard, SplitShard, MergeShards,
+                 CreateKeyspace, DropKeyspace, SetReplication, SetFeed, Rebalance, SetBalance, SetGroups, SetLimits,
+                 ControlPlan, ForgetBackups, SetScrub, RequestScrub, TrustReplica>;
 
 struct ClusterChange {
   ClusterRequest request;

@@ -178,6 +178,35 @@ struct Restore {
   bool replace = false;
 };
 
+// Sets a key to its value in a backup. The result's integer is an Outcome. A large collection comes in several pieces,
+// one after the other; the key changes with the last one. A command that comes twice does no harm.
+struct Load {
+  enum class Mode : uint8_t {
+    kKeep = 1,     // a key that exists stays
+    kReplace = 2,  // a key that exists is replaced
+    kExact = 3,    // as kKeep, but the key gets `version`. Only during a whole restore
+  };
+  friend constexpr Mode last_of(Mode) { return Mode::kExact; }
+  enum class Outcome : uint8_t {
+    kStored = 1,
+    kKept = 2,
+    kExpired = 3,
+    kStaged = 4,        // the next piece may come
+    kBroken = 5,        // the earlier pieces are gone; begin again with piece 0
+    kNotRestoring = 6,  // see kExact
+  };
+
+  std::string_view key;
+  Mode mode = Mode::kKeep;
+  ValueType type = ValueType::kString;
+  bool is_last = true;
+  uint32_t piece = 0;
+  uint64_t attempt = 0;  // the same random number in all pieces of a collection
+  Version version;
+  std::optional<WallMillis> deadline;
+  std::string_view contents;  // as Aspect::kContents returns them
+};
+
 // FLUSHALL: deletes all keys of all keyspaces. The router sends each group a DeleteRange for the ranges that it should
 // serve. A group refuses ranges that it does not serve, so shards that have just moved are deleted too.
 struct DeleteAll {};
@@ -238,7 +267,7 @@ struct CloseSession {
 using Command =
     std::variant<Put, Delete, Increment, IncrementFloat, Append, SetRange, SetExpiry, Copy, DeleteAll, ExpireDue,
                  OpenSession, CloseSession, Control, ShardChange, DeleteRange, Compare, Script, KillScript, Effects,
-                 Look, HashPut, HashDelete, HashIncrement, SetBits, CombineBits, Restore>;
+                 Look, HashPut, HashDelete, HashIncrement, SetBits, CombineBits, Restore, Load>;
 
 // The result of one command.
 struct CommandResult {

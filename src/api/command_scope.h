@@ -62,6 +62,7 @@ inline CommandScope scope_of(const Command& command) {
           [&](const HashIncrement& c) { return one(c.key); },
           [&](const SetBits& c) { return one(c.key); },
           [&](const Restore& c) { return one(c.key); },
+          [&](const Load& c) { return one(c.key); },
           [](const CombineBits& c) { return scope_of_sources(c.destination, c.sources); },
           [](const Look& c) { return CommandScope{.key_count = 1, .key_list = {KeyAccess{c.key, Access::kRead}}}; },
           [](const Copy& c) {

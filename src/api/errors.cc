@@ -1,6 +1,11 @@
 #include "api/errors.h"
 
 namespace flux::api {
+namespace {
+
+constexpr std::string_view kLoading = "FluxKV is loading a backup; see 'fluxctl backup status'";
+
+}  // namespace
 
 ErrorSpelling spelling_of(ErrorCode code) {
   switch (code) {
@@ -62,8 +67,14 @@ ErrorSpelling spelling_of(ErrorCode code) {
   return {"ERR", 2, 500};
 }
 
+Status loading() { return {ErrorCode::kUnavailable, std::string(kLoading)}; }
+
+bool is_loading(const Status& status) {
+  return status.code() == ErrorCode::kUnavailable && status.message() == kLoading;
+}
+
 std::string resp_error(const Status& status) {
-  std::string text(spelling_of(status.code()).resp_prefix);
+  std::string text(is_loading(status) ? "LOADING" : spelling_of(status.code()).resp_prefix);
   text += ' ';
   for (const char c : status.message()) text += (c == '\r' || c == '\n') ? ' ' : c;
   return text;

@@ -25,4 +25,8 @@ constexpr bool is_outage(ErrorCode code) {
          code == ErrorCode::kOutcomeUnknown;
 }
 
+// The refusal during a whole restore. Its code is kUnavailable, because released clients know no further codes.
+Status loading();
+bool is_loading(const Status& status);
+
 }  // namespace flux::api

@@ -58,6 +58,7 @@ enum class Op : uint8_t {
   kKillScript = 32,
   kEffects = 33,
   kCompareSince = 34,
+  kLoad = 35,
 };
 
 // The cluster version of each value that a byte can have, so that decoding does not search the table.
@@ -127,6 +128,7 @@ Status check_limits(const Command& command) {
           [](const SetBits& c) { return check_key(c.key); },
           [](const CombineBits& c) { return check_key(c.destination); },
           [](const Restore& c) { return check_key(c.key); },
+          [](const Load& c) { return check_key(c.key); },
           [](const Look& c) { return check_key(c.key); },
           [](const Copy& c) {
             FLUX_RETURN_IF_ERROR(check_key(c.source));
@@ -183,6 +185,10 @@ ErrorCode decode_code(Decoder& decoder) {
   const uint8_t code = decoder.u8();
   if (code > static_cast<uint8_t>(kLastErrorCode)) decoder.fail();
   return static_cast<ErrorCode>(code);
+}
+
+void load_fields(auto& c, auto io) {
+  io(c.key, nibbles(c.mode, c.type), c.is_last, c.piece, c.attempt, c.version, c.deadline, c.contents);
 }
 
 void encode_command(Encoder& e, const Command& command) {
@@ -257,6 +263,7 @@ void encode_command(Encoder& e, const Command& command) {
                    writer(c.key, from_zero(c.type), c.contents, c.replace);
                    encode_expiry(e, c.expiry);
                  },
+                 [&](const Load& c) { op(Op::kLoad), load_fields(c, FieldWriter(e.out())); },
                  [&](const DeleteAll&) { op(Op::kDeleteAll); },
                  [&](const DeleteRange& c) {
                    op(Op::kDeleteRange);
@@ -409,6 +416,9 @@ Status decode_command(Decoder& d, uint8_t op, Command& command) {
       c.expiry = decode_expiry(d);
       return {};
     }
+    case Op::kLoad:
+      load_fields(command.emplace<Load>(), FieldReader(d));
+      return {};
     case Op::kDeleteAll:
       command = DeleteAll{};
       return {};
@@ -666,6 +676,7 @@ bool is_for_clients(const Command& command) {
           [](const DeleteRange&) { return false; },
           [](const ExpireDue&) { return false; },
           [](const Effects&) { return false; },
+          [](const Load&) { return false; },
           [](const Control&) { return false; },
           [](const ShardChange&) { return false; },
           [](const OpenSession& c) { return c.opened == WallMillis(0); },  // the node that takes the request sets it

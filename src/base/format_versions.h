@@ -62,12 +62,12 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kFamily, 5, 5, kVersion1},               // parts
     {Numbering::kLogFile, 2, 2, kVersion1},              // with moved entries
 
-    {Numbering::kOperation, 34, 34, kVersion2},          // a guard on the past of an absent key
+    {Numbering::kOperation, 34, 35, kVersion2},          // a guard on the past of an absent key, load
     {Numbering::kEntryFormat, 0, 0, kVersion2},          // marks an entry that version 0 wrote
-    {Numbering::kShardCommand, 13, 15, kVersion2},       // set version, set key feed, repair clock
-    {Numbering::kControllerCommand, 26, 27, kVersion2},  // set version, renew node
-    {Numbering::kControllerState, 4, 4, kVersion2},      // with the version
-    {Numbering::kPeerMessage, 31, 32, kVersion2},        // version, write in a lane
+    {Numbering::kShardCommand, 13, 17, kVersion2},       // set version, set key feed, repair clock, set epoch, check
+    {Numbering::kControllerCommand, 26, 38, kVersion2},  // set version, renew node, upkeep
+    {Numbering::kControllerState, 4, 5, kVersion2},      // with the version, with upkeep
+    {Numbering::kPeerMessage, 31, 35, kVersion2},        // version, write in a lane, backups, scrubs
     {Numbering::kSealedFile, 2, 2, kVersion2},           // a pinned identity
 });
 

@@ -18,6 +18,7 @@ enum class EntryType : uint8_t {
 struct EntryId {
   Index index;
   Term term;
+  static void fields(auto& self, auto& io) { io(self.index, self.term); }
   bool operator==(const EntryId&) const = default;
 };
 

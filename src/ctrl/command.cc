@@ -23,11 +23,13 @@ ClusterVersion version_needed(const Command& command) {
 
 std::string_view name_of(const Command& command) {
   static constexpr auto kNames = std::to_array<std::string_view>(
-      {"join",          "leave",         "move",          "split",           "merge",        "create_keyspace",
-       "drop_keyspace", "add_node",      "drain_node",    "remove_node",     "replace_node", "set_replication",
-       "rebalance",     "set_balance",   "control_plan",  "report_progress", "hand_over",    "settled",
-       "report_group",  "announce_node", "report_silent", "set_limits",      "set_groups",   "change_users",
-       "set_feed",      "set_version",   "renew_node"});
+      {"join",          "leave",         "move",          "split",           "merge",         "create_keyspace",
+       "drop_keyspace", "add_node",      "drain_node",    "remove_node",     "replace_node",  "set_replication",
+       "rebalance",     "set_balance",   "control_plan",  "report_progress", "hand_over",     "settled",
+       "report_group",  "announce_node", "report_silent", "set_limits",      "set_groups",    "change_users",
+       "set_feed",      "set_version",   "renew_node",    "begin_timeline",  "report_backup", "forget_backups",
+       "note_restore",  "end_restore",   "recover",       "set_scrub",       "request_scrub", "report_scrub",
+       "trust_replica", "report_repair"});
   static_assert(kNames.size() == std::variant_size_v<CommandBody>);
   return kNames.at(command.body.index());
 }

@@ -236,11 +236,94 @@ struct RenewNode {
   static void fields(auto& self, auto& io) { io(self.node); }
 };
 
+// Gives the cluster its first timeline. Without effect if it has one.
+struct BeginTimeline {
+  api::TimelineId id;
+  WallMillis time;
+  static void fields(auto& self, auto& io) { io(fixed(self.id), self.time); }
+};
+
+struct ReportBackup {
+  api::RepositoryId repository;
+  api::BackupReport report;
+  static void fields(auto& self, auto& io) { io(fixed(self.repository), self.report); }
+};
+
+struct ForgetBackups {
+  api::RepositoryId repository;  // 0: all
+  static void fields(auto& self, auto& io) { io(fixed(self.repository)); }
+};
+
+// Begins a whole restore, or notes its progress.
+struct NoteRestore {
+  uint64_t step = 0;  // api::Upkeep::restore_steps during this restore
+  api::OpenRestore restore;
+  static void fields(auto& self, auto& io) { io(self.step, self.restore); }
+};
+
+// Ends a whole restore. The users change with the same command, because the sender may lose its rights by them.
+struct EndRestore {
+  uint64_t step = 0;
+  api::TimelineId timeline;  // 0: the restore was cancelled
+  WallMillis time;
+  std::map<std::string, std::string> users;  // as in ChangeUsers
+  static void fields(auto& self, auto& io) { io(self.step, fixed(self.timeline), self.time, self.users); }
+};
+
+// Ends a recovery: begins its timeline, removes all nodes but the survivors, and gives up the plans.
+struct Recover {
+  api::Timeline timeline;
+  std::set<NodeId> survivors;
+  std::vector<ReportGroup> groups;  // the members of each group that is not dropped, as they are now
+  static void fields(auto& self, auto& io) { io(self.timeline, self.survivors, self.groups); }
+};
+
+struct SetScrub {
+  uint64_t every_ms = 0;  // 0: only on request
+  static void fields(auto& self, auto& io) { io(self.every_ms); }
+};
+
+struct RequestScrub {
+  std::optional<GroupId> group;  // none: all groups
+  static void fields(auto& self, auto& io) { io(self.group); }
+};
+
+// The answers of a group's replicas to a kv::Check. See api::ScrubRecord.
+struct ReportScrub {
+  GroupId group;
+  ConfigNum born;
+  WallMillis time;
+  Index index;
+  std::set<NodeId> voters;
+  std::map<NodeId, uint64_t> hashes;
+  std::map<NodeId, std::string> damage;
+  static void fields(auto& self, auto& io) {
+    io(self.group, self.born, self.time, self.index, self.voters, self.hashes, self.damage);
+  }
+};
+
+// Decides a comparison in which no majority has agreed.
+struct TrustReplica {
+  GroupId group;
+  NodeId node;
+  static void fields(auto& self, auto& io) { io(self.group, self.node); }
+};
+
+// Sent by a node whose replica differed at `index`, and has the state of a trusted one now.
+struct ReportRepair {
+  GroupId group;
+  NodeId node;
+  Index index;
+  static void fields(auto& self, auto& io) { io(self.group, self.node, self.index); }
+};
+
 // The order is the format: append new commands at the end, never remove one.
-using CommandBody = std::variant<Join, Leave, Move, Split, Merge, CreateKeyspace, DropKeyspace, AddNode, DrainNode,
-                                 RemoveNode, ReplaceNode, SetReplication, Rebalance, SetBalance, ControlPlan,
-                                 ReportProgress, HandOver, Settled, ReportGroup, AnnounceNode, ReportSilent, SetLimits,
-                                 SetGroups, ChangeUsers, SetFeed, SetVersion, RenewNode>;
+using CommandBody =
+    std::variant<Join, Leave, Move, Split, Merge, CreateKeyspace, DropKeyspace, AddNode, DrainNode, RemoveNode,
+                 ReplaceNode, SetReplication, Rebalance, SetBalance, ControlPlan, ReportProgress, HandOver, Settled,
+                 ReportGroup, AnnounceNode, ReportSilent, SetLimits, SetGroups, ChangeUsers, SetFeed, SetVersion,
+                 RenewNode, BeginTimeline, ReportBackup, ForgetBackups, NoteRestore, EndRestore, Recover, SetScrub,
+                 RequestScrub, ReportScrub, TrustReplica, ReportRepair>;
 
 struct Command {
   // The configuration that the sender has looked at: the command is refused if there is a newer one. 0: any.

@@ -13,10 +13,12 @@ namespace {
 constexpr uint8_t kFormatWithUsers = 2;
 constexpr uint8_t kFormatWithFeeds = 3;    // and perhaps users
 constexpr uint8_t kFormatWithVersion = 4;  // and perhaps users and feeds
-static_assert(has_version(Numbering::kControllerState, kFormatWithVersion));
+constexpr uint8_t kFormatWithUpkeep = 5;   // and all of the above
+static_assert(has_version(Numbering::kControllerState, kFormatWithUpkeep));
 
 // The lowest format that can hold the state, so that nodes of older versions can read it for as long as possible.
 uint8_t format_of(const State& state) {
+  if (state.upkeep != api::Upkeep()) return kFormatWithUpkeep;
   if (state.version > kVersion1) return kFormatWithVersion;
   if (!state.feeds.empty()) return kFormatWithFeeds;
   return state.users.revision != 0 ? kFormatWithUsers : kFormat;
@@ -27,6 +29,7 @@ void state_fields(uint8_t format, auto& state, auto& io) {
   if (format >= kFormatWithUsers) io(state.users);
   if (format >= kFormatWithFeeds) io(state.feeds);
   if (format >= kFormatWithVersion) io(state.version);
+  if (format >= kFormatWithUpkeep) io(state.upkeep);
 }
 
 Status corrupt(std::string what) { return {ErrorCode::kCorruption, "controller state: " + std::move(what)}; }
@@ -120,6 +123,8 @@ Status check(const State& state) {
   for (const auto& [id, limits] : state.feeds) {
     if (!config.keyspace(id)) return corrupt("the feed of a keyspace that does not exist");
   }
+  if (state.upkeep.restore.has_value() != (state.upkeep.restore_steps % 2 == 1))
+    return corrupt("a restore is miscounted");
   return check_plans(state, owners);
 }
 
@@ -152,7 +157,7 @@ std::string encode_state(const State& state) {
 Result<State> decode_state(std::string_view bytes) {
   Decoder decoder(bytes);
   const uint8_t format = decoder.u8();
-  if (decoder.ok() && (format < kFormat || format > kFormatWithVersion)) {
+  if (decoder.ok() && (format < kFormat || format > kFormatWithUpkeep)) {
     return Status(ErrorCode::kUnsupported, fmt::format("controller state: format {} is not known", format));
   }
   State state;

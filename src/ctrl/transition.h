@@ -74,6 +74,9 @@ class Transition {
   // Removes the node from the configuration, except for its id. REQUIRES: no group has a replica on it.
   void remove(NodeId node);
 
+  // Adds a timeline, and forgets the oldest one if there are too many.
+  void begin_timeline(api::Timeline timeline);
+
   // Makes the draft, if there is one, the newest configuration.
   void commit();
 
@@ -131,5 +134,16 @@ Status on(Transition& transition, const ReportProgress& command);
 Status on(Transition& transition, const HandOver& command);
 Status on(Transition& transition, const ChangeUsers& command);
 Status on(Transition& transition, const SetVersion& command);
+Status on(Transition& transition, const BeginTimeline& command);
+Status on(Transition& transition, const ReportBackup& command);
+Status on(Transition& transition, const ForgetBackups& command);
+Status on(Transition& transition, const NoteRestore& command);
+Status on(Transition& transition, const EndRestore& command);
+Status on(Transition& transition, const Recover& command);
+Status on(Transition& transition, const SetScrub& command);
+Status on(Transition& transition, const RequestScrub& command);
+Status on(Transition& transition, const ReportScrub& command);
+Status on(Transition& transition, const TrustReplica& command);
+Status on(Transition& transition, const ReportRepair& command);
 
 }  // namespace flux::ctrl

@@ -8,13 +8,13 @@ namespace flux::engine {
 
 // --- Writing ---------------------------------------------------------------------------------------------------------
 
-SnapshotWriter::SnapshotWriter(env::Fs& fs, std::string dir, std::string name)
+SnapshotWriter::SnapshotWriter(env::Fs* fs, std::string dir, std::string name)
     : fs_(fs), dir_(std::move(dir)), name_(std::move(name)) {}
 
 SnapshotWriter::~SnapshotWriter() {
   if (finished_ || file_ == nullptr) return;
   file_.reset();
-  static_cast<void>(fs_.remove(temporary_path()).ok());  // a later create() removes it too
+  static_cast<void>(fs_->remove(temporary_path()).ok());  // a later create() removes it too
 }
 
 std::string SnapshotWriter::temporary_path() const { return dir_ + "/" + name_ + ".tmp"; }
@@ -22,11 +22,19 @@ std::string SnapshotWriter::temporary_path() const { return dir_ + "/" + name_ +
 Result<std::unique_ptr<SnapshotWriter>> SnapshotWriter::create(env::Fs& fs, std::string dir, std::string name,
                                                                std::string_view meta) {
   FLUX_RETURN_IF_ERROR(fs.create_dirs(dir));
-  std::unique_ptr<SnapshotWriter> writer(new SnapshotWriter(fs, std::move(dir), std::move(name)));
+  std::unique_ptr<SnapshotWriter> writer(new SnapshotWriter(&fs, std::move(dir), std::move(name)));
   FLUX_TRY(const bool left_over, fs.exists(writer->temporary_path()));
   if (left_over) FLUX_RETURN_IF_ERROR(fs.remove(writer->temporary_path()));
   FLUX_TRY(writer->file_, fs.open(writer->temporary_path(), env::OpenMode::kCreate));
   FLUX_RETURN_IF_ERROR(writer->write_frame(FrameKind::kHeader, Family::kData, encode_snapshot_meta(meta)));
+  return writer;
+}
+
+std::unique_ptr<SnapshotWriter> SnapshotWriter::append_to(std::string& out, std::string_view meta) {
+  std::unique_ptr<SnapshotWriter> writer(new SnapshotWriter(nullptr, {}, {}));
+  writer->out_ = &out;
+  const Status written = writer->write_frame(FrameKind::kHeader, Family::kData, encode_snapshot_meta(meta));
+  FLUX_CHECK(written.ok());
   return writer;
 }
 
@@ -68,7 +76,8 @@ Status SnapshotWriter::write_frame(FrameKind kind, Family family, std::string_vi
                      .record_count = kind == FrameKind::kChunk ? chunk_records_ : 0,
                      .previous_crc = previous_crc_};
   const std::string frame = encode_frame(header, payload);
-  FLUX_RETURN_IF_ERROR(file_->write_at(info_.file_bytes, frame));
+  if (out_ != nullptr) out_->append(frame);
+  if (out_ == nullptr) FLUX_RETURN_IF_ERROR(file_->write_at(info_.file_bytes, frame));
   info_.file_bytes += frame.size();
   previous_crc_ = header.crc;
   return {};
@@ -79,10 +88,11 @@ Result<SnapshotInfo> SnapshotWriter::finish() {
   FLUX_RETURN_IF_ERROR(close_chunk());
   FLUX_RETURN_IF_ERROR(write_frame(FrameKind::kFooter, Family::kData, encode_snapshot_footer(info_)));
   info_.checksum = previous_crc_;
+  if (out_ != nullptr) return finished_ = true, info_;
   FLUX_RETURN_IF_ERROR(file_->sync());
-  FLUX_RETURN_IF_ERROR(fs_.rename(temporary_path(), dir_ + "/" + name_));
+  FLUX_RETURN_IF_ERROR(fs_->rename(temporary_path(), dir_ + "/" + name_));
   finished_ = true;
-  FLUX_RETURN_IF_ERROR(fs_.sync_dir(dir_));
+  FLUX_RETURN_IF_ERROR(fs_->sync_dir(dir_));
   return info_;
 }
 

@@ -17,6 +17,8 @@ class SnapshotWriter {
   // Creates the file `dir`/`name`. `meta` is opaque; the reader returns it. Errors of all calls: kNoSpace, kIo.
   static Result<std::unique_ptr<SnapshotWriter>> create(env::Fs& fs, std::string dir, std::string name,
                                                         std::string_view meta);
+  // Appends the bytes of such a file to `out` instead. The caller may empty `out` between calls.
+  static std::unique_ptr<SnapshotWriter> append_to(std::string& out, std::string_view meta);
   ~SnapshotWriter();
   SnapshotWriter(const SnapshotWriter&) = delete;
   SnapshotWriter& operator=(const SnapshotWriter&) = delete;
@@ -27,12 +29,13 @@ class SnapshotWriter {
   Result<SnapshotInfo> finish();
 
  private:
-  SnapshotWriter(env::Fs& fs, std::string dir, std::string name);
+  SnapshotWriter(env::Fs* fs, std::string dir, std::string name);
   Status write_frame(FrameKind kind, Family family, std::string_view payload);
   Status close_chunk();
   std::string temporary_path() const;
 
-  env::Fs& fs_;
+  env::Fs* const fs_;  // null: the bytes go to out_
+  std::string* out_ = nullptr;
   const std::string dir_;
   const std::string name_;
   std::unique_ptr<env::File> file_;

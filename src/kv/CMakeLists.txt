@@ -1,7 +1,7 @@
 flux_library(kv
   SOURCES change_feeds.cc record_format.cc entry_codec.cc shard_command.cc numbers.cc draft.cc sessions.cc speculation.cc shards.cc config_cuts.cc
     state_machine.cc apply.cc apply_shards.cc clock_repair.cc shard_export.cc read.cc
-    apply_hashes.cc bits.cc collection_format.cc hash.cc queries.cc
+    apply_hashes.cc apply_load.cc bits.cc collection_format.cc hash.cc queries.cc
   DEPS api engine base)
 
 flux_test(kv

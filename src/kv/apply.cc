@@ -55,6 +55,7 @@ api::ChangeCause cause_of(const api::Command& command) {
           [](const api::HashDelete&) { return Cause::kHashDelete; },
           [](const api::SetBits&) { return Cause::kSetBits; },
           [](const api::Restore&) { return Cause::kRestore; },
+          [](const api::Load&) { return Cause::kRestore; },
           [](const api::HashIncrement& c) { return c.is_float ? Cause::kHashIncrementFloat : Cause::kHashIncrement; },
           [](const api::DeleteAll&) { return Cause::kDeleteRange; },
           [](const api::DeleteRange&) { return Cause::kDeleteRange; },
@@ -111,6 +112,7 @@ Status StateMachine::apply_command(const api::Command& command, Version version,
                      [&](const api::SetBits& c) { return apply_set_bits(c, version, result); },
                      [&](const api::CombineBits& c) { return apply_combine_bits(c, version, result); },
                      [&](const api::Restore& c) { return apply_restore(c, version, result); },
+                     [&](const api::Load& c) { return apply_load(c, version, result); },
                      [&](const api::DeleteAll&) { return apply_delete_range({}, {}, version, result); },
                      [&](const api::DeleteRange& c) { return apply_delete_range(c.start, c.end, version, result); },
                      [&](const api::ExpireDue& c) { return apply_expire_due(c, result); },
@@ -131,7 +133,8 @@ Status StateMachine::apply_command(const api::Command& command, Version version,
                      },
                  },
                  command);
-  if (!status.ok() && is_error_of_user(status.code()) && api::is_for_clients(command)) {
+  if (!status.ok() && is_error_of_user(status.code()) &&
+      (api::is_for_clients(command) || std::holds_alternative<api::Load>(command))) {
     result = {.code = status.code(), .value = status.message()};
     status = {};
   }
@@ -462,6 +465,10 @@ void StateMachine::note_cleared(const std::vector<std::pair<std::string, std::st
 Status StateMachine::apply_delete_range(std::string_view low, std::string_view high, Version version,
                                         api::CommandResult& result) {
   result.applied = true;
+  if (flush_hook_) {
+    FLUX_RETURN_IF_ERROR(write_draft());
+    for (const auto& [start, end] : served_parts(low, high)) flush_hook_(start, end);
+  }
   if (feeds_.listens()) note_cleared(served_parts(low, high), version);
   const auto whole = [&](std::string_view start, std::string_view end) {
     return low <= start && (high.empty() || (!end.empty() && end <= high));

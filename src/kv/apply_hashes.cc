@@ -15,23 +15,6 @@ namespace {
 // A field that is copied counts as this many written bytes beside its own, for the time that it takes.
 constexpr size_t kCopiedFieldBytes = 512;
 
-// Returns the number of new fields.
-Result<int64_t> set_pairs(Hash& hash, std::string_view list, bool only_new) {
-  FLUX_TRY(const auto pairs, api::read_strings(list, 2 * api::kFieldsPerCommandMax));
-  if (pairs.empty() || pairs.size() % 2 != 0) return invalid_argument("a hash needs pairs of names and values");
-  for (size_t i = 0; i < pairs.size(); i += 2) FLUX_RETURN_IF_ERROR(hash.check(pairs[i], pairs[i + 1]));
-  int64_t added = 0;
-  for (size_t i = 0; i < pairs.size(); i += 2) {
-    if (only_new) {
-      FLUX_TRY(const std::optional<std::string> old, hash.get(pairs[i]));
-      if (old) continue;
-    }
-    FLUX_TRY(const bool is_new, hash.set(pairs[i], pairs[i + 1]));
-    added += is_new ? 1 : 0;
-  }
-  return added;
-}
-
 Result<std::string> add_integers(std::string_view stored, std::string_view added) {
   const std::optional<int64_t> value = parse_integer(stored), delta = parse_integer(added);
   if (!delta) return Status(ErrorCode::kNotInteger, "value is not an integer or out of range");
@@ -70,7 +53,7 @@ Status StateMachine::apply_hash_put(const api::HashPut& command, Version version
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
   FLUX_TRY(Hash hash, Hash::open(draft_, key_, now.get()));
-  FLUX_TRY(result.integer, set_pairs(hash, command.pairs, command.only_new));
+  FLUX_TRY(result.integer, hash.set_pairs(command.pairs, command.only_new));
   result.applied = !command.only_new || result.integer > 0;
   if (!result.applied) return {};
   if (hash.is_spread()) written_bytes_ += command.pairs.size();
@@ -113,7 +96,7 @@ Status StateMachine::apply_hash_increment(const api::HashIncrement& command, Ver
 Status StateMachine::create_hash(std::string_view encoded_key, std::string_view pairs, Version version,
                                  std::optional<WallMillis> deadline, const std::optional<Record>& old) {
   FLUX_TRY(Hash hash, Hash::open(draft_, encoded_key, nullptr));
-  FLUX_RETURN_IF_ERROR(set_pairs(hash, pairs, false).status());
+  FLUX_RETURN_IF_ERROR(hash.set_pairs(pairs, false).status());
   if (hash.is_spread()) written_bytes_ += pairs.size() + hash.count() * kCopiedFieldBytes;
   store_hash(encoded_key, hash, version, deadline, old);
   return {};

@@ -95,7 +95,9 @@ bool fits(const ShardInfo& shard, const Import& command) {
 }  // namespace
 
 Status StateMachine::apply_shard_change(const api::ShardChange& change, Version version, api::CommandResult& result) {
-  if (!sharded()) return refuse(result, ErrorCode::kPrecondition, "this group has no shards");
+  if (!sharded() && change.bytes != encode(Check())) {
+    return refuse(result, ErrorCode::kPrecondition, "this group has no shards");
+  }
   FLUX_TRY(const ShardCommand command, decode_whole(change));
   return std::visit([&](const auto& each) { return apply_shard(each, version, result); }, command);
 }
@@ -103,6 +105,11 @@ Status StateMachine::apply_shard_change(const api::ShardChange& change, Version 
 Status StateMachine::check_proposal(const api::ShardChange& change) const {
   FLUX_TRY(const ShardCommand command, decode_whole(change));
   return check_version_reached(version_needed(command), cluster_version());
+}
+
+Status StateMachine::apply_shard(const Check&, Version, api::CommandResult& result) {
+  has_check_ = result.applied = true;
+  return {};
 }
 
 Status StateMachine::apply_shard(const SetVersion& command, Version, api::CommandResult& result) {

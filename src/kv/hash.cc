@@ -138,6 +138,22 @@ Result<bool> Hash::set(std::string_view name, std::string_view value) {
   return !old;
 }
 
+Result<int64_t> Hash::set_pairs(std::string_view list, bool only_new) {
+  FLUX_TRY(const auto pairs, api::read_strings(list, 2 * api::kFieldsPerCommandMax));
+  if (pairs.empty() || pairs.size() % 2 != 0) return invalid_argument("a hash needs pairs of names and values");
+  for (size_t i = 0; i < pairs.size(); i += 2) FLUX_RETURN_IF_ERROR(check(pairs[i], pairs[i + 1]));
+  int64_t added = 0;
+  for (size_t i = 0; i < pairs.size(); i += 2) {
+    if (only_new) {
+      FLUX_TRY(const std::optional<std::string> old, get(pairs[i]));
+      if (old) continue;
+    }
+    FLUX_TRY(const bool is_new, set(pairs[i], pairs[i + 1]));
+    added += is_new ? 1 : 0;
+  }
+  return added;
+}
+
 Result<bool> Hash::erase(std::string_view name) {
   FLUX_TRY(const std::optional<std::string> old, get(name));
   if (!old) return false;

@@ -49,6 +49,8 @@ class Hash {
   Status check(std::string_view name, std::string_view value) const;
   // Returns whether the field is new. REQUIRES: check() is OK.
   Result<bool> set(std::string_view name, std::string_view value);
+  // Sets a list of pairs, or nothing if one of them is refused. Returns the number of new fields.
+  Result<int64_t> set_pairs(std::string_view list, bool only_new);
   // Returns whether the field existed.
   Result<bool> erase(std::string_view name);
   // The changes since open(), for api::Change::edits.

@@ -1,6 +1,7 @@
 // Reads see the committed state. The log's clock decides expiry.
 #include <algorithm>
 
+#include "api/errors.h"
 #include "api/keyspace.h"
 #include "api/limits.h"
 #include "api/read_codec.h"
@@ -54,6 +55,10 @@ void ReadOutcome::clear() {
 void StateMachine::read(const api::ReadRequest& request, WallMillis wall, Rng& rng, ReadOutcome& outcome) {
   FLUX_CHECK(!unwritten_);
   outcome.clear();
+  if (epoch_.is_restoring() && !std::holds_alternative<api::CountRequest>(request.what)) [[unlikely]] {
+    outcome.status = api::loading();
+    return;
+  }
   std::visit(Overloaded{
                  [&](const api::GetRequest& get) { read_get(get, request.keyspace, wall, outcome); },
                  [&](const api::ScanRequest& scan) { read_scan(scan, request.keyspace, wall, outcome); },

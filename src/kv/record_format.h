@@ -33,6 +33,7 @@ inline constexpr std::string_view kOwnClockKey = "clock";            // a varint
 inline constexpr std::string_view kClockRepairKey = "clock/repair";  // exists during a repair (clock_repair.cc)
 // A varint: the time of the versions when they were last known to be ahead of the clock.
 inline constexpr std::string_view kVersionsAheadKey = "clock/ahead";
+inline constexpr std::string_view kEpochKey = "epoch";  // a SetEpoch; absent: zeros
 inline constexpr std::string_view kSystemPrefix = "system/";
 inline constexpr std::string_view kCountPrefix = "keys/";
 

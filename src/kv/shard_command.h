@@ -291,10 +291,26 @@ struct RepairClock {
   bool operator==(const RepairClock&) const = default;
 };
 
+// Tells a group how many recoveries and steps of whole restores the controller has counted (api::Upkeep). Without
+// effect unless it is newer. A recovery ends the feeds. During a restore the group refuses the requests of clients.
+struct SetEpoch {
+  uint64_t recoveries = 0;
+  uint64_t restore_steps = 0;
+  bool is_restoring() const { return restore_steps % 2 == 1; }
+  static void fields(auto& self, auto& io) { io(self.recoveries, self.restore_steps); }
+  auto operator<=>(const SetEpoch&) const = default;
+};
+
+// Asks every replica for a hash of its state after this entry. Changes nothing. Group 0 takes it, too.
+struct Check {
+  static void fields(auto&, auto&) {}
+  bool operator==(const Check&) const = default;
+};
+
 // Stored in logs: the order never changes, and new commands go to the end.
 using ShardCommand =
     std::variant<ApplyConfig, BeginMigrationLog, TrimMigrationLog, EndMigrationLog, BeginStaging, EndStaging, Import,
-                 Release, Confirm, EraseSome, BeginFeed, EndFeed, SetVersion, SetKeyFeed, RepairClock>;
+                 Release, Confirm, EraseSome, BeginFeed, EndFeed, SetVersion, SetKeyFeed, RepairClock, SetEpoch, Check>;
 
 std::string encode(const ShardCommand& command);
 // kCorruption unless the bytes are the one encoding of a command; kUnsupported for a kind of a newer version.

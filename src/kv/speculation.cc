@@ -75,6 +75,7 @@ Speculation::Speculation(StateMachine& base, Version stamp, View view)
       version_(base.last_version()) {
   FLUX_CHECK(!base.has_unwritten());
   machine_.cluster_version_ = base.cluster_version();
+  machine_.epoch_ = base.epoch_;
   machine_.own_clock_ = std::max(base.own_clock_, wall_of(stamp));
   machine_.draft_.speculate(snapshot_.get());
   machine_.draft_.erasures().note_created(base.draft_.erasures().newest_created());

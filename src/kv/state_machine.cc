@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "api/command_scope.h"
+#include "api/errors.h"
 #include "api/limits.h"
 #include "base/probe.h"
 #include "kv/entry_codec.h"
@@ -19,6 +20,11 @@ Result<api::WriteReply> reply_of(const api::Effects& effects) {
   api::WriteReply reply;
   if (!effects.results.empty()) FLUX_RETURN_IF_ERROR(api::decode_results(effects.results, reply));
   return reply;
+}
+
+// A restore that is cancelled deletes what it has loaded.
+bool may_run_during_restore(const api::Command& command) {
+  return std::holds_alternative<api::Load>(command) || api::scope_of(command).kind != api::CommandScope::Kind::kKeys;
 }
 
 constexpr std::string_view kTooMuch = "too many large values are read or written at once; try again";
@@ -60,6 +66,11 @@ Status StateMachine::load() {
   if (own_clock) {
     FLUX_TRY(own_clock_, read_fields<WallMillis>(*own_clock, "the clock of a group"));
   }
+  epoch_ = {};
+  FLUX_TRY(const std::optional<std::string> epoch, draft_.get_raw(Family::kMeta, kEpochKey));
+  if (epoch) {
+    FLUX_TRY(epoch_, read_fields<SetEpoch>(*epoch, "the epoch of a group"));
+  }
   if (system_ != nullptr) FLUX_RETURN_IF_ERROR(system_->load(engine_));
   if (sharded()) {
     FLUX_RETURN_IF_ERROR(shards_.load(engine_));
@@ -81,6 +92,7 @@ Status StateMachine::check_proposal(std::string_view request) {
 
 Status StateMachine::apply(const Entry& entry, std::vector<api::WriteReply>* replies, NodeId reader) {
   returned_bytes_ = written_bytes_ = read_bytes_ = 0;
+  has_check_ = false;
   reader_ = replies != nullptr ? std::optional(reader) : std::nullopt;
   FLUX_CHECK(entry.index == applied_.index + 1, "apply {} after {}", entry.id(), applied_);
   FLUX_CHECK(entry.term >= applied_.term);
@@ -177,6 +189,10 @@ Status StateMachine::run(const api::DecodedRequest& request, Version version, ap
     // give it.
     reply.status = admit(request);
     if (!reply.status.ok()) return {};
+  }
+  if (epoch_.is_restoring() && !std::ranges::all_of(request.commands, may_run_during_restore)) [[unlikely]] {
+    reply.status = api::loading();
+    return diverge();
   }
   const auto* effects = request.commands.empty() ? nullptr : std::get_if<api::Effects>(&request.commands.back());
   if (effects != nullptr) return run_effects(request, *effects, version, reply);

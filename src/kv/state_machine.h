@@ -9,6 +9,7 @@
 
 #include <algorithm>
 #include <array>
+#include <functional>
 #include <map>
 #include <span>
 #include <string>
@@ -120,6 +121,12 @@ class StateMachine {
   bool take_shards_changed() { return shards_.take_changed(); }
 
   const ChangeFeeds& feeds() const { return feeds_; }
+  const SetEpoch& epoch() const { return epoch_; }
+  // Whether the newest entry has a Check.
+  bool has_check() const { return has_check_; }
+  // `hook` is called with each served range that is about to be deleted. The engine then has all earlier changes.
+  using FlushHook = std::function<void(std::string_view low, std::string_view high)>;
+  void set_flush_hook(FlushHook hook) { flush_hook_ = std::move(hook); }
 
   // Returns the next chunk of a shard for its destination. kNotFound: there is no such migration log, or the frozen
   // copy is released already. kUnavailable: this replica has not applied enough of the log yet. REQUIRES:
@@ -222,6 +229,7 @@ class StateMachine {
   Status apply_shard(const EndFeed& command, Version version, api::CommandResult& result);
   Status apply_shard(const SetVersion& command, Version version, api::CommandResult& result);
   Status apply_shard(const SetKeyFeed& command, Version version, api::CommandResult& result);
+  Status apply_shard(const Check& command, Version version, api::CommandResult& result);
   Status check_proposal(const api::ShardChange& change) const;
   bool serves_part_of(KeyspaceId keyspace) const;
   // Does nothing if the keyspace has a key feed.
@@ -260,6 +268,13 @@ class StateMachine {
     store(encoded_key, {.version = version, .deadline = deadline, .value = value}, old);
   }
   void store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old);
+
+  // apply_load.cc, with errors as in apply.cc
+  Status apply_shard(const SetEpoch& command, Version version, api::CommandResult& result);
+  Status apply_load(const api::Load& command, Version version, api::CommandResult& result);
+  Status load_piece(const api::Load& command, Version version, api::CommandResult& result);
+  std::optional<api::Load::Outcome> obstacle_to(const api::Load& command, const Current& now) const;
+  void raise_version_to(Version version);
 
   // read.cc
   Status apply_look(const api::Look& look, api::CommandResult& result);
@@ -312,6 +327,9 @@ class StateMachine {
   bool is_of_version_0_ = false;    // the current entry
   api::DecodedRequest proposal_;    // reused by check_proposal(), to save allocations
   ClusterVersion cluster_version_ = kVersion1;
+  SetEpoch epoch_;
+  bool has_check_ = false;
+  FlushHook flush_hook_;
   EntryId applied_;
   Version last_version_;
   Version stamp_;  // of the current entry

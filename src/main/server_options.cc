@@ -123,6 +123,7 @@ std::vector<Setting> server_settings() {
        "Time without a heartbeat after which followers hold an election: from this to twice as long", "300ms"},
       {"snapshot-log-bytes", "SIZE",
        "A snapshot is taken after this much new log, or after half the size of the last one", "128MiB"},
+      {"log-keep", "SIZE", "The log may grow by this much to keep entries that a backup has yet to fetch", "1GiB"},
       {"wal-segment-bytes", "SIZE", "Size of a log file, from 64MiB to 1GiB", "64MiB"},
       {"rocksdb-cache", "SIZE", "RocksDB block cache. If not set, at most 1/8 of the memory limit of its cgroup",
        "256MiB"},
@@ -232,6 +233,7 @@ Result<ServerOptions> server_options(const Settings& settings, const Resources& 
                   "--election-timeout is less than three times --heartbeat-interval: one late heartbeat would cause an "
                   "election");
   }
+  FLUX_TRY(node.log_keep_bytes, settings.bytes("log-keep"));
   FLUX_TRY(node.snapshot_log_bytes, settings.bytes("snapshot-log-bytes"));
   if (node.snapshot_log_bytes < 1_MiB) {
     return Status(ErrorCode::kInvalidArgument, "--snapshot-log-bytes is less than 1MiB");

@@ -31,6 +31,20 @@ void warn_of_few_copies(const ctrl::Config& config, std::vector<std::string>& wa
                   others == 0 ? "" : fmt::format(", and the same for {} more in 'fluxctl keyspace list'", others)));
 }
 
+// A recovery leaves the groups with fewer voters than their keyspaces ask for.
+void warn_of_missing_copies(const ctrl::Config& config, std::vector<std::string>& warnings) {
+  for (const auto& [id, keyspace] : config.keyspaces) {
+    for (const ctrl::Shard& shard : keyspace.shards) {
+      const size_t voters = config.group(shard.group)->voters.size();
+      if (voters >= keyspace.replication) continue;
+      return warnings.push_back(
+          fmt::format("group {0} has {1} of the {2} copies of keyspace {3}; add nodes if there are too few, and run "
+                      "'fluxctl keyspace replication {3} {2} --wait'",
+                      shard.group, voters, keyspace.replication, keyspace.name));
+    }
+  }
+}
+
 // Adds the keys with a deadline. The index of deadlines is not ordered by keyspace, so at most `sample_max` of its
 // entries are read, and they stand for all others.
 void add_pending_expiries(Replica& replica, const ctrl::Config& config, uint64_t sample_max,
@@ -105,7 +119,8 @@ class LoopAdminService final : public api::AdminService {
       checks.push_back(
           {.name = "log_has_space", .ok = !log_full, .detail = log_full ? "no space left on the disk of the log" : ""});
       const bool serves = std::all_of(checks.begin(), checks.end(), [](const api::Check& check) { return check.ok; });
-      if (!serves) return done(std::move(checks));
+      // A restore reaches the cluster by the same addresses as clients do, so its nodes must not seem unready.
+      if (!serves || status.upkeep->restore) return done(std::move(checks));
       // A linearizable read needs everything that a client depends on. It asks for no value, so its outcome does not
       // depend on what a user keeps in that key.
       const std::string_view keys[] = {""};
@@ -189,6 +204,18 @@ class LoopAdminService final : public api::AdminService {
     });
   }
 
+  void call(api::Tool tool, std::string request, api::CallDone done) override {
+    const UpkeepServices& all = parts_.upkeep;
+    UpkeepService& service = tool == api::Tool::kBackup    ? *all.backup
+                             : tool == api::Tool::kRestore ? *all.restore
+                                                           : *all.recovery;
+    on_control_loop([this, &service, request = std::move(request), done = std::move(done)]() mutable {
+      service.on_call(std::move(request), [this, done = std::move(done)](Result<std::string> answer) mutable {
+        back(std::move(done), std::move(answer));
+      });
+    });
+  }
+
  private:
   // Runs on the loop of the group's worker.
   static void repair_clock_on(Worker& worker, GroupId group, Version raise_to, api::RepairDone done) {
@@ -227,8 +254,14 @@ class LoopAdminService final : public api::AdminService {
     if (shared_.admission.log_full()) status.warnings.emplace_back("no space left on the disk of the log");
     if (shared_.admission.over_memory()) status.warnings.emplace_back("memory is above max-memory: writes are refused");
     warn_of_few_copies(*worker_.cluster_state()->config, status.warnings);
+    if (worker_.cluster_state()->upkeep->recoveries > 0) {
+      warn_of_missing_copies(*worker_.cluster_state()->config, status.warnings);
+    }
     status.config_num = worker_.cluster_state()->config->num;
     status.cluster_version = worker_.cluster_state()->version;
+    status.upkeep = worker_.cluster_state()->upkeep;
+    status.now = loop_.wall_now();
+    if (worker_.is_closed()) status.warnings.push_back(worker_.why_closed().message());
     status.nodes = shared_.registry.all();
     status.memory_used_bytes = shared_.admission.memory_used();
     status.memory_peak_bytes = std::max(parts_.memory_peak_bytes.load(), status.memory_used_bytes);

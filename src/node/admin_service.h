@@ -10,6 +10,7 @@
 #include "node/control/leaders.h"
 #include "node/control/user_registry.h"
 #include "node/upgrader.h"
+#include "node/upkeep/parts.h"
 #include "node/worker.h"
 
 namespace flux::node {
@@ -20,6 +21,7 @@ struct AdminParts {
   Workers& workers;
   Controller& controller;
   Upgrader& upgrader;
+  UpkeepServices& upkeep;
   const Leaders& leaders;
   const UserRegistry& users;
   const std::atomic<bool>& draining;

@@ -74,7 +74,7 @@ Status NodeImpl::start(const JoinTicket* ticket) {
   const bool has_data = !replicas.all().empty();
   pin_ = std::make_unique<VersionPin>(world_.fs, options_, identity_, has_data);
   FLUX_RETURN_IF_ERROR(start_workers(std::move(replicas)));
-  peer_server_ = std::make_unique<PeerServer>(*shared_, workers_, *controller_, *upgrader_);
+  peer_server_ = std::make_unique<PeerServer>(*shared_, workers_, *controller_, *upgrader_, upkeep_);
   FLUX_TRY(acceptor_, net::PeerAcceptor::listen(world_.network, world_.loops, options_.listen_peer,
                                                 {.frame_bytes_max = api::kPeerFrameBytesMax,
                                                  .connections_max = kPeerConnectionsMax,
@@ -176,10 +176,12 @@ Status NodeImpl::start_workers(ReplicaList replicas) {
   replicas_ = std::make_unique<ReplicaSet>(*shared_, workers_, routers_, *engines_, leaders_,
                                            controller_->state().history, std::move(replicas));
   FLUX_RETURN_IF_ERROR(replicas_->open());
+  start_upkeep();
   const AdminParts parts{.shared = *shared_,
                          .workers = workers_,
                          .controller = *controller_,
                          .upgrader = *upgrader_,
+                         .upkeep = upkeep_,
                          .leaders = leaders_,
                          .users = *users_,
                          .draining = draining_,
@@ -210,12 +212,25 @@ Status NodeImpl::start_controller() {
   return {};
 }
 
+void NodeImpl::start_upkeep() {
+  const UpkeepParts parts{.shared = *shared_,
+                          .workers = workers_,
+                          .controller = *controller_,
+                          .router = *routers_.at(workers_.index_of(kControlGroup)),
+                          .leaders = leaders_};
+  upkeep_ = {.backup = make_backup_service(parts),
+             .restore = make_restore_service(parts),
+             .recovery = make_recovery_service(parts),
+             .scrub = make_scrub_service(parts)};
+}
+
 void NodeImpl::on_cluster_state(const ClusterStatePtr& cluster_state) {
   upgrader_->follow_cluster_version();
   refresh_registry(*cluster_state);
   leaders_.set_cluster_state(cluster_state);
   users_->set_cluster_state(*cluster_state);
   replicas_->reconcile(cluster_state);
+  upkeep_.scrub->on_cluster_state();
   for (size_t i = 0; i < workers_.size(); ++i) {
     Worker& worker = workers_.at(i);
     worker.loop().post([&worker, cluster_state] { worker.set_cluster_state(cluster_state); });
@@ -303,6 +318,7 @@ void NodeImpl::stop_services() {
   acceptor_.reset();
   peer_server_.reset();
   admin_services_.clear();
+  upkeep_ = {};
   replicas_.reset();
   upgrader_.reset();
   controller_.reset();

@@ -16,6 +16,7 @@
 #include "node/replica_set.h"
 #include "node/router.h"
 #include "node/storage/engines.h"
+#include "node/upkeep/parts.h"
 #include "node/worker.h"
 
 namespace flux::node {
@@ -58,6 +59,7 @@ class NodeImpl final : public Node {
   Status migrate(const ReplicaList& replicas);
   Status start_workers(ReplicaList replicas);
   Status start_controller();
+  void start_upkeep();
   // The next three functions run on the loop of group 0.
   void on_cluster_state(const ClusterStatePtr& cluster_state);
   void refresh_registry(const ClusterState& cluster_state);
@@ -96,6 +98,7 @@ class NodeImpl final : public Node {
   std::unique_ptr<Controller> controller_;
   std::unique_ptr<Upgrader> upgrader_;
   std::unique_ptr<ReplicaSet> replicas_;
+  UpkeepServices upkeep_;
   std::vector<std::unique_ptr<api::AdminService>> admin_services_;  // one per worker
   std::unique_ptr<PeerServer> peer_server_;
   std::unique_ptr<net::PeerAcceptor> acceptor_;

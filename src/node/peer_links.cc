@@ -43,8 +43,8 @@ void PeerLinks::send(GroupId group, const raft::Message& message) {
 void PeerLinks::call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done) {
   Links* links = links_to(peer);
   if (links == nullptr) return done(Status(ErrorCode::kUnavailable, fmt::format("node {} is not known", peer)));
-  const bool is_bulk =
-      type == PeerMessage::kSnapshotOpen || type == PeerMessage::kSnapshotChunk || type == PeerMessage::kShardPull;
+  const bool is_bulk = type == PeerMessage::kSnapshotOpen || type == PeerMessage::kSnapshotChunk ||
+                       type == PeerMessage::kShardPull || type == PeerMessage::kBackupData;
   const bool carries_data =
       type == PeerMessage::kWrite || type == PeerMessage::kWriteInLane || type == PeerMessage::kRoutedRead;
   net::PeerLink* link = carries_data ? links->entries.get() : links->messages.get();

@@ -36,6 +36,9 @@ enum class PeerMessage : uint8_t {
   kBroadcast = net::kFirstUserType + 14,     // a message between the doors of nodes (Node::broadcast)
   kVersions = net::kFirstUserType + 15,      // call: VersionCall -> VersionReply
   kWriteInLane = net::kFirstUserType + 16,   // call: group | term | lane (varint) | request -> results
+  kBackup = net::kFirstUserType + 17,        // call: node/upkeep/backup_messages.h -> status, its answer
+  kBackupData = net::kFirstUserType + 18,    // the same, for large answers
+  kScrub = net::kFirstUserType + 19,         // call: node/upkeep/scrub_messages.h -> status, its answer
 };
 
 // The bodies below are written and read by their fields (base/fields.h).

@@ -146,6 +146,11 @@ Status PeerServer::on_peer_message(const Connection& connection, const net::Fram
       return on_join(connection, message);
     case PeerMessage::kVersions:
       return on_versions(connection, message);
+    case PeerMessage::kBackup:
+    case PeerMessage::kBackupData:
+      return on_upkeep(connection, message, *upkeep_.backup);
+    case PeerMessage::kScrub:
+      return on_upkeep(connection, message, *upkeep_.scrub);
     case PeerMessage::kBroadcast:
       return on_broadcast(connection, message.body);
   }
@@ -402,6 +407,20 @@ Status PeerServer::on_versions(const Connection& connection, const net::FrameMes
   workers_.on_owner(kControlGroup, connection->loop(), [this, call, answer] {
     upgrader_.answer(call, [answer](const VersionReply& reply) { answer(write_fields(reply)); });
   });
+  return {};
+}
+
+Status PeerServer::on_upkeep(const Connection& connection, const net::FrameMessage& message, UpkeepService& service) {
+  auto done = [answer = Answer(connection, message.request_id)](const Result<std::string>& result) {
+    std::string body;
+    encode_status(body, result.status());
+    if (result.ok()) body += *result;
+    answer(std::move(body));
+  };
+  workers_.on_owner(kControlGroup, connection->loop(),
+                    [&service, from = connection->peer().node, request = std::string(message.body), done]() mutable {
+                      service.on_peer_call(from, std::move(request), done);
+                    });
   return {};
 }
 

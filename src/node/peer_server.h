@@ -8,6 +8,7 @@
 #include "net/peer_acceptor.h"
 #include "node/control/controller.h"
 #include "node/upgrader.h"
+#include "node/upkeep/parts.h"
 #include "node/worker.h"
 
 namespace flux::node {
@@ -15,8 +16,8 @@ namespace flux::node {
 class PeerServer final : public net::PeerReceiver {
  public:
   // All references must outlive the server.
-  PeerServer(NodeShared& shared, Workers& workers, Controller& controller, Upgrader& upgrader)
-      : shared_(shared), workers_(workers), controller_(controller), upgrader_(upgrader) {}
+  PeerServer(NodeShared& shared, Workers& workers, Controller& controller, Upgrader& upgrader, UpkeepServices& upkeep)
+      : shared_(shared), workers_(workers), controller_(controller), upgrader_(upgrader), upkeep_(upkeep) {}
 
   // net::PeerReceiver
   Result<net::Hello> greet(const net::Hello& theirs) override;
@@ -42,12 +43,14 @@ class PeerServer final : public net::PeerReceiver {
   Status on_snapshot_chunk(const Connection& connection, const net::FrameMessage& message);
   Status on_join(const Connection& connection, const net::FrameMessage& message);
   Status on_versions(const Connection& connection, const net::FrameMessage& message);
+  Status on_upkeep(const Connection& connection, const net::FrameMessage& message, UpkeepService& service);
   Status on_broadcast(const Connection& connection, std::string_view message);
 
   NodeShared& shared_;
   Workers& workers_;
   Controller& controller_;
   Upgrader& upgrader_;
+  UpkeepServices& upkeep_;
 };
 
 }  // namespace flux::node

@@ -148,6 +148,7 @@ void Router::reroute(WaitingRead read) {
 // --- Writes ----------------------------------------------------------------------------------------------------------
 
 void Router::write(const api::WriteRequest& request, api::WriteDone done) {
+  if (worker_.is_closed()) return answer_later(worker_.loop(), std::move(done), {.status = worker_.why_closed()});
   if (is_dropped(request.keyspace)) return answer_later(worker_.loop(), std::move(done), {.status = dropped()});
   if (Status status = client::check_session(request); !status.ok()) {
     return answer_later(worker_.loop(), std::move(done), {.status = std::move(status)});
@@ -300,6 +301,9 @@ void Router::send_to_leader(GroupId group, WaitingWrite write) {
 // --- Reads -----------------------------------------------------------------------------------------------------------
 
 void Router::read(const api::ReadRequest& request, api::ReadDone done) {
+  if (worker_.is_closed() && !std::holds_alternative<api::CountRequest>(request.what)) {
+    return answer_later(worker_.loop(), std::move(done), worker_.why_closed());
+  }
   const client::RoutingMap& map = routes();
   if (is_dropped(request.keyspace)) return answer_later(worker_.loop(), std::move(done), dropped());
   const bool is_for_any =

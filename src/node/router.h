@@ -47,6 +47,9 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   void pull_shard(GroupId source, const kv::ExportRequest& request, ReconcilerHost::Pulled done) override;
   void release_shard(GroupId source, ShardId shard, ConfigNum num, api::AdminDone done) override;
 
+  // Routes a request that needs no completion, also while the node is closed to clients.
+  void write_complete(const api::WriteRequest& request, api::WriteDone done);
+
   // Asks the leader of a group whether this node is no longer a member. The value is that leader's term.
   using MayLeave = std::function<void(Result<Term>)>;
   void ask_to_leave(GroupId group, MayLeave done);
@@ -67,7 +70,6 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   void route(WaitingWrite write);
   // Completes a request before it is routed. `memory` gets its commands.
   api::WriteRequest complete(api::WriteRequest request, std::vector<api::Command>& memory);
-  void write_complete(const api::WriteRequest& request, api::WriteDone done);
   void scatter(const api::WriteRequest& request, WriteWaiter whole);
   void send_to_leader(GroupId group, WaitingWrite write);
   // 0 while the group may begin to serve a shard between two writes. kNoGroup: any group.

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "api/errors.h"
 #include "base/log.h"
 
 namespace flux::node {
@@ -16,6 +17,8 @@ constexpr Micros kTick = Millis(50);
 constexpr uint64_t kClockTicks = 200;
 // Shorter pauses are a part of the load, which will need the log's files again.
 constexpr uint64_t kQuietTicks = 100;
+// A single backup that has not reported for so long was given up.
+constexpr uint64_t kBackupSilenceMaxMs = 3'600'000;
 
 }  // namespace
 
@@ -49,6 +52,7 @@ Status Worker::add_replica(GroupId id, Opening opening) {
   auto replica =
       std::make_unique<Replica>(*this, id, shared_.wal, std::move(opening.engine), rng_.fork(), opening.system);
   Replica& added = *replica;
+  added.born = opening.born;
   FLUX_TRY(added.snapshot_bytes, shared_.snapshots.restore(id, added.engine()));
   raft::Membership first = std::move(opening.founding);
   if (first.voters.empty()) {
@@ -98,9 +102,16 @@ Status Worker::remove_replica(GroupId id) {
 
 void Worker::set_cluster_state(ClusterStatePtr cluster_state) {
   cluster_state_ = std::move(cluster_state);
+  is_closed_ = cluster_state_->upkeep->restore || is_recovering();
+  keep_log_for_backups();
   peers_.refresh();
   for (const auto& [id, reconciler] : reconcilers_) reconciler->reconcile();
   if (routing_ != nullptr) routing_->retry_waiting();
+}
+
+Status Worker::why_closed() const {
+  if (!is_recovering()) return api::loading();
+  return {ErrorCode::kUnavailable, "a recovery has begun; repeat 'fluxctl recover' to end it"};
 }
 
 Replica* Worker::find(GroupId id) {
@@ -323,6 +334,25 @@ void Worker::measure_memory() {
   if (shared_.world.memory_used) shared_.admission.set_memory_used(shared_.world.memory_used());
 }
 
+void Worker::keep_log_for_backups() {
+  const auto& backups = cluster_state_->upkeep->backups;
+  if (backups.empty() && !keeps_log_) return;
+  const uint64_t usual = options().engine == EngineKind::kMemory ? log_growth(shared_.admission.memory_used()) : 0;
+  const uint64_t bytes = shared_.wal.stats().segments_live * options().wal_segment_bytes;
+  const bool has_room = bytes <= options().log_keep_bytes + std::max(usual, options().snapshot_log_bytes);
+  keeps_log_ = false;
+  for (const auto& [id, replica] : replicas_) {
+    replica->backups_need_after.clear();
+    for (const auto& [repository, report] : backups) {
+      const bool is_alive = report.is_continuous || loop_.wall_now() < report.reported + kBackupSilenceMaxMs;
+      const auto need = report.needs_after.find(id);
+      if (!has_room || !is_alive || need == report.needs_after.end()) continue;
+      replica->backups_need_after.push_back(need->second);
+      keeps_log_ = true;
+    }
+  }
+}
+
 void Worker::on_tick() {
   const MonoTime now = loop_.now();
   const bool many = replicas_.size() > shared_.options.idle_groups_min;
@@ -342,9 +372,10 @@ void Worker::on_tick() {
   peers_.refresh();
   if (ticks_ % 4 == 0) {
     measure_memory();
-    if (options().engine == EngineKind::kMemory) {
-      shared_.wal.allow_more_segments(log_growth(shared_.admission.memory_used()) / options().wal_segment_bytes);
-    }
+    keep_log_for_backups();
+    uint64_t more = options().engine == EngineKind::kMemory ? log_growth(shared_.admission.memory_used()) : 0;
+    if (!cluster_state_->upkeep->backups.empty()) more += options().log_keep_bytes;
+    shared_.wal.allow_more_segments(more / options().wal_segment_bytes);
     uint64_t turn = ticks_ / 4;
     for (const auto& [id, reconciler] : reconcilers_) {
       const Replica& replica = reconciler->replica();

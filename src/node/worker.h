@@ -87,6 +87,9 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   Routing& routing() { return *routing_; }
   void set_cluster_state(ClusterStatePtr cluster_state);
   Rng fork_rng() { return rng_.fork(); }
+  // Whether requests of clients are refused, during a whole restore or a recovery.
+  bool is_closed() const { return is_closed_; }
+  Status why_closed() const;
 
   // --- Peers
   void on_raft(GroupId group, raft::Message message);
@@ -121,6 +124,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   void forward_write(const WriteForward& write, PeerReply reply) override;
   const ClusterStatePtr& cluster_state() const override { return cluster_state_; }
   const NodeOptions& options() const { return shared_.options; }
+  bool is_recovering() const override { return shared_.known_peers.fence() != cluster_state_->upkeep->recovery; }
   std::string refusal() const override { return shared_.registry.refusal(); }
 
  private:
@@ -181,6 +185,8 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   void rearm(Replica& replica);
   void on_tick();
   void measure_memory();
+  // Tells the replicas which entries backups still need.
+  void keep_log_for_backups();
   // Asks other nodes for the time.
   void ask_clock(NodeId peer);
   void compare_clocks();
@@ -206,12 +212,14 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   Rng rng_;
   ClusterStatePtr cluster_state_ = std::make_shared<const ClusterState>();
   Routing* routing_ = nullptr;
+  bool is_closed_ = is_recovering();
 
   std::map<GroupId, std::unique_ptr<Replica>> replicas_;
   std::unordered_map<GroupId, Replica*> by_id_;                      // the same, for fast lookup
   std::map<GroupId, std::unique_ptr<GroupReconciler>> reconcilers_;  // of groups that hold shards
   std::set<GroupId> saving_;  // a snapshot, a flush or an installation is in progress
   MonoTime copies_from_;
+  bool keeps_log_ = false;    // a replica keeps entries for a backup
   bool low_traffic_ = false;  // the worker has many replicas, which therefore send fewer messages
 
   std::vector<Replica*> awake_;  // have something to do in the next round

@@ -25,6 +25,24 @@ void Core::on_config_proposed(ConfigProposed&& proposed) {
   out_.proposals.push_back({.ticket = proposed.ticket, .status = {}, .id = entry});
 }
 
+void Core::on_force_membership(const ForceMembership& force) {
+  FLUX_CHECK(!installing_ && !membership().voters.empty());
+  Membership next{.voters = {id()}};
+  for (const NodeId node : force.learners) {
+    if (node != id() && membership().contains(node)) next.learners.insert(node);
+  }
+  for (const auto& [node, since] : membership().since) {
+    if (next.contains(node)) next.since.emplace(node, since);
+  }
+  become_follower(std::max(term_, force.above) + 1, kNobody);
+  const Index index = log_.last().index + 1;
+  log_.append(
+      {.index = index, .term = term_, .type = EntryType::kConfig, .data = encode_config(next, force.context.view())});
+  push_config(index, std::move(next));
+  trace("membership {} at {} by force", to_string(membership()), log_.last());
+  campaign_real(false);
+}
+
 Status Core::config_change_allowed() const {
   if (transfer_) return {ErrorCode::kUnavailable, "leadership is being transferred"};
   // A leader that has not committed in its own term cannot know whether an older change is still under way, and the

@@ -84,6 +84,8 @@ void Core::dispatch(Event&& event) {
                  [&](const PeerReachable& e) { on_peer_reachable(e.node); },
                  [&](const LeaderGone& e) { on_leader_gone(e.node); },
                  [&](const Campaign&) { campaign(); },
+                 [&](const HoldCommit& e) { on_hold_commit(e); },
+                 [&](const ForceMembership& e) { on_force_membership(e); },
              },
              event);
 }

@@ -244,6 +244,7 @@ class Core {
   void request_snapshot(NodeId to, Progress& peer);
   void broadcast_heartbeat();
   void send_heartbeat(NodeId to, Progress& peer, bool wants_reply);
+  void on_hold_commit(const HoldCommit& hold);
   void maybe_commit();
   void commit_to(Index index);
   bool has_committed() const;
@@ -260,6 +261,7 @@ class Core {
 
   // config_change.cc
   void on_config_proposed(ConfigProposed&& proposed);
+  void on_force_membership(const ForceMembership& force);
   Status config_change_allowed() const;
   Index joining_since() const;
   EntryId append_config(Membership next, std::string_view context);
@@ -343,6 +345,7 @@ class Core {
   bool lease_dropped_ = false;
   size_t uncommitted_bytes_ = 0;
   std::optional<Transfer> transfer_;
+  std::optional<Index> commit_limit_;  // see HoldCommit
 
   // Reads, by what they wait for: a round to start, a quorum to answer the round, being forwarded, the leader's answer.
   std::deque<PendingRead> reads_waiting_;

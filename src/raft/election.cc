@@ -133,6 +133,7 @@ void Core::become_leader() {
   round_ = 0;
   rounds_.clear();
   lease_dropped_ = false;
+  commit_limit_.reset();
   idle_ = false;
   active_at_ = now_;
   awake_since_ = now_;

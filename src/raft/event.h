@@ -100,8 +100,22 @@ struct LeaderGone {
 // Start an election now, as if the election timeout had passed.
 struct Campaign {};
 
+// While `on`, a leader commits nothing beyond the entry that is its last one now. It still appends and replicates.
+struct HoldCommit {
+  bool on = false;
+};
+
+// Makes this replica the only voter, in a term above `above`. Those of `learners` that are members stay as learners.
+// This breaks Raft's promises: entries that the other voters have committed may be lost. REQUIRES: the other voters
+// never reach a member again, and the replica has a membership and installs no snapshot.
+struct ForceMembership {
+  Term above;
+  NodeSet learners;
+  SharedBytes context;  // as in ConfigChange
+};
+
 using Event = std::variant<Tick, Received, Proposal, ReadRequested, ConfigProposed, TransferRequested, Persisted,
                            Applied, SnapshotPersisted, SnapshotRefused, SnapshotSent, Compacted, PeerUnreachable,
-                           PeerReachable, LeaderGone, Campaign>;
+                           PeerReachable, LeaderGone, Campaign, HoldCommit, ForceMembership>;
 
 }  // namespace flux::raft

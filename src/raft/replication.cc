@@ -136,13 +136,20 @@ void Core::send_heartbeat(NodeId to, Progress& peer, bool wants_reply) {
                      .patience = patience_asked()});
 }
 
+void Core::on_hold_commit(const HoldCommit& hold) {
+  if (role_ != Role::kLeader || hold.on == commit_limit_.has_value()) return;
+  commit_limit_ = hold.on ? std::optional(log_.last().index) : std::nullopt;
+  if (!hold.on) maybe_commit();
+}
+
 // Commits entries that a quorum has on disk, if the last of them is of our own term (paper, section 5.4.2). We count
 // for the quorum only if we are a voter, and only with entries that our own disk has.
 void Core::maybe_commit() {
   const Membership& config = membership();
-  const Index held = quorum::joint_value(config.voters, config.outgoing, [&](NodeId node) {
+  Index held = quorum::joint_value(config.voters, config.outgoing, [&](NodeId node) {
     return node == id() ? log_.persisted() : progress_.at(node).match;
   });
+  if (commit_limit_) held = std::min(held, *commit_limit_);
   if (held <= commit_) return;
   if (log_.term_at(held) != term_) {
     FLUX_PROBE("a quorum holds an entry of an older term");

@@ -78,6 +78,9 @@ int main_of(int argc, char** argv) {
   add_plan_commands(app, common, run);
   add_upgrade_commands(app, common, run);
   add_clock_commands(app, common, run);
+  add_recover_commands(app, common, run);
+  add_scrub_commands(app, common, run);
+  add_backup_commands(app, common, run);
   add_data_commands(app, common, run);
   add_watch_command(app, common, run);
   add_history_command(app, common, run);
@@ -109,7 +112,7 @@ int main_of(int argc, char** argv) {
   if (status.ok()) common.login.password = std::move(password).value();
   try {
     // Commands that talk to no node must work before the first certificates exist.
-    const bool is_local = app.got_subcommand("cert") || app.got_subcommand("wal");
+    const bool is_local = app.got_subcommand("cert") || app.got_subcommand("wal") || app.got_subcommand("snapshot");
     if (status.ok() && !is_local) status = open_network(common);
     if (status.ok()) status = run();
   } catch (const std::system_error& error) {  // fmt::print() throws it

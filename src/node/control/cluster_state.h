@@ -30,6 +30,7 @@ struct ClusterState {
   std::shared_ptr<const api::Users> users = std::make_shared<const api::Users>();
   std::map<KeyspaceId, api::FeedLimits> feeds;  // of the keyspaces that have a change feed
   ClusterVersion version = kVersion1;
+  std::shared_ptr<const api::Upkeep> upkeep = std::make_shared<const api::Upkeep>();
 
   // Calls `visit` for each open step of the active plans.
   template <typename Visit>

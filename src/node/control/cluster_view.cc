@@ -172,6 +172,16 @@ Result<ctrl::Command> to_command(const api::ClusterChange& change, const Cluster
             FLUX_TRY(const ctrl::PlanVerb verb, parse(kVerbs, "verb for a plan", c.verb));
             return ctrl::CommandBody(ctrl::ControlPlan{.plan = ctrl::PlanId(c.plan), .verb = verb});
           },
+          [](const api::ForgetBackups& c) -> Body {
+            return ctrl::CommandBody(ctrl::ForgetBackups{api::RepositoryId(c.repository)});
+          },
+          [](const api::SetScrub& c) -> Body { return ctrl::CommandBody(ctrl::SetScrub{c.every_ms}); },
+          [](const api::RequestScrub& c) -> Body {
+            return ctrl::CommandBody(ctrl::RequestScrub{c.group == kNoGroup ? std::nullopt : std::optional(c.group)});
+          },
+          [](const api::TrustReplica& c) -> Body {
+            return ctrl::CommandBody(ctrl::TrustReplica{.group = c.group, .node = c.node});
+          },
       },
       change.request);
   if (!body.ok()) return body.status();

@@ -24,6 +24,7 @@ GroupReconciler::GroupReconciler(ReconcilerHost& host, Replica& replica)
       mover_(host, replica, actions_) {}
 
 void GroupReconciler::reconcile() {
+  if (host_.is_recovering()) return members_.stop(), mover_.stop();
   const ctrl::Group* known = host_.cluster_state()->config->group(replica_.id());
   const bool is_known = known != nullptr && known->alive();
   if (!actions_.leads()) {
@@ -35,7 +36,7 @@ void GroupReconciler::reconcile() {
   }
   // A replica that is being removed must not speak for a new group with the same id.
   if (!is_known || replica_.retiring()) return;
-  if (follow_version() && follow_feeds()) follow_configuration();
+  if (follow_version() && follow_epoch() && follow_feeds()) follow_configuration();
   mover_.reconcile();
   if (!actions_.may_report()) return;
   members_.reconcile(*known);
@@ -57,6 +58,13 @@ bool GroupReconciler::follow_version() {
   const ClusterVersion wanted = host_.cluster_state()->version;
   if (replica_.state_machine().cluster_version() >= wanted) return true;
   return !applying_ && propose(kv::SetVersion{wanted});
+}
+
+bool GroupReconciler::follow_epoch() {
+  const api::Upkeep& upkeep = *host_.cluster_state()->upkeep;
+  const kv::SetEpoch wanted{.recoveries = upkeep.recoveries, .restore_steps = upkeep.restore_steps};
+  if (replica_.state_machine().epoch() >= wanted) return true;
+  return !applying_ && propose(wanted);
 }
 
 bool GroupReconciler::has_caught_up() {

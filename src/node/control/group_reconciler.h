@@ -35,10 +35,12 @@ class GroupReconciler {
   void snapshot_failed(NodeId to, const Status& why) { members_.snapshot_failed(to, why); }
 
  private:
-  // Proposes a command of follow_version() or follow_feeds(). Returns false: something is left to do.
+  // Proposes a command of one of the next functions. Returns false: something is left to do.
   bool propose(const kv::ShardCommand& command);
   // Logs the cluster version in the group. Returns whether nothing is left to do.
   bool follow_version();
+  // The same for recoveries and restores.
+  bool follow_epoch();
   // Whether the cluster state is at least as new as that of all earlier leaders. If that is not known, finds out.
   bool has_caught_up();
   // Begins and ends change feeds as the cluster state says. Returns whether nothing is left to do.

@@ -22,6 +22,8 @@ class ReconcilerHost {
   virtual const ControlOptions& control_options() const = 0;
   // The newest cluster state that this worker has.
   virtual const ClusterStatePtr& cluster_state() const = 0;
+  // Whether a recovery has begun and not ended. The cluster state may then disagree with the groups.
+  virtual bool is_recovering() const = 0;
   // Calls `done` once cluster_state() has every command that the controller committed before this call.
   virtual void catch_up(api::AdminDone done) = 0;
 

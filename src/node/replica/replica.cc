@@ -7,11 +7,10 @@
 #include "api/limits.h"
 #include "base/log.h"
 #include "base/probe.h"
+#include "node/replica/stored_membership.h"
 
 namespace flux::node {
 namespace {
-
-constexpr std::string_view kMembershipName = "membership";
 
 // See ReplicaHost::wrote_much().
 constexpr size_t kMuchWritten = 8_MiB;
@@ -459,14 +458,10 @@ void Replica::remember_outcomes(const Entry& entry) {
 }
 
 void Replica::apply_membership(const Entry& entry) {
-  const Result<raft::ConfigRecord> record = raft::decode_config(entry.data.view());
-  if (!record.ok()) return halt(record.status());
-  std::string bytes;
-  Encoder encoder(bytes);
-  raft::encode(encoder, record->membership);
-  state_machine_.put_system(kMembershipName, bytes);
+  const Result<raft::Membership> membership = store_membership(state_machine_, entry);
+  if (!membership.ok()) return halt(membership.status());
   state_changed_ = true;
-  log::info("group {}: {} is committed at {}", id_, raft::to_string(record->membership), entry.id());
+  log::info("group {}: {} is committed at {}", id_, raft::to_string(*membership), entry.id());
 }
 
 // The entry shows the outcome of its own writes, and of those that it has replaced.
@@ -662,6 +657,9 @@ Index Replica::followers_have() const {
     // A follower that receives a snapshot will need everything that is appended meanwhile.
     if (peer.state == raft::ProgressState::kSnapshot) has = core_->base_id().index;
     all_have = std::min(all_have, has);
+  }
+  for (const Index needed : backups_need_after) {
+    if (wal_.has_group(id_) && needed >= wal_.state(id_).base.index) all_have = std::min(all_have, needed);
   }
   return all_have;
 }

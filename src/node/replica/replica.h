@@ -201,7 +201,8 @@ class Replica final : public raft::LogReader {
   // Payload bytes applied since the newest snapshot.
   uint64_t bytes_since_snapshot() const { return bytes_since_snapshot_; }
   EntryId last_snapshot() const { return last_snapshot_; }
-  // The log up to here is not needed by any follower that answers. Of one that receives a snapshot, what the log has.
+  // The log up to here is not needed by any backup, or any follower that answers. Of a follower that receives a
+  // snapshot, what the log has.
   Index followers_have() const;
   // Describes a snapshot of the present state.
   raft::SnapshotMeta snapshot_meta() const { return core_->snapshot_meta(state_machine_.applied().index); }
@@ -230,8 +231,10 @@ class Replica final : public raft::LogReader {
   bool in_request_list = false;
   env::TimerId timer;
   MonoTime timer_at = MonoTime::infinite();
-  MonoTime shorten_not_before;  // after a failure to save the state
-  uint64_t snapshot_bytes = 0;  // size of the newest snapshot that this process has saved or loaded
+  MonoTime shorten_not_before;            // after a failure to save the state
+  uint64_t snapshot_bytes = 0;            // size of the newest snapshot that this process has saved or loaded
+  ConfigNum born;                         // ctrl::Group::born
+  std::vector<Index> backups_need_after;  // the log keeps the entries after these, as far as it has them
 
  private:
   // Effects that must wait until the log is durable up to `lsn`.

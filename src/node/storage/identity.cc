@@ -239,13 +239,13 @@ Status KnownPeers::admit(const net::Hello& hello) {
     return Status(
         ErrorCode::kPrecondition,
         fmt::format("node {} ('{}') came back with another data directory, and has lost what it had promised to keep. "
-                    "Stop it, empty its directory, and replace it: fluxctl node replace",
+                    "Stop it, and replace it: fluxctl node replace",
                     hello.node, hello.name));
   }
   if (hello.boot < met.boot) {
     return Status(ErrorCode::kPrecondition,
                   fmt::format("node {} ('{}') came back with an older copy of its data directory (start {}, after "
-                              "start {}). Stop it, empty its directory, and replace it: fluxctl node replace",
+                              "start {}). Stop it, and replace it: fluxctl node replace",
                               hello.node, hello.name, hello.boot, met.boot));
   }
   // A copy also counts its starts, but it does not know the random numbers of starts after it was made.
@@ -253,7 +253,7 @@ Status KnownPeers::admit(const net::Hello& hello) {
   if (met.store != 0 && since < hello.starts.size() && hello.starts[hello.starts.size() - 1 - since] != met.start) {
     return Status(ErrorCode::kPrecondition,
                   fmt::format("node {} ('{}') came back with an older copy of its data directory (it has no record "
-                              "of its start {}). Stop it, empty its directory, and replace it: fluxctl node replace",
+                              "of its start {}). Stop it, and replace it: fluxctl node replace",
                               hello.node, hello.name, met.boot));
   }
   if (met.store == hello.store && met.boot == hello.boot) return {};

@@ -6,11 +6,13 @@
 // docs/formats/identity.md describes the bytes.
 #pragma once
 
+#include <atomic>
 #include <map>
 #include <mutex>
 #include <string>
 #include <vector>
 
+#include "api/upkeep.h"
 #include "base/fields.h"
 #include "env/fs.h"
 #include "net/handshake.h"
@@ -114,6 +116,8 @@ class KnownPeers {
   // Adds the peers that another node has met and this one has not. Durable on return.
   Status learn(const MetPeers& met);
   MetPeers all();
+  // The timeline of the newest recovery that this node has taken part in; 0: none.
+  api::TimelineId fence() const { return fence_; }
 
  private:
   KnownPeers(env::Fs& fs, std::string data_dir) : fs_(fs), data_dir_(std::move(data_dir)) {}
@@ -123,6 +127,7 @@ class KnownPeers {
   const std::string data_dir_;
   std::mutex mutex_;
   MetPeers met_;  // guarded by mutex_
+  std::atomic<api::TimelineId> fence_;
 };
 
 }  // namespace flux::node

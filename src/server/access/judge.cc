@@ -199,6 +199,7 @@ Status check_command(Principal& principal, const api::Command& command) {
           [&](const api::Script& c) { return check_script(principal, c); },
           [&](const api::KillScript&) { return principal.check({.command = id<"script|kill">()}); },
           // These are never for clients.
+          [&](const api::Load&) { return principal.check({.command = id<"flux.restore">()}); },
           [&](const api::Effects&) { return principal.check({.command = id<"flux.cluster">()}); },
           [&](const api::ExpireDue&) { return principal.check({.command = id<"flux.cluster">()}); },
           [&](const api::Control&) { return principal.check({.command = id<"flux.cluster">()}); },

@@ -152,6 +152,36 @@ api::ClusterRequest control_plan(Body& body) {
   return request;
 }
 
+api::ClusterRequest forget_backups(Body& body) {
+  api::ForgetBackups request;
+  std::string id;
+  body.text("repository", id, Need::kOptional);
+  const auto [end, error] = std::from_chars(id.data(), id.data() + id.size(), request.repository, 16);
+  if (!id.empty() && (error != std::errc() || end != id.data() + id.size() || request.repository == 0)) {
+    body.refuse("\"repository\" is no id of a repository");
+  }
+  return request;
+}
+
+api::ClusterRequest set_scrub(Body& body) {
+  api::SetScrub request;
+  body.number("every_ms", request.every_ms);
+  return request;
+}
+
+api::ClusterRequest request_scrub(Body& body) {
+  api::RequestScrub request;
+  body.number("group", request.group, Need::kOptional);
+  return request;
+}
+
+api::ClusterRequest trust_replica(Body& body) {
+  api::TrustReplica request;
+  body.number("group", request.group);
+  body.id("trust", request.node);
+  return request;
+}
+
 struct Change {
   std::string_view path;
   api::ClusterRequest (*read)(Body&);
@@ -175,6 +205,10 @@ constexpr std::array kChanges = std::to_array<Change>({
     {"balance", set_balance},
     {"plan/limits", set_limits},
     {"plan", control_plan},
+    {"backup/forget", forget_backups},
+    {"scrub/every", set_scrub},
+    {"scrub/now", request_scrub},
+    {"scrub/repair", trust_replica},
 });
 static_assert(kChanges.size() == std::variant_size_v<api::ClusterRequest>);
 

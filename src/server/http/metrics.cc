@@ -5,6 +5,8 @@
 #include <limits>
 #include <utility>
 
+#include "server/http/upkeep_routes.h"
+
 namespace flux::server::http {
 
 prometheus::ClientMetric& MetricsBuilder::add(const std::string& name, const std::string& help,
@@ -60,6 +62,7 @@ void MetricsBuilder::histogram_seconds(const std::string& name, const std::strin
 }
 
 void add_status_metrics(MetricsBuilder& builder, const api::NodeStatus& status) {
+  add_upkeep_metrics(builder, status);
   builder.gauge("fluxkv_build_info", "Always 1; the labels have the version and the engine.", 1,
                 {{"version", status.version}, {"engine", status.engine}});
   builder.gauge("fluxkv_unsafe_fsync",

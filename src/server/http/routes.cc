@@ -17,6 +17,7 @@
 #include "server/http/kv_routes.h"
 #include "server/http/metrics.h"
 #include "server/http/openapi.h"
+#include "server/http/upkeep_routes.h"
 #include "server/http/watch_route.h"
 
 namespace flux::server::http {
@@ -306,6 +307,7 @@ std::vector<Operation> all_operations() {
        .handler = with_request_and_admin<post_transfer>,
        .command = kAdministration,
        .body_type = kJson}};
+  add_upkeep_operations(all);
   for (const std::string_view change : cluster_changes()) {
     all.push_back({.method = "POST",
                    .path = fmt::format("/cluster/{}", change),

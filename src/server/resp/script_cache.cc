@@ -6,15 +6,15 @@
 
 #include "api/keyspace.h"
 #include "api/limits.h"
+#include "api/system_keys.h"
 #include "base/text.h"
 
 namespace flux::server::resp {
 namespace {
 
-// The key of the catalog that counts the bytes of its scripts. The other keys are their SHA-1s.
-constexpr std::string_view kScriptBytesKey = "script bytes";
+using api::kScriptBytesKey;
+using api::kScriptOverheadBytes;
 
-constexpr size_t kScriptOverheadBytes = 256;
 constexpr uint64_t kScriptsPartOfMemory = 8;
 
 size_t cost_of(const ScriptText& script) { return script.text.size() + kScriptOverheadBytes; }

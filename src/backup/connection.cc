@@ -1,0 +1,148 @@
+#include "backup/connection.h"
+
+#include <fmt/core.h>
+
+#include <atomic>
+#include <boost/asio/buffer.hpp>
+#include <boost/beast/http/parser.hpp>
+#include <boost/beast/http/string_body.hpp>
+#include <boost/json.hpp>
+#include <mutex>
+#include <thread>
+
+#include "api/limits.h"
+#include "api/tool_calls.h"
+#include "base/entropy.h"
+
+namespace flux::backup {
+namespace {
+
+// Nodes close a connection after ten idle seconds.
+constexpr Micros kIdleMax = Millis(5'000);
+
+Status status_of(int http_status, const std::string& body, const std::string& node) {
+  boost::system::error_code error;
+  const boost::json::value answer = boost::json::parse(body, error);
+  const auto text = [&](const char* pointer) {
+    const boost::json::value* const found = answer.find_pointer(pointer, error);
+    return found != nullptr && found->is_string() ? std::string(found->get_string()) : std::string();
+  };
+  const std::string name = text("/error/code"), message = text("/error/message");
+  if (message.starts_with("there is nothing at")) {
+    return {ErrorCode::kUnsupported, fmt::format("{} is a gateway, or a node of an older release", node)};
+  }
+  for (uint8_t code = 1; code <= static_cast<uint8_t>(kLastErrorCode); ++code) {
+    if (to_string(static_cast<ErrorCode>(code)) == name) return {static_cast<ErrorCode>(code), message};
+  }
+  return {http_status >= 500 ? ErrorCode::kUnavailable : ErrorCode::kUnsupported,
+          fmt::format("{} answers with HTTP status {}, and not as a node of FluxKV", node, http_status)};
+}
+
+class HttpConnection final : public Connection {
+ public:
+  HttpConnection(std::shared_ptr<env::Network> network, std::vector<env::Address> nodes, client::Login login,
+                 Micros timeout)
+      : network_(std::move(network)), nodes_(std::move(nodes)), login_(std::move(login)), timeout_(timeout) {}
+
+  Result<std::string> call(api::Tool tool, std::string_view request) override {
+    Result<Line> line = take_line();
+    if (!line.ok()) return line.status();
+    Result<std::string> answer = exchange(*line, tool, request);
+    if (may_pass(answer.status().code())) next_node_ = line->node + 1;
+    if (!answer.ok()) return answer;
+    line->used = now();
+    const std::lock_guard lock(mutex_);
+    if (line->socket != nullptr) idle_.push_back(std::move(line).value());
+    return answer;
+  }
+
+  MonoTime now() override {
+    return MonoTime(std::chrono::duration_cast<Micros>(std::chrono::steady_clock::now().time_since_epoch()));
+  }
+  void sleep(Micros time) override { std::this_thread::sleep_for(time); }
+  uint64_t entropy() override { return system_entropy(); }
+  bool is_thread_safe() const override { return true; }
+
+ private:
+  struct Line {
+    std::unique_ptr<client::Socket> socket;
+    size_t node = 0;
+    MonoTime used;
+  };
+
+  Result<Line> take_line() {
+    const size_t first = next_node_ % nodes_.size();
+    {
+      const std::lock_guard lock(mutex_);
+      std::erase_if(idle_, [&](const Line& each) { return each.node != first || now() > each.used + kIdleMax; });
+      if (!idle_.empty()) {
+        Line line = std::move(idle_.back());
+        idle_.pop_back();
+        return line;
+      }
+    }
+    Status failure;
+    for (size_t i = 0; i < nodes_.size(); ++i) {
+      const size_t node = (first + i) % nodes_.size();
+      auto socket = client::Socket::connect(*network_, nodes_[node], timeout_);
+      if (socket.ok()) return next_node_ = node, Line{.socket = std::move(socket).value(), .node = node};
+      failure = socket.status();
+    }
+    if (failure.code() == ErrorCode::kPrecondition) return failure;  // TLS
+    return Status(ErrorCode::kUnavailable, failure.message());
+  }
+
+  Result<std::string> exchange(Line& line, api::Tool tool, std::string_view request) {
+    namespace beast = boost::beast::http;
+    const std::string node = nodes_[line.node].to_string();
+    std::string checksum;
+    Encoder(checksum).u32(crc32c(request));
+    line.socket->write(fmt::format("POST {} HTTP/1.1\r\nHost: {}\r\n{}Content-Length: {}\r\n\r\n", api::path_of(tool),
+                                   node, client::authorization(login_), request.size() + checksum.size()));
+    line.socket->write(request);
+    line.socket->write(checksum);
+    beast::response_parser<beast::string_body> parser;
+    parser.eager(true);
+    parser.body_limit(api::kPeerFrameBytesMax);
+    for (std::string received; !parser.is_done();) {
+      Result<std::string> more = line.socket->read();
+      if (!more.ok() || more->empty()) {
+        const std::string why = more.ok() ? "the connection was closed" : more.status().message();
+        return Status(ErrorCode::kOutcomeUnknown, fmt::format("{}: {}", node, why));
+      }
+      received = received.empty() ? std::move(more).value() : received + *more;
+      boost::system::error_code error;
+      received.erase(0, parser.put(boost::asio::buffer(received), error));
+      if (error && error != beast::error::need_more) {
+        return Status(ErrorCode::kUnsupported,
+                      fmt::format("{} does not answer in HTTP; name a node's HTTP port", node));
+      }
+    }
+    if (!parser.keep_alive()) line.socket.reset();
+    std::string& body = parser.get().body();
+    if (const auto status = static_cast<int>(parser.get().result_int()); status != 200) {
+      return status_of(status, body, node);
+    }
+    const Result<std::string_view> answer = api::without_checksum(body);
+    if (!answer.ok()) return Status(ErrorCode::kOutcomeUnknown, fmt::format("the answer of {} is damaged", node));
+    body.resize(answer->size());
+    return std::move(body);
+  }
+
+  const std::shared_ptr<env::Network> network_;
+  const std::vector<env::Address> nodes_;
+  const client::Login login_;
+  const Micros timeout_;
+  std::atomic<size_t> next_node_ = 0;
+  std::mutex mutex_;
+  std::vector<Line> idle_;  // guarded by mutex_
+};
+
+}  // namespace
+
+std::unique_ptr<Connection> connect_over_http(std::shared_ptr<env::Network> network, std::vector<env::Address> nodes,
+                                              client::Login login, Micros timeout) {
+  return std::make_unique<HttpConnection>(std::move(network), std::move(nodes), std::move(login), timeout);
+}
+
+}  // namespace flux::backup

@@ -1,0 +1,41 @@
+// A place for immutable objects: a directory, or a bucket of S3.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/status.h"
+#include "base/types.h"
+
+namespace flux::backup {
+
+inline constexpr size_t kObjectBytesMax = 64_MiB;
+
+// Names consist of a-z, 0-9, '-' and '/'. Thread-safe.
+//
+// Errors of all calls name the object: kUnavailable if a later try may succeed, kPermissionDenied, kNoSpace, kIo. A
+// store tries again by itself for some seconds. After an error a put may have happened.
+class Store {
+ public:
+  virtual ~Store() = default;
+  // Creates an object, whole or not at all. Durable on return. kAlreadyExists if the name is taken, perhaps by an
+  // earlier try of this very call; the object is then unchanged.
+  virtual Status put(const std::string& name, std::string_view bytes) = 0;
+  // kNotFound if there is no such object, kTooLarge if it has more than kObjectBytesMax.
+  virtual Result<std::string> get(const std::string& name) = 0;
+  // OK if there is no such object.
+  virtual Status remove(const std::string& name) = 0;
+  // Returns the first names that begin with `folder`, which is empty or ends with '/', and are greater than `after`, in
+  // order. The store chooses how many; none means that there are no more.
+  virtual Result<std::vector<std::string>> list(const std::string& folder, const std::string& after) = 0;
+  // The place for messages, without credentials.
+  virtual std::string shown() const = 0;
+};
+
+// Opens "file:DIR", a plain path, or "s3://BUCKET/PATH?endpoint=URL&credentials-file=FILE[&region=R][&ca=FILE]". Makes
+// no connection and creates nothing. kInvalidArgument says what is wrong.
+Result<std::unique_ptr<Store>> open_store(std::string_view place);
+
+}  // namespace flux::backup

@@ -1,0 +1,125 @@
+// The effects of the commands of a restore.
+//
+// A collection that comes in several pieces is built beside its key. Until the last piece, its head is in a part that
+// no generation owns. So the head moves with the shard and is erased with the shard's keys, as the other parts are.
+#include "base/fields.h"
+#include "kv/collection_format.h"
+#include "kv/hash.h"
+#include "kv/state_machine.h"
+
+namespace flux::kv {
+namespace {
+
+// A version that is further ahead of the log's clock does not move that clock.
+constexpr uint64_t kAheadMaxMs = 60'000;
+// Beyond this limit versions could run out.
+constexpr Version kLoadedVersionMax{UINT64_MAX / 2};
+
+struct Staged {
+  uint64_t attempt = 0;
+  uint32_t next_piece = 0;
+  bool is_spread = false;
+  std::string head;
+  static void fields(auto& self, auto& io) { io(fixed(self.attempt), self.next_piece, self.is_spread, self.head); }
+  Record record() const { return {.value = head, .type = api::ValueType::kHash, .is_spread = is_spread}; }
+};
+
+// No generation begins with 0xFF. The home of a range keyspace has the key already.
+std::string staged_key(api::KeyspaceRef keyspace, std::string_view encoded_key) {
+  const bool is_shared = keyspace.kind == api::KeyspaceKind::kHash;
+  return (home_of(encoded_key) + '\xFF').append(is_shared ? api::decoded_key(encoded_key) : std::string_view());
+}
+
+Status tell(api::CommandResult& result, api::Load::Outcome outcome) {
+  result.integer = static_cast<int64_t>(outcome);
+  result.applied = outcome == api::Load::Outcome::kStored || outcome == api::Load::Outcome::kStaged;
+  return {};
+}
+
+}  // namespace
+
+Status StateMachine::apply_shard(const SetEpoch& command, Version, api::CommandResult& result) {
+  if (command <= epoch_) return {};
+  // Readers may have seen changes that the recovery has lost. The feeds begin anew, so they are told of a gap.
+  if (command.recoveries > epoch_.recoveries) {
+    for (const auto& [keyspace, limits] : feeds_.limits()) feeds_.end(draft_, keyspace);
+  }
+  epoch_ = command;
+  draft_.put_raw(engine::Family::kMeta, kEpochKey, write_fields(epoch_));
+  result.applied = true;
+  return {};
+}
+
+Status StateMachine::apply_load(const api::Load& command, Version version, api::CommandResult& result) {
+  using enum api::Load::Outcome;
+  const bool is_exact = command.mode == api::Load::Mode::kExact;
+  if (is_exact && !epoch_.is_restoring()) return tell(result, kNotRestoring);
+  if (is_exact && (command.version == Version() || command.version > kLoadedVersionMax)) {
+    return invalid_argument("the version of a loaded key is out of range");
+  }
+  encode_key(command.key);
+  if (command.piece != 0 || !command.is_last) return load_piece(command, version, result);
+  FLUX_TRY(const Current now, current(key_));
+  if (const auto obstacle = obstacle_to(command, now)) return tell(result, *obstacle);
+  if (command.type == api::ValueType::kHash) {
+    const Version stored = is_exact ? command.version : version;
+    FLUX_RETURN_IF_ERROR(create_hash(key_, command.contents, stored, command.deadline, now.stored));
+  } else {
+    FLUX_RETURN_IF_ERROR(check_string_size(command.contents.size()));
+    store(key_, is_exact ? command.version : version, command.deadline, command.contents, now.stored);
+  }
+  if (is_exact) raise_version_to(command.version);
+  return tell(result, kStored);
+}
+
+std::optional<api::Load::Outcome> StateMachine::obstacle_to(const api::Load& command, const Current& now) const {
+  if (command.deadline && *command.deadline <= now_) return api::Load::Outcome::kExpired;
+  if (now.live && command.mode != api::Load::Mode::kReplace) return api::Load::Outcome::kKept;
+  return std::nullopt;
+}
+
+Status StateMachine::load_piece(const api::Load& command, Version version, api::CommandResult& result) {
+  using enum api::Load::Outcome;
+  if (command.type != api::ValueType::kHash) return invalid_argument("only a collection comes in pieces");
+  const std::string place = staged_key(keyspace_, key_);
+  if (place.size() > kPartKeyBytesMax) return {ErrorCode::kTooLarge, "the key is too long for a collection"};
+  std::optional<Staged> staged;
+  FLUX_TRY(const std::optional<std::string> bytes, draft_.get_raw(engine::Family::kParts, place));
+  if (bytes) {
+    FLUX_TRY(staged, read_fields<Staged>(*bytes, "a collection that is being loaded"));
+  }
+  const bool is_ours = staged && staged->attempt == command.attempt;
+  if (is_ours && command.piece < staged->next_piece) return tell(result, kStaged);  // it came twice
+  if (command.piece != (is_ours ? staged->next_piece : 0)) return tell(result, kBroken);
+  const Record before = staged ? staged->record() : Record();
+  const auto discard = [&] {
+    if (staged) draft_.erase_part(key_, place);
+    if (before.is_spread) draft_.erase_parts(key_, parts_prefix(key_, before));
+  };
+  FLUX_TRY(const Current now, current(key_));
+  if (const auto obstacle = obstacle_to(command, now)) return discard(), tell(result, *obstacle);
+  FLUX_TRY(Hash hash, Hash::open(draft_, key_, is_ours ? &before : nullptr));
+  FLUX_RETURN_IF_ERROR(hash.set_pairs(command.contents, false).status());
+  written_bytes_ += command.contents.size();
+  if (!is_ours) discard();
+  const Staged next{
+      .attempt = command.attempt, .next_piece = command.piece + 1, .is_spread = hash.is_spread(), .head = hash.head()};
+  if (!command.is_last) return draft_.put_part(key_, place, write_fields(next)), tell(result, kStaged);
+  draft_.erase_part(key_, place);
+  Record record = next.record();
+  record.version = command.mode == api::Load::Mode::kExact ? command.version : version;
+  record.deadline = command.deadline;
+  draft_.store(key_, record, now.stored, api::unlisted_edits());
+  raise_version_to(record.version);
+  return tell(result, kStored);
+}
+
+void StateMachine::raise_version_to(Version version) {
+  if (version <= last_version_) return;
+  const bool is_far_ahead = wall_of(version) > clock() + kAheadMaxMs;
+  if (is_far_ahead) own_clock_ = clock();
+  last_version_ = version;
+  if (is_far_ahead) note_versions_ahead();
+}
+
+}  // namespace flux::kv

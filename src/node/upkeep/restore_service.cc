@@ -1,0 +1,7 @@
+#include "node/upkeep/parts.h"
+
+namespace flux::node {
+
+std::unique_ptr<UpkeepService> make_restore_service(const UpkeepParts&) { return std::make_unique<UpkeepService>(); }
+
+}  // namespace flux::node

@@ -1,0 +1,169 @@
+#include "server/http/upkeep_routes.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <boost/json.hpp>
+
+#include "api/limits.h"
+#include "api/tool_calls.h"
+#include "api/upkeep.h"
+#include "server/http/json.h"
+
+namespace flux::server::http {
+namespace {
+
+namespace json = boost::json;
+
+std::string hex_id(uint64_t id) { return fmt::format("{:016x}", id); }
+
+double seconds_since(WallMillis then, WallMillis now) { return static_cast<double>(now - std::min(then, now)) / 1000; }
+
+bool has_diverged(const api::ScrubRecord& record) {
+  const auto differs = [&](const auto& each) { return each.second != record.hashes.begin()->second; };
+  return !record.wrong.empty() || (!record.trusted && std::ranges::any_of(record.hashes, differs));
+}
+
+json::value backups_json(const api::NodeStatus& status) {
+  json::array backups;
+  for (const auto& [id, report] : status.upkeep->backups) {
+    const bool has_cut = report.complete_at != WallMillis();
+    backups.push_back(json::object{{"repository", hex_id(id.value())},
+                                   {"place", report.place},
+                                   {"continuous", report.is_continuous},
+                                   {"timeline", hex_id(report.timeline.value())},
+                                   {"complete_at_ms", report.complete_at.value()},
+                                   {"age_ms", has_cut ? status.now - std::min(report.complete_at, status.now) : 0},
+                                   {"reported_at_ms", report.reported.value()}});
+  }
+  json::object answer{{"backups", std::move(backups)}, {"restoring", nullptr}};
+  if (status.upkeep->restore) answer["restoring"] = hex_id(status.upkeep->restore->repository.value());
+  return answer;
+}
+
+json::value timelines_json(const api::NodeStatus& status) {
+  constexpr const char* kCauses[] = {"first_backup", "restore", "recovery"};
+  json::array timelines;
+  for (const api::Timeline& timeline : status.upkeep->timelines) {
+    json::array forks, dropped;
+    for (const api::Fork& fork : timeline.forks) {
+      forks.push_back(json::object{{"group", fork.group.value()},
+                                   {"index", fork.last.index.value()},
+                                   {"term", fork.last.term.value()},
+                                   {"time_ms", fork.time.value()},
+                                   {"node", fork.node.value()}});
+    }
+    for (const GroupId group : timeline.dropped) dropped.push_back(group.value());
+    timelines.push_back(json::object{{"id", hex_id(timeline.id.value())},
+                                     {"cause", kCauses[static_cast<size_t>(timeline.cause) - 1]},
+                                     {"began_at_ms", timeline.began.value()},
+                                     {"forks", std::move(forks)},
+                                     {"dropped_groups", std::move(dropped)}});
+  }
+  return json::object{{"timelines", std::move(timelines)}};
+}
+
+json::value scrubs_json(const api::NodeStatus& status) {
+  json::array groups;
+  for (const auto& [group, record] : status.upkeep->scrubs) {
+    json::array replicas;
+    for (const auto& [node, hash] : record.hashes) {
+      const auto damage = record.damage.find(node);
+      replicas.push_back(json::object{{"node", node.value()},
+                                      {"hash", hex_id(hash)},
+                                      {"trusted", record.trusted == hash},
+                                      {"awaits_repair", record.wrong.contains(node)},
+                                      {"damage", damage != record.damage.end() ? damage->second : ""}});
+    }
+    groups.push_back(json::object{{"id", group.value()},
+                                  {"checked_at_ms", record.time.value()},
+                                  {"index", record.index.value()},
+                                  {"requested", record.is_requested},
+                                  {"diverged", has_diverged(record)},
+                                  {"repairs", record.repairs},
+                                  {"replicas", std::move(replicas)}});
+  }
+  return json::object{{"every_ms", status.upkeep->scrub_every_ms}, {"groups", std::move(groups)}};
+}
+
+template <auto describe>
+void get_upkeep(const Request&, const LoopServices& services, Respond respond) {
+  services.admin->status([respond = std::move(respond)](const api::NodeStatus& status) mutable {
+    if (status.upkeep == nullptr) return respond(error_response({ErrorCode::kUnsupported, "ask a node"}));
+    respond({.body = pretty(describe(status))});
+  });
+}
+
+template <api::Tool tool>
+void post_call(const Request& request, const LoopServices& services, Respond respond) {
+  const Result<std::string_view> call = api::without_checksum(request.body);
+  if (!call.ok()) return respond(error_response(invalid_argument(call.status().message())));
+  services.admin->call(tool, std::string(*call), [respond = std::move(respond)](Result<std::string> answer) mutable {
+    if (!answer.ok()) return respond(error_response(answer.status()));
+    api::append_checksum(*answer);
+    respond({.content_type = "application/octet-stream", .body = std::move(answer).value()});
+  });
+}
+
+}  // namespace
+
+void add_upkeep_operations(Operations& operations) {
+  const auto add_get = [&](const char* path, std::string_view what, Operation::Handler handler) {
+    operations.push_back({.method = "GET", .path = path, .what = what, .handler = handler, .command = "info"});
+  };
+  add_get("/cluster/backups", "The backups that agents have reported", get_upkeep<backups_json>);
+  add_get("/cluster/timelines", "The restores and recoveries of the cluster", get_upkeep<timelines_json>);
+  add_get("/cluster/scrubs", "The newest comparison of each group's replicas", get_upkeep<scrubs_json>);
+  const auto add_call = [&](api::Tool tool, std::string_view what, Operation::Handler handler, std::string_view right,
+                            size_t bytes_max) {
+    operations.push_back({.method = "POST",
+                          .path = std::string(api::path_of(tool)),
+                          .what = what,
+                          .handler = handler,
+                          .command = right,
+                          .body_type = "application/octet-stream",
+                          .answer_type = "application/octet-stream",
+                          .body_bytes_max = bytes_max});
+  };
+  using enum api::Tool;
+  add_call(kBackup, "A call of 'fluxkv backup'", post_call<kBackup>, "flux.backup", 1_MiB);
+  add_call(kRestore, "A call of 'fluxkv restore'", post_call<kRestore>, "flux.restore", api::kEntryBytesMax);
+  add_call(kRecovery, "A call of 'fluxctl recover'", post_call<kRecovery>, "flux.cluster", 8_MiB);
+}
+
+void add_upkeep_metrics(MetricsBuilder& builder, const api::NodeStatus& status) {
+  if (status.upkeep == nullptr) return;
+  const api::Upkeep& upkeep = *status.upkeep;
+  // Every continuous backup must be fresh. Of single backups, the newest one counts.
+  std::optional<WallMillis> oldest_continuous, newest_single;
+  for (const auto& [id, report] : upkeep.backups) {
+    const WallMillis at = report.complete_at != WallMillis() ? report.complete_at : report.reported;
+    if (report.is_continuous) oldest_continuous = std::min(oldest_continuous.value_or(at), at);
+    if (!report.is_continuous && report.complete_at != WallMillis()) {
+      newest_single = std::max(newest_single.value_or(at), at);
+    }
+  }
+  if (const std::optional<WallMillis> at = oldest_continuous ? oldest_continuous : newest_single) {
+    builder.gauge("fluxkv_backup_age_seconds", "Time since the moment up to which the backup has every write.",
+                  seconds_since(*at, status.now));
+    builder.gauge("fluxkv_backup_continuous", "1 if an agent is expected to follow the cluster.",
+                  oldest_continuous ? 1 : 0);
+  }
+  builder.gauge("fluxkv_restoring", "1 while a whole restore keeps clients out.", upkeep.restore ? 1 : 0);
+  const auto label = [](GroupId group) { return Labels{{"group", fmt::format("{}", group)}}; };
+  for (const auto& [group, record] : upkeep.scrubs) {
+    builder.gauge("fluxkv_group_diverged", "1 if replicas of the group differ and are not repaired yet.",
+                  has_diverged(record) ? 1 : 0, label(group));
+  }
+  for (const auto& [group, record] : upkeep.scrubs) {
+    builder.counter("fluxkv_group_repairs_total", "Replicas that differed from the others and were repaired.",
+                    static_cast<double>(record.repairs), label(group));
+  }
+  for (const auto& [group, record] : upkeep.scrubs) {
+    if (record.time == WallMillis()) continue;
+    builder.gauge("fluxkv_group_scrub_age_seconds", "Time since the replicas of the group were compared.",
+                  seconds_since(record.time, status.now), label(group));
+  }
+}
+
+}  // namespace flux::server::http
