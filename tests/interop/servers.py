@@ -1,4 +1,5 @@
-"""The broker and the database of the Compose stack, in the major versions of their images."""
+"""The broker and the database of the Compose stack, in the major versions of their images, and a server of S3."""
+import hashlib
 import os
 import pathlib
 import subprocess
@@ -68,3 +69,42 @@ class MySql8(Service):
             with connection.cursor() as cursor:
                 cursor.execute(statement)
                 return cursor.fetchall()
+
+
+class MinIo(Service):
+    """A server of S3 with the empty bucket `backups`. The file `credentials` has the keys of its root user."""
+
+    KEY, SECRET, BUCKET = "fluxkv-test", "not/a+secret", "backups"
+
+    def __init__(self):
+        self.program = install("minio-server", "2025") / "bin/minio"
+        super().__init__()
+        (self.port,) = free_ports(1)
+        self.endpoint = f"http://127.0.0.1:{self.port}"
+        self.credentials = self.dir / "credentials"
+        self.credentials.write_text(
+            f"[default]\naws_access_key_id = {self.KEY}\naws_secret_access_key = {self.SECRET}\n")
+
+    def command(self):
+        return [self.program, "server", "--quiet", f"--address=127.0.0.1:{self.port}", self.dir / "data"]
+
+    def environment(self):
+        return {"HOME": str(self.dir), "PATH": os.environ["PATH"], "MINIO_ROOT_USER": self.KEY,
+                "MINIO_ROOT_PASSWORD": self.SECRET, "MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
+
+    def wait_ready(self):
+        # 409: the bucket has survived a restart.
+        wait_for("MinIO", lambda: self.ask("PUT", "")[0] in (200, 409), 60)
+
+    def repository(self, path="repo"):
+        return f"s3://{self.BUCKET}/{path}?endpoint={self.endpoint}&credentials-file={self.credentials}"
+
+    def ask(self, method, key, body=b""):
+        """Sends a signed request for a key of the bucket. Returns the status, 0 without an answer, and the body."""
+        done = subprocess.run(
+            ["curl", "--silent", "--noproxy", "*", "--request", method, "--write-out", "%{http_code}",
+             "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{self.KEY}:{self.SECRET}",
+             "--header", f"x-amz-content-sha256: {hashlib.sha256(body).hexdigest()}",
+             *(["--data-binary", "@-"] if body else []), f"{self.endpoint}/{self.BUCKET}/{key}"],
+            input=body, capture_output=True, timeout=60)
+        return int(done.stdout[-3:]), done.stdout[:-3]
