@@ -1,5 +1,5 @@
 flux_library(base
-  SOURCES status.cc check.cc cluster_version.cc crc32c.cc entropy.cc glob.cc hlc.cc histogram.cc log.cc codec.cc probe.cc trace.cc
+  SOURCES status.cc check.cc cluster_version.cc crc32c.cc entropy.cc glob.cc hlc.cc histogram.cc log.cc codec.cc probe.cc progress.cc trace.cc
     text_file.cc values.cc
   USES fmt::fmt spdlog::spdlog PkgConfig::ISAL)
 
