@@ -129,7 +129,12 @@ Result<SnapshotInfo> save_snapshot(const Snapshot& snapshot, env::Fs& fs, std::s
 
 Result<std::unique_ptr<SnapshotReader>> SnapshotReader::open_unverified(env::Fs& fs, const std::string& path) {
   FLUX_TRY(std::unique_ptr<env::File> file, fs.open(path, env::OpenMode::kRead));
-  std::unique_ptr<SnapshotReader> reader(new SnapshotReader(path, std::move(file)));
+  return open_unverified(std::move(file), path);
+}
+
+Result<std::unique_ptr<SnapshotReader>> SnapshotReader::open_unverified(std::unique_ptr<env::File> file,
+                                                                        std::string name) {
+  std::unique_ptr<SnapshotReader> reader(new SnapshotReader(std::move(name), std::move(file)));
   FLUX_TRY(const FrameHeader header, reader->read_frame());
   if (header.kind != FrameKind::kHeader) return reader->corrupt("no header");
   FLUX_TRY(reader->meta_, decode_snapshot_meta(reader->chunk_));

@@ -55,6 +55,8 @@ class SnapshotReader {
   // Opens a file and reads its meta data. Errors of all calls: kCorruption: a byte is wrong, missing or too many, and
   // no part of the file may be used. kUnsupported: a newer format. kNotFound, kIo.
   static Result<std::unique_ptr<SnapshotReader>> open_unverified(env::Fs& fs, const std::string& path);
+  // The same for a file that is open. `name` is for messages.
+  static Result<std::unique_ptr<SnapshotReader>> open_unverified(std::unique_ptr<env::File> file, std::string name);
   // Opens a file and verifies it.
   static Result<std::unique_ptr<SnapshotReader>> open(env::Fs& fs, const std::string& path);
   // Reads the whole file, unless that was done before, and starts again at the first record.

@@ -19,6 +19,22 @@ Status check_part_flags(std::string_view part) {
   return {ErrorCode::kUnsupported, "a field of a hash has flags that this version does not know"};
 }
 
+Status walk_packed(std::string_view packed, Hash::Visitor visit) {
+  for (Decoder decoder(packed); decoder.remaining() > 0;) {
+    const std::string_view name = decoder.bytes();
+    const std::string_view value = decoder.bytes();
+    if (!decoder.ok()) return decoder.finish("a hash");
+    if (!visit(0, name, value)) break;
+  }
+  return {};
+}
+
+bool visit_part(std::string_view place_and_name, std::string_view part, Hash::Visitor visit) {
+  Decoder decoder(place_and_name);
+  const uint32_t place = __builtin_bswap32(decoder.u32());
+  return visit(place, decoder.raw(decoder.remaining()), part.substr(1));
+}
+
 }  // namespace
 
 Hash::Hash(Draft& draft, std::string_view encoded_key)
@@ -76,25 +92,27 @@ Result<std::optional<std::string>> Hash::get(std::string_view name) const {
 }
 
 Status Hash::walk(uint32_t from, Visitor visit) const {
-  if (!is_spread()) {
-    for (Decoder decoder(packed_); from == 0 && decoder.remaining() > 0;) {
-      const std::string_view name = decoder.bytes();
-      const std::string_view value = decoder.bytes();
-      if (!decoder.ok()) return decoder.finish("a hash");
-      if (!visit(0, name, value)) break;
-    }
-    return {};
-  }
+  if (!is_spread()) return from == 0 ? walk_packed(packed_, visit) : Status();
   const std::string prefix = home_ + generation_ + kFieldTag;
   Status status;
   const auto take_part = [&](std::string_view key, std::string_view part) {
-    Decoder decoder(key.substr(prefix.size()));
-    const uint32_t place = __builtin_bswap32(decoder.u32());
     status = check_part_flags(part);
-    return status.ok() && visit(place, decoder.raw(decoder.remaining()), part.substr(1));
+    return status.ok() && visit_part(key.substr(prefix.size()), part, visit);
   };
   FLUX_RETURN_IF_ERROR(draft_->walk_parts(part_key(from, {}), api::after_prefix(prefix), take_part));
   return status;
+}
+
+Status Hash::walk(const engine::Snapshot& snapshot, std::string_view encoded_key, const Record& record, Visitor visit) {
+  FLUX_TRY(const CollectionHead stored, read_head(record));
+  if (!record.is_spread) return walk_packed(stored.body, visit);
+  const std::string prefix = parts_prefix(encoded_key, record) + kFieldTag;
+  const auto part = snapshot.iterate(engine::Family::kParts, prefix, api::after_prefix(prefix));
+  for (; part->valid(); part->next()) {
+    FLUX_RETURN_IF_ERROR(check_part_flags(part->value()));
+    if (!visit_part(part->key().substr(prefix.size()), part->value(), visit)) break;
+  }
+  return part->status();
 }
 
 Result<std::string> Hash::list(Listed listed, size_t bytes_max) const {

@@ -41,6 +41,9 @@ class Hash {
   // packed hash have the place 0. `visit` must not change the draft.
   using Visitor = absl::FunctionRef<bool(uint32_t place, std::string_view name, std::string_view value)>;
   Status walk(uint32_t from, Visitor visit) const;
+  // The same for all fields of a hash in a snapshot.
+  static Status walk(const engine::Snapshot& snapshot, std::string_view encoded_key, const Record& record,
+                     Visitor visit);
   // Returns the names, the values or both as a string list. kTooLarge if that has more than `bytes_max`.
   enum class Listed : uint8_t { kNames, kValues, kPairs };
   Result<std::string> list(Listed listed, size_t bytes_max) const;

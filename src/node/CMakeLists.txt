@@ -8,7 +8,7 @@ flux_library(node
     upgrader.cc worker.cc worker_snapshots.cc
     upkeep/parts.cc
 
-    upkeep/backup_service.cc upkeep/restore_service.cc
+    upkeep/backup_service.cc upkeep/cut_judge.cc upkeep/cutter.cc upkeep/open_bases.cc upkeep/restore_service.cc
 
     upkeep/recovery_service.cc
 
@@ -20,6 +20,7 @@ target_compile_definitions(flux_node PRIVATE FLUX_VERSION="${PROJECT_VERSION}")
 
 flux_test(node
   SOURCES cluster_clock_test.cc node_test.cc
+    upkeep/cut_judge_test.cc
   DEPS node env_testing)
 
 flux_fuzz(node_message message_fuzz.cc DEPS node)

@@ -1,0 +1,159 @@
+// The calls of `fluxkv backup` and `fluxkv restore` (docs/formats/backup.md). Any node takes them. A call that comes
+// twice does no harm.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "api/command.h"
+#include "api/keyspace.h"
+#include "api/upkeep.h"
+#include "base/cluster_version.h"
+
+namespace flux {
+constexpr EntryType last_of(EntryType) { return EntryType::kConfig; }
+}  // namespace flux
+
+namespace flux::api {
+
+// One life of a group: ids of groups are used again.
+struct GroupLife {
+  GroupId group;
+  ConfigNum born;
+  static void fields(auto& self, auto& io) { io(self.group, self.born); }
+  auto operator<=>(const GroupLife&) const = default;
+};
+
+// A state that a power failure of all nodes could have left, if its entries get committed.
+struct Cut {
+  TimelineId timeline;  // 0 under cluster version 1
+  WallMillis time;      // the cut has every write that was acknowledged before
+  ClusterVersion version;
+  bool is_torn = false;  // a recovery has not ended, so groups may be missing or may contradict each other
+  std::map<GroupLife, EntryId> last;
+  static void fields(auto& self, auto& io) {
+    io(fixed(self.timeline), self.time, self.version, self.is_torn, self.last);
+  }
+  bool operator==(const Cut&) const = default;
+};
+
+// --- Tool::kBackup
+
+// Returns a Cut.
+struct TakeCut {
+  bool may_be_torn = false;
+  static void fields(auto& self, auto& io) { io(self.may_be_torn); }
+};
+
+// Returns the next committed entries as LoggedEntries; none if they are not committed yet. kNotFound: the log no
+// longer continues `after`.
+struct ReadLog {
+  TimelineId timeline;
+  GroupLife life;
+  EntryId after;
+  std::optional<uint32_t> after_crc;  // of that entry's data. Nodes whose disks were rolled back use its id again
+  Index through;
+  static void fields(auto& self, auto& io) {
+    io(fixed(self.timeline), self.life, self.after, self.after_crc, self.through);
+  }
+};
+struct LoggedEntry {
+  Term term;
+  EntryType type = EntryType::kNoop;
+  std::string_view data;
+  static void fields(auto& self, auto& io) { io(self.term, from_zero(self.type), self.data); }
+};
+using LoggedEntries = std::vector<LoggedEntry>;
+
+// Makes a snapshot file of a group ready to be read. Returns an OpenedBase.
+struct OpenBase {
+  TimelineId timeline;
+  GroupLife life;
+  uint64_t id = 0;  // random
+  Index at_least;
+  static void fields(auto& self, auto& io) { io(fixed(self.timeline), self.life, fixed(self.id), self.at_least); }
+};
+struct OpenedBase {
+  NodeId node;
+  EntryId last;
+  uint64_t bytes = 0;  // an estimate
+  static void fields(auto& self, auto& io) { io(self.node, self.last, self.bytes); }
+};
+
+// Returns the next bytes of the file; none if they are not ready. The footer frame ends them. kNotFound: the base is
+// not open any more.
+struct ReadBase {
+  NodeId node;
+  uint64_t id = 0;
+  uint64_t offset = 0;
+  static void fields(auto& self, auto& io) { io(self.node, fixed(self.id), self.offset); }
+};
+
+struct CloseBase {
+  NodeId node;
+  uint64_t id = 0;
+  static void fields(auto& self, auto& io) { io(self.node, fixed(self.id)); }
+};
+
+// The node fills in BackupReport::reported.
+struct SendReport {
+  RepositoryId repository;
+  BackupReport report;
+  static void fields(auto& self, auto& io) { io(fixed(self.repository), self.report); }
+};
+
+// The order is the format.
+using BackupCall = std::variant<TakeCut, ReadLog, OpenBase, ReadBase, CloseBase, SendReport>;
+
+// --- Tool::kRestore
+
+// Returns the newest state of the controller, as ctrl::encode_state() writes it.
+struct GetState {
+  static void fields(auto&, auto&) {}
+};
+
+// Proposes an encoded ctrl::NoteRestore, EndRestore or SetFeed. The node sets the time. Answers when all groups know
+// whether to refuse clients.
+struct SubmitCommand {
+  std::string command;
+  static void fields(auto& self, auto& io) { io(self.command); }
+};
+
+// As api::CreateKeyspace.
+struct MakeKeyspace {
+  std::string name;
+  KeyspaceKind kind = KeyspaceKind::kHash;
+  uint32_t replication = 0;
+  uint32_t shards = 0;
+  std::vector<std::string> split_at;
+  static void fields(auto& self, auto& io) { io(self.name, self.kind, self.replication, self.shards, self.split_at); }
+};
+
+// Carries out an encoded request of Load commands, and returns LoadCounts. During a whole restore the request may be a
+// DeleteRange instead.
+struct LoadKeys {
+  std::string_view request;
+  static void fields(auto& self, auto& io) { io(self.request); }
+};
+constexpr Load::Outcome last_of(Load::Outcome) { return Load::Outcome::kNotRestoring; }
+using LoadCounts = std::map<Load::Outcome, uint64_t>;
+
+// Adds scripts to the catalog, by their SHA-1s.
+struct LoadScripts {
+  std::map<std::string, std::string> scripts;
+  static void fields(auto& self, auto& io) { io(self.scripts); }
+};
+
+// Returns the number of keys, a uint64_t.
+struct CountKeys {
+  KeyspaceRef keyspace;
+  static void fields(auto& self, auto& io) { io(self.keyspace.id, self.keyspace.kind); }
+};
+
+// The order is the format.
+using RestoreCall = std::variant<GetState, SubmitCommand, MakeKeyspace, LoadKeys, LoadScripts, CountKeys>;
+
+}  // namespace flux::api

@@ -1,0 +1,93 @@
+// Goal: a loaded key is whole or absent, on both engines, and no piece outlives its collection.
+#include <gtest/gtest.h>
+
+#include "api/errors.h"
+#include "engine/testing/engine_fixture.h"
+#include "kv/testing/shard_group.h"
+
+namespace flux::kv::testing {
+namespace {
+
+class LoadTest : public ::testing::Test {
+ protected:
+  using Mode = api::Load::Mode;
+  using enum api::Load::Outcome;
+
+  LoadTest() { EXPECT_TRUE(group.configure(1, {cut(Cut::kOwn, 2)})); }
+  ~LoadTest() override { group.expect_replicas_agree(); }
+
+  api::Load::Outcome load(api::Load command) {
+    command.key = key;
+    const api::CommandResult result = group.run(command);
+    EXPECT_EQ(result.code, ErrorCode::kOk) << result.value;
+    return static_cast<api::Load::Outcome>(result.integer);
+  }
+  // A piece with 200 fields of its own.
+  api::Load::Outcome piece(uint64_t attempt, uint32_t number, bool is_last, Mode mode = Mode::kKeep) {
+    std::string pairs;
+    for (uint32_t i = 0; i < 200; ++i)
+      Encoder(pairs).bytes(std::to_string(number * 200 + i)), Encoder(pairs).bytes("v");
+    return load({.mode = mode,
+                 .type = api::ValueType::kHash,
+                 .is_last = is_last,
+                 .piece = number,
+                 .attempt = attempt,
+                 .contents = pairs});
+  }
+  uint64_t parts() { return *group.engine().count_range(engine::Family::kParts, {}, {}); }
+
+  engine::testing::Engines rocks{engine::testing::Kind::kRocks};
+  ShardGroup group{1, &rocks.store()};
+  const std::string key = high_key(0);
+};
+
+TEST_F(LoadTest, keeps_or_replaces_and_drops_what_is_overdue) {
+  EXPECT_EQ(load({.deadline = WallMillis(kStart), .contents = "overdue"}), kExpired);
+  EXPECT_EQ(load({.contents = "first"}), kStored);
+  EXPECT_EQ(load({.contents = "second"}), kKept);
+  EXPECT_EQ(load({.mode = Mode::kReplace, .deadline = WallMillis(kStart), .contents = "overdue"}), kExpired);
+  EXPECT_EQ(group.get(key), "first");
+  EXPECT_EQ(load({.mode = Mode::kReplace, .contents = "third"}), kStored);
+  EXPECT_EQ(group.get(key), "third");
+}
+
+TEST_F(LoadTest, old_versions_come_only_while_clients_are_refused) {
+  const api::Load exact{.mode = Mode::kExact, .version = version_at(WallMillis(kStart + 3'600'000)), .contents = "v"};
+  EXPECT_EQ(load(exact), kNotRestoring);
+  EXPECT_TRUE(group.did(SetEpoch{.restore_steps = 1}));
+  group.reload();
+  EXPECT_TRUE(api::is_loading(group.ask(api::Put{.key = key}).status));
+  EXPECT_EQ(load(exact), kStored);
+  EXPECT_TRUE(group.did(SetEpoch{.restore_steps = 2}));
+  EXPECT_FALSE(group.did(SetEpoch{.restore_steps = 1})) << "a late command closes nothing";
+  EXPECT_TRUE(group.run(api::unchanged(key, exact.version)).applied);
+  EXPECT_GT(group.ask(api::Put{.key = key}).position.version, exact.version);
+  EXPECT_LT(group.machine().clock(), WallMillis(kStart + 1'000)) << "a version from the future expires no key";
+}
+
+TEST_F(LoadTest, collection_appears_with_its_last_piece) {
+  EXPECT_EQ(piece(7, 0, false), kStaged);
+  EXPECT_EQ(piece(7, 2, true), kBroken);
+  EXPECT_EQ(piece(7, 1, false), kStaged);
+  EXPECT_EQ(piece(7, 1, false), kStaged) << "it came twice";
+  EXPECT_EQ(group.count(), 0U);
+  EXPECT_EQ(piece(7, 2, true), kStored);
+  EXPECT_EQ(std::pair(group.count(), parts()), (std::pair<uint64_t, uint64_t>(1, 600)));
+  EXPECT_EQ(piece(8, 0, false, Mode::kReplace), kStaged);
+  EXPECT_EQ(piece(8, 1, true, Mode::kReplace), kStored);
+  EXPECT_EQ(parts(), 400U);
+}
+
+TEST_F(LoadTest, pieces_that_are_given_up_leave_nothing) {
+  EXPECT_EQ(piece(7, 0, false), kStaged);
+  EXPECT_EQ(piece(7, 1, false), kStaged);
+  EXPECT_EQ(piece(8, 0, false), kStaged);
+  EXPECT_EQ(piece(7, 2, true), kBroken);
+  EXPECT_EQ(parts(), 201U);
+  EXPECT_TRUE(group.set(key, "written meanwhile"));
+  EXPECT_EQ(piece(8, 1, true), kKept);
+  EXPECT_EQ(std::pair(group.get(key), parts()), (std::pair<std::string, uint64_t>("written meanwhile", 0)));
+}
+
+}  // namespace
+}  // namespace flux::kv::testing
