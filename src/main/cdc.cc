@@ -10,15 +10,11 @@
 #include <thread>
 
 #include "base/log.h"
-#include "base/values.h"
 #include "cdc/consumer.h"
 #include "cdc/queue_consumer.h"
 #include "cdc/replay.h"
-#include "env/endpoints.h"
 #include "env/posix/posix_fs.h"
-#include "main/password.h"
 #include "main/service_manager.h"
-#include "main/settings.h"
 #include "main/signals.h"
 
 namespace flux::main {
@@ -80,32 +76,6 @@ std::vector<std::string> split_sinks(std::string_view list) {
   return sinks;
 }
 
-std::string size_as_bytes(const std::string& text) {
-  const std::optional<uint64_t> bytes = parse_size(text, UnitLetter::kBinary);  // as in the releases
-  if (!bytes) throw CLI::ValidationError("expected a size like 512MiB or 2GiB");
-  return std::to_string(*bytes);
-}
-
-// Gives the values of a configuration file to the flags that have none yet.
-void read_config(CLI::App& command, const std::string& path) {
-  const std::vector<CLI::Option*> flags =
-      command.get_options([&command](CLI::Option* flag) { return flag != command.get_help_ptr(); });
-  std::vector<Setting> known;
-  for (const CLI::Option* const flag : flags) {
-    const std::string& name = flag->get_single_name();
-    known.push_back({.name = name, .placeholder = name == "to" ? "TARGET,..." : flag->get_type_name()});
-  }
-  Settings file(std::move(known));
-  // CLI11 takes the errors of a callback as exceptions.
-  if (const Status status = file.read_file(path); !status.ok()) throw CLI::ValidationError(status.message());
-  for (CLI::Option* const flag : flags) {
-    const std::string name = flag->get_single_name();
-    if (flag->count() > 0 || !file.given(name)) continue;
-    flag->add_result(name == "to" ? split_sinks(file.get(name)) : std::vector{file.get(name)});
-    flag->run_callback();
-  }
-}
-
 }  // namespace
 
 void add_cdc_flags(CLI::App& command, CdcOptions& options) {
@@ -116,9 +86,6 @@ void add_cdc_flags(CLI::App& command, CdcOptions& options) {
       "Where the changes go: file:PATH, sqlite:PATH, mysql://USER@HOST/DATABASE or amqp://USER@HOST/VHOST; repeat it "
       "for "
       "several");
-  add("--connect", options.connect, "HOST:PORT,...", "HTTP addresses of nodes")
-      ->envname("FLUXKV_CDC_CONNECT")
-      ->capture_default_str();
   add("--from", options.from, "SOURCE",
       "Take the changes from a queue, amqp://USER@HOST/VHOST?queue=NAME, or once from a file, file:PATH");
   add("--stream", options.stream, "NAME", "Of all consumers with the same name, one delivers and the others stand by")
@@ -129,26 +96,21 @@ void add_cdc_flags(CLI::App& command, CdcOptions& options) {
   add("--journal-max", options.journal_max, "SIZE", "Size of the journal at which reading waits for the sinks")
       ->transform(size_as_bytes)
       ->default_str("10GiB");
-  add("--user", options.user, "NAME", "The user to log in as, if there is a password")->capture_default_str();
-  add("--password-file", options.password_file, "FILE",
-      "File with the user's password; or set FLUXKV_CDC_PASSWORD to the password");
-  add("--tls-ca", options.tls.ca, "FILE", "Authority that signs the nodes' certificates; with it, connections use TLS");
-  add("--tls-cert", options.tls.certificate, "FILE", "Certificate for nodes that want one from their clients");
-  add("--tls-key", options.tls.key, "FILE", "Private key of --tls-cert");
-  add("--log-level", options.log_level, "LEVEL", "debug, info, warn or error")->capture_default_str();
-  add("--log-format", options.log_format, "FORMAT", "text or json")->capture_default_str();
+  add_access_flags(command, options.access, "FLUXKV_CDC");
+  add_log_flags(command, options.log);
   add("--config", options.config, "FILE",
       "YAML file with settings, such as 'to: sqlite:archive.db'; flags take precedence");
   command.callback([&command, &options] {
-    if (!options.config.empty()) read_config(command, options.config);
+    const auto split = [](const std::string& name, const std::string& text) {
+      return name == "to" ? split_sinks(text) : std::vector{text};
+    };
+    if (!options.config.empty()) read_config(command, options.config, {}, split);
   });
 }
 
 Status run_cdc(const CdcOptions& options) {
   FLUX_RETURN_IF_ERROR(check(options));
-  FLUX_TRY(const log::Level level, log::parse_level(options.log_level));
-  FLUX_TRY(const log::Format format, log::parse_format(options.log_format));
-  log::configure(level, format, "cdc");
+  FLUX_RETURN_IF_ERROR(begin_log(options.log, "cdc"));
   use_bundled_mysql_plugins();
   env::PosixFs fs;
   constexpr std::string_view kFile = "file:";
@@ -169,13 +131,11 @@ Status run_cdc(const CdcOptions& options) {
              cdc::QueueConsumer::make(fs, options.from, std::move(consumer)));
     return run_until_signal(*made);
   }
+  FLUX_TRY(Access access, open_access(options.access, "FLUXKV_CDC"));
   cdc::Cluster cluster;
-  FLUX_TRY(cluster.nodes,
-           env::parse_endpoint_list(options.connect, {.is_on = !options.tls.ca.empty(), .setting = "--tls-ca"}));
-  if (cluster.nodes.empty()) return invalid_argument("--connect names no node");
-  FLUX_TRY(cluster.network, client::open_network(options.tls));
-  cluster.login.user = options.user;
-  FLUX_TRY(cluster.login.password, read_password(options.password_file, "FLUXKV_CDC_PASSWORD"));
+  cluster.nodes = std::move(access.nodes);
+  cluster.network = std::move(access.network);
+  cluster.login = {.user = options.access.user, .password = std::move(access.password)};
   FLUX_TRY(const std::unique_ptr<cdc::Consumer> made, cdc::Consumer::make(fs, std::move(cluster), std::move(consumer)));
   return run_until_signal(*made);
 }

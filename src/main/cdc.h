@@ -6,23 +6,19 @@
 #include <vector>
 
 #include "base/status.h"
-#include "client/blocking/client_network.h"
+#include "main/tool_flags.h"
 
 namespace flux::main {
 
 struct CdcOptions {
-  std::string connect{"127.0.0.1:8379"};
+  AccessFlags access;
   std::string from;  // a queue or a file; empty: the cluster
   std::string stream{"default"};
   std::string keyspace{"default"};
   std::vector<std::string> to;
   std::string journal;  // empty: a folder with the name of the stream
   uint64_t journal_max = uint64_t{10} << 30;
-  std::string user{"default"};
-  std::string password_file;
-  client::TlsFiles tls;
-  std::string log_level{"info"};
-  std::string log_format{"text"};
+  LogFlags log;
   std::string config;  // the file that has filled in the others
 };
 

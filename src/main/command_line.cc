@@ -58,6 +58,7 @@ Result<CommandLine> parse_command_line(std::vector<std::string> arguments) {
   gateway->footer("Every setting may also be given in the environment (FLUXKV_RATE=N) or in the --config file.");
   add_flags(*gateway, gateway_settings(), values);
   gateway->preparse_callback([&](size_t) { line.settings = Settings(gateway_settings()); });
+  const std::vector<CLI::App*> backups = add_backup_commands(app, line.backup);
   accept_help_and_version_as_words(arguments);
   std::reverse(arguments.begin(), arguments.end());  // CLI11 takes arguments from the end
   try {
@@ -74,6 +75,7 @@ Result<CommandLine> parse_command_line(std::vector<std::string> arguments) {
                  : cdc->parsed()     ? CommandLine::Command::kCdc
                  : gateway->parsed() ? CommandLine::Command::kGateway
                                      : CommandLine::Command::kServer;
+  if (std::ranges::any_of(backups, &CLI::App::parsed)) line.command = CommandLine::Command::kBackup;
   const CLI::App* const chosen = gateway->parsed() ? gateway : server;
   for (const Setting& setting : line.settings.known()) {
     if (chosen->count("--" + setting.name) != 0) line.settings.set_flag(setting.name, values[setting.name]);

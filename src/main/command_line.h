@@ -4,6 +4,7 @@
 #include <string>
 #include <vector>
 
+#include "main/backup_flags.h"
 #include "main/cdc.h"
 #include "main/dev.h"
 #include "main/server_options.h"
@@ -17,12 +18,14 @@ struct CommandLine {
     kDev,
     kCdc,
     kGateway,
-    kPrint,  // print `text`, which is the help or the version
+    kBackup,  // also `fluxkv restore`
+    kPrint,   // print `text`, which is the help or the version
   };
   Command command = Command::kServer;
   Settings settings{server_settings()};  // kServer, kGateway: with the given flags
   DevOptions dev;                        // kDev
   CdcOptions cdc;                        // kCdc
+  BackupFlags backup;                    // kBackup
   std::string text;                      // kPrint
 };
 

@@ -6,6 +6,7 @@
 
 #include "base/log.h"
 #include "discovery/services.h"
+#include "main/backup.h"
 #include "main/command_line.h"
 #include "main/etcd_agent.h"
 #include "main/exposure.h"
@@ -28,6 +29,11 @@ int fail(int code, const Status& status) {
 }
 
 int exit_with(const Status& status) { return status.ok() ? kExitOk : fail(kExitFailed, status); }
+
+// A tool finds some wrong flags only when it runs.
+int exit_tool_with(const Status& status) {
+  return status.code() == ErrorCode::kInvalidArgument ? fail(kExitUsage, status) : exit_with(status);
+}
 
 // Adds the settings from the environment and the file to the flags.
 template <typename Options>
@@ -99,11 +105,10 @@ int main_of(int argc, char** argv) {
       return kExitOk;
     case CommandLine::Command::kDev:
       return exit_with(run_dev(line->dev));
-    case CommandLine::Command::kCdc: {
-      const Status status = run_cdc(line->cdc);
-      if (status.ok()) return kExitOk;
-      return fail(status.code() == ErrorCode::kInvalidArgument ? kExitUsage : kExitFailed, status);
-    }
+    case CommandLine::Command::kCdc:
+      return exit_tool_with(run_cdc(line->cdc));
+    case CommandLine::Command::kBackup:
+      return exit_tool_with(run_backup(line->backup));
     case CommandLine::Command::kGateway: {
       const Result<GatewayOptions> options = read_options(line->settings, gateway_options);
       if (!options.ok()) return fail(kExitUsage, options.status());

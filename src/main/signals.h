@@ -2,9 +2,11 @@
 // threads leave these signals to wait().
 #pragma once
 
+#include <chrono>
 #include <csignal>
 #include <cstdint>
 #include <initializer_list>
+#include <optional>
 
 namespace flux::main {
 
@@ -26,6 +28,12 @@ class Signals {
     while (sigwait(&set_, &signal) != 0) {
     }
     return signal;
+  }
+  // The same, but not for longer than `time`.
+  std::optional<int> wait_for(std::chrono::microseconds time) {
+    const timespec limit{.tv_sec = time.count() / 1'000'000, .tv_nsec = time.count() % 1'000'000 * 1'000};
+    const int signal = sigtimedwait(&set_, nullptr, &limit);
+    return signal > 0 ? std::optional(signal) : std::nullopt;
   }
 
  private:

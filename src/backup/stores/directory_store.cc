@@ -146,7 +146,6 @@ class DirectoryStore final : public Store {
     FLUX_RETURN_IF_ERROR(check_folder_name(folder));
     std::vector<std::string> names;
     FLUX_RETURN_IF_ERROR(collect(folder, after, names));
-    std::sort(names.begin(), names.end());
     return names;
   }
 
@@ -207,18 +206,27 @@ class DirectoryStore final : public Store {
     return ::stat(path.c_str(), &about) == 0 && S_ISREG(about.st_mode) ? DT_REG : DT_UNKNOWN;
   }
 
+  // Appends names in order. Ends after the folder that completes a page of them.
   Status collect(const std::string& folder, const std::string& after, std::vector<std::string>& names) const {
-    std::vector<std::string> folders;
+    constexpr size_t kPageNames = 1'000;
+    std::vector<std::string> entries;  // folders end with '/'
     const int error = for_each_entry(path_of(folder), [&](const dirent& entry) {
       std::string name = folder + entry.d_name;
       if (!is_object_name(name)) return;
       const unsigned char type = type_of(entry, name);
-      if (type == DT_DIR) folders.push_back(name + '/');
-      if (type == DT_REG && name > after) names.push_back(std::move(name));
+      if (type == DT_DIR) name += '/';
+      const bool has_later = name > after || (type == DT_DIR && after.starts_with(name));
+      if ((type == DT_DIR || type == DT_REG) && has_later) entries.push_back(std::move(name));
     });
     if (error != 0 && error != ENOENT) return error_of(error, "list", path_of(folder));
-    for (const std::string& inner : folders) {
-      if (inner > after || after.starts_with(inner)) FLUX_RETURN_IF_ERROR(collect(inner, after, names));
+    std::ranges::sort(entries);
+    for (std::string& name : entries) {
+      if (name.ends_with('/')) {
+        FLUX_RETURN_IF_ERROR(collect(name, after, names));
+        if (names.size() >= kPageNames) break;
+      } else {
+        names.push_back(std::move(name));
+      }
     }
     return {};
   }

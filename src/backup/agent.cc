@@ -1,0 +1,287 @@
+#include "backup/agent.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+
+#include "backup/prune.h"
+#include "ctrl/command.h"
+
+namespace flux::backup {
+namespace {
+
+constexpr size_t kLinkBytes = 8_MiB;
+constexpr Micros kReportEvery = Millis(10'000);
+constexpr Micros kWarnEvery = Millis(10'000);
+constexpr Micros kRetryPause = Millis(200);
+// Entries of a cut that are not committed after this time probably never will be.
+constexpr Micros kCommitWaitMax = Millis(1'000);
+constexpr uint32_t kAbandonedBasesMax = 10;
+
+}  // namespace
+
+Result<std::unique_ptr<Agent>> Agent::start(Connection& connection, const Repository& repository,
+                                            const AgentOptions& options) {
+  FLUX_TRY(Inventory inventory, read_inventory(repository));
+  if (!inventory.damage.empty()) log::error("{} -> taking new bases", inventory.damage.front().message());
+  return std::unique_ptr<Agent>(new Agent(connection, repository, options, std::move(inventory)));
+}
+
+Agent::Agent(Connection& connection, const Repository& repository, const AgentOptions& options, Inventory inventory)
+    : connection_(connection), repository_(repository), options_(options), chain_(repository, std::move(inventory)) {
+  const Progress& progress = chain_.progress();
+  for (const Base& base : progress.copying) copies_[base.id].node = base.node;
+  if (!options.is_continuous && progress.is_in_span) chain_.start_over(progress.timeline, false);
+  if (!progress.tails.empty()) log::info("going on where the last agent has ended");
+}
+
+Result<Micros> Agent::step() {
+  Result<Micros> pause = work();
+  if (!pause.ok()) return bear(pause.status());
+  return pause;
+}
+
+Result<Micros> Agent::bear(Status failure) {
+  const MonoTime now = connection_.now();
+  failing_since_ = failing_since_.value_or(now);
+  if (!may_pass(failure.code())) return failure;
+  if (!options_.is_continuous && now >= *failing_since_ + options_.patience) return failure;
+  // An election is not worth a warning.
+  if (now >= next_warning_at_ && (now >= *failing_since_ + options_.interval || cut_.last.empty())) {
+    log::warn("{} -> trying again", failure.message());
+    next_warning_at_ = now + kWarnEvery;
+  }
+  return std::min(kRetryPause, options_.interval);
+}
+
+Result<Micros> Agent::work() {
+  FLUX_RETURN_IF_ERROR(chain_.retry());
+  if (const MonoTime began = connection_.now(); began >= next_cut_at_) {
+    FLUX_RETURN_IF_ERROR(follow());
+    const MonoTime ended = connection_.now();
+    // If the logs take all the time, bases still get half of it.
+    next_cut_at_ = std::max(began + options_.interval, copies_.empty() ? ended : ended + (ended - began));
+    if (chain_.progress().is_in_span) failing_since_.reset();
+  }
+  const bool is_complete = !options_.is_continuous && chain_.progress().is_in_span;
+  if (is_complete) next_report_at_ = {};
+  if (connection_.now() >= next_report_at_) FLUX_RETURN_IF_ERROR(report());
+  is_done_ = is_complete;
+  if (is_done_) return Micros(0);
+  prune_if_due();
+  if (const std::optional<api::GroupLife> life = next_to_copy()) FLUX_RETURN_IF_ERROR(open_base(*life));
+  close_unwanted_bases();
+  if (!chain_.progress().copying.empty()) {
+    FLUX_TRY(const bool goes_on, copy_some());
+    return goes_on ? Micros(0) : Millis(5);
+  }
+  meter_.reset();
+  return std::max(Micros(0), std::min(next_cut_at_, next_report_at_) - connection_.now());
+}
+
+Status Agent::stop() {
+  FLUX_RETURN_IF_ERROR(chain_.retry());
+  if (cut_.last.empty()) return {};
+  const Status followed = follow();
+  FLUX_RETURN_IF_ERROR(chain_.retry());
+  // Also without a new cut, the link says until when nothing has changed.
+  FLUX_RETURN_IF_ERROR(chain_.write());
+  return followed.ok() ? report() : followed;
+}
+
+Status Agent::follow() {
+  const api::BackupCall take = api::TakeCut{.may_be_torn = !options_.is_continuous};
+  FLUX_TRY(api::Cut cut, connection_.ask<api::Cut>(api::Tool::kBackup, take));
+  adopt_groups(cut);
+  cut_ = std::move(cut);
+  bool is_whole = true;
+  bool has_bases = true;
+  for (const auto& [life, last] : cut_.last) {
+    if (chain_.progress().tails.contains(life)) {
+      FLUX_TRY(const bool is_there, follow_group(life, last));
+      is_whole = is_whole && is_there;
+    }
+    const auto tail = chain_.progress().tails.find(life);
+    has_bases = has_bases && tail != chain_.progress().tails.end() && tail->second.base_time.has_value();
+  }
+  if (!has_bases) return {};
+  if (!is_whole) return {ErrorCode::kUnavailable, "an entry of a cut was not committed"};
+  if (!chain_.add_cut(cut_, options_.is_continuous)) return {};
+  FLUX_RETURN_IF_ERROR(chain_.write());
+  if (newest_cut() != chain_.progress().span.first && std::exchange(has_stored_cut_, true)) return {};
+  has_stored_cut_ = true;
+  next_report_at_ = {};
+  if (options_.is_continuous) log::info("the backup is complete at {} -> following", date_time_text(cut_.time));
+  return {};
+}
+
+void Agent::adopt_groups(const api::Cut& cut) {
+  const Progress& progress = chain_.progress();
+  if (cut.timeline != progress.timeline) {
+    if (!progress.tails.empty()) log::warn("the cluster has another timeline -> taking new bases");
+    chain_.start_over(cut.timeline, false);
+  }
+  std::vector<api::GroupLife> gone;
+  for (const auto& [life, tail] : progress.tails) {
+    if (!cut.last.contains(life)) gone.push_back(life);
+  }
+  for (const api::GroupLife life : gone) chain_.forget(life);
+}
+
+Result<bool> Agent::follow_group(api::GroupLife life, EntryId last) {
+  const Tail& tail = chain_.progress().tails.at(life);
+  const auto lose = [&](std::string_view why) {
+    if (options_.is_continuous) log::warn("{} -> taking a new base", why);
+    chain_.lose(life);
+    return false;
+  };
+  // The tail was committed before the cut began.
+  if (last.index <= tail.last.index && last != tail.last) {
+    return lose(fmt::format("group {} has lost entry {}", life.group, tail.last));
+  }
+  for (Micros waited{0}; tail.last.index < last.index && waited < kCommitWaitMax;) {
+    const api::BackupCall read = api::ReadLog{
+        .timeline = cut_.timeline, .life = life, .after = tail.last, .after_crc = tail.crc, .through = last.index};
+    Result<std::string> entries = connection_.call(api::Tool::kBackup, write_fields(read));
+    if (entries.status().code() == ErrorCode::kNotFound) return lose(entries.status().message());
+    if (!entries.ok()) return entries.status();
+    FLUX_TRY(const size_t count, chain_.add_entries(life, std::move(entries).value()));
+    if (chain_.gathered_bytes() >= kLinkBytes) FLUX_RETURN_IF_ERROR(chain_.write());
+    if (connection_.now() >= next_report_at_ + kReportEvery && has_stored_cut_) FLUX_RETURN_IF_ERROR(report());
+    if (count > 0) continue;
+    const Micros pause = std::max<Micros>(Millis(1), waited);
+    connection_.sleep(pause);
+    waited += pause;
+  }
+  return tail.last == last;
+}
+
+std::optional<api::GroupLife> Agent::next_to_copy() const {
+  const Progress& progress = chain_.progress();
+  const auto lacks_base = [&](api::GroupLife life) {
+    const auto tail = progress.tails.find(life);
+    return tail == progress.tails.end() || !tail->second.base_time;
+  };
+  if (!progress.copying.empty() && lacks_base(progress.copying.back().life)) return std::nullopt;
+  for (const auto& [life, last] : cut_.last) {
+    if (lacks_base(life)) return life;
+  }
+  if (!progress.copying.empty() || !progress.is_in_span) return std::nullopt;
+  const auto every_ms = static_cast<uint64_t>(std::chrono::duration_cast<Millis>(options_.base_every).count());
+  std::optional<api::GroupLife> oldest;
+  for (const auto& [life, tail] : progress.tails) {
+    const bool is_long = tail.log_bytes > std::max(4 * tail.base_bytes, options_.log_bytes_min);
+    const bool is_old = cut_.time >= *tail.base_time + every_ms || cut_.time + every_ms < *tail.base_time;
+    if ((is_long || is_old) && (!oldest || tail.base_time < progress.tails.at(*oldest).base_time)) oldest = life;
+  }
+  return oldest;
+}
+
+Status Agent::open_base(api::GroupLife life) {
+  const auto tail = chain_.progress().tails.find(life);
+  const bool is_new = tail == chain_.progress().tails.end();
+  const Index at_least = std::max(cut_.last.at(life).index, is_new ? Index() : tail->second.last.index);
+  const api::OpenBase open{.timeline = cut_.timeline, .life = life, .id = connection_.entropy(), .at_least = at_least};
+  const Result<api::OpenedBase> opened = connection_.ask<api::OpenedBase>(api::Tool::kBackup, api::BackupCall(open));
+  if (!opened.ok()) return opened.status();
+  const Base& base = chain_.begin_base({.life = life,
+                                        .id = open.id,
+                                        .last = opened->last,
+                                        .time = cut_.time,
+                                        .bytes = opened->bytes,
+                                        .node = opened->node});
+  furthest_ = 0;
+  copies_[base.id] = {base.node, std::make_unique<BaseCopy>(connection_, repository_, base, 0)};
+  if (base.bytes < BaseCopy::kPieceBytes) return {};
+  // The next agent can go on with this base, and the nodes keep the log after it.
+  if (is_new) next_report_at_ = {};
+  return chain_.write();
+}
+
+Result<bool> Agent::copy_some() {
+  const Base base = chain_.progress().copying.back();
+  std::unique_ptr<BaseCopy>& copy = copies_.at(base.id).bytes;
+  if (copy == nullptr) {
+    uint64_t last_piece = 0;
+    FLUX_RETURN_IF_ERROR(repository_.for_each_name(base_folder(base), [&](const std::string& name) {
+      last_piece = number_in(name).value_or(last_piece);
+      return Status();
+    }));
+    copy = std::make_unique<BaseCopy>(connection_, repository_, base, last_piece);
+  }
+  const Result<BaseCopy::Step> step = copy->step();
+  if (step.status().code() == ErrorCode::kNotFound) {
+    if (++abandoned_ >= kAbandonedBasesMax && !options_.is_continuous) return step.status();
+    log::warn("group {}: {} -> taking another base", base.life.group, step.status().message());
+    chain_.abandon_base();
+    connection_.sleep(std::min(kRetryPause * abandoned_, options_.interval));
+    return true;
+  }
+  if (!step.ok()) return step.status();
+  show_progress(copy->bytes());
+  if (copy->bytes() > furthest_) furthest_ = copy->bytes(), failing_since_.reset();
+  if (*step != BaseCopy::Step::kFinished) return *step == BaseCopy::Step::kGoesOn;
+  abandoned_ = 0;
+  copied_bytes_ += copy->bytes();
+  round_bytes_ += copy->bytes();
+  chain_.finish_base(copy->bytes());
+  if (!chain_.progress().is_in_span && !next_to_copy()) next_cut_at_ = {};
+  if (copy->bytes() >= BaseCopy::kPieceBytes) FLUX_RETURN_IF_ERROR(chain_.write());
+  close_unwanted_bases();
+  return true;
+}
+
+void Agent::close_unwanted_bases() {
+  std::erase_if(copies_, [this](const auto& each) {
+    const std::vector<Base>& wanted = chain_.progress().copying;
+    if (std::ranges::find(wanted, each.first, &Base::id) != wanted.end()) return false;
+    // If this fails, the node closes the base by itself after some minutes.
+    const api::BackupCall close = api::CloseBase{.node = each.second.node, .id = each.first};
+    std::ignore = connection_.call(api::Tool::kBackup, write_fields(close));
+    return true;
+  });
+}
+
+void Agent::show_progress(uint64_t bytes) {
+  const Progress& progress = chain_.progress();
+  if (!meter_) meter_.emplace("copying bases", 0), round_bytes_ = 0;
+  // Groups that have yet to be opened are taken to be as large as this one.
+  const uint64_t estimate = std::max(bytes, progress.copying.back().bytes);
+  const size_t unopened = cut_.last.size() - std::min(cut_.last.size(), progress.tails.size());
+  meter_->set(round_bytes_ + bytes, round_bytes_ + estimate * (1 + unopened));
+}
+
+Status Agent::report() {
+  const Progress& progress = chain_.progress();
+  api::BackupReport report{.place = repository_.store().shown().substr(0, ctrl::kReasonBytesMax),
+                           .timeline = progress.timeline,
+                           .complete_at = chain_.complete_at(),
+                           .is_continuous = options_.is_continuous};
+  for (const auto& [life, tail] : progress.tails) {
+    if (!options_.is_continuous && progress.is_in_span) break;
+    const auto stored = chain_.stored_tails().find(life);
+    report.needs_after[life.group] = (stored != chain_.stored_tails().end() ? stored->second : tail).last.index;
+  }
+  const api::BackupCall send = api::SendReport{.repository = repository_.id(), .report = std::move(report)};
+  const Status status = connection_.call(api::Tool::kBackup, write_fields(send)).status();
+  // After a change of the timeline, the next cut tells what to do.
+  if (!status.ok() && status.code() != ErrorCode::kPrecondition) return status;
+  next_report_at_ = connection_.now() + kReportEvery;
+  return {};
+}
+
+void Agent::prune_if_due() {
+  if (pruning_.valid() && pruning_.wait_for(Micros(0)) != std::future_status::timeout) {
+    const Result<Start> start = pruning_.get();
+    start.ok() ? chain_.leave_out(*start) : log::error("cannot prune: {}", start.status().message());
+  }
+  if (options_.keep == Micros(0) || !has_stored_cut_ || pruning_.valid() || connection_.now() < next_prune_at_) return;
+  next_prune_at_ = connection_.now() + std::min<Micros>(options_.keep / 4, std::chrono::hours(1));
+  pruning_ = std::async(repository_.launch(), [this, now = chain_.complete_at()]() -> Result<Start> {
+    FLUX_TRY(const PrunePlan plan, plan_prune(repository_, now, options_.keep));
+    FLUX_RETURN_IF_ERROR(prune(repository_, plan).status());
+    return plan.start;
+  });
+}
+
+}  // namespace flux::backup

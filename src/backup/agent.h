@@ -1,0 +1,90 @@
+// Copies a cluster to a repository: bases, the logs after them, and cuts (docs/design/0023-backup.md). An agent goes on
+// where the last one of the repository has ended.
+//
+// Not thread-safe.
+#pragma once
+
+#include <set>
+
+#include "backup/base_copy.h"
+#include "backup/chain_writer.h"
+#include "backup/meter.h"
+
+namespace flux::backup {
+
+struct AgentOptions {
+  // False: the agent takes new bases of all groups, and is done with the first cut after them.
+  bool is_continuous = false;
+  Micros interval = Millis(1'000);  // between cuts
+  Micros base_every = std::chrono::hours(24);
+  // A group also gets a new base when its stored log has four times the size of the last one, and this much.
+  uint64_t log_bytes_min = 64_MiB;
+  Micros keep{0};  // prunes what older cuts need; 0: never
+  // A single backup fails if the cluster or the store has failed for so long.
+  Micros patience = Millis(30'000);
+};
+
+class Agent {
+ public:
+  // The connection and the repository must outlive the agent.
+  static Result<std::unique_ptr<Agent>> start(Connection& connection, const Repository& repository,
+                                              const AgentOptions& options);
+
+  // Does the next bit of work. Returns the pause before the next step. An error is final.
+  Result<Micros> step();
+  bool is_done() const { return is_done_; }
+  // Stores what has changed since the last cut, if that is possible at once.
+  Status stop();
+
+  // Of the newest stored cut.
+  const CutPlace& newest_cut() const { return chain_.progress().span.last; }
+  uint64_t copied_bytes() const { return copied_bytes_; }
+
+ private:
+  Agent(Connection& connection, const Repository& repository, const AgentOptions& options, Inventory inventory);
+
+  Result<Micros> work();
+  Status follow();
+  void adopt_groups(const api::Cut& cut);
+  // Returns whether the tail of the group has become this entry.
+  Result<bool> follow_group(api::GroupLife life, EntryId last);
+  // The group that needs a base most, if one does and no base that is as urgent is being copied.
+  std::optional<api::GroupLife> next_to_copy() const;
+  Status open_base(api::GroupLife life);
+  // Returns whether to go on at once.
+  Result<bool> copy_some();
+  void close_unwanted_bases();
+  void show_progress(uint64_t bytes);
+  Status report();
+  void prune_if_due();
+  Result<Micros> bear(Status failure);
+
+  Connection& connection_;
+  const Repository& repository_;
+  const AgentOptions options_;
+  ChainWriter chain_;
+
+  api::Cut cut_;  // the newest one, stored or not
+  MonoTime next_cut_at_;
+  bool is_done_ = false;
+  bool has_stored_cut_ = false;
+
+  struct Copy {
+    NodeId node;
+    std::unique_ptr<BaseCopy> bytes;  // null: the base was begun by an earlier agent
+  };
+  std::map<uint64_t, Copy> copies_;  // by the id of the base
+  uint32_t abandoned_ = 0;           // bases, since the last one was finished
+  uint64_t furthest_ = 0;            // offset of the newest base
+  uint64_t copied_bytes_ = 0;
+  std::optional<Meter> meter_;
+  uint64_t round_bytes_ = 0;  // of the bases that were finished since meter_ began
+
+  MonoTime next_report_at_;
+  MonoTime next_prune_at_;
+  std::future<Result<Start>> pruning_;
+  std::optional<MonoTime> failing_since_;
+  MonoTime next_warning_at_;
+};
+
+}  // namespace flux::backup

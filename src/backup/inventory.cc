@@ -1,0 +1,154 @@
+#include "backup/inventory.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <ranges>
+
+#include "base/progress.h"
+
+namespace flux::backup {
+namespace {
+
+// With more damaged links in a row, the store has a problem that skipping does not solve.
+constexpr size_t kDamagedLinksMax = 1'000;
+
+Status no_cut(std::string why) { return {ErrorCode::kNotFound, std::move(why)}; }
+
+// Reads the newest link that can be used, with its history.
+Status read_newest_progress(const Repository& repository, Inventory& inventory) {
+  for (LinkNumber number = inventory.newest; number > LinkNumber(0) && number >= inventory.start.link;) {
+    Result<Repository::StoredLink> link = repository.link(number);
+    if (link.ok()) {
+      if (number == inventory.newest) inventory.fingerprint = link->fingerprint;
+      Progress progress = std::move(link->progress);
+      if (!link->history) link = repository.link(number = std::min(number, progress.history_at));
+      if (link.ok() && !link->history) link = Status(ErrorCode::kCorruption, link_name(number) + " has no history");
+      if (link.ok()) {
+        inventory.progress = std::move(progress);
+        inventory.history = std::move(*link->history);
+        return {};
+      }
+    }
+    if (!is_damage(link.status())) return link.status();
+    inventory.damage.push_back(link.status());
+    if (inventory.damage.size() == kDamagedLinksMax) return inventory.damage.front();
+    if (number > LinkNumber(0)) number = LinkNumber(number.value() - 1);
+  }
+  return {};
+}
+
+}  // namespace
+
+const Base* Inventory::base_for(api::GroupLife life, LinkNumber cut) const {
+  const auto newest_first = history.bases | std::views::reverse;
+  const auto found =
+      std::ranges::find_if(newest_first, [&](const Base& base) { return base.life == life && base.finished <= cut; });
+  return found != newest_first.end() ? &*found : nullptr;
+}
+
+const Span* Inventory::span_of(LinkNumber cut) const {
+  const auto found = std::ranges::find_if(
+      history.spans, [&](const Span& span) { return span.first.link <= cut && cut <= span.last.link; });
+  return found != history.spans.end() ? &*found : nullptr;
+}
+
+Result<Start> read_start(const Repository& repository) {
+  for (std::string tried;;) {
+    std::string newest;
+    FLUX_RETURN_IF_ERROR(repository.for_each_name("start/", [&](const std::string& name) {
+      if (number_in(name)) newest = name;
+      return Status();
+    }));
+    if (newest.empty()) return Start();
+    const Result<std::string> contents = repository.get(newest);
+    if (contents.ok()) return read_fields<Start>(*contents, "object " + newest);
+    // Pruning may have replaced it meanwhile.
+    if (std::exchange(tried, newest) == newest) return contents.status();
+  }
+}
+
+void leave_out_pruned(const Start& start, History& history) {
+  std::erase_if(history.bases, [&](const Base& base) {
+    return base.finished <= start.cut.link && std::ranges::find(start.bases, base.id) == start.bases.end();
+  });
+  std::erase_if(history.spans, [&](const Span& span) { return span.last.link < start.cut.link; });
+  if (!history.spans.empty() && history.spans.front().first.link <= start.cut.link) {
+    history.spans.front().first = start.cut;
+    history.spans.front().follows_gap = false;
+  }
+  std::erase_if(history.flushes, [&](const Flush& flush) { return flush.cut_before.link < start.cut.link; });
+}
+
+Result<Inventory> read_inventory(const Repository& repository) {
+  Inventory inventory;
+  FLUX_TRY(inventory.start, read_start(repository));
+  FLUX_TRY(inventory.newest, repository.newest_link());
+  FLUX_RETURN_IF_ERROR(read_newest_progress(repository, inventory));
+  if (!inventory.history.spans.empty()) inventory.history.spans.back() = inventory.progress.span;
+  leave_out_pruned(inventory.start, inventory.history);
+  return inventory;
+}
+
+Result<CutPlace> find_cut_in(const Repository& repository, const Span& span, WallMillis time) {
+  if (span.last.time <= time) return span.last;
+  // Invariant: `found` is the newest cut up to link `low`, and the cut that link `high` knows is too late.
+  CutPlace found = span.first;
+  for (uint64_t low = span.first.link.value(), high = span.last.link.value(); low + 1 < high;) {
+    const uint64_t middle = low + (high - low) / 2;
+    uint64_t probe = middle;
+    Result<Repository::StoredLink> link = repository.link(LinkNumber(probe));
+    // Damage is no obstacle if the cut does not need that link.
+    while (is_damage(link.status()) && probe > low + 1 && middle - probe < kDamagedLinksMax) {
+      link = repository.link(LinkNumber(--probe));
+    }
+    if (!link.ok()) return link.status();
+    if (link->progress.span.last.time > time) {
+      high = probe;
+      continue;
+    }
+    found = link->progress.span.last;
+    low = probe;
+  }
+  return found;
+}
+
+Result<CutPlace> find_cut(const Repository& repository, const Inventory& inventory, std::optional<WallMillis> time,
+                          std::optional<api::TimelineId> timeline) {
+  const std::vector<Span>& spans = inventory.history.spans;
+  const auto is_wanted = [&](const Span& span) { return !timeline || span.timeline == *timeline; };
+  // A span that has the time is better than one that ends before it; and a newer one is better than an older one.
+  const auto rank = [&](const Span& span) { return time ? std::min(span.until, *time) : WallMillis(); };
+  const Span* best = nullptr;
+  for (const Span& span : spans | std::views::filter(is_wanted)) {
+    if (time && span.first.time > *time) continue;
+    if (best == nullptr || rank(span) >= rank(*best)) best = &span;
+  }
+  const bool is_after_all = best == nullptr || (best == &spans.back() && (!time || *time > best->last.time));
+  if (is_after_all && !inventory.damage.empty()) {
+    return inventory.damage.front().with(
+        best == nullptr
+            ? "no cut is found"
+            : fmt::format("--at {} is the newest time that is safe from this", date_time_text(best->last.time)));
+  }
+  if (best == nullptr) {
+    const auto oldest = std::ranges::find_if(spans, is_wanted);
+    if (oldest != spans.end())
+      return no_cut(fmt::format("the oldest cut is of {}", date_time_text(oldest->first.time)));
+    return no_cut(spans.empty() ? "the repository has no complete backup yet" : "the repository has no such timeline");
+  }
+  if (!time) return best->last;
+  if (const Span* const next = best + 1; *time > best->until && best != &spans.back() && next->follows_gap) {
+    return no_cut(fmt::format("{} is in a gap of the backup; the nearest times that it has are {} and {}",
+                              date_time_text(*time), date_time_text(best->until), date_time_text(next->first.time)));
+  }
+  return find_cut_in(repository, *best, *time);
+}
+
+Result<api::Cut> read_cut(const Repository& repository, LinkNumber number) {
+  FLUX_TRY(Repository::StoredLink link, repository.link(number));
+  if (!link.cut) return Status(ErrorCode::kCorruption, fmt::format("object {} has no cut", link_name(number)));
+  return std::move(*link.cut);
+}
+
+}  // namespace flux::backup

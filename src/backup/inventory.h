@@ -1,0 +1,36 @@
+// What a repository has, as a few of its objects say: spans of cuts, bases and flushes. A value type.
+#pragma once
+
+#include "backup/repository.h"
+
+namespace flux::backup {
+
+struct Inventory {
+  LinkNumber newest;        // of all links, also if it is damaged
+  std::string fingerprint;  // of that link; empty if it is damaged
+  Progress progress;        // of the newest link that can be used
+  History history;          // without what was pruned; its last span is up to date
+  Start start;
+  std::vector<Status> damage;  // of the links after the newest one that can be used
+
+  // The base from which the stored log leads to a cut of this link. Null: there is none.
+  const Base* base_for(api::GroupLife life, LinkNumber cut) const;
+  // Null: the link is in no span.
+  const Span* span_of(LinkNumber cut) const;
+};
+
+Result<Inventory> read_inventory(const Repository& repository);
+// The newest Start; all zeros if nothing was pruned.
+Result<Start> read_start(const Repository& repository);
+void leave_out_pruned(const Start& start, History& history);
+
+// Returns the newest cut at or before `time`, of one timeline or of any. kNotFound says what the repository has
+// instead, and that the time is in a gap if it is.
+Result<CutPlace> find_cut(const Repository& repository, const Inventory& inventory, std::optional<WallMillis> time,
+                          std::optional<api::TimelineId> timeline);
+// REQUIRES: the span begins at or before `time`.
+Result<CutPlace> find_cut_in(const Repository& repository, const Span& span, WallMillis time);
+
+Result<api::Cut> read_cut(const Repository& repository, LinkNumber link);
+
+}  // namespace flux::backup

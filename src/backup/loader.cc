@@ -1,0 +1,139 @@
+#include "backup/loader.h"
+
+#include <fmt/core.h>
+
+#include "api/key_text.h"
+#include "api/request_codec.h"
+#include "kv/hash.h"
+
+namespace flux::backup {
+namespace {
+
+// Small enough that the requests of clients wait only milliseconds behind a batch.
+constexpr size_t kBatchBytes = 256_KiB;
+constexpr size_t kBatchKeysMax = 4'000;
+constexpr size_t kBatchesUnderWayMax = 4;
+constexpr size_t kPieceFieldsMax = 10'000;
+constexpr int kBrokenMax = 10;
+
+Status check_restoring(const api::LoadCounts& counts) {
+  if (!counts.contains(api::Load::Outcome::kNotRestoring)) return {};
+  return {ErrorCode::kPrecondition, "another program has ended or cancelled the restore"};
+}
+
+}  // namespace
+
+Status Loader::add(api::KeyspaceRef keyspace, const engine::Snapshot& snapshot, std::string_view encoded_key,
+                   const kv::Record& record) {
+  if (keyspace != keyspace_) FLUX_RETURN_IF_ERROR(send_gathered());
+  keyspace_ = keyspace;
+  const api::Load load{.key = api::decoded_key(encoded_key),
+                       .mode = mode_,
+                       .type = record.type,
+                       .version = mode_ == api::Load::Mode::kExact ? record.version : Version(),
+                       .deadline = record.deadline,
+                       .contents = record.string()};
+  switch (record.type) {
+    case api::ValueType::kString:
+      return gather(load, encoded_key);
+    case api::ValueType::kHash:
+      return add_hash(load, snapshot, encoded_key, record);
+  }
+  return {ErrorCode::kUnsupported, fmt::format("key {} has a type of a newer release", api::key_text(load.key))};
+}
+
+Status Loader::gather(api::Load load, std::string_view encoded_key) {
+  const size_t size = load.key.size() + load.contents.size();
+  if (bytes_.size() + size > kBatchBytes || gathered_.size() == kBatchKeysMax) FLUX_RETURN_IF_ERROR(send_gathered());
+  if (gathered_.empty()) bytes_.reserve(std::max(size, kBatchBytes));
+  const auto keep = [this](std::string_view text) {
+    return std::string_view(bytes_.append(text)).substr(bytes_.size() - text.size());
+  };
+  load.key = keep(load.key);
+  load.contents = keep(load.contents);
+  gathered_.emplace_back(load);
+  last_key_ = encoded_key;
+  return {};
+}
+
+Status Loader::add_hash(api::Load load, const engine::Snapshot& snapshot, std::string_view encoded_key,
+                        const kv::Record& record) {
+  using enum api::Load::Outcome;
+  for (int broken = 0; broken < kBrokenMax; ++broken) {
+    std::string pairs;
+    size_t fields = 0;
+    Result<api::Load::Outcome> outcome = kStaged;
+    const auto send = [&](bool is_last) {
+      if (load.piece == 0) load.attempt = target_.connection().entropy();
+      load.is_last = is_last;
+      load.contents = pairs;
+      outcome = send_piece(load);
+      ++load.piece;
+      pairs.clear();
+      fields = 0;
+      return outcome.ok() && *outcome == kStaged;
+    };
+    const auto take_field = [&](uint32_t, std::string_view name, std::string_view value) {
+      const bool is_full = fields == kPieceFieldsMax || (fields > 0 && pairs.size() + value.size() > kBatchBytes);
+      if (is_full && !send(false)) return false;
+      Encoder(pairs).bytes(name);
+      Encoder(pairs).bytes(value);
+      return ++fields, true;
+    };
+    load.piece = 0;
+    FLUX_RETURN_IF_ERROR(kv::Hash::walk(snapshot, encoded_key, record, take_field));
+    if (load.piece == 0) return load.contents = pairs, gather(load, encoded_key);
+    if (outcome.ok() && *outcome == kStaged) send(true);
+    if (!outcome.ok()) return outcome.status();
+    if (*outcome == kBroken) continue;
+    ++counts_[*outcome];
+    // Keys before it may still be gathered.
+    if (gathered_.empty() && under_way_.empty()) loaded_through_ = encoded_key;
+    return {};
+  }
+  return {ErrorCode::kUnavailable,
+          fmt::format("the pieces of key {} get lost again and again", api::key_text(load.key))};
+}
+
+Result<api::Load::Outcome> Loader::send_piece(const api::Load& load) {
+  const api::Command command = load;
+  std::string request;
+  FLUX_RETURN_IF_ERROR(api::append_request(request, {.commands = {&command, 1}, .keyspace = keyspace_}));
+  FLUX_TRY(const api::LoadCounts counts, target_.write(request));
+  FLUX_RETURN_IF_ERROR(check_restoring(counts));
+  meter_.add(request.size());
+  if (counts.size() != 1) return Status(ErrorCode::kCorruption, "a node has answered a piece without its outcome");
+  return counts.begin()->first;
+}
+
+Status Loader::send_gathered() {
+  if (gathered_.empty()) return {};
+  std::string request;
+  FLUX_RETURN_IF_ERROR(api::append_request(request, {.commands = gathered_, .keyspace = keyspace_}));
+  gathered_.clear();
+  bytes_.clear();
+  meter_.add(request.size());
+  if (under_way_.size() == kBatchesUnderWayMax) FLUX_RETURN_IF_ERROR(await_oldest());
+  const std::launch launch = target_.connection().is_thread_safe() ? std::launch::async : std::launch::deferred;
+  under_way_.push_back(
+      {last_key_, std::async(launch, [this, request = std::move(request)] { return target_.write(request); })});
+  return {};
+}
+
+Status Loader::await_oldest() {
+  Batch batch = std::move(under_way_.front());
+  under_way_.pop_front();
+  FLUX_TRY(const api::LoadCounts counts, batch.answer.get());
+  FLUX_RETURN_IF_ERROR(check_restoring(counts));
+  for (const auto& [outcome, count] : counts) counts_[outcome] += count;
+  loaded_through_ = std::move(batch.last_key);
+  return {};
+}
+
+Status Loader::drain() {
+  FLUX_RETURN_IF_ERROR(send_gathered());
+  while (!under_way_.empty()) FLUX_RETURN_IF_ERROR(await_oldest());
+  return {};
+}
+
+}  // namespace flux::backup

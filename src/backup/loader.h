@@ -1,0 +1,53 @@
+// Sends the keys of a backup to a cluster, in batches of which several are under way at once. Not thread-safe.
+#pragma once
+
+#include <deque>
+#include <future>
+
+#include "backup/meter.h"
+#include "backup/target.h"
+#include "kv/record_format.h"
+
+namespace flux::backup {
+
+class Loader {
+ public:
+  Loader(const Target& target, api::Load::Mode mode, Meter& meter) : target_(target), mode_(mode), meter_(meter) {}
+
+  // The key and its record are those of `snapshot`, and need to be valid only during the call.
+  Status add(api::KeyspaceRef keyspace, const engine::Snapshot& snapshot, std::string_view encoded_key,
+             const kv::Record& record);
+  // Waits until the cluster has all keys so far.
+  Status drain();
+
+  // The cluster has the keys that were added up to this one. Empty: none yet.
+  const std::string& loaded_through() const { return loaded_through_; }
+  uint64_t count(api::Load::Outcome outcome) const { return counts_.contains(outcome) ? counts_.at(outcome) : 0; }
+
+ private:
+  struct Batch {
+    std::string last_key;
+    std::future<Result<api::LoadCounts>> answer;
+  };
+
+  Status gather(api::Load load, std::string_view encoded_key);
+  Status add_hash(api::Load load, const engine::Snapshot& snapshot, std::string_view encoded_key,
+                  const kv::Record& record);
+  // Sends one piece, and waits for its outcome.
+  Result<api::Load::Outcome> send_piece(const api::Load& load);
+  Status send_gathered();
+  Status await_oldest();
+
+  const Target& target_;
+  const api::Load::Mode mode_;
+  Meter& meter_;
+  api::KeyspaceRef keyspace_;
+  std::vector<api::Command> gathered_;
+  std::string bytes_;  // of their keys and values. Invariant: it is not reallocated while gathered_ points into it
+  std::string last_key_;
+  std::deque<Batch> under_way_;
+  std::string loaded_through_;
+  api::LoadCounts counts_;
+};
+
+}  // namespace flux::backup

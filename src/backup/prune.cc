@@ -1,0 +1,84 @@
+#include "backup/prune.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+
+#include "base/log.h"
+
+namespace flux::backup {
+namespace {
+
+// Deletes objects of a folder in the order of their names, as long as those lie before `end`.
+Result<uint64_t> delete_before(const Repository& repository, const std::string& folder, const std::string& end,
+                               absl::FunctionRef<bool(const std::string&)> is_wanted) {
+  constexpr uint64_t kLogEvery = 10'000;
+  uint64_t count = 0;
+  const Status status = repository.for_each_name(folder, [&](const std::string& name) {
+    if (name >= end) return Status(ErrorCode::kCancelled, "");
+    if (!number_in(name) || is_wanted(name)) return Status();
+    if (++count % kLogEvery == 0) log::info("pruning: {} objects of {} are deleted", count, folder);
+    return repository.store().remove(name);
+  });
+  if (!status.ok() && status.code() != ErrorCode::kCancelled) return status;
+  return count;
+}
+
+}  // namespace
+
+Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micros keep) {
+  FLUX_TRY(const Inventory inventory, read_inventory(repository));
+  if (!inventory.damage.empty()) return inventory.damage.front().with("old cuts may be the only good ones");
+  const auto keep_ms = static_cast<uint64_t>(std::chrono::duration_cast<Millis>(keep).count());
+  const WallMillis oldest(now.value() - std::min(now.value(), keep_ms));
+  const Span* first = nullptr;
+  for (const Span& span : inventory.history.spans) {
+    if (span.first.time > oldest) break;
+    first = &span;
+    if (span.until >= oldest) break;
+  }
+  // A run that was killed may have left old objects.
+  PrunePlan plan{.start = inventory.start};
+  if (first != nullptr) {
+    FLUX_TRY(plan.start.cut, find_cut_in(repository, *first, oldest));
+  }
+  if (plan.start.cut.link == LinkNumber()) return plan;
+  FLUX_TRY(const api::Cut cut, read_cut(repository, plan.start.cut.link));
+  plan.start.bases.clear();
+  for (const auto& [life, last] : cut.last) {
+    const Base* const base = inventory.base_for(life, plan.start.cut.link);
+    if (base == nullptr) return Status(ErrorCode::kCorruption, fmt::format("group {} has no base", life.group));
+    plan.start.bases.push_back(base->id);
+  }
+  History kept = inventory.history;
+  leave_out_pruned(plan.start, kept);
+  plan.old_bases = inventory.history.bases.size() - kept.bases.size();
+  kept.bases.insert(kept.bases.end(), inventory.progress.copying.begin(), inventory.progress.copying.end());
+  plan.start.link = plan.start.cut.link;
+  for (const Base& base : kept.bases) {
+    plan.start.link = std::min(plan.start.link, base.began);
+    plan.kept_bases.insert(base_folder(base));
+  }
+  plan.old_links =
+      plan.start.link.value() - std::clamp<uint64_t>(inventory.start.link.value(), 1, plan.start.link.value());
+  // Cuts that cost no space stay.
+  if (plan.old_links == 0 && plan.old_bases == 0) plan.start = inventory.start;
+  return plan;
+}
+
+Result<uint64_t> prune(const Repository& repository, const PrunePlan& plan) {
+  const Start& start = plan.start;
+  if (start.cut.link == LinkNumber()) return uint64_t{0};
+  FLUX_RETURN_IF_ERROR(repository.put(start_name(start.cut.link), write_fields(start)));
+  const auto never = [](const std::string&) { return false; };
+  const auto is_kept = [&](const std::string& name) {
+    return plan.kept_bases.contains(name.substr(0, name.rfind('/') + 1));
+  };
+  const std::string first_new_base = fmt::format("base/{:012}", start.cut.link.value() + 1);
+  FLUX_TRY(const uint64_t pieces, delete_before(repository, "base/", first_new_base, is_kept));
+  FLUX_TRY(const uint64_t links, delete_before(repository, "log/", link_name(start.link), never));
+  FLUX_RETURN_IF_ERROR(delete_before(repository, "start/", start_name(start.cut.link), never).status());
+  return pieces + links;
+}
+
+}  // namespace flux::backup

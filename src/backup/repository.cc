@@ -1,0 +1,159 @@
+#include "backup/repository.h"
+
+#include <fmt/core.h>
+
+#include <charconv>
+#include <deque>
+
+namespace flux::backup {
+namespace {
+
+const std::string kConfigName = "config";
+// A directory, and a page of S3, has about this many links.
+constexpr uint64_t kLinksPerFolder = 1'000;
+
+template <typename T>
+std::optional<T> take_digits(std::string_view text) {
+  T number{};
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
+  return error == std::errc() && end == text.data() + text.size() ? std::optional(number) : std::nullopt;
+}
+
+}  // namespace
+
+std::string link_name(LinkNumber number) {
+  return fmt::format("log/{:09}/{:012}", number.value() / kLinksPerFolder, number.value());
+}
+std::string start_name(LinkNumber cut) { return fmt::format("start/{:012}", cut.value()); }
+std::string base_folder(const Base& base) {
+  return fmt::format("base/{:012}-{}-{:016x}/", base.began.value(), base.life.group.value(), base.id);
+}
+std::string piece_name(const Base& base, uint64_t offset) { return fmt::format("{}{:016}", base_folder(base), offset); }
+
+std::optional<uint64_t> number_in(std::string_view name) {
+  const std::string_view digits = name.substr(name.rfind('/') + 1);
+  return digits.size() == 12 || digits.size() == 16 ? take_digits<uint64_t>(digits) : std::nullopt;
+}
+
+Status Repository::create(Store& store, api::RepositoryId id, const std::optional<std::string>& secret) {
+  const Result<std::string> present = store.get(kConfigName);
+  if (present.ok()) return {ErrorCode::kAlreadyExists, fmt::format("{} is a repository already", store.shown())};
+  if (present.status().code() != ErrorCode::kNotFound) return present.status();
+  for (const std::string folder : {"log/", "base/"}) {
+    FLUX_TRY(const std::vector<std::string> names, store.list(folder, ""));
+    if (names.empty()) continue;
+    return {ErrorCode::kPrecondition, fmt::format("{} has {} and other objects of a backup, but has lost '{}'",
+                                                  store.shown(), names.front(), kConfigName)};
+  }
+  const std::string probe = fmt::format("probe-{:016x}", id.value());
+  if (Status first = store.put(probe, "1"); !first.ok() && first.code() != ErrorCode::kAlreadyExists) return first;
+  const Status second = store.put(probe, "2");
+  // Without the right to delete, only pruning fails.
+  std::ignore = store.remove(probe);
+  if (second.ok()) {
+    return {ErrorCode::kUnsupported,
+            fmt::format("{} ignores 'If-None-Match', so two agents could destroy a backup", store.shown())};
+  }
+  if (second.code() != ErrorCode::kAlreadyExists) return second;
+  FLUX_TRY(const std::string config, Sealer::make_config(id, secret));
+  Status stored = store.put(kConfigName, config);
+  if (stored.code() != ErrorCode::kAlreadyExists) return stored;
+  FLUX_TRY(const std::string winner, store.get(kConfigName));
+  return winner == config ? Status() : stored;
+}
+
+Result<std::unique_ptr<Repository>> Repository::open(std::shared_ptr<Store> store,
+                                                     const std::optional<std::string>& secret, std::launch launch) {
+  const Result<std::string> config = store->get(kConfigName);
+  if (config.status().code() == ErrorCode::kNotFound) {
+    return Status(ErrorCode::kNotFound, fmt::format("{} is no repository: it has no object '{}'; 'fluxkv backup init' "
+                                                    "makes one",
+                                                    store->shown(), kConfigName));
+  }
+  if (!config.ok()) return config.status();
+  Result<Sealer> sealer = Sealer::open(*config, secret);
+  if (sealer.status().code() == ErrorCode::kUnauthenticated) return sealer.status();
+  if (!sealer.ok()) return sealer.status().with("object " + kConfigName);
+  return std::unique_ptr<Repository>(new Repository(std::move(store), std::move(sealer).value(), launch));
+}
+
+Status Repository::put(const std::string& name, std::string_view contents) const {
+  FLUX_TRY(const std::string object, sealer_.seal(name, contents));
+  Status status = store_->put(name, object);
+  return status.code() == ErrorCode::kAlreadyExists ? Status() : status;
+}
+
+Result<std::string> Repository::get(const std::string& name, std::string* fingerprint) const {
+  Result<std::string> object = store_->get(name);
+  const ErrorCode code = object.status().code();
+  if (code == ErrorCode::kNotFound || code == ErrorCode::kTooLarge) {
+    return Status(ErrorCode::kCorruption,
+                  fmt::format("object {} is {}", name, code == ErrorCode::kNotFound ? "missing" : "too large"));
+  }
+  if (!object.ok()) return object;
+  if (fingerprint != nullptr) *fingerprint = fingerprint_of(*object);
+  Result<std::string> contents = sealer_.unseal(name, std::move(object).value());
+  if (contents.ok()) return contents;
+  return Status(ErrorCode::kCorruption, fmt::format("object {}: {}", name, contents.status().message()));
+}
+
+Result<Repository::StoredLink> Repository::link(LinkNumber number) const {
+  const std::string name = link_name(number);
+  std::string fingerprint;
+  FLUX_TRY(const std::string contents, get(name, &fingerprint));
+  FLUX_TRY(Link read, read_fields<Link>(contents, "object " + name));
+  return StoredLink{std::move(read), std::move(fingerprint)};
+}
+
+// A week has more than half a million links, so this jumps over pages.
+Result<LinkNumber> Repository::newest_link() const {
+  LinkNumber known;
+  bool has_overshot = false;
+  for (uint64_t jump = 0;;) {
+    std::string after = link_name(known + jump);
+    std::optional<uint64_t> found;
+    while (!found) {
+      FLUX_TRY(const std::vector<std::string> names, store_->list("log/", after));
+      if (names.empty()) break;
+      for (const std::string& name : names) {
+        const std::optional<uint64_t> number = number_in(name);
+        if (number && name == link_name(LinkNumber(*number))) found = number;
+      }
+      after = names.back();
+    }
+    if (!found && jump == 0) return known;
+    if (found) known = LinkNumber(*found);
+    has_overshot = has_overshot || !found;
+    jump = !has_overshot ? 2 * jump + kLinksPerFolder : jump > kLinksPerFolder ? jump / 2 : 0;
+  }
+}
+
+Status Repository::for_each_link(LinkNumber first, LinkNumber last,
+                                 absl::FunctionRef<Status(LinkNumber, Result<StoredLink>)> visit) const {
+  std::deque<std::future<Result<StoredLink>>> ahead;
+  size_t ahead_max = 2;
+  for (LinkNumber number = first; number <= last; number = number + 1) {
+    for (LinkNumber next = number + ahead.size(); ahead.size() < ahead_max && next <= last; next = next + 1) {
+      ahead.push_back(std::async(launch_, [this, next] { return link(next); }));
+    }
+    Result<StoredLink> read = ahead.front().get();
+    ahead.pop_front();
+    // Small links wait for round trips, and large ones take memory.
+    size_t bytes = 0;
+    for (size_t i = 0; read.ok() && i < read->runs.size(); ++i) bytes += read->runs[i].entries.size();
+    ahead_max = bytes < 256_KiB ? 8 : 2;
+    FLUX_RETURN_IF_ERROR(visit(number, std::move(read)));
+  }
+  return {};
+}
+
+Status Repository::for_each_name(const std::string& folder, absl::FunctionRef<Status(const std::string&)> visit) const {
+  for (std::string after;;) {
+    FLUX_TRY(const std::vector<std::string> names, store_->list(folder, after));
+    if (names.empty()) return {};
+    for (const std::string& name : names) FLUX_RETURN_IF_ERROR(visit(name));
+    after = names.back();
+  }
+}
+
+}  // namespace flux::backup

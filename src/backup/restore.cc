@@ -1,0 +1,186 @@
+#include "backup/restore.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+
+#include "api/key_text.h"
+#include "api/system_keys.h"
+#include "backup/loader.h"
+#include "backup/whole_restore.h"
+
+namespace flux::backup {
+namespace {
+
+// A keyspace of the backup on its way into the cluster.
+struct Transfer {
+  const ctrl::Keyspace* source;
+  std::string name;
+  api::KeyspaceRef destination;
+  uint64_t keys = 0;
+  uint64_t lasting_keys = 0;  // without a deadline
+};
+
+class Restoration {
+ public:
+  Restoration(const Target& target, const RestorePlan& plan, const Replay& replay)
+      : target_(target), plan_(plan), options_(plan.options), replay_(replay), source_(replay.state().config()) {}
+
+  Result<Restored> run(api::RepositoryId repository) {
+    slices_ = options_.until_flush ? replay_.flushed_slices() : replay_.slices();
+    // Of several flushes, the newest one has the newest values.
+    if (options_.until_flush && !options_.replaces) std::ranges::reverse(slices_);
+    FLUX_RETURN_IF_ERROR(choose_keyspaces());
+    if (plan_.cut.is_torn && !options_.group) note_missing_ranges();
+    if (options_.is_whole) {
+      FLUX_TRY(whole_, WholeRestore::begin(target_, repository, plan_.replay.cut.value()));
+    }
+    FLUX_RETURN_IF_ERROR(make_keyspaces());
+    FLUX_RETURN_IF_ERROR(load_keys());
+    if (whole_) FLUX_RETURN_IF_ERROR(end_whole());
+    return std::move(result_);
+  }
+
+ private:
+  Status choose_keyspaces() {
+    FLUX_TRY(const ctrl::State state, target_.state());
+    const std::string wanted = options_.keyspace == "0" ? std::string(api::kDefaultKeyspaceName) : options_.keyspace;
+    for (const auto& [id, keyspace] : source_.keyspaces) {
+      const bool is_one_of_all = wanted.empty() && (options_.is_whole || keyspace.name != api::kStreamsKeyspace);
+      if (!is_one_of_all && keyspace.name != wanted) continue;
+      const auto has_some = [&](const Slice& slice) { return !overlap(slice.range, range_of(keyspace)).empty(); };
+      if (wanted.empty() && !options_.is_whole && std::ranges::none_of(slices_, has_some)) continue;
+      transfers_.push_back({.source = &keyspace, .name = options_.as.empty() ? keyspace.name : options_.as});
+      const ctrl::Keyspace* const present = state.config().keyspace(transfers_.back().name);
+      if (options_.is_whole && present != nullptr && present->kind != keyspace.kind) {
+        return {ErrorCode::kPrecondition, fmt::format("the cluster has a keyspace {} of another kind than the backup; "
+                                                      "drop it first",
+                                                      keyspace.name)};
+      }
+    }
+    if (wanted.empty() || !transfers_.empty()) return {};
+    std::string names;
+    for (const auto& [id, keyspace] : source_.keyspaces) names += (names.empty() ? "" : ", ") + keyspace.name;
+    return {ErrorCode::kNotFound,
+            fmt::format("the backup has no keyspace {}; it has {}", api::key_text(wanted), names)};
+  }
+
+  static api::KeyRange range_of(const ctrl::Keyspace& keyspace) {
+    const api::KeyRange range = api::keyspace_range(keyspace.ref());
+    return bounded(range.start, range.end);
+  }
+
+  void note_missing_ranges() {
+    KeyRanges present;
+    for (const Slice& slice : slices_) present.add(slice.range);
+    for (const Transfer& transfer : transfers_) {
+      const ctrl::Keyspace& keyspace = *transfer.source;
+      for (size_t at = 0; at < keyspace.shards.size(); ++at) {
+        const api::KeyRange shard = keyspace.encoded_range(at);
+        if (present.add(bounded(shard.start, shard.end)).empty()) continue;
+        result_.notes.push_back(fmt::format("MISSING: no group has all of shard {} of keyspace {}, which begins at {}.",
+                                            keyspace.shards[at].id, keyspace.name, start_text(keyspace, at)));
+      }
+    }
+  }
+
+  static std::string start_text(const ctrl::Keyspace& keyspace, size_t at) {
+    const std::string& start = keyspace.shards[at].start;
+    if (keyspace.kind == api::KeyspaceKind::kRange) return fmt::format("'{}'", api::key_text(start));
+    return fmt::format("slot {}", start.size() < 2 ? 0 : __builtin_bswap16(get_fixed_at<uint16_t>(start.data())));
+  }
+
+  Status make_keyspaces() {
+    const ctrl::Keyspace* const usual = source_.keyspace(api::kDefaultKeyspaceId);
+    for (Transfer& transfer : transfers_) {
+      // A keyspace that had the usual number of copies gets the usual number here.
+      const uint32_t copies = transfer.source->replication;
+      const uint32_t replication = usual != nullptr && copies == usual->replication ? 0 : copies;
+      FLUX_TRY(const ctrl::Keyspace made, target_.find_or_make(transfer.name, *transfer.source, replication));
+      transfer.destination = made.ref();
+      result_.keyspaces.push_back(transfer.name);
+    }
+    return {};
+  }
+
+  Status load_keys() {
+    std::vector<std::pair<const Slice*, Transfer*>> work;
+    uint64_t bytes = 0;
+    for (const Slice& slice : slices_) {
+      const auto has_slice = [&](const Transfer& each) {
+        return !overlap(slice.range, range_of(*each.source)).empty();
+      };
+      const auto transfer = std::ranges::find_if(transfers_, has_slice);
+      if (transfer != transfers_.end()) work.emplace_back(&slice, &*transfer), bytes += slice.bytes;
+    }
+    using enum api::Load::Mode;
+    Meter meter("loading keys", options_.prefix.empty() && !plan_.goes_on ? bytes : 0);
+    Loader loader(target_, whole_ ? kExact : options_.replaces ? kReplace : kKeep, meter);
+    KeyRanges sent;
+    for (const auto& [slice, transfer] : work) {
+      // Batches overtake each other, and these may have the same keys.
+      if (sent.add(slice->range) != std::vector{slice->range}) FLUX_RETURN_IF_ERROR(loader.drain());
+      FLUX_RETURN_IF_ERROR(load_slice(*slice, *transfer, loader));
+    }
+    FLUX_RETURN_IF_ERROR(loader.drain());
+    result_.stored += loader.count(api::Load::Outcome::kStored);
+    (whole_ ? result_.stored : result_.kept) += loader.count(api::Load::Outcome::kKept);
+    result_.expired = loader.count(api::Load::Outcome::kExpired);
+    return {};
+  }
+
+  Status load_slice(const Slice& slice, Transfer& transfer, Loader& loader) {
+    const auto it = slice.snapshot->iterate(engine::Family::kData, slice.range.start, slice.range.end);
+    for (; it->valid(); it->next()) {
+      if (!api::decoded_key(it->key()).starts_with(options_.prefix)) continue;
+      FLUX_TRY(const kv::Record record, kv::read_record(it->value()));
+      ++transfer.keys;
+      if (!record.deadline) ++transfer.lasting_keys;
+      if (whole_ && !whole_->loaded_before().empty() && it->key() <= whole_->loaded_before()) {
+        ++result_.stored;
+        continue;
+      }
+      FLUX_RETURN_IF_ERROR(loader.add(transfer.destination, *slice.snapshot, it->key(), record));
+      if (whole_) FLUX_RETURN_IF_ERROR(whole_->note_progress(loader.loaded_through()));
+    }
+    return it->status();
+  }
+
+  Status end_whole() {
+    for (const Transfer& transfer : transfers_) {
+      if (transfer.name == api::kStreamsKeyspace) continue;
+      FLUX_TRY(const uint64_t keys, target_.count(transfer.destination));
+      if (transfer.lasting_keys <= keys && keys <= transfer.keys) continue;
+      return {ErrorCode::kDataLoss, fmt::format("keyspace {} has {} keys, and the backup has {}; the cluster stays "
+                                                "closed until 'fluxkv restore --cancel'",
+                                                transfer.name, keys, transfer.keys)};
+    }
+    FLUX_TRY(const auto scripts, replay_.scripts());
+    FLUX_RETURN_IF_ERROR(target_.add_scripts(scripts));
+    result_.scripts = scripts.size();
+    result_.users = replay_.state().users.records.size();
+    return whole_->end(replay_.state(), result_.notes);
+  }
+
+  const Target& target_;
+  const RestorePlan& plan_;
+  const RestoreOptions& options_;
+  const Replay& replay_;
+  const ctrl::Config& source_;
+  std::vector<Slice> slices_;
+  std::vector<Transfer> transfers_;
+  std::optional<WholeRestore> whole_;
+  Restored result_;
+};
+
+}  // namespace
+
+Result<Restored> restore(const Repository& repository, const Target& target, const RestorePlan& plan) {
+  const auto replay = Replay::run(repository, plan.inventory, plan.replay, plan.options.workspace);
+  if (replay.ok()) return Restoration(target, plan, **replay).run(repository.id());
+  const Result<Start> start = read_start(repository);
+  if (!start.ok() || start->cut.link <= plan.replay.cut) return replay.status();
+  return Status(ErrorCode::kNotFound, "the cut was pruned while it was read; nothing is changed");
+}
+
+}  // namespace flux::backup

@@ -1,0 +1,55 @@
+// Restores a backup (docs/operations/backup.md): whole, into a cluster without keys, or some keys into a live one.
+// After a kill, the same options go on.
+#pragma once
+
+#include "backup/replay.h"
+#include "backup/target.h"
+
+namespace flux::backup {
+
+struct RestoreOptions {
+  std::optional<WallMillis> at;
+  std::optional<api::TimelineId> timeline;
+  bool best_effort = false;  // takes a cut of a torn recovery
+  WorkspaceOptions workspace;
+
+  bool is_whole = true;
+  // Into a live cluster only.
+  std::string keyspace;  // empty: all
+  std::string as;        // empty: under its own name
+  std::string prefix;
+  std::optional<GroupId> group;
+  bool replaces = false;
+  bool until_flush = false;
+};
+
+// What a restore will do. Making it changes nothing.
+struct RestorePlan {
+  RestoreOptions options;
+  Inventory inventory;
+  ReplayPlan replay;
+  api::Cut cut;
+  std::vector<Flush> flushes;  // those that it may undo
+  bool goes_on = false;        // with a whole restore that has begun
+};
+
+struct Restored {
+  uint64_t stored = 0;
+  uint64_t kept = 0;     // the cluster has these keys already
+  uint64_t expired = 0;  // their deadlines have passed
+  std::vector<std::string> keyspaces;
+  size_t users = 0;
+  size_t scripts = 0;
+  std::vector<std::string> notes;  // for the operator
+};
+
+// `now`: the wall clock of this machine. Waits a moment if a running agent has yet to store what the options ask for.
+Result<RestorePlan> plan_restore(const Repository& repository, const Target& target, const RestoreOptions& options,
+                                 WallMillis now);
+// Reads all objects that it needs before it changes anything.
+Result<Restored> restore(const Repository& repository, const Target& target, const RestorePlan& plan);
+
+// Ends a whole restore that has begun, and deletes the keys that it has loaded.
+Status cancel_restore(const Target& target);
+
+}  // namespace flux::backup

@@ -1,0 +1,132 @@
+// Chooses the cut of a restore, and checks what can be checked without a replay.
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <ranges>
+
+#include "backup/restore.h"
+#include "backup/whole_restore.h"
+
+namespace flux::backup {
+namespace {
+
+// Somebody who is in doubt whether FLUSHALL has worked sends it again.
+constexpr uint64_t kRepeatedFlushMs = 10'000;
+constexpr Micros kAgentWaitMax = Millis(2'500);
+constexpr Micros kFirstCallPatience = Millis(10'000);
+
+Status refusal(std::string why) { return {ErrorCode::kPrecondition, std::move(why)}; }
+
+Result<Inventory> await_agent(const Repository& repository, Connection& connection, std::optional<WallMillis> time) {
+  for (const MonoTime until = connection.now() + kAgentWaitMax;; connection.sleep(Millis(100))) {
+    FLUX_TRY(Inventory inventory, read_inventory(repository));
+    const Progress& progress = inventory.progress;
+    if (!time || !progress.is_continuous || progress.span.until >= *time || connection.now() >= until) return inventory;
+  }
+}
+
+// The newest cut of the newest timeline that fits.
+Result<CutPlace> find_fitting_cut(const Repository& repository, const RestorePlan& plan,
+                                  absl::FunctionRef<bool(const api::Cut&)> fits) {
+  FLUX_TRY(const CutPlace usual, find_cut(repository, plan.inventory, plan.options.at, plan.options.timeline));
+  FLUX_TRY(const api::Cut cut, read_cut(repository, usual.link));
+  if (plan.options.timeline || fits(cut)) return usual;
+  for (const Span& span : plan.inventory.history.spans | std::views::reverse) {
+    if (span.last.link >= usual.link || span.timeline == cut.timeline) continue;
+    const Result<CutPlace> older = find_cut(repository, plan.inventory, plan.options.at, span.timeline);
+    if (older.status().code() == ErrorCode::kNotFound) continue;
+    if (!older.ok()) return older.status();
+    FLUX_TRY(const api::Cut other, read_cut(repository, older->link));
+    if (fits(other)) return older;
+  }
+  return usual;
+}
+
+bool has_group(const api::Cut& cut, GroupId group) {
+  return std::ranges::any_of(cut.last, [&](const auto& each) { return each.first.group == group; });
+}
+
+Result<LinkNumber> choose_whole_cut(const Repository& repository, const ctrl::State& state, RestorePlan& plan) {
+  const std::optional<api::OpenRestore>& open = state.upkeep.restore;
+  plan.goes_on = open.has_value();
+  const Status other = refusal("another whole restore is under way; 'fluxkv restore --cancel' ends it");
+  if (open && open->repository != repository.id()) return other;
+  if (open && plan.inventory.span_of(LinkNumber(open->cut)) == nullptr) {
+    return refusal("the cut of the restore that is under way was pruned; 'fluxkv restore --cancel' ends it");
+  }
+  if (open && !plan.options.at && !plan.options.timeline) return LinkNumber(open->cut);
+  // An agent may have stored the new, empty cluster already.
+  const bool is_new =
+      state.upkeep.timelines.size() == 1 && state.upkeep.timelines[0].cause == api::Timeline::Cause::kFirstBackup;
+  const auto is_of_another = [&](const api::Cut& cut) { return !is_new || cut.timeline != state.upkeep.timeline(); };
+  FLUX_TRY(const CutPlace place, find_fitting_cut(repository, plan, is_of_another));
+  // A time in the future finds a newer cut with every try.
+  if (open && place.link.value() != open->cut && place != plan.inventory.progress.span.last) return other;
+  return open ? LinkNumber(open->cut) : place.link;
+}
+
+Result<LinkNumber> choose_flushes(const Repository& repository, RestorePlan& plan) {
+  const Inventory& inventory = plan.inventory;
+  LinkNumber cut;
+  if (plan.options.at) {
+    FLUX_TRY(const CutPlace place, find_cut(repository, inventory, plan.options.at, plan.options.timeline));
+    cut = place.link;
+  }
+  for (const Flush& flush : inventory.history.flushes) {
+    const Span* const span = inventory.span_of(flush.cut_before.link);
+    if (span == nullptr || plan.options.timeline.value_or(span->timeline) != span->timeline) continue;
+    if (plan.options.at && (flush.last_link <= cut || span != inventory.span_of(cut))) continue;
+    plan.flushes.push_back(flush);
+  }
+  if (plan.flushes.empty()) {
+    if (!inventory.damage.empty()) return inventory.damage.front();
+    return Status(ErrorCode::kNotFound,
+                  fmt::format("the stored log has no flush{}; it has all those that 'fluxkv backup run' has seen. To "
+                              "restore keys from a cut, leave out --until-flush",
+                              plan.options.at ? " after that time" : ""));
+  }
+  const Flush newest = plan.flushes.back();
+  plan.replay.flushes_through = newest.last_link;
+  if (plan.options.at) return cut;
+  std::erase_if(plan.flushes, [&](const Flush& flush) {
+    return flush.time + kRepeatedFlushMs < newest.time ||
+           inventory.span_of(flush.cut_before.link) != inventory.span_of(newest.cut_before.link);
+  });
+  plan.replay.undoes_all = true;
+  return plan.flushes.front().cut_before.link;
+}
+
+Result<LinkNumber> choose_cut(const Repository& repository, const ctrl::State& state, RestorePlan& plan) {
+  const RestoreOptions& options = plan.options;
+  if (options.is_whole) return choose_whole_cut(repository, state, plan);
+  if (state.upkeep.restore) return refusal("a whole restore is under way; 'fluxkv restore --cancel' ends it");
+  if (options.until_flush) return choose_flushes(repository, plan);
+  // After a recovery, only the timeline before has a group that was dropped.
+  const auto fits = [&](const api::Cut& cut) { return !options.group || has_group(cut, *options.group); };
+  FLUX_TRY(const CutPlace place, find_fitting_cut(repository, plan, fits));
+  return place.link;
+}
+
+}  // namespace
+
+Result<RestorePlan> plan_restore(const Repository& repository, const Target& target, const RestoreOptions& options,
+                                 WallMillis now) {
+  RestorePlan plan{.options = options, .replay = {.only_group = options.group}};
+  FLUX_TRY(plan.inventory, await_agent(repository, target.connection(), options.until_flush ? now : options.at));
+  FLUX_TRY(const ctrl::State state, target.state(kFirstCallPatience));
+  FLUX_TRY(plan.replay.cut, choose_cut(repository, state, plan));
+  FLUX_TRY(plan.cut, read_cut(repository, plan.replay.cut));
+  FLUX_RETURN_IF_ERROR(check_version_reached(std::max(kVersion2, plan.cut.version), state.version));
+  if (plan.cut.is_torn && !options.best_effort) {
+    return refusal(
+        "the cut was taken during a recovery that could not end, so ranges may be missing or old; "
+        "--best-effort restores what it has");
+  }
+  if (options.group && (*options.group == kControlGroup || !has_group(plan.cut, *options.group))) {
+    return Status(ErrorCode::kNotFound, fmt::format("the backup has no keys of group {}", *options.group));
+  }
+  if (options.is_whole && !plan.goes_on) FLUX_RETURN_IF_ERROR(check_empty(target, state));
+  return plan;
+}
+
+}  // namespace flux::backup

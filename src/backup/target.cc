@@ -1,0 +1,80 @@
+#include "backup/target.h"
+
+#include "base/log.h"
+
+namespace flux::backup {
+
+Result<std::string> Target::call(const api::RestoreCall& request, Micros patience) const {
+  constexpr Micros kWarnAfter = Millis(2'000);
+  const std::string bytes = write_fields(request);
+  const MonoTime began = connection_.now();
+  bool has_warned = false;
+  for (Micros pause = Millis(10);; pause = std::min<Micros>(2 * pause, Millis(500))) {
+    Result<std::string> answer = connection_.call(api::Tool::kRestore, bytes);
+    if (!may_pass(answer.status().code()) || connection_.now() >= began + patience) return answer;
+    if (connection_.now() >= began + kWarnAfter && !std::exchange(has_warned, true)) {
+      log::warn("{} -> trying again", answer.status().message());
+    }
+    connection_.sleep(pause);
+  }
+}
+
+Result<ctrl::State> Target::state(Micros patience) const {
+  for (const MonoTime until = connection_.now() + patience;; connection_.sleep(Millis(100))) {
+    FLUX_TRY(const std::string bytes, call(api::GetState{}, patience));
+    FLUX_TRY(ctrl::State state, ctrl::decode_state(bytes));
+    if (!state.config().keyspaces.empty()) return state;
+    if (connection_.now() >= until) return Status(ErrorCode::kUnavailable, "the cluster is being set up");
+  }
+}
+
+Status Target::submit(ctrl::CommandBody command) const {
+  return call(api::SubmitCommand{ctrl::encode_command({.body = std::move(command)})}).status();
+}
+
+Result<uint64_t> Target::count(api::KeyspaceRef keyspace) const {
+  FLUX_TRY(const std::string bytes, call(api::CountKeys{keyspace}));
+  return read_fields<uint64_t>(bytes, "the number of keys");
+}
+
+Result<ctrl::Keyspace> Target::find_or_make(const std::string& name, const ctrl::Keyspace& model,
+                                            uint32_t replication) const {
+  api::MakeKeyspace make{.name = name, .kind = model.kind, .replication = replication};
+  // Its transactions may use any keys together.
+  if (model.kind == api::KeyspaceKind::kHash && model.shards.size() == 1) make.shards = 1;
+  for (size_t i = 1; model.kind == api::KeyspaceKind::kRange && i < model.shards.size(); ++i) {
+    make.split_at.push_back(model.shards[i].start);
+  }
+  for (bool is_made = false;; is_made = true) {
+    FLUX_TRY(const ctrl::State now, state());
+    if (const ctrl::Keyspace* const found = now.config().keyspace(name)) return *found;
+    if (is_made) return Status(ErrorCode::kPrecondition, fmt::format("keyspace {} was dropped meanwhile", name));
+    Status made = call(make).status();
+    if (!made.ok() && made.code() != ErrorCode::kAlreadyExists && make.replication != 0) {
+      log::warn("keyspace {}: {} -> it gets as many copies as the default keyspace", name, made.message());
+      make.replication = 0;
+      made = call(make).status();
+    }
+    if (!made.ok() && made.code() != ErrorCode::kAlreadyExists) return std::move(made).with("keyspace " + name);
+  }
+}
+
+Status Target::add_scripts(const std::map<std::string, std::string>& scripts) const {
+  api::LoadScripts some;
+  size_t bytes = 0;
+  for (auto next = scripts.begin(); next != scripts.end();) {
+    some.scripts.insert(*next);
+    bytes += next->second.size() + 256;
+    if (++next != scripts.end() && bytes < 512_KiB) continue;
+    FLUX_RETURN_IF_ERROR(call(std::exchange(some, {})).status());
+    bytes = 0;
+  }
+  return {};
+}
+
+Result<api::LoadCounts> Target::write(std::string_view request) const {
+  FLUX_TRY(const std::string bytes, call(api::LoadKeys{request}));
+  return read_fields<api::LoadCounts>(bytes, "the answer of a node");
+}
+
+}  // namespace flux::backup

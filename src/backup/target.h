@@ -1,0 +1,33 @@
+// The cluster into which a backup is restored. Calls are tried again for a minute while it is unavailable. Thread-safe
+// if the connection is.
+#pragma once
+
+#include "api/backup_calls.h"
+#include "backup/connection.h"
+#include "ctrl/command.h"
+
+namespace flux::backup {
+
+class Target {
+ public:
+  explicit Target(Connection& connection) : connection_(connection) {}
+
+  Connection& connection() const { return connection_; }
+  // `patience`: for how long to try.
+  Result<ctrl::State> state(Micros patience = kPatience) const;
+  Status submit(ctrl::CommandBody command) const;
+  Result<uint64_t> count(api::KeyspaceRef keyspace) const;
+  // Returns the keyspace of this name, which is made like `model` if there is none.
+  Result<ctrl::Keyspace> find_or_make(const std::string& name, const ctrl::Keyspace& model, uint32_t replication) const;
+  Status add_scripts(const std::map<std::string, std::string>& scripts) const;
+  // `request`: see api::LoadKeys.
+  Result<api::LoadCounts> write(std::string_view request) const;
+
+ private:
+  static constexpr Micros kPatience = Millis(60'000);
+  Result<std::string> call(const api::RestoreCall& request, Micros patience = kPatience) const;
+
+  Connection& connection_;
+};
+
+}  // namespace flux::backup

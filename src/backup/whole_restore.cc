@@ -1,0 +1,95 @@
+#include "backup/whole_restore.h"
+
+#include <fmt/core.h>
+
+#include "api/request_codec.h"
+#include "api/system_keys.h"
+#include "backup/restore.h"
+
+namespace flux::backup {
+namespace {
+
+bool needs_no_password(const api::Users& users) {
+  const auto found = users.records.find(std::string(api::kDefaultUser));
+  return found == users.records.end() || (" " + found->second.rules + " ").find(" nopass ") != std::string::npos;
+}
+
+}  // namespace
+
+Status check_empty(const Target& target, const ctrl::State& state) {
+  for (const auto& [id, keyspace] : state.config().keyspaces) {
+    if (keyspace.name == api::kStreamsKeyspace) continue;
+    FLUX_TRY(const uint64_t keys, target.count(keyspace.ref()));
+    if (keys == 0) continue;
+    return {
+        ErrorCode::kPrecondition,
+        fmt::format("the cluster has {} {} in keyspace {}, and a whole restore needs one without keys; restore into a "
+                    "live cluster with --all-keyspaces or -k",
+                    keys, keys == 1 ? "key" : "keys", keyspace.name)};
+  }
+  return {};
+}
+
+Result<WholeRestore> WholeRestore::begin(const Target& target, api::RepositoryId repository, uint64_t cut) {
+  FLUX_TRY(ctrl::State state, target.state());
+  ctrl::NoteRestore note{.step = state.upkeep.restore_steps | 1, .restore = {.repository = repository, .cut = cut}};
+  FLUX_RETURN_IF_ERROR(target.submit(note));
+  // Only now is the answer final.
+  FLUX_TRY(state, target.state());
+  if (!state.upkeep.restore) return Status(ErrorCode::kPrecondition, "another program has ended the restore");
+  if (!state.upkeep.restore->is_loading) {
+    if (Status empty = check_empty(target, state); !empty.ok()) {
+      if (empty.code() == ErrorCode::kPrecondition) FLUX_RETURN_IF_ERROR(target.submit(ctrl::EndRestore{note.step}));
+      return empty;
+    }
+  }
+  note.restore.is_loading = true;
+  note.restore.loaded_through = state.upkeep.restore->loaded_through;
+  FLUX_RETURN_IF_ERROR(target.submit(note));
+  return WholeRestore(target, std::move(note));
+}
+
+Status WholeRestore::note_progress(const std::string& loaded_through) {
+  constexpr Micros kNoteEvery = Millis(1'000);
+  if (loaded_through <= note_.restore.loaded_through) return {};
+  note_.restore.loaded_through = loaded_through;
+  if (target_->connection().now() < next_note_at_) return {};
+  next_note_at_ = target_->connection().now() + kNoteEvery;
+  return target_->submit(note_);
+}
+
+Status WholeRestore::end(const ctrl::State& source, std::vector<std::string>& notes) {
+  for (const auto& [id, limits] : source.feeds) {
+    const ctrl::Keyspace* const keyspace = source.config().keyspace(id);
+    if (keyspace != nullptr) FLUX_RETURN_IF_ERROR(target_->submit(ctrl::SetFeed{keyspace->name, limits}));
+  }
+  FLUX_TRY(const ctrl::State state, target_->state());
+  ctrl::EndRestore end{.step = note_.step, .timeline = api::TimelineId(target_->connection().entropy() | 1)};
+  for (const auto& [name, user] : source.users.records) end.users[name] = user.rules;
+  if (needs_no_password(source.users) && !needs_no_password(state.users)) {
+    end.users.erase(std::string(api::kDefaultUser));
+    notes.emplace_back("The user 'default' keeps the password that it has here; in the backup it has none.");
+  } else if (!needs_no_password(source.users)) {
+    notes.emplace_back("The user 'default' has the password of the backup now.");
+  }
+  Status ended = target_->submit(end);
+  // The first try has changed the users, and its answer was lost.
+  const bool is_locked_out = ended.code() == ErrorCode::kUnauthenticated && !end.users.empty();
+  return is_locked_out ? Status() : ended;
+}
+
+Status cancel_restore(const Target& target) {
+  FLUX_TRY(const ctrl::State state, target.state());
+  if (!state.upkeep.restore) return {ErrorCode::kPrecondition, "no whole restore is under way"};
+  for (const auto& [id, keyspace] : state.config().keyspaces) {
+    if (!state.upkeep.restore->is_loading || keyspace.name == api::kStreamsKeyspace) continue;
+    const api::KeyRange range = api::keyspace_range(keyspace.ref());
+    const api::Command all = api::DeleteRange{.start = range.start, .end = range.end};
+    std::string request;
+    FLUX_RETURN_IF_ERROR(api::append_request(request, {.commands = {&all, 1}}));
+    FLUX_RETURN_IF_ERROR(target.write(request).status());
+  }
+  return target.submit(ctrl::EndRestore{.step = state.upkeep.restore_steps});
+}
+
+}  // namespace flux::backup

@@ -1,0 +1,138 @@
+#include "main/backup.h"
+
+#include <fmt/core.h>
+
+#include <cstdio>
+
+#include "backup/prune.h"
+#include "backup/verify.h"
+#include "main/service_manager.h"
+#include "main/signals.h"
+
+namespace flux::main {
+namespace {
+
+constexpr Micros kBackupKeepUsual = std::chrono::hours(7 * 24);
+constexpr Micros kToolCallTimeout = Millis(30'000);
+
+Status create_backup(const BackupFlags& flags) {
+  FLUX_TRY(const auto connection, connect_to_cluster(flags));
+  FLUX_TRY(const auto repository, open_repository(flags));
+  FLUX_TRY(const auto agent, backup::Agent::start(*connection, *repository, {}));
+  const MonoTime began = connection->now();
+  while (!agent->is_done()) {
+    FLUX_TRY(const Micros pause, agent->step());
+    connection->sleep(pause);
+  }
+  say(fmt::format("The backup of {} is complete: {} of snapshots in {}.", date_time_text(agent->newest_cut().time),
+                  human_bytes(static_cast<double>(agent->copied_bytes())),
+                  human_duration(std::chrono::duration<double>(connection->now() - began).count())));
+  return {};
+}
+
+Status follow_cluster(const BackupFlags& flags) {
+  Signals signals;
+  FLUX_TRY(const auto connection, connect_to_cluster(flags));
+  FLUX_TRY(const auto repository, open_repository(flags));
+  backup::AgentOptions options = flags.agent;
+  options.is_continuous = true;
+  options.keep = flags.keep.value_or(kBackupKeepUsual);
+  FLUX_TRY(const auto agent, backup::Agent::start(*connection, *repository, options));
+  log::info("backing up to {}", repository->store().shown());
+  notify_ready();
+  std::optional<int> signal;
+  while (!signal) {
+    FLUX_TRY(const Micros pause, agent->step());
+    signal = signals.wait_for(pause);
+  }
+  notify_stopping();
+  log::info("signal {} -> storing a last cut, and stopping", *signal);
+  if (const Status stopped = agent->stop(); !stopped.ok()) log::warn("{} -> there is no last cut", stopped.message());
+  return {};
+}
+
+Status verify_repository(const BackupFlags& flags) {
+  FLUX_TRY(const auto repository, open_repository(flags));
+  FLUX_TRY(const backup::Verified found,
+           backup::verify(*repository, flags.replays ? std::optional(flags.restore.workspace) : std::nullopt));
+  for (const std::string& problem : found.first_problems) say("DAMAGED: " + problem);
+  if (found.problems > 0) {
+    return {ErrorCode::kCorruption,
+            fmt::format("the repository has {}; 'fluxkv backup create' stores a new backup that "
+                        "needs no older object",
+                        counted(found.problems, "problem"))};
+  }
+  say(fmt::format("All is well: {}, {} and {}.", counted(found.bases, "snapshot"), counted(found.links, "log object"),
+                  counted(found.cuts, "cut")));
+  if (flags.replays) {
+    say(fmt::format("The log applies to {}. In {} it leads to a later snapshot, and to exactly its state.",
+                    counted(found.replayed, "snapshot"), counted(found.compared, "case")));
+  }
+  return found.cuts > 0 ? Status() : Status(ErrorCode::kNotFound, "the repository has no complete backup yet");
+}
+
+Status prune_repository(const BackupFlags& flags) {
+  FLUX_TRY(const auto repository, open_repository(flags));
+  FLUX_TRY(const backup::PrunePlan plan, backup::plan_prune(*repository, wall_clock_now(), *flags.keep));
+  if (plan.old_links == 0 && plan.old_bases == 0) {
+    say("Nothing is old enough to be pruned.");
+  } else {
+    say(fmt::format("Pruning deletes {} and {}. No time before {} can be restored afterwards.",
+                    counted(plan.old_bases, "snapshot"), counted(plan.old_links, "log object"),
+                    date_time_text(plan.start.cut.time)));
+    if (!flags.yes) return {ErrorCode::kPrecondition, "nothing was changed; add --yes to do it"};
+  }
+  if (!flags.yes) return {};
+  FLUX_TRY(const uint64_t deleted, backup::prune(*repository, plan));
+  if (deleted > 0) say(fmt::format("Deleted {}.", counted(deleted, "object")));
+  return {};
+}
+
+}  // namespace
+
+void say(const std::string& line) {
+  std::fputs((line + '\n').c_str(), stdout);
+  std::fflush(stdout);
+}
+
+std::string counted(uint64_t count, std::string_view noun) {
+  return fmt::format("{} {}{}", count, noun, count == 1 ? "" : "s");
+}
+
+WallMillis wall_clock_now() {
+  const auto since_1970 = std::chrono::system_clock::now().time_since_epoch();
+  return WallMillis(static_cast<uint64_t>(std::chrono::duration_cast<Millis>(since_1970).count()));
+}
+
+Result<std::unique_ptr<backup::Connection>> connect_to_cluster(const BackupFlags& flags) {
+  FLUX_TRY(Access access, open_access(flags.access, kBackupVariables));
+  return backup::connect_over_http(std::move(access.network), std::move(access.nodes),
+                                   {.user = flags.access.user, .password = std::move(access.password)},
+                                   kToolCallTimeout);
+}
+
+Status run_backup(const BackupFlags& flags) {
+  using enum BackupFlags::Verb;
+  FLUX_RETURN_IF_ERROR(check_flags(flags));
+  FLUX_RETURN_IF_ERROR(begin_log(flags.log, flags.verb == kRestore ? "restore" : "backup"));
+  for (const int ignored : {SIGPIPE, SIGXFSZ}) std::signal(ignored, SIG_IGN);
+  switch (flags.verb) {
+    case kInit:
+      return init_repository(flags);
+    case kCreate:
+      return create_backup(flags);
+    case kRun:
+      return follow_cluster(flags);
+    case kList:
+      return list_repository(flags);
+    case kVerify:
+      return verify_repository(flags);
+    case kPrune:
+      return prune_repository(flags);
+    case kRestore:
+      return run_restore(flags);
+  }
+  return {};
+}
+
+}  // namespace flux::main

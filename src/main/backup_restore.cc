@@ -1,0 +1,81 @@
+// The command `fluxkv restore`.
+#include <fmt/format.h>
+
+#include "api/key_text.h"
+#include "main/backup.h"
+
+namespace flux::main {
+namespace {
+
+Status needs_yes() { return {ErrorCode::kPrecondition, "nothing was changed; add --yes to do it"}; }
+
+std::string which_keys(const backup::RestoreOptions& options) {
+  std::string text =
+      options.keyspace.empty() ? "the keys of all keyspaces" : "the keys of " + api::key_text(options.keyspace);
+  if (!options.prefix.empty()) text += fmt::format(" that begin with '{}'", api::key_text(options.prefix));
+  if (options.group) text += fmt::format(" from group {}", *options.group);
+  if (!options.as.empty()) text += " into " + api::key_text(options.as);
+  return text;
+}
+
+void explain(const backup::RestorePlan& plan) {
+  const backup::RestoreOptions& options = plan.options;
+  say(fmt::format("The cut is that of {}, timeline {:016x}.", date_time_text(plan.cut.time),
+                  plan.cut.timeline.value()));
+  const backup::Span* const span = plan.inventory.span_of(plan.replay.cut);
+  if (options.at && span != nullptr && *options.at > span->until + 2'000 && !options.until_flush) {
+    say(fmt::format("The backup has nothing newer at that time; it ends {} earlier.",
+                    human_duration(static_cast<double>(*options.at - span->until) / 1000)));
+  }
+  for (const backup::Flush& flush : plan.flushes) {
+    say(fmt::format("The log after it has a flush at {}.", date_time_text(flush.time)));
+  }
+  if (plan.goes_on) return say("The whole restore of this cut has begun, and goes on.");
+  if (options.is_whole) {
+    return say("A whole restore brings keyspaces, keys, scripts and users. Until it ends, clients get LOADING.");
+  }
+  const char* const when = !options.until_flush     ? ""
+                           : plan.replay.undoes_all ? ", as they were just before a flush deleted them"
+                                                    : ", as they were just before the first flush deleted them";
+  say(fmt::format("The restore brings {}{}. Keys that exist {}, and none is deleted.", which_keys(options), when,
+                  options.replaces ? "are replaced" : "stay"));
+}
+
+Status cancel_whole_restore(const BackupFlags& flags, const backup::Target& target) {
+  FLUX_TRY(const ctrl::State state, target.state(Millis(10'000)));
+  if (!state.upkeep.restore) return {ErrorCode::kPrecondition, "no whole restore is under way"};
+  say("Cancelling deletes the keys that the restore has loaded, and opens the cluster to its clients.");
+  if (!flags.yes) return needs_yes();
+  FLUX_RETURN_IF_ERROR(backup::cancel_restore(target));
+  say("The restore is cancelled.");
+  return {};
+}
+
+}  // namespace
+
+Status run_restore(const BackupFlags& flags) {
+  FLUX_TRY(const auto connection, connect_to_cluster(flags));
+  const backup::Target target(*connection);
+  if (flags.cancels) return cancel_whole_restore(flags, target);
+  backup::RestoreOptions options = flags.restore;
+  options.is_whole = is_whole_restore(flags);
+  options.replaces = flags.existing == "replace";
+  FLUX_TRY(const auto repository, open_repository(flags));
+  FLUX_TRY(const backup::RestorePlan plan, backup::plan_restore(*repository, target, options, wall_clock_now()));
+  explain(plan);
+  if (!flags.yes) return needs_yes();
+  const MonoTime began = connection->now();
+  FLUX_TRY(const backup::Restored done, backup::restore(*repository, target, plan));
+  std::string summary =
+      fmt::format("Restored {} in {}", counted(done.stored, "key"), counted(done.keyspaces.size(), "keyspace"));
+  if (options.is_whole)
+    summary += fmt::format(", {} and {}", counted(done.scripts, "script"), counted(done.users, "user"));
+  say(fmt::format("{}, in {}.", summary,
+                  human_duration(std::chrono::duration<double>(connection->now() - began).count())));
+  if (done.kept > 0) say(fmt::format("Kept {} that the cluster had.", counted(done.kept, "key")));
+  if (done.expired > 0) say(fmt::format("Left out {} whose time is over.", counted(done.expired, "key")));
+  for (const std::string& note : done.notes) say(note);
+  return {};
+}
+
+}  // namespace flux::main
