@@ -1,4 +1,5 @@
 add_library(flux_sim STATIC
+  backup_runner.cc
   client.cc cluster.cc disk_damage.cc exactly_once.cc faults.cc faults_disk.cc feed_watcher.cc invariants.cc log_oracle.cc operator.cc
   promises.cc replay.cc session_client.cc stream.cc tap.cc trial.cc wire_faults.cc workload.cc world.cc)
 target_include_directories(flux_sim PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
@@ -24,6 +25,10 @@ if(FLUX_TESTS)
   flux_test(feed
     SOURCES feed_test.cc
     DEPS client kv env_testing
+    LABEL sim)
+  flux_test(scenario_backup
+    SOURCES backup_scenario.cc scenario.cc scenario_backup_test.cc scenario_restore_test.cc scenario_shards.cc
+    DEPS sim
     LABEL sim)
   flux_test(scenario
     SOURCES scenario.cc scenario_shards.cc budget_test.cc scenario_client_test.cc scenario_disk_test.cc scenario_groups_test.cc scenario_keyspaces_test.cc scenario_move_rate_test.cc

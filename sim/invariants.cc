@@ -119,6 +119,7 @@ std::vector<GroupId> Invariants::groups() const {
 void Invariants::applied(node::Replica& replica, const Entry& entry) {
   GroupInvariants& watch = of(replica.id());
   watch.applied(replica, entry);
+  if (order_) order_->applied(replica.id(), entry);
   if (watch.replay().machine().take_shards_changed()) {
     check_owners();
     check_versions();

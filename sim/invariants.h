@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "ctrl/config.h"
+#include "entry_order.h"
 #include "log_oracle.h"
 #include "node/replica/observer.h"
 #include "node/replica/replica.h"
@@ -98,7 +99,10 @@ class Invariants final : public node::Observer {
       : limits_(limits), report_(std::move(report)), halted_(std::move(halted)), clock_(std::move(clock)) {}
 
   void applied(node::Replica& replica, const Entry& entry) override;
-  void stepped(node::Replica& replica) override { of(replica.id()).stepped(replica); }
+  void stepped(node::Replica& replica) override {
+    of(replica.id()).stepped(replica);
+    if (order_) order_->stepped(replica);
+  }
   void sending(node::Replica& replica, const raft::Message& message) override {
     of(replica.id()).sending(replica, message);
   }
@@ -123,6 +127,11 @@ class Invariants final : public node::Observer {
   // that it does not own. A group that is gone may still have keys to erase.
   void check_conservation(const std::vector<GroupId>& alive, const ctrl::Config& config);
 
+  // Call this before the world runs.
+  void keep_order() { order_.emplace(); }
+  // REQUIRES: keep_order() was called.
+  const EntryOrder& order() const { return *order_; }
+
   uint64_t entries() const;
   uint64_t role_changes() const;
 
@@ -140,6 +149,7 @@ class Invariants final : public node::Observer {
     bool given = false;  // the group has given the shard away: its later versions do not concern the shard
   };
   std::map<ShardId, Served> served_;
+  std::optional<EntryOrder> order_;
 };
 
 }  // namespace flux::sim

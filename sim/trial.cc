@@ -7,6 +7,7 @@
 #include <memory>
 #include <utility>
 
+#include "backup_runner.h"
 #include "base/log.h"
 #include "feed_watcher.h"
 #include "history/linearizability.h"
@@ -29,6 +30,7 @@ struct Draws {
   uint64_t faults;
   uint64_t minority;
   uint64_t feed;
+  uint64_t backup;
 };
 
 Draws draw(uint64_t seed) {
@@ -42,6 +44,7 @@ Draws draw(uint64_t seed) {
   draws.faults = rng.next();
   draws.minority = rng.next();
   draws.feed = rng.next();
+  draws.backup = rng.next();
   if (draws.plan.every[static_cast<size_t>(FaultKind::kClockStep)].count() > 0) {
     draws.workload.wall_error_max = Millis(2 * draws.plan.clock_step_ms_max);
   }
@@ -64,6 +67,10 @@ class Trial {
         watches_(Rng(draws.feed).chance(0.5)),
         watcher_(world_, cluster_, Rng(draws.feed)) {
     world_.set_chop(cluster_.knobs().chop);
+    if (Rng rng(draws.backup); rng.chance(0.3)) {
+      invariants_.keep_order();
+      backup_.emplace(world_, cluster_, invariants_, rng);
+    }
   }
   ~Trial() { log::set_writer(nullptr); }
   Trial(const Trial&) = delete;
@@ -80,11 +87,14 @@ class Trial {
     if (watches_ && !begin_feed()) return outcome();
     workload_.start();
     faults_.start();
-    world_.run(world_.now() + safety, [this] { return failed(); });
+    const MonoTime peace_at = world_.now() + safety;
+    if (backup_) backup_->run(peace_at);
+    if (world_.now() < peace_at && !failed()) world_.run(peace_at, [this] { return failed(); });
     faults_.stop();
     workload_.peace();
     if (!failed()) make_peace();
     if (!failed() && watches_) check_feed();
+    if (!failed() && backup_) backup_->finish();
     if (!failed()) check_history();
     return outcome();
   }
@@ -408,6 +418,7 @@ class Trial {
   Faults faults_;
   const bool watches_;
   FeedWatcher watcher_;
+  std::optional<BackupRunner> backup_;
   uint64_t steps_ = 0;
   bool undecided_ = false;
   bool in_vain_ = false;

@@ -1,0 +1,401 @@
+// Goal: every stored cut is a state that the cluster could have had, whatever happens to agents, nodes and the store.
+#include "backup/prune.h"
+#include "backup/verify.h"
+#include "backup_scenario.h"
+
+namespace flux::sim {
+namespace {
+
+class ScenarioBackup : public BackupScenario {
+ protected:
+  std::string key_of(GroupId group) {
+    for (int i = 0;; ++i) {
+      std::string key = "key" + std::to_string(i);
+      if (site->nodes.cluster_state(0)->routes->group_of({}, key) == group) return key;
+    }
+  }
+
+  // One client counts: it writes each number to a key of group 1, and when that is acknowledged, to one of group 2.
+  void count_meanwhile() {
+    site->nodes.watch([this, cause = key_of(kOne), effect = key_of(kTwo), writes = uint64_t{0},
+                       is_open = std::make_shared<bool>(false)]() mutable {
+      if (std::exchange(*is_open, true)) return;
+      const std::string key = writes % 2 == 0 ? cause : effect;
+      site->nodes.world().at(site->nodes.world().now(), site->nodes.loop(0), [this, key, is_open, n = writes++ / 2] {
+        const std::string value = std::to_string(n + 1);
+        const api::Command command = api::Put{.key = key, .value = value};
+        site->nodes.node(0).kv(0).write({.commands = {&command, 1}},
+                                        [is_open](const api::WriteReply& reply) { *is_open = !reply.status.ok(); });
+      });
+    });
+  }
+
+  // The value of each key at each cut.
+  std::vector<std::map<std::string, std::string>> all_cuts() {
+    std::vector<std::map<std::string, std::string>> cuts;
+    const backup::Inventory all = inventory();
+    for (backup::LinkNumber link(1); link <= all.newest; link = link + 1) {
+      if (all.span_of(link) == nullptr || !repository->link(link)->cut) continue;
+      const auto replay = backup::Replay::run(*repository, all, {.cut = link}, {}).value();
+      auto& values = cuts.emplace_back();
+      for (const backup::Slice& slice : replay->slices()) {
+        auto it = slice.snapshot->iterate(engine::Family::kData, slice.range.start, slice.range.end);
+        for (; it->valid(); it->next())
+          values.emplace(api::decoded_key(it->key()), kv::read_record(it->value())->value);
+      }
+    }
+    return cuts;
+  }
+
+  void expect_causes(size_t cuts_min) {
+    site->nodes.watch(nullptr);
+    auto cuts = all_cuts();
+    EXPECT_GE(cuts.size(), cuts_min);
+    for (auto& values : cuts) {
+      const int ahead = std::atoi(values[key_of(kOne)].c_str()) - std::atoi(values[key_of(kTwo)].c_str());
+      EXPECT_TRUE(ahead == 0 || ahead == 1) << ahead;
+    }
+  }
+
+  void expect_sound() {
+    const backup::Verified verified = backup::verify(*repository, backup::WorkspaceOptions()).value();
+    EXPECT_EQ(verified.first_problems, std::vector<std::string>());
+  }
+
+  // Logs are short, and a backup cannot keep them.
+  static Nodes::Adjust with_short_logs(uint64_t keep_bytes) {
+    return [keep_bytes](size_t i, node::NodeOptions& options) {
+      with(2, 3, 4)(i, options);
+      options.wal_segment_bytes = 64_KiB;
+      options.snapshot_log_bytes = 20'000;
+      options.log_entries_kept = 0;
+      options.log_keep_bytes = keep_bytes;
+    };
+  }
+};
+
+TEST_F(ScenarioBackup, B05_cut_has_the_cause_with_clocks_a_minute_apart) {
+  start();
+  site->nodes.make_leader(1, kOne);
+  site->nodes.make_leader(2, kTwo);
+  site->nodes.set_wall_offset(1, 60'000);
+  site->nodes.world().slow_link(1, 3, Millis(3));
+  count_meanwhile();
+  EXPECT_TRUE(run(*make_agent({.is_continuous = true, .interval = Millis(20)}), Millis(1'500)).ok());
+  expect_causes(30);
+}
+
+TEST_F(ScenarioBackup, B06_lapsed_hold_voids_the_cut) {
+  start();
+  site->nodes.make_leader(0, kOne);
+  site->nodes.make_leader(1, kTwo);
+  site->nodes.make_leader(0, kControlGroup);
+  // Only the agent's node is far away, and the more so from the leader of the effect.
+  site->connection.asked = 2;
+  site->nodes.world().slow_link(3, 2, Millis(40));
+  count_meanwhile();
+  EXPECT_TRUE(run(*make_agent(kFollowing), Millis(3'000)).ok());
+  expect_causes(5);
+}
+
+TEST_F(ScenarioBackup, B06_deposed_leader_voids_the_cut) {
+  start();
+  for (const GroupId group : {kControlGroup, kTwo}) site->nodes.make_leader(1, group);
+  site->nodes.make_leader(0, kOne);
+  site->connection.asked = 1;
+  // The old leader answers the survey, but hears nothing of its successor.
+  site->nodes.network().set_tap([](Passing& passing) {
+    GroupId group;
+    const std::optional<raft::Message> message = raft_message(passing, group);
+    const bool is_old_leaders = message && (message->from == NodeId(1) || message->to == NodeId(1));
+    return is_old_leaders && group == kOne ? Fate::kDrop : Fate::kPass;
+  });
+  site->nodes.in_turn(1, [&] { site->nodes.replica(1, kOne).step(raft::LeaderGone{NodeId(1)}); });
+  site->nodes.in_turn(2, [&] { site->nodes.replica(2, kOne).step(raft::LeaderGone{NodeId(1)}); });
+  site->nodes.until([&] { return site->nodes.leader(kOne) != 0; });
+  const size_t successor = site->nodes.leader(kOne);
+  ASSERT_TRUE(site->nodes.put(successor, key_of(kOne), "new").ok());
+  const Index written = site->nodes.applied(successor, kOne);
+  site->nodes.world().slow_link(site->nodes.host_id(successor), site->nodes.host_id(3 - successor), Millis(5));
+  site->connection.asked = 3 - successor;
+  const Result<api::Cut> cut = site->connection.ask<api::Cut>(api::Tool::kBackup, api::BackupCall(api::TakeCut{}));
+  for (const auto& [life, last] : cut.ok() ? cut->last : api::Cut().last) {
+    EXPECT_TRUE(life.group != kOne || last.index >= written);
+  }
+}
+
+TEST_F(ScenarioBackup, B07_cut_at_every_step_of_a_move) {
+  start([](size_t i, node::NodeOptions& options) { with(2, 3, 4)(i, options), options.shard_chunk_bytes = 300; });
+  put_many("k", 200);
+  const auto agent = make_agent({.is_continuous = true, .interval = Millis(1)});
+  ASSERT_TRUE(run(*agent, Millis(300)).ok());
+  const uint64_t plan = begin_move(site->nodes, shards_of(site->nodes, 0, kOne).front(), kTwo);
+  while (site->nodes.plan_state(0, plan) != ctrl::PlanState::kDone) ASSERT_TRUE(run(*agent, Millis(5)).ok());
+  const auto cuts = all_cuts();
+  EXPECT_GE(cuts.size(), 10U);
+  for (const auto& values : cuts) EXPECT_EQ(values.size(), 200U);
+}
+
+TEST_F(ScenarioBackup, B08_group_is_added_or_reborn_during_a_backup) {
+  start();
+  put_many("k", 100);
+  const auto agent = make_agent(kFollowing);
+  const auto change = [&](const api::ClusterRequest& request) {
+    ASSERT_EQ(site->nodes.change(0, request).status.to_string(), "ok");
+    do ASSERT_TRUE(run(*agent, Millis(500)).ok());
+    while (!is_quiet(site->nodes));
+  };
+  change(api::RemoveGroup{.group = kTwo});
+  change(api::AddGroup{.id = kTwo});
+  change(api::MoveShard{.shard = shards_of(site->nodes, 0, kOne).front(), .to = kTwo});
+  put_many("later", 50);
+  ASSERT_TRUE(run(*agent, Millis(300)).ok());
+  for (const auto& values : all_cuts()) EXPECT_GE(values.size(), 100U);
+  EXPECT_EQ(inventory().history.spans.size(), 1U);
+  EXPECT_EQ(restored(), site->values());
+  expect_sound();
+}
+
+TEST_F(ScenarioBackup, B09_cuts_leave_idle_groups_idle) {
+  start([](size_t i, node::NodeOptions& options) { with(2, 3, 4)(i, options), options.idle_groups_min = 1; });
+  put("k", "v");
+  const auto agent = make_agent(kFollowing);
+  ASSERT_TRUE(run(*agent, Millis(15'000)).ok());
+  const size_t objects = store->objects.size();
+  const node::Replica& leader = site->nodes.replica(site->nodes.leader(kOne), kOne);
+  bool has_woken = !leader.core().idles();
+  site->nodes.watch([&] { has_woken = has_woken || !leader.core().idles(); });
+  ASSERT_TRUE(run(*agent, Millis(25'000)).ok());
+  site->nodes.watch(nullptr);
+  EXPECT_FALSE(has_woken);
+  EXPECT_EQ(store->objects.size(), objects) << "the agent's own reports are no change";
+  EXPECT_GE(site->nodes.cluster_state(0)->upkeep->backups.at(repository->id()).complete_at + 10'200, now());
+}
+
+TEST_F(ScenarioBackup, nodes_keep_the_log_for_an_agent_that_is_away) {
+  start(with_short_logs(100_MiB));
+  ASSERT_TRUE(run(*make_agent(kFollowing), Millis(1'000)).ok());
+  site->nodes.pass(Millis(2'000));
+  for (int round = 0; round < 10; ++round) put_many("k", 100, 1'000), site->nodes.pass(Millis(200));
+  ASSERT_TRUE(run(*make_agent(kFollowing), Millis(1'000)).ok());
+  EXPECT_EQ(inventory().history.spans.size(), 1U);
+  EXPECT_EQ(inventory().history.bases.size(), 3U);
+  EXPECT_EQ(restored(), site->values());
+}
+
+TEST_F(ScenarioBackup, B10_dead_agent_fills_no_disk_and_leaves_a_gap) {
+  start(with_short_logs(128_KiB));
+  put("before", "1");
+  ASSERT_TRUE(run(*make_agent(kFollowing), Millis(1'000)).ok());
+  const WallMillis before = now();
+  for (int round = 0; round < 40; ++round) put_many("k", 100, 1'000), site->nodes.pass(Millis(300));
+  const WallMillis in_gap = now();
+  for (size_t i = 0; i < 3; ++i) EXPECT_LT(site->nodes.fs(i).list("/data/wal").value().size(), 30U) << "of 60 written";
+  EXPECT_LE(site->nodes.cluster_state(0)->upkeep->backups.at(repository->id()).complete_at, before + 1);
+  site->nodes.pass(Millis(100));
+  ASSERT_TRUE(run(*make_agent(kFollowing), Millis(3'000)).ok());
+  const Status refused = backup::find_cut(*repository, inventory(), in_gap, {}).status();
+  EXPECT_NE(refused.message().find("is in a gap"), std::string::npos) << refused.to_string();
+  EXPECT_EQ(restored(inventory().history.spans.front().until).size(), 1U);
+  EXPECT_EQ(restored(), site->values());
+  expect_sound();
+}
+
+TEST_F(ScenarioBackup, B11_second_agent_ends_the_first) {
+  start();
+  const auto first = make_agent(kFollowing);
+  ASSERT_TRUE(run(*first, Millis(500)).ok());
+  const auto second = make_agent(kFollowing);
+  ASSERT_TRUE(run(*second, Millis(500)).ok());
+  put("k", "v");
+  EXPECT_EQ(run(*first, Millis(500)).code(), ErrorCode::kAlreadyExists);
+  ASSERT_TRUE(run(*second, Millis(500)).ok());
+  EXPECT_EQ(restored(), site->values());
+  expect_sound();
+}
+
+TEST_F(ScenarioBackup, B11_put_whose_answer_is_lost) {
+  start();
+  store->fate = [puts = 0](const std::string&) mutable {
+    return ++puts % 2 == 0 ? StoreFate::kDone : StoreFate::kAnswerLost;
+  };
+  const auto agent = make_agent(kFollowing);
+  for (int i = 0; i < 10; ++i) {
+    put("k" + std::to_string(i), "v");
+    ASSERT_EQ(run(*agent, Millis(400)).to_string(), "ok");
+  }
+  EXPECT_EQ(restored(), site->values());
+  expect_sound();
+}
+
+TEST_F(ScenarioBackup, B12_rebuilt_cluster_with_the_same_id) {
+  start();
+  put("old", "1");
+  ASSERT_TRUE(run(*make_agent(kFollowing), Millis(1'000)).ok());
+  const api::TimelineId old = inventory().progress.timeline;
+  start(with(2, 3, 4), 332);
+  site->nodes.pass(Millis(5'000));
+  put("new", "1");
+  ASSERT_TRUE(run(*make_agent(kFollowing), Millis(1'000)).ok());
+  EXPECT_NE(inventory().progress.timeline, old);
+  EXPECT_EQ(restored(), site->values());
+  Site fresh(333, 1, with(1, 1, 1));
+  ASSERT_TRUE(restore(fresh, {.timeline = old}).ok());
+  EXPECT_EQ(fresh.values(), (std::map<std::string, std::string>{{"default/old", "1"}}));
+}
+
+TEST_F(ScenarioBackup, new_cluster_whose_agent_runs_gets_the_backup_of_the_old_one) {
+  start();
+  put("old", "1");
+  create();
+  start(with(2, 3, 4), 332);
+  site->nodes.pass(Millis(5'000));
+  const auto agent = make_agent(kFollowing);
+  ASSERT_TRUE(run(*agent, Millis(1'000)).ok());
+  ASSERT_TRUE(restore(*site, {}).ok());
+  EXPECT_EQ(site->values().size(), 1U);
+  ASSERT_TRUE(run(*agent, Millis(1'000)).ok());
+  EXPECT_EQ(inventory().history.spans.size(), 3U);
+  EXPECT_EQ(restored(), site->values());
+}
+
+TEST_F(ScenarioBackup, disks_that_were_rolled_back_get_new_bases) {
+  site = std::make_unique<Site>(334, 1, with(1, 1, 1));
+  const auto agent = make_agent(kFollowing);
+  ASSERT_TRUE(run(*agent, Millis(500)).ok());
+  site->nodes.kill(0);
+  auto image = site->nodes.fs(0).clone();
+  for (const std::string value : {"lost", "kept"}) {
+    ASSERT_TRUE(site->nodes.start(0).ok());
+    put("k", value);
+    if (value == "kept") put("other", "1");
+    ASSERT_TRUE(run(*agent, Millis(1'000)).ok());
+    if (value == "lost") site->nodes.kill(0), site->nodes.set_disk(0, std::move(image));
+  }
+  EXPECT_EQ(restored(), site->values());
+  expect_sound();
+}
+
+TEST_F(ScenarioBackup, B13_every_damaged_object_is_named_before_anything_changes) {
+  start();
+  const auto agent = make_agent(kFollowing);
+  for (int i = 0; i < 4; ++i) {
+    put("k" + std::to_string(i), "v");
+    ASSERT_TRUE(run(*agent, Millis(300)).ok());
+  }
+  Site fresh(335, 1, with(1, 1, 1));
+  const auto good = store->objects;
+  for (const auto& [name, bytes] : good) {
+    if (name == "config") continue;
+    for (const std::string_view how : {"flipped", "swapped", "missing"}) {
+      // Nothing says that there was a newer link.
+      if (how == "missing" && name == good.rbegin()->first) continue;
+      store->objects = good;
+      if (how == "flipped") store->objects[name][bytes.size() / 2] ^= 1;
+      if (how == "swapped")
+        store->objects[name] = (name == good.begin()->first ? *good.rbegin() : *good.begin()).second;
+      if (how == "missing") store->objects.erase(name);
+      const Status refused = restore(fresh, {}).status();
+      EXPECT_NE(refused.message().find(name), std::string::npos) << name << " " << how << ": " << refused.to_string();
+      EXPECT_FALSE(fresh.nodes.cluster_state(0)->upkeep->restore);
+      const backup::Verified verified = backup::verify(*repository, std::nullopt).value();
+      ASSERT_EQ(verified.problems, 1U) << name << " " << how;
+      EXPECT_NE(verified.first_problems[0].find(name), std::string::npos);
+    }
+  }
+  EXPECT_TRUE(fresh.values().empty());
+}
+
+TEST_F(ScenarioBackup, damaged_end_of_the_chain_hides_no_older_cut_and_stops_no_agent) {
+  start();
+  put("k", "1");
+  const auto agent = make_agent(kFollowing);
+  ASSERT_TRUE(run(*agent, Millis(300)).ok());
+  const WallMillis safe = agent->newest_cut().time;
+  put("k", "2");
+  ASSERT_TRUE(run(*agent, Millis(300)).ok());
+  store->objects[backup::link_name(agent->newest_cut().link)].pop_back();
+  EXPECT_EQ(restored(safe).at("default/k"), "1");
+  ASSERT_TRUE(run(*make_agent(kFollowing), Millis(500)).ok());
+  EXPECT_EQ(restored().at("default/k"), "2");
+}
+
+TEST_F(ScenarioBackup, every_time_finds_its_cut) {
+  start();
+  const auto agent = make_agent(kFollowing);
+  std::vector<backup::CutPlace> cuts;
+  for (int i = 0; i < 25; ++i) {
+    put("k", std::to_string(i));
+    ASSERT_TRUE(run(*agent, Millis(250)).ok());
+    cuts.push_back(agent->newest_cut());
+  }
+  const backup::Inventory all = inventory();
+  for (size_t i = 1; i < cuts.size(); ++i) {
+    EXPECT_EQ(backup::find_cut(*repository, all, cuts[i].time, {}).value(), cuts[i]);
+    EXPECT_EQ(backup::find_cut(*repository, all, WallMillis(cuts[i].time.value() - 1), {}).value(), cuts[i - 1]);
+  }
+  const WallMillis too_early(all.history.spans[0].first.time.value() - 1);
+  EXPECT_EQ(backup::find_cut(*repository, all, too_early, {}).status().code(), ErrorCode::kNotFound);
+  EXPECT_EQ(restored(cuts[11].time).at("default/k"), "11");
+}
+
+TEST_F(ScenarioBackup, killed_backup_goes_on_with_its_base) {
+  site = std::make_unique<Site>(336, 1, with(1, 1, 1));
+  put_many("k", 300, 100'000);
+  size_t pieces = 0;
+  store->failure = ErrorCode::kNoSpace;
+  store->fate = [&](const std::string& name) {
+    return name.starts_with("base/") && ++pieces == 4 ? StoreFate::kRefused : StoreFate::kDone;
+  };
+  EXPECT_EQ(run(*make_agent({}), Millis(60'000)).code(), ErrorCode::kNoSpace);
+  create();
+  EXPECT_EQ(pieces, 7U) << "one of group 0 and four of group 1; the refused one and the one before it twice";
+  EXPECT_EQ(restored(), site->values());
+}
+
+TEST_F(ScenarioBackup, single_backup_gives_up_when_the_store_stays_away) {
+  start();
+  store->fate = [](const std::string&) { return StoreFate::kRefused; };
+  EXPECT_EQ(run(*make_agent({}), Millis(60'000)).code(), ErrorCode::kUnavailable);
+}
+
+TEST_F(ScenarioBackup, B14_prune_is_killed_at_every_step) {
+  start();
+  const auto agent = make_agent({.is_continuous = true, .interval = Millis(200), .base_every = Millis(1'500)});
+  for (int i = 0; i < 20; ++i) {
+    put("k" + std::to_string(i), "v");
+    ASSERT_TRUE(run(*agent, Millis(300)).ok());
+  }
+  const WallMillis oldest(now().value() - 2'000);
+  const auto expected = restored(oldest);
+  EXPECT_GE(backup::verify(*repository, backup::WorkspaceOptions()).value().compared, 6U);
+  const size_t objects = store->objects.size();
+  for (bool is_done = false; !is_done;) {
+    store->fate = [left = 3](const std::string&) mutable {
+      return left-- > 0 ? StoreFate::kDone : StoreFate::kRefused;
+    };
+    is_done = backup::prune(*repository, backup::plan_prune(*repository, now(), Millis(2'000)).value()).ok();
+    expect_sound();
+  }
+  EXPECT_LT(store->objects.size(), objects * 2 / 3);
+  EXPECT_EQ(restored(oldest), expected);
+  EXPECT_FALSE(backup::find_cut(*repository, inventory(), WallMillis(oldest.value() - 1'000), {}).ok());
+  store->fate = nullptr;
+  ASSERT_TRUE(backup::prune(*repository, backup::plan_prune(*repository, now() + 1'000'000, Micros(0)).value()).ok());
+  EXPECT_EQ(restored(), site->values()) << "the newest cut stays";
+}
+
+TEST_F(ScenarioBackup, B14_prune_races_a_restore) {
+  start();
+  put("k", "1");
+  create();
+  Site fresh(337, 1, with(1, 1, 1));
+  const backup::RestorePlan plan = backup::plan_restore(*repository, fresh.target, {}, now()).value();
+  create();
+  ASSERT_TRUE(backup::prune(*repository, backup::plan_prune(*repository, now() + 10, Micros(0)).value()).ok());
+  EXPECT_EQ(backup::restore(*repository, fresh.target, plan).status().code(), ErrorCode::kNotFound);
+  EXPECT_TRUE(fresh.nodes.put(0, "open", "1").ok());
+}
+
+}  // namespace
+}  // namespace flux::sim

@@ -1,0 +1,228 @@
+// Goal: a restore brings exactly the keys that it promises, and no client sees half of it.
+#include "api/errors.h"
+#include "backup_scenario.h"
+
+namespace flux::sim {
+namespace {
+
+class ScenarioRestore : public BackupScenario {
+ protected:
+  void fill() {
+    put_many("k", 300);
+    put_hash("small", 5);
+    put_hash("large", 25'000);
+    ASSERT_TRUE(site->nodes.put(0, "timed", "v", in(3'600'000)).ok());
+    wait_quiet(site->nodes);
+    ASSERT_TRUE(
+        site->nodes.change(0, api::CreateKeyspace{.name = "sorted", .kind = "range", .split_at = {"m"}}).status.ok());
+    for (const std::string_view key : {"a", "z"}) {
+      const api::Command command = api::Put{.key = key, .value = "sorted"};
+      const api::KeyspaceRef sorted = site->nodes.cluster_state(0)->config->keyspace("sorted")->ref();
+      const auto reply = site->nodes.begin_request(0, {.commands = {&command, 1}, .keyspace = sorted});
+      site->nodes.until([&] { return reply->has_value(); });
+    }
+  }
+  void flush_all() { ASSERT_TRUE(site->nodes.write(0, {api::DeleteAll{}}).status.ok()); }
+  static bool is_load(std::string_view request) {
+    return std::holds_alternative<api::LoadKeys>(read_fields<api::RestoreCall>(request, "").value());
+  }
+  // Lets the tool make so many calls, and then ends it as a kill would.
+  static void kill_after(Site& site, int calls) {
+    site.connection.before = [calls](std::string_view) mutable {
+      return calls-- > 0 ? Status() : Status(ErrorCode::kIo, "killed");
+    };
+  }
+  static constexpr auto live = [](backup::RestoreOptions options) { return options.is_whole = false, options; };
+};
+
+TEST_F(ScenarioRestore, B17_every_type_to_another_topology) {
+  start();
+  fill();
+  create();
+  Site fresh(340, 5, with(3, 3, 7));
+  const backup::Restored done = restore(fresh, {}).value();
+  EXPECT_EQ(done.stored, 305U);
+  EXPECT_TRUE(fresh.contents() == site->contents()) << "with versions and deadlines";
+  EXPECT_EQ(fresh.nodes.cluster_state(0)->config->keyspace("sorted")->shards.size(), 2U);
+  EXPECT_EQ(fresh.nodes.cluster_state(0)->upkeep->timelines.back().cause, api::Timeline::Cause::kRestore);
+  const Version loaded = fresh.contents().at("default/timed").version;
+  EXPECT_GT(fresh.nodes.write(0, {api::Put{.key = "timed", .value = "new"}}).position.version, loaded);
+}
+
+TEST_F(ScenarioRestore, whole_restore_refuses_a_cluster_with_keys) {
+  start();
+  put("k", "old");
+  create();
+  put("k", "new");
+  EXPECT_EQ(restore(*site, {}).status().code(), ErrorCode::kPrecondition);
+  Site fresh(341, 1, with(1, 1, 1));
+  const backup::RestorePlan plan = backup::plan_restore(*repository, fresh.target, {}, now()).value();
+  ASSERT_TRUE(fresh.nodes.put(0, "late", "1").ok());
+  EXPECT_EQ(backup::restore(*repository, fresh.target, plan).status().code(), ErrorCode::kPrecondition);
+  EXPECT_EQ(fresh.nodes.get(0, "late").value, "1") << "the cluster is open again";
+}
+
+TEST_F(ScenarioRestore, B18_killed_restore_serves_no_half_state) {
+  start();
+  fill();
+  create();
+  const Site::Contents expected = site->contents();
+  for (int calls = 0;; ++calls) {
+    Site fresh(342, 1, with(2, 1, 2));
+    kill_after(fresh, calls);
+    if (restore(fresh, {}).ok()) return;
+    const Seen seen = fresh.nodes.get(0, "k0");
+    EXPECT_TRUE(seen.status.ok() ? fresh.values().empty() : api::is_loading(seen.status)) << calls;
+    fresh.connection.before = nullptr;
+    if (calls % 2 == 0) {
+      fresh.nodes.crash(0);
+      ASSERT_TRUE(fresh.nodes.start(0).ok());
+    }
+    ASSERT_EQ(restore(fresh, {}).status().to_string(), "ok") << calls;
+    EXPECT_TRUE(fresh.contents() == expected) << calls;
+  }
+}
+
+TEST_F(ScenarioRestore, cancelled_restore_leaves_an_empty_cluster) {
+  start();
+  fill();
+  create();
+  Site fresh(343, 3, with(2, 3, 4));
+  fresh.connection.before = [loads = 0](std::string_view request) mutable {
+    return is_load(request) && ++loads > 3 ? Status(ErrorCode::kIo, "killed") : Status();
+  };
+  ASSERT_FALSE(restore(fresh, {}).ok());
+  fresh.connection.before = nullptr;
+  EXPECT_EQ(restore(fresh, live({})).status().code(), ErrorCode::kPrecondition);
+  ASSERT_EQ(backup::cancel_restore(fresh.target).to_string(), "ok");
+  EXPECT_TRUE(fresh.values().empty());
+  EXPECT_TRUE(fresh.nodes.get(1, "k0").status.ok());
+  ASSERT_EQ(restore(fresh, {}).status().to_string(), "ok");
+  EXPECT_TRUE(fresh.contents() == site->contents());
+}
+
+TEST_F(ScenarioRestore, live_restore_keeps_or_replaces_and_deletes_nothing) {
+  start();
+  put("a:1", "old"), put("a:2", "old"), put("b:1", "old");
+  create();
+  flush_all();
+  put("a:1", "new"), put("c", "new");
+  using Values = std::map<std::string, std::string>;
+  const backup::Restored kept = restore(*site, live({.prefix = "a:"})).value();
+  EXPECT_EQ(std::pair(kept.stored, kept.kept), (std::pair<uint64_t, uint64_t>(1, 1)));
+  EXPECT_EQ(site->values(), (Values{{"default/a:1", "new"}, {"default/a:2", "old"}, {"default/c", "new"}}));
+  ASSERT_TRUE(restore(*site, live({.keyspace = "default", .as = "copy", .prefix = "b"})).ok());
+  ASSERT_TRUE(restore(*site, live({.keyspace = "default", .prefix = "a:1", .replaces = true})).ok());
+  EXPECT_EQ(site->values(),
+            (Values{{"copy/b:1", "old"}, {"default/a:1", "old"}, {"default/a:2", "old"}, {"default/c", "new"}}));
+  EXPECT_EQ(restore(*site, live({.keyspace = "typo"})).status().code(), ErrorCode::kNotFound);
+}
+
+TEST_F(ScenarioRestore, one_group_is_restored_alone) {
+  start();
+  put_many("k", 100);
+  create();
+  auto expected = site->values();
+  std::erase_if(expected, [&](const auto& each) {
+    return site->nodes.cluster_state(0)->routes->group_of({}, each.first.substr(each.first.find('/') + 1)) != kTwo;
+  });
+  flush_all();
+  ASSERT_TRUE(restore(*site, live({.group = kTwo})).ok());
+  EXPECT_EQ(site->values(), expected);
+}
+
+TEST_F(ScenarioRestore, B19_loading_collection_is_moved_flushed_or_backed_up) {
+  start();
+  put_hash("large", 35'000);
+  create();
+  const auto expected = site->values();
+  const auto agent = make_agent(kFollowing);
+  for (const std::string_view event : {"move", "flush", "backup"}) {
+    flush_all();
+    int loads = 0;
+    site->connection.before = [&](std::string_view request) {
+      if (loads > 2 || !is_load(request) || ++loads < 3) return Status();
+      EXPECT_FALSE(site->nodes.get(0, "large").value) << "the key appears with its last piece";
+      const ctrl::Shard shard = keyspace(site->nodes, 0).lookup(api::encoded_key({}, "large"));
+      if (event == "move")
+        site->nodes.wait_plan_done(0, begin_move(site->nodes, shard.id, shard.group == kOne ? kTwo : kOne));
+      if (event == "flush") flush_all();
+      return event == "backup" ? run(*agent, Millis(500)) : Status();
+    };
+    ASSERT_EQ(restore(*site, live({})).status().to_string(), "ok") << event;
+    site->connection.before = nullptr;
+    EXPECT_TRUE(site->values() == expected) << event;
+  }
+  EXPECT_TRUE(restored().empty()) << "half a collection is no key";
+}
+
+TEST_F(ScenarioRestore, B20_deadlines_stay_and_overdue_keys_do_not_return) {
+  start();
+  ASSERT_TRUE(site->nodes.put(0, "short", "v", in(2'000)).ok());
+  ASSERT_TRUE(site->nodes.put(0, "long", "v", in(20'000)).ok());
+  create();
+  Site fresh(344, 1, with(1, 1, 1));
+  fresh.nodes.pass(Millis(10'000));
+  const backup::Restored done = restore(fresh, {}).value();
+  EXPECT_EQ(std::pair(done.stored, done.expired), (std::pair<uint64_t, uint64_t>(1, 1)));
+  EXPECT_EQ(fresh.nodes.get(0, "long").deadline, site->nodes.get(0, "long").deadline);
+  fresh.nodes.pass(Millis(20'000));
+  EXPECT_TRUE(fresh.values().empty());
+}
+
+TEST_F(ScenarioRestore, B21_undo_flushall_keeps_the_last_writes_before_it_and_those_after_it) {
+  start();
+  fill();
+  const auto agent = make_agent(kFollowing);
+  ASSERT_TRUE(run(*agent, Millis(1'000)).ok());
+  EXPECT_EQ(restore(*site, live({.until_flush = true})).status().code(), ErrorCode::kNotFound);
+  put("k1", "after the last cut");
+  ASSERT_TRUE(site->nodes.write(0, {api::Delete{.key = "k2"}}).status.ok());
+  auto expected = site->values();
+  flush_all();
+  put("k3", expected["default/k3"] = "after the flush");
+  ASSERT_TRUE(run(*agent, Millis(300)).ok());
+  ASSERT_EQ(restore(*site, live({.until_flush = true})).status().to_string(), "ok");
+  EXPECT_TRUE(site->values() == expected);
+}
+
+TEST_F(ScenarioRestore, of_several_flushes_the_right_ones_are_undone) {
+  start();
+  const auto agent = make_agent(kFollowing);
+  using Values = std::map<std::string, std::string>;
+  WallMillis before_all;
+  for (const std::string value : {"1", "2", "3"}) {
+    put("k", value), put("only" + value, value);
+    ASSERT_TRUE(run(*agent, Millis(value == "2" ? 15'000 : 2'000)).ok());
+    if (value == "1") before_all = now();
+    flush_all();
+  }
+  ASSERT_TRUE(run(*agent, Millis(300)).ok());
+  for (const bool replaces : {false, true}) {
+    ASSERT_TRUE(restore(*site, live({.replaces = replaces, .until_flush = true})).ok());
+    EXPECT_EQ(site->values(), (Values{{"default/k", "3"}, {"default/only2", "2"}, {"default/only3", "3"}}));
+  }
+  flush_all();
+  ASSERT_TRUE(restore(*site, live({.at = before_all, .until_flush = true})).ok());
+  EXPECT_EQ(site->values(), (Values{{"default/k", "1"}, {"default/only1", "1"}}));
+}
+
+TEST_F(ScenarioRestore, undo_finds_a_shard_that_has_moved_to_a_new_group) {
+  start();
+  put_many("k", 100);
+  const auto agent = make_agent(kFollowing);
+  ASSERT_TRUE(run(*agent, Millis(500)).ok());
+  const WallMillis before = now();
+  const GroupId added = site->nodes.change(0, api::AddGroup{}).group;
+  wait_quiet(site->nodes);
+  ASSERT_TRUE(run(*agent, Millis(500)).ok());
+  site->nodes.wait_plan_done(0, begin_move(site->nodes, shards_of(site->nodes, 0, kOne).front(), added));
+  const auto expected = site->values();
+  flush_all();
+  ASSERT_TRUE(run(*agent, Millis(300)).ok());
+  ASSERT_EQ(restore(*site, live({.at = before, .until_flush = true})).status().to_string(), "ok");
+  EXPECT_EQ(site->values(), expected);
+}
+
+}  // namespace
+}  // namespace flux::sim
