@@ -2,6 +2,7 @@
 # docs/operations/containers.md is the manual.
 #
 #   gateway -> n1, n2, n3 -> cdc-publisher -> rabbitmq -> cdc-consumer -> mysql
+#                         -> backup
 #
 # The cluster asks for no login, so every port is published on loopback only.
 
@@ -142,6 +143,22 @@ services:
       cdc-publisher: {condition: service_healthy}
       mysql: {condition: service_healthy}
 
+  backup:
+    <<: *fluxkv
+    command: [fluxkv, backup, run, --init]
+    # With these, `docker compose exec backup fluxkv restore ...` needs no further flags.
+    environment:
+      FLUXKV_BACKUP_REPOSITORY: file:/data/repository
+      FLUXKV_BACKUP_KEY_FILE: /passwords/backup
+      FLUXKV_BACKUP_CONNECT: n1:8379,n2:8379,n3:8379
+    volumes: ["backup:/data", "passwords:/passwords:ro"]
+    healthcheck:
+      test: [CMD-SHELL, "fluxctl --endpoints n1:8379,n2:8379,n3:8379 backup status | grep -q 'continuous  *[0-9]'"]
+    depends_on:
+      n1: {condition: service_healthy}
+      n2: {condition: service_healthy}
+      n3: {condition: service_healthy}
+
   etcd:
     <<: *service
     build: deploy/etcd
@@ -231,6 +248,7 @@ volumes:
   n1:
   n2:
   n3:
+  backup:
   cdc-publisher:
   cdc-consumer:
   etcd:

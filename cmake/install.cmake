@@ -48,14 +48,20 @@ flux_unit(fluxkv-gateway "FluxKV gateway" "network-online.target fluxkv.service"
   "ExecStart=@bin@/fluxkv gateway --config /etc/fluxkv/gateway.yaml"
   "ExecReload=/bin/sh -c 'kill -HUP $MAINPID'"
   "WorkingDirectory=/etc/fluxkv"
-  "InaccessiblePaths=-/var/lib/fluxkv -/var/lib/fluxkv-cdc")
+  "InaccessiblePaths=-/var/lib/fluxkv -/var/lib/fluxkv-cdc -/var/lib/fluxkv-backup")
 flux_unit(fluxkv-cdc "FluxKV change data capture" "network-online.target fluxkv.service"
   "EnvironmentFile=/etc/fluxkv/cdc.env"
   "ExecStart=@bin@/fluxkv cdc $CDC_FLAGS"
   "StateDirectory=fluxkv-cdc"
   "StateDirectoryMode=0750"
   "WorkingDirectory=/var/lib/fluxkv-cdc"
-  "InaccessiblePaths=-/var/lib/fluxkv")
+  "InaccessiblePaths=-/var/lib/fluxkv -/var/lib/fluxkv-backup")
+flux_unit(fluxkv-backup "FluxKV backup agent" "network-online.target fluxkv.service"
+  "ExecStart=@bin@/fluxkv backup run --config /etc/fluxkv/backup.yaml"
+  "StateDirectory=fluxkv-backup"
+  "StateDirectoryMode=0750"
+  "WorkingDirectory=/etc/fluxkv"
+  "InaccessiblePaths=-/var/lib/fluxkv -/var/lib/fluxkv-cdc")
 
 set(CMAKE_INSTALL_DEFAULT_COMPONENT_NAME programs)
 install(TARGETS fluxkv fluxctl)

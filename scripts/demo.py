@@ -3,6 +3,7 @@
 The data is the package index that every Debian machine has: the keys are package names, the values their records.
 """
 import pathlib
+import shutil
 import signal
 import socket
 import sqlite3
@@ -207,6 +208,30 @@ class Archive:
         print(f"   {self.QUESTION}\n   {value}, since {when}")
 
 
+def undo_a_flushall(nodes):
+    flags = [f"file:{DATA / 'backup'}", "--connect", ",".join(f"127.0.0.1:{node.http}" for node in nodes)]
+    print("Starting a continuous backup: fluxkv backup run ...")
+    shutil.rmtree(DATA / "backup", ignore_errors=True)
+    with open(DATA / "backup.log", "wb") as log:
+        agent = subprocess.Popen([BIN / "fluxkv", "backup", "run", *flags, "--init", "--no-encryption"], stdout=log,
+                                 stderr=log)
+    try:
+        wait_for("first cut of the backup", lambda: "following" in (DATA / "backup.log").read_text(), 120)
+        client = Resp(nodes[0].resp)
+        before, _, after = (client.call([word])[0] for word in (b"DBSIZE", b"FLUSHALL", b"DBSIZE"))
+        print(f"Somebody sends FLUSHALL: of {before} keys, {after} are left. Undoing it: fluxkv restore --until-flush ...")
+        done = subprocess.run([BIN / "fluxkv", "restore", *flags, "--until-flush", "--scratch", DATA, "--yes"],
+                              capture_output=True, text=True)
+        if done.returncode != 0:
+            raise SystemExit(f"   {done.stderr}")
+        print(f"   {done.stdout.splitlines()[-1]}")
+    finally:
+        agent.terminate()
+        agent.wait()
+    # Otherwise the nodes would keep their logs for the agent.
+    http("POST", nodes[0].http, "/cluster/backup/forget", {})
+
+
 class Gateway:
     """One address for all nodes."""
 
@@ -243,6 +268,7 @@ def demonstrate(nodes, archives):
     (counter,) = Resp(nodes[0].resp).call([b"GET", b"demo:counter"])
     BEFORE = int(counter or 0)
     killed = kill_the_leader(nodes)
+    undo_a_flushall(nodes)
     archives.append(Archive(nodes))
     check_all(killed, records)
     archives[0].show(nodes)

@@ -76,6 +76,25 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires within 14 days. Renew it."
 
+      - alert: FluxKVBackupLate
+        expr: min(fluxkv_backup_age_seconds and fluxkv_backup_continuous == 1) > 300
+        labels: {severity: critical}
+        annotations:
+          summary: The continuous backup is more than five minutes behind. Read the log of its agent.
+
+      - alert: FluxKVBackupOld
+        expr: min(fluxkv_backup_age_seconds and fluxkv_backup_continuous == 0) > 26 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: The newest backup is more than a day old. Run fluxkv backup create.
+
+      - alert: FluxKVReplicasDiffer
+        expr: max by (group) (fluxkv_group_diverged) == 1
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "The replicas of group {{ $labels.group }} differ, and are not repaired. Run fluxctl scrub status."
+
   - name: fluxkv-gateway
     rules:
       - alert: FluxKVGatewayDown

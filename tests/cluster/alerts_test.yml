@@ -84,6 +84,41 @@ tests:
           - {value: 1, labels: '{alertname="FluxKVUnsafeFsync", instance="bad"}'}
           - {value: 1, labels: '{alertname="FluxKVCertificateExpires", instance="bad"}'}
 
+  - name: a continuous backup, and scrubs
+    interval: 1m
+    input_series:
+      - {series: 'up{job="fluxkv", instance="n1"}', values: 1x20}
+      - {series: 'fluxkv_backup_age_seconds{instance="n1"}', values: 5x10 5+60x9}
+      - {series: 'fluxkv_backup_age_seconds{instance="cut-off"}', values: 5+60x20}
+      - {series: 'fluxkv_backup_continuous{instance="n1"}', values: 1x20}
+      - {series: 'fluxkv_backup_continuous{instance="cut-off"}', values: 1x20}
+      - {series: 'fluxkv_group_diverged{instance="n1", group="1"}', values: 0x4 1x15}
+      - {series: 'fluxkv_group_diverged{instance="n1", group="2"}', values: 0x17 1x2}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="FluxKVBackupLate"}'}
+          - {value: 1, labels: '{alertname="FluxKVReplicasDiffer", group="1"}'}
+
+  - name: nightly backups
+    interval: 1m
+    input_series:
+      - {series: 'up{job="fluxkv", instance="n1"}', values: 1x20}
+      - {series: 'fluxkv_backup_age_seconds{instance="n1"}', values: 92700+60x20}  # 26 hours at minute 15
+      - {series: 'fluxkv_backup_continuous{instance="n1"}', values: 0x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="FluxKVBackupOld"}'}
+
   - name: faults of gateways
     interval: 1m
     input_series:

@@ -44,7 +44,7 @@ def test_lintian_finds_no_error():
 def test_the_package_has_what_an_operator_needs():
     root = unpacked()
     assert (root / "DEBIAN/conffiles").read_text().split() == [
-        "/etc/fluxkv/cdc.env", "/etc/fluxkv/gateway.yaml", "/etc/fluxkv/node.yaml"]
+        "/etc/fluxkv/backup.yaml", "/etc/fluxkv/cdc.env", "/etc/fluxkv/gateway.yaml", "/etc/fluxkv/node.yaml"]
     for program in ("fluxkv", "fluxctl"):
         assert run(root / "usr/bin" / program, "--version") == run(BIN / program, "--version")
         for path in (f"man/man1/{program}.1.gz", f"bash-completion/completions/{program}",
@@ -60,10 +60,12 @@ def test_installing_starts_no_service():
 
 
 def test_each_setting_in_the_configuration_exists():
-    for name, command in (("node.yaml", "server"), ("gateway.yaml", "gateway"), ("cdc.env", "cdc")):
+    for name, command in (("node.yaml", "server"), ("gateway.yaml", "gateway"), ("cdc.env", "cdc"),
+                          ("backup.yaml", "backup run")):
         text = (unpacked() / "etc/fluxkv" / name).read_text()
         named = set(re.findall(r"^#?([a-z-]+): ", text, re.M) + re.findall(r'[ "]--([a-z-]+)', text))
-        assert len(named) > 3 and named <= set(re.findall(r"--([a-z-]+)", run(BIN / "fluxkv", command, "--help")))
+        known = re.findall(r"(?:--|^  (?=repository))([a-z-]+)", run(BIN / "fluxkv", *command.split(), "--help"), re.M)
+        assert len(named) > 3 and named <= set(known)
 
 
 class Service:
@@ -104,7 +106,7 @@ def archived(path, key):
         return database.execute("SELECT kv_value FROM kv_current WHERE kv_key = ?", (key,)).fetchone()
 
 
-def test_the_three_services_work_together_as_they_are_configured():
+def test_the_services_work_together_as_they_are_configured():
     ports = collections.defaultdict(lambda: free_ports(1)[0])
     with contextlib.ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory())
@@ -119,7 +121,7 @@ def test_the_three_services_work_together_as_they_are_configured():
         services = []
         # systemd names a path, or a socket in the abstract namespace.
         for name, address in (("fluxkv", f"{folder}/node"), ("fluxkv-gateway", f"@{folder}/gateway"),
-                              ("fluxkv-cdc", f"{folder}/cdc")):
+                              ("fluxkv-cdc", f"{folder}/cdc"), ("fluxkv-backup", f"{folder}/backup")):
             services.append(stack.enter_context(contextlib.closing(Service(name, localize, address))))
             services[-1].expect(b"READY=1")
             if name == "fluxkv":
@@ -134,6 +136,7 @@ def test_the_three_services_work_together_as_they_are_configured():
             service.process.send_signal(signal.SIGTERM)
             service.expect(b"STOPPING=1")
             assert service.process.wait(60) == 0
+        assert "All is well" in run(BIN / "fluxkv", "backup", "verify", "--config", localize("/etc/fluxkv/backup.yaml"))
 
 
 def test_the_tarball_runs_where_it_is_unpacked():

@@ -22,9 +22,10 @@ NAMESPACE_DOMAIN = "default.svc.cluster.local"
 
 
 class Pod(Service):
-    def __init__(self, release, name):
+    def __init__(self, release, name, container):
         super().__init__()
         self.release = release
+        self.container = container
         self.name = name
         self.address = None
         self.is_ready = False
@@ -36,23 +37,24 @@ class Pod(Service):
         return ["unshare", "--map-root-user", "--mount", "sh", "-c", mounts, self.release.dir, *command]
 
     def command(self):
-        return self.in_namespace(self.release.container["command"])
+        return self.in_namespace(self.container["command"])
 
     def environment(self):
-        volumes = {"data": self.dir / "data", "password": self.release.dir / "secret"}
+        volumes = {"data": self.dir / "data", "password": self.release.dir / "secret",
+                   "repository": self.dir / "data", "backup-secret": self.release.dir / "secret"}
         environment = {"PATH": PATH}
-        for variable in self.release.container["env"]:
+        for variable in self.container["env"]:
             if variable.get("valueFrom") == {"fieldRef": {"fieldPath": "metadata.name"}}:
                 value = self.name
             else:
                 value = re.sub(r"\$\((\w+)\)", lambda found: environment[found[1]], variable["value"])
-            for mount in self.release.container["volumeMounts"]:
-                value = re.sub(rf"^{mount['mountPath']}\b", str(volumes[mount["name"]]), value)
+            for mount in self.container["volumeMounts"]:
+                value = re.sub(rf"(?<![\w/]){mount['mountPath']}(?![\w-])", str(volumes[mount["name"]]), value)
             environment[variable["name"]] = re.sub(r"0\.0\.0\.0|localhost", self.address, value)
         return environment
 
     def passes(self, probe):
-        get = self.release.container[probe]["httpGet"]
+        get = self.container[probe]["httpGet"]
         url = f"http://{self.address}:{self.release.ports[get['port']]}{get['path']}"
         return subprocess.run(["curl", "--fail", "--noproxy", "*", "--max-time", "5", "--retry", "1", "--retry-delay",
                                "1", "--retry-connrefused", url], capture_output=True, timeout=30).returncode == 0
@@ -82,7 +84,7 @@ class Release(contextlib.ExitStack):
         self.ports = dict(zip(("resp", "http", "wire", "grpc", "peer"), free_ports(5)))
         values = [*values, *(f"ports.{door}={port}" for door, port in self.ports.items())]
         objects = list(yaml.safe_load_all(helm("template", "fluxkv", CHART, "--set", ",".join(values))))
-        (stateful_set,) = [each for each in objects if each["kind"] == "StatefulSet"]
+        *self.agents, stateful_set = [each for each in objects if each["kind"] == "StatefulSet"]
         (secret,) = [each for each in objects if each["kind"] == "Secret"]
         self.name = stateful_set["metadata"]["name"]
         self.domain = f"{stateful_set['spec']['serviceName']}.{NAMESPACE_DOMAIN}"
@@ -105,12 +107,20 @@ class Release(contextlib.ExitStack):
     def create(self, ordinal):
         """Gives a pod a new address, and returns it. A pod that has run before keeps its volume."""
         if ordinal not in self.pods:
-            self.pods[ordinal] = Pod(self, f"{self.name}-{ordinal}")
+            self.pods[ordinal] = Pod(self, f"{self.name}-{ordinal}", self.container)
             self.callback(self.pods[ordinal].__exit__)
         self.pods[ordinal].address = next(self.addresses)
         self.pods[ordinal].is_ready = False
         self.publish_names()
         return self.pods[ordinal]
+
+    def start_agent(self):
+        (self.dir / "secret/key").write_text("the key of the backups")
+        (container,) = self.agents[0]["spec"]["template"]["spec"]["containers"]
+        agent = Pod(self, "agent", container)
+        agent.address = next(self.addresses)
+        self.callback(agent.__exit__)
+        return agent.start()
 
     def publish_names(self):
         """Each pod has its own name. The name of the service leads to the pods that are ready."""

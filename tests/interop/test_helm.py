@@ -103,6 +103,18 @@ def test_pods_found_a_cluster_and_return_at_new_addresses():
         assert release.pods[5].redis().mset(KEYS), "one group must serve any keys together"
 
 
+def test_the_backup_agent_undoes_a_flushall():
+    assert "backup.secret" in helm("template", "db", CHART, "--set", "backup.repository=file:/backup/r", ok=False)
+    with Release("backup.repository=file:/backup/r", "backup.secret=mine", "backup.existingClaim=disk") as release:
+        release.start(0, 1, 2)
+        write_keys(release.pods[0])
+        agent = release.start_agent()
+        wait_for("a first cut", lambda: "following" in (agent.dir / "log").read_text())
+        release.pods[0].redis().flushall()
+        agent.exec("fluxkv", "restore", "--until-flush", "--yes")
+        check_keys(release)
+
+
 def test_new_pods_join_and_take_replicas():
     with Release("settings.groups=3") as release:
         release.start(0, 1, 2)

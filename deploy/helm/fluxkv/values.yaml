@@ -36,6 +36,20 @@ resources:
     cpu: 500m
     memory: 512Mi
 
+# An agent that stores every change (docs/operations/backup.md).
+backup:
+  # Empty: there is no agent. Such as s3://BUCKET/PATH?endpoint=URL&credentials-file=/backup-secret/credentials, or
+  # file:/backup/repository, which lies on the claim below.
+  repository: ""
+  # A Secret whose key `key` encrypts the backups. Its keys are files in /backup-secret. Keep a copy elsewhere.
+  secret: ""
+  existingClaim: ""  # mounted at /backup
+  flags: [--keep=7d]
+  resources:
+    requests:
+      cpu: 100m
+      memory: 256Mi
+
 # Lets only the pods of this release reach the peer port, which asks for no login.
 networkPolicy: true
 

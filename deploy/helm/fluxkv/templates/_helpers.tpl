@@ -36,3 +36,24 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- fail (printf "founders was %d at the install and cannot change; raise replicas to add nodes" $before) -}}
 {{- end -}}
 {{- end }}
+
+{{/* What the pods of nodes and of the backup agent have in common. */}}
+{{- define "fluxkv.pod" -}}
+automountServiceAccountToken: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
