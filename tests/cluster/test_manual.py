@@ -33,8 +33,26 @@ def test_keys_move_from_redis():
         assert old.dbsize() == 3
 
 
+def test_the_guide_to_backups():
+    with Cluster(1) as cluster, Cluster(1, "rocksdb") as new:
+        node = cluster.nodes[0]
+        redis.Redis(port=node.resp).mset({"user:1": "Ada", "color": "red"})
+        script = "\n".join(re.findall(r"```sh\n(.*?)```", page("operations/backup.md"), re.S))
+        script = script.replace(":8379", f":{node.http}").replace(":8380", f":{new.nodes[0].http}")
+        # A reader takes some seconds between the steps.
+        script = script.replace(" &\n", " 2>agent.log &\ntrap 'kill $!' EXIT\n"
+                                        "until grep -q following agent.log; do sleep 0.05; done\n")
+        script = f'redis-cli() {{ command redis-cli -p {node.resp} "$@"; }}\n{script}'
+        done = subprocess.run(["bash", "-ec", script], cwd=cluster.dir, capture_output=True, text=True, timeout=120,
+                              env={"PATH": f"{BIN}:/usr/bin:/bin", "FLUXCTL_ENDPOINTS": f"127.0.0.1:{node.http}"})
+        assert done.returncode == 0, (done.stdout, done.stderr)
+        assert redis.Redis(port=node.resp).get("color") == b"red"
+        assert redis.Redis(port=node.resp, db="before").keys() == [b"user:1"]
+        assert redis.Redis(port=new.nodes[0].resp).get("user:1") == b"Ada"
+
+
 def test_a_cluster_is_restored_from_copies():
-    """The steps of operations/backup.md."""
+    """The last section of operations/backup.md."""
     def restart(change):
         for node in cluster.nodes:
             assert node.terminate() == 0

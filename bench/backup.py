@@ -1,0 +1,224 @@
+"""Measures backups and restores against the goals of docs/design/0023-backup.md.
+
+Three nodes with two groups have --keys keys of 128 bytes that do not compress. Each figure is the median of --rounds
+rounds, in which the work and its peer follow each other.
+"""
+import argparse
+import contextlib
+import datetime
+import hashlib
+import os
+import statistics
+import subprocess
+import sys
+import threading
+import time
+
+import redis
+
+from systems import BIN, ROOT, Cluster, cpu_seconds, key, run_driver, value, wait_for
+
+sys.path.insert(0, str(ROOT / "tests/interop"))
+from backups import Repository, endpoints  # noqa: E402
+from servers import MinIo  # noqa: E402
+
+FLAGS = ["--groups", "2"]
+PARTS = ("writers", "base", "restore", "minio")
+
+
+def timed(*command, **options):
+    """Returns the seconds, the CPU seconds and the peak of memory in MiB that a command needs."""
+    began = time.monotonic()
+    process = subprocess.Popen(list(map(str, command)), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, **options)
+    _, status, usage = os.wait4(process.pid, 0)
+    assert status == 0, command
+    return time.monotonic() - began, usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024
+
+
+def show(what, ratios, goal, more=""):
+    print(f"{what:52} {statistics.median(ratios):5.2f}  ({min(ratios):.2f} to {max(ratios):.2f})  goal {goal:7} {more}",
+          flush=True)
+
+
+def median_of(rounds, place):
+    return statistics.median(each[place] for each in rounds)
+
+
+def drive(cluster, keys, seconds, *more):
+    servers = ",".join(f"127.0.0.1:{node.resp}" for node in cluster.nodes)
+    return run_driver([str(BIN / "fluxctl"), "--resp", servers, "-o", "json", "bench", "--quiet", "--connections", "32",
+                       "--read-ratio", "0", "--key-space", str(keys), "--seconds", str(seconds), *more])[0]
+
+
+def create(repository, cluster):
+    return timed(BIN / "fluxkv", "backup", "create", *repository.flags, "--connect", endpoints(cluster))
+
+
+@contextlib.contextmanager
+def repeating(work):
+    stop = threading.Event()
+
+    def repeat():
+        while not stop.is_set():
+            work()
+    thread = threading.Thread(target=repeat)
+    thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join()
+
+
+def ages_of_cuts(repository, since):
+    """Returns the age that each cut had when the next one was stored."""
+    stored = sorted(path.stat().st_mtime for path in repository.objects.glob("log/*/*"))
+    cut_of = {}
+    for moment in (each for each in stored if each > since):
+        at = datetime.datetime.fromtimestamp(moment, datetime.timezone.utc).isoformat()
+        said = subprocess.run([BIN / "fluxkv", "restore", *repository.flags, "--connect", repository.connect,
+                               "--all-keyspaces", "--at", at], capture_output=True, text=True).stdout
+        cut_of.setdefault(datetime.datetime.fromisoformat(said.split()[5].rstrip(",")).timestamp(), moment)
+    cuts = sorted(cut_of)
+    return [cut_of[newer] - older for older, newer in zip(cuts, cuts[1:])]
+
+
+def measure_writers(cluster, arguments):
+    rounds, ages, agent_seconds = {"backup run": [], "bases, one after another": [], "scrubs": []}, [], []
+
+    def beside(name):
+        rounds[name].append((alone, drive(cluster, arguments.keys, arguments.seconds)))
+
+    def scrub():
+        cluster.ctl("scrub", "now")
+        time.sleep(0.5)
+    for _ in range(arguments.rounds):
+        alone = drive(cluster, arguments.keys, arguments.seconds)
+        with Repository() as repository:
+            with repository.process(["backup", "run"], cluster) as agent:
+                wait_for("a first cut", lambda: "following" in repository.log.read_text(), 600)
+                began, used = time.time(), cpu_seconds([agent.pid])
+                beside("backup run")
+                writes = rounds["backup run"][-1][1]["ops_per_second"] * arguments.seconds
+                agent_seconds.append((cpu_seconds([agent.pid]) - used) / writes)
+            repository.connect = endpoints(cluster)
+            ages += ages_of_cuts(repository, began + 1)
+        cluster.ctl("backup", "forget")
+        alone = drive(cluster, arguments.keys, arguments.seconds)
+        with Repository() as repository, repeating(lambda: create(repository, cluster)):
+            beside("bases, one after another")
+        with repeating(scrub):
+            beside("scrubs")
+    for (name, pairs), (rate, p99) in zip(rounds.items(), ((0.93, 1.2), (0.8, 2), (0.8, 2))):
+        show(f"SETs during {name}", [b["ops_per_second"] / a["ops_per_second"] for a, b in pairs], f">= {rate}",
+             f"{statistics.median(a['ops_per_second'] for a, _ in pairs):.0f} SETs/s without")
+        show("  their p99", [b["writes"]["p99_us"] / a["writes"]["p99_us"] for a, b in pairs], f"<= {p99}")
+    show(f"Age of the newest cut, the highest of {len(ages)}, in intervals", [max(ages)], "<= 2",
+         f"the agent takes {statistics.median(agent_seconds) * 1e6:.2f} us of CPU for a SET")
+
+
+def size_of(paths):
+    return sum(path.stat().st_size for path in paths if path.is_file())
+
+
+def measure_base(cluster, arguments):
+    for node in cluster.nodes[:1]:
+        redis.Redis(port=node.resp, socket_timeout=600).save()
+    files = [max(folder.glob("*.snap")) for folder in (cluster.nodes[0].data / "snapshots").iterdir()]
+    copies = [cluster.dir / f"{number}.snap" for number in range(len(files))]
+    for file, copy in zip(files, copies):
+        os.link(file, copy)
+    rounds = []
+    for _ in range(arguments.rounds):
+        with Repository() as repository:
+            packed = repository.dir / "packed"
+            peer = timed("sh", "-c", 'out=$1; shift; zstd -1 -c "$@" >"$out" && sync "$out"', "sh", packed, *copies)
+            ours = create(repository, cluster)
+            rounds.append((peer[0] / ours[0], size_of(repository.objects.rglob("*")) / size_of([packed]), *ours))
+    show("Base to a directory, speed against zstd -1", [each[0] for each in rounds], ">= 0.6",
+         f"{median_of(rounds, 2):.2f} s, {median_of(rounds, 3):.2f} s of CPU, {max(each[4] for each in rounds):.0f} MiB")
+    show("  its size", [each[1] for each in rounds], "<= 1.05")
+
+
+def measure_minio(cluster, arguments):
+    rounds = []
+    for _ in range(arguments.rounds):
+        with MinIo() as minio, Repository() as local, Repository(minio.repository()) as remote:
+            to_directory = create(local, cluster)[0]
+            uploads = []
+            for number, path in enumerate(path for path in local.objects.rglob("*") if path.is_file()):
+                digest = hashlib.sha256(path.read_bytes()).hexdigest()
+                uploads += ["--next", "--fail", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user",
+                            f"{minio.KEY}:{minio.SECRET}", "--header", f"x-amz-content-sha256: {digest}",
+                            "--upload-file", path, f"{minio.endpoint}/{minio.BUCKET}/curl/{number}"]
+            peer, ours = timed("curl", *uploads[1:])[0], create(remote, cluster)
+            rounds.append((peer / ours[0], ours[0], to_directory, ours[2]))
+    show("Backup to MinIO, against curl with finished objects", [each[0] for each in rounds], ">= 0.8",
+         f"{median_of(rounds, 1):.2f} s, and {median_of(rounds, 2):.2f} s to a directory; {median_of(rounds, 3):.0f} MiB")
+
+
+def measure_restore(repository, arguments):
+    commands = repository.dir / "commands"
+    with open(commands, "wb") as out:
+        for rank in range(arguments.keys):
+            out.write(b"*3\r\n$3\r\nSET\r\n$16\r\n%b\r\n$128\r\n%b\r\n" % (key(rank), value(rank)))
+    workspace = ["--scratch", repository.dir, "--memory", arguments.memory]
+    rounds = []
+    for _ in range(arguments.rounds):
+        with Cluster(arguments.nodes, arguments.engine, FLAGS) as target, open(commands, "rb") as pipe:
+            peer = timed("redis-cli", "-p", target.nodes[0].resp, "--pipe", stdin=pipe)
+        with Cluster(arguments.nodes, arguments.engine, FLAGS) as target:
+            ours = timed(BIN / "fluxkv", "restore", *repository.flags, "--connect", endpoints(target), *workspace, "--yes")
+            assert redis.Redis(port=target.nodes[0].resp).dbsize() == arguments.keys
+        rounds.append((peer[0] / ours[0], *ours))
+    show("Whole restore, against redis-cli --pipe", [each[0] for each in rounds], ">= 1.5",
+         f"{median_of(rounds, 1):.2f} s, {median_of(rounds, 2):.2f} s of CPU, {max(each[3] for each in rounds):.0f} MiB")
+
+
+def measure_replay(arguments):
+    """A node with an empty snapshot and a long log, and a backup with the same."""
+    keys = min(arguments.keys, 1_000_000)
+    with Cluster(1, flags=["--snapshot-log-bytes", "4GiB"]) as cluster, Repository() as repository:
+        with repository.agent(cluster, "--interval", "1s"):
+            drive(cluster, keys // 3, 0.01, "--load", "--pipeline", "32")
+        node, rounds = cluster.nodes[0], []
+        for _ in range(arguments.rounds):
+            node.kill()
+            began = time.monotonic()
+            node.start()
+            cluster.wait_ready(600)
+            peer = time.monotonic() - began
+            # A prefix that no key has leaves only the replay.
+            ours = timed(BIN / "fluxkv", "restore", *repository.flags, "--connect", endpoints(cluster), "--prefix", "-",
+                         "--memory", "4GiB", "--yes")[0]
+            rounds.append((peer / ours, ours))
+    show(f"Replay of {keys // 3} SETs, against a node's restart", [each[0] for each in rounds], ">= 0.8",
+         f"{median_of(rounds, 1):.2f} s")
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("parts", nargs="*", default=PARTS + ("replay",), help=", ".join(PARTS + ("replay",)))
+    parser.add_argument("--keys", type=int, default=1_000_000)
+    parser.add_argument("--nodes", type=int, default=3)
+    parser.add_argument("--engine", default="memory")
+    parser.add_argument("--memory", default="256MiB", help="of fluxkv restore")
+    parser.add_argument("--seconds", type=float, default=5)
+    parser.add_argument("--rounds", type=int, default=3)
+    arguments = parser.parse_args()
+    if set(arguments.parts) & set(PARTS):
+        with Repository() as repository:
+            with Cluster(arguments.nodes, arguments.engine, FLAGS) as cluster:
+                cluster.ctl("balance", "off")
+                drive(cluster, arguments.keys, 1, "--load", "--pipeline", "32")
+                create(repository, cluster)
+                for name, measure in (("writers", measure_writers), ("base", measure_base), ("minio", measure_minio)):
+                    if name in arguments.parts:
+                        measure(cluster, arguments)
+            if "restore" in arguments.parts:
+                measure_restore(repository, arguments)
+    if "replay" in arguments.parts:
+        measure_replay(arguments)
+
+
+main()
