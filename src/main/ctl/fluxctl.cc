@@ -112,7 +112,8 @@ int main_of(int argc, char** argv) {
   if (status.ok()) common.login.password = std::move(password).value();
   try {
     // Commands that talk to no node must work before the first certificates exist.
-    const bool is_local = app.got_subcommand("cert") || app.got_subcommand("wal") || app.got_subcommand("snapshot");
+    const std::string family = app.get_subcommands().front()->get_name();
+    const bool is_local = family == "cert" || family == "wal" || family == "snapshot";
     if (status.ok() && !is_local) status = open_network(common);
     if (status.ok()) status = run();
   } catch (const std::system_error& error) {  // fmt::print() throws it
