@@ -78,6 +78,7 @@ Knobs Knobs::draw(Rng rng) {
   }
   if (rng.chance(0.3)) node.apply_bytes_max = rng.between(1, 100);
   node.lost_after = rng.chance(0.5) ? Micros() : micros(1'000'000, 15'000'000);
+  if (rng.chance(0.25)) knobs.scrub_every_ms = rng.between(1'000, 2'500);
   return knobs;
 }
 
@@ -88,6 +89,26 @@ Cluster::Cluster(World& world, Knobs knobs, Invariants& invariants)
     : world_(world), knobs_(std::move(knobs)), invariants_(invariants) {
   for (size_t i = 0; i < knobs_.size; ++i) add_host();
   for (size_t i = 0; i < knobs_.size; ++i) start(i);
+  if (knobs_.scrub_every_ms != 0) watch_scrubs();
+}
+
+// B27: no fault of the simulator changes a state, so every difference is a false alarm or a bug.
+void Cluster::watch_scrubs() {
+  world_.after(Millis(300), [this] { watch_scrubs(); });
+  const std::optional<size_t> i = leader(kControlGroup);
+  if (!i) return;
+  const node::ClusterStatePtr state = cluster_state(*i);
+  for (const auto& [id, record] : state->upkeep->scrubs) {
+    std::set<uint64_t> hashes;
+    for (const auto& [member, hash] : record.hashes) hashes.insert(hash);
+    if (hashes.size() > 1)
+      report(fmt::format("a scrub finds that replicas of group {} differ at {}", id, record.index));
+  }
+  if (state->upkeep->scrub_every_ms == knobs_.scrub_every_ms) return;
+  world_.at(world_.now(), loop(*i), [this, asked = *i] {
+    node(asked).admin(0).change_cluster({.request = api::SetScrub{knobs_.scrub_every_ms}, .expected = {}},
+                                        [](const api::ClusterReply&) {});
+  });
 }
 
 Cluster::~Cluster() {

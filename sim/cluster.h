@@ -31,6 +31,7 @@ struct Knobs {
   Micros write_max = Micros(200);
   Micros sync_max = Micros(2000);
   Micros background_max = Micros(20'000);
+  uint64_t scrub_every_ms = 0;  // 0: the default, which no run reaches
 
   static Knobs draw(Rng rng);
 };
@@ -148,6 +149,8 @@ class Cluster {
   bool converged(GroupId id);
   bool goes_on(GroupId id, std::map<GroupId, Mark>& marks);
   bool settled_shards(size_t i, GroupId id);
+  // Sets the time between scrubs, and reports replicas that differ. Runs at intervals.
+  void watch_scrubs();
   void make_process(size_t i);
   void end_process(size_t i);
 

@@ -128,6 +128,7 @@ void Transition::forget_oldest_plans() {
 void Transition::commit() {
   give_way();
   forget_oldest_plans();
+  if (draft_) forget_stale_scrubs();
   if (draft_) state_.history.push(*std::move(draft_));
   draft_.reset();
 }

@@ -92,6 +92,10 @@ class Transition {
   // Ends the open changes of members of a group that is gone: no node has a replica of it any more.
   void release_members(GroupId gone);
   void forget_oldest_plans();
+  // Forgets the comparisons of groups that are gone, and the answers of nodes that have no replica any more.
+  void forget_stale_scrubs();
+  // Forgets the indexes of all comparisons, because a recovery may have shortened the logs.
+  void renew_scrubs();
 
   const Config& planned();
 

@@ -5,12 +5,6 @@
 #include "engine/hash.h"
 
 namespace flux::engine {
-namespace {
-
-// Fixed, because replicas of different builds compare their hashes.
-constexpr uint64_t kSumSeed = 0x464C5558'0001;
-
-}  // namespace
 
 Status values_too_large(size_t bytes_max) {
   return Status(ErrorCode::kTooLarge,
@@ -20,10 +14,7 @@ Status values_too_large(size_t bytes_max) {
 Result<uint64_t> content_hash(const Snapshot& snapshot, Family family, std::string_view low, std::string_view high) {
   uint64_t sum = 0;
   const std::unique_ptr<Iterator> it = snapshot.iterate(family, low, high);
-  for (; it->valid(); it->next()) {
-    const uint64_t key = hash_bytes(kSumSeed + static_cast<uint64_t>(family), it->key());
-    sum += hash_bytes(key, it->value());
-  }
+  for (; it->valid(); it->next()) sum += record_hash(family, it->key(), it->value());
   FLUX_RETURN_IF_ERROR(it->status());
   return sum;
 }

@@ -6,6 +6,8 @@
 #include <cstring>
 #include <string_view>
 
+#include "engine/family.h"
+
 namespace flux::engine {
 
 inline uint64_t fold_multiply(uint64_t a, uint64_t b) {
@@ -28,6 +30,12 @@ inline uint64_t hash_bytes(uint64_t seed, std::string_view bytes) {
   const uint64_t first = load(at, left < 8 ? left : 8);
   const uint64_t second = left > 8 ? load(at + 8, left - 8) : 0;
   return fold_multiply(kOdd2 ^ state, fold_multiply(first ^ kOdd1, second ^ state));
+}
+
+// The hash of a state is the sum of these. It never changes, because replicas of different builds compare it.
+inline uint64_t record_hash(Family family, std::string_view key, std::string_view value) {
+  constexpr uint64_t kSumSeed = 0x464C5558'0001;
+  return hash_bytes(hash_bytes(kSumSeed + static_cast<uint64_t>(family), key), value);
 }
 
 }  // namespace flux::engine

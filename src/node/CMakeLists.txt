@@ -12,7 +12,7 @@ flux_library(node
 
     upkeep/recovery_service.cc
 
-    upkeep/scrub_service.cc
+    upkeep/scrub_checks.cc upkeep/scrub_repairs.cc upkeep/scrub_scan.cc upkeep/scrub_scheduler.cc upkeep/scrub_service.cc
 
   DEPS node_control node_replica node_storage net client ctrl kv wal api env base)
 

@@ -6,6 +6,8 @@
 
 #include "api/errors.h"
 #include "base/log.h"
+#include "node/upkeep/scrub_checks.h"
+#include "node/upkeep/scrub_repairs.h"
 
 namespace flux::node {
 namespace {
@@ -20,12 +22,24 @@ constexpr uint64_t kQuietTicks = 100;
 // A single backup that has not reported for so long was given up.
 constexpr uint64_t kBackupSilenceMaxMs = 3'600'000;
 
+scrub::NodeParts parts_for_scrubs(NodeShared& shared) {
+  return {.self = shared.identity.node,
+          .options = shared.options,
+          .world = shared.world,
+          .wal = shared.wal,
+          .persister = shared.persister,
+          .admission = shared.admission,
+          .snapshots = shared.snapshots};
+}
+
 }  // namespace
 
 Worker::Worker(NodeShared& shared, env::Loop& loop, uint64_t number)
     : shared_(shared),
       loop_(loop),
       rng_(shared.world.entropy + number * 0x9E3779B9),
+      checks_(std::make_unique<scrub::Checks>(*this, parts_for_scrubs(shared))),
+      repairs_(std::make_unique<scrub::Repairs>(*this, parts_for_scrubs(shared))),
       is_first_(number == 0),
       peers_(loop, shared.world.network, shared.identity, shared.options, shared.known_peers, shared.pin,
              shared.registry, rng_,
@@ -83,6 +97,8 @@ Status Worker::remove_replica(GroupId id) {
   if (it == replicas_.end()) return {};
   log::info("group {}: removing this node's replica", id);
   reconcilers_.erase(id);
+  checks_->forget(id);
+  repairs_->forget(id);
   std::erase(awake_, it->second.get());
   std::erase(round_, it->second.get());
   std::erase(waiting_for_disk_, it->second.get());
@@ -289,7 +305,15 @@ void Worker::state_changed(Replica& replica) {
   }
 }
 
+void Worker::checked(Replica& replica) { checks_->take(replica); }
+
+void Worker::restarted(Replica& replica) {
+  replica.set_low_traffic(low_traffic_ && replica.id() != kControlGroup);
+  shared_.persister.kick(loop_);
+}
+
 void Worker::halted(Replica& replica, const Status& why) {
+  checks_->forget(replica.id());
   wake(replica);
   // All replicas share the database, and only a new start replays the writes that it has missed.
   // After a failed write to a full disk, RocksDB may report any error of I/O.
@@ -372,6 +396,7 @@ void Worker::on_tick() {
   peers_.refresh();
   if (ticks_ % 4 == 0) {
     measure_memory();
+    checks_->drop_unwanted();
     keep_log_for_backups();
     uint64_t more = options().engine == EngineKind::kMemory ? log_growth(shared_.admission.memory_used()) : 0;
     if (!cluster_state_->upkeep->backups.empty()) more += options().log_keep_bytes;

@@ -26,8 +26,14 @@
 #include "node/storage/identity.h"
 #include "node/storage/persister.h"
 #include "node/storage/snapshot_store.h"
+#include "node/upkeep/scrub_host.h"
 
 namespace flux::node {
+
+namespace scrub {
+class Checks;
+class Repairs;
+}  // namespace scrub
 
 // The parts of a node that its workers share. They outlive the workers.
 struct NodeShared {
@@ -52,7 +58,7 @@ struct NodeShared {
   std::function<void(LoadReport report)> report_load;
 };
 
-class Worker final : public ReplicaHost, public ReconcilerHost {
+class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Host {
  public:
   Worker(NodeShared& shared, env::Loop& loop, uint64_t number);
   ~Worker() override;
@@ -70,13 +76,13 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   // Opens a replica from its newest snapshot, engine and log.
   Status add_replica(GroupId id, Opening opening);
   // Whether a snapshot or a flush of the replica is in progress. The replica must not be removed then.
-  bool is_saving(GroupId id) const { return saving_.contains(id); }
+  bool is_saving(GroupId id) const override { return saving_.contains(id); }
   // Stops the replica: it sends no more messages. Returns its last term and vote.
   HardState silence(GroupId id);
   // Removes the replica, its log and its snapshots. The caller must then remove the data in the engine.
   Status remove_replica(GroupId id);
   // Null: this worker has no replica of the group.
-  Replica* find(GroupId id);
+  Replica* find(GroupId id) override;
   const std::map<GroupId, std::unique_ptr<Replica>>& replicas() const { return replicas_; }
   // Transfers the leadership of a group to `target`. kNotFound or kNotLeader if this node cannot.
   void transfer(GroupId id, NodeId target, api::AdminDone done);
@@ -114,8 +120,11 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   // Saves a snapshot of each replica that has changed, from the group `first` on. Ends at the first error.
   void save_snapshots(GroupId first, api::AdminDone done);
   // Saves a snapshot of the replica's present state.
-  using SnapshotDone = absl::AnyInvocable<void(Result<SavedSnapshot>)>;
-  void take_snapshot(Replica& replica, SnapshotDone done, LogLength log = LogLength::kUsual);
+  void take_snapshot(Replica& replica, SnapshotDone done, LogLength log = LogLength::kUsual) override;
+
+  // --- Scrubs
+  scrub::Checks& checks() { return *checks_; }
+  scrub::Repairs& repairs() { return *repairs_; }
 
   // --- ReplicaHost and ReconcilerHost, also used by others
   env::Loop& loop() override { return loop_; }
@@ -141,6 +150,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   void send(GroupId group, const raft::Message& message) override;
   void send_snapshot(Replica& replica, const raft::SnapshotRequest& request) override;
   void state_changed(Replica& replica) override;
+  void checked(Replica& replica) override;
   void wrote_much() override { measure_memory(); }
   void has_paused(Micros pause) override {
     for (auto& [id, replica] : replicas_) replica->excuse_silence(pause);
@@ -168,6 +178,10 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   }
   MonoTime copies_resume_at() const override { return copies_from_; }
   void count_copied(uint64_t bytes) override;
+
+  // --- scrub::Host
+  void begin_saving(GroupId id) override { saving_.insert(id); }
+  void restarted(Replica& replica) override;
 
   // --- The steps of a round
   void run_once();
@@ -199,12 +213,14 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   void free_disk_if_quiet();
   // `log`: see Replica::snapshot_saved().
   void shorten_log(Replica& replica, LogLength log);
-  void snapshot_saved(Replica& replica, EntryId last, LogLength log);
-  void send_snapshot(Replica& replica, const raft::SnapshotRequest& request,
-                     Result<std::optional<SavedSnapshot>> newest);
+  void snapshot_saved(Replica& replica, EntryId last, LogLength log) override;
+  // Sends the newest snapshot, or a new one if that is too old. `done` gets its index, unless the worker ends first.
+  void send_snapshot(Replica& replica, const raft::SnapshotRequest& request, const SnapshotSent& done) override;
+  // Returns a snapshot at or after `index_min`.
+  void find_snapshot(Replica& replica, Index index_min, SnapshotDone done);
   void install_snapshot(Replica& replica);
   // Call this when a snapshot or a flush has ended.
-  void end_saving(GroupId id, const Status& status);
+  void end_saving(GroupId id, const Status& status) override;
 
   NodeShared& shared_;
   std::unique_ptr<api::ScriptEngine> script_engine_;  // null until the first script
@@ -218,6 +234,8 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   std::unordered_map<GroupId, Replica*> by_id_;                      // the same, for fast lookup
   std::map<GroupId, std::unique_ptr<GroupReconciler>> reconcilers_;  // of groups that hold shards
   std::set<GroupId> saving_;  // a snapshot, a flush or an installation is in progress
+  std::unique_ptr<scrub::Checks> checks_;
+  std::unique_ptr<scrub::Repairs> repairs_;
   MonoTime copies_from_;
   bool keeps_log_ = false;    // a replica keeps entries for a backup
   bool low_traffic_ = false;  // the worker has many replicas, which therefore send fewer messages

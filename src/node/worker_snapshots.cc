@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "base/probe.h"
+#include "node/upkeep/scrub_repairs.h"
 #include "node/worker.h"
 
 namespace flux::node {
@@ -17,18 +18,27 @@ constexpr uint64_t kLogGrowthMax = 16_GiB;
 // Sends one snapshot to a peer: announces it, then sends its chunks, a few of them at a time.
 class Sending : public std::enable_shared_from_this<Sending> {
  public:
-  Sending(Worker& worker, std::shared_ptr<bool> alive, GroupId group, const raft::SnapshotRequest& request, env::Fs& fs,
-          SavedSnapshot snapshot)
+  struct Sender {
+    GroupId group;
+    uint64_t starts = 0;  // Replica::starts()
+  };
+  using Ended = std::function<void(Index, const Status&)>;
+
+  Sending(Worker& worker, std::shared_ptr<bool> alive, Sender sender, const raft::SnapshotRequest& request, env::Fs& fs,
+          SavedSnapshot snapshot, Ended ended)
       : worker_(worker),
         alive_(std::move(alive)),
-        group_(group),
+        group_(sender.group),
+        starts_(sender.starts),
         to_(request.to),
         term_(request.term),
         chunk_bytes_(worker.options().snapshot_chunk_bytes),
         fs_(fs),
-        snapshot_(std::move(snapshot)) {}
+        snapshot_(std::move(snapshot)),
+        ended_(std::move(ended)) {}
 
   void start() {
+    if (Status status = check_sender(); !status.ok()) return finish(status);
     Result<std::unique_ptr<env::File>> file = fs_.open(snapshot_.path, env::OpenMode::kRead);
     if (!file.ok()) return finish(file.status());
     file_ = std::move(file).value();
@@ -47,9 +57,17 @@ class Sending : public std::enable_shared_from_this<Sending> {
  private:
   static constexpr size_t kUnderWayMax = 4;
 
+  // A replica that has stopped may have a wrong state, which must not spread (etcd#14828).
+  Status check_sender() const {
+    const Replica* const replica = worker_.find(group_);
+    if (replica != nullptr && replica->running() && replica->starts() == starts_) return {};
+    return {ErrorCode::kUnavailable, "the replica has stopped"};
+  }
+
   void send_more() {
     if (done_) return;
     if (acked_ >= snapshot_.bytes) return finish({});
+    if (Status status = check_sender(); !status.ok()) return finish(status);
     while (under_way_ < kUnderWayMax && next_ < snapshot_.bytes) {
       const Result<std::string> bytes =
           file_->read_at(next_, std::min<uint64_t>(chunk_bytes_, snapshot_.bytes - next_));
@@ -84,21 +102,19 @@ class Sending : public std::enable_shared_from_this<Sending> {
     if (std::exchange(done_, true)) return;
     log::info("group {}: sending snapshot {} to node {} ended: {}", group_, snapshot_.meta.last, to_,
               status.to_string());
-    if (!status.ok()) worker_.snapshot_failed(group_, to_, status);
-    Replica* replica = worker_.find(group_);
-    if (replica != nullptr) {
-      replica->step(raft::SnapshotSent{.to = to_, .index = snapshot_.meta.last.index, .ok = status.ok()});
-    }
+    ended_(snapshot_.meta.last.index, status);
   }
 
   Worker& worker_;
   const std::shared_ptr<bool> alive_;
   const GroupId group_;
+  const uint64_t starts_;
   const NodeId to_;
   const Term term_;
   const uint64_t chunk_bytes_;
   env::Fs& fs_;
   const SavedSnapshot snapshot_;
+  const Ended ended_;
   std::unique_ptr<env::File> file_;
   uint64_t next_ = 0;
   uint64_t acked_ = 0;
@@ -247,36 +263,45 @@ void Worker::snapshot_saved(Replica& replica, EntryId last, LogLength log) {
 }
 
 void Worker::send_snapshot(Replica& replica, const raft::SnapshotRequest& request) {
-  struct Search {
-    Result<std::optional<SavedSnapshot>> newest = std::optional<SavedSnapshot>();
+  const auto report = [this, id = replica.id(), starts = replica.starts(), to = request.to](Index index,
+                                                                                            const Status& status) {
+    if (!status.ok()) snapshot_failed(id, to, status);
+    Replica* const sender = find(id);
+    if (sender == nullptr || sender->starts() != starts) return;
+    sender->step(raft::SnapshotSent{.to = to, .index = index, .ok = status.ok()});
   };
-  // This verifies the whole file. On the loop it would keep the leader from its heartbeats.
-  auto search = std::make_shared<Search>();
-  shared_.world.background.submit(
-      loop_, [this, search, id = replica.id()] { search->newest = shared_.snapshots.newest(id); }, [] {},
-      [this, alive = alive_, search, id = replica.id(), request] {
-        Replica* found = *alive ? find(id) : nullptr;
-        if (found != nullptr) send_snapshot(*found, request, std::move(search->newest));
-      });
+  send_snapshot(replica, request, report);
 }
 
-void Worker::send_snapshot(Replica& replica, const raft::SnapshotRequest& request,
-                           Result<std::optional<SavedSnapshot>> newest) {
-  const auto start = [this, id = replica.id(), request](SavedSnapshot snapshot) {
-    std::make_shared<Sending>(*this, alive_, id, request, shared_.world.fs, std::move(snapshot))->start();
-  };
-  if (!newest.ok()) log::error("{} -> taking a new snapshot", newest.status().to_string());
-  if (newest.ok() && newest->has_value() && (*newest)->meta.last.index >= request.index_min) {
-    return start(std::move(**newest));
-  }
-  take_snapshot(replica, [this, id = replica.id(), request, start](Result<SavedSnapshot> saved) {
-    if (saved.ok()) return start(std::move(saved).value());
-    log::warn("group {}: cannot send a snapshot to node {}: {}", id, request.to, saved.status().to_string());
-    snapshot_failed(id, request.to, saved.status());
-    if (Replica* sender = find(id)) {
-      sender->step(raft::SnapshotSent{.to = request.to, .index = request.index_min, .ok = false});
+void Worker::send_snapshot(Replica& replica, const raft::SnapshotRequest& request, const SnapshotSent& done) {
+  const auto send = [this, id = replica.id(), starts = replica.starts(), request, done](Result<SavedSnapshot> found) {
+    if (!found.ok()) {
+      log::warn("group {}: cannot send a snapshot to node {}: {}", id, request.to, found.status().to_string());
+      return done(request.index_min, found.status());
     }
-  });
+    std::make_shared<Sending>(*this, alive_, Sending::Sender{id, starts}, request, shared_.world.fs,
+                              std::move(found).value(), done)
+        ->start();
+  };
+  find_snapshot(replica, request.index_min, send);
+}
+
+void Worker::find_snapshot(Replica& replica, Index index_min, SnapshotDone done) {
+  // This verifies the whole file. On the loop it would keep the leader from its heartbeats.
+  auto search = std::make_shared<Result<std::optional<SavedSnapshot>>>(std::optional<SavedSnapshot>());
+  shared_.world.background.submit(
+      loop_, [this, search, id = replica.id()] { *search = shared_.snapshots.newest(id); }, [] {},
+      [this, alive = alive_, search, id = replica.id(), index_min, done = std::move(done)]() mutable {
+        if (!*alive) return;
+        Replica* const found = find(id);
+        if (found == nullptr) return done(Status(ErrorCode::kUnavailable, "the replica was removed"));
+        Result<std::optional<SavedSnapshot>>& newest = *search;
+        if (!newest.ok()) log::error("{} -> taking a new snapshot", newest.status().to_string());
+        if (newest.ok() && newest->has_value() && (*newest)->meta.last.index >= index_min) {
+          return done(std::move(**newest));
+        }
+        take_snapshot(*found, std::move(done));
+      });
 }
 
 void Worker::snapshot_sent(GroupId group, NodeId to, uint64_t bytes, uint64_t bytes_total) {
@@ -301,7 +326,9 @@ void Worker::on_snapshot_complete(GroupId id, EntryId last, SnapshotVerdict done
         Replica* replica = find(id);
         Status status = verify->received.status();
         if (status.ok() && replica == nullptr) status = Status(ErrorCode::kNotLeader, "no such group here");
-        if (status.ok()) {
+        if (status.ok() && verify->received->term == Term(0)) {
+          status = repairs_->on_received(*replica, verify->received->meta);
+        } else if (status.ok()) {
           const ReceivedSnapshot& received = *verify->received;
           replica->offer({.meta = received.meta, .from = received.from, .term = received.term});
         } else {

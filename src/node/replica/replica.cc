@@ -139,7 +139,11 @@ Status Replica::start(NodeId self, const raft::Membership& founding, bool promis
     FLUX_PROBE("a crash came between a snapshot and the log");
     FLUX_RETURN_IF_ERROR(wal_.reset(id_, base.last));
   }
+  // The snapshot of a repair may have a term that this replica has not seen.
+  if (continues && restore.hard_state != hard_state) FLUX_RETURN_IF_ERROR(wal_.set_hard_state(id_, restore.hard_state));
   last_snapshot_ = base.last;
+  replayed_through_ = restore.last;
+  ++starts_;
   const raft::Options options = raft_options(host_.replica_options(), self, system_ != nullptr);
   FLUX_RETURN_IF_ERROR(options.validate());
   log::info("group {} starts at {} applied={} log-last={} {}", id_, hard_state.term, base.last, restore.last,
@@ -447,6 +451,7 @@ void Replica::apply_entry(const Entry& entry) {
   if (entry.type == EntryType::kNoop) state_changed_ = true;
   if (remembered && running()) remember_outcomes(entry);
   if (awaited && running()) answer_writes(entry);
+  if (state_machine_.has_check() && running()) on_check();
 }
 
 void Replica::remember_outcomes(const Entry& entry) {

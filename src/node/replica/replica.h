@@ -70,6 +70,8 @@ class ReplicaHost : public ScriptHost {
   virtual void send_snapshot(Replica& replica, const raft::SnapshotRequest& request) = 0;
   // Called after a change of the role, the membership, the table of shards or the controller's state.
   virtual void state_changed(Replica& replica) = 0;
+  // Called when the engine has exactly the state after an entry with a kv::Check.
+  virtual void checked(Replica& replica) = 0;
   // Called when a replica has written so much at once that the process may have reached its memory limit.
   virtual void wrote_much() = 0;
   // Called when a replica has held up the loop by applying entries.
@@ -196,6 +198,19 @@ class Replica final : public raft::LogReader {
   // Stops the replica for good. Requests that still wait fail.
   void end();
   bool ended() const { return ended_; }
+
+  // --- Repair (replica_repair.cc) ------------------------------------------------------------------------------------
+  // Halts the replica, and hands its engine to the caller: install() describes the old state until restart().
+  void stop_for_repair(Status why);
+  // Whether the replica has given records to the log that are not durable yet.
+  bool has_unsynced_records(wal::Lsn durable) const {
+    return !unpersisted_.empty() && unpersisted_.back().lsn > durable;
+  }
+  // Starts again as a new process would, with the state that the engine has now. `membership` is that of its snapshot.
+  // After an error the replica stays stopped. REQUIRES: stop_for_repair(), and !has_unsynced_records().
+  Status restart(const raft::Membership& membership);
+  // How often the replica has started. Work that began before a restart may have the wrong state.
+  uint64_t starts() const { return starts_; }
 
   // --- Snapshots -----------------------------------------------------------------------------------------------------
   // Payload bytes applied since the newest snapshot.
@@ -328,6 +343,7 @@ class Replica final : public raft::LogReader {
   bool must_announce_first(const Entry& entry);
   void apply_entry(const Entry& entry);
   void apply_membership(const Entry& entry);
+  void on_check();
   void remember_outcomes(const Entry& entry);
   void answer_writes(const Entry& entry);
   ProposedEntry take_decided(const Entry& entry);
@@ -351,6 +367,8 @@ class Replica final : public raft::LogReader {
   std::unique_ptr<raft::Core> core_;
   MonoTime clock_;  // the latest time that the core was given
   Term last_term_of_version_0_;
+  Index replayed_through_;  // the end of the log at the start
+  uint64_t starts_ = 0;
 
   Status halted_;
   bool retiring_ = false;

@@ -130,6 +130,23 @@ Result<std::optional<SavedSnapshot>> SnapshotStore::newest(GroupId group) {
   return std::optional<SavedSnapshot>();
 }
 
+Result<std::string> SnapshotStore::newest_path(GroupId group) {
+  FLUX_TRY(const std::vector<std::string> names, fs_.list(group_dir(group)));
+  for (auto name = names.rbegin(); name != names.rend(); ++name) {
+    if (parse_name(*name, kSuffix)) return group_dir(group) + "/" + *name;
+  }
+  return Status(ErrorCode::kNotFound, "the group has no snapshot");
+}
+
+Status SnapshotStore::keep_only(GroupId group, EntryId last) {
+  const std::string dir = group_dir(group);
+  FLUX_TRY(const std::vector<std::string> names, fs_.list(dir));
+  for (const std::string& name : names) {
+    if (parse_name(name, kSuffix).value_or(last) != last) FLUX_RETURN_IF_ERROR(fs_.remove(dir + "/" + name));
+  }
+  return fs_.sync_dir(dir);
+}
+
 void SnapshotStore::forget_older(GroupId group) {
   const std::string dir = group_dir(group);
   const Result<std::vector<std::string>> names = fs_.list(dir);
@@ -246,7 +263,7 @@ Result<ReceivedSnapshot> SnapshotStore::verify_incoming(GroupId group, EntryId l
   return received;
 }
 
-Result<SavedSnapshot> SnapshotStore::adopt(GroupId group, EntryId last) {
+Result<SavedSnapshot> SnapshotStore::adopt(GroupId group, EntryId last, Others others) {
   uint64_t bytes = 0;
   {
     const std::lock_guard lock(mutex_);
@@ -260,6 +277,7 @@ Result<SavedSnapshot> SnapshotStore::adopt(GroupId group, EntryId last) {
   const std::string path = path_of(group, last);
   FLUX_RETURN_IF_ERROR(fs_.rename(incoming_path(group, last), path));
   FLUX_RETURN_IF_ERROR(fs_.sync_dir(group_dir(group)));
+  if (others == Others::kRemove) FLUX_RETURN_IF_ERROR(keep_only(group, last));
   forget_older(group);
   return SavedSnapshot{.meta = {.last = last, .membership = {}}, .path = path, .bytes = bytes};
 }

@@ -22,7 +22,7 @@ namespace flux::node {
 // A snapshot file that a leader is about to send.
 struct SnapshotOpen {
   GroupId group;
-  Term term;     // of the leader
+  Term term;     // of the leader; 0: the receiver has asked for the file, to repair its state
   EntryId last;  // the newest entry that the snapshot covers; it names the file
   uint64_t bytes = 0;
 
@@ -64,6 +64,8 @@ class SnapshotStore {
   // Returns the newest complete snapshot that is not damaged. On kIo an older one is not tried, because it would not
   // help.
   Result<std::optional<SavedSnapshot>> newest(GroupId group);
+  // Returns the path of the newest complete snapshot, without reading it. kNotFound if there is none.
+  Result<std::string> newest_path(GroupId group);
 
   // --- Receiving -----------------------------------------------------------------------------------------------------
   // Prepares to receive a snapshot from a leader. Returns the offset at which the leader must begin or continue.
@@ -73,8 +75,10 @@ class SnapshotStore {
   // Syncs and verifies a complete file. Deletes it if it is damaged. Slow.
   Result<ReceivedSnapshot> verify_incoming(GroupId group, EntryId last);
   // Makes a verified incoming file a snapshot of this node. Durable on return.
-  Result<SavedSnapshot> adopt(GroupId group, EntryId last);
+  enum class Others : uint8_t { kKeepNewest, kRemove };  // the other snapshots of the group
+  Result<SavedSnapshot> adopt(GroupId group, EntryId last, Others others = Others::kKeepNewest);
   void discard_incoming(GroupId group, EntryId last);
+  void discard_incoming(GroupId group) { discard_overtaken(group, {.index = Index(UINT64_MAX), .term = Term()}); }
 
   // Removes all files of a group, durably. Otherwise a later group with the same id would start with them.
   Status remove(GroupId group);
@@ -97,6 +101,8 @@ class SnapshotStore {
   std::string incoming_path(GroupId group, EntryId last) const { return path_of(group, last) + ".incoming"; }
   // Removes all complete snapshots but the newest.
   void forget_older(GroupId group);
+  // Removes all complete snapshots but one, durably.
+  Status keep_only(GroupId group, EntryId last);
   // Removes an incoming file that is not newer than a snapshot of the replica's own: the replica has caught up without
   // it.
   void discard_overtaken(GroupId group, EntryId saved);

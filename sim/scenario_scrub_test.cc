@@ -1,0 +1,237 @@
+// Goal: a scrub finds a replica whose state or files have gone wrong, and the replica is right again afterwards.
+#include <fmt/core.h>
+#include <gtest/gtest.h>
+
+#include "base/testing/seeds.h"
+#include "scenario.h"
+
+namespace flux::sim {
+namespace {
+
+class Scrubbed : public Nodes {
+ public:
+  explicit Scrubbed(uint64_t seed, size_t count = 3)
+      : Nodes(seed, count, [](size_t, node::NodeOptions& options) { options.snapshot_chunk_bytes = 512; }) {
+    for (int i = 0; i < 30; ++i) EXPECT_TRUE(put(0, fmt::format("k{}", i), std::string(100, 'v')).ok());
+    settle();
+  }
+
+  // Changes the state behind the log's back, as a bug would. The snapshot makes the change survive a restart.
+  void spoil(size_t i, GroupId group = kDataGroup) {
+    engine::Batch batch;
+    batch.put(engine::Family::kMeta, "spoiled", fmt::format("{}", i));
+    EXPECT_TRUE(replica(i, group).engine().write(std::move(batch)).ok());
+    save(i, group);
+  }
+  void save(size_t i, GroupId group = kDataGroup) {
+    bool saved = false;
+    in_turn(i, [&] {
+      node::Worker& worker = static_cast<node::NodeImpl&>(node(i)).workers().at(0);
+      worker.take_snapshot(replica(i, group), [&](const auto& file) { saved = file.ok(); });
+    });
+    until([&] { return saved; });
+  }
+  api::ScrubRecord record(size_t i, GroupId group = kDataGroup) {
+    const auto& scrubs = cluster_state(i)->upkeep->scrubs;
+    return scrubs.contains(group) ? scrubs.at(group) : api::ScrubRecord();
+  }
+  api::ScrubRecord scrub(size_t through, GroupId group = kDataGroup) {
+    const Index before = record(through, group).index;
+    EXPECT_EQ(change(through, api::RequestScrub{group}).status.to_string(), "ok");
+    until([&] { return record(through, group).index > before; });
+    return record(through, group);
+  }
+  // Expects that all replicas are right, also after a power cut.
+  void expect_repaired(size_t through, GroupId group = kDataGroup) {
+    until([&] { return record(through, group).wrong.empty(); });
+    for (const bool after_crash : {false, true}) {
+      for (size_t i = 0; after_crash && i < size(); ++i) crash(i);
+      for (size_t i = 0; after_crash && i < size(); ++i) ASSERT_EQ(start(i).to_string(), "ok");
+      wait_leader(kControlGroup);
+      EXPECT_TRUE(put(through, "after", "repair").ok());
+      settle(group);
+      for (size_t i = 0; i < size(); ++i) {
+        EXPECT_EQ(status(i, group).halted, "");
+        EXPECT_EQ(hash(i, group), hash(through, group)) << i;
+        engine::PinnedValue value;
+        const bool is_spoiled = *replica(i, group).engine().get(engine::Family::kMeta, "spoiled", value);
+        EXPECT_TRUE(!is_spoiled || value.view() == fmt::format("{}", through)) << i;
+      }
+    }
+  }
+};
+
+TEST(Scrub, EqualReplicasAgreeAndAMissingOneIsNoMismatch) {
+  Scrubbed nodes(1);
+  const std::string large(200_KiB, 'x');  // several slices
+  for (int i = 0; i < 25; ++i) ASSERT_TRUE(nodes.put(0, fmt::format("large{}", i), large).ok());
+  nodes.save(1);
+  api::ScrubRecord record = nodes.scrub(0);
+  EXPECT_EQ(record.hashes.size(), 3U);
+  EXPECT_EQ(record.trusted, nodes.hash(0));
+  EXPECT_TRUE(record.damage.empty());
+  nodes.crash(2);
+  nodes.pass(Millis(3'000));
+  record = nodes.scrub(0);
+  EXPECT_EQ(record.hashes.size(), 2U);
+  EXPECT_TRUE(record.trusted && record.wrong.empty());
+}
+
+TEST(Scrub, EveryGroupIsComparedWhenItIsDue) {
+  Scrubbed nodes(2);
+  ASSERT_TRUE(nodes.change(0, api::SetScrub{60'000}).status.ok());
+  nodes.pass(Millis(50'000));
+  EXPECT_EQ(nodes.record(0).index, Index());
+  nodes.until([&] { return nodes.record(0).trusted && nodes.record(0, kControlGroup).trusted; });
+  const Index first = nodes.record(0).index;
+  nodes.pass(Millis(50'000));
+  EXPECT_EQ(nodes.record(0).index, first);
+  nodes.until([&] { return nodes.record(0).index > first; });
+  ASSERT_TRUE(nodes.change(0, api::SetScrub{0}).status.ok());
+  const Index last = nodes.record(0).index;
+  nodes.pass(Millis(130'000));
+  EXPECT_EQ(nodes.record(0).index, last);
+}
+
+TEST(Scrub, AFollowerThatDiffersIsRepairedAndKeepsEvidence) {
+  Scrubbed nodes(3);
+  nodes.make_leader(0);
+  nodes.spoil(2);
+  const api::ScrubRecord record = nodes.scrub(0);
+  EXPECT_EQ(record.wrong, std::set{nodes.id(2)});
+  nodes.expect_repaired(0);
+  EXPECT_TRUE(*nodes.fs(2).exists(fmt::format("/data/diverged/group-1-{}.snap", record.index)));
+  EXPECT_EQ(nodes.snapshots(2).size(), 1U);
+  // The restart has replayed the verdict, which must not stop the replica again.
+  nodes.pass(Millis(3'000));
+  EXPECT_EQ(nodes.replica(2).starts(), 1U);
+  EXPECT_EQ(nodes.record(0).repairs, 1U);
+}
+
+TEST(Scrub, B26_leader_differs_and_sends_no_snapshot) {
+  Scrubbed nodes(4, 5);
+  nodes.make_leader(1, kControlGroup);
+  nodes.make_leader(0);
+  nodes.crash(4);
+  nodes.pass(Millis(5'000));
+  const std::string value(100_KiB, 'm');
+  for (int i = 0; i < 30; ++i) ASSERT_TRUE(nodes.put(0, fmt::format("k{}", i), value).ok());
+  nodes.spoil(0);
+  // The leader learns the verdict only when it has begun a transfer to the node that returns.
+  size_t chunks = 0, chunks_after_stop = 0;
+  nodes.network().set_tap([&](Passing& passing) {
+    if (passing.type == static_cast<uint8_t>(node::PeerMessage::kSnapshotChunk) && passing.from == nodes.host_id(0)) {
+      ++(nodes.replica(0).running() ? chunks : chunks_after_stop);
+    }
+    GroupId group;
+    const bool is_of_controller = raft_message(passing, group) && group == kControlGroup;
+    return is_of_controller && passing.to == nodes.address(0).to_string() && chunks == 0 ? Fate::kDrop : Fate::kPass;
+  });
+  EXPECT_EQ(nodes.scrub(1).wrong, std::set{nodes.id(0)});
+  ASSERT_TRUE(nodes.start(4).ok());
+  nodes.until([&] { return !nodes.replica(0).running(); });
+  EXPECT_TRUE(nodes.get(0, "k0").value == value) << "another node answers";
+  nodes.until([&] { return nodes.record(1).wrong.empty(); });
+  EXPECT_GT(chunks, 0U);
+  EXPECT_LT(chunks, 30 * value.size() / 512) << "the transfer was not cut short";
+  EXPECT_EQ(chunks_after_stop, 0U);
+  nodes.network().set_tap(nullptr);
+  nodes.expect_repaired(1);
+}
+
+TEST(Scrub, TheControllersOwnLeaderIsRepaired) {
+  Scrubbed nodes(5);
+  nodes.make_leader(2, kControlGroup);
+  nodes.spoil(2, kControlGroup);
+  EXPECT_EQ(nodes.scrub(0, kControlGroup).wrong, std::set{nodes.id(2)});
+  nodes.expect_repaired(0, kControlGroup);
+}
+
+TEST(Scrub, WithoutAMajorityNothingStopsUntilAnOperatorDecides) {
+  for (const size_t size : {2U, 3U}) {
+    for (const GroupId group : {kDataGroup, kControlGroup}) {
+      Scrubbed nodes(6, size);
+      nodes.make_leader(1, group);
+      for (size_t i = 0; i < size; ++i) nodes.spoil(i, group);
+      EXPECT_FALSE(nodes.scrub(0, group).trusted);
+      nodes.pass(Millis(3'000));
+      for (size_t i = 0; i < size; ++i) EXPECT_TRUE(nodes.replica(i, group).running());
+      ASSERT_TRUE(nodes.change(0, api::TrustReplica{.group = group, .node = nodes.id(0)}).status.ok());
+      nodes.expect_repaired(0, group);
+      EXPECT_EQ(nodes.record(0, group).repairs, size - 1);
+    }
+  }
+}
+
+TEST(Scrub, ACrashAtAnyStepEndsInARepairUnderWrites) {
+  for (uint64_t seed = 1; seed <= testing::seeds(60); ++seed) {
+    SCOPED_TRACE(seed);
+    Rng rng(seed);
+    Scrubbed nodes(seed);
+    const GroupId group = seed % 3 == 0 ? kControlGroup : kDataGroup;
+    nodes.make_leader(rng.below(3), group);
+    nodes.spoil(2, group);
+    int64_t sent = 0, acknowledged = 0;
+    bool is_writing = true, has_ended = false;
+    std::function<void()> write = [&] {
+      has_ended = !is_writing;
+      if (has_ended) return;
+      ++sent;
+      const api::Command commands[] = {api::Increment{.key = "count", .delta = 1}};
+      nodes.node(0).kv(0).write({.commands = commands}, [&](const api::WriteReply& reply) {
+        acknowledged += reply.status.ok() ? 1 : 0;
+        nodes.loop(0).call_after(Millis(5), write);
+      });
+    };
+    nodes.in_turn(0, write);
+    nodes.scrub(0, group);
+    nodes.until([&] { return !nodes.replica(2, group).running(); });
+    nodes.pass(Millis(static_cast<int64_t>(rng.below(seed % 2 == 0 ? 400 : 1'500))));
+    const size_t victim = rng.chance(0.7) ? 2 : 1;
+    rng.chance(0.5) ? nodes.crash(victim) : nodes.kill(victim);
+    ASSERT_EQ(nodes.start(victim).to_string(), "ok");
+    nodes.until([&] { return nodes.record(0, group).wrong.empty(); });
+    is_writing = false;
+    nodes.until([&] { return has_ended; });
+    nodes.expect_repaired(0, group);
+    const int64_t count = std::stoll(nodes.get(2, "count").value.value_or("0"));
+    EXPECT_TRUE(acknowledged <= count && count <= sent) << acknowledged << " " << count << " " << sent;
+    if (HasFailure()) return;
+  }
+}
+
+void flip_text_in(env::Fs& fs, const std::string& dir, std::string_view text) {
+  const std::vector<std::string> names = *fs.list(dir);
+  for (const std::string& name : names) {
+    const std::unique_ptr<env::File> file = *fs.open(dir + "/" + name, env::OpenMode::kReadWrite);
+    const size_t at = file->read_at(0, *file->size())->find(text);
+    if (at == std::string::npos) continue;
+    ASSERT_TRUE(file->write_at(at, "?").ok());
+    ASSERT_TRUE(file->sync().ok());
+    return;
+  }
+  FAIL() << "no file has the text";
+}
+
+TEST(Scrub, DamagedFilesAreReportedAndReplaced) {
+  for (const std::string& dir : {Nodes::snapshot_dir(), std::string("/data/wal")}) {
+    SCOPED_TRACE(dir);
+    Scrubbed nodes(7);
+    ASSERT_TRUE(nodes.put(0, "rots", "this value rots").ok());
+    nodes.settle();
+    if (dir == Nodes::snapshot_dir()) nodes.save(2);
+    ASSERT_TRUE(nodes.put(0, "later", "value").ok());
+    nodes.pass(Millis(500));
+    flip_text_in(nodes.fs(2), dir, "this value rots");
+    const api::ScrubRecord record = nodes.scrub(0);
+    EXPECT_EQ(record.damage.size(), 1U);
+    EXPECT_TRUE(record.damage.contains(nodes.id(2)) && record.wrong.empty());
+    nodes.pass(Millis(1'000));
+    EXPECT_TRUE(nodes.scrub(0).damage.empty());
+    nodes.expect_repaired(0);
+    EXPECT_EQ(nodes.status(2, kControlGroup).halted, "");
+  }
+}
+
+}  // namespace
+}  // namespace flux::sim

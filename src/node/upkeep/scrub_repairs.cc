@@ -1,0 +1,173 @@
+#include "node/upkeep/scrub_repairs.h"
+
+#include <fmt/core.h>
+
+#include "base/log.h"
+#include "engine/snapshot_file.h"
+
+namespace flux::node::scrub {
+namespace {
+
+using Stage = RepairProgress::Stage;
+
+// Saves the state as the only evidence of its group, and returns the path. Slow.
+Result<std::string> write_evidence(const NodeParts& parts, GroupId group, Index checked, engine::Engine& engine,
+                                   const raft::SnapshotMeta& meta) {
+  env::Fs& fs = parts.world.fs;
+  const std::string dir = parts.options.data_dir + "/diverged";
+  const std::string prefix = fmt::format("group-{}-", group);
+  const std::string name = fmt::format("{}{}.snap", prefix, checked);
+  FLUX_RETURN_IF_ERROR(fs.create_dirs(dir));
+  // After a crash in the middle of a repair, the engine may have the right state already.
+  FLUX_TRY(const bool exists, fs.exists(dir + "/" + name));
+  if (exists) return dir + "/" + name;
+  FLUX_TRY(const std::vector<std::string> names, fs.list(dir));
+  for (const std::string& old : names) {
+    if (old.starts_with(prefix)) FLUX_RETURN_IF_ERROR(fs.remove(dir + "/" + old));
+  }
+  uint64_t bytes = 0;
+  for (const engine::Family family : engine::kFamilies) bytes += engine.approximate_bytes(family, "", "");
+  // The new state, later snapshots and the log need the room more.
+  FLUX_TRY(const uint64_t free, fs.free_bytes(dir));
+  if (free < 4 * bytes + 2 * parts.options.wal_segment_bytes) return Status(ErrorCode::kNoSpace, "the disk is short");
+  std::string encoded;
+  Encoder encoder(encoded);
+  raft::encode(encoder, meta);
+  FLUX_RETURN_IF_ERROR(engine::save_snapshot(*engine.snapshot(), fs, dir, name, encoded).status());
+  return dir + "/" + name;
+}
+
+// Returns the size of the file. Slow.
+Result<uint64_t> load_received(const NodeParts& parts, GroupId group, EntryId last, engine::Engine& engine) {
+  FLUX_TRY(const SavedSnapshot saved, parts.snapshots.adopt(group, last, SnapshotStore::Others::kRemove));
+  if (parts.options.engine == EngineKind::kMemory) FLUX_RETURN_IF_ERROR(engine.clear());  // or it would hold both
+  FLUX_TRY(const uint64_t bytes, parts.snapshots.load(saved.path, engine));
+  FLUX_RETURN_IF_ERROR(engine.flush());
+  return bytes;
+}
+
+}  // namespace
+
+RepairProgress* Repairs::find(GroupId group) {
+  const auto found = repairs_.find(group);
+  return found == repairs_.end() ? nullptr : &found->second;
+}
+
+void Repairs::forget(GroupId group) { repairs_.erase(group); }
+
+Result<RepairProgress> Repairs::advance(Replica& replica, Index checked) {
+  const GroupId group = replica.id();
+  if (replica.ended() || (find(group) == nullptr && !replica.running())) {
+    return Status(ErrorCode::kPrecondition, "the replica has stopped");
+  }
+  if (repairs_.try_emplace(group).second) {
+    // Without a transfer, the group would have no leader for an election timeout.
+    const auto then_stop = [this, alive = alive_, group, checked](const Status&) {
+      host_.loop().post([this, alive, group, checked] {
+        if (*alive && find(group) != nullptr) stop(*host_.find(group), checked);
+      });
+    };
+    replica.leads() ? replica.transfer(kNobody, then_stop) : then_stop({});
+  }
+  if (find(group)->stage == Stage::kStopped && !host_.is_saving(group)) save_evidence(replica, checked);
+  const RepairProgress progress = *find(group);
+  if (progress.stage == Stage::kDone) forget(group);
+  return progress;
+}
+
+void Repairs::stop(Replica& replica, Index checked) {
+  if (!replica.running()) return forget(replica.id());
+  // A replica that has stopped cuts its log no more, so the log continues every state from its last snapshot on.
+  *find(replica.id()) = {.stage = Stage::kStopped,
+                         .index_min = std::max(checked, replica.last_snapshot().index),
+                         .applied = replica.state_machine().applied().index};
+  replica.stop_for_repair(
+      {ErrorCode::kDataLoss,
+       fmt::format("the state differed from that of other replicas at index {}, and is being replaced", checked)});
+  parts_.persister.kick(host_.loop());
+}
+
+void Repairs::save_evidence(Replica& replica, Index checked) {
+  const GroupId group = replica.id();
+  find(group)->stage = Stage::kSavingEvidence;
+  host_.begin_saving(group);
+  parts_.world.background.submit(
+      host_.loop(),
+      [this, &engine = replica.engine(), group, checked, meta = *replica.install()] {
+        const Result<std::string> path = write_evidence(parts_, group, checked, engine, meta);
+        if (!path.ok()) return log::warn("group {}: {} -> no evidence is kept", group, path.status().to_string());
+        log::warn("group {}: the state that differs is kept as {}; see 'fluxctl snapshot diff'", group, *path);
+      },
+      [] {},
+      [this, alive = alive_, group] {
+        if (!*alive) return;
+        host_.end_saving(group, {});
+        if (RepairProgress* const progress = find(group)) progress->stage = Stage::kNeedsState;
+      });
+}
+
+Status Repairs::on_received(Replica& replica, const raft::SnapshotMeta& meta) {
+  const GroupId group = replica.id();
+  RepairProgress* const progress = find(group);
+  if (progress == nullptr || progress->stage != Stage::kNeedsState || meta.last.index < progress->index_min ||
+      replica.ended()) {
+    parts_.snapshots.discard_incoming(group, meta.last);
+    return {ErrorCode::kPrecondition, "the replica does not wait for this state"};
+  }
+  progress->stage = Stage::kLoading;
+  host_.begin_saving(group);
+  const auto loaded = std::make_shared<Result<uint64_t>>(uint64_t{0});
+  parts_.world.background.submit(
+      host_.loop(),
+      [this, &engine = replica.engine(), group, last = meta.last, loaded] {
+        *loaded = load_received(parts_, group, last, engine);
+      },
+      [] {},
+      [this, alive = alive_, group, meta, loaded] {
+        if (*alive) on_loaded(group, meta, *loaded);
+      });
+  return {};
+}
+
+void Repairs::on_loaded(GroupId group, const raft::SnapshotMeta& meta, const Result<uint64_t>& bytes) {
+  constexpr Micros kLogPause = Millis(20);
+  host_.end_saving(group, {});
+  Replica* const replica = host_.find(group);
+  RepairProgress* const progress = find(group);
+  if (progress == nullptr || replica->ended()) return;
+  // A replica that starts takes its whole log for durable.
+  if (replica->has_unsynced_records(parts_.persister.durable())) {
+    host_.loop().call_after(kLogPause, [this, alive = alive_, group, meta, bytes] {
+      if (*alive) on_loaded(group, meta, bytes);
+    });
+    return;
+  }
+  const Status status = bytes.ok() ? replica->restart(meta.membership) : bytes.status();
+  if (!status.ok()) {
+    log::error("group {}: the repair has failed: {} -> trying again", group, status.to_string());
+    progress->stage = Stage::kNeedsState;
+    return;
+  }
+  log::warn("group {}: this replica was repaired with snapshot {}", group, meta.last);
+  *progress = {.stage = Stage::kDone, .applied = meta.last.index};
+  replica->snapshot_bytes = *bytes;
+  host_.restarted(*replica);
+}
+
+Status Repairs::send_state(Replica& replica, NodeId to, Index index_min) {
+  const std::pair key(replica.id(), to);
+  if (const auto found = transfers_.find(key); found != transfers_.end()) {
+    return found->second.ok() ? Status() : transfers_.extract(found).mapped();
+  }
+  if (find(replica.id()) != nullptr) return {ErrorCode::kUnavailable, "this replica is being repaired, too"};
+  if (replica.state_machine().applied().index < index_min) return {ErrorCode::kUnavailable, "this replica lags"};
+  transfers_[key] = {};
+  host_.send_snapshot(replica, {.to = to, .term = Term(0), .index_min = index_min},
+                      [this, key](Index, const Status& status) {
+                        transfers_[key] = status;
+                        if (status.ok()) transfers_.erase(key);
+                      });
+  return {};
+}
+
+}  // namespace flux::node::scrub

@@ -1,0 +1,57 @@
+// Replaces the state of a worker's replica by that of another node, in place (docs/design/0024-scrubbing.md).
+//
+// No step is recorded on disk. The controller calls the replica wrong until the last step is durable, so a node that
+// crashes begins again.
+#pragma once
+
+#include <map>
+#include <memory>
+
+#include "node/upkeep/scrub_host.h"
+
+namespace flux::node::scrub {
+
+struct RepairProgress {
+  enum class Stage : uint8_t { kStopping, kStopped, kSavingEvidence, kNeedsState, kLoading, kDone };
+
+  Stage stage = Stage::kStopping;
+  Index index_min;  // kNeedsState: the log continues a snapshot from this index on
+  Index applied;    // kNeedsState: by the wrong state. kDone: by the new one
+};
+
+// Owned by its worker; not thread-safe.
+class Repairs {
+ public:
+  Repairs(Host& host, const NodeParts& parts) : host_(host), parts_(parts) {}
+  ~Repairs() { *alive_ = false; }
+  Repairs(const Repairs&) = delete;
+  Repairs& operator=(const Repairs&) = delete;
+
+  // --- The replica that differs
+  // Begins or continues the repair of a replica that differed at `checked`. Call it at intervals until kDone, which is
+  // returned once. kPrecondition if the replica has stopped for another reason.
+  Result<RepairProgress> advance(Replica& replica, Index checked);
+  // Takes a verified snapshot that answers a SendState.
+  Status on_received(Replica& replica, const raft::SnapshotMeta& meta);
+
+  // --- The replica that is trusted
+  // See SendState. If a transfer has failed, the next call returns its error.
+  Status send_state(Replica& replica, NodeId to, Index index_min);
+
+  void forget(GroupId group);
+
+ private:
+  // Null if the replica was removed.
+  RepairProgress* find(GroupId group);
+  void stop(Replica& replica, Index checked);
+  void save_evidence(Replica& replica, Index checked);
+  void on_loaded(GroupId group, const raft::SnapshotMeta& meta, const Result<uint64_t>& bytes);
+
+  Host& host_;
+  const NodeParts parts_;
+  std::map<GroupId, RepairProgress> repairs_;
+  std::map<std::pair<GroupId, NodeId>, Status> transfers_;      // OK: under way
+  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);  // for callbacks: false once this is destroyed
+};
+
+}  // namespace flux::node::scrub
