@@ -51,7 +51,7 @@ Result<Micros> Agent::bear(Status failure) {
     log::warn("{} -> trying again", failure.message());
     next_warning_at_ = now + kWarnEvery;
   }
-  return std::min(kRetryPause, options_.interval);
+  return std::min({now - *failing_since_ + Millis(5), kRetryPause, options_.interval});
 }
 
 Result<Micros> Agent::work() {

@@ -137,7 +137,8 @@ class BackupService final : public UpkeepService {
 
   void send(NodeId node, const LocalCall& call, api::CallDone done, std::optional<Micros> timeout = {}) {
     if (node == parts_.shared.identity.node) return answer(call, std::move(done));
-    const PeerMessage type = std::holds_alternative<SurveyCall>(call) ? PeerMessage::kBackup : PeerMessage::kBackupData;
+    const bool gets_data = std::holds_alternative<api::ReadLog>(call) || std::holds_alternative<api::ReadBase>(call);
+    const PeerMessage type = gets_data ? PeerMessage::kBackupData : PeerMessage::kBackup;
     call_peer(parts_, node, type, write_fields(call), timeout.value_or(parts_.shared.options.request_timeout),
               std::move(done));
   }
