@@ -78,7 +78,7 @@ void BackupScenario::put(const std::string& key, const std::string& value) {
 
 void BackupScenario::put_many(const std::string& prefix, size_t count, size_t value_bytes) {
   const std::string value(value_bytes, 'v');
-  site->nodes.send_all(count, 100, [&](size_t i) -> Nodes::Answered {
+  site->nodes.send_all(count, 20, [&](size_t i) -> Nodes::Answered {
     const std::string key = prefix + std::to_string(i);
     const auto reply = site->nodes.begin_write(somebody(site->nodes), {api::Put{.key = key, .value = value}});
     return [reply] { return reply->has_value(); };

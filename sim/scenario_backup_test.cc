@@ -129,10 +129,18 @@ TEST_F(ScenarioBackup, B07_cut_at_every_step_of_a_move) {
   put_many("k", 200);
   const auto agent = make_agent({.is_continuous = true, .interval = Millis(1)});
   ASSERT_TRUE(run(*agent, Millis(300)).ok());
-  const uint64_t plan = begin_move(site->nodes, shards_of(site->nodes, 0, kOne).front(), kTwo);
-  while (site->nodes.plan_state(0, plan) != ctrl::PlanState::kDone) ASSERT_TRUE(run(*agent, Millis(5)).ok());
+  const ShardId shard = shards_of(site->nodes, 0, kOne).front();
+  // Each move meets the cuts at other steps. On a slow link the shard stays frozen for several of them.
+  for (int move = 0; move < 10; ++move) {
+    site->nodes.world().slow_link(2, 3, Millis(move));
+    site->nodes.world().slow_link(3, 1, Millis(2 * move));
+    const uint64_t plan = begin_move(site->nodes, shard, move % 2 == 0 ? kTwo : kOne);
+    while (site->nodes.plan_state(0, plan) != ctrl::PlanState::kDone || !is_quiet(site->nodes)) {
+      ASSERT_TRUE(run(*agent, Millis(1)).ok());
+    }
+  }
   const auto cuts = all_cuts();
-  EXPECT_GE(cuts.size(), 10U);
+  EXPECT_GE(cuts.size(), 40U);
   for (const auto& values : cuts) EXPECT_EQ(values.size(), 200U);
 }
 

@@ -12,16 +12,18 @@ namespace {
 
 // Somebody who is in doubt whether FLUSHALL has worked sends it again.
 constexpr uint64_t kRepeatedFlushMs = 10'000;
+// An agent may not have stored a cut of this age yet.
+constexpr uint64_t kCutUnderWayMs = 500;
 constexpr Micros kAgentWaitMax = Millis(2'500);
 constexpr Micros kFirstCallPatience = Millis(10'000);
 
 Status refusal(std::string why) { return {ErrorCode::kPrecondition, std::move(why)}; }
 
-Result<Inventory> await_agent(const Repository& repository, Connection& connection, std::optional<WallMillis> time) {
+Result<Inventory> await_agent(const Repository& repository, Connection& connection, WallMillis time) {
   for (const MonoTime until = connection.now() + kAgentWaitMax;; connection.sleep(Millis(100))) {
     FLUX_TRY(Inventory inventory, read_inventory(repository));
     const Progress& progress = inventory.progress;
-    if (!time || !progress.is_continuous || progress.span.until >= *time || connection.now() >= until) return inventory;
+    if (!progress.is_continuous || progress.span.until >= time || connection.now() >= until) return inventory;
   }
 }
 
@@ -112,7 +114,8 @@ Result<LinkNumber> choose_cut(const Repository& repository, const ctrl::State& s
 Result<RestorePlan> plan_restore(const Repository& repository, const Target& target, const RestoreOptions& options,
                                  WallMillis now) {
   RestorePlan plan{.options = options, .replay = {.only_group = options.group}};
-  FLUX_TRY(plan.inventory, await_agent(repository, target.connection(), options.until_flush ? now : options.at));
+  const bool is_recent = options.until_flush || (options.at && *options.at + kCutUnderWayMs > now);
+  FLUX_TRY(plan.inventory, await_agent(repository, target.connection(), is_recent ? now : WallMillis()));
   FLUX_TRY(const ctrl::State state, target.state(kFirstCallPatience));
   FLUX_TRY(plan.replay.cut, choose_cut(repository, state, plan));
   FLUX_TRY(plan.cut, read_cut(repository, plan.replay.cut));

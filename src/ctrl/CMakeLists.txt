@@ -6,6 +6,7 @@ flux_library(ctrl
 
 flux_test(ctrl
   SOURCES
+    backups_test.cc
     codec_test.cc model_test.cc placement_test.cc plans_test.cc scrubs_test.cc shards_test.cc spread_test.cc users_test.cc testing/controller.cc
   DEPS ctrl)
 

@@ -48,6 +48,24 @@ std::vector<Command> one_of_each() {
            SetFeed{.keyspace = "k", .limits = api::FeedLimits{.bytes_max = 5, .age_max_ms = 6, .old_values = true}}},
       {.body = SetVersion{.version = kVersion2, .pinned = {NodeId(1), NodeId(3)}}},
       {.body = RenewNode{NodeId(7)}},
+      {.body = BeginTimeline{api::TimelineId(3), WallMillis(4)}},
+      {.body = ReportBackup{api::RepositoryId(3),
+                            {"p", api::TimelineId(4), WallMillis(5), WallMillis(6), true, {{GroupId(7), Index(8)}}}}},
+      {.body = ForgetBackups{api::RepositoryId(3)}},
+      {.body = NoteRestore{3, {api::RepositoryId(4), 5, true, "k"}}},
+      {.body = EndRestore{3, api::TimelineId(4), WallMillis(5), {{"bob", "on"}}}},
+      {.body = Recover{{api::TimelineId(3),
+                        api::Timeline::Cause::kRecovery,
+                        WallMillis(4),
+                        {{GroupId(5), {Index(6), Term(7)}, WallMillis(8), NodeId(9)}},
+                        {GroupId(10)}},
+                       {NodeId(9)},
+                       {{GroupId(5), Index(7), {NodeId(9)}, {}}}}},
+      {.body = SetScrub{3}},
+      {.body = RequestScrub{GroupId(3)}},
+      {.body = ReportScrub{GroupId(3), ConfigNum(4), WallMillis(5), Index(6), {NodeId(7)}, {{NodeId(7), 8}}, {{NodeId(7), "d"}}}},
+      {.body = TrustReplica{GroupId(3), NodeId(4)}},
+      {.body = ReportRepair{GroupId(3), NodeId(4), Index(5)}},
   };
 }
 
@@ -80,6 +98,17 @@ TEST(Codec, golden_commands) {
       "010019016b01050601",
       "01001a02020103",
       "01001b07",
+      "01001c030000000000000004",
+      "01001d030000000000000001700400000000000000050601010708",
+      "01001e0300000000000000",
+      "01001f0304000000000000000501016b",
+      "010020030400000000000000050103626f62026f6e",
+      "01002103000000000000000304010506070809010a0109010507010900",
+      "01002203",
+      "0100230103",
+      "01002403040506010701070801070164",
+      "0100250304",
+      "010026030405",
   };
   const std::vector<Command> commands = one_of_each();
   ASSERT_EQ(commands.size(), std::variant_size_v<CommandBody>);

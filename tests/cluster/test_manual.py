@@ -41,7 +41,8 @@ def test_the_guide_to_backups():
         script = script.replace(":8379", f":{node.http}").replace(":8380", f":{new.nodes[0].http}")
         # A reader takes some seconds between the steps.
         script = script.replace(" &\n", " 2>agent.log &\ntrap 'kill $!' EXIT\n"
-                                        "until grep -q following agent.log; do sleep 0.05; done\n")
+                                        "until grep -q following agent.log; do sleep 0.05; done\n"
+                                        "noon=$(date -u +%FT%T.%3NZ)\n").replace("2026-01-31T12:00:00Z", "$noon")
         script = f'redis-cli() {{ command redis-cli -p {node.resp} "$@"; }}\n{script}'
         done = subprocess.run(["bash", "-ec", script], cwd=cluster.dir, capture_output=True, text=True, timeout=120,
                               env={"PATH": f"{BIN}:/usr/bin:/bin", "FLUXCTL_ENDPOINTS": f"127.0.0.1:{node.http}"})

@@ -2,9 +2,12 @@
 import concurrent.futures
 import traceback
 
+from backups import Repository
 from upgrade.fixtures import names, open_fixture
-from upgrade.release import VERSION_0, VERSION_1
+from upgrade.mixed_cluster import MixedCluster
+from upgrade.release import CURRENT, VERSION_0, VERSION_1
 from upgrade.scenario import check_upgrade
+from upgrade.workload import Workload
 
 QUICK = {"5bb1ee9/memory-log", "1053ce1/rocksdb-log"}
 
@@ -45,6 +48,23 @@ def test_data_of_every_release_opens_whole():
     failures = [f"{fixture}: {''.join(traceback.format_exception(job.exception()))}" for fixture, job in jobs.items()
                 if job.exception()]
     assert jobs and not failures, "\n".join([f"{len(failures)} of {len(jobs)} fixtures have failed", *failures])
+
+
+def test_B04_a_cluster_is_backed_up_before_its_upgrade_is_finalized():
+    for fixture in sorted(QUICK):
+        cluster, model = open_fixture(fixture)
+        with cluster, Repository() as repository, MixedCluster(CURRENT, 1) as target:
+            cluster.start()
+            with repository.agent(cluster):
+                Workload(cluster, model, "during the backup").write(20)
+            model.compare(cluster)
+            assert "cluster version 2" in repository.restore(cluster, "--all-keyspaces", "--yes", code=1)
+            assert cluster.upgrade_status()["cluster_version"] == 1
+            target.start()
+            repository.restore(target, "--yes")
+            for keyspace in model.keys:
+                model.compare_keys(target, target.nodes[0], keyspace)
+            model.compare_users(target, target.nodes[0])
 
 
 test_data_of_version_0_opens_and_moves_to_a_new_node.quick = True

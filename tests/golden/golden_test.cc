@@ -3,6 +3,9 @@
 
 #include <fstream>
 
+#include "backup/replay.h"
+#include "backup/testing/memory_store.h"
+#include "backup/verify.h"
 #include "base/crc32c.h"
 #include "base/format_versions.h"
 #include "base/testing/hex.h"
@@ -127,6 +130,22 @@ TEST(Golden, a_group_replays_the_logs_of_each_release) {
       ASSERT_EQ(digest_of(*engine), digest) << "version " << version.value() << ", line " << entry.index.value();
     }
   }
+}
+
+TEST(Golden, B04_a_backup_of_each_release_replays_to_its_hash) {
+  const auto store = std::make_shared<backup::testing::MemoryStore>();
+  for (const auto& [name, bytes] : lines_of(kVersion2, "backup")) store->objects[name] = bytes;
+  const auto repository = backup::Repository::open(store, "golden", std::launch::deferred).value();
+  const backup::Verified verified = backup::verify(*repository, backup::WorkspaceOptions()).value();
+  EXPECT_EQ(verified.first_problems, std::vector<std::string>());
+  EXPECT_GE(verified.compared, 2U) << "the log leads to the states that the node had";
+  const backup::Inventory inventory = backup::read_inventory(*repository).value();
+  EXPECT_NE(inventory.start.link, backup::LinkNumber());
+  ASSERT_EQ(inventory.history.flushes.size(), 1U);
+  const auto replay = backup::Replay::run(*repository, inventory, {.cut = inventory.progress.span.last.link}, {}).value();
+  std::string value;
+  ASSERT_TRUE(*replay->slices().at(0).snapshot->get(engine::Family::kData, api::encoded_key({}, "last"), value));
+  EXPECT_EQ(kv::read_record(value)->value, "word");
 }
 
 }  // namespace

@@ -15,7 +15,7 @@ namespace {
 constexpr size_t kLogPieceBytes = 1_MiB;
 
 // A call that a node answers from its own replicas. The order is the format.
-using LocalCall = std::variant<SurveyCall, api::ReadLog, api::OpenBase, api::ReadBase, api::CloseBase>;
+using LocalCall = std::variant<CutRound, api::ReadLog, api::OpenBase, api::ReadBase, api::CloseBase>;
 
 bool has_no_entries(std::string_view answer) { return answer == write_fields(api::LoggedEntries()); }
 
@@ -44,7 +44,7 @@ class BackupService final : public UpkeepService {
  public:
   explicit BackupService(const UpkeepParts& parts)
       : parts_(parts),
-        cutter_(parts, [this](NodeId node, const SurveyCall& call, Micros timeout,
+        cutter_(parts, [this](NodeId node, const CutRound& call, Micros timeout,
                               api::CallDone done) { send(node, call, std::move(done), timeout); }),
         bases_(parts) {}
 
@@ -121,7 +121,8 @@ class BackupService final : public UpkeepService {
   void send_to_base(NodeId node, const LocalCall& call, api::CallDone done) {
     const ClusterState& state = *parts_.controller.cluster_state();
     const ctrl::Node* const record = state.config->node(node);
-    const bool is_gone = record == nullptr || record->state == ctrl::NodeState::kRemoved || state.silent.contains(node);
+    const bool is_away = state.silent.contains(node) && parts_.shared.registry.has_fault(node);
+    const bool is_gone = record == nullptr || record->state == ctrl::NodeState::kRemoved || is_away;
     if (!is_gone || node == parts_.shared.identity.node) return send(node, call, std::move(done));
     done(Status(ErrorCode::kNotFound, fmt::format("node {}, which has the snapshot, is away", node)));
   }
@@ -145,7 +146,7 @@ class BackupService final : public UpkeepService {
 
   void answer(const LocalCall& call, api::CallDone done) {
     std::visit(Overloaded{
-                   [&](const SurveyCall& survey) { cutter_.survey(survey, std::move(done)); },
+                   [&](const CutRound& survey) { cutter_.survey(survey, std::move(done)); },
                    [&](const api::ReadLog& read) { read_own_log(read, parts_.back_home(std::move(done))); },
                    [&](const api::OpenBase& open) { bases_.open(open, std::move(done)); },
                    [&](const api::ReadBase& read) { bases_.read(read, std::move(done)); },

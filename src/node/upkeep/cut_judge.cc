@@ -18,8 +18,8 @@ CutJudge::CutJudge(const std::set<api::GroupLife>& groups) {
   for (const api::GroupLife& life : groups) groups_[life];
 }
 
-void CutJudge::add_first(NodeId node, const NodeSurvey& survey) {
-  for (const ReplicaSurvey& replica : survey) {
+void CutJudge::add_first(NodeId node, const NodePositions& survey) {
+  for (const ReplicaPosition& replica : survey) {
     const auto found = groups_.find(replica.life);
     if (found == groups_.end() || !replica.leads || replica.term <= found->second.term) continue;
     found->second = {.leader = node, .term = replica.term, .last = replica.last};
@@ -34,8 +34,8 @@ std::vector<api::GroupLife> CutJudge::leaderless() const {
   return lives;
 }
 
-void CutJudge::add_second(NodeId node, const NodeSurvey& survey) {
-  for (const ReplicaSurvey& replica : survey) {
+void CutJudge::add_second(NodeId node, const NodePositions& survey) {
+  for (const ReplicaPosition& replica : survey) {
     const auto found = groups_.find(replica.life);
     if (found == groups_.end() || replica.term != found->second.term) continue;
     found->second.still_in_term.insert(node);

@@ -13,7 +13,7 @@
 
 namespace flux::node {
 
-struct ReplicaSurvey {
+struct ReplicaPosition {
   api::GroupLife life;
   Term term;
   bool leads = false;
@@ -26,19 +26,19 @@ struct ReplicaSurvey {
     io(self.life, self.term, self.leads, self.last, self.commit, self.voters, self.outgoing);
   }
 };
-using NodeSurvey = std::vector<ReplicaSurvey>;
+using NodePositions = std::vector<ReplicaPosition>;
 
 class CutJudge {
  public:
   explicit CutJudge(const std::set<api::GroupLife>& groups);
 
-  void add_first(NodeId node, const NodeSurvey& survey);
+  void add_first(NodeId node, const NodePositions& survey);
   // The groups whose leader has not answered the first round.
   std::vector<api::GroupLife> leaderless() const;
   void leave_out(api::GroupLife life) { groups_.erase(life); }
 
   // REQUIRES: the round was sent when leaderless() was empty.
-  void add_second(NodeId node, const NodeSurvey& survey);
+  void add_second(NodeId node, const NodePositions& survey);
   // Returns the last entry of each group. kUnavailable says why the answers so far make no cut.
   Result<std::map<api::GroupLife, EntryId>> verdict() const;
 
@@ -47,7 +47,7 @@ class CutJudge {
     NodeId leader;
     Term term;
     EntryId last;
-    std::optional<ReplicaSurvey> afterwards;  // of the leader
+    std::optional<ReplicaPosition> afterwards;  // of the leader
     std::set<NodeId> still_in_term;
   };
   std::map<api::GroupLife, Group> groups_;

@@ -9,7 +9,7 @@ namespace {
 constexpr api::GroupLife kLife{GroupId(1), ConfigNum(2)};
 constexpr EntryId kHeld{Index(10), Term(3)};
 
-ReplicaSurvey leader_at(uint64_t commit) {
+ReplicaPosition leader_at(uint64_t commit) {
   return {.life = kLife,
           .term = kHeld.term,
           .leads = true,
@@ -18,7 +18,7 @@ ReplicaSurvey leader_at(uint64_t commit) {
           .voters = {NodeId(1), NodeId(2), NodeId(3)}};
 }
 
-bool is_cut(const ReplicaSurvey& afterwards, const std::map<uint32_t, uint64_t>& terms_of_others) {
+bool is_cut(const ReplicaPosition& afterwards, const std::map<uint32_t, uint64_t>& terms_of_others) {
   CutJudge judge({kLife});
   judge.add_first(NodeId(1), {leader_at(8)});
   judge.add_second(NodeId(1), {afterwards});
@@ -38,10 +38,10 @@ TEST(CutJudge, needs_the_same_leader_and_a_quorum_in_its_term) {
   EXPECT_FALSE(is_cut(leader_at(10), {{2, 4}, {3, 4}}));
   EXPECT_FALSE(is_cut(leader_at(10), {{4, 3}, {5, 3}})) << "these are no voters";
   EXPECT_FALSE(is_cut({.life = kLife, .term = kHeld.term}, {{2, 3}, {3, 3}})) << "it has stepped down";
-  ReplicaSurvey again = leader_at(10);
+  ReplicaPosition again = leader_at(10);
   again.term = Term(5);
   EXPECT_FALSE(is_cut(again, {{2, 5}, {3, 5}}));
-  ReplicaSurvey joint = leader_at(10);
+  ReplicaPosition joint = leader_at(10);
   joint.outgoing = {NodeId(1), NodeId(4), NodeId(5)};
   EXPECT_FALSE(is_cut(joint, {{2, 3}, {3, 3}}));
   EXPECT_TRUE(is_cut(joint, {{2, 3}, {5, 3}}));
@@ -49,7 +49,7 @@ TEST(CutJudge, needs_the_same_leader_and_a_quorum_in_its_term) {
 
 TEST(CutJudge, takes_the_newest_leader_of_the_right_life) {
   CutJudge judge({kLife});
-  ReplicaSurvey other = leader_at(8);
+  ReplicaPosition other = leader_at(8);
   other.life.born = ConfigNum(1);
   judge.add_first(NodeId(1), {other, {.life = kLife, .term = Term(9)}});
   EXPECT_EQ(judge.leaderless().size(), 1U);

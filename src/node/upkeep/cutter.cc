@@ -76,7 +76,7 @@ void Cutter::hold(const AttemptPtr& attempt) {
   for (const NodeId node : attempt->nodes) {
     auto answered = [this, attempt, node, waiting, began](const Result<std::string>& answer) {
       if (attempt->stage != Attempt::Stage::kHolding) return;
-      const Result<NodeSurvey> survey = answer.ok() ? read_fields<NodeSurvey>(*answer, "a survey") : answer.status();
+      const Result<NodePositions> survey = answer.ok() ? read_fields<NodePositions>(*answer, "a survey") : answer.status();
       if (survey.ok()) attempt->judge->add_first(node, *survey);
       const bool is_complete = attempt->judge->leaderless().empty();
       if (is_complete) round_trip_ = parts_.home().loop().precise_now() - began;
@@ -99,7 +99,7 @@ void Cutter::release(const AttemptPtr& attempt) {
   for (const NodeId node : attempt->nodes) {
     send_(node, {}, 2 * kHoldMax, [this, attempt, node, waiting](const Result<std::string>& answer) {
       if (attempt->stage != Attempt::Stage::kReleasing) return;
-      const Result<NodeSurvey> survey = answer.ok() ? read_fields<NodeSurvey>(*answer, "a survey") : answer.status();
+      const Result<NodePositions> survey = answer.ok() ? read_fields<NodePositions>(*answer, "a survey") : answer.status();
       if (survey.ok()) attempt->judge->add_second(node, *survey);
       Result<std::map<api::GroupLife, EntryId>> last = attempt->judge->verdict();
       if (!last.ok() && --*waiting > 0) return;
@@ -135,11 +135,11 @@ void Cutter::try_again(const AttemptPtr& attempt, const Status& why) {
       Attempt{.call = attempt->call, .done = std::move(attempt->done), .number = attempt->number + 1}));
 }
 
-void Cutter::survey(const SurveyCall& call, api::CallDone done) {
+void Cutter::survey(const CutRound& call, api::CallDone done) {
   struct Gathering {
     size_t waiting;
     api::CallDone done;
-    NodeSurvey all;
+    NodePositions all;
   };
   const auto gathering = std::make_shared<Gathering>(Gathering{parts_.workers.size(), std::move(done), {}});
   const Micros hold(std::min(call.hold_us, static_cast<uint64_t>(kHoldMax.count())));
@@ -153,15 +153,15 @@ void Cutter::survey(const SurveyCall& call, api::CallDone done) {
   }
 }
 
-NodeSurvey Cutter::survey_worker(size_t number, Micros hold) {
+NodePositions Cutter::survey_worker(size_t number, Micros hold) {
   Worker& worker = parts_.workers.at(number);
   const bool holds = hold > Micros(0);
-  NodeSurvey survey;
+  NodePositions survey;
   for (const auto& [id, replica] : worker.replicas()) {
     if (!replica->running()) continue;
     const raft::Core& core = replica->core();
-    ReplicaSurvey& each =
-        survey.emplace_back(ReplicaSurvey{.life = {id, replica->born}, .term = core.term(), .leads = replica->leads()});
+    ReplicaPosition& each =
+        survey.emplace_back(ReplicaPosition{.life = {id, replica->born}, .term = core.term(), .leads = replica->leads()});
     if (!each.leads) continue;
     each.last = core.last_id();
     each.commit = core.commit_index();

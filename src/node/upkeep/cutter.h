@@ -6,8 +6,8 @@
 
 namespace flux::node {
 
-// Asks a node for a NodeSurvey. Its leaders then hold their commits back for `hold_us`, or go on if that is 0.
-struct SurveyCall {
+// Asks a node for its NodePositions. Its leaders then hold their commits back for `hold_us`, or go on if that is 0.
+struct CutRound {
   uint64_t hold_us = 0;
   static void fields(auto& self, auto& io) { io(self.hold_us); }
 };
@@ -17,13 +17,13 @@ api::TimelineId timeline_of(const NodeShared& shared, const Worker& worker);
 
 class Cutter {
  public:
-  using Send = std::function<void(NodeId node, const SurveyCall& call, Micros timeout, api::CallDone done)>;
+  using Send = std::function<void(NodeId node, const CutRound& call, Micros timeout, api::CallDone done)>;
   // `send` must lead to survey() on that node, which may be this one.
   Cutter(const UpkeepParts& parts, Send send) : parts_(parts), send_(std::move(send)), holds_(parts.workers.size()) {}
 
   // `done` gets an encoded api::Cut.
   void take(const api::TakeCut& call, api::CallDone done);
-  void survey(const SurveyCall& call, api::CallDone done);
+  void survey(const CutRound& call, api::CallDone done);
 
  private:
   struct Attempt;
@@ -34,7 +34,7 @@ class Cutter {
   void confirm(const AttemptPtr& attempt, api::Cut cut);
   void try_again(const AttemptPtr& attempt, const Status& why);
   // Runs on the loop of the worker.
-  NodeSurvey survey_worker(size_t number, Micros hold);
+  NodePositions survey_worker(size_t number, Micros hold);
 
   const UpkeepParts parts_;
   const Send send_;
