@@ -212,8 +212,24 @@ class Model {
         }
         return silent();
       default:
-        return report();
+        return rng_.chance(0.1) ? recover() : report();
     }
+  }
+
+  CommandBody recover() {
+    Recover command{.timeline = {.id = a_.state().upkeep.recovery + 1, .cause = api::Timeline::Cause::kRecovery}};
+    for (const auto& [id, node] : a_.config().nodes) {
+      if (node.state != NodeState::kRemoved && rng_.chance(0.9)) command.survivors.insert(id);
+    }
+    for (const auto& [id, group] : a_.config().groups) {
+      ReportGroup members{.group = id, .entry = Index(rng_.below(20))};
+      for (const NodeId node : command.survivors) {
+        if (group.has(node)) (members.voters.empty() ? members.voters : members.learners).insert(node);
+      }
+      const bool is_dropped = members.voters.empty() || rng_.chance(0.2);
+      if (group.alive()) is_dropped ? void(command.timeline.dropped.insert(id)) : command.groups.push_back(members);
+    }
+    return command;
   }
 
   CommandBody silent() {
@@ -275,7 +291,7 @@ class Model {
       const auto old = then.find(id), fresh = now.find(id);
       const bool same = (old == then.end() && fresh == now.end()) ||
                         (old != then.end() && fresh != now.end() && old->second == fresh->second);
-      if (!same) {
+      if (!same && a_.config().group(id)->alive()) {
         ASSERT_FALSE(was.busy()) << "group " << id.value();
         ASSERT_TRUE(a_.state().progress_of(id).busy());
       }

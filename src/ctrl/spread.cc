@@ -54,6 +54,17 @@ class Spread {
     }
   }
 
+  // After a recovery, new nodes should first get the missing copies. A rebalance would hold that up.
+  void spare_groups_that_lack_copies() {
+    std::set<GroupId> lacking;
+    for (const auto& [id, keyspace] : state_.config().keyspaces) {
+      for (const Shard& shard : keyspace.shards) {
+        if (state_.config().group(shard.group)->voters.size() < keyspace.replication) lacking.insert(shard.group);
+      }
+    }
+    std::erase_if(open_, [&](const Group* group) { return lacking.contains(group->id); });
+  }
+
   void even_out(size_t changes_max) {
     while (changes_.size() < changes_max && improve()) {
     }
@@ -176,6 +187,7 @@ ProposeGroups missing_groups(const State& state) {
 std::vector<ChangeReplica> balancing_changes(const State& state, size_t changes_max, ClusterVersion rules) {
   Spread spread(state, rules);
   spread.leave_lost_nodes(changes_max);
+  if (state.upkeep.recoveries > 0) spread.spare_groups_that_lack_copies();
   spread.even_out(changes_max);
   return spread.take();
 }
