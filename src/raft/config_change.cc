@@ -26,7 +26,7 @@ void Core::on_config_proposed(ConfigProposed&& proposed) {
 }
 
 void Core::on_force_membership(const ForceMembership& force) {
-  FLUX_CHECK(!installing_ && !membership().voters.empty());
+  if (installing_ || membership().voters.empty()) return trace("membership by force without a log -> ignore");
   Membership next{.voters = {id()}};
   for (const NodeId node : force.learners) {
     if (node != id() && membership().contains(node)) next.learners.insert(node);

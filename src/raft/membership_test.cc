@@ -543,5 +543,49 @@ TEST(Raft, a_read_needs_both_halves_of_a_joint_membership) {
   EXPECT_TRUE(cluster.reads.at(ticket).status.ok());
 }
 
+ForceMembership force_above(uint64_t term, NodeSet learners) {
+  return {.above = Term(term), .learners = std::move(learners), .context = {}};
+}
+
+TEST(Raft, a_forced_membership_commits_the_log_alone_and_teaches_the_learners) {
+  Cluster cluster;
+  cluster.bootstrap(5);
+  cluster.elect(1);
+  for (const uint64_t lost : {1U, 2U, 3U}) cluster.cut_both(lost, 5);
+  cluster.propose(1, "kept");
+  cluster.stabilize();
+  for (const uint64_t lost : {1U, 2U, 3U}) cluster.crash(lost);
+  cluster.step(4, force_above(9, {NodeId(4), NodeId(5), NodeId(6)}));
+  cluster.run(Micros(1'000'000));
+  EXPECT_EQ(cluster.leader(), 4u);
+  EXPECT_GT(cluster.core(4).term(), Term(9));
+  EXPECT_EQ(to_string(cluster.core(5).membership()), "voters=4 learners=5") << "node 6 is no member";
+  EXPECT_EQ(cluster.core(5).applied_index(), cluster.core(4).last_index());
+  cluster.crash(4);
+  cluster.restart(4);
+  cluster.run(Micros(2'000'000));
+  EXPECT_EQ(cluster.leader(), 4u);
+  EXPECT_EQ(cluster.applied_commands(), std::vector<std::string>{"kept"});
+  EXPECT_TRUE(cluster.violations.empty());
+}
+
+TEST(Raft, a_membership_can_be_forced_on_a_learner_or_a_joint_leader_but_not_without_a_log) {
+  for (const uint64_t survivor : {1U, 5U}) {
+    Cluster cluster;
+    cluster.bootstrap(3, 2);
+    cluster.elect(1);
+    cluster.isolate(survivor);
+    if (survivor == 1) cluster.propose_config(1, steps({{kRemove, 2}, {kRemove, 3}}));
+    cluster.step(survivor, force_above(0, {}));
+    cluster.stabilize();
+    EXPECT_EQ(to_string(cluster.core(survivor).membership()), fmt::format("voters={}", survivor));
+    EXPECT_EQ(cluster.core(survivor).commit_index(), cluster.core(survivor).last_index());
+
+    cluster.add_empty(NodeId(6));
+    cluster.step(6, force_above(0, {}));
+    EXPECT_EQ(cluster.core(6).last_index(), Index(0));
+  }
+}
+
 }  // namespace
 }  // namespace flux::raft::testing
