@@ -151,6 +151,7 @@ node::JoinTicket Nodes::ticket_for(size_t asked, const std::string& name) {
           {.id = record.id, .name = record.name, .address = std::string(record.address(api::protocol::kPeer))});
     }
   });
+  ticket.recovery = cluster_state(asked)->upkeep->recovery;
   EXPECT_NE(ticket.node, kNobody) << name << " has not been added";
   return ticket;
 }

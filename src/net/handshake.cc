@@ -26,6 +26,7 @@ std::string encode_hello(const Hello& hello) {
   for (const uint64_t start : hello.starts) encoder.u64(start);
   FieldWriter writer(out);
   if (hello.versions.max > kVersion1) writer(hello.versions, hello.is_migrated);
+  if (hello.versions.max > kVersion1 && hello.recovery != 0) writer(fixed(hello.recovery));
   return out;
 }
 
@@ -50,6 +51,7 @@ Result<Hello> decode_hello(std::string_view body) {
     FieldReader reader(decoder);
     reader(hello.versions);
     if (hello.versions.max > kVersion1) reader(hello.is_migrated);
+    if (hello.versions.max > kVersion1 && decoder.remaining() >= sizeof(uint64_t)) reader(fixed(hello.recovery));
     if (hello.versions.min < kVersion1 || hello.versions.min > hello.versions.max) decoder.fail();
   }
   // A later release may add fields, so more bytes are no error.

@@ -41,6 +41,7 @@ struct Hello {
   std::vector<uint64_t> starts;
   VersionRange versions;     // a greeting that ends before them means version 1
   bool is_migrated = false;  // the data directory was migrated from version 0
+  uint64_t recovery = 0;     // the newest recovery of the sender (node::Fence); 0: none
   bool operator==(const Hello&) const = default;
 };
 

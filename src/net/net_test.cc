@@ -72,6 +72,13 @@ TEST(Hello, every_truncation_is_refused) {
   }
 }
 
+TEST(Hello, has_the_id_of_a_recovery_only_after_one) {
+  Hello recovered = hello_of(3);
+  recovered.recovery = 7;
+  EXPECT_EQ(encode_hello(recovered), encode_hello(hello_of(3)) + std::string("\7\0\0\0\0\0\0\0", 8));
+  EXPECT_EQ(decode_hello(encode_hello(recovered)).value(), recovered);
+}
+
 // A node that answers kEcho, keeps kSilence waiting and counts kNote.
 class Receiver : public PeerReceiver {
  public:

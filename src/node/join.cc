@@ -84,13 +84,19 @@ class Joining final : public env::StreamHandler, public std::enable_shared_from_
   }
 
   void on_message(const net::FrameMessage& message) {
-    if (message.type == net::kHelloAcceptedType) return;
+    if (message.type == net::kHelloAcceptedType) {
+      const Result<net::Hello> theirs = net::decode_hello(message.body);
+      if (!theirs.ok()) return retry(theirs.status());
+      recovery_ = api::TimelineId(theirs->recovery);
+      return;
+    }
     if (message.type != net::kReplyType) return retry(Status(ErrorCode::kPrecondition, std::string(message.body)));
     std::string_view body = message.body;
     if (Status status = take_status(body); !status.ok()) return retry(status);
     const Result<JoinReply> reply = read_fields<JoinReply>(body, "a join reply");
     if (!reply.ok()) return retry(reply.status().with("if the cluster has version 0, upgrade it first"));
-    JoinTicket ticket{.cluster = reply->cluster, .node = reply->node, .nodes = {}, .met = reply->met};
+    JoinTicket ticket{
+        .cluster = reply->cluster, .node = reply->node, .nodes = {}, .met = reply->met, .recovery = recovery_};
     for (const api::NodeRecord& record : reply->nodes) {
       ticket.nodes.push_back(
           {.id = record.id, .name = record.name, .address = std::string(record.address(api::protocol::kPeer))});
@@ -123,6 +129,7 @@ class Joining final : public env::StreamHandler, public std::enable_shared_from_
   size_t next_ = 0;
   bool waiting_ = false;  // for the next attempt
   std::unique_ptr<env::Stream> stream_;
+  api::TimelineId recovery_;  // from the greeting of the node that is asked
   Status last_error_{ErrorCode::kUnavailable, "no node answered"};
 };
 

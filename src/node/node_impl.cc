@@ -206,9 +206,10 @@ Status NodeImpl::start_controller() {
                                                           .founding = std::move(founding),
                                                           .promised = identity_.boot > 1,
                                                           .system = &control_machine_}));
-  controller_ = std::make_unique<Controller>(
-      identity_, *pin_, options_, options_.advertise_peer.to_string(), worker.loop(), *worker.find(kControlGroup),
-      control_machine_, [this](const ClusterStatePtr& cluster_state) { on_cluster_state(cluster_state); });
+  controller_ =
+      std::make_unique<Controller>(identity_, *known_peers_, *pin_, options_, options_.advertise_peer.to_string(),
+                                   worker.loop(), *worker.find(kControlGroup), control_machine_,
+                                   [this](const ClusterStatePtr& cluster_state) { on_cluster_state(cluster_state); });
   return {};
 }
 
@@ -226,6 +227,7 @@ void NodeImpl::start_upkeep() {
 
 void NodeImpl::on_cluster_state(const ClusterStatePtr& cluster_state) {
   upgrader_->follow_cluster_version();
+  upkeep_.recovery->on_cluster_state();
   refresh_registry(*cluster_state);
   leaders_.set_cluster_state(cluster_state);
   users_->set_cluster_state(*cluster_state);

@@ -123,8 +123,10 @@ std::unique_ptr<net::PeerLink> PeerLinks::make_link(NodeId peer, const env::Addr
         "--initial-cluster",
         peer, why.message());
   };
+  net::Hello hello = hello_of(identity_, options_, channel);
+  hello.recovery = fence_.value();
   auto link = std::make_unique<net::PeerLink>(
-      loop_, network_, address, peer, hello_of(identity_, options_, channel),
+      loop_, network_, address, peer, std::move(hello),
       net::PeerLinkOptions{.frame_bytes_max = api::kPeerFrameBytesMax, .checks_certified_names = true}, rng_.fork(),
       std::move(events));
   // Either the stored address or the operator's list may be outdated, so the link tries both.
@@ -136,6 +138,12 @@ std::unique_ptr<net::PeerLink> PeerLinks::make_link(NodeId peer, const env::Addr
 }
 
 void PeerLinks::refresh() {
+  if (fence_ != known_peers_.fence()) {
+    fence_ = known_peers_.fence();
+    registry_generation_ = 0;
+    // The calls of these links fail when they end, and their callbacks may make new links.
+    const std::map<NodeId, Links> stale = std::exchange(links_, {});
+  }
   // After the pin has risen, links to older nodes begin anew, and their greetings are refused.
   const size_t too_old = std::erase_if(links_, [this](const auto& entry) {
     return entry.second.messages->up() && !entry.second.messages->peer_versions().overlaps(pin_.range());

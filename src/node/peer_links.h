@@ -47,7 +47,8 @@ class PeerLinks {
   void broadcast(std::string_view message);
   // Passes the messages of this turn to the network.
   void flush();
-  // Updates the connections after changes of the registry: new nodes, new addresses, removed nodes.
+  // Updates the connections after changes of the registry: new nodes, new addresses, removed nodes. After a
+  // change of the fence, all connections begin anew.
   void refresh();
 
  private:
@@ -78,6 +79,7 @@ class PeerLinks {
   const Events events_;
   std::map<NodeId, Links> links_;
   uint64_t registry_generation_ = 0;
+  api::TimelineId fence_ = known_peers_.fence();  // in the greetings of links_
   std::string scratch_;
 };
 

@@ -70,6 +70,7 @@ Result<net::Hello> PeerServer::greet(const net::Hello& theirs) {
                               net::kProtocolVersion));
   }
   ours.versions = shared_.pin.range();
+  ours.recovery = shared_.known_peers.fence().value();
   FLUX_RETURN_IF_ERROR(shared_.pin.check(theirs));
   // A node without an identity may ask for one, and nothing else.
   if (theirs.node == kNobody && theirs.cluster == net::ClusterId(0)) return ours;
@@ -100,6 +101,7 @@ Result<net::Hello> PeerServer::greet(const net::Hello& theirs) {
 
 // Called again at every ping. Otherwise a node that is removed while it is connected would not learn of it.
 Status PeerServer::check_member(const net::Hello& theirs) {
+  FLUX_RETURN_IF_ERROR(shared_.known_peers.check_fence(theirs));
   if (!shared_.registry.removed(theirs.node)) return shared_.pin.check(theirs);
   return {ErrorCode::kPrecondition, fmt::format("node {} ('{}') is not a member of this cluster; add it with "
                                                 "'fluxctl node add'",
@@ -112,6 +114,8 @@ Status PeerServer::on_peer_message(const Connection& connection, const net::Fram
   if (from == kNobody && type != PeerMessage::kJoin) {
     return Status(ErrorCode::kPrecondition, "a node without identity may only ask to join");
   }
+  // The connection may be older than the fence.
+  if (from != kNobody) FLUX_RETURN_IF_ERROR(shared_.known_peers.check_fence(connection->peer()));
   switch (type) {
     case PeerMessage::kRaft:
       return on_raft(connection, message.body);
@@ -375,6 +379,11 @@ Status PeerServer::on_join(const Connection& connection, const net::FrameMessage
                   fmt::format("'{}' asks to join as '{}'", connection->peer().name, call.name));
   }
   const Answer answer(connection, message.request_id);
+  // The new node would get the fence without being a survivor. With this code it does not found a cluster either.
+  if (shared_.known_peers.stored_fence().is_open()) {
+    answer.status({ErrorCode::kNotFound, "the cluster takes no node until 'fluxctl recover' has ended"});
+    return {};
+  }
   JoinReply reply{.cluster = shared_.identity.cluster,
                   .node = kNobody,
                   .nodes = shared_.registry.all(),

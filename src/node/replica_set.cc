@@ -75,6 +75,8 @@ Status ReplicaSet::open_replica(GroupId group, const ReplicaRecord& record, bool
 void ReplicaSet::reconcile(ClusterStatePtr newest) {
   cluster_state_ = std::move(newest);
   const ClusterState& cluster_state = *cluster_state_;
+  // During a recovery, a replica that should leave may have the newest log of its group.
+  const bool may_remove = shared_.known_peers.fence() == cluster_state.upkeep->recovery;
   for (const auto& [id, group] : cluster_state.config->groups) {
     const ReplicaRecord* record = list_.find(id);
     const bool here = record != nullptr && record->here();
@@ -90,7 +92,7 @@ void ReplicaSet::reconcile(ClusterStatePtr newest) {
                        id)});
     }
     if (here && is_known && (!wanted || is_replaced)) {
-      remove(id, !group.alive() || is_replaced);
+      if (may_remove) remove(id, !group.alive() || is_replaced);
     } else if (wanted && !here && !present_.contains(id)) {
       begin(group);
     }

@@ -49,10 +49,11 @@ ctrl::Join join_of(uint32_t groups, uint32_t replicas) {
 
 }  // namespace
 
-Controller::Controller(const Identity& identity, VersionPin& pin, const ControlOptions& options,
-                       std::string peer_address, env::Loop& loop, Replica& replica, ControlMachine& machine,
-                       std::function<void(ClusterStatePtr)> published)
+Controller::Controller(const Identity& identity, const KnownPeers& known_peers, VersionPin& pin,
+                       const ControlOptions& options, std::string peer_address, env::Loop& loop, Replica& replica,
+                       ControlMachine& machine, std::function<void(ClusterStatePtr)> published)
     : identity_(identity),
+      known_peers_(known_peers),
       pin_(pin),
       options_(options),
       peer_address_(std::move(peer_address)),
@@ -177,6 +178,7 @@ void Controller::announce() {
 
 void Controller::lead() {
   if (!replica_.leads_with_newest_state() || loop_.now() < refused_until_) return;
+  if (known_peers_.fence() != state().upkeep.recovery) return;  // a recovery relies on a state that stands still
   if (has_data_ && state().config().groups.empty()) {
     return replica_.halt({ErrorCode::kDataLoss,
                           "the controller knows no group, but this node has data; a new cluster would replace it. "

@@ -28,8 +28,8 @@ namespace flux::node {
 class Controller {
  public:
   // `peer_address`: the address at which other nodes reach this one. `published` is called with each new cluster state.
-  Controller(const Identity& identity, VersionPin& pin, const ControlOptions& options, std::string peer_address,
-             env::Loop& loop, Replica& replica, ControlMachine& machine,
+  Controller(const Identity& identity, const KnownPeers& known_peers, VersionPin& pin, const ControlOptions& options,
+             std::string peer_address, env::Loop& loop, Replica& replica, ControlMachine& machine,
              std::function<void(ClusterStatePtr)> published);
   ~Controller();
   Controller(const Controller&) = delete;
@@ -78,6 +78,7 @@ class Controller {
   void change_members();
 
   const Identity& identity_;
+  const KnownPeers& known_peers_;
   VersionPin& pin_;
   const ControlOptions& options_;
   const std::string peer_address_;

@@ -15,7 +15,27 @@ namespace {
 
 constexpr std::string_view kIdentityMagic = "FLUXIDEN";
 constexpr std::string_view kPeersMagic = "FLUXPEER";
+constexpr std::string_view kFenceMagic = "FLUXRCVR";
 constexpr uint64_t kIdentityBytesMax = 1_MiB;
+
+Status save_fence(env::Fs& fs, const std::string& data_dir, const Fence& fence) {
+  return env::write_file_atomically(fs, data_dir, "recovery", seal(kFenceMagic, write_fields(fence)));
+}
+
+Result<Fence> load_fence(env::Fs& fs, const std::string& data_dir) {
+  FLUX_TRY(const bool exists, fs.exists(data_dir + "/recovery"));
+  if (!exists) return Fence();
+  FLUX_TRY(const std::string bytes, env::read_file(fs, data_dir + "/recovery", kIdentityBytesMax));
+  FLUX_TRY(const std::string_view body, unseal(kFenceMagic, bytes, "the recovery file"));
+  return read_fields<Fence>(body, "the recovery file");
+}
+
+// Call it before the first identity is saved: a node with an identity but without its fence would be refused for good.
+Status save_first_fence(env::Fs& fs, const std::string& data_dir, api::TimelineId id) {
+  if (id != api::TimelineId()) return save_fence(fs, data_dir, {.id = id, .survivors = {}, .forks = {}});
+  FLUX_TRY(const bool is_left_over, fs.exists(data_dir + "/recovery"));
+  return is_left_over ? fs.remove(data_dir + "/recovery") : Status();
+}
 
 Result<Identity> bootstrap(const StorageOptions& options, uint64_t entropy) {
   std::vector<Founder> founders = options.initial_cluster;
@@ -45,7 +65,8 @@ Result<Identity> bootstrap(const StorageOptions& options, uint64_t entropy) {
 // Whether a file in a directory without a node is one that file systems and tools leave, or an interrupted first start.
 bool holds_no_data(const std::string& name) {
   constexpr std::string_view kLeftOvers[] = {"lock",        "identity.tmp", "lost+found", "thumbs.db",
-                                             "desktop.ini", "$recycle.bin", "@eadir",     "system volume information"};
+                                             "desktop.ini", "$recycle.bin", "@eadir",     "system volume information",
+                                             "recovery",    "recovery.tmp"};
   const std::string word = lower(name);
   return word.starts_with('.') || word.starts_with("readme") || std::ranges::count(kLeftOvers, word) > 0;
 }
@@ -151,6 +172,7 @@ Result<Identity> open_identity(env::Fs& fs, const StorageOptions& options, const
     }
     identity.engine = options.engine;
     identity.store = rng.next() | 1;
+    FLUX_RETURN_IF_ERROR(save_first_fence(fs, options.data_dir, ticket ? ticket->recovery : api::TimelineId()));
     FLUX_RETURN_IF_ERROR(save_identity(fs, options, identity));
   }
   return identity;
@@ -222,6 +244,10 @@ Result<MetPeers> KnownPeers::decode(std::string_view bytes) {
 
 Result<std::unique_ptr<KnownPeers>> KnownPeers::open(env::Fs& fs, std::string data_dir) {
   std::unique_ptr<KnownPeers> known(new KnownPeers(fs, std::move(data_dir)));
+  Result<Fence> fence = load_fence(fs, known->data_dir_);
+  if (!fence.ok()) return fence.status().with(known->data_dir_);
+  known->fence_ = std::move(fence).value();
+  known->fence_id_ = known->fence_.id;
   const std::string path = known->data_dir_ + "/peers";
   FLUX_TRY(const bool exists, fs.exists(path));
   if (!exists) return known;
@@ -232,7 +258,36 @@ Result<std::unique_ptr<KnownPeers>> KnownPeers::open(env::Fs& fs, std::string da
   return known;
 }
 
+Status KnownPeers::check_fence(const net::Hello& hello) const {
+  const uint64_t ours = fence().value();
+  if (hello.recovery == ours) return {};
+  if (hello.recovery > ours) {
+    return {ErrorCode::kPrecondition,
+            fmt::format("node {} ('{}') has taken part in recovery {:016x}, and its peer has not. Unless 'fluxctl "
+                        "recover' keeps the peer, stop it, and add it again with an empty data directory",
+                        hello.node, hello.name, hello.recovery)};
+  }
+  return {ErrorCode::kPrecondition,
+          fmt::format("node {} ('{}') has not taken part in recovery {:016x}. Unless 'fluxctl recover' keeps it, stop "
+                      "it, and add it again with an empty data directory",
+                      hello.node, hello.name, ours)};
+}
+
+Fence KnownPeers::stored_fence() {
+  const std::lock_guard lock(mutex_);
+  return fence_;
+}
+
+Status KnownPeers::store_fence(Fence fence) {
+  const std::lock_guard lock(mutex_);
+  FLUX_RETURN_IF_ERROR(save_fence(fs_, data_dir_, fence));
+  fence_ = std::move(fence);
+  fence_id_ = fence_.id;
+  return {};
+}
+
 Status KnownPeers::admit(const net::Hello& hello) {
+  FLUX_RETURN_IF_ERROR(check_fence(hello));
   const std::lock_guard lock(mutex_);
   MetPeer& met = met_[hello.node];
   if (met.store != 0 && met.store != hello.store) {

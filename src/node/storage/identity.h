@@ -2,6 +2,7 @@
 //
 //   DIR/identity   magic, format, cluster, node, store, boot, starts, engine, name, founders, crc32c
 //   DIR/peers      the store and the newest start of every peer that the node has met
+//   DIR/recovery   the newest recovery that the node has taken part in; absent if there was none
 //
 // docs/formats/identity.md describes the bytes.
 #pragma once
@@ -9,6 +10,7 @@
 #include <atomic>
 #include <map>
 #include <mutex>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -79,6 +81,18 @@ struct MetPeer {
 };
 using MetPeers = std::map<NodeId, MetPeer>;
 
+// Separates the survivors of a recovery from the lost nodes: a node talks only to nodes whose fence has the same id.
+struct Fence {
+  api::TimelineId id;  // a later recovery has a higher id; 0: there was none
+  // Both are empty once the recovery has ended.
+  std::set<NodeId> survivors;
+  std::map<GroupId, api::Fork> forks;  // stored before they are made, so that a repeated command knows them
+
+  bool is_open() const { return !survivors.empty(); }
+  static void fields(auto& self, auto& io) { io(fixed(self.id), self.survivors, self.forks); }
+  bool operator==(const Fence&) const = default;
+};
+
 // The answer of a cluster to a new node that joins it.
 struct JoinTicket {
   net::ClusterId cluster;
@@ -87,6 +101,7 @@ struct JoinTicket {
   // The peers that the answering node has met, and that node itself. With them the new node can refuse a peer that had
   // lost its promises before.
   MetPeers met;
+  api::TimelineId recovery = {};  // the fence of the answering node
 };
 
 // Reads the identity of the directory. If there is none, makes one with boot 0: from the ticket, or as a founder.
@@ -113,11 +128,16 @@ class KnownPeers {
   static Result<std::unique_ptr<KnownPeers>> open(env::Fs& fs, std::string data_dir);
   // kPrecondition if this is not the store we met under that node id, or an older copy of it.
   Status admit(const net::Hello& hello);
+  // kPrecondition if a recovery has separated the sender of the greeting from this node.
+  Status check_fence(const net::Hello& hello) const;
   // Adds the peers that another node has met and this one has not. Durable on return.
   Status learn(const MetPeers& met);
   MetPeers all();
   // The timeline of the newest recovery that this node has taken part in; 0: none.
-  api::TimelineId fence() const { return fence_; }
+  api::TimelineId fence() const { return fence_id_; }
+  Fence stored_fence();
+  // Replaces the fence. Durable on return.
+  Status store_fence(Fence fence);
 
  private:
   KnownPeers(env::Fs& fs, std::string data_dir) : fs_(fs), data_dir_(std::move(data_dir)) {}
@@ -126,8 +146,9 @@ class KnownPeers {
   env::Fs& fs_;
   const std::string data_dir_;
   std::mutex mutex_;
-  MetPeers met_;  // guarded by mutex_
-  std::atomic<api::TimelineId> fence_;
+  MetPeers met_;                           // guarded by mutex_
+  Fence fence_;                            // guarded by mutex_
+  std::atomic<api::TimelineId> fence_id_;  // Invariant: fence_.id
 };
 
 }  // namespace flux::node

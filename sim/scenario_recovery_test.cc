@@ -1,0 +1,408 @@
+// Goal: after the loss of a quorum, `fluxctl recover` keeps a prefix of each log, or keeps the cluster closed.
+#include <gmock/gmock.h>
+
+#include "backup/recover.h"
+#include "raft/message_codec.h"
+#include "scenario_shards.h"
+
+namespace flux::sim {
+namespace {
+
+using backup::RecoveryReport;
+using ::testing::HasSubstr;
+
+constexpr size_t kKeys = 40;
+
+// Calls one node. Each call but a survey uses up one of `changes_left`; with the last one the tool is killed.
+class SimConnection final : public backup::Connection {
+ public:
+  SimConnection(Nodes& nodes, size_t node, size_t& changes_left)
+      : nodes_(nodes), node_(node), changes_left_(changes_left) {}
+
+  Result<std::string> call(api::Tool tool, std::string_view request) override {
+    if (changes_left_ == 0) return Status(ErrorCode::kIo, "killed");
+    if (!nodes_.up(node_)) return Status(ErrorCode::kUnavailable, "the connection was refused");
+    auto answer = std::make_shared<std::optional<Result<std::string>>>();
+    nodes_.in_turn(node_, [&] {
+      nodes_.node(node_).admin(0).call(tool, std::string(request),
+                                       [answer](Result<std::string> result) { answer->emplace(std::move(result)); });
+    });
+    if (!nodes_.until([&] { return answer->has_value(); })) return Status(ErrorCode::kIo, "no answer");
+    if (!std::holds_alternative<node::SurveyCall>(*read_fields<node::RecoveryCall>(request, "a call"))) --changes_left_;
+    return changes_left_ == 0 ? Status(ErrorCode::kIo, "killed") : std::move(**answer);
+  }
+  MonoTime now() override { return nodes_.world().now(); }
+  void sleep(Micros time) override { nodes_.pass(time); }
+  uint64_t entropy() override { return nodes_.world().rng().next(); }
+  bool is_thread_safe() const override { return false; }
+
+ private:
+  Nodes& nodes_;
+  const size_t node_;
+  size_t& changes_left_;
+};
+
+Result<RecoveryReport> recover(Nodes& nodes, const std::vector<size_t>& keep, std::set<GroupId> drop = {},
+                               size_t changes_left = SIZE_MAX) {
+  backup::RecoveryOptions options{.endpoints = {}, .keep = {}, .drop = std::move(drop)};
+  for (const size_t i : keep) {
+    options.endpoints.push_back({.host = "node", .port = static_cast<uint16_t>(i)});
+    options.keep.insert(fmt::format("n{}", i + 1));
+  }
+  const auto dial = [&](const env::Address& address) {
+    return std::make_unique<SimConnection>(nodes, address.port, changes_left);
+  };
+  backup::Recovery recovery(dial, std::move(options));
+  FLUX_RETURN_IF_ERROR(recovery.examine().status());
+  return recovery.carry_out();
+}
+
+std::string outcome(const Result<RecoveryReport>& report) {
+  return report.ok() ? "serves" : report.status().to_string();
+}
+
+void write_keys(Nodes& nodes) {
+  for (size_t i = 0; i < kKeys; ++i) ASSERT_TRUE(nodes.put(somebody(nodes), fmt::format("k{}", i), "v").ok());
+  nodes.pass(Millis(500));
+}
+
+size_t count_keys(Nodes& nodes, size_t through) {
+  size_t count = 0;
+  for (size_t i = 0; i < kKeys; ++i) {
+    const Seen seen = nodes.get(through, fmt::format("k{}", i));
+    EXPECT_TRUE(seen.status.ok()) << seen.status.to_string();
+    count += seen.value == "v" ? 1U : 0U;
+  }
+  return count;
+}
+
+void lose(Nodes& nodes, const std::vector<size_t>& lost) {
+  for (const size_t i : lost) nodes.crash(i);
+}
+
+void restart(Nodes& nodes, size_t i) {
+  nodes.crash(i);
+  ASSERT_TRUE(nodes.start(i).ok());
+}
+
+// The groups end with these voters and no other member, and have all keys.
+void expect_whole(Nodes& nodes, const std::vector<size_t>& voters) {
+  raft::NodeSet wanted;
+  for (const size_t i : voters) wanted.insert(nodes.id(i));
+  nodes.until([&] {
+    const size_t leader = nodes.leader(kControlGroup);
+    return leader != SIZE_MAX && nodes.replica(leader, kControlGroup).core().membership().voters == wanted;
+  });
+  wait_quiet(nodes);
+  for (const auto& [id, group] : nodes.cluster_state(voters[0])->config->groups) {
+    if (!group.alive()) continue;
+    EXPECT_EQ(group.voters.size(), voters.size()) << "group " << id.value();
+    EXPECT_TRUE(nodes.replica(voters[0], id).core().membership().members() == wanted) << "group " << id.value();
+  }
+  for (const size_t i : voters) EXPECT_EQ(count_keys(nodes, i), kKeys);
+  EXPECT_TRUE(nodes.put(voters[0], "new", "v").ok());
+}
+
+// Drops the consensus messages of a group to and from a node.
+Fate keep_out(Passing& passing, GroupId of, NodeId node) {
+  GroupId group;
+  const std::optional<raft::Message> message = raft_message(passing, group);
+  return message && group == of && (message->from == node || message->to == node) ? Fate::kDrop : Fate::kPass;
+}
+
+TEST(Recovery, B22_recover_is_killed_at_every_step) {
+  for (size_t changes = 1, killed = 1; killed > 0; ++changes) {
+    killed = 0;
+    for (const size_t restarted : {0U, 1U, 2U}) {
+      SCOPED_TRACE(fmt::format("killed after {} changes, {} restarts", changes, restarted));
+      Nodes nodes(changes * 3 + restarted, 5, with(2, 5, 4));
+      write_keys(nodes);
+      lose(nodes, {0, 1, 2});
+      const Result<RecoveryReport> first = recover(nodes, {3, 4}, {}, changes);
+      killed += first.ok() ? 0U : 1U;
+      for (size_t i = 0; i < restarted; ++i) restart(nodes, 3 + i);
+      ASSERT_EQ(outcome(recover(nodes, {3, 4})), "serves");
+      expect_whole(nodes, {3, 4});
+      const api::Upkeep upkeep = *nodes.cluster_state(3)->upkeep;
+      ASSERT_EQ(upkeep.timelines.size(), 1U);
+      EXPECT_EQ(upkeep.timelines[0].forks.size(), 3U);
+    }
+  }
+}
+
+TEST(Recovery, B23_lost_majority_returns) {
+  Nodes nodes(1, 3);
+  write_keys(nodes);
+  lose(nodes, {0, 1});
+  ASSERT_EQ(outcome(recover(nodes, {2})), "serves");
+  ASSERT_TRUE(nodes.put(2, "side", "new").ok());
+  for (const size_t i : {0U, 1U}) ASSERT_TRUE(nodes.start(i).ok());
+  nodes.pass(Millis(5'000));
+  // The two are a quorum of the old timeline, and drive its terms above those of the survivor.
+  for (int round = 0; round < 6; ++round) restart(nodes, 0), restart(nodes, 1), nodes.pass(Millis(3'000));
+  ASSERT_TRUE(nodes.put(0, "side", "old").ok());
+  restart(nodes, 2);
+  nodes.pass(Millis(5'000));
+  EXPECT_EQ(nodes.get(2, "side").value, "new");
+  EXPECT_EQ(raft::to_string(nodes.replica(2).core().membership()), "voters=3");
+  EXPECT_THAT(outcome(recover(nodes, {0, 1, 2})), HasSubstr("for good"));
+}
+
+// Figure 8 of the Raft paper. n2 has applied a write and has no later entry. n5 has an entry of a higher term there.
+TEST(Recovery, B24_higher_term_lacks_an_applied_entry) {
+  Nodes nodes(1, 5, with(1, 5, 1));
+  nodes.make_leader(0);
+  write_keys(nodes);
+  const Index at = nodes.replica(0).core().last_index() + 1;
+  std::set<uint64_t> connected{1, 2};
+  bool carries_entries = true;
+  nodes.network().set_tap([&](Passing& passing) {
+    GroupId group;
+    std::optional<raft::Message> message = raft_message(passing, group);
+    if (!message || group != kDataGroup) return is(passing, node::PeerMessage::kTransfer) ? Fate::kDrop : Fate::kPass;
+    if (!connected.contains(message->from.value()) || !connected.contains(message->to.value())) return Fate::kDrop;
+    if (auto* append = std::get_if<raft::Append>(&message->body)) {
+      if (!carries_entries) return Fate::kDrop;
+      if (message->to == NodeId(2)) std::erase_if(append->entries, [&](const Entry& each) { return each.index > at; });
+      passing.body.clear();
+      Encoder(passing.body).id(group);
+      raft::encode(*message, passing.body);
+    }
+    // Only n5, and later n1, may be elected.
+    const bool may_run = message->from == NodeId(carries_entries ? 1 : 5);
+    return std::holds_alternative<raft::Vote>(message->body) && !may_run ? Fate::kDrop : Fate::kPass;
+  });
+  nodes.begin_write(0, {api::Put{.key = "applied", .value = "yes"}});
+  ASSERT_TRUE(nodes.until([&] { return nodes.replica(1).core().persisted_index() == at; }));
+  connected = {3, 4, 5}, carries_entries = false;
+  ASSERT_TRUE(
+      nodes.until([&] { return nodes.replica(4).core().persisted_index() == at && !nodes.replica(0).leads(); }));
+  connected = {1, 2, 3, 4}, carries_entries = true;
+  ASSERT_TRUE(nodes.until([&] { return nodes.applied(1) == at; }));
+  ASSERT_GT(nodes.replica(4).core().last_id().term, nodes.replica(1).core().last_id().term);
+  lose(nodes, {0, 2, 3});
+  nodes.network().set_tap(nullptr);
+
+  const Result<RecoveryReport> report = recover(nodes, {1, 4});
+  ASSERT_EQ(outcome(report), "serves");
+  EXPECT_EQ(report->groups.at(kDataGroup).fork.node, NodeId(2));
+  expect_whole(nodes, {1, 4});
+  EXPECT_EQ(nodes.get(4, "applied").value, "yes");
+  EXPECT_EQ(nodes.hash(1), nodes.hash(4));
+}
+
+TEST(Recovery, B25_recover_in_a_joint_change) {
+  for (const std::vector<size_t>& keep : {std::vector<size_t>{3}, {0, 3}, {2, 3}}) {
+    Nodes nodes(1, 3);
+    balance(nodes, "off");
+    write_keys(nodes);
+    const size_t joined = nodes.join(0);
+    nodes.begin_change(0, api::ReplaceNode{.node = nodes.id(2), .by = nodes.id(joined)});
+    ASSERT_TRUE(
+        nodes.until([&] { return nodes.has_replica(joined) && nodes.replica(joined).core().membership().joint(); }));
+    for (size_t i = 0; i < 3; ++i) {
+      if (i != keep[0]) nodes.crash(i);
+    }
+    ASSERT_EQ(outcome(recover(nodes, keep)), "serves");
+    expect_whole(nodes, keep);
+  }
+}
+
+// At each stage of a move, the survivor stops hearing one group, or the others are lost at once. Returns the outcome;
+// empty if the move has no such stage.
+std::string recover_in_a_move(size_t stage, GroupId lagging) {
+  Nodes nodes(stage, 3, with(2, 3, 4));
+  balance(nodes, "off");
+  write_keys(nodes);
+  const ShardId shard = shards_of(nodes, 0, kOne).front();
+  const uint64_t plan = begin_move(nodes, shard, kTwo);
+  const auto seen = [&] {
+    return std::tuple(owner_of(nodes, 2, shard), state_at(nodes, 2, kOne, shard), state_at(nodes, 2, kTwo, shard));
+  };
+  for (size_t passed = 0; passed < stage; ++passed) {
+    if (is_quiet(nodes) && nodes.plan_state(0, plan) == ctrl::PlanState::kDone) return "";
+    nodes.until([&, before = seen()] { return seen() != before || is_quiet(nodes); });
+  }
+  if (lagging != kNoGroup) {
+    nodes.network().set_tap([&](Passing& passing) { return keep_out(passing, lagging, NodeId(3)); });
+    nodes.pass(Millis(5'000));
+  }
+  lose(nodes, {0, 1});
+  nodes.network().set_tap(nullptr);
+  const Result<RecoveryReport> report = recover(nodes, {2});
+  if (report.ok()) return expect_whole(nodes, {2}), "serves";
+  EXPECT_THAT(outcome(report), HasSubstr("restore --best-effort"));
+  restart(nodes, 2);
+  nodes.pass(Millis(5'000));
+  EXPECT_THAT(nodes.get(2, "k0").status.to_string(), HasSubstr("a recovery has begun"));
+  for (const GroupId group : {kControlGroup, kOne, kTwo}) EXPECT_EQ(nodes.leader(group), 2U) << "a backup needs it";
+  return "torn";
+}
+
+TEST(Recovery, B25_recover_in_a_hand_over) {
+  std::map<std::string, size_t> outcomes;
+  for (size_t stage = 0; !outcomes.contains(""); ++stage) {
+    for (const GroupId lagging : {kNoGroup, kControlGroup, kOne, kTwo}) {
+      SCOPED_TRACE(fmt::format("stage {}, group {} lags", stage, lagging));
+      ++outcomes[recover_in_a_move(stage, lagging)];
+    }
+  }
+  EXPECT_GE(outcomes["serves"], 8U);
+  EXPECT_GE(outcomes["torn"], 8U);
+}
+
+TEST(Recovery, is_refused_while_it_is_not_needed_or_not_safe) {
+  Nodes nodes(1, 3);
+  EXPECT_THAT(outcome(recover(nodes, {2})), HasSubstr("'n3' hears 'n1'"));
+  lose(nodes, {0});
+  EXPECT_THAT(outcome(recover(nodes, {0, 2})), HasSubstr("no node called 'n1' answers"));
+  EXPECT_THAT(outcome(recover(nodes, {1, 2})), HasSubstr("fluxctl node replace"));
+  nodes.isolate(2);
+  EXPECT_THAT(outcome(recover(nodes, {1, 2})), HasSubstr("does not reach"));
+  EXPECT_THAT(outcome(recover(nodes, {2}, {kDataGroup})), HasSubstr("cannot be dropped"));
+  for (const size_t i : {1U, 2U}) EXPECT_FALSE(nodes.fs(i).exists("/data/recovery").value());
+}
+
+TEST(Recovery, the_newest_log_is_kept_and_later_writes_are_lost) {
+  Nodes nodes(1, 5, with(1, 5, 1));
+  nodes.make_leader(0);
+  write_keys(nodes);
+  nodes.isolate(3);
+  ASSERT_TRUE(nodes.put(0, "kept", "v").ok());
+  nodes.pass(Millis(100));
+  nodes.isolate(4);
+  ASSERT_TRUE(nodes.put(0, "lost", "v").ok());
+  lose(nodes, {0, 1, 2});
+  nodes.heal();
+  ASSERT_EQ(outcome(recover(nodes, {3, 4})), "serves");
+  expect_whole(nodes, {3, 4});
+  EXPECT_EQ(nodes.get(3, "kept").value, "v");
+  EXPECT_EQ(nodes.get(3, "lost").value, std::nullopt);
+}
+
+TEST(Recovery, a_group_without_a_survivor_must_be_dropped) {
+  for (const uint32_t groups : {1U, 3U}) {
+    Nodes nodes(1, 3, with(groups, 1, 6));
+    balance(nodes, "off");
+    write_keys(nodes);
+    const size_t lost = nodes.leader(kOne);
+    std::vector<size_t> keep{0, 1, 2};
+    std::erase(keep, lost);
+    nodes.crash(lost);
+    EXPECT_THAT(outcome(recover(nodes, keep)), HasSubstr("add --drop-group 1"));
+    EXPECT_FALSE(nodes.fs(keep[0]).exists("/data/recovery").value());
+    ASSERT_EQ(outcome(recover(nodes, keep, {kOne})), "serves");
+    const size_t left = count_keys(nodes, keep[0]);
+    EXPECT_TRUE(groups == 1 ? left == 0 : left > 0 && left < kKeys) << left;
+    write_keys(nodes);
+    wait_quiet(nodes);
+    EXPECT_EQ(count_keys(nodes, keep[1]), kKeys);
+  }
+}
+
+TEST(Recovery, groups_with_a_quorum_lose_nothing_but_their_lost_members) {
+  Nodes nodes(1, 5, with(5, 3, 10));
+  write_keys(nodes);
+  lose(nodes, {0, 2});
+  const Result<RecoveryReport> report = recover(nodes, {1, 3, 4});
+  ASSERT_EQ(outcome(report), "serves");
+  EXPECT_EQ(report->groups.at(kControlGroup).kind, backup::GroupFate::Kind::kHasQuorum);
+  expect_whole(nodes, {1, 3, 4});
+}
+
+// The survivor restarts without a quorum, so its applied state does not show that the first recovery has ended.
+TEST(Recovery, a_second_loss_gets_another_fence) {
+  Nodes nodes(1, 3);
+  write_keys(nodes);
+  lose(nodes, {0, 1});
+  const api::TimelineId first = recover(nodes, {2}).value().timeline;
+  const size_t fourth = nodes.join(2), fifth = nodes.join(2);
+  nodes.pass(Millis(1'000));
+  ASSERT_TRUE(nodes.change(2, api::SetReplication{.keyspace = "default", .replication = 3}).status.ok());
+  expect_whole(nodes, {2, fourth, fifth});
+  lose(nodes, {fourth, fifth});
+  restart(nodes, 2);
+  const Result<RecoveryReport> second = recover(nodes, {2});
+  ASSERT_EQ(outcome(second), "serves");
+  EXPECT_GT(second->timeline, first);
+  expect_whole(nodes, {2});
+  EXPECT_EQ(nodes.cluster_state(2)->upkeep->recoveries, 2U);
+}
+
+TEST(Recovery, another_survivor_is_lost_meanwhile) {
+  for (size_t changes = 1; changes <= 9; ++changes) {
+    SCOPED_TRACE(changes);
+    Nodes nodes(changes, 5, with(2, 5, 4));
+    write_keys(nodes);
+    lose(nodes, {0, 1, 2});
+    ASSERT_FALSE(recover(nodes, {3, 4}, {}, changes).ok());
+    nodes.pass(Millis(100));
+    lose(nodes, {3});
+    ASSERT_EQ(outcome(recover(nodes, {4})), "serves");
+    expect_whole(nodes, {4});
+  }
+}
+
+TEST(Recovery, works_before_an_upgrade_is_finalized) {
+  bool is_old = true;
+  Nodes nodes(1, 3, [&](size_t, node::NodeOptions& options) {
+    if (is_old) options.newest_version = kVersion1;
+  });
+  write_keys(nodes);
+  lose(nodes, {0, 1});
+  is_old = false;
+  restart(nodes, 2);
+  ASSERT_EQ(outcome(recover(nodes, {2})), "serves");
+  expect_whole(nodes, {2});
+  EXPECT_EQ(nodes.replica(2).state_machine().cluster_version(), kVersion2);
+}
+
+// Shards and replicas move under load while a node is cut off. Then two to four nodes lose their power for good.
+std::vector<size_t> lose_some_in_turmoil(Nodes& nodes) {
+  Rng& rng = nodes.world().rng();
+  Clients clients(nodes);
+  nodes.begin_change(0, api::AddGroup{});
+  nodes.begin_change(0, api::DrainNode{NodeId(rng.between(1, 5))});
+  clients.run(Millis(static_cast<int64_t>(rng.below(300))));
+  nodes.isolate(rng.below(5));
+  clients.run(Millis(static_cast<int64_t>(rng.below(600))));
+  std::vector<size_t> keep{0, 1, 2, 3, 4};
+  for (const size_t left = rng.between(1, 3); keep.size() > left;) {
+    const size_t lost = keep[rng.below(keep.size())];
+    std::erase(keep, lost);
+    nodes.crash(lost);
+  }
+  nodes.heal();
+  if (rng.chance(0.5)) restart(nodes, keep.front());
+  return keep;
+}
+
+TEST(Recovery, any_loss_ends_in_a_cluster_that_comes_to_rest_or_stays_closed) {
+  for (uint64_t seed = 1; seed <= 40 && !HasFailure(); ++seed) {
+    SCOPED_TRACE(seed);
+    Nodes nodes(seed, 5, [seed](size_t i, node::NodeOptions& options) {
+      with(3, 3, 8)(i, options);
+      if (seed % 2 == 0) options.snapshot_log_bytes = 4_KiB;
+    });
+    write_keys(nodes);
+    const std::vector<size_t> keep = lose_some_in_turmoil(nodes);
+    std::set<GroupId> drop;
+    std::string result = outcome(recover(nodes, keep));
+    for (size_t at = 0; (at = result.find("--drop-group ")) != std::string::npos && drop.size() < 5;) {
+      drop.insert(GroupId(std::stoull(result.substr(result.find(' ', at)))));
+      result = outcome(recover(nodes, keep, drop));
+    }
+    // A founder that was cut off has started its replica of the new group meanwhile.
+    if (result.find("cannot be dropped") != std::string::npos) continue;
+    if (result != "serves") {
+      EXPECT_THAT(result, ::testing::AnyOf(HasSubstr("contradict each other"), HasSubstr("nothing to recover")));
+      continue;
+    }
+    if (!drop.empty()) write_keys(nodes);
+    wait_quiet(nodes);
+    for (const size_t i : keep) EXPECT_EQ(count_keys(nodes, i), kKeys);
+  }
+}
+
+}  // namespace
+}  // namespace flux::sim

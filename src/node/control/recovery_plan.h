@@ -1,0 +1,36 @@
+// The decisions of a recovery, made from the surveys of all survivors (docs/design/0025-recovery.md). Pure functions.
+#pragma once
+
+#include <map>
+#include <set>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "node/control/recovery_calls.h"
+
+namespace flux::node {
+
+// The replicas of one group that run and have a log. They point into the surveys.
+using SurvivingReplicas = std::map<NodeId, const ReplicaSurvey*>;
+SurvivingReplicas surviving_replicas(std::span<const NodeSurvey> surveys, GroupId group, ConfigNum born);
+
+// Whether the replicas can elect one of them by Raft's own rules.
+bool can_elect(const SurvivingReplicas& replicas);
+// Returns the replica with the newest log, among those that have the newest committed entry. REQUIRES: there is one.
+NodeId choose_log(const SurvivingReplicas& replicas);
+// Returns the leader, if it is followed by a quorum of survivors and has applied its log; otherwise kNobody.
+NodeId settled_leader(const SurvivingReplicas& replicas);
+
+// Returns the fence of an unfinished recovery that kept exactly these nodes, or else a new fence with `random` in its
+// id. Both have the forks that were stored so far. kPrecondition if an earlier recovery has excluded one of the nodes.
+Result<Fence> next_fence(std::span<const NodeSurvey> surveys, uint64_t random);
+// Whether a survivor has a fence whose recovery has not ended.
+bool has_open_fence(std::span<const NodeSurvey> surveys);
+
+// Describes each way in which the groups' shards contradict each other or the controller. `leaders` has every living
+// group that is not dropped. `forked` are the groups that may have lost entries.
+std::vector<std::string> find_tears(const ctrl::State& state, const std::map<GroupId, const ReplicaSurvey*>& leaders,
+                                    const std::set<GroupId>& forked);
+
+}  // namespace flux::node
