@@ -140,6 +140,24 @@ def test_B18_a_killed_backup_and_a_killed_restore_go_on():
         assert "no whole restore" in fluxkv("restore", "--cancel", "--connect", endpoints(target), "--yes", code=1)
 
 
+def test_a_group_that_a_recovery_has_dropped_is_refilled_while_the_agent_goes_on():
+    with Cluster(3, flags=["--groups", "3", "--replication", "1"]) as cluster, Repository() as repository:
+        fill(client_of(cluster), 2000)
+        expected = contents(cluster)
+        with repository.agent(cluster):
+            lost = next(node for node in cluster.nodes if any(each["id"] == 2 for each in node.status()["groups"]))
+            lost.kill()
+            cluster.ctl("recover", "--keep", ",".join(node.name for node in cluster.running()), "--drop-group", "2",
+                        "--yes")
+            wait_for("a cut of the new timeline", lambda: len(repository.list()["spans"]) == 2)
+            assert 0 < len(contents(cluster)) < 2000
+            repository.restore(cluster, "--group", "2", "--yes")
+        assert contents(cluster) == expected
+        with Cluster(1) as target:
+            repository.restore(target, "--yes")
+            assert contents(target) == expected
+
+
 def test_B13_what_is_wrong_is_named_before_anything_changes():
     with Cluster(1) as source, Repository() as repository, Repository() as foreign, Cluster(1) as target:
         assert "no complete backup" in repository.restore(target, "--yes", code=1)

@@ -1,7 +1,6 @@
 // The commands recover and timeline list.
 #include "backup/recover.h"
 
-#include <fmt/chrono.h>
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -23,11 +22,7 @@ struct RecoverFlags {
   bool yes = false;
 };
 
-std::string time_text(uint64_t millis) {
-  if (millis == 0) return "-";
-  return fmt::format("{:%Y-%m-%dT%H:%M:%S}.{:03}Z", fmt::gmtime(static_cast<std::time_t>(millis / 1000)),
-                     millis % 1000);
-}
+std::string time_text(uint64_t millis) { return millis == 0 ? "-" : date_time_text(WallMillis(millis)); }
 
 std::string name_in(const RecoveryReport& report, NodeId id) {
   return report.nodes.contains(id) ? report.nodes.at(id).name : fmt::format("{}", id);
