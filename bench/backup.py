@@ -179,8 +179,8 @@ def measure_replay(arguments):
     """A node with an empty snapshot and a long log, and a backup with the same."""
     keys = min(arguments.keys, 1_000_000)
     with Cluster(1, flags=["--snapshot-log-bytes", "4GiB"]) as cluster, Repository() as repository:
-        with repository.agent(cluster, "--interval", "1s"):
-            drive(cluster, keys // 3, 0.01, "--load", "--pipeline", "32")
+        with repository.agent(cluster, interval="1s"):
+            drive(cluster, keys // 3, 0.1, "--load", "--pipeline", "32")
         node, rounds = cluster.nodes[0], []
         for _ in range(arguments.rounds):
             node.kill()

@@ -1,5 +1,6 @@
 // Goal: a restore brings exactly the keys that it promises, and no client sees half of it.
 #include "api/errors.h"
+#include "backup/whole_restore.h"
 #include "backup_scenario.h"
 
 namespace flux::sim {

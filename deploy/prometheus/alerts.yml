@@ -95,6 +95,12 @@ groups:
         annotations:
           summary: "The replicas of group {{ $labels.group }} differ, and are not repaired. Run fluxctl scrub status."
 
+      - alert: FluxKVScrubFoundDamage
+        expr: max by (group) (fluxkv_group_damaged_replicas > 0 or increase(fluxkv_group_repairs_total[1h]) > 0)
+        labels: {severity: warning}
+        annotations:
+          summary: "A scrub has mended a replica of group {{ $labels.group }}. Check the disk and the memory of its node."
+
   - name: fluxkv-gateway
     rules:
       - alert: FluxKVGatewayDown

@@ -49,7 +49,4 @@ Result<RestorePlan> plan_restore(const Repository& repository, const Target& tar
 // Reads all objects that it needs before it changes anything.
 Result<Restored> restore(const Repository& repository, const Target& target, const RestorePlan& plan);
 
-// Ends a whole restore that has begun, and deletes the keys that it has loaded.
-Status cancel_restore(const Target& target);
-
 }  // namespace flux::backup

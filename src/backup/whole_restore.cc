@@ -4,7 +4,6 @@
 
 #include "api/request_codec.h"
 #include "api/system_keys.h"
-#include "backup/restore.h"
 
 namespace flux::backup {
 namespace {

@@ -8,6 +8,9 @@ namespace flux::backup {
 // kPrecondition if the cluster has keys of clients.
 Status check_empty(const Target& target, const ctrl::State& state);
 
+// Ends a whole restore that has begun, and deletes the keys that it has loaded.
+Status cancel_restore(const Target& target);
+
 class WholeRestore {
  public:
   // Closes the cluster to clients, or goes on with the same restore.

@@ -63,7 +63,9 @@ std::vector<Command> one_of_each() {
                        {{GroupId(5), Index(7), {NodeId(9)}, {}}}}},
       {.body = SetScrub{3}},
       {.body = RequestScrub{GroupId(3)}},
-      {.body = ReportScrub{GroupId(3), ConfigNum(4), WallMillis(5), Index(6), {NodeId(7)}, {{NodeId(7), 8}}, {{NodeId(7), "d"}}}},
+      {.body =
+           ReportScrub{
+               GroupId(3), ConfigNum(4), WallMillis(5), Index(6), {NodeId(7)}, {{NodeId(7), 8}}, {{NodeId(7), "d"}}}},
       {.body = TrustReplica{GroupId(3), NodeId(4)}},
       {.body = ReportRepair{GroupId(3), NodeId(4), Index(5)}},
   };

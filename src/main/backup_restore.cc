@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include "api/key_text.h"
+#include "backup/whole_restore.h"
 #include "main/backup.h"
 
 namespace flux::main {

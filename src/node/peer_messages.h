@@ -36,7 +36,7 @@ enum class PeerMessage : uint8_t {
   kBroadcast = net::kFirstUserType + 14,     // a message between the doors of nodes (Node::broadcast)
   kVersions = net::kFirstUserType + 15,      // call: VersionCall -> VersionReply
   kWriteInLane = net::kFirstUserType + 16,   // call: group | term | lane (varint) | request -> results
-  kBackup = net::kFirstUserType + 17,        // call: node/upkeep/backup_messages.h -> status, its answer
+  kBackup = net::kFirstUserType + 17,        // call: node/upkeep/backup_service.cc -> status, its answer
   kBackupData = net::kFirstUserType + 18,    // the same, for large answers
   kScrub = net::kFirstUserType + 19,         // call: node/upkeep/scrub_messages.h -> status, its answer
 };

@@ -127,6 +127,7 @@ void Worker::set_cluster_state(ClusterStatePtr cluster_state) {
 
 Status Worker::why_closed() const {
   if (!is_recovering()) return api::loading();
+  if (!shared_.known_peers.stored_fence().is_open()) return {ErrorCode::kUnavailable, "the node is catching up"};
   return {ErrorCode::kUnavailable, "a recovery has begun; repeat 'fluxctl recover' to end it"};
 }
 

@@ -146,17 +146,18 @@ void Core::on_hold_commit(const HoldCommit& hold) {
 // for the quorum only if we are a voter, and only with entries that our own disk has.
 void Core::maybe_commit() {
   const Membership& config = membership();
-  Index held = quorum::joint_value(config.voters, config.outgoing, [&](NodeId node) {
+  const Index held = quorum::joint_value(config.voters, config.outgoing, [&](NodeId node) {
     return node == id() ? log_.persisted() : progress_.at(node).match;
   });
-  if (commit_limit_) held = std::min(held, *commit_limit_);
   if (held <= commit_) return;
   if (log_.term_at(held) != term_) {
     FLUX_PROBE("a quorum holds an entry of an older term");
     return;
   }
-  trace("quorum holds {}^{} -> commit", held, term_);
-  commit_to(held);
+  const Index next = commit_limit_ ? std::min(held, *commit_limit_) : held;  // the limit is of our term, too
+  if (next <= commit_) return;
+  trace("quorum holds {}^{} -> commit", next, term_);
+  commit_to(next);
 }
 
 // REQUIRES: no other leader can ever have another entry at `index`.

@@ -94,6 +94,10 @@ tests:
       - {series: 'fluxkv_backup_continuous{instance="cut-off"}', values: 1x20}
       - {series: 'fluxkv_group_diverged{instance="n1", group="1"}', values: 0x4 1x15}
       - {series: 'fluxkv_group_diverged{instance="n1", group="2"}', values: 0x17 1x2}
+      - {series: 'fluxkv_group_damaged_replicas{instance="n1", group="2"}', values: 0x20}
+      - {series: 'fluxkv_group_damaged_replicas{instance="n1", group="3"}', values: 0x17 1x2}
+      - {series: 'fluxkv_group_repairs_total{instance="n1", group="2"}', values: 5x20}
+      - {series: 'fluxkv_group_repairs_total{instance="n1", group="4"}', values: 5x17 6x2}
     promql_expr_test:
       - expr: *firing
         eval_time: 10m
@@ -103,6 +107,8 @@ tests:
         exp_samples:
           - {value: 1, labels: '{alertname="FluxKVBackupLate"}'}
           - {value: 1, labels: '{alertname="FluxKVReplicasDiffer", group="1"}'}
+          - {value: 1, labels: '{alertname="FluxKVScrubFoundDamage", group="3"}'}
+          - {value: 1, labels: '{alertname="FluxKVScrubFoundDamage", group="4"}'}
 
   - name: nightly backups
     interval: 1m

@@ -67,10 +67,10 @@ class Repository:
             process.wait()
 
     @contextlib.contextmanager
-    def agent(self, cluster, *flags):
+    def agent(self, cluster, *flags, interval="100ms"):
         """Runs `backup run` from its first cut on, and stops it with SIGTERM, which stores a last cut."""
         known = self.log.read_text().count("-> following") if self.log.exists() else 0
-        with self.process(["backup", "run"], cluster, "--interval", "100ms", *flags) as process:
+        with self.process(["backup", "run"], cluster, "--interval", interval, *flags) as process:
             wait_for("a first cut", lambda: self.log.read_text().count("-> following") > known, 60)
             yield process
             process.send_signal(signal.SIGTERM)

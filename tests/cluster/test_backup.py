@@ -3,6 +3,7 @@ import contextlib
 import datetime
 import os
 import resource
+import signal
 import threading
 
 import redis
@@ -138,6 +139,23 @@ def test_B18_a_killed_backup_and_a_killed_restore_go_on():
             assert "goes on" in repository.restore(target, "--yes")
         assert contents(target) == contents(source)
         assert "no whole restore" in fluxkv("restore", "--cancel", "--connect", endpoints(target), "--yes", code=1)
+
+
+def test_a_slow_backup_does_not_fill_the_memory_of_its_node():
+    with Cluster(1) as source, Repository() as repository, Cluster(1) as target:
+        node, client = source.nodes[0], client_of(source)
+        fill(client, 100_000, value_bytes=1000)
+        with repository.process(["backup", "create"], source) as agent:
+            wait_for("a piece", lambda: list(repository.objects.glob("base/*-1-*/*")))
+            agent.send_signal(signal.SIGSTOP)
+            is_copying = not repository.list()["spans"] and len(list(repository.objects.glob("base/*-1-*/*"))) < 10
+            fill(client, 100_000, value_bytes=1001)
+            wait_for("the move", lambda: not is_copying or "moving it to the disk" in node.log.read_text())
+            agent.send_signal(signal.SIGCONT)
+            assert agent.wait(120) == 0
+        assert not list(node.data.glob("backup*"))
+        repository.restore(target, "--scratch", repository.dir, "--yes")
+        assert not is_copying or client_of(target).mget("key0", "key99999") == client.mget("key0", "key99999")
 
 
 def test_a_group_that_a_recovery_has_dropped_is_refilled_while_the_agent_goes_on():

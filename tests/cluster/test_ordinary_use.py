@@ -266,6 +266,17 @@ def test_a_transaction_lists_the_keys_of_its_own_moment():
             assert client.dbsize() == 0
 
 
+def test_a_transaction_lists_more_keys_than_a_script_can_return():
+    with Cluster(1) as cluster:
+        client = connect(cluster.nodes[0])
+        for first in range(0, 2400, 100):
+            client.mset({f"{number:010000}": "" for number in range(first, first + 100)})
+        commands = [("MULTI",), ("KEYS", "0*"), ("INCR", "count"), ("EXEC",), ("GET", "count")]
+        client.response_callbacks = {}
+        *_, (keys, count), after = pipelined(client, commands, False)
+        assert (len(keys), count, after) == (2400, 1, b"1")
+
+
 def test_only_an_unknown_subcommand_discards_a_transaction():
     with Cluster(1) as cluster:
         client = connect(cluster.nodes[0])

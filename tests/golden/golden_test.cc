@@ -142,7 +142,8 @@ TEST(Golden, B04_a_backup_of_each_release_replays_to_its_hash) {
   const backup::Inventory inventory = backup::read_inventory(*repository).value();
   EXPECT_NE(inventory.start.link, backup::LinkNumber());
   ASSERT_EQ(inventory.history.flushes.size(), 1U);
-  const auto replay = backup::Replay::run(*repository, inventory, {.cut = inventory.progress.span.last.link}, {}).value();
+  const auto replay =
+      backup::Replay::run(*repository, inventory, {.cut = inventory.progress.span.last.link}, {}).value();
   std::string value;
   ASSERT_TRUE(*replay->slices().at(0).snapshot->get(engine::Family::kData, api::encoded_key({}, "last"), value));
   EXPECT_EQ(kv::read_record(value)->value, "word");

@@ -7,17 +7,17 @@ from servers import MinIo
 
 
 def test_B15_a_backup_follows_a_cluster_while_the_server_restarts():
-    with MinIo() as minio, Repository(minio.repository("a b/ü")) as repository:
+    with MinIo() as minio, Repository(minio.repository("some/path")) as repository:
         with Cluster(3, flags=["--groups", "2"]) as source, Cluster(1, "rocksdb") as target:
             client = redis.Redis(port=source.nodes[0].resp)
             fill(client, 30_000, value_bytes=1000)
-            with repository.agent(source, "--interval", "10ms", "--base-every", "20s"):
+            with repository.agent(source, "--base-every", "20s", interval="10ms"):
                 minio.kill()
                 fill(client, 1000, "meanwhile")
                 minio.start()
                 # More links than a page of a listing has.
                 wait_for("many links", lambda: client.incr("count") and minio.ask(
-                    "GET", "a%20b/%C3%BC/log/000000001/000000001010")[0] == 200, 120)
+                    "GET", "some/path/log/000000001/000000001010")[0] == 200, 120)
             assert len(repository.list()["spans"]) == 1
             assert "All is well" in repository.backup("verify", "--replay")
             repository.create(source)

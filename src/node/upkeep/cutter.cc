@@ -76,7 +76,8 @@ void Cutter::hold(const AttemptPtr& attempt) {
   for (const NodeId node : attempt->nodes) {
     auto answered = [this, attempt, node, waiting, began](const Result<std::string>& answer) {
       if (attempt->stage != Attempt::Stage::kHolding) return;
-      const Result<NodePositions> survey = answer.ok() ? read_fields<NodePositions>(*answer, "a survey") : answer.status();
+      const Result<NodePositions> survey =
+          answer.ok() ? read_fields<NodePositions>(*answer, "a survey") : answer.status();
       if (survey.ok()) attempt->judge->add_first(node, *survey);
       const bool is_complete = attempt->judge->leaderless().empty();
       if (is_complete) round_trip_ = parts_.home().loop().precise_now() - began;
@@ -99,7 +100,8 @@ void Cutter::release(const AttemptPtr& attempt) {
   for (const NodeId node : attempt->nodes) {
     send_(node, {}, 2 * kHoldMax, [this, attempt, node, waiting](const Result<std::string>& answer) {
       if (attempt->stage != Attempt::Stage::kReleasing) return;
-      const Result<NodePositions> survey = answer.ok() ? read_fields<NodePositions>(*answer, "a survey") : answer.status();
+      const Result<NodePositions> survey =
+          answer.ok() ? read_fields<NodePositions>(*answer, "a survey") : answer.status();
       if (survey.ok()) attempt->judge->add_second(node, *survey);
       Result<std::map<api::GroupLife, EntryId>> last = attempt->judge->verdict();
       if (!last.ok() && --*waiting > 0) return;
@@ -160,8 +162,8 @@ NodePositions Cutter::survey_worker(size_t number, Micros hold) {
   for (const auto& [id, replica] : worker.replicas()) {
     if (!replica->running()) continue;
     const raft::Core& core = replica->core();
-    ReplicaPosition& each =
-        survey.emplace_back(ReplicaPosition{.life = {id, replica->born}, .term = core.term(), .leads = replica->leads()});
+    ReplicaPosition& each = survey.emplace_back(
+        ReplicaPosition{.life = {id, replica->born}, .term = core.term(), .leads = replica->leads()});
     if (!each.leads) continue;
     each.last = core.last_id();
     each.commit = core.commit_index();

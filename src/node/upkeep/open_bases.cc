@@ -2,79 +2,39 @@
 
 #include <fmt/core.h>
 
-#include "engine/snapshot_file.h"
+#include "base/log.h"
 #include "node/upkeep/cutter.h"
+#include "node/upkeep/snapshot_bytes.h"
 
 namespace flux::node {
 namespace {
 
-constexpr size_t kBasePieceBytes = 2_MiB;
 constexpr size_t kOpenBasesMax = 64;
+constexpr size_t kReadsOfBaseMax = 2;  // that wait for the executor
 // An agent that was killed has this long to come back and go on.
 constexpr Micros kBaseIdleMax = Millis(600'000);
+constexpr Micros kBaseLook = Millis(100);
+// A snapshot in memory may cost this much, or a quarter of the node's memory.
+constexpr uint64_t kCopiedLeavesBytes = 64_MiB;
 
 }  // namespace
 
-// The bytes of a snapshot file that is never written.
-class OpenBases::SnapshotBytes {
- public:
-  SnapshotBytes(std::unique_ptr<engine::Snapshot> snapshot, std::string meta)
-      : snapshot_(std::move(snapshot)), meta_(std::move(meta)) {}
-
-  // Does a bounded amount of work, so it returns nothing if `offset` is far from the last one.
-  Result<std::string> read_at(uint64_t offset) {
-    if (writer_ == nullptr || offset < begin_) rewind();
-    drop_before(offset);
-    if (bytes_.empty() && !is_finished_) {
-      FLUX_TRY(is_finished_, save_->step(kBasePieceBytes));
-      if (is_finished_) FLUX_RETURN_IF_ERROR(writer_->finish().status());
-      drop_before(offset);
-    }
-    return bytes_;
-  }
-
- private:
-  void rewind() {
-    bytes_.clear();
-    begin_ = 0;
-    is_finished_ = false;
-    writer_ = engine::SnapshotWriter::append_to(bytes_, meta_);
-    save_.emplace(*snapshot_, *writer_);
-  }
-  void drop_before(uint64_t offset) {
-    const size_t count = std::min<uint64_t>(offset - begin_, bytes_.size());
-    bytes_.erase(0, count);
-    begin_ += count;
-  }
-
-  const std::unique_ptr<engine::Snapshot> snapshot_;
-  const std::string meta_;
-  std::string bytes_;
-  uint64_t begin_ = 0;  // the offset of bytes_
-  bool is_finished_ = false;
-  std::unique_ptr<engine::SnapshotWriter> writer_;
-  std::optional<engine::SnapshotSave> save_;
-};
-
 struct OpenBases::Base {
-  // The worker of the replica sets one of these, and then the loop of group 0 sets `state`.
-  std::unique_ptr<env::File> file;
-  std::unique_ptr<SnapshotBytes> stream;
-  std::optional<Status> state;  // none: the snapshot is not ready
-
-  bool is_being_read = false;
+  GroupId group;
+  std::unique_ptr<SnapshotBytes> bytes;    // for the background executor
+  std::optional<uint64_t> memory_at_open;  // while the snapshot is in memory
+  size_t reads = 0;
   MonoTime used;
 };
 
+OpenBases::OpenBases(const UpkeepParts& parts) : parts_(parts) {
+  SnapshotBytes::remove_leftovers(parts.shared.world.fs, parts.shared.options.data_dir);
+}
+
 void OpenBases::open(const api::OpenBase& call, api::CallDone done) {
-  if (bases_.size() >= kOpenBasesMax) {
-    bases_.erase(std::ranges::min_element(bases_, {}, [](const auto& each) { return each.second->used; }));
-  }
-  const BasePtr base = std::make_shared<Base>();
-  base->used = parts_.home().loop().now();
-  if (bases_.insert_or_assign(call.id, base).second) close_when_idle(call.id);
-  done = parts_.back_home([this, id = call.id, done = std::move(done)](Result<std::string> answer) mutable {
-    if (!answer.ok()) close(id);
+  const BasePtr base = std::make_shared<Base>(Base{.group = call.life.group});
+  done = parts_.back_home([this, id = call.id, base, done = std::move(done)](Result<std::string> answer) mutable {
+    if (answer.ok()) add(id, base);
     done(std::move(answer));
   });
   env::Loop& loop = parts_.workers.owner(call.life.group).loop();
@@ -94,72 +54,76 @@ void OpenBases::open_when_ready(const api::OpenBase& call, const BasePtr& base, 
     return refuse("has no such replica");
   }
   const Index applied = replica->state_machine().applied().index;
-  if (replica->is_readable() && !worker.is_saving(call.life.group) && applied >= call.at_least &&
-      applied == replica->core().applied_index()) {
-    return done(snapshot(*replica, base));
+  if (replica->is_readable() && applied >= call.at_least && applied == replica->core().applied_index()) {
+    const raft::SnapshotMeta meta = replica->snapshot_meta();
+    base->bytes = std::make_unique<SnapshotBytes>(replica->engine().snapshot(), meta);
+    api::OpenedBase opened{.node = parts_.shared.identity.node, .last = meta.last};
+    for (const engine::Family family : engine::kFamilies) {
+      opened.bytes += replica->engine().approximate_bytes(family, "", "");
+    }
+    return done(write_fields(opened));
   }
-  if (worker.loop().now() >= until) return refuse("is behind, or is saving another snapshot");
+  if (worker.loop().now() >= until) return refuse("is behind");
   worker.loop().call_after(Millis(2), [this, call, base, until, done = std::move(done)]() mutable {
     open_when_ready(call, base, until, std::move(done));
   });
 }
 
-Result<std::string> OpenBases::snapshot(Replica& replica, const BasePtr& base) {
-  const auto set_state = [this, base](Status state) {
-    parts_.home().loop().post([base, state = std::move(state)] { base->state = state; });
-  };
-  const raft::SnapshotMeta meta = replica.snapshot_meta();
-  api::OpenedBase opened{.node = parts_.shared.identity.node, .last = meta.last};
-  for (const engine::Family family : engine::kFamilies) {
-    opened.bytes += replica.engine().approximate_bytes(family, "", "");
+void OpenBases::add(uint64_t id, const BasePtr& base) {
+  close(id);
+  if (bases_.size() >= kOpenBasesMax) {
+    close(std::ranges::min_element(bases_, {}, [](const auto& each) { return each.second->used; })->first);
   }
-  if (parts_.shared.options.engine == EngineKind::kMemory) {
-    parts_.workers.owner(replica.id()).take_snapshot(replica, [this, base, set_state](Result<SavedSnapshot> saved) {
-      if (!saved.ok()) return set_state(saved.status());
-      Result<std::unique_ptr<env::File>> file = parts_.shared.world.fs.open(saved->path, env::OpenMode::kRead);
-      if (file.ok()) base->file = std::move(*file);
-      set_state(file.status());
-    });
-  } else {
-    std::string encoded;
-    Encoder encoder(encoded);
-    raft::encode(encoder, meta);
-    base->stream = std::make_unique<SnapshotBytes>(replica.engine().snapshot(), std::move(encoded));
-    set_state({});
-  }
-  return write_fields(opened);
+  base->used = parts_.home().loop().now();
+  if (parts_.shared.options.engine == EngineKind::kMemory) base->memory_at_open = parts_.shared.admission.memory_used();
+  bases_[id] = base;
+  look_after(id);
 }
 
 void OpenBases::read(const api::ReadBase& call, api::CallDone done) {
   const auto found = bases_.find(call.id);
   if (found == bases_.end()) return done(Status(ErrorCode::kNotFound, "the node has closed the snapshot"));
   const BasePtr base = found->second;
-  base->used = parts_.home().loop().now();
-  if (!base->state || base->is_being_read) return done(std::string());
-  if (!base->state->ok()) return done(Status(ErrorCode::kNotFound, "no snapshot: " + base->state->message()));
-  base->is_being_read = true;
+  env::Loop& loop = parts_.home().loop();
+  base->used = loop.now();
+  if (base->reads == kReadsOfBaseMax) return done(std::string());
+  ++base->reads;
   const auto piece = std::make_shared<Result<std::string>>(std::string());
-  parts_.shared.world.background.submit(
-      parts_.home().loop(),
-      [base, piece, offset = call.offset] {
-        *piece = base->file != nullptr ? base->file->read_at(offset, kBasePieceBytes) : base->stream->read_at(offset);
-      },
-      [] {},
+  env::Executor& background = parts_.shared.world.background;
+  background.submit(
+      loop, [base, piece, offset = call.offset] { *piece = base->bytes->read_at(offset); }, [] {},
       [base, piece, done = std::move(done)]() mutable {
-        base->is_being_read = false;
+        --base->reads;
         if (!piece->ok()) *piece = Status(ErrorCode::kNotFound, "no snapshot: " + piece->status().message());
         done(std::move(*piece));
       });
+  background.submit(loop, [base] { base->bytes->read_ahead(); }, [] {}, [] {});
 }
 
-void OpenBases::close(uint64_t id) { bases_.erase(id); }
+void OpenBases::close(uint64_t id) {
+  auto closed = bases_.extract(id);
+  if (closed.empty()) return;
+  // The snapshot may be the last reference to much memory.
+  parts_.shared.world.background.submit(
+      parts_.home().loop(), [base = std::move(closed.mapped())] { base->bytes.reset(); }, [] {}, [] {});
+}
 
-void OpenBases::close_when_idle(uint64_t id) {
+void OpenBases::look_after(uint64_t id) {
   const auto found = bases_.find(id);
   if (found == bases_.end()) return;
+  const BasePtr base = found->second;
   env::Loop& loop = parts_.home().loop();
-  if (loop.now() >= found->second->used + kBaseIdleMax) return close(id);
-  loop.call_at(found->second->used + kBaseIdleMax, [this, id] { close_when_idle(id); });
+  if (loop.now() >= base->used + kBaseIdleMax) return close(id);
+  loop.call_after(kBaseLook, [this, id] { look_after(id); });
+  if (!base->memory_at_open) return;
+  const uint64_t used = parts_.shared.admission.memory_used(), limit = parts_.shared.admission.memory_bytes_max();
+  const bool has_grown = used > *base->memory_at_open + std::max(*base->memory_at_open / 4, kCopiedLeavesBytes);
+  if (!has_grown && (limit == 0 || used < limit - limit / 5)) return;
+  log::info("group {}: the snapshot for a backup may take too much memory -> moving it to the disk", base->group);
+  base->memory_at_open.reset();
+  parts_.shared.world.background.submit(
+      loop, [this, base] { base->bytes->move_to_disk(parts_.shared.world.fs, parts_.shared.options.data_dir); }, [] {},
+      [] {});
 }
 
 }  // namespace flux::node

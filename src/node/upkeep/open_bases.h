@@ -1,7 +1,7 @@
 // The snapshots that this node hands out to backup agents. Owned by the loop of group 0.
 //
-// A replica in memory saves a file, because its snapshot would keep every changed leaf in memory while a slow agent
-// reads. RocksDB makes the bytes of the same file from a snapshot, piece by piece, and needs no room on the disk.
+// A snapshot in memory keeps a copy of every leaf that changes while an agent reads. If that takes much memory, the
+// snapshot moves to the disk.
 #pragma once
 
 #include "api/backup_calls.h"
@@ -11,21 +11,20 @@ namespace flux::node {
 
 class OpenBases {
  public:
-  explicit OpenBases(const UpkeepParts& parts) : parts_(parts) {}
+  explicit OpenBases(const UpkeepParts& parts);
 
   void open(const api::OpenBase& call, api::CallDone done);
   void read(const api::ReadBase& call, api::CallDone done);
   void close(uint64_t id);
 
  private:
-  class SnapshotBytes;
   struct Base;
   using BasePtr = std::shared_ptr<Base>;
-  // These run on the loop of the replica's worker.
+  // Runs on the loop of the replica's worker.
   void open_when_ready(const api::OpenBase& call, const BasePtr& base, MonoTime until, api::CallDone done);
-  Result<std::string> snapshot(Replica& replica, const BasePtr& base);
-
-  void close_when_idle(uint64_t id);
+  void add(uint64_t id, const BasePtr& base);
+  // Runs at intervals while the base is open.
+  void look_after(uint64_t id);
 
   const UpkeepParts parts_;
   std::map<uint64_t, BasePtr> bases_;

@@ -2,12 +2,62 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
 #include <limits>
 #include <utility>
 
-#include "server/http/upkeep_routes.h"
+#include "api/upkeep.h"
 
 namespace flux::server::http {
+namespace {
+
+double seconds_since(WallMillis then, WallMillis now) { return static_cast<double>(now - std::min(then, now)) / 1000; }
+
+void add_upkeep_metrics(MetricsBuilder& builder, const api::NodeStatus& status) {
+  if (status.upkeep == nullptr) return;
+  const api::Upkeep& upkeep = *status.upkeep;
+  // Every continuous backup must be fresh. Of single backups, the newest one counts.
+  std::optional<WallMillis> oldest_continuous, newest_single;
+  for (const auto& [id, report] : upkeep.backups) {
+    const WallMillis at = report.complete_at != WallMillis() ? report.complete_at : report.reported;
+    if (report.is_continuous) oldest_continuous = std::min(oldest_continuous.value_or(at), at);
+    if (!report.is_continuous && report.complete_at != WallMillis()) {
+      newest_single = std::max(newest_single.value_or(at), at);
+    }
+  }
+  if (const std::optional<WallMillis> at = oldest_continuous ? oldest_continuous : newest_single) {
+    builder.gauge("fluxkv_backup_age_seconds", "Time since the moment up to which the backup has every write.",
+                  seconds_since(*at, status.now));
+    builder.gauge("fluxkv_backup_continuous", "1 if an agent is expected to follow the cluster.",
+                  oldest_continuous ? 1 : 0);
+  }
+  builder.gauge("fluxkv_restoring", "1 while a whole restore keeps clients out.", upkeep.restore ? 1 : 0);
+  const auto label = [](GroupId group) { return Labels{{"group", fmt::format("{}", group)}}; };
+  for (const auto& [group, record] : upkeep.scrubs) {
+    builder.gauge("fluxkv_group_diverged", "1 if replicas of the group differ and are not repaired yet.",
+                  has_diverged(record) ? 1 : 0, label(group));
+  }
+  for (const auto& [group, record] : upkeep.scrubs) {
+    builder.counter("fluxkv_group_repairs_total", "Replicas that differed from the others and were repaired.",
+                    static_cast<double>(record.repairs), label(group));
+  }
+  for (const auto& [group, record] : upkeep.scrubs) {
+    builder.gauge("fluxkv_group_damaged_replicas", "Replicas whose files had damage at the newest scrub.",
+                  static_cast<double>(record.damage.size()), label(group));
+  }
+  for (const auto& [group, record] : upkeep.scrubs) {
+    if (record.time == WallMillis()) continue;
+    builder.gauge("fluxkv_group_scrub_age_seconds", "Time since the replicas of the group were compared.",
+                  seconds_since(record.time, status.now), label(group));
+  }
+}
+
+}  // namespace
+
+bool has_diverged(const api::ScrubRecord& record) {
+  const auto differs = [&](const auto& each) { return each.second != record.hashes.begin()->second; };
+  return !record.wrong.empty() || (!record.trusted && std::ranges::any_of(record.hashes, differs));
+}
 
 prometheus::ClientMetric& MetricsBuilder::add(const std::string& name, const std::string& help,
                                               prometheus::MetricType type, const Labels& labels) {

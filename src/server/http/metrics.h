@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "api/admin_service.h"
+#include "api/upkeep.h"
 #include "base/histogram.h"
 #include "server/request_times.h"
 
@@ -37,5 +38,8 @@ class MetricsBuilder {
 };
 
 void add_status_metrics(MetricsBuilder& builder, const api::NodeStatus& status);
+
+// Whether replicas differ, and are not repaired yet.
+bool has_diverged(const api::ScrubRecord& record);
 
 }  // namespace flux::server::http

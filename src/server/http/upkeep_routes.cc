@@ -9,6 +9,7 @@
 #include "api/tool_calls.h"
 #include "api/upkeep.h"
 #include "server/http/json.h"
+#include "server/http/metrics.h"
 
 namespace flux::server::http {
 namespace {
@@ -16,13 +17,6 @@ namespace {
 namespace json = boost::json;
 
 std::string hex_id(uint64_t id) { return fmt::format("{:016x}", id); }
-
-double seconds_since(WallMillis then, WallMillis now) { return static_cast<double>(now - std::min(then, now)) / 1000; }
-
-bool has_diverged(const api::ScrubRecord& record) {
-  const auto differs = [&](const auto& each) { return each.second != record.hashes.begin()->second; };
-  return !record.wrong.empty() || (!record.trusted && std::ranges::any_of(record.hashes, differs));
-}
 
 json::value backups_json(const api::NodeStatus& status) {
   json::array backups;
@@ -129,41 +123,6 @@ void add_upkeep_operations(Operations& operations) {
   add_call(kBackup, "A call of 'fluxkv backup'", post_call<kBackup>, "flux.backup", 1_MiB);
   add_call(kRestore, "A call of 'fluxkv restore'", post_call<kRestore>, "flux.restore", api::kEntryBytesMax);
   add_call(kRecovery, "A call of 'fluxctl recover'", post_call<kRecovery>, "flux.cluster", 8_MiB);
-}
-
-void add_upkeep_metrics(MetricsBuilder& builder, const api::NodeStatus& status) {
-  if (status.upkeep == nullptr) return;
-  const api::Upkeep& upkeep = *status.upkeep;
-  // Every continuous backup must be fresh. Of single backups, the newest one counts.
-  std::optional<WallMillis> oldest_continuous, newest_single;
-  for (const auto& [id, report] : upkeep.backups) {
-    const WallMillis at = report.complete_at != WallMillis() ? report.complete_at : report.reported;
-    if (report.is_continuous) oldest_continuous = std::min(oldest_continuous.value_or(at), at);
-    if (!report.is_continuous && report.complete_at != WallMillis()) {
-      newest_single = std::max(newest_single.value_or(at), at);
-    }
-  }
-  if (const std::optional<WallMillis> at = oldest_continuous ? oldest_continuous : newest_single) {
-    builder.gauge("fluxkv_backup_age_seconds", "Time since the moment up to which the backup has every write.",
-                  seconds_since(*at, status.now));
-    builder.gauge("fluxkv_backup_continuous", "1 if an agent is expected to follow the cluster.",
-                  oldest_continuous ? 1 : 0);
-  }
-  builder.gauge("fluxkv_restoring", "1 while a whole restore keeps clients out.", upkeep.restore ? 1 : 0);
-  const auto label = [](GroupId group) { return Labels{{"group", fmt::format("{}", group)}}; };
-  for (const auto& [group, record] : upkeep.scrubs) {
-    builder.gauge("fluxkv_group_diverged", "1 if replicas of the group differ and are not repaired yet.",
-                  has_diverged(record) ? 1 : 0, label(group));
-  }
-  for (const auto& [group, record] : upkeep.scrubs) {
-    builder.counter("fluxkv_group_repairs_total", "Replicas that differed from the others and were repaired.",
-                    static_cast<double>(record.repairs), label(group));
-  }
-  for (const auto& [group, record] : upkeep.scrubs) {
-    if (record.time == WallMillis()) continue;
-    builder.gauge("fluxkv_group_scrub_age_seconds", "Time since the replicas of the group were compared.",
-                  seconds_since(record.time, status.now), label(group));
-  }
 }
 
 }  // namespace flux::server::http

@@ -59,8 +59,10 @@ const ScriptText& calling_script() {
 // after its commit.
 class Execution final : private ProgramCall {
  public:
-  Execution(Session& of, std::unique_ptr<Transaction> transaction)
+  enum class Listings : uint8_t { kInProgram, kAfterCommit };
+  Execution(Session& of, std::unique_ptr<Transaction> transaction, Listings listings = Listings::kInProgram)
       : session_(&of),
+        listings_(listings),
         transaction_(std::move(transaction)),
         protocol_(of.protocol()),
         selected_(of.keyspace()),
@@ -98,7 +100,9 @@ class Execution final : private ProgramCall {
       commands.push_back(
           api::Compare{.key = api::decoded_key(key), .condition = condition, .if_version = seen.version});
     }
-    find_listings();
+    if (listings_ == Listings::kInProgram) find_listings();
+    if (last_write_ == nullptr) listings_ = Listings::kAfterCommit;
+    pauses_ = listings_ == Listings::kInProgram;  // it may run again
     find_first_key();
     if (commands.empty() && first_key_) {
       commands.push_back(api::declared(*first_key_));
@@ -228,6 +232,12 @@ class Execution final : private ProgramCall {
   Session* connection() override { return &*session_; }
 
   void finish(uint64_t slot, api::WriteReply done) {
+    // A script cannot return as many keys as KEYS can. Nothing has happened so far.
+    if (done.status.code() == ErrorCode::kTooLarge && listings_ == Listings::kInProgram) {
+      run(std::make_unique<Execution>(*session_, std::move(transaction_), Listings::kAfterCommit));
+      session_->resume_requests();
+      return session_->complete(slot, [](Reply&) {});
+    }
     std::string first;
     Reply reply(first, protocol_);
     const std::span<api::CommandResult> results = done.results;
@@ -268,7 +278,8 @@ class Execution final : private ProgramCall {
   }
 
   const SessionPtr session_;
-  const std::unique_ptr<Transaction> transaction_;
+  Listings listings_;
+  std::unique_ptr<Transaction> transaction_;
   const int protocol_;
   std::optional<api::KeyspaceRef> selected_;  // for the step that is being planned; nullopt: it does not exist
   std::string selected_name_;
