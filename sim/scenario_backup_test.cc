@@ -393,6 +393,24 @@ TEST_F(ScenarioBackup, B14_prune_is_killed_at_every_step) {
   EXPECT_EQ(restored(), site->values()) << "the newest cut stays";
 }
 
+TEST_F(ScenarioBackup, clock_that_was_far_ahead_neither_prunes_all_nor_ends_pruning) {
+  site = std::make_unique<Site>(338, 1, with(1, 1, 1));
+  constexpr backup::AgentOptions kPruning{
+      .is_continuous = true, .interval = Millis(200), .base_every = Millis(2'000), .keep = Millis(20'000)};
+  ASSERT_TRUE(run(*make_agent(kPruning), Millis(5'000)).ok());
+  const WallMillis first = inventory().history.spans.front().first.time;
+  for (const int64_t ahead_ms : {86'400'000, 0}) {
+    site->nodes.kill(0);
+    site->nodes.set_wall_offset(0, ahead_ms);
+    ASSERT_TRUE(site->nodes.start(0).ok());
+    ASSERT_TRUE(run(*make_agent(kPruning), Millis(ahead_ms > 0 ? 5'000 : 40'000)).ok());
+    const WallMillis oldest = inventory().history.spans.front().first.time;
+    EXPECT_TRUE(ahead_ms > 0 ? oldest == first : oldest > first + 15'000 && oldest < now()) << ahead_ms;
+  }
+  for (auto& [name, bytes] : store->objects) bytes.resize(name.starts_with("start/") ? 0 : bytes.size());
+  expect_sound();
+}
+
 TEST_F(ScenarioBackup, B14_prune_races_a_restore) {
   start();
   put("k", "1");

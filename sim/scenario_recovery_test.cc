@@ -1,9 +1,13 @@
 // Goal: after the loss of a quorum, `fluxctl recover` keeps a prefix of each log, or keeps the cluster closed.
 #include <gmock/gmock.h>
 
+#include "backup/agent.h"
 #include "backup/recover.h"
+#include "backup/restore.h"
+#include "backup/testing/memory_store.h"
 #include "raft/message_codec.h"
 #include "scenario_shards.h"
+#include "tool_connection.h"
 
 namespace flux::sim {
 namespace {
@@ -32,6 +36,7 @@ class SimConnection final : public backup::Connection {
     return changes_left_ == 0 ? Status(ErrorCode::kIo, "killed") : std::move(**answer);
   }
   MonoTime now() override { return nodes_.world().now(); }
+  WallMillis wall_now() override { return nodes_.world().wall_now(); }
   void sleep(Micros time) override { nodes_.pass(time); }
   uint64_t entropy() override { return nodes_.world().rng().next(); }
   bool is_thread_safe() const override { return false; }
@@ -208,6 +213,32 @@ TEST(Recovery, B25_recover_in_a_joint_change) {
   }
 }
 
+// A torn cluster is saved, and its backup has every key or names what it lacks.
+void expect_best_effort(Nodes& nodes) {
+  const auto store = std::make_shared<backup::testing::MemoryStore>();
+  ASSERT_TRUE(backup::Repository::create(*store, api::RepositoryId(1), {}).ok());
+  const auto repository = backup::Repository::open(store, {}, std::launch::deferred).value();
+  const auto connect = [](Nodes& to) {
+    return ToolConnection<Nodes>(
+        to.world(), to, [&to] { return to.size(); },
+        [&to](Micros time, const std::function<bool()>& done) { to.until(done, time); }, Rng(1));
+  };
+  auto from = connect(nodes);
+  for (const auto agent = backup::Agent::start(from, *repository, {}).value(); !agent->is_done();) {
+    const Result<Micros> pause = agent->step();
+    ASSERT_EQ(pause.status().to_string(), "ok");
+    from.sleep(*pause);
+  }
+  Nodes fresh(1, 1);
+  auto to = connect(fresh);
+  const backup::Target target(to);
+  EXPECT_THAT(backup::plan_restore(*repository, target, {}, {}).status().message(), HasSubstr("--best-effort"));
+  const backup::RestorePlan plan = backup::plan_restore(*repository, target, {.best_effort = true}, {}).value();
+  const backup::Restored done = backup::restore(*repository, target, plan).value();
+  EXPECT_EQ(count_keys(fresh, 0), done.stored);
+  EXPECT_EQ(done.notes.size(), done.stored < kKeys ? 1U : 0U);
+}
+
 // At each stage of a move, the survivor stops hearing one group, or the others are lost at once. Returns the outcome;
 // empty if the move has no such stage.
 std::string recover_in_a_move(size_t stage, GroupId lagging) {
@@ -235,7 +266,7 @@ std::string recover_in_a_move(size_t stage, GroupId lagging) {
   restart(nodes, 2);
   nodes.pass(Millis(5'000));
   EXPECT_THAT(nodes.get(2, "k0").status.to_string(), HasSubstr("a recovery has begun"));
-  for (const GroupId group : {kControlGroup, kOne, kTwo}) EXPECT_EQ(nodes.leader(group), 2U) << "a backup needs it";
+  expect_best_effort(nodes);
   return "torn";
 }
 
@@ -261,6 +292,13 @@ TEST(Recovery, is_refused_while_it_is_not_needed_or_not_safe) {
   EXPECT_THAT(outcome(recover(nodes, {1, 2})), HasSubstr("does not reach"));
   EXPECT_THAT(outcome(recover(nodes, {2}, {kDataGroup})), HasSubstr("cannot be dropped"));
   for (const size_t i : {1U, 2U}) EXPECT_FALSE(nodes.fs(i).exists("/data/recovery").value());
+}
+
+TEST(Recovery, is_refused_while_a_survivor_has_a_halted_replica) {
+  Nodes nodes(1, 3);
+  lose(nodes, {0});
+  nodes.in_turn(2, [&] { nodes.replica(2).halt({ErrorCode::kNoSpace, "the disk is full"}); });
+  EXPECT_THAT(outcome(recover(nodes, {1, 2})), HasSubstr("group 1 on 'n3' has halted"));
 }
 
 TEST(Recovery, the_newest_log_is_kept_and_later_writes_are_lost) {

@@ -102,6 +102,59 @@ TEST_F(ScenarioRestore, cancelled_restore_leaves_an_empty_cluster) {
   EXPECT_TRUE(fresh.contents() == site->contents());
 }
 
+TEST_F(ScenarioRestore, restore_does_not_go_on_after_half_a_cancel) {
+  start();
+  fill();
+  create();
+  for (int calls = 2;; ++calls) {
+    Site fresh(345, 1, with(2, 1, 2));
+    kill_after(fresh, 20);
+    ASSERT_FALSE(restore(fresh, {}).ok());
+    kill_after(fresh, calls);
+    if (backup::cancel_restore(fresh.target).ok()) return;
+    fresh.connection.before = nullptr;
+    EXPECT_NE(restore(fresh, {}).status().message().find("repeat 'fluxkv restore --cancel'"), std::string::npos);
+    ASSERT_TRUE(backup::cancel_restore(fresh.target).ok());
+    EXPECT_TRUE(fresh.values().empty());
+  }
+}
+
+TEST_F(ScenarioRestore, flushes_between_the_same_two_cuts_are_told_apart) {
+  start();
+  ASSERT_TRUE(run(*make_agent(kFollowing), Millis(500)).ok());
+  std::vector<WallMillis> times;
+  for (const int pause_ms : {20, 20'000, 20}) {
+    put_many(std::to_string(times.size()), 10);
+    times.push_back(now());
+    flush_all();
+    site->nodes.pass(Millis(pause_ms));
+  }
+  ASSERT_TRUE(run(*make_agent(kFollowing), Millis(500)).ok());
+  EXPECT_EQ(inventory().history.flushes.size(), 3U);
+  for (const size_t wanted : {2U, 1U, 0U}) {
+    const std::optional<WallMillis> at = wanted == 2 ? std::nullopt : std::optional(times[wanted]);
+    ASSERT_EQ(restore(*site, live({.at = at, .until_flush = true})).value().stored, 10U) << wanted;
+    EXPECT_TRUE(site->values().contains(fmt::format("default/{}9", wanted)));
+  }
+}
+
+TEST_F(ScenarioRestore, undo_says_when_a_group_has_lost_its_log) {
+  start();
+  put_many("k", 100);
+  const auto agent = make_agent(kFollowing);
+  ASSERT_TRUE(run(*agent, Millis(500)).ok());
+  flush_all();
+  site->connection.before = [](std::string_view request) {
+    const api::BackupCall call = read_fields<api::BackupCall>(request, "").value();
+    const auto* const read = std::get_if<api::ReadLog>(&call);
+    return read != nullptr && read->life.group == kTwo ? Status(ErrorCode::kNotFound, "lost") : Status();
+  };
+  ASSERT_TRUE(run(*agent, Millis(500)).ok());
+  site->connection.before = nullptr;
+  const backup::Restored done = restore(*site, live({.until_flush = true})).value();
+  EXPECT_TRUE(done.is_partial && done.stored > 0 && done.stored < 100) << done.stored;
+}
+
 TEST_F(ScenarioRestore, live_restore_keeps_or_replaces_and_deletes_nothing) {
   start();
   put("a:1", "old"), put("a:2", "old"), put("b:1", "old");

@@ -27,6 +27,7 @@ class ToolConnection final : public backup::Connection {
     return answer;
   }
   MonoTime now() override { return world_.now(); }
+  WallMillis wall_now() override { return world_.wall_now(); }
   void sleep(Micros time) override {
     const auto is_over = std::make_shared<bool>(false);
     world_.after(time, [is_over] { *is_over = true; });

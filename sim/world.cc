@@ -62,8 +62,12 @@ void SimLoop::set_drift(int64_t ppm) {
   drift_ppm_ = ppm;
 }
 
+WallMillis World::wall_now() const {
+  return WallMillis(static_cast<uint64_t>(kEpochMs + now_.since_start().count() / 1000));
+}
+
 WallMillis SimLoop::wall_now() const {
-  const int64_t true_ms = kEpochMs + world_.now().since_start().count() / 1000;
+  const auto true_ms = static_cast<int64_t>(world_.wall_now().value());
   return WallMillis(static_cast<uint64_t>(true_ms + clock_.wall_offset_ms));
 }
 

@@ -142,6 +142,8 @@ class World {
   ~World();
 
   MonoTime now() const { return now_; }
+  // What a right wall clock shows.
+  WallMillis wall_now() const;
   Rng& rng() { return rng_; }
   SimNetwork& network() { return network_; }
 

@@ -132,7 +132,7 @@ struct MakeKeyspace {
   static void fields(auto& self, auto& io) { io(self.name, self.kind, self.replication, self.shards, self.split_at); }
 };
 
-// Carries out an encoded request of Load commands, and returns LoadCounts. During a whole restore the request may be a
+// Carries out an encoded request of Load commands, and returns LoadCounts. While a restore is cancelled, it may be a
 // DeleteRange instead.
 struct LoadKeys {
   std::string_view request;

@@ -277,7 +277,9 @@ void Agent::prune_if_due() {
   }
   if (options_.keep == Micros(0) || !has_stored_cut_ || pruning_.valid() || connection_.now() < next_prune_at_) return;
   next_prune_at_ = connection_.now() + std::min<Micros>(options_.keep / 4, std::chrono::hours(1));
-  pruning_ = std::async(repository_.launch(), [this, now = chain_.complete_at()]() -> Result<Start> {
+  // One clock that is far ahead must not end the whole history.
+  const WallMillis now = std::min(chain_.complete_at(), connection_.wall_now());
+  pruning_ = std::async(repository_.launch(), [this, now]() -> Result<Start> {
     FLUX_TRY(const PrunePlan plan, plan_prune(repository_, now, options_.keep));
     FLUX_RETURN_IF_ERROR(prune(repository_, plan).status());
     return plan.start;

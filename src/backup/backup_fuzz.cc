@@ -39,7 +39,6 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string_view bytes(reinterpret_cast<const char*>(data), size);
   one_spelling<api::BackupCall>(bytes);
   one_spelling<api::RestoreCall>(bytes);
-  one_spelling<Start>(bytes);
   one_spelling<Link>(bytes);
   std::ignore = Sealer::open(bytes, std::nullopt);
   std::ignore = number_in(bytes);

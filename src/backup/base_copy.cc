@@ -1,6 +1,7 @@
 #include "backup/base_copy.h"
 
 #include <fmt/core.h>
+#include <unistd.h>
 
 #include "engine/snapshot_format.h"
 
@@ -40,6 +41,8 @@ Status BaseCopy::store_checked() {
   storing_at_ = begin_;
   begin_ += std::exchange(checked_, 0);
   storing_ = std::async(repository_.launch(), [this, offset = storing_at_, piece = std::move(buffer_)] {
+    // The machine may also run a node, whose clients come first. On Linux this affects only the thread.
+    if (repository_.launch() == std::launch::async) std::ignore = ::nice(kNiceness);
     return repository_.put(piece_name(base_, offset), piece);
   });
   buffer_ = std::move(rest);

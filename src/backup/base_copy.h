@@ -12,6 +12,8 @@ class BaseCopy {
   // A piece ends with the first frame that makes it this large. So every copy of a base makes the same pieces.
   static constexpr size_t kPieceBytes = 8_MiB;
 
+  static constexpr int kNiceness = 10;
+
   // `offset`: the beginning of a piece; all pieces before it are stored.
   BaseCopy(Connection& connection, const Repository& repository, const Base& base, uint64_t offset)
       : connection_(connection), repository_(repository), base_(base), begin_(offset) {}

@@ -104,24 +104,36 @@ Result<size_t> ChainWriter::add_entries(api::GroupLife life, std::string entries
 
 void ChainWriter::look_at(api::GroupLife life, const api::LoggedEntry& entry) {
   if (entry.type != EntryType::kCommand) return;
-  for (kv::EntryReader reader(entry.data); !reader.done();) {
+  kv::EntryReader reader(entry.data);
+  bool flushes = false;
+  while (!reader.done()) {
     // An entry of a newer release is stored all the same.
     if (!reader.status().ok() || !reader.next(request_).ok()) return void(has_changes_ = true);
     has_changes_ = has_changes_ || !std::ranges::all_of(request_.commands, is_report);
-    if (life.group != kControlGroup && std::ranges::any_of(request_.commands, is_flush)) {
-      note_flush(wall_of(reader.stamp()));
-    }
+    flushes = flushes || std::ranges::any_of(request_.commands, is_flush);
   }
+  if (flushes && life.group != kControlGroup && next_.progress.is_in_span)
+    note_flush(life.group, wall_of(reader.stamp()));
 }
 
-void ChainWriter::note_flush(WallMillis time) {
-  if (!next_.progress.is_in_span) return;
+// Groups come one after the other, each with its flushes in order.
+void ChainWriter::note_flush(GroupId group, WallMillis time) {
   std::vector<Flush>& flushes = history_.flushes;
-  const bool is_known = !flushes.empty() && flushes.back().cut_before.link >= next_.progress.span.first.link &&
-                        time < flushes.back().time + kOneFlushMs;
-  if (!is_known) flushes.push_back({.time = time, .cut_before = next_.progress.span.last});
+  const Span& span = next_.progress.span;
+  const auto is_in_span = [&](const Flush& each) { return each.cut_before.link >= span.first.link; };
+  auto flush = std::ranges::find_if(flushes, [&](const Flush& each) {
+    return is_in_span(each) && each.time > flushed_until_[group] && time < each.time + kOneFlushMs &&
+           each.time < time + kOneFlushMs;
+  });
+  if (flush == flushes.end()) {
+    const auto later =
+        std::ranges::find_if(flushes, [&](const Flush& each) { return is_in_span(each) && each.time > time; });
+    flush = flushes.insert(later, {.time = time, .cut_before = span.last});
+  }
+  flush->time = std::min(flush->time, time);
+  flushed_until_[group] = flush->until = std::max(flush->until, time);
+  flush->last_link = number_;
   if (flushes.size() > kFlushesMax) flushes.erase(flushes.begin());
-  flushes.back().last_link = number_;
   has_new_history_ = true;
 }
 

@@ -44,7 +44,7 @@ class ChainWriter {
 
  private:
   void look_at(api::GroupLife life, const api::LoggedEntry& entry);
-  void note_flush(WallMillis time);
+  void note_flush(GroupId group, WallMillis time);
 
   const Repository& repository_;
   LinkNumber number_;  // of the next link
@@ -56,7 +56,8 @@ class ChainWriter {
   std::string unwritten_;  // a sealed link that the store may or may not have
   std::map<api::GroupLife, Tail> stored_tails_;
   WallMillis complete_at_;
-  api::DecodedRequest request_;  // reused, to save allocations
+  std::map<GroupId, WallMillis> flushed_until_;  // Flush::until of the newest one that a group has carried out
+  api::DecodedRequest request_;                  // reused, to save allocations
 };
 
 }  // namespace flux::backup

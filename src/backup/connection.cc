@@ -59,6 +59,7 @@ class HttpConnection final : public Connection {
   MonoTime now() override {
     return MonoTime(std::chrono::duration_cast<Micros>(std::chrono::steady_clock::now().time_since_epoch()));
   }
+  WallMillis wall_now() override { return system_wall_now(); }
   void sleep(Micros time) override { std::this_thread::sleep_for(time); }
   uint64_t entropy() override { return system_entropy(); }
   bool is_thread_safe() const override { return true; }
@@ -139,6 +140,11 @@ class HttpConnection final : public Connection {
 };
 
 }  // namespace
+
+WallMillis system_wall_now() {
+  const auto since_1970 = std::chrono::system_clock::now().time_since_epoch();
+  return WallMillis(static_cast<uint64_t>(std::chrono::duration_cast<Millis>(since_1970).count()));
+}
 
 std::unique_ptr<Connection> connect_over_http(std::shared_ptr<env::Network> network, std::vector<env::Address> nodes,
                                               client::Login login, Micros timeout) {

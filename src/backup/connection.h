@@ -20,6 +20,7 @@ class Connection {
   virtual Result<std::string> call(api::Tool tool, std::string_view request) = 0;
 
   virtual MonoTime now() = 0;
+  virtual WallMillis wall_now() = 0;
   virtual void sleep(Micros time) = 0;
   virtual uint64_t entropy() = 0;
   // Whether several threads may call at once.
@@ -38,6 +39,8 @@ constexpr bool may_pass(ErrorCode code) {
          code == ErrorCode::kNotLeader || code == ErrorCode::kTimeout || code == ErrorCode::kWrongShard ||
          code == ErrorCode::kCancelled;
 }
+
+WallMillis system_wall_now();
 
 // `nodes` are HTTP ports. Connections stay open between calls. REQUIRES: `nodes` is not empty.
 std::unique_ptr<Connection> connect_over_http(std::shared_ptr<env::Network> network, std::vector<env::Address> nodes,

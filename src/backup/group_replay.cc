@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include "backup/base_file.h"
+#include "kv/entry_codec.h"
 #include "node/replica/stored_membership.h"
 
 namespace flux::backup {
@@ -52,6 +53,7 @@ Status GroupReplay::apply(const Run& run, Index through) {
       }
       const Entry entry{
           .index = id.index, .term = id.term, .type = logged.type, .data = SharedBytes(std::string(logged.data))};
+      stamp_ = kv::EntryReader(logged.data).stamp();
       FLUX_RETURN_IF_ERROR(machine_.apply(entry, nullptr));
       if (entry.type == EntryType::kConfig) FLUX_RETURN_IF_ERROR(node::store_membership(machine_, entry).status());
     }

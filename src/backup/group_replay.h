@@ -18,6 +18,8 @@ class GroupReplay {
   Status apply(const Run& run, Index through = Index(UINT64_MAX));
 
   const Base& base() const { return base_; }
+  // Of the entry that is being applied.
+  Version stamp() const { return stamp_; }
   kv::StateMachine& machine() { return machine_; }
   engine::Engine& engine() { return *engine_; }
   // REQUIRES: this is group 0.
@@ -30,6 +32,7 @@ class GroupReplay {
   const std::unique_ptr<engine::Engine> engine_;
   node::ControlMachine control_;
   kv::StateMachine machine_;
+  Version stamp_;
 };
 
 }  // namespace flux::backup

@@ -17,7 +17,7 @@ Status no_cut(std::string why) { return {ErrorCode::kNotFound, std::move(why)}; 
 
 // Reads the newest link that can be used, with its history.
 Status read_newest_progress(const Repository& repository, Inventory& inventory) {
-  for (LinkNumber number = inventory.newest; number > LinkNumber(0) && number >= inventory.start.link;) {
+  for (LinkNumber number = inventory.newest; number > LinkNumber(0);) {
     Result<Repository::StoredLink> link = repository.link(number);
     if (link.ok()) {
       if (number == inventory.newest) inventory.fingerprint = link->fingerprint;
@@ -53,25 +53,34 @@ const Span* Inventory::span_of(LinkNumber cut) const {
   return found != history.spans.end() ? &*found : nullptr;
 }
 
-Result<Start> read_start(const Repository& repository) {
-  for (std::string tried;;) {
-    std::string newest;
-    FLUX_RETURN_IF_ERROR(repository.for_each_name("start/", [&](const std::string& name) {
-      if (number_in(name)) newest = name;
-      return Status();
-    }));
-    if (newest.empty()) return Start();
-    const Result<std::string> contents = repository.get(newest);
-    if (contents.ok()) return read_fields<Start>(*contents, "object " + newest);
-    // Pruning may have replaced it meanwhile.
-    if (std::exchange(tried, newest) == newest) return contents.status();
+Result<LinkNumber> read_start(const Repository& repository) {
+  LinkNumber newest;
+  FLUX_RETURN_IF_ERROR(repository.for_each_name("start/", [&](const std::string& name) {
+    newest = std::max(newest, LinkNumber(number_in(name).value_or(0)));
+    return Status();
+  }));
+  return newest;
+}
+
+Result<Start> start_at(const Repository& repository, const Inventory& inventory, LinkNumber cut) {
+  const Span* const span = inventory.span_of(cut);
+  if (span == nullptr) return Start();
+  const Result<api::Cut> known = read_cut(repository, cut);
+  if (!known.ok() && !is_damage(known.status())) return known.status();
+  Start start{.cut = {cut, known.ok() ? known->time : span->first.time}, .link = cut};
+  std::map<api::GroupLife, const Base*> used;
+  for (const Base& base : inventory.history.bases) {
+    if (base.finished > cut) start.link = std::min(start.link, base.began);
+    if (base.finished <= cut && (!known.ok() || known->last.contains(base.life))) used[base.life] = &base;
   }
+  for (const auto& [life, base] : used) start.bases.insert(base->id), start.link = std::min(start.link, base->began);
+  for (const Base& base : inventory.progress.copying) start.link = std::min(start.link, base.began);
+  return start;
 }
 
 void leave_out_pruned(const Start& start, History& history) {
-  std::erase_if(history.bases, [&](const Base& base) {
-    return base.finished <= start.cut.link && std::ranges::find(start.bases, base.id) == start.bases.end();
-  });
+  std::erase_if(history.bases,
+                [&](const Base& base) { return base.finished <= start.cut.link && !start.bases.contains(base.id); });
   std::erase_if(history.spans, [&](const Span& span) { return span.last.link < start.cut.link; });
   if (!history.spans.empty() && history.spans.front().first.link <= start.cut.link) {
     history.spans.front().first = start.cut;
@@ -82,10 +91,11 @@ void leave_out_pruned(const Start& start, History& history) {
 
 Result<Inventory> read_inventory(const Repository& repository) {
   Inventory inventory;
-  FLUX_TRY(inventory.start, read_start(repository));
+  FLUX_TRY(const LinkNumber oldest_cut, read_start(repository));
   FLUX_TRY(inventory.newest, repository.newest_link());
   FLUX_RETURN_IF_ERROR(read_newest_progress(repository, inventory));
   if (!inventory.history.spans.empty()) inventory.history.spans.back() = inventory.progress.span;
+  FLUX_TRY(inventory.start, start_at(repository, inventory, oldest_cut));
   leave_out_pruned(inventory.start, inventory.history);
   return inventory;
 }

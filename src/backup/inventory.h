@@ -1,9 +1,18 @@
 // What a repository has, as a few of its objects say: spans of cuts, bases and flushes. A value type.
 #pragma once
 
+#include <set>
+
 #include "backup/repository.h"
 
 namespace flux::backup {
+
+// What pruning has kept. All zeros: everything.
+struct Start {
+  CutPlace cut;              // the oldest one
+  LinkNumber link;           // the oldest one
+  std::set<uint64_t> bases;  // the ids of those that the cut uses
+};
 
 struct Inventory {
   LinkNumber newest;        // of all links, also if it is damaged
@@ -20,8 +29,10 @@ struct Inventory {
 };
 
 Result<Inventory> read_inventory(const Repository& repository);
-// The newest Start; all zeros if nothing was pruned.
-Result<Start> read_start(const Repository& repository);
+// The link of the oldest cut that pruning has kept; 0 if nothing was pruned.
+Result<LinkNumber> read_start(const Repository& repository);
+// What must be kept for this cut and all later ones.
+Result<Start> start_at(const Repository& repository, const Inventory& inventory, LinkNumber cut);
 void leave_out_pruned(const Start& start, History& history);
 
 // Returns the newest cut at or before `time`, of one timeline or of any. kNotFound says what the repository has

@@ -9,6 +9,8 @@
 namespace flux::backup {
 namespace {
 
+constexpr uint64_t kClockAheadMs = 3'600'000;
+
 // Deletes objects of a folder in the order of their names, as long as those lie before `end`.
 Result<uint64_t> delete_before(const Repository& repository, const std::string& folder, const std::string& end,
                                absl::FunctionRef<bool(const std::string&)> is_wanted) {
@@ -31,36 +33,30 @@ Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micro
   if (!inventory.damage.empty()) return inventory.damage.front().with("old cuts may be the only good ones");
   const auto keep_ms = static_cast<uint64_t>(std::chrono::duration_cast<Millis>(keep).count());
   const WallMillis oldest(now.value() - std::min(now.value(), keep_ms));
+  // A clock may have been far ahead. That must not keep everything after it for ever.
+  const WallMillis future = now + kClockAheadMs;
   const Span* first = nullptr;
   for (const Span& span : inventory.history.spans) {
+    if (span.first.time > future) continue;
     if (span.first.time > oldest) break;
     first = &span;
-    if (span.until >= oldest) break;
+    if (span.until >= oldest && span.until <= future) break;
   }
   // A run that was killed may have left old objects.
   PrunePlan plan{.start = inventory.start};
   if (first != nullptr) {
-    FLUX_TRY(plan.start.cut, find_cut_in(repository, *first, oldest));
+    FLUX_TRY(const CutPlace cut, find_cut_in(repository, *first, oldest));
+    FLUX_RETURN_IF_ERROR(read_cut(repository, cut.link).status());
+    FLUX_TRY(plan.start, start_at(repository, inventory, cut.link));
   }
   if (plan.start.cut.link == LinkNumber()) return plan;
-  FLUX_TRY(const api::Cut cut, read_cut(repository, plan.start.cut.link));
-  plan.start.bases.clear();
-  for (const auto& [life, last] : cut.last) {
-    const Base* const base = inventory.base_for(life, plan.start.cut.link);
-    if (base == nullptr) return Status(ErrorCode::kCorruption, fmt::format("group {} has no base", life.group));
-    plan.start.bases.push_back(base->id);
-  }
   History kept = inventory.history;
   leave_out_pruned(plan.start, kept);
   plan.old_bases = inventory.history.bases.size() - kept.bases.size();
   kept.bases.insert(kept.bases.end(), inventory.progress.copying.begin(), inventory.progress.copying.end());
-  plan.start.link = plan.start.cut.link;
-  for (const Base& base : kept.bases) {
-    plan.start.link = std::min(plan.start.link, base.began);
-    plan.kept_bases.insert(base_folder(base));
-  }
-  plan.old_links =
-      plan.start.link.value() - std::clamp<uint64_t>(inventory.start.link.value(), 1, plan.start.link.value());
+  for (const Base& base : kept.bases) plan.kept_bases.insert(base_folder(base));
+  const uint64_t was_first = std::max<uint64_t>(inventory.start.link.value(), 1);
+  plan.old_links = std::max(plan.start.link.value(), was_first) - was_first;
   // Cuts that cost no space stay.
   if (plan.old_links == 0 && plan.old_bases == 0) plan.start = inventory.start;
   return plan;
@@ -69,7 +65,7 @@ Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micro
 Result<uint64_t> prune(const Repository& repository, const PrunePlan& plan) {
   const Start& start = plan.start;
   if (start.cut.link == LinkNumber()) return uint64_t{0};
-  FLUX_RETURN_IF_ERROR(repository.put(start_name(start.cut.link), write_fields(start)));
+  FLUX_RETURN_IF_ERROR(repository.put(start_name(start.cut.link), ""));
   const auto never = [](const std::string&) { return false; };
   const auto is_kept = [&](const std::string& name) {
     return plan.kept_bases.contains(name.substr(0, name.rfind('/') + 1));

@@ -56,10 +56,11 @@ struct Span {
 
 // A FLUSHALL or FLUSHDB. Its groups have carried it out in the links after `cut_before`, up to `last_link`.
 struct Flush {
-  WallMillis time;
+  WallMillis time;   // the earliest stamp of its entries
+  WallMillis until;  // the latest one
   CutPlace cut_before;
   LinkNumber last_link;
-  static void fields(auto& self, auto& io) { io(self.time, self.cut_before, self.last_link); }
+  static void fields(auto& self, auto& io) { io(self.time, self.until, self.cut_before, self.last_link); }
   bool operator==(const Flush&) const = default;
 };
 inline constexpr size_t kFlushesMax = 256;
@@ -119,14 +120,6 @@ struct Link {
   std::vector<Run> runs;
   std::optional<api::Cut> cut;  // all its entries are in this link and earlier ones
   static void fields(auto& self, auto& io) { io(self.previous, self.progress, self.history, self.runs, self.cut); }
-};
-
-// Written before anything is pruned.
-struct Start {
-  CutPlace cut;                 // the oldest one that is kept
-  LinkNumber link;              // the oldest one that is kept
-  std::vector<uint64_t> bases;  // the ids of those that the cut uses
-  static void fields(auto& self, auto& io) { io(self.cut, self.link, fixed(self.bases)); }
 };
 
 }  // namespace flux::backup

@@ -175,6 +175,20 @@ Status Recovery::check_options() const {
   return {};
 }
 
+// A restart may bring the replica back, and with it writes or a quorum.
+Status Recovery::check_no_needed_replica_is_halted(const RecoveryReport& found) const {
+  for (const NodeSurvey& survey : surveys_) {
+    for (const auto& [id, replica] : survey.replicas) {
+      if (replica.runs || !found.groups.contains(id) || found.groups.at(id).kind == Kind::kHasQuorum) continue;
+      return {ErrorCode::kPrecondition,
+              fmt::format("the replica of group {} on '{}' has halted, and may have writes that no other has. Mend the "
+                          "cause in its log and restart it, or add --ignore-halted",
+                          id, survey.name)};
+    }
+  }
+  return {};
+}
+
 // Returns the living groups and when they were born. A replica may be newer than the applied state of the controller.
 std::map<GroupId, ConfigNum> Recovery::known_groups() const {
   std::map<GroupId, ConfigNum> groups{{kControlGroup, ConfigNum()}};
@@ -254,6 +268,7 @@ Result<RecoveryReport> Recovery::examine() {
   }
   FLUX_RETURN_IF_ERROR(check_options());
   const RecoveryReport found = report();
+  if (!found.has_begun && !options_.ignores_halted) FLUX_RETURN_IF_ERROR(check_no_needed_replica_is_halted(found));
   const auto has_quorum = [](const auto& each) { return each.second.kind == Kind::kHasQuorum; };
   if (found.has_begun || !std::ranges::all_of(found.groups, has_quorum)) return found;
   if (found.lost.empty() && state_.upkeep.recoveries > 0) {

@@ -18,6 +18,7 @@ struct RecoveryOptions {
   std::vector<env::Address> endpoints;  // HTTP ports; survivors that are not among them are found by their records
   std::set<std::string> keep;           // the names of the survivors
   std::set<GroupId> drop;               // groups without a survivor, whose keys are given up
+  bool ignores_halted = false;          // a replica that has halted counts as lost
   Micros patience = Millis(60'000);     // how long the survivors may make no progress
 };
 
@@ -70,6 +71,7 @@ class Recovery {
   Status check_no_other_is_heard() const;
   Status check_survivors_are_connected() const;
   Status check_options() const;
+  Status check_no_needed_replica_is_halted(const RecoveryReport& found) const;
   std::map<GroupId, ConfigNum> known_groups() const;
   GroupFate fate_of(GroupId group, ConfigNum born) const;
   RecoveryReport report() const;

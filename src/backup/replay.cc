@@ -110,6 +110,7 @@ void Replay::watch_flushes(GroupReplay& group) {
   if (group.base().life.group == kControlGroup) return;
   group.machine().set_flush_hook(
       [this, &group, seen = KeyRanges()](std::string_view low, std::string_view high) mutable {
+        if (wall_of(group.stamp()) <= plan_.flushes_after) return;
         if (!plan_.undoes_all && seen.add(bounded(low, high)).empty()) return;
         flushed_.emplace(group.machine().last_version(), slice_of(group, group.engine().snapshot(), low, high));
       });

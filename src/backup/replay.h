@@ -20,7 +20,8 @@ struct ReplayPlan {
   std::optional<GroupId> only_group;  // and group 0
   // The replay goes on beyond the cut, to find the flushes in the links up to this one.
   LinkNumber flushes_through;
-  bool undoes_all = false;  // false: only the first flush of each range counts
+  WallMillis flushes_after;  // entries up to this stamp do not count as flushes
+  bool undoes_all = false;   // false: only the first flush of each range counts
 };
 
 class Replay {

@@ -5,7 +5,6 @@
 #include <algorithm>
 
 #include "api/key_text.h"
-#include "api/system_keys.h"
 #include "backup/loader.h"
 #include "backup/whole_restore.h"
 
@@ -32,6 +31,7 @@ class Restoration {
     if (options_.until_flush && !options_.replaces) std::ranges::reverse(slices_);
     FLUX_RETURN_IF_ERROR(choose_keyspaces());
     if (plan_.cut.is_torn && !options_.group) note_missing_ranges();
+    result_.is_partial = !plan_.has_whole_flush && !options_.group && !has_all_keys();
     if (options_.is_whole) {
       FLUX_TRY(whole_, WholeRestore::begin(target_, repository, plan_.replay.cut.value()));
     }
@@ -46,7 +46,7 @@ class Restoration {
     FLUX_TRY(const ctrl::State state, target_.state());
     const std::string wanted = options_.keyspace == "0" ? std::string(api::kDefaultKeyspaceName) : options_.keyspace;
     for (const auto& [id, keyspace] : source_.keyspaces) {
-      const bool is_one_of_all = wanted.empty() && (options_.is_whole || keyspace.name != api::kStreamsKeyspace);
+      const bool is_one_of_all = wanted.empty() && (options_.is_whole || !is_of_streams(keyspace));
       if (!is_one_of_all && keyspace.name != wanted) continue;
       const auto has_some = [&](const Slice& slice) { return !overlap(slice.range, range_of(keyspace)).empty(); };
       if (wanted.empty() && !options_.is_whole && std::ranges::none_of(slices_, has_some)) continue;
@@ -68,6 +68,16 @@ class Restoration {
   static api::KeyRange range_of(const ctrl::Keyspace& keyspace) {
     const api::KeyRange range = api::keyspace_range(keyspace.ref());
     return bounded(range.start, range.end);
+  }
+
+  bool has_all_keys() const {
+    KeyRanges present;
+    for (const Slice& slice : slices_) present.add(slice.range);
+    return std::ranges::all_of(source_.keyspaces, [&](const auto& each) {
+      const bool is_wanted =
+          options_.keyspace.empty() ? !is_of_streams(each.second) : &each.second == transfers_[0].source;
+      return !is_wanted || present.add(range_of(each.second)).empty();
+    });
   }
 
   void note_missing_ranges() {
@@ -148,7 +158,7 @@ class Restoration {
 
   Status end_whole() {
     for (const Transfer& transfer : transfers_) {
-      if (transfer.name == api::kStreamsKeyspace) continue;
+      if (is_of_streams(*transfer.source)) continue;
       FLUX_TRY(const uint64_t keys, target_.count(transfer.destination));
       if (transfer.lasting_keys <= keys && keys <= transfer.keys) continue;
       return {ErrorCode::kDataLoss, fmt::format("keyspace {} has {} keys, and the backup has {}; the cluster stays "
@@ -178,8 +188,8 @@ class Restoration {
 Result<Restored> restore(const Repository& repository, const Target& target, const RestorePlan& plan) {
   const auto replay = Replay::run(repository, plan.inventory, plan.replay, plan.options.workspace);
   if (replay.ok()) return Restoration(target, plan, **replay).run(repository.id());
-  const Result<Start> start = read_start(repository);
-  if (!start.ok() || start->cut.link <= plan.replay.cut) return replay.status();
+  const Result<LinkNumber> start = read_start(repository);
+  if (!start.ok() || *start <= plan.replay.cut) return replay.status();
   return Status(ErrorCode::kNotFound, "the cut was pruned while it was read; nothing is changed");
 }
 

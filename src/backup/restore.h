@@ -29,8 +29,9 @@ struct RestorePlan {
   Inventory inventory;
   ReplayPlan replay;
   api::Cut cut;
-  std::vector<Flush> flushes;  // those that it may undo
-  bool goes_on = false;        // with a whole restore that has begun
+  std::vector<Flush> flushes;   // those that it may undo
+  bool has_whole_flush = true;  // a cut follows them, so the logs of all groups do
+  bool goes_on = false;         // with a whole restore that has begun
 };
 
 struct Restored {
@@ -40,6 +41,7 @@ struct Restored {
   std::vector<std::string> keyspaces;
   size_t users = 0;
   size_t scripts = 0;
+  bool is_partial = false;         // the stored log may have only a part of the flush
   std::vector<std::string> notes;  // for the operator
 };
 

@@ -53,6 +53,7 @@ Result<LinkNumber> choose_whole_cut(const Repository& repository, const ctrl::St
   plan.goes_on = open.has_value();
   const Status other = refusal("another whole restore is under way; 'fluxkv restore --cancel' ends it");
   if (open && open->repository != repository.id()) return other;
+  if (open && open->cut == 0) return refusal("the restore is being cancelled; repeat 'fluxkv restore --cancel'");
   if (open && plan.inventory.span_of(LinkNumber(open->cut)) == nullptr) {
     return refusal("the cut of the restore that is under way was pruned; 'fluxkv restore --cancel' ends it");
   }
@@ -69,33 +70,42 @@ Result<LinkNumber> choose_whole_cut(const Repository& repository, const ctrl::St
 
 Result<LinkNumber> choose_flushes(const Repository& repository, RestorePlan& plan) {
   const Inventory& inventory = plan.inventory;
+  const RestoreOptions& options = plan.options;
+  const auto span_of = [&](const Flush& flush) { return inventory.span_of(flush.cut_before.link); };
+  const Span* span = nullptr;
   LinkNumber cut;
-  if (plan.options.at) {
-    FLUX_TRY(const CutPlace place, find_cut(repository, inventory, plan.options.at, plan.options.timeline));
-    cut = place.link;
+  WallMillis from;
+  if (options.at) {
+    FLUX_TRY(const CutPlace place, find_cut(repository, inventory, options.at, options.timeline));
+    span = inventory.span_of(cut = place.link);
+    from = *options.at;
   }
   for (const Flush& flush : inventory.history.flushes) {
-    const Span* const span = inventory.span_of(flush.cut_before.link);
-    if (span == nullptr || plan.options.timeline.value_or(span->timeline) != span->timeline) continue;
-    if (plan.options.at && (flush.last_link <= cut || span != inventory.span_of(cut))) continue;
+    if (options.at || span_of(flush) == nullptr) continue;
+    if (options.timeline.value_or(span_of(flush)->timeline) != span_of(flush)->timeline) continue;
+    span = span_of(flush);
+    from = WallMillis(flush.time.value() - std::min(flush.time.value(), kRepeatedFlushMs));
+  }
+  for (const Flush& flush : inventory.history.flushes) {
+    if (span == nullptr || span_of(flush) != span) continue;
+    if (flush.time < from) {
+      plan.replay.flushes_after = std::max(plan.replay.flushes_after, flush.until);
+      continue;
+    }
     plan.flushes.push_back(flush);
+    plan.replay.flushes_through = std::max(plan.replay.flushes_through, flush.last_link);
+    cut = cut == LinkNumber() ? flush.cut_before.link : std::min(cut, flush.cut_before.link);
   }
   if (plan.flushes.empty()) {
     if (!inventory.damage.empty()) return inventory.damage.front();
     return Status(ErrorCode::kNotFound,
                   fmt::format("the stored log has no flush{}; it has all those that 'fluxkv backup run' has seen. To "
                               "restore keys from a cut, leave out --until-flush",
-                              plan.options.at ? " after that time" : ""));
+                              options.at ? " after that time" : ""));
   }
-  const Flush newest = plan.flushes.back();
-  plan.replay.flushes_through = newest.last_link;
-  if (plan.options.at) return cut;
-  std::erase_if(plan.flushes, [&](const Flush& flush) {
-    return flush.time + kRepeatedFlushMs < newest.time ||
-           inventory.span_of(flush.cut_before.link) != inventory.span_of(newest.cut_before.link);
-  });
-  plan.replay.undoes_all = true;
-  return plan.flushes.front().cut_before.link;
+  plan.replay.undoes_all = !options.at;
+  plan.has_whole_flush = plan.replay.flushes_through <= span->last.link;
+  return cut;
 }
 
 Result<LinkNumber> choose_cut(const Repository& repository, const ctrl::State& state, RestorePlan& plan) {

@@ -15,9 +15,13 @@ bool needs_no_password(const api::Users& users) {
 
 }  // namespace
 
+bool is_of_streams(const ctrl::Keyspace& keyspace) {
+  return keyspace.name == api::kStreamsKeyspace && keyspace.shards.size() == 1;
+}
+
 Status check_empty(const Target& target, const ctrl::State& state) {
   for (const auto& [id, keyspace] : state.config().keyspaces) {
-    if (keyspace.name == api::kStreamsKeyspace) continue;
+    if (is_of_streams(keyspace)) continue;
     FLUX_TRY(const uint64_t keys, target.count(keyspace.ref()));
     if (keys == 0) continue;
     return {
@@ -78,10 +82,15 @@ Status WholeRestore::end(const ctrl::State& source, std::vector<std::string>& no
 }
 
 Status cancel_restore(const Target& target) {
-  FLUX_TRY(const ctrl::State state, target.state());
+  FLUX_TRY(ctrl::State state, target.state());
   if (!state.upkeep.restore) return {ErrorCode::kPrecondition, "no whole restore is under way"};
+  // From here on the restore cannot go on, so it never skips keys that are deleted below.
+  FLUX_RETURN_IF_ERROR(
+      target.submit(ctrl::NoteRestore{state.upkeep.restore_steps, {state.upkeep.restore->repository}}));
+  FLUX_TRY(state, target.state());
+  if (!state.upkeep.restore) return {};
   for (const auto& [id, keyspace] : state.config().keyspaces) {
-    if (!state.upkeep.restore->is_loading || keyspace.name == api::kStreamsKeyspace) continue;
+    if (!state.upkeep.restore->is_loading || is_of_streams(keyspace)) continue;
     const api::KeyRange range = api::keyspace_range(keyspace.ref());
     const api::Command all = api::DeleteRange{.start = range.start, .end = range.end};
     std::string request;

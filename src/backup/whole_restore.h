@@ -5,6 +5,9 @@
 
 namespace flux::backup {
 
+// Whether the keyspace is that of `fluxkv cdc`, and not one of users with the same name.
+bool is_of_streams(const ctrl::Keyspace& keyspace);
+
 // kPrecondition if the cluster has keys of clients.
 Status check_empty(const Target& target, const ctrl::State& state);
 

@@ -48,6 +48,7 @@ Status on(Transition& transition, const NoteRestore& command) {
   api::Upkeep& upkeep = transition.state().upkeep;
   const api::OpenRestore& next = command.restore;
   if (command.step != (upkeep.restore_steps | 1)) return refuse(ErrorCode::kPrecondition, "the restore has ended");
+  if (upkeep.restore && next.cut == 0) return upkeep.restore->cut = 0, Status();
   if (!upkeep.restore) {
     // A destination ignores a key whose version is lower than that of its copy, and a restore brings old versions.
     for (const auto& [id, plan] : transition.state().plans) {
@@ -63,7 +64,8 @@ Status on(Transition& transition, const NoteRestore& command) {
     return {};
   }
   if (upkeep.restore->repository != next.repository || upkeep.restore->cut != next.cut) {
-    return refuse(ErrorCode::kPrecondition, "another restore is under way");
+    return refuse(ErrorCode::kPrecondition, "{}",
+                  upkeep.restore->cut == 0 ? "the restore is being cancelled" : "another restore is under way");
   }
   upkeep.restore->is_loading = upkeep.restore->is_loading || next.is_loading;
   upkeep.restore->loaded_through = std::max(upkeep.restore->loaded_through, next.loaded_through);
@@ -75,6 +77,9 @@ Status on(Transition& transition, const EndRestore& command) {
   if (command.step + 1 == upkeep.restore_steps && upkeep.timeline() == command.timeline) return {};  // it came twice
   if (!upkeep.restore || command.step != upkeep.restore_steps) {
     return refuse(ErrorCode::kPrecondition, "the restore has ended");
+  }
+  if (upkeep.restore->cut == 0 && command.timeline != api::TimelineId()) {
+    return refuse(ErrorCode::kPrecondition, "the restore is being cancelled");
   }
   if (!command.users.empty()) {
     FLUX_RETURN_IF_ERROR(

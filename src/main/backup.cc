@@ -1,6 +1,7 @@
 #include "main/backup.h"
 
 #include <fmt/core.h>
+#include <unistd.h>
 
 #include <cstdio>
 
@@ -16,6 +17,7 @@ constexpr Micros kBackupKeepUsual = std::chrono::hours(7 * 24);
 constexpr Micros kToolCallTimeout = Millis(30'000);
 
 Status create_backup(const BackupFlags& flags) {
+  std::ignore = ::nice(backup::BaseCopy::kNiceness);
   FLUX_TRY(const auto connection, connect_to_cluster(flags));
   FLUX_TRY(const auto repository, open_repository(flags));
   FLUX_TRY(const auto agent, backup::Agent::start(*connection, *repository, {}));
@@ -73,7 +75,7 @@ Status verify_repository(const BackupFlags& flags) {
 
 Status prune_repository(const BackupFlags& flags) {
   FLUX_TRY(const auto repository, open_repository(flags));
-  FLUX_TRY(const backup::PrunePlan plan, backup::plan_prune(*repository, wall_clock_now(), *flags.keep));
+  FLUX_TRY(const backup::PrunePlan plan, backup::plan_prune(*repository, backup::system_wall_now(), *flags.keep));
   if (plan.old_links == 0 && plan.old_bases == 0) {
     say("Nothing is old enough to be pruned.");
   } else {
@@ -97,11 +99,6 @@ void say(const std::string& line) {
 
 std::string counted(uint64_t count, std::string_view noun) {
   return fmt::format("{} {}{}", count, noun, count == 1 ? "" : "s");
-}
-
-WallMillis wall_clock_now() {
-  const auto since_1970 = std::chrono::system_clock::now().time_since_epoch();
-  return WallMillis(static_cast<uint64_t>(std::chrono::duration_cast<Millis>(since_1970).count()));
 }
 
 Result<std::unique_ptr<backup::Connection>> connect_to_cluster(const BackupFlags& flags) {

@@ -17,6 +17,5 @@ Status run_restore(const BackupFlags& flags);
 void say(const std::string& line);
 // "1 key", "2 keys".
 std::string counted(uint64_t count, std::string_view noun);
-WallMillis wall_clock_now();
 
 }  // namespace flux::main

@@ -62,7 +62,7 @@ Status run_restore(const BackupFlags& flags) {
   options.is_whole = is_whole_restore(flags);
   options.replaces = flags.existing == "replace";
   FLUX_TRY(const auto repository, open_repository(flags));
-  FLUX_TRY(const backup::RestorePlan plan, backup::plan_restore(*repository, target, options, wall_clock_now()));
+  FLUX_TRY(const backup::RestorePlan plan, backup::plan_restore(*repository, target, options, connection->wall_now()));
   explain(plan);
   if (!flags.yes) return needs_yes();
   const MonoTime began = connection->now();
@@ -76,7 +76,11 @@ Status run_restore(const BackupFlags& flags) {
   if (done.kept > 0) say(fmt::format("Kept {} that the cluster had.", counted(done.kept, "key")));
   if (done.expired > 0) say(fmt::format("Left out {} whose time is over.", counted(done.expired, "key")));
   for (const std::string& note : done.notes) say(note);
-  return {};
+  if (!done.is_partial) return {};
+  return {ErrorCode::kDataLoss,
+          fmt::format("the backup lacks the log of some groups up to the flush, so keys may be "
+                      "missing; restore them as they were at the cut, with --all-keyspaces --at {}",
+                      date_time_text(plan.cut.time))};
 }
 
 }  // namespace flux::main

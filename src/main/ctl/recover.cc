@@ -19,6 +19,7 @@ constexpr Micros kCallTimeoutMin = Millis(5'000);
 struct RecoverFlags {
   std::vector<std::string> keep;
   std::vector<uint64_t> drop;
+  bool ignores_halted = false;
   bool yes = false;
 };
 
@@ -123,6 +124,7 @@ Status login_refused(const Common& common) {
 Status recover(const Common& common, const RecoverFlags& flags) {
   backup::RecoveryOptions options;
   FLUX_TRY(options.endpoints, parse_endpoints(common.endpoints));
+  options.ignores_halted = flags.ignores_halted;
   options.keep.insert(flags.keep.begin(), flags.keep.end());
   for (const uint64_t id : flags.drop) options.drop.insert(GroupId(id));
   if (options.keep.empty()) return {ErrorCode::kInvalidArgument, "--keep must name a node"};
@@ -188,6 +190,7 @@ void add_recover_commands(CLI::App& app, const Common& common, Run& run) {
   command.add_option("--drop-group", flags->drop, "A group that no survivor has; its shards begin empty")
       ->type_name("GROUP")
       ->delimiter(',');
+  command.add_flag("--ignore-halted", flags->ignores_halted, "Give up the replicas that have halted on survivors");
   command.add_flag("--yes", flags->yes, "Carry it out; without this flag, only show what would happen");
 
   CLI::App& family = *app.add_subcommand("timeline", "Show the restores and recoveries of the cluster");

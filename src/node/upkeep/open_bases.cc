@@ -14,8 +14,12 @@ constexpr size_t kReadsOfBaseMax = 2;  // that wait for the executor
 // An agent that was killed has this long to come back and go on.
 constexpr Micros kBaseIdleMax = Millis(600'000);
 constexpr Micros kBaseLook = Millis(100);
-// A snapshot in memory may cost this much, or a quarter of the node's memory.
-constexpr uint64_t kCopiedLeavesBytes = 64_MiB;
+
+// How much the memory of a node may grow while it keeps a snapshot there.
+uint64_t growth_allowed(uint64_t used, uint64_t limit) {
+  const uint64_t room = limit == 0 ? UINT64_MAX : limit - std::min(limit, used);
+  return std::min<uint64_t>(std::max<uint64_t>(used / 4, 64_MiB), std::max<uint64_t>(room / 2, 16_MiB));
+}
 
 }  // namespace
 
@@ -23,6 +27,7 @@ struct OpenBases::Base {
   GroupId group;
   std::unique_ptr<SnapshotBytes> bytes;    // for the background executor
   std::optional<uint64_t> memory_at_open;  // while the snapshot is in memory
+  uint64_t size = 0;                       // an estimate
   size_t reads = 0;
   MonoTime used;
 };
@@ -61,6 +66,7 @@ void OpenBases::open_when_ready(const api::OpenBase& call, const BasePtr& base, 
     for (const engine::Family family : engine::kFamilies) {
       opened.bytes += replica->engine().approximate_bytes(family, "", "");
     }
+    base->size = opened.bytes;
     return done(write_fields(opened));
   }
   if (worker.loop().now() >= until) return refuse("is behind");
@@ -116,11 +122,17 @@ void OpenBases::look_after(uint64_t id) {
   if (loop.now() >= base->used + kBaseIdleMax) return close(id);
   loop.call_after(kBaseLook, [this, id] { look_after(id); });
   if (!base->memory_at_open) return;
-  const uint64_t used = parts_.shared.admission.memory_used(), limit = parts_.shared.admission.memory_bytes_max();
-  const bool has_grown = used > *base->memory_at_open + std::max(*base->memory_at_open / 4, kCopiedLeavesBytes);
-  if (!has_grown && (limit == 0 || used < limit - limit / 5)) return;
-  log::info("group {}: the snapshot for a backup may take too much memory -> moving it to the disk", base->group);
+  const Admission& admission = parts_.shared.admission;
+  if (admission.memory_used() <=
+      *base->memory_at_open + growth_allowed(*base->memory_at_open, admission.memory_bytes_max()))
+    return;
   base->memory_at_open.reset();
+  // The log and the replicas' own snapshots need the room more.
+  if (parts_.shared.wal.free_bytes() < 3 * base->size + 2 * parts_.shared.options.wal_segment_bytes) {
+    log::warn("group {}: neither memory nor disk has room for the snapshot of a backup -> closing it", base->group);
+    return close(id);
+  }
+  log::info("group {}: the snapshot for a backup may take too much memory -> moving it to the disk", base->group);
   parts_.shared.world.background.submit(
       loop, [this, base] { base->bytes->move_to_disk(parts_.shared.world.fs, parts_.shared.options.data_dir); }, [] {},
       [] {});

@@ -27,6 +27,11 @@ bool is_of_restore(const ctrl::CommandBody& body) {
 
 Status no_command_of_restore() { return invalid_argument("this is no command of a restore"); }
 
+// The node may lag behind the controller.
+Status not_yet_known(std::string_view what) {
+  return {ErrorCode::kUnavailable, fmt::format("as far as this node knows, {}", what)};
+}
+
 class RestoreService final : public UpkeepService {
  public:
   explicit RestoreService(const UpkeepParts& parts) : parts_(parts) {}
@@ -101,15 +106,17 @@ class RestoreService final : public UpkeepService {
     if (Status status = api::decode_one_request(call.request, decoded_); !status.ok()) {
       return done(invalid_argument(status.message()));
     }
-    const bool may_delete = parts_.controller.state().upkeep.restore.has_value() && decoded_.commands.size() == 1;
+    const std::optional<api::OpenRestore>& open = parts_.controller.state().upkeep.restore;
+    const bool is_cancelled = open && open->cut == 0;
     for (const api::Command& command : decoded_.commands) {
       const bool is_load = std::holds_alternative<api::Load>(command);
-      if (!is_load && !(may_delete && std::holds_alternative<api::DeleteRange>(command))) {
-        return done(no_command_of_restore());
-      }
+      if (is_load && is_cancelled) return done(Status(ErrorCode::kPrecondition, "the restore is being cancelled"));
+      if (is_load) continue;
+      if (!std::holds_alternative<api::DeleteRange>(command)) return done(no_command_of_restore());
+      if (!is_cancelled) return done(not_yet_known("no restore is being cancelled"));
     }
     if (!parts_.controller.cluster_state()->routes->has(decoded_.keyspace)) {
-      return done(Status(ErrorCode::kUnavailable, "this node does not know the keyspace"));
+      return done(not_yet_known("there is no such keyspace"));
     }
     const api::WriteRequest request{.commands = decoded_.commands, .keyspace = decoded_.keyspace};
     const bool loads = !request.commands.empty() && std::holds_alternative<api::Load>(request.commands[0]);
@@ -124,6 +131,7 @@ class RestoreService final : public UpkeepService {
   }
 
   void answer(const api::LoadScripts& call, api::CallDone done) {
+    if (!parts_.controller.state().upkeep.restore) return done(not_yet_known("no whole restore is under way"));
     std::vector<api::Command> commands;
     for (const auto& [sha, text] : call.scripts) {
       commands.push_back(api::Compare{.key = sha, .condition = api::Condition::kIfAbsent, .skips = 2});
