@@ -405,5 +405,39 @@ TEST_F(ScenarioBackup, B14_prune_races_a_restore) {
   EXPECT_TRUE(fresh.nodes.put(0, "open", "1").ok());
 }
 
+TEST_F(ScenarioBackup, prune_keeps_a_base_that_is_being_copied) {
+  site = std::make_unique<Site>(338, 1, with(1, 1, 1));
+  put_many("k", 300, 100'000);
+  const auto agent = make_agent({.is_continuous = true, .interval = Millis(1), .base_every = Millis(1)});
+  // Steps until there are old bases to prune, and a cut that is newer than the first piece of an unfinished one.
+  std::optional<backup::Base> copying;
+  for (int steps = 0; !copying; ++steps) {
+    ASSERT_LT(steps, 200);
+    put("count", std::to_string(steps));
+    site->nodes.pass(Millis(50));
+    ASSERT_TRUE(agent->step().ok());
+    const backup::Inventory all = inventory();
+    for (const backup::Base& base : all.progress.copying) {
+      const bool has_piece = store->objects.contains(backup::piece_name(base, 0));
+      if (has_piece && all.history.bases.size() > 2 && base.began <= all.progress.span.last.link) copying = base;
+    }
+  }
+  const backup::PrunePlan plan = backup::plan_prune(*repository, now() + 1'000, Micros(0)).value();
+  ASSERT_GT(backup::prune(*repository, plan).value(), 0U);
+  for (int steps = 0; inventory().base_for(copying->life, agent->newest_cut().link)->id != copying->id; ++steps) {
+    ASSERT_LT(steps, 200);
+    site->nodes.pass(Millis(50));
+    ASSERT_TRUE(agent->step().ok());
+  }
+  EXPECT_TRUE(restored() == site->values());
+}
+
+TEST_F(ScenarioBackup, nothing_is_pruned_while_the_end_of_the_chain_is_damaged) {
+  start();
+  for (const std::string value : {"1", "2", "3"}) put("k", value), create();
+  store->objects[backup::link_name(inventory().newest)].pop_back();
+  EXPECT_EQ(backup::plan_prune(*repository, now() + 1'000, Micros(0)).status().code(), ErrorCode::kCorruption);
+}
+
 }  // namespace
 }  // namespace flux::sim

@@ -280,6 +280,40 @@ TEST(Recovery, the_newest_log_is_kept_and_later_writes_are_lost) {
   EXPECT_EQ(nodes.get(3, "lost").value, std::nullopt);
 }
 
+// Otherwise two survivors could have different entries with the same index and term.
+TEST(Recovery, the_forced_entry_has_a_term_that_no_survivor_has_seen) {
+  Nodes nodes(1, 5, with(1, 5, 1));
+  nodes.make_leader(0);
+  write_keys(nodes);
+  // n4 and n5 have the same log, but only n5 has seen the later elections, of which no entry has reached it.
+  nodes.network().set_tap([&](Passing& passing) {
+    GroupId group;
+    const std::optional<raft::Message> message = raft_message(passing, group);
+    if (message && message->to == nodes.id(4) && std::holds_alternative<raft::Append>(message->body) &&
+        group == kDataGroup) {
+      return Fate::kDrop;
+    }
+    return keep_out(passing, kDataGroup, nodes.id(3));
+  });
+  for (const size_t leader : {1U, 2U, 0U}) nodes.make_leader(leader);
+  nodes.pass(Millis(100));
+  lose(nodes, {0, 1, 2});
+  const Term seen = nodes.replica(4).core().term();
+  ASSERT_GT(seen, nodes.replica(3).core().term() + 1);
+  bool is_forced = false;
+  nodes.network().set_tap([&](Passing& passing) {
+    is_forced = is_forced || nodes.replica(3).core().membership().voters.size() == 1;
+    return is_forced ? Fate::kPass : keep_out(passing, kDataGroup, nodes.id(3));
+  });
+  const Result<RecoveryReport> report = recover(nodes, {3, 4});
+  ASSERT_EQ(outcome(report), "serves");
+  const api::Fork fork = report->groups.at(kDataGroup).fork;
+  ASSERT_EQ(fork.node, nodes.id(3));
+  EXPECT_GT(nodes.replica(3).core().term_at(fork.last.index + 1).value(), seen);
+  nodes.network().set_tap(nullptr);
+  expect_whole(nodes, {3, 4});
+}
+
 TEST(Recovery, a_group_without_a_survivor_must_be_dropped) {
   for (const uint32_t groups : {1U, 3U}) {
     Nodes nodes(1, 3, with(groups, 1, 6));

@@ -33,6 +33,13 @@ class ScenarioRestore : public BackupScenario {
       return calls-- > 0 ? Status() : Status(ErrorCode::kIo, "killed");
     };
   }
+  void kill_at_first_load(Site& into) {
+    into.connection.before = [](std::string_view request) {
+      return is_load(request) ? Status(ErrorCode::kIo, "killed") : Status();
+    };
+    EXPECT_EQ(restore(into, {}).status().code(), ErrorCode::kIo);
+    into.connection.before = nullptr;
+  }
   static constexpr auto live = [](backup::RestoreOptions options) { return options.is_whole = false, options; };
 };
 
@@ -222,6 +229,82 @@ TEST_F(ScenarioRestore, undo_finds_a_shard_that_has_moved_to_a_new_group) {
   flush_all();
   ASSERT_TRUE(run(*agent, Millis(300)).ok());
   ASSERT_EQ(restore(*site, live({.at = before, .until_flush = true})).status().to_string(), "ok");
+  EXPECT_EQ(site->values(), expected);
+}
+
+TEST_F(ScenarioRestore, killed_restore_sends_again_what_was_under_way) {
+  start();
+  put_many("k", 20, 100'000);
+  create();
+  Site fresh(345, 1, with(1, 1, 1));
+  fresh.connection.before = [&, loads = 0](std::string_view request) mutable {
+    if (!is_load(request)) return Status();
+    fresh.nodes.pass(Millis(1'100));  // so the progress is noted after each batch
+    return ++loads > 3 ? Status(ErrorCode::kIo, "killed") : Status();
+  };
+  ASSERT_FALSE(restore(fresh, {}).ok());
+  ASSERT_NE(fresh.nodes.cluster_state(0)->upkeep->restore->loaded_through, "");
+  fresh.connection.before = nullptr;
+  ASSERT_EQ(restore(fresh, {}).status().to_string(), "ok");
+  EXPECT_TRUE(fresh.contents() == site->contents());
+}
+
+TEST_F(ScenarioRestore, killed_restore_goes_on_with_its_cut_when_there_is_a_newer_one) {
+  start();
+  put("k", "old");
+  create();
+  const Site::Contents expected = site->contents();
+  Site fresh(346, 1, with(1, 1, 1));
+  kill_at_first_load(fresh);
+  put("k", "new");
+  create();
+  ASSERT_EQ(restore(fresh, {}).status().to_string(), "ok");
+  EXPECT_TRUE(fresh.contents() == expected);
+}
+
+TEST_F(ScenarioRestore, cluster_stays_closed_if_keys_are_missing_at_the_end) {
+  start();
+  put_many("k", 10);
+  create();
+  Site fresh(347, 1, with(1, 1, 1));
+  kill_at_first_load(fresh);
+  // The controller says that all keys are loaded, as it may after a recovery has lost them.
+  const api::Upkeep upkeep = fresh.target.state().value().upkeep;
+  ctrl::NoteRestore note{.step = upkeep.restore_steps, .restore = *upkeep.restore};
+  note.restore.loaded_through = backup::kKeysEnd;
+  ASSERT_TRUE(fresh.target.submit(note).ok());
+  EXPECT_EQ(restore(fresh, {}).status().code(), ErrorCode::kDataLoss);
+  EXPECT_TRUE(api::is_loading(fresh.nodes.get(0, "k0").status));
+}
+
+TEST_F(ScenarioRestore, hashes_keep_their_deadlines_also_if_they_come_in_pieces) {
+  start();
+  for (const auto& [key, fields] : std::map<std::string, size_t>{{"small", 5}, {"large", 12'000}}) {
+    put_hash(key, fields);
+    ASSERT_TRUE(site->nodes.write(0, {api::SetExpiry{.key = key, .expiry = in(3'600'000)}}).status.ok());
+  }
+  create();
+  Site fresh(348, 1, with(1, 1, 1));
+  ASSERT_EQ(restore(fresh, {}).status().to_string(), "ok");
+  ASSERT_TRUE(site->contents().at("default/large").deadline);
+  EXPECT_TRUE(fresh.contents() == site->contents());
+}
+
+TEST_F(ScenarioRestore, flush_is_undone_also_if_cuts_fall_between_its_groups) {
+  start();
+  put_many("k", 100);
+  const auto agent = make_agent(kFollowing);
+  ASSERT_TRUE(run(*agent, Millis(500)).ok());
+  const auto expected = site->values();
+  const ctrl::Keyspace flushed = keyspace(site->nodes, 0);
+  for (size_t at = 0; at < flushed.shards.size(); ++at) {
+    const api::KeyRange range = flushed.encoded_range(at);
+    ASSERT_TRUE(site->nodes.write(0, {api::DeleteRange{.start = range.start, .end = range.end}}).status.ok());
+    ASSERT_TRUE(run(*agent, Millis(150)).ok());
+  }
+  ASSERT_TRUE(site->values().empty());
+  ASSERT_EQ(inventory().history.flushes.size(), 1U);
+  ASSERT_EQ(restore(*site, live({.until_flush = true})).status().to_string(), "ok");
   EXPECT_EQ(site->values(), expected);
 }
 

@@ -233,5 +233,22 @@ TEST(Scrub, DamagedFilesAreReportedAndReplaced) {
   }
 }
 
+TEST(Scrub, AFieldOfALargeHashThatDiffersIsFound) {
+  Scrubbed nodes(8);
+  std::string pairs;
+  for (int i = 0; i < 1'000; ++i) Encoder(pairs).bytes(std::to_string(i)), Encoder(pairs).bytes("v");
+  ASSERT_TRUE(nodes.write(0, {api::HashPut{.key = "large", .pairs = pairs}}).status.ok());
+  nodes.settle();
+  engine::Batch batch;
+  {
+    const auto part = nodes.replica(2).engine().iterate(engine::Family::kParts, "", "");
+    ASSERT_TRUE(part->valid());
+    batch.put(engine::Family::kParts, part->key(), std::string(part->value()) + "x");
+  }
+  ASSERT_TRUE(nodes.replica(2).engine().write(std::move(batch)).ok());
+  EXPECT_EQ(nodes.scrub(0).wrong, std::set{nodes.id(2)});
+  nodes.expect_repaired(0);
+}
+
 }  // namespace
 }  // namespace flux::sim
