@@ -1,5 +1,6 @@
 // Goal: a restore brings exactly the keys that it promises, and no client sees half of it.
 #include "api/errors.h"
+#include "backup/prune.h"
 #include "backup/whole_restore.h"
 #include "backup_scenario.h"
 
@@ -145,6 +146,52 @@ TEST_F(ScenarioRestore, flushes_between_the_same_two_cuts_are_told_apart) {
   }
 }
 
+TEST_F(ScenarioRestore, undo_takes_no_older_flush_for_one_that_is_not_stored) {
+  start();
+  put("stale", "1");
+  const auto agent = make_agent(kFollowing);
+  ASSERT_TRUE(run(*agent, Millis(500)).ok());
+  flush_all();
+  put("good", "1");
+  ASSERT_TRUE(run(*agent, Millis(11'000)).ok());
+  flush_all();
+  EXPECT_NE(restore(*site, live({.until_flush = true})).status().message().find("breaks off"), std::string::npos);
+  // The agent returns while the restore waits for it.
+  ASSERT_TRUE(run(*agent, Millis(500)).ok());
+  site->connection.before = [&, is_inside = false](std::string_view) mutable {
+    if (std::exchange(is_inside, true)) return Status();
+    Status ran = run(*agent, Millis(100));
+    is_inside = false;
+    return ran;
+  };
+  ASSERT_EQ(restore(*site, live({.until_flush = true})).status().to_string(), "ok");
+  site->connection.before = nullptr;
+  EXPECT_TRUE(site->values().contains("default/good"));
+  EXPECT_EQ(site->values().size(), 1U);
+}
+
+TEST_F(ScenarioRestore, timeline_of_an_empty_cluster_hides_no_keys) {
+  start();
+  put("k", "v");
+  create();
+  const api::TimelineId wanted = inventory().progress.timeline;
+  site = std::make_unique<Site>(346, 1, with(1, 1, 1));
+  site->nodes.pass(Millis(60'000));
+  create();
+  create();
+  const auto prune_all = [&] {
+    ASSERT_TRUE(backup::prune(*repository, backup::plan_prune(*repository, now() + 10, Millis(1)).value()).ok());
+  };
+  prune_all();
+  Site fresh(347, 1, with(1, 1, 1));
+  EXPECT_NE(restore(fresh, {}).status().message().find("has no keys"), std::string::npos);
+  EXPECT_EQ(restore(fresh, {.timeline = wanted}).value().stored, 1U);
+  put("new", "v");
+  create();
+  prune_all();
+  EXPECT_EQ(inventory().history.spans.size(), 1U);
+}
+
 TEST_F(ScenarioRestore, undo_says_when_a_group_has_lost_its_log) {
   start();
   put_many("k", 100);
@@ -214,7 +261,7 @@ TEST_F(ScenarioRestore, B19_loading_collection_is_moved_flushed_or_backed_up) {
     site->connection.before = nullptr;
     EXPECT_TRUE(site->values() == expected) << event;
   }
-  EXPECT_TRUE(restored().empty()) << "half a collection is no key";
+  EXPECT_TRUE(restored(now()).empty()) << "half a collection is no key";
 }
 
 TEST_F(ScenarioRestore, B20_deadlines_stay_and_overdue_keys_do_not_return) {

@@ -282,6 +282,7 @@ void Agent::prune_if_due() {
   pruning_ = std::async(repository_.launch(), [this, now]() -> Result<Start> {
     FLUX_TRY(const PrunePlan plan, plan_prune(repository_, now, options_.keep));
     FLUX_RETURN_IF_ERROR(prune(repository_, plan).status());
+    if (plan.old_bases > 0) log::info("--keep is over -> the oldest cut is of {}", date_time_text(plan.start.cut.time));
     return plan.start;
   });
 }

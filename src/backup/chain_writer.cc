@@ -23,8 +23,9 @@ bool is_report(const api::Command& command) {
   return decoded.ok() && std::holds_alternative<ctrl::ReportBackup>(decoded->body);
 }
 
-bool is_flush(const api::Command& command) {
-  return std::holds_alternative<api::DeleteRange>(command) || std::holds_alternative<api::DeleteAll>(command);
+std::optional<api::KeyRange> flushed_by(const api::Command& command) {
+  if (const auto* const range = std::get_if<api::DeleteRange>(&command)) return bounded(range->start, range->end);
+  return std::holds_alternative<api::DeleteAll>(command) ? std::optional(bounded("", "")) : std::nullopt;
 }
 
 }  // namespace
@@ -86,7 +87,8 @@ void ChainWriter::finish_base(uint64_t bytes) {
 void ChainWriter::abandon_base() {
   const api::GroupLife life = next_.progress.copying.back().life;
   next_.progress.copying.pop_back();
-  if (!next_.progress.tails.at(life).base_time) forget(life);
+  const auto tail = next_.progress.tails.find(life);
+  if (tail == next_.progress.tails.end() || !tail->second.base_time) forget(life);
 }
 
 Result<size_t> ChainWriter::add_entries(api::GroupLife life, std::string entries) {
@@ -105,24 +107,32 @@ Result<size_t> ChainWriter::add_entries(api::GroupLife life, std::string entries
 void ChainWriter::look_at(api::GroupLife life, const api::LoggedEntry& entry) {
   if (entry.type != EntryType::kCommand) return;
   kv::EntryReader reader(entry.data);
-  bool flushes = false;
+  std::vector<api::KeyRange> flushed;
   while (!reader.done()) {
     // An entry of a newer release is stored all the same.
     if (!reader.status().ok() || !reader.next(request_).ok()) return void(has_changes_ = true);
     has_changes_ = has_changes_ || !std::ranges::all_of(request_.commands, is_report);
-    flushes = flushes || std::ranges::any_of(request_.commands, is_flush);
+    for (const api::Command& command : request_.commands) {
+      if (std::optional<api::KeyRange> range = flushed_by(command)) flushed.push_back(std::move(*range));
+    }
   }
-  if (flushes && life.group != kControlGroup && next_.progress.is_in_span)
-    note_flush(life.group, wall_of(reader.stamp()));
+  if (life.group == kControlGroup || !next_.progress.is_in_span) return;
+  if (!flushed.empty()) note_flush(flushing_[life.group], flushed, wall_of(reader.stamp()));
 }
 
-// Groups come one after the other, each with its flushes in order.
-void ChainWriter::note_flush(GroupId group, WallMillis time) {
+// Groups come one after the other, each with its flushes in order. One flush may take several entries of a group, and
+// the next one begins where a range comes again.
+void ChainWriter::note_flush(Flushing& group, const std::vector<api::KeyRange>& ranges, WallMillis time) {
+  KeyRanges known = group.ranges;
+  if (std::ranges::any_of(ranges, [&](const api::KeyRange& each) { return known.add(each) != std::vector{each}; })) {
+    group = {.after = group.until};
+  }
+  for (const api::KeyRange& range : ranges) group.ranges.add(range);
   std::vector<Flush>& flushes = history_.flushes;
   const Span& span = next_.progress.span;
   const auto is_in_span = [&](const Flush& each) { return each.cut_before.link >= span.first.link; };
   auto flush = std::ranges::find_if(flushes, [&](const Flush& each) {
-    return is_in_span(each) && each.time > flushed_until_[group] && time < each.time + kOneFlushMs &&
+    return is_in_span(each) && each.time > group.after && time < each.time + kOneFlushMs &&
            each.time < time + kOneFlushMs;
   });
   if (flush == flushes.end()) {
@@ -131,7 +141,7 @@ void ChainWriter::note_flush(GroupId group, WallMillis time) {
     flush = flushes.insert(later, {.time = time, .cut_before = span.last});
   }
   flush->time = std::min(flush->time, time);
-  flushed_until_[group] = flush->until = std::max(flush->until, time);
+  group.until = flush->until = std::max(flush->until, time);
   flush->last_link = number_;
   if (flushes.size() > kFlushesMax) flushes.erase(flushes.begin());
   has_new_history_ = true;

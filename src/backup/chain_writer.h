@@ -4,6 +4,7 @@
 
 #include "api/request_codec.h"
 #include "backup/inventory.h"
+#include "backup/key_ranges.h"
 
 namespace flux::backup {
 
@@ -44,7 +45,13 @@ class ChainWriter {
 
  private:
   void look_at(api::GroupLife life, const api::LoggedEntry& entry);
-  void note_flush(GroupId group, WallMillis time);
+  // The newest flush of a group.
+  struct Flushing {
+    WallMillis after;  // the end of the flush before
+    WallMillis until;
+    KeyRanges ranges;
+  };
+  void note_flush(Flushing& group, const std::vector<api::KeyRange>& ranges, WallMillis time);
 
   const Repository& repository_;
   LinkNumber number_;  // of the next link
@@ -56,8 +63,8 @@ class ChainWriter {
   std::string unwritten_;  // a sealed link that the store may or may not have
   std::map<api::GroupLife, Tail> stored_tails_;
   WallMillis complete_at_;
-  std::map<GroupId, WallMillis> flushed_until_;  // Flush::until of the newest one that a group has carried out
-  api::DecodedRequest request_;                  // reused, to save allocations
+  std::map<GroupId, Flushing> flushing_;
+  api::DecodedRequest request_;  // reused, to save allocations
 };
 
 }  // namespace flux::backup

@@ -31,6 +31,9 @@ Status status_of(int http_status, const std::string& body, const std::string& no
   if (message.starts_with("there is nothing at")) {
     return {ErrorCode::kUnsupported, fmt::format("{} is a gateway, or a node of an older release", node)};
   }
+  if (message.starts_with("log in first")) {
+    return {ErrorCode::kUnauthenticated, "the cluster has users; log in with --password-file, and perhaps --user"};
+  }
   for (uint8_t code = 1; code <= static_cast<uint8_t>(kLastErrorCode); ++code) {
     if (to_string(static_cast<ErrorCode>(code)) == name) return {static_cast<ErrorCode>(code), message};
   }
@@ -109,7 +112,8 @@ class HttpConnection final : public Connection {
       Result<std::string> more = line.socket->read();
       if (!more.ok() || more->empty()) {
         const std::string why = more.ok() ? "the connection was closed" : more.status().message();
-        return Status(ErrorCode::kOutcomeUnknown, fmt::format("{}: {}", node, why));
+        const char* const hint = has_answer_ ? "" : " (is this an HTTP port? With TLS it needs --tls-ca)";
+        return Status(ErrorCode::kOutcomeUnknown, fmt::format("{}: {}{}", node, why, hint));
       }
       received = received.empty() ? std::move(more).value() : received + *more;
       boost::system::error_code error;
@@ -119,6 +123,7 @@ class HttpConnection final : public Connection {
                       fmt::format("{} does not answer in HTTP; name a node's HTTP port", node));
       }
     }
+    has_answer_ = true;
     if (!parser.keep_alive()) line.socket.reset();
     std::string& body = parser.get().body();
     if (const auto status = static_cast<int>(parser.get().result_int()); status != 200) {
@@ -135,6 +140,7 @@ class HttpConnection final : public Connection {
   const client::Login login_;
   const Micros timeout_;
   std::atomic<size_t> next_node_ = 0;
+  std::atomic<bool> has_answer_ = false;
   std::mutex mutex_;
   std::vector<Line> idle_;  // guarded by mutex_
 };

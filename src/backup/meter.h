@@ -1,6 +1,7 @@
 // Logs the progress of long work every few seconds. Short work logs nothing.
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <string>
 
@@ -25,8 +26,11 @@ class Meter {
     rate_.add(seconds, done_);
     log::info("{}: {}", what_, progress_text(done_, total_, rate_.per_second()));
   }
-  // For work in `steps` steps of similar size, whose bytes are not known before.
-  void add_step(uint64_t bytes, uint64_t steps) { set(done_ + bytes, (done_ + bytes) / ++steps_done_ * steps); }
+  // For work in `steps` steps whose bytes are not known before. Large steps come in runs.
+  void add_step(uint64_t bytes, uint64_t steps) {
+    const uint64_t done = done_ + bytes, usual = std::max(bytes, done / ++steps_done_);
+    set(done, done + usual * (steps - std::min(steps, steps_done_)));
+  }
 
  private:
   std::string what_;

@@ -3,7 +3,9 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <ranges>
 
+#include "backup/replay.h"
 #include "base/log.h"
 
 namespace flux::backup {
@@ -26,6 +28,19 @@ Result<uint64_t> delete_before(const Repository& repository, const std::string& 
   return count;
 }
 
+// After a disaster, an agent may follow a new cluster for long before anybody restores into it. Returns the span that
+// ends the newest timeline with keys, if it is older than `first`; else null.
+Result<const Span*> last_with_keys_before(const Repository& repository, const Inventory& inventory, const Span& first) {
+  const std::vector<Span>& spans = inventory.history.spans;
+  if (spans.front().timeline == first.timeline) return nullptr;
+  for (const Span& span : spans | std::views::reverse) {
+    if (&span != &spans.back() && (&span + 1)->timeline == span.timeline) continue;
+    FLUX_TRY(const bool is_empty, is_empty_cut(repository, inventory, span.last.link));
+    if (!is_empty) return &span < &first ? &span : nullptr;
+  }
+  return nullptr;
+}
+
 }  // namespace
 
 Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micros keep) {
@@ -45,7 +60,8 @@ Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micro
   // A run that was killed may have left old objects.
   PrunePlan plan{.start = inventory.start};
   if (first != nullptr) {
-    FLUX_TRY(const CutPlace cut, find_cut_in(repository, *first, oldest));
+    FLUX_TRY(const Span* const older, last_with_keys_before(repository, inventory, *first));
+    FLUX_TRY(const CutPlace cut, older != nullptr ? older->last : find_cut_in(repository, *first, oldest));
     FLUX_RETURN_IF_ERROR(read_cut(repository, cut.link).status());
     FLUX_TRY(plan.start, start_at(repository, inventory, cut.link));
   }

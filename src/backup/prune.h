@@ -14,7 +14,8 @@ struct PrunePlan {
   uint64_t old_bases = 0;
 };
 
-// Keeps every time of the last `keep` before `now`, and the newest cut.
+// Keeps every time of the last `keep` before `now`, the newest cut, and the last cut of a timeline with
+// keys while all newer timelines end without any.
 Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micros keep);
 // Returns the number of deleted objects.
 Result<uint64_t> prune(const Repository& repository, const PrunePlan& plan);

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "api/system_keys.h"
 #include "kv/collection_format.h"
 
 namespace flux::backup {
@@ -155,6 +156,22 @@ std::vector<Slice> Replay::flushed_slices() const {
     plan_.undoes_all ? slices.push_back(slice) : add_new_parts(slice, taken, slices);
   }
   return slices;
+}
+
+Result<bool> is_empty_cut(const Repository& repository, const Inventory& inventory, LinkNumber cut) {
+  constexpr uint64_t kSmallCutBytes = 16_MiB;
+  const auto replay = Replay::run(repository, inventory, {.cut = cut}, {.memory_bytes = kSmallCutBytes});
+  if (replay.status().code() == ErrorCode::kOutOfMemory) return false;
+  if (!replay.ok()) return replay.status();
+  const ctrl::Keyspace* const streams = (*replay)->state().config().keyspace(api::kStreamsKeyspace);
+  const std::string streams_start = streams != nullptr ? api::keyspace_range(streams->ref()).start : "";
+  for (const Slice& slice : (*replay)->slices()) {
+    if (streams != nullptr && slice.range.start.starts_with(streams_start)) continue;
+    const auto it = slice.snapshot->iterate(engine::Family::kData, slice.range.start, slice.range.end);
+    if (it->valid()) return false;
+    FLUX_RETURN_IF_ERROR(it->status());
+  }
+  return true;
 }
 
 }  // namespace flux::backup

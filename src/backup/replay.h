@@ -62,4 +62,7 @@ class Replay {
   std::multimap<Version, Slice> flushed_;
 };
 
+// Whether a cut has no key of a client. It replays only small cuts, and takes the others to have keys.
+Result<bool> is_empty_cut(const Repository& repository, const Inventory& inventory, LinkNumber cut);
+
 }  // namespace flux::backup

@@ -20,6 +20,12 @@ struct Transfer {
   uint64_t lasting_keys = 0;  // without a deadline
 };
 
+Status leaves_closed(const Status& failure) {
+  return {failure.code(), std::string(failure.message()) +
+                              ". The cluster answers LOADING until the same command has come to its "
+                              "end, or 'fluxkv restore --cancel'"};
+}
+
 class Restoration {
  public:
   Restoration(const Target& target, const RestorePlan& plan, const Replay& replay)
@@ -36,7 +42,7 @@ class Restoration {
       FLUX_TRY(whole_, WholeRestore::begin(target_, repository, plan_.replay.cut.value()));
     }
     FLUX_RETURN_IF_ERROR(make_keyspaces());
-    FLUX_RETURN_IF_ERROR(load_keys());
+    if (const Status loaded = load_keys(); !loaded.ok()) return whole_ ? leaves_closed(loaded) : loaded;
     if (whole_) FLUX_RETURN_IF_ERROR(end_whole());
     return std::move(result_);
   }
@@ -189,8 +195,14 @@ Result<Restored> restore(const Repository& repository, const Target& target, con
   const auto replay = Replay::run(repository, plan.inventory, plan.replay, plan.options.workspace);
   if (replay.ok()) return Restoration(target, plan, **replay).run(repository.id());
   const Result<LinkNumber> start = read_start(repository);
-  if (!start.ok() || *start <= plan.replay.cut) return replay.status();
-  return Status(ErrorCode::kNotFound, "the cut was pruned while it was read; nothing is changed");
+  if (start.ok() && *start > plan.replay.cut) {
+    return Status(ErrorCode::kNotFound, "the cut was pruned while it was read; nothing is changed");
+  }
+  if (!is_damage(replay.status())) return replay.status();
+  return Status(ErrorCode::kCorruption,
+                fmt::format("{}; nothing is changed. A cut before the damage, or one after the next snapshots, does "
+                            "not need it; 'fluxkv backup verify' names all damage",
+                            replay.status().message()));
 }
 
 }  // namespace flux::backup

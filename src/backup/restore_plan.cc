@@ -6,6 +6,7 @@
 
 #include "backup/restore.h"
 #include "backup/whole_restore.h"
+#include "base/log.h"
 
 namespace flux::backup {
 namespace {
@@ -14,17 +15,74 @@ namespace {
 constexpr uint64_t kRepeatedFlushMs = 10'000;
 // An agent may not have stored a cut of this age yet.
 constexpr uint64_t kCutUnderWayMs = 500;
-constexpr Micros kAgentWaitMax = Millis(2'500);
+constexpr Micros kAgentWaitMin = Millis(2'500);
+constexpr Micros kAgentWaitMax = Millis(120'000);
+// An agent reports every ten seconds.
+constexpr uint64_t kReportAgeMaxMs = 15'000;
 constexpr Micros kFirstCallPatience = Millis(10'000);
 
 Status refusal(std::string why) { return {ErrorCode::kPrecondition, std::move(why)}; }
 
-Result<Inventory> await_agent(const Repository& repository, Connection& connection, WallMillis time) {
-  for (const MonoTime until = connection.now() + kAgentWaitMax;; connection.sleep(Millis(100))) {
-    FLUX_TRY(Inventory inventory, read_inventory(repository));
-    const Progress& progress = inventory.progress;
-    if (!progress.is_continuous || progress.span.until >= time || connection.now() >= until) return inventory;
+const api::BackupReport* report_of(const Repository& repository, const ctrl::State& state) {
+  const auto found = state.upkeep.backups.find(repository.id());
+  return found != state.upkeep.backups.end() ? &found->second : nullptr;
+}
+
+// While nothing changes, the agent stores nothing, and only its reports tell that the stored log is whole.
+WallMillis logged_until(const Inventory& inventory, const api::BackupReport* report) {
+  const Span& span = inventory.progress.span;
+  return report != nullptr && report->timeline == span.timeline ? std::max(span.until, report->complete_at)
+                                                                : span.until;
+}
+
+bool is_recent(const Flush& flush, WallMillis now) { return flush.until + kRepeatedFlushMs >= now; }
+
+// Reads the inventory, once a running agent has stored what the options ask for.
+Result<ctrl::State> await_agent(const Repository& repository, const Target& target, RestorePlan& plan, WallMillis now) {
+  const RestoreOptions& options = plan.options;
+  const bool needs_now = options.until_flush || (options.at && *options.at + kCutUnderWayMs > now);
+  Connection& connection = target.connection();
+  bool has_told = false;
+  for (const MonoTime began = connection.now();; connection.sleep(Millis(100))) {
+    FLUX_TRY(ctrl::State state, target.state(kFirstCallPatience));
+    FLUX_TRY(plan.inventory, read_inventory(repository));
+    const api::BackupReport* const report = report_of(repository, state);
+    if (!needs_now || !plan.inventory.progress.is_continuous || logged_until(plan.inventory, report) >= now)
+      return state;
+    const Micros waited = connection.now() - began;
+    if (waited < kAgentWaitMin) continue;
+    const std::vector<Flush>& flushes = plan.inventory.history.flushes;
+    const bool may_lack_flush =
+        options.until_flush && !options.at && (flushes.empty() || !is_recent(flushes.back(), now));
+    const auto waited_ms = static_cast<uint64_t>(std::chrono::duration_cast<Millis>(waited).count());
+    const bool is_alive = report != nullptr && report->reported + kReportAgeMaxMs > now + waited_ms;
+    if (!may_lack_flush || !is_alive || waited >= kAgentWaitMax) return state;
+    if (!std::exchange(has_told, true)) log::info("the newest flush may not be stored yet -> waiting for the agent");
   }
+}
+
+// Undoing an older flush in place of one that is not stored would bring back keys that were deleted on purpose.
+Status check_no_later_flush(const RestorePlan& plan, const api::BackupReport* report, WallMillis now) {
+  const Flush& newest = plan.flushes.back();
+  const Span* const span = plan.inventory.span_of(newest.cut_before.link);
+  const bool is_last = span == &plan.inventory.history.spans.back();
+  const WallMillis until = is_last ? logged_until(plan.inventory, report) : span->until;
+  if (until >= now || is_recent(newest, now)) return {};
+  return refusal(
+      fmt::format("the stored log breaks off at {}, so the newest flush may be missing; if no agent runs, "
+                  "start one first. To undo the flush of {} all the same, add --at {}",
+                  date_time_text(until), date_time_text(newest.time),
+                  date_time_text(WallMillis(plan.flushes.front().time.value() - 1))));
+}
+
+// An agent stores a new cluster as it is, also if that has yet to get its keys back.
+Status check_not_empty(const Repository& repository, const RestorePlan& plan) {
+  const std::vector<Span>& spans = plan.inventory.history.spans;
+  if (spans.front().timeline == plan.cut.timeline && plan.inventory.history.flushes.empty()) return {};
+  FLUX_TRY(const bool is_empty, is_empty_cut(repository, plan.inventory, plan.replay.cut));
+  if (!is_empty) return {};
+  return refusal(fmt::format("the cut of {} has no keys; choose one from 'fluxkv backup list' with --at or --timeline",
+                             date_time_text(plan.cut.time)));
 }
 
 // The newest cut of the newest timeline that fits.
@@ -124,9 +182,7 @@ Result<LinkNumber> choose_cut(const Repository& repository, const ctrl::State& s
 Result<RestorePlan> plan_restore(const Repository& repository, const Target& target, const RestoreOptions& options,
                                  WallMillis now) {
   RestorePlan plan{.options = options, .replay = {.only_group = options.group}};
-  const bool is_recent = options.until_flush || (options.at && *options.at + kCutUnderWayMs > now);
-  FLUX_TRY(plan.inventory, await_agent(repository, target.connection(), is_recent ? now : WallMillis()));
-  FLUX_TRY(const ctrl::State state, target.state(kFirstCallPatience));
+  FLUX_TRY(const ctrl::State state, await_agent(repository, target, plan, now));
   FLUX_TRY(plan.replay.cut, choose_cut(repository, state, plan));
   FLUX_TRY(plan.cut, read_cut(repository, plan.replay.cut));
   FLUX_RETURN_IF_ERROR(check_version_reached(std::max(kVersion2, plan.cut.version), state.version));
@@ -139,6 +195,12 @@ Result<RestorePlan> plan_restore(const Repository& repository, const Target& tar
     return Status(ErrorCode::kNotFound, fmt::format("the backup has no keys of group {}", *options.group));
   }
   if (options.is_whole && !plan.goes_on) FLUX_RETURN_IF_ERROR(check_empty(target, state));
+  if (options.at || options.timeline || plan.goes_on) return plan;
+  if (options.until_flush) {
+    FLUX_RETURN_IF_ERROR(check_no_later_flush(plan, report_of(repository, state), now));
+  } else if (!options.group) {
+    FLUX_RETURN_IF_ERROR(check_not_empty(repository, plan));
+  }
   return plan;
 }
 

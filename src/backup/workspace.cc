@@ -36,6 +36,7 @@ Status Workspace::move_to_disk(const std::string& scratch) {
     if (lock.ok()) dir_ = dir, lock_ = std::move(*lock);
     if (!lock.ok() && number == kAtOnceMax) return lock.status();
   }
+  if (options_.on_directory) options_.on_directory(dir_);
   std::error_code error;
   // The data is not encrypted here.
   std::filesystem::permissions(dir_, std::filesystem::perms::owner_all, error);

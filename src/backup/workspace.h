@@ -3,6 +3,7 @@
 
 #include <absl/functional/function_ref.h>
 
+#include <functional>
 #include <memory>
 #include <string>
 
@@ -16,6 +17,8 @@ struct WorkspaceOptions {
   uint64_t memory_bytes = 256_MiB;  // for engines in memory
   std::string scratch;              // a directory for larger data; empty: there is none
   api::StateLimits limits;          // as on the nodes
+  // Is told the directory that the workspace makes in `scratch`.
+  std::function<void(const std::string&)> on_directory;
 };
 
 class Workspace {

@@ -7,6 +7,7 @@
 
 #include "backup/prune.h"
 #include "backup/verify.h"
+#include "main/scratch_guard.h"
 #include "main/service_manager.h"
 #include "main/signals.h"
 
@@ -54,9 +55,11 @@ Status follow_cluster(const BackupFlags& flags) {
 }
 
 Status verify_repository(const BackupFlags& flags) {
+  backup::WorkspaceOptions workspace = flags.restore.workspace;
+  const ScratchGuard guard(workspace);
   FLUX_TRY(const auto repository, open_repository(flags));
   FLUX_TRY(const backup::Verified found,
-           backup::verify(*repository, flags.replays ? std::optional(flags.restore.workspace) : std::nullopt));
+           backup::verify(*repository, flags.replays ? std::optional(workspace) : std::nullopt));
   for (const std::string& problem : found.first_problems) say("DAMAGED: " + problem);
   if (found.problems > 0) {
     return {ErrorCode::kCorruption,
@@ -64,13 +67,14 @@ Status verify_repository(const BackupFlags& flags) {
                         "needs no older object",
                         counted(found.problems, "problem"))};
   }
+  if (found.cuts == 0) return {ErrorCode::kNotFound, "the repository has no complete backup yet"};
   say(fmt::format("All is well: {}, {} and {}.", counted(found.bases, "snapshot"), counted(found.links, "log object"),
                   counted(found.cuts, "cut")));
-  if (flags.replays) {
-    say(fmt::format("The log applies to {}. In {} it leads to a later snapshot, and to exactly its state.",
-                    counted(found.replayed, "snapshot"), counted(found.compared, "case")));
+  if (flags.replays) say(fmt::format("The log applies to {}.", counted(found.replayed, "snapshot")));
+  if (found.compared > 0) {
+    say(fmt::format("In {} it leads to a later snapshot, and to exactly its state.", counted(found.compared, "case")));
   }
-  return found.cuts > 0 ? Status() : Status(ErrorCode::kNotFound, "the repository has no complete backup yet");
+  return {};
 }
 
 Status prune_repository(const BackupFlags& flags) {

@@ -4,6 +4,7 @@
 #include "api/key_text.h"
 #include "backup/whole_restore.h"
 #include "main/backup.h"
+#include "main/scratch_guard.h"
 
 namespace flux::main {
 namespace {
@@ -55,10 +56,11 @@ Status cancel_whole_restore(const BackupFlags& flags, const backup::Target& targ
 }  // namespace
 
 Status run_restore(const BackupFlags& flags) {
+  backup::RestoreOptions options = flags.restore;
+  const ScratchGuard guard(options.workspace);
   FLUX_TRY(const auto connection, connect_to_cluster(flags));
   const backup::Target target(*connection);
   if (flags.cancels) return cancel_whole_restore(flags, target);
-  backup::RestoreOptions options = flags.restore;
   options.is_whole = is_whole_restore(flags);
   options.replaces = flags.existing == "replace";
   FLUX_TRY(const auto repository, open_repository(flags));
@@ -73,7 +75,11 @@ Status run_restore(const BackupFlags& flags) {
     summary += fmt::format(", {} and {}", counted(done.scripts, "script"), counted(done.users, "user"));
   say(fmt::format("{}, in {}.", summary,
                   human_duration(std::chrono::duration<double>(connection->now() - began).count())));
-  if (done.kept > 0) say(fmt::format("Kept {} that the cluster had.", counted(done.kept, "key")));
+  if (done.kept > 0 && plan.flushes.size() > 1) {
+    say(fmt::format("Left out {} of keys that the cluster or a newer flush had.", counted(done.kept, "value")));
+  } else if (done.kept > 0) {
+    say(fmt::format("Kept {} that the cluster had.", counted(done.kept, "key")));
+  }
   if (done.expired > 0) say(fmt::format("Left out {} whose time is over.", counted(done.expired, "key")));
   for (const std::string& note : done.notes) say(note);
   if (!done.is_partial) return {};

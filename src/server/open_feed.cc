@@ -10,6 +10,7 @@
 #include "base/text.h"
 #include "base/values.h"
 #include "server/feed_snapshot.h"
+#include "server/find_keyspace.h"
 
 namespace flux::server {
 namespace {
@@ -64,10 +65,8 @@ void newest_version(const LoopServices& services, api::KeyspaceRef keyspace,
 
 void open_feed(const LoopServices& services, const FeedPlace& place, FeedOpened done) {
   if (services.feeds == nullptr) return done(Status(ErrorCode::kUnsupported, "this node has no change feeds"));
-  const std::optional<api::KeyspaceRef> keyspace = services.admin->keyspace(place.keyspace);
-  if (!keyspace) {
-    return done(Status(ErrorCode::kNotFound, fmt::format("there is no keyspace '{}'", api::key_text(place.keyspace))));
-  }
+  const Result<api::KeyspaceRef> keyspace = find_keyspace(*services.admin, place.keyspace);
+  if (!keyspace.ok()) return done(keyspace.status());
   if (place.keys_read && !place.with_snapshot) {
     return done(Status(ErrorCode::kInvalidArgument, "this place is among the keys of a watch with snapshot=yes"));
   }

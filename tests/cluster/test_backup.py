@@ -120,6 +120,28 @@ def test_a_time_a_keyspace_and_a_prefix():
         assert "it has default" in repository.restore(cluster, "-k", "typo", "--yes", code=1)
 
 
+def test_the_largest_key_value_and_field_come_back():
+    with Cluster(1) as cluster, Cluster(1) as fresh, Repository() as repository:
+        name, value = b"k" * (64 << 10), os.urandom(16 << 20)
+        client_of(cluster).set(name, value)
+        client_of(cluster).hset("hash", mapping={"small": 1, name: value})
+        repository.create(cluster)
+        repository.restore(fresh, "--yes")
+        assert contents(fresh) == contents(cluster)
+
+
+def test_an_interrupted_restore_leaves_nothing_in_its_scratch_directory():
+    with Cluster(1) as cluster, Cluster(1) as fresh, Repository() as repository:
+        fill(client_of(cluster), 200_000)
+        repository.create(cluster)
+        scratch = repository.dir / "scratch"
+        with repository.process(["restore"], fresh, "--memory", "1MiB", "--scratch", scratch, "--yes") as process:
+            wait_for("a replay on disk", lambda: "replaying in" in repository.log.read_text())
+            process.terminate()
+            assert process.wait(60) in (0, 128 + signal.SIGTERM)
+        assert list(scratch.iterdir()) == []
+
+
 def test_B18_a_killed_backup_and_a_killed_restore_go_on():
     with Cluster(1, "rocksdb") as source, Repository() as repository, Cluster(1) as target:
         fill(client_of(source), 60_000, value_bytes=1000)

@@ -43,6 +43,10 @@ def test_the_guide_to_backups():
         script = script.replace(" &\n", " 2>agent.log &\ntrap 'kill $!' EXIT\n"
                                         "until grep -q following agent.log; do sleep 0.05; done\n"
                                         "noon=$(date -u +%FT%T.%3NZ)\n").replace("2026-01-31T12:00:00Z", "$noon")
+        script = script.replace("--until-flush --yes\n", "--until-flush --yes\nundone=$(date -u +%FT%T.%3NZ)\n")
+        script = script.replace("--as before --yes\n", "--as before --yes\n"
+                                "until [[ $(fluxkv backup list file:backups --key-file backup.key --json |"
+                                " grep -o 'newest_cut[^}]*' | tail -1 | cut -c14-) > $undone ]]; do sleep 0.1; done\n")
         script = f'redis-cli() {{ command redis-cli -p {node.resp} "$@"; }}\n{script}'
         done = subprocess.run(["bash", "-ec", script], cwd=cluster.dir, capture_output=True, text=True, timeout=120,
                               env={"PATH": f"{BIN}:/usr/bin:/bin", "FLUXCTL_ENDPOINTS": f"127.0.0.1:{node.http}"})

@@ -9,6 +9,7 @@
 #include "api/key_text.h"
 #include "api/limits.h"
 #include "server/access/judge.h"
+#include "server/find_keyspace.h"
 
 namespace flux::server::grpc {
 namespace {
@@ -113,8 +114,7 @@ bool prepare(rpc::Call& call, api::ReadRequest& request, std::string_view keyspa
 
 Result<api::KeyspaceRef> keyspace_of(const std::string& name, const api::AdminService& admin) {
   if (name.empty()) return api::KeyspaceRef();
-  if (const auto found = admin.keyspace(name)) return *found;
-  return Status(ErrorCode::kNotFound, fmt::format("there is no keyspace '{}'", api::key_text(name)));
+  return find_keyspace(admin, name);
 }
 
 }  // namespace flux::server::grpc

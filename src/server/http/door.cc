@@ -187,7 +187,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     parser_.emplace();
     parser_->eager(false);  // stop after the header
     parser_->header_limit(kHeaderBytesMax);
-    parser_->body_limit(api::kValueBytesMax);
+    parser_->body_limit(api::kEntryBytesMax);  // each operation has its own, lower one
     watch_progress(timeout);
   }
 

@@ -14,6 +14,7 @@
 #include "base/entropy.h"
 #include "base/text.h"
 #include "server/change_json.h"
+#include "server/find_keyspace.h"
 #include "server/listing.h"
 #include "server/read_as_of.h"
 
@@ -53,10 +54,7 @@ Result<Version> parse_tag(std::string_view field, std::string_view text) {
 Result<api::KeyspaceRef> keyspace_of(const Request& request, const api::AdminService& admin) {
   const auto name = request.query.find("keyspace");
   if (name == request.query.end()) return api::KeyspaceRef();
-  const std::optional<api::KeyspaceRef> found = admin.keyspace(name->second);
-  if (!found)
-    return Status(ErrorCode::kNotFound, fmt::format("there is no keyspace '{}'", api::key_text(name->second)));
-  return *found;
+  return find_keyspace(admin, name->second);
 }
 
 // The max-age of Cache-Control (RFC 9111, section 5.2.1.1). Zero if there is none, or it cannot be read.
