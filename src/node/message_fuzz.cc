@@ -7,11 +7,14 @@
 #include <string_view>
 #include <vector>
 
+#include "node/control/recovery_calls.h"
 #include "node/control/shard_load.h"
 #include "node/peer_messages.h"
 #include "node/replica/requests.h"
 #include "node/storage/identity.h"
 #include "node/storage/replica_list.h"
+#include "node/upkeep/cut_judge.h"
+#include "node/upkeep/scrub_messages.h"
 
 namespace {
 
@@ -64,6 +67,11 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
       break;
     case 1:
       one_spelling<ReleaseCall>(bytes);
+      one_spelling<RecoveryCall>(bytes);
+      one_spelling<NodePositions>(bytes);
+      one_spelling<scrub::Call>(bytes);
+      one_spelling<scrub::CheckBegun>(bytes);
+      one_spelling<scrub::Finding>(bytes);
       break;
     case 2:
       one_spelling<SnapshotOpen>(bytes);
