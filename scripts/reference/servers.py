@@ -13,6 +13,7 @@ from . import ROOT
 
 # The helpers of the cluster tests have no type annotations.
 sys.path.insert(0, str(ROOT / "tests/cluster"))
+backups = importlib.import_module("backups")
 clusters = importlib.import_module("cluster")
 gateways = importlib.import_module("gateway")
 BIN: pathlib.Path = clusters.BIN
@@ -88,6 +89,7 @@ def ask() -> Answers:
         flags = ["--etcd", nobody, "--upstream", f"example={nobody}", "--trace-collector", f"http://{nobody}"]
         with cluster, gateways.Gateway(cluster, *flags) as gateway:
             gateway.ask("GET", "/kv/key")  # the counter of requests appears with the first one
+            backups.metrics_after_backup_and_scrub(cluster)
             return Answers(commands=read_commands(cluster.nodes[0].resp),
                            node_metrics=read_metrics(*(node.http for node in cluster.nodes)),
                            gateway_metrics=read_metrics(gateway.http))

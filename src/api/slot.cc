@@ -25,11 +25,16 @@ constexpr std::array<std::array<uint16_t, 256>, 8> kTables = make_tables();
 
 uint16_t crc16(std::string_view data) {
   unsigned crc = 0;
+  const auto byte = [&](size_t i) { return static_cast<unsigned char>(data[i]); };
   for (; data.size() >= 8; data.remove_prefix(8)) {
-    const auto byte = [&](size_t i) { return static_cast<unsigned char>(data[i]); };
     const unsigned first = kTables[7][byte(0) ^ (crc >> 8)] ^ kTables[6][byte(1) ^ (crc & 0xFF)];
     crc = first ^ kTables[5][byte(2)] ^ kTables[4][byte(3)] ^ kTables[3][byte(4)] ^ kTables[2][byte(5)] ^
           kTables[1][byte(6)] ^ kTables[0][byte(7)];
+  }
+  if (data.size() >= 4) {
+    crc = kTables[3][byte(0) ^ (crc >> 8)] ^ kTables[2][byte(1) ^ (crc & 0xFF)] ^ kTables[1][byte(2)] ^
+          kTables[0][byte(3)];
+    data.remove_prefix(4);
   }
   for (const char c : data) {
     crc = ((crc << 8) & 0xFFFF) ^ kTables[0][((crc >> 8) ^ static_cast<unsigned char>(c)) & 0xFF];

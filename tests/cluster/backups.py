@@ -8,7 +8,7 @@ import tempfile
 
 import redis
 
-from cluster import BIN, wait_for
+from cluster import BIN, http, wait_for
 
 
 def endpoints(cluster):
@@ -75,6 +75,18 @@ class Repository:
             yield process
             process.send_signal(signal.SIGTERM)
             assert process.wait(60) == 0
+
+
+def metrics_after_backup_and_scrub(cluster):
+    """Some metrics appear only after a backup or a scrub. Returns those of the first node."""
+    with Repository() as repository:
+        repository.create(cluster)
+    cluster.ctl("scrub", "now")
+
+    def metrics():
+        return http("GET", cluster.nodes[0].http, "/metrics")[1]
+    wait_for("the metrics", lambda: all(f"fluxkv_{each}_age" in metrics() for each in ("backup", "group_scrub")))
+    return metrics()
 
 
 def contents(cluster, keyspace=None, **login):

@@ -8,7 +8,8 @@ import tempfile
 import redis
 import yaml
 
-from cluster import ROOT, http
+from backups import metrics_after_backup_and_scrub
+from cluster import ROOT, Cluster, http
 from compose import OUR_IMAGE, SERVICES, Container, Machine, Program, Stack, image_command
 from compose_steps import follow_one_write
 from gateway import Gateway
@@ -76,6 +77,8 @@ def test_rules_and_dashboard_name_only_metrics_that_exist():
             assert gateway.ask("PUT", "/kv/color", "blue").status < 300
             answers = [gateway.ask("GET", "/metrics").body.decode(),
                        http("GET", cluster.leader().http, "/metrics", tls=cluster.tls)[1]]
+    with Cluster(1) as cluster:
+        answers.append(metrics_after_backup_and_scrub(cluster))
     served = set(re.findall(r"^\w+", "\n".join(answers), re.M))
     assert used and used <= served, used - served
 

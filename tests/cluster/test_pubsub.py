@@ -326,6 +326,7 @@ HELLO 3|SUBSCRIBE a|HELLO 2|GET x|PING|PUBLISH a x
 CONFIG SET notify-keyspace-events foo|CONFIG SET notify-keyspace-events KEA|CONFIG GET notify-keyspace-events
 CONFIG SET notify-keyspace-events xEKmn|CONFIG GET notify-keyspace-events|CONFIG SET notify-keyspace-events ""
 """
+NOBODY = "PUBSUB CHANNELS|PUBSUB SHARDCHANNELS|PUBSUB NUMPAT"
 
 
 def answers(port, dialog):
@@ -354,11 +355,14 @@ def test_answers_are_those_of_redis():
                                   stdout=subprocess.DEVNULL)
         try:
             wait_for("redis-server", lambda: socket.socket().connect_ex(("127.0.0.1", port)) == 0)
-            for dialog in DIALOGS.strip().split("\n"):
-                expected = answers(port, dialog)
-                assert answers(cluster.nodes[0].resp, dialog) == expected, dialog
-                if not dialog.startswith("CONFIG"):  # a gateway has settings of its own
-                    assert answers(gateway.resp, dialog) == expected, dialog
+            for door in (cluster.nodes[0].resp, gateway.resp):
+                for dialog in DIALOGS.strip().split("\n"):
+                    if door == gateway.resp and dialog.startswith("CONFIG"):
+                        continue  # a gateway has settings of its own
+                    # The subscriptions of the dialog before end a moment after their connection.
+                    for each in (port, door):
+                        wait_for("no subscription", lambda: answers(each, NOBODY) == b"*0\r\n*0\r\n:0\r\n+OK\r\n")
+                    assert answers(door, dialog) == answers(port, dialog), dialog
         finally:
             server.kill()
             server.wait()
