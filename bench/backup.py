@@ -7,26 +7,30 @@ import argparse
 import contextlib
 import datetime
 import hashlib
+import importlib
 import os
+import pathlib
 import statistics
 import subprocess
 import sys
 import threading
 import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any
 
-import redis
-
-from systems import BIN, ROOT, Cluster, cpu_seconds, key, run_driver, value, wait_for
-
-sys.path.insert(0, str(ROOT / "tests/interop"))
-from backups import Repository, endpoints  # noqa: E402
-from servers import MinIo  # noqa: E402
+# These modules have no type annotations.
+redis = importlib.import_module("redis")
+systems = importlib.import_module("systems")
+sys.path.insert(0, str(systems.ROOT / "tests/interop"))
+backups = importlib.import_module("backups")
+servers = importlib.import_module("servers")
+BIN, Cluster, Repository, endpoints = systems.BIN, systems.Cluster, backups.Repository, backups.endpoints
 
 FLAGS = ["--groups", "2"]
 PARTS = ("writers", "base", "restore", "minio")
 
 
-def timed(*command, **options):
+def timed(*command: object, **options: Any) -> tuple[float, float, float]:
     """Returns the seconds, the CPU seconds and the peak of memory in MiB that a command needs."""
     began = time.monotonic()
     process = subprocess.Popen(list(map(str, command)), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, **options)
@@ -35,30 +39,30 @@ def timed(*command, **options):
     return time.monotonic() - began, usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024
 
 
-def show(what, ratios, goal, more=""):
+def show(what: str, ratios: Sequence[float], goal: str, more: str = "") -> None:
     print(f"{what:52} {statistics.median(ratios):5.2f}  ({min(ratios):.2f} to {max(ratios):.2f})  goal {goal:7} {more}",
           flush=True)
 
 
-def median_of(rounds, place):
+def median_of(rounds: Sequence[Sequence[float]], place: int) -> float:
     return statistics.median(each[place] for each in rounds)
 
 
-def drive(cluster, keys, seconds, *more):
-    servers = ",".join(f"127.0.0.1:{node.resp}" for node in cluster.nodes)
-    return run_driver([str(BIN / "fluxctl"), "--resp", servers, "-o", "json", "bench", "--quiet", "--connections", "32",
-                       "--read-ratio", "0", "--key-space", str(keys), "--seconds", str(seconds), *more])[0]
+def drive(cluster: Any, keys: int, seconds: float, *more: str) -> Any:
+    nodes = ",".join(f"127.0.0.1:{node.resp}" for node in cluster.nodes)
+    load = ["--connections", "32", "--read-ratio", "0", "--key-space", str(keys), "--seconds", str(seconds), *more]
+    return systems.run_driver([str(BIN / "fluxctl"), "--resp", nodes, "-o", "json", "bench", "--quiet", *load])[0]
 
 
-def create(repository, cluster):
+def create(repository: Any, cluster: Any) -> tuple[float, float, float]:
     return timed(BIN / "fluxkv", "backup", "create", *repository.flags, "--connect", endpoints(cluster))
 
 
 @contextlib.contextmanager
-def repeating(work):
+def repeating(work: Callable[[], object]) -> Iterator[None]:
     stop = threading.Event()
 
-    def repeat():
+    def repeat() -> None:
         while not stop.is_set():
             work()
     thread = threading.Thread(target=repeat)
@@ -70,10 +74,10 @@ def repeating(work):
         thread.join()
 
 
-def ages_of_cuts(repository, since):
+def ages_of_cuts(repository: Any, since: float) -> list[float]:
     """Returns the age that each cut had when the next one was stored."""
     stored = sorted(path.stat().st_mtime for path in repository.objects.glob("log/*/*"))
-    cut_of = {}
+    cut_of: dict[float, float] = {}
     for moment in (each for each in stored if each > since):
         at = datetime.datetime.fromtimestamp(moment, datetime.timezone.utc).isoformat()
         said = subprocess.run([BIN / "fluxkv", "restore", *repository.flags, "--connect", repository.connect,
@@ -83,24 +87,25 @@ def ages_of_cuts(repository, since):
     return [cut_of[newer] - older for older, newer in zip(cuts, cuts[1:])]
 
 
-def measure_writers(cluster, arguments):
-    rounds, ages, agent_seconds = {"backup run": [], "bases, one after another": [], "scrubs": []}, [], []
+def measure_writers(cluster: Any, arguments: argparse.Namespace) -> None:
+    rounds: dict[str, list[tuple[Any, Any]]] = {"backup run": [], "bases, one after another": [], "scrubs": []}
+    ages, agent_seconds = [], []
 
-    def beside(name):
+    def beside(name: str) -> None:
         rounds[name].append((alone, drive(cluster, arguments.keys, arguments.seconds)))
 
-    def scrub():
+    def scrub() -> None:
         cluster.ctl("scrub", "now")
         time.sleep(0.5)
     for _ in range(arguments.rounds):
         alone = drive(cluster, arguments.keys, arguments.seconds)
         with Repository() as repository:
             with repository.process(["backup", "run"], cluster) as agent:
-                wait_for("a first cut", lambda: "following" in repository.log.read_text(), 600)
-                began, used = time.time(), cpu_seconds([agent.pid])
+                systems.wait_for("a first cut", lambda: "following" in repository.log.read_text(), 600)
+                began, used = time.time(), systems.cpu_seconds([agent.pid])
                 beside("backup run")
                 writes = rounds["backup run"][-1][1]["ops_per_second"] * arguments.seconds
-                agent_seconds.append((cpu_seconds([agent.pid]) - used) / writes)
+                agent_seconds.append((systems.cpu_seconds([agent.pid]) - used) / writes)
             repository.connect = endpoints(cluster)
             ages += ages_of_cuts(repository, began + 1)
         cluster.ctl("backup", "forget")
@@ -117,11 +122,11 @@ def measure_writers(cluster, arguments):
          f"the agent takes {statistics.median(agent_seconds) * 1e6:.2f} us of CPU for a SET")
 
 
-def size_of(paths):
+def size_of(paths: Iterable[pathlib.Path]) -> int:
     return sum(path.stat().st_size for path in paths if path.is_file())
 
 
-def measure_base(cluster, arguments):
+def measure_base(cluster: Any, arguments: argparse.Namespace) -> None:
     for node in cluster.nodes[:1]:
         redis.Redis(port=node.resp, socket_timeout=600).save()
     files = [max(folder.glob("*.snap")) for folder in (cluster.nodes[0].data / "snapshots").iterdir()]
@@ -136,14 +141,15 @@ def measure_base(cluster, arguments):
             ours = create(repository, cluster)
             rounds.append((peer[0] / ours[0], size_of(repository.objects.rglob("*")) / size_of([packed]), *ours))
     show("Base to a directory, speed against zstd -1", [each[0] for each in rounds], ">= 0.6",
-         f"{median_of(rounds, 2):.2f} s, {median_of(rounds, 3):.2f} s of CPU, {max(each[4] for each in rounds):.0f} MiB")
+         f"{median_of(rounds, 2):.2f} s, {median_of(rounds, 3):.2f} s of CPU, "
+         f"{max(each[4] for each in rounds):.0f} MiB")
     show("  its size", [each[1] for each in rounds], "<= 1.05")
 
 
-def measure_minio(cluster, arguments):
+def measure_minio(cluster: Any, arguments: argparse.Namespace) -> None:
     rounds = []
     for _ in range(arguments.rounds):
-        with MinIo() as minio, Repository() as local, Repository(minio.repository()) as remote:
+        with servers.MinIo() as minio, Repository() as local, Repository(minio.repository()) as remote:
             to_directory = create(local, cluster)[0]
             uploads = []
             for number, path in enumerate(path for path in local.objects.rglob("*") if path.is_file()):
@@ -154,28 +160,30 @@ def measure_minio(cluster, arguments):
             peer, ours = timed("curl", *uploads[1:])[0], create(remote, cluster)
             rounds.append((peer / ours[0], ours[0], to_directory, ours[2]))
     show("Backup to MinIO, against curl with finished objects", [each[0] for each in rounds], ">= 0.8",
-         f"{median_of(rounds, 1):.2f} s, and {median_of(rounds, 2):.2f} s to a directory; {median_of(rounds, 3):.0f} MiB")
+         f"{median_of(rounds, 1):.2f} s, and {median_of(rounds, 2):.2f} s to a directory; "
+         f"{median_of(rounds, 3):.0f} MiB")
 
 
-def measure_restore(repository, arguments):
+def measure_restore(repository: Any, arguments: argparse.Namespace) -> None:
     commands = repository.dir / "commands"
     with open(commands, "wb") as out:
         for rank in range(arguments.keys):
-            out.write(b"*3\r\n$3\r\nSET\r\n$16\r\n%b\r\n$128\r\n%b\r\n" % (key(rank), value(rank)))
-    workspace = ["--scratch", repository.dir, "--memory", arguments.memory]
+            out.write(b"*3\r\n$3\r\nSET\r\n$16\r\n%b\r\n$128\r\n%b\r\n" % (systems.key(rank), systems.value(rank)))
+    flags = ["--scratch", repository.dir, "--memory", arguments.memory, "--yes"]
     rounds = []
     for _ in range(arguments.rounds):
         with Cluster(arguments.nodes, arguments.engine, FLAGS) as target, open(commands, "rb") as pipe:
             peer = timed("redis-cli", "-p", target.nodes[0].resp, "--pipe", stdin=pipe)
         with Cluster(arguments.nodes, arguments.engine, FLAGS) as target:
-            ours = timed(BIN / "fluxkv", "restore", *repository.flags, "--connect", endpoints(target), *workspace, "--yes")
+            ours = timed(BIN / "fluxkv", "restore", *repository.flags, "--connect", endpoints(target), *flags)
             assert redis.Redis(port=target.nodes[0].resp).dbsize() == arguments.keys
         rounds.append((peer[0] / ours[0], *ours))
     show("Whole restore, against redis-cli --pipe", [each[0] for each in rounds], ">= 1.5",
-         f"{median_of(rounds, 1):.2f} s, {median_of(rounds, 2):.2f} s of CPU, {max(each[3] for each in rounds):.0f} MiB")
+         f"{median_of(rounds, 1):.2f} s, {median_of(rounds, 2):.2f} s of CPU, "
+         f"{max(each[3] for each in rounds):.0f} MiB")
 
 
-def measure_replay(arguments):
+def measure_replay(arguments: argparse.Namespace) -> None:
     """A node with an empty snapshot and a long log, and a backup with the same."""
     keys = min(arguments.keys, 1_000_000)
     with Cluster(1, flags=["--snapshot-log-bytes", "4GiB"]) as cluster, Repository() as repository:
@@ -196,7 +204,7 @@ def measure_replay(arguments):
          f"{median_of(rounds, 1):.2f} s")
 
 
-def main():
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("parts", nargs="*", default=PARTS + ("replay",), help=", ".join(PARTS + ("replay",)))
     parser.add_argument("--keys", type=int, default=1_000_000)

@@ -67,7 +67,7 @@ Status BackupRunner::check_new_cuts() {
       continue;
     }
     const backup::LinkNumber number(backup::number_in(name).value());
-    FLUX_TRY(const backup::Link link, repository_->link(number));
+    FLUX_TRY(const backup::Repository::StoredLink link, repository_->link(number));
     const std::string problem = link.cut ? invariants_.order().check(*link.cut, began) : "";
     if (!problem.empty()) return {ErrorCode::kCorruption, fmt::format("the cut of {}: {}", name, problem)};
     if (link.cut) cuts_.push_back(number);

@@ -263,7 +263,7 @@ Status Agent::report() {
     report.needs_after[life.group] = (stored != chain_.stored_tails().end() ? stored->second : tail).last.index;
   }
   const api::BackupCall send = api::SendReport{.repository = repository_.id(), .report = std::move(report)};
-  const Status status = connection_.call(api::Tool::kBackup, write_fields(send)).status();
+  Status status = connection_.call(api::Tool::kBackup, write_fields(send)).status();
   // After a change of the timeline, the next cut tells what to do.
   if (!status.ok() && status.code() != ErrorCode::kPrecondition) return status;
   next_report_at_ = connection_.now() + kReportEvery;

@@ -182,7 +182,7 @@ Status ChainWriter::write() {
 Status ChainWriter::retry() {
   if (unwritten_.empty()) return {};
   const std::string name = link_name(number_);
-  const Status stored = repository_.store().put(name, unwritten_);
+  Status stored = repository_.store().put(name, unwritten_);
   if (stored.code() == ErrorCode::kAlreadyExists) {
     FLUX_TRY(const std::string present, repository_.store().get(name));
     if (present != unwritten_) {

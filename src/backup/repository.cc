@@ -47,7 +47,7 @@ Status Repository::create(Store& store, api::RepositoryId id, const std::optiona
   }
   const std::string probe = fmt::format("probe-{:016x}", id.value());
   if (Status first = store.put(probe, "1"); !first.ok() && first.code() != ErrorCode::kAlreadyExists) return first;
-  const Status second = store.put(probe, "2");
+  Status second = store.put(probe, "2");
   // Without the right to delete, only pruning fails.
   std::ignore = store.remove(probe);
   if (second.ok()) {

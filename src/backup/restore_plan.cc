@@ -93,7 +93,7 @@ Result<CutPlace> find_fitting_cut(const Repository& repository, const RestorePla
   if (plan.options.timeline || fits(cut)) return usual;
   for (const Span& span : plan.inventory.history.spans | std::views::reverse) {
     if (span.last.link >= usual.link || span.timeline == cut.timeline) continue;
-    const Result<CutPlace> older = find_cut(repository, plan.inventory, plan.options.at, span.timeline);
+    Result<CutPlace> older = find_cut(repository, plan.inventory, plan.options.at, span.timeline);
     if (older.status().code() == ErrorCode::kNotFound) continue;
     if (!older.ok()) return older.status();
     FLUX_TRY(const api::Cut other, read_cut(repository, older->link));

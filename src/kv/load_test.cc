@@ -14,7 +14,7 @@ class LoadTest : public ::testing::Test {
   using enum api::Load::Outcome;
 
   LoadTest() { EXPECT_TRUE(group.configure(1, {cut(Cut::kOwn, 2)})); }
-  ~LoadTest() override { group.expect_replicas_agree(); }
+  void TearDown() override { group.expect_replicas_agree(); }
 
   api::Load::Outcome load(api::Load command) {
     command.key = key;

@@ -1,4 +1,4 @@
-"""Goal: what `fluxkv backup` stores, `fluxkv restore` brings back; and what is wrong is named before anything changes."""
+"""Goal: what `fluxkv backup` stores, `fluxkv restore` brings back; what is wrong is named before any change."""
 import contextlib
 import datetime
 import os

@@ -9,6 +9,7 @@
 #include "backup/stores/place.h"
 #include "backup/stores/s3_answers.h"
 
+// NOLINTNEXTLINE(readability-identifier-naming): libFuzzer's name
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace flux::backup;
   const std::string_view bytes(reinterpret_cast<const char*>(data), size);

@@ -31,7 +31,7 @@ class Stores : public ::testing::Test {
     fs::create_directories(dir);
     std::ofstream(dir / "keys") << "KEY:hunter2\n";
   }
-  ~Stores() override { fs::remove_all(dir); }
+  void TearDown() override { fs::remove_all(dir); }
 
   std::unique_ptr<Store> s3(const std::string& bucket = "b") {
     using namespace std::chrono_literals;

@@ -83,10 +83,11 @@ class BackupService final : public UpkeepService {
       if (may_have && !is_wrong && record.state != ctrl::NodeState::kRemoved) nodes.push_back(node);
     }
     const NodeId leader = parts_.leaders.leader_of(id);
-    std::ranges::stable_sort(nodes, {}, [&](NodeId node) {
+    std::ranges::sort(nodes, {}, [&](NodeId node) {
       const bool is_far = node != parts_.shared.identity.node;
       const bool is_down = is_far && (state.silent.contains(node) || parts_.shared.registry.has_fault(node));
-      return for_log ? std::tuple(is_down, is_far, node != leader) : std::tuple(is_down, node == leader, is_far);
+      return for_log ? std::tuple(is_down, is_far, node != leader, node)
+                     : std::tuple(is_down, node == leader, is_far, node);
     });
     return nodes;
   }
@@ -131,9 +132,10 @@ class BackupService final : public UpkeepService {
     if (parts_.controller.state().version < kVersion2 || parts_.home().is_recovering()) return done(std::string());
     ctrl::ReportBackup report{.repository = call.repository, .report = call.report};
     report.report.reported = parts_.home().wall_now();
-    parts_.controller.submit_and_see({.body = std::move(report)}, [done = std::move(done)](ctrl::Outcome out) mutable {
-      out.status.ok() ? done(std::string()) : done(out.status);
-    });
+    parts_.controller.submit_and_see({.body = std::move(report)},
+                                     [done = std::move(done)](const ctrl::Outcome& out) mutable {
+                                       out.status.ok() ? done(std::string()) : done(out.status);
+                                     });
   }
 
   void send(NodeId node, const LocalCall& call, api::CallDone done, std::optional<Micros> timeout = {}) {

@@ -57,8 +57,8 @@ void Cutter::begin(const AttemptPtr& attempt) {
         .timeline = timeline_of(parts_.shared, home), .version = state.version, .is_torn = home.is_recovering()};
     if (attempt->cut.timeline == api::TimelineId() && state.version >= kVersion2) {
       const ctrl::BeginTimeline first{.id = api::TimelineId(home.fork_rng().next() | 1), .time = home.wall_now()};
-      return parts_.controller.submit_and_see({.body = first},
-                                              [this, attempt](ctrl::Outcome out) { try_again(attempt, out.status); });
+      return parts_.controller.submit_and_see(
+          {.body = first}, [this, attempt](const ctrl::Outcome& out) { try_again(attempt, out.status); });
     }
     attempt->groups = groups_with_data(state.config());
     for (const auto& [id, node] : state.config().nodes) {

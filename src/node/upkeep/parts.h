@@ -30,8 +30,10 @@ struct UpkeepParts {
 class UpkeepService {
  public:
   virtual ~UpkeepService() = default;
+  // NOLINTBEGIN(performance-unnecessary-value-param): services keep the request
   virtual void on_call(std::string /*request*/, api::CallDone done) { done(unknown()); }
   virtual void on_peer_call(NodeId /*from*/, std::string /*request*/, api::CallDone done) { done(unknown()); }
+  // NOLINTEND(performance-unnecessary-value-param)
   // Called after each change of the cluster state.
   virtual void on_cluster_state() {}
 

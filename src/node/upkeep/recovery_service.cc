@@ -135,7 +135,7 @@ class RecoveryService final : public UpkeepService {
     for (const api::NodeRecord& node : poll->survey.nodes) {
       if (node.id == shared_.identity.node) continue;
       ++poll->open;
-      parts_.home().call(node.id, PeerMessage::kClock, {}, [poll, end, id = node.id](Result<std::string_view> answer) {
+      parts_.home().call(node.id, PeerMessage::kClock, {}, [poll, end, id = node.id](const auto& answer) {
         if (answer.ok()) poll->survey.heard.insert(id);
         if (--poll->open == 0) end();
       });

@@ -58,9 +58,10 @@ class RestoreService final : public UpkeepService {
     if (auto* const end = std::get_if<ctrl::EndRestore>(&command->body)) end->time = parts_.home().wall_now();
     const auto* const note = std::get_if<ctrl::NoteRestore>(&command->body);
     const bool is_progress = note != nullptr && note->restore.is_loading;
-    parts_.controller.submit_and_see(*command, [this, is_progress, done = std::move(done)](ctrl::Outcome out) mutable {
-      out.status.ok() && !is_progress ? tell_groups(std::move(done)) : answer_with(done, out.status);
-    });
+    parts_.controller.submit_and_see(
+        *command, [this, is_progress, done = std::move(done)](const ctrl::Outcome& out) mutable {
+          out.status.ok() && !is_progress ? tell_groups(std::move(done)) : answer_with(done, out.status);
+        });
   }
 
   // Their reconcilers do the same, but nobody would know when.
