@@ -12,7 +12,7 @@ def test_B15_a_backup_follows_a_cluster_while_the_server_restarts():
             client = redis.Redis(port=source.nodes[0].resp)
             fill(client, 30_000, value_bytes=1000)
             with repository.agent(source, "--base-every", "20s", interval="10ms"):
-                minio.kill()
+                minio.end()
                 fill(client, 1000, "meanwhile")
                 minio.start()
                 # More links than a page of a listing has.
