@@ -11,7 +11,7 @@ namespace flux::main::ctl {
 namespace {
 
 using backup::RecoveryReport;
-using Kind = backup::GroupFate::Kind;
+using Fate = backup::GroupFate::Kind;
 
 // A survivor waits for a second for its peers, or for a commit, before it answers.
 constexpr Micros kCallTimeoutMin = Millis(5'000);
@@ -34,7 +34,7 @@ void print_json(const RecoveryReport& report) {
   json::array groups, lost;
   for (const auto& [id, fate] : report.groups) {
     json::object group{{"id", id.value()}, {"fate", kKinds[static_cast<size_t>(fate.kind)]}};
-    if (fate.kind == Kind::kForked) {
+    if (fate.kind == Fate::kForked) {
       group["node"] = name_in(report, fate.fork.node);
       group["index"] = fate.fork.last.index.value();
       group["term"] = fate.fork.last.term.value();
@@ -60,18 +60,18 @@ void print_groups(const RecoveryReport& report) {
     const std::string group = fmt::format("{}", id);
     const api::Fork& fork = fate.fork;
     switch (fate.kind) {
-      case Kind::kHasQuorum:
+      case Fate::kHasQuorum:
         rows.push_back({group, "-", "-", "-", "-", "none: it has a quorum"});
         break;
-      case Kind::kForked:
+      case Fate::kForked:
         rows.push_back({group, escape(name_in(report, fork.node)), fmt::format("{}", fork.last.index),
                         fmt::format("{}", fork.last.term), time_text(fork.time.value()),
                         id == kControlGroup ? "any later change of the cluster or its users" : "any later write"});
         break;
-      case Kind::kDropped:
+      case Fate::kDropped:
         rows.push_back({group, "-", "-", "-", "-", "all keys: it is dropped"});
         break;
-      case Kind::kLost:
+      case Fate::kLost:
         rows.push_back({group, "-", "-", "-", "-", "all keys: no survivor has it; needs --drop-group " + group});
         break;
     }
@@ -96,7 +96,7 @@ void print_next_steps(const RecoveryReport& report) {
     fmt::print("The other survivors become voters in the background: fluxctl plan show {}\n", report.plan);
   }
   for (const auto& [id, fate] : report.groups) {
-    if (fate.kind != Kind::kDropped) continue;
+    if (fate.kind != Fate::kDropped) continue;
     fmt::print("The shards of group {0} are empty. Refill them from a backup: fluxkv restore --group {0}\n", id);
   }
   if (report.lost.empty() && report.lacks_copies.empty()) return;
