@@ -28,7 +28,7 @@ struct Site {
     bool operator==(const Stored&) const = default;
   };
   using Contents = std::map<std::string, Stored>;  // by keyspace, '/' and key
-  // What the leaders serve.
+  // Returns the keys that the leaders serve.
   Contents contents();
   std::map<std::string, std::string> values();
 

@@ -142,7 +142,7 @@ class World {
   ~World();
 
   MonoTime now() const { return now_; }
-  // What a right wall clock shows.
+  // Returns the time of a wall clock without skew.
   WallMillis wall_now() const;
   Rng& rng() { return rng_; }
   SimNetwork& network() { return network_; }

@@ -36,7 +36,7 @@ class Agent {
   // Stores what has changed since the last cut, if that is possible at once.
   Status stop();
 
-  // Of the newest stored cut.
+  // Returns the link and the time of the newest stored cut.
   const CutPlace& newest_cut() const { return chain_.progress().span.last; }
   uint64_t copied_bytes() const { return copied_bytes_; }
 

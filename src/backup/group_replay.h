@@ -18,7 +18,7 @@ class GroupReplay {
   Status apply(const Run& run, Index through = Index(UINT64_MAX));
 
   const Base& base() const { return base_; }
-  // Of the entry that is being applied.
+  // Returns the stamp of the entry that is being applied.
   Version stamp() const { return stamp_; }
   kv::StateMachine& machine() { return machine_; }
   engine::Engine& engine() { return *engine_; }

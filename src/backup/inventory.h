@@ -1,4 +1,4 @@
-// What a repository has, as a few of its objects say: spans of cuts, bases and flushes. A value type.
+// The spans of cuts, bases and flushes of a repository, read from a few of its objects. A value type.
 #pragma once
 
 #include <set>
@@ -7,7 +7,7 @@
 
 namespace flux::backup {
 
-// What pruning has kept. All zeros: everything.
+// The oldest objects that pruning has kept. All zeros: nothing was pruned.
 struct Start {
   CutPlace cut;              // the oldest one
   LinkNumber link;           // the oldest one
@@ -31,7 +31,7 @@ struct Inventory {
 Result<Inventory> read_inventory(const Repository& repository);
 // The link of the oldest cut that pruning has kept; 0 if nothing was pruned.
 Result<LinkNumber> read_start(const Repository& repository);
-// What must be kept for this cut and all later ones.
+// Returns the oldest objects that this cut and all later ones need.
 Result<Start> start_at(const Repository& repository, const Inventory& inventory, LinkNumber cut);
 void leave_out_pruned(const Start& start, History& history);
 

@@ -65,7 +65,7 @@ struct Flush {
 };
 inline constexpr size_t kFlushesMax = 256;
 
-// What seldom changes. Each list has its oldest element first.
+// The part of a link that seldom changes. Each list has its oldest element first.
 struct History {
   std::vector<Base> bases;
   std::vector<Span> spans;  // Progress::span is newer than the last one

@@ -45,7 +45,8 @@ struct Restored {
   std::vector<std::string> notes;  // for the operator
 };
 
-// `now`: the wall clock of this machine. Waits a moment if a running agent has yet to store what the options ask for.
+// `now`: the wall clock of this machine. If a running agent has yet to store what the options ask for, the call waits
+// for it: some seconds, or up to two minutes for a flush.
 Result<RestorePlan> plan_restore(const Repository& repository, const Target& target, const RestoreOptions& options,
                                  WallMillis now);
 // Reads all objects that it needs before it changes anything.
