@@ -132,11 +132,14 @@ def test_the_services_work_together_as_they_are_configured():
         assert http("PUT", ports["8080"], "/kv/answer", 42)[0] in (200, 201, 204)
         assert wait_for("key in the archive", lambda: archived(localize("/var/lib/fluxkv-cdc/archive.db"), "answer"),
                         60) == ("42",)
+        # The agent is ready before it has copied anything, and does not finish its first backup after SIGTERM.
+        verify = [BIN / "fluxkv", "backup", "verify", "--config", localize("/etc/fluxkv/backup.yaml")]
+        wait_for("first backup", lambda: subprocess.run(verify, capture_output=True).returncode == 0, 60)
         for service in reversed(services):
             service.process.send_signal(signal.SIGTERM)
             service.expect(b"STOPPING=1")
             assert service.process.wait(60) == 0
-        assert "All is well" in run(BIN / "fluxkv", "backup", "verify", "--config", localize("/etc/fluxkv/backup.yaml"))
+        assert "All is well" in run(*verify)
 
 
 def test_the_tarball_runs_where_it_is_unpacked():
