@@ -92,6 +92,7 @@ def check_repair(engine):
 
         (evidence,) = (wrong.data / "diverged").iterdir()
         client_of(good).set("changes", "late")
+        assert client_of(good).get("changes") == b"late"  # a follower has applied the write only after such a read
         client_of(good).save()
         files = [str(evidence), str(newest_snapshot(good))]
         diff = json.loads(cluster.ctl("-o", "json", "snapshot", "diff", *files))
