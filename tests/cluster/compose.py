@@ -146,7 +146,6 @@ class Broker(RabbitMq):
                 "ERL_CRASH_DUMP": str(self.dir / "crash"), **self.container.environment}
 
     def answers(self):
-        assert self.process.poll() is None, "rabbitmq has ended"
         return self.container.is_healthy()
 
 

@@ -5,9 +5,11 @@ busy, so ./test runs no other servers beside it).
 """
 import argparse
 import importlib
+import os
 import pathlib
 import re
 import sys
+import threading
 import time
 import traceback
 
@@ -65,4 +67,8 @@ def main():
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    code = main()
+    if code != 0 and any(not each.daemon for each in threading.enumerate() if each is not threading.current_thread()):
+        sys.stdout.flush()
+        os._exit(code)  # a failed test has not stopped its threads, and Python would wait for them
+    sys.exit(code)

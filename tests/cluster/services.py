@@ -46,6 +46,18 @@ class Service:
             os.killpg(process.pid, number)
         process.wait(30)
 
+    def wait_started(self, name, condition):
+        """Fails with the log as soon as the server has ended. The limit is wide: RabbitMQ boots in seconds of processor
+        time, and gets a small share of it beside other tests."""
+        def is_started():
+            assert self.process.poll() is None, f"{name} has ended with {self.process.returncode}"
+            return condition()
+        try:
+            wait_for(name, is_started, 300)
+        except AssertionError:
+            print((self.dir / "log").read_text(errors="replace")[-4000:])
+            raise
+
     def __enter__(self):
         try:
             self.start().wait_ready()
@@ -80,7 +92,7 @@ class MariaDb(Service):
                 "--innodb-buffer-pool-size=64M", "--innodb-log-file-size=64M", *own, *self.flags]
 
     def wait_ready(self):
-        wait_for("mariadb-server", lambda: listens(self.port), 60)
+        self.wait_started("mariadb-server", lambda: listens(self.port))
         self.run("CREATE DATABASE IF NOT EXISTS archive")
 
     def connect(self, database=None):
@@ -110,7 +122,9 @@ class RabbitMq(Service):
         return [str(self.PROGRAMS / "rabbitmq-server")]
 
     def environment(self):
-        return {**os.environ, "HOME": str(self.dir), "RABBITMQ_NODENAME": f"fluxkv{self.port}@localhost",
+        # Erlang's schedulers spin while they wait, which takes the processors from the work that they wait for.
+        return {**os.environ, "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+sbwt none +sbwtdcpu none +sbwtdio none",
+                "HOME": str(self.dir), "RABBITMQ_NODENAME": f"fluxkv{self.port}@localhost",
                 "RABBITMQ_DIST_PORT": str(self.between), "ERL_EPMD_PORT": str(self.names),
                 "ERL_EPMD_ADDRESS": "127.0.0.1", "RABBITMQ_CONFIG_FILE": str(self.dir / "rabbitmq.conf"),
                 "RABBITMQ_CONF_ENV_FILE": str(self.dir / "none"), "RABBITMQ_MNESIA_BASE": str(self.dir / "data"),
@@ -129,7 +143,12 @@ class RabbitMq(Service):
             return False
 
     def wait_ready(self):
-        wait_for("rabbitmq-server", self.answers, 60)
+        self.wait_started("rabbitmq-server", lambda: listens(self.port) and self.answers())
+
+    def end(self, number=signal.SIGKILL):
+        super().end(number)
+        # That was the end of the script. The next server is refused while the Erlang machine behind it is still there.
+        wait_for("the end of rabbitmq-server", lambda: not listens(self.between), 60)
 
     def connect(self):
         return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", self.port, socket_timeout=20,

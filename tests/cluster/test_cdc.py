@@ -23,7 +23,7 @@ import redis
 from cluster import BIN, ROOT, Cluster, http, wait_for
 from gateway import Gateway
 from services import MariaDb, RabbitMq
-from test_feeds import count_up
+from test_feeds import counting_up
 from test_startup import preload
 
 
@@ -650,37 +650,31 @@ def test_everything_dies_by_turns_and_every_change_arrives():
     with Cluster(3, flags=["--groups", "3"]) as cluster, MariaDb() as server, RabbitMq() as broker:
         archive, lines = InMariaDb(server), cluster.dir / "changes.json"
         keys = [f"n{number}" for number in range(50)]
-        written, stop = dict.fromkeys(keys, 0), threading.Event()
         with Consumer(cluster, archive.address(), broker.address(), f"file:{lines}") as consumer:
             wait_for("all keys", lambda: has_all_keys(archive), 30)
-            writers = [threading.Thread(target=count_up, args=(cluster, keys, stop, written)) for _ in range(3)]
-            for writer in writers:
-                writer.start()
-            for turn in range(10):
-                enough = sum(written.values()) + 500
-                wait_for("changes between two faults", lambda: sum(written.values()) > enough, 30)
-                if turn % 5 == 0:
-                    consumer.end(signal.SIGKILL)
-                    consumer.start()
-                elif turn % 5 == 1:
-                    victims = [cluster.leader()] if turn == 1 else cluster.nodes
-                    for victim in victims:
-                        victim.kill()
-                    for victim in victims:
-                        victim.start()
-                    cluster.wait_ready()
-                elif turn % 5 == 2:
-                    shard = random.choice(json.loads(cluster.ctl("-o", "json", "shard", "list")))
-                    cluster.ctl("shard", "move", str(shard["id"]), str(shard["group"] % 3 + 1))
-                elif turn % 5 == 3:
-                    server.end()
-                    server.start().wait_ready()
-                elif turn == 4:
-                    broker.end()
-                    broker.start().wait_ready()
-            stop.set()
-            for writer in writers:
-                writer.join()
+            with counting_up(cluster, keys, 3) as written:
+                for turn in range(10):
+                    enough = sum(written.values()) + 500
+                    wait_for("changes between two faults", lambda: sum(written.values()) > enough, 30)
+                    if turn % 5 == 0:
+                        consumer.end(signal.SIGKILL)
+                        consumer.start()
+                    elif turn % 5 == 1:
+                        victims = [cluster.leader()] if turn == 1 else cluster.nodes
+                        for victim in victims:
+                            victim.kill()
+                        for victim in victims:
+                            victim.start()
+                        cluster.wait_ready()
+                    elif turn % 5 == 2:
+                        shard = random.choice(json.loads(cluster.ctl("-o", "json", "shard", "list")))
+                        cluster.ctl("shard", "move", str(shard["id"]), str(shard["group"] % 3 + 1))
+                    elif turn % 5 == 3:
+                        server.end()
+                        server.start().wait_ready()
+                    elif turn == 4:
+                        broker.end()
+                        broker.start().wait_ready()
             wait_for_state(cluster, archive, 60)
             rows = check_chain(archive)
             for key in keys:

@@ -80,27 +80,36 @@ def count_up(cluster, keys, stop, written):
             node = (node + 1) % len(cluster.nodes)
 
 
+@contextlib.contextmanager
+def counting_up(cluster, keys, threads):
+    """Yields the highest acknowledged number of each key, while threads increment the keys."""
+    written, stop = dict.fromkeys(keys, 0), threading.Event()
+    writers = [threading.Thread(target=count_up, args=(cluster, keys, stop, written)) for _ in range(threads)]
+    for writer in writers:
+        writer.start()
+    try:
+        yield written
+    finally:
+        stop.set()
+        for writer in writers:
+            writer.join()
+
+
 def test_a_watcher_misses_nothing_while_leaders_die_and_shards_move():
     with Cluster(3, flags=["--groups", "3"]) as cluster:
         watcher = Watcher(cluster)
         assert watcher.ready.wait(10)
         keys = [f"n{number}" for number in range(20)]
-        written, stop = dict.fromkeys(keys, 0), threading.Event()
-        writers = [threading.Thread(target=count_up, args=(cluster, keys, stop, written)) for _ in range(3)]
-        for writer in writers:
-            writer.start()
-        for _ in range(4):
-            victim = random.choice(cluster.nodes)
-            victim.kill()
-            time.sleep(0.5)  # the others go on without it
-            victim.start()
-            cluster.wait_ready()
-            shards = json.loads(cluster.ctl("-o", "json", "shard", "list"))
-            shard = random.choice(shards)
-            cluster.ctl("shard", "move", str(shard["id"]), str(shard["group"] % 3 + 1))
-        stop.set()
-        for writer in writers:
-            writer.join()
+        with counting_up(cluster, keys, 3) as written:
+            for _ in range(4):
+                victim = random.choice(cluster.nodes)
+                victim.kill()
+                time.sleep(0.5)  # the others go on without it
+                victim.start()
+                cluster.wait_ready()
+                shards = json.loads(cluster.ctl("-o", "json", "shard", "list"))
+                shard = random.choice(shards)
+                cluster.ctl("shard", "move", str(shard["id"]), str(shard["group"] % 3 + 1))
         marks = {key: str(written[key] + 1000) for key in keys}
         for key, mark in marks.items():
             redis.Redis(port=cluster.nodes[0].resp).set(key, mark)
