@@ -90,6 +90,10 @@ Status parse_target(std::string_view target, Request& request) {
     FLUX_TRY(request.key, decode_percent(path.substr(kKeysPath.size()), true));
   } else {
     FLUX_TRY(request.path, decode_percent(path, false));
+    // The request would reach a handler of keys without a key, and no right to a key would be checked.
+    if (request.path.starts_with(kKeysPath)) {
+      return Status(ErrorCode::kInvalidArgument, "the path may have percent escapes only in its key");
+    }
   }
   if (question == std::string_view::npos) return {};
   FLUX_RETURN_IF_ERROR(parse_fields(target.substr(question + 1), is_for_keys, request.query));
