@@ -188,6 +188,7 @@ def test_web_pages_and_wrong_methods():
         node = cluster.nodes[0]
         assert ask(node, "PUT", "/kv/a", b"1", Origin="http://evil.example")[0] == 403
         assert ask(node, "DELETE", "/kv/a", Origin="http://evil.example")[0] == 403
+        assert ask(node, "GET", "/%6bv/a")[0] == ask(node, "PUT", "/kv%2fa", b"1")[0] == 400
         status, headers, _ = ask(node, "POST", "/kv/a", b"1")
         assert (status, headers["Allow"]) == (405, "GET, HEAD, PUT, DELETE")
         assert ask(node, "PUT", "/kv", b"1")[0] == 405
