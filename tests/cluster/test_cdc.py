@@ -13,7 +13,6 @@ import socket
 import sqlite3
 import subprocess
 import tempfile
-import threading
 import time
 
 import pika
