@@ -65,9 +65,9 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kOperation, 34, 35, kVersion2},          // a guard on the past of an absent key, load
     {Numbering::kEntryFormat, 0, 0, kVersion2},          // marks an entry that version 0 wrote
     {Numbering::kShardCommand, 13, 17, kVersion2},       // set version, set key feed, repair clock, set epoch, check
-    {Numbering::kControllerCommand, 26, 38, kVersion2},  // set version, renew node, upkeep
-    {Numbering::kControllerState, 4, 5, kVersion2},      // with the version, with upkeep
-    {Numbering::kPeerMessage, 31, 35, kVersion2},        // version, write in a lane, backups, scrubs
+    {Numbering::kControllerCommand, 26, 45, kVersion2},  // set version, renew node, upkeep, topology
+    {Numbering::kControllerState, 4, 6, kVersion2},      // with the version, with upkeep, with a topology
+    {Numbering::kPeerMessage, 31, 36, kVersion2},        // version, write in a lane, backups, scrubs, replication
     {Numbering::kSealedFile, 2, 2, kVersion2},           // a pinned identity
 });
 

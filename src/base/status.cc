@@ -56,6 +56,8 @@ std::string_view to_string(ErrorCode code) {
       return "unauthenticated";
     case ErrorCode::kPermissionDenied:
       return "permission_denied";
+    case ErrorCode::kLost:
+      return "lost";
     case ErrorCode::kWrongType:
       return "wrong_type";
   }

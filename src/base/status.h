@@ -47,8 +47,10 @@ enum class ErrorCode : uint8_t {
   kPermissionDenied = 25,
   // The key holds another type of value than the command needs; definite.
   kWrongType = 26,
+  // A failover has lost the write at a position that the request names. Only positions with a timeline get this code.
+  kLost = 27,
 };
-inline constexpr ErrorCode kLastErrorCode = ErrorCode::kWrongType;
+inline constexpr ErrorCode kLastErrorCode = ErrorCode::kLost;
 
 // The snake_case name of a code, as logs and JSON spell it.
 std::string_view to_string(ErrorCode code);

@@ -8,7 +8,7 @@ namespace flux::raft {
 void Core::on_config_proposed(ConfigProposed&& proposed) {
   const auto decide = [&]() -> Result<Membership> {
     if (role_ != Role::kLeader) return Status(ErrorCode::kNotLeader, "not the leader");
-    FLUX_RETURN_IF_ERROR(config_change_allowed());
+    FLUX_RETURN_IF_ERROR(config_change_allowed(proposed.change.is_forced));
     FLUX_TRY(Membership next, apply_change(membership(), proposed.change, joining_since()));
     for (const ConfigStep& step : proposed.change.steps) {
       const bool promotes = step.kind == ConfigStepKind::kPromote && membership().is_learner(step.node);
@@ -34,6 +34,11 @@ void Core::on_force_membership(const ForceMembership& force) {
   for (const auto& [node, since] : membership().since) {
     if (next.contains(node)) next.since.emplace(node, since);
   }
+  next.rule = membership().rule;
+  for (const NodeId node : membership().rule.standbys) {
+    if (!next.is_learner(node)) next.rule.standbys.erase(node);
+  }
+  if (next.rule.standbys.empty()) next.rule = {};
   become_follower(std::max(term_, force.above) + 1, kNobody);
   const Index index = log_.last().index + 1;
   log_.append(
@@ -43,13 +48,14 @@ void Core::on_force_membership(const ForceMembership& force) {
   campaign_real(false);
 }
 
-Status Core::config_change_allowed() const {
+Status Core::config_change_allowed(bool is_forced) const {
   if (transfer_) return {ErrorCode::kUnavailable, "leadership is being transferred"};
+  if (is_forced) return {};  // it changes no majority
   // A leader that has not committed in its own term cannot know whether an older change is still under way, and the
   // majorities of two unfinished changes need not overlap.
   if (commit_ < term_start_) return {ErrorCode::kPrecondition, "the leader has not committed in its term yet"};
   if (membership_index() > commit_) return {ErrorCode::kPrecondition, "another membership change is not committed"};
-  if (membership().joint()) return {ErrorCode::kPrecondition, "a joint membership change is under way"};
+  if (membership().is_changing()) return {ErrorCode::kPrecondition, "a joint membership change is under way"};
   return {};
 }
 
@@ -62,7 +68,7 @@ Status Core::ready_to_promote(NodeId node, MonoTime now) const {
   if (!is_heard(peer, now)) {
     return {ErrorCode::kPrecondition, fmt::format("learner {} is not heard", node)};
   }
-  if (peer.state != ProgressState::kReplicate || peer.match + options_.learner_promote_lag < log_.last().index) {
+  if (peer.state != ProgressState::kReplicate || !lacks_little(peer, now)) {
     return {ErrorCode::kPrecondition,
             fmt::format("learner {} lacks entries: it has {} of {}", node, peer.match, log_.last().index)};
   }
@@ -106,7 +112,11 @@ void Core::sync_progress() {
     peer.next = log_.last().index + 1;
     peer.heard = now_;
     peer.since = membership().since_of(node);
+    peer.round_trip = distances_.to(node);
     progress_.emplace(node, std::move(peer));
+  }
+  for (auto& [node, peer] : progress_) {
+    peer.is_gathered = options_.learner_gather > Micros(0) && !membership().waits_for(node);
   }
   if (transfer_ && !membership().voters.contains(transfer_->target)) {
     transfer_end({ErrorCode::kPrecondition, "the target is no longer a voter"});
@@ -117,7 +127,7 @@ void Core::sync_progress() {
 // The newest membership is committed, under a leader that has committed in its own term. The leader takes the next step
 // of the change, even if another leader began it.
 void Core::on_config_committed() {
-  if (membership().joint()) {
+  if (membership().is_changing()) {
     append_config(membership().left_joint(), {});
   } else if (!membership().is_voter(id())) {
     step_down_removed();

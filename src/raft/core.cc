@@ -85,6 +85,7 @@ void Core::dispatch(Event&& event) {
                  [&](const LeaderGone& e) { on_leader_gone(e.node); },
                  [&](const Campaign&) { campaign(); },
                  [&](const HoldCommit& e) { on_hold_commit(e); },
+                 [&](const Committed& e) { on_committed(e.entry); },
                  [&](const ForceMembership& e) { on_force_membership(e); },
              },
              event);
@@ -99,6 +100,11 @@ void Core::on_persisted(uint64_t number) {
   }
   count_own_vote();
   if (role_ == Role::kLeader) maybe_commit();
+}
+
+// An entry of the leader's term is the leader's own, and so is the log before it.
+void Core::on_committed(EntryId entry) {
+  if (role_ == Role::kFollower && !installing_ && entry.index > commit_ && log_.contains(entry)) commit_to(entry.index);
 }
 
 void Core::on_applied(const Applied& event) {
@@ -175,7 +181,7 @@ MonoTime Core::next_deadline() const {
   MonoTime next = next_read_deadline();
   if (transfer_) next = std::min(next, transfer_->deadline);
   if (role_ != Role::kLeader) return std::min(next, election_deadline_);
-  return progress_.empty() ? next : std::min(next, heartbeat_due_);
+  return progress_.empty() ? next : std::min({next, heartbeat_due_, gather_due_});
 }
 
 SnapshotMeta Core::snapshot_meta(Index index) const {
@@ -195,7 +201,9 @@ std::vector<PeerStatus> Core::peers(MonoTime now) const {
                      .state = peer.state,
                      .match = peer.match,
                      .next = peer.next,
-                     .recently_active = is_heard(peer, now)});
+                     .recently_active = is_heard(peer, now),
+                     .lacks_little = lacks_little(peer, now),
+                     .applied = peer.applied});
   }
   return peers;
 }

@@ -44,6 +44,8 @@
 #include "raft/progress.h"
 #include "raft/restore.h"
 #include "raft/update.h"
+#include "raft/distances.h"
+#include "raft/log_marks.h"
 
 namespace flux::raft {
 
@@ -64,6 +66,10 @@ struct PeerStatus {
   Index match;  // the peer's log is durable and equal to ours up to here
   Index next;   // the next entry to send
   bool recently_active = false;
+  bool lacks_little = false;  // see Options::learner_promote_lag
+  Index applied;              // 0: it does not tell
+
+  bool has_caught_up() const { return recently_active && state == ProgressState::kReplicate && lacks_little; }
 };
 
 struct Counters {
@@ -124,6 +130,9 @@ class Core {
   // The membership in effect now; it may be uncommitted.
   const Membership& membership() const { return configs_.back().second; }
   Index membership_index() const { return configs_.back().first; }
+  // Returns the memberships that some leader may have used last, oldest first: the newest one that is known to be
+  // committed, and all after it.
+  std::vector<Membership> possible_memberships() const;
   // Describes a snapshot of the state machine at `index`. REQUIRES: base <= index <= applied.
   SnapshotMeta snapshot_meta(Index index) const;
   // OK if this replica takes proposals now. Otherwise kNotLeader, or kUnavailable if the leader takes none for a while.
@@ -133,6 +142,22 @@ class Core {
   NodeId transfer_target() const { return transfer_ ? transfer_->target : kNobody; }
   // On the leader: all other members, ascending. Empty on other replicas.
   std::vector<PeerStatus> peers(MonoTime now) const;
+  // On the leader: the lag of a replica that has the log up to `has`.
+  Lag lag_behind(Index has, MonoTime now) const { return marks_.lag_behind(has, now); }
+  // True if this replica leads, and the standbys that its commit rule needs are silent. A proposal would only wait.
+  bool lacks_standbys(MonoTime now) const { return membership().is_bound() && are_standbys_silent(now); }
+  // On a follower: the last message from a leader since the start, and the highest commit index that one has named.
+  struct Contact {
+    MonoTime at;
+    Index commit;
+  };
+  std::optional<Contact> last_contact() const;
+  // Lets the answers to the leader carry the applied index. REQUIRES: all members have cluster version 2.
+  void set_tells_applied(bool tells) { tells_applied_ = tells; }
+  // Fits timeouts, windows and the order of candidates to the links.
+  void set_distances(Distances distances);
+  // The time that the links add to a commit of this replica.
+  Micros commit_round_trip() const;
   // Turns low-traffic mode on, for nodes with many groups: the core sends fewer messages. Appends replace heartbeats,
   // heartbeats are half as frequent, and an idle leader sends them rarely (Options::idle_heartbeat_interval). Off until
   // this is called.
@@ -188,6 +213,8 @@ class Core {
   void send_in_term(NodeId to, Term term, MessageBody body, Durable needs = Durable::kTerm);
   void fail(Status status);
   void on_persisted(uint64_t number);
+  void on_committed(EntryId entry);
+  Index applied_to_tell() const { return tells_applied_ ? applied_ : Index(); }
   void on_applied(const Applied& event);
 
   // election.cc: roles and timers.
@@ -219,6 +246,24 @@ class Core {
   MonoTime next_heartbeat() const;
   bool appends_say_it() const;
 
+  // standbys.cc
+  bool are_standbys_silent(MonoTime now) const;
+  bool is_fenced(MonoTime now) const;
+  void note_round_for_fence();
+  void extend_fence(NodeId from, uint64_t round);
+  void flush_learner(NodeId to, Progress& peer);
+  // distances.cc
+  // The round trip to the farthest voter other than `gone`.
+  Micros voters_round_trip(NodeId gone) const;
+  // How long this replica lets other voters campaign first.
+  Micros wait_for_turn(NodeId gone) const;
+  bool lacks_little(const Progress& peer, MonoTime now) const;
+  bool is_window_full(const Progress& peer) const {
+    return peer.inflight.full(options_.inflight_messages_max, window_bytes(peer.round_trip, options_.inflight_bytes_max));
+  }
+  // A request of a follower takes two round trips, and may have to wait for as long again.
+  Micros with_round_trips(Micros timeout) const { return timeout + 4 * farthest_; }
+
   // on_<message>.cc: one handler each.
   void on_message(const Message& message, Append& append);
   void on_message(const Message& message, const AppendResult& result);
@@ -249,7 +294,7 @@ class Core {
   void commit_to(Index index);
   bool has_committed() const;
   void collect_committed();
-  Progress* heard_from(const Message& message, Index since, uint64_t round);
+  Progress* heard_from(const Message& message, Index since, uint64_t round, Index applied);
 
   // snapshot.cc: both sides.
   void on_snapshot_persisted(const SnapshotMeta& meta);
@@ -262,7 +307,7 @@ class Core {
   // config_change.cc
   void on_config_proposed(ConfigProposed&& proposed);
   void on_force_membership(const ForceMembership& force);
-  Status config_change_allowed() const;
+  Status config_change_allowed(bool is_forced = false) const;
   Index joining_since() const;
   EntryId append_config(Membership next, std::string_view context);
   void push_config(Index index, Membership membership);
@@ -285,7 +330,7 @@ class Core {
   void confirm_reads();
   void fail_reads(std::string_view why);
   void expire_reads();
-  void answer_read(const PendingRead& read, Status status);
+  void answer_read(const PendingRead& read, Status status, bool lacks_standbys = false);
   uint64_t quorum_round() const;
   MonoTime next_read_deadline() const;
   Micros lease_length() const;
@@ -317,6 +362,9 @@ class Core {
   Index applied_;
   bool is_apply_behind_ = false;
   size_t tail_bytes_allowed_ = SIZE_MAX;
+  bool tells_applied_ = false;
+  Distances distances_;
+  Micros farthest_{0};  // Invariant: distances_.farthest()
 
   Role role_ = Role::kFollower;
   NodeId leader_;  // of term_; kNobody if not known
@@ -328,6 +376,7 @@ class Core {
   Index leader_since_;  // our Membership::since as the leader sent it, for results that answer no message of its
   Micros election_timeout_{0};  // drawn anew for every term
   MonoTime election_deadline_;
+  std::optional<Index> leader_commit_;  // the highest that a leader has named; it may be beyond our log
 
   // Candidates only: the answers so far.
   std::map<NodeId, bool> votes_;
@@ -346,6 +395,11 @@ class Core {
   size_t uncommitted_bytes_ = 0;
   std::optional<Transfer> transfer_;
   std::optional<Index> commit_limit_;  // see HoldCommit
+  LogMarks marks_;
+  MonoTime gather_due_ = MonoTime::infinite();  // the earliest Progress::gathers_until that entries wait for
+  // See CommitRule::fence_after: the start of the newest round that a standby has answered, and some later rounds.
+  std::optional<MonoTime> standby_asked_at_;
+  std::deque<Round> fence_rounds_;
 
   // Reads, by what they wait for: a round to start, a quorum to answer the round, being forwarded, the leader's answer.
   std::deque<PendingRead> reads_waiting_;

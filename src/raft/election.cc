@@ -12,6 +12,7 @@ void Core::on_tick() {
     if (now_ >= election_deadline_) on_election_timeout();
     return;
   }
+  if (now_ >= gather_due_) gather_due_ = MonoTime::infinite(), flush_needed_ = true;
   check_quorum();
   if (role_ == Role::kLeader && now_ >= heartbeat_due_) {
     const bool idle = may_idle();
@@ -134,6 +135,9 @@ void Core::become_leader() {
   rounds_.clear();
   lease_dropped_ = false;
   commit_limit_.reset();
+  marks_.clear();
+  standby_asked_at_.reset();
+  fence_rounds_.clear();
   idle_ = false;
   active_at_ = now_;
   awake_since_ = now_;
@@ -158,6 +162,7 @@ void Core::set_leader(NodeId leader) {
   patience_ = Micros(0);
   leader_ = leader;
   leader_since_ = Index(0);
+  if (farthest_ != Micros(0) && leader != kNobody) draw_election_timeout();  // the order of the others has changed
   if (role_ != Role::kLeader) fail_reads("the leader changed");
   if (transfer_ && leader != kNobody) {
     transfer_end(leader == transfer_->target ? Status() : Status(ErrorCode::kUnavailable, "another node took over"));
@@ -165,6 +170,13 @@ void Core::set_leader(NodeId leader) {
 }
 
 void Core::draw_election_timeout() {
+  if (const Micros round_trip = voters_round_trip(leader_); round_trip != Micros(0)) {
+    // The first voter waits as long as the first of two does by chance. A candidate also needs time for its answers.
+    const Micros first = options_.election_timeout_min + (options_.election_timeout_max - options_.election_timeout_min) / 3;
+    const Micros jitter(static_cast<int64_t>(rng_.below(static_cast<uint64_t>(round_trip.count()) / 4)));
+    election_timeout_ = first + wait_for_turn(leader_) + jitter + (leader_ == kNobody ? round_trip : Micros(0));
+    return;
+  }
   const auto min = static_cast<uint64_t>(options_.election_timeout_min.count());
   const auto max = static_cast<uint64_t>(options_.election_timeout_max.count());
   election_timeout_ = Micros(static_cast<int64_t>(rng_.between(min, max)));
@@ -187,7 +199,9 @@ void Core::excuse_silence(MonoTime now, Micros pause) {
 bool Core::electable() const {
   if (installing_) return false;
   if (membership().is_voter(id())) return true;
-  return configs_.size() > 1 && membership_index() > commit_ && configs_[configs_.size() - 2].second.is_voter(id());
+  size_t newest = configs_.size() - 1;
+  while (newest > 0 && configs_[newest].second.is_forced) --newest;  // these have the voters of the one before
+  return newest > 0 && configs_[newest].first > commit_ && configs_[newest - 1].second.is_voter(id());
 }
 
 // True if we must not help to replace the leader.
@@ -206,7 +220,7 @@ void Core::check_quorum() {
   const MonoTime heard = quorum::joint_value(config.voters, config.outgoing, [&](NodeId node) {
     return node == id() ? now_ : std::max(progress_.at(node).heard, awake_since_);
   });
-  if (now_ - heard < options_.election_timeout_max + patience_asked()) return;
+  if (now_ - heard < options_.election_timeout_max + patience_asked() + farthest_) return;
   FLUX_PROBE("a leader has lost its quorum");
   trace("no quorum heard for {} ms -> step down", (now_ - heard).count() / 1000);
   become_follower(term_, kNobody);
@@ -225,8 +239,9 @@ void Core::on_leader_gone(NodeId node) {
   FLUX_PROBE("the leader's connection breaks");
   trace("leader {} is gone -> forget it", node);
   set_leader(kNobody);
-  const uint64_t delay = rng_.between(0, static_cast<uint64_t>(options_.leader_gone_delay_max.count()));
-  election_deadline_ = std::min(election_deadline_, now_ + Micros(static_cast<int64_t>(delay)));
+  const Micros by_chance(static_cast<int64_t>(rng_.between(0, static_cast<uint64_t>(options_.leader_gone_delay_max.count()))));
+  const Micros delay = voters_round_trip(node) == Micros(0) ? by_chance : wait_for_turn(node);
+  election_deadline_ = std::min(election_deadline_, now_ + delay);
 }
 
 }  // namespace flux::raft

@@ -105,7 +105,13 @@ struct HoldCommit {
   bool on = false;
 };
 
-// Makes this replica the only voter, in a term above `above`. Those of `learners` that are members stay as learners.
+// The leader of entry.term has told the driver that it has committed its entry at this index.
+struct Committed {
+  EntryId entry;
+};
+
+// Makes this replica the only voter, in a term above `above`. Those of `learners` that are members stay as learners,
+// and the commit rule stays if one of its standbys does.
 // This breaks Raft's promises: entries that the other voters have committed may be lost. REQUIRES: the other voters
 // never reach a member again, and the replica has a membership and installs no snapshot.
 struct ForceMembership {
@@ -116,6 +122,6 @@ struct ForceMembership {
 
 using Event = std::variant<Tick, Received, Proposal, ReadRequested, ConfigProposed, TransferRequested, Persisted,
                            Applied, SnapshotPersisted, SnapshotRefused, SnapshotSent, Compacted, PeerUnreachable,
-                           PeerReachable, LeaderGone, Campaign, HoldCommit, ForceMembership>;
+                           PeerReachable, LeaderGone, Campaign, HoldCommit, Committed, ForceMembership>;
 
 }  // namespace flux::raft

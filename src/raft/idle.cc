@@ -23,7 +23,7 @@ void Core::end_idling() {
 // True if all peers have all entries and know that they are committed, and no request is open.
 bool Core::may_idle() const {
   if (!low_traffic_ || options_.idle_heartbeat_interval == Micros(0)) return false;
-  if (now_ < active_at_ + options_.idle_after || transfer_ || membership().joint()) return false;
+  if (now_ < active_at_ + options_.idle_after || transfer_ || membership().is_changing()) return false;
   if (commit_ != log_.last().index || !reads_waiting_.empty() || !reads_confirming_.empty()) return false;
   return std::all_of(progress_.begin(), progress_.end(), [&](const auto& each) {
     const Progress& peer = each.second;
@@ -50,7 +50,8 @@ bool Core::idles() const {
 }
 
 bool Core::is_heard(const Progress& peer, MonoTime now) const {
-  return peer.answered && now - std::max(peer.heard, awake_since_) < options_.election_timeout_max + patience_asked();
+  return peer.answered && now - std::max(peer.heard, awake_since_) <
+ options_.election_timeout_max + patience_asked() + peer.round_trip;
 }
 
 // Rounded, so that all groups of a node send their heartbeats in the same turns and frames.

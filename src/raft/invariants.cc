@@ -42,7 +42,7 @@ void InvariantChecker::check_configs(const Core& core) {
     FLUX_CHECK(index <= core.last_index());
     FLUX_CHECK(membership.validate().ok());
     if (i > 0) FLUX_CHECK(core.configs_[i - 1].first < index);
-    if (index > core.commit_) ++uncommitted;
+    if (index > core.commit_ && !membership.is_forced) ++uncommitted;
   }
   if (core.role_ == Role::kLeader && core.commit_ >= core.term_start_) FLUX_CHECK(uncommitted <= 1);
 }

@@ -2,6 +2,8 @@
 
 #include <fmt/core.h>
 
+#include <utility>
+
 namespace flux::raft {
 namespace {
 
@@ -40,6 +42,79 @@ NodeSet decode_nodes(Decoder& decoder) {
     nodes.insert(last = node);
   }
   return nodes;
+}
+
+// Stands in the place of the number of voters, if the rules follow. Released decoders refuse so many voters.
+constexpr uint8_t kWithRules = 0x7F;
+static_assert(kWithRules > kMembersMax);
+
+void encode_rule(Encoder& encoder, const CommitRule& rule) {
+  encoder.u8(static_cast<uint8_t>(rule.mode));
+  encode_nodes(encoder, rule.standbys);
+  encoder.varint(static_cast<uint64_t>(rule.fence_after.count()));
+  encoder.varint(rule.revision);
+}
+
+CommitRule decode_rule(Decoder& decoder) {
+  CommitRule rule;
+  rule.mode = static_cast<ReplicationMode>(decoder.u8());
+  if (rule.mode < ReplicationMode::kAsync || rule.mode > last_of(rule.mode)) decoder.fail();
+  rule.standbys = decode_nodes(decoder);
+  const uint64_t fence_after = decoder.varint();
+  if (fence_after > static_cast<uint64_t>(kFenceAfterMax.count())) decoder.fail();
+  rule.fence_after = Micros(static_cast<int64_t>(fence_after));
+  rule.revision = decoder.varint();
+  return rule;
+}
+
+bool has_rules(const Membership& membership) {
+  return membership.rule != CommitRule() || membership.outgoing_rule || membership.is_forced;
+}
+
+Status check_rules(const Membership& membership) {
+  const CommitRule& rule = membership.rule;
+  for (const NodeId node : rule.standbys) {
+    const bool learns = membership.is_learner(node) || membership.learners_next.contains(node);
+    if (learns && !membership.promote_when_ready.contains(node)) continue;
+    return refuse(ErrorCode::kPrecondition, fmt::format("node {} counts as a standby, so it must be a learner", node));
+  }
+  const CommitRule outgoing = membership.outgoing_rule.value_or(CommitRule());
+  if (!is_subset(outgoing.standbys, membership.members())) {
+    return refuse(ErrorCode::kPrecondition, "a standby of the outgoing rule is no member");
+  }
+  if ((rule.binds() && rule.standbys.empty()) || (outgoing.binds() && outgoing.standbys.empty())) {
+    return refuse(ErrorCode::kPrecondition, "the rule needs a standby");
+  }
+  if (rule.fence_after > (rule.waits() ? Micros(0) : kFenceAfterMax) || rule.fence_after < Micros(0)) {
+    return refuse(ErrorCode::kInvalidArgument, "the time of the fence does not fit the mode");
+  }
+  return {};
+}
+
+// A fence does not make a standby see the change, so the old rule becomes kSemi until the change is committed.
+void change_rule(const CommitRule& rule, Membership& next) {
+  CommitRule old = std::exchange(next.rule, rule);
+  if (old == rule || (!old.binds() && !rule.binds())) return;
+  if (std::exchange(old.fence_after, {}) > Micros(0)) old.mode = ReplicationMode::kSemi;
+  if (!old.waits()) old.standbys.clear();
+  next.outgoing_rule = std::move(old);
+}
+
+Result<Membership> force_rule(Membership next, const ConfigChange& change) {
+  if (!change.steps.empty() || !change.rule) {
+    return refuse(ErrorCode::kInvalidArgument, "only the rule can be changed by force");
+  }
+  next.rule = *change.rule;
+  next.outgoing_rule.reset();
+  next.is_forced = true;
+  FLUX_RETURN_IF_ERROR(next.validate());
+  return next;
+}
+
+std::string describe(const CommitRule& rule) {
+  std::string out = fmt::format("{}={}", flux::to_string(rule.mode), join(rule.standbys));
+  if (rule.fence_after > Micros(0)) out += fmt::format("/{}ms", rule.fence_after.count() / 1000);
+  return out;
 }
 
 // Applies one step to `next`, which starts as a copy of `current`.
@@ -95,9 +170,16 @@ Index Membership::since_of(NodeId node) const {
   return found == since.end() ? Index(0) : found->second;
 }
 
+bool Membership::waits_for(NodeId node) const {
+  return is_voter(node) || (rule.waits() && rule.standbys.contains(node)) ||
+         (outgoing_rule && outgoing_rule->standbys.contains(node));
+}
+
 Membership Membership::left_joint() const {
-  FLUX_CHECK(joint());
+  FLUX_CHECK(is_changing());
   Membership next = *this;
+  next.outgoing_rule.reset();
+  next.is_forced = false;
   next.outgoing.clear();
   next.learners_next.clear();
   for (const NodeId node : learners_next) next.learners.insert(node);
@@ -126,7 +208,7 @@ Status Membership::validate() const {
     if (!contains(node) || index == Index(0))
       return refuse(ErrorCode::kInvalidArgument, "`since` has a wrong node or index");
   }
-  return {};
+  return check_rules(*this);
 }
 
 std::string to_string(const Membership& membership) {
@@ -135,13 +217,17 @@ std::string to_string(const Membership& membership) {
   if (!membership.learners.empty()) out += " learners=" + join(membership.learners);
   if (!membership.learners_next.empty()) out += " learners_next=" + join(membership.learners_next);
   if (!membership.promote_when_ready.empty()) out += " promoting=" + join(membership.promote_when_ready);
+  if (!membership.rule.standbys.empty() || membership.outgoing_rule) out += " " + describe(membership.rule);
+  if (membership.outgoing_rule) out += "&&" + describe(*membership.outgoing_rule);
+  if (membership.is_forced) out += " forced";
   return out;
 }
 
 Result<Membership> apply_change(const Membership& current, const ConfigChange& change, Index since) {
   FLUX_CHECK(since > Index(0));
-  if (current.joint()) return refuse(ErrorCode::kPrecondition, "a joint membership change is under way");
-  if (change.steps.empty()) return refuse(ErrorCode::kInvalidArgument, "the membership change has no steps");
+  if (change.is_forced) return force_rule(current, change);
+  if (current.is_changing()) return refuse(ErrorCode::kPrecondition, "a joint membership change is under way");
+  if (change.steps.empty() && !change.rule) return refuse(ErrorCode::kInvalidArgument, "the membership change has no steps");
   if (change.context.size() > kConfigContextBytesMax) {
     return refuse(ErrorCode::kTooLarge, "the context of the membership change is too large");
   }
@@ -152,7 +238,9 @@ Result<Membership> apply_change(const Membership& current, const ConfigChange& c
     if (!seen.insert(step.node)) return refuse(ErrorCode::kInvalidArgument, "a node appears in two steps");
     FLUX_RETURN_IF_ERROR(apply_step(current, step, next));
   }
+  if (change.rule) change_rule(*change.rule, next);
   if (next == current) return refuse(ErrorCode::kAlreadyExists, "the change would have no effect");
+  next.is_forced = false;
   if (next.voters.empty()) return refuse(ErrorCode::kPrecondition, "the last voter cannot be removed");
   if (count_changed(current.voters, next.voters) > 1) {
     next.outgoing = current.voters;
@@ -170,6 +258,12 @@ Result<Membership> apply_change(const Membership& current, const ConfigChange& c
 }
 
 void encode(Encoder& encoder, const Membership& membership) {
+  if (has_rules(membership)) {
+    encoder.u8(kWithRules);
+    encoder.u8(static_cast<uint8_t>((membership.outgoing_rule ? 1 : 0) | (membership.is_forced ? 2 : 0)));
+    encode_rule(encoder, membership.rule);
+    if (membership.outgoing_rule) encode_rule(encoder, *membership.outgoing_rule);
+  }
   encode_nodes(encoder, membership.voters);
   encode_nodes(encoder, membership.outgoing);
   encode_nodes(encoder, membership.learners);
@@ -184,6 +278,14 @@ void encode(Encoder& encoder, const Membership& membership) {
 
 Membership decode_membership(Decoder& decoder) {
   Membership membership;
+  if (Decoder ahead = decoder; ahead.u8() == kWithRules) {
+    decoder = ahead;
+    const uint8_t flags = decoder.u8();
+    membership.is_forced = (flags & 2) != 0;
+    membership.rule = decode_rule(decoder);
+    if ((flags & 1) != 0) membership.outgoing_rule = decode_rule(decoder);
+    if (flags > 3 || !has_rules(membership)) decoder.fail();
+  }
   membership.voters = decode_nodes(decoder);
   membership.outgoing = decode_nodes(decoder);
   membership.learners = decode_nodes(decoder);

@@ -8,12 +8,14 @@
 #include <string>
 #include <string_view>
 #include <vector>
+#include <optional>
 
 #include "base/bytes.h"
 #include "base/codec.h"
 #include "base/log_entry.h"
 #include "base/status.h"
 #include "raft/node_set.h"
+#include "raft/commit_rule.h"
 
 namespace flux::raft {
 
@@ -38,8 +40,21 @@ struct Membership {
   // index, never with older entries: there its own id could appear as an earlier member, whose promises it does not
   // know. Invariant: keys within members(), indexes above 0.
   std::map<NodeId, Index> since;
+  // Invariant: its standbys are within learners and learners_next, and disjoint from promote_when_ready.
+  CommitRule rule;
+  // The rule before a change, while the change is under way; both rules hold then. So a standby that was needed learns
+  // of the change before it takes effect. Invariant: its standbys are members.
+  std::optional<CommitRule> outgoing_rule;
+  // The rule was changed by force: the membership before this one may never have been committed.
+  bool is_forced = false;
 
   bool joint() const { return !outgoing.empty(); }
+  // Whether the leader appends left_joint() once this membership is committed.
+  bool is_changing() const { return joint() || outgoing_rule.has_value(); }
+  // Whether a decision may have to wait for a standby.
+  bool is_bound() const { return rule.binds() || outgoing_rule.has_value(); }
+  // Whether every decision waits for a set of nodes that has this one.
+  bool waits_for(NodeId node) const;
   bool is_voter(NodeId node) const { return voters.contains(node) || outgoing.contains(node); }
   bool is_learner(NodeId node) const { return learners.contains(node); }
   bool contains(NodeId node) const { return is_voter(node) || is_learner(node); }
@@ -47,7 +62,7 @@ struct Membership {
   Index since_of(NodeId node) const;
   // Voters, outgoing voters and learners, ascending.
   NodeSet members() const;
-  // The membership after the joint change has ended. REQUIRES: joint().
+  // The membership after the change has ended. REQUIRES: is_changing().
   Membership left_joint() const;
   // OK if the invariants above hold and the sizes are within limits.
   Status validate() const;
@@ -55,7 +70,8 @@ struct Membership {
   bool operator==(const Membership&) const = default;
 };
 
-// "voters=1,2,3", followed by "&&1,2" for outgoing voters, "learners=4", "learners_next=2", "promoting=4" if any.
+// "voters=1,2,3", followed by "&&1,2" for outgoing voters, "learners=4", "learners_next=2", "promoting=4",
+// "semi=4,5" if any.
 std::string to_string(const Membership& membership);
 
 // No step makes a node a voter before it has the log. Such a voter would count for the quorum but could not help, and a
@@ -77,6 +93,9 @@ struct ConfigStep {
 struct ConfigChange {
   std::vector<ConfigStep> steps;
   SharedBytes context;  // opaque; stored in the entry, see decode_config()
+  std::optional<CommitRule> rule = {};  // none: the rule stays
+  // The change does not wait for the standbys of the old rule, nor for an earlier change. It must have no steps.
+  bool is_forced = false;
 };
 
 // Returns the membership after `change`. kInvalidArgument for a malformed change, kAlreadyExists if nothing would

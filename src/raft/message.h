@@ -35,6 +35,7 @@ struct AppendResult {
   EntryId hint;  // rejected only: the follower's newest entry up to `index` whose term is not above prev.term
   uint64_t round = 0;
   Index since;
+  Index applied = {};  // 0: not told
   bool operator==(const AppendResult&) const = default;
 };
 
@@ -68,6 +69,7 @@ struct Heartbeat {
 struct HeartbeatResult {
   uint64_t round = 0;
   Index since;
+  Index applied = {};  // 0: not told
   bool operator==(const HeartbeatResult&) const = default;
 };
 
@@ -93,6 +95,7 @@ struct ReadIndexResult {
   uint64_t context = 0;
   bool ok = false;
   Index index;  // ok only
+  bool lacks_standbys = false;  // why it is not ok
   bool operator==(const ReadIndexResult&) const = default;
 };
 

@@ -39,6 +39,18 @@ bool get_flag(Decoder& in) {
   return flag == 1;
 }
 
+// The last field of an answer is absent if it is 0, as in cluster version 1.
+void put_applied(Encoder& out, Index applied) {
+  if (applied != Index()) out.id(applied);
+}
+
+Index get_applied(Decoder& in) {
+  if (in.remaining() == 0) return {};
+  const Index applied = in.id<Index>();
+  if (applied == Index()) in.fail();
+  return applied;
+}
+
 void put(Encoder& out, const Append& m) {
   put(out, m.prev);
   out.id(m.commit);
@@ -82,6 +94,7 @@ void put(Encoder& out, const AppendResult& m) {
   put(out, m.hint);
   out.varint(m.round);
   out.id(m.since);
+  put_applied(out, m.applied);
 }
 AppendResult get_append_result(Decoder& in) {
   AppendResult m;
@@ -90,6 +103,7 @@ AppendResult get_append_result(Decoder& in) {
   m.hint = get_entry_id(in);
   m.round = in.varint();
   m.since = in.id<Index>();
+  m.applied = get_applied(in);
   return m;
 }
 
@@ -139,11 +153,13 @@ Heartbeat get_heartbeat(Decoder& in) {
 void put(Encoder& out, const HeartbeatResult& m) {
   out.varint(m.round);
   out.id(m.since);
+  put_applied(out, m.applied);
 }
 HeartbeatResult get_heartbeat_result(Decoder& in) {
   HeartbeatResult m;
   m.round = in.varint();
   m.since = in.id<Index>();
+  m.applied = get_applied(in);
   return m;
 }
 
@@ -156,13 +172,16 @@ void put(Encoder& out, const ReadIndex& m) { out.varint(m.context); }
 
 void put(Encoder& out, const ReadIndexResult& m) {
   out.varint(m.context);
-  out.u8(m.ok ? 1 : 0);
+  out.u8(m.ok ? 1 : m.lacks_standbys ? 2 : 0);
   out.id(m.index);
 }
 ReadIndexResult get_read_index_result(Decoder& in) {
   ReadIndexResult m;
   m.context = in.varint();
-  m.ok = get_flag(in);
+  const uint8_t outcome = in.u8();
+  if (outcome > 2) in.fail();
+  m.ok = outcome == 1;
+  m.lacks_standbys = outcome == 2;
   m.index = in.id<Index>();
   return m;
 }

@@ -33,13 +33,15 @@ void Core::on_message(const Message& message, Append& append) {
   if (!well_formed(append, message.term)) return drop(message, "malformed");
   if (!follow(message)) return;
   leader_since_ = append.since;
+  leader_commit_ = std::max(leader_commit_.value_or(Index()), append.commit);
   if (installing_) {
     FLUX_PROBE("an append meets an installation");
     trace("append from {} while a snapshot is installed -> ignore", message.from);
     return;
   }
 
-  AppendResult result{.accepted = false, .index = append.prev.index, .round = append.round, .since = append.since};
+  AppendResult result{.accepted = false, .index = append.prev.index, .round = append.round, .since = append.since,
+ .applied = applied_to_tell()};
   const auto accept_up_to = [&](Index index) {
     result.accepted = true;
     result.index = index;

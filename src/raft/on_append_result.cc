@@ -7,7 +7,7 @@ void Core::on_message(const Message& message, const AppendResult& result) {
   if (result.accepted && role_ == Role::kLeader && result.index > log_.last().index) {
     return drop(message, "accepts entries that were never sent");
   }
-  Progress* peer = heard_from(message, result.since, result.round);
+  Progress* peer = heard_from(message, result.since, result.round, result.applied);
   if (peer == nullptr) return;
 
   if (!result.accepted) {

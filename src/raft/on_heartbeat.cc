@@ -5,10 +5,11 @@ namespace flux::raft {
 void Core::on_message(const Message& message, const Heartbeat& heartbeat) {
   if (!follow(message)) return;
   leader_since_ = heartbeat.since;
+  leader_commit_ = std::max(leader_commit_.value_or(Index()), heartbeat.commit);
   patience_ = heartbeat.patience;
   reset_election_timer();
   if (heartbeat.wants_reply) {
-    send(message.from, HeartbeatResult{.round = heartbeat.round, .since = heartbeat.since});
+    send(message.from, HeartbeatResult{.round = heartbeat.round, .since = heartbeat.since, .applied = applied_to_tell()});
   }
   if (installing_) return;
   if (heartbeat.commit > log_.last().index) return drop(message, "commits an entry that is not in our log");
@@ -16,8 +17,10 @@ void Core::on_message(const Message& message, const Heartbeat& heartbeat) {
 }
 
 void Core::on_message(const Message& message, const HeartbeatResult& result) {
-  Progress* peer = heard_from(message, result.since, result.round);
+  Progress* peer = heard_from(message, result.since, result.round, result.applied);
   if (peer == nullptr) return;
+  if (membership().rule.fence_after > Micros(0)) maybe_commit();  // the answer may have lifted the fence
+  if (role_ != Role::kLeader || !progress_.contains(message.from)) return;
   peer->probe_sent = false;
   flush_needed_ = flush_needed_ || has_words_for(*peer);
   if (peer->state != ProgressState::kReplicate) return;

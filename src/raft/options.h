@@ -22,7 +22,7 @@ struct Options {
   // its followers have its whole log. It then sends heartbeats this rarely, and asks its followers to wait. 0: never.
   Micros idle_heartbeat_interval{0};
   Micros idle_after{2'000'000};
-  // After LeaderGone, an election starts after a random delay of at most this.
+  // After LeaderGone, an election starts after a random delay of at most this. On long links the voters take turns.
   Micros leader_gone_delay_max{25'000};
 
   // Tell followers of each commit at once. Otherwise they hear of most with the next append or heartbeat, which costs
@@ -38,7 +38,7 @@ struct Options {
   bool leader_lease = false;
   uint32_t clock_drift_ppm_max = 0;  // 0: not declared
 
-  // A read that is not confirmed within this time is answered kUnavailable.
+  // A read that is not confirmed within this time, and some round trips, is answered kUnavailable.
   Micros read_timeout{1'000'000};
   size_t reads_pending_max = 100'000;
   // A leadership transfer that takes longer is given up.
@@ -61,7 +61,10 @@ struct Options {
   size_t tail_bytes_max = 8_MiB;
   size_t tail_bytes_max_low_traffic = 64_KiB;  // in low-traffic mode (Core::set_low_traffic)
 
-  // A learner has caught up if it lacks at most this many entries and still answers.
+  // A learner that no commit waits for gets appends at most this often, or every eighth of a round trip. 0: at once.
+  Micros learner_gather{0};
+
+  // A peer has caught up if it still answers, and lacks at most this many entries or only those of three round trips.
   uint64_t learner_promote_lag = 1'000;
 
   // Run the invariant checker after every step. Builds with FLUX_DCHECK_ON always do.

@@ -70,6 +70,13 @@ struct Progress {
   // The highest commit index that the peer was told, and the one that it must learn for its own reads.
   Index commit_sent;
   Index reads;
+  // The index that the peer has applied, if it tells that (Core::set_tells_applied).
+  Index applied;
+
+  Micros round_trip{0};  // see Distances
+  // See Options::learner_gather.
+  bool is_gathered = false;
+  MonoTime gathers_until;
 
   void become_probe();
   void become_replicate();

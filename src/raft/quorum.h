@@ -1,4 +1,4 @@
-// Majority arithmetic, for one set of voters and for both halves of a joint membership. Pure functions.
+// Majority arithmetic: for one set of voters, for both halves of a joint membership, and with standbys. Pure functions.
 #pragma once
 
 #include <algorithm>
@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "base/check.h"
-#include "raft/node_set.h"
+#include "raft/membership.h"
 
 namespace flux::raft::quorum {
 
@@ -34,6 +34,28 @@ auto joint_value(const NodeSet& voters, const NodeSet& outgoing, Reached reached
   };
   const T incoming = of(voters);
   return outgoing.empty() ? incoming : std::min(incoming, of(outgoing));
+}
+
+// Lowers `value` to the greatest one that the standbys of the membership's rules have reached.
+template <typename T, typename Reached>
+T with_standbys(T value, const Membership& membership, Reached reached) {
+  const auto obey = [&](const CommitRule& rule) {
+    if (!rule.waits()) return;
+    T theirs = reached(rule.standbys.front());
+    for (const NodeId node : rule.standbys) {
+      theirs = rule.mode == ReplicationMode::kSemi ? std::max(theirs, reached(node)) : std::min(theirs, reached(node));
+    }
+    value = std::min(value, theirs);
+  };
+  obey(membership.rule);
+  if (membership.outgoing_rule) obey(*membership.outgoing_rule);
+  return value;
+}
+
+// Returns the greatest value that is enough for a commit or a read: that of the majorities, and of the standbys.
+template <typename Reached>
+auto decided_value(const Membership& membership, Reached reached) {
+  return with_standbys(joint_value(membership.voters, membership.outgoing, reached), membership, reached);
 }
 
 enum class Verdict : uint8_t { kPending, kWon, kLost };

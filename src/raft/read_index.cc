@@ -8,6 +8,11 @@
 #include "raft/quorum.h"
 
 namespace flux::raft {
+namespace {
+
+Status no_standby() { return {ErrorCode::kUnavailable, "the standbys do not answer"}; }
+
+}  // namespace
 
 void Core::on_read_requested(const ReadRequested& request) {
   const auto refuse_read = [&](ErrorCode code, std::string why) {
@@ -16,7 +21,10 @@ void Core::on_read_requested(const ReadRequested& request) {
   const size_t pending =
       reads_waiting_.size() + reads_confirming_.size() + reads_to_forward_.size() + reads_forwarded_count_;
   if (pending >= options_.reads_pending_max) return refuse_read(ErrorCode::kOverloaded, "too many reads are waiting");
-  const MonoTime deadline = now_ + options_.read_timeout;
+  const MonoTime deadline = now_ + with_round_trips(options_.read_timeout);
+  if (lacks_standbys(now_)) {
+    return answer_read({.ticket = request.ticket, .from = kNobody, .context = 0, .deadline = deadline}, no_standby(), true);
+  }
   if (role_ == Role::kLeader) {
     if (request.mode == ReadMode::kLease && lease_valid(now_)) {
       out_.reads.push_back({.ticket = request.ticket, .status = {}, .index = commit_});
@@ -38,9 +46,11 @@ void Core::on_message(const Message& message, const ReadIndex& read) {
   if (role_ != Role::kLeader) return reject();
   if (!progress_.contains(message.from)) return drop(message, "not a member");
   if (reads_waiting_.size() + reads_confirming_.size() >= options_.reads_pending_max) return reject();
+  const PendingRead pending{
+      .ticket = 0, .from = message.from, .context = read.context, .deadline = now_ + with_round_trips(options_.read_timeout)};
+  if (lacks_standbys(now_)) return answer_read(pending, no_standby(), true);
   end_idling();
-  reads_waiting_.push_back(
-      {.ticket = 0, .from = message.from, .context = read.context, .deadline = now_ + options_.read_timeout});
+  reads_waiting_.push_back(pending);
   flush_needed_ = true;
 }
 
@@ -51,7 +61,7 @@ void Core::on_message(const Message& message, const ReadIndexResult& result) {
   if (message.from != leader_) return drop(message, "not from our leader");
   for (const uint64_t ticket : found->tickets) {
     const Status status = result.ok ? Status() : Status(ErrorCode::kUnavailable, "the leader could not confirm");
-    out_.reads.push_back({.ticket = ticket, .status = status, .index = result.index});
+    out_.reads.push_back({.ticket = ticket, .status = status, .index = result.index, .lacks_standbys = result.lacks_standbys});
   }
   reads_forwarded_count_ -= found->tickets.size();
   reads_forwarded_.erase(found);
@@ -59,6 +69,7 @@ void Core::on_message(const Message& message, const ReadIndexResult& result) {
 
 void Core::start_round() {
   ++round_;
+  if (membership().rule.fence_after > Micros(0)) note_round_for_fence();
   if (!options_.leader_lease) return;
   rounds_.push_back({.number = round_, .started = now_});
   // Without answers there is no lease. The oldest rounds are the least useful for one.
@@ -83,32 +94,33 @@ void Core::start_reads() {
   }
   reads_waiting_.clear();
   for (auto& [node, peer] : progress_) {
-    if (membership().is_voter(node)) send_heartbeat(node, peer, true);
+    if (membership().waits_for(node)) send_heartbeat(node, peer, true);
   }
   confirm_reads();
 }
 
 // The newest round that a quorum has answered. We count for the quorum only if we are a voter.
 uint64_t Core::quorum_round() const {
-  return quorum::joint_value(membership().voters, membership().outgoing,
-                             [&](NodeId node) { return node == id() ? round_ : progress_.at(node).round; });
+  return quorum::decided_value(membership(),
+                               [&](NodeId node) { return node == id() ? round_ : progress_.at(node).round; });
 }
 
 void Core::confirm_reads() {
   const uint64_t confirmed = quorum_round();
   while (rounds_.size() > 1 && rounds_[1].number <= confirmed) rounds_.pop_front();
+  if (is_fenced(now_)) return;
   while (!reads_confirming_.empty() && reads_confirming_.front().round <= confirmed) {
     answer_read(reads_confirming_.front(), {});
     reads_confirming_.pop_front();
   }
 }
 
-void Core::answer_read(const PendingRead& read, Status status) {
+void Core::answer_read(const PendingRead& read, Status status, bool lacks_standbys) {
   const bool ok = status.ok();
   if (read.from == kNobody) {
-    out_.reads.push_back({.ticket = read.ticket, .status = std::move(status), .index = ok ? read.index : Index(0)});
+    out_.reads.push_back({.ticket = read.ticket, .status = std::move(status), .index = ok ? read.index : Index(0), .lacks_standbys = lacks_standbys});
   } else {
-    send(read.from, ReadIndexResult{.context = read.context, .ok = ok, .index = ok ? read.index : Index(0)});
+    send(read.from, ReadIndexResult{.context = read.context, .ok = ok, .index = ok ? read.index : Index(0), .lacks_standbys = lacks_standbys});
     if (const auto peer = progress_.find(read.from); ok && peer != progress_.end()) {
       peer->second.reads = read.index;
       flush_needed_ = true;
@@ -143,7 +155,7 @@ void Core::forward_reads() {
   reads_forwarded_.push_back(std::move(batch));
 }
 
-// Within each queue the deadlines ascend, because all reads have the same timeout.
+// Within each queue the deadlines ascend, because all reads have nearly the same timeout.
 void Core::expire_reads() {
   const Status late{ErrorCode::kUnavailable, "leadership could not be confirmed in time"};
   for (std::deque<PendingRead>* reads : {&reads_confirming_, &reads_waiting_}) {
@@ -180,6 +192,7 @@ Micros Core::lease_length() const {
 bool Core::lease_valid(MonoTime now) const {
   if (!options_.leader_lease || failed_ || role_ != Role::kLeader) return false;
   if (lease_dropped_ || transfer_ || commit_ < term_start_ || !membership().is_voter(id())) return false;
+  if (is_fenced(now)) return false;
   if (progress_.empty()) return true;  // no other node can be elected without our vote
   if (rounds_.empty() || rounds_.front().number > quorum_round()) return false;
   return now < rounds_.front().started + lease_length();

@@ -40,6 +40,7 @@ EntryId Core::append_own(EntryType type, SharedBytes data) {
   end_idling();
   const EntryId entry{.index = log_.last().index + 1, .term = term_};
   uncommitted_bytes_ += data.size() + Log::kEntryOverhead;
+  marks_.add(entry.index, data.size(), now_);
   log_.append({.index = entry.index, .term = term_, .type = type, .data = std::move(data)});
   flush_needed_ = true;
   return entry;
@@ -66,8 +67,8 @@ void Core::flush_peer(NodeId to, Progress& peer) {
       if (!peer.probe_sent) send_append(to, peer);
       return;
     case ProgressState::kReplicate:
-      while (peer.next <= log_.last().index &&
-             !peer.inflight.full(options_.inflight_messages_max, options_.inflight_bytes_max)) {
+      if (peer.is_gathered) return flush_learner(to, peer);
+      while (peer.next <= log_.last().index && !is_window_full(peer)) {
         if (!send_append(to, peer)) return;
       }
       if (lacks_commit(peer)) send_heartbeat(to, peer, false);
@@ -146,10 +147,9 @@ void Core::on_hold_commit(const HoldCommit& hold) {
 // for the quorum only if we are a voter, and only with entries that our own disk has.
 void Core::maybe_commit() {
   const Membership& config = membership();
-  const Index held = quorum::joint_value(config.voters, config.outgoing, [&](NodeId node) {
-    return node == id() ? log_.persisted() : progress_.at(node).match;
-  });
-  if (held <= commit_) return;
+  const Index held = quorum::decided_value(
+      config, [&](NodeId node) { return node == id() ? log_.persisted() : progress_.at(node).match; });
+  if (held <= commit_ || (config.is_bound() && is_fenced(now_))) return;
   if (log_.term_at(held) != term_) {
     FLUX_PROBE("a quorum holds an entry of an older term");
     return;
@@ -175,7 +175,7 @@ void Core::commit_to(Index index) {
 
 // Returns the peer that has sent an answer in our term. Returns null if we do not lead, or if the answer is invalid and
 // was dropped.
-Progress* Core::heard_from(const Message& message, Index since, uint64_t round) {
+Progress* Core::heard_from(const Message& message, Index since, uint64_t round, Index applied) {
   if (role_ != Role::kLeader) return nullptr;
   const auto found = progress_.find(message.from);
   if (found == progress_.end()) return drop(message, "not a member"), nullptr;
@@ -184,8 +184,10 @@ Progress* Core::heard_from(const Message& message, Index since, uint64_t round) 
   if (round > round_) return drop(message, "impossible round"), nullptr;
   peer.heard = now_;
   peer.answered = true;
+  if (applied != Index()) peer.applied = applied;
   if (round > peer.round) {
     peer.round = round;
+    if (!fence_rounds_.empty()) extend_fence(message.from, round);
     confirm_reads();
   }
   return &peer;

@@ -32,6 +32,7 @@ struct ReadResult {
   uint64_t ticket;
   Status status;
   Index index;
+  bool lacks_standbys = false;  // see Core::lacks_standbys()
 };
 
 // If status is OK, the proposal was appended as `id`. It has succeeded when Update::committed shows an entry with this
