@@ -12,6 +12,7 @@
 
 #include "api/cluster.h"
 #include "api/keyspace.h"
+#include "api/replication.h"
 #include "api/upgrade.h"
 #include "api/users.h"
 #include "base/status.h"
@@ -44,10 +45,11 @@ struct GroupStatus {
   bool idle = false;  // no requests for a while, so its members send few messages
   uint64_t keys = 0;
   uint64_t shards = 0;
-  uint64_t feed_bytes = 0;          // of all change feeds
-  Version feed_begin;               // every feed has all changes since then
-  std::vector<PeerProgress> peers;  // leader only
-  std::string halted;               // why the replica has stopped; empty if it has not
+  uint64_t feed_bytes = 0;            // of all change feeds
+  Version feed_begin;                 // every feed has all changes since then
+  std::vector<PeerProgress> peers;    // leader only
+  std::string halted;                 // why the replica has stopped; empty if it has not
+  GroupReplication replication = {};  // leader only
 };
 
 struct Check {
@@ -77,6 +79,13 @@ struct NodeStatus {
   ClusterVersion cluster_version = kVersion1;  // as this node knows it
   std::shared_ptr<const Upkeep> upkeep;        // likewise; null unless the status is a node's
   WallMillis now;
+  std::shared_ptr<const Topology> topology = {};  // as `upkeep`
+};
+
+struct ReplicationStatus {
+  Topology topology;
+  std::vector<NodeRecord> nodes;
+  std::vector<GroupReplication> groups;  // ascending, from group 0
 };
 
 struct ExpiryCounts {
@@ -98,6 +107,7 @@ struct RepairStep {
 using RepairDone = absl::AnyInvocable<void(Result<RepairStep>)>;
 using UpgradeDone = absl::AnyInvocable<void(Result<UpgradeStatus>)>;
 using CallDone = absl::AnyInvocable<void(Result<std::string>)>;
+using ReplicationDone = absl::AnyInvocable<void(Result<ReplicationStatus>)>;
 
 // The programs that have calls of their own, each with a right of its own.
 enum class Tool : uint8_t { kBackup, kRestore, kRecovery };
@@ -116,6 +126,8 @@ class AdminService {
   virtual bool has_feed(KeyspaceRef keyspace) const = 0;
   // All nodes understand the requests of this version.
   virtual ClusterVersion cluster_version() const { return kVersion1; }
+  // See Topology::is_in_use().
+  virtual bool has_topology() const { return false; }
   // Checks whether this node can serve: a leader is known, a linearizable read succeeds, no replica has stopped, and
   // the node is not draining.
   virtual void readiness(ChecksDone done) = 0;
@@ -139,6 +151,9 @@ class AdminService {
   virtual void repair_clock(GroupId, [[maybe_unused]] Version raise_to, RepairDone done) {
     done(Status(ErrorCode::kUnsupported, "ask a node"));
   }
+  // Asks the leaders of all groups for the state of their standbys and readers. kUnsupported unless the service is a
+  // node's.
+  virtual void replication_status(ReplicationDone done) { done(Status(ErrorCode::kUnsupported, "ask a node")); }
   // Carries out an encoded call of a tool (docs/formats/backup.md). kUnsupported unless the service is a node's.
   virtual void call(Tool, std::string /*request*/, CallDone done) {
     done(Status(ErrorCode::kUnsupported, "ask a node"));

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "api/feed.h"
+#include "api/topology.h"
 #include "base/status.h"
 #include "base/types.h"
 
@@ -71,6 +72,8 @@ struct NodeView {
   uint64_t leaders = 0;   // groups that the node should lead
   bool silent = false;    // the controller's leader has not heard the node for a while
   bool lost = false;      // silent for so long that its replicas move to other nodes
+  NodeRole role = NodeRole::kVoter;
+  Site site = {};
 };
 
 struct GroupView {
@@ -144,6 +147,10 @@ struct ClusterView {
   std::vector<KeyspaceView> keyspaces;
   std::vector<ShardView> shards;  // ordered by keyspace, then by key
   std::vector<PlanView> plans;
+  ReplicationMode mode = ReplicationMode::kAsync;
+  uint64_t fence_after_ms = 0;
+  uint32_t standby_copies = kStandbyCopiesUsual;
+  std::vector<std::string> leader_regions = {};
 };
 
 // --- Changes that operators can request ------------------------------------------------------------------------------
@@ -152,6 +159,7 @@ struct AddNode {
   std::string name;
   std::string peer_address;
   uint32_t cores = 1;
+  NodeRole role = NodeRole::kVoter;
 };
 // Moves all replicas of the node to other nodes, as a plan.
 struct DrainNode {
@@ -250,10 +258,34 @@ struct TrustReplica {
   NodeId node;
 };
 
+// Changes the role of a node. Its votes move to other nodes, or its learners become voters, as a plan.
+struct SetRole {
+  NodeId node;
+  NodeRole role = NodeRole::kVoter;
+};
+// With `is_forced` the groups do not wait for the standbys that the old mode needs, and count only those that answer.
+struct SetMode {
+  ReplicationMode mode = ReplicationMode::kAsync;
+  uint64_t fence_after_ms = 0;
+  bool is_forced = false;
+};
+struct SetStandbyCopies {
+  uint32_t copies = kStandbyCopiesUsual;
+};
+struct PreferLeaders {
+  std::vector<std::string> regions;  // the best first; empty: any
+};
+// A switchover, as a plan: the nodes, or the standbys of the region, become the voters, and the voters become standbys.
+struct Promote {
+  std::vector<NodeId> nodes;
+  std::string region;
+};
+
 using ClusterRequest =
     std::variant<AddNode, DrainNode, RemoveNode, ReplaceNode, AddGroup, RemoveGroup, MoveShard, SplitShard, MergeShards,
                  CreateKeyspace, DropKeyspace, SetReplication, SetFeed, Rebalance, SetBalance, SetGroups, SetLimits,
-                 ControlPlan, ForgetBackups, SetScrub, RequestScrub, TrustReplica>;
+                 ControlPlan, ForgetBackups, SetScrub, RequestScrub, TrustReplica, SetRole, SetMode, SetStandbyCopies,
+                 PreferLeaders, Promote>;
 
 struct ClusterChange {
   ClusterRequest request;

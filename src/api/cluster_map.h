@@ -17,6 +17,10 @@ class ClusterMap {
   virtual std::string encoded_config() const = 0;
   // kNobody: not known.
   virtual NodeId leader_of(GroupId group) const = 0;
+  // The fields of the api::Topology.
+  virtual std::string encoded_topology() const { return {}; }
+  // The id of the newest recovery or failover that this node has taken part in. A later one is higher; 0: none.
+  virtual uint64_t recovery() const { return 0; }
 };
 
 }  // namespace flux::api

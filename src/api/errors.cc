@@ -4,6 +4,7 @@ namespace flux::api {
 namespace {
 
 constexpr std::string_view kLoading = "FluxKV is loading a backup; see 'fluxctl backup status'";
+constexpr std::string_view kNoReplicas = "too few standbys answer; ";
 
 }  // namespace
 
@@ -63,6 +64,8 @@ ErrorSpelling spelling_of(ErrorCode code) {
       return {"NOPERM", 7, 403};
     case ErrorCode::kWrongType:
       return {"WRONGTYPE", 9, 409};
+    case ErrorCode::kLost:
+      return {"LOST", 15, 410};
   }
   return {"ERR", 2, 500};
 }
@@ -73,8 +76,18 @@ bool is_loading(const Status& status) {
   return status.code() == ErrorCode::kUnavailable && status.message() == kLoading;
 }
 
+Status no_replicas(std::string_view advice) {
+  return {ErrorCode::kUnavailable, std::string(kNoReplicas) + std::string(advice)};
+}
+
+bool is_no_replicas(const Status& status) {
+  return status.code() == ErrorCode::kUnavailable && status.message().starts_with(kNoReplicas);
+}
+
 std::string resp_error(const Status& status) {
-  std::string text(is_loading(status) ? "LOADING" : spelling_of(status.code()).resp_prefix);
+  std::string text(is_loading(status)       ? "LOADING"
+                   : is_no_replicas(status) ? "NOREPLICAS"
+                                            : spelling_of(status.code()).resp_prefix);
   text += ' ';
   for (const char c : status.message()) text += (c == '\r' || c == '\n') ? ' ' : c;
   return text;

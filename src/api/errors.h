@@ -29,4 +29,9 @@ constexpr bool is_outage(ErrorCode code) {
 Status loading();
 bool is_loading(const Status& status);
 
+// The refusal of a group whose mode needs standbys that it lacks. Its code is kUnavailable, too. `advice` says what
+// helps.
+Status no_replicas(std::string_view advice);
+bool is_no_replicas(const Status& status);
+
 }  // namespace flux::api

@@ -13,10 +13,12 @@
 #include <string>
 #include <string_view>
 #include <variant>
+#include <vector>
 
 #include "api/command.h"
 #include "api/keyspace.h"
 #include "base/hlc.h"
+#include "base/replication_mode.h"
 #include "base/status.h"
 #include "base/trace.h"
 #include "base/types.h"
@@ -28,6 +30,10 @@ struct Position {
   GroupId group;
   Index index;
   Version version;
+  // The configuration that the group had applied. It lets replicas of other groups serve a read that names this
+  // position. 0: not known; `timeline` is not known either then.
+  ConfigNum config = {};
+  uint64_t timeline = 0;  // the number of recoveries and failovers before the write
   bool operator==(const Position&) const = default;
 };
 
@@ -61,6 +67,8 @@ struct WriteRequest {
   // Writes with the same number take effect in the order of the calls, as far as one group owns their keys. A write
   // that is delayed holds back the later ones. 0: the write may be overtaken (docs/design/0002-read-write-order.md).
   uint64_t lane = 0;
+  // The reply also waits until these standbys have the write. If they do not in time, it is kOutcomeUnknown.
+  ReplicationMode durability = ReplicationMode::kAsync;
 };
 
 // When a request reached each stage in this process. Zero: not known, for example because another node did the work.
@@ -76,6 +84,9 @@ struct WriteReply {
   absl::InlinedVector<CommandResult, 1> results;
   Position position;
   Stages stages;
+  std::vector<Position> parts = {};  // if several groups took part: the position in each; `position` is the newest
+
+  std::span<const Position> positions() const { return parts.empty() ? std::span(&position, 1) : std::span(parts); }
 };
 using WriteDone = absl::AnyInvocable<void(WriteReply)>;
 
@@ -123,8 +134,19 @@ struct FeedRequest {
   bool keys_only = false;    // reads the key feed (kv/change_feeds.h); REQUIRES: cluster version 2
 };
 
+inline constexpr Millis kCopiesWaitMax{100};
+// Asks the leader of a group how many other replicas have the write at ReadRequest::after on disk; without such a
+// write, how many answer. That is the count of the reply, and its only item is found if they are enough. See
+// api/copies.h. kNotFound: the group is gone. kUnsupported: the cluster has version 1.
+struct CopiesRequest {
+  GroupId group;
+  uint32_t copies = 0;
+  ReplicationMode durability = ReplicationMode::kAsync;
+  Millis wait{0};  // for enough copies; at most kCopiesWaitMax
+};
+
 struct ReadRequest {
-  std::variant<GetRequest, ScanRequest, CountRequest, RandomKeyRequest, FeedRequest> what;
+  std::variant<GetRequest, ScanRequest, CountRequest, RandomKeyRequest, FeedRequest, CopiesRequest> what;
   KeyspaceRef keyspace;
   Consistency consistency = Consistency::kDefault;
   std::span<const Position> after;  // for kSession: the newest write of each group that the answer must include
@@ -153,6 +175,9 @@ struct ReadReply {
   // The answer includes every write that was acknowledged more than this ago. nullopt: not known.
   std::optional<Millis> age;
   Stages stages;
+  std::span<const Position> parts = {};  // as in WriteReply
+
+  std::span<const Position> positions() const { return parts.empty() ? std::span(&position, 1) : parts; }
 };
 using ReadDone = absl::AnyInvocable<void(const ReadReply&)>;
 

@@ -11,6 +11,53 @@
 #include "base/overloaded.h"
 
 namespace flux::api {
+namespace {
+
+// Stands for Consistency::kSession with positions that have a configuration and a timeline (cluster version 2).
+constexpr uint8_t kSessionWithLineage = 6;
+
+bool has_lineage(std::span<const Position> positions) {
+  return std::ranges::any_of(positions, [](const Position& position) { return position.config != ConfigNum(); });
+}
+
+void append_level(std::string& out, const ReadRequest& request) {
+  Encoder encoder(out);
+  const bool is_session = request.consistency == Consistency::kSession;
+  const bool is_long = is_session && has_lineage(request.after);
+  encoder.u8(is_long ? kSessionWithLineage : static_cast<uint8_t>(request.consistency));
+  if (request.consistency == Consistency::kBounded) encoder.varint(static_cast<uint64_t>(request.age_max.count()));
+  if (!is_session) return;
+  encoder.varint(request.after.size());
+  for (const Position& position : request.after) {
+    encoder.id(position.group), encoder.id(position.index);
+    if (is_long) encoder.id(position.config), encoder.varint(position.timeline);
+  }
+}
+
+std::vector<Position> read_positions(Decoder& decoder, bool is_long) {
+  const uint64_t count = decoder.count(2);
+  if (count > kPositionsMax) return decoder.fail(), std::vector<Position>();
+  std::vector<Position> positions(count);
+  FieldReader reader(decoder);
+  for (Position& position : positions) {
+    reader(position.group, position.index);
+    if (is_long) reader(position.config, position.timeline);
+  }
+  if (is_long != has_lineage(positions)) decoder.fail();
+  return positions;
+}
+
+CopiesRequest read_copies_request(Decoder& decoder) {
+  CopiesRequest request;
+  uint32_t wait = 0;
+  FieldReader reader(decoder);
+  reader(request.group, request.copies, request.durability, wait);
+  request.wait = Millis(wait);
+  if (request.wait > kCopiesWaitMax) decoder.fail();
+  return request;
+}
+
+}  // namespace
 
 bool append_looks(const ReadRequest& request, std::vector<Command>& commands) {
   const auto* get = std::get_if<GetRequest>(&request.what);
@@ -63,6 +110,7 @@ OwnedRead::OwnedRead(const ReadRequest& request)
                    feed_.prefix = {};
                    if (!feed.prefix.empty()) keep(feed.prefix);
                  },
+                 [&](const CopiesRequest& copies) { kind_ = Kind::kCopies, copies_ = copies; },
              },
              request.what);
 }
@@ -98,18 +146,29 @@ ReadRequest OwnedRead::view(std::vector<std::string_view>& keys) const {
       request.what = feed_;
       if (!keys.empty()) std::get<FeedRequest>(request.what).prefix = keys.front();
       break;
+    case Kind::kCopies:
+      request.what = copies_;
+      break;
   }
   return request;
 }
 
 Index OwnedRead::after(GroupId group) const {
-  const auto found =
-      std::find_if(after_.begin(), after_.end(), [&](const Position& position) { return position.group == group; });
-  return found == after_.end() ? Index(0) : found->index;
+  Index newest;
+  for (const Position& position : after_) {
+    if (position.group == group) newest = std::max(newest, position.index);
+  }
+  return newest;
 }
 
-bool OwnedRead::is_after_only(GroupId group) const {
-  return std::all_of(after_.begin(), after_.end(), [&](const Position& position) { return position.group == group; });
+std::optional<ConfigNum> OwnedRead::config_of_others(GroupId group) const {
+  ConfigNum newest;
+  for (const Position& position : after_) {
+    if (position.group == group) continue;
+    if (position.config == ConfigNum()) return std::nullopt;
+    newest = std::max(newest, position.config);
+  }
+  return newest;
 }
 
 Status OwnedRead::encode(const ReadRequest& request, std::string& out) {
@@ -122,12 +181,7 @@ Status OwnedRead::encode(const ReadRequest& request, std::string& out) {
   Encoder encoder(out);
   const auto begin = [&](Kind kind) {
     encoder.u8(static_cast<uint8_t>(kind));
-    encoder.u8(static_cast<uint8_t>(request.consistency));
-    if (request.consistency == Consistency::kBounded) encoder.varint(static_cast<uint64_t>(request.age_max.count()));
-    if (request.consistency == Consistency::kSession) {
-      encoder.varint(request.after.size());
-      for (const Position& position : request.after) encoder.id(position.group), encoder.id(position.index);
-    }
+    append_level(out, request);
     append_keyspace(encoder, request.keyspace);
   };
   std::visit(
@@ -158,6 +212,13 @@ Status OwnedRead::encode(const ReadRequest& request, std::string& out) {
             encoder.varint(feed.prefix.empty() ? 0 : 1);
             if (!feed.prefix.empty()) encoder.bytes(feed.prefix);
           },
+          [&](const CopiesRequest& copies) {
+            begin(Kind::kCopies);
+            const auto wait = static_cast<uint32_t>(std::clamp(copies.wait, Millis(0), kCopiesWaitMax).count());
+            FieldWriter writer(out);
+            writer(copies.group, copies.copies, copies.durability, wait);
+            encoder.varint(0);
+          },
       },
       request.what);
   if (out.size() - start <= kRequestBytesMax) return {};
@@ -168,24 +229,17 @@ Result<OwnedRead> OwnedRead::decode(std::string_view bytes) {
   OwnedRead read;
   Decoder decoder(bytes);
   const uint8_t kind = decoder.u8();
-  if (kind < static_cast<uint8_t>(Kind::kGet) || kind > static_cast<uint8_t>(Kind::kQuery)) decoder.fail();
+  if (kind < static_cast<uint8_t>(Kind::kGet) || kind > static_cast<uint8_t>(Kind::kCopies)) decoder.fail();
   read.kind_ = static_cast<Kind>(kind);
   const uint8_t level = decoder.u8();
-  if (level > static_cast<uint8_t>(last_of(Consistency()))) decoder.fail();
-  read.consistency = static_cast<Consistency>(level);
+  if (level > kSessionWithLineage) decoder.fail();
+  read.consistency = level == kSessionWithLineage ? Consistency::kSession : static_cast<Consistency>(level);
   if (read.consistency == Consistency::kBounded) {
     const uint64_t age_max = decoder.varint();
     if (age_max > UINT32_MAX) decoder.fail();
     read.age_max_ = Millis(static_cast<uint32_t>(age_max));
   }
-  if (read.consistency == Consistency::kSession) {
-    const uint64_t positions = decoder.count(2);
-    if (positions > kPositionsMax) decoder.fail();
-    for (uint64_t i = 0; i < positions && decoder.ok(); ++i) {
-      const auto group = decoder.id<GroupId>();
-      read.after_.push_back({.group = group, .index = decoder.id<Index>(), .version = {}});
-    }
-  }
+  if (read.consistency == Consistency::kSession) read.after_ = read_positions(decoder, level == kSessionWithLineage);
   read.keyspace_ = read_keyspace(decoder);
   if (read.kind_ == Kind::kScan) {
     const uint8_t flags = decoder.u8();
@@ -204,6 +258,7 @@ Result<OwnedRead> OwnedRead::decode(std::string_view bytes) {
     read.feed_.ranges = (flags & 2) != 0;
     read.feed_.keys_only = (flags & 4) != 0;
   }
+  if (read.kind_ == Kind::kCopies) read.copies_ = read_copies_request(decoder);
   const uint64_t count = decoder.count();
   const bool has_keys = read.kind_ == Kind::kGet || read.kind_ == Kind::kLook || read.kind_ == Kind::kQuery;
   const bool has_prefix = read.kind_ == Kind::kFeed && count == 1;
@@ -233,8 +288,10 @@ OwnedReadReply::OwnedReadReply(const ReadReply& source) : reply_(source), resume
     item.key = keep(item.key);
     item.value = keep(item.value);
   }
+  parts_.assign(source.parts.begin(), source.parts.end());
   reply_.items = items_;
   reply_.scan_resume = resume_;
+  reply_.parts = parts_;
 }
 
 void OwnedReadReply::assign(std::span<const CommandResult> results) {
@@ -329,7 +386,9 @@ Status OwnedReadReply::decode(std::string_view bytes) {
     item.version = decoder.id<Version>();
     if ((flags & 2) != 0) item.deadline = decoder.id<WallMillis>();
   }
+  read_lineage(decoder, reply_.position, parts_);
   FLUX_RETURN_IF_ERROR(decoder.finish("the answer to a read"));
+  reply_.parts = parts_;
   reply_.items = items_;
   reply_.scan_resume = resume_;
   return {};

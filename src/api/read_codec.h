@@ -34,8 +34,9 @@ class OwnedRead {
   KeyspaceRef keyspace() const { return keyspace_; }
   // The index that the log of a group must have reached before a read with Consistency::kSession.
   Index after(GroupId group) const;
-  // Whether these positions are all of this group. A write to another group may be of a key that has moved here.
-  bool is_after_only(GroupId group) const;
+  // The newest configuration in the positions of other groups, whose writes may be of keys that have moved here.
+  // nullopt: one of them names none.
+  std::optional<ConfigNum> config_of_others(GroupId group) const;
   Millis age_max() const { return age_max_; }
   // The key of a read that wants one value; otherwise nothing.
   std::optional<std::string_view> single_key() const {
@@ -45,12 +46,23 @@ class OwnedRead {
   // Null unless the read is one of a feed. Its prefix is left out; see view().
   const FeedRequest* feed() const { return kind_ == Kind::kFeed ? &feed_ : nullptr; }
   void stop_waiting_for_changes() { feed_.wait = false, feed_.until = {}; }
+  // Null unless the read is one of copies.
+  const CopiesRequest* copies() const { return kind_ == Kind::kCopies ? &copies_ : nullptr; }
 
   Consistency consistency = Consistency::kDefault;
 
  private:
   // Numbers are part of the protocols.
-  enum class Kind : uint8_t { kGet = 1, kScan = 2, kCount = 3, kRandomKey = 4, kLook = 5, kFeed = 6, kQuery = 7 };
+  enum class Kind : uint8_t {
+    kGet = 1,
+    kScan = 2,
+    kCount = 3,
+    kRandomKey = 4,
+    kLook = 5,
+    kFeed = 6,
+    kQuery = 7,
+    kCopies = 8
+  };
   static Kind kind_of(const GetRequest& get);
   OwnedRead() = default;
   Kind kind_ = Kind::kCount;
@@ -61,6 +73,7 @@ class OwnedRead {
   uint32_t scan_keys_max_ = 0;
   bool scan_values_ = false;
   FeedRequest feed_;
+  CopiesRequest copies_;
   std::vector<Position> after_;
   Millis age_max_{0};
 };
@@ -88,6 +101,7 @@ class OwnedReadReply {
   ReadReply reply_;
   std::string storage_;
   std::vector<Item> items_;
+  std::vector<Position> parts_;
   std::string resume_;
 };
 

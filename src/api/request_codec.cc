@@ -749,7 +749,27 @@ Status decode_results(std::string_view bytes, WriteReply& reply) {
     result.integer = decoder.zigzag();
     result.value = decoder.bytes();
   }
+  read_lineage(decoder, reply.position, reply.parts);
   return decoder.finish("the results of a request");
+}
+
+void append_lineage(std::string& out, const Position& position, std::span<const Position> parts) {
+  if (position.config == ConfigNum() && parts.empty()) return;
+  FieldWriter writer(out);
+  writer(position.config, position.timeline, uint64_t{parts.size()});
+  for (const Position& part : parts) writer(part.group, part.index, part.config, part.timeline);
+}
+
+void read_lineage(Decoder& decoder, Position& position, std::vector<Position>& parts) {
+  position.config = {};
+  position.timeline = 0;
+  parts.clear();
+  if (decoder.remaining() == 0) return;
+  FieldReader reader(decoder);
+  reader(position.config, position.timeline);
+  parts.resize(decoder.count(4));
+  for (Position& part : parts) reader(part.group, part.index, part.config, part.timeline);
+  if (position.config == ConfigNum() && parts.empty()) decoder.fail();
 }
 
 }  // namespace flux::api

@@ -107,4 +107,10 @@ TraceContext read_trace(Decoder& decoder);
 void encode_results(std::string& out, const WriteReply& reply);
 Status decode_results(std::string_view bytes, WriteReply& reply);
 
+// Appends to encoded results, or to the answer to a read, the configuration and the timeline of its position, and its
+// parts. Appends nothing if there are none. REQUIRES: the receiver has cluster version 2.
+void append_lineage(std::string& out, const Position& position, std::span<const Position> parts);
+// Reads that, if the decoder has bytes left.
+void read_lineage(Decoder& decoder, Position& position, std::vector<Position>& parts);
+
 }  // namespace flux::api

@@ -21,13 +21,31 @@ using RepositoryId = StrongId<struct RepositoryIdTag>;
 inline constexpr size_t kTimelinesMax = 64;
 inline constexpr size_t kBackupReportsMax = 16;
 
+// What a fork costs, and what the nodes without it can still do (docs/operations/replicas.md#verdicts). The worst is
+// last.
+enum class Verdict : uint8_t {
+  kNoLoss = 1,    // no acknowledged write is lost; the old primary can neither commit nor read linearizably
+  kFenced = 2,    // later writes are lost; the old primary has stopped by the time that the cluster serves again
+  kUnfenced = 3,  // later writes are lost; the old primary may go on serving
+};
+constexpr Verdict last_of(Verdict) { return Verdict::kUnfenced; }
+constexpr const char* name_of(Verdict verdict) {
+  return verdict == Verdict::kNoLoss ? "no_loss" : verdict == Verdict::kFenced ? "fenced" : "unfenced";
+}
+
 // The place where a recovery has ended the old log of a group.
 struct Fork {
   GroupId group;
   EntryId last;     // the newest entry that was kept
   WallMillis time;  // of the newest write that was kept; 0: there is none
   NodeId node;      // whose log was kept
-  static void fields(auto& self, auto& io) { io(self.group, self.last, self.time, self.node); }
+  Verdict verdict = Verdict::kUnfenced;
+  uint64_t wait_ms = 0;          // the old leader may act for so long after the survivors have left it
+  WallMillis last_contact = {};  // of a survivor with that leader; 0: none since they started
+  uint64_t missing = 0;          // entries after `last` that the leader had named as committed
+  static void fields(auto& self, auto& io) {
+    io(self.group, self.last, self.time, self.node, self.verdict, self.wait_ms, self.last_contact, self.missing);
+  }
   bool operator==(const Fork&) const = default;
 };
 
@@ -39,9 +57,12 @@ struct Timeline {
   TimelineId id;
   Cause cause = Cause::kFirstBackup;
   WallMillis began;
-  std::vector<Fork> forks;    // kRecovery: of the groups that had no quorum
-  std::set<GroupId> dropped;  // kRecovery: the groups without a survivor
-  static void fields(auto& self, auto& io) { io(fixed(self.id), self.cause, self.began, self.forks, self.dropped); }
+  std::vector<Fork> forks;        // kRecovery: of the groups that had no quorum
+  std::set<GroupId> dropped;      // kRecovery: the groups without a survivor
+  std::set<NodeId> removed = {};  // kRecovery: the nodes that did not survive
+  static void fields(auto& self, auto& io) {
+    io(fixed(self.id), self.cause, self.began, self.forks, self.dropped, self.removed);
+  }
   bool operator==(const Timeline&) const = default;
 };
 

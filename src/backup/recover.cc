@@ -13,7 +13,7 @@ using node::ReplicaSurvey;
 using node::SurvivingReplicas;
 using Kind = GroupFate::Kind;
 
-constexpr Micros kPause = Millis(100);
+constexpr Micros kPause = Millis(25);
 // Survivors that have just started need this long to connect, and to elect leaders.
 constexpr Micros kStartWait = Millis(5'000);
 
@@ -73,7 +73,8 @@ Status no_survivor(GroupId group) {
 // --- Surveys ---------------------------------------------------------------------------------------------------------
 
 Status Recovery::find_survivors() {
-  std::set<std::string> missing = options_.keep, tried;
+  connections_.clear();
+  std::set<std::string> missing = kept_, tried;
   std::deque<env::Address> addresses(options_.endpoints.begin(), options_.endpoints.end());
   Status failure;
   for (; !missing.empty() && !addresses.empty(); addresses.pop_front()) {
@@ -98,6 +99,27 @@ Status Recovery::find_survivors() {
       ErrorCode::kUnavailable,
       fmt::format("no node called '{}' answers{}. Start it and name its HTTP port in --endpoints, or do not keep it",
                   *missing.begin(), failure.ok() ? "" : " (" + failure.message() + ")")};
+}
+
+// The roles are in the state of the controller, which a survivor may not have applied since its start.
+bool Recovery::keep_heard_learners() {
+  const size_t before = kept_.size();
+  for (const NodeSurvey& survey : surveys_) {
+    const ReplicaSurvey* const controller = controller_of(survey);
+    for (const api::NodeRecord& node : survey.nodes) {
+      if (controller != nullptr && controller->learners.contains(node.id) && survey.heard.contains(node.id))
+        kept_.insert(node.name);
+    }
+  }
+  return kept_.size() > before;
+}
+
+std::set<NodeId> Recovery::promoted() const {
+  std::set<NodeId> nodes;
+  for (const NodeSurvey& survey : surveys_) {
+    if (options_.promotes && options_.keep.contains(survey.name)) nodes.insert(survey.id);
+  }
+  return nodes;
 }
 
 Status Recovery::survey(const node::SurveyCall& call) {
@@ -137,6 +159,12 @@ Status Recovery::check_no_other_is_heard() const {
   for (const NodeSurvey& survey : surveys_) {
     for (const NodeId other : survey.heard) {
       if (connections_.contains(other)) continue;
+      if (options_.promotes) {
+        return {
+            ErrorCode::kPrecondition,
+            fmt::format("'{}' still hears {}. A switchover, without --force, loses nothing; or stop that node first",
+                        survey.name, name_of(other))};
+      }
       return {ErrorCode::kPrecondition,
               fmt::format("'{}' hears {}, which --keep does not name. Keep it too, or stop it", survey.name,
                           name_of(other))};
@@ -176,6 +204,22 @@ Status Recovery::check_options() const {
 }
 
 // A restart may bring the replica back, and with it writes or a quorum.
+Status Recovery::check_fate(GroupId group, const GroupFate& fate) const {
+  if (fate.kind == Kind::kLost && options_.promotes) {
+    return {ErrorCode::kPrecondition,
+            fmt::format(
+                "no standby has finished its first sync of group {}. Bring the primary back, or restore a backup{}",
+                group, group == kControlGroup ? "" : fmt::format(", or give up its keys with --drop-group {}", group))};
+  }
+  if (fate.kind == Kind::kLost) return no_survivor(group);
+  const bool loses =
+      fate.kind == Kind::kDropped || (fate.kind == Kind::kForked && fate.fork.verdict != api::Verdict::kNoLoss);
+  if (!loses || !options_.promotes || options_.accepts_loss) return {};
+  return {
+      ErrorCode::kPrecondition,
+      fmt::format("group {} may lose writes that were acknowledged; add --accept-loss to go on without them", group)};
+}
+
 Status Recovery::check_no_needed_replica_is_halted(const RecoveryReport& found) const {
   for (const NodeSurvey& survey : surveys_) {
     for (const auto& [id, replica] : survey.replicas) {
@@ -216,10 +260,13 @@ GroupFate Recovery::fate_of(GroupId group, ConfigNum born) const {
     const auto made = fence_.forks.find(group);
     return made == fence_.forks.end() ? GroupFate() : GroupFate{.kind = Kind::kForked, .fork = made->second};
   }
-  const NodeId chosen = node::choose_log(replicas);
-  const ReplicaSurvey& replica = *replicas.at(chosen);
-  return {.kind = Kind::kForked,
-          .fork = {.group = group, .last = replica.last, .time = replica.newest_write, .node = chosen}};
+  GroupFate fate{.kind = Kind::kForked, .fork = node::fork_at(replicas, group, node::choose_log(replicas, promoted()))};
+  // The time of the last contact is computed anew for each survey. A fork that is stored must stay as it is.
+  const auto stored = fence_.forks.find(group);
+  if (stored != fence_.forks.end() && stored->second.last == fate.fork.last && stored->second.node == fate.fork.node) {
+    fate.fork = stored->second;
+  }
+  return fate;
 }
 
 RecoveryReport Recovery::report() const {
@@ -237,9 +284,12 @@ RecoveryReport Recovery::report() const {
     if (!connections_.contains(id)) report.lost.insert(id);
   }
   for (const auto& [id, keyspace] : state_.config().keyspaces) {
-    if (keyspace.replication > connections_.size()) report.lacks_copies[keyspace.name] = keyspace.replication;
+    if (keyspace.replication > connections_.size() - std::min(connections_.size(), state_.topology.roles.size()))
+      report.lacks_copies[keyspace.name] = keyspace.replication;
   }
   if (!report.has_ended) return report;
+  report.mode = state_.topology.mode;
+  report.has_standbys = !state_.topology.standbys_of(kControlGroup).empty();
   for (const api::Timeline& timeline : state_.upkeep.timelines) {
     if (timeline.id != fence_.id) continue;
     for (const api::Fork& fork : timeline.forks) report.groups[fork.group] = {.kind = Kind::kForked, .fork = fork};
@@ -257,6 +307,10 @@ Result<RecoveryReport> Recovery::examine() {
   FLUX_RETURN_IF_ERROR(find_survivors());
   for (const MonoTime end = any_connection().now() + kStartWait;; any_connection().sleep(kPause)) {
     FLUX_RETURN_IF_ERROR(survey({.calls_peers = true}));
+    if (options_.promotes && keep_heard_learners()) {
+      FLUX_RETURN_IF_ERROR(find_survivors());
+      continue;
+    }
     FLUX_RETURN_IF_ERROR(check_no_other_is_heard());
     FLUX_TRY(fence_, node::next_fence(surveys_, any_connection().entropy()));
     const Status connected = check_survivors_are_connected();
@@ -284,16 +338,19 @@ Result<RecoveryReport> Recovery::examine() {
 
 Result<RecoveryReport> Recovery::carry_out() {
   RecoveryReport before = report();
+  Micros longest_wait{0};
   for (const auto& [id, fate] : before.groups) {
-    if (fate.kind == Kind::kLost) return no_survivor(id);
+    if (!before.has_ended) FLUX_RETURN_IF_ERROR(check_fate(id, fate));
+    longest_wait = std::max<Micros>(longest_wait, Millis(fate.fork.wait_ms));
   }
-  MonoTime end = any_connection().now() + options_.patience;
+  const Micros patience = options_.patience + longest_wait;
+  MonoTime end = any_connection().now() + patience;
   uint64_t progress = progress_of(surveys_);
   for (Status status = advance(); !status.ok();) {
     if (!may_pass(status.code())) return status;
     if (!has_ended()) before = report();  // at the end, the survivors forget the lost nodes
     if (std::exchange(progress, progress_of(surveys_)) != progress_of(surveys_) && !has_ended()) {
-      end = any_connection().now() + options_.patience;
+      end = any_connection().now() + patience;
     }
     if (any_connection().now() >= end) {
       return Status(ErrorCode::kTimeout, status.message() + ". The recovery has not ended; repeat the command");
@@ -316,11 +373,23 @@ Status Recovery::advance() {
     FLUX_RETURN_IF_ERROR(store_fence());
     return not_yet("a survivor has not stored the fence");
   }
+  fenced_at_ = fenced_at_.value_or(any_connection().now());
   FLUX_RETURN_IF_ERROR(elect({{kControlGroup, ConfigNum()}}));
   FLUX_RETURN_IF_ERROR(await_controller());
   FLUX_RETURN_IF_ERROR(check_options());
   FLUX_RETURN_IF_ERROR(elect(known_groups()));
+  FLUX_RETURN_IF_ERROR(await_old_primary());
   return finish();
+}
+
+// A repeated command waits again, because nothing on the survivors tells since when they are fenced.
+Status Recovery::await_old_primary() {
+  Micros wait{0};
+  for (const auto& [id, fork] : fence_.forks) wait = std::max<Micros>(wait, Millis(fork.wait_ms));
+  const Micros left = *fenced_at_ + wait - any_connection().now();
+  if (left <= Micros(0)) return {};
+  if (!std::exchange(has_told_wait_, true) && options_.on_wait) options_.on_wait(left);
+  return not_yet("the old primary may still serve");
 }
 
 Status Recovery::store_fence() {
@@ -345,7 +414,7 @@ Status Recovery::elect(const std::map<GroupId, ConfigNum>& groups) {
   for (const auto& [id, born] : groups) {
     const GroupFate fate = fate_of(id, born);
     const SurvivingReplicas replicas = node::surviving_replicas(surveys_, id, born);
-    if (fate.kind == Kind::kLost) return no_survivor(id).with("the recovery has begun");
+    if (const Status allowed = check_fate(id, fate); !allowed.ok()) return allowed.with("the recovery has begun");
     if (fate.kind == Kind::kDropped || node::settled_leader(replicas) != kNobody) continue;
     waiting = not_yet(fmt::format("group {} has no leader that has applied its log", id));
     if (node::can_elect(replicas)) continue;
@@ -377,13 +446,16 @@ Status Recovery::await_controller() {
 
 Status Recovery::finish() {
   ctrl::Recover command{.timeline = {.id = fence_.id, .cause = api::Timeline::Cause::kRecovery},
-                        .survivors = fence_.survivors};
+                        .survivors = fence_.survivors,
+                        .groups = {},
+                        .promoted = promoted()};
   std::map<GroupId, const ReplicaSurvey*> leaders;
   std::set<GroupId> forked;
   std::vector<std::string> tears;
   for (const auto& [id, born] : known_groups()) {
     const GroupFate fate = fate_of(id, born);
-    if (fate.kind == Kind::kForked) command.timeline.forks.push_back(fate.fork), forked.insert(id);
+    if (fate.kind == Kind::kForked) command.timeline.forks.push_back(fate.fork);
+    if (fate.kind == Kind::kForked && fate.fork.verdict != api::Verdict::kNoLoss) forked.insert(id);
     if (id == kControlGroup) continue;
     const ctrl::Group* const known = state_.config().group(id);
     if (known == nullptr || known->born != born) {

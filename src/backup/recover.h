@@ -20,6 +20,11 @@ struct RecoveryOptions {
   std::set<GroupId> drop;               // groups without a survivor, whose keys are given up
   bool ignores_halted = false;          // a replica that has halted counts as lost
   Micros patience = Millis(60'000);     // how long the survivors may make no progress
+  // A failover: the nodes of `keep` become the voters, and all standbys and readers that they hear survive, too.
+  bool promotes = false;
+  bool accepts_loss = false;  // a failover goes on although a verdict is not api::Verdict::kNoLoss
+  // Called once, if the cluster must stay closed for so long because the old primary may still act.
+  std::function<void(Micros)> on_wait = nullptr;
 };
 
 // What a recovery does with one group.
@@ -43,8 +48,10 @@ struct RecoveryReport {
   std::map<GroupId, GroupFate> groups;
   std::map<NodeId, api::NodeRecord> nodes;  // survivors and lost ones
   std::set<NodeId> lost;
-  std::map<std::string, uint32_t> lacks_copies;  // keyspaces that need more nodes than survive, and their replication
-  ctrl::PlanId plan;                             // after the end: it copies groups to survivors; 0: none is under way
+  std::map<std::string, uint32_t> lacks_copies;    // keyspaces that need more nodes than survive, and their replication
+  ctrl::PlanId plan;                               // after the end: it copies groups to survivors; 0: none is under way
+  ReplicationMode mode = ReplicationMode::kAsync;  // after the end
+  bool has_standbys = false;                       // likewise
 };
 
 class Recovery {
@@ -62,6 +69,8 @@ class Recovery {
 
  private:
   Status find_survivors();
+  // Adds the standbys and readers that the survivors hear. Returns whether there were any.
+  bool keep_heard_learners();
   // Replaces surveys_ and state_.
   Status survey(const node::SurveyCall& call);
   Status call(NodeId survivor, const node::RecoveryCall& request);
@@ -71,6 +80,8 @@ class Recovery {
   Status check_no_other_is_heard() const;
   Status check_survivors_are_connected() const;
   Status check_options() const;
+  Status check_fate(GroupId group, const GroupFate& fate) const;
+  std::set<NodeId> promoted() const;
   Status check_no_needed_replica_is_halted(const RecoveryReport& found) const;
   std::map<GroupId, ConfigNum> known_groups() const;
   GroupFate fate_of(GroupId group, ConfigNum born) const;
@@ -82,11 +93,15 @@ class Recovery {
   Status store_fence();
   Status elect(const std::map<GroupId, ConfigNum>& groups);
   Status await_controller();
+  Status await_old_primary();
   Status finish();
   Status await_service() const;
 
   const Dial dial_;
   const RecoveryOptions options_;
+  std::set<std::string> kept_ = options_.keep;
+  std::optional<MonoTime> fenced_at_;  // since then, no survivor has answered a lost node
+  bool has_told_wait_ = false;
   std::map<NodeId, std::unique_ptr<Connection>> connections_;  // of the survivors
   std::vector<node::NodeSurvey> surveys_;
   ctrl::State state_;  // of the survivor that has applied the most

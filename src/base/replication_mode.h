@@ -1,4 +1,5 @@
-// Which standbys must have a write (docs/design/0026-standbys.md): the mode of a cluster, or the durability of a request.
+// Which standbys must have a write (docs/design/0026-standbys.md): the mode of a cluster, or the durability of a
+// request.
 #pragma once
 
 #include <cstdint>

@@ -33,7 +33,7 @@ Status after_unknown_attempt(const Status& refusal) {
 }  // namespace
 
 Client::Client(env::Loop& loop, env::Network& network, ClientOptions options, Rng rng)
-    : loop_(loop), network_(network), options_(std::move(options)), rng_(rng) {
+    : loop_(loop), network_(network), options_(std::move(options)), rng_(rng), spread_(Rng(rng).next()) {
   loop_.set_turn_end([this] {
     for (auto& [address, link] : nodes_) link->flush();
   });
@@ -75,7 +75,8 @@ void Client::write(const api::WriteRequest& request, IdentityPtr login, MonoTime
               .done = std::move(done),
               .commands = request.commands.size(),
               .in_session = request.session.client != 0,
-              .lane = request.lane};
+              .lane = request.lane,
+              .durability = request.durability};
   Status status = check_session(request);
   std::vector<api::Command> memory;
   const bool needs_version_1 = request.branches.any() && !nodes_have_version_2();
@@ -143,6 +144,7 @@ void Client::begin(Open request, Status status, MonoTime deadline) {
 GroupId Client::group_of(const api::ReadRequest& request) const {
   if (routes_.empty()) return kNoGroup;
   if (const auto* feed = std::get_if<api::FeedRequest>(&request.what)) return feed->group;
+  if (const auto* copies = std::get_if<api::CopiesRequest>(&request.what)) return copies->group;
   const auto* get = std::get_if<api::GetRequest>(&request.what);
   return get == nullptr ? kNoGroup : single_group(routes_, request.keyspace, *get);
 }
@@ -169,7 +171,7 @@ void Client::attempt_once(uint64_t number) {
   // It was refused, and a later write was not. Now it would take effect out of order.
   if (lane != nullptr && number < lane->newest_done) return finish(number, open.refused);
   const GroupId group = group_of(open);
-  const std::string* const node = lane != nullptr && lane->out > 0 ? &lane->node : choose(group);
+  const std::string* const node = lane != nullptr && lane->out > 0 ? &lane->node : choose(open, group);
   if (node == nullptr) {
     const bool is_refused = refusal_.code() == ErrorCode::kUnauthenticated && open.login == nullptr;
     return try_again(number, open, is_refused ? refusal_ : out_of_reach());
@@ -179,7 +181,8 @@ void Client::attempt_once(uint64_t number) {
   auto done = [this, alive = alive_, number, group, at = *node](Result<std::string_view> answer) {
     if (*alive) on_answer(number, group, at, std::move(answer));
   };
-  if (open.special && nodes_.at(*node)->peer_versions().max < kVersion2) {
+  const ReplicationMode durability = writes ? std::get<Write>(open.what).durability : ReplicationMode::kAsync;
+  if ((open.special || durability != ReplicationMode::kAsync) && nodes_.at(*node)->peer_versions().max < kVersion2) {
     return loop_.post([this, alive = alive_, number] {
       if (*alive) finish(number, Status(ErrorCode::kUnsupported, "the node is too old for this request"));
     });
@@ -198,8 +201,10 @@ void Client::attempt_once(uint64_t number) {
   }
   const uint64_t in_lane =
       lane != nullptr && nodes_.at(*node)->peer_versions().max >= kVersion2 ? std::get<Write>(open.what).lane : 0;
-  if (open.login == nullptr) return call(*node, writes ? kWrite : kRead, {}, open.bytes(), std::move(done), in_lane);
-  call(*node, open.special.value_or(writes ? kWriteAs : kReadAs), open.context, body, std::move(done), in_lane);
+  if (open.login == nullptr)
+    return call(*node, writes ? kWrite : kRead, {}, open.bytes(), std::move(done), in_lane, durability);
+  call(*node, open.special.value_or(writes ? kWriteAs : kReadAs), open.context, body, std::move(done), in_lane,
+       durability);
 }
 
 void Client::attempt_after_login(uint64_t number, const std::string& node) {
@@ -214,18 +219,20 @@ void Client::attempt_after_login(uint64_t number, const std::string& node) {
 }
 
 void Client::call(const std::string& node, net::WireMessage type, std::string_view context, std::string_view body,
-                  net::CallDone done, uint64_t lane) {
+                  net::CallDone done, uint64_t lane, ReplicationMode durability) {
   using enum net::WireMessage;
   net::PeerLink& link = *nodes_.at(node);
-  if (context.empty() && lane == 0) return link.call(static_cast<uint8_t>(type), body, std::move(done));
+  const bool is_durable = durability != ReplicationMode::kAsync;
+  if (context.empty() && lane == 0 && !is_durable) return link.call(static_cast<uint8_t>(type), body, std::move(done));
+  // Each wrapper is followed by the type of the next. The first type goes into the frame.
   std::string whole;
   Encoder encoder(whole);
-  if (lane != 0) encoder.varint(lane);
-  if (lane != 0 && !context.empty()) encoder.u8(static_cast<uint8_t>(kWithContext));
-  if (!context.empty()) encoder.bytes(context);
+  if (is_durable) encoder.u8(static_cast<uint8_t>(kDurable)), encoder.u8(static_cast<uint8_t>(durability));
+  if (lane != 0) encoder.u8(static_cast<uint8_t>(kInLane)), encoder.varint(lane);
+  if (!context.empty()) encoder.u8(static_cast<uint8_t>(kWithContext)), encoder.bytes(context);
   encoder.u8(static_cast<uint8_t>(type));
   encoder.raw(body);
-  link.call(static_cast<uint8_t>(lane != 0 ? kInLane : kWithContext), whole, std::move(done));
+  link.call(static_cast<uint8_t>(whole.front()), std::string_view(whole).substr(1), std::move(done));
 }
 
 void Client::attempt_waiting() {
@@ -243,7 +250,7 @@ void Client::attempt_waiting() {
 
 void Client::on_answer(uint64_t number, GroupId group, const std::string& node, Result<std::string_view> answer) {
   Result<net::WireAnswer> words = answer.ok() ? net::decode_wire_answer(*answer) : answer.status();
-  if (words.ok() && words->config > looked_at_) ask_map(node);
+  if (words.ok() && words->config > looked_at_ && !outdated_.contains(node)) ask_map(node);
   const auto found = open_.find(number);
   if (found == open_.end()) return;  // its time was over
   Open& open = found->second;
@@ -286,7 +293,7 @@ void Client::on_answer(uint64_t number, GroupId group, const std::string& node, 
     }
   }
   const bool repeatable = !writes || std::get<Write>(open.what).in_session;
-  const bool again = worth_another_try(code) || (code == ErrorCode::kOutcomeUnknown && repeatable);
+  const bool again = worth_another_try(failure) || (code == ErrorCode::kOutcomeUnknown && repeatable);
   if (group != kNoGroup) {
     if (again || !words.ok()) {
       leader_cache_.answered(group, kNobody, false);
@@ -362,18 +369,32 @@ void Client::finish(uint64_t number, Status why) {
 
 // --- Nodes -----------------------------------------------------------------------------------------------------------
 
+const std::string* Client::ready_door(NodeId node) {
+  const ctrl::Node* const known = node == kNobody ? nullptr : config_->node(node);
+  const std::string_view door = known == nullptr ? std::string_view() : known->record.address(api::protocol::kWire);
+  if (door.empty()) return nullptr;
+  const auto found = nodes_.find(door);
+  if (found != nodes_.end()) return is_ready(found->first, *found->second) ? &found->first : nullptr;
+  if (const Result<env::Address> address = env::Address::parse(door); address.ok()) dial(*address);
+  return nullptr;
+}
+
+// A read of several groups goes to a node near a replica of the first one, which finds near replicas of the others.
+const std::string* Client::choose(const Open& open, GroupId group) {
+  const auto* const read = std::get_if<Read>(&open.what);
+  if (read != nullptr && open.attempts == 0 && !topology_.sites.empty() && !routes_.empty() &&
+      is_weak(read->read.view(keys_))) {
+    const ctrl::Group* const asked = config_->group(group != kNoGroup ? group : routes_.groups().front());
+    if (const std::string* const near = ready_door(nearest_replica(asked, topology_, options_.site, kNobody, spread_)))
+      return near;
+  }
+  return choose(group);
+}
+
 const std::string* Client::choose(GroupId group) {
   const NodeId wanted =
       group == kControlGroup ? controller_ : leader_cache_.choose(config_->group(group), kNobody, rng_);
-  const ctrl::Node* const known = wanted == kNobody ? nullptr : config_->node(wanted);
-  const std::string_view door = known == nullptr ? std::string_view() : known->record.address(api::protocol::kWire);
-  if (!door.empty()) {
-    const auto found = nodes_.find(door);
-    if (found != nodes_.end() && is_ready(found->first, *found->second)) return &found->first;
-    if (found == nodes_.end()) {
-      if (const Result<env::Address> address = env::Address::parse(door); address.ok()) dial(*address);
-    }
-  }
+  if (const std::string* const door = ready_door(wanted)) return door;
   std::vector<const std::string*> up;
   for (const auto& [address, link] : nodes_) {
     if (is_ready(address, *link)) up.push_back(&address);
@@ -399,6 +420,7 @@ void Client::dial(const env::Address& address) {
   if (!is_new) return;
   const std::string& at = found->first;
   net::PeerLinkEvents events;
+  events.admit = [this, &at](const net::Hello& theirs) { return on_greeting(at, theirs), Status(); };
   events.up = [this, &at] {
     ++connections_[at];
     options_.password.empty() ? connected(at) : log_in(at);
@@ -418,15 +440,16 @@ void Client::dial(const env::Address& address) {
 }
 
 void Client::connected(const std::string& node) {
-  if (config_->num == ConfigNum()) ask_map(node);
+  if (outdated_.contains(node)) return;
+  config_->num == ConfigNum() || is_map_outdated_ ? ask_map(node) : ask_topology(node);
   attempt_waiting();
 }
 
 void Client::ask_map(const std::string& node) {
   if (std::exchange(asking_map_, true)) return;
   nodes_.at(node)->call(static_cast<uint8_t>(net::WireMessage::kMap), {},
-                        [this, alive = alive_](Result<std::string_view> answer) {
-                          if (!*alive) return;
+                        [this, alive = alive_, node](Result<std::string_view> answer) {
+                          if (!*alive || outdated_.contains(node)) return;
                           asking_map_ = false;  // if this fails, the next answer with a newer configuration asks again
                           if (config_->num == ConfigNum()) ask_first_map_again();
                           if (!answer.ok()) return;
@@ -442,6 +465,7 @@ void Client::ask_map(const std::string& node) {
                             log::warn("cannot read the map of the cluster: {}", status.to_string());
                           } else {
                             refusal_ = {};  // a node lets the client in
+                            ask_topology(node);
                           }
                         });
 }
@@ -458,7 +482,7 @@ void Client::ask_first_map_again() {
 
 Status Client::take_map(std::string_view bytes) {
   FLUX_TRY(ctrl::Config config, ctrl::decode_config(bytes));
-  if (config.num <= config_->num) return {};
+  if (!std::exchange(is_map_outdated_, false) && config.num <= config_->num) return {};
   config_ = std::make_shared<const ctrl::Config>(std::move(config));
   routes_ = RoutingMap(*config_);
   // Posted, because this may run inside a call of a link that forget_strangers() closes.

@@ -2,7 +2,8 @@
 // (docs/protocols/wire.md).
 //
 // A request for one group goes straight to the group's leader, if the newest map or an earlier answer names it. Any
-// other request goes to any node: every node serves every request.
+// other request goes to any node: every node serves every request. After a failover, the client leaves the nodes of the
+// old timeline as soon as it has met one of the new.
 //
 // If an attempt certainly had no effect, the client tries again, possibly at another node, until the request's time is
 // over. If the attempt may have had an effect, the client repeats only what is safe: reads, and writes in a session,
@@ -52,6 +53,9 @@ struct ClientOptions {
   // Further requests are refused with kOverloaded.
   size_t requests_max = password.count_or(100'000);
   size_t request_bytes_max = 1_GiB;  // of all requests together
+  // Where this client runs. Reads that are stale, bounded or of a session go to a replica in this zone, or else in this
+  // region. Without one, they go to the leader.
+  api::Site site = {};
 };
 
 class Client final : public api::KvService {
@@ -111,6 +115,7 @@ class Client final : public api::KvService {
   // The newest map. Do not keep the references: any answer of a node may replace it.
   const ctrl::Config& config() const { return *config_; }
   const RoutingMap& routes() const { return routes_; }
+  const api::Topology& topology() const { return topology_; }
   // Replaces the endpoints of the options, and connects to all of them. Not for callbacks of this client.
   void set_endpoints(std::vector<env::Address> endpoints);
   // Whether some node takes requests now.
@@ -127,6 +132,7 @@ class Client final : public api::KvService {
     size_t commands = 0;
     bool in_session = false;
     uint64_t lane = 0;
+    ReplicationMode durability = ReplicationMode::kAsync;
   };
   // The open writes with the same api::WriteRequest::lane. All that are out are on one connection, whose node keeps
   // their order.
@@ -187,7 +193,7 @@ class Client final : public api::KvService {
   void advance(uint64_t lane);
   void attempt_after_login(uint64_t number, const std::string& node);
   void call(const std::string& node, net::WireMessage type, std::string_view context, std::string_view body,
-            net::CallDone done, uint64_t lane = 0);
+            net::CallDone done, uint64_t lane = 0, ReplicationMode durability = ReplicationMode::kAsync);
   void attempt_waiting();
   void on_answer(uint64_t number, GroupId group, const std::string& node, Result<std::string_view> answer);
   void try_again(uint64_t number, Open& open, Status why);
@@ -198,6 +204,12 @@ class Client final : public api::KvService {
   // Returns the address of a connected node: the one that should answer for the group, if it is connected, otherwise
   // any. Null: no node is connected.
   const std::string* choose(GroupId group);
+  const std::string* choose(const Open& open, GroupId group);
+  // Null if the node is not connected; it is dialled then.
+  const std::string* ready_door(NodeId node);
+  // --- client_topology.cc
+  void on_greeting(const std::string& node, const net::Hello& theirs);
+  void ask_topology(const std::string& node);
   void dial(const env::Address& address);
   void connected(const std::string& node);
   void log_in(const std::string& node);
@@ -206,7 +218,7 @@ class Client final : public api::KvService {
   std::optional<uint64_t> number_of(const Identity& login, const std::string& node) const;
   // Whether requests may be sent to the node.
   bool is_ready(const std::string& node, const net::PeerLink& link) const {
-    return link.up() && (options_.password.empty() || logged_in_.contains(node));
+    return link.up() && (options_.password.empty() || logged_in_.contains(node)) && !outdated_.contains(node);
   }
   void ask_map(const std::string& node);
   void ask_first_map_again();
@@ -221,7 +233,14 @@ class Client final : public api::KvService {
   std::shared_ptr<const ctrl::Config> config_ = std::make_shared<const ctrl::Config>();
   RoutingMap routes_;
   LeaderCache leader_cache_;
-  NodeId controller_;  // the leader of group 0, as the last answer about a user has named it
+  api::Topology topology_;
+  const uint64_t spread_;  // among near replicas; the same for all reads, so that they do not go back in time by chance
+  // The newest recovery in a greeting, and the cluster of that node. Nodes with an older one are outdated.
+  net::ClusterId cluster_;
+  uint64_t recovery_ = 0;
+  std::set<std::string> outdated_;  // addresses
+  bool is_map_outdated_ = false;    // it is of an older timeline, whose numbers may be higher
+  NodeId controller_;               // the leader of group 0, as the last answer about a user has named it
   bool asking_map_ = false;
   ConfigNum looked_at_;  // the newest configuration that was received, whether or not it could be read
   env::Task on_first_map_;

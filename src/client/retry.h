@@ -3,6 +3,7 @@
 
 #include <algorithm>
 
+#include "api/errors.h"
 #include "base/rng.h"
 #include "base/status.h"
 #include "base/types.h"
@@ -12,6 +13,10 @@ namespace flux::client {
 // Whether a definite refusal may go away later, or at another node.
 constexpr bool worth_another_try(ErrorCode code) {
   return code == ErrorCode::kWrongShard || code == ErrorCode::kNotLeader || code == ErrorCode::kUnavailable;
+}
+// A group that lacks its standbys has waited for them already.
+inline bool worth_another_try(const Status& refusal) {
+  return worth_another_try(refusal.code()) && !api::is_no_replicas(refusal);
 }
 
 inline constexpr Micros kRetryFirst = Millis(2);

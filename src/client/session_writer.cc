@@ -33,8 +33,11 @@ void SessionWriter::write(const api::WriteRequest& request, api::WriteDone done)
   if (request.session.client != 0 || !fits_session(request) || !api::append_request(bytes, request).ok()) {
     return client_.write(request, std::move(done));
   }
-  begin(std::make_unique<Job>(
-      Job{.bytes = std::move(bytes), .done = std::move(done), .deadline = client_.new_deadline(), .group = kNoGroup}));
+  begin(std::make_unique<Job>(Job{.bytes = std::move(bytes),
+                                  .done = std::move(done),
+                                  .deadline = client_.new_deadline(),
+                                  .group = kNoGroup,
+                                  .durability = request.durability}));
 }
 
 const api::DecodedRequest& SessionWriter::decode(const Job& job) {
@@ -78,6 +81,7 @@ void SessionWriter::open_session(std::unique_ptr<Job> job) {
 void SessionWriter::run(std::unique_ptr<Job> job, Session session) {
   api::WriteRequest request = decode(*job).view();
   request.session = {.client = session.client, .sequence = session.next++};
+  request.durability = job->durability;
   const MonoTime deadline = job->deadline;
   client_.write(request, deadline,
                 [this, alive = alive_, job = std::move(job), session](api::WriteReply reply) mutable {

@@ -42,6 +42,7 @@ class SessionWriter {
     MonoTime deadline;  // of the write, with the sessions that it opens
     GroupId group;
     size_t sessions_lost = 0;
+    ReplicationMode durability = ReplicationMode::kAsync;
   };
 
   void begin(std::unique_ptr<Job> job);

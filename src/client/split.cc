@@ -162,8 +162,10 @@ void WriteMerge::add(const WritePart& part, api::WriteReply reply) {
     return;
   }
   some_happened_ = true;
+  merged_.parts.push_back(reply.position);
   merged_.position = std::max(merged_.position, reply.position,
                               [](const api::Position& a, const api::Position& b) { return a.version < b.version; });
+  merged_.position.config = {};  // alone, it must not let other groups serve a read
   for (size_t i = 0; i < part.places.size() && i < reply.results.size(); ++i) {
     api::CommandResult& result = merged_.results[part.places[i]];
     // Results of commands that ran in several groups add up.

@@ -72,6 +72,17 @@ class Planner {
     });
   }
 
+  // All groups switch at the same time, and group 0 after them: until then it drives the plan from where it was.
+  void switch_over(const Plan& plan) {
+    for (uint32_t at = 0; at < plan.steps.size() && plan.state == PlanState::kRunning; ++at) {
+      const Step& step = plan.steps[at];
+      const auto* exchange = std::get_if<SwitchVoters>(&step.task);
+      const bool is_due = step.phase == StepPhase::kSettling;
+      if (step.final() || !exchange || (is_due && exchange->group == kControlGroup && plan.current() != at)) continue;
+      actions_.emplace_back(SwitchOver{.plan = plan.id, .step = at, .exchange = *exchange, .is_due = is_due});
+    }
+  }
+
   void rebalance() {
     if (state_.balance == BalanceMode::kOff) return;
     const bool shards = state_.balance == BalanceMode::kShards && !balancing_moves(state_, 1).empty();
@@ -85,7 +96,7 @@ class Planner {
   template <typename Visit>
   void for_each_step(Visit visit) {
     for (const auto& [id, plan] : state_.plans) {
-      if (!plan.active()) continue;
+      if (!plan.active() || plan.kind == PlanKind::kPromote) continue;
       for (uint32_t at = 0; at < plan.steps.size(); ++at) visit(plan, at, plan.steps[at]);
     }
   }
@@ -138,6 +149,7 @@ Status awaits(const State& state, const Step& step) {
     if (!group || !group->alive() || state.has_quorum(*group)) return Status();
     return Status(ErrorCode::kUnavailable, fmt::format("group {} has no quorum: too many of its nodes are silent", id));
   };
+  if (const auto* exchange = std::get_if<SwitchVoters>(&step.task)) return quorum_of(exchange->group);
   const auto* move = std::get_if<MoveShard>(&step.task);
   if (!move) {
     const auto& change = std::get<ChangeReplica>(step.task);
@@ -153,9 +165,10 @@ Status awaits(const State& state, const Step& step) {
 
 std::vector<Action> next_actions(const State& state) {
   Planner planner(state);
-  planner.add_groups();
+  const Plan* const switchover = state.switchover();
+  if (switchover == nullptr) planner.add_groups();
   planner.walk_plans();
-  planner.rebalance();
+  switchover == nullptr ? planner.rebalance() : planner.switch_over(*switchover);
   return planner.take();
 }
 

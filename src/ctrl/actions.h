@@ -1,6 +1,6 @@
-// Actions: the work that is due now. The leaders of the groups that they name do CopyShard, ChangeMembers and
-// UndoMembers; the controller's leader proposes the others as commands. They follow from the state alone, so a new
-// leader goes on where the old one stopped, and asking again does no harm. Pure.
+// Actions: the work that is due now. The leaders of the groups that they name do CopyShard, ChangeMembers,
+// UndoMembers and SwitchOver; the controller's leader proposes the others as commands. They follow from the state
+// alone, so a new leader goes on where the old one stopped, and asking again does no harm. Pure.
 #pragma once
 
 #include <variant>
@@ -58,7 +58,18 @@ struct ProposeGroups {
   bool operator==(const ProposeGroups&) const = default;
 };
 
-using Action = std::variant<CopyShard, ProposeHandOver, ChangeMembers, UndoMembers, ProposeRebalance, ProposeGroups>;
+// Let the group tell by ReportProgress whether its next voters have caught up. With `is_due`: let it exchange its
+// voters, and answer with ReportGroup.
+struct SwitchOver {
+  PlanId plan;
+  uint32_t step = 0;
+  SwitchVoters exchange;
+  bool is_due = false;
+  bool operator==(const SwitchOver&) const = default;
+};
+
+using Action =
+    std::variant<CopyShard, ProposeHandOver, ChangeMembers, UndoMembers, ProposeRebalance, ProposeGroups, SwitchOver>;
 
 // The actions of plans come in the order of plans and their steps. Work under way comes before work that could begin.
 std::vector<Action> next_actions(const State& state);

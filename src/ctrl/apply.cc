@@ -15,6 +15,12 @@ Config& Transition::draft() {
   return *draft_;
 }
 
+api::Topology& Transition::draft_topology() {
+  draft();
+  if (!topology_) topology_ = state_.topology;
+  return *topology_;
+}
+
 Status Transition::check_settled(GroupId group) const {
   const GroupProgress& progress = state_.progress_of(group);
   if (!progress.busy()) return {};
@@ -60,8 +66,7 @@ void Transition::advance(Plan& each) {
 void Transition::release_members(GroupId gone) {
   for (auto& [id, each] : state_.plans) {
     for (Step& step : each.steps) {
-      const auto* change = std::get_if<ChangeReplica>(&step.task);
-      if (!change || change->group != gone || !State::is_open(each, step)) continue;
+      if (std::holds_alternative<MoveShard>(step.task) || !step.touches(gone) || !State::is_open(each, step)) continue;
       step.enter(step.phase == StepPhase::kUndoing ? StepPhase::kUndone : StepPhase::kDone);
       advance(each);
     }
@@ -90,6 +95,8 @@ void Transition::remove(NodeId node) {
   draft().nodes[node].state = NodeState::kRemoved;
   state_.silent.erase(node);
   state_.lost.erase(node);
+  draft_topology().roles.erase(node);
+  draft_topology().sites.erase(node);
 }
 
 Status Transition::check_gives_way(const Plan& plan, const Step& step, std::string_view what) const {
@@ -128,6 +135,8 @@ void Transition::forget_oldest_plans() {
 void Transition::commit() {
   give_way();
   forget_oldest_plans();
+  if (topology_) state_.topology = *std::exchange(topology_, std::nullopt);
+  follow_topology();
   if (draft_) forget_stale_scrubs();
   if (draft_) state_.history.push(*std::move(draft_));
   draft_.reset();

@@ -1,19 +1,21 @@
 // Join, Leave, and the reports of groups.
 #include <algorithm>
 
+#include "ctrl/standbys.h"
 #include "ctrl/transition.h"
 
 namespace flux::ctrl {
 namespace {
 
 // Chooses the members of a new group. `config` already holds the groups chosen before, so that replicas spread.
-Result<std::set<NodeId>> choose_voters(const Config& config, const std::set<NodeId>& silent, const GroupSpec& spec) {
+Result<std::set<NodeId>> choose_voters(const Config& config, const api::Topology& topology,
+                                       const std::set<NodeId>& silent, const GroupSpec& spec) {
   if (spec.voters.empty()) {
     if (spec.replicas == 0 || spec.replicas > kReplicasMax) {
       return refuse(ErrorCode::kInvalidArgument, "group {}: the number of replicas must be from 1 to {}", spec.id,
                     kReplicasMax);
     }
-    const std::vector<NodeId> chosen = choose_nodes(config, spec.replicas, {}, silent);
+    const std::vector<NodeId> chosen = choose_nodes(config, spec.replicas, {}, silent, topology, {});
     if (chosen.size() < spec.replicas) {
       return refuse(ErrorCode::kPrecondition,
                     "group {} needs {} nodes, but only {} of the nodes that answer can take a replica", spec.id,
@@ -28,6 +30,10 @@ Result<std::set<NodeId>> choose_voters(const Config& config, const std::set<Node
     const Node* node = config.node(id);
     if (!node) return refuse(ErrorCode::kNotFound, "there is no node {}", id);
     if (node->state != NodeState::kActive) return refuse(ErrorCode::kPrecondition, "node {} is not active", id);
+    if (!topology.votes(id)) {
+      return refuse(ErrorCode::kPrecondition, "node {} is a {}, and does not vote", id,
+                    to_string(topology.role_of(id)));
+    }
   }
   return spec.voters;
 }
@@ -41,9 +47,13 @@ bool is_settled(const State& state, const MoveShard& move, ConfigNum num) {
   return state.progress_of(move.from).settled >= num && state.progress_of(move.to).settled >= num;
 }
 
-bool has_happened(const Group& group, const ChangeReplica& change) {
-  return (change.add == kNobody || group.voters.contains(change.add)) &&
-         (change.remove == kNobody || !group.has(change.remove));
+bool has_happened(const Transition& transition, const Group& group, const Task& task) {
+  if (const auto* exchange = std::get_if<SwitchVoters>(&task)) return group.voters == exchange->voters;
+  const auto& change = std::get<ChangeReplica>(task);
+  const bool has_left = stays_as_learner(transition.config(), transition.topology(), change.remove)
+                            ? !group.voters.contains(change.remove)
+                            : !group.has(change.remove);
+  return (change.add == kNobody || group.voters.contains(change.add)) && has_left;
 }
 
 // Ends the open steps for which `ended` is true, and the plans that have no other step left.
@@ -80,36 +90,42 @@ Status check_members(const Config& config, const ReportGroup& report) {
 }  // namespace
 
 Status on(Transition& transition, const Join& command) {
+  FLUX_RETURN_IF_ERROR(transition.check_no_switchover());
+  return transition.join(command);
+}
+
+Status Transition::join(const Join& command) {
   if (command.groups.empty()) return refuse(ErrorCode::kInvalidArgument, "name at least one group");
   std::vector<GroupSpec> specs = command.groups;
   for (GroupSpec& spec : specs) {
-    if (spec.id == kAnyGroup) spec.id = next_group(transition.config());
-    const Group* old = transition.config().group(spec.id);
+    if (spec.id == kAnyGroup) spec.id = next_group(config());
+    const Group* old = config().group(spec.id);
     if (spec.id == kControlGroup) return refuse(ErrorCode::kInvalidArgument, "group 0 is the controller");
     if (old && old->alive()) return refuse(ErrorCode::kAlreadyExists, "group {} exists", spec.id);
-    if (!old && transition.config().groups.size() >= kGroupsMax) return refuse(ErrorCode::kTooLarge, "too many groups");
+    if (!old && config().groups.size() >= kGroupsMax) return refuse(ErrorCode::kTooLarge, "too many groups");
     if (spec.weight == 0 || spec.weight > kWeightMax) {
       return refuse(ErrorCode::kInvalidArgument, "group {}: the weight must be from 1 to {}", spec.id, kWeightMax);
     }
-    FLUX_TRY(std::set<NodeId> voters, choose_voters(transition.config(), transition.state().silent, spec));
-    const NodeId leader = choose_leader(transition.config(), spec.id, voters);
-    transition.draft().groups[spec.id] = {.id = spec.id,
-                                          .weight = spec.weight,
-                                          .born = transition.next_num(),
-                                          .founders = voters,
-                                          .voters = voters,
-                                          .leader = leader};
+    FLUX_TRY(std::set<NodeId> voters, choose_voters(config(), topology(), state_.silent, spec));
+    const NodeId leader = choose_leader(config(), spec.id, voters);
+    draft().groups[spec.id] = {.id = spec.id,
+                               .weight = spec.weight,
+                               .born = next_num(),
+                               .founders = voters,
+                               .voters = voters,
+                               .leader = leader};
   }
   for (const GroupSpec& spec : specs) {
-    transition.state().progress[spec.id] = {};
-    transition.changes(spec.id);
-    transition.joined = spec.id;
+    state_.progress[spec.id] = {};
+    changes(spec.id);
+    joined = spec.id;
   }
   return {};
 }
 
 Status on(Transition& transition, const Leave& command) {
   if (command.groups.empty()) return refuse(ErrorCode::kInvalidArgument, "name at least one group");
+  FLUX_RETURN_IF_ERROR(transition.check_no_switchover());
   for (const GroupId id : command.groups) {
     const Group* group = transition.config().group(id);
     if (!group || !group->alive()) return refuse(ErrorCode::kNotFound, "there is no group {}", id);
@@ -179,8 +195,9 @@ Status on(Transition& transition, const ReportGroup& command) {
     changed.leader = choose_leader(transition.config(), changed.id, changed.voters);
   }
   end_steps(transition, StepPhase::kDone, [&](const Step& step) {
-    const auto* change = std::get_if<ChangeReplica>(&step.task);
-    return change && change->group == command.group && has_happened(changed, *change);
+    const bool is_due = std::holds_alternative<ChangeReplica>(step.task) ||
+                        (std::holds_alternative<SwitchVoters>(step.task) && step.phase == StepPhase::kSettling);
+    return is_due && step.touches(command.group) && has_happened(transition, changed, step.task);
   });
   end_steps(transition, StepPhase::kUndone, [&](const Step& step) {
     const auto* change = std::get_if<ChangeReplica>(&step.task);

@@ -23,16 +23,17 @@ Status check_record(const api::NodeRecord& record) {
 
 // Returns the change that takes the node out of the group. `by` takes its place; if `by` is nobody or already a member,
 // another node is chosen. `planned` collects the choices, so that those for several groups spread.
-Result<ChangeReplica> replacement(Config& planned, const std::set<NodeId>& silent, Group& group, NodeId node,
-                                  NodeId by) {
+Result<ChangeReplica> replacement(Config& planned, const State& state, Group& group, NodeId node, NodeId by) {
   if (!group.voters.contains(node)) return ChangeReplica{.group = group.id, .remove = node};
   std::set<NodeId> members = group.voters;
   members.insert(group.learners.begin(), group.learners.end());
-  if (by == kNobody || members.contains(by)) {
-    const std::vector<NodeId> chosen = choose_nodes(planned, 1, members, silent);
+  if (by == kNobody || members.contains(by) || !state.topology.votes(by)) {
+    const std::vector<NodeId> chosen =
+        choose_nodes(planned, 1, members, state.silent, state.topology, future_voters(state.topology, group, node));
     if (chosen.empty()) {
-      return refuse(ErrorCode::kPrecondition, "no other node that answers can take the place of node {} in group {}",
-                    node, group.id);
+      return refuse(ErrorCode::kPrecondition, "no other node that answers can take the place of node {} in group {}{}",
+                    node, group.id,
+                    state.topology.roles.empty() ? "" : "; add a voter, or exchange the roles with 'fluxctl promote'");
     }
     by = chosen.front();
   }
@@ -40,28 +41,44 @@ Result<ChangeReplica> replacement(Config& planned, const std::set<NodeId>& silen
   return ChangeReplica{.group = group.id, .add = by, .remove = node};
 }
 
-Result<std::vector<Task>> replacements(Transition& transition, NodeId node, NodeId by) {
+// A standby or reader that may be dead gives up its learners at once, unless groups wait for it.
+Status drop_copies(Transition& transition, NodeId node) {
+  const bool is_needed =
+      transition.topology().binds() && transition.topology().role_of(node) == api::NodeRole::kStandby;
+  std::vector<GroupId> copied;
+  for (const auto& [id, group] : transition.config().groups) {
+    if (group.learners.contains(node)) copied.push_back(id);
+  }
+  if (is_needed && !copied.empty()) {
+    return refuse(ErrorCode::kPrecondition, "the mode may wait for node {}: drain the node first", node);
+  }
+  for (const GroupId id : copied) transition.draft().groups[id].learners.erase(node);
+  return {};
+}
+
+}  // namespace
+
+Result<std::vector<Task>> Transition::replacements(NodeId node, NodeId by) {
+  FLUX_RETURN_IF_ERROR(check_no_switchover());
   FLUX_RETURN_IF_ERROR(
-      transition.check_unplanned(fmt::format("node {}", node), [&](const Step& step) { return step.touches(node); }));
-  FLUX_RETURN_IF_ERROR(transition.check_room_for_plan());
-  Config planned = transition.config();
+      check_unplanned(fmt::format("node {}", node), [&](const Step& step) { return step.touches(node); }));
+  FLUX_RETURN_IF_ERROR(check_room_for_plan());
+  Config wanted = config();
   std::vector<Task> tasks;
-  for (auto& [id, group] : planned.groups) {
+  for (auto& [id, group] : wanted.groups) {
     if (!group.has(node)) continue;
     // The founders have agreed on the members of this group, and it may be waiting for just this node.
     if (group.state == GroupState::kCreating) {
       return refuse(ErrorCode::kPrecondition, "group {} does not serve yet: wait until it does, or remove it", id);
     }
-    FLUX_RETURN_IF_ERROR(transition.check_unplanned(fmt::format("group {}", id), [&](const Step& step) {
+    FLUX_RETURN_IF_ERROR(check_unplanned(fmt::format("group {}", id), [&](const Step& step) {
       return std::holds_alternative<ChangeReplica>(step.task) && step.touches(id);
     }));
-    FLUX_TRY(const ChangeReplica change, replacement(planned, transition.state().silent, group, node, by));
+    FLUX_TRY(const ChangeReplica change, replacement(wanted, state_, group, node, by));
     tasks.emplace_back(change);
   }
   return tasks;
 }
-
-}  // namespace
 
 Status on(Transition& transition, const AddNode& command) {
   api::NodeRecord record = command.record;
@@ -120,7 +137,8 @@ Status on(Transition& transition, const AnnounceNode& command) {
 Status on(Transition& transition, const DrainNode& command) {
   const Node* node = present(transition.config(), command.node);
   if (!node) return refuse(ErrorCode::kNotFound, "there is no node {}", command.node);
-  FLUX_TRY(const std::vector<Task> tasks, replacements(transition, command.node, kNobody));
+  FLUX_RETURN_IF_ERROR(transition.check_is_spare(command.node));
+  FLUX_TRY(const std::vector<Task> tasks, transition.replacements(command.node, kNobody));
   if (node->state == NodeState::kDraining && tasks.empty()) {
     return refuse(ErrorCode::kAlreadyExists, "node {} is drained already", command.node);
   }
@@ -132,10 +150,14 @@ Status on(Transition& transition, const DrainNode& command) {
 Status on(Transition& transition, const RemoveNode& command) {
   if (!present(transition.config(), command.node))
     return refuse(ErrorCode::kNotFound, "there is no node {}", command.node);
+  FLUX_RETURN_IF_ERROR(transition.check_no_switchover());
+  FLUX_RETURN_IF_ERROR(transition.check_is_spare(command.node));
+  if (!transition.topology().votes(command.node)) FLUX_RETURN_IF_ERROR(drop_copies(transition, command.node));
   for (const auto& [id, group] : transition.config().groups) {
     if (!group.has(command.node)) continue;
-    return refuse(ErrorCode::kPrecondition, "group {} has a replica on node {}: drain or replace the node first", id,
-                  command.node);
+    const bool has_heir = group.voters == std::set{command.node} && !transition.topology().roles.empty();
+    return refuse(ErrorCode::kPrecondition, "group {} has a replica on node {}: {}", id, command.node,
+                  has_heir ? "it is the last voter, so promote a standby first" : "drain or replace the node first");
   }
   FLUX_RETURN_IF_ERROR(transition.check_unplanned(fmt::format("node {}", command.node),
                                                   [&](const Step& step) { return step.touches(command.node); }));
@@ -164,7 +186,12 @@ Status on(Transition& transition, const ReplaceNode& command) {
   if (command.node == command.by || by->state != NodeState::kActive) {
     return refuse(ErrorCode::kPrecondition, "node {} is not active", command.by);
   }
-  FLUX_TRY(const std::vector<Task> tasks, replacements(transition, command.node, command.by));
+  const api::NodeRole role = transition.topology().role_of(command.node);
+  if (transition.topology().role_of(command.by) != role) {
+    return refuse(ErrorCode::kPrecondition, "node {} is no {}, as node {} is; change its role first", command.by,
+                  to_string(role), command.node);
+  }
+  FLUX_TRY(const std::vector<Task> tasks, transition.replacements(command.node, command.by));
   transition.draft().nodes[command.node].state = NodeState::kDraining;
   transition.begin(PlanKind::kReplaceNode, tasks, {}, command.node);
   return {};
@@ -197,6 +224,7 @@ Status on(Transition& transition, const RenewNode& command) {
   const api::Addresses peer = api::peer_only(old.record.address(api::protocol::kPeer));
   FLUX_RETURN_IF_ERROR(on(
       transition, AddNode{.record = {.id = kNobody, .name = old.record.name, .addresses = peer}, .cores = old.cores}));
+  transition.draft_topology().set_role(transition.added, transition.topology().role_of(command.node));
   return on(transition, ReplaceNode{.node = command.node, .by = transition.added});
 }
 

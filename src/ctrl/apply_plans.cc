@@ -21,19 +21,20 @@ Result<Step*> find_step(Transition& transition, PlanId id, uint32_t at) {
 bool takes_only_reason(StepPhase phase) { return phase == StepPhase::kSettling || phase == StepPhase::kUndoing; }
 
 bool may_follow(const Step& step, StepPhase next) {
-  const bool is_move = std::holds_alternative<MoveShard>(step.task);
+  const bool may_be_ready = !std::holds_alternative<ChangeReplica>(step.task);
   switch (next) {
     case StepPhase::kCopying:
     case StepPhase::kReady:
     case StepPhase::kFailed:
-      return (next != StepPhase::kReady || is_move) &&
+      return (next != StepPhase::kReady || may_be_ready) &&
              (step.phase == StepPhase::kPending || step.phase == StepPhase::kCopying ||
               step.phase == StepPhase::kReady);
     case StepPhase::kUndone:
       return step.phase == StepPhase::kUndoing;
+    case StepPhase::kDone:
+      return step.phase == StepPhase::kSettling && step.touches(kControlGroup);  // other groups send ReportGroup
     case StepPhase::kPending:
     case StepPhase::kSettling:
-    case StepPhase::kDone:
     case StepPhase::kUndoing:
       return false;
   }
@@ -57,6 +58,10 @@ void take_back_intent(Transition& transition, const Plan& plan) {
     transition.draft().groups[id].state = began ? GroupState::kServing : GroupState::kCreating;
   }
   if (plan.node != kNobody) transition.draft().nodes[plan.node].state = NodeState::kActive;
+  const auto has_vote = [&](const auto& each) { return each.second.voters.contains(plan.node); };
+  if (plan.kind == PlanKind::kChangeRole && std::ranges::any_of(transition.config().groups, has_vote)) {
+    transition.draft_topology().set_role(plan.node, api::NodeRole::kVoter);
+  }
   for (const Step& step : plan.steps) {
     const auto* move = std::get_if<MoveShard>(&step.task);
     if (!move || step.phase != StepPhase::kUndone) continue;
@@ -101,7 +106,8 @@ NodeId Transition::other_destination(GroupId group) {
   const Group& there = planned().groups.at(group);
   std::set<NodeId> members = there.voters;
   members.insert(there.learners.begin(), there.learners.end());
-  const std::vector<NodeId> chosen = choose_nodes(planned(), 1, members, state_.silent);
+  const std::vector<NodeId> chosen =
+      choose_nodes(planned(), 1, members, state_.silent, topology(), future_voters(topology(), there));
   return chosen.empty() ? kNobody : chosen.front();
 }
 
@@ -197,6 +203,9 @@ Status on(Transition& transition, const ControlPlan& command) {
   if (found == transition.state().plans.end()) return refuse(ErrorCode::kNotFound, "there is no plan {}", command.plan);
   Plan& plan = found->second;
   const bool is_open = plan.state == PlanState::kRunning || plan.state == PlanState::kPaused;
+  if (plan.kind == PlanKind::kPromote && plan.count(StepPhase::kSettling) > 0) {
+    return refuse(ErrorCode::kPrecondition, "the roles are exchanged already; 'fluxctl promote' switches back");
+  }
   switch (command.verb) {
     case PlanVerb::kPause:
       if (plan.state != PlanState::kRunning) return wrong_state(plan);
@@ -205,6 +214,7 @@ Status on(Transition& transition, const ControlPlan& command) {
     case PlanVerb::kResume:
       if (plan.state != PlanState::kPaused && plan.state != PlanState::kFailed) return wrong_state(plan);
       resume(plan);
+      if (plan.kind == PlanKind::kPromote) transition.switch_if_ready(plan);
       return {};
     case PlanVerb::kCancel:
       if (!is_open && plan.state != PlanState::kFailed) return wrong_state(plan);
@@ -236,6 +246,7 @@ Status on(Transition& transition, const ReportProgress& command) {
   step->bytes_total = command.bytes_total;
   step->keys_done = command.keys_done;
   step->reason = command.reason;
+  if (plan.kind == PlanKind::kPromote) transition.switch_if_ready(plan);
   transition.advance(plan);
   return {};
 }

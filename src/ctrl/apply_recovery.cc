@@ -17,6 +17,9 @@ Status check_members(const Config& config, const Recover& command) {
     if (config.node(id) && config.node(id)->state != NodeState::kRemoved) continue;
     return refuse(ErrorCode::kNotFound, "node {} is not a member of the cluster", id);
   }
+  if (!std::ranges::includes(command.survivors, command.promoted)) {
+    return refuse(ErrorCode::kInvalidArgument, "only survivors can be promoted");
+  }
   std::set<GroupId> named = command.timeline.dropped;
   for (const ReportGroup& report : command.groups) {
     const auto may_vote = [&](NodeId id) { return command.survivors.contains(id) && !report.learners.contains(id); };
@@ -111,6 +114,22 @@ void drop_groups(Transition& transition, const std::set<GroupId>& dropped, std::
   }
 }
 
+void give_roles(Transition& transition, const Recover& command) {
+  if (!transition.topology().is_in_use()) return;
+  api::Topology& topology = transition.draft_topology();
+  const auto is_lost = [&](const auto& each) { return !command.survivors.contains(each.first); };
+  std::erase_if(topology.roles, is_lost);
+  std::erase_if(topology.sites, is_lost);
+  for (const NodeId id : command.promoted) topology.set_role(id, api::NodeRole::kVoter);
+  if (topology.roles.size() == command.survivors.size()) topology.roles.clear();
+  const auto is_standby = [](const auto& each) { return each.second == api::NodeRole::kStandby; };
+  if (std::ranges::none_of(topology.roles, is_standby)) {
+    topology.mode = ReplicationMode::kAsync;
+    topology.fence_after_ms = 0;
+  }
+  ++topology.mode_revision;
+}
+
 void keep_only_survivors(Transition& transition, const Recover& command) {
   State& state = transition.state();
   for (auto& [id, node] : transition.draft().nodes) {
@@ -132,8 +151,10 @@ void keep_only_survivors(Transition& transition, const Recover& command) {
   }
 }
 
-// Begins a plan that makes survivors voters, learners first, and removes the learners that are left.
-void restore_copies(Transition& transition, Copies copies) {
+// Begins a plan that makes survivors voters, learners first, and removes the learners that are left. Standbys and
+// readers keep their learners, and give up the votes that they have got with a fork.
+void restore_copies(Transition& transition, Copies copies, const std::set<NodeId>& promoted) {
+  const api::Topology& topology = transition.topology();
   Config planned = transition.config();
   for (const auto& [id, keyspace] : planned.keyspaces) {
     for (const Shard& shard : keyspace.shards) {
@@ -143,17 +164,25 @@ void restore_copies(Transition& transition, Copies copies) {
   std::vector<Task> tasks;
   for (auto& [id, group] : planned.groups) {
     if (!group.alive()) continue;
-    size_t missing = copies[id] - std::min(copies[id], group.voters.size());
+    const auto votes = [&](NodeId node) { return topology.votes(node); };
+    const auto voters = static_cast<size_t>(std::ranges::count_if(group.voters, votes));
+    size_t missing = copies[id] - std::min(copies[id], voters);
+    const size_t earlier_tasks = tasks.size();
     std::set<NodeId> members = group.voters;
     for (const NodeId learner : group.learners) {
       members.insert(learner);
-      tasks.emplace_back(missing > 0 ? ChangeReplica{.group = id, .add = learner}
-                                     : ChangeReplica{.group = id, .remove = learner});
+      if (!votes(learner)) continue;
+      tasks.emplace_back(missing > 0 || promoted.contains(learner) ? ChangeReplica{.group = id, .add = learner}
+                                                                   : ChangeReplica{.group = id, .remove = learner});
       if (missing > 0) --missing;
     }
-    for (const NodeId node : choose_nodes(planned, missing, members, {})) {
+    for (const NodeId node : choose_nodes(planned, missing, members, {}, topology, future_voters(topology, group))) {
       tasks.emplace_back(ChangeReplica{.group = id, .add = node});
       group.learners.insert(node);
+    }
+    if (voters == 0 && tasks.size() == earlier_tasks) continue;
+    for (const NodeId voter : group.voters) {
+      if (!votes(voter)) tasks.emplace_back(ChangeReplica{.group = id, .remove = voter});
     }
   }
   if (!tasks.empty() && transition.check_room_for_plan().ok()) transition.begin(PlanKind::kReplicate, tasks);
@@ -175,21 +204,28 @@ Status on(Transition& transition, const Recover& command) {
   Copies copies;
   for (const auto& [id, group] : state.config().groups)
     copies[id] = std::min<size_t>(group.voters.size(), kReplicasMax);
+  api::Timeline begun = timeline;
+  begun.removed.clear();
+  for (const auto& [id, node] : state.config().nodes) {
+    if (node.state != NodeState::kRemoved && !command.survivors.contains(id)) begun.removed.insert(id);
+  }
+  give_roles(transition, command);
   std::vector<Bin> heirs = heirs_of(state, timeline.dropped);
   if (heirs.empty() && !shards_of(state.config(), timeline.dropped).empty()) {
-    // Join refuses before it changes more than the draft, and nothing after it refuses.
-    const NodeId founder = *command.survivors.begin();
+    // It refuses before it changes more than the drafts, and nothing after it refuses.
+    const auto votes = [&](NodeId id) { return transition.topology().votes(id); };
+    const NodeId founder = *std::ranges::find_if(command.survivors, votes);
     transition.draft().nodes[founder].state = NodeState::kActive;
-    FLUX_RETURN_IF_ERROR(on(transition, Join{{{.id = kAnyGroup, .voters = {founder}}}}));
+    FLUX_RETURN_IF_ERROR(transition.join(Join{{{.id = kAnyGroup, .voters = {founder}}}}));
     heirs.push_back({.id = transition.joined});
   }
   keep_only_survivors(transition, command);
   drop_groups(transition, timeline.dropped, std::move(heirs));
   cancel_plans(transition, timeline.dropped);
-  restore_copies(transition, std::move(copies));
+  restore_copies(transition, std::move(copies), command.promoted);
   state.upkeep.recovery = timeline.id;
   ++state.upkeep.recoveries;
-  transition.begin_timeline(timeline);
+  transition.begin_timeline(std::move(begun));
   return {};
 }
 

@@ -90,13 +90,15 @@ std::map<GroupId, uint32_t> wanted_voters(const State& state, const Config& conf
 
 // Returns the changes that bring the group to `wanted` voters. `planned` collects the choices, so that those for
 // several groups spread.
-Result<std::vector<Task>> replica_changes(Config& planned, const std::set<NodeId>& silent, Group& group,
-                                          uint32_t wanted, ClusterVersion rules) {
+Result<std::vector<Task>> replica_changes(Config& planned, const State& state, Group& group, uint32_t wanted,
+                                          ClusterVersion rules) {
+  const std::set<NodeId>& silent = state.silent;
   std::vector<Task> tasks;
   std::set<NodeId> members = group.voters;
   members.insert(group.learners.begin(), group.learners.end());
   const size_t more = wanted > group.voters.size() ? wanted - group.voters.size() : 0;
-  const std::vector<NodeId> chosen = choose_nodes(planned, more, members, silent);
+  const std::vector<NodeId> chosen =
+      choose_nodes(planned, more, members, silent, state.topology, future_voters(state.topology, group));
   if (chosen.size() < more) {
     return refuse(ErrorCode::kPrecondition,
                   "group {} needs {} more nodes, but only {} of the nodes that answer can take a replica", group.id,
@@ -115,8 +117,15 @@ Result<std::vector<Task>> replica_changes(Config& planned, const std::set<NodeId
       if (counts_as_silent == is_silent && (is_silent || *node != group.leader)) leaving.push_back(*node);
     }
   }
+  std::set<NodeId> staying = group.voters;
   for (size_t i = 0; i < surplus; ++i) {
-    tasks.emplace_back(ChangeReplica{.group = group.id, .remove = leaving.at(i)});
+    // Without sites all are equally crowded, and the first one leaves.
+    const auto next = std::ranges::max_element(leaving, {}, [&](NodeId node) {
+      return std::pair(rules > kVersion0 && silent.contains(node), crowding_of(state.topology, node, staying));
+    });
+    tasks.emplace_back(ChangeReplica{.group = group.id, .remove = *next});
+    staying.erase(*next);
+    leaving.erase(next);
   }
   return tasks;
 }
@@ -218,6 +227,7 @@ Status on(Transition& transition, const SetReplication& command) {
   if (command.replication == 0 || command.replication > kReplicasMax) {
     return refuse(ErrorCode::kInvalidArgument, "the replication must be from 1 to {}", kReplicasMax);
   }
+  FLUX_RETURN_IF_ERROR(transition.check_no_switchover());
   transition.draft().keyspaces[keyspace->id].replication = command.replication;
   const std::map<GroupId, uint32_t> wanted = wanted_voters(transition.state(), transition.config());
   Config planned = transition.config();
@@ -226,8 +236,8 @@ Status on(Transition& transition, const SetReplication& command) {
     FLUX_RETURN_IF_ERROR(transition.check_unplanned(fmt::format("group {}", id), [&](const Step& step) {
       return std::holds_alternative<ChangeReplica>(step.task) && step.touches(id);
     }));
-    FLUX_TRY(const std::vector<Task> changes, replica_changes(planned, transition.state().silent, planned.groups[id],
-                                                              wanted.at(id), transition.rules()));
+    FLUX_TRY(const std::vector<Task> changes,
+             replica_changes(planned, transition.state(), planned.groups[id], wanted.at(id), transition.rules()));
     tasks.insert(tasks.end(), changes.begin(), changes.end());
   }
   // Repeating the command makes up for an earlier plan that was cancelled.

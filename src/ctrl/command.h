@@ -139,9 +139,9 @@ struct ControlPlan {
   static void fields(auto& self, auto& io) { io(self.plan, self.verb); }
 };
 
-// Sent by the group that works on a step. `phase`: kCopying, kReady, kFailed or kUndone. If the step is kSettling or
-// kUndoing, its own phase: then only the reason counts. `reason`: why the step failed or cannot go on; empty: it goes
-// on.
+// Sent by the group that works on a step. `phase`: kCopying, kReady, kFailed or kUndone; kDone for the switch of group
+// 0. If the step is kSettling or kUndoing, its own phase: then only the reason counts. `reason`: why the step failed or
+// cannot go on; empty: it goes on.
 struct ReportProgress {
   PlanId plan;
   uint32_t step = 0;
@@ -275,7 +275,8 @@ struct Recover {
   api::Timeline timeline;
   std::set<NodeId> survivors;
   std::vector<ReportGroup> groups;  // the members of each group that is not dropped, as they are now
-  static void fields(auto& self, auto& io) { io(self.timeline, self.survivors, self.groups); }
+  std::set<NodeId> promoted = {};   // the survivors that get the role of voters; empty: all, if none has that role
+  static void fields(auto& self, auto& io) { io(self.timeline, self.survivors, self.groups, self.promoted); }
 };
 
 struct SetScrub {
@@ -317,13 +318,59 @@ struct ReportRepair {
   static void fields(auto& self, auto& io) { io(self.group, self.node, self.index); }
 };
 
+// Adds a standby or a reader.
+struct AddNodeAs {
+  AddNode node;
+  api::NodeRole role = api::NodeRole::kStandby;
+  static void fields(auto& self, auto& io) { io(self.node, self.role); }
+};
+
+// See api::SetRole.
+struct SetRole {
+  NodeId node;
+  api::NodeRole role = api::NodeRole::kVoter;
+  static void fields(auto& self, auto& io) { io(self.node, self.role); }
+};
+
+// Sent by a node: its region and its zone.
+struct AnnounceSite {
+  NodeId node;
+  api::Site site;
+  static void fields(auto& self, auto& io) { io(self.node, self.site); }
+};
+
+// See api::SetMode.
+struct SetMode {
+  ReplicationMode mode = ReplicationMode::kAsync;
+  uint64_t fence_after_ms = 0;
+  bool is_forced = false;
+  static void fields(auto& self, auto& io) { io(self.mode, self.fence_after_ms, self.is_forced); }
+};
+
+struct SetStandbyCopies {
+  uint32_t copies = api::kStandbyCopiesUsual;
+  static void fields(auto& self, auto& io) { io(self.copies); }
+};
+
+struct PreferLeaders {
+  std::vector<std::string> regions;
+  static void fields(auto& self, auto& io) { io(self.regions); }
+};
+
+// Begins a switchover to these nodes. It replaces one that cannot be cancelled any more.
+struct Promote {
+  std::set<NodeId> nodes;
+  static void fields(auto& self, auto& io) { io(self.nodes); }
+};
+
 // The order is the format: append new commands at the end, never remove one.
 using CommandBody =
     std::variant<Join, Leave, Move, Split, Merge, CreateKeyspace, DropKeyspace, AddNode, DrainNode, RemoveNode,
                  ReplaceNode, SetReplication, Rebalance, SetBalance, ControlPlan, ReportProgress, HandOver, Settled,
                  ReportGroup, AnnounceNode, ReportSilent, SetLimits, SetGroups, ChangeUsers, SetFeed, SetVersion,
                  RenewNode, BeginTimeline, ReportBackup, ForgetBackups, NoteRestore, EndRestore, Recover, SetScrub,
-                 RequestScrub, ReportScrub, TrustReplica, ReportRepair>;
+                 RequestScrub, ReportScrub, TrustReplica, ReportRepair, AddNodeAs, SetRole, AnnounceSite, SetMode,
+                 SetStandbyCopies, PreferLeaders, Promote>;
 
 struct Command {
   // The configuration that the sender has looked at: the command is refused if there is a newer one. 0: any.

@@ -80,8 +80,29 @@ std::vector<Relocation> hand_out(std::vector<Bin> bins, std::vector<Item> items)
   return moves;
 }
 
+Crowding crowding_of(const api::Topology& topology, NodeId node, const std::set<NodeId>& others) {
+  Crowding crowding;
+  const api::Site& site = topology.site_of(node);
+  for (const NodeId other : others) {
+    if (other == node || topology.site_of(other).region != site.region) continue;
+    ++crowding.region;
+    if (topology.site_of(other).zone == site.zone) ++crowding.zone;
+  }
+  return crowding;
+}
+
+std::set<NodeId> future_voters(const api::Topology& topology, const Group& group, NodeId leaving) {
+  std::set<NodeId> voters = group.voters;
+  for (const NodeId learner : group.learners) {
+    if (topology.votes(learner)) voters.insert(learner);
+  }
+  voters.erase(leaving);
+  return voters;
+}
+
 std::vector<NodeId> choose_nodes(const Config& config, size_t count, const std::set<NodeId>& exclude,
-                                 const std::set<NodeId>& silent) {
+                                 const std::set<NodeId>& silent, const api::Topology& topology,
+                                 std::set<NodeId> beside) {
   std::map<NodeId, uint64_t> replicas;
   for (const auto& [id, group] : config.groups) {
     for (const NodeId node : group.voters) ++replicas[node];
@@ -89,7 +110,8 @@ std::vector<NodeId> choose_nodes(const Config& config, size_t count, const std::
   }
   std::vector<const Node*> candidates;
   for (const auto& [id, node] : config.nodes) {
-    if (node.state != NodeState::kActive || exclude.contains(id) || silent.contains(id)) continue;
+    if (node.state != NodeState::kActive || exclude.contains(id) || silent.contains(id) || !topology.votes(id))
+      continue;
     candidates.push_back(&node);
   }
   const bool is_founded = !config.keyspaces.empty();
@@ -100,11 +122,27 @@ std::vector<NodeId> choose_nodes(const Config& config, size_t count, const std::
     if (less(y + 1, b->cores, x + 1, a->cores)) return false;
     return a->record.id < b->record.id;
   });
+  const auto cost = [&](const Node* node) {
+    return std::pair(is_founded && !node->announced, crowding_of(topology, node->record.id, beside));
+  };
   std::vector<NodeId> chosen;
-  for (const Node* node : candidates) {
-    if (chosen.size() < count) chosen.push_back(node->record.id);
+  while (chosen.size() < count && !candidates.empty()) {
+    const auto best = std::ranges::min_element(candidates, {}, cost);
+    chosen.push_back((*best)->record.id);
+    beside.insert(chosen.back());
+    candidates.erase(best);
   }
   return chosen;
+}
+
+std::set<NodeId> preferred_leaders(const api::Topology& topology, const std::set<NodeId>& voters,
+                                   const std::set<NodeId>& silent) {
+  for (const std::string& region : topology.leader_regions) {
+    std::set<NodeId> there = voters;
+    std::erase_if(there, [&](NodeId id) { return silent.contains(id) || topology.site_of(id).region != region; });
+    if (!there.empty()) return there;
+  }
+  return voters;
 }
 
 NodeId choose_leader(const Config& config, GroupId group, const std::set<NodeId>& voters) {

@@ -8,6 +8,7 @@
 #include <set>
 #include <vector>
 
+#include "api/topology.h"
 #include "ctrl/config.h"
 
 namespace flux::ctrl {
@@ -43,11 +44,28 @@ std::vector<Relocation> even_out(std::vector<Bin> bins, const std::vector<Item>&
 // REQUIRES: bins is not empty.
 std::vector<Relocation> hand_out(std::vector<Bin> bins, std::vector<Item> items);
 
-// Chooses up to `count` active nodes, those with the fewest replicas per core first, none from `exclude` or `silent`.
-// Nodes that have never run are chosen only if the others are too few. Before the first keyspace exists this makes no
-// difference: the nodes of a new cluster announce themselves in any order.
+// How many of some nodes share the region of a node, and how many its zone. Less is better, and regions come first.
+struct Crowding {
+  size_t region = 0;
+  size_t zone = 0;
+  auto operator<=>(const Crowding&) const = default;
+};
+// `node` itself does not count, if it is among `others`.
+Crowding crowding_of(const api::Topology& topology, NodeId node, const std::set<NodeId>& others);
+
+// The voters of the group and the learners that will become voters, without `leaving`.
+std::set<NodeId> future_voters(const api::Topology& topology, const Group& group, NodeId leaving = kNobody);
+
+// Chooses up to `count` active nodes with the role of voters, none from `exclude` or `silent`: the least crowded by
+// each other and by `beside` first, then those with the fewest replicas per core. Nodes that have never run are chosen
+// only if the others are too few. Before the first keyspace exists this makes no difference: the nodes of a new cluster
+// announce themselves in any order.
 std::vector<NodeId> choose_nodes(const Config& config, size_t count, const std::set<NodeId>& exclude,
-                                 const std::set<NodeId>& silent);
+                                 const std::set<NodeId>& silent, const api::Topology& topology,
+                                 std::set<NodeId> beside);
+// Returns those voters that answer in the best preferred region that has one; all voters if there is no such region.
+std::set<NodeId> preferred_leaders(const api::Topology& topology, const std::set<NodeId>& voters,
+                                   const std::set<NodeId>& silent);
 // Returns the voter whose node should lead the fewest groups per core. REQUIRES: voters is not empty.
 NodeId choose_leader(const Config& config, GroupId group, const std::set<NodeId>& voters);
 

@@ -6,6 +6,7 @@ namespace flux::ctrl {
 
 bool Step::touches(GroupId group) const {
   if (const auto* move = std::get_if<MoveShard>(&task)) return move->from == group || move->to == group;
+  if (const auto* exchange = std::get_if<SwitchVoters>(&task)) return exchange->group == group;
   return std::get<ChangeReplica>(task).group == group;
 }
 
@@ -26,7 +27,7 @@ StepPhase Step::given_up() const {
     case StepPhase::kCopying:
     case StepPhase::kReady:
     case StepPhase::kFailed:
-      return std::holds_alternative<MoveShard>(task) ? StepPhase::kUndone : StepPhase::kUndoing;
+      return std::holds_alternative<ChangeReplica>(task) ? StepPhase::kUndoing : StepPhase::kUndone;
     case StepPhase::kSettling:
     case StepPhase::kDone:
     case StepPhase::kUndoing:
@@ -79,6 +80,10 @@ std::string_view to_string(PlanKind kind) {
       return "replace_node";
     case PlanKind::kReplicate:
       return "replicate";
+    case PlanKind::kChangeRole:
+      return "change_role";
+    case PlanKind::kPromote:
+      return "promote";
   }
   return "unknown";
 }

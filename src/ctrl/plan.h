@@ -34,10 +34,19 @@ struct ChangeReplica {
   bool operator==(const ChangeReplica&) const = default;
 };
 
-using Task = std::variant<MoveShard, ChangeReplica>;
+// One joint-consensus change in which these members become the only voters of a group, and its voters become learners.
+struct SwitchVoters {
+  GroupId group;  // may be group 0
+  std::set<NodeId> voters;
+  static void fields(auto& self, auto& io) { io(self.group, self.voters); }
+  bool operator==(const SwitchVoters&) const = default;
+};
+
+using Task = std::variant<MoveShard, ChangeReplica, SwitchVoters>;
 
 //   move     pending -> copying <-> ready -> settling -> done
 //   replica  pending -> copying -> done
+//   switch   pending -> copying <-> ready -> settling -> done; all steps of a plan begin to settle together
 //   undone   from pending; from copying and ready by way of undoing
 //   failed   from pending, copying and ready
 enum class StepPhase : uint8_t {
@@ -97,8 +106,10 @@ enum class PlanKind : uint8_t {
   kDrainNode = 4,
   kReplaceNode = 5,  // its node is removed when it is done
   kReplicate = 6,    // more or fewer voters for a keyspace
+  kChangeRole = 7,
+  kPromote = 8,  // a switchover; its last step is that of group 0
 };
-constexpr PlanKind last_of(PlanKind) { return PlanKind::kReplicate; }
+constexpr PlanKind last_of(PlanKind) { return PlanKind::kPromote; }
 
 enum class PlanState : uint8_t {
   kRunning = 1,
@@ -115,7 +126,7 @@ struct Plan {
   PlanKind kind = PlanKind::kMove;
   PlanState state = PlanState::kRunning;
   std::set<GroupId> groups;  // kDrainGroup: the groups to drain
-  NodeId node;               // kDrainNode, kReplaceNode: the node to drain
+  NodeId node;               // kDrainNode, kReplaceNode: the node to drain; kChangeRole: the node
   std::vector<Step> steps;
 
   // Whether the plan may still change something, by itself or after it is resumed.

@@ -1,4 +1,5 @@
 #include "ctrl/spread.h"
+#include "ctrl/placement.h"
 
 #include <algorithm>
 #include <map>
@@ -21,7 +22,8 @@ bool more(int64_t a, int64_t b, int64_t c, int64_t d) { return a * d > c * b; }
 std::map<NodeId, Place> places_in(const State& state) {
   std::map<NodeId, Place> places;
   for (const auto& [id, node] : state.config().nodes) {
-    if (node.state != NodeState::kActive || !node.announced || state.silent.contains(id)) continue;
+    if (node.state != NodeState::kActive || !node.announced || state.silent.contains(id) || !state.topology.votes(id))
+      continue;
     places[id] = {.id = id, .cores = node.cores};
   }
   return places;
@@ -49,7 +51,7 @@ class Spread {
       for (const Group* group : std::vector(open_)) {
         if (changes_.size() >= changes_max) return;
         if (!group->voters.contains(lost)) continue;
-        if (const Place* to = emptiest_without(*group)) change(*group, lost, to->id);
+        if (const Place* to = best_instead(*group, lost)) change(*group, lost, to->id);
       }
     }
   }
@@ -63,6 +65,21 @@ class Spread {
       }
     }
     std::erase_if(open_, [&](const Group* group) { return lacking.contains(group->id); });
+  }
+
+  void spread_over_sites(size_t changes_max) {
+    for (const Group* group : std::vector(open_)) {
+      if (changes_.size() >= changes_max) return;
+      const Place* from = nullptr;
+      for (const NodeId voter : group->voters) {
+        const Place* const to = best_instead(*group, voter);
+        if (!to || !places_.contains(voter) || crowding(*group, to->id, voter) >= crowding(*group, voter, voter))
+          continue;
+        const Place& place = places_.at(voter);
+        if (!from || more(place.replicas, place.cores, from->replicas, from->cores)) from = &place;
+      }
+      if (from) change(*group, from->id, best_instead(*group, from->id)->id);
+    }
   }
 
   void even_out(size_t changes_max) {
@@ -96,8 +113,14 @@ class Spread {
   }
 
   bool may_change(const Group& group) const {
-    return group.state == GroupState::kServing && group.learners.empty() && !planned_.contains(group.id) &&
+    const bool is_growing = future_voters(state_.topology, group) != group.voters;
+    return group.state == GroupState::kServing && !is_growing && !planned_.contains(group.id) &&
            state_.has_quorum(group);
+  }
+
+  Crowding crowding(const Group& group, NodeId node, NodeId leaving) const {
+    if (state_.topology.sites.empty()) return {};
+    return crowding_of(state_.topology, node, future_voters(state_.topology, group, leaving));
   }
 
   void change(const Group& group, NodeId from, NodeId to) {
@@ -106,15 +129,19 @@ class Spread {
     std::erase(open_, &group);
   }
 
-  const Place* emptiest_without(const Group& group) const {
-    const Place* emptiest = nullptr;
+  // The least crowded node that could take the place of a voter, and of those the emptiest.
+  const Place* best_instead(const Group& group, NodeId leaving) const {
+    const Place* best = nullptr;
     for (const auto& [id, place] : places_) {
       if (group.has(id)) continue;
-      if (!emptiest || more(emptiest->replicas + 1, emptiest->cores, place.replicas + 1, place.cores)) {
-        emptiest = &place;
+      const auto order =
+          best ? crowding(group, id, leaving) <=> crowding(group, best->id, leaving) : std::strong_ordering::less;
+      if (std::is_lt(order) ||
+          (std::is_eq(order) && more(best->replicas + 1, best->cores, place.replicas + 1, place.cores))) {
+        best = &place;
       }
     }
-    return emptiest;
+    return best;
   }
 
   // Moves one replica from a fuller node to an emptier one, which is no fuller than the other afterwards. Returns false
@@ -142,12 +169,13 @@ class Spread {
     return false;
   }
 
-  // A group with a voter on `from` and no replica on `to`.
+  // A group with a voter on `from` and no replica on `to`, which is spread no less afterwards.
   const Group* choose_group(const Place& from, const Place& to) const {
     const bool takes_lead = !more(to.leaders + 1, to.cores, from.leaders - 1, from.cores);
     const Group* chosen = nullptr;
     for (const Group* group : open_) {
       if (!group->voters.contains(from.id) || group->has(to.id)) continue;
+      if (crowding(*group, to.id, from.id) > crowding(*group, from.id, from.id)) continue;
       if ((group->leader == from.id) == takes_lead) return group;
       if (!chosen) chosen = group;
     }
@@ -185,9 +213,11 @@ ProposeGroups missing_groups(const State& state) {
 }
 
 std::vector<ChangeReplica> balancing_changes(const State& state, size_t changes_max, ClusterVersion rules) {
+  if (state.switchover() != nullptr) return {};
   Spread spread(state, rules);
   spread.leave_lost_nodes(changes_max);
   if (state.upkeep.recoveries > 0) spread.spare_groups_that_lack_copies();
+  if (!state.topology.sites.empty()) spread.spread_over_sites(changes_max);
   spread.even_out(changes_max);
   return spread.take();
 }

@@ -22,12 +22,13 @@ constexpr uint32_t groups_for(uint64_t cores, uint32_t replicas) {
 ProposeGroups missing_groups(const State& state);
 
 // Returns changes of members, at most one per group, in addition to those that are planned already. The first ones
-// bring replicas of lost nodes to other nodes; the rest are the fewest that even out replicas by the cores of the
+// bring replicas of lost nodes to other nodes, and the next spread voters over more regions or zones. The rest never
+// lower that spread, and are the fewest that even out replicas by the cores of the
 // nodes.
 //
-// A node may get replicas if it is active, not silent, and has announced itself. A node that is draining or only silent
-// keeps what it has. Where there is a choice, a node that leads too many groups gives away a replica of a group that it
-// should lead: leadership moves along.
+// A node may get replicas if it has the role of a voter, is active and not silent, and has announced itself. A node
+// that is draining or only silent keeps what it has. Where there is a choice, a node that leads too many groups gives
+// away a replica of a group that it should lead: leadership moves along.
 std::vector<ChangeReplica> balancing_changes(const State& state, size_t changes_max = SIZE_MAX,
                                              ClusterVersion rules = kNewestVersion);
 

@@ -14,10 +14,12 @@ constexpr uint8_t kFormatWithUsers = 2;
 constexpr uint8_t kFormatWithFeeds = 3;    // and perhaps users
 constexpr uint8_t kFormatWithVersion = 4;  // and perhaps users and feeds
 constexpr uint8_t kFormatWithUpkeep = 5;   // and all of the above
-static_assert(has_version(Numbering::kControllerState, kFormatWithUpkeep));
+constexpr uint8_t kFormatWithTopology = 6;
+static_assert(has_version(Numbering::kControllerState, kFormatWithTopology));
 
 // The lowest format that can hold the state, so that nodes of older versions can read it for as long as possible.
 uint8_t format_of(const State& state) {
+  if (state.topology != api::Topology()) return kFormatWithTopology;
   if (state.upkeep != api::Upkeep()) return kFormatWithUpkeep;
   if (state.version > kVersion1) return kFormatWithVersion;
   if (!state.feeds.empty()) return kFormatWithFeeds;
@@ -30,6 +32,7 @@ void state_fields(uint8_t format, auto& state, auto& io) {
   if (format >= kFormatWithFeeds) io(state.feeds);
   if (format >= kFormatWithVersion) io(state.version);
   if (format >= kFormatWithUpkeep) io(state.upkeep);
+  if (format >= kFormatWithTopology) io(state.topology);
 }
 
 Status corrupt(std::string what) { return {ErrorCode::kCorruption, "controller state: " + std::move(what)}; }
@@ -53,6 +56,12 @@ bool makes_sense(const Config& config, const std::map<ShardId, GroupId>& owners,
     return from && from->alive() && to && to->alive() && owner != owners.end() && step.phase != StepPhase::kUndoing &&
            owner->second == (handed_over ? move->to : move->from);
   }
+  if (const auto* exchange = std::get_if<SwitchVoters>(&step.task)) {
+    const Group* group = config.group(exchange->group);
+    return (exchange->group == kControlGroup || (group && group->alive())) && !exchange->voters.empty() &&
+           step.phase != StepPhase::kUndoing &&
+           std::ranges::all_of(exchange->voters, [&](NodeId id) { return config.node(id) != nullptr; });
+  }
   const auto& change = std::get<ChangeReplica>(step.task);
   const Group* group = config.group(change.group);
   const auto exists = [&](NodeId id) { return id == kNobody || config.node(id); };
@@ -71,6 +80,9 @@ Status check_plans(const State& state, const std::map<ShardId, GroupId>& owners)
       return corrupt("a plan refers to a node that does not exist");
     if (!plan.active()) continue;
     for (const Step& step : plan.steps) {
+      if (std::holds_alternative<SwitchVoters>(step.task) != (plan.kind == PlanKind::kPromote)) {
+        return corrupt(fmt::format("plan {} has a step of another kind", id));
+      }
       if (State::is_open(plan, step) && !makes_sense(state.config(), owners, step)) {
         return corrupt(fmt::format("plan {} has a step that does not match the configuration", id));
       }
@@ -84,6 +96,22 @@ Status check_users(const api::Users& users) {
     if (record.created == 0 || record.created > users.revision) return corrupt("a user is newer than the last change");
   }
   return users.records.size() > api::kUsersMax ? corrupt("too many users") : Status();
+}
+
+Status check_topology(const Config& config, const api::Topology& topology) {
+  const auto is_present = [&](NodeId id) { return config.node(id) && config.node(id)->state != NodeState::kRemoved; };
+  for (const auto& [id, role] : topology.roles) {
+    if (!is_present(id) || role == api::NodeRole::kVoter) return corrupt("the role of a node that does not exist");
+  }
+  for (const auto& [id, site] : topology.sites) {
+    if (!is_present(id) || !site.validate().ok()) return corrupt("a site is malformed, or its node does not exist");
+  }
+  for (const auto& [id, nodes] : topology.copies) {
+    if (!std::ranges::all_of(nodes, is_present)) return corrupt("a copy on a node that does not exist");
+  }
+  const bool is_in_range = topology.standby_copies >= 1 && topology.standby_copies <= kReplicasMax &&
+                           topology.fence_after_ms <= api::kFenceAfterMaxMs;
+  return is_in_range ? Status() : corrupt("a setting of the standbys is out of range");
 }
 
 Status check(const State& state) {
@@ -125,6 +153,7 @@ Status check(const State& state) {
   }
   if (state.upkeep.restore.has_value() != (state.upkeep.restore_steps % 2 == 1))
     return corrupt("a restore is miscounted");
+  FLUX_RETURN_IF_ERROR(check_topology(config, state.topology));
   return check_plans(state, owners);
 }
 
@@ -147,6 +176,13 @@ bool State::has_quorum(const Group& group) const {
   return static_cast<size_t>(heard) >= group.voters.size() / 2 + 1;
 }
 
+const Plan* State::switchover() const {
+  for (const auto& [id, each] : plans) {
+    if (each.kind == PlanKind::kPromote && each.active()) return &each;
+  }
+  return nullptr;
+}
+
 std::string encode_state(const State& state) {
   std::string out(1, static_cast<char>(format_of(state)));
   FieldWriter writer(out);
@@ -157,7 +193,7 @@ std::string encode_state(const State& state) {
 Result<State> decode_state(std::string_view bytes) {
   Decoder decoder(bytes);
   const uint8_t format = decoder.u8();
-  if (decoder.ok() && (format < kFormat || format > kFormatWithUpkeep)) {
+  if (decoder.ok() && (format < kFormat || format > kFormatWithTopology)) {
     return Status(ErrorCode::kUnsupported, fmt::format("controller state: format {} is not known", format));
   }
   State state;

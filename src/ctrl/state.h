@@ -11,6 +11,7 @@
 #include <string_view>
 
 #include "api/feed.h"
+#include "api/topology.h"
 #include "api/upkeep.h"
 #include "api/users.h"
 #include "base/cluster_version.h"
@@ -68,11 +69,12 @@ struct State {
   std::set<NodeId> silent;  // not heard from for a while: they get nothing new, but keep what they have
   std::set<NodeId> lost;    // the silent nodes whose replicas move to other nodes, as they were silent for too long
   PlanLimits limits;
-  // These four are stored apart from the other fields: see encode_state().
+  // These five are stored apart from the other fields: see encode_state().
   api::Users users;
   std::map<KeyspaceId, api::FeedLimits> feeds;  // the keyspaces whose groups keep a change feed
   ClusterVersion version = kVersion1;
   api::Upkeep upkeep;
+  api::Topology topology;
 
   const Config& config() const { return history.newest(); }
   const Plan* plan(PlanId id) const;
@@ -80,6 +82,8 @@ struct State {
   const GroupProgress& progress_of(GroupId group) const;
   // Whether a quorum of the group's voters is not silent.
   bool has_quorum(const Group& group) const;
+  // The switchover that is under way; null if there is none.
+  const Plan* switchover() const;
   // Whether the step may still change something. A failed step may, as long as its plan can be resumed.
   static bool is_open(const Plan& plan, const Step& step) {
     return !step.final() || (step.phase == StepPhase::kFailed && plan.active());

@@ -34,6 +34,9 @@ class Transition {
   const Config& config() const { return draft_ ? *draft_ : state_.config(); }
   // The next configuration; the first call begins it. If the handler refuses the command later, the draft is dropped.
   Config& draft();
+  // The same for the topology. Its draft also begins the next configuration, so that clients fetch it.
+  const api::Topology& topology() const { return topology_ ? *topology_ : state_.topology; }
+  api::Topology& draft_topology();
   // The number of the draft, whether or not it has begun.
   ConfigNum next_num() const { return state_.config().num + 1; }
 
@@ -54,6 +57,10 @@ class Transition {
     }
     return {};
   }
+  // kPrecondition while a switchover is under way: it has decided the members of all groups.
+  Status check_no_switchover() const;
+  // kPrecondition if the mode needs standbys, and would have none without this node.
+  Status check_is_spare(NodeId node) const;
   // Notes that the group's shards change in the draft. REQUIRES: the group is settled, or is created in the draft.
   void changes(GroupId group);
 
@@ -73,6 +80,13 @@ class Transition {
 
   // Removes the node from the configuration, except for its id. REQUIRES: no group has a replica on it.
   void remove(NodeId node);
+
+  // Creates groups, also during a switchover.
+  Status join(const Join& command);
+  // Returns the changes that take the votes and learners of `node` away. `by` takes its votes where it can.
+  Result<std::vector<Task>> replacements(NodeId node, NodeId by);
+  // Exchanges the roles, once all steps of a switchover are ready. Then it cannot be cancelled.
+  void switch_if_ready(Plan& plan);
 
   // Adds a timeline, and forgets the oldest one if there are too many.
   void begin_timeline(api::Timeline timeline);
@@ -96,12 +110,15 @@ class Transition {
   void forget_stale_scrubs();
   // Forgets the indexes of all comparisons, because a recovery may have shortened the logs.
   void renew_scrubs();
+  // Chooses the standbys of each group, and leaders in the preferred regions.
+  void follow_topology();
 
   const Config& planned();
 
   State& state_;
   const ClusterVersion rules_;
   std::optional<Config> draft_;
+  std::optional<api::Topology> topology_;
   std::optional<Config> planned_;  // the configuration with all planned replicas added, see planned()
   struct Place {
     PlanId plan;
@@ -149,5 +166,12 @@ Status on(Transition& transition, const RequestScrub& command);
 Status on(Transition& transition, const ReportScrub& command);
 Status on(Transition& transition, const TrustReplica& command);
 Status on(Transition& transition, const ReportRepair& command);
+Status on(Transition& transition, const AddNodeAs& command);
+Status on(Transition& transition, const SetRole& command);
+Status on(Transition& transition, const AnnounceSite& command);
+Status on(Transition& transition, const SetMode& command);
+Status on(Transition& transition, const SetStandbyCopies& command);
+Status on(Transition& transition, const PreferLeaders& command);
+Status on(Transition& transition, const Promote& command);
 
 }  // namespace flux::ctrl

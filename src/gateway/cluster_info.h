@@ -31,6 +31,7 @@ class ClusterInfo final : public api::AdminService {
   // The nodes begin a feed when a client reads it.
   bool has_feed(api::KeyspaceRef) const override { return true; }
   ClusterVersion cluster_version() const override { return client_.nodes_have_version_2() ? kVersion2 : kVersion1; }
+  bool has_topology() const override { return client_.topology().is_in_use(); }
   void readiness(api::ChecksDone done) override;
   void cluster(ConfigNum, api::ClusterDone done) override { answer(std::move(done), only_nodes()); }
   void change_cluster(api::ClusterChange, api::ClusterReplyDone done) override {

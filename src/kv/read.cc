@@ -69,6 +69,7 @@ void StateMachine::read(const api::ReadRequest& request, WallMillis wall, Rng& r
                  },
                  [&](const api::RandomKeyRequest&) { read_random(request.keyspace, wall, rng, outcome); },
                  [&](const api::FeedRequest& feed) { read_feed(feed, request.keyspace, outcome); },
+                 [&](const api::CopiesRequest&) { outcome.status = invalid_argument("only a leader counts copies"); },
              },
              request.what);
 }

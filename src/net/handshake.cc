@@ -27,6 +27,7 @@ std::string encode_hello(const Hello& hello) {
   FieldWriter writer(out);
   if (hello.versions.max > kVersion1) writer(hello.versions, hello.is_migrated);
   if (hello.versions.max > kVersion1 && hello.recovery != 0) writer(fixed(hello.recovery));
+  if (hello.versions.max > kVersion1 && hello.recovery != 0 && hello.excluded != kNobody) writer(fixed(hello.excluded));
   return out;
 }
 
@@ -52,6 +53,7 @@ Result<Hello> decode_hello(std::string_view body) {
     reader(hello.versions);
     if (hello.versions.max > kVersion1) reader(hello.is_migrated);
     if (hello.versions.max > kVersion1 && decoder.remaining() >= sizeof(uint64_t)) reader(fixed(hello.recovery));
+    if (hello.recovery != 0 && decoder.remaining() >= sizeof(uint64_t)) reader(fixed(hello.excluded));
     if (hello.versions.min < kVersion1 || hello.versions.min > hello.versions.max) decoder.fail();
   }
   // A later release may add fields, so more bytes are no error.

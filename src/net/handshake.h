@@ -42,6 +42,7 @@ struct Hello {
   VersionRange versions;     // a greeting that ends before them means version 1
   bool is_migrated = false;  // the data directory was migrated from version 0
   uint64_t recovery = 0;     // the newest recovery of the sender (node::Fence); 0: none
+  NodeId excluded = {};      // the receiver, if the greeting only tells it that the recovery has removed it
   bool operator==(const Hello&) const = default;
 };
 

@@ -7,6 +7,9 @@
 namespace flux::net {
 namespace {
 
+constexpr size_t kRoundTripsKept = 4;
+constexpr size_t kPingsUnansweredMax = 64;
+
 // Nodes that start together, or restart, miss each other for a moment.
 constexpr Micros kUnreachableAfter = Millis(2'000);
 
@@ -69,6 +72,7 @@ void PeerLink::connected(std::unique_ptr<env::Stream> stream) {
   hello.finish();
   stream_->wrote();
   heard_ = loop_.now();
+  asked_at_ = {heard_};
   unsent_before_ = 0;
   added_bytes_ = 0;
   watch_timer_ = loop_.call_after(options_.ping_interval, [this] { watch(); });
@@ -84,9 +88,17 @@ void PeerLink::watch() {
   if (loop_.now() - heard_ >= (up_ ? options_.silence_max : options_.greeting_timeout)) return lost(false);
   if (up_ && unsent == 0) {
     writer_.message(kPingType, 0, {});
+    if (asked_at_.size() < kPingsUnansweredMax) asked_at_.push_back(loop_.now());
     flush();
   }
   watch_timer_ = loop_.call_after(options_.ping_interval, [this] { watch(); });
+}
+
+void PeerLink::on_echo() {
+  if (asked_at_.empty()) return;
+  if (round_trips_.size() == kRoundTripsKept) round_trips_.pop_front();
+  round_trips_.push_back(loop_.now() - asked_at_.front());
+  asked_at_.pop_front();
 }
 
 void PeerLink::send(uint8_t type, std::string_view body) {
@@ -155,7 +167,7 @@ void PeerLink::refuse(const Status& why) {
 
 Status PeerLink::on_message(const FrameMessage& message) {
   if (!up_) return on_greeting(message);
-  if (message.type == kPongType) return {};
+  if (message.type == kPongType) return on_echo(), Status();
   if (message.type != kReplyType) {
     return Status(ErrorCode::kCorruption, fmt::format("unexpected message type {}", message.type));
   }
@@ -175,6 +187,7 @@ Status PeerLink::on_greeting(const FrameMessage& message) {
     is_rejected_ = true;
     return status;
   }
+  on_echo();
   peer_versions_ = theirs.versions;
   up_ = true;
   pause_ = options_.pause_min;

@@ -5,6 +5,8 @@
 // Owned by one loop.
 #pragma once
 
+#include <algorithm>
+#include <deque>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -85,6 +87,8 @@ class PeerLink final : public env::StreamHandler {
   bool up() const { return up_; }
   // From the greeting of the peer. REQUIRES: up().
   VersionRange peer_versions() const { return peer_versions_; }
+  // The shortest of the last few round trips, since any one may include a wait of either loop. 0: none was measured.
+  Micros round_trip() const { return round_trips_.empty() ? Micros(0) : std::ranges::min(round_trips_); }
   // True if more output would only wait.
   bool congested() const;
   // Output that the peer has not taken yet, with that of this turn.
@@ -110,6 +114,7 @@ class PeerLink final : public env::StreamHandler {
   void refuse(const Status& why);
   const env::Address& dialled() const { return uses_other_address_ ? *other_address_ : address_; }
   void watch();
+  void on_echo();
   void lost(bool gone);
   void retry();
 
@@ -141,6 +146,9 @@ class PeerLink final : public env::StreamHandler {
   size_t unsent_before_ = 0;  // unsent bytes at the last watch()
   size_t added_bytes_ = 0;    // since unsent_before_ was taken
   uint64_t next_request_ = 1;
+  // The greeting and the pings that are not answered yet: when each was sent.
+  std::deque<MonoTime> asked_at_;
+  std::deque<Micros> round_trips_;
   std::unordered_map<uint64_t, CallDone> calls_;
   std::shared_ptr<bool> alive_;  // shared with a pending connect, which may outlive the link
 };

@@ -30,6 +30,8 @@ enum class WireMessage : uint8_t {
   kCatalogAs = 74,    // as kWriteAs, for a change of the loaded scripts or of a counter of requests
   kProbeAs = 75,      // as kReadAs, for one key; needs no rights, and only tells whether the key's group answers
   kRelayAs = 76,      // the number of a login (varint), then a request of server/relay.h -> RelayAnswer
+  kDurable = 77,      // a ReplicationMode (1), then the type (1) and the body of a write -> its answer
+  kTopology = 78,     // nothing -> the fields of an api::Topology
 };
 
 // The circumstances of a call that a gateway passes on. Each part may be empty.

@@ -5,20 +5,23 @@
 
 #include <algorithm>
 
+#include "api/errors.h"
 #include "base/log.h"
 #include "kv/collection_format.h"
 #include "kv/record_format.h"
 #include "node/control/cluster_view.h"
+#include "node/upkeep/replication_service.h"
 #include "node/version.h"
 
 namespace flux::node {
 namespace {
 
 // New nodes do not raise the replication by themselves, and operators expect three nodes to survive the loss of one.
-void warn_of_few_copies(const ctrl::Config& config, std::vector<std::string>& warnings) {
+void warn_of_few_copies(const ctrl::Config& config, const api::Topology& topology, std::vector<std::string>& warnings) {
   constexpr uint32_t kSafeCopies = 3;
-  const auto nodes = std::ranges::count_if(
-      config.nodes, [](const auto& each) { return each.second.state == ctrl::NodeState::kActive; });
+  const auto nodes = std::ranges::count_if(config.nodes, [&](const auto& each) {
+    return each.second.state == ctrl::NodeState::kActive && topology.votes(each.first);
+  });
   const auto has_few = [](const auto& each) { return each.second.replication < kSafeCopies; };
   const auto first = std::ranges::find_if(config.keyspaces, has_few);
   if (nodes < kSafeCopies || first == config.keyspaces.end()) return;
@@ -42,6 +45,21 @@ void warn_of_missing_copies(const ctrl::Config& config, std::vector<std::string>
                       "'fluxctl keyspace replication {3} {2} --wait'",
                       shard.group, voters, keyspace.replication, keyspace.name));
     }
+  }
+}
+
+// Of the groups that the node leads, the first one with a problem stands for all.
+void warn_of_standbys(const api::Topology& topology, api::NodeStatus& status) {
+  for (const api::GroupStatus& group : status.groups) {
+    const api::GroupReplication& seen = group.replication;
+    if (seen.lacks_standbys) {
+      return status.warnings.push_back(
+          fmt::format("group {} refuses writes: {}", group.id, standbys_are_silent().message()));
+    }
+    if (seen.leader == kNobody || (seen.mode == topology.mode && seen.fence_after_ms == topology.fence_after_ms))
+      continue;
+    return status.warnings.push_back(
+        fmt::format("group {} does not have the mode of the cluster yet; see 'fluxctl replication status'", group.id));
   }
 }
 
@@ -81,6 +99,7 @@ class LoopAdminService final : public api::AdminService {
   }
 
   ClusterVersion cluster_version() const override { return worker_.cluster_state()->version; }
+  bool has_topology() const override { return worker_.cluster_state()->topology->is_in_use(); }
   bool has_feed(api::KeyspaceRef keyspace) const override {
     return worker_.cluster_state()->feeds.contains(keyspace.id);
   }
@@ -102,6 +121,9 @@ class LoopAdminService final : public api::AdminService {
       checks.push_back({.name = "users_known",
                         .ok = !is_joining,
                         .detail = is_joining ? "the node has just joined, and does not know yet who may do what" : ""});
+      if (shared_.known_peers.is_superseded()) {
+        checks.push_back({.name = "newest_timeline", .ok = false, .detail = worker_.why_closed().message()});
+      }
       // Other nodes refuse this one if its disk was wiped, or if it belongs to another cluster or was removed. Then it
       // may find no leader.
       std::string refusal = shared_.registry.refusal();
@@ -161,8 +183,19 @@ class LoopAdminService final : public api::AdminService {
     on_control_loop([this, change = std::move(change), done = std::move(done)]() mutable {
       const Result<ctrl::Command> command = to_command(change, *parts_.controller.cluster_state());
       if (!command.ok()) return back(std::move(done), api::ClusterReply{.status = command.status()});
-      submit(*command, parts_.workers.owner(kControlGroup).loop().now() + shared_.options.request_timeout / 2,
-             std::move(done));
+      parts_.upkeep.replication->prepare(*command, [this, command, done = std::move(done)](Status status) mutable {
+        if (!status.ok()) return back(std::move(done), api::ClusterReply{.status = std::move(status)});
+        submit(*command, parts_.workers.owner(kControlGroup).loop().now() + shared_.options.request_timeout / 2,
+               std::move(done));
+      });
+    });
+  }
+
+  void replication_status(api::ReplicationDone done) override {
+    on_control_loop([this, done = std::move(done)]() mutable {
+      parts_.upkeep.replication->status([this, done = std::move(done)](Result<api::ReplicationStatus> status) mutable {
+        back(std::move(done), std::move(status));
+      });
     });
   }
 
@@ -253,13 +286,14 @@ class LoopAdminService final : public api::AdminService {
     if (!shared_.options.exposure.ok()) status.warnings.push_back("unsafe: " + shared_.options.exposure.message());
     if (shared_.admission.log_full()) status.warnings.emplace_back("no space left on the disk of the log");
     if (shared_.admission.over_memory()) status.warnings.emplace_back("memory is above max-memory: writes are refused");
-    warn_of_few_copies(*worker_.cluster_state()->config, status.warnings);
-    if (worker_.cluster_state()->upkeep->recoveries > 0) {
+    warn_of_few_copies(*worker_.cluster_state()->config, *worker_.cluster_state()->topology, status.warnings);
+    if (worker_.cluster_state()->upkeep->recoveries > 0 || has_topology()) {
       warn_of_missing_copies(*worker_.cluster_state()->config, status.warnings);
     }
     status.config_num = worker_.cluster_state()->config->num;
     status.cluster_version = worker_.cluster_state()->version;
     status.upkeep = worker_.cluster_state()->upkeep;
+    status.topology = worker_.cluster_state()->topology;
     status.now = loop_.wall_now();
     if (worker_.is_closed()) status.warnings.push_back(worker_.why_closed().message());
     status.nodes = shared_.registry.all();
@@ -276,7 +310,7 @@ class LoopAdminService final : public api::AdminService {
   void gather(size_t next, std::shared_ptr<api::NodeStatus> status, api::StatusDone done) {
     env::Loop& target = next < parts_.workers.size() ? parts_.workers.at(next).loop() : loop_;
     auto visit = [this, next, status, done = std::move(done)]() mutable {
-      if (next == parts_.workers.size()) return done(std::move(*status));
+      if (next == parts_.workers.size()) return warn_of_standbys(*status->topology, *status), done(std::move(*status));
       for (const auto& [id, replica] : parts_.workers.at(next).replicas()) {
         status->groups.push_back(replica->status());
         if (id != kControlGroup && !replica->install())
@@ -346,7 +380,7 @@ class LoopAdminService final : public api::AdminService {
                                                done = std::move(done)](ctrl::Outcome outcome) mutable {
       env::Loop& loop = parts_.workers.owner(kControlGroup).loop();
       const ErrorCode code = outcome.status.code();
-      if (code == ErrorCode::kUnavailable && loop.now() < until) {
+      if (code == ErrorCode::kUnavailable && !api::is_no_replicas(outcome.status) && loop.now() < until) {
         loop.call_after(shared_.options.heartbeat_interval, [this, command, until, done = std::move(done)]() mutable {
           submit(command, until, std::move(done));
         });

@@ -9,6 +9,7 @@
 #include "node/migration.h"
 #include "node/node_impl.h"
 #include "node/storage/replica_list.h"
+#include "node/upkeep/replication_service.h"
 
 namespace flux::node {
 namespace {
@@ -222,7 +223,8 @@ void NodeImpl::start_upkeep() {
   upkeep_ = {.backup = make_backup_service(parts),
              .restore = make_restore_service(parts),
              .recovery = make_recovery_service(parts),
-             .scrub = make_scrub_service(parts)};
+             .scrub = make_scrub_service(parts),
+             .replication = std::make_shared<ReplicationService>(parts)};
 }
 
 void NodeImpl::on_cluster_state(const ClusterStatePtr& cluster_state) {
@@ -303,7 +305,7 @@ void NodeImpl::drain(env::Task done) {
     Worker& worker = workers_.at(i);
     worker.loop().post([&worker, left, workers, one_done] {
       for (const auto& [id, replica] : worker.replicas()) {
-        if (!replica->leads() || replica->core().membership().members().size() < 2) continue;
+        if (!replica->leads() || replica->core().membership().voters.size() < 2) continue;
         ++*left;
         log::info("group {}: transferring leadership before the node stops", id);
         replica->transfer(kNobody, [one_done, number = id](const Status& status) {

@@ -33,7 +33,8 @@ struct NodeOptions : StorageOptions, ControlOptions {
   // A replica takes a snapshot and shortens its log after applying this much. If the last snapshot of the memory engine
   // was more than twice as large, the next one is taken after half its size.
   uint64_t snapshot_log_bytes = 128_MiB;
-  // The log may be this much longer than usual, to keep entries that a backup has yet to fetch.
+  // The log may be this much longer than usual, to keep entries that a backup has yet to fetch. In a cluster with
+  // standbys or sites, also those that a silent replica lacks.
   uint64_t log_keep_bytes = 1_GiB;
 };
 

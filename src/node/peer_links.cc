@@ -70,6 +70,12 @@ void PeerLinks::broadcast(std::string_view message) {
   }
 }
 
+std::map<NodeId, Micros> PeerLinks::round_trips() const {
+  std::map<NodeId, Micros> round_trips;
+  for (const auto& [peer, links] : links_) round_trips.emplace(peer, links.messages->round_trip());
+  return round_trips;
+}
+
 void PeerLinks::flush() {
   for (auto& [peer, links] : links_) links.for_each([](net::PeerLink& link) { link.flush(); });
 }

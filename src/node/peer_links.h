@@ -45,6 +45,8 @@ class PeerLinks {
   void call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done);
   // Sends a message to all other nodes that are connected and do not have too much to take already.
   void broadcast(std::string_view message);
+  // Of the nodes that this worker has reached.
+  std::map<NodeId, Micros> round_trips() const;
   // Passes the messages of this turn to the network.
   void flush();
   // Updates the connections after changes of the registry: new nodes, new addresses, removed nodes. After a

@@ -39,6 +39,7 @@ enum class PeerMessage : uint8_t {
   kBackup = net::kFirstUserType + 17,        // call: node/upkeep/backup_service.cc -> status, its answer
   kBackupData = net::kFirstUserType + 18,    // the same, for large answers
   kScrub = net::kFirstUserType + 19,         // call: node/upkeep/scrub_messages.h -> status, its answer
+  kReplication = net::kFirstUserType + 20,   // call: node/upkeep/replication_service.cc -> status, its answer
 };
 
 // The bodies below are written and read by their fields (base/fields.h).

@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/probe.h"
 #include "node/control/shard_source.h"
+#include "node/upkeep/replication_service.h"
 #include "raft/message_codec.h"
 
 namespace flux::node {
@@ -89,6 +90,10 @@ Result<net::Hello> PeerServer::greet(const net::Hello& theirs) {
     return Status(ErrorCode::kPrecondition,
                   fmt::format("node {} of this cluster is '{}', not '{}'", theirs.node, known->name, theirs.name));
   }
+  if (theirs.excluded != kNobody) {
+    on_superseded(theirs);
+    return Status(ErrorCode::kPrecondition, "the sender has gone on without a node at this address");
+  }
   FLUX_RETURN_IF_ERROR(check_member(theirs));
   FLUX_RETURN_IF_ERROR(shared_.known_peers.admit(theirs));
   FLUX_RETURN_IF_ERROR(shared_.pin.admit(theirs));
@@ -97,6 +102,22 @@ Result<net::Hello> PeerServer::greet(const net::Hello& theirs) {
   // more. The same is true for a known node that has moved to another address.
   shared_.registry.greeted(theirs.node, theirs.name, theirs.peer_address);
   return ours;
+}
+
+// Two nodes that were promoted apart from each other have the same number, and neither gives way.
+void PeerServer::on_superseded(const net::Hello& theirs) {
+  KnownPeers& known = shared_.known_peers;
+  const api::TimelineId later(theirs.recovery);
+  if (theirs.excluded != shared_.identity.node || known.is_superseded()) return;
+  if (Fence::number_of(later) <= Fence::number_of(known.fence())) return;
+  log::error("node {} ('{}') serves timeline {:016x}, which has removed this node -> refusing all requests for good",
+             theirs.node, theirs.name, theirs.recovery);
+  if (const Status stored = known.supersede(later); !stored.ok())
+    log::error("cannot write the recovery file: {}", stored.message());
+  for (size_t i = 0; i < workers_.size(); ++i) {
+    Worker& worker = workers_.at(i);
+    worker.loop().post([&worker] { worker.set_cluster_state(worker.cluster_state()); });
+  }
 }
 
 // Called again at every ping. Otherwise a node that is removed while it is connected would not learn of it.
@@ -155,6 +176,8 @@ Status PeerServer::on_peer_message(const Connection& connection, const net::Fram
       return on_upkeep(connection, message, *upkeep_.backup);
     case PeerMessage::kScrub:
       return on_upkeep(connection, message, *upkeep_.scrub);
+    case PeerMessage::kReplication:
+      return on_upkeep(connection, message, *upkeep_.replication);
     case PeerMessage::kBroadcast:
       return on_broadcast(connection, message.body);
   }
@@ -193,11 +216,14 @@ Status PeerServer::on_write(const Connection& connection, const net::FrameMessag
                                          trace = api::trace_of(request)](const api::WriteReply& reply) {
                         std::string body;
                         api::encode_results(body, reply);
+                        api::append_lineage(body, reply.position, {});
                         answer(std::move(body));
                         if (trace) report_trace(loop, began, *trace, reply);
                       };
                       Replica* replica = workers_.owner(group_id).find(group_id);
-                      if (replica == nullptr)
+                      // Until this node has seen the end of a recovery, a write would get a position on the old
+                      // timeline.
+                      if (replica == nullptr || (group_id != kControlGroup && workers_.owner(group_id).is_recovering()))
                         return done({.status = Status(ErrorCode::kNotLeader, "no such group here")});
                       const MonoTime deadline = workers_.owner(group_id).loop().now() + shared_.options.request_timeout;
                       replica->submit({.request = std::move(request),
@@ -255,6 +281,8 @@ Status PeerServer::on_routed_read(const Connection& connection, const net::Frame
     if (Status status = api::OwnedReadReply::encode(reply, body); !status.ok()) {
       body.clear();
       (void)api::OwnedReadReply::encode({.status = std::move(status)}, body);
+    } else if (reply.status.ok()) {
+      api::append_lineage(body, reply.position, {});
     }
     answer.read(std::move(body));
   };
@@ -263,7 +291,9 @@ Status PeerServer::on_routed_read(const Connection& connection, const net::Frame
   workers_.on_owner(group_id, connection->loop(), [this, group_id, read = std::move(read)]() mutable {
     read.deadline = workers_.owner(group_id).loop().now() + shared_.options.request_timeout;
     Replica* replica = workers_.owner(group_id).find(group_id);
-    if (replica == nullptr) return read.done({.status = Status(ErrorCode::kNotLeader, "no such group here")});
+    if (replica == nullptr || !replica->has_state()) {
+      return read.done({.status = Status(ErrorCode::kNotLeader, "no such group here")});
+    }
     replica->submit(std::move(read));
   });
   return {};

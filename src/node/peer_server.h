@@ -29,6 +29,8 @@ class PeerServer final : public net::PeerReceiver {
   using Connection = std::shared_ptr<net::PeerConnection>;
 
   Status check_member(const net::Hello& theirs);
+  // Stops serving, because the greeting says that a later recovery has removed this node.
+  void on_superseded(const net::Hello& theirs);
   Status on_raft(const Connection& connection, std::string_view body);
   Status on_write(const Connection& connection, const net::FrameMessage& message);
   Status on_outcomes(const Connection& connection, const net::FrameMessage& message);

@@ -77,7 +77,7 @@ void RemoteWrites::on_result(Term term, uint64_t number, const Result<std::strin
     MonoTime& deadline = sent->second.pending.waiter.deadline;
     const Micros next_leader = kElectionsAwaited * worker_.options().election_timeout_max;
     deadline = std::min(deadline, worker_.loop().now() + next_leader);
-  } else if (code != ErrorCode::kWrongShard && client::worth_another_try(code)) {
+  } else if (code != ErrorCode::kWrongShard && client::worth_another_try(reply.status)) {
     // The leader has not proposed it. It goes to the next one, or to the same one a little later.
     leader_ = kNobody;
     unsent_.insert(sent_.extract(sent));

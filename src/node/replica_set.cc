@@ -166,7 +166,8 @@ void ReplicaSet::ask_to_leave(GroupId group) {
     stay(group);
   };
   auto answered = std::make_shared<decltype(told)>(std::move(told));
-  worker.loop().call_after(kAskWait, [answered] { (*answered)(Status(ErrorCode::kTimeout, "no answer in time")); });
+  worker.loop().call_after(kAskWait + 2 * worker.distances().farthest(),
+                           [answered] { (*answered)(Status(ErrorCode::kTimeout, "no answer in time")); });
   routers_[workers_.index_of(group)]->ask_to_leave(group, [answered](const Result<Term>& left) { (*answered)(left); });
 }
 

@@ -6,6 +6,8 @@
 #include <utility>
 #include <vector>
 
+#include "api/copies.h"
+#include "api/errors.h"
 #include "api/limits.h"
 #include "base/overloaded.h"
 #include "base/probe.h"
@@ -28,11 +30,14 @@ Status no_route(const std::string& refusal) {
 }
 
 // Adds to the answer for all groups what one of them says, except for its keys.
-void merge(api::ReadReply& all, const api::ReadReply& part) {
+void merge(api::ReadReply& all, std::vector<api::Position>& positions, const api::ReadReply& part) {
+  positions.insert(positions.end(), part.positions().begin(), part.positions().end());
+  all.parts = positions;
   if (!part.status.ok()) all.status = part.status;
   all.count += part.count;
   all.clock = std::max(all.clock, part.clock);
   if (part.position.version > all.position.version) all.position = part.position;
+  all.position.config = {};  // alone, it must not let other groups serve a read
   const bool is_first = all.served == api::Consistency::kDefault;
   all.age = is_first ? part.age : all.age && part.age ? std::max(all.age, part.age) : std::nullopt;
   if (is_first || part.served != api::Consistency::kLinearizable) all.served = part.served;
@@ -66,6 +71,11 @@ MonoTime Router::new_deadline(MonoTime wanted) const {
 Replica* Router::local_replica(GroupId group) {
   Replica* const found = worker_.find(group);
   return found != nullptr && found->takes_requests(worker_.loop().now()) ? found : nullptr;
+}
+
+Replica* Router::readable_replica(GroupId group) {
+  Replica* const found = local_replica(group);
+  return found != nullptr && found->has_state() ? found : nullptr;
 }
 
 bool Router::is_on_this_node(GroupId group) const { return worker_.cluster_state()->has_replica(group, self_); }
@@ -148,6 +158,7 @@ void Router::reroute(WaitingRead read) {
 // --- Writes ----------------------------------------------------------------------------------------------------------
 
 void Router::write(const api::WriteRequest& request, api::WriteDone done) {
+  if (request.durability != ReplicationMode::kAsync) return write_durably(request, std::move(done));
   if (worker_.is_closed()) return answer_later(worker_.loop(), std::move(done), {.status = worker_.why_closed()});
   if (is_dropped(request.keyspace)) return answer_later(worker_.loop(), std::move(done), {.status = dropped()});
   if (Status status = client::check_session(request); !status.ok()) {
@@ -159,6 +170,32 @@ void Router::write(const api::WriteRequest& request, api::WriteDone done) {
   }
   std::vector<api::Command> memory;
   write_complete(complete(request, memory), std::move(done));
+}
+
+void Router::write_durably(api::WriteRequest request, api::WriteDone done) {
+  const ReplicationMode durability = std::exchange(request.durability, ReplicationMode::kAsync);
+  if (!worker_.is_closed() && !routes().empty() &&
+      worker_.cluster_state()->topology->standbys_of(kControlGroup).empty()) {
+    return answer_later(
+        worker_.loop(), std::move(done),
+        {.status = api::no_replicas("the durability needs one, and the cluster has none: 'fluxctl node add "
+                                    "NAME=HOST:PORT --role standby'")});
+  }
+  write(request, [this, alive = alive_, durability, deadline = new_deadline(request.deadline),
+                  done = std::move(done)](api::WriteReply reply) mutable {
+    api::CopiesWanted wanted{.positions = {}, .copies = 0, .durability = durability, .deadline = deadline};
+    for (const api::Position& position : reply.positions()) {
+      if (position.index != Index()) wanted.positions.push_back(position);
+    }
+    if (!*alive || !reply.status.ok() || wanted.positions.empty()) return done(std::move(reply));
+    const auto now = [this, alive] { return *alive ? worker_.loop().now() : MonoTime::infinite(); };
+    api::await_copies(*this, wanted, now,
+                      [reply = std::move(reply), done = std::move(done)](const api::CopiesFound& found) mutable {
+                        if (found.are_enough) return done(std::move(reply));
+                        done({.status = Status(ErrorCode::kOutcomeUnknown,
+                                               "the write is committed, but the standbys did not confirm it in time")});
+                      });
+  });
 }
 
 api::WriteRequest Router::complete(api::WriteRequest request, std::vector<api::Command>& memory) {
@@ -306,18 +343,35 @@ void Router::read(const api::ReadRequest& request, api::ReadDone done) {
   }
   const client::RoutingMap& map = routes();
   if (is_dropped(request.keyspace)) return answer_later(worker_.loop(), std::move(done), dropped());
-  const bool is_for_any =
-      std::holds_alternative<api::ScanRequest>(request.what) || std::holds_alternative<api::FeedRequest>(request.what);
+  if (!request.after.empty()) {
+    if (Status status = check_positions(request); !status.ok())
+      return answer_later(worker_.loop(), std::move(done), std::move(status));
+  }
+  const bool is_for_any = std::holds_alternative<api::ScanRequest>(request.what) ||
+                          std::holds_alternative<api::FeedRequest>(request.what) ||
+                          std::holds_alternative<api::CopiesRequest>(request.what);
   if (map.groups().size() == 1 && !is_for_any) {
-    if (Replica* replica = local_replica(map.groups().front())) return replica->read(request, std::move(done));
+    if (Replica* replica = readable_replica(map.groups().front())) return replica->read(request, std::move(done));
   }
   if (const auto* get = std::get_if<api::GetRequest>(&request.what)) {
     const GroupId single = client::single_group(map, request.keyspace, *get);
     if (single != kNoGroup) {
-      if (Replica* replica = local_replica(single)) return replica->read(request, std::move(done));
+      if (Replica* replica = readable_replica(single)) return replica->read(request, std::move(done));
     }
   }
   route(WaitingRead(request, std::move(done), new_deadline(request.deadline)));
+}
+
+Status Router::check_positions(const api::ReadRequest& request) const {
+  const ClusterState& known = *worker_.cluster_state();
+  for (const api::Position& position : request.after) {
+    // An older release could not decode the read. A node that is starting does not know the version yet.
+    if (position.config != ConfigNum() && known.version < kVersion2 && !routes().empty()) {
+      return check_version_reached(kVersion2, known.version);
+    }
+    FLUX_RETURN_IF_ERROR(known.check_kept(position));
+  }
+  return {};
 }
 
 void Router::route(WaitingRead read) {
@@ -326,6 +380,11 @@ void Router::route(WaitingRead read) {
   const api::ReadRequest request = read.view(read_keys_);
   if (is_dropped(request.keyspace)) return read.done({.status = dropped()});
   const auto keep = [&] { return std::make_shared<WaitingRead>(std::move(read)); };
+  const auto send_if_alive = [&](GroupId id) {
+    const ctrl::Group* const group = worker_.cluster_state()->config->group(id);
+    if (group != nullptr && group->alive()) return send(id, std::move(read));
+    answer_later(worker_.loop(), std::move(read.done), {ErrorCode::kNotFound, "the group is gone"});
+  };
   std::visit(Overloaded{
                  [&](const api::GetRequest& get) {
                    const GroupId single = client::single_group(map, request.keyspace, get);
@@ -342,10 +401,11 @@ void Router::route(WaitingRead read) {
                  },
                  [&](const api::CountRequest&) { count(request, read.deadline, std::move(read.done)); },
                  [&](const api::RandomKeyRequest&) { random_key(request, 0, read.deadline, std::move(read.done)); },
-                 [&](const api::FeedRequest& feed) {
-                   const ctrl::Group* const group = worker_.cluster_state()->config->group(feed.group);
-                   if (group != nullptr && group->alive()) return send(feed.group, std::move(read));
-                   answer_later(worker_.loop(), std::move(read.done), {ErrorCode::kNotFound, "the group is gone"});
+                 [&](const api::FeedRequest& feed) { send_if_alive(feed.group); },
+                 [&](const api::CopiesRequest& copies) {
+                   if (worker_.cluster_state()->version >= kVersion2) return send_if_alive(copies.group);
+                   answer_later(worker_.loop(), std::move(read.done),
+                                {ErrorCode::kUnsupported, "the cluster has version 1"});
                  },
              },
              request.what);
@@ -360,6 +420,7 @@ void Router::get_from_many(const api::ReadRequest& request, MonoTime deadline, a
   struct Gather {
     std::vector<std::unique_ptr<api::OwnedReadReply>> replies;
     std::vector<api::Item> items;
+    std::vector<api::Position> positions;
     api::ReadReply reply;
     size_t left;
     api::ReadDone done;
@@ -371,7 +432,7 @@ void Router::get_from_many(const api::ReadRequest& request, MonoTime deadline, a
   std::vector<std::pair<GroupId, WaitingRead>> reads;
   for (client::ReadPart& part : *parts) {
     auto back = [gather, places = std::move(part.places)](const api::ReadReply& answer) {
-      merge(gather->reply, answer);
+      merge(gather->reply, gather->positions, answer);
       gather->replies.push_back(std::make_unique<api::OwnedReadReply>(answer));
       const api::ReadReply& owned = gather->replies.back()->view();
       for (size_t i = 0; i < places.size() && i < owned.items.size(); ++i) gather->items[places[i]] = owned.items[i];
@@ -412,12 +473,13 @@ void Router::count(const api::ReadRequest& request, MonoTime deadline, api::Read
     api::ReadReply reply;
     size_t left;
     api::ReadDone done;
+    std::vector<api::Position> positions = {};
   };
   const std::vector<GroupId> groups = routes().groups_of(request.keyspace);
   auto gather = std::make_shared<Gather>(Gather{.reply = {}, .left = groups.size(), .done = std::move(done)});
   for (const GroupId group : groups) {
     auto back = [gather](const api::ReadReply& answer) {
-      merge(gather->reply, answer);
+      merge(gather->reply, gather->positions, answer);
       if (--gather->left == 0) gather->done(gather->reply);
     };
     send(group, WaitingRead(request, std::move(back), deadline));
@@ -444,12 +506,11 @@ void Router::random_key(api::ReadRequest request, size_t tried, MonoTime deadlin
 }
 
 void Router::send(GroupId group, WaitingRead read) {
-  if (Replica* replica = local_replica(group); replica != nullptr) {
+  if (Replica* replica = readable_replica(group); replica != nullptr) {
     // A follower learns only from the leader's next message what is committed. Whoever watches a feed would notice.
+    const bool wants_leader = read.copies() != nullptr || (read.feed() != nullptr && read.attempts == 0);
     const NodeId leader = replica->core().leader();
-    if (read.feed() == nullptr || read.attempts > 0 || leader == self_ || leader == kNobody) {
-      return replica->submit(std::move(read));
-    }
+    if (!wants_leader || leader == self_ || leader == kNobody) return replica->submit(std::move(read));
     leader_cache_.answered(group, leader, true);
     return send_to_peer(group, std::move(read));
   }
@@ -464,11 +525,18 @@ void Router::send(GroupId group, WaitingRead read) {
 }
 
 void Router::send_to_peer(GroupId group, WaitingRead read) {
-  const NodeId target = choose_peer(group);
+  const api::ReadRequest request = read.view(read_keys_);
+  const ClusterState& known = *worker_.cluster_state();
+  NodeId near = read.attempts > 0 || !client::is_weak(request)
+                    ? kNobody
+                    : client::nearest_replica(known.config->group(group), *known.topology, worker_.options().site,
+                                              self_, self_.value());
+  if (known.silent.contains(near)) near = kNobody;
+  const NodeId target = near != kNobody ? near : choose_peer(group);
   if (target == kNobody) return reroute(std::move(read));
   std::string body;
   Encoder(body).id(group);
-  if (Status status = api::OwnedRead::encode(read.view(read_keys_), body); !status.ok()) {
+  if (Status status = api::OwnedRead::encode(request, body); !status.ok()) {
     return answer_later(worker_.loop(), std::move(read.done), std::move(status));
   }
   // If the host of that node is gone, no connection is reset: after some silence, another node is asked. A read may
@@ -479,7 +547,8 @@ void Router::send_to_peer(GroupId group, WaitingRead read) {
     bool over = false;
   };
   const Micros left = std::max(read.deadline - worker_.loop().now(), Micros(0));
-  const Micros patience = std::min(left, worker_.options().election_timeout_min * (1 << std::min(read.attempts, 4U)));
+  const Micros patience = std::min(left, worker_.options().election_timeout_min * (1 << std::min(read.attempts, 4U)) +
+                                             3 * worker_.distances().farthest());
   auto asked = std::make_shared<Asked>(Asked{.read = std::move(read), .silence = {}});
   const auto ask_another = [this, group, target, asked] {
     leader_cache_.answered(group, target, false);
@@ -491,7 +560,8 @@ void Router::send_to_peer(GroupId group, WaitingRead read) {
     ask_another();
   });
   worker_.call(target, PeerMessage::kRoutedRead, body,
-               [this, alive = alive_, group, target, asked, ask_another](const Result<std::string_view>& answer) {
+               [this, alive = alive_, group, target, is_near = near != kNobody, asked,
+                ask_another](const Result<std::string_view>& answer) {
                  if (!*alive || std::exchange(asked->over, true)) return;
                  worker_.loop().cancel(asked->silence);
                  api::OwnedReadReply reply;
@@ -499,8 +569,8 @@ void Router::send_to_peer(GroupId group, WaitingRead read) {
                  Status status = answer.status();
                  if (answer.ok()) status = reply.decode(*answer);
                  if (status.ok()) status = reply.view().status;
-                 if (client::worth_another_try(status.code()) || !answer.ok()) return ask_another();
-                 leader_cache_.answered(group, target, true);
+                 if (client::worth_another_try(status) || !answer.ok()) return ask_another();
+                 if (!is_near) leader_cache_.answered(group, target, true);
                  if (!status.ok()) return asked->read.done({.status = status});
                  asked->read.done(reply.view());
                });
@@ -509,7 +579,7 @@ void Router::send_to_peer(GroupId group, WaitingRead read) {
 // --- Moves of shards ---
 
 void Router::pull_shard(GroupId source, const kv::ExportRequest& request, ReconcilerHost::Pulled done) {
-  if (Replica* replica = local_replica(source); replica != nullptr) {
+  if (Replica* replica = readable_replica(source); replica != nullptr) {
     return done(export_shard(*replica, worker_.options().limits, request));
   }
   const NodeId target = choose_peer(source);

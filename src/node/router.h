@@ -76,12 +76,16 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   uint64_t epoch_of(GroupId group) const;
   // Begins an epoch if the last write to the group took the other way.
   void note_way(GroupId group, bool is_local);
+  // Writes, and then waits for the standbys.
+  void write_durably(api::WriteRequest request, api::WriteDone done);
   // --- LaneHost
   uint64_t epoch_of(const WaitingWrite& write) override;
   void send_now(WaitingWrite write) override { route(std::move(write)); }
   void send_after_pause(WaitingWrite write) override;
   // --- Reads
   void route(WaitingRead read);
+  // An error if this node cannot serve a read after its positions.
+  Status check_positions(const api::ReadRequest& request) const;
   void get_from_many(const api::ReadRequest& request, MonoTime deadline, api::ReadDone done);
   void scan(const api::ReadRequest& request, MonoTime deadline, api::ReadDone done);
   void count(const api::ReadRequest& request, MonoTime deadline, api::ReadDone done);
@@ -90,6 +94,8 @@ class Router final : public api::KvService, public Routing, private LaneHost {
 
   // The replica on this worker, if it takes requests.
   Replica* local_replica(GroupId group);
+  // The same, if it has its first snapshot.
+  Replica* readable_replica(GroupId group);
   // Whether this node has a replica, on any of its workers.
   bool is_on_this_node(GroupId group) const;
   // Returns the node to ask for a group; kNobody if none is known.

@@ -78,6 +78,8 @@ Status Worker::add_replica(GroupId id, Opening opening) {
   FLUX_RETURN_IF_ERROR(added.start(shared_.identity.node, first, opening.promised,
                                    shared_.identity.last_term_of_version_0(id, opening.born)));
   added.set_low_traffic(low_traffic_ && id != kControlGroup);
+  added.set_distances(distances_);
+  inform(added);
   by_id_.emplace(id, &added);
   replicas_.emplace(id, std::move(replica));
   if (opening.system == nullptr) reconcilers_.emplace(id, std::make_unique<GroupReconciler>(*this, added));
@@ -119,13 +121,49 @@ Status Worker::remove_replica(GroupId id) {
 void Worker::set_cluster_state(ClusterStatePtr cluster_state) {
   cluster_state_ = std::move(cluster_state);
   is_closed_ = cluster_state_->upkeep->restore || is_recovering();
-  keep_log_for_backups();
+  for (const auto& [id, replica] : replicas_) inform(*replica);
+  keep_log();
   peers_.refresh();
   for (const auto& [id, reconciler] : reconcilers_) reconciler->reconcile();
   if (routing_ != nullptr) routing_->retry_waiting();
 }
 
+void Worker::inform(Replica& replica) const {
+  const ClusterState& known = *cluster_state_;
+  const auto progress = known.progress.find(replica.id());
+  replica.facts.newest = known.version >= kVersion2 ? known.config->num : ConfigNum();
+  replica.facts.changed = progress != known.progress.end() ? progress->second.changed : known.config->num;
+  replica.facts.timeline = known.upkeep->recoveries;
+  replica.set_tells_applied(!known.topology->votes(shared_.identity.node));
+}
+
+// Small changes are noise, and each change makes the followers draw a new election timeout.
+void Worker::measure_distances() {
+  constexpr int kNoiseShare = 8;
+  const api::Topology& topology = *cluster_state_->topology;
+  raft::Distances next;
+  for (const auto& [peer, measured] : peers_.round_trips()) {
+    const Micros known = distances_.to(peer);
+    if (measured < raft::Distances::kRoundTripMin) continue;
+    next.round_trips[peer] = std::chrono::abs(measured - known) * kNoiseShare < known ? known : measured;
+  }
+  for (const std::string& region : topology.leader_regions) {
+    for (const auto& [node, site] : topology.sites) {
+      if (site.region == region) next.preferred.push_back(node);
+    }
+  }
+  if (next == distances_) return;
+  distances_ = std::move(next);
+  for (const auto& [id, replica] : replicas_) replica->set_distances(distances_);
+}
+
 Status Worker::why_closed() const {
+  if (shared_.known_peers.is_superseded()) {
+    return {
+        ErrorCode::kUnavailable,
+        "the cluster has gone on without this node, on a later timeline. Use the promoted nodes. 'fluxctl wal lost' "
+        "shows the writes that only this data directory has"};
+  }
   if (!is_recovering()) return api::loading();
   if (!shared_.known_peers.stored_fence().is_open()) return {ErrorCode::kUnavailable, "the node is catching up"};
   return {ErrorCode::kUnavailable, "a recovery has begun; repeat 'fluxctl recover' to end it"};
@@ -142,7 +180,7 @@ void Worker::transfer(GroupId id, NodeId target, api::AdminDone done) {
   if (!replica->leads()) return done(Status(ErrorCode::kNotLeader, "leadership has moved; try again"));
   for (const raft::PeerStatus& peer : replica->core().peers(loop_.now())) {
     const uint64_t missing = replica->core().last_index() - peer.match;
-    if (peer.id != target || missing <= kNewLeaderLagMax) continue;
+    if (peer.id != target || peer.lacks_little) continue;
     return done(Status(
         ErrorCode::kPrecondition,
         fmt::format("node {} lacks {} entries of group {}; try again once it has caught up", target, missing, id)));
@@ -310,6 +348,8 @@ void Worker::checked(Replica& replica) { checks_->take(replica); }
 
 void Worker::restarted(Replica& replica) {
   replica.set_low_traffic(low_traffic_ && replica.id() != kControlGroup);
+  replica.set_distances(distances_);
+  inform(replica);
   shared_.persister.kick(loop_);
 }
 
@@ -359,14 +399,16 @@ void Worker::measure_memory() {
   if (shared_.world.memory_used) shared_.admission.set_memory_used(shared_.world.memory_used());
 }
 
-void Worker::keep_log_for_backups() {
+void Worker::keep_log() {
   const auto& backups = cluster_state_->upkeep->backups;
-  if (backups.empty() && !keeps_log_) return;
+  const bool for_silent = cluster_state_->topology->is_in_use();
+  if (backups.empty() && !for_silent && !keeps_log_) return;
   const uint64_t usual = options().engine == EngineKind::kMemory ? log_growth(shared_.admission.memory_used()) : 0;
   const uint64_t bytes = shared_.wal.stats().segments_live * options().wal_segment_bytes;
   const bool has_room = bytes <= options().log_keep_bytes + std::max(usual, options().snapshot_log_bytes);
-  keeps_log_ = false;
+  keeps_log_ = for_silent;
   for (const auto& [id, replica] : replicas_) {
+    replica->facts.keeps_log_for_silent = for_silent && has_room;
     replica->backups_need_after.clear();
     for (const auto& [repository, report] : backups) {
       const bool is_alive = report.is_continuous || loop_.wall_now() < report.reported + kBackupSilenceMaxMs;
@@ -397,10 +439,12 @@ void Worker::on_tick() {
   peers_.refresh();
   if (ticks_ % 4 == 0) {
     measure_memory();
+    measure_distances();
     checks_->drop_unwanted();
-    keep_log_for_backups();
+    keep_log();
     uint64_t more = options().engine == EngineKind::kMemory ? log_growth(shared_.admission.memory_used()) : 0;
-    if (!cluster_state_->upkeep->backups.empty()) more += options().log_keep_bytes;
+    if (!cluster_state_->upkeep->backups.empty() || cluster_state_->topology->is_in_use())
+      more += options().log_keep_bytes;
     shared_.wal.allow_more_segments(more / options().wal_segment_bytes);
     uint64_t turn = ticks_ / 4;
     for (const auto& [id, reconciler] : reconcilers_) {

@@ -93,7 +93,8 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   Routing& routing() { return *routing_; }
   void set_cluster_state(ClusterStatePtr cluster_state);
   Rng fork_rng() { return rng_.fork(); }
-  // Whether requests of clients are refused, during a whole restore or a recovery.
+  // Whether requests of clients are refused, during a whole restore or a recovery, or after one that has removed this
+  // node.
   bool is_closed() const { return is_closed_; }
   Status why_closed() const;
 
@@ -133,7 +134,10 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   void forward_write(const WriteForward& write, PeerReply reply) override;
   const ClusterStatePtr& cluster_state() const override { return cluster_state_; }
   const NodeOptions& options() const { return shared_.options; }
-  bool is_recovering() const override { return shared_.known_peers.fence() != cluster_state_->upkeep->recovery; }
+  const raft::Distances& distances() const override { return distances_; }
+  bool is_recovering() const override {
+    return shared_.known_peers.fence() != cluster_state_->upkeep->recovery || shared_.known_peers.is_superseded();
+  }
   std::string refusal() const override { return shared_.registry.refusal(); }
 
  private:
@@ -199,8 +203,11 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   void rearm(Replica& replica);
   void on_tick();
   void measure_memory();
-  // Tells the replicas which entries backups still need.
-  void keep_log_for_backups();
+  // Tells the replicas which entries backups and silent followers still need.
+  void keep_log();
+  // Tells a replica what it must know of the cluster state.
+  void inform(Replica& replica) const;
+  void measure_distances();
   // Asks other nodes for the time.
   void ask_clock(NodeId peer);
   void compare_clocks();
@@ -237,7 +244,8 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   std::unique_ptr<scrub::Checks> checks_;
   std::unique_ptr<scrub::Repairs> repairs_;
   MonoTime copies_from_;
-  bool keeps_log_ = false;    // a replica keeps entries for a backup
+  bool keeps_log_ = false;  // a replica keeps entries for a backup, or for silent followers
+  raft::Distances distances_;
   bool low_traffic_ = false;  // the worker has many replicas, which therefore send fewer messages
 
   std::vector<Replica*> awake_;  // have something to do in the next round

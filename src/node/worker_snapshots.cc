@@ -55,7 +55,8 @@ class Sending : public std::enable_shared_from_this<Sending> {
   }
 
  private:
-  static constexpr size_t kUnderWayMax = 4;
+  // On a long link more chunks are under way, but each call adds at most this many, so that it does not hold the loop.
+  static constexpr size_t kChunksAtOnce = 4;
 
   // A replica that has stopped may have a wrong state, which must not spread (etcd#14828).
   Status check_sender() const {
@@ -68,7 +69,8 @@ class Sending : public std::enable_shared_from_this<Sending> {
     if (done_) return;
     if (acked_ >= snapshot_.bytes) return finish({});
     if (Status status = check_sender(); !status.ok()) return finish(status);
-    while (under_way_ < kUnderWayMax && next_ < snapshot_.bytes) {
+    const uint64_t window = raft::window_bytes(worker_.distances().to(to_), kChunksAtOnce * chunk_bytes_);
+    for (size_t sent = 0; sent < kChunksAtOnce && next_ - acked_ < window && next_ < snapshot_.bytes; ++sent) {
       const Result<std::string> bytes =
           file_->read_at(next_, std::min<uint64_t>(chunk_bytes_, snapshot_.bytes - next_));
       if (!bytes.ok() || bytes->empty()) {
@@ -77,9 +79,7 @@ class Sending : public std::enable_shared_from_this<Sending> {
       }
       const SnapshotChunk chunk{.group = group_, .last = snapshot_.meta.last, .offset = next_, .bytes = *bytes};
       next_ += bytes->size();
-      ++under_way_;
       call(PeerMessage::kSnapshotChunk, write_fields(chunk), [this, size = bytes->size()](std::string_view) {
-        --under_way_;
         acked_ += size;
         worker_.snapshot_sent(group_, to_, acked_, snapshot_.bytes);
         send_more();
@@ -118,7 +118,6 @@ class Sending : public std::enable_shared_from_this<Sending> {
   std::unique_ptr<env::File> file_;
   uint64_t next_ = 0;
   uint64_t acked_ = 0;
-  size_t under_way_ = 0;
   bool done_ = false;
 };
 

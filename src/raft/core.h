@@ -36,16 +36,16 @@
 #include "base/rng.h"
 #include "base/status.h"
 #include "base/types.h"
+#include "raft/distances.h"
 #include "raft/event.h"
 #include "raft/log.h"
+#include "raft/log_marks.h"
 #include "raft/membership.h"
 #include "raft/message.h"
 #include "raft/options.h"
 #include "raft/progress.h"
 #include "raft/restore.h"
 #include "raft/update.h"
-#include "raft/distances.h"
-#include "raft/log_marks.h"
 
 namespace flux::raft {
 
@@ -259,7 +259,8 @@ class Core {
   Micros wait_for_turn(NodeId gone) const;
   bool lacks_little(const Progress& peer, MonoTime now) const;
   bool is_window_full(const Progress& peer) const {
-    return peer.inflight.full(options_.inflight_messages_max, window_bytes(peer.round_trip, options_.inflight_bytes_max));
+    return peer.inflight.full(options_.inflight_messages_max,
+                              window_bytes(peer.round_trip, options_.inflight_bytes_max));
   }
   // A request of a follower takes two round trips, and may have to wait for as long again.
   Micros with_round_trips(Micros timeout) const { return timeout + 4 * farthest_; }

@@ -1,5 +1,5 @@
-// Long links. Random delays cannot keep candidates apart if a vote takes longer than they differ, so the voters campaign
-// in an order that all of them know. Only timing changes; the promises that leases rely on do not.
+// Long links. Random delays cannot keep candidates apart if a vote takes longer than they differ, so the voters
+// campaign in an order that all of them know. Only timing changes; the promises that leases rely on do not.
 #include <algorithm>
 #include <utility>
 

@@ -172,7 +172,8 @@ void Core::set_leader(NodeId leader) {
 void Core::draw_election_timeout() {
   if (const Micros round_trip = voters_round_trip(leader_); round_trip != Micros(0)) {
     // The first voter waits as long as the first of two does by chance. A candidate also needs time for its answers.
-    const Micros first = options_.election_timeout_min + (options_.election_timeout_max - options_.election_timeout_min) / 3;
+    const Micros first =
+        options_.election_timeout_min + (options_.election_timeout_max - options_.election_timeout_min) / 3;
     const Micros jitter(static_cast<int64_t>(rng_.below(static_cast<uint64_t>(round_trip.count()) / 4)));
     election_timeout_ = first + wait_for_turn(leader_) + jitter + (leader_ == kNobody ? round_trip : Micros(0));
     return;
@@ -239,7 +240,8 @@ void Core::on_leader_gone(NodeId node) {
   FLUX_PROBE("the leader's connection breaks");
   trace("leader {} is gone -> forget it", node);
   set_leader(kNobody);
-  const Micros by_chance(static_cast<int64_t>(rng_.between(0, static_cast<uint64_t>(options_.leader_gone_delay_max.count()))));
+  const Micros by_chance(
+      static_cast<int64_t>(rng_.between(0, static_cast<uint64_t>(options_.leader_gone_delay_max.count()))));
   const Micros delay = voters_round_trip(node) == Micros(0) ? by_chance : wait_for_turn(node);
   election_deadline_ = std::min(election_deadline_, now_ + delay);
 }

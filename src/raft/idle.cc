@@ -50,8 +50,8 @@ bool Core::idles() const {
 }
 
 bool Core::is_heard(const Progress& peer, MonoTime now) const {
-  return peer.answered && now - std::max(peer.heard, awake_since_) <
- options_.election_timeout_max + patience_asked() + peer.round_trip;
+  return peer.answered &&
+         now - std::max(peer.heard, awake_since_) < options_.election_timeout_max + patience_asked() + peer.round_trip;
 }
 
 // Rounded, so that all groups of a node send their heartbeats in the same turns and frames.

@@ -31,7 +31,8 @@ Lag LogMarks::lag_behind(Index has, MonoTime now) const {
   // The sizes of older entries are not known, so the average of this term stands for them.
   const bool is_older = next == marks_.begin();
   const Mark& from = is_older ? *next : *std::prev(next);
-  const Mark to = is_older || next == marks_.end() ? Mark{.first = last_ + 1, .at = now, .bytes_before = bytes_} : *next;
+  const Mark to =
+      is_older || next == marks_.end() ? Mark{.first = last_ + 1, .at = now, .bytes_before = bytes_} : *next;
   const uint64_t average = (to.bytes_before - from.bytes_before) / (to.first - from.first);
   return {.entries = last_ - has,
           .bytes = bytes_ - to.bytes_before + average * (to.first - (has + 1)),

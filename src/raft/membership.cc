@@ -227,7 +227,8 @@ Result<Membership> apply_change(const Membership& current, const ConfigChange& c
   FLUX_CHECK(since > Index(0));
   if (change.is_forced) return force_rule(current, change);
   if (current.is_changing()) return refuse(ErrorCode::kPrecondition, "a joint membership change is under way");
-  if (change.steps.empty() && !change.rule) return refuse(ErrorCode::kInvalidArgument, "the membership change has no steps");
+  if (change.steps.empty() && !change.rule)
+    return refuse(ErrorCode::kInvalidArgument, "the membership change has no steps");
   if (change.context.size() > kConfigContextBytesMax) {
     return refuse(ErrorCode::kTooLarge, "the context of the membership change is too large");
   }

@@ -5,17 +5,17 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
-#include <optional>
 
 #include "base/bytes.h"
 #include "base/codec.h"
 #include "base/log_entry.h"
 #include "base/status.h"
-#include "raft/node_set.h"
 #include "raft/commit_rule.h"
+#include "raft/node_set.h"
 
 namespace flux::raft {
 
@@ -92,7 +92,7 @@ struct ConfigStep {
 // All steps take effect together: in one entry if at most one voter changes, otherwise through a joint membership.
 struct ConfigChange {
   std::vector<ConfigStep> steps;
-  SharedBytes context;  // opaque; stored in the entry, see decode_config()
+  SharedBytes context;                  // opaque; stored in the entry, see decode_config()
   std::optional<CommitRule> rule = {};  // none: the rule stays
   // The change does not wait for the standbys of the old rule, nor for an earlier change. It must have no steps.
   bool is_forced = false;

@@ -94,7 +94,7 @@ struct ReadIndex {
 struct ReadIndexResult {
   uint64_t context = 0;
   bool ok = false;
-  Index index;  // ok only
+  Index index;                  // ok only
   bool lacks_standbys = false;  // why it is not ok
   bool operator==(const ReadIndexResult&) const = default;
 };

@@ -40,8 +40,11 @@ void Core::on_message(const Message& message, Append& append) {
     return;
   }
 
-  AppendResult result{.accepted = false, .index = append.prev.index, .round = append.round, .since = append.since,
- .applied = applied_to_tell()};
+  AppendResult result{.accepted = false,
+                      .index = append.prev.index,
+                      .round = append.round,
+                      .since = append.since,
+                      .applied = applied_to_tell()};
   const auto accept_up_to = [&](Index index) {
     result.accepted = true;
     result.index = index;

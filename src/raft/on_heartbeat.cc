@@ -9,7 +9,8 @@ void Core::on_message(const Message& message, const Heartbeat& heartbeat) {
   patience_ = heartbeat.patience;
   reset_election_timer();
   if (heartbeat.wants_reply) {
-    send(message.from, HeartbeatResult{.round = heartbeat.round, .since = heartbeat.since, .applied = applied_to_tell()});
+    send(message.from,
+         HeartbeatResult{.round = heartbeat.round, .since = heartbeat.since, .applied = applied_to_tell()});
   }
   if (installing_) return;
   if (heartbeat.commit > log_.last().index) return drop(message, "commits an entry that is not in our log");

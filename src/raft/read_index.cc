@@ -23,7 +23,8 @@ void Core::on_read_requested(const ReadRequested& request) {
   if (pending >= options_.reads_pending_max) return refuse_read(ErrorCode::kOverloaded, "too many reads are waiting");
   const MonoTime deadline = now_ + with_round_trips(options_.read_timeout);
   if (lacks_standbys(now_)) {
-    return answer_read({.ticket = request.ticket, .from = kNobody, .context = 0, .deadline = deadline}, no_standby(), true);
+    return answer_read({.ticket = request.ticket, .from = kNobody, .context = 0, .deadline = deadline}, no_standby(),
+                       true);
   }
   if (role_ == Role::kLeader) {
     if (request.mode == ReadMode::kLease && lease_valid(now_)) {
@@ -46,8 +47,10 @@ void Core::on_message(const Message& message, const ReadIndex& read) {
   if (role_ != Role::kLeader) return reject();
   if (!progress_.contains(message.from)) return drop(message, "not a member");
   if (reads_waiting_.size() + reads_confirming_.size() >= options_.reads_pending_max) return reject();
-  const PendingRead pending{
-      .ticket = 0, .from = message.from, .context = read.context, .deadline = now_ + with_round_trips(options_.read_timeout)};
+  const PendingRead pending{.ticket = 0,
+                            .from = message.from,
+                            .context = read.context,
+                            .deadline = now_ + with_round_trips(options_.read_timeout)};
   if (lacks_standbys(now_)) return answer_read(pending, no_standby(), true);
   end_idling();
   reads_waiting_.push_back(pending);
@@ -61,7 +64,8 @@ void Core::on_message(const Message& message, const ReadIndexResult& result) {
   if (message.from != leader_) return drop(message, "not from our leader");
   for (const uint64_t ticket : found->tickets) {
     const Status status = result.ok ? Status() : Status(ErrorCode::kUnavailable, "the leader could not confirm");
-    out_.reads.push_back({.ticket = ticket, .status = status, .index = result.index, .lacks_standbys = result.lacks_standbys});
+    out_.reads.push_back(
+        {.ticket = ticket, .status = status, .index = result.index, .lacks_standbys = result.lacks_standbys});
   }
   reads_forwarded_count_ -= found->tickets.size();
   reads_forwarded_.erase(found);
@@ -118,9 +122,14 @@ void Core::confirm_reads() {
 void Core::answer_read(const PendingRead& read, Status status, bool lacks_standbys) {
   const bool ok = status.ok();
   if (read.from == kNobody) {
-    out_.reads.push_back({.ticket = read.ticket, .status = std::move(status), .index = ok ? read.index : Index(0), .lacks_standbys = lacks_standbys});
+    out_.reads.push_back({.ticket = read.ticket,
+                          .status = std::move(status),
+                          .index = ok ? read.index : Index(0),
+                          .lacks_standbys = lacks_standbys});
   } else {
-    send(read.from, ReadIndexResult{.context = read.context, .ok = ok, .index = ok ? read.index : Index(0), .lacks_standbys = lacks_standbys});
+    send(read.from,
+         ReadIndexResult{
+             .context = read.context, .ok = ok, .index = ok ? read.index : Index(0), .lacks_standbys = lacks_standbys});
     if (const auto peer = progress_.find(read.from); ok && peer != progress_.end()) {
       peer->second.reads = read.index;
       flush_needed_ = true;

@@ -15,7 +15,8 @@ void Core::on_transfer_requested(const TransferRequested& request) {
   if (!membership().voters.contains(target)) return answer({ErrorCode::kPrecondition, "the target is not a voter"});
   trace("transfer to {} -> take no proposals", target);
   end_idling();
-  transfer_ = Transfer{.ticket = request.ticket, .target = target, .deadline = now_ + with_round_trips(options_.transfer_timeout)};
+  transfer_ = Transfer{
+      .ticket = request.ticket, .target = target, .deadline = now_ + with_round_trips(options_.transfer_timeout)};
   transfer_advance();
 }
 

@@ -97,7 +97,12 @@ api::CommandResult BlockingClient::run(const api::Command& command, Status& stat
 }
 
 Result<std::optional<std::string>> BlockingClient::get(std::string_view key) {
-  const std::unique_ptr<api::OwnedReadReply> reply = read({.what = api::GetRequest{.keys = std::span(&key, 1)}});
+  return get(key, api::Consistency::kDefault);
+}
+
+Result<std::optional<std::string>> BlockingClient::get(std::string_view key, api::Consistency consistency) {
+  const std::unique_ptr<api::OwnedReadReply> reply =
+      read({.what = api::GetRequest{.keys = std::span(&key, 1)}, .consistency = consistency});
   const api::ReadReply& view = reply->view();
   if (!view.status.ok()) return view.status;
   if (view.items.size() != 1) return Status(ErrorCode::kCorruption, "the answer does not have exactly one value");

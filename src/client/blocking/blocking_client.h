@@ -40,6 +40,8 @@ class BlockingClient {
 
   // nullopt: there is no such key.
   Result<std::optional<std::string>> get(std::string_view key);
+  // kStale reads a replica near ClientOptions::site. kSession and kBounded need the arguments that read() takes.
+  Result<std::optional<std::string>> get(std::string_view key, api::Consistency consistency);
   Status put(std::string_view key, std::string_view value, api::Expiry expiry = {});
   // Returns whether the key existed.
   Result<bool> erase(std::string_view key);

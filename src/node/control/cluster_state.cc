@@ -1,11 +1,15 @@
 #include "node/control/cluster_state.h"
 
+#include <fmt/core.h>
+
+#include <algorithm>
+
 namespace flux::node {
 
 bool ClusterState::has_replica(GroupId group, NodeId node) const {
   const ctrl::Group* found = config->group(group);
   if (found == nullptr || !found->alive()) return false;
-  if (found->has(node)) return true;
+  if (found->has(node) || topology->copies_of(group).contains(node)) return true;
   // A node that is to be added appears in the configuration only when it is a member.
   const auto adds = [&](const ctrl::Step& step) {
     const auto* change = std::get_if<ctrl::ChangeReplica>(&step.task);
@@ -18,6 +22,24 @@ bool ClusterState::has_replica(GroupId group, NodeId node) const {
     if (change != nullptr && change->change.group == group && change->change.add == node) return true;
   }
   return false;
+}
+
+Status ClusterState::check_kept(const api::Position& position) const {
+  if (position.config == ConfigNum() || position.timeline == upkeep->recoveries) return {};
+  if (position.timeline > upkeep->recoveries) {
+    return {ErrorCode::kUnavailable, "the position is from a later timeline than this node has; ask a promoted node"};
+  }
+  uint64_t later = upkeep->recoveries - position.timeline;
+  for (auto each = upkeep->timelines.rbegin(); each != upkeep->timelines.rend() && later > 0; ++each) {
+    if (each->cause != api::Timeline::Cause::kRecovery) continue;
+    --later;
+    const auto fork = std::ranges::find(each->forks, position.group, &api::Fork::group);
+    if (!each->dropped.contains(position.group) && (fork == each->forks.end() || position.index <= fork->last.index))
+      continue;
+    return {ErrorCode::kLost, fmt::format("the write at {}:{} was lost in a failover; see 'fluxctl timeline list'",
+                                          position.group, position.index)};
+  }
+  return {};
 }
 
 ClusterStatePtr make_cluster_state(const ctrl::State& state, Index at, const ClusterState& before) {
@@ -45,6 +67,8 @@ ClusterStatePtr make_cluster_state(const ctrl::State& state, Index at, const Clu
   cluster_state->version = state.version;
   cluster_state->upkeep =
       state.upkeep == *before.upkeep ? before.upkeep : std::make_shared<const api::Upkeep>(state.upkeep);
+  cluster_state->topology =
+      state.topology == *before.topology ? before.topology : std::make_shared<const api::Topology>(state.topology);
   return cluster_state;
 }
 

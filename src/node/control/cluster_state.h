@@ -8,6 +8,7 @@
 #include <set>
 #include <vector>
 
+#include "api/kv_service.h"
 #include "client/routing_map.h"
 #include "ctrl/actions.h"
 #include "ctrl/state.h"
@@ -31,6 +32,7 @@ struct ClusterState {
   std::map<KeyspaceId, api::FeedLimits> feeds;  // of the keyspaces that have a change feed
   ClusterVersion version = kVersion1;
   std::shared_ptr<const api::Upkeep> upkeep = std::make_shared<const api::Upkeep>();
+  std::shared_ptr<const api::Topology> topology = std::make_shared<const api::Topology>();
 
   // Calls `visit` for each open step of the active plans.
   template <typename Visit>
@@ -57,6 +59,8 @@ struct ClusterState {
   }
   // Whether a node has a replica of a group, or is about to get one.
   bool has_replica(GroupId group, NodeId node) const;
+  // kLost if a recovery or a failover has ended the log of the position's group before it.
+  Status check_kept(const api::Position& position) const;
 };
 
 using ClusterStatePtr = std::shared_ptr<const ClusterState>;

@@ -1,6 +1,6 @@
 #include "node/control/cluster_view.h"
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 
 #include <algorithm>
 
@@ -72,6 +72,9 @@ std::string describe_task(const ctrl::Task& task) {
                           if (change.remove != kNobody) text += fmt::format(" -node {}", change.remove);
                           return text;
                         },
+                        [](const ctrl::SwitchVoters& exchange) {
+                          return fmt::format("group {}: voters {}", exchange.group, fmt::join(exchange.voters, ","));
+                        },
                     },
                     task);
 }
@@ -96,6 +99,22 @@ api::PlanView describe_plan(const ctrl::Plan& plan) {
   return view;
 }
 
+Result<ctrl::CommandBody> to_promote(const api::Promote& promote, const api::Topology& topology) {
+  ctrl::Promote command{.nodes = {promote.nodes.begin(), promote.nodes.end()}};
+  if (promote.region.empty()) return ctrl::CommandBody(command);
+  std::set<std::string> regions;
+  for (const NodeId id : topology.standbys_of(kControlGroup)) {
+    const std::string& region = topology.site_of(id).region;
+    if (region == promote.region) command.nodes.insert(id);
+    if (!region.empty()) regions.insert(region);
+  }
+  if (regions.contains(promote.region)) return ctrl::CommandBody(command);
+  return Status(ErrorCode::kNotFound,
+                fmt::format("no standby is in that region; {}",
+                            regions.empty() ? "name the nodes, or start them with --region"
+                                            : fmt::format("there are standbys in {}", fmt::join(regions, ", "))));
+}
+
 }  // namespace
 
 Result<ctrl::Command> to_command(const api::ClusterChange& change, const ClusterState& cluster_state) {
@@ -103,9 +122,11 @@ Result<ctrl::Command> to_command(const api::ClusterChange& change, const Cluster
   Body body = std::visit(
       Overloaded{
           [](const api::AddNode& c) -> Body {
-            return ctrl::CommandBody(
-                ctrl::AddNode{.record = {.id = kNobody, .name = c.name, .addresses = api::peer_only(c.peer_address)},
-                              .cores = c.cores});
+            const ctrl::AddNode node{
+                .record = {.id = kNobody, .name = c.name, .addresses = api::peer_only(c.peer_address)},
+                .cores = c.cores};
+            if (c.role == api::NodeRole::kVoter) return ctrl::CommandBody(node);
+            return ctrl::CommandBody(ctrl::AddNodeAs{.node = node, .role = c.role});
           },
           [](const api::DrainNode& c) -> Body { return ctrl::CommandBody(ctrl::DrainNode{c.node}); },
           [](const api::RemoveNode& c) -> Body { return ctrl::CommandBody(ctrl::RemoveNode{c.node}); },
@@ -182,6 +203,16 @@ Result<ctrl::Command> to_command(const api::ClusterChange& change, const Cluster
           [](const api::TrustReplica& c) -> Body {
             return ctrl::CommandBody(ctrl::TrustReplica{.group = c.group, .node = c.node});
           },
+          [](const api::SetRole& c) -> Body {
+            return ctrl::CommandBody(ctrl::SetRole{.node = c.node, .role = c.role});
+          },
+          [](const api::SetMode& c) -> Body {
+            return ctrl::CommandBody(
+                ctrl::SetMode{.mode = c.mode, .fence_after_ms = c.fence_after_ms, .is_forced = c.is_forced});
+          },
+          [](const api::SetStandbyCopies& c) -> Body { return ctrl::CommandBody(ctrl::SetStandbyCopies{c.copies}); },
+          [](const api::PreferLeaders& c) -> Body { return ctrl::CommandBody(ctrl::PreferLeaders{c.regions}); },
+          [&](const api::Promote& c) -> Body { return to_promote(c, *cluster_state.topology); },
       },
       change.request);
   if (!body.ok()) return body.status();
@@ -205,11 +236,18 @@ api::ClusterView describe(const ctrl::Config& config, const ClusterState& cluste
   view.limits = {.moves = cluster_state.limits.moves_max,
                  .moves_per_group = cluster_state.limits.moves_per_group_max,
                  .member_changes = cluster_state.limits.changes_max};
+  const api::Topology& topology = *cluster_state.topology;
+  view.mode = topology.mode;
+  view.fence_after_ms = topology.fence_after_ms;
+  view.standby_copies = topology.standby_copies;
+  view.leader_regions = topology.leader_regions;
   for (const auto& [id, node] : config.nodes) {
     api::NodeView& each = view.nodes.emplace_back();
     each = {.record = node.record, .state = spell(kNodeStates, node.state), .cores = node.cores};
     each.silent = cluster_state.silent.contains(id);
     each.lost = cluster_state.lost.contains(id);
+    each.role = topology.role_of(id);
+    each.site = topology.site_of(id);
     for (const auto& [number, group] : config.groups) {
       each.replicas += group.has(id) ? 1U : 0U;
       each.leaders += group.leader == id && !each.silent ? 1U : 0U;

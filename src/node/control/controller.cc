@@ -5,8 +5,11 @@
 #include "api/request_codec.h"
 #include "base/log.h"
 #include "base/probe.h"
+#include "ctrl/placement.h"
 #include "ctrl/spread.h"
+#include "ctrl/standbys.h"
 #include "node/control/member_changer.h"
+#include "node/control/standby_changes.h"
 
 namespace flux::node {
 namespace {
@@ -15,8 +18,8 @@ namespace {
 constexpr Micros kTick = Millis(100);
 // Pause after a refused command. Its reason may disappear without an event.
 constexpr Micros kPauseAfterRefusal = Millis(300);
-// Voters of group 0; all other nodes are learners. More voters would make the controller slower, not safer.
-constexpr size_t kVotersMax = 7;
+// Pause between two attempts to bring the leadership of group 0 to a preferred region.
+constexpr Micros kRegionPause = Millis(5'000);
 constexpr size_t kVotersFewest = 3;
 static_assert(ctrl::kPresentNodesMax <= raft::kMembersMax, "every node must fit into group 0");
 
@@ -158,18 +161,27 @@ void Controller::answer_seen() {
   for (Unseen& each : ready) each.done(std::move(each.outcome));
 }
 
-void Controller::announce() {
-  if (announcing_ || quiet_ || !replica_.running() || replica_.core().leader() == kNobody) return;
+std::optional<ctrl::CommandBody> Controller::next_announcement() const {
   const ctrl::Node* known = cluster_state_->config->node(identity_.node);
-  if (known == nullptr || !takes_part(*known)) return;
+  if (known == nullptr || !takes_part(*known)) return std::nullopt;
+  // The site comes first, because a node gets replicas as soon as it has announced the rest.
+  if (cluster_state_->version >= kVersion2 && cluster_state_->topology->site_of(identity_.node) != options_.site) {
+    return ctrl::AnnounceSite{.node = identity_.node, .site = options_.site};
+  }
   api::Addresses addresses = options_.advertise;
   addresses.insert_or_assign(std::string(api::protocol::kPeer), peer_address_);
-  const ctrl::AnnounceNode words{
-      .record = {.id = identity_.node, .name = identity_.name, .addresses = std::move(addresses)},
-      .cores = options_.cores};
-  if (known->announced && words.record == known->record && words.cores == known->cores) return;
+  ctrl::AnnounceNode words{.record = {.id = identity_.node, .name = identity_.name, .addresses = std::move(addresses)},
+                           .cores = options_.cores};
+  if (known->announced && words.record == known->record && words.cores == known->cores) return std::nullopt;
+  return words;
+}
+
+void Controller::announce() {
+  if (announcing_ || quiet_ || !replica_.running() || replica_.core().leader() == kNobody) return;
+  std::optional<ctrl::CommandBody> words = next_announcement();
+  if (!words) return;
   announcing_ = true;
-  submit({.expected = {}, .body = words}, [this, alive = alive_](const ctrl::Outcome& outcome) {
+  submit({.expected = {}, .body = std::move(*words)}, [this, alive = alive_](const ctrl::Outcome& outcome) {
     if (!*alive) return;
     announcing_ = false;
     if (!outcome.status.ok()) log::debug("this node could not announce itself: {}", outcome.status.to_string());
@@ -185,7 +197,8 @@ void Controller::lead() {
                           "Restore the data directories from a copy"});
   }
   if (!changing_) change_members();
-  if (submitting_) return;
+  if (!changing_) move_to_preferred_region();
+  if (submitting_ || replica_.core().lacks_standbys(loop_.now())) return;
   std::optional<ctrl::CommandBody> body = next_command();
   if (!body) return;
   // An old founder that connects later must not get this command. Without space for the pin, the next tick tries again.
@@ -209,6 +222,10 @@ std::optional<ctrl::CommandBody> Controller::next_command() {
   if (auto command = bootstrap()) return command;
   const ctrl::ReportSilent silent = who_is_silent();
   if (silent.nodes != cluster_state_->silent || silent.lost != cluster_state_->lost) return silent;
+  const raft::Core& core = replica_.core();
+  if (core.membership_index() <= core.commit_index()) {
+    if (auto report = next_standby_work(core, kControlGroup, *cluster_state_, loop_.now()).report) return *report;
+  }
   for (const ctrl::Action& action : cluster_state_->actions) {
     if (const auto* over = std::get_if<ctrl::ProposeHandOver>(&action)) {
       return ctrl::HandOver{.plan = over->plan, .step = over->step};
@@ -336,17 +353,17 @@ std::optional<ctrl::CommandBody> Controller::bootstrap() const {
 
 void Controller::change_members() {
   const raft::Core& core = replica_.core();
+  if (auto forced = forced_change(core, kControlGroup, state().topology, loop_.now()))
+    return change_config(*std::move(forced));
   if (core.membership().joint() || core.membership_index() > core.commit_index()) return;
+  StandbyWork work = next_standby_work(core, kControlGroup, *cluster_state_, loop_.now());
+  if (work.change) return change_config(*std::move(work.change));
+  if (work.is_switching) return;
   const std::optional<raft::ConfigStep> step = next_member_change();
   if (!step) return;
   const bool loses_vote = step->kind == raft::ConfigStepKind::kRemove ||
                           (step->kind == raft::ConfigStepKind::kAddLearner && core.membership().is_voter(step->node));
-  if (loses_vote && step->node == core.id()) {  // the next leader removes this node
-    changing_ = true;
-    return replica_.transfer(kNobody, [this, alive = alive_](const Status&) {
-      if (*alive) changing_ = false;
-    });
-  }
+  if (loses_vote && step->node == core.id()) return transfer(kNobody);  // the next leader removes this node
   // A removed node should see its removal in the log of group 0. Once it is not a member, it gets no more of that log,
   // so wait for a few heartbeats first.
   if (step->kind == raft::ConfigStepKind::kRemove) {
@@ -354,8 +371,32 @@ void Controller::change_members() {
     if (loop_.now() < since + 4 * options_.heartbeat_interval) return;
   }
   if (loses_vote && !can_do_without(replica_, step->node, loop_.now())) return;
+  change_config({.steps = {*step}, .context = {}});
+}
+
+void Controller::transfer(NodeId target) {
   changing_ = true;
-  replica_.change_config({.steps = {*step}, .context = {}}, [this, alive = alive_](const Status& status) {
+  replica_.transfer(target, [this, alive = alive_](const Status&) {
+    if (*alive) changing_ = false;
+  });
+}
+
+void Controller::move_to_preferred_region() {
+  const raft::Core& core = replica_.core();
+  if (state().topology.leader_regions.empty() || loop_.now() < transfer_not_before_) return;
+  const std::set<NodeId> voters(core.membership().voters.begin(), core.membership().voters.end());
+  const std::set<NodeId> best = ctrl::preferred_leaders(state().topology, voters, state().silent);
+  if (best.contains(core.id())) return;
+  for (const raft::PeerStatus& peer : core.peers(loop_.now())) {
+    if (!best.contains(peer.id) || !peer.has_caught_up()) continue;
+    transfer_not_before_ = loop_.now() + kRegionPause;
+    return transfer(peer.id);
+  }
+}
+
+void Controller::change_config(raft::ConfigChange change) {
+  changing_ = true;
+  replica_.change_config(std::move(change), [this, alive = alive_](const Status& status) {
     if (!*alive) return;
     changing_ = false;
     if (!status.ok()) log::info("controller: a change of its members was refused: {}", status.to_string());
@@ -366,27 +407,33 @@ std::optional<raft::ConfigStep> Controller::next_member_change() const {
   using Kind = raft::ConfigStepKind;
   const raft::Membership& membership = replica_.core().membership();
   const ctrl::Config& config = *cluster_state_->config;
+  const api::Topology& topology = state().topology;
   const auto decides = [&](NodeId id) {
     // A member that is not in the configuration is a founder that has yet to be added to it.
     const ctrl::Node* node = config.node(id);
-    return node == nullptr || (stays(*node) && !cluster_state_->lost.contains(id));
+    return node == nullptr || (stays(*node) && !cluster_state_->lost.contains(id) && topology.votes(id));
   };
   const auto deciding = static_cast<size_t>(std::count_if(membership.voters.begin(), membership.voters.end(), decides));
-  const size_t voters = deciding + membership.promote_when_ready.size();
+  std::set<NodeId> present(membership.voters.begin(), membership.voters.end());
+  present.insert(membership.promote_when_ready.begin(), membership.promote_when_ready.end());
+  const std::set<NodeId> wanted = ctrl::control_voters(state(), present);
   for (const auto& [id, node] : config.nodes) {
-    if (!stays(node) || membership.is_voter(id) || membership.promote_when_ready.contains(id)) continue;
-    if (voters < kVotersMax && decides(id)) return raft::ConfigStep{.kind = Kind::kAddVoter, .node = id};
-    if (!membership.contains(id)) return raft::ConfigStep{.kind = Kind::kAddLearner, .node = id};
-  }
-  for (const NodeId member : membership.members()) {
-    if (decides(member)) continue;
-    const ctrl::Node& node = *config.node(member);
-    if (!takes_part(node)) return raft::ConfigStep{.kind = Kind::kRemove, .node = member};
-    // A node that is to leave loses its vote as soon as another node can decide. A lost node loses it only if enough
-    // others remain to survive one more loss.
-    if (membership.is_voter(member) && deciding >= (stays(node) ? kVotersFewest : 1)) {
-      return raft::ConfigStep{.kind = Kind::kAddLearner, .node = member};
+    if (!stays(node) || membership.is_voter(id) || membership.rule.standbys.contains(id)) continue;
+    if (wanted.contains(id) && !present.contains(id)) return raft::ConfigStep{.kind = Kind::kAddVoter, .node = id};
+    if (!membership.contains(id) || (present.contains(id) && !wanted.contains(id))) {
+      return raft::ConfigStep{.kind = Kind::kAddLearner, .node = id};
     }
+  }
+  const bool has_wanted = std::ranges::all_of(wanted, [&](NodeId id) { return membership.is_voter(id); });
+  for (const NodeId member : membership.members()) {
+    const ctrl::Node* const node = config.node(member);
+    if (node == nullptr || wanted.contains(member) || membership.rule.standbys.contains(member)) continue;
+    if (!takes_part(*node)) return raft::ConfigStep{.kind = Kind::kRemove, .node = member};
+    // A node that is to leave loses its vote as soon as another node can decide. A lost node loses it only if enough
+    // others remain to survive one more loss, and one that crowds its site only once the better ones vote.
+    const bool may_yield =
+        decides(member) ? has_wanted : deciding >= (stays(*node) && topology.votes(member) ? kVotersFewest : 1);
+    if (membership.is_voter(member) && may_yield) return raft::ConfigStep{.kind = Kind::kAddLearner, .node = member};
   }
   return std::nullopt;
 }

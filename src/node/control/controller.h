@@ -64,6 +64,8 @@ class Controller {
   void answer_seen();
   void on_tick();
   void announce();
+  // Returns the next command that tells the controller about this node, if any.
+  std::optional<ctrl::CommandBody> next_announcement() const;
 
   // --- While this node leads group 0
   void lead();
@@ -76,6 +78,9 @@ class Controller {
   ctrl::ReportSilent who_is_silent();
   std::optional<raft::ConfigStep> next_member_change() const;
   void change_members();
+  void change_config(raft::ConfigChange change);
+  void transfer(NodeId target);
+  void move_to_preferred_region();
 
   const Identity& identity_;
   const KnownPeers& known_peers_;
@@ -99,7 +104,8 @@ class Controller {
   bool announcing_ = false;
   bool quiet_ = false;
   bool has_data_ = false;
-  MonoTime refused_until_;  // pause after a refusal
+  MonoTime refused_until_;        // pause after a refusal
+  MonoTime transfer_not_before_;  // to a preferred region
 
   std::map<NodeId, MonoTime> leaving_;  // members that should be removed, and since when
   std::map<NodeId, MonoTime> heard_;    // when each node was last heard from; at first, when this node began to lead

@@ -26,6 +26,20 @@ void GroupActions::propose(const kv::ShardCommand& command, Proposed done) {
                  });
 }
 
+bool GroupActions::has_caught_up() {
+  const Term term = replica_.core().term();
+  if (caught_up_in_ == term) return true;
+  if (std::exchange(is_catching_up_, true)) return false;
+  host_.catch_up([this, alive = alive_, term](const Status& status) {
+    if (!*alive) return;
+    is_catching_up_ = false;
+    if (!status.ok()) return;
+    caught_up_in_ = term;
+    on_caught_up_();
+  });
+  return false;
+}
+
 bool GroupActions::report(ctrl::CommandBody body) {
   const size_t kind = body.index();
   if (!may_report() || !reporting_.insert(kind).second) return false;

@@ -3,6 +3,7 @@
 // Owned by the group's worker; not thread-safe.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <set>
 
@@ -15,7 +16,8 @@ namespace flux::node {
 
 class GroupActions {
  public:
-  GroupActions(ReconcilerHost& host, Replica& replica) : host_(host), replica_(replica) {}
+  GroupActions(ReconcilerHost& host, Replica& replica, std::function<void()> on_caught_up)
+      : host_(host), replica_(replica), on_caught_up_(std::move(on_caught_up)) {}
   ~GroupActions() { *alive_ = false; }
   GroupActions(const GroupActions&) = delete;
   GroupActions& operator=(const GroupActions&) = delete;
@@ -28,10 +30,16 @@ class GroupActions {
   // the controller has just refused one.
   bool report(ctrl::CommandBody body);
   bool may_report() const { return host_.loop().now() >= refused_until_; }
+  // Whether the cluster state is at least as new as that of all earlier leaders. If that is not known, finds out, and
+  // then calls `on_caught_up`.
+  bool has_caught_up();
 
  private:
   ReconcilerHost& host_;
   Replica& replica_;
+  const std::function<void()> on_caught_up_;
+  Term caught_up_in_;
+  bool is_catching_up_ = false;
   std::set<size_t> reporting_;  // the kinds of reports that are on their way to the controller
   MonoTime refused_until_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);

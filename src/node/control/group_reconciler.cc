@@ -19,7 +19,7 @@ constexpr Micros kTransferPause = Millis(5'000);
 GroupReconciler::GroupReconciler(ReconcilerHost& host, Replica& replica)
     : host_(host),
       replica_(replica),
-      actions_(host, replica),
+      actions_(host, replica, [this] { reconcile(); }),
       members_(host, replica, actions_),
       mover_(host, replica, actions_) {}
 
@@ -27,6 +27,7 @@ void GroupReconciler::reconcile() {
   if (host_.is_recovering()) return members_.stop(), mover_.stop();
   const ctrl::Group* known = host_.cluster_state()->config->group(replica_.id());
   const bool is_known = known != nullptr && known->alive();
+  if (is_known && replica_.leads()) members_.follow_force();
   if (!actions_.leads()) {
     configuring_ = {};
     members_.stop();
@@ -67,20 +68,6 @@ bool GroupReconciler::follow_epoch() {
   return !applying_ && propose(wanted);
 }
 
-bool GroupReconciler::has_caught_up() {
-  const Term term = replica_.core().term();
-  if (caught_up_in_ == term) return true;
-  applying_ = true;
-  host_.catch_up([this, alive = alive_, term](const Status& status) {
-    if (!*alive) return;
-    applying_ = false;
-    if (!status.ok()) return;
-    caught_up_in_ = term;
-    reconcile();
-  });
-  return false;
-}
-
 // A group begins a feed before it applies a later configuration. So it has the changes of all shards that come to it.
 bool GroupReconciler::follow_feeds() {
   const std::map<KeyspaceId, api::FeedLimits>& wanted = host_.cluster_state()->feeds;
@@ -88,7 +75,7 @@ bool GroupReconciler::follow_feeds() {
   if (wanted == present) return true;
   if (applying_) return false;
   // After a restart, the cluster state may be older than a feed. Following it would erase the changes.
-  if (!present.empty() && !has_caught_up()) return false;
+  if (!present.empty() && !actions_.has_caught_up()) return false;
   for (const auto& [keyspace, limits] : wanted) {
     const auto found = present.find(keyspace);
     if (found == present.end() || found->second != limits) {
@@ -122,7 +109,10 @@ void GroupReconciler::follow_configuration() {
     });
     return;
   }
-  if (progress->second.busy() && machine.settled())
+  // A new group gets shards once it has settled. It must not take writes in a weaker mode than the cluster's.
+  const bool lacks_mode = cluster_state.config->group(replica_.id())->state == ctrl::GroupState::kCreating &&
+                          cluster_state.topology->binds() && !replica_.core().membership().rule.binds();
+  if (progress->second.busy() && machine.settled() && !lacks_mode)
     actions_.report(ctrl::Settled{.group = replica_.id(), .num = wanted});
 }
 

@@ -41,8 +41,6 @@ class GroupReconciler {
   bool follow_version();
   // The same for recoveries and restores.
   bool follow_epoch();
-  // Whether the cluster state is at least as new as that of all earlier leaders. If that is not known, finds out.
-  bool has_caught_up();
   // Begins and ends change feeds as the cluster state says. Returns whether nothing is left to do.
   bool follow_feeds();
   void follow_configuration();
@@ -58,9 +56,8 @@ class GroupReconciler {
   MemberChanger members_;
   ShardMover mover_;
   bool applying_ = false;  // a configuration, a version or a change of feeds is being proposed
-  Term caught_up_in_;
-  Trouble configuring_;  // of the newest configuration that the group has yet to apply
-  bool asking_ = false;  // to lead
+  Trouble configuring_;    // of the newest configuration that the group has yet to apply
+  bool asking_ = false;    // to lead
   MonoTime ask_not_before_;
   Term term_;  // the newest one that ask_to_lead() has seen
   MonoTime measure_not_before_;

@@ -42,6 +42,16 @@ std::string Leaders::encoded_config() const {
   return ctrl::encode_config(*config);
 }
 
+std::string Leaders::encoded_topology() const {
+  const std::shared_lock lock(mutex_);
+  return write_fields(*cluster_state_->topology);
+}
+
+uint64_t Leaders::recovery() const {
+  const std::shared_lock lock(mutex_);
+  return cluster_state_->upkeep->recovery.value();
+}
+
 std::string Leaders::redirect(Slot slot) const {
   const std::shared_lock lock(mutex_);
   const NodeId leader = find(cluster_state_->routes->group_of(slot));

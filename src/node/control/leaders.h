@@ -25,6 +25,8 @@ class Leaders final : public api::SlotOwners, public api::ClusterMap {
   NodeId leader_of(GroupId group) const override;
   ConfigNum config_num() const override;
   std::string encoded_config() const override;
+  std::string encoded_topology() const override;
+  uint64_t recovery() const override;
   std::string redirect(Slot slot) const override;
 
  private:

@@ -7,6 +7,8 @@
 
 #include "base/log.h"
 #include "base/probe.h"
+#include "ctrl/standbys.h"
+#include "node/control/standby_changes.h"
 
 namespace flux::node {
 namespace {
@@ -55,6 +57,22 @@ void MemberChanger::reconcile(const ctrl::Group& known) {
   report_reason();
 }
 
+void MemberChanger::follow_force() {
+  std::optional<raft::ConfigChange> change =
+      forced_change(replica_.core(), replica_.id(), *host_.cluster_state()->topology, host_.loop().now());
+  if (!change) return;
+  log::warn("group {}: the mode is forced -> no longer waiting for silent standbys", replica_.id());
+  replica_.change_config(*std::move(change), [](const Status&) {});
+}
+
+bool MemberChanger::follow_topology() {
+  StandbyWork work = next_standby_work(replica_.core(), replica_.id(), *host_.cluster_state(), host_.loop().now());
+  if (work.report) actions_.report(*std::move(work.report));
+  if (!work.change) return work.is_switching;
+  if (actions_.has_caught_up()) propose_change(*std::move(work.change));
+  return true;
+}
+
 void MemberChanger::stop() {
   sent_.clear();
   current_ = {};
@@ -85,12 +103,14 @@ void MemberChanger::change_members() {
                     "connected and have space on their disks.",
                     replica_.id()));
   }
+  if (follow_topology()) return;
   using Kind = raft::ConfigStepKind;
   // A leader with an old cluster state may have added a node that was removed before. A removed node never returns, so
   // the group can remove it, too.
   for (const NodeId member : core.membership().members()) {
     const ctrl::Node* node = host_.cluster_state()->config->node(member);
     if (node == nullptr || node->state != ctrl::NodeState::kRemoved || member == core.id()) continue;
+    if (core.membership().rule.standbys.contains(member)) continue;
     if (core.membership().is_voter(member) && !can_do_without(replica_, member, host_.loop().now())) continue;
     FLUX_PROBE("a group has a member that was removed from the cluster");
     return propose({{.kind = Kind::kRemove, .node = member}});
@@ -117,6 +137,14 @@ void MemberChanger::change_replica(const ctrl::ChangeMembers& wanted) {
   const MonoTime now = host_.loop().now();
   const NodeId add = wanted.change.add;
   const NodeId remove = wanted.change.remove;
+  if (membership.rule.standbys.contains(add) || membership.rule.standbys.contains(remove)) {
+    return blocked(
+        fmt::format("group {} needs its standby until another one has caught up; see 'fluxctl replication status'.",
+                    replica_.id()));
+  }
+  const ClusterState& cluster_state = *host_.cluster_state();
+  const bool demotes = ctrl::stays_as_learner(*cluster_state.config, *cluster_state.topology, remove);
+  const Kind leaves = demotes ? Kind::kAddLearner : Kind::kRemove;
   const bool joins = add != kNobody && !membership.is_voter(add);
   const bool swaps = joins && remove != kNobody && membership.is_voter(remove);
   if (joins && membership.contains(add)) report_progress(wanted);
@@ -126,7 +154,8 @@ void MemberChanger::change_replica(const ctrl::ChangeMembers& wanted) {
     actions_.report(progress_of(wanted));
     return propose({{.kind = swaps ? Kind::kAddLearner : Kind::kAddVoter, .node = add}});
   }
-  if (remove == kNobody || !membership.contains(remove)) return goes_on();  // done; report_members() reports it
+  const bool has_left = demotes ? !membership.is_voter(remove) : !membership.contains(remove);
+  if (has_left) return goes_on();  // done; report_members() reports it
   if (swaps && !core.ready_to_promote(add, now).ok()) return watch_learner(add);
   // The next leader removes this node. But if this node is the only voter, it removes itself in the same change that
   // adds the new one.
@@ -138,8 +167,8 @@ void MemberChanger::change_replica(const ctrl::ChangeMembers& wanted) {
                     remove, replica_.id()));
   }
   actions_.report(progress_of(wanted));
-  if (swaps) return propose({{.kind = Kind::kPromote, .node = add}, {.kind = Kind::kRemove, .node = remove}});
-  propose({{.kind = Kind::kRemove, .node = remove}});
+  if (swaps) return propose({{.kind = Kind::kPromote, .node = add}, {.kind = leaves, .node = remove}});
+  propose({{.kind = leaves, .node = remove}});
 }
 
 void MemberChanger::leave_to_next_leader() {
@@ -266,7 +295,7 @@ void MemberChanger::undo_change(const ctrl::UndoMembers& action) {
   const NodeId removed = action.change.remove;
   const raft::Membership& membership = replica_.core().membership();
   // The replacement is complete and cannot be undone. report_members() reports it.
-  if (removed != kNobody && !membership.contains(removed) && membership.is_voter(added)) return;
+  if (removed != kNobody && !membership.is_voter(removed) && membership.is_voter(added)) return;
   if (added != kNobody && membership.contains(added)) {
     return propose({{.kind = raft::ConfigStepKind::kRemove, .node = added}});
   }
@@ -274,11 +303,15 @@ void MemberChanger::undo_change(const ctrl::UndoMembers& action) {
 }
 
 void MemberChanger::propose(std::vector<raft::ConfigStep> steps) {
+  propose_change({.steps = std::move(steps), .context = {}});
+}
+
+void MemberChanger::propose_change(raft::ConfigChange change) {
   changing_ = true;
-  for (const raft::ConfigStep& step : steps) {
+  for (const raft::ConfigStep& step : change.steps) {
     log::info("group {}: {} node {}", replica_.id(), name_of(step.kind), step.node);
   }
-  replica_.change_config({.steps = std::move(steps), .context = {}}, [this, alive = alive_](const Status& status) {
+  replica_.change_config(std::move(change), [this, alive = alive_](const Status& status) {
     if (!*alive) return;
     changing_ = false;
     if (status.ok()) return goes_on();

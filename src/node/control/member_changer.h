@@ -31,6 +31,8 @@ class MemberChanger {
 
   // REQUIRES: actions.leads(). `known`: the group as the controller knows it.
   void reconcile(const ctrl::Group& known);
+  // Changes the commit rule by force, if an operator has asked for it. REQUIRES: the replica leads.
+  void follow_force();
   // Call this when the node does not lead the group.
   void stop();
 
@@ -43,6 +45,9 @@ class MemberChanger {
   void change_replica(const ctrl::ChangeMembers& wanted);
   void undo_change(const ctrl::UndoMembers& action);
   void propose(std::vector<raft::ConfigStep> steps);
+  void propose_change(raft::ConfigChange change);
+  // Returns whether the group has work for its standbys, which comes before all other changes.
+  bool follow_topology();
   // Transfers the leadership to another node, which then removes this one.
   void leave_to_next_leader();
   // Finds out whether a new member, which is still a learner, gets the log.

@@ -31,8 +31,10 @@ struct ControlOptions : ReplicaOptions {
   std::string default_user_rules{api::kOpenRules};
   // The weight of this node: it gets replicas and leaders in proportion.
   uint32_t cores = 1;
+  api::Site site;
 
-  // The size of the chunks in which a shard is copied. Each chunk is one entry of the destination's log.
+  // The size of the chunks in which a shard is copied. Each chunk is one entry of the destination's log. On long links
+  // the chunks are larger.
   uint64_t shard_chunk_bytes = 64_KiB;
   // Limits how fast a node copies shards that other groups still serve, so that clients do not notice. A copy also
   // pauses after each chunk, in proportion to the time that the chunk took. Keys that change during a copy, and the

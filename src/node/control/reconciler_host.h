@@ -11,6 +11,7 @@
 #include "node/control/cluster_state.h"
 #include "node/control/options.h"
 #include "node/control/shard_load.h"
+#include "raft/distances.h"
 
 namespace flux::node {
 
@@ -22,6 +23,7 @@ class ReconcilerHost {
   virtual const ControlOptions& control_options() const = 0;
   // The newest cluster state that this worker has.
   virtual const ClusterStatePtr& cluster_state() const = 0;
+  virtual const raft::Distances& distances() const = 0;
   // Whether a recovery has begun and not ended. The cluster state may then disagree with the groups.
   virtual bool is_recovering() const = 0;
   // Calls `done` once cluster_state() has every command that the controller committed before this call.

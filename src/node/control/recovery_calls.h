@@ -14,6 +14,21 @@
 
 namespace flux::node {
 
+// See raft::CommitRule.
+struct RuleSurvey {
+  ReplicationMode mode = ReplicationMode::kAsync;
+  std::set<NodeId> standbys;
+  uint64_t fence_after_ms = 0;
+  static void fields(auto& self, auto& io) { io(self.mode, self.standbys, self.fence_after_ms); }
+};
+
+struct MembershipSurvey {
+  std::set<NodeId> voters;
+  RuleSurvey rule;
+  RuleSurvey outgoing_rule;
+  static void fields(auto& self, auto& io) { io(self.voters, self.rule, self.outgoing_rule); }
+};
+
 struct ReplicaSurvey {
   ConfigNum born;
   bool runs = false;
@@ -31,6 +46,12 @@ struct ReplicaSurvey {
   std::set<NodeId> outgoing;
   std::set<NodeId> learners;
   Index membership_index;
+  std::vector<MembershipSurvey> possible;  // see raft::Core::possible_memberships(); the newest is last
+
+  WallMillis last_contact;  // with a leader; 0: none since the start
+  Index leader_commit;      // the highest that a leader has named
+  uint64_t lease_ms = 0;    // the longest lease, by any clock
+  uint32_t drift_ppm = 0;
 
   // The applied state.
   ConfigNum config_num;
@@ -43,7 +64,8 @@ struct ReplicaSurvey {
   static void fields(auto& self, auto& io) {
     io(self.born, flags(self.runs, self.is_installing, self.is_leading), self.term, self.last, self.commit,
        self.applied, self.term_ends, self.newest_write, self.voters, self.outgoing, self.learners,
-       self.membership_index, self.config_num, self.shards, self.recoveries);
+       self.membership_index, self.config_num, self.shards, self.recoveries, self.possible, self.last_contact,
+       self.leader_commit, self.lease_ms, self.drift_ppm);
   }
 };
 

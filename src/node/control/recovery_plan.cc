@@ -10,10 +10,8 @@ namespace {
 
 using kv::ShardState;
 
-// The id of a fence has the number of its recovery above these random bits.
-constexpr int kRandomBits = 48;
-
-uint64_t number_of(api::TimelineId id) { return id.value() >> kRandomBits; }
+constexpr int kRandomBits = Fence::kRandomBits;
+constexpr auto number_of = Fence::number_of;
 
 // Raft paper, section 5.4.1.
 bool is_newer(EntryId a, EntryId b) { return std::pair(a.term, a.index) > std::pair(b.term, b.index); }
@@ -30,6 +28,26 @@ bool has_quorum(const ReplicaSurvey& replica, auto counts) {
     return voters.empty() || 2 * std::ranges::count_if(voters, counts) > std::ssize(voters);
   };
   return is_quorum(replica.voters) && is_quorum(replica.outgoing);
+}
+
+size_t count_surviving(const SurvivingReplicas& replicas, const std::set<NodeId>& nodes) {
+  return static_cast<size_t>(std::ranges::count_if(nodes, [&](NodeId id) { return replicas.contains(id); }));
+}
+
+bool can_obey(const SurvivingReplicas& replicas, const RuleSurvey& rule) {
+  if (rule.mode == ReplicationMode::kAsync && rule.fence_after_ms == 0) return true;
+  return count_surviving(replicas, rule.standbys) >= (rule.mode == ReplicationMode::kFull ? rule.standbys.size() : 1);
+}
+
+// What a leader with this membership can do without the survivors. It could get another membership only with one of
+// them.
+api::Verdict verdict_on(const SurvivingReplicas& replicas, const MembershipSurvey& membership) {
+  const RuleSurvey& rule = membership.rule;
+  if (2 * count_surviving(replicas, membership.voters) > membership.voters.size()) return api::Verdict::kNoLoss;
+  const size_t surviving = count_surviving(replicas, rule.standbys);
+  if (surviving < (rule.mode == ReplicationMode::kFull ? 1 : rule.standbys.size())) return api::Verdict::kUnfenced;
+  if (rule.mode != ReplicationMode::kAsync) return api::Verdict::kNoLoss;
+  return rule.fence_after_ms != 0 ? api::Verdict::kFenced : api::Verdict::kUnfenced;
 }
 
 std::optional<ShardState> state_of(const ReplicaSurvey& replica, ShardId shard) {
@@ -107,13 +125,15 @@ bool can_elect(const SurvivingReplicas& replicas) {
     const auto grants = [&](NodeId id) {
       return replicas.contains(id) && !is_newer(replicas.at(id)->last, replica.last);
     };
+    const bool has_standbys = replica.possible.empty() || (can_obey(replicas, replica.possible.back().rule) &&
+                                                           can_obey(replicas, replica.possible.back().outgoing_rule));
     return (replica.voters.contains(each.first) || replica.outgoing.contains(each.first)) &&
-           has_quorum(replica, grants);
+           has_quorum(replica, grants) && has_standbys;
   });
 }
 
 // A log with a higher last term may lack a committed entry (Raft paper, Figure 8).
-NodeId choose_log(const SurvivingReplicas& replicas) {
+NodeId choose_log(const SurvivingReplicas& replicas, const std::set<NodeId>& preferred) {
   FLUX_CHECK(!replicas.empty());
   auto chosen = std::ranges::max_element(replicas, {}, [](const auto& each) { return each.second->commit.index; });
   const EntryId committed = chosen->second->commit;
@@ -121,7 +141,32 @@ NodeId choose_log(const SurvivingReplicas& replicas) {
     const ReplicaSurvey& replica = *each->second;
     if (has_committed_entry(replica, committed) && is_newer(replica.last, chosen->second->last)) chosen = each;
   }
+  for (const NodeId id : preferred) {
+    if (replicas.contains(id) && replicas.at(id)->last == chosen->second->last) return id;
+  }
   return chosen->first;
+}
+
+api::Fork fork_at(const SurvivingReplicas& replicas, GroupId group, NodeId chosen) {
+  const ReplicaSurvey& kept = *replicas.at(chosen);
+  api::Fork fork{.group = group, .last = kept.last, .time = kept.newest_write, .node = chosen};
+  if (!kept.possible.empty()) fork.verdict = api::Verdict::kNoLoss;
+  uint64_t wait_ms = kept.lease_ms;
+  for (const MembershipSurvey& membership : kept.possible) {
+    const api::Verdict verdict = verdict_on(replicas, membership);
+    fork.verdict = std::max(fork.verdict, verdict);
+    if (verdict == api::Verdict::kFenced) wait_ms = std::max(wait_ms, membership.rule.fence_after_ms);
+  }
+  // The clock of the old leader may be slow, and that of the tool fast.
+  if (fork.verdict != api::Verdict::kUnfenced) fork.wait_ms = wait_ms + wait_ms * 2 * kept.drift_ppm / 1'000'000 + 1;
+  for (const auto& [id, replica] : replicas) {
+    fork.last_contact = std::max(fork.last_contact, replica->last_contact);
+    if (replica->leader_commit > kept.last.index)
+      fork.missing = std::max(fork.missing, replica->leader_commit - kept.last.index);
+  }
+  // A committed entry that no survivor has shows that the mode was forced.
+  if (fork.missing > 0 && fork.verdict == api::Verdict::kNoLoss) fork.verdict = api::Verdict::kUnfenced;
+  return fork;
 }
 
 NodeId settled_leader(const SurvivingReplicas& replicas) {

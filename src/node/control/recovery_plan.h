@@ -15,10 +15,14 @@ namespace flux::node {
 using SurvivingReplicas = std::map<NodeId, const ReplicaSurvey*>;
 SurvivingReplicas surviving_replicas(std::span<const NodeSurvey> surveys, GroupId group, ConfigNum born);
 
-// Whether the replicas can elect one of them by Raft's own rules.
+// Whether the replicas can elect one of them by Raft's own rules, and have the standbys that it needs.
 bool can_elect(const SurvivingReplicas& replicas);
 // Returns the replica with the newest log, among those that have the newest committed entry. REQUIRES: there is one.
-NodeId choose_log(const SurvivingReplicas& replicas);
+// Of equal logs, one of `preferred` is chosen.
+NodeId choose_log(const SurvivingReplicas& replicas, const std::set<NodeId>& preferred = {});
+// Returns the fork at the end of the log of `chosen`, with its verdict. The verdict is wrong if a change of the mode
+// was forced on the old primary since, which no survivor can know.
+api::Fork fork_at(const SurvivingReplicas& replicas, GroupId group, NodeId chosen);
 // Returns the leader, if it is followed by a quorum of survivors and has applied its log; otherwise kNobody.
 NodeId settled_leader(const SurvivingReplicas& replicas);
 
@@ -29,7 +33,7 @@ Result<Fence> next_fence(std::span<const NodeSurvey> surveys, uint64_t random);
 bool has_open_fence(std::span<const NodeSurvey> surveys);
 
 // Describes each way in which the groups' shards contradict each other or the controller. `leaders` has every living
-// group that is not dropped. `forked` are the groups that may have lost entries.
+// group that is not dropped. `forked` are the groups that may have lost committed entries.
 std::vector<std::string> find_tears(const ctrl::State& state, const std::map<GroupId, const ReplicaSurvey*>& leaders,
                                     const std::set<GroupId>& forked);
 

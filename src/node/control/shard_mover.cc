@@ -6,6 +6,7 @@
 
 #include "base/log.h"
 #include "base/probe.h"
+#include "node/control/standby_changes.h"
 
 namespace flux::node {
 namespace {
@@ -24,6 +25,10 @@ constexpr uint32_t kQuickRetries = 16;
 constexpr Micros kProgressEvery = Millis(500);
 // However small a shard is, its copy may try to catch up for this many full chunks.
 constexpr uint64_t kCatchUpChunksMin = 16;
+
+// One chunk is under way at a time, so on long links its size decides the speed.
+constexpr uint64_t kChunkBytesPerMicro = 32;
+constexpr uint64_t kChunkBytesMax = 4_MiB;
 
 struct ChunkBytes {
   uint64_t first_pass = 0;
@@ -235,6 +240,7 @@ void ShardMover::pull(const kv::ShardInfo& shard, ConfigNum num) {
   if (Job& known = jobs_[shard.shard]; known.num != num) {
     // The shard was just handed over: do not wait for the next attempt.
     known.num = num;
+    known.complete_at = {};
     known.not_before = {};
     known.failures = 0;
   }
@@ -247,12 +253,14 @@ void ShardMover::pull(const kv::ShardInfo& shard, ConfigNum num) {
     return retry_after(shard.shard, held_back);
   }
   const uint64_t call = begin_call(*job, shard.peer);
+  job->travel = travel_time(shard.peer);
+  const uint64_t for_links = std::min(static_cast<uint64_t>(job->travel.count()) * kChunkBytesPerMicro, kChunkBytesMax);
   const kv::ExportRequest request{.shard = shard.shard,
                                   .num = num,
                                   .plan = shard.plan,
                                   .step = shard.step,
                                   .from = shard.cursor,
-                                  .bytes_max = host_.control_options().shard_chunk_bytes};
+                                  .bytes_max = std::max(host_.control_options().shard_chunk_bytes, for_links)};
   host_.pull_shard(shard.peer, request,
                    [this, alive = alive_, led = leadership_, call, shard](Result<kv::ShardChunk> chunk) {
                      if (!*alive || led != leadership_ || !end_call(shard.shard, call)) return;
@@ -317,9 +325,17 @@ void ShardMover::imported(ShardId shard, const Status& status, const kv::ShardCh
   if (may_rest && !chunk.frozen() && !chunk.next.copied_all && !chunk.start_over) {
     // The time that the changes took earns no rest, or the migration log of a busy shard would overflow.
     const auto percent = static_cast<int64_t>(bytes.changes == 0 ? 100 : 100 * bytes.first_pass / bytes.all());
-    return retry_after(shard, std::min((host_.loop().now() - job.called_at) * kRests * percent / 100, kRestMost));
+    // On the links, the chunk has left the machines at rest.
+    const Micros work = host_.loop().now() - job.called_at - job.travel;
+    return retry_after(shard, std::clamp(work * kRests * percent / 100 - job.travel, Micros(0), kRestMost));
   }
   if (actions_.leads()) reconcile();
+}
+
+Micros ShardMover::travel_time(GroupId source) const {
+  const ctrl::Group* const group = host_.cluster_state()->config->group(source);
+  const bool is_here = group == nullptr || group->has(replica_.core().id());
+  return replica_.core().commit_round_trip() + (is_here ? Micros(0) : host_.distances().to(group->leader));
 }
 
 // Once the changes have cost as much as the whole shard, more of them would not shorten the pause of the hand-over.
@@ -403,6 +419,17 @@ void ShardMover::report_unapplied(ConfigNum num, const Trouble& trouble) {
 void ShardMover::release(const kv::ShardInfo& shard) {
   Job* job = idle_job(shard.shard);
   if (job == nullptr) return;
+  // After a failover the source's standbys might have the release, and those of this group only a part of the shard.
+  if (job->complete_at == Index()) job->complete_at = replica_.state_machine().applied().index;
+  const NodeId behind =
+      standby_behind(replica_.core(), replica_.id(), *host_.cluster_state(), job->complete_at, host_.loop().now());
+  if (behind != kNobody) {
+    blocked(shard.shard,
+            fmt::format("shard {} has moved, but its old copy stays until node {}, a standby, has the new one. "
+                        "Start that node, or remove it.",
+                        shard.shard, behind));
+    return retry_after(shard.shard, kFollow);
+  }
   const uint64_t call = begin_call(*job, shard.peer);
   host_.release_shard(
       shard.peer, shard.shard, shard.since,

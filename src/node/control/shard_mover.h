@@ -37,6 +37,7 @@ class ShardMover {
   struct Job {
     bool busy = false;
     GroupId asked;                               // while busy: the group that has yet to answer
+    Micros travel{0};                            // see travel_time()
     uint64_t call = 0;                           // number of the newest call to another group
     MonoTime called_at;                          // when that call was made
     MonoTime call_until = MonoTime::infinite();  // when the call counts as lost
@@ -50,6 +51,7 @@ class ShardMover {
     uint64_t keys = 0;
     uint64_t keys_reported = 0;
     uint32_t failures = 0;  // in a row
+    Index complete_at;      // in the log of this group, after the hand-over; 0: not yet
     Trouble trouble;
   };
 
@@ -61,6 +63,8 @@ class ShardMover {
   void pulled(const kv::ShardInfo& shard, Result<kv::ShardChunk> chunk);
   void import(ShardId shard, uint64_t plan, uint32_t step, kv::ShardChunk chunk);
   void imported(ShardId shard, const Status& status, const kv::ShardChunk& chunk, bool applied);
+  // The time that a chunk from this group spends on the links: to come here, and to be committed.
+  Micros travel_time(GroupId source) const;
   // Whether the copy cannot catch up while the source takes writes.
   bool is_outrun(const Job& job) const;
   void release(const kv::ShardInfo& shard);

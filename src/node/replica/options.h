@@ -10,7 +10,7 @@
 
 namespace flux::node {
 
-// A node that is to lead a group may lack at most this many entries, because writes wait until it has them.
+// A node that is to lead a group may have to apply at most this many entries, because reads wait for them.
 inline constexpr uint64_t kNewLeaderLagMax = 1'000;
 
 // If the leader's answer to a forwarded write is lost, the write waits for its outcome for as long as this many

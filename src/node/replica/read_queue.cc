@@ -108,6 +108,7 @@ std::vector<WaitingRead> ReadQueue::take_all() {
     more.clear();
   };
   take(pending_);
+  take(watching_);
   for (auto& [ticket, asked] : std::exchange(asked_, {})) take(asked.reads);
   std::vector<WaitingRead> confirmed = take_confirmed();
   take(confirmed);
@@ -115,7 +116,7 @@ std::vector<WaitingRead> ReadQueue::take_all() {
 }
 
 size_t ReadQueue::count() const {
-  size_t count = new_.size() + pending_.size() + expiring_.size();
+  size_t count = new_.size() + pending_.size() + watching_.size() + expiring_.size();
   for (const auto& [index, confirmed] : confirmed_) count += confirmed.reads.size() - confirmed.taken;
   for (const auto& [ticket, asked] : asked_) count += asked.reads.size();
   return count;

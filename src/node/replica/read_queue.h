@@ -5,12 +5,14 @@
 //   confirmed   served as soon as the state machine has applied the log up to an index
 //   pending     could not be confirmed; asked again when the leader may have changed
 //   expiring    found an expired key, whose expiry must be committed first
+//   watching    waits for a short time for the log to be applied, or for copies of it
 //
 // Owned by one worker; not thread-safe.
 #pragma once
 
 #include <cstdint>
 #include <map>
+#include <utility>
 #include <vector>
 
 #include "node/replica/requests.h"
@@ -58,6 +60,11 @@ class ReadQueue {
   // REQUIRES: the ticket was added and not taken yet.
   WaitingRead take_expiring(uint64_t ticket);
 
+  // The replica looks at these reads in every round, and gives up at their `watches_until`.
+  void add_watching(WaitingRead read) { watching_.push_back(std::move(read)); }
+  bool has_watching() const { return !watching_.empty(); }
+  std::vector<WaitingRead> take_watching() { return std::exchange(watching_, {}); }
+
   // Takes all reads except those in stage expiring. They leave the queue when the write of the expiry is answered.
   std::vector<WaitingRead> take_all();
 
@@ -76,6 +83,7 @@ class ReadQueue {
   };
   std::map<Index, Confirmed> confirmed_;
   std::vector<WaitingRead> pending_;
+  std::vector<WaitingRead> watching_;
   std::map<uint64_t, WaitingRead> expiring_;
 };
 

@@ -16,6 +16,8 @@ namespace {
 constexpr size_t kMuchWritten = 8_MiB;
 // Less than this is applied too fast to be worth a look at the clock.
 constexpr size_t kTimedWork = 256_KiB;
+// See raft::Options::learner_gather.
+constexpr Micros kLearnerGather = Millis(1);
 
 raft::Options raft_options(const ReplicaOptions& options, NodeId self, bool is_control) {
   raft::Options raft;
@@ -32,6 +34,7 @@ raft::Options raft_options(const ReplicaOptions& options, NodeId self, bool is_c
   raft.inflight_messages_max = options.appends_under_way_max;
   // Nodes act on the cluster's state, which their replicas of the control group have.
   raft.announce_commits = is_control;
+  if (!is_control) raft.learner_gather = kLearnerGather;
   raft.check_invariants = options.check_invariants;
   return raft;
 }
@@ -171,7 +174,7 @@ void Replica::step(raft::Event event) {
   const bool heard = std::holds_alternative<raft::Received>(event);
   core_->step(clock(heard ? host_.loop().precise_now() : host_.loop().now()), std::move(event));
   // Many messages only confirm what the core knows already.
-  if (core_->has_update() || next_deadline() < timer_at) host_.wake(*this);
+  if (core_->has_update() || reads_.has_watching() || next_deadline() < timer_at) host_.wake(*this);
 }
 
 // The time that the core is given must never go back.
@@ -240,7 +243,7 @@ void Replica::expire_requests(MonoTime now) {
     done({.status = Status(ErrorCode::kOutcomeUnknown, "the write was not committed in time, but may be later")});
   }
   retry_pending();
-  if (may_propose_next() || may_confirm_reads()) host_.wake(*this);
+  if (may_propose_next() || may_confirm_reads() || reads_.has_watching()) host_.wake(*this);
 }
 
 // --- The steps of a round --------------------------------------------------------------------------------------------
@@ -287,10 +290,11 @@ void Replica::propose(MonoTime now, ProposedEntry asked, SharedBytes entry) {
 
 void Replica::step_inputs() {
   if (!running()) return;
-  // The core decides by this time whether the lease is valid, so it must not be older than the reads: the process may
-  // have been paused since the turn began.
+  // The core decides by this time whether the lease is valid, or the fence is closed, so it must not be older than the
+  // reads: the process may have been paused since the turn began.
   const bool by_lease = reads_.has_new() && reads_.lease_is_enough();
-  const MonoTime now = clock(by_lease ? host_.loop().precise_now() : host_.loop().now());
+  const bool is_timed = by_lease || core_->membership().rule.fence_after > Micros(0);
+  const MonoTime now = clock(is_timed ? host_.loop().precise_now() : host_.loop().now());
   if (writes_.has_latched() && !core_->may_propose().ok()) scripts_.abandon();
   while (may_propose_next()) {
     const Version stamp = version_at(host_.wall_now());
@@ -495,6 +499,7 @@ void Replica::answer_writes(const Entry& entry) {
       continue;
     }
     replies_[i].stages = stages;
+    stamp(replies_[i].position);
     answers_.push_back({.done = std::move(waiters[i].done), .reply = std::move(replies_[i])});
   }
 }
@@ -533,6 +538,7 @@ void Replica::answer_forwarded(const Entry& entry) {
       send_elsewhere(std::move(*write));
     } else {
       if (reply.status.ok()) writes_.note_forwarded_served(write->waiter);
+      stamp(reply.position);
       answers_.push_back({.done = std::move(write->waiter.done), .reply = std::move(reply)});
     }
   }
@@ -589,6 +595,7 @@ void Replica::fail_all(const Status& why) {
     write.waiter.done({.status = why});
   }
   for (WaitingRead& read : reads_.take_all()) read.done({.status = why});
+  renewals_.clear();
   for (auto& [ticket, done] : std::exchange(admin_, {})) done(unknown);
 }
 
@@ -657,7 +664,12 @@ void Replica::install_declined(const raft::SnapshotMeta& meta, const Status& why
 Index Replica::followers_have() const {
   Index all_have = core_->last_index();
   for (const raft::PeerStatus& peer : core_->peers(host_.loop().now())) {
-    if (!peer.recently_active) continue;
+    if (!peer.recently_active) {
+      // Of a peer that has not answered this leader, nothing is known.
+      const bool may_resume = peer.match >= core_->base_id().index || peer.match == Index();
+      if (facts.keeps_log_for_silent && may_resume) all_have = std::min(all_have, peer.match);
+      continue;
+    }
     Index has = peer.state == raft::ProgressState::kProbe ? peer.next - 1 : peer.match;
     // A follower that receives a snapshot will need everything that is appended meanwhile.
     if (peer.state == raft::ProgressState::kSnapshot) has = core_->base_id().index;
@@ -720,6 +732,7 @@ api::GroupStatus Replica::status() const {
   status.learners.assign(membership.learners.begin(), membership.learners.end());
   status.joint = membership.joint();
   status.idle = core_->idles();
+  if (leads()) status.replication = replication();
   for (const raft::PeerStatus& peer : core_->peers(host_.loop().now())) {
     status.peers.push_back({.id = peer.id,
                             .state = std::string(raft::to_string(peer.state)),

@@ -87,6 +87,9 @@ class ReplicaHost : public ScriptHost {
   virtual Observer* observer() = 0;
 };
 
+// The refusal of a group whose leader lacks the standbys that the mode needs.
+Status standbys_are_silent();
+
 // A complete, verified snapshot file of a peer, ready to be installed.
 struct OfferedSnapshot {
   raft::SnapshotMeta meta;
@@ -99,6 +102,14 @@ enum class LogLength : uint8_t {
   kUsual,    // those that they lack, and some more in case they fall behind
   kLong,     // only those that they lack
   kTooLong,  // none: the log needs its space back
+};
+
+// What a replica must know of its node's cluster state.
+struct ClusterFacts {
+  ConfigNum newest;                   // 0 until the cluster has version 2: then positions name no configuration
+  ConfigNum changed;                  // the newest one that changed the shards of the group
+  uint64_t timeline = 0;              // see api::Position
+  bool keeps_log_for_silent = false;  // the log has room for the entries that silent followers lack
 };
 
 class Replica final : public raft::LogReader {
@@ -178,6 +189,8 @@ class Replica final : public raft::LogReader {
   bool is_fit_to_lead(MonoTime now) const;
   // Whether the state machine can be read now: it has no uncommitted changes, and no snapshot is being installed.
   bool is_readable() const { return running() && !install_ && !state_machine_.has_unwritten(); }
+  // False until a new member has its first snapshot.
+  bool has_state() const { return !running() || !core_->membership().voters.empty(); }
   api::GroupStatus status() const;
   // Stops the process if the replica's state contradicts itself. O(requests). Call it between two rounds.
   void check_invariants() const;
@@ -216,8 +229,8 @@ class Replica final : public raft::LogReader {
   // Payload bytes applied since the newest snapshot.
   uint64_t bytes_since_snapshot() const { return bytes_since_snapshot_; }
   EntryId last_snapshot() const { return last_snapshot_; }
-  // The log up to here is not needed by any backup, or any follower that answers. Of a follower that receives a
-  // snapshot, what the log has.
+  // The log up to here is not needed by any backup, or any follower that answers or is waited for. Of a follower that
+  // receives a snapshot, what the log has.
   Index followers_have() const;
   // Describes a snapshot of the present state.
   raft::SnapshotMeta snapshot_meta() const { return core_->snapshot_meta(state_machine_.applied().index); }
@@ -233,6 +246,8 @@ class Replica final : public raft::LogReader {
 
   void set_low_traffic(bool low_traffic) { core_->set_low_traffic(low_traffic); }
   void excuse_silence(Micros pause) { core_->excuse_silence(clock(host_.loop().precise_now()), pause); }
+  void set_distances(const raft::Distances& distances) { core_->set_distances(distances); }
+  void set_tells_applied(bool tells) { core_->set_tells_applied(tells); }
   // The memory for applied entries, which followers may still need.
   void limit_tail(size_t bytes) { core_->limit_tail(bytes); }
   MonoTime next_deadline() const;
@@ -250,6 +265,7 @@ class Replica final : public raft::LogReader {
   uint64_t snapshot_bytes = 0;            // size of the newest snapshot that this process has saved or loaded
   ConfigNum born;                         // ctrl::Group::born
   std::vector<Index> backups_need_after;  // the log keeps the entries after these, as far as it has them
+  ClusterFacts facts;
 
  private:
   // Effects that must wait until the log is durable up to `lsn`.
@@ -324,7 +340,7 @@ class Replica final : public raft::LogReader {
   bool serve_together(std::span<WaitingRead> reads);
   // A reply without a result.
   api::ReadReply reply_now();
-  std::optional<Index> readable_at(WaitingRead& read) const;
+  std::optional<Index> readable_at(WaitingRead& read);
   // Says in a reply which level it has.
   void set_served(api::ReadReply& reply, api::Consistency level) const;
   void retry_read(WaitingRead read, const Status& why);
@@ -334,6 +350,24 @@ class Replica final : public raft::LogReader {
   void move_clock(const kv::ShardCommand& command = kv::EndFeed{.keyspace = KeyspaceId()});
   void set_key_feed(const kv::SetKeyFeed& command, absl::AnyInvocable<void()> done);
   void commit_expiry_then_read(const std::vector<kv::Overdue>& overdue, WaitingRead read);
+
+  // --- Reads without the leader, and copies (replica_local_reads.cc)
+  // Whether this replica has every write of other groups in the read's positions whose key it serves.
+  bool may_ignore_other_groups(const WaitingRead& read) const;
+  // Whether the commit of the index is known, or about to be.
+  bool expects_commit(Index index);
+  // Asks for the next confirmation while the last one still serves reads with this bound.
+  void renew_confirmation(Millis age_max);
+  void note_confirmed(Index index, MonoTime asked_at);
+  void watch_copies(WaitingRead read);
+  // Goes on with the watching reads whose wait is over.
+  void look_at_watching();
+  void stamp(api::Position& position) const {
+    if (facts.newest == ConfigNum()) return;
+    position.config = state_machine_.config_num();
+    position.timeline = facts.timeline;
+  }
+  api::GroupReplication replication() const;
 
   // Returns the request to the router. If the request may not be routed again, it fails, and its sender retries.
   void send_elsewhere(WaitingWrite write);
@@ -393,6 +427,9 @@ class Replica final : public raft::LogReader {
     MonoTime at;
   };
   std::optional<Confirmed> confirmed_;
+  std::map<uint64_t, MonoTime> renewals_;  // confirmations that no read waits for, by ticket: when they were asked for
+  MonoTime renewed_at_;
+  EntryId told_committed_;  // by the leader's newest answer to a forwarded write
   bool is_moving_clock_ = false;
   MonoTime move_clock_not_before_;         // for an idle feed
   std::optional<MonoTime> disk_was_late_;  // when is_disk_late() was last true

@@ -48,9 +48,7 @@ void Replica::give_way_if_disk_is_late(MonoTime now) {
   // The disks of other nodes may be late, too. Such a node does not take over, so another one is tried each time.
   std::vector<NodeId> able;
   for (const raft::PeerStatus& peer : core_->peers(now)) {
-    if (peer.voter && peer.recently_active && peer.match + kNewLeaderLagMax >= core_->last_index()) {
-      able.push_back(peer.id);
-    }
+    if (peer.voter && peer.recently_active && peer.lacks_little) able.push_back(peer.id);
   }
   if (able.empty()) return;
   const NodeId successor = able[successors_tried_++ % able.size()];

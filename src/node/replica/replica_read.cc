@@ -15,6 +15,9 @@ constexpr size_t kItemCostBytes = 1024;
 // Reads such as BITCOUNT take long and return little. After this time the others wait for the next round.
 constexpr Micros kReadsInRoundMax = Millis(10);
 
+// How long a read waits for a commit that is on its way, before it asks the leader.
+constexpr Micros kCommitWait = Millis(30);
+
 // How long a read of a feed waits for a change. Whoever asks another node takes it for dead after an election timeout.
 constexpr Micros kFeedWait = Millis(100);
 // While somebody reads a feed, the clock of its group is at most so many milliseconds old.
@@ -40,26 +43,30 @@ void Replica::submit(WaitingRead read) {
   if (slots_.taken() >= api::kGroupRequestsMax) return refuse(ErrorCode::kOverloaded, "too many requests are waiting");
   if (read.consistency == api::Consistency::kDefault) read.consistency = host_.replica_options().read_consistency;
   read.slot = take_slot();
-  if (const std::optional<Index> index = readable_at(read)) {
-    std::vector<WaitingRead> one;
-    one.push_back(std::move(read));
-    reads_.add_confirmed(*index, std::move(one));
-  } else {
+  if (read.copies() != nullptr) {
+    watch_copies(std::move(read));
+  } else if (const std::optional<Index> index = readable_at(read); !index) {
     reads_.add_new(std::move(read));
+  } else if (read.consistency == api::Consistency::kSession && *index > state_machine_.applied().index) {
+    read.watches_until = host_.loop().now() + kCommitWait;
+    reads_.add_watching(std::move(read));
+  } else {
+    reads_.add_confirmed(read.consistency == api::Consistency::kSession ? Index(0) : *index, one_read(std::move(read)));
   }
   host_.wake(*this);
 }
 
 // Returns from which index on this replica can serve a read without asking anybody; nullopt if it must ask.
-std::optional<Index> Replica::readable_at(WaitingRead& read) const {
+std::optional<Index> Replica::readable_at(WaitingRead& read) {
   if (read.consistency == api::Consistency::kStale) return Index(0);
-  if (read.consistency == api::Consistency::kSession && read.is_after_only(id_) &&
-      read.after(id_) <= state_machine_.applied().index) {
-    return Index(0);
+  if (read.consistency == api::Consistency::kSession && may_ignore_other_groups(read) &&
+      expects_commit(read.after(id_))) {
+    return read.after(id_);
   }
   // The process may have been paused since the turn began.
   if (read.consistency == api::Consistency::kBounded && confirmed_ &&
       host_.loop().precise_now() - confirmed_->at <= read.age_max()) {
+    renew_confirmation(read.age_max());
     return confirmed_->index;
   }
   // The answer of the leader satisfies any level. After it, the next reads need not ask.
@@ -68,18 +75,23 @@ std::optional<Index> Replica::readable_at(WaitingRead& read) const {
 }
 
 void Replica::on_read_result(raft::ReadResult& result) {
+  if (const auto renewal = renewals_.extract(result.ticket)) {
+    if (result.status.ok()) note_confirmed(result.index, renewal.mapped());
+    return;
+  }
   auto [reads, asked_at] = reads_.take_asked(result.ticket);
   if (result.status.ok()) {
-    if (!reads.empty() && (!confirmed_ || confirmed_->at < asked_at)) {
-      confirmed_ = {.index = result.index, .at = asked_at};
-    }
+    if (!reads.empty()) note_confirmed(result.index, asked_at);
     for (WaitingRead& read : reads) {
       read.stages = {.asked = asked_at, .synced = {}, .decided = host_.loop().now()};
     }
     read_groups_.answered(host_.loop().now(), reads.size(), reads_.new_count());
     return reads_.add_confirmed(result.index, std::move(reads));
   }
-  for (WaitingRead& read : reads) retry_read(std::move(read), result.status);
+  for (WaitingRead& read : reads) {
+    if (result.lacks_standbys) read.deadline = {};
+    retry_read(std::move(read), result.lacks_standbys ? standbys_are_silent() : result.status);
+  }
 }
 
 void Replica::send_elsewhere(WaitingRead read) {
@@ -99,6 +111,7 @@ void Replica::retry_read(WaitingRead read, const Status& why) {
 }
 
 void Replica::answer_reads() {
+  if (reads_.has_watching() && running()) look_at_watching();
   served_bytes_ = 0;
   MonoTime until;  // 0: all reads were small so far
   while (running() && !install_) {
@@ -159,9 +172,7 @@ void Replica::serve(WaitingRead read) {
   if (!outcome_.overdue.empty()) return commit_expiry_then_read(outcome_.overdue, std::move(read));
   if (must_wait_for_feed(read)) {
     read.deadline = std::min(read.deadline, host_.loop().now() + kFeedWait);
-    std::vector<WaitingRead> one;
-    one.push_back(std::move(read));
-    return reads_.add_confirmed(state_machine_.applied().index + 1, std::move(one));
+    return reads_.add_confirmed(state_machine_.applied().index + 1, one_read(std::move(read)));
   }
   if (read.consistency == api::Consistency::kLease && leads() && !core_->lease_valid(host_.loop().precise_now())) {
     // The lease has run out since the core checked it, for example because the process was paused. Ask a quorum
@@ -228,16 +239,16 @@ void Replica::end_feed_wait(WaitingRead read) {
     move_clock_not_before_ = host_.loop().now() + Millis(kFeedClockAge);
     move_clock();
   }
-  std::vector<WaitingRead> one;
-  one.push_back(std::move(read));
-  reads_.add_confirmed(Index(0), std::move(one));
+  reads_.add_confirmed(Index(0), one_read(std::move(read)));
   host_.wake(*this);
 }
 
 api::ReadReply Replica::reply_now() {
-  return {
+  api::ReadReply reply{
       .clock = std::max(state_machine_.clock(), host_.wall_now()),
       .position = {.group = id_, .index = state_machine_.applied().index, .version = state_machine_.last_version()}};
+  stamp(reply.position);
+  return reply;
 }
 
 void Replica::set_served(api::ReadReply& reply, api::Consistency level) const {

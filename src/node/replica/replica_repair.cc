@@ -24,6 +24,7 @@ Status Replica::restart(const raft::Membership& membership) {
   committed_.clear();
   offered_.reset();
   confirmed_.reset();
+  told_committed_ = {};
   outcomes_ = {};
   rounds_announced_ = 0;
   bytes_since_snapshot_ = 0;

@@ -29,6 +29,7 @@ Status Replica::admit(bool erases_only) {
   if (writes_.bytes() >= api::kGroupQueuedBytesMax) {
     return Status(ErrorCode::kOverloaded, "too many bytes are waiting to be written");
   }
+  if (core_->lacks_standbys(host_.loop().now())) return standbys_are_silent();
   // Commands to the controller are few and small. An operator needs them most while disks or memory are full.
   if (system_ != nullptr) return {};
   if (leads() && host_.admission().log_full()) give_way_if_disk_is_late(host_.loop().now());
@@ -157,6 +158,9 @@ void Replica::on_forward_result(Term term, uint64_t number, const Result<std::st
     FLUX_PROBE("the log must show what became of a forwarded write");
     const Micros next_leader = kElectionsAwaited * host_.replica_options().election_timeout_max;
     return writes_.doubt_forwarded(term, number, host_.loop().now() + next_leader);
+  }
+  if (reply.position.group == id_ && reply.position.index > told_committed_.index) {
+    told_committed_ = {.index = reply.position.index, .term = term};
   }
   const bool held_back = holds_writes_back();
   std::optional<WaitingWrite> write = writes_.take_forwarded(term, number);

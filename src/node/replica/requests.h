@@ -120,7 +120,14 @@ struct WaitingRead : api::OwnedRead {
   uint32_t attempts = 0;
   api::Stages stages;
   RequestSlots::Slot slot;  // while the read waits in a replica
+  MonoTime watches_until;   // see ReadQueue::add_watching()
 };
+
+inline std::vector<WaitingRead> one_read(WaitingRead read) {
+  std::vector<WaitingRead> reads;
+  reads.push_back(std::move(read));
+  return reads;
+}
 
 // The waiters of entries that this node appended to its log as leader, in log order. They keep waiting when another
 // node becomes the leader. If their entry is applied, the write has happened. If instead another entry is applied at

@@ -248,6 +248,7 @@ Result<std::unique_ptr<KnownPeers>> KnownPeers::open(env::Fs& fs, std::string da
   if (!fence.ok()) return fence.status().with(known->data_dir_);
   known->fence_ = std::move(fence).value();
   known->fence_id_ = known->fence_.id;
+  known->is_superseded_ = known->fence_.superseded_by != api::TimelineId();
   const std::string path = known->data_dir_ + "/peers";
   FLUX_TRY(const bool exists, fs.exists(path));
   if (!exists) return known;
@@ -259,6 +260,8 @@ Result<std::unique_ptr<KnownPeers>> KnownPeers::open(env::Fs& fs, std::string da
 }
 
 Status KnownPeers::check_fence(const net::Hello& hello) const {
+  if (is_superseded_)
+    return {ErrorCode::kPrecondition, "a failover or a recovery has removed the peer from its cluster"};
   const uint64_t ours = fence().value();
   if (hello.recovery == ours) return {};
   if (hello.recovery > ours) {
@@ -283,7 +286,15 @@ Status KnownPeers::store_fence(Fence fence) {
   FLUX_RETURN_IF_ERROR(save_fence(fs_, data_dir_, fence));
   fence_ = std::move(fence);
   fence_id_ = fence_.id;
+  is_superseded_ = fence_.superseded_by != api::TimelineId();
   return {};
+}
+
+Status KnownPeers::supersede(api::TimelineId by) {
+  const std::lock_guard lock(mutex_);
+  fence_.superseded_by = by;
+  is_superseded_ = true;
+  return save_fence(fs_, data_dir_, fence_);
 }
 
 Status KnownPeers::admit(const net::Hello& hello) {

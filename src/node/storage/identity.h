@@ -87,9 +87,15 @@ struct Fence {
   // Both are empty once the recovery has ended.
   std::set<NodeId> survivors;
   std::map<GroupId, api::Fork> forks;  // stored before they are made, so that a repeated command knows them
+  api::TimelineId superseded_by = {};  // a later recovery that has removed this node; 0: none is known
 
   bool is_open() const { return !survivors.empty(); }
-  static void fields(auto& self, auto& io) { io(fixed(self.id), self.survivors, self.forks); }
+  // Counts the recoveries. Survivors that were recovered apart from each other have the same number.
+  static uint64_t number_of(api::TimelineId id) { return id.value() >> kRandomBits; }
+  static constexpr int kRandomBits = 48;
+  static void fields(auto& self, auto& io) {
+    io(fixed(self.id), self.survivors, self.forks, fixed(self.superseded_by));
+  }
   bool operator==(const Fence&) const = default;
 };
 
@@ -138,6 +144,10 @@ class KnownPeers {
   Fence stored_fence();
   // Replaces the fence. Durable on return.
   Status store_fence(Fence fence);
+  // Whether a later recovery has removed this node. It then talks to no peer.
+  bool is_superseded() const { return is_superseded_; }
+  // Records that. If the file cannot be written, it holds until the process ends.
+  Status supersede(api::TimelineId by);
 
  private:
   KnownPeers(env::Fs& fs, std::string data_dir) : fs_(fs), data_dir_(std::move(data_dir)) {}
@@ -149,6 +159,7 @@ class KnownPeers {
   MetPeers met_;                           // guarded by mutex_
   Fence fence_;                            // guarded by mutex_
   std::atomic<api::TimelineId> fence_id_;  // Invariant: fence_.id
+  std::atomic<bool> is_superseded_ = false;
 };
 
 }  // namespace flux::node

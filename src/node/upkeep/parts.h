@@ -41,11 +41,14 @@ class UpkeepService {
   static Status unknown() { return {ErrorCode::kUnsupported, "the service takes no such call"}; }
 };
 
+class ReplicationService;
+
 struct UpkeepServices {
   std::unique_ptr<UpkeepService> backup;
   std::unique_ptr<UpkeepService> restore;
   std::unique_ptr<UpkeepService> recovery;
   std::unique_ptr<UpkeepService> scrub;
+  std::shared_ptr<ReplicationService> replication;  // shared only so that this header need not define it
 };
 
 std::unique_ptr<UpkeepService> make_backup_service(const UpkeepParts& parts);

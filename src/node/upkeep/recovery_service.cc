@@ -7,6 +7,7 @@
 #include "kv/entry_codec.h"
 #include "node/control/recovery_calls.h"
 #include "node/upkeep/parts.h"
+#include "node/upkeep/removal_notices.h"
 
 namespace flux::node {
 namespace {
@@ -48,7 +49,28 @@ WallMillis newest_write(Replica& replica) {
   return replica.state_machine().clock();
 }
 
-ReplicaSurvey survey_of(Replica& replica) {
+RuleSurvey survey_of(const raft::CommitRule& rule) {
+  return {.mode = rule.mode,
+          .standbys = {rule.standbys.begin(), rule.standbys.end()},
+          .fence_after_ms = static_cast<uint64_t>(std::chrono::ceil<Millis>(rule.fence_after).count())};
+}
+
+void add_rules(Worker& worker, const raft::Core& core, ReplicaSurvey& survey) {
+  for (const raft::Membership& membership : core.possible_memberships()) {
+    survey.possible.push_back({.voters = {membership.voters.begin(), membership.voters.end()},
+                               .rule = survey_of(membership.rule),
+                               .outgoing_rule = survey_of(membership.outgoing_rule.value_or(raft::CommitRule()))});
+  }
+  survey.lease_ms = static_cast<uint64_t>(std::chrono::ceil<Millis>(core.options().election_timeout_min).count());
+  survey.drift_ppm = worker.options().clock_drift_ppm_max;
+  const std::optional<raft::Core::Contact> contact = core.last_contact();
+  if (!contact) return;
+  const auto ago = std::chrono::floor<Millis>(std::max(worker.loop().now() - contact->at, Micros(0)));
+  survey.last_contact = worker.wall_now() - static_cast<uint64_t>(ago.count());
+  survey.leader_commit = contact->commit;
+}
+
+ReplicaSurvey survey_of(Worker& worker, Replica& replica) {
   ReplicaSurvey survey;
   survey.born = replica.born;
   survey.runs = replica.running() && !replica.ended();
@@ -67,6 +89,7 @@ ReplicaSurvey survey_of(Replica& replica) {
   survey.outgoing.insert(membership.outgoing.begin(), membership.outgoing.end());
   survey.learners.insert(membership.learners.begin(), membership.learners.end());
   survey.membership_index = core.membership_index();
+  add_rules(worker, core, survey);
   if (survey.is_installing) return survey;
   survey.newest_write = newest_write(replica);
   const kv::StateMachine& machine = replica.state_machine();
@@ -92,7 +115,7 @@ Result<std::string> force(Worker& worker, const ForceCall& call, const api::Fork
 
 class RecoveryService final : public UpkeepService {
  public:
-  explicit RecoveryService(const UpkeepParts& parts) : parts_(parts), shared_(parts.shared) {}
+  explicit RecoveryService(const UpkeepParts& parts) : parts_(parts), shared_(parts.shared), notices_(parts) {}
 
   void on_call(std::string request, api::CallDone done) override {
     const Result<RecoveryCall> call = read_fields<RecoveryCall>(request, "a call of a recovery");
@@ -103,6 +126,7 @@ class RecoveryService final : public UpkeepService {
   // The file must tell that the recovery has ended: after a restart without a quorum, the cluster state may not. A
   // later recovery with the same survivors would then use the same id, and the nodes that have joined since would pass.
   void on_cluster_state() override {
+    notices_.follow(*parts_.controller.cluster_state());
     const api::TimelineId ended = parts_.controller.cluster_state()->upkeep->recovery;
     if (ended != shared_.known_peers.fence() || !shared_.known_peers.stored_fence().is_open()) return;
     const Status stored = shared_.known_peers.store_fence({.id = ended, .survivors = {}, .forks = {}});
@@ -154,7 +178,7 @@ class RecoveryService final : public UpkeepService {
         survey.controller = ctrl::encode_state(state);
         survey.fence = shared_.known_peers.stored_fence();
       }
-      for (const auto& [id, replica] : worker.replicas()) survey.replicas[id] = survey_of(*replica);
+      for (const auto& [id, replica] : worker.replicas()) survey.replicas[id] = survey_of(worker, *replica);
       add_replicas(next + 1, std::move(survey), std::move(done));
     });
   }
@@ -231,6 +255,7 @@ class RecoveryService final : public UpkeepService {
 
   const UpkeepParts parts_;
   NodeShared& shared_;
+  RemovalNotices notices_;
 };
 
 }  // namespace

@@ -34,7 +34,7 @@ class FakeKeys final : public api::KvService {
         done({.status = {}, .items = items});
       });
     }
-    if (std::holds_alternative<api::FeedRequest>(request.what)) {
+    if (!std::holds_alternative<api::ScanRequest>(request.what)) {
       return loop_.post([done = std::move(done)]() mutable { done({}); });
     }
     const auto& scan = std::get<api::ScanRequest>(request.what);

@@ -1,0 +1,166 @@
+#include "node/control/standby_changes.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+
+#include "api/errors.h"
+
+namespace flux::node {
+namespace {
+
+using StepKind = raft::ConfigStepKind;
+
+raft::NodeSet caught_up(const raft::Core& leader, MonoTime now) {
+  raft::NodeSet nodes{leader.id()};
+  for (const raft::PeerStatus& peer : leader.peers(now)) {
+    if (peer.has_caught_up()) nodes.insert(peer.id);
+  }
+  return nodes;
+}
+
+// A standby that no longer belongs to the group counts until those that replace it do, so that the group never has
+// fewer.
+bool awaits_standby(const raft::CommitRule& rule, const std::set<NodeId>& standbys, const ClusterState& cluster_state) {
+  return std::ranges::any_of(
+      standbys, [&](NodeId node) { return !rule.standbys.contains(node) && !cluster_state.silent.contains(node); });
+}
+
+// A standby counts from when it has caught up. Silence does not end that, or the mode would degrade by itself.
+std::optional<raft::CommitRule> next_rule(const raft::Core& leader, GroupId group, const ClusterState& cluster_state,
+                                          MonoTime now) {
+  const api::Topology& topology = *cluster_state.topology;
+  const raft::CommitRule& present = leader.membership().rule;
+  const std::set<NodeId> standbys = topology.standbys_of(group);
+  Result<raft::CommitRule> answering =
+      rule_for_answering(leader, topology.mode, topology.fence_after_ms, standbys, now);
+  if (!answering.ok()) return std::nullopt;
+  raft::CommitRule next = std::move(answering).value();
+  next.revision = topology.mode_revision;
+  // A silent standby must not block a stricter mode before that has begun.
+  const bool keeps_silent = !next.binds() || (next.mode == present.mode && present.binds());
+  const bool keeps_former = awaits_standby(next, standbys, cluster_state);
+  for (const NodeId node : present.standbys) {
+    const bool is_former = !standbys.contains(node);
+    if (keeps_silent && (!is_former || (keeps_former && topology.role_of(node) == api::NodeRole::kStandby))) {
+      next.standbys.insert(node);
+    }
+  }
+  return next == present ? std::nullopt : std::optional(std::move(next));
+}
+
+// Every node is a member of group 0 anyway.
+std::vector<raft::ConfigStep> learner_steps(const raft::Membership& membership, GroupId group,
+                                            const api::Topology& topology) {
+  std::vector<raft::ConfigStep> steps;
+  if (group == kControlGroup) return steps;
+  const std::set<NodeId>& copies = topology.copies_of(group);
+  for (const NodeId node : copies) {
+    if (!membership.contains(node)) steps.push_back({.kind = StepKind::kAddLearner, .node = node});
+  }
+  for (const NodeId node : membership.learners) {
+    if (topology.votes(node) || copies.contains(node) || membership.rule.standbys.contains(node)) continue;
+    steps.push_back({.kind = StepKind::kRemove, .node = node});
+  }
+  return steps;
+}
+
+// The old voters are the standbys from the same entry on, so the mode holds all the time.
+raft::ConfigChange switch_to(const std::set<NodeId>& voters, const raft::Membership& membership,
+                             const raft::NodeSet& ready) {
+  raft::ConfigChange change{.steps = {}, .context = {}, .rule = membership.rule};
+  for (const NodeId node : voters) {
+    if (!membership.is_voter(node)) change.steps.push_back({.kind = StepKind::kPromote, .node = node});
+    change.rule->standbys.erase(node);
+  }
+  for (const NodeId node : membership.voters) {
+    if (voters.contains(node)) continue;
+    change.steps.push_back({.kind = StepKind::kAddLearner, .node = node});
+    if (ready.contains(node)) change.rule->standbys.insert(node);
+  }
+  return change;
+}
+
+void add_switchover(const ctrl::SwitchOver& action, const raft::Core& leader, const ClusterState& cluster_state,
+                    MonoTime now, StandbyWork& work) {
+  const std::set<NodeId>& voters = action.exchange.voters;
+  const raft::Membership& membership = leader.membership();
+  const raft::NodeSet ready = caught_up(leader, now);
+  const auto behind = std::ranges::find_if_not(voters, [&](NodeId node) { return ready.contains(node); });
+  const ctrl::Step& known = cluster_state.plans.at(action.plan).steps.at(action.step);
+  ctrl::ReportProgress report{.plan = action.plan, .step = action.step, .phase = known.phase};
+  if (action.is_due && std::ranges::equal(membership.voters, voters)) {
+    if (action.exchange.group == kControlGroup) report.phase = ctrl::StepPhase::kDone;
+  } else if (behind != voters.end()) {
+    report.reason = fmt::format("node {} has not caught up; see 'fluxctl replication status'", *behind);
+    if (!action.is_due) report.phase = ctrl::StepPhase::kCopying;
+  } else if (action.is_due) {
+    work.change = switch_to(voters, membership, ready);
+  } else {
+    report.phase = ctrl::StepPhase::kReady;
+  }
+  if (report.phase != known.phase || report.reason != known.reason) work.report = std::move(report);
+}
+
+}  // namespace
+
+Result<raft::CommitRule> rule_for_answering(const raft::Core& leader, ReplicationMode mode, uint64_t fence_after_ms,
+                                            const std::set<NodeId>& standbys, MonoTime now) {
+  const raft::Membership& membership = leader.membership();
+  raft::CommitRule rule{
+      .mode = mode, .standbys = {}, .fence_after = Millis(fence_after_ms), .revision = membership.rule.revision};
+  for (const NodeId node : caught_up(leader, now)) {
+    const bool learns = membership.is_learner(node) || membership.learners_next.contains(node);
+    if (standbys.contains(node) && learns && !membership.promote_when_ready.contains(node)) rule.standbys.insert(node);
+  }
+  if (!rule.binds() || !rule.standbys.empty()) return rule;
+  return api::no_replicas("this mode needs one; start it, or force the mode async without a fence");
+}
+
+std::optional<raft::ConfigChange> forced_change(const raft::Core& leader, GroupId group, const api::Topology& topology,
+                                                MonoTime now) {
+  const raft::Membership& membership = leader.membership();
+  if (membership.rule.revision >= topology.forced_revision || !membership.is_bound()) return std::nullopt;
+  Result<raft::CommitRule> rule =
+      rule_for_answering(leader, topology.mode, topology.fence_after_ms, topology.standbys_of(group), now);
+  if (!rule.ok()) return std::nullopt;
+  rule->revision = topology.mode_revision;
+  return raft::ConfigChange{.steps = {}, .context = {}, .rule = std::move(rule).value(), .is_forced = true};
+}
+
+StandbyWork next_standby_work(const raft::Core& leader, GroupId group, const ClusterState& cluster_state,
+                              MonoTime now) {
+  const api::Topology& topology = *cluster_state.topology;
+  const raft::Membership& membership = leader.membership();
+  StandbyWork work;
+  if (!topology.is_in_use() && membership.rule == raft::CommitRule()) return work;
+  for (const ctrl::Action& action : cluster_state.actions) {
+    const auto* over = std::get_if<ctrl::SwitchOver>(&action);
+    if (over != nullptr && over->exchange.group == group) add_switchover(*over, leader, cluster_state, now, work);
+  }
+  const auto switches = [&](const ctrl::Step& step) {
+    return std::holds_alternative<ctrl::SwitchVoters>(step.task) && step.touches(group) &&
+           step.phase == ctrl::StepPhase::kSettling;
+  };
+  work.is_switching = cluster_state.open_step(switches).step != nullptr;
+  if (work.is_switching || topology.mode_revision < membership.rule.revision) return work;
+  if (std::optional<raft::CommitRule> rule = next_rule(leader, group, cluster_state, now)) {
+    work.change = {.steps = {}, .context = {}, .rule = std::move(rule)};
+  } else if (std::vector<raft::ConfigStep> steps = learner_steps(membership, group, topology); !steps.empty()) {
+    work.change = {.steps = std::move(steps), .context = {}};
+  }
+  return work;
+}
+
+NodeId standby_behind(const raft::Core& leader, GroupId group, const ClusterState& cluster_state, Index index,
+                      MonoTime now) {
+  const std::vector<raft::PeerStatus> peers = leader.peers(now);
+  for (const NodeId node : cluster_state.topology->standbys_of(group)) {
+    if (node == leader.id() || cluster_state.lost.contains(node)) continue;
+    const auto peer = std::ranges::find(peers, node, &raft::PeerStatus::id);
+    if (peer == peers.end() || peer->match < index) return node;
+  }
+  return kNobody;
+}
+
+}  // namespace flux::node
