@@ -35,6 +35,14 @@ Result<env::Address> advertised(const Settings& settings, const std::string& doo
   return address;
 }
 
+Result<api::Site> site_of(const Settings& settings) {
+  const api::Site site{.region = settings.get("region"), .zone = settings.get("zone")};
+  if (Status status = api::Site{.region = site.region, .zone = {}}.validate(); !status.ok())
+    return status.with("--region");
+  if (Status status = site.validate(); !status.ok()) return status.with("--zone");
+  return site;
+}
+
 Result<uint64_t> worker_count(const Settings& settings, const Resources& resources) {
   constexpr uint64_t kWorkersMax = 256;
   if (settings.word("workers") == "auto") return std::min(resources.processors, kWorkersMax);

@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "api/topology.h"
 #include "base/log.h"
 #include "env/endpoints.h"
 #include "main/resources.h"
@@ -21,6 +22,9 @@ Result<std::vector<env::Address>> address_list(const Settings& settings, const s
                                                env::EndpointTls tls = {});
 // The address at which others reach a door: --advertise-DOOR, or else --listen-DOOR.
 Result<env::Address> advertised(const Settings& settings, const std::string& door);
+
+// From --region and --zone.
+Result<api::Site> site_of(const Settings& settings);
 
 // From --workers, which may be "auto".
 Result<uint64_t> worker_count(const Settings& settings, const Resources& resources);

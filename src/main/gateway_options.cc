@@ -37,6 +37,7 @@ Result<client::ClientOptions> client_options(const Settings& settings) {
   }
   FLUX_TRY(options.request_timeout, settings.duration("timeout", Millis(10), Millis(600'000)));
   options.request_bytes_max = 256_MiB;
+  FLUX_TRY(options.site, site_of(settings));
   return options;
 }
 
@@ -79,6 +80,8 @@ std::vector<Setting> gateway_settings() {
       {"user", "NAME", "The gateway's own user, if the cluster needs a login; it needs no rights", "default", true},
       {"password-file", "FILE", "File with the password of --user", ""},
       {"insecure", "yes|no", "Let other machines reach this gateway without a password or TLS", "no"},
+      {"region", "NAME", "Region of this gateway; weak reads go to a replica there", ""},
+      {"zone", "NAME", "Zone of this gateway within its region; weak reads go to a replica there", ""},
       {"workers", "N", "Number of threads that serve connections; auto: one for each processor that it may use", "1"},
       {"max-clients", "N", "Limit of open connections at each port", "20000"},
       {"timeout", "TIME", "How long a request waits for its answer", "3s"},

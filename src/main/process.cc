@@ -180,6 +180,7 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
   FLUX_TRY(certificates_, Certificates::open(fs_, network_, options.tls));
   FLUX_TRY(const std::optional<node::JoinTicket> ticket, ask_for_ticket(fs_, certificates_->peer_network(), options));
   settings_ = options.settings;
+  default_level_ = options.default_level;
   FLUX_TRY(std::unique_ptr<observe::Tracer> tracer, open_tracer(*loops_.front(), options.traces));
   requests_ = std::make_unique<observe::RequestLog>(std::move(tracer));
   std::vector<env::Loop*> loops;
@@ -222,7 +223,8 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                         .requests = requests_.get(),
                         .feeds = feeds_[i].get(),
                         .settings = &settings_,
-                        .catalog = &node_->catalog(i)});
+                        .catalog = &node_->catalog(i),
+                        .default_level = &default_level_});
   }
   FLUX_TRY(resp_,
            server::resp::Door::open(

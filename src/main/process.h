@@ -20,6 +20,7 @@
 #include "observe/request_log.h"
 #include "rpc/server.h"
 #include "server/http/door.h"
+#include "server/read_level.h"
 #include "server/resp/door.h"
 #include "server/wire/door.h"
 
@@ -40,6 +41,7 @@ struct ProcessOptions {
   size_t connections_max = 10'000;
   bool resp_cluster = false;                     // redirect RESP clients to leaders, as Redis Cluster does
   server::resp::EventClasses event_classes = 0;  // the events of keys that are published
+  server::ReadLevel default_level;               // see server::LoopServices
   bool sync_inline = false;
   TlsOptions tls;
   std::optional<observe::TracerOptions> traces;  // where they are sent; nullopt: nowhere
@@ -88,6 +90,7 @@ class NodeProcess {
   std::unique_ptr<env::Executor> login_executor_;  // hashes passwords
   std::unique_ptr<env::Executor> script_executor_;
   std::map<std::string, std::string> settings_;
+  server::ReadLevel default_level_;
   DoorTimes times_;
   std::unique_ptr<observe::RequestLog> requests_;
   std::unique_ptr<node::Node> node_;

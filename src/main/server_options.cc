@@ -64,6 +64,15 @@ Result<T> choice(const Settings& settings, const std::string& name,
   return Status(ErrorCode::kInvalidArgument, fmt::format("--{} is '{}'; expected one of {}", name, text, allowed));
 }
 
+Result<server::ReadLevel> default_level(const Settings& settings) {
+  const std::string text = settings.word("default-consistency");
+  if (text.empty()) return server::ReadLevel();
+  Result<server::ReadLevel> level = server::ReadLevel::parse(text);
+  if (level.ok() && level->after.empty()) return level;
+  return invalid_argument(
+      "--default-consistency is none of linearizable, lease, session, bounded=MILLISECONDS and stale");
+}
+
 }  // namespace
 
 std::vector<Setting> server_settings() {
@@ -104,6 +113,12 @@ std::vector<Setting> server_settings() {
        "When the log is synced to disk; everysec and no may lose acknowledged writes in a power cut", "always"},
       {"read-consistency", "linearizable|lease",
        "How reads are confirmed; lease is faster and needs clocks that run at nearly the same rate", "linearizable"},
+      {"default-consistency", "LEVEL",
+       "Consistency of RESP, HTTP and gRPC reads that name none: linearizable, lease, session, bounded=MILLISECONDS or "
+       "stale; empty: as --read-consistency",
+       ""},
+      {"region", "NAME", "Region of this node; the replicas of a group are spread over regions first", ""},
+      {"zone", "NAME", "Zone of this node within its region; replicas are spread over zones next", ""},
       {"clock-drift-ppm", "N", "Lease reads: how much too fast or slow a node's clock may run, in parts per million",
        "1000"},
       {"workers", "N",
@@ -218,6 +233,8 @@ Result<ServerOptions> server_options(const Settings& settings, const Resources& 
   options.process.sync_inline = !sync_thread;
   FLUX_TRY(node.memory_bytes_max, settings.bytes("max-memory"));
   FLUX_TRY(options.process.connections_max, settings.number("max-clients", 1, 1'000'000));
+  FLUX_TRY(options.process.default_level, default_level(settings));
+  FLUX_TRY(node.site, site_of(settings));
   FLUX_TRY(options.process.resp_cluster, settings.boolean("resp-cluster"));
   node.spreads_keys = options.process.resp_cluster;
   const Result<server::resp::EventClasses> events =

@@ -11,6 +11,7 @@
 #include "env/loop.h"
 #include "server/access/access.h"
 #include "server/proxy.h"
+#include "server/read_level.h"
 #include "server/relay.h"
 #include "server/request_times.h"
 
@@ -34,6 +35,8 @@ struct LoopServices {
   api::KvService* catalog = nullptr;
   RelayLink* relay = nullptr;     // set in a gateway
   RequestTimes* times = nullptr;  // of this door on this loop; may be null
+  // Of the reads whose clients name no level. Null: the store decides. The wire protocol does without.
+  const ReadLevel* default_level = nullptr;
 };
 
 }  // namespace flux::server

@@ -2,6 +2,8 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
+#include <array>
 #include <charconv>
 
 #include "api/limits.h"
@@ -16,17 +18,32 @@ std::optional<uint64_t> parse_number(std::string_view text) {
   return value;
 }
 
+std::optional<api::Position> parse_position(std::string_view text) {
+  std::array<uint64_t, 4> numbers = {};
+  const auto count = static_cast<size_t>(std::ranges::count(text, ':')) + 1;
+  if (count != 2 && count != numbers.size()) return std::nullopt;
+  for (size_t i = 0; i < count; ++i) {
+    const std::string_view word = text.substr(0, text.find(':'));
+    text.remove_prefix(std::min(word.size() + 1, text.size()));
+    const std::optional<uint64_t> number = parse_number(word);
+    if (!number) return std::nullopt;
+    numbers[i] = *number;
+  }
+  return api::Position{.group = GroupId(numbers[0]),
+                       .index = Index(numbers[1]),
+                       .version = {},
+                       .config = ConfigNum(numbers[2]),
+                       .timeline = numbers[3]};
+}
+
 std::optional<std::vector<api::Position>> parse_positions(std::string_view text) {
   std::vector<api::Position> positions;
   while (!text.empty()) {
     const std::string_view one = text.substr(0, text.find(','));
     text.remove_prefix(std::min(one.size() + 1, text.size()));
-    const size_t colon = one.find(':');
-    if (colon == std::string_view::npos || positions.size() == api::kPositionsMax) return std::nullopt;
-    const std::optional<uint64_t> group = parse_number(one.substr(0, colon));
-    const std::optional<uint64_t> index = parse_number(one.substr(colon + 1));
-    if (!group || !index) return std::nullopt;
-    positions.push_back({.group = GroupId(*group), .index = Index(*index), .version = {}});
+    const std::optional<api::Position> position = parse_position(one);
+    if (!position || positions.size() == api::kPositionsMax) return std::nullopt;
+    positions.push_back(*position);
   }
   return positions;
 }
@@ -77,10 +94,20 @@ std::string to_text(const api::Position& position) {
   return fmt::format("{}:{}", position.group.value(), position.index.value());
 }
 
-std::string served_text(const api::ReadReply& reply) {
-  const std::string_view name = name_of(reply.served);
-  const bool is_newest = reply.served == api::Consistency::kLinearizable || reply.served == api::Consistency::kLease;
-  return reply.age && !is_newest ? fmt::format("{}; age={}", name, reply.age->count()) : std::string(name);
+std::string to_long_text(std::span<const api::Position> positions) {
+  std::string text;
+  for (const api::Position& position : positions) {
+    if (!text.empty()) text += ',';
+    text += to_text(position);
+    if (position.config != ConfigNum()) text += fmt::format(":{}:{}", position.config.value(), position.timeline);
+  }
+  return text;
+}
+
+std::string served_text(api::Consistency served, std::optional<Millis> age) {
+  const std::string_view name = name_of(served);
+  const bool is_newest = served == api::Consistency::kLinearizable || served == api::Consistency::kLease;
+  return age && !is_newest ? fmt::format("{}; age={}", name, age->count()) : std::string(name);
 }
 
 }  // namespace flux::server

@@ -44,7 +44,20 @@ Result<api::Consistency> consistency_of(proto::Level level) {
 
 }  // namespace
 
-Result<ReadLevel> level_of(const proto::Consistency& message) {
+Result<ReplicationMode> durability_of(proto::Durability durability) {
+  switch (durability) {
+    case proto::DURABILITY_UNSPECIFIED:
+      return ReplicationMode::kAsync;
+    case proto::DURABILITY_SEMI:
+      return ReplicationMode::kSemi;
+    case proto::DURABILITY_FULL:
+      return ReplicationMode::kFull;
+    default:
+      return invalid_argument("the durability is not known to this version");
+  }
+}
+
+Result<ReadLevel> level_of(const proto::Consistency& message, const ReadLevel* usual) {
   ReadLevel out;
   FLUX_TRY(out.consistency, consistency_of(message.level()));
   if (message.after_size() > 0 && out.consistency != api::Consistency::kSession) {
@@ -56,10 +69,14 @@ Result<ReadLevel> level_of(const proto::Consistency& message) {
   if (static_cast<size_t>(message.after_size()) > api::kPositionsMax)
     return invalid_argument("consistency.after has too many positions");
   for (const proto::Position& position : message.after()) {
-    out.after.push_back({.group = GroupId(position.group()), .index = Index(position.index()), .version = {}});
+    out.after.push_back({.group = GroupId(position.group()),
+                         .index = Index(position.index()),
+                         .version = {},
+                         .config = ConfigNum(position.config()),
+                         .timeline = position.timeline()});
   }
   out.age_max = Millis(message.max_age_ms());
-  return out;
+  return out.or_else(usual);
 }
 
 Wanted wanted_of(const proto::Condition& message) {
@@ -92,6 +109,8 @@ Result<api::Expiry> expiry_of(uint64_t ttl_ms, bool keep) {
 void set_position(proto::Position& message, const api::Position& position) {
   message.set_group(position.group.value());
   message.set_index(position.index.value());
+  message.set_config(position.config.value());
+  message.set_timeline(position.timeline);
 }
 
 void set_served(proto::Served& message, const api::ReadReply& reply) {

@@ -14,7 +14,9 @@ namespace flux::server::grpc {
 
 namespace proto = ::fluxkv::v1;
 
-Result<ReadLevel> level_of(const proto::Consistency& message);
+// `usual` is the level of a message that names none; it may be null.
+Result<ReadLevel> level_of(const proto::Consistency& message, const ReadLevel* usual);
+Result<ReplicationMode> durability_of(proto::Durability durability);
 
 struct Wanted {
   api::Condition condition = api::Condition::kAlways;

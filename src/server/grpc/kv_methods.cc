@@ -26,12 +26,13 @@ api::WriteDone with_result(const CallPtr& call, Done done) {
   };
 }
 
-// Makes the write of a request: all that write have a keyspace and perhaps a session.
+// Makes the write of a request: all that write have a keyspace, and perhaps a session and a durability.
 template <typename Request>
 Result<api::WriteRequest> write_request(const Request& request, const LoopServices& services) {
   api::WriteRequest write;
   FLUX_TRY(write.keyspace, keyspace_of(request.keyspace(), *services.admin));
   FLUX_TRY(write.session, session_of(request.session()));
+  FLUX_TRY(write.durability, durability_of(request.durability()));
   return write;
 }
 
@@ -78,7 +79,7 @@ void put(const proto::PutRequest& request, const LoopServices& services, const C
 void get(const proto::GetRequest& request, const LoopServices& services, const CallPtr& call) {
   const Result<api::KeyspaceRef> keyspace = keyspace_of(request.keyspace(), *services.admin);
   if (!keyspace.ok()) return fail(*call, keyspace.status());
-  const Result<ReadLevel> level = level_of(request.consistency());
+  const Result<ReadLevel> level = level_of(request.consistency(), services.default_level);
   if (!level.ok()) return fail(*call, level.status());
   const std::string_view key = request.key();
   api::ReadRequest read{.what = api::GetRequest{.keys = {&key, 1}}, .keyspace = *keyspace};
@@ -123,7 +124,7 @@ void erase(const proto::DeleteRequest& request, const LoopServices& services, co
 void batch_get(const proto::BatchGetRequest& request, const LoopServices& services, const CallPtr& call) {
   const Result<api::KeyspaceRef> keyspace = keyspace_of(request.keyspace(), *services.admin);
   if (!keyspace.ok()) return fail(*call, keyspace.status());
-  const Result<ReadLevel> level = level_of(request.consistency());
+  const Result<ReadLevel> level = level_of(request.consistency(), services.default_level);
   if (!level.ok()) return fail(*call, level.status());
   const std::vector<std::string_view> keys(request.keys().begin(), request.keys().end());
   if (keys.empty()) return fail(*call, invalid_argument("there are no keys in the request"));
@@ -370,7 +371,7 @@ void scan_keys(const proto::ScanRequest& request, const LoopServices& services, 
   if (!keyspace.ok()) return fail(*call, keyspace.status());
   Result<api::KeyRange> range = list_range(*keyspace, request.start(), request.end());
   if (!range.ok()) return fail(*call, range.status());
-  Result<ReadLevel> level = level_of(request.consistency());
+  Result<ReadLevel> level = level_of(request.consistency(), services.default_level);
   if (!level.ok()) return fail(*call, level.status());
   std::string_view common = acl::prefix_of_range(request.start(), request.end());
   if (request.prefix().size() > common.size()) common = request.prefix();

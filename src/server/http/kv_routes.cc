@@ -72,12 +72,25 @@ Millis age_allowed(const Request& request) {
   return Millis(std::min(parse_number(rest.substr(0, rest.find_first_of(", "))).value_or(0), kAgeSecondsMax) * 1'000);
 }
 
-Result<ReadLevel> level_of(const Request& request) {
+Result<ReadLevel> level_of(const Request& request, const LoopServices& services) {
   FLUX_TRY(const std::optional<std::string> level, request.header("Flux-Consistency"));
   if (level) return ReadLevel::parse(*level);
   const Millis age = age_allowed(request);
-  if (age == Millis()) return ReadLevel();
+  if (age == Millis()) return ReadLevel().or_else(services.default_level);
   return ReadLevel{.consistency = api::Consistency::kBounded, .after = {}, .age_max = age};
+}
+
+Result<ReplicationMode> durability_of(const Request& request) {
+  FLUX_TRY(const std::optional<std::string> word, request.header("Flux-Durability"));
+  const std::optional<ReplicationMode> durability = parse_replication_mode(word.value_or("async"));
+  if (!durability) return invalid_argument("Flux-Durability is none of async, semi and full");
+  return *durability;
+}
+
+// A program that was written for the short form may take it apart. So the long one comes with the features that need
+// it.
+std::string position_text(const api::Position& position, bool has_topology) {
+  return has_topology ? to_long_text({&position, 1}) : to_text(position);
 }
 
 // Reads one key. If the request allows it and the key's group is unavailable, reads it again from any replica.
@@ -142,13 +155,20 @@ void write_one(const Request& request, const LoopServices& services, api::Keyspa
                Respond respond, Answer answer) {
   const Result<api::SessionRef> session = session_of(request);
   if (!session.ok()) return respond(error_response(session.status()));
-  services.kv->write({.commands = {&command, 1}, .keyspace = keyspace, .session = *session, .trace = request.trace},
-                     [respond = std::move(respond), answer](const api::WriteReply& reply) mutable {
+  const Result<ReplicationMode> durability = durability_of(request);
+  if (!durability.ok()) return respond(error_response(durability.status()));
+  services.kv->write({.commands = {&command, 1},
+                      .keyspace = keyspace,
+                      .session = *session,
+                      .trace = request.trace,
+                      .durability = *durability},
+                     [respond = std::move(respond), answer,
+                      has_topology = services.admin->has_topology()](const api::WriteReply& reply) mutable {
                        if (!reply.status.ok()) return respond(error_response(reply.status));
                        const api::CommandResult& result = reply.results[0];
                        if (result.code != ErrorCode::kOk) return respond(error_response({result.code, "not written"}));
                        Response response = answer(result, reply.position.version);
-                       response.headers.emplace_back("Flux-Position", to_text(reply.position));
+                       response.headers.emplace_back("Flux-Position", position_text(reply.position, has_topology));
                        response.stages = reply.stages;
                        respond(std::move(response));
                      });
@@ -239,11 +259,12 @@ void list_lines(const LoopServices& services, ListRequest request, uint64_t item
 }
 
 // Reads the query of a list.
-Result<ListRequest> list_request(const Request& request, const api::AdminService& admin) {
+Result<ListRequest> list_request(const Request& request, const LoopServices& services) {
+  const api::AdminService& admin = *services.admin;
   FLUX_RETURN_IF_ERROR(request.check_parameters({"keyspace", "prefix", "start", "end", "limit", "values", "cursor"}));
   ListRequest list{.keys_max = kListDefault};
   FLUX_TRY(list.keyspace, keyspace_of(request, admin));
-  FLUX_TRY(list.level, level_of(request));
+  FLUX_TRY(list.level, level_of(request, services));
   const auto parameter = [&](const char* name) {
     const auto found = request.query.find(name);
     return found == request.query.end() ? std::string() : found->second;
@@ -284,7 +305,7 @@ void get_past_key(const Request& request, const LoopServices& services, api::Key
 void get_key(const Request& request, const LoopServices& services, Respond respond) {
   const Result<api::KeyspaceRef> keyspace = keyspace_of(request, *services.admin);
   if (!keyspace.ok()) return respond(error_response(keyspace.status()));
-  const Result<ReadLevel> level = level_of(request);
+  const Result<ReadLevel> level = level_of(request, services);
   if (!level.ok()) return respond(error_response(level.status()));
   const Result<std::optional<std::string>> known = request.header("If-None-Match");
   const Result<std::optional<std::string>> match = request.header("If-Match");
@@ -296,14 +317,15 @@ void get_key(const Request& request, const LoopServices& services, Respond respo
   api::ReadRequest read{.what = api::GetRequest{.keys = keys}, .keyspace = *keyspace};
   level->set_in(read);
   read_or_degrade(request, *services.kv, read,
-                  [respond = std::move(respond), known = *known, match = *match](const api::ReadReply& reply) mutable {
+                  [respond = std::move(respond), known = *known, match = *match,
+                   has_topology = services.admin->has_topology()](const api::ReadReply& reply) mutable {
                     if (!reply.status.ok()) return respond(error_response(reply.status));
                     const api::Item& item = reply.items[0];
                     if (!item.found) return respond(error_response({ErrorCode::kNotFound, kNoSuchKey}));
                     Response response{.content_type = "application/octet-stream",
                                       .headers = {{"ETag", tag_of(item.version)},
                                                   {"Flux-Served", served_text(reply)},
-                                                  {"Flux-Position", to_text(reply.position)}},
+                                                  {"Flux-Position", position_text(reply.position, has_topology)}},
                                       .stages = reply.stages};
                     if (reply.served == api::Consistency::kBounded && reply.age) {
                       response.headers.emplace_back("Age", fmt::format("{}", reply.age->count() / 1'000));
@@ -387,7 +409,7 @@ void close_session(const Request& request, const LoopServices& services, Respond
 }
 
 void list_keys(const Request& request, const LoopServices& services, Respond respond) {
-  const Result<ListRequest> list = list_request(request, *services.admin);
+  const Result<ListRequest> list = list_request(request, services);
   if (!list.ok()) return respond(error_response(list.status()));
   const Result<std::optional<std::string>> accept = request.header("Accept");
   if (accept.ok() && *accept && (*accept)->find(kLinesType) != std::string::npos) {

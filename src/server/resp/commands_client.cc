@@ -171,10 +171,42 @@ void client_setinfo(Session& session, Arguments options) {
 }
 
 void client_consistency(Session& session, Arguments options) {
-  Result<ReadLevel> level = options[0] == "default" ? ReadLevel() : ReadLevel::parse(options[0]);
+  const Result<ReadLevel> level = options[0] == "default" ? ReadLevel() : ReadLevel::parse(options[0]);
   if (!level.ok()) return session.reply_error("ERR " + level.status().message() + ", or default");
-  session.set_read_level(std::move(level).value());
+  session.set_read_level(*level);
   session.reply_ok();
+}
+
+void client_durability(Session& session, Arguments options) {
+  const std::optional<ReplicationMode> durability = parse_replication_mode(lower(shown(options[0])));
+  if (!durability) return session.reply_error("ERR the durability is none of async, semi and full");
+  session.set_durability(*durability);
+  session.reply_ok();
+}
+
+// Answers when the earlier requests of a pipeline have their answers, and before a later one begins.
+void reply_in_turn(Session& session, void (*write)(Session&, Reply&)) {
+  session.pause_requests();
+  session.in_turn([&session, write](uint64_t slot) {
+    session.resume_requests();
+    session.complete(slot, [&](Reply& reply) { write(session, reply); });
+  });
+}
+
+void client_position(Session& session, Arguments) {
+  reply_in_turn(session, [](Session& self, Reply& reply) {
+    Positions both = self.seen();
+    both.note(self.written().all());
+    both.is_complete() ? reply.bulk(to_long_text(both.all()))
+                       : reply.error("ERR this connection has used too many groups");
+  });
+}
+
+void client_served(Session& session, Arguments) {
+  reply_in_turn(session, [](Session& self, Reply& reply) {
+    const Session::LastRead& last = self.last_read();
+    last.served == api::Consistency::kDefault ? reply.null() : reply.bulk(served_text(last.served, last.age));
+  });
 }
 
 void client_ignored_switch(Session& session, Arguments options) {
@@ -206,6 +238,8 @@ void client_getredir(Session& session, Arguments) {
 
 constexpr Subcommand kClientSubcommands[] = {
     {"CONSISTENCY <level>", 1, 1, client_consistency, "Sets the consistency of this connection's reads."},
+    {"DURABILITY (ASYNC|SEMI|FULL)", 1, 1, client_durability,
+     "Lets the replies to this connection's writes wait for standbys."},
     {"GETNAME", 0, 0, client_getname, "Returns the name of this connection."},
     {"GETREDIR", 0, 0, client_getredir, "Returns -1: tracking is always off."},
     {"ID", 0, 0, client_id, "Returns the number of this connection."},
@@ -216,7 +250,9 @@ constexpr Subcommand kClientSubcommands[] = {
     {"NO-EVICT (ON|OFF)", 1, 1, client_ignored_switch, "Has no effect."},
     {"NO-TOUCH (ON|OFF)", 1, 1, client_ignored_switch, "Has no effect: keys have no time of last use."},
     {"PAUSE <milliseconds> [WRITE|ALL]", 1, 2, client_pause, "Lets the RESP requests to this node wait."},
+    {"POSITION", 0, 0, client_position, "Returns what this connection has written and read, for CONSISTENCY session=."},
     {"REPLY (ON|OFF|SKIP)", 1, 1, client_reply, "Turns replies on or off, or drops the next one."},
+    {"SERVED", 0, 0, client_served, "Returns the consistency and the age of the last read."},
     {"SETINFO (LIB-NAME|LIB-VER) <value>", 2, 2, client_setinfo, "Names the library of this client."},
     {"SETNAME <name>", 1, 1, client_setname, "Names this connection."},
     {"TRACKING OFF", 1, kManyArguments, client_tracking, "Has no effect: tracking is always off."},

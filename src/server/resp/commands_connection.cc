@@ -120,7 +120,9 @@ void cmd_reset(Session& session, Arguments) {
   session.info().name.clear();
   session.set_protocol(2);
   session.set_reads(Served::kByLeader);
+  session.forget_positions();
   session.set_read_level({});
+  session.set_durability(ReplicationMode::kAsync);
   session.set_forwards(false);
   session.set_keyspace(api::kDefaultKeyspaceName, {});
   session.principal().reset();

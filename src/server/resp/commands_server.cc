@@ -204,6 +204,29 @@ void info_stats(Info& info) {
   info.line("total_error_replies", stats.errors);
 }
 
+// The lag of a copy is the sum over the groups that this node leads, and its age the greatest.
+void info_copies(Info& info) {
+  const api::Topology& topology = *info.status.topology;
+  info.line("fluxkv_node_role", to_string(topology.role_of(info.status.node_id)));
+  info.line("fluxkv_region", topology.site_of(info.status.node_id).region);
+  info.line("fluxkv_zone", topology.site_of(info.status.node_id).zone);
+  info.line("fluxkv_replication_mode", to_string(topology.mode));
+  std::map<NodeId, api::Lag> lags;
+  for (const api::GroupStatus& group : info.status.groups) {
+    for (const api::CopyStatus& copy : group.replication.copies) {
+      api::Lag& lag = lags[copy.node];
+      lag.entries += copy.synced.entries;
+      lag.bytes += copy.synced.bytes;
+      lag.micros = std::max(lag.micros, copy.synced.micros);
+    }
+  }
+  for (const auto& [node, lag] : lags) {
+    info.line(fmt::format("fluxkv_copy{}", node.value()),
+              fmt::format("role={},lag_entries={},lag_bytes={},lag_seconds={:.3f}", to_string(topology.role_of(node)),
+                          lag.entries, lag.bytes, lag.seconds()));
+  }
+}
+
 void info_replication(Info& info) {
   const api::GroupStatus* group = first_group(info.status);
   // Every node takes every command, so to its clients each node is a master.
@@ -214,6 +237,7 @@ void info_replication(Info& info) {
   info.line("fluxkv_group_role", group ? group->role : "none");
   info.line("fluxkv_group_leader", group ? group->leader.value() : 0);
   info.line("fluxkv_term", group ? group->term.value() : 0);
+  if (info.status.topology != nullptr && info.status.topology->is_in_use()) info_copies(info);
 }
 
 void info_cpu(Info& info) {
@@ -475,24 +499,6 @@ void reply_from_status(Session& session, void (*write)(Reply&, const api::NodeSt
       });
 }
 
-// Answers with an error unless the arguments are numbers, of which the last one is a timeout.
-bool check_wait(Session& session, Arguments arguments) {
-  const std::optional<int64_t> timeout = parse_integer(arguments.back());
-  std::string_view error = !timeout       ? "ERR timeout is not an integer or out of range"
-                           : *timeout < 0 ? "ERR timeout is negative"
-                                          : "";
-  for (const std::string_view count : arguments.subspan(1, arguments.size() - 2)) {
-    if (!parse_integer(count)) error = kNotInteger;
-  }
-  if (!error.empty()) session.reply_error(error);
-  return error.empty();
-}
-
-int64_t followers_in_quorum(const api::NodeStatus& status) {
-  const api::GroupStatus* group = first_group(status);
-  return group != nullptr ? std::ssize(group->voters) / 2 : 0;
-}
-
 }  // namespace
 
 void cmd_command(Session& session, Arguments arguments) {
@@ -523,24 +529,6 @@ void cmd_flushall(Call& call, Arguments arguments) { flush(call, arguments, api:
 void cmd_flushdb(Call& call, Arguments arguments) {
   const api::KeyRange range = api::keyspace_range(call.keyspace());
   flush(call, arguments, api::DeleteRange{.start = range.start, .end = range.end});
-}
-
-// WAIT replicas timeout: does not wait, because every write that was answered is already on a quorum.
-void cmd_wait(Session& session, Arguments arguments) {
-  if (!check_wait(session, arguments)) return;
-  reply_from_status(session,
-                    [](Reply& reply, const api::NodeStatus& status) { reply.integer(followers_in_quorum(status)); });
-}
-
-// WAITAOF local replicas timeout: the local disk is that of the leader.
-void cmd_waitaof(Session& session, Arguments arguments) {
-  if (!check_wait(session, arguments)) return;
-  reply_from_status(session, [](Reply& reply, const api::NodeStatus& status) {
-    const bool syncs = status.fsync == "always";
-    reply.array(2);
-    reply.integer(syncs ? 1 : 0);
-    reply.integer(syncs ? followers_in_quorum(status) : 0);
-  });
 }
 
 // Every node takes every command, so it is a master. It names no replicas, which clients would treat as read-only.

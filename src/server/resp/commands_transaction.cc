@@ -297,7 +297,8 @@ class Execution final : private ProgramCall {
 // The access rules know the subcommands of Redis 7.0. For any other word they name the command itself.
 bool has_unknown_subcommand(const Command& command, Arguments arguments) {
   if (!command.has_subcommands() || arguments.size() < 2) return false;
-  constexpr std::string_view kNewerOfClient[] = {"consistency", "no-touch", "setinfo"};
+  constexpr std::string_view kNewerOfClient[] = {"consistency", "durability", "no-touch",
+                                                 "position",    "served",     "setinfo"};
   const auto is_named = [&](std::string_view name) { return equals_ignoring_case(arguments[1], name); };
   if (command.handler == cmd_client && std::ranges::any_of(kNewerOfClient, is_named)) return false;
   return acl::has_subcommands(rule_name(command, arguments));

@@ -51,6 +51,7 @@ class DoorImpl final : public Door, public DoorView {
           .feeds = each.feeds,
           .catalog = each.proxy == nullptr ? each.catalog : nullptr,  // see Session::loaded_scripts()
           .scripts = &scripts_,
+          .default_level = each.default_level,
       });
       if (options_.broadcast) {
         per_loop.context->broadcast = [this, i](std::string_view message) { options_.broadcast(i, message); };

@@ -94,6 +94,7 @@ Session::Session(SessionContext& context, std::unique_ptr<env::Stream> stream, u
   info_.local_address = stream_->local_address();
   info_.connected = info_.last_request = context_.loop.now();
   stream_->set_handler(this);
+  set_read_level({});
   if (principal_.account() != nullptr) return;
   login_timeout_ = context_.loop.call_after(kLoginTimeout, [this] {
     login_timeout_ = {};
@@ -105,6 +106,7 @@ Session::~Session() { detach(); }
 
 void Session::detach() {
   monitor_.reset();
+  turns_.clear();
   for (env::TimerId* const timer : {&login_timeout_, &pause_timer_, &stall_timer_}) {
     if (*timer != env::TimerId()) context_.loop.cancel(std::exchange(*timer, {}));
   }
@@ -393,13 +395,17 @@ void Session::write(std::span<const api::Command> commands, WriteFormatter forma
   Slot& slot = slots_.back();
   slot.write_format = format;
   slot.extra = extra;
-  kv().write({.commands = commands, .keyspace = keyspace_, .all_or_nothing = all_or_nothing, .lane = lane()},
+  kv().write({.commands = commands,
+              .keyspace = keyspace_,
+              .all_or_nothing = all_or_nothing,
+              .lane = lane(),
+              .durability = durability_},
              [self = SessionPtr(this), number](const api::WriteReply& answer) {
                const Slot& at = self->slots_[number - self->first_slot_];
                const WriteFormatter formatter = at.write_format;
                const int64_t given = at.extra;
                self->note_end(at, answer.status.code(), answer.stages);
-               if (answer.status.ok()) self->note_seen(answer.position);
+               if (answer.status.ok()) self->note_written(answer);
                if (answer.status.ok() && at.touch.key != 0) {
                  self->order_.written(at.touch, answer.position.version);
                }
@@ -413,6 +419,10 @@ void Session::write(std::span<const api::Command> commands, WriteFormatter forma
 void Session::read(api::ReadRequest request, ReadFormatter format, int64_t extra) {
   request.keyspace = keyspace_;
   read_level_.set_in(request);
+  if (request.consistency == api::Consistency::kSession) {
+    if (seen_.is_complete()) request.after = seen_.all();
+    if (!seen_.is_complete()) request.consistency = api::Consistency::kLinearizable;
+  }
   // A value that is older than its watched version would pass the guard.
   if (transaction_ != nullptr) request.consistency = api::Consistency::kLinearizable;
   std::string bytes;
@@ -443,7 +453,10 @@ void Session::send_read(uint64_t number, const api::ReadRequest& request) {
     const int64_t given = at.extra;
     self->note_end(at, answer.status.code(), answer.stages);
     self->context_.stats.usage.looked_up(*at.command, answer.items);
-    if (answer.status.ok()) self->note_seen(answer.position);
+    if (answer.status.ok()) {
+      self->seen_.note(answer.positions());
+      self->last_read_ = {.served = answer.served, .age = answer.age};
+    }
     self->complete(number, [&](Reply& reply) {
       if (!answer.status.ok()) return reply.error(answer.status);
       formatter(reply, answer, given);
@@ -463,14 +476,35 @@ void Session::report(const Slot& slot, ErrorCode outcome, const api::Stages& sta
                                .stages = stages});
 }
 
-void Session::note_seen(const api::Position& position) {
-  if (read_level_.consistency != api::Consistency::kSession || position.index == Index()) return;
-  for (api::Position& seen : read_level_.after) {
-    if (seen.group != position.group) continue;
-    seen.index = std::max(seen.index, position.index);
-    return;
-  }
-  if (read_level_.after.size() < api::kPositionsMax) read_level_.after.push_back(position);
+void Session::set_read_level(const ReadLevel& level) {
+  const ReadLevel& chosen = level.or_else(context_.default_level);
+  read_level_ = {.consistency = chosen.consistency, .after = {}, .age_max = chosen.age_max};
+  if (level.consistency != api::Consistency::kSession) return;
+  seen_ = {};
+  seen_.note(level.after);
+}
+
+void Session::forget_positions() {
+  seen_ = written_ = {};
+  last_read_ = {};
+}
+
+void Session::note_written(const api::WriteReply& answer) {
+  seen_.note(answer.positions());
+  written_.note(answer.positions());
+}
+
+void Session::in_turn(absl::AnyInvocable<void(uint64_t slot)> task) {
+  turns_[open_slot()] = std::move(task);
+  take_turn();
+}
+
+void Session::take_turn() {
+  if (turns_.begin()->first == first_slot_) turns_.extract(turns_.begin()).mapped()(first_slot_);
+}
+
+void Session::watch_for_hangup() {
+  if (!closed_ && !has_input_ended_ && input_bytes_ == 0 && backlog_.empty()) stream_->resume_reading();
 }
 
 // A few bytes of requests can ask for more than the memory holds: many large values, or one of them many times. So a
@@ -552,7 +586,11 @@ void Session::read_in_log(uint64_t number, const api::GetRequest& get) {
                if (failed || may_be_early || self->is_overtaken(number) || !self->has_room(number))
                  return self->postpone(number);
                self->note_end(at, status.code(), answer.stages);
-               if (status.ok()) self->context_.stats.usage.looked_up(answer.results.front().had_value);
+               if (status.ok()) {
+                 self->context_.stats.usage.looked_up(answer.results.front().had_value);
+                 self->seen_.note(answer.position);
+                 self->last_read_ = {.served = api::Consistency::kLinearizable};
+               }
                self->complete(number, [&](Reply& reply) {
                  if (!status.ok()) return reply.error(status);
                  format_read_in_log(reply, answer.results.front(), formatter, given);
@@ -583,6 +621,12 @@ void Session::finish(uint64_t number) {
   stream_->wrote();
   if (closing_ && slots_.empty()) return stream_->close_after_flush();
   if (!postponed_.empty()) repeat_postponed();
+  // Not from here: the task may finish its slot, and the next task the next one.
+  if (!turns_.empty() && turns_.begin()->first == first_slot_) {
+    context_.loop.post([self = SessionPtr(this)] {
+      if (!self->turns_.empty()) self->take_turn();
+    });
+  }
   if (!held_back_) return;
   if (is_full() || (slots_.size() <= kPendingResume && write_bytes_ <= kWriteBytesMax / 2)) go_on();
 }
@@ -632,10 +676,11 @@ Transaction& Session::transaction() {
 void Session::send_program(api::WriteRequest request, size_t bytes, ProgramDone done) {
   request_bytes_ = bytes;
   request.lane = lane();
+  request.durability = durability_;
   kv().write(request, [self = SessionPtr(this), number = open_slot(),
                        done = std::move(done)](api::WriteReply answer) mutable {
     self->note_end(self->slots_[number - self->first_slot_], answer.status.code(), answer.stages);
-    if (answer.status.ok()) self->note_seen(answer.position);
+    if (answer.status.ok()) self->note_written(answer);
     if (self->unread_bytes() > (self->waiting_bytes_.is_budget_exceeded() ? kUnsentBytesMax : kUnreadResultsBytesMax)) {
       log::warn("{} does not read the replies of its scripts or transactions -> closed", self->info_.address);
       self->on_closed(*self->stream_, {});
@@ -650,7 +695,9 @@ void Session::run_queued(const Command& queued, Arguments arguments) {
   command_ = &queued;
   touch_ = touch_of(queued, arguments, keyspace_.id);
   request_bytes_ = 0;
+  is_in_exec_ = true;
   queued.handler.of_session(*this, arguments);
+  is_in_exec_ = false;
 }
 
 bool Session::must_fetch_script(Arguments arguments) {

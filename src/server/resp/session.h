@@ -34,6 +34,7 @@
 #include "server/resp/call.h"
 #include "server/resp/controls.h"
 #include "server/resp/parser.h"
+#include "server/resp/positions.h"
 #include "server/resp/pubsub.h"
 #include "server/resp/relayed_channels.h"
 #include "server/resp/request_order.h"
@@ -138,11 +139,12 @@ struct SessionContext {
   KeyEvents& key_events;
   // Passes an encoded message to the other nodes. Null: there are none.
   std::function<void(std::string_view message)> broadcast = {};
-  Proxy* proxy = nullptr;              // see LoopServices
-  api::FeedService* feeds = nullptr;   // see LoopServices
-  api::KvService* catalog = nullptr;   // see LoopServices
-  ScriptCache* scripts = nullptr;      // of all loops
-  RelayedChannels::Open relayed = {};  // in a gateway
+  Proxy* proxy = nullptr;                    // see LoopServices
+  api::FeedService* feeds = nullptr;         // see LoopServices
+  api::KvService* catalog = nullptr;         // see LoopServices
+  ScriptCache* scripts = nullptr;            // of all loops
+  const ReadLevel* default_level = nullptr;  // see LoopServices
+  RelayedChannels::Open relayed = {};        // in a gateway
 };
 
 // Passes a message to the subscribers of all nodes, and returns the number of those on this one. Not in a gateway.
@@ -185,9 +187,18 @@ class Session final : public env::StreamHandler,
   // In cluster mode: which nodes may serve the reads of this connection.
   bool forwards_ = false;
   void set_reads(Served served) { reads_served_ = served; }
-  // The consistency of the reads of this connection. kDefault: as the node is set.
-  const ReadLevel& read_level() const { return read_level_; }
-  void set_read_level(ReadLevel level) { read_level_ = std::move(level); }
+  // The consistency of the reads of this connection. kDefault: as the node is set. A session begins at its positions.
+  void set_read_level(const ReadLevel& level);
+  void set_durability(ReplicationMode durability) { durability_ = durability; }
+  // Of the answers to reads and writes since the session began; of those to writes alone.
+  const Positions& seen() const { return seen_; }
+  Positions& written() { return written_; }
+  struct LastRead {
+    api::Consistency served = api::Consistency::kDefault;  // kDefault: there was none
+    std::optional<Millis> age = {};
+  };
+  const LastRead& last_read() const { return last_read_; }
+  void forget_positions();
   // In cluster mode: lets this connection use all keys through this node, as in other modes.
   void set_forwards(bool on) { forwards_ = on; }
   // The owners of the slots, to which the client is redirected; null if this node serves it every key.
@@ -237,6 +248,12 @@ class Session final : public env::StreamHandler,
     context_.stats.usage.sent(out.size() - before);
     finish(slot);
   }
+  // Opens a slot, and calls `task` with it once all earlier requests are answered; never, if the connection closes
+  // before.
+  void in_turn(absl::AnyInvocable<void(uint64_t slot)> task);
+  // While requests are paused, nothing is read, and a client that leaves is not noticed. This reads on if no input
+  // waits.
+  void watch_for_hangup();
   void close_after_reply() { closing_ = true; }
   // Lets no later request of this connection begin before as many calls of resume_requests().
   void pause_requests() { ++pauses_; }
@@ -253,6 +270,7 @@ class Session final : public env::StreamHandler,
   void send_program(api::WriteRequest request, size_t bytes, ProgramDone done);
   // Makes a command that needs the connection the current request, and runs it. REQUIRES: requests are paused.
   void run_queued(const Command& command, Arguments arguments);
+  bool is_in_exec() const { return is_in_exec_; }
 
   // Answers the requests that have begun, takes no others, and closes the connection.
   void finish_and_close();
@@ -372,8 +390,8 @@ class Session final : public env::StreamHandler,
   void postpone(uint64_t slot);
   void repeat_postponed();
   void read_in_log(uint64_t slot, const api::GetRequest& get);
-  // With Consistency::kSession, later reads include what this connection has written or seen.
-  void note_seen(const api::Position& position);
+  void note_written(const api::WriteReply& answer);
+  void take_turn();
   void finish(uint64_t slot);
   // Stops reading input until go_on(). `next` is what the request that must wait does.
   void hold_back(Touch next);
@@ -390,7 +408,11 @@ class Session final : public env::StreamHandler,
   api::KeyspaceRef keyspace_;
   std::string unselected_;  // the database whose SELECT failed; empty: keyspace_ is selected
   Served reads_served_ = Served::kByLeader;
-  ReadLevel read_level_;
+  ReadLevel read_level_;  // without positions: those of kSession are seen_
+  ReplicationMode durability_ = ReplicationMode::kAsync;
+  Positions seen_;
+  Positions written_;
+  LastRead last_read_;
   std::function<void()> on_closed_;
 
   const Command* command_ = nullptr;        // the current command
@@ -429,7 +451,9 @@ class Session final : public env::StreamHandler,
   env::TimerId pause_timer_;
   env::TimerId stall_timer_;  // runs while the backlog is full
   bool has_input_ended_ = false;
-  std::map<uint64_t, env::TimerId> sleeps_;  // by slot
+  std::map<uint64_t, env::TimerId> sleeps_;                       // by slot
+  std::map<uint64_t, absl::AnyInvocable<void(uint64_t)>> turns_;  // by slot
+  bool is_in_exec_ = false;
   bool closing_ = false;
   bool closed_ = false;
 };

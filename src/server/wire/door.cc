@@ -31,6 +31,7 @@ constexpr size_t kAnswersBytesMax = 64_MiB;
 struct Call {
   std::weak_ptr<net::PeerConnection> connection;
   uint64_t id;
+  bool takes_lineage;  // a client of version 1 refuses an answer with more bytes
   RequestTimer timer = {};
 };
 
@@ -98,13 +99,17 @@ class DoorImpl final : public Door, public net::PeerReceiver {
                     fmt::format("the client expects cluster {:016x}, but this is cluster {:016x}",
                                 theirs.cluster.value(), options_.self.cluster.value()));
     }
-    return options_.self;
+    net::Hello ours = options_.self;
+    ours.recovery = map_.recovery();
+    return ours;
   }
 
   // A client that has to log in has as much time for it as at the other doors.
   Status still_welcome(net::PeerConnection& connection) override {
     constexpr Micros kLoginTimeout = Millis(10'000);
     Logins& logins = logins_of(connection);
+    // A client learns of a failover from the greeting.
+    if (logins.recovery != map_.recovery()) return {ErrorCode::kUnavailable, "a new timeline has begun"};
     if (connection.loop().now() - logins.since < kLoginTimeout || logins.is_any_valid()) return {};
     return {ErrorCode::kUnauthenticated, "the client has not logged in in time"};
   }
@@ -114,9 +119,16 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (message.request_id == 0) return Status(ErrorCode::kCorruption, "a request without an id");
     PerLoop& here = per_loop_.at(&connection->loop());
     ++here.requests;
-    Call call{.connection = connection, .id = message.request_id};
+    Call call{.connection = connection,
+              .id = message.request_id,
+              .takes_lineage = connection->peer().versions.max >= kVersion2};
     Decoder body(message.body);
     auto type = static_cast<net::WireMessage>(message.type);
+    auto durability = ReplicationMode::kAsync;
+    if (type == net::WireMessage::kDurable) {
+      FLUX_TRY(durability, read_fields<ReplicationMode>(body.raw(1), "the durability of a call"));
+      type = static_cast<net::WireMessage>(body.u8());
+    }
     uint64_t lane = 0;
     if (type == net::WireMessage::kInLane) {
       lane = body.varint() ^ logins_of(*connection).lanes;
@@ -138,7 +150,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     switch (type) {
       case kWrite:
       case kWriteAs:
-        write(here, std::move(call), rest, login, context.keyspace, lane);
+        write(here, std::move(call), rest, login, context.keyspace, lane, durability);
         return {};
       case kRead:
       case kReadAs:
@@ -160,6 +172,9 @@ class DoorImpl final : public Door, public net::PeerReceiver {
         // Without a login it would tell strangers where the nodes are.
         answer(call, kNobody, logins.is_any_valid() ? map_.encoded_config() : std::string());
         return {};
+      case kTopology:
+        answer(call, kNobody, logins.is_any_valid() ? map_.encoded_topology() : std::string());
+        return {};
       case kLogin:
         return log_in(std::move(call), *connection, rest, context.client);
       case kRules:
@@ -167,6 +182,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
         return {};
       case kWithContext:
       case kInLane:
+      case kDurable:
         break;
     }
     return Status(
@@ -219,7 +235,8 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     MonoTime since;  // of the client's first message or ping
     std::map<uint64_t, Login> by_number = {};
     uint64_t last = 0;
-    uint64_t lanes = 0;  // keeps the lanes of this connection apart from all others
+    uint64_t lanes = 0;     // keeps the lanes of this connection apart from all others
+    uint64_t recovery = 0;  // of this node, at `since`
     std::unique_ptr<RelayHost> relay_host = {};
   };
 
@@ -231,6 +248,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
           std::make_shared<Logins>(Logins{.own = nobody, .anonymous = nobody, .since = connection.loop().now()});
       logins->own.principal.set_certified_name(connection.certified_name());
       logins->lanes = ++connections_met_ * 0x9E3779B97F4A7C15;
+      logins->recovery = map_.recovery();
       attachment = std::move(logins);
     }
     return *static_cast<Logins*>(attachment.get());
@@ -291,7 +309,8 @@ class DoorImpl final : public Door, public net::PeerReceiver {
             .rules = access_ != nullptr ? access_->table()->public_rules(*account) : account->text};
   }
 
-  void write(PerLoop& here, Call call, std::string_view body, Login* login, std::string_view keyspace, uint64_t lane) {
+  void write(PerLoop& here, Call call, std::string_view body, Login* login, std::string_view keyspace, uint64_t lane,
+             ReplicationMode durability) {
     Status status = api::decode_one_request(body, here.request);
     const auto is_allowed = [&](const api::Command& command) {
       const auto* const range = std::get_if<api::DeleteRange>(&command);
@@ -311,6 +330,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (const std::optional<TraceContext> trace = call.timer.context()) here.request.trace = trace;
     api::WriteRequest request = here.request.view();
     request.lane = lane;
+    request.durability = durability;
     here.kv->write(request, [this, &here, call = std::move(call)](const api::WriteReply& reply) {
       answer_write(here, call, reply);
     });
@@ -341,6 +361,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (!reply.status.ok()) ++here.errors;
     std::string body;
     api::encode_results(body, reply);
+    if (call.takes_lineage) api::append_lineage(body, reply.position, reply.parts);
     answer(call, leader_of(reply.position), body);
   }
 
@@ -449,6 +470,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     Status status = is_small || connection->unsent_bytes() <= (full ? ByteShare::kSmallBytes : kAnswersBytesMax)
                         ? api::OwnedReadReply::encode(reply, body)
                         : Status(ErrorCode::kOverloaded, "too many answers wait to be read; ask for less at once");
+    if (status.ok() && call.takes_lineage) api::append_lineage(body, reply.position, reply.parts);
     if (!status.ok()) {
       body.clear();
       (void)api::OwnedReadReply::encode({.status = std::move(status)}, body);

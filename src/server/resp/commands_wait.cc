@@ -1,0 +1,100 @@
+// WAIT and WAITAOF: how many replicas besides the leaders have the earlier writes of a connection on their disks.
+#include <algorithm>
+
+#include "api/copies.h"
+#include "base/text.h"
+#include "server/resp/session.h"
+
+namespace flux::server::resp {
+namespace {
+
+constexpr Millis kWaitTimeMax = std::chrono::hours(24 * 365);
+
+struct Wait {
+  bool is_for_aof = false;
+  uint32_t copies = 0;
+  std::optional<Millis> time;  // nullopt: as long as the client stays
+};
+
+// Answers with an error unless the arguments are numbers, of which the last two are the replicas and a timeout.
+std::optional<Wait> parse_wait(Session& session, Arguments arguments) {
+  const std::optional<int64_t> timeout = parse_integer(arguments.back());
+  std::string_view error = !timeout       ? "ERR timeout is not an integer or out of range"
+                           : *timeout < 0 ? "ERR timeout is negative"
+                                          : "";
+  int64_t copies = 0;
+  for (const std::string_view word : arguments.subspan(1, arguments.size() - 2)) {
+    const std::optional<int64_t> count = parse_integer(word);
+    if (!count) error = kNotInteger;
+    copies = count.value_or(0);
+  }
+  if (!error.empty() || !timeout) return session.reply_error(error), std::nullopt;
+  Wait wait{.is_for_aof = arguments.size() == 4,
+            .copies = static_cast<uint32_t>(std::clamp<int64_t>(copies, 0, UINT32_MAX)),
+            .time = {}};
+  if (*timeout != 0) wait.time = std::min(Millis(*timeout), kWaitTimeMax);
+  if (session.is_in_exec()) wait.time = Millis(0);  // as in Redis
+  return wait;
+}
+
+// A cluster of version 1 cannot count. Every write that it has answered is on a quorum.
+int64_t followers_in_quorum(const api::NodeStatus& status) {
+  const auto group =
+      std::ranges::find_if(status.groups, [](const api::GroupStatus& each) { return each.id != kControlGroup; });
+  return group != status.groups.end() ? std::ssize(group->voters) / 2 : 0;
+}
+
+void answer_wait(const SessionPtr& session, uint64_t slot, const Wait& wait, const api::CopiesFound& found) {
+  const ErrorCode code = found.status.code();
+  const auto answer = [session, slot, wait, found](const api::NodeStatus& status) {
+    session->resume_requests();
+    session->complete(slot, [&](Reply& reply) {
+      if (found.status.code() == ErrorCode::kLost) return reply.error(found.status);
+      const bool can_count = found.status.code() != ErrorCode::kUnsupported;
+      const int64_t copies = can_count ? static_cast<int64_t>(found.copies) : followers_in_quorum(status);
+      if (!wait.is_for_aof) return reply.integer(copies);
+      const bool syncs = status.fsync == "always";  // the local disk is that of the leader
+      reply.array(2);
+      reply.integer(syncs ? 1 : 0);
+      reply.integer(syncs ? copies : 0);
+    });
+  };
+  if (code == ErrorCode::kLost) session->written() = {};  // the client is told once
+  // Collecting the status visits every loop, and costs more than the wait.
+  wait.is_for_aof || code == ErrorCode::kUnsupported ? session->context().admin.status(answer) : answer({});
+}
+
+void await(const SessionPtr& session, uint64_t slot, const Wait& wait) {
+  SessionContext& context = session->context();
+  const std::span<const api::Position> written = session->written().all();
+  api::CopiesWanted wanted{.positions = {written.begin(), written.end()},
+                           .copies = wait.copies,
+                           .deadline = wait.time ? context.loop.now() + *wait.time : MonoTime::infinite()};
+  if (wanted.positions.empty()) {
+    const std::vector<GroupId> groups = context.admin.groups_of(session->keyspace());
+    if (groups.empty()) return answer_wait(session, slot, wait, {.status = {ErrorCode::kUnsupported, "no group"}});
+    wanted.positions.push_back({.group = groups.front(), .index = {}, .version = {}});
+  }
+  const auto now = [session, has_end = wait.time.has_value()] {
+    session->watch_for_hangup();
+    const bool gives_up = has_end ? session->closed() : session->is_closing();
+    return gives_up ? MonoTime::infinite() : session->context().loop.now();
+  };
+  api::await_copies(session->kv(), wanted, now,
+                    [session, slot, wait](const api::CopiesFound& found) { answer_wait(session, slot, wait, found); });
+}
+
+}  // namespace
+
+// WAIT replicas timeout
+void cmd_wait(Session& session, Arguments arguments) {
+  const std::optional<Wait> wait = parse_wait(session, arguments);
+  if (!wait) return;
+  session.pause_requests();
+  session.in_turn([&session, wait = *wait](uint64_t slot) { await(SessionPtr(&session), slot, wait); });
+}
+
+// WAITAOF local replicas timeout
+void cmd_waitaof(Session& session, Arguments arguments) { cmd_wait(session, arguments); }
+
+}  // namespace flux::server::resp
