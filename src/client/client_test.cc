@@ -2,6 +2,7 @@
 // effect as a whole is refused rather than split.
 #include <gtest/gtest.h>
 
+#include "client/leader_cache.h"
 #include "client/retry.h"
 #include "client/routing_map.h"
 #include "client/split.h"
@@ -281,6 +282,29 @@ TEST(Retry, pauses_grow_and_differ_and_have_an_end) {
     EXPECT_LE(retry_pause(attempts, rng), kRetryMost);
   }
   EXPECT_NE(retry_pause(10, rng), retry_pause(10, rng));
+}
+
+TEST(NearestReplica, is_in_the_zone_or_else_in_the_region) {
+  const ctrl::Group group{.id = GroupId(1), .voters = {NodeId(1), NodeId(2)}, .learners = {NodeId(3), NodeId(4)}};
+  api::Topology topology;
+  topology.roles = {{NodeId(3), api::NodeRole::kReader}};
+  topology.sites = {{NodeId(1), {"east", "a"}},
+                    {NodeId(2), {"east", "b"}},
+                    {NodeId(3), {"west", "a"}},
+                    {NodeId(4), {"west", "b"}},
+                    {NodeId(5), {"west", "c"}}};
+  for (uint64_t spread = 0; spread < 4; ++spread) {
+    const auto nearest = [&](const api::Site& site) {
+      return nearest_replica(&group, topology, site, kNobody, spread);
+    };
+    EXPECT_EQ(nearest({"east", "a"}), NodeId(1));
+    EXPECT_EQ(nearest({"east", "b"}), NodeId(2));
+    EXPECT_EQ(nearest({"east", ""}), NodeId(1 + spread % 2));
+    EXPECT_EQ(nearest({"west", "b"}), NodeId(3)) << "the learner of a voter node may lack the data";
+    EXPECT_EQ(nearest({"west", "c"}), NodeId(3));
+    EXPECT_EQ(nearest({"north", "a"}), kNobody);
+    EXPECT_EQ(nearest({}), kNobody);
+  }
 }
 
 }  // namespace

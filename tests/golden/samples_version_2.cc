@@ -1,12 +1,61 @@
 #include "api/backup_calls.h"
+#include "api/read_codec.h"
+#include "api/request_codec.h"
 #include "ctrl/apply.h"
 #include "kv/entry_codec.h"
 #include "kv/shard_command.h"
 #include "node/peer_messages.h"
 #include "node/upkeep/cut_judge.h"
+#include "raft/membership.h"
 #include "samples.h"
 
 namespace flux::golden {
+
+namespace {
+
+Samples samples_of_standbys() {
+  const auto command = [](ctrl::CommandBody body) { return ctrl::encode_command({.body = std::move(body)}); };
+  const api::Fork fork{
+      GroupId(3), {Index(4), Term(5)}, WallMillis(6), NodeId(7), api::Verdict::kFenced, 8, WallMillis(9), 10};
+  ctrl::State state{.version = kVersion2};
+  state.topology = {
+      {{NodeId(3), api::NodeRole::kReader}}, {{NodeId(4), {"r", "z"}}}, {"l"}, ReplicationMode::kSemi, 5, 6, 7, 8,
+      {{GroupId(9), {NodeId(10)}}}};
+  raft::Membership membership;
+  membership.voters = {NodeId(3)};
+  membership.learners = {NodeId(4), NodeId(5)};
+  membership.rule = {ReplicationMode::kAsync, {NodeId(4)}, Micros(6), 7};
+  membership.outgoing_rule = {ReplicationMode::kFull, {NodeId(5)}, {}, 8};
+  std::string rules, read, lineage;
+  Encoder encoder(rules);
+  raft::encode(encoder, membership);
+  const api::Position position{GroupId(3), Index(4), {}, ConfigNum(5), 6};
+  const api::ReadRequest copies{.what = api::CopiesRequest{GroupId(7), 8, ReplicationMode::kFull, Millis(9)},
+                                .consistency = api::Consistency::kSession,
+                                .after = {&position, 1}};
+  FLUX_CHECK(api::OwnedRead::encode(copies, read).ok());
+  api::append_lineage(lineage, position, {&position, 1});
+  return {
+      {"controller/add_node_as", command(ctrl::AddNodeAs{{.cores = 4}, api::NodeRole::kReader})},
+      {"controller/announce_site", command(ctrl::AnnounceSite{NodeId(3), {"r", "z"}})},
+      {"controller/prefer_leaders", command(ctrl::PreferLeaders{{"r", "s"}})},
+      {"controller/promote", command(ctrl::Promote{{NodeId(3)}})},
+      {"controller/recover",
+       command(ctrl::Recover{
+           {.id = api::TimelineId(2), .forks = {fork}, .removed = {NodeId(11)}}, {NodeId(12)}, {}, {NodeId(13)}})},
+      {"controller/set_mode", command(ctrl::SetMode{ReplicationMode::kFull, 4, true})},
+      {"controller/set_role", command(ctrl::SetRole{NodeId(3), api::NodeRole::kStandby})},
+      {"controller/set_standby_copies", command(ctrl::SetStandbyCopies{4})},
+      {"controller/topology/state", ctrl::encode_state(state)},
+      {"greeting/excluded",
+       net::encode_hello({.name = "n", .versions = {kVersion1, kVersion2}, .recovery = 3, .excluded = NodeId(4)})},
+      {"lineage", lineage},
+      {"membership/rules", rules},
+      {"read/copies", read},
+  };
+}
+
+}  // namespace
 
 Samples samples_of_version_2() {
   const VersionRange versions{kVersion1, kVersion2};
@@ -37,7 +86,7 @@ Samples samples_of_version_2() {
   const api::GroupLife life{GroupId(3), ConfigNum(4)};
   const api::TimelineId timeline(5);
   const EntryId last{Index(6), Term(7)};
-  return {
+  Samples samples = {
       {"call/backup", write_fields(std::vector<api::BackupCall>{
                           api::TakeCut{true}, api::ReadLog{timeline, life, last, 8, Index(9)},
                           api::OpenBase{timeline, life, 8, Index(9)}, api::ReadBase{NodeId(3), 4, 5},
@@ -69,6 +118,8 @@ Samples samples_of_version_2() {
       {"shard/chunk/key_feed", kv::encode(chunk)},
       {"shard/chunk/own_clock", kv::encode(repaired)},
   };
+  samples.merge(samples_of_standbys());
+  return samples;
 }
 
 }  // namespace flux::golden

@@ -43,9 +43,11 @@ class Pod(Service):
         volumes = {"data": self.dir / "data", "password": self.release.dir / "secret",
                    "repository": self.dir / "data", "backup-secret": self.release.dir / "secret"}
         environment = {"PATH": PATH}
+        fields = {"metadata.name": self.name, "metadata.labels['topology.kubernetes.io/region']": "",
+                  "metadata.labels['topology.kubernetes.io/zone']": f"zone-{self.name[-1]}"}
         for variable in self.container["env"]:
-            if variable.get("valueFrom") == {"fieldRef": {"fieldPath": "metadata.name"}}:
-                value = self.name
+            if "valueFrom" in variable:
+                value = fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
             else:
                 value = re.sub(r"\$\((\w+)\)", lambda found: environment[found[1]], variable["value"])
             for mount in self.container["volumeMounts"]:

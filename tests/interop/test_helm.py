@@ -138,6 +138,16 @@ def test_new_pods_join_and_take_replicas():
         check_keys(release)
 
 
+def test_pods_announce_their_zones_and_join_with_their_roles():
+    with Release("founders=1", "replicas=3", "roles.1=standby", "roles.2=reader", "zones=true") as release:
+        release.start(0)
+        write_keys(release.pods[0])
+        release.start(1, 2)
+        check_keys(release)
+        wait_for("roles and zones", lambda: [(node["role"], node["zone"]) for _, node in sorted(nodes(
+            release.pods[0]).items())] == [("voter", "zone-0"), ("standby", "zone-1"), ("reader", "zone-2")])
+
+
 def test_a_founder_that_lost_its_volume_is_replaced_and_joins_again():
     with Release() as release:
         release.start(0, 1, 2)

@@ -9,6 +9,13 @@ replicas: 3
 # The first pods found the cluster, and all later ones join it. This number cannot change after the install.
 founders: 3
 
+# The pods that join as standby or reader, by their number, such as {3: standby, 4: reader}. All others are voters.
+# `fluxctl node role` changes the role of a pod that has joined.
+roles: {}
+# Spreads the pods over zones. Each node announces the labels topology.kubernetes.io/region and /zone of its pod,
+# unless `settings` has a region or a zone. Kubernetes 1.35 and later copies them from the pod's machine.
+zones: false
+
 # A Secret whose key `password` has the password of the user `default`. Empty: the chart creates a random password.
 existingSecret: ""
 

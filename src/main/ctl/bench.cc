@@ -27,6 +27,7 @@ struct BenchOptions {
   uint64_t connections = 50;
   uint64_t pipeline = 1;
   uint64_t multi = 0;
+  uint64_t wait = 0;
   uint64_t threads = 1;
   double seconds = 10;
   double warmup_seconds = 1;
@@ -147,6 +148,12 @@ class BenchThread {
   bool next_is_read() { return !options_.load && rng_.unit() < options_.read_ratio; }
   // Returns the number of replies.
   uint64_t append_next(std::string& out, bool read) {
+    const uint64_t replies = append_commands(out, read);
+    if (read || options_.wait == 0) return replies;
+    append_request(out, {"WAIT", std::to_string(options_.wait), "0"});
+    return replies + 1;
+  }
+  uint64_t append_commands(std::string& out, bool read) {
     if (options_.multi == 0) return append_command(out, read), 1;
     append_request(out, {"MULTI"});
     for (uint64_t i = 0; i < options_.multi; ++i) append_command(out, read);
@@ -419,6 +426,7 @@ void add_bench_command(CLI::App& app, const Common& common, Run& run) {
   number("--pipeline", options->pipeline, 1, 10'000, "Requests under way per connection");
   number("--multi", options->multi, 0, 10'000,
          "Make each request a transaction of this many commands; needs one group");
+  number("--wait", options->wait, 0, 100, "Follow each write with a WAIT for this many replicas");
   number("--threads", options->threads, 1, 256, "Threads of this program");
   number("--requests", options->requests, 0, UINT64_MAX / 2,
          "Stop after this many requests instead of after --seconds");

@@ -6,6 +6,13 @@
 {{- $pod := printf "%s-%d" $name . }}
 {{- $founders = append $founders (printf "%s=%s.%s:%d" $pod $pod $domain (int $.Values.ports.peer)) }}
 {{- end }}
+{{- $roles := list }}
+{{- range $number, $role := .Values.roles }}
+{{- if or (lt (int $number) (int $.Values.founders)) (not (has $role (list "standby" "reader"))) }}
+{{- fail (printf "roles has %v: %v; it takes standby or reader, for a pod that is no founder" $number $role) }}
+{{- end }}
+{{- $roles = append $roles (printf "%s-%d=%s" $name (int $number) $role) }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -42,6 +49,14 @@ spec:
                 labelSelector:
                   matchLabels: {{- include "fluxkv.selector" . | nindent 20 }}
         {{- end }}
+      {{- if .Values.zones }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {{- include "fluxkv.selector" . | nindent 14 }}
+      {{- end }}
       containers:
         - name: fluxkv
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
@@ -65,6 +80,16 @@ spec:
             {{- /* toJson prints a large number without an exponent. */}}
             - name: FLUXKV_{{ $setting | upper | replace "-" "_" }}
               value: {{ ternary $value (toJson $value) (kindIs "string" $value) | quote }}
+            {{- end }}
+            {{- range list "region" "zone" }}
+            {{- if and $.Values.zones (not (hasKey $.Values.settings .)) }}
+            - name: FLUXKV_{{ upper . }}
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/{{ . }}']"}
+            {{- end }}
+            {{- end }}
+            {{- with $roles }}
+            - {name: ROLES, value: {{ join "," . | quote }}}
             {{- end }}
             - {name: FOUNDERS, value: {{ join "," $founders | quote }}}
             # fluxctl asks a node that is ready, because an unready one cannot change the cluster. Then it asks this pod.

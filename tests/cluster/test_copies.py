@@ -1,0 +1,124 @@
+"""What one request can ask of replicas: WAIT, a durability, and reads that stay at the node that is asked."""
+import socket
+import threading
+
+import redis
+
+from cluster import Cluster, Node, wait_for
+from gateway import Gateway
+
+
+def join(cluster, name, role, *flags):
+    node = Node(cluster, name)
+    cluster.ctl("node", "add", f"{name}=127.0.0.1:{node.peer}", "--role", role)
+    node.founds = False
+    node.extra = ["--join", f"127.0.0.1:{cluster.nodes[0].peer}", *flags]
+    cluster.nodes.append(node.start())
+    wait_for(f"readiness of {name}", node.ready)
+    return node
+
+
+def connect(port):
+    return redis.Redis(port=port, single_connection_client=True, socket_timeout=20, decode_responses=True)
+
+
+def refusal(client, *words):
+    try:
+        answer = client.execute_command(*words)
+    except redis.ResponseError as error:
+        return str(error)
+    raise AssertionError(f"{words} was answered with {answer}")
+
+
+def write_to_all_groups(client, value):
+    for number in range(20):
+        assert client.set(f"key:{number}", value)
+
+
+def test_wait_counts_the_copies_of_every_group():
+    with Cluster(3, flags=["--groups", "3"]) as cluster, Gateway(cluster) as gateway:
+        for port in (cluster.nodes[0].resp, gateway.resp):
+            client = connect(port)
+            assert client.wait(2, 0) == 2
+            write_to_all_groups(client, "a")
+            assert client.wait(2, 0) == 2
+            assert client.wait(3, 50) == 2
+            assert client.execute_command("WAITAOF", 1, 2, 0) == [1, 2]
+            # In a transaction it does not block, as in Redis.
+            assert client.pipeline().set("k", "v").wait(5, 0).wait(5, 0).get("k").execute()[::3] == [True, "v"]
+
+        away = cluster.nodes[2]
+        away.terminate()
+        client = connect(cluster.nodes[0].resp)
+        assert client.pipeline(transaction=False).set("k", "w").wait(2, 200).get("k").execute() == [True, 1, "w"]
+        restart = threading.Thread(target=away.start)
+        restart.start()
+        assert client.wait(2, 0) == 2
+        restart.join()
+
+
+def test_a_client_that_leaves_ends_its_wait():
+    with Cluster(1) as cluster:
+        client = connect(cluster.nodes[0].resp)
+        with socket.create_connection(("127.0.0.1", cluster.nodes[0].resp)) as waiting:
+            waiting.sendall(b"WAIT 1 0\r\n")
+            wait_for("the wait", lambda: "wait" in [each["cmd"] for each in client.client_list()])
+        wait_for("the end of the connection", lambda: len(client.client_list()) == 1)
+
+
+def test_a_durability_waits_for_the_standby_on_every_door():
+    with Cluster(1, flags=["--request-timeout", "1s"]) as cluster, Gateway(cluster) as gateway:
+        primary = cluster.nodes[0]
+        clients = [connect(primary.resp), connect(gateway.resp)]
+
+        def put(durability):
+            connection = gateway.connect()
+            connection.request("PUT", "/kv/web", "x", {"Flux-Durability": durability})
+            return connection.getresponse().status
+        for client in clients:
+            assert "none of async" in refusal(client, "CLIENT", "DURABILITY", "quorum")
+            assert client.execute_command("CLIENT", "DURABILITY", "SEMI")
+            assert refusal(client, "SET", "k", "refused").startswith("NOREPLICAS")
+            assert client.get("k") is None
+        assert (put("semi"), put("quorum")) == (503, 400)
+
+        standby = join(cluster, "n2", "standby")
+        wait_for("a standby that counts", lambda: put("full") == 204)
+        for client in clients:
+            assert client.set("k", "v") and client.eval("return redis.call('incr', KEYS[1])", 1, "n")
+            assert client.wait(1, 1) == 1
+
+        standby.kill()
+        assert refusal(clients[0], "SET", "k", "alone").startswith("UNKNOWN")
+        assert clients[0].get("k") == "alone", "only the reply waits"
+        assert clients[0].execute_command("RESET") and clients[0].set("k", "v")
+        lag = wait_for("a lag", lambda: clients[0].info("replication")["fluxkv_copy2"])
+        assert lag["role"] == "standby" and lag["lag_entries"] >= 2 and lag["lag_seconds"] > 0
+
+
+def test_a_reader_serves_sessions_of_several_groups_without_the_leader():
+    with Cluster(1, flags=["--groups", "4"]) as cluster:
+        primary = cluster.nodes[0]
+        reader = join(cluster, "n2", "reader", "--default-consistency", "session", "--region", "west")
+        writer, client = connect(primary.resp), connect(reader.resp)
+        assert client.execute_command("CLIENT", "SERVED") is None
+        wait_for("a copy of each group", lambda: write_to_all_groups(writer, "old") or writer.wait(1, 100) == 1)
+        for number in range(100):
+            assert client.pipeline(transaction=False).set(f"own:{number}", number).get(f"own:{number}").execute()
+            assert client.get(f"own:{number}") == str(number)
+
+        write_to_all_groups(writer, "new")
+        position = writer.execute_command("CLIENT", "POSITION")
+        assert [each.count(":") for each in position.split(",")] == [3] * 4, position
+        assert client.execute_command("CLIENT", "CONSISTENCY", f"session={position}")
+        keys = [f"key:{number}" for number in range(20)]
+        assert client.mget(keys) == ["new"] * 20
+
+        with Gateway(cluster, "--region", "west") as gateway:
+            near = connect(gateway.resp)
+            assert near.execute_command("CLIENT", "CONSISTENCY", "stale")
+            assert near.get("key:1") == "new"
+            primary.kill()
+            assert near.mget(keys) == ["new"] * 20
+        assert [client.get(key) for key in keys] == ["new"] * 20
+        assert client.execute_command("CLIENT", "SERVED").startswith("session")
