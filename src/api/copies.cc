@@ -42,6 +42,7 @@ class CopiesWait : public std::enable_shared_from_this<CopiesWait> {
       if (!reply.status.ok()) found_.status = reply.status;
       found_.copies = has_count_ ? std::min(found_.copies, reply.count) : reply.count;
       found_.are_enough = found_.are_enough && is_enough;
+      if (reply.items.size() == 1 && reply.items[0].key == kUnsyncedCopies) found_.are_synced = false;
       has_count_ = true;
     }
     if (++answered_ == wanted_.positions.size()) done_(std::move(found_));

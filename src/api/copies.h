@@ -19,6 +19,7 @@ struct CopiesFound {
   Status status;        // why a group could not be asked; its copies count as 0
   uint64_t copies = 0;  // the least over all positions
   bool are_enough = false;
+  bool are_synced = true;  // see kUnsyncedCopies
 };
 
 // Calls `done` once each position has as many copies as are wanted, or at the deadline. `now` tells the time of the

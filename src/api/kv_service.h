@@ -135,6 +135,8 @@ struct FeedRequest {
 };
 
 inline constexpr Millis kCopiesWaitMax{100};
+// The key of the item in the answer of a leader that does not sync its log before it acknowledges.
+inline constexpr std::string_view kUnsyncedCopies = "unsynced";
 // Asks the leader of a group how many other replicas have the write at ReadRequest::after on disk; without such a
 // write, how many answer. That is the count of the reply, and its only item is found if they are enough. See
 // api/copies.h. kNotFound: the group is gone. kUnsupported: the cluster has version 1.

@@ -127,6 +127,7 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
   stamp_ = reader.stamp();
   own_clock_ = std::max(own_clock_, wall_of(stamp_));
   const bool writes_often = engine_.small_writes_are_cheap();
+  api::WriteReply unheard;
   while (!reader.done()) {
     size_t count = 0;
     // The window ends when the keys of another request like the last one would not be prefetched.
@@ -142,13 +143,14 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
       if (unwritten_ && writes_often) FLUX_RETURN_IF_ERROR(write_draft());
       unwritten_ = true;
       last_version_ = next_version(last_version_, stamp_);
-      api::WriteReply reply;
+      api::WriteReply& reply = replies != nullptr ? replies->emplace_back() : unheard;
+      unheard.results.clear();
+      unheard.status = {};
       reply.position = {.group = group_, .index = entry.index, .version = last_version_};
       next_key_ = first_key_[i];
       if (feeds_.listens()) feeds_.begin_request(rules(), clock());
       FLUX_RETURN_IF_ERROR(run(requests[i], last_version_, reply));
       if (feeds_.listens()) feeds_.end_request(draft_, last_version_);
-      if (replies != nullptr) replies->push_back(std::move(reply));
     }
   }
   if (feeds_.listens()) {

@@ -8,7 +8,7 @@ flux_library(server
     http/body.cc http/chunked_body.cc http/cluster_routes.cc http/debug_routes.cc http/door.cc http/json.cc http/kv_routes.cc http/message.cc http/metrics.cc http/openapi.cc http/routes.cc http/upkeep_routes.cc http/watch_route.cc
     resp/cluster_map.cc resp/command_table.cc resp/commands_access.cc resp/commands_cluster.cc resp/commands_connection.cc resp/commands_key.cc resp/commands_pubsub.cc resp/commands_scan.cc
     resp/commands_server.cc resp/commands_slowlog.cc resp/commands_string.cc resp/door.cc resp/expiry_arguments.cc resp/key_events.cc resp/parser.cc
-    resp/pubsub.cc resp/reply.cc resp/request_order.cc resp/scan_cursor.cc resp/session.cc resp/subscriptions.cc
+    resp/pubsub.cc resp/reply.cc resp/request_order.cc resp/scan_cursor.cc resp/session.cc resp/session_controls.cc resp/subscriptions.cc
     resp/commands_bits.cc resp/commands_hash.cc resp/commands_lcs.cc resp/commands_object.cc resp/dump_format.cc resp/formatters.cc
     resp/commands_script.cc resp/commands_transaction.cc resp/commands_wait.cc resp/positions.cc resp/program.cc resp/script_cache.cc resp/script_engine.cc resp/transaction.cc
     resp/commands_client.cc resp/commands_process.cc resp/controls.cc resp/monitor.cc resp/subcommands.cc
@@ -31,7 +31,7 @@ flux_test(server
     access/access_test.cc change_json_test.cc open_feed_test.cc read_as_of_test.cc
     http/cluster_routes_test.cc http/http_test.cc http/users_test.cc
     resp/cluster_map_test.cc resp/cluster_test.cc resp/dump_format_test.cc resp/parser_test.cc
-    resp/pubsub_test.cc resp/resp_test.cc resp/scan_test.cc resp/users_test.cc
+    resp/positions_test.cc resp/pubsub_test.cc resp/resp_test.cc resp/scan_test.cc resp/users_test.cc
     wire/users_test.cc wire/wire_test.cc
   DEPS server env_testing)
 

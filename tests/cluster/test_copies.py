@@ -58,8 +58,9 @@ def test_wait_counts_the_copies_of_every_group():
 
 
 def test_a_client_that_leaves_ends_its_wait():
-    with Cluster(1) as cluster:
+    with Cluster(1, flags=["--fsync", "no"]) as cluster:
         client = connect(cluster.nodes[0].resp)
+        assert client.execute_command("WAITAOF", 0, 0, 0) == [0, 0]
         with socket.create_connection(("127.0.0.1", cluster.nodes[0].resp)) as waiting:
             waiting.sendall(b"WAIT 1 0\r\n")
             wait_for("the wait", lambda: "wait" in [each["cmd"] for each in client.client_list()])

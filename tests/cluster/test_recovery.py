@@ -10,7 +10,7 @@ from unittest import mock
 
 import redis
 
-from cluster import BIN, ROOT, Cluster, wait_for
+from cluster import BIN, ROOT, Cluster, http, wait_for
 from test_feeds import Watcher, state_after
 
 KEYS = {f"k{i}".encode(): str(i).encode() for i in range(500)}
@@ -96,10 +96,10 @@ def test_two_of_five_survive_and_the_majority_returns():
             for node in lost:
                 node.start()
             for node in lost:
-                wait_for("the refusal", lambda n=node: f"in recovery {report['timeline']}" in n.log.read_text())
-            cluster.wait_ready()
-            redis.Redis(port=lost[0].resp).set("side", "old")
-            assert "for good" in cluster.ctl("recover", "--keep", "n1,n2,n3,n4,n5", "--yes", ok=False)
+                wait_for("the notice", lambda n=node: f"serves timeline {report['timeline']}" in n.log.read_text())
+                wait_for("the refusal", lambda n=node: "gone on without this node" in http("PUT", n.http, "/kv/side")[1])
+                assert not node.ready()
+            cluster.ctl("recover", "--keep", "n1,n2,n3,n4,n5", "--yes", ok=False)
             for node in survivors:
                 assert redis.Redis(port=node.resp).mget([*KEYS, "side"]) == [*KEYS.values(), b"new"]
 

@@ -108,7 +108,7 @@ def test_a_node_describes_itself_and_refuses_strangers():
         client = redis.Redis(port=cluster.nodes[0].resp, decode_responses=True)
         client.response_callbacks.clear()
         ask = client.execute_command
-        assert ask("WAITAOF 1 1 0") == [1, 1] and ask("ROLE")[0] == "master" and ask("CLIENT GETREDIR") == -1
+        assert ask("WAITAOF 1 2 0") == [1, 2] and ask("ROLE")[0] == "master" and ask("CLIENT GETREDIR") == -1
         assert ask("COMMAND GETKEYS MSET a 1 b 2") == ask("COMMAND GETKEYS EVAL text 2 a b c") == ["a", "b"]
         for name in "CLIENT", "COMMAND", "CONFIG", "DEBUG", "FUNCTION", "LATENCY", "SCRIPT", "SLOWLOG":
             assert ask(name, "HELP")[0].startswith(name)

@@ -19,11 +19,13 @@ void take_late(std::vector<WaitingRead>& reads, MonoTime now, std::vector<Waitin
 
 void ReadQueue::add_new(WaitingRead read) {
   if (read.consistency == api::Consistency::kLease) ++new_by_lease_;
+  if (new_.empty()) new_.reserve(last_batch_);
   new_.push_back(std::move(read));
 }
 
 std::vector<WaitingRead> ReadQueue::take_new() {
   new_by_lease_ = 0;
+  last_batch_ = new_.size();
   return std::exchange(new_, {});
 }
 

@@ -76,6 +76,7 @@ class ReadQueue {
 
   std::vector<WaitingRead> new_;
   size_t new_by_lease_ = 0;  // the reads in new_ that need only a lease
+  size_t last_batch_ = 0;    // the next one is likely to be as large
   std::map<uint64_t, Asked> asked_;
   struct Confirmed {
     std::vector<WaitingRead> reads;

@@ -488,6 +488,7 @@ void Replica::answer_writes(const Entry& entry) {
   for (auto& [place, reply] : prepared) {
     if (replies_[place].status.ok()) replies_[place].results = std::move(reply.results);
   }
+  if (answers_.empty()) answers_.reserve(waiters.size());
   size_t at = kv::kEntryHeaderBytes;
   for (size_t i = 0; i < waiters.size(); ++i) {
     const size_t begin = std::exchange(at, at + waiters[i].bytes);

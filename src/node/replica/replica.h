@@ -104,12 +104,13 @@ enum class LogLength : uint8_t {
   kTooLong,  // none: the log needs its space back
 };
 
-// What a replica must know of its node's cluster state.
+// What a replica must know of its node and the cluster state.
 struct ClusterFacts {
   ConfigNum newest;                   // 0 until the cluster has version 2: then positions name no configuration
   ConfigNum changed;                  // the newest one that changed the shards of the group
   uint64_t timeline = 0;              // see api::Position
   bool keeps_log_for_silent = false;  // the log has room for the entries that silent followers lack
+  bool syncs_log = true;              // before it acknowledges an entry
 };
 
 class Replica final : public raft::LogReader {

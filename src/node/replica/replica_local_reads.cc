@@ -97,7 +97,7 @@ void Replica::look_at_watching() {
         reads_.add_watching(std::move(read));
         continue;
       }
-      const api::Item item{.found = count.is_enough};
+      const api::Item item{.found = count.is_enough, .key = facts.syncs_log ? "" : api::kUnsyncedCopies};
       api::ReadReply reply = reply_now();
       reply.items = {&item, 1};
       reply.count = count.copies;

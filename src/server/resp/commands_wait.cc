@@ -38,30 +38,29 @@ std::optional<Wait> parse_wait(Session& session, Arguments arguments) {
 }
 
 // A cluster of version 1 cannot count. Every write that it has answered is on a quorum.
-int64_t followers_in_quorum(const api::NodeStatus& status) {
+uint64_t followers_in_quorum(const api::NodeStatus& status) {
   const auto group =
       std::ranges::find_if(status.groups, [](const api::GroupStatus& each) { return each.id != kControlGroup; });
-  return group != status.groups.end() ? std::ssize(group->voters) / 2 : 0;
+  return group != status.groups.end() ? group->voters.size() / 2 : 0;
 }
 
 void answer_wait(const SessionPtr& session, uint64_t slot, const Wait& wait, const api::CopiesFound& found) {
-  const ErrorCode code = found.status.code();
-  const auto answer = [session, slot, wait, found](const api::NodeStatus& status) {
-    session->resume_requests();
-    session->complete(slot, [&](Reply& reply) {
-      if (found.status.code() == ErrorCode::kLost) return reply.error(found.status);
-      const bool can_count = found.status.code() != ErrorCode::kUnsupported;
-      const int64_t copies = can_count ? static_cast<int64_t>(found.copies) : followers_in_quorum(status);
-      if (!wait.is_for_aof) return reply.integer(copies);
-      const bool syncs = status.fsync == "always";  // the local disk is that of the leader
-      reply.array(2);
-      reply.integer(syncs ? 1 : 0);
-      reply.integer(syncs ? copies : 0);
+  if (found.status.code() == ErrorCode::kUnsupported) {
+    return session->context().admin.status([session, slot, wait](const api::NodeStatus& status) {
+      answer_wait(session, slot, wait,
+                  {.status = {}, .copies = followers_in_quorum(status), .are_synced = status.fsync == "always"});
     });
-  };
-  if (code == ErrorCode::kLost) session->written() = {};  // the client is told once
-  // Collecting the status visits every loop, and costs more than the wait.
-  wait.is_for_aof || code == ErrorCode::kUnsupported ? session->context().admin.status(answer) : answer({});
+  }
+  const bool is_lost = found.status.code() == ErrorCode::kLost;
+  if (is_lost) session->written() = {};  // the client is told once
+  session->resume_requests();
+  session->complete(slot, [&](Reply& reply) {
+    if (is_lost) return reply.error(found.status);
+    if (!wait.is_for_aof) return reply.integer(static_cast<int64_t>(found.copies));
+    reply.array(2);
+    reply.integer(found.are_synced ? 1 : 0);  // the local disk is that of the leader
+    reply.integer(found.are_synced ? static_cast<int64_t>(found.copies) : 0);
+  });
 }
 
 void await(const SessionPtr& session, uint64_t slot, const Wait& wait) {

@@ -1,0 +1,166 @@
+// A RESP session whose client, store and loop the test plays.
+#pragma once
+
+#include <gtest/gtest.h>
+
+#include <deque>
+
+#include "api/read_codec.h"
+#include "server/resp/key_events.h"
+#include "server/resp/session.h"
+#include "server/testing/fake_admin.h"
+
+namespace flux::server::resp {
+
+class TestLoop final : public env::Loop {
+ public:
+  MonoTime now() const override { return time; }
+  MonoTime precise_now() const override { return now(); }
+  WallMillis wall_now() const override { return WallMillis(1); }
+  void post(env::Task task) override { tasks.push_back(std::move(task)); }
+  env::TimerId call_at(MonoTime, env::Task) override { return env::TimerId(1); }
+  void cancel(env::TimerId) override {}
+  void set_turn_end(env::Task) override {}
+  void run() {
+    for (; !tasks.empty(); tasks.pop_front()) tasks.front()();
+  }
+  std::deque<env::Task> tasks;
+  MonoTime time = MonoTime(Micros(1));
+};
+
+// A stream for which the test writes the input and reads the output.
+class TestStream final : public env::Stream {
+ public:
+  struct State {
+    std::string out;
+    std::string held;
+    bool paused = false;
+    bool closing = false;
+    size_t unsent = 0;
+    env::StreamHandler* handler = nullptr;
+  };
+  explicit TestStream(State& state) : state_(state) {}
+  void set_handler(env::StreamHandler* handler) override { state_.handler = handler; }
+  std::string& outbox() override { return state_.out; }
+  void wrote() override {}
+  size_t unsent_bytes() const override { return state_.unsent; }
+  void pause_reading() override { state_.paused = true; }
+  void resume_reading() override { state_.paused = false; }
+  void close_after_flush() override { state_.closing = true; }
+  std::string peer_address() const override { return "p"; }
+  std::string local_address() const override { return "l"; }
+
+ private:
+  State& state_;
+};
+
+// Holds requests until the test answers them, in any order.
+class HeldService final : public api::KvService {
+ public:
+  void write(const api::WriteRequest& request, api::WriteDone done) override {
+    last_durability = request.durability;
+    writes.push_back(std::move(done));
+  }
+  void read(const api::ReadRequest& request, api::ReadDone done) override {
+    last_after = to_long_text(request.after);
+    const auto* get = std::get_if<api::GetRequest>(&request.what);
+    if (get != nullptr) last_keys.assign(get->keys.begin(), get->keys.end());
+    last_keyspace = request.keyspace;
+    last_consistency = request.consistency;
+    reads.push_back(std::move(done));
+  }
+  // The versions of answers ascend by default, as those of a group do.
+  void answer_write(size_t i, bool applied = true, uint64_t version = 0) {
+    api::WriteReply reply;
+    reply.results.emplace_back().applied = applied;
+    reply.position.version = Version(version != 0 ? version : i + 1);
+    std::exchange(writes.at(i), nullptr)(std::move(reply));
+  }
+  void answer_write_at(size_t i, std::string_view positions) {
+    api::WriteReply reply{.parts = ReadLevel::parse("session=" + std::string(positions))->after};
+    reply.results.emplace_back().applied = true;
+    std::exchange(writes.at(i), nullptr)(std::move(reply));
+  }
+  void answer_copies(size_t i, uint64_t copies, bool are_enough, Status status = {}) {
+    const api::Item item{.found = are_enough};
+    std::exchange(reads.at(i), nullptr)({.status = std::move(status), .items = std::span(&item, 1), .count = copies});
+  }
+  // Answers a read in the log.
+  void answer_value(size_t i, std::string_view value, uint64_t version = 0) {
+    api::WriteReply reply;
+    reply.results.push_back(api::look_result({.found = true, .value = value}, WallMillis()));
+    reply.position.version = Version(version != 0 ? version : i + 1);
+    std::exchange(writes.at(i), nullptr)(std::move(reply));
+  }
+  void answer_read(size_t i, std::string_view value) {
+    const api::Item item{.found = true, .key = {}, .value = value, .version = {}, .deadline = {}};
+    std::exchange(reads.at(i), nullptr)({.status = {}, .items = std::span(&item, 1)});
+  }
+  std::vector<api::WriteDone> writes;
+  std::vector<api::ReadDone> reads;
+  std::vector<std::string> last_keys;  // of the newest read
+  api::KeyspaceRef last_keyspace;
+  std::string last_after;
+  ReplicationMode last_durability = ReplicationMode::kAsync;
+  api::Consistency last_consistency = api::Consistency::kDefault;
+};
+
+class NoDoor final : public DoorView {
+  DoorStats stats() const override { return {}; }
+  void visit_sessions(env::Loop&, Visit, env::Task done) override { done(); }
+};
+
+class SessionTest : public ::testing::Test {
+ protected:
+  SessionTest() : session(new Session(context, std::make_unique<TestStream>(stream), 1, [] {})) {}
+  ~SessionTest() override {
+    if (stream.handler != nullptr) stream.handler->on_closed(dummy, Status());
+  }
+  // Passes bytes from the client, after those that were held back earlier.
+  void feed(std::string_view bytes) {
+    stream.held += bytes;
+    const size_t consumed = stream.handler->on_data(dummy, stream.held);
+    stream.held.erase(0, consumed);
+  }
+  void resume() {
+    if (!stream.paused) feed("");
+  }
+  std::string taken() { return std::exchange(stream.out, {}); }
+  // A pipeline in which a write has to wait for a read of another key.
+  void mix() {
+    const size_t reads = kv.reads.size();
+    const size_t writes = kv.writes.size();
+    feed("GET a\r\nSET b 1\r\n");
+    ASSERT_EQ(kv.reads.size(), reads + 1);
+    EXPECT_EQ(kv.writes.size(), writes);
+    loop.time = loop.time + Micros(1);
+    kv.answer_read(reads, "x");
+    resume();
+    ASSERT_EQ(kv.writes.size(), writes + 1);
+    kv.answer_write(writes);
+  }
+
+  TestLoop loop;
+  HeldService kv;
+  testing::FakeAdmin admin{loop};
+  std::vector<Setting> settings;
+  LoopStats stats;
+  NoDoor door;
+  Controls controls{{&loop}};
+  PubSub pubsub{{&loop}};
+  KeyEvents key_events{{.loop = &loop, .kv = &kv, .admin = &admin}, pubsub};
+  SessionContext context{.loop = loop,
+                         .kv = kv,
+                         .admin = admin,
+                         .settings = settings,
+                         .stats = stats,
+                         .door = door,
+                         .controls = controls,
+                         .pubsub = pubsub,
+                         .key_events = key_events};
+  TestStream::State stream, dummy_state;
+  TestStream dummy{dummy_state};
+  SessionPtr session;
+};
+
+}  // namespace flux::server::resp
