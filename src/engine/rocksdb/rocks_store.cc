@@ -42,10 +42,14 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
       : options_(options), cache_(std::move(cache)) {}
 
   Status open_db(const std::string& dir, const rocksdb::Options& options) {
-    // RocksDB would warn of a missing directory before it creates one.
-    FLUX_RETURN_IF_ERROR(from_rocks(options.env->CreateDirIfMissing(dir), "create " + dir));
     rocksdb::DB* db = nullptr;
-    FLUX_RETURN_IF_ERROR(from_rocks(rocksdb::DB::Open(options, dir, &db), "open " + dir));
+    if (options_.is_read_only) {
+      FLUX_RETURN_IF_ERROR(from_rocks(rocksdb::DB::OpenForReadOnly(options, dir, &db), "open " + dir));
+    } else {
+      // RocksDB would warn of a missing directory before it creates one.
+      FLUX_RETURN_IF_ERROR(from_rocks(options.env->CreateDirIfMissing(dir), "create " + dir));
+      FLUX_RETURN_IF_ERROR(from_rocks(rocksdb::DB::Open(options, dir, &db), "open " + dir));
+    }
     db_.reset(db);
     compactor_ = std::make_unique<Compactor>(*db_);
     return {};
@@ -167,7 +171,7 @@ rocksdb::Options options_for(const RocksOptions& options, const std::shared_ptr<
   table.format_version = 5;
 
   rocksdb::Options out;
-  out.create_if_missing = true;
+  out.create_if_missing = !options.is_read_only;
   out.info_log = std::make_shared<RocksLogger>();
   out.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   out.write_buffer_manager = std::make_shared<rocksdb::WriteBufferManager>(options.write_buffers_bytes, cache);

@@ -24,6 +24,8 @@ struct RocksOptions {
   int background_threads = 2;
   // Limits flushes and compactions. 0: no limit.
   uint64_t background_bytes_per_second = 0;
+  // No file is changed, and every write fails. The directory must exist.
+  bool is_read_only = false;
 };
 
 struct RocksStats {
