@@ -76,6 +76,20 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires within 14 days. Renew it."
 
+      - alert: FluxKVStandbyLags
+        expr: max by (group, peer) (fluxkv_replica_lag_seconds{stage="synced"}) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.peer }} is over a minute behind group {{ $labels.group }}. Run fluxctl replication status."
+
+      - alert: FluxKVStandbysMissing
+        expr: max by (group) (fluxkv_group_lacks_standbys) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Group {{ $labels.group }} refuses writes without its standbys. Start them, or force the mode async."
+
       - alert: FluxKVBackupLate
         expr: min(fluxkv_backup_age_seconds and fluxkv_backup_continuous == 1) > 300
         labels: {severity: critical}

@@ -45,6 +45,18 @@ void Body::text(std::string_view name, std::string& out, Need need) {
   out = value->get_string();
 }
 
+void Body::texts(std::string_view name, std::vector<std::string>& out, Need need) {
+  const json::value* value = find(name, need);
+  if (value == nullptr) return;
+  if (!value->is_array()) return refuse(fmt::format("\"{}\" is not an array of strings", name));
+  for (const json::value& element : value->get_array()) {
+    if (!element.is_string() || element.get_string().empty()) {
+      return refuse(fmt::format("\"{}\": every element must be a string that is not empty", name));
+    }
+    out.emplace_back(element.get_string());
+  }
+}
+
 void Body::word(std::string_view name, std::string& out, const std::vector<std::string_view>& allowed, Need need) {
   const json::value* value = find(name, need);
   if (value == nullptr) return;

@@ -24,6 +24,7 @@ class Body {
   static Result<Body> parse(std::string_view text);
 
   void text(std::string_view name, std::string& out, Need need = Need::kRequired);
+  void texts(std::string_view name, std::vector<std::string>& out, Need need = Need::kRequired);
   // One of the words in `allowed`.
   void word(std::string_view name, std::string& out, const std::vector<std::string_view>& allowed,
             Need need = Need::kRequired);

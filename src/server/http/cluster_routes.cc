@@ -15,11 +15,18 @@ constexpr std::string_view kPrefix = "/cluster/";
 
 // --- The reader of each path's body ----------------------------------------------------------------------------------
 
+api::NodeRole read_role(Body& body, Need need) {
+  std::string word;
+  body.word("role", word, {"voter", "standby", "reader"}, need);
+  return api::parse_node_role(word).value_or(api::NodeRole::kVoter);
+}
+
 api::ClusterRequest add_node(Body& body) {
   api::AddNode request;
   body.text("name", request.name);
   body.text("peer_address", request.peer_address);
   body.number("cores", request.cores, Need::kOptional, 1);
+  request.role = read_role(body, Need::kOptional);
   if (request.peer_address.empty()) return request;
   const Result<env::Address> address = env::Address::parse(request.peer_address);
   if (!address.ok()) body.refuse("\"peer_address\": " + address.status().message());
@@ -182,6 +189,45 @@ api::ClusterRequest trust_replica(Body& body) {
   return request;
 }
 
+api::ClusterRequest set_role(Body& body) {
+  api::SetRole request;
+  body.id("node", request.node);
+  request.role = read_role(body, Need::kRequired);
+  return request;
+}
+
+api::ClusterRequest set_mode(Body& body) {
+  api::SetMode request;
+  std::string mode;
+  body.word("mode", mode, {"async", "semi", "full"});
+  request.mode = parse_replication_mode(mode).value_or(ReplicationMode::kAsync);
+  body.number("fence_after_ms", request.fence_after_ms, Need::kOptional);
+  body.flag("force", request.is_forced, Need::kOptional);
+  const Status fence = api::check_fence(request.mode, request.fence_after_ms);
+  if (!fence.ok()) body.refuse(fence.message());
+  return request;
+}
+
+api::ClusterRequest set_standby_copies(Body& body) {
+  api::SetStandbyCopies request;
+  body.number("copies", request.copies, Need::kRequired, 1);
+  return request;
+}
+
+api::ClusterRequest prefer_leaders(Body& body) {
+  api::PreferLeaders request;
+  body.texts("regions", request.regions);
+  return request;
+}
+
+api::ClusterRequest promote(Body& body) {
+  api::Promote request;
+  body.ids("nodes", request.nodes, Need::kOptional);
+  body.text("region", request.region, Need::kOptional);
+  if (request.nodes.empty() == request.region.empty()) body.refuse("give either \"nodes\" or \"region\"");
+  return request;
+}
+
 struct Change {
   std::string_view path;
   api::ClusterRequest (*read)(Body&);
@@ -191,6 +237,7 @@ constexpr std::array kChanges = std::to_array<Change>({
     {"node/drain", drain_node},
     {"node/remove", remove_node},
     {"node/replace", replace_node},
+    {"node/role", set_role},
     {"group/add", add_group},
     {"group/remove", remove_group},
     {"group/auto", set_groups},
@@ -209,6 +256,10 @@ constexpr std::array kChanges = std::to_array<Change>({
     {"scrub/every", set_scrub},
     {"scrub/now", request_scrub},
     {"scrub/repair", trust_replica},
+    {"replication/mode", set_mode},
+    {"replication/copies", set_standby_copies},
+    {"placement/prefer-leaders", prefer_leaders},
+    {"promote", promote},
 });
 static_assert(kChanges.size() == std::variant_size_v<api::ClusterRequest>);
 
@@ -252,6 +303,13 @@ void get_cluster(const Request& request, api::AdminService& admin, Respond respo
   admin.cluster(ConfigNum(num), [respond = std::move(respond)](const Result<api::ClusterView>& view) mutable {
     if (!view.ok()) return respond(error_response(view.status()));
     respond({.body = pretty(to_json(*view))});
+  });
+}
+
+void get_replication(api::AdminService& admin, Respond respond) {
+  admin.replication_status([respond = std::move(respond)](const Result<api::ReplicationStatus>& status) mutable {
+    if (!status.ok()) return respond(error_response(status.status()));
+    respond({.body = pretty(to_json(*status))});
   });
 }
 

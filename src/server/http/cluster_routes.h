@@ -1,4 +1,4 @@
-// GET /cluster, and the POST requests below it that change the cluster.
+// GET /cluster and /cluster/replication, and the POST requests that change the cluster.
 #pragma once
 
 #include <string>
@@ -20,6 +20,7 @@ bool is_cluster_change(std::string_view path);
 Result<api::ClusterChange> cluster_change(std::string_view path, std::string_view body);
 
 void get_cluster(const Request& request, api::AdminService& admin, Respond respond);
+void get_replication(api::AdminService& admin, Respond respond);
 // REQUIRES: is_cluster_change(request.path).
 void post_cluster(const Request& request, api::AdminService& admin, Respond respond);
 

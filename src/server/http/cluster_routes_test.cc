@@ -5,6 +5,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <boost/json.hpp>
+
 #include "api/slot.h"
 #include "env/testing/fake_net.h"
 #include "server/http/json.h"
@@ -104,6 +106,44 @@ TEST(ClusterChange, balance_and_plans) {
   const auto plan = asked<api::ControlPlan>("plan", R"({"plan": 9, "verb": "pause"})");
   EXPECT_EQ(plan.plan, 9u);
   EXPECT_EQ(plan.verb, "pause");
+}
+
+TEST(ClusterChange, roles_modes_and_promotion) {
+  EXPECT_EQ(asked<api::AddNode>("node/add", R"({"name": "n", "peer_address": "h:1"})").role, api::NodeRole::kVoter);
+  EXPECT_EQ(asked<api::AddNode>("node/add", R"({"name": "n", "peer_address": "h:1", "role": "reader"})").role,
+            api::NodeRole::kReader);
+  const auto role = asked<api::SetRole>("node/role", R"({"node": 2, "role": "standby"})");
+  EXPECT_EQ(role.node, NodeId(2));
+  EXPECT_EQ(role.role, api::NodeRole::kStandby);
+  const auto semi = asked<api::SetMode>("replication/mode", R"({"mode": "semi"})");
+  EXPECT_EQ(semi.mode, ReplicationMode::kSemi);
+  EXPECT_FALSE(semi.is_forced);
+  const auto fenced =
+      asked<api::SetMode>("replication/mode", R"({"mode": "async", "fence_after_ms": 5000, "force": true})");
+  EXPECT_EQ(fenced.fence_after_ms, 5000u);
+  EXPECT_TRUE(fenced.is_forced);
+  EXPECT_EQ(asked<api::SetStandbyCopies>("replication/copies", R"({"copies": 2})").copies, 2u);
+  EXPECT_THAT(asked<api::PreferLeaders>("placement/prefer-leaders", R"({"regions": ["west", "east"]})").regions,
+              ElementsAre("west", "east"));
+  EXPECT_TRUE(asked<api::PreferLeaders>("placement/prefer-leaders", R"({"regions": []})").regions.empty());
+  EXPECT_THAT(asked<api::Promote>("promote", R"({"nodes": [2, 3]})").nodes, ElementsAre(NodeId(2), NodeId(3)));
+  EXPECT_EQ(asked<api::Promote>("promote", R"({"region": "west"})").region, "west");
+}
+
+TEST(ClusterChange, wrong_roles_modes_and_promotions_say_why) {
+  EXPECT_EQ(refusal("node/role", R"({"node": 2})"), R"("role" is missing)");
+  EXPECT_EQ(refusal("node/role", R"({"node": 2, "role": "slave"})"),
+            R"("role" must be one of "voter", "standby", "reader")");
+  EXPECT_EQ(refusal("replication/mode", R"({"mode": "sync"})"), R"("mode" must be one of "async", "semi", "full")");
+  EXPECT_THAT(refusal("replication/mode", R"({"mode": "semi", "fence_after_ms": 5000})"),
+              HasSubstr("only the mode async"));
+  EXPECT_THAT(refusal("replication/mode", R"({"mode": "async", "fence_after_ms": 5})"), HasSubstr("from 1s to 1h"));
+  EXPECT_THAT(refusal("replication/copies", R"({"copies": 0})"), HasSubstr("from 1 to"));
+  EXPECT_THAT(refusal("placement/prefer-leaders", R"({"regions": "east"})"), HasSubstr("not an array"));
+  EXPECT_THAT(refusal("placement/prefer-leaders", R"({"regions": [""]})"), HasSubstr("not empty"));
+  for (const char* body : {"{}", R"({"nodes": []})", R"({"nodes": [2], "region": "west"})"}) {
+    EXPECT_EQ(refusal("promote", body), R"(give either "nodes" or "region")");
+  }
 }
 
 TEST(ClusterChange, each_may_say_what_it_has_looked_at) {
@@ -210,11 +250,42 @@ TEST_F(ClusterRoutesTest, configurations_are_asked_by_number) {
   }
 }
 
+TEST_F(ClusterRoutesTest, replication_shows_each_copy_and_no_mode_without_a_leader) {
+  api::ReplicationStatus& status = admin.replication;
+  status.topology.mode = ReplicationMode::kSemi;
+  status.topology.mode_revision = 4;
+  status.topology.set_role(NodeId(2), api::NodeRole::kStandby);
+  status.topology.sites[NodeId(2)] = {.region = "west", .zone = "w1"};
+  status.nodes = {{.id = NodeId(2), .name = "n2", .addresses = {}}};
+  const api::CopyStatus copy{.node = NodeId(2),
+                             .state = api::CopyState::kCatchingUp,
+                             .counts = true,
+                             .synced = {.entries = 1, .bytes = 20, .micros = 300},
+                             .applied = {.entries = 2, .bytes = 40, .micros = 600}};
+  status.groups = {
+      {.group = kControlGroup},
+      {.group = GroupId(1), .leader = NodeId(1), .mode = ReplicationMode::kSemi, .mode_revision = 3, .copies = {copy}}};
+  EXPECT_EQ(boost::json::parse(answer("GET", "/cluster/replication").body), boost::json::parse(R"({
+    "mode": "semi", "fence_after_ms": 0, "mode_revision": 4, "standby_copies": 3,
+    "nodes": [{"id": 2, "name": "n2", "role": "standby", "region": "west", "zone": "w1"}],
+    "groups": [
+      {"id": 0, "leader": 0, "mode": null, "fence_after_ms": 0, "mode_revision": 0, "lacks_standbys": false,
+       "copies": []},
+      {"id": 1, "leader": 1, "mode": "semi", "fence_after_ms": 0, "mode_revision": 3, "lacks_standbys": false,
+       "copies": [{"node": 2, "state": "catching_up", "counts": true,
+                   "synced_lag": {"entries": 1, "bytes": 20, "age_us": 300},
+                   "applied_lag": {"entries": 2, "bytes": 40, "age_us": 600}}]}]})"));
+  admin.outcome = Status(ErrorCode::kUnavailable, "not now");
+  EXPECT_EQ(answer("GET", "/cluster/replication").status, 503);
+}
+
 TEST(ClusterJson, shows_every_part) {
   api::ClusterView view;
   view.config = ConfigNum(5);
   view.balance = "load";
   view.groups_by_cores = true;
+  view.mode = ReplicationMode::kFull;
+  view.leader_regions = {"east"};
   view.limits = {.moves = 8, .moves_per_group = 2, .member_changes = 4};
   view.nodes = {{.record = {.id = NodeId(1), .name = "n1", .addresses = {{"peer", "h:1"}, {"resp", "h:2"}}},
                  .state = "active",
@@ -249,6 +320,10 @@ TEST(ClusterJson, shows_every_part) {
     "moves_per_group": 2,
     "member_changes": 4
   },
+  "mode": "full",
+  "fence_after_ms": 0,
+  "standby_copies": 3,
+  "leader_regions": ["east"],
   "nodes": [
     {
       "id": 1,
@@ -263,7 +338,10 @@ TEST(ClusterJson, shows_every_part) {
       "lost": false,
       "cores": 4,
       "replicas": 2,
-      "leaders": 1
+      "leaders": 1,
+      "role": "voter",
+      "region": "",
+      "zone": ""
     }
   ],
   "groups": [

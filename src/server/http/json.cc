@@ -35,6 +35,9 @@ json::object to_json(const api::NodeView& node) {
   out["cores"] = node.cores;
   out["replicas"] = node.replicas;
   out["leaders"] = node.leaders;
+  out["role"] = to_string(node.role);
+  out["region"] = node.site.region;
+  out["zone"] = node.site.zone;
   return out;
 }
 
@@ -119,6 +122,28 @@ json::object to_json(const api::GroupStatus& group) {
   return out;
 }
 
+json::object to_json(const api::Lag& lag) {
+  return {{"entries", lag.entries}, {"bytes", lag.bytes}, {"age_us", lag.micros}};
+}
+
+json::object to_json(const api::GroupReplication& group) {
+  json::array copies;
+  for (const api::CopyStatus& copy : group.copies) {
+    copies.push_back(json::object{{"node", copy.node.value()},
+                                  {"state", to_string(copy.state)},
+                                  {"counts", copy.counts},
+                                  {"synced_lag", to_json(copy.synced)},
+                                  {"applied_lag", to_json(copy.applied)}});
+  }
+  return {{"id", group.group.value()},
+          {"leader", group.leader.value()},
+          {"mode", group.leader == kNobody ? json::value() : json::value(to_string(group.mode))},
+          {"fence_after_ms", group.fence_after_ms},
+          {"mode_revision", group.mode_revision},
+          {"lacks_standbys", group.lacks_standbys},
+          {"copies", std::move(copies)}};
+}
+
 template <typename T>
 json::array array_of(const std::vector<T>& elements) {
   json::array out;
@@ -184,6 +209,10 @@ json::value to_json(const api::ClusterView& view) {
   out["limits"] = json::object{{"moves", view.limits.moves},
                                {"moves_per_group", view.limits.moves_per_group},
                                {"member_changes", view.limits.member_changes}};
+  out["mode"] = to_string(view.mode);
+  out["fence_after_ms"] = view.fence_after_ms;
+  out["standby_copies"] = view.standby_copies;
+  out["leader_regions"] = json::array(view.leader_regions.begin(), view.leader_regions.end());
   out["nodes"] = array_of(view.nodes);
   out["groups"] = array_of(view.groups);
   out["keyspaces"] = array_of(view.keyspaces);
@@ -220,6 +249,24 @@ json::value to_json(const api::UpgradeStatus& status) {
                       {"state", status.state()},
                       {"nodes", std::move(nodes)},
                       {"groups", std::move(groups)}};
+}
+
+json::value to_json(const api::ReplicationStatus& status) {
+  const api::Topology& topology = status.topology;
+  json::array nodes;
+  for (const api::NodeRecord& node : status.nodes) {
+    nodes.push_back(json::object{{"id", node.id.value()},
+                                 {"name", node.name},
+                                 {"role", to_string(topology.role_of(node.id))},
+                                 {"region", topology.site_of(node.id).region},
+                                 {"zone", topology.site_of(node.id).zone}});
+  }
+  return json::object{{"mode", to_string(topology.mode)},
+                      {"fence_after_ms", topology.fence_after_ms},
+                      {"mode_revision", topology.mode_revision},
+                      {"standby_copies", topology.standby_copies},
+                      {"nodes", std::move(nodes)},
+                      {"groups", array_of(status.groups)}};
 }
 
 json::value to_json(const api::ClusterReply& reply) {

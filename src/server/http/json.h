@@ -13,6 +13,7 @@ namespace flux::server::http {
 boost::json::value to_json(const api::NodeStatus& status);
 boost::json::value to_json(const api::ClusterView& view);
 boost::json::value to_json(const api::UpgradeStatus& status);
+boost::json::value to_json(const api::ReplicationStatus& status);
 // REQUIRES: reply.status.ok().
 boost::json::value to_json(const api::ClusterReply& reply);
 

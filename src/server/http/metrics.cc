@@ -52,6 +52,29 @@ void add_upkeep_metrics(MetricsBuilder& builder, const api::NodeStatus& status) 
   }
 }
 
+void add_copy_metrics(MetricsBuilder& builder, const api::NodeStatus& status) {
+  const auto per_copy = [&](const std::string& name, const std::string& help, auto value) {
+    for (const api::GroupStatus& group : status.groups) {
+      for (const api::CopyStatus& copy : group.replication.copies) {
+        const auto labels = [&](const char* stage) {
+          return Labels{
+              {"group", fmt::format("{}", group.id)}, {"peer", fmt::format("{}", copy.node)}, {"stage", stage}};
+        };
+        builder.gauge(name, help, static_cast<double>(value(copy.synced)), labels("synced"));
+        builder.gauge(name, help, static_cast<double>(value(copy.applied)), labels("applied"));
+      }
+    }
+  };
+  per_copy("fluxkv_replica_lag_entries",
+           "Leader only: entries that a standby or reader has not synced, or not applied.",
+           [](const api::Lag& lag) { return lag.entries; });
+  per_copy("fluxkv_replica_lag_bytes", "Leader only: size of the entries that a standby or reader lacks.",
+           [](const api::Lag& lag) { return lag.bytes; });
+  per_copy("fluxkv_replica_lag_seconds",
+           "Leader only: age of the oldest entry that a standby or reader lacks; 0: none.",
+           [](const api::Lag& lag) { return lag.seconds(); });
+}
+
 }  // namespace
 
 bool has_diverged(const api::ScrubRecord& record) {
@@ -113,6 +136,7 @@ void MetricsBuilder::histogram_seconds(const std::string& name, const std::strin
 
 void add_status_metrics(MetricsBuilder& builder, const api::NodeStatus& status) {
   add_upkeep_metrics(builder, status);
+  add_copy_metrics(builder, status);
   builder.gauge("fluxkv_build_info", "Always 1; the labels have the version and the engine.", 1,
                 {{"version", status.version}, {"engine", status.engine}});
   builder.gauge("fluxkv_unsafe_fsync",
@@ -142,6 +166,8 @@ void add_status_metrics(MetricsBuilder& builder, const api::NodeStatus& status) 
             [](const Group& group) { return group.role == "learner" ? 1 : 0; });
   per_group("fluxkv_group_halted", "1 if this node's replica has stopped and an operator must act.",
             [](const Group& group) { return group.halted.empty() ? 0 : 1; });
+  per_group("fluxkv_group_lacks_standbys", "1 if this node leads the group, and refuses writes for lack of standbys.",
+            [](const Group& group) { return group.replication.lacks_standbys ? 1 : 0; });
   per_group("fluxkv_group_term", "Raft term.", [](const Group& group) { return group.term.value(); });
   per_group("fluxkv_group_commit_index", "Newest committed entry.",
             [](const Group& group) { return group.commit_index.value(); });

@@ -126,6 +126,8 @@ constexpr Parameter kKeyspace{"query", "keyspace", "The keyspace; without it, th
 constexpr Parameter kConsistency{"header", "Flux-Consistency",
                                  "linearizable, lease, stale, bounded=MILLISECONDS, or session=POSITIONS"};
 constexpr Parameter kSession{"header", "Flux-Session", "SESSION:NUMBER, to repeat the request safely"};
+constexpr Parameter kDurability{"header", "Flux-Durability",
+                                "async, semi or full: the answer waits until no, one or all standbys have the write"};
 constexpr Parameter kIfMatch{"header", "If-Match", "Only if the key has this ETag; *: only if it exists"};
 
 constexpr std::string_view kJson = "application/json";
@@ -172,7 +174,8 @@ std::vector<Operation> all_operations() {
                       {"query", "ttl", "Milliseconds until the key expires"},
                       kIfMatch,
                       {"header", "If-None-Match", "*: only if there is no such key"},
-                      kSession},
+                      kSession,
+                      kDurability},
        .body_type = kBytes,
        .status = 204,
        .answer_type = {},
@@ -182,7 +185,7 @@ std::vector<Operation> all_operations() {
        .what = "Deletes a key",
        .handler = delete_key,
        .command = "del",
-       .parameters = {kKeyspace, kIfMatch, kSession},
+       .parameters = {kKeyspace, kIfMatch, kSession, kDurability},
        .status = 204,
        .answer_type = {}},
       {.method = "GET",
@@ -284,6 +287,11 @@ std::vector<Operation> all_operations() {
        .handler = with_request_and_admin<get_cluster>,
        .command = "info",
        .parameters = {{"query", "config", "The number of an older configuration"}}},
+      {.method = "GET",
+       .path = "/cluster/replication",
+       .what = "The mode of replication, and the lag of each standby and reader",
+       .handler = with_admin<get_replication>,
+       .command = "info"},
       {.method = "GET",
        .path = "/cluster/upgrade",
        .what = "The cluster version, and the versions of all nodes and groups",

@@ -39,22 +39,27 @@ json::value timelines_json(const api::NodeStatus& status) {
   constexpr const char* kCauses[] = {"first_backup", "restore", "recovery"};
   json::array timelines;
   for (const api::Timeline& timeline : status.upkeep->timelines) {
-    json::array forks, dropped;
+    json::array forks, dropped, removed;
     for (const api::Fork& fork : timeline.forks) {
       forks.push_back(json::object{{"group", fork.group.value()},
                                    {"index", fork.last.index.value()},
                                    {"term", fork.last.term.value()},
                                    {"time_ms", fork.time.value()},
-                                   {"node", fork.node.value()}});
+                                   {"node", fork.node.value()},
+                                   {"verdict", api::name_of(fork.verdict)},
+                                   {"missing_entries", fork.missing},
+                                   {"last_contact_ms", fork.last_contact.value()}});
     }
     for (const GroupId group : timeline.dropped) dropped.push_back(group.value());
+    for (const NodeId node : timeline.removed) removed.push_back(node.value());
     timelines.push_back(json::object{{"id", hex_id(timeline.id.value())},
                                      {"cause", kCauses[static_cast<size_t>(timeline.cause) - 1]},
                                      {"began_at_ms", timeline.began.value()},
                                      {"forks", std::move(forks)},
-                                     {"dropped_groups", std::move(dropped)}});
+                                     {"dropped_groups", std::move(dropped)},
+                                     {"removed_nodes", std::move(removed)}});
   }
-  return json::object{{"timelines", std::move(timelines)}};
+  return json::object{{"cluster_id", status.cluster_id}, {"timelines", std::move(timelines)}};
 }
 
 json::value scrubs_json(const api::NodeStatus& status) {

@@ -47,6 +47,9 @@ class FakeAdmin final : public api::AdminService {
       done(std::move(answer));
     });
   }
+  void replication_status(api::ReplicationDone done) override {
+    loop_.post([this, done = std::move(done)]() mutable { outcome.ok() ? done(replication) : done(outcome); });
+  }
   void change_users(api::UserChange change, api::AdminDone done) override {
     loop_.post([this, change = std::move(change), done = std::move(done)]() mutable { done(on_user_change(change)); });
   }
@@ -66,6 +69,7 @@ class FakeAdmin final : public api::AdminService {
   std::vector<api::Check> checks = {{.name = "leader"}};
   api::ClusterView view;    // the only configuration that it knows
   api::ClusterReply reply;  // its status is `outcome`
+  api::ReplicationStatus replication;
   Status outcome;
   std::function<Status(const api::UserChange&)> on_user_change = [this](const auto&) { return outcome; };
   std::map<std::string, api::KeyspaceRef, std::less<>> keyspaces = {{"default", {}}};
