@@ -23,14 +23,17 @@ Status print_list(const Common& common, std::string_view name, Rows (*rows)(cons
 }
 
 Rows node_rows(const json::object& view) {
-  Rows rows = {{"NODE", "NAME", "STATE", "PEER", "RESP", "HTTP", "CORES", "REPLICAS", "LEADERS"}};
+  Rows rows = {
+      {"NODE", "NAME", "STATE", "PEER", "RESP", "HTTP", "CORES", "REPLICAS", "LEADERS", "ROLE", "REGION", "ZONE"}};
   for (const json::value& each : list(view, "nodes")) {
     const json::object& node = each.as_object();
     if (text(node, "state") == "removed") continue;
     const std::string_view heard = flag(node, "lost") ? ", lost" : flag(node, "silent") ? ", silent" : "";
+    const auto or_dash = [&](std::string_view name) { return text(node, name).empty() ? "-" : text(node, name); };
     rows.push_back({text(node, "id"), text(node, "name"), fmt::format("{}{}", text(node, "state"), heard),
                     text(node, "peer_address"), text(node, "resp_address"), text(node, "http_address"),
-                    text(node, "cores"), text(node, "replicas"), text(node, "leaders")});
+                    text(node, "cores"), text(node, "replicas"), text(node, "leaders"), or_dash("role"),
+                    or_dash("region"), or_dash("zone")});
   }
   return rows;
 }
@@ -180,7 +183,16 @@ Status print_history(const Common& common, uint64_t last) {
 
 // --- Nodes -----------------------------------------------------------------------------------------------------------
 
-Status add_node(const Common& common, const std::string& node, uint64_t cores, const ChangeOptions& options) {
+struct NodeArguments {
+  std::string node;
+  std::string by;
+  uint64_t cores = 1;
+  std::string role = "voter";
+  ChangeOptions options;
+};
+
+Status add_node(const Common& common, const NodeArguments& given) {
+  const std::string& node = given.node;
   const size_t equals = node.find('=');
   if (equals == std::string::npos || equals == 0) {
     return Status(ErrorCode::kInvalidArgument, fmt::format("'{}' is not NAME=HOST:PORT", node));
@@ -188,7 +200,9 @@ Status add_node(const Common& common, const std::string& node, uint64_t cores, c
   const std::string name(trimmed(node.substr(0, equals)));
   FLUX_TRY(const env::Address peer, env::parse_endpoint(node.substr(equals + 1)));
   const std::string address = peer.to_string();
-  return change(common, "node/add", {{"name", name}, {"peer_address", address}, {"cores", cores}}, options,
+  json::object body{{"name", name}, {"peer_address", address}, {"cores", given.cores}};
+  if (given.role != "voter") body["role"] = given.role;  // older releases refuse the field
+  return change(common, "node/add", std::move(body), given.options,
                 fmt::format("Added. Now start it: fluxkv server --name {} --listen-peer {} --join PEER-ADDRESS-OF-A-"
                             "NODE --data-dir ...",
                             name, address));
@@ -209,12 +223,12 @@ std::string replicas_of(const json::object& view, uint64_t node) {
   return count == 0 ? "no replica" : fmt::format("{} replicas (groups {})", count, groups);
 }
 
-struct NodeArguments {
-  std::string node;
-  std::string by;
-  uint64_t cores = 1;
-  ChangeOptions options;
-};
+Status set_role(const Common& common, const NodeArguments& given) {
+  FLUX_TRY(const json::object view, cluster_view(common));
+  FLUX_TRY(const uint64_t id, node_id(view, given.node));
+  return change(common, "node/role", {{"node", id}, {"role", given.role}}, given.options,
+                fmt::format("{} becomes a {}.", node_name(view, id), given.role));
+}
 
 Status drain_node(const Common& common, const NodeArguments& given) {
   FLUX_TRY(const json::object view, cluster_view(common));
@@ -267,16 +281,26 @@ Status replace_node(const Common& common, const NodeArguments& given) {
 
 void add_node_commands(CLI::App& app, const Common& common, Run& run) {
   auto given = std::make_shared<NodeArguments>();
-  CLI::App* node = app.add_subcommand("node", "Show, add, drain, remove and replace nodes");
+  CLI::App* node = app.add_subcommand("node", "Show, add, drain, remove and replace nodes, and change their roles");
   node->require_subcommand(1);
   add_command(*node, run, "list", "Show the nodes", [&common] { return print_list(common, "nodes", node_rows); });
 
   CLI::App* add = add_command(*node, run, "add", "Add a node, which can then join and gets its share of replicas",
-                              [&common, given] { return add_node(common, given->node, given->cores, given->options); });
+                              [&common, given] { return add_node(common, *given); });
   add->add_option("node", given->node, "NAME=HOST:PORT, the peer address it will listen on")->required();
   add->add_option("--cores", given->cores, "Cores of the node; its share of replicas and leaders is proportional")
       ->capture_default_str();
+  const CLI::IsMember roles({"voter", "standby", "reader"});
+  add->add_option("--role", given->role, "A standby can be promoted; no commit waits for a reader; neither votes")
+      ->check(roles)
+      ->capture_default_str();
   add_change_flags(*add, given->options, {});
+
+  CLI::App* role = add_command(*node, run, "role", "Make a node a voter, a standby or a reader",
+                               [&common, given] { return set_role(common, *given); });
+  role->add_option("node", given->node, "Id or name")->required();
+  role->add_option("role", given->role, "voter, standby or reader")->required()->check(roles);
+  add_change_flags(*role, given->options, {.wait = true});
 
   CLI::App* drain = add_command(*node, run, "drain", "Move all replicas of a node to other nodes",
                                 [&common, given] { return drain_node(common, *given); });

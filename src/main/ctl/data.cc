@@ -18,24 +18,51 @@ Result<RespValue> call(RespClient& client, const std::vector<std::string>& argum
   return value;
 }
 
-// Connects to a node and selects the keyspace.
-Result<std::unique_ptr<RespClient>> connect(const Common& common, const std::string& keyspace) {
-  FLUX_TRY(const std::vector<env::Address> endpoints, resp_endpoints(common));
+// The settings of a connection. An empty level is the node's default.
+struct Access {
+  std::string keyspace{api::kDefaultKeyspaceName};
+  std::string consistency;
+  std::string durability;
+};
+
+// A weak read is meant for the node that --endpoints names, so that one comes first.
+Result<std::vector<env::Address>> endpoints_for(const Common& common, const Access& access) {
+  FLUX_TRY(std::vector<env::Address> endpoints, resp_endpoints(common));
+  if (access.consistency.empty() || !common.resp.empty()) return endpoints;
+  FLUX_TRY(const json::object status, node_status(common));
+  const json::object* const self = with_id(list(status, "nodes"), number(status, "node_id"));
+  const std::string address = self != nullptr ? text(*self, "resp_address") : "";
+  std::ranges::stable_partition(endpoints, [&](const env::Address& each) { return each.to_string() == address; });
+  return endpoints;
+}
+
+Status set_up(RespClient& client, const Access& access) {
+  if (access.keyspace != api::kDefaultKeyspaceName) {
+    FLUX_RETURN_IF_ERROR(call(client, {"SELECT", access.keyspace}).status());
+  }
+  if (!access.consistency.empty()) {
+    FLUX_RETURN_IF_ERROR(call(client, {"CLIENT", "CONSISTENCY", access.consistency}).status());
+  }
+  return access.durability.empty() ? Status() : call(client, {"CLIENT", "DURABILITY", access.durability}).status();
+}
+
+Result<std::unique_ptr<RespClient>> connect(const Common& common, const Access& access) {
+  FLUX_TRY(const std::vector<env::Address> endpoints, endpoints_for(common, access));
   Status last(ErrorCode::kUnavailable, "no node");
   for (const env::Address& endpoint : endpoints) {
     Result<std::unique_ptr<RespClient>> client =
         RespClient::connect(*common.network, endpoint, common.timeout(), common.login);
     last = client.status();
     if (!client.ok()) continue;
-    if (keyspace != api::kDefaultKeyspaceName) FLUX_RETURN_IF_ERROR(call(**client, {"SELECT", keyspace}).status());
+    FLUX_RETURN_IF_ERROR(set_up(**client, access));
     return client;
   }
   return last;
 }
 
 // `at`: a version or a time; empty: now.
-Status get(const Common& common, const std::string& keyspace, const std::string& key, const std::string& at) {
-  FLUX_TRY(const std::unique_ptr<RespClient> client, connect(common, keyspace));
+Status get(const Common& common, const Access& access, const std::string& key, const std::string& at) {
+  FLUX_TRY(const std::unique_ptr<RespClient> client, connect(common, access));
   FLUX_TRY(const RespValue reply,
            at.empty() ? call(*client, {"GET", key}) : call(*client, {"GET", key, "AS", "OF", at}));
   if (reply.kind == RespValue::Kind::kNull) {
@@ -50,9 +77,9 @@ Status get(const Common& common, const std::string& keyspace, const std::string&
   return {};
 }
 
-Status put(const Common& common, const std::string& keyspace, const std::string& key, const std::string& value,
+Status put(const Common& common, const Access& access, const std::string& key, const std::string& value,
            uint64_t ttl_seconds) {
-  FLUX_TRY(const std::unique_ptr<RespClient> client, connect(common, keyspace));
+  FLUX_TRY(const std::unique_ptr<RespClient> client, connect(common, access));
   std::vector<std::string> arguments = {"SET", key, value};
   if (ttl_seconds != 0) {
     arguments.emplace_back("EX");
@@ -63,8 +90,8 @@ Status put(const Common& common, const std::string& keyspace, const std::string&
   return {};
 }
 
-Status del(const Common& common, const std::string& keyspace, const std::vector<std::string>& keys) {
-  FLUX_TRY(const std::unique_ptr<RespClient> client, connect(common, keyspace));
+Status del(const Common& common, const Access& access, const std::vector<std::string>& keys) {
+  FLUX_TRY(const std::unique_ptr<RespClient> client, connect(common, access));
   std::vector<std::string> arguments = {"DEL"};
   arguments.insert(arguments.end(), keys.begin(), keys.end());
   FLUX_TRY(const RespValue value, call(*client, arguments));
@@ -84,7 +111,7 @@ std::string prefix_pattern(const std::string& prefix) {
 }
 
 struct ScanArguments {
-  std::string keyspace{api::kDefaultKeyspaceName};
+  Access access;
   std::string prefix;
   std::string start;
   std::string end;
@@ -151,12 +178,12 @@ Status scan_slots(const Common& common, RespClient& client, const ScanArguments&
 }
 
 Status scan(const Common& common, const ScanArguments& given) {
-  FLUX_TRY(const std::unique_ptr<RespClient> client, connect(common, given.keyspace));
+  FLUX_TRY(const std::unique_ptr<RespClient> client, connect(common, given.access));
   FLUX_TRY(const json::object view, cluster_view(common));
   bool in_order = false;
   for (const json::value& each : list(view, "keyspaces")) {
-    in_order =
-        in_order || (text(each.as_object(), "name") == given.keyspace && text(each.as_object(), "kind") == "range");
+    in_order = in_order ||
+               (text(each.as_object(), "name") == given.access.keyspace && text(each.as_object(), "kind") == "range");
   }
   if (in_order) return scan_in_order(common, *client, given);
   if (!given.start.empty() || !given.end.empty()) {
@@ -179,32 +206,46 @@ void add_data_commands(CLI::App& app, const Common& common, Run& run) {
   auto arguments = std::make_shared<Arguments>();
   const auto add = [&](const char* name, const char* what, std::function<Status()> body) {
     CLI::App* command = app.add_subcommand(name, what);
-    command->add_option("-k,--keyspace", arguments->scan.keyspace, "The keyspace")->capture_default_str();
+    command->add_option("-k,--keyspace", arguments->scan.access.keyspace, "The keyspace")->capture_default_str();
     command->callback([&run, body = std::move(body)] { run = body; });
     return command;
   };
-  const std::string& keyspace = arguments->scan.keyspace;
-  CLI::App* get_command = add("get", "Print a value", [&common, arguments, &keyspace] {
-    return get(common, keyspace, arguments->key, arguments->at);
+  Access& access = arguments->scan.access;
+  const auto add_consistency = [&](CLI::App* command) {
+    return command
+        ->add_option(
+            "--consistency", access.consistency,
+            "linearizable, lease, stale, bounded=MILLISECONDS or session=POSITIONS; default: as the node was started")
+        ->type_name("LEVEL");
+  };
+  const auto add_durability = [&](CLI::App* command) {
+    command->add_option("--durability", access.durability, "Also wait for one standby (semi), or for all (full)")
+        ->check(CLI::IsMember({"async", "semi", "full"}));
+  };
+  CLI::App* get_command = add("get", "Print a value", [&common, arguments, &access] {
+    return get(common, access, arguments->key, arguments->at);
   });
   get_command->add_option(
       "--at", arguments->at,
       "What it was at this version or time, such as 2026-01-31T12:00:00Z, if the changes since then "
       "are kept");
+  add_consistency(get_command)->excludes("--at");
   get_command->add_option("key", arguments->key)->required();
-  CLI::App* put_command = add("put", "Set a value", [&common, arguments, &keyspace] {
-    return put(common, keyspace, arguments->key, arguments->value, arguments->ttl);
+  CLI::App* put_command = add("put", "Set a value", [&common, arguments, &access] {
+    return put(common, access, arguments->key, arguments->value, arguments->ttl);
   });
   put_command->add_option("key", arguments->key)->required();
   put_command->add_option("value", arguments->value)->required();
   put_command->add_option("--ttl", arguments->ttl, "Seconds until the key expires; 0: never")->capture_default_str();
+  add_durability(put_command);
   // CLI11 takes "[a,b]" for two values of a list. So only the first key is an option, and the others are what is left.
   CLI::App* del_command = add("del", "Delete keys", {});
   del_command->preparse_callback([&app](size_t) {
     if (app.remaining_size() == 0) app.allow_extras();  // a word before "del" is an error
   });
   del_command->add_option("key", arguments->key, "The key to delete; others may follow")->required();
-  del_command->callback([&run, &common, &app, arguments, &keyspace, del_command] {
+  add_durability(del_command);
+  del_command->callback([&run, &common, &app, arguments, &access, del_command] {
     std::vector<std::string> keys = app.remaining();
     const std::vector<std::string> marks = del_command->remaining();
     const bool all_are_keys = std::find(marks.begin(), marks.end(), "--") != marks.end();
@@ -215,7 +256,7 @@ void add_data_commands(CLI::App& app, const Common& common, Run& run) {
           CLI::ExitCodes::ExtrasError);
     }
     keys.push_back(arguments->key);
-    run = [&common, &keyspace, keys] { return del(common, keyspace, keys); };
+    run = [&common, &access, keys] { return del(common, access, keys); };
   });
   CLI::App* scan_command = add("scan", "Print the keys that begin with a prefix; in order if it is a range keyspace",
                                [&common, arguments] { return scan(common, arguments->scan); });
@@ -224,6 +265,7 @@ void add_data_commands(CLI::App& app, const Common& common, Run& run) {
   scan_command->add_option("--end", arguments->scan.end, "Stop before this key; range keyspaces");
   scan_command->add_option("--limit", arguments->scan.limit, "Number of keys to print at most")->capture_default_str();
   scan_command->add_flag("--values", arguments->scan.values, "Also print the values");
+  add_consistency(scan_command);
 }
 
 }  // namespace flux::main::ctl

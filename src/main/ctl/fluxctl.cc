@@ -79,6 +79,9 @@ int main_of(int argc, char** argv) {
   add_upgrade_commands(app, common, run);
   add_clock_commands(app, common, run);
   add_recover_commands(app, common, run);
+  add_replication_commands(app, common, run);
+  add_placement_commands(app, common, run);
+  add_promote_command(app, common, run);
   add_scrub_commands(app, common, run);
   add_backup_commands(app, common, run);
   add_data_commands(app, common, run);

@@ -1,5 +1,5 @@
 // The commands recover and timeline list.
-#include "backup/recover.h"
+#include "main/ctl/recover.h"
 
 #include <fmt/format.h>
 
@@ -23,6 +23,28 @@ struct RecoverFlags {
   bool yes = false;
 };
 
+Status login_refused(const Common& common) {
+  return {ErrorCode::kUnauthenticated,
+          common.login.password.empty()
+              ? "the cluster wants a user and a password: --user and --password-file, or FLUXCTL_PASSWORD"
+              : "the user or the password is wrong; a survivor may have missed their last change"};
+}
+
+}  // namespace
+
+backup::Recovery::Dial survivor_dial(const Common& common) {
+  return [&common](const env::Address& address) {
+    return backup::connect_over_http(common.network, {address}, common.login,
+                                     std::max(common.timeout(), kCallTimeoutMin));
+  };
+}
+
+Result<RecoveryReport> examine(const Common& common, backup::Recovery& recovery) {
+  Result<RecoveryReport> report = recovery.examine();
+  if (report.status().code() == ErrorCode::kUnauthenticated) return login_refused(common);
+  return report;
+}
+
 std::string time_text(uint64_t millis) { return millis == 0 ? "-" : date_time_text(WallMillis(millis)); }
 
 std::string name_in(const RecoveryReport& report, NodeId id) {
@@ -39,6 +61,9 @@ void print_json(const RecoveryReport& report) {
       group["index"] = fate.fork.last.index.value();
       group["term"] = fate.fork.last.term.value();
       group["time_ms"] = fate.fork.time.value();
+      group["verdict"] = api::name_of(fate.fork.verdict);
+      group["missing_entries"] = fate.fork.missing;
+      group["last_contact_ms"] = fate.fork.last_contact.value();
     }
     groups.push_back(std::move(group));
   }
@@ -51,8 +76,11 @@ void print_json(const RecoveryReport& report) {
                    {"lost_nodes", std::move(lost)},
                    {"plan", report.plan.value()}};
   if (report.has_begun) all["timeline"] = fmt::format("{:016x}", report.timeline.value());
+  if (report.has_ended) all["mode"] = to_string(report.mode);
   fmt::print("{}\n", json::serialize(all));
 }
+
+namespace {
 
 void print_groups(const RecoveryReport& report) {
   Rows rows = {{"GROUP", "KEPT LOG", "INDEX", "TERM", "NEWEST WRITE", "LOSS"}};
@@ -114,13 +142,6 @@ void print_next_steps(const RecoveryReport& report) {
   }
 }
 
-Status login_refused(const Common& common) {
-  return {ErrorCode::kUnauthenticated,
-          common.login.password.empty()
-              ? "the cluster wants a user and a password: --user and --password-file, or FLUXCTL_PASSWORD"
-              : "the user or the password is wrong; a survivor may have missed their last change"};
-}
-
 Status recover(const Common& common, const RecoverFlags& flags) {
   backup::RecoveryOptions options;
   FLUX_TRY(options.endpoints, parse_endpoints(common.endpoints));
@@ -128,16 +149,9 @@ Status recover(const Common& common, const RecoverFlags& flags) {
   options.keep.insert(flags.keep.begin(), flags.keep.end());
   for (const uint64_t id : flags.drop) options.drop.insert(GroupId(id));
   if (options.keep.empty()) return {ErrorCode::kInvalidArgument, "--keep must name a node"};
-  const auto dial = [&common](const env::Address& address) {
-    return backup::connect_over_http(common.network, {address}, common.login,
-                                     std::max(common.timeout(), kCallTimeoutMin));
-  };
-  backup::Recovery recovery(dial, std::move(options));
+  backup::Recovery recovery(survivor_dial(common), std::move(options));
   const bool is_json = common.format() == Format::kJson;
-  const Result<RecoveryReport> examined = recovery.examine();
-  if (examined.status().code() == ErrorCode::kUnauthenticated) return login_refused(common);
-  if (!examined.ok()) return examined.status();
-  const RecoveryReport& found = *examined;
+  FLUX_TRY(const RecoveryReport found, examine(common, recovery));
   if (!flags.yes && !found.has_ended) {
     is_json ? print_json(found) : print_preview(found);
     std::fflush(stdout);

@@ -1,10 +1,11 @@
-// The command wal dump.
+// The commands wal dump and wal lost.
 #include "wal/dump.h"
 
 #include <fmt/core.h>
 
 #include "env/posix/posix_fs.h"
-#include "main/ctl/commands.h"
+#include "main/ctl/change.h"
+#include "main/ctl/lost_writes.h"
 
 namespace flux::main::ctl {
 
@@ -21,6 +22,15 @@ void add_wal_commands(CLI::App& app, Run& run) {
       return wal::dump(fs, is_data_dir ? *dir + "/wal" : *dir, [](std::string_view line) { fmt::print("{}\n", line); });
     };
   });
+
+  auto forks = std::make_shared<std::string>();
+  CLI::App* lost =
+      add_command(*wal, run, "lost", "Print the writes that a failover has lost, as JSON lines; changes nothing",
+                  [dir, forks] { return print_lost_writes(*dir, *forks); });
+  lost->add_option("dir", *dir, "The data directory of a node that the failover has removed")->required();
+  lost->add_option("--forks", *forks, "The output of 'fluxctl -o json timeline list' after the failover")
+      ->type_name("FILE")
+      ->required();
 }
 
 }  // namespace flux::main::ctl

@@ -1,0 +1,172 @@
+#include "main/ctl/request_json.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <boost/json.hpp>
+
+#include "api/elements.h"
+#include "api/key_text.h"
+
+namespace flux::main::ctl {
+namespace {
+
+namespace json = boost::json;
+
+// Returns an empty object for an internal command.
+class CommandDescriber {
+ public:
+  json::object operator()(const api::Put& c) const {
+    json::object out = on_key("set", c.key, {{"value", api::key_text(c.value)}});
+    add_expiry(out, c.expiry);
+    add_condition(out, c.condition, c.if_version);
+    return out;
+  }
+  json::object operator()(const api::Delete& c) const {
+    json::object out = on_key("del", c.key);
+    add_condition(out, c.condition, c.if_version);
+    return out;
+  }
+  json::object operator()(const api::Increment& c) const { return on_key("incrby", c.key, {{"delta", c.delta}}); }
+  json::object operator()(const api::IncrementFloat& c) const {
+    return on_key("incrbyfloat", c.key, {{"delta", api::key_text(c.delta)}});
+  }
+  json::object operator()(const api::Append& c) const {
+    return on_key("append", c.key, {{"value", api::key_text(c.value)}});
+  }
+  json::object operator()(const api::SetRange& c) const {
+    return on_key("setrange", c.key, {{"offset", c.offset}, {"value", api::key_text(c.value)}});
+  }
+  json::object operator()(const api::SetExpiry& c) const {
+    json::object out = on_key(c.expiry.kind == api::Expiry::Kind::kClear ? "persist" : "expire", c.key);
+    add_expiry(out, c.expiry);
+    constexpr const char* kOnly[] = {"nx", "xx", "gt", "lt"};
+    for (size_t bit = 0; bit < std::size(kOnly); ++bit) {
+      if (((c.only >> bit) & 1) != 0) out[kOnly[bit]] = true;
+    }
+    return out;
+  }
+  json::object operator()(const api::Copy& c) const {
+    return on_key(c.remove_source ? "rename" : "copy", c.source,
+                  {{"to", api::key_text(c.destination)}, {"replace", c.replace}});
+  }
+  json::object operator()(const api::Compare& c) const {
+    json::object out = on_key("compare", c.key);
+    add_condition(out, c.condition, c.if_version);
+    if (c.skips != 0) out["skips"] = c.skips;
+    return out;
+  }
+  json::object operator()(const api::Look& c) const { return on_key("read", c.key); }
+  json::object operator()(const api::HashPut& c) const {
+    return on_key(c.only_new ? "hsetnx" : "hset", c.key, {{"pairs", strings(c.pairs)}});
+  }
+  json::object operator()(const api::HashDelete& c) const {
+    return on_key("hdel", c.key, {{"fields", strings(c.names)}});
+  }
+  json::object operator()(const api::HashIncrement& c) const {
+    return on_key(c.is_float ? "hincrbyfloat" : "hincrby", c.key,
+                  {{"field", api::key_text(c.name)}, {"delta", api::key_text(c.delta)}});
+  }
+  json::object operator()(const api::SetBits& c) const {
+    constexpr const char* kActions[] = {"get", "set", "incrby"};
+    constexpr const char* kOverflows[] = {"wrap", "sat", "fail"};
+    const Result<api::BitFields> fields = read_fields<api::BitFields>(c.operations, "operations on bits");
+    json::array operations;
+    for (const api::BitField& each : fields.ok() ? *fields : api::BitFields()) {
+      operations.push_back(json::object{{"action", kActions[static_cast<size_t>(each.action) - 1]},
+                                        {"type", fmt::format("{}{}", each.is_signed ? 'i' : 'u', each.width)},
+                                        {"offset", each.offset},
+                                        {"operand", each.operand},
+                                        {"overflow", kOverflows[static_cast<size_t>(each.overflow) - 1]}});
+    }
+    return on_key("bitfield", c.key, {{"operations", operations}});
+  }
+  json::object operator()(const api::CombineBits& c) const {
+    constexpr const char* kOperations[] = {"and", "or", "xor", "not"};
+    return on_key("bitop", c.destination,
+                  {{"operation", kOperations[static_cast<size_t>(c.operation) - 1]}, {"sources", strings(c.sources)}});
+  }
+  json::object operator()(const api::Restore& c) const {
+    json::object out = on_key("restore", c.key, {{"replace", c.replace}});
+    add_contents(out, c.type, c.contents);
+    add_expiry(out, c.expiry);
+    return out;
+  }
+  json::object operator()(const api::Load& c) const {
+    json::object out = on_key("load", c.key, {{"replace", c.mode == api::Load::Mode::kReplace}, {"piece", c.piece}});
+    add_contents(out, c.type, c.contents);
+    if (c.deadline) out["expires_at_ms"] = c.deadline->value();
+    return out;
+  }
+  json::object operator()(const api::DeleteAll&) const { return {{"op", "flushall"}}; }
+  json::object operator()(const api::DeleteRange& c) const {
+    return {{"op", "clear"}, {"start", api::key_text(c.start)}, {"end", api::key_text(c.end)}};
+  }
+
+  json::object operator()(const api::ExpireDue&) const { return {}; }
+  json::object operator()(const api::OpenSession&) const { return {}; }
+  json::object operator()(const api::CloseSession&) const { return {}; }
+  json::object operator()(const api::Control&) const { return {}; }
+  json::object operator()(const api::ShardChange&) const { return {}; }
+  json::object operator()(const api::Script&) const { return {}; }
+  json::object operator()(const api::KillScript&) const { return {}; }
+  json::object operator()(const api::Effects&) const { return {}; }
+
+ private:
+  static json::object on_key(std::string_view operation, std::string_view key, const json::object& more = {}) {
+    json::object out{{"op", operation}, {"key", api::key_text(key)}};
+    out.insert(more.begin(), more.end());
+    return out;
+  }
+
+  static json::array strings(std::string_view encoded) {
+    json::array out;
+    const Result<std::vector<std::string_view>> all = api::read_strings(encoded);
+    for (size_t i = 0; all.ok() && i < all->size(); ++i) out.emplace_back(api::key_text((*all)[i]));
+    return out;
+  }
+
+  static void add_contents(json::object& out, api::ValueType type, std::string_view contents) {
+    if (type == api::ValueType::kString) {
+      out["value"] = api::key_text(contents);
+    } else {
+      out["pairs"] = strings(contents);
+    }
+  }
+
+  static void add_expiry(json::object& out, const api::Expiry& expiry) {
+    if (expiry.kind == api::Expiry::Kind::kKeep) out["keep_ttl"] = true;
+    if (expiry.kind == api::Expiry::Kind::kIn) out["ttl_ms"] = expiry.millis;
+    if (expiry.kind == api::Expiry::Kind::kAt) out["expires_at_ms"] = expiry.millis;
+  }
+
+  static void add_condition(json::object& out, api::Condition condition, Version version) {
+    constexpr const char* kConditions[] = {"", "absent", "present", "version", "absent_since"};
+    if (condition != api::Condition::kAlways) out["if"] = kConditions[static_cast<size_t>(condition)];
+    if (condition >= api::Condition::kIfVersion) out["version"] = std::to_string(version.value());
+  }
+};
+
+}  // namespace
+
+bool add_request_fields(json::object& line, const api::DecodedRequest& request) {
+  json::array commands;
+  bool writes = false;
+  for (const api::Command& command : request.commands) {
+    json::object described = std::visit(CommandDescriber(), command);
+    if (described.empty()) continue;
+    writes = writes || !(std::holds_alternative<api::Compare>(command) || std::holds_alternative<api::Look>(command));
+    commands.push_back(std::move(described));
+  }
+  line["keyspace"] = request.keyspace.id.value();
+  line["commands"] = std::move(commands);
+  if (request.all_or_nothing) line["all_or_nothing"] = true;
+  if (request.branches.compares != 0) line["compares"] = request.branches.compares;
+  if (request.branches.otherwise != 0) line["otherwise"] = request.branches.otherwise;
+  if (request.session.client != 0) {
+    line["session"] = fmt::format("{}:{}", request.session.client, request.session.sequence);
+  }
+  return writes;
+}
+
+}  // namespace flux::main::ctl
