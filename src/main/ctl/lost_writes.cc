@@ -18,7 +18,7 @@ namespace flux::main::ctl {
 namespace {
 
 constexpr size_t kInputBytesMax = 64_MiB;
-constexpr std::string_view kForksAdvice = "write it after the failover, with 'fluxctl -o json timeline list'";
+constexpr std::string_view kForksAdvice = "write the file after the failover, with 'fluxctl -o json timeline list'";
 
 Result<node::Identity> read_old_identity(const std::string& data_dir) {
   const Result<std::string> bytes = read_user_file(data_dir + "/identity", kInputBytesMax);

@@ -83,26 +83,15 @@ std::string why_group_stops(const json::object& view, const json::object& group,
   return fmt::format("{} of {} standbys remain, and the mode needs {}", standbys_left, standbys, needed);
 }
 
-// The view lacks group 0, whose members every node knows.
-Result<json::array> groups_with_controller(const Common& common, const json::object& view) {
-  FLUX_TRY(const json::object status, node_status(common));
-  const json::object* const controller = with_id(list(status, "groups"), kControlGroup.value());
-  if (controller == nullptr) return Status(ErrorCode::kUnsupported, "--endpoints must name a node, not a gateway");
-  json::array groups = list(view, "groups");
-  groups.insert(groups.begin(), *controller);
-  return groups;
-}
-
 Status check_placement(const Common& common, const PlacementFlags& flags) {
   FLUX_TRY(const json::object view, cluster_view(common));
   FLUX_TRY(const Sites sites, sites_to_check(view, flags.without));
-  FLUX_TRY(const json::array groups, groups_with_controller(common, view));
   Rows rows = {{"WITHOUT", "GROUP", "STOPS BECAUSE"}};
   json::array stops;
   std::vector<std::string> checked;
   for (const auto& [site, nodes] : sites) {
     checked.push_back(site);
-    for (const json::value& each : groups) {
+    for (const json::value& each : list(view, "groups")) {
       const json::object& group = each.as_object();
       const std::string why = text(group, "state") == "gone" ? "" : why_group_stops(view, group, nodes);
       if (why.empty()) continue;
@@ -121,8 +110,9 @@ Status check_placement(const Common& common, const PlacementFlags& flags) {
   if (stops.empty()) return {};
   std::fflush(stdout);
   return {ErrorCode::kPrecondition,
-          "the loss of one site would stop these groups until an operator acts; only three copies on voters in three "
-          "sites avoid that"};
+          "the loss of one site would stop these groups until an operator acts; to avoid that, spread the voters over "
+          "three "
+          "sites"};
 }
 
 }  // namespace

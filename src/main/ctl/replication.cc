@@ -145,6 +145,10 @@ void print_copies(const json::object& status) {
   }
   fmt::print("mode {}; up to {} standbys for each group\n\n", mode_text(status), text(status, "standby_copies"));
   print_table(rows);
+  const auto has_no_leader = [](const json::value& group) { return number(group.as_object(), "leader") == 0; };
+  if (std::ranges::any_of(list(status, "groups"), has_no_leader)) {
+    fmt::print("\nNo leader answers for some groups. If the voters are lost, see 'fluxctl promote --force'.\n");
+  }
   if (blocked.empty()) return;
   fmt::print(
       "\nThese groups refuse writes and linearizable reads: {}. Start their standbys, or go on without them:\n"
