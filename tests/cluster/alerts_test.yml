@@ -115,7 +115,7 @@ tests:
     input_series:
       - {series: 'up{job="fluxkv", instance="n1"}', values: 1x20}
       - {series: 'fluxkv_replica_lag_seconds{group="1", peer="2", stage="synced"}', values: 0x10 60+60x9}
-      - {series: 'fluxkv_replica_lag_seconds{group="1", peer="3", stage="synced"}', values: 0x18 90x1}
+      - {series: 'fluxkv_replica_lag_seconds{group="2", peer="3", stage="synced"}', values: 0x18 90x1}
       - {series: 'fluxkv_group_lacks_standbys{instance="n1", group="1"}', values: 0x15 1x4}
       - {series: 'fluxkv_group_lacks_standbys{instance="n1", group="2"}', values: 0x19 1}
     promql_expr_test:
@@ -125,7 +125,7 @@ tests:
       - expr: *firing
         eval_time: 20m
         exp_samples:
-          - {value: 1, labels: '{alertname="FluxKVStandbyLags", group="1", peer="2"}'}
+          - {value: 1, labels: '{alertname="FluxKVStandbyLags", group="1"}'}
           - {value: 1, labels: '{alertname="FluxKVStandbysMissing", group="1"}'}
 
   - name: nightly backups

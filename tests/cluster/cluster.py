@@ -240,13 +240,13 @@ class Cluster:
         assert (done.returncode == 0) == ok, (arguments, done.returncode, done.stdout, done.stderr)
         return done.stdout if ok else done.stderr
 
-    def join(self, name):
+    def join(self, name, role=None, flags=()):
         """Adds a node to the running cluster and starts it."""
         node = Node(self, name)
-        self.ctl("node", "add", f"{name}=127.0.0.1:{node.peer}")
+        self.ctl("node", "add", f"{name}=127.0.0.1:{node.peer}", *(["--role", role] if role else []))
         members = ",".join(f"{n.peer_host}:{n.peer}" for n in self.running())
         node.founds = False
-        node.extra = ["--join", members]
+        node.extra = ["--join", members, *flags]
         self.nodes.append(node.start())
         return node
 

@@ -78,6 +78,8 @@ def test_rules_and_dashboard_name_only_metrics_that_exist():
             answers = [gateway.ask("GET", "/metrics").body.decode(),
                        http("GET", cluster.leader().http, "/metrics", tls=cluster.tls)[1]]
     with Cluster(1) as cluster:
+        cluster.join("n2", "standby")
+        cluster.ctl("replication", "status", "--wait")
         answers.append(metrics_after_backup_and_scrub(cluster))
     served = set(re.findall(r"^\w+", "\n".join(answers), re.M))
     assert used and used <= served, used - served
