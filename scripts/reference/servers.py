@@ -74,6 +74,11 @@ def read_metrics(*ports: int) -> list[Metric]:
     return metrics
 
 
+def peer_tls_flags(folder: pathlib.Path) -> list[str]:
+    files = (("cert", "peer.crt"), ("key", "peer.key"), ("ca", "peer-ca.crt"))
+    return [word for setting, file in files for word in (f"--peer-tls-{setting}", str(folder / file))]
+
+
 def ask() -> Answers:
     # Some metrics exist only with TLS, a collector, an etcd or an upstream. The last three need not answer, so they
     # get a port that this process holds without listening.
@@ -82,14 +87,16 @@ def ask() -> Answers:
         nobody = f"127.0.0.1:{closed.getsockname()[1]}"
         cluster = clusters.Cluster(2, flags=["--trace-collector", f"http://{nobody}"])
         certs = cluster.dir / "certs"
-        subprocess.run([BIN / "fluxctl", "cert", "create", "--dir", certs, "n1", "n2"], check=True, capture_output=True)
+        subprocess.run([BIN / "fluxctl", "cert", "create", "--dir", certs, "n1", "n2", "n3"], check=True,
+                       capture_output=True)
         for node in cluster.nodes:
-            for setting, file in (("cert", "peer.crt"), ("key", "peer.key"), ("ca", "peer-ca.crt")):
-                node.extra += [f"--peer-tls-{setting}", str(certs / node.name / file)]
+            node.extra += peer_tls_flags(certs / node.name)
         flags = ["--etcd", nobody, "--upstream", f"example={nobody}", "--trace-collector", f"http://{nobody}"]
         with cluster, gateways.Gateway(cluster, *flags) as gateway:
             gateway.ask("GET", "/kv/key")  # the counter of requests appears with the first one
             backups.metrics_after_backup_and_scrub(cluster)
+            cluster.join("n3", "standby", peer_tls_flags(certs / "n3"))  # for the metrics of its lag
+            cluster.ctl("replication", "status", "--wait")
             return Answers(commands=read_commands(cluster.nodes[0].resp),
                            node_metrics=read_metrics(*(node.http for node in cluster.nodes)),
                            gateway_metrics=read_metrics(gateway.http))

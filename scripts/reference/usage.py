@@ -17,7 +17,7 @@ SYNTAX = re.compile(r"""
     (?P<repeats>\ \.\.\.)?
     (?:\ REQUIRED)?
     (?:\ \(Env:(?P<variable>\w+)\))?
-    (?P<relations>(?:\ (?:Needs|Excludes):(?:\ -\S+)+)*)
+    (?P<relations>(?:\ (?:Needs|Excludes):(?:\ [\w-]+)+)*)
 """, re.VERBOSE)
 
 
