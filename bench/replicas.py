@@ -189,7 +189,7 @@ def copy_times(rtt: float, mib: int) -> tuple[float, float, float]:
         sites.ctl("balance", "off")
         sites.fill(mib // 2)
         shards = json.loads(sites.ctl("-o", "json", "shard", "list"))
-        other = next(each["owner"] for each in shards if each["owner"] != shards[0]["owner"])
+        other = next(each["group"] for each in shards if each["group"] != shards[0]["group"])
         move = seconds_of(lambda: sites.ctl("shard", "move", str(shards[0]["id"]), str(other), "--wait", seconds=600))
     return catch_up, snapshot, move
 

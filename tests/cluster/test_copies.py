@@ -105,7 +105,7 @@ def test_a_reader_serves_sessions_of_several_groups_without_the_leader():
         assert client.execute_command("CLIENT", "SERVED") is None
         wait_for("a copy of each group", lambda: write_to_all_groups(writer, "old") or writer.wait(1, 100) == 1)
         for number in range(100):
-            assert client.pipeline(transaction=False).set(f"own:{number}", number).get(f"own:{number}").execute()
+            assert client.set(f"own:{number}", number)
             assert client.get(f"own:{number}") == str(number)
 
         write_to_all_groups(writer, "new")
