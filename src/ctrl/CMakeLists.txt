@@ -8,7 +8,8 @@ flux_library(ctrl
 flux_test(ctrl
   SOURCES
     backups_test.cc
-    codec_test.cc model_test.cc placement_test.cc plans_test.cc recovery_test.cc scrubs_test.cc shards_test.cc spread_test.cc users_test.cc testing/controller.cc
+    codec_test.cc model_test.cc placement_test.cc plans_test.cc recovery_test.cc scrubs_test.cc shards_test.cc spread_test.cc standbys_test.cc
+    users_test.cc testing/controller.cc
   DEPS ctrl)
 
 flux_fuzz(ctrl ctrl_fuzz.cc DEPS ctrl)

@@ -11,7 +11,7 @@ flux_test(raft
   SOURCES
     testing/cluster.cc testing/dialog.cc testing/replica.cc
     dialog_test.cc election_test.cc idle_test.cc log_test.cc membership_test.cc message_codec_test.cc paper_test.cc quorum_test.cc
-    random_test.cc read_test.cc replication_test.cc
+    random_test.cc read_test.cc replication_test.cc standbys_test.cc
   DEPS raft)
 
 if(FLUX_TESTS)

@@ -85,6 +85,17 @@ CommandBody Controller::answer(const Action& action) const {
             }
             return ReportProgress{.plan = a.plan, .step = a.step, .phase = StepPhase::kUndone};
           },
+          [&](const SwitchOver& a) -> CommandBody {
+            const Group* const group = config().group(a.exchange.group);
+            if (!a.is_due || group == nullptr) {
+              return ReportProgress{
+                  .plan = a.plan, .step = a.step, .phase = a.is_due ? StepPhase::kDone : StepPhase::kReady};
+            }
+            ReportGroup report = members({.group = group->id}, false);
+            report.learners.merge(std::exchange(report.voters, a.exchange.voters));
+            for (const NodeId voter : report.voters) report.learners.erase(voter);
+            return report;
+          },
           [&](const ProposeGroups& a) -> CommandBody {
             return Join{std::vector<GroupSpec>(a.count, {.id = kAnyGroup, .replicas = a.replicas})};
           },
@@ -110,6 +121,9 @@ void Controller::run(size_t steps_max) {
     const std::vector<Action> actions = next_actions(state_);
     // A copy in phase kReady only keeps up with writes. Its hand-over is what makes progress.
     const auto next = std::find_if(actions.begin(), actions.end(), [&](const Action& action) {
+      if (const auto* over = std::get_if<SwitchOver>(&action)) {
+        return state_.plan(over->plan)->steps[over->step].phase != StepPhase::kReady;
+      }
       const auto* copy = std::get_if<CopyShard>(&action);
       return !copy || state_.plan(copy->plan)->steps[copy->step].phase != StepPhase::kReady;
     });
