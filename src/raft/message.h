@@ -33,6 +33,7 @@ struct AppendResult {
   bool accepted = false;
   Index index;
   EntryId hint;  // rejected only: the follower's newest entry up to `index` whose term is not above prev.term
+                 // (beyond `index`: its newest committed entry, because the append contradicts that log)
   uint64_t round = 0;
   Index since;
   Index applied = {};  // 0: not told

@@ -62,6 +62,13 @@ void Core::on_message(const Message& message, Append& append) {
   // Committed entries are the same everywhere. So we start there, and never look at entries that were compacted.
   if (prev.index < commit_) {
     skip = static_cast<size_t>(commit_ - prev.index);
+    const EntryId theirs =
+        append.entries.empty() ? prev : append.entries[std::min(skip, append.entries.size()) - 1].id();
+    if (tells_applied_ && log_.term_at(theirs.index).value_or(theirs.term) != theirs.term) {
+      trace("append from {} has {}, against a committed entry -> tell it", message.from, theirs);
+      result.hint = {.index = commit_, .term = *log_.term_at(commit_)};
+      return send(message.from, result);
+    }
     if (skip > append.entries.size()) {
       FLUX_PROBE("a late append is behind the commit");
       trace("append from {} prev={} is behind commit {} -> accept that", message.from, prev, commit_);

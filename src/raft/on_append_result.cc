@@ -4,6 +4,17 @@
 namespace flux::raft {
 
 void Core::on_message(const Message& message, const AppendResult& result) {
+  // Standbys and readers take no part in elections, so voters that do not sync their logs can fall behind them.
+  const bool knows_more = result.accepted ? result.index > log_.last().index : result.hint.index > result.index;
+  if (knows_more && role_ == Role::kLeader && result.applied != Index() && membership().is_learner(message.from) &&
+      result.since == membership().since_of(message.from)) {
+    return fail(
+        {ErrorCode::kDataLoss,
+         fmt::format("node {} has committed writes that this node has lost, as after a power cut without --fsync "
+                     "always. To keep them, stop the voters and run 'fluxctl promote --force'. To give them up, "
+                     "stop that node, restart this one, and remove that node",
+                     message.from)});
+  }
   if (result.accepted && role_ == Role::kLeader && result.index > log_.last().index) {
     return drop(message, "accepts entries that were never sent");
   }
