@@ -178,7 +178,10 @@ class RecoveryService final : public UpkeepService {
         survey.controller = ctrl::encode_state(state);
         survey.fence = shared_.known_peers.stored_fence();
       }
-      for (const auto& [id, replica] : worker.replicas()) survey.replicas[id] = survey_of(worker, *replica);
+      for (const auto& [id, replica] : worker.replicas()) {
+        // Its group has let it go, and nothing stops its deletion. A fork of its log would vanish with it.
+        if (!replica->retiring()) survey.replicas[id] = survey_of(worker, *replica);
+      }
       add_replicas(next + 1, std::move(survey), std::move(done));
     });
   }
