@@ -16,6 +16,8 @@ using Kind = GroupFate::Kind;
 constexpr Micros kPause = Millis(25);
 // Survivors that have just started need this long to connect, and to elect leaders.
 constexpr Micros kStartWait = Millis(5'000);
+// A standby that has just started is heard within this time. One that is left out must be added again.
+constexpr Micros kLearnerWait = Millis(1'500);
 
 Status not_yet(std::string why) { return {ErrorCode::kUnavailable, std::move(why)}; }
 
@@ -93,6 +95,7 @@ Status Recovery::find_survivors() {
       if (address.ok() && missing.contains(record.name)) addresses.push_back(*address);
     }
   }
+  std::erase_if(missing, [&](const std::string& name) { return fenced_.contains(name) && kept_.erase(name) > 0; });
   if (missing.empty()) return {};
   if (!failure.ok() && !may_pass(failure.code())) return failure;
   return {
@@ -109,9 +112,20 @@ bool Recovery::keep_heard_learners() {
     for (const api::NodeRecord& node : survey.nodes) {
       if (controller != nullptr && controller->learners.contains(node.id) && survey.heard.contains(node.id))
         kept_.insert(node.name);
+      // An interrupted command may have fenced only some of its survivors, which then do not hear the others.
+      if (survey.fence.survivors.contains(node.id) && !kept_.contains(node.name) && fenced_.insert(node.name).second) {
+        kept_.insert(node.name);
+      }
     }
   }
   return kept_.size() > before;
+}
+
+bool Recovery::lacks_learner() const {
+  return std::ranges::any_of(surveys_, [&](const NodeSurvey& survey) {
+    const auto is_left_out = [&](NodeId id) { return !connections_.contains(id); };
+    return controller_of(survey) != nullptr && std::ranges::any_of(controller_of(survey)->learners, is_left_out);
+  });
 }
 
 std::set<NodeId> Recovery::promoted() const {
@@ -305,6 +319,7 @@ bool Recovery::has_ended() const { return fence_.id != api::TimelineId() && stat
 
 Result<RecoveryReport> Recovery::examine() {
   FLUX_RETURN_IF_ERROR(find_survivors());
+  const MonoTime learners_until = any_connection().now() + kLearnerWait;
   for (const MonoTime end = any_connection().now() + kStartWait;; any_connection().sleep(kPause)) {
     FLUX_RETURN_IF_ERROR(survey({.calls_peers = true}));
     if (options_.promotes && keep_heard_learners()) {
@@ -312,6 +327,7 @@ Result<RecoveryReport> Recovery::examine() {
       continue;
     }
     FLUX_RETURN_IF_ERROR(check_no_other_is_heard());
+    if (options_.promotes && lacks_learner() && any_connection().now() < learners_until) continue;
     FLUX_TRY(fence_, node::next_fence(surveys_, any_connection().entropy()));
     const Status connected = check_survivors_are_connected();
     const SurvivingReplicas controllers = node::surviving_replicas(surveys_, kControlGroup, ConfigNum());
@@ -392,11 +408,14 @@ Status Recovery::await_old_primary() {
   return not_yet("the old primary may still serve");
 }
 
+// The named nodes come first, because a repeated command finds the other survivors through them.
 Status Recovery::store_fence() {
-  for (const NodeSurvey& survey : surveys_) {
-    if (survey.fence.id > fence_.id) return {ErrorCode::kPrecondition, "another recovery has begun meanwhile"};
-    if (survey.fence == fence_) continue;
-    FLUX_RETURN_IF_ERROR(call(survey.id, node::FenceCall{.cluster = survey.cluster, .fence = fence_}));
+  for (const bool is_named : {true, false}) {
+    for (const NodeSurvey& survey : surveys_) {
+      if (survey.fence.id > fence_.id) return {ErrorCode::kPrecondition, "another recovery has begun meanwhile"};
+      if (survey.fence == fence_ || options_.keep.contains(survey.name) != is_named) continue;
+      FLUX_RETURN_IF_ERROR(call(survey.id, node::FenceCall{.cluster = survey.cluster, .fence = fence_}));
+    }
   }
   return {};
 }
@@ -468,7 +487,7 @@ Status Recovery::finish() {
       command.groups.push_back(members_among(fence_.survivors, id, *leaders[id]));
     }
   }
-  if (tears.empty()) tears = node::find_tears(state_, leaders, forked);
+  if (tears.empty()) tears = node::find_tears(state_, leaders, forked, options_.promotes);
   // The nodes answer a survey one after the other, while commands from before the fence may still take effect.
   if (!std::exchange(was_torn_, !tears.empty()) && was_torn_) return not_yet(tears.front());
   if (was_torn_) {

@@ -71,6 +71,7 @@ class Recovery {
   Status find_survivors();
   // Adds the standbys and readers that the survivors hear. Returns whether there were any.
   bool keep_heard_learners();
+  bool lacks_learner() const;
   // Replaces surveys_ and state_.
   Status survey(const node::SurveyCall& call);
   Status call(NodeId survivor, const node::RecoveryCall& request);
@@ -100,6 +101,7 @@ class Recovery {
   const Dial dial_;
   const RecoveryOptions options_;
   std::set<std::string> kept_ = options_.keep;
+  std::set<std::string> fenced_;       // survivors of an interrupted failover that are not heard; kept if they answer
   std::optional<MonoTime> fenced_at_;  // since then, no survivor has answered a lost node
   bool has_told_wait_ = false;
   std::map<NodeId, std::unique_ptr<Connection>> connections_;  // of the survivors

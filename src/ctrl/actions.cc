@@ -160,6 +160,11 @@ Status awaits(const State& state, const Step& step) {
   }
   FLUX_RETURN_IF_ERROR(quorum_of(move->from));
   if (step.phase == StepPhase::kSettling) return quorum_of(move->to);
+  for (const NodeId standby : state.topology.standbys_of(kControlGroup)) {
+    if (step.phase != StepPhase::kReady || !state.silent.contains(standby) || state.lost.contains(standby)) continue;
+    return Status(ErrorCode::kUnavailable,
+                  fmt::format("node {}, a standby, does not answer; start it, or remove it", standby));
+  }
   return destination_is_able(state, *move);
 }
 

@@ -94,9 +94,8 @@ Status meet_migration_log(const ShardInfo& shard, const ExportRequest& request, 
   }
   const bool same_step =
       shard.migration_log && shard.migration_log->plan == request.plan && shard.migration_log->step == request.step;
-  const bool ahead = next.log_epoch > shard.migration_log->epoch ||
-                     (next.log_epoch == shard.migration_log->epoch && next.log_next > shard.migration_log->next());
-  if (same_step && ahead) {
+  if (same_step &&
+      std::pair(next.log_epoch, next.log_next) > std::pair(shard.migration_log->epoch, shard.migration_log->next())) {
     FLUX_PROBE("a replica of a shard's source is behind the destination");
     return Status(ErrorCode::kUnavailable, "this replica has not yet applied all that the destination has");
   }

@@ -218,6 +218,15 @@ void Controller::lead() {
   });
 }
 
+// After a failover, no group may know a hand-over that the controller has lost.
+bool Controller::may_hand_over() {
+  if (hand_over_after_ == Index()) hand_over_after_ = replica_.core().commit_index();
+  if (standby_behind(replica_.core(), kControlGroup, *cluster_state_, hand_over_after_, loop_.now()) != kNobody)
+    return false;
+  hand_over_after_ = {};
+  return true;
+}
+
 std::optional<ctrl::CommandBody> Controller::next_command() {
   if (auto command = bootstrap()) return command;
   const ctrl::ReportSilent silent = who_is_silent();
@@ -228,6 +237,7 @@ std::optional<ctrl::CommandBody> Controller::next_command() {
   }
   for (const ctrl::Action& action : cluster_state_->actions) {
     if (const auto* over = std::get_if<ctrl::ProposeHandOver>(&action)) {
+      if (!may_hand_over()) continue;
       return ctrl::HandOver{.plan = over->plan, .step = over->step};
     }
     if (const auto* groups = std::get_if<ctrl::ProposeGroups>(&action)) {
@@ -359,6 +369,12 @@ void Controller::change_members() {
   StandbyWork work = next_standby_work(core, kControlGroup, *cluster_state_, loop_.now());
   if (work.change) return change_config(*std::move(work.change));
   if (work.is_switching) return;
+  // After a failover, the standby with the longest log is the voter, and the mode waits for the promoted node.
+  for (const NodeId node : core.membership().rule.standbys) {
+    if (!state().topology.votes(node)) continue;
+    auto change = exchange_with_standby(core, node, state().topology.standbys_of(kControlGroup), loop_.now());
+    if (change) return change_config(*std::move(change));
+  }
   const std::optional<raft::ConfigStep> step = next_member_change();
   if (!step) return;
   const bool loses_vote = step->kind == raft::ConfigStepKind::kRemove ||

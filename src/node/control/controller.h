@@ -75,6 +75,7 @@ class Controller {
   std::optional<ctrl::CommandBody> bootstrap() const;
   void forget_loads();
   void note_who_is_heard();
+  bool may_hand_over();
   ctrl::ReportSilent who_is_silent();
   std::optional<raft::ConfigStep> next_member_change() const;
   void change_members();
@@ -106,6 +107,7 @@ class Controller {
   bool has_data_ = false;
   MonoTime refused_until_;        // pause after a refusal
   MonoTime transfer_not_before_;  // to a preferred region
+  Index hand_over_after_;         // the next hand-over waits until the standbys have the log up to here; 0: none waits
 
   std::map<NodeId, MonoTime> leaving_;  // members that should be removed, and since when
   std::map<NodeId, MonoTime> heard_;    // when each node was last heard from; at first, when this node began to lead

@@ -7,6 +7,7 @@
 #include <set>
 
 #include "base/log.h"
+#include "node/control/standby_changes.h"
 
 namespace flux::node {
 namespace {
@@ -61,10 +62,24 @@ bool GroupReconciler::follow_version() {
   return !applying_ && propose(kv::SetVersion{wanted});
 }
 
+bool GroupReconciler::may_have_lost_writes(const api::Upkeep& upkeep) const {
+  if (replica_.state_machine().epoch().recoveries >= upkeep.recoveries) return false;
+  const auto timeline = std::ranges::find(upkeep.timelines, upkeep.recovery, &api::Timeline::id);
+  return timeline == upkeep.timelines.end() || std::ranges::any_of(timeline->forks, [&](const api::Fork& fork) {
+           return fork.group == replica_.id() && fork.verdict != api::Verdict::kNoLoss;
+         });
+}
+
 bool GroupReconciler::follow_epoch() {
   const api::Upkeep& upkeep = *host_.cluster_state()->upkeep;
   const kv::SetEpoch wanted{.recoveries = upkeep.recoveries, .restore_steps = upkeep.restore_steps};
   if (replica_.state_machine().epoch() >= wanted) return true;
+  // A copy may have writes that this group has lost. Without the migration log, it starts over.
+  for (const kv::ShardInfo& shard : replica_.state_machine().shards()) {
+    if (!shard.migration_log || shard.state != kv::ShardState::kServing || !may_have_lost_writes(upkeep)) continue;
+    const kv::MigrationLog& open = *shard.migration_log;
+    return !applying_ && propose(kv::EndMigrationLog{.shard = shard.shard, .plan = open.plan, .step = open.step});
+  }
   return !applying_ && propose(wanted);
 }
 
@@ -112,8 +127,23 @@ void GroupReconciler::follow_configuration() {
   // A new group gets shards once it has settled. It must not take writes in a weaker mode than the cluster's.
   const bool lacks_mode = cluster_state.config->group(replica_.id())->state == ctrl::GroupState::kCreating &&
                           cluster_state.topology->binds() && !replica_.core().membership().rule.binds();
-  if (progress->second.busy() && machine.settled() && !lacks_mode)
+  if (progress->second.busy() && machine.settled() && !lacks_mode && have_standbys_settled(wanted))
     actions_.report(ctrl::Settled{.group = replica_.id(), .num = wanted});
+}
+
+// After a failover, the controller must not know more of a group than the group does. Only a move waits for a standby
+// that is away.
+bool GroupReconciler::have_standbys_settled(ConfigNum num) {
+  if (std::exchange(settled_num_, num) != num) settled_at_ = replica_.state_machine().applied().index;
+  const ClusterState& cluster_state = *host_.cluster_state();
+  const MonoTime now = host_.loop().now();
+  const auto is_its_move = [&](const ctrl::Step& step) {
+    return step.handed_over == num && step.touches(replica_.id());
+  };
+  if (cluster_state.open_step(is_its_move).step == nullptr) {
+    return streaming_standbys_have(replica_.core(), settled_at_, now);
+  }
+  return standby_behind(replica_.core(), replica_.id(), cluster_state, settled_at_, now) == kNobody;
 }
 
 void GroupReconciler::note_configuring(ConfigNum num, const Status& status) {

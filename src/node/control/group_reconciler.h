@@ -41,9 +41,13 @@ class GroupReconciler {
   bool follow_version();
   // The same for recoveries and restores.
   bool follow_epoch();
+  // In a recovery that the group has yet to follow.
+  bool may_have_lost_writes(const api::Upkeep& upkeep) const;
   // Begins and ends change feeds as the cluster state says. Returns whether nothing is left to do.
   bool follow_feeds();
   void follow_configuration();
+  // REQUIRES: the group has settled this configuration.
+  bool have_standbys_settled(ConfigNum num);
   // Records whether the group could apply a configuration.
   void note_configuring(ConfigNum num, const Status& status);
   kv::ApplyConfig next_configuration(ConfigNum num) const;
@@ -58,6 +62,8 @@ class GroupReconciler {
   bool applying_ = false;  // a configuration, a version or a change of feeds is being proposed
   Trouble configuring_;    // of the newest configuration that the group has yet to apply
   bool asking_ = false;    // to lead
+  ConfigNum settled_num_;
+  Index settled_at_;  // the log up to here settles settled_num_
   MonoTime ask_not_before_;
   Term term_;  // the newest one that ask_to_lead() has seen
   MonoTime measure_not_before_;

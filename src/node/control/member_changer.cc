@@ -137,6 +137,11 @@ void MemberChanger::change_replica(const ctrl::ChangeMembers& wanted) {
   const MonoTime now = host_.loop().now();
   const NodeId add = wanted.change.add;
   const NodeId remove = wanted.change.remove;
+  if (membership.rule.standbys.contains(add)) {
+    // After a failover, the standby with the longest log is the voter, and the mode waits for the promoted node.
+    const std::set<NodeId> standbys = host_.cluster_state()->topology->standbys_of(replica_.id());
+    if (auto change = exchange_with_standby(core, add, standbys, now)) return propose_change(*std::move(change));
+  }
   if (membership.rule.standbys.contains(add) || membership.rule.standbys.contains(remove)) {
     return blocked(
         fmt::format("group {} needs its standby until another one has caught up; see 'fluxctl replication status'.",

@@ -39,6 +39,11 @@ bool can_obey(const SurvivingReplicas& replicas, const RuleSurvey& rule) {
   return count_surviving(replicas, rule.standbys) >= (rule.mode == ReplicationMode::kFull ? rule.standbys.size() : 1);
 }
 
+bool has_standbys(const SurvivingReplicas& replicas, const ReplicaSurvey& replica) {
+  return replica.possible.empty() || (can_obey(replicas, replica.possible.back().rule) &&
+                                      can_obey(replicas, replica.possible.back().outgoing_rule));
+}
+
 // What a leader with this membership can do without the survivors. It could get another membership only with one of
 // them.
 api::Verdict verdict_on(const SurvivingReplicas& replicas, const MembershipSurvey& membership) {
@@ -82,7 +87,7 @@ std::string tear_of_group(const ctrl::State& state, GroupId id, const ReplicaSur
 
 // `source` or `destination` is null if its group is dropped.
 std::string tear_of_hand_over(const ctrl::State& state, const ctrl::Step& step, const ReplicaSurvey* source,
-                              const ReplicaSurvey* destination, bool is_source_forked) {
+                              const ReplicaSurvey* destination, bool is_source_forked, bool is_failover) {
   const auto& move = std::get<ctrl::MoveShard>(step.task);
   const auto torn = [&](std::string_view why) {
     return fmt::format("shard {} was moving from group {} to group {}, and {}", move.shard, move.from, move.to, why);
@@ -95,7 +100,15 @@ std::string tear_of_hand_over(const ctrl::State& state, const ctrl::Step& step, 
   }
   const std::optional<ShardState> copy = state_of(*destination, move.shard);
   const bool has_confirmed = has_settled(move.to) || copy == ShardState::kServing;
+  if (is_failover && has_confirmed) return "";
   if (source->config_num < step.handed_over) {
+    // A copy that was begun after the freeze has no place in a migration log, so nothing makes it start over.
+    const auto starts_over = [](const kv::MoveCursor& at) {
+      return at.log_epoch != Version() || at == kv::MoveCursor();
+    };
+    if (is_failover && copy && (copy == ShardState::kGcing || starts_over(destination->shards.at(move.shard).cursor))) {
+      return "";
+    }
     // The copy may have writes that the source has lost.
     const bool has_copy = has_confirmed || (copy && copy != ShardState::kErasing);
     return has_copy && is_source_forked ? torn("the source may have lost writes that were copied already") : "";
@@ -125,10 +138,8 @@ bool can_elect(const SurvivingReplicas& replicas) {
     const auto grants = [&](NodeId id) {
       return replicas.contains(id) && !is_newer(replicas.at(id)->last, replica.last);
     };
-    const bool has_standbys = replica.possible.empty() || (can_obey(replicas, replica.possible.back().rule) &&
-                                                           can_obey(replicas, replica.possible.back().outgoing_rule));
     return (replica.voters.contains(each.first) || replica.outgoing.contains(each.first)) &&
-           has_quorum(replica, grants) && has_standbys;
+           has_quorum(replica, grants) && has_standbys(replicas, replica);
   });
 }
 
@@ -172,6 +183,7 @@ api::Fork fork_at(const SurvivingReplicas& replicas, GroupId group, NodeId chose
 NodeId settled_leader(const SurvivingReplicas& replicas) {
   for (const auto& [id, replica] : replicas) {
     if (!replica->is_leading || !has_quorum(*replica, [&](NodeId voter) { return replicas.contains(voter); })) continue;
+    if (!has_standbys(replicas, *replica)) continue;
     const auto deposes = [leader = replica](const auto& other) {
       return leader->has_member(other.first) && other.second->term > leader->term;
     };
@@ -217,7 +229,7 @@ Result<Fence> next_fence(std::span<const NodeSurvey> surveys, uint64_t random) {
 }
 
 std::vector<std::string> find_tears(const ctrl::State& state, const std::map<GroupId, const ReplicaSurvey*>& leaders,
-                                    const std::set<GroupId>& forked) {
+                                    const std::set<GroupId>& forked, bool is_failover) {
   std::vector<std::string> tears;
   for (const auto& [id, leader] : leaders) tears.push_back(tear_of_group(state, id, *leader));
   const auto leader_of = [&](GroupId id) { return leaders.contains(id) ? leaders.at(id) : nullptr; };
@@ -225,8 +237,8 @@ std::vector<std::string> find_tears(const ctrl::State& state, const std::map<Gro
     for (const ctrl::Step& step : plan.steps) {
       const auto* move = std::get_if<ctrl::MoveShard>(&step.task);
       if (move == nullptr || !plan.active() || step.phase != ctrl::StepPhase::kSettling) continue;
-      tears.push_back(
-          tear_of_hand_over(state, step, leader_of(move->from), leader_of(move->to), forked.contains(move->from)));
+      tears.push_back(tear_of_hand_over(state, step, leader_of(move->from), leader_of(move->to),
+                                        forked.contains(move->from), is_failover));
     }
   }
   std::erase(tears, "");

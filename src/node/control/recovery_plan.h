@@ -23,7 +23,8 @@ NodeId choose_log(const SurvivingReplicas& replicas, const std::set<NodeId>& pre
 // Returns the fork at the end of the log of `chosen`, with its verdict. The verdict is wrong if a change of the mode
 // was forced on the old primary since, which no survivor can know.
 api::Fork fork_at(const SurvivingReplicas& replicas, GroupId group, NodeId chosen);
-// Returns the leader, if it is followed by a quorum of survivors and has applied its log; otherwise kNobody.
+// Returns the leader, if it is followed by a quorum of survivors and by the standbys that it needs, and has applied its
+// log; otherwise kNobody.
 NodeId settled_leader(const SurvivingReplicas& replicas);
 
 // Returns the fence of an unfinished recovery that kept exactly these nodes, or else a new fence with `random` in its
@@ -33,8 +34,9 @@ Result<Fence> next_fence(std::span<const NodeSurvey> surveys, uint64_t random);
 bool has_open_fence(std::span<const NodeSurvey> surveys);
 
 // Describes each way in which the groups' shards contradict each other or the controller. `leaders` has every living
-// group that is not dropped. `forked` are the groups that may have lost committed entries.
+// group that is not dropped. `forked` are the groups that may have lost committed entries. In a failover, a source
+// may be behind the destination of its shard, which then keeps a complete copy, and starts any other over.
 std::vector<std::string> find_tears(const ctrl::State& state, const std::map<GroupId, const ReplicaSurvey*>& leaders,
-                                    const std::set<GroupId>& forked);
+                                    const std::set<GroupId>& forked, bool is_failover);
 
 }  // namespace flux::node

@@ -161,8 +161,12 @@ void ShardMover::reconcile_shard(const kv::ShardInfo& shard) {
       return propose(shard.shard,
                      kv::EraseSome{.shard = shard.shard, .keys_max = host_.control_options().shard_erase_keys},
                      kRetryMost);
-    case kv::ShardState::kBePulling:
-      return;
+    case kv::ShardState::kBePulling: {
+      // The destination settles only after the release, so a failover has lost that.
+      const auto& progress = host_.cluster_state()->progress;
+      if (!progress.contains(shard.peer) || progress.at(shard.peer).settled < shard.since) return;
+      return propose(shard.shard, kv::Release{.shard = shard.shard, .num = shard.since}, kRetryMost);
+    }
   }
 }
 

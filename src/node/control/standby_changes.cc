@@ -128,6 +128,19 @@ std::optional<raft::ConfigChange> forced_change(const raft::Core& leader, GroupI
   return raft::ConfigChange{.steps = {}, .context = {}, .rule = std::move(rule).value(), .is_forced = true};
 }
 
+std::optional<raft::ConfigChange> exchange_with_standby(const raft::Core& leader, NodeId node,
+                                                        const std::set<NodeId>& standbys, MonoTime now) {
+  const raft::Membership& membership = leader.membership();
+  const raft::NodeSet ready = caught_up(leader, now);
+  std::set<NodeId> voters(membership.voters.begin(), membership.voters.end());
+  const auto standby =
+      std::ranges::find_if(voters, [&](NodeId id) { return standbys.contains(id) && ready.contains(id); });
+  if (standby == voters.end() || !ready.contains(node)) return std::nullopt;
+  voters.erase(standby);
+  voters.insert(node);
+  return switch_to(voters, membership, ready);
+}
+
 StandbyWork next_standby_work(const raft::Core& leader, GroupId group, const ClusterState& cluster_state,
                               MonoTime now) {
   const api::Topology& topology = *cluster_state.topology;
@@ -150,6 +163,12 @@ StandbyWork next_standby_work(const raft::Core& leader, GroupId group, const Clu
     work.change = {.steps = std::move(steps), .context = {}};
   }
   return work;
+}
+
+bool streaming_standbys_have(const raft::Core& leader, Index index, MonoTime now) {
+  return std::ranges::none_of(leader.peers(now), [&](const raft::PeerStatus& peer) {
+    return leader.membership().rule.standbys.contains(peer.id) && peer.has_caught_up() && peer.match < index;
+  });
 }
 
 NodeId standby_behind(const raft::Core& leader, GroupId group, const ClusterState& cluster_state, Index index,

@@ -19,6 +19,11 @@ Result<raft::CommitRule> rule_for_answering(const raft::Core& leader, Replicatio
 std::optional<raft::ConfigChange> forced_change(const raft::Core& leader, GroupId group, const api::Topology& topology,
                                                 MonoTime now);
 
+// Returns the change that gives the node the vote of a standby, which then counts in its place. None if no standby
+// votes.
+std::optional<raft::ConfigChange> exchange_with_standby(const raft::Core& leader, NodeId node,
+                                                        const std::set<NodeId>& standbys, MonoTime now);
+
 struct StandbyWork {
   // REQUIRES: the cluster state is as new as that of all earlier leaders. An older one may have the roles reversed.
   std::optional<raft::ConfigChange> change;
@@ -28,6 +33,8 @@ struct StandbyWork {
 // REQUIRES: the newest membership is committed.
 StandbyWork next_standby_work(const raft::Core& leader, GroupId group, const ClusterState& cluster_state, MonoTime now);
 
+// Whether all standbys that count and have caught up have the log up to `index`.
+bool streaming_standbys_have(const raft::Core& leader, Index index, MonoTime now);
 // Returns a standby of the group that lacks the log up to `index` and is not lost; kNobody if there is none.
 NodeId standby_behind(const raft::Core& leader, GroupId group, const ClusterState& cluster_state, Index index,
                       MonoTime now);
