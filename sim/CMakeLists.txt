@@ -27,7 +27,13 @@ if(FLUX_TESTS)
     DEPS client kv env_testing
     LABEL sim)
   flux_test(scenario_backup
-    SOURCES backup_scenario.cc scenario.cc scenario_backup_test.cc scenario_recovery_test.cc scenario_restore_test.cc scenario_shards.cc
+    SOURCES backup_scenario.cc scenario.cc scenario_backup_test.cc scenario_recovery.cc scenario_recovery_test.cc scenario_restore_test.cc
+      scenario_shards.cc
+    DEPS sim
+    LABEL sim)
+  flux_test(scenario_standby
+    SOURCES ledger.cc scenario.cc scenario_failover_test.cc scenario_recovery.cc scenario_regions_test.cc scenario_shards.cc
+      scenario_standbys.cc scenario_standbys_test.cc
     DEPS sim
     LABEL sim)
   flux_test(scenario

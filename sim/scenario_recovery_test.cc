@@ -2,10 +2,10 @@
 #include <gmock/gmock.h>
 
 #include "backup/agent.h"
-#include "backup/recover.h"
 #include "backup/restore.h"
 #include "backup/testing/memory_store.h"
 #include "raft/message_codec.h"
+#include "scenario_recovery.h"
 #include "scenario_shards.h"
 #include "tool_connection.h"
 
@@ -17,53 +17,9 @@ using ::testing::HasSubstr;
 
 constexpr size_t kKeys = 40;
 
-// Calls one node. Each call but a survey uses up one of `changes_left`; with the last one the tool is killed.
-class SimConnection final : public backup::Connection {
- public:
-  SimConnection(Nodes& nodes, size_t node, size_t& changes_left)
-      : nodes_(nodes), node_(node), changes_left_(changes_left) {}
-
-  Result<std::string> call(api::Tool tool, std::string_view request) override {
-    if (changes_left_ == 0) return Status(ErrorCode::kIo, "killed");
-    if (!nodes_.up(node_)) return Status(ErrorCode::kUnavailable, "the connection was refused");
-    auto answer = std::make_shared<std::optional<Result<std::string>>>();
-    nodes_.in_turn(node_, [&] {
-      nodes_.node(node_).admin(0).call(tool, std::string(request),
-                                       [answer](Result<std::string> result) { answer->emplace(std::move(result)); });
-    });
-    if (!nodes_.until([&] { return answer->has_value(); })) return Status(ErrorCode::kIo, "no answer");
-    if (!std::holds_alternative<node::SurveyCall>(*read_fields<node::RecoveryCall>(request, "a call"))) --changes_left_;
-    return changes_left_ == 0 ? Status(ErrorCode::kIo, "killed") : std::move(**answer);
-  }
-  MonoTime now() override { return nodes_.world().now(); }
-  WallMillis wall_now() override { return nodes_.world().wall_now(); }
-  void sleep(Micros time) override { nodes_.pass(time); }
-  uint64_t entropy() override { return nodes_.world().rng().next(); }
-  bool is_thread_safe() const override { return false; }
-
- private:
-  Nodes& nodes_;
-  const size_t node_;
-  size_t& changes_left_;
-};
-
 Result<RecoveryReport> recover(Nodes& nodes, const std::vector<size_t>& keep, std::set<GroupId> drop = {},
                                size_t changes_left = SIZE_MAX) {
-  backup::RecoveryOptions options{.endpoints = {}, .keep = {}, .drop = std::move(drop)};
-  for (const size_t i : keep) {
-    options.endpoints.push_back({.host = "node", .port = static_cast<uint16_t>(i)});
-    options.keep.insert(fmt::format("n{}", i + 1));
-  }
-  const auto dial = [&](const env::Address& address) {
-    return std::make_unique<SimConnection>(nodes, address.port, changes_left);
-  };
-  backup::Recovery recovery(dial, std::move(options));
-  FLUX_RETURN_IF_ERROR(recovery.examine().status());
-  return recovery.carry_out();
-}
-
-std::string outcome(const Result<RecoveryReport>& report) {
-  return report.ok() ? "serves" : report.status().to_string();
+  return run_recovery(nodes, keep, {.endpoints = {}, .keep = {}, .drop = std::move(drop)}, changes_left);
 }
 
 void write_keys(Nodes& nodes) {
@@ -108,13 +64,6 @@ void expect_whole(Nodes& nodes, const std::vector<size_t>& voters) {
   EXPECT_TRUE(nodes.put(voters[0], "new", "v").ok());
 }
 
-// Drops the consensus messages of a group to and from a node.
-Fate keep_out(Passing& passing, GroupId of, NodeId node) {
-  GroupId group;
-  const std::optional<raft::Message> message = raft_message(passing, group);
-  return message && group == of && (message->from == node || message->to == node) ? Fate::kDrop : Fate::kPass;
-}
-
 TEST(Recovery, B22_recover_is_killed_at_every_step) {
   for (size_t changes = 1, killed = 1; killed > 0; ++changes) {
     killed = 0;
@@ -141,14 +90,17 @@ TEST(Recovery, B23_lost_majority_returns) {
   lose(nodes, {0, 1});
   ASSERT_EQ(outcome(recover(nodes, {2})), "serves");
   ASSERT_TRUE(nodes.put(2, "side", "new").ok());
+  nodes.isolate(2);
   for (const size_t i : {0U, 1U}) ASSERT_TRUE(nodes.start(i).ok());
   nodes.pass(Millis(5'000));
   // The two are a quorum of the old timeline, and drive its terms above those of the survivor.
   for (int round = 0; round < 6; ++round) restart(nodes, 0), restart(nodes, 1), nodes.pass(Millis(3'000));
   ASSERT_TRUE(nodes.put(0, "side", "old").ok());
+  nodes.heal();
   restart(nodes, 2);
   nodes.pass(Millis(5'000));
   EXPECT_EQ(nodes.get(2, "side").value, "new");
+  EXPECT_THAT(nodes.put(0, "side", "older").message(), HasSubstr("later timeline"));
   EXPECT_EQ(raft::to_string(nodes.replica(2).core().membership()), "voters=3");
   EXPECT_THAT(outcome(recover(nodes, {0, 1, 2})), HasSubstr("for good"));
 }

@@ -1,0 +1,457 @@
+// Goal: each verdict of `fluxctl promote --force` is true for what the clients saw.
+#include <gmock/gmock.h>
+
+#include "api/errors.h"
+#include "ledger.h"
+#include "scenario_standbys.h"
+
+namespace flux::sim {
+namespace {
+
+using api::Verdict;
+using backup::RecoveryReport;
+using ::testing::HasSubstr;
+using ::testing::IsEmpty;
+using enum ReplicationMode;
+
+Verdict verdict_of(const RecoveryReport& report) { return report.groups.at(kDataGroup).fork.verdict; }
+
+TEST(Failover, P05_semi_with_one_of_two_standbys_needs_accept_loss) {
+  for (const ReplicationMode mode : {kSemi, kFull}) {
+    SCOPED_TRACE(to_string(mode));
+    Sites sites(1, {.standbys = 2, .mode = mode});
+    Ledger ledger(sites, {0});
+    sites.pass(Millis(200));
+    sites.isolate(2);
+    sites.pass(Millis(200));
+    if (mode == kSemi) {
+      EXPECT_THAT(outcome(sites.fail_over({2})), HasSubstr("--accept-loss"));
+      EXPECT_FALSE(sites.fs(2).exists("/data/recovery").value());
+    }
+    const Result<RecoveryReport> report = sites.fail_over({2}, mode == kSemi ? Loss::kAccepted : Loss::kRefused);
+    ASSERT_EQ(outcome(report), "serves");
+    EXPECT_EQ(verdict_of(*report), mode == kSemi ? Verdict::kUnfenced : Verdict::kNoLoss);
+    EXPECT_EQ(ledger.judge(*report, 2).empty(), mode == kFull);
+    EXPECT_EQ(report->mode, kAsync);
+  }
+}
+
+TEST(Failover, the_other_standby_brings_its_longer_log_and_stays_a_standby) {
+  Sites sites(1, {.standbys = 2, .groups = 2, .mode = kSemi});
+  const size_t reader = sites.add(api::NodeRole::kReader);
+  sites.wait_in_step();
+  Ledger ledger(sites, {0});
+  sites.isolate(1);
+  sites.isolate(reader);
+  sites.pass(Millis(300));
+  sites.lose_first_site();
+  sites.reconnect();
+  sites.watch([&] { FLUX_CHECK(sites.replica(2).core().membership().rule.waits()); });
+  const Result<RecoveryReport> report = sites.fail_over({1});
+  ASSERT_EQ(outcome(report), "serves");
+  EXPECT_THAT(ledger.judge(*report, reader), IsEmpty());
+  sites.expect_voters({1});
+  EXPECT_EQ(raft::to_string(sites.replica(1).core().membership()), "voters=2 learners=3,4 semi=3");
+}
+
+// The standby n2 is cut off after it has got `seen` memberships of the data group, and is promoted alone.
+Verdict miss_a_change(Sites& sites, size_t seen, const std::function<void()>& change) {
+  Ledger ledger(sites, {0}, Millis(10));
+  Index last = sites.replica(1).core().membership_index();
+  bool is_cut = false;
+  sites.watch([&] {
+    if (std::exchange(last, sites.replica(1).core().membership_index()) != last && seen > 0) --seen;
+    if (seen == 0 && !std::exchange(is_cut, true)) sites.isolate(1);
+  });
+  change();
+  sites.pass(Millis(2'000));
+  sites.watch(nullptr);
+  sites.isolate(1);
+  const Result<RecoveryReport> report = sites.fail_over({1}, Loss::kAccepted);
+  EXPECT_EQ(outcome(report), "serves");
+  if (!report.ok()) return {};
+  ledger.judge(*report, 1);
+  return verdict_of(*report);
+}
+
+TEST(Failover, P06_standby_missed_a_change_of_mode_or_members) {
+  for (size_t seen = 0; seen <= 3; ++seen) {
+    SCOPED_TRACE(seen);
+    for (const Layout& layout : {Layout{.mode = kSemi}, Layout{.standbys = 2, .mode = kFull}}) {
+      Sites sites(seen, layout);
+      EXPECT_EQ(miss_a_change(sites, seen, [&] { sites.begin_change(0, api::SetMode{}); }),
+                seen == 0 ? Verdict::kNoLoss : Verdict::kUnfenced);
+    }
+    Sites fenced(seen, {.fence_after_ms = 3'000});
+    EXPECT_EQ(miss_a_change(fenced, seen, [&] { fenced.begin_change(0, api::SetMode{}); }),
+              seen == 0 ? Verdict::kFenced : Verdict::kUnfenced);
+    Sites stricter(seen, {.standbys = 2});
+    const Verdict verdict =
+        miss_a_change(stricter, seen, [&] { stricter.begin_change(0, api::SetMode{.mode = kFull}); });
+    EXPECT_EQ(verdict, seen < 2 ? Verdict::kUnfenced : Verdict::kNoLoss);
+    // The first membership makes the new node a learner, and the second lets it count.
+    Sites growing(seen, {.mode = kSemi});
+    EXPECT_EQ(miss_a_change(growing, seen + 1, [&] { growing.add(api::NodeRole::kStandby); }),
+              seen == 0 ? Verdict::kNoLoss : Verdict::kUnfenced);
+  }
+}
+
+TEST(Failover, P07_paused_old_primary_serves_no_linearizable_read) {
+  for (const Layout& layout : {Layout{.mode = kSemi}, Layout{.fence_after_ms = 4'000}}) {
+    SCOPED_TRACE(to_string(layout.mode));
+    Sites sites(1, layout);
+    put_at(sites, 0, "k", "old");
+    ASSERT_EQ(sites.get(0, "k", api::Consistency::kLease).value, "old");
+    sites.pass(Millis(100));
+    const MonoTime resumes = sites.world().now() + Millis(10'000);
+    sites.loop(0).stand_still_after_look(resumes);
+    sites.world().pause(sites.host_id(0), resumes);
+    sites.split();
+    ASSERT_EQ(outcome(sites.fail_over({1}, Loss::kAccepted)), "serves");
+    put_at(sites, 1, "k", "new");
+    ASSERT_LT(sites.world().now(), resumes);
+    const auto by_lease = sites.begin_get(0, "k", api::Consistency::kLease);
+    EXPECT_FALSE(sites.get(0, "k").status.ok());
+    sites.until([&] { return by_lease->has_value(); });
+    EXPECT_FALSE(by_lease->value().status.ok());
+    EXPECT_FALSE(sites.put(0, "k", "stale").ok());
+  }
+}
+
+TEST(Failover, an_old_primary_that_meets_a_survivor_refuses_all_for_good) {
+  Sites sites(1, {.voters = 3});
+  sites.split();
+  ASSERT_EQ(outcome(sites.fail_over({3}, Loss::kAccepted)), "serves");
+  put_at(sites, 0, "k", "old");
+  put_at(sites, 3, "k", "new");
+  sites.restart(3);
+  sites.reconnect();
+  sites.pass(Millis(5'000));
+  sites.crash(3);
+  sites.restart(0);
+  for (const size_t i : sites.first_site()) {
+    EXPECT_THAT(sites.get(i, "k", api::Consistency::kStale).status.message(), HasSubstr("later timeline"));
+    EXPECT_THAT(sites.put(i, "k", "older").message(), HasSubstr("later timeline"));
+  }
+  sites.restart(3);
+  sites.pass(Millis(1'000));
+  EXPECT_EQ(sites.get(3, "k").value, "new");
+}
+
+TEST(Failover, P08_fence_counts_from_sending_and_survives_restart) {
+  Sites sites(1, {.fence_after_ms = 4'000});
+  Ledger ledger(sites, {0}, Millis(10));
+  sites.world().slow_link(sites.host_id(1), sites.host_id(0), Millis(400));
+  sites.pass(Millis(2'000));
+  ASSERT_EQ(ledger.first_error(), "");
+  const MonoTime cut_at = sites.world().now();
+  sites.world().cut(sites.host_id(0), sites.host_id(1));
+  sites.pass(Millis(5'000));
+  EXPECT_GT(ledger.last_success(), cut_at + Millis(3'500));
+  EXPECT_THAT(api::resp_error(sites.put(0, "k", "v")), HasSubstr("NOREPLICAS"));
+  sites.restart(0);
+  sites.pass(Millis(2'000));
+  EXPECT_LT(ledger.last_success(), cut_at + Millis(4'010));
+}
+
+TEST(Failover, waits_out_the_fence) {
+  Sites sites(1, {.voters = 3, .groups = 2, .fence_after_ms = 4'000});
+  sites.loop(sites.leader()).set_drift(-1'000);
+  Ledger ledger(sites, sites.first_site(), Millis(10));
+  sites.split();
+  EXPECT_THAT(outcome(sites.fail_over({3})), HasSubstr("--accept-loss"));
+  const Result<RecoveryReport> report = sites.fail_over({3}, Loss::kAccepted);
+  ASSERT_EQ(outcome(report), "serves");
+  EXPECT_EQ(verdict_of(*report), Verdict::kFenced);
+  EXPECT_GT(ledger.judge(*report, 3).size(), 100U);
+}
+
+TEST(Failover, P09_promotion_applies_the_whole_synced_log) {
+  for (const bool restarts : {false, true}) {
+    Sites sites(1, {.mode = kSemi, .round_trip = Millis(40)});
+    const api::Position written = put_at(sites, 0, "k", "v");
+    sites.split();
+    sites.lose_first_site();
+    ASSERT_LT(sites.replica(1).core().commit_index(), written.index);
+    if (restarts) sites.restart(1);
+    const Result<RecoveryReport> report = sites.fail_over({1});
+    ASSERT_EQ(outcome(report), "serves");
+    EXPECT_EQ(sites.get(1, "k", api::Consistency::kStale).value, "v");
+    EXPECT_EQ(read(sites, 1, "k", {.after = {written}}), "v");
+  }
+}
+
+TEST(Failover, P10_promotion_during_the_first_snapshot_is_refused) {
+  Sites sites(1, {.standbys = 0});
+  put_at(sites, 0, "k", "v");
+  sites.network().set_tap(drop_data_snapshots);
+  sites.add(api::NodeRole::kStandby);
+  sites.pass(Millis(2'000));
+  EXPECT_THAT(sites.begin_switchover(0, {1}).status.message(), HasSubstr("first sync"));
+  EXPECT_EQ(sites.get(1, "k", api::Consistency::kStale).value, "v");
+  sites.lose_first_site();
+  EXPECT_THAT(outcome(sites.fail_over({1}, Loss::kAccepted)), HasSubstr("first sync"));
+  EXPECT_FALSE(sites.fs(1).exists("/data/recovery").value());
+  sites.network().set_tap(nullptr);
+  sites.restart(0);
+  sites.wait_in_step();
+  EXPECT_EQ(sites.get(1, "k").value, "v");
+}
+
+TEST(Failover, P11_two_standbys_promoted_apart_never_merge) {
+  Sites sites(1, {.standbys = 2, .mode = kFull});
+  sites.lose_first_site();
+  sites.isolate(2);
+  for (const size_t i : {1U, 2U}) {
+    ASSERT_EQ(outcome(sites.fail_over({i})), "serves");
+    put_at(sites, i, "side", std::to_string(i));
+  }
+  sites.reconnect();
+  for (const size_t i : {1U, 2U, 1U}) sites.restart(i), sites.pass(Millis(3'000));
+  for (const size_t i : {1U, 2U}) {
+    EXPECT_EQ(sites.get(i, "side").value, std::to_string(i));
+    EXPECT_EQ(raft::to_string(sites.replica(i).core().membership()), fmt::format("voters={}", i + 1));
+  }
+  EXPECT_THAT(outcome(sites.fail_over({1, 2}, Loss::kAccepted)), HasSubstr("for good"));
+}
+
+TEST(Failover, P12_kept_and_lost_cover_every_acknowledged_write) {
+  Sites sites(1, {.groups = 3, .round_trip = Millis(150)});
+  Ledger ledger(sites, {0});
+  sites.pass(Millis(500));
+  sites.split();
+  const Result<RecoveryReport> report = sites.fail_over({1}, Loss::kAccepted);
+  ASSERT_EQ(outcome(report), "serves");
+  const std::vector<std::string> lost = ledger.judge(*report, 1);
+  ASSERT_THAT(lost, ::testing::SizeIs(::testing::AllOf(::testing::Gt(10), ::testing::Lt(ledger.acknowledged() - 10))));
+  std::string after_forks;
+  for (const auto& [id, fate] : report->groups) {
+    node::Replica& old = sites.replica(0, id);
+    for (Index at = fate.fork.last.index + 1; at <= old.core().commit_index(); at = at + 1) {
+      after_forks += old.read_entries(at, at, SIZE_MAX).value().front().data.view();
+    }
+  }
+  for (const std::string& key : lost) EXPECT_THAT(after_forks, HasSubstr(key));
+}
+
+TEST(Failover, is_killed_at_every_step) {
+  for (size_t changes = 1; !HasFailure(); ++changes) {
+    SCOPED_TRACE(changes);
+    Sites sites(changes, {.standbys = 2, .groups = 2, .mode = kSemi});
+    Ledger ledger(sites, {0}, Millis(20));
+    sites.pass(Millis(200));
+    sites.split();
+    if (sites.fail_over({2}, Loss::kRefused, changes).ok()) return;
+    sites.restart(1 + changes % 2);
+    const Result<RecoveryReport> report = sites.fail_over({2});
+    ASSERT_EQ(outcome(report), "serves");
+    EXPECT_THAT(ledger.judge(*report, 2), IsEmpty());
+    sites.lose_first_site();
+    sites.expect_voters({2});
+    EXPECT_EQ(raft::to_string(sites.replica(2).core().membership()), "voters=3 learners=2 semi=2");
+  }
+}
+
+TEST(Failover, the_old_machine_comes_back_as_a_standby_and_takes_over) {
+  Sites sites(1, {.groups = 2, .mode = kSemi});
+  put_at(sites, 0, "k", "v");
+  sites.lose_first_site();
+  ASSERT_EQ(outcome(sites.fail_over({1})), "serves");
+  const api::AddNode again{.name = "n1", .peer_address = sites.address(0).to_string(), .role = api::NodeRole::kStandby};
+  ASSERT_EQ(sites.change(1, again).status.to_string(), "ok");
+  const size_t back = sites.add_host("n1", sites.address(0));
+  const node::JoinTicket ticket = sites.ticket_for(1, "n1");
+  ASSERT_EQ(sites.start(back, &ticket).to_string(), "ok");
+  sites.wait_in_step();
+  ASSERT_EQ(sites.begin_switchover(1, {back}).status.to_string(), "ok");
+  sites.expect_voters({back});
+  EXPECT_EQ(sites.get(back, "k").value, "v");
+}
+
+// At a stage of a move, the standby stops hearing one group. Returns false if the move has no such stage.
+bool fail_over_in_a_move(ReplicationMode mode, size_t stage, GroupId lagging) {
+  Sites sites(stage, {.groups = 2, .mode = mode});
+  Ledger old_keys(sites, {0}, Millis(1));
+  sites.pass(Millis(60));
+  old_keys.rest();
+  sites.wait_in_step();
+  Ledger new_keys(sites, {0}, Millis(3), "new");
+  const ShardId shard = shards_of(sites, 0, kOne).front();
+  const uint64_t plan = begin_move(sites, shard, kTwo);
+  const auto seen = [&] {
+    return std::tuple(owner_of(sites, 0, shard), state_at(sites, 0, kOne, shard), state_at(sites, 0, kTwo, shard),
+                      sites.plan_state(0, plan));
+  };
+  for (size_t passed = 0; passed < stage; ++passed) {
+    if (sites.plan_state(0, plan) == ctrl::PlanState::kDone) return false;
+    sites.until([&, before = seen()] { return seen() != before; });
+  }
+  if (lagging != kNoGroup) {
+    sites.network().set_tap([&](Passing& passing) { return keep_out(passing, lagging, NodeId(2)); });
+    sites.pass(Millis(1'500));
+  }
+  sites.lose_first_site();
+  sites.network().set_tap(nullptr);
+  const Result<RecoveryReport> report = sites.fail_over({1}, Loss::kAccepted);
+  EXPECT_EQ(outcome(report), "serves");
+  if (!report.ok()) return true;
+  sites.expect_voters({1});
+  old_keys.expect_all(1);
+  if (mode != kAsync) new_keys.expect_all(1);
+  return true;
+}
+
+TEST(Failover, P14_failover_during_a_move_loses_no_old_key) {
+  for (const ReplicationMode mode : {kSemi, kAsync}) {
+    for (const GroupId lagging : {kNoGroup, kControlGroup, kOne, kTwo}) {
+      for (size_t stage = 0;; ++stage) {
+        SCOPED_TRACE(fmt::format("{}, stage {}, group {} lags", to_string(mode), stage, lagging));
+        if (!fail_over_in_a_move(mode, stage, lagging)) break;
+      }
+    }
+  }
+}
+
+// The primary does not sync its log, and loses writes with its power. Its new entries have the same indexes.
+TEST(Failover, P15_unsynced_primary_restarts_behind_its_standby) {
+  for (const ReplicationMode mode : {kAsync, kSemi}) {
+    SCOPED_TRACE(to_string(mode));
+    Sites sites(1, {.mode = mode, .adjust = [](size_t i, node::NodeOptions& options) {
+                      if (i == 0) options.fsync = node::FsyncMode::kEverySecond;
+                    }});
+    sites.pass(Millis(3'000));
+    Ledger before(sites, {0});
+    sites.pass(Millis(200));
+    before.rest();
+    sites.wait_in_step();
+    sites.restart(0);
+    ASSERT_LT(sites.replica(0).core().last_index(), sites.applied(1));
+    Ledger after(sites, {0}, Millis(5), "after");
+    sites.pass(Millis(3'000));
+    EXPECT_LE(after.acknowledged(), mode == kSemi ? 0U : 10U);
+    EXPECT_THAT(sites.replica(0).halt_reason().message(), HasSubstr("promote --force"));
+    sites.lose_first_site();
+    ASSERT_EQ(outcome(sites.fail_over({1}, Loss::kAccepted)), "serves");
+    before.expect_all(1);
+  }
+}
+
+TEST(Failover, P16_lost_position_fails_when_its_index_is_reused) {
+  Sites sites(1, {});
+  const api::Position kept = put_at(sites, 0, "k", "kept");
+  sites.wait_in_step();
+  sites.split();
+  const api::Position lost = put_at(sites, 0, "k", "lost");
+  ASSERT_EQ(outcome(sites.fail_over({1}, Loss::kAccepted)), "serves");
+  const api::Position later = put_at(sites, 1, "k", "later");
+  ASSERT_GE(later.index, lost.index);
+  EXPECT_THAT(read(sites, 1, "k", {.after = {lost}}), HasSubstr("was lost in a failover"));
+  EXPECT_EQ(read(sites, 1, "k", {.after = {kept}}), "later");
+  EXPECT_EQ(read(sites, 1, "k", {.after = {later}}), "later");
+  EXPECT_THAT(read(sites, 0, "k", {.after = {later}}), HasSubstr("later timeline"));
+}
+
+// --- By chance -------------------------------------------------------------------------------------------------------
+
+Micros draw_time(Rng& rng, uint64_t millis_max) { return Micros(static_cast<int64_t>(rng.below(millis_max * 1000))); }
+
+api::SetMode draw_mode(Rng& rng) {
+  const uint64_t kind = rng.below(4);
+  return {.mode = kind == 0 ? kSemi : kind == 1 ? kFull : kAsync, .fence_after_ms = kind == 2 ? 3'000U : 0U};
+}
+
+void disturb(Sites& sites) {
+  Rng& rng = sites.world().rng();
+  const size_t victim = rng.below(sites.size());
+  switch (rng.below(5)) {
+    case 0:
+      return sites.restart(victim);
+    case 1:
+      return sites.isolate(victim);
+    case 2:
+      return sites.reconnect();
+    case 3:
+      return void(sites.begin_change(victim, draw_mode(rng)));
+    default:
+      return sites.world().reset_connections(sites.host_id(victim), sites.host_id(rng.below(sites.size())));
+  }
+}
+
+// Returns the verdict of the data group.
+Verdict fail_over_by_chance(uint64_t seed) {
+  Rng rng(seed);
+  const api::SetMode mode = draw_mode(rng);
+  Sites sites(seed, {.voters = rng.chance(0.5) ? 1U : 3U,
+                     .standbys = static_cast<uint32_t>(rng.between(1, 3)),
+                     .groups = static_cast<uint32_t>(rng.between(1, 3)),
+                     .mode = mode.mode,
+                     .fence_after_ms = mode.fence_after_ms,
+                     .round_trip = rng.chance(0.3) ? Micros(0) : draw_time(rng, 200),
+                     .adjust = [snapshots = rng.chance(0.3)](size_t, node::NodeOptions& options) {
+                       if (snapshots) options.snapshot_log_bytes = 4_KiB;
+                     }});
+  Ledger ledger(sites, sites.first_site(), Millis(4) + draw_time(rng, 20));
+  for (uint64_t left = rng.below(5); left > 0; --left) sites.pass(draw_time(rng, 700)), disturb(sites);
+  sites.pass(draw_time(rng, 700));
+  sites.reconnect();
+  sites.split();
+  if (rng.chance(0.5)) sites.lose_first_site();
+  std::vector<size_t> promoted;
+  for (const size_t i : sites.second_site()) {
+    if (promoted.empty() || rng.chance(0.3)) {
+      promoted.push_back(i);
+    } else if (rng.chance(0.3)) {
+      sites.isolate(i);
+    }
+    if (rng.chance(0.2)) sites.restart(i);
+  }
+  const Result<RecoveryReport> report = sites.fail_over(promoted, Loss::kAccepted);
+  EXPECT_EQ(outcome(report), "serves");
+  if (!report.ok()) return {};
+  ledger.judge(*report, promoted.front());
+  for (const NodeId lost : report->lost) {
+    if (sites.up(lost.value() - 1)) sites.crash(lost.value() - 1);
+  }
+  sites.expect_voters(promoted);
+  put_at(sites, promoted.back(), "after", "v");
+  return verdict_of(*report);
+}
+
+// --gtest_random_seed=N runs the Nth set of seeds.
+void for_seeds(uint64_t count, const std::function<void(uint64_t)>& run) {
+  const uint64_t first = static_cast<uint64_t>(GTEST_FLAG_GET(random_seed)) * count;
+  for (uint64_t seed = first; seed < first + count && !::testing::Test::HasFailure(); ++seed) {
+    SCOPED_TRACE(fmt::format("seed {}", seed));
+    run(seed);
+  }
+}
+
+TEST(Failover, every_verdict_is_true_for_what_the_clients_saw) {
+  std::map<Verdict, size_t> verdicts;
+  for_seeds(60, [&](uint64_t seed) { ++verdicts[fail_over_by_chance(seed)]; });
+  for (const Verdict each : {Verdict::kNoLoss, Verdict::kFenced, Verdict::kUnfenced}) EXPECT_GT(verdicts[each], 0U);
+}
+
+TEST(Failover, async_serves_all_old_keys_whenever_it_meets_moves) {
+  for_seeds(30, [](uint64_t seed) {
+    Rng rng(seed);
+    Sites sites(seed, {.voters = rng.chance(0.5) ? 1U : 3U, .groups = 3, .round_trip = draw_time(rng, 200)});
+    Ledger old_keys(sites, {0}, Millis(1));
+    sites.pass(Millis(60));
+    old_keys.rest();
+    sites.wait_in_step();
+    Ledger new_keys(sites, sites.first_site(), Millis(3), "new");
+    ASSERT_EQ(sites.change(0, api::RemoveGroup{kOne}).status.to_string(), "ok");
+    sites.pass(draw_time(rng, 2'000));
+    sites.split();
+    sites.pass(draw_time(rng, 200));
+    sites.lose_first_site();
+    const size_t standby = sites.second_site().front();
+    ASSERT_EQ(outcome(sites.fail_over({standby}, Loss::kAccepted)), "serves");
+    sites.expect_voters({standby});
+    old_keys.expect_all(standby);
+  });
+}
+
+}  // namespace
+}  // namespace flux::sim
