@@ -119,7 +119,7 @@ Result<std::vector<Task>> replica_changes(Config& planned, const State& state, G
   }
   std::set<NodeId> staying = group.voters;
   for (size_t i = 0; i < surplus; ++i) {
-    // Without sites all are equally crowded, and the first one leaves.
+    // Without sites all have the same crowding, and the first one leaves.
     const auto next = std::ranges::max_element(leaving, {}, [&](NodeId node) {
       return std::pair(rules > kVersion0 && silent.contains(node), crowding_of(state.topology, node, staying));
     });

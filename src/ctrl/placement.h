@@ -56,10 +56,10 @@ Crowding crowding_of(const api::Topology& topology, NodeId node, const std::set<
 // The voters of the group and the learners that will become voters, without `leaving`.
 std::set<NodeId> future_voters(const api::Topology& topology, const Group& group, NodeId leaving = kNobody);
 
-// Chooses up to `count` active nodes with the role of voters, none from `exclude` or `silent`: the least crowded by
-// each other and by `beside` first, then those with the fewest replicas per core. Nodes that have never run are chosen
-// only if the others are too few. Before the first keyspace exists this makes no difference: the nodes of a new cluster
-// announce themselves in any order.
+// Chooses up to `count` active nodes with the role of voters, none from `exclude` or `silent`: those with the least
+// crowding by each other and by `beside` first, then those with the fewest replicas per core. Nodes that have never run
+// are chosen only if the others are too few. Before the first keyspace exists this makes no difference: the nodes of a
+// new cluster announce themselves in any order.
 std::vector<NodeId> choose_nodes(const Config& config, size_t count, const std::set<NodeId>& exclude,
                                  const std::set<NodeId>& silent, const api::Topology& topology,
                                  std::set<NodeId> beside);

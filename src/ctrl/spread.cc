@@ -129,7 +129,7 @@ class Spread {
     std::erase(open_, &group);
   }
 
-  // The least crowded node that could take the place of a voter, and of those the emptiest.
+  // Of the nodes that could take the place of a voter, the emptiest one with the least crowding.
   const Place* best_instead(const Group& group, NodeId leaving) const {
     const Place* best = nullptr;
     for (const auto& [id, place] : places_) {

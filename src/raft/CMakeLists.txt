@@ -1,6 +1,6 @@
 flux_library(raft
   SOURCES
-    config_change.cc core.cc distances.cc election.cc idle.cc invariants.cc log.cc log_marks.cc membership.cc message.cc message_codec.cc
+    config_change.cc core.cc election.cc idle.cc invariants.cc log.cc log_marks.cc long_links.cc membership.cc message.cc message_codec.cc
     on_append.cc on_append_result.cc on_heartbeat.cc on_vote.cc options.cc progress.cc quorum.cc read_index.cc
     receive.cc replication.cc restore.cc snapshot.cc standbys.cc transfer.cc
   DEPS base)

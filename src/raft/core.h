@@ -252,7 +252,7 @@ class Core {
   void note_round_for_fence();
   void extend_fence(NodeId from, uint64_t round);
   void flush_learner(NodeId to, Progress& peer);
-  // distances.cc
+  // long_links.cc
   // The round trip to the farthest voter other than `gone`.
   Micros voters_round_trip(NodeId gone) const;
   // How long this replica lets other voters campaign first.
