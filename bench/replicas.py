@@ -28,8 +28,8 @@ MIB = 1 << 20
 
 
 def show(what: str, ratios: Sequence[float], goal: str, more: str = "") -> None:
-    print(f"  {what:50} {statistics.median(ratios):5.2f}  ({min(ratios):.2f} to {max(ratios):.2f})  goal {goal:8} {more}",
-          flush=True)
+    spread = f"({min(ratios):.2f} to {max(ratios):.2f})"
+    print(f"  {what:54} {statistics.median(ratios):5.2f}  {spread}  goal {goal:8} {more}", flush=True)
 
 
 def quantile(values: Sequence[float], share: float) -> float:
@@ -85,7 +85,7 @@ class Sites(contextlib.ExitStack):
         def applied(of: Any) -> dict[int, int]:
             return {group["id"]: group["applied_index"] for group in (of.status() or {}).get("groups", [])}
         wanted = applied(self.first)
-        wait_for("the copy", lambda: (has := applied(node)) and all(has.get(g, -1) >= i for g, i in wanted.items()), 300)
+        wait_for("the copy", lambda: (has := applied(node)) and all(has.get(g, -1) >= wanted[g] for g in wanted), 300)
 
     def add_standby(self, mode: str = "async") -> Any:
         node = self.join("standby")
@@ -150,7 +150,8 @@ def measure_modes(rtt: float, arguments: argparse.Namespace) -> None:
     costs, rates, latencies, lags, absolute, units = zip(*rounds)
     show("async: SETs per CPU second, against no standby", costs, ">= 0.85")
     show("semi: SETs, against Redis with WAIT 1", rates, ">= 1", f"{statistics.median(absolute):.0f} SETs/s")
-    show("semi: latency, in round trips and syncs", latencies, "<= 1.15", f"one is {statistics.median(units) * 1e3:.2f} ms")
+    show("semi: latency, in round trips and syncs", latencies, "<= 1.15",
+         f"one is {statistics.median(units) * 1e3:.2f} ms")
     show("async: p99 of the lag, likewise", lags, "<= 2")
 
 
@@ -241,7 +242,8 @@ def measure_pauses(rtt: float, arguments: argparse.Namespace) -> None:
     with Sites(rtt) as sites:
         names = [sites.add_standby().name, sites.first.name]
         for turn in range(arguments.rounds * 3):
-            switches.append(longest_pause(sites.first, lambda: sites.ctl("promote", names[turn % 2], "--yes", "--wait")))
+            name = names[turn % 2]
+            switches.append(longest_pause(sites.first, lambda: sites.ctl("promote", name, "--yes", "--wait")))
     for name, pauses in (("after SIGKILL", kills), ("in a switchover", switches)):
         show(f"p90 of the pause {name}, in RTT + 10 ms", [quantile(pauses, 0.9) / (rtt + 0.01)], "<= 8",
              f"median {statistics.median(pauses):.3f} s, worst {max(pauses):.3f} s")
@@ -259,7 +261,8 @@ def failover_seconds(rtt: float, mib: int) -> float:
         def promote() -> None:
             sites.ctl("promote", standby.name, "--force", "--yes")
             redis.Redis(port=standby.resp).set("probe", "x")
-        return seconds_of(promote)
+        seconds = seconds_of(promote)
+    return seconds
 
 
 def measure_failover(rtt: float, arguments: argparse.Namespace) -> None:

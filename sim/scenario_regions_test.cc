@@ -80,7 +80,7 @@ TEST(Regions, P18_cut_off_reader_refuses_bounded_reads) {
 // --- Zones -----------------------------------------------------------------------------------------------------------
 
 // Each letter is the zone of a node.
-Nodes::Adjust in_zones(std::string zones, uint32_t groups) {
+Nodes::Adjust in_zones(const std::string& zones, uint32_t groups) {
   return [=](size_t i, node::NodeOptions& options) {
     with(groups, 3, groups)(i, options);
     options.site = {.region = "east", .zone = zones.substr(i, 1)};

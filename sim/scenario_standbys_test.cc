@@ -146,7 +146,8 @@ TEST(Switchover, no_request_fails_there_and_back) {
     for (const Layout& mode :
          {Layout{}, Layout{.mode = kSemi}, Layout{.mode = kFull}, Layout{.fence_after_ms = 2'000}}) {
       SCOPED_TRACE(fmt::format("{} nodes on each site, {}/{}", size, to_string(mode.mode), mode.fence_after_ms));
-      Sites sites(++seed, {.voters = size,
+      ++seed;
+      Sites sites(seed, {.voters = size,
                            .standbys = size,
                            .groups = 2,
                            .mode = mode.mode,

@@ -10,7 +10,7 @@ using enum ReplicationMode;
 
 // Node 1 is the only voter. Nodes 2 and 3 are standbys, and node 4 is another learner.
 class CommitRules : public ::testing::Test {
- protected:
+ public:
   CommitRules() {
     cluster_.options.leader_lease = true;
     cluster_.options.clock_drift_ppm_max = 1000;

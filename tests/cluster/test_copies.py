@@ -1,19 +1,18 @@
 """What one request can ask of replicas: WAIT, a durability, and reads that stay at the node that is asked."""
+import http.client
 import socket
 import threading
 
+import grpc
 import redis
 
-from cluster import Cluster, Node, wait_for
+from cluster import Cluster, wait_for
 from gateway import Gateway
+from test_grpc import Stub, common
 
 
 def join(cluster, name, role, *flags):
-    node = Node(cluster, name)
-    cluster.ctl("node", "add", f"{name}=127.0.0.1:{node.peer}", "--role", role)
-    node.founds = False
-    node.extra = ["--join", f"127.0.0.1:{cluster.nodes[0].peer}", *flags]
-    cluster.nodes.append(node.start())
+    node = cluster.join(name, role, flags)
     wait_for(f"readiness of {name}", node.ready)
     return node
 
@@ -123,3 +122,37 @@ def test_a_reader_serves_sessions_of_several_groups_without_the_leader():
             assert near.mget(keys) == ["new"] * 20
         assert [client.get(key) for key in keys] == ["new"] * 20
         assert client.execute_command("CLIENT", "SERVED").startswith("session")
+
+
+def test_positions_of_http_and_grpc_tell_of_a_lost_write():
+    def web(node, method, headers):
+        connection = http.client.HTTPConnection("127.0.0.1", node.http, timeout=20)
+        connection.request(method, "/kv/k", "v" if method == "PUT" else None, headers)
+        response = connection.getresponse()
+        return response.status, response.getheader("Flux-Position")
+
+    def status_of(node, name, **fields):
+        try:
+            Stub(node).kv(name, key=b"k", **fields)
+        except grpc.RpcError as error:
+            return error.code()
+        return grpc.StatusCode.OK
+
+    def get_after(position):
+        return status_of(standby, "Get", consistency=common.Consistency(level=common.LEVEL_SESSION, after=[position]))
+    with Cluster(1) as cluster:
+        primary = cluster.nodes[0]
+        assert web(primary, "PUT", {})[1].count(":") == 1
+        assert status_of(primary, "Put", durability=common.DURABILITY_SEMI) == grpc.StatusCode.UNAVAILABLE
+        standby = join(cluster, "n2", "standby")
+        cluster.ctl("replication", "status", "--wait")
+        kept = Stub(primary).kv("Put", key=b"k", durability=common.DURABILITY_SEMI).position
+        kept_text = web(primary, "PUT", {"Flux-Durability": "full"})[1]
+        standby.kill()
+        lost, lost_text = Stub(primary).kv("Put", key=b"k").position, web(primary, "PUT", {})[1]
+        primary.kill()
+        wait_for("the standby", standby.start().status)
+        cluster.ctl("promote", "n2", "--force", "--accept-loss", "--yes")
+        assert (get_after(kept), get_after(lost)) == (grpc.StatusCode.OK, grpc.StatusCode.DATA_LOSS)
+        answers = [web(standby, "GET", {"Flux-Consistency": f"session={text}"})[0] for text in (kept_text, lost_text)]
+        assert answers == [200, 410]

@@ -97,7 +97,7 @@ def test_two_of_five_survive_and_the_majority_returns():
                 node.start()
             for node in lost:
                 wait_for("the notice", lambda n=node: f"serves timeline {report['timeline']}" in n.log.read_text())
-                wait_for("the refusal", lambda n=node: "gone on without this node" in http("PUT", n.http, "/kv/side")[1])
+                wait_for("the refusal", lambda n=node: "gone on without" in http("PUT", n.http, "/kv/side")[1])
                 assert not node.ready()
             cluster.ctl("recover", "--keep", "n1,n2,n3,n4,n5", "--yes", ok=False)
             for node in survivors:

@@ -111,7 +111,7 @@ class NoDoor final : public DoorView {
 };
 
 class SessionTest : public ::testing::Test {
- protected:
+ public:
   SessionTest() : session(new Session(context, std::make_unique<TestStream>(stream), 1, [] {})) {}
   ~SessionTest() override {
     if (stream.handler != nullptr) stream.handler->on_closed(dummy, Status());
