@@ -42,6 +42,25 @@ TEST(Regions, P17_session_follows_a_moved_shard) {
   }
 }
 
+// The reader's map is right again, while its replica has missed both moves and still has the old value.
+TEST(Regions, session_follows_a_shard_that_has_moved_away_and_back) {
+  Sites sites(1, {.standbys = 0, .groups = 2});
+  const size_t reader = sites.add(api::NodeRole::kReader);
+  const std::string key = key_of(sites, kOne);
+  put_at(sites, 0, key, "old");
+  sites.wait_in_step();
+  sites.network().set_tap([&](Passing& passing) { return keep_out(passing, kOne, sites.id(reader)); });
+  const std::vector<ShardId> shards = shards_of(sites, 0, kOne);
+  for (const ShardId shard : shards) sites.wait_plan_done(0, begin_move(sites, shard, kTwo));
+  const api::Position written = put_at(sites, 0, key, "new");
+  ASSERT_EQ(written.group, kTwo);
+  for (const ShardId shard : shards) sites.wait_plan_done(0, begin_move(sites, shard, kOne));
+  sites.pass(Millis(500));
+  EXPECT_NE(read(sites, reader, key, {.after = {written}}), "old");
+  sites.network().set_tap(nullptr);
+  EXPECT_EQ(read(sites, reader, key, {.after = {written}}), "new");
+}
+
 TEST(Regions, session_reads_stay_local_after_writes_to_several_groups) {
   Sites sites(1, {.standbys = 0, .groups = 2, .round_trip = kFar});
   const size_t reader = sites.add(api::NodeRole::kReader);

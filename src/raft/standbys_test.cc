@@ -101,11 +101,31 @@ TEST_F(CommitRules, a_fence_closes_after_its_time_and_opens_with_an_answer) {
   EXPECT_TRUE(commits() && confirms());
 }
 
+// The replica asks again just before it serves a read, and then only the lease stands in the way.
+TEST_F(CommitRules, a_closed_fence_ends_the_lease) {
+  set(kAsync, Millis(2'000));
+  cluster_.isolate(2), cluster_.isolate(3);
+  cluster_.run(Millis(1'800));
+  EXPECT_TRUE(leader().lease_valid(cluster_.now));
+  cluster_.run(Millis(200));
+  EXPECT_FALSE(leader().lease_valid(cluster_.now));
+}
+
 TEST_F(CommitRules, a_fence_is_lifted_only_after_a_standby_has_seen_the_change) {
   set(kAsync, Millis(2'000));
   cluster_.isolate(2), cluster_.isolate(3);
   set(kAsync);
   EXPECT_FALSE(commits());
+}
+
+TEST_F(CommitRules, a_told_commit_counts_only_for_the_entry_of_its_term) {
+  cluster_.cut(2, 1);
+  cluster_.cut(3, 1);
+  set(kSemi);
+  const EntryId held{.index = cluster_.core(4).last_index(), .term = leader().term()};
+  ASSERT_LT(cluster_.core(4).commit_index(), held.index);
+  cluster_.step(4, Committed{.entry = {.index = held.index, .term = held.term + 1}});
+  EXPECT_LT(cluster_.core(4).commit_index(), held.index);
 }
 
 }  // namespace
