@@ -280,8 +280,8 @@ def main() -> None:
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS)
     parser.add_argument("--rtt", type=float, nargs="+", default=[0, 40, 150], help="round trips in milliseconds")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=3)
-    parser.add_argument("--mib", type=int, default=256, help="data that is copied")
+    parser.add_argument("--seconds", type=float, default=2)
+    parser.add_argument("--mib", type=int, default=128, help="data that is copied")
     arguments = parser.parse_args()
     for rtt in arguments.rtt:
         print(f"Round trip {rtt:g} ms", flush=True)

@@ -54,6 +54,16 @@ TEST(Failover, the_other_standby_brings_its_longer_log_and_stays_a_standby) {
   EXPECT_EQ(raft::to_string(sites.replica(1).core().membership()), "voters=2 learners=3,4 semi=3");
 }
 
+TEST(Failover, spreads_the_leaders_over_the_promoted_nodes) {
+  Sites sites(1, {.standbys = 3, .groups = 3, .mode = kSemi});
+  sites.lose_first_site();
+  ASSERT_EQ(outcome(sites.fail_over({1, 2, 3})), "serves");
+  sites.expect_voters({1, 2, 3});
+  std::set<NodeId> leaders;
+  for (const auto& [id, group] : sites.cluster_state(1)->config->groups) leaders.insert(group.leader);
+  EXPECT_EQ(leaders.size(), 3U);
+}
+
 // The standby n2 is cut off after it has got `seen` memberships of the data group, and is promoted alone.
 Verdict miss_a_change(Sites& sites, size_t seen, const std::function<void()>& change) {
   Ledger ledger(sites, {0}, Millis(10));

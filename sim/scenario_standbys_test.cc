@@ -148,11 +148,11 @@ TEST(Switchover, no_request_fails_there_and_back) {
       SCOPED_TRACE(fmt::format("{} nodes on each site, {}/{}", size, to_string(mode.mode), mode.fence_after_ms));
       ++seed;
       Sites sites(seed, {.voters = size,
-                           .standbys = size,
-                           .groups = 2,
-                           .mode = mode.mode,
-                           .fence_after_ms = mode.fence_after_ms,
-                           .round_trip = Millis(seed % 2 * 40)});
+                         .standbys = size,
+                         .groups = 2,
+                         .mode = mode.mode,
+                         .fence_after_ms = mode.fence_after_ms,
+                         .round_trip = Millis(seed % 2 * 40)});
       Ledger ledger(sites, {0, size});
       for (const std::vector<size_t>& promoted : {sites.second_site(), sites.first_site()}) {
         const api::ClusterReply reply = sites.begin_switchover(0, promoted);
@@ -168,6 +168,18 @@ TEST(Switchover, no_request_fails_there_and_back) {
       ledger.expect_all(size);
     }
   }
+}
+
+TEST(Switchover, waits_for_a_standby_that_has_just_fallen_silent) {
+  Sites sites(1, {.groups = 2});
+  sites.isolate(1);
+  const api::ClusterReply reply = sites.begin_switchover(0, {1});
+  ASSERT_EQ(reply.status.to_string(), "ok");
+  sites.pass(Millis(3'000));
+  const api::Position position = put_at(sites, 0, "key", "value");
+  EXPECT_NE(position.index, Index());
+  sites.reconnect();
+  sites.expect_voters({1});
 }
 
 // Changes with each step of a switchover: with the plan, and with the membership of any group on the first nodes of

@@ -1,4 +1,5 @@
 #include "api/copies.h"
+#include "api/errors.h"
 
 #include <algorithm>
 #include <memory>
@@ -30,20 +31,25 @@ class CopiesWait : public std::enable_shared_from_this<CopiesWait> {
               .consistency = Consistency::kSession,
               .after = {&position, 1},
               .deadline = has_end ? wanted_.deadline + kLastAnswerWait : MonoTime::infinite()},
-             [self = shared_from_this(), place](const ReadReply& reply) { self->on_reply(place, reply); });
+             [self = shared_from_this(), place, now](const ReadReply& reply) { self->on_reply(place, now, reply); });
   }
 
  private:
-  void on_reply(size_t place, const ReadReply& reply) {
+  void on_reply(size_t place, MonoTime asked_at, const ReadReply& reply) {
     const bool is_enough = reply.status.ok() && reply.items.size() == 1 && reply.items[0].found;
-    if (reply.status.ok() && !is_enough && now_() < wanted_.deadline) return ask(place);
+    const MonoTime now = now_();
+    // A quick refusal is final, or the questions would follow each other without a pause.
+    const auto may_change = [&] {
+      return reply.status.ok() || (is_outage(reply.status.code()) && now - asked_at >= kCopiesWaitMax);
+    };
+    if (!is_enough && now < wanted_.deadline && may_change()) return ask(place);
     // A group ends only after its shards have reached the standbys of their new groups.
     if (reply.status.code() != ErrorCode::kNotFound) {
       if (!reply.status.ok()) found_.status = reply.status;
-      found_.copies = has_count_ ? std::min(found_.copies, reply.count) : reply.count;
+      found_.copies = found_.has_count ? std::min(found_.copies, reply.count) : reply.count;
       found_.are_enough = found_.are_enough && is_enough;
       if (reply.items.size() == 1 && reply.items[0].key == kUnsyncedCopies) found_.are_synced = false;
-      has_count_ = true;
+      found_.has_count = true;
     }
     if (++answered_ == wanted_.positions.size()) done_(std::move(found_));
   }
@@ -52,8 +58,7 @@ class CopiesWait : public std::enable_shared_from_this<CopiesWait> {
   const CopiesWanted wanted_;
   const std::function<MonoTime()> now_;
   absl::AnyInvocable<void(CopiesFound)> done_;
-  CopiesFound found_{.status = {}, .copies = wanted_.copies, .are_enough = true};
-  bool has_count_ = false;
+  CopiesFound found_{.status = {}, .copies = 0, .are_enough = true};
   size_t answered_ = 0;
 };
 

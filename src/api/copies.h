@@ -9,7 +9,7 @@
 namespace flux::api {
 
 struct CopiesWanted {
-  std::vector<Position> positions;  // REQUIRES: not empty
+  std::vector<Position> positions;  // REQUIRES: not empty. One of group 0 stands for its whole log.
   uint32_t copies = 0;
   ReplicationMode durability = ReplicationMode::kAsync;
   MonoTime deadline;
@@ -20,6 +20,7 @@ struct CopiesFound {
   uint64_t copies = 0;  // the least over all positions
   bool are_enough = false;
   bool are_synced = true;  // see kUnsyncedCopies
+  bool has_count = false;  // false: all groups are gone, and their shards have reached the standbys of other groups
 };
 
 // Calls `done` once each position has as many copies as are wanted, or at the deadline. `now` tells the time of the

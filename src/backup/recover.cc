@@ -294,6 +294,10 @@ RecoveryReport Recovery::report() const {
     if (controller != nullptr && controller->applied >= controller->last.index) report.knows_cluster = true;
     for (const api::NodeRecord& record : survey.nodes) report.nodes.emplace(record.id, record);
   }
+  // A survivor that has restarted may not know yet that an earlier node of its name was removed.
+  std::erase_if(report.nodes, [&](const auto& each) {
+    return kept_.contains(each.second.name) && !connections_.contains(each.first);
+  });
   for (const auto& [id, record] : report.nodes) {
     if (!connections_.contains(id)) report.lost.insert(id);
   }

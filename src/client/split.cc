@@ -162,7 +162,7 @@ void WriteMerge::add(const WritePart& part, api::WriteReply reply) {
     return;
   }
   some_happened_ = true;
-  merged_.parts.push_back(reply.position);
+  merged_.parts.insert(merged_.parts.end(), reply.positions().begin(), reply.positions().end());
   merged_.position = std::max(merged_.position, reply.position,
                               [](const api::Position& a, const api::Position& b) { return a.version < b.version; });
   merged_.position.config = {};  // alone, it must not let other groups serve a read

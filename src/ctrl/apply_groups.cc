@@ -189,9 +189,11 @@ Status on(Transition& transition, const ReportGroup& command) {
   progress.entry = command.entry;
   if (same) return {};
   Group& changed = transition.draft().groups[command.group];
+  // A recovery leaves the groups with one voter, which is often the same for all.
+  const bool has_regrown = transition.state().upkeep.recoveries > 0 && command.voters.size() > changed.voters.size();
   changed.voters = command.voters;
   changed.learners = command.learners;
-  if (!changed.voters.contains(changed.leader)) {
+  if (has_regrown || !changed.voters.contains(changed.leader)) {
     changed.leader = choose_leader(transition.config(), changed.id, changed.voters);
   }
   end_steps(transition, StepPhase::kDone, [&](const Step& step) {

@@ -114,7 +114,8 @@ std::vector<Setting> server_settings() {
       {"read-consistency", "linearizable|lease",
        "How reads are confirmed; lease is faster and needs clocks that run at nearly the same rate", "linearizable"},
       {"default-consistency", "LEVEL",
-       "Consistency of RESP, HTTP and gRPC reads that name none: linearizable, lease, session, bounded=MILLISECONDS or "
+       "Consistency of RESP, HTTP and gRPC reads that name none: linearizable, lease, session (RESP only), "
+       "bounded=MILLISECONDS or "
        "stale; empty: as --read-consistency",
        ""},
       {"region", "NAME", "Region of this node; the replicas of a group are spread over regions first", ""},

@@ -29,6 +29,18 @@ Status no_route(const std::string& refusal) {
           "'fluxctl status'"};
 }
 
+// A new group may have the id of one that is gone.
+Status check_copies(const ClusterState& known, GroupId id, std::span<const api::Position> after) {
+  if (known.version < kVersion2) return {ErrorCode::kUnsupported, "the cluster has version 1"};
+  if (id == kControlGroup) return {};
+  const ctrl::Group* const group = known.config->group(id);
+  const auto is_older = [&](const api::Position& each) {
+    return each.config != ConfigNum() && each.config < group->born;
+  };
+  if (group != nullptr && group->alive() && std::ranges::none_of(after, is_older)) return {};
+  return {ErrorCode::kNotFound, "the group is gone"};
+}
+
 // Adds to the answer for all groups what one of them says, except for its keys.
 void merge(api::ReadReply& all, std::vector<api::Position>& positions, const api::ReadReply& part) {
   positions.insert(positions.end(), part.positions().begin(), part.positions().end());
@@ -78,9 +90,14 @@ Replica* Router::readable_replica(GroupId group) {
   return found != nullptr && found->has_state() ? found : nullptr;
 }
 
-bool Router::is_on_this_node(GroupId group) const { return worker_.cluster_state()->has_replica(group, self_); }
+bool Router::is_on_this_node(GroupId group) const {
+  return group == kControlGroup || worker_.cluster_state()->has_replica(group, self_);
+}
 
 NodeId Router::choose_peer(GroupId group) {
+  if (const Replica* const own = group == kControlGroup ? local_replica(group) : nullptr) {
+    return own->leads() ? kNobody : own->core().leader();
+  }
   const NodeId chosen = leader_cache_.choose(worker_.cluster_state()->config->group(group), self_, rng_);
   // If there is nobody to ask but this node, the next attempt may ask any voter.
   if (chosen == kNobody) leader_cache_.answered(group, kNobody, false);
@@ -380,11 +397,6 @@ void Router::route(WaitingRead read) {
   const api::ReadRequest request = read.view(read_keys_);
   if (is_dropped(request.keyspace)) return read.done({.status = dropped()});
   const auto keep = [&] { return std::make_shared<WaitingRead>(std::move(read)); };
-  const auto send_if_alive = [&](GroupId id) {
-    const ctrl::Group* const group = worker_.cluster_state()->config->group(id);
-    if (group != nullptr && group->alive()) return send(id, std::move(read));
-    answer_later(worker_.loop(), std::move(read.done), {ErrorCode::kNotFound, "the group is gone"});
-  };
   std::visit(Overloaded{
                  [&](const api::GetRequest& get) {
                    const GroupId single = client::single_group(map, request.keyspace, get);
@@ -401,11 +413,15 @@ void Router::route(WaitingRead read) {
                  },
                  [&](const api::CountRequest&) { count(request, read.deadline, std::move(read.done)); },
                  [&](const api::RandomKeyRequest&) { random_key(request, 0, read.deadline, std::move(read.done)); },
-                 [&](const api::FeedRequest& feed) { send_if_alive(feed.group); },
+                 [&](const api::FeedRequest& feed) {
+                   const ctrl::Group* const group = worker_.cluster_state()->config->group(feed.group);
+                   if (group != nullptr && group->alive()) return send(feed.group, std::move(read));
+                   answer_later(worker_.loop(), std::move(read.done), {ErrorCode::kNotFound, "the group is gone"});
+                 },
                  [&](const api::CopiesRequest& copies) {
-                   if (worker_.cluster_state()->version >= kVersion2) return send_if_alive(copies.group);
-                   answer_later(worker_.loop(), std::move(read.done),
-                                {ErrorCode::kUnsupported, "the cluster has version 1"});
+                   const Status status = check_copies(*worker_.cluster_state(), copies.group, request.after);
+                   status.ok() ? send(copies.group, std::move(read))
+                               : answer_later(worker_.loop(), std::move(read.done), status);
                  },
              },
              request.what);

@@ -167,7 +167,7 @@ Status Worker::why_closed() const {
   }
   if (!is_recovering()) return api::loading();
   if (!shared_.known_peers.stored_fence().is_open()) return {ErrorCode::kUnavailable, "the node is catching up"};
-  return {ErrorCode::kUnavailable, "a recovery has begun; repeat 'fluxctl recover' to end it"};
+  return {ErrorCode::kUnavailable, "a recovery has begun; repeat 'fluxctl recover' or 'promote' to end it"};
 }
 
 Replica* Worker::find(GroupId id) {

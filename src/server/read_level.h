@@ -19,9 +19,13 @@ struct ReadLevel {
 
   // kInvalidArgument says what is allowed.
   static Result<ReadLevel> parse(std::string_view text);
-  // This level, or `usual` if the client has named none. `usual` may be null.
+  // This level, or `usual` if the client has named none. `usual` may be null. A request without a connection has no
+  // session, so that level is not taken over.
   const ReadLevel& or_else(const ReadLevel* usual) const {
-    return consistency == api::Consistency::kDefault && usual != nullptr ? *usual : *this;
+    return consistency == api::Consistency::kDefault && usual != nullptr &&
+                   usual->consistency != api::Consistency::kSession
+               ? *usual
+               : *this;
   }
   // `request` then points into this object.
   void set_in(api::ReadRequest& request) const {

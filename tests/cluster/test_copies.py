@@ -60,10 +60,11 @@ def test_a_client_that_leaves_ends_its_wait():
     with Cluster(1, flags=["--fsync", "no"]) as cluster:
         client = connect(cluster.nodes[0].resp)
         assert client.execute_command("WAITAOF", 0, 0, 0) == [0, 0]
-        with socket.create_connection(("127.0.0.1", cluster.nodes[0].resp)) as waiting:
-            waiting.sendall(b"WAIT 1 0\r\n")
-            wait_for("the wait", lambda: "wait" in [each["cmd"] for each in client.client_list()])
-        wait_for("the end of the connection", lambda: len(client.client_list()) == 1)
+        for request in (b"WAIT 1 0\r\n", b"WAIT 1 3600000\r\nPING\r\n"):
+            with socket.create_connection(("127.0.0.1", cluster.nodes[0].resp)) as waiting:
+                waiting.sendall(request)
+                wait_for("the wait", lambda: "wait" in [each["cmd"] for each in client.client_list()])
+            wait_for("the end of the connection", lambda: len(client.client_list()) == 1)
 
 
 def test_a_durability_waits_for_the_standby_on_every_door():
@@ -86,9 +87,14 @@ def test_a_durability_waits_for_the_standby_on_every_door():
         wait_for("a standby that counts", lambda: put("full") == 204)
         for client in clients:
             assert client.set("k", "v") and client.eval("return redis.call('incr', KEYS[1])", 1, "n")
-            assert client.wait(1, 1) == 1
+            assert client.script_load("return 1") and client.wait(1, 1) == 1
+        at_standby = connect(standby.resp)
+        assert at_standby.execute_command("CLIENT", "DURABILITY", "full")
+        assert at_standby.execute_command("ACL", "SETUSER", "ann", "on") and at_standby.wait(1, 1) == 1
 
         standby.kill()
+        admin = connect(primary.resp)
+        assert admin.execute_command("ACL", "SETUSER", "ann", "off") and admin.wait(1, 50) == 0
         assert refusal(clients[0], "SET", "k", "alone").startswith("UNKNOWN")
         assert clients[0].get("k") == "alone", "only the reply waits"
         assert clients[0].execute_command("RESET") and clients[0].set("k", "v")

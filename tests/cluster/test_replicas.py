@@ -105,7 +105,7 @@ def test_P12_kept_and_lost_cover_every_acknowledged_write():
             lost = {command["key"] for line in lines for command in line["commands"]}
             assert not kept & lost and load.acknowledged <= kept | lost, (mode, load.acknowledged - kept - lost)
             assert len(kept | lost) <= len(load.acknowledged) + len(load.threads), mode
-            assert all(line["committed"] == (verdict == "unfenced") for line in lines), (mode, lines)
+            assert all(line["known_committed"] == (verdict == "unfenced") for line in lines), (mode, lines)
             if verdict == "no_loss":
                 assert load.acknowledged <= kept, mode
             if verdict == "unfenced":

@@ -100,7 +100,7 @@ Status print_later_keys(GroupId group, const OldState& state, WallMillis fork_ti
     if (!keyspace || wall_of(record.version) < fork_time) return {};
     json::object line{{"group", group.value()},
                       {"time", date_time_text(wall_of(record.version))},
-                      {"committed", true},
+                      {"known_committed", true},
                       {"keyspace", keyspace->id.value()},
                       {"key", api::key_text(api::decoded_key(encoded))},
                       {"version", std::to_string(record.version.value())}};
@@ -123,7 +123,7 @@ Result<uint64_t> print_requests(GroupId group, const Entry& entry, bool is_commi
                       {"index", entry.index.value()},
                       {"term", entry.term.value()},
                       {"time", date_time_text(wall_of(reader.stamp()))},
-                      {"committed", is_committed}};
+                      {"known_committed", is_committed}};
     if (!add_request_fields(line, request)) continue;
     fmt::print("{}\n", json::serialize(line));
     ++count;
@@ -164,7 +164,13 @@ Status print_lost_writes(const std::string& data_dir, const std::string& forks_p
   for (const auto& [group, fork] : forks) ends[group] = fork.last;
   FLUX_TRY(const OldLogs logs, read_old_logs(fs, data_dir, ends));
   for (const auto& [group, log] : logs.groups) {
-    if (group == kControlGroup) continue;
+    if (group == kControlGroup) {
+      const auto is_command = [](const auto& each) { return each.second.type == EntryType::kCommand; };
+      fmt::print(stderr,
+                 "Group 0: {} entries after the fork are not listed. They may change users, scripts or the cluster.\n",
+                 std::ranges::count_if(log.entries, is_command));
+      continue;
+    }
     if (!forks.contains(group)) {
       fmt::print(stderr, "Group {} is not listed: it kept its quorum, or the old primary created it later.\n", group);
       continue;

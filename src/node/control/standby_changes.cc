@@ -81,6 +81,18 @@ raft::ConfigChange switch_to(const std::set<NodeId>& voters, const raft::Members
   return change;
 }
 
+// A node that has just frozen still counts as caught up, and the exchange cannot be taken back. So group 0 is ready
+// last, and only when the next voters have acknowledged the reports of all other groups.
+bool has_fresh_answers(const ctrl::SwitchOver& action, const raft::Core& leader, const ClusterState& cluster_state,
+                       MonoTime now) {
+  const ctrl::Plan& plan = cluster_state.plans.at(action.plan);
+  const auto is_late = [&](const raft::PeerStatus& peer) {
+    return action.exchange.voters.contains(peer.id) && peer.match < cluster_state.at;
+  };
+  return plan.count(ctrl::StepPhase::kReady) + 1 >= plan.steps.size() &&
+         std::ranges::none_of(leader.peers(now), is_late);
+}
+
 void add_switchover(const ctrl::SwitchOver& action, const raft::Core& leader, const ClusterState& cluster_state,
                     MonoTime now, StandbyWork& work) {
   const std::set<NodeId>& voters = action.exchange.voters;
@@ -96,7 +108,7 @@ void add_switchover(const ctrl::SwitchOver& action, const raft::Core& leader, co
     if (!action.is_due) report.phase = ctrl::StepPhase::kCopying;
   } else if (action.is_due) {
     work.change = switch_to(voters, membership, ready);
-  } else {
+  } else if (action.exchange.group != kControlGroup || has_fresh_answers(action, leader, cluster_state, now)) {
     report.phase = ctrl::StepPhase::kReady;
   }
   if (report.phase != known.phase || report.reason != known.reason) work.report = std::move(report);

@@ -92,7 +92,8 @@ void Replica::look_at_watching() {
     if (read.copies() != nullptr && !leads()) {
       send_elsewhere(std::move(read));
     } else if (read.copies() != nullptr) {
-      const CopyCount count = count_copies(*core_, peers, after, *read.copies());
+      const CopyCount count =
+          count_copies(*core_, peers, id_ == kControlGroup ? core_->last_index() : after, *read.copies());
       if (!count.is_enough && now < read.watches_until) {
         reads_.add_watching(std::move(read));
         continue;

@@ -261,9 +261,11 @@ Status check_read(Principal& principal, const api::ReadRequest& request, std::st
           [&](const api::CountRequest&) { return principal.check({.command = id<"dbsize">()}); },
           [&](const api::RandomKeyRequest&) { return all(id<"randomkey">(), {}); },
           [&](const api::FeedRequest& feed) { return all(id<"flux.watch">(), feed.prefix); },
-          // A gateway has checked the right to WAIT, or to the write whose durability is awaited. The answer has no
-          // data.
-          [&](const api::CopiesRequest&) { return Status(); },
+          // A gateway also asks for the durability of a change of the scripts.
+          [&](const api::CopiesRequest&) {
+            return check_any(principal, {.command = id<"wait">()},
+                             {id<"waitaof">(), id<"script|load">(), id<"script|flush">()});
+          },
       },
       request.what);
 }

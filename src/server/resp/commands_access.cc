@@ -75,9 +75,11 @@ void acl_deluser(Session& session, Arguments arguments) {
   session.context().access->remove_users(
       session.context().loop, session.context().admin, session.client(), std::move(names),
       [self = SessionPtr(&session), slot](const Result<size_t>& removed) {
-        self->resume_requests();
-        self->complete(slot, [&](Reply& reply) {
-          removed.ok() ? reply.integer(static_cast<int64_t>(*removed)) : reply.error(removed.status());
+        self->after_catalog_write(removed.status(), [self, slot, removed](const Status& status) {
+          self->resume_requests();
+          self->complete(slot, [&](Reply& reply) {
+            status.ok() ? reply.integer(static_cast<int64_t>(*removed)) : reply.error(status);
+          });
         });
       });
 }
@@ -201,9 +203,11 @@ void acl_setuser(Session& session, Arguments arguments) {
   session.pause_requests();
   session.context().access->change_user(
       session.context().loop, session.context().admin, session.client(), std::string(arguments[2]),
-      {arguments.begin() + 3, arguments.end()}, [self = SessionPtr(&session), slot](const Status& status) {
-        self->resume_requests();
-        self->complete(slot, [&](Reply& reply) { status.ok() ? reply.ok() : reply.error(status); });
+      {arguments.begin() + 3, arguments.end()}, [self = SessionPtr(&session), slot](const Status& changed) {
+        self->after_catalog_write(changed, [self, slot](const Status& status) {
+          self->resume_requests();
+          self->complete(slot, [&](Reply& reply) { status.ok() ? reply.ok() : reply.error(status); });
+        });
       });
 }
 

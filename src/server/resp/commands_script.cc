@@ -24,6 +24,14 @@ ScriptCache::Done answer_when_done(Session& session, std::function<void(Reply&)>
   };
 }
 
+// The same for a change of the scripts, which has the durability of the connection.
+ScriptCache::Done answer_when_durable(Session& session, std::function<void(Reply&)> write) {
+  return
+      [self = SessionPtr(&session), done = answer_when_done(session, std::move(write))](const Status& status) mutable {
+        self->after_catalog_write(status, [done = std::move(done)](const Status& outcome) mutable { done(outcome); });
+      };
+}
+
 // Lets a node change the scripts of the cluster. With nodes of release 1053ce1, a gateway keeps its scripts to itself.
 void pass_to_node(Session& session, const api::Command& command, ScriptCache::Done done) {
   session.loaded_scripts()->write({.commands = {&command, 1}},
@@ -46,7 +54,7 @@ void script_load(Session& session, Arguments texts) {
   }
   SessionContext& context = session.context();
   const ScriptPtr script = context.scripts->remember(lua::sha1_hex(text), text);
-  ScriptCache::Done done = answer_when_done(session, [script](Reply& reply) { reply.bulk(script->sha); });
+  ScriptCache::Done done = answer_when_durable(session, [script](Reply& reply) { reply.bulk(script->sha); });
   if (is_at_gateway(session)) return pass_to_node(session, api::Put{.key = {}, .value = text}, std::move(done));
   context.scripts->store(context.catalog, script, kLoadedScriptsBytesMax, std::move(done));
 }
@@ -79,7 +87,7 @@ void script_flush(Session& session, Arguments options) {
     return session.reply_error("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
   }
   SessionContext& context = session.context();
-  ScriptCache::Done done = answer_when_done(session, [](Reply& reply) { reply.ok(); });
+  ScriptCache::Done done = answer_when_durable(session, [](Reply& reply) { reply.ok(); });
   if (!is_at_gateway(session)) return flush_scripts(context, std::move(done));
   pass_to_node(session, api::DeleteAll{}, [&context, done = std::move(done)](Status status) mutable {
     context.scripts->forget_all();

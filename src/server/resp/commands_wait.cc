@@ -9,6 +9,10 @@ namespace flux::server::resp {
 namespace {
 
 constexpr Millis kWaitTimeMax = std::chrono::hours(24 * 365);
+// A client that has closed its side may still read, as `nc` does.
+constexpr Millis kWaitAfterHangup{1'000};
+constexpr Millis kCatalogCopiesWait{5'000};
+constexpr api::Position kWholeCatalog{.group = kControlGroup, .index = Index(1), .version = {}};
 
 struct Wait {
   bool is_for_aof = false;
@@ -45,14 +49,16 @@ uint64_t followers_in_quorum(const api::NodeStatus& status) {
 }
 
 void answer_wait(const SessionPtr& session, uint64_t slot, const Wait& wait, const api::CopiesFound& found) {
-  if (found.status.code() == ErrorCode::kUnsupported) {
+  // Behind a gateway, a node of version 1 takes the question for malformed.
+  if (found.status.code() == ErrorCode::kUnsupported || found.status.code() == ErrorCode::kInvalidArgument) {
     return session->context().admin.status([session, slot, wait](const api::NodeStatus& status) {
       answer_wait(session, slot, wait,
                   {.status = {}, .copies = followers_in_quorum(status), .are_synced = status.fsync == "always"});
     });
   }
   const bool is_lost = found.status.code() == ErrorCode::kLost;
-  if (is_lost) session->written() = {};  // the client is told once
+  if (is_lost) session->written().forget_lost();  // the client is told once
+  session->watch_for_hangup(false);
   session->resume_requests();
   session->complete(slot, [&](Reply& reply) {
     if (is_lost) return reply.error(found.status);
@@ -69,21 +75,41 @@ void await(const SessionPtr& session, uint64_t slot, const Wait& wait) {
   api::CopiesWanted wanted{.positions = {written.begin(), written.end()},
                            .copies = wait.copies,
                            .deadline = wait.time ? context.loop.now() + *wait.time : MonoTime::infinite()};
+  if (session->has_written_catalog()) wanted.positions.push_back(kWholeCatalog);
   if (wanted.positions.empty()) {
     const std::vector<GroupId> groups = context.admin.groups_of(session->keyspace());
     if (groups.empty()) return answer_wait(session, slot, wait, {.status = {ErrorCode::kUnsupported, "no group"}});
     wanted.positions.push_back({.group = groups.front(), .index = {}, .version = {}});
   }
-  const auto now = [session, has_end = wait.time.has_value()] {
-    session->watch_for_hangup();
-    const bool gives_up = has_end ? session->closed() : session->is_closing();
-    return gives_up ? MonoTime::infinite() : session->context().loop.now();
+  session->watch_for_hangup(true);
+  const auto now = [session, until = MonoTime::infinite()]() mutable {
+    if (session->closed()) return MonoTime::infinite();
+    const MonoTime time = session->context().loop.now();
+    if (session->is_closing() || session->has_input_ended()) until = std::min(until, time + kWaitAfterHangup);
+    return time < until ? time : MonoTime::infinite();
   };
-  api::await_copies(session->kv(), wanted, now,
-                    [session, slot, wait](const api::CopiesFound& found) { answer_wait(session, slot, wait, found); });
+  api::await_copies(session->kv(), wanted, now, [session, slot, wait](const api::CopiesFound& found) {
+    if (found.has_count || session->written().all().empty()) return answer_wait(session, slot, wait, found);
+    session->written() = {};
+    await(session, slot, wait);
+  });
 }
 
 }  // namespace
+
+void Session::after_catalog_write(const Status& status, absl::AnyInvocable<void(const Status&)> done) {
+  has_written_catalog_ = has_written_catalog_ || status.ok();
+  if (!status.ok() || durability_ == ReplicationMode::kAsync || closed_) return done(status);
+  api::await_copies(
+      kv(),
+      {.positions = {kWholeCatalog}, .durability = durability_, .deadline = context_.loop.now() + kCatalogCopiesWait},
+      [self = SessionPtr(this)] { return self->closed_ ? MonoTime::infinite() : self->context_.loop.now(); },
+      [done = std::move(done)](const api::CopiesFound& found) mutable {
+        done(found.are_enough ? Status()
+                              : Status(ErrorCode::kOutcomeUnknown,
+                                       "the change is committed, but the standbys did not confirm it in time"));
+      });
+}
 
 // WAIT replicas timeout
 void cmd_wait(Session& session, Arguments arguments) {

@@ -16,6 +16,8 @@ class Positions {
   void note(std::span<const api::Position> positions) {
     for (const api::Position& position : positions) note(position);
   }
+  // Call it after kLost: keeps only the positions of the newest timeline, and none if there is no other.
+  void forget_lost();
   // Ascending by group.
   std::span<const api::Position> all() const { return newest_; }
   // False once a position was dropped because of api::kPositionsMax.

@@ -17,6 +17,7 @@ TEST_F(SessionTest, wait_asks_each_written_group_after_the_earlier_writes) {
   EXPECT_EQ(kv.last_after, "1:9:3:0") << "without a timeout it asks again";
   EXPECT_EQ(taken(), "+OK\r\n+OK\r\n");
   kv.answer_copies(2, 2, true);
+  loop.run();
   resume();
   EXPECT_EQ(taken(), ":2\r\n+PONG\r\n");
 }
@@ -50,6 +51,30 @@ TEST_F(SessionTest, a_session_keeps_the_positions_of_both_timelines) {
   for (const char* bad : {"1", "1:2:3", "1:2:3:4:5", "1:2:3:", ":2", "1:2,,3:4"}) {
     EXPECT_FALSE(ReadLevel::parse(std::string("session=") + bad).ok()) << bad;
   }
+}
+
+TEST_F(SessionTest, a_session_tells_once_of_a_lost_write) {
+  feed("CLIENT CONSISTENCY session=1:8:3:0,1:5:4:1\r\nGET a\r\n");
+  kv.answer_copies(0, 0, false, {ErrorCode::kLost, "gone"});
+  feed("GET a\r\n");
+  EXPECT_EQ(kv.last_after, "1:5:4:1");
+  kv.answer_read(1, "x");
+}
+
+TEST_F(SessionTest, wait_outlasts_an_outage_and_a_group) {
+  admin.groups = {GroupId(7)};
+  feed("SET a 1\r\nSET a 2\r\n");
+  kv.answer_write_at(0, "2:900:3:0");
+  kv.answer_write_at(1, "2:5:9:0");
+  feed("WAIT 5 0\r\n");
+  EXPECT_EQ(kv.last_after, "2:5:9:0") << "a new group has the id of the old one";
+  loop.time = loop.time + Millis(5'000);
+  kv.answer_copies(0, 0, false, {ErrorCode::kUnavailable, "no leader"});
+  ASSERT_EQ(kv.reads.size(), 2U);
+  kv.answer_copies(1, 0, false, {ErrorCode::kNotFound, "the group is gone"});
+  EXPECT_EQ(kv.last_after, "7:0");
+  kv.answer_copies(2, 6, true);
+  EXPECT_EQ(taken(), "+OK\r\n+OK\r\n:6\r\n");
 }
 
 TEST_F(SessionTest, the_durability_holds_for_transactions_until_reset) {

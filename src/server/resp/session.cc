@@ -119,7 +119,7 @@ size_t Session::on_data(env::Stream&, std::string_view data) {
   principal_.set_certified_name(stream_->peer_name());
   if (backlog_.empty()) {
     const size_t consumed = take_requests(data, SIZE_MAX);
-    if (!held_back_ || closing_ || closed_ || !is_full()) return consumed;
+    if (!held_back_ || closing_ || closed_ || !(is_full() || watches_for_hangup_)) return consumed;
     data.remove_prefix(consumed);
     backlog_.append(data);
     input_bytes_ = 0;
@@ -134,7 +134,8 @@ size_t Session::on_data(env::Stream&, std::string_view data) {
 // A client may write its whole pipeline before it reads. If this side stopped reading, too, both would wait for ever.
 void Session::read_ahead() {
   count_waiting();
-  if (closing_ || !is_full()) return stream_->pause_reading();  // it waits for the store, which will go on
+  if (closing_ || !(is_full() || watches_for_hangup_))
+    return stream_->pause_reading();  // it waits for the store, which will go on
   const size_t bytes_max = is_stranger_ || waiting_bytes_.is_budget_exceeded() ? kPartBytesMax : kBacklogBytesMax;
   if (backlog_.size() <= bytes_max) return stream_->resume_reading();
   stream_->pause_reading();
@@ -453,6 +454,7 @@ void Session::send_read(uint64_t number, const api::ReadRequest& request) {
     const int64_t given = at.extra;
     self->note_end(at, answer.status.code(), answer.stages);
     self->context_.stats.usage.looked_up(*at.command, answer.items);
+    if (answer.status.code() == ErrorCode::kLost) self->seen_.forget_lost();  // the client is told once
     if (answer.status.ok()) {
       self->seen_.note(answer.positions());
       self->last_read_ = {.served = answer.served, .age = answer.age};
@@ -477,7 +479,9 @@ void Session::report(const Slot& slot, ErrorCode outcome, const api::Stages& sta
 }
 
 void Session::set_read_level(const ReadLevel& level) {
-  const ReadLevel& chosen = level.or_else(context_.default_level);
+  const ReadLevel& chosen = level.consistency == api::Consistency::kDefault && context_.default_level != nullptr
+                                ? *context_.default_level
+                                : level;
   read_level_ = {.consistency = chosen.consistency, .after = {}, .age_max = chosen.age_max};
   if (level.consistency != api::Consistency::kSession) return;
   seen_ = {};
@@ -487,6 +491,7 @@ void Session::set_read_level(const ReadLevel& level) {
 void Session::forget_positions() {
   seen_ = written_ = {};
   last_read_ = {};
+  has_written_catalog_ = false;
 }
 
 void Session::note_written(const api::WriteReply& answer) {
@@ -503,8 +508,9 @@ void Session::take_turn() {
   if (turns_.begin()->first == first_slot_) turns_.extract(turns_.begin()).mapped()(first_slot_);
 }
 
-void Session::watch_for_hangup() {
-  if (!closed_ && !has_input_ended_ && input_bytes_ == 0 && backlog_.empty()) stream_->resume_reading();
+void Session::watch_for_hangup(bool on) {
+  watches_for_hangup_ = on;
+  if (on && !closed_ && !has_input_ended_) stream_->resume_reading();
 }
 
 // A few bytes of requests can ask for more than the memory holds: many large values, or one of them many times. So a

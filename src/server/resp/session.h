@@ -251,9 +251,13 @@ class Session final : public env::StreamHandler,
   // Opens a slot, and calls `task` with it once all earlier requests are answered; never, if the connection closes
   // before.
   void in_turn(absl::AnyInvocable<void(uint64_t slot)> task);
-  // While requests are paused, nothing is read, and a client that leaves is not noticed. This reads on if no input
-  // waits.
-  void watch_for_hangup();
+  // While requests are paused, nothing is read, and a client that leaves is not noticed. With this, input is read on.
+  void watch_for_hangup(bool on);
+  bool has_input_ended() const { return has_input_ended_; }
+  // Call it when a change of the users or of the loaded scripts has ended with `status`. `done` gets the outcome for
+  // the client, after the wait for the connection's durability. REQUIRES: requests are paused.
+  void after_catalog_write(const Status& status, absl::AnyInvocable<void(const Status&)> done);
+  bool has_written_catalog() const { return has_written_catalog_; }
   void close_after_reply() { closing_ = true; }
   // Lets no later request of this connection begin before as many calls of resume_requests().
   void pause_requests() { ++pauses_; }
@@ -454,6 +458,8 @@ class Session final : public env::StreamHandler,
   std::map<uint64_t, env::TimerId> sleeps_;                       // by slot
   std::map<uint64_t, absl::AnyInvocable<void(uint64_t)>> turns_;  // by slot
   bool is_in_exec_ = false;
+  bool watches_for_hangup_ = false;
+  bool has_written_catalog_ = false;
   bool closing_ = false;
   bool closed_ = false;
 };

@@ -101,6 +101,22 @@ TEST_F(WireUsersTest, old_clients_work_where_the_default_user_needs_no_password)
   EXPECT_EQ(ask(WireMessage::kMap, {}), "");
 }
 
+TEST_F(WireUsersTest, the_count_of_copies_needs_the_right_to_wait) {
+  const auto count = [&] {
+    std::string body;
+    EXPECT_TRUE(api::OwnedRead::encode({.what = api::CopiesRequest{.group = GroupId(1)}}, body).ok());
+    api::OwnedReadReply reply;
+    EXPECT_TRUE(reply.decode(ask(WireMessage::kRead, body)).ok());
+    return reply.view().status.code();
+  };
+  set("default", {"on", ">p"});
+  EXPECT_EQ(count(), ErrorCode::kUnauthenticated);
+  log_in("alice", "secret");
+  EXPECT_EQ(count(), ErrorCode::kPermissionDenied);
+  set("alice", {"on", ">secret", "+wait"});
+  EXPECT_EQ(count(), ErrorCode::kOk);
+}
+
 TEST_F(WireUsersTest, a_gateway_names_the_login_of_each_request) {
   set("default", {"on", ">p"});
   EXPECT_EQ(log_in("alice", "wrong").code, static_cast<uint8_t>(ErrorCode::kUnauthenticated));
