@@ -53,6 +53,22 @@ TEST_F(SessionTest, a_session_keeps_the_positions_of_both_timelines) {
   }
 }
 
+TEST_F(SessionTest, a_repeated_read_keeps_the_promise_of_its_session) {
+  for (const bool is_replaced : {false, true}) {
+    const size_t first = kv.reads.size();
+    feed("CLIENT CONSISTENCY session=1:8:3:0\r\nGET a\r\n");
+    if (is_replaced) feed("CLIENT CONSISTENCY session\r\n");
+    stream.unsent = 20'000'000;
+    kv.answer_read(first, "x");
+    stream.unsent = 0;
+    session->on_drained(dummy);
+    ASSERT_EQ(kv.reads.size(), first + 2);
+    EXPECT_EQ(kv.last_consistency, is_replaced ? api::Consistency::kLinearizable : api::Consistency::kSession);
+    EXPECT_EQ(kv.last_after, is_replaced ? "" : "1:8:3:0");
+    kv.answer_read(first + 1, "x");
+  }
+}
+
 TEST_F(SessionTest, a_session_tells_once_of_a_lost_write) {
   feed("CLIENT CONSISTENCY session=1:8:3:0,1:5:4:1\r\nGET a\r\n");
   kv.answer_copies(0, 0, false, {ErrorCode::kLost, "gone"});

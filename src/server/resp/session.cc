@@ -420,10 +420,6 @@ void Session::write(std::span<const api::Command> commands, WriteFormatter forma
 void Session::read(api::ReadRequest request, ReadFormatter format, int64_t extra) {
   request.keyspace = keyspace_;
   read_level_.set_in(request);
-  if (request.consistency == api::Consistency::kSession) {
-    if (seen_.is_complete()) request.after = seen_.all();
-    if (!seen_.is_complete()) request.consistency = api::Consistency::kLinearizable;
-  }
   // A value that is older than its watched version would pass the guard.
   if (transaction_ != nullptr) request.consistency = api::Consistency::kLinearizable;
   std::string bytes;
@@ -438,7 +434,15 @@ void Session::read(api::ReadRequest request, ReadFormatter format, int64_t extra
   in_log_ ? read_in_log(number, std::get<api::GetRequest>(request.what)) : send_read(number, request);
 }
 
-void Session::send_read(uint64_t number, const api::ReadRequest& request) {
+// The positions are added only here. A slot does not store them, since a session of many groups has many.
+void Session::send_read(uint64_t number, api::ReadRequest& request) {
+  if (request.consistency == api::Consistency::kSession) {
+    if (seen_.is_complete() && number >= seen_since_) {
+      request.after = seen_.all();
+    } else {
+      request.consistency = api::Consistency::kLinearizable;
+    }
+  }
   slots_[number - first_slot_].sent = ++sends_;
   kv().read(request, [self = SessionPtr(this), number](const api::ReadReply& answer) {
     Slot& at = self->slots_[number - self->first_slot_];
@@ -485,11 +489,13 @@ void Session::set_read_level(const ReadLevel& level) {
   read_level_ = {.consistency = chosen.consistency, .after = {}, .age_max = chosen.age_max};
   if (level.consistency != api::Consistency::kSession) return;
   seen_ = {};
+  seen_since_ = first_slot_ + slots_.size();
   seen_.note(level.after);
 }
 
 void Session::forget_positions() {
   seen_ = written_ = {};
+  seen_since_ = first_slot_ + slots_.size();
   last_read_ = {};
   has_written_catalog_ = false;
 }
@@ -555,7 +561,6 @@ void Session::repeat_postponed() {
     // The positions of a read in the log lack the writes that were under way.
     if (slot.in_log && request.consistency == api::Consistency::kSession) {
       request.consistency = api::Consistency::kLinearizable;
-      request.after = {};
     }
     send_read(number, request);
   }

@@ -379,7 +379,7 @@ class Session final : public env::StreamHandler,
   // Closes the connection if the request is the line of an HTTP request that only a browser sends.
   bool refuse_http(std::string_view word);
   // Sends a read, whose answer fills a slot. If its reply finds no room, the read is postponed.
-  void send_read(uint64_t slot, const api::ReadRequest& request);
+  void send_read(uint64_t slot, api::ReadRequest& request);
   // Whether the replies that the client has yet to read leave room for this one.
   bool has_room(uint64_t slot) const;
   // Whether the client has so much to read that its next requests must wait.
@@ -415,6 +415,7 @@ class Session final : public env::StreamHandler,
   ReadLevel read_level_;  // without positions: those of kSession are seen_
   ReplicationMode durability_ = ReplicationMode::kAsync;
   Positions seen_;
+  uint64_t seen_since_ = 0;  // reads in earlier slots belong to a session whose positions are gone
   Positions written_;
   LastRead last_read_;
   std::function<void()> on_closed_;
