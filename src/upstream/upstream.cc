@@ -72,17 +72,20 @@ void Upstream::schedule_checks() {
   });
 }
 
-void Upstream::check_health(Instance& instance) {
-  instance.health_check =
-      instance.channel.call({.path = "/grpc.health.v1.Health/Check", .deadline = loop_.now() + kHealthTimeout},
-                            [this, &instance](const rpc::CallEnd& end, std::string_view message) {
-                              const bool is_serving = says_serving(end, message);
-                              if (std::exchange(instance.is_serving, is_serving) == is_serving) return;
-                              log::info("upstream {}: {} is {}", name_, instance.channel.address().to_string(),
-                                        is_serving ? "healthy" : "unhealthy");
-                              if (is_serving) reflect();
-                              on_change_();
-                            });
+void Upstream::check_health(Instance& instance, bool is_repeated) {
+  auto on_end = [this, &instance, is_repeated](const rpc::CallEnd& end, std::string_view message) {
+    // A server may close an idle connection just as the check arrives. A node does that to clients without a login.
+    const bool is_cut = end.kind != rpc::CallEnd::Kind::kAnswered && end.status.code == rpc::Code::kUnavailable;
+    if (is_cut && instance.is_serving && !is_repeated) return check_health(instance, true);
+    const bool is_serving = says_serving(end, message);
+    if (std::exchange(instance.is_serving, is_serving) == is_serving) return;
+    log::info("upstream {}: {} is {}", name_, instance.channel.address().to_string(),
+              is_serving ? "healthy" : "unhealthy");
+    if (is_serving) reflect();
+    on_change_();
+  };
+  instance.health_check = instance.channel.call(
+      {.path = "/grpc.health.v1.Health/Check", .deadline = loop_.now() + kHealthTimeout}, std::move(on_end));
 }
 
 void Upstream::reflect() {

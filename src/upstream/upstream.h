@@ -75,7 +75,7 @@ class Upstream {
  private:
   bool is_ejected(const Instance& instance) const { return loop_.now() < instance.ejected_until; }
   void schedule_checks();
-  void check_health(Instance& instance);
+  void check_health(Instance& instance, bool is_repeated = false);
   void start_reflection(size_t attempts);
 
   env::Loop& loop_;

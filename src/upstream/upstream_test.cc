@@ -152,6 +152,17 @@ TEST_F(InvokerTest, calls_go_elsewhere_until_a_dead_instance_is_ejected) {
   EXPECT_EQ(invoker.stats().at(0).healthy, 2);
 }
 
+TEST_F(InvokerTest, a_connection_that_ends_during_a_health_check_leaves_its_instance_healthy) {
+  add_instances();
+  net.run(Millis(4'500));
+  net.is_cut = true;
+  net.run(Millis(1'000));
+  net.hang_up();
+  net.is_cut = false;
+  net.run(Millis(100));
+  EXPECT_EQ(invoker.stats().at(0).healthy, 2);
+}
+
 TEST_F(InvokerTest, failures_open_the_breaker_and_errors_of_the_application_do_not) {
   add_instances();
   code = rpc::Code::kInvalidArgument;

@@ -33,7 +33,8 @@ class Loopback final : public env::Network {
     for (carry(); time > Micros(); time -= kStep) loop.advance(kStep), carry();
   }
   void hang_up() {
-    for (const auto& wire : network_.dialled) wire->hang_up();
+    const auto wires = network_.dialled;  // a client may dial again at once
+    for (const auto& wire : wires) wire->hang_up();
   }
 
   Result<std::unique_ptr<env::Listener>> listen(const std::vector<env::Loop*>& loops, const env::Address& address,
