@@ -115,6 +115,15 @@ def test_P12_kept_and_lost_cover_every_acknowledged_write():
                         ("semi", "memory", "no_loss"), ("full", "rocksdb", "no_loss")))
 
 
+def test_a_failover_does_not_wait_for_a_frozen_primary_among_its_endpoints():
+    with pair("semi", "memory") as (cluster, primary, standby):
+        assert redis.Redis(port=primary.resp).set("kept", "yes")
+        primary.pause()
+        wait_for("a silent primary", lambda: not standby.ready())
+        cluster.ctl("--timeout", "600", "promote", "n2", "--force", "--yes", through=[primary, standby])
+        assert redis.Redis(port=standby.resp).get("kept") == b"yes"
+
+
 def test_lost_requests_show_their_commands():
     with pair("async", flags=()) as (cluster, primary, standby):
         cluster.ctl("put", "kept", "1", "--durability", "full")

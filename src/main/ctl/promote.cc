@@ -155,7 +155,7 @@ void print_failback_steps(const backup::RecoveryReport& report) {
 
 Result<backup::RecoveryOptions> failover_options(const Common& common, const PromoteFlags& flags) {
   backup::RecoveryOptions options;
-  FLUX_TRY(options.endpoints, parse_endpoints(common.endpoints));
+  FLUX_TRY(options.endpoints, survivor_endpoints(common));
   options.keep.insert(flags.nodes.begin(), flags.nodes.end());
   if (options.keep.empty()) {
     FLUX_TRY(const json::object view, cluster_view(common));

@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <future>
 
 #include "main/ctl/change.h"
 
@@ -15,6 +16,7 @@ using Fate = backup::GroupFate::Kind;
 
 // A survivor waits for a second for its peers, or for a commit, before it answers.
 constexpr Micros kCallTimeoutMin = Millis(5'000);
+constexpr Micros kProbeTimeout = Millis(500);
 
 struct RecoverFlags {
   std::vector<std::string> keep;
@@ -31,6 +33,22 @@ Status login_refused(const Common& common) {
 }
 
 }  // namespace
+
+Result<std::vector<env::Address>> survivor_endpoints(const Common& common) {
+  FLUX_TRY(const std::vector<env::Address> endpoints, parse_endpoints(common.endpoints));
+  std::vector<std::future<Status>> probes;
+  probes.reserve(endpoints.size());
+  for (const env::Address& address : endpoints) {
+    probes.push_back(std::async(std::launch::async, [&] {
+      const auto connection = backup::connect_over_http(common.network, {address}, common.login, kProbeTimeout);
+      return connection->call(api::Tool::kRecovery, write_fields(node::RecoveryCall(node::SurveyCall()))).status();
+    }));
+  }
+  std::vector<env::Address> first, last;
+  for (size_t i = 0; i < endpoints.size(); ++i) (probes[i].get().ok() ? first : last).push_back(endpoints[i]);
+  first.insert(first.end(), last.begin(), last.end());
+  return first;
+}
 
 backup::Recovery::Dial survivor_dial(const Common& common) {
   return [&common](const env::Address& address) {
@@ -144,7 +162,7 @@ void print_next_steps(const RecoveryReport& report) {
 
 Status recover(const Common& common, const RecoverFlags& flags) {
   backup::RecoveryOptions options;
-  FLUX_TRY(options.endpoints, parse_endpoints(common.endpoints));
+  FLUX_TRY(options.endpoints, survivor_endpoints(common));
   options.ignores_halted = flags.ignores_halted;
   options.keep.insert(flags.keep.begin(), flags.keep.end());
   for (const uint64_t id : flags.drop) options.drop.insert(GroupId(id));

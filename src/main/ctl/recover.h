@@ -2,12 +2,15 @@
 #pragma once
 
 #include <string>
+#include <vector>
 
 #include "backup/recover.h"
 #include "main/ctl/commands.h"
 
 namespace flux::main::ctl {
 
+// The --endpoints, with those first that answer at once. A frozen node then does not hold up the search for survivors.
+Result<std::vector<env::Address>> survivor_endpoints(const Common& common);
 // `common` must outlive the result.
 backup::Recovery::Dial survivor_dial(const Common& common);
 // As Recovery::examine(), but a refused login names the flags that help.
