@@ -23,13 +23,14 @@ def receive(source: socket.socket, delay: float, pieces: "queue.Queue[tuple[floa
 def carry(source: socket.socket, target: socket.socket, delay: float) -> None:
     pieces: "queue.Queue[tuple[float, bytes]]" = queue.Queue(PIECES_MAX)
     threading.Thread(target=receive, args=(source, delay, pieces), daemon=True).start()
-    with contextlib.suppress(OSError):
-        while True:
-            due, piece = pieces.get()
-            if (left := due - time.monotonic()) > 0:
-                time.sleep(left)
-            if not piece:
-                break
+    while True:
+        due, piece = pieces.get()
+        if (left := due - time.monotonic()) > 0:
+            time.sleep(left)
+        if not piece:
+            break
+        # The other direction tells the source that the target is gone: after the delay, and behind its last bytes.
+        with contextlib.suppress(OSError):
             target.sendall(piece)
     for each in (source, target):
         with contextlib.suppress(OSError):
