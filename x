@@ -20,7 +20,7 @@ Usage: ./x COMMAND [ARGUMENTS]
   sim [OPTIONS]               run whole clusters in simulation: --seeds N --from S, --seed S --trace; sim --help
   sim --planted [NAME...]     apply known bugs to a copy of the tree, and count the seeds until each is found
   bench [NAME]                measure against redis-server and etcd; NAME: a load, bars, curves, failover, million, moves,
-                              scaling, scan, groups, tls, doors, feeds, sinks, gateway, backup, replicas
+                              scaling, scan, groups, tls, doors, feeds, sinks, gateway, backup, replicas, console
   fuzz [TARGET] [SECONDS] [SEED]  run one libFuzzer target, resp_differential (compares answers with redis-server), or
                               "all" (default), 30 seconds each; with new inputs every time, or with those of SEED
   fmt [--check]               format the sources, or list those that are not formatted
@@ -119,14 +119,17 @@ case "$command" in
     scripts/install-packages @build @test @bench
     build release fluxkv fluxctl grpc_load http_echo slow_sync rocks_scan read_history
     case "${1:-}" in
-      bars|curves|failover|million|moves|scaling|scan|groups|tls|doors|feeds|sinks|gateway|programs|backup|replicas) script=$1; shift; exec /usr/bin/python3 "bench/$script.py" "$@" ;;
+      bars|curves|failover|million|moves|scaling|scan|groups|tls|doors|feeds|sinks|gateway|programs|backup|replicas|console) script=$1; shift; exec /usr/bin/python3 "bench/$script.py" "$@" ;;
       *) exec /usr/bin/python3 bench/bench.py "$@" ;;
     esac ;;
   fuzz)
     if [ "${1:-}" = --list ]; then fuzz_targets; exit; fi
     fuzz "${1:-all}" "${2:-30}" "${3:-}" ;;
   fmt)
-    if [ "${1:-}" = --check ]; then sources | xargs clang-format-19 --dry-run --Werror; else sources | xargs clang-format-19 -i; fi ;;
+    if [ "${1:-}" = --check ]; then sources | xargs clang-format-19 --dry-run --Werror; else sources | xargs clang-format-19 -i; fi
+    scripts/install-node-packages console
+    git ls-files {console,tests/console}/'*.'{js,ts,tsx,css} |
+      xargs console/node_modules/.bin/prettier --config console/package.json --log-level warn "${1:---write}" ;;
   tidy)
     build clang generated_sources
     # Tests are left out. The headers that they include are checked with the other sources.
@@ -136,6 +139,7 @@ case "$command" in
     echo "ok: $(wc -w <<<"$files") files are tidy" ;;
   lint)
     build clang generated_sources
+    scripts/install-node-packages console
     exec /usr/bin/python3 scripts/lint.py ;;
   house) /usr/bin/python3 tests/house_test.py && /usr/bin/python3 sim/planted.py --check && exec /usr/bin/python3 tests/names_test.py ;;
   install) exec scripts/install-packages ;;

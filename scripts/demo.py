@@ -297,6 +297,7 @@ def main():
         for archive in archives:
             print(f"   sqlite3 {archive.PATH.relative_to(ROOT)} \"SELECT count(*) FROM kv_changelog\""
                   "    (docs/guides/cdc.md)")
+        print(f"\nSee the cluster and its keys in a browser: http://127.0.0.1:{nodes[0].http}/console/")
         print("\nCtrl-C stops it; the data stays.", flush=True)
         signal.sigwait(STOPPING | {signal.SIGINT})
         print("\nStopping.")

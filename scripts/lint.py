@@ -12,6 +12,7 @@ import sys
 import tidy
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
+NODE_TOOLS = "console/node_modules/.bin"
 
 
 def run(command: list[str]) -> subprocess.CompletedProcess[str]:
@@ -38,7 +39,10 @@ def main() -> int:
     jobs = {name: unit.command for name, unit in units.items()} | {
         "flake8": [sys.executable, "-m", "flake8", "--max-line-length=120", *python],
         "mypy": [*mypy, *[name for name in python if not name.startswith("tests/")]],
-        "shellcheck": ["shellcheck", *filter(is_shell_script, files)]}
+        "shellcheck": ["shellcheck", *filter(is_shell_script, files)],
+        "eslint": [f"{NODE_TOOLS}/eslint", "--config=console/eslint.config.js",
+                   *[name for name in files if name.endswith((".js", ".ts", ".tsx"))]],
+        "tsc": [f"{NODE_TOOLS}/tsc", "--project", "console"]}
     failed = 0
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
         for number, (name, done) in enumerate(zip(jobs, pool.map(run, jobs.values())), 1):

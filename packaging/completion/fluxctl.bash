@@ -4,7 +4,7 @@
 _fluxctl() {
   # The subcommands of each command, or the choices of its arguments.
   local -A operands=(
-    ['fluxctl']='status transfer-leader health slow node group keyspace config shard plan rebalance balance upgrade clock recover timeline replication placement promote scrub snapshot backup get put del scan watch history stream wal cert bench verify chaos'
+    ['fluxctl']='status transfer-leader health doctor slow node group keyspace config shard plan rebalance balance upgrade clock recover timeline replication placement promote scrub snapshot backup get put del scan watch history stream wal cert bench verify chaos'
     ['fluxctl node']='list add role drain remove replace'
     ['fluxctl node role']='voter standby reader'
     ['fluxctl group']='list add auto remove'
@@ -36,6 +36,7 @@ _fluxctl() {
     ['fluxctl status']=''
     ['fluxctl transfer-leader']='--to --group'
     ['fluxctl health']=''
+    ['fluxctl doctor']=''
     ['fluxctl slow']='--count'
     ['fluxctl node']=''
     ['fluxctl node list']=''

@@ -21,6 +21,8 @@
 namespace flux::api {
 
 struct Upkeep;  // api/upkeep.h
+struct Survey;  // api/survey.h
+struct SurveyRequest;
 
 struct PeerProgress {
   NodeId id;
@@ -108,6 +110,7 @@ using RepairDone = absl::AnyInvocable<void(Result<RepairStep>)>;
 using UpgradeDone = absl::AnyInvocable<void(Result<UpgradeStatus>)>;
 using CallDone = absl::AnyInvocable<void(Result<std::string>)>;
 using ReplicationDone = absl::AnyInvocable<void(Result<ReplicationStatus>)>;
+using SurveyDone = absl::AnyInvocable<void(const Status&, const Survey*)>;  // null after an error
 
 // The programs that have calls of their own, each with a right of its own.
 enum class Tool : uint8_t { kBackup, kRestore, kRecovery };
@@ -134,6 +137,13 @@ class AdminService {
   // The cluster as this node knows it, which may be slightly outdated. `num` 0 means the newest configuration. Older
   // ones come without plans and measurements. kNotFound: the configuration is no longer kept, or does not exist yet.
   virtual void cluster(ConfigNum num, ClusterDone done) = 0;
+  // As cluster(), but with at most `count` shards, from the one at the place `first` on. Measuring a shard takes time.
+  virtual void cluster_part(ConfigNum num, size_t /*first*/, size_t /*count*/, ClusterDone done) {
+    cluster(num, std::move(done));
+  }
+  // Asks every node for its report, and waits about a second for those that are silent. Needs no quorum. kUnsupported
+  // unless the service is a node's.
+  virtual void survey(const SurveyRequest&, SurveyDone done) { done({ErrorCode::kUnsupported, "ask a node"}, nullptr); }
   // Requests a change. Any node takes it and passes it to the controller. OK means that the controller has committed
   // it. If the change needs a plan, the plan then runs by itself, and cluster() shows its progress.
   virtual void change_cluster(ClusterChange change, ClusterReplyDone done) = 0;

@@ -1,6 +1,7 @@
 // The controller's records of backups, restores, recoveries and scrubs (docs/design/0023-backup.md). Value types.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <map>
 #include <optional>
@@ -108,6 +109,12 @@ struct ScrubRecord {
   }
   bool operator==(const ScrubRecord&) const = default;
 };
+
+// Whether replicas differ, and are not repaired yet.
+inline bool has_diverged(const ScrubRecord& record) {
+  const auto differs = [&](const auto& each) { return each.second != record.hashes.begin()->second; };
+  return !record.wrong.empty() || (!record.trusted && std::ranges::any_of(record.hashes, differs));
+}
 
 struct Upkeep {
   std::vector<Timeline> timelines;  // oldest first; empty until the first backup

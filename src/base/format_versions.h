@@ -67,7 +67,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kShardCommand, 13, 17, kVersion2},       // set version, set key feed, repair clock, set epoch, check
     {Numbering::kControllerCommand, 26, 45, kVersion2},  // set version, renew node, upkeep, topology
     {Numbering::kControllerState, 4, 6, kVersion2},      // with the version, with upkeep, with a topology
-    {Numbering::kPeerMessage, 31, 36, kVersion2},        // version, write in a lane, backups, scrubs, replication
+    {Numbering::kPeerMessage, 31, 37, kVersion2},        // version, write in a lane, upkeep, reports
     {Numbering::kSealedFile, 2, 2, kVersion2},           // a pinned identity
 });
 

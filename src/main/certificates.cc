@@ -122,6 +122,15 @@ void Certificates::watch() {
   }
 }
 
+WallMillis Certificates::first_expiry() const {
+  WallMillis first;
+  for (const auto& context : contexts_) {
+    const WallMillis expires(static_cast<uint64_t>(context->loaded()->expires) * 1'000);
+    if (first == WallMillis() || expires < first) first = expires;
+  }
+  return first;
+}
+
 void Certificates::add_metrics(std::vector<prometheus::MetricFamily>& families) const {
   std::vector<const tls::Network*> networks;
   if (peer_network_ != nullptr) networks.push_back(peer_network_.get());

@@ -47,6 +47,9 @@ class Certificates {
   // Reads the files again, now. Thread-safe.
   void reload();
   void add_metrics(std::vector<prometheus::MetricFamily>& families) const;
+  // When the first of the certificates in use expires; 0: there are none. Thread-safe.
+  WallMillis first_expiry() const;
+  bool has_client_tls() const { return clients_ != nullptr; }
 
  private:
   explicit Certificates(env::Network& plain) : plain_(plain) {}

@@ -115,7 +115,8 @@ Status run_dev(const DevOptions& dev) {
   }
   const std::string tls_flags =
       certificates ? fmt::format("--tls --cacert {}/ca.crt ", certificates->folder_of("client")) : "";
-  fmt::print("\nTry: redis-cli {}-p {} set hello world\nCtrl-C stops it.\n", tls_flags,
+  fmt::print("\nConsole: http{}://{}/console/\n", dev.tls ? "s" : "", nodes.front()->http_address().to_string());
+  fmt::print("Try: redis-cli {}-p {} set hello world\nCtrl-C stops it.\n", tls_flags,
              nodes.front()->resp_address().port);
   std::fflush(stdout);
   signals.wait();

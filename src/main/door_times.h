@@ -29,6 +29,15 @@ class DoorTimes {
     }
   }
 
+  // Of all doors. Any thread.
+  server::TimeBuckets total() const {
+    server::TimeBuckets total;
+    for (const auto& [door, loops] : by_door_) {
+      for (const server::RequestTimes& times : loops) times.add_to(total);
+    }
+    return total;
+  }
+
  private:
   std::map<std::string, std::deque<server::RequestTimes>> by_door_;  // one for each loop
 };

@@ -143,7 +143,8 @@ Status GatewayProcess::open_doors() {
                                             .extra_metrics = [this](auto& families) { add_metrics(families); },
                                             .operations = &gateway::operations(),
                                             .idle_timeout = options_.idle_timeout,
-                                            .spare_connections = 64}));
+                                            .spare_connections = 64,
+                                            .guards_browsers = false}));
   if (!options_.listen_resp) return {};
   const auto shown = [](const char* name, std::string value) {
     return server::resp::Setting{.name = name, .get = [value = std::move(value)] { return value; }, .prepare = nullptr};

@@ -18,6 +18,7 @@
 #include "main/descriptors.h"
 #include "main/live_settings.h"
 #include "main/password.h"
+#include "main/process_meter.h"
 #include "main/tracing.h"
 #include "node/join.h"
 #include "server/access/edit.h"
@@ -183,6 +184,7 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
   default_level_ = options.default_level;
   FLUX_TRY(std::unique_ptr<observe::Tracer> tracer, open_tracer(*loops_.front(), options.traces));
   requests_ = std::make_unique<observe::RequestLog>(std::move(tracer));
+  meter_ = std::make_unique<DoorsAndDiskMeter>(times_, *certificates_, [this] { return node_->stats(); });
   std::vector<env::Loop*> loops;
   for (const auto& loop : loops_) loops.push_back(loop.get());
   FLUX_TRY(node_,
@@ -199,7 +201,8 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
                 .on_broadcast = [this](size_t loop, std::string_view message) { return resp_->receive(loop, message); },
                 .requests = requests_.get(),
                 .scripting = {.make_engine = [this] { return server::resp::make_script_engine(access_.get()); },
-                              .thread = script_executor_.get()}},
+                              .thread = script_executor_.get()},
+                .meter = meter_.get()},
                std::move(node_options), ticket ? &*ticket : nullptr));
   access_ = std::make_unique<server::access::Access>(node_->users(), *login_executor_);
   FLUX_RETURN_IF_ERROR(open_doors(options));
@@ -247,11 +250,13 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                       {.listen = options.listen_http,
                        .connections_max = std::min(server::http::DoorOptions().connections_max, fit),
                        .waiting_bytes = &waiting_bytes_,
-                       .extra_metrics = [this](std::vector<prometheus::MetricFamily>& families) {
-                         add_process_metrics(families, node_->stats(), resp_->stats());
-                         add_doors(families);
-                         certificates_->add_metrics(families);
-                       }}));
+                       .extra_metrics =
+                           [this](std::vector<prometheus::MetricFamily>& families) {
+                             add_process_metrics(families, node_->stats(), resp_->stats());
+                             add_doors(families);
+                             certificates_->add_metrics(families);
+                           },
+                       .host_names = options.http_hosts}));
   if (options.listen_wire) {
     const node::Identity& identity = node_->identity();
     FLUX_TRY(wire_, server::wire::Door::open(

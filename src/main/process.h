@@ -43,6 +43,7 @@ struct ProcessOptions {
   server::resp::EventClasses event_classes = 0;  // the events of keys that are published
   server::ReadLevel default_level;               // see server::LoopServices
   bool sync_inline = false;
+  std::vector<std::string> http_hosts;  // see server::http::DoorOptions::host_names
   TlsOptions tls;
   std::optional<observe::TracerOptions> traces;  // where they are sent; nullopt: nowhere
   std::map<std::string, std::string> settings;   // all of them, to be shown
@@ -92,6 +93,7 @@ class NodeProcess {
   std::map<std::string, std::string> settings_;
   server::ReadLevel default_level_;
   DoorTimes times_;
+  std::unique_ptr<node::ProcessMeter> meter_;
   std::unique_ptr<observe::RequestLog> requests_;
   std::unique_ptr<node::Node> node_;
   std::unique_ptr<server::access::Access> access_;

@@ -1,9 +1,13 @@
 #include "main/server_options.h"
 
 #include <fmt/core.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <array>
+#include <climits>
 
+#include "base/text.h"
 #include "main/tracing.h"
 
 namespace flux::main {
@@ -64,6 +68,24 @@ Result<T> choice(const Settings& settings, const std::string& name,
   return Status(ErrorCode::kInvalidArgument, fmt::format("--{} is '{}'; expected one of {}", name, text, allowed));
 }
 
+Result<std::vector<std::string>> http_hosts(const Settings& settings) {
+  std::vector<std::string> names;
+  const std::string given = settings.word("http-hosts");
+  for (const std::string_view name : split_list(given)) {
+    if (name.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789.-_") != std::string_view::npos) {
+      return invalid_argument(
+          fmt::format("--http-hosts has '{}'; expected host names without a scheme, port or wildcard", name));
+    }
+    names.emplace_back(name);
+  }
+  for (const char* const setting : {"advertise-http", "listen-http"}) {
+    if (const auto address = env::Address::parse(settings.word(setting)); address.ok()) names.push_back(address->host);
+  }
+  std::array<char, HOST_NAME_MAX + 1> machine = {};
+  if (::gethostname(machine.data(), HOST_NAME_MAX) == 0) names.push_back(lower(machine.data()));
+  return names;
+}
+
 Result<server::ReadLevel> default_level(const Settings& settings) {
   const std::string text = settings.word("default-consistency");
   if (text.empty()) return server::ReadLevel();
@@ -99,6 +121,10 @@ std::vector<Setting> server_settings() {
       {"password-file", "FILE",
        "File with the first password of the default user; has no effect once the cluster has stored rules for it", ""},
       {"insecure", "yes|no", "Let other machines reach this node without a password or TLS", "no"},
+      {"http-hosts", "NAME,...",
+       "More host names under which browsers may reach the HTTP port, besides addresses, localhost, the machine's name "
+       "and that of --advertise-http",
+       "", true},
       {"trusted-gateways", "IP/BITS,...",
        "Gateways that may say where a login comes from, so that failed logins delay only that client", "127.0.0.1,::1",
        true},
@@ -115,8 +141,7 @@ std::vector<Setting> server_settings() {
        "How reads are confirmed; lease is faster and needs clocks that run at nearly the same rate", "linearizable"},
       {"default-consistency", "LEVEL",
        "Consistency of RESP, HTTP and gRPC reads that name none: linearizable, lease, session (RESP only), "
-       "bounded=MILLISECONDS or "
-       "stale; empty: as --read-consistency",
+       "bounded=MILLISECONDS or stale; empty: as --read-consistency",
        ""},
       {"region", "NAME", "Region of this node; the replicas of a group are spread over regions first", ""},
       {"zone", "NAME", "Zone of this node within its region; replicas are spread over zones next", ""},
@@ -236,6 +261,7 @@ Result<ServerOptions> server_options(const Settings& settings, const Resources& 
   FLUX_TRY(node.memory_bytes_max, settings.bytes("max-memory"));
   FLUX_TRY(options.process.connections_max, settings.number("max-clients", 1, 1'000'000));
   FLUX_TRY(options.process.default_level, default_level(settings));
+  FLUX_TRY(options.process.http_hosts, http_hosts(settings));
   FLUX_TRY(node.site, site_of(settings));
   FLUX_TRY(options.process.resp_cluster, settings.boolean("resp-cluster"));
   node.spreads_keys = options.process.resp_cluster;

@@ -7,7 +7,7 @@ flux_library(node
     admin_service.cc catalog.cc cluster_clock.cc join.cc lanes.cc migration.cc node_impl.cc node_registry.cc peer_links.cc peer_messages.cc peer_server.cc remote_writes.cc replica_set.cc router.cc
     upgrader.cc worker.cc worker_snapshots.cc
     upkeep/backup_service.cc upkeep/cut_judge.cc upkeep/cutter.cc upkeep/open_bases.cc upkeep/parts.cc upkeep/recovery_service.cc
-    upkeep/removal_notices.cc upkeep/replication_service.cc
+    upkeep/load_rows.cc upkeep/monitor_service.cc upkeep/removal_notices.cc upkeep/replication_service.cc
     upkeep/restore_service.cc upkeep/scrub_checks.cc upkeep/scrub_repairs.cc upkeep/scrub_scan.cc upkeep/scrub_scheduler.cc
     upkeep/scrub_service.cc upkeep/snapshot_bytes.cc
   DEPS node_control node_replica node_storage net client ctrl kv wal api env base)

@@ -10,6 +10,7 @@
 #include "kv/collection_format.h"
 #include "kv/record_format.h"
 #include "node/control/cluster_view.h"
+#include "node/upkeep/monitor_service.h"
 #include "node/upkeep/replication_service.h"
 #include "node/version.h"
 
@@ -156,8 +157,10 @@ class LoopAdminService final : public api::AdminService {
     });
   }
 
-  void cluster(ConfigNum num, api::ClusterDone done) override {
-    on_control_loop([this, num, done = std::move(done)]() mutable {
+  void cluster(ConfigNum num, api::ClusterDone done) override { cluster_part(num, 0, SIZE_MAX, std::move(done)); }
+
+  void cluster_part(ConfigNum num, size_t first, size_t count, api::ClusterDone done) override {
+    on_control_loop([this, num, first, count, done = std::move(done)]() mutable {
       const Controller& controller = parts_.controller;
       const ClusterState& cluster_state = *controller.cluster_state();
       Result<ctrl::Config> older = Status(ErrorCode::kNotFound, "");
@@ -168,6 +171,9 @@ class LoopAdminService final : public api::AdminService {
       }
       auto view =
           std::make_shared<api::ClusterView>(node::describe(newest ? *cluster_state.config : *older, cluster_state));
+      std::vector<api::ShardView>& shards = view->shards;
+      shards.erase(shards.begin(), shards.begin() + static_cast<ptrdiff_t>(std::min(first, shards.size())));
+      shards.resize(std::min(count, shards.size()));
       if (!newest) return back(std::move(done), Result<api::ClusterView>(std::move(*view)));
       add_waits(*view, controller.state());
       // Without a leader, the controller cannot say who is silent. The links of this node still can.
@@ -195,6 +201,14 @@ class LoopAdminService final : public api::AdminService {
     on_control_loop([this, done = std::move(done)]() mutable {
       parts_.upkeep.replication->status([this, done = std::move(done)](Result<api::ReplicationStatus> status) mutable {
         back(std::move(done), std::move(status));
+      });
+    });
+  }
+
+  void survey(const api::SurveyRequest& request, api::SurveyDone done) override {
+    on_control_loop([this, request, done = std::move(done)]() mutable {
+      parts_.upkeep.monitor->survey(request, [this, done = std::move(done)](api::Survey survey) mutable {
+        loop_.post([done = std::move(done), survey = std::move(survey)]() mutable { done({}, &survey); });
       });
     });
   }
@@ -419,6 +433,7 @@ class LoopAdminService final : public api::AdminService {
     for (api::GroupView& each : view.groups) {
       if (each.id == replica.id()) each.leader = status.leader;
     }
+    if (view.shards.empty()) return;
     std::map<ShardId, const kv::ShardInfo*> table;
     for (const kv::ShardInfo& info : replica.state_machine().shards()) table.emplace(info.shard, &info);
     for (api::ShardView& shard : view.shards) {

@@ -9,6 +9,7 @@
 #include "node/migration.h"
 #include "node/node_impl.h"
 #include "node/storage/replica_list.h"
+#include "node/upkeep/monitor_service.h"
 #include "node/upkeep/replication_service.h"
 
 namespace flux::node {
@@ -224,7 +225,8 @@ void NodeImpl::start_upkeep() {
              .restore = make_restore_service(parts),
              .recovery = make_recovery_service(parts),
              .scrub = make_scrub_service(parts),
-             .replication = std::make_shared<ReplicationService>(parts)};
+             .replication = std::make_shared<ReplicationService>(parts),
+             .monitor = std::make_shared<MonitorService>(parts)};
 }
 
 void NodeImpl::on_cluster_state(const ClusterStatePtr& cluster_state) {

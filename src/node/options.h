@@ -14,6 +14,11 @@
 #include "node/replica/script_stage.h"
 #include "node/storage/options.h"
 
+namespace flux::api {
+struct Sample;  // api/survey.h
+struct NodeReport;
+}  // namespace flux::api
+
 namespace flux::node {
 
 class Observer;
@@ -38,6 +43,16 @@ struct NodeOptions : StorageOptions, ControlOptions {
   uint64_t log_keep_bytes = 1_GiB;
 };
 
+// What only the process around a node can measure.
+class ProcessMeter {
+ public:
+  virtual ~ProcessMeter() = default;
+  // Sets the figures of requests and syncs since the last call, which was `elapsed` ago.
+  virtual void measure(Micros elapsed, api::Sample& sample) = 0;
+  // Sets the fields about TLS.
+  virtual void describe(api::NodeReport& report) const = 0;
+};
+
 // The interfaces through which a node uses the rest of the world. They outlive the node.
 struct World {
   env::Fs& fs;
@@ -59,6 +74,7 @@ struct World {
   // Gets the traces of requests that other nodes forward to this one. May be null.
   api::RequestLog* requests = nullptr;
   Scripting scripting = {};
+  ProcessMeter* meter = nullptr;  // is used on one loop; null: the node keeps no samples
 };
 
 }  // namespace flux::node

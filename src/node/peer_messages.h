@@ -40,6 +40,7 @@ enum class PeerMessage : uint8_t {
   kBackupData = net::kFirstUserType + 18,    // the same, for large answers
   kScrub = net::kFirstUserType + 19,         // call: node/upkeep/scrub_messages.h -> status, its answer
   kReplication = net::kFirstUserType + 20,   // call: node/upkeep/replication_service.cc -> status, its answer
+  kReport = net::kFirstUserType + 21,        // call: api::SurveyRequest -> status, api::NodeReport
 };
 
 // The bodies below are written and read by their fields (base/fields.h).

@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/probe.h"
 #include "node/control/shard_source.h"
+#include "node/upkeep/monitor_service.h"
 #include "node/upkeep/replication_service.h"
 #include "raft/message_codec.h"
 
@@ -178,6 +179,8 @@ Status PeerServer::on_peer_message(const Connection& connection, const net::Fram
       return on_upkeep(connection, message, *upkeep_.scrub);
     case PeerMessage::kReplication:
       return on_upkeep(connection, message, *upkeep_.replication);
+    case PeerMessage::kReport:
+      return on_upkeep(connection, message, *upkeep_.monitor);
     case PeerMessage::kBroadcast:
       return on_broadcast(connection, message.body);
   }

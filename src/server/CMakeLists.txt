@@ -1,11 +1,12 @@
 flux_library(server
   SOURCES
-    change_json.cc feed_snapshot.cc feed_snapshot_hashes.cc listing.cc open_feed.cc prefix_filter.cc read_as_of.cc read_level.cc request_timer.cc
+    change_json.cc feed_snapshot.cc feed_snapshot_hashes.cc gather_facts.cc listing.cc open_feed.cc prefix_filter.cc read_as_of.cc read_level.cc request_timer.cc
     grpc/answer.cc grpc/cluster_methods.cc grpc/convert.cc grpc/door.cc grpc/health_methods.cc grpc/kv_methods.cc
     grpc/migration_methods.cc grpc/reflection_methods.cc grpc/watch_method.cc
     access/access.cc access/authorization.cc access/edit.cc access/judge.cc access/login_delays.cc access/principal.cc access/secret.cc
     access/subnet.cc access/user_table.cc
     http/body.cc http/chunked_body.cc http/cluster_routes.cc http/debug_routes.cc http/door.cc http/json.cc http/kv_routes.cc http/message.cc http/metrics.cc http/openapi.cc http/routes.cc http/upkeep_routes.cc http/watch_route.cc
+    http/browser_guard.cc http/console_routes.cc http/field_routes.cc http/long_request.cc http/survey_routes.cc http/user_routes.cc
     resp/cluster_map.cc resp/command_table.cc resp/commands_access.cc resp/commands_cluster.cc resp/commands_connection.cc resp/commands_key.cc resp/commands_pubsub.cc resp/commands_scan.cc
     resp/commands_server.cc resp/commands_slowlog.cc resp/commands_string.cc resp/door.cc resp/expiry_arguments.cc resp/key_events.cc resp/parser.cc
     resp/pubsub.cc resp/reply.cc resp/request_order.cc resp/scan_cursor.cc resp/session.cc resp/session_controls.cc resp/subscriptions.cc
@@ -14,7 +15,7 @@ flux_library(server
     resp/commands_client.cc resp/commands_process.cc resp/controls.cc resp/monitor.cc resp/subcommands.cc
     resp/relay_host.cc resp/relayed_channels.cc
     wire/catalog_writes.cc wire/door.cc wire/visible_keys.cc
-  DEPS lua rpc net acl api env base
+  DEPS console doctor lua rpc net acl api env base
   USES proto_fluxkv proto_grpc absl::flat_hash_map absl::strings absl::time Boost::headers Boost::json prometheus-cpp::core
        OpenSSL::Crypto profiler)
 
@@ -29,7 +30,7 @@ endforeach()
 flux_test(server
   SOURCES
     access/access_test.cc change_json_test.cc open_feed_test.cc read_as_of_test.cc
-    http/cluster_routes_test.cc http/http_test.cc http/users_test.cc
+    http/browser_test.cc http/cluster_routes_test.cc http/http_test.cc http/users_test.cc
     resp/cluster_map_test.cc resp/cluster_test.cc resp/dump_format_test.cc resp/parser_test.cc
     resp/positions_test.cc resp/pubsub_test.cc resp/resp_test.cc resp/scan_test.cc resp/users_test.cc
     wire/users_test.cc wire/wire_test.cc

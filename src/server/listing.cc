@@ -6,6 +6,7 @@
 
 #include "api/limits.h"
 #include "api/slot.h"
+#include "base/glob.h"
 
 namespace flux::server {
 namespace {
@@ -15,6 +16,8 @@ constexpr size_t kReadsMax = 16;
 constexpr size_t kReadKeysMin = 1000;
 // No page keeps the loop busy for long.
 constexpr size_t kPageBytesTarget = 1_MiB;
+// Matching a key may take its length times that of the pattern.
+constexpr size_t kMatchStepsInRead = 16'000'000;
 
 // The first place from `encoded` on at which a key with the prefix can be; empty if there is none in the keyspace. It
 // has no part of a key without the prefix. In a hash keyspace, the keys with a prefix lie together in each slot.
@@ -36,6 +39,7 @@ struct Page {
   api::KeyspaceRef keyspace;
   ReadLevel level;
   std::string prefix;
+  std::optional<std::string> pattern;
   api::KeyRange left;
   std::string seen;  // encoded; nothing after it was listed yet
   size_t keys_max;
@@ -64,7 +68,8 @@ void read_on(std::unique_ptr<Page> page) {
   Page& p = *page;
   if (p.left.empty()) return p.done(std::string());
   ++p.reads;
-  const size_t keys = std::min(std::max(p.keys_max - p.count, p.prefix.empty() ? 1 : kReadKeysMin), api::kScanKeysMax);
+  const size_t keys =
+      std::min(std::max(p.keys_max - p.count, p.prefix.empty() && !p.pattern ? 1 : kReadKeysMin), api::kScanKeysMax);
   api::ReadRequest request{
       .what = api::ScanRequest{.start = p.left.start, .end = p.left.end, .keys_max = keys, .values = p.values},
       .keyspace = p.keyspace};
@@ -74,12 +79,14 @@ void read_on(std::unique_ptr<Page> page) {
     if (!reply.status.ok()) return at.done(reply.status);
     size_t taken = 0;
     std::optional<std::string_view> last;
-    for (; taken < reply.items.size() && !at.is_full(); ++taken) {
+    for (size_t steps = 0; taken < reply.items.size() && !at.is_full() && steps < kMatchStepsInRead; ++taken) {
       const api::Item& item = reply.items[taken];
       if (!item.key.starts_with(at.prefix)) continue;
+      last = item.key;
+      if (at.pattern) steps += at.pattern->size() * item.key.size();
+      if (at.pattern && !glob_match(*at.pattern, item.key)) continue;
       at.bytes += at.add(item, reply.clock);
       ++at.count;
-      last = item.key;
     }
     if (last) at.seen = api::encoded_key(at.keyspace, *last);
     if (taken < reply.items.size()) {
@@ -105,6 +112,13 @@ Result<api::KeyRange> list_range(api::KeyspaceRef keyspace, std::string_view sta
   return range;
 }
 
+std::optional<double> list_progress(api::KeyspaceRef keyspace, std::string_view cursor) {
+  if (keyspace.kind != api::KeyspaceKind::kHash) return std::nullopt;
+  if (cursor.empty()) return 1.0;
+  return static_cast<double>(api::slot_of_encoded(cursor.substr(api::keyspace_prefix(keyspace).size())).value()) /
+         api::kSlotCount;
+}
+
 void list_page(api::KvService& kv, const ListRequest& request, ListItem add, ListDone done) {
   api::KeyRange left = request.range;
   if (request.keyspace.kind == api::KeyspaceKind::kRange && !request.prefix.empty()) {
@@ -125,6 +139,7 @@ void list_page(api::KvService& kv, const ListRequest& request, ListItem add, Lis
                                          .keyspace = request.keyspace,
                                          .level = request.level,
                                          .prefix = request.prefix,
+                                         .pattern = request.pattern,
                                          .left = left,
                                          .seen = left.start,
                                          .keys_max = request.keys_max,

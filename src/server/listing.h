@@ -3,6 +3,7 @@
 
 #include <absl/functional/any_invocable.h>
 
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -19,6 +20,7 @@ struct ListRequest {
   std::string cursor;   // empty: the first page
   size_t keys_max = 0;  // the most items of the page
   bool values = true;
+  std::optional<std::string> pattern = {};  // a glob that the keys must match
 };
 
 // The encoded keys from `start` up to `end`, which is excluded; empty: no bound. kInvalidArgument if the keys of the
@@ -29,6 +31,9 @@ Result<api::KeyRange> list_range(api::KeyspaceRef keyspace, std::string_view sta
 using ListItem = absl::AnyInvocable<size_t(const api::Item& item, WallMillis clock)>;
 // The cursor of the next page; empty after the last one. It has no part of a key outside the prefix and the range.
 using ListDone = absl::AnyInvocable<void(Result<std::string> cursor)>;
+
+// The share of a hash keyspace that lies before a cursor, from 0 to 1. nullopt for a range keyspace.
+std::optional<double> list_progress(api::KeyspaceRef keyspace, std::string_view cursor);
 
 // Reads one page. A page can have few items, or none, although others follow: it ends after about a MiB, or after many
 // keys without the prefix. kInvalidArgument: the cursor is not from this list. Call this on the loop of `kv`.

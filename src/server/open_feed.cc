@@ -45,6 +45,7 @@ void begin_feed(const LoopServices& services, const std::string& keyspace,
 
 void begin_and_open(const LoopServices& services, api::KeyspaceRef keyspace, const FeedPlace& place, FeedOpened done) {
   if (services.admin->has_feed(keyspace)) return done(open(services, keyspace, place));
+  if (!place.may_begin) return done(Status(ErrorCode::kPrecondition, "the keyspace has no change feed"));
   begin_feed(services, place.keyspace,
              [&services, keyspace, place, done = std::move(done)](const Status& status) mutable {
                if (!status.ok()) return done(status);

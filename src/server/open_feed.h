@@ -20,6 +20,7 @@ struct FeedPlace {
   bool with_snapshot = false;
   std::string prefix = {};
   std::optional<api::KeysRead> keys_read = {};  // goes on with the keys from here; REQUIRES: with_snapshot
+  bool may_begin = true;                        // false: kPrecondition if the keyspace has no feed
 };
 
 // Begins the feed if the keyspace has none yet. Calls `done` now or later. kNotFound: there is no such keyspace.

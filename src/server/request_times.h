@@ -4,7 +4,10 @@
 #include <array>
 #include <atomic>
 #include <cstdint>
+#include <numeric>
+#include <utility>
 
+#include "base/histogram.h"
 #include "base/types.h"
 
 namespace flux::server {
@@ -27,6 +30,32 @@ inline constexpr std::array<uint64_t, 16> kTimeBoundsUs = {100,       250,      
 struct TimeBuckets {
   std::array<uint64_t, kTimeBoundsUs.size() + 1> counts = {};  // each time is in one bucket only
   uint64_t sum_us = 0;
+
+  static TimeBuckets of(const Histogram& micros) {
+    TimeBuckets times{.sum_us = micros.sum()};
+    uint64_t below = 0;
+    for (size_t i = 0; i < times.counts.size(); ++i) {
+      const uint64_t up_to = i < kTimeBoundsUs.size() ? micros.count_up_to(kTimeBoundsUs[i]) : micros.count();
+      times.counts[i] = up_to - std::exchange(below, up_to);
+    }
+    return times;
+  }
+
+  uint64_t count() const { return std::accumulate(counts.begin(), counts.end(), uint64_t{0}); }
+
+  // Interpolates within a bucket, as Prometheus does. 0 only if there are no times.
+  uint64_t quantile_us(double share) const {
+    double rank = share * static_cast<double>(count());
+    for (size_t i = 0; i < kTimeBoundsUs.size(); ++i) {
+      const auto here = static_cast<double>(counts[i]);
+      if (here > 0 && rank <= here) {
+        const uint64_t low = i == 0 ? 1 : kTimeBoundsUs[i - 1];
+        return low + static_cast<uint64_t>(static_cast<double>(kTimeBoundsUs[i] - low) * rank / here);
+      }
+      rank -= here;
+    }
+    return counts.back() == 0 ? 0 : kTimeBoundsUs.back();
+  }
 };
 
 // One loop records; any thread reads.

@@ -37,6 +37,7 @@ using Run = std::function<Status()>;
 
 void add_status_commands(CLI::App& app, const Common& common, Run& run);
 void add_health_command(CLI::App& app, const Common& common, Run& run);
+void add_doctor_command(CLI::App& app, const Common& common, Run& run);
 void add_slow_command(CLI::App& app, const Common& common, Run& run);
 void add_cluster_commands(CLI::App& app, const Common& common, Run& run);
 void add_shard_commands(CLI::App& app, const Common& common, Run& run);

@@ -72,6 +72,7 @@ int main_of(int argc, char** argv) {
   Run run;
   add_status_commands(app, common, run);
   add_health_command(app, common, run);
+  add_doctor_command(app, common, run);
   add_slow_command(app, common, run);
   add_cluster_commands(app, common, run);
   add_shard_commands(app, common, run);

@@ -41,6 +41,7 @@ class UpkeepService {
   static Status unknown() { return {ErrorCode::kUnsupported, "the service takes no such call"}; }
 };
 
+class MonitorService;
 class ReplicationService;
 
 struct UpkeepServices {
@@ -49,6 +50,7 @@ struct UpkeepServices {
   std::unique_ptr<UpkeepService> recovery;
   std::unique_ptr<UpkeepService> scrub;
   std::shared_ptr<ReplicationService> replication;  // shared only so that this header need not define it
+  std::shared_ptr<MonitorService> monitor;          // likewise
 };
 
 std::unique_ptr<UpkeepService> make_backup_service(const UpkeepParts& parts);

@@ -291,19 +291,18 @@ Result<api::ClusterChange> cluster_change(std::string_view path, std::string_vie
 }
 
 void get_cluster(const Request& request, api::AdminService& admin, Respond respond) {
-  uint64_t num = 0;
-  if (const auto asked = request.query.find("config"); asked != request.query.end()) {
-    const std::string& text = asked->second;
-    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), num);
-    if (error != std::errc() || end != text.data() + text.size()) {
-      return respond(error_response(Status(ErrorCode::kInvalidArgument,
-                                           "config must be the number of a configuration, as in /cluster?config=7")));
-    }
+  const Result<uint64_t> num = request.number("config", 0);
+  if (!num.ok()) {
+    return respond(error_response(
+        Status(ErrorCode::kInvalidArgument, "config must be the number of a configuration, as in /cluster?config=7")));
   }
-  admin.cluster(ConfigNum(num), [respond = std::move(respond)](const Result<api::ClusterView>& view) mutable {
-    if (!view.ok()) return respond(error_response(view.status()));
-    respond({.body = pretty(to_json(*view))});
-  });
+  const Result<uint64_t> first = request.number("first_shard", 0), count = request.number("shards_max", SIZE_MAX);
+  if (!first.ok() || !count.ok()) return respond(error_response(first.ok() ? count.status() : first.status()));
+  admin.cluster_part(ConfigNum(*num), *first, *count,
+                     [respond = std::move(respond)](const Result<api::ClusterView>& view) mutable {
+                       if (!view.ok()) return respond(error_response(view.status()));
+                       respond({.body = pretty(to_json(*view))});
+                     });
 }
 
 void get_replication(api::AdminService& admin, Respond respond) {

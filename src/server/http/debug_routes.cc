@@ -22,21 +22,6 @@ namespace json = boost::json;
 constexpr uint64_t kSecondsDefault = 10;
 constexpr uint64_t kSecondsMax = 60;
 
-json::object slow_request_json(const api::SlowRequest& slow) {
-  return {{"id", slow.id},
-          {"at_ms", slow.at.value()},
-          {"door", slow.door},
-          {"command", slow.command},
-          {"key", api::key_text(slow.key)},
-          {"client", slow.client},
-          {"outcome", to_string(slow.outcome)},
-          {"took_us", slow.took.count()},
-          {"queued_us", slow.queued.count()},
-          {"synced_us", slow.synced.count()},
-          {"replicated_us", slow.replicated.count()},
-          {"answered_us", slow.answered.count()}};
-}
-
 // The profiler writes to a path. This file is in memory, so it needs no disk, and nothing is left of it.
 class ProfileFile {
  public:
@@ -58,6 +43,21 @@ class ProfileFile {
 };
 
 }  // namespace
+
+json::object slow_request_json(const api::SlowRequest& slow) {
+  return {{"id", slow.id},
+          {"at_ms", slow.at.value()},
+          {"door", slow.door},
+          {"command", slow.command},
+          {"key", api::key_text(slow.key)},
+          {"client", slow.client},
+          {"outcome", to_string(slow.outcome)},
+          {"took_us", slow.took.count()},
+          {"queued_us", slow.queued.count()},
+          {"synced_us", slow.synced.count()},
+          {"replicated_us", slow.replicated.count()},
+          {"answered_us", slow.answered.count()}};
+}
 
 void get_slow(const Request&, const LoopServices& services, Respond respond) {
   json::array all;

@@ -11,7 +11,9 @@
 #include "api/key_text.h"
 #include "api/limits.h"
 #include "base/entropy.h"
+#include "server/http/browser_guard.h"
 #include "server/http/chunked_body.h"
+#include "server/http/long_request.h"
 #include "server/http/routes.h"
 #include "server/request_timer.h"
 
@@ -158,7 +160,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
   }
 
   void note_end(const Response& response) {
-    if (!has_header_) return;
+    if (!has_header_ || (operation_ != nullptr && operation_->is_untimed)) return;
     timer_.set_stages(response.stages);
     timer_.end(services_, [&] { return describe(response); });
     if (services_.proxy == nullptr) return;
@@ -184,6 +186,8 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     head_ = false;
     has_header_ = false;
     chunks_.reset();
+    sender_ = Sender::kProgram;
+    is_scripted_ = false;
     parser_.emplace();
     parser_->eager(false);  // stop after the header
     parser_->header_limit(kHeaderBytesMax);
@@ -227,6 +231,13 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     }
     refusal_ = parse_target({header.target().data(), header.target().size()}, request_);
     operation_ = find_operation(*options_.operations, request_);
+    if (options_.guards_browsers) {
+      const Result<Sender> sender = check_sender(method, header.base(), operation_, options_.host_names);
+      sender_ = sender.ok() ? *sender : Sender::kBrowser;
+      if (!sender.ok()) return reject(error_response(sender.status())), false;
+      is_scripted_ = sender_ == Sender::kOwnPage && header.count("X-Requested-With") > 0;
+      request_.is_from_own_page = sender_ == Sender::kOwnPage;
+    }
     const size_t most = operation_ != nullptr ? operation_->body_bytes_max : kBodyBytesMax;
     if (parser_->content_length().value_or(0) > most) {
       return reject(413, fmt::format("the body is larger than {} bytes", most)), false;
@@ -283,7 +294,9 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     loop_.cancel(timeout_);
     is_http_1_0_ = message.version() < 11;
     Request& request = request_;
-    if (request.method == "POST") request.client = principal_.client();
+    if (request.method == "POST" || (operation_ != nullptr && operation_->command == kAnyUser)) {
+      request.client = principal_.client();
+    }
     request.body = std::move(message.body());
     keep_alive_ = message.keep_alive();
     head_ = message.method() == beast::verb::head;
@@ -291,8 +304,14 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     // Later requests on this connection wait until send() resumes reading.
     answering_ = true;
     stream_->pause_reading();
+    if (refusal_.ok() && operation_ != nullptr && operation_->path == kLongPath) {
+      const Result<const Operation*> inner = unwrap_long_request(*options_.operations, request);
+      refusal_ = inner.status();
+      if (inner.ok()) operation_ = *inner;
+    }
     // The user may have lost his rights while the body came.
-    if (refusal_.ok() && !request.body.empty()) refusal_ = check_rights(operation_, request_, principal_);
+    if (refusal_.ok() && (!request.body.empty() || request.is_long))
+      refusal_ = check_rights(operation_, request_, principal_);
     const Caller* const caller = principal_.caller().get();
     if (refusal_.ok()) {
       route(*options_.operations, request, caller != nullptr ? caller->services() : services_, options_.extra_metrics,
@@ -330,7 +349,13 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     std::string& out = stream_->outbox();
     fmt::format_to(std::back_inserter(out), "HTTP/1.1 {} {}\r\nServer: fluxkv\r\n", response.status,
                    std::string_view(reason.data(), reason.size()));
+    if (sender_ != Sender::kProgram) out += kBrowserHeaders;
     for (const auto& [name, value] : response.headers) {
+      // The console has its own form for logins. After a challenge for Basic, the browser would open another one.
+      if (is_scripted_ && name == "WWW-Authenticate") {
+        out += "WWW-Authenticate: Bearer\r\n";
+        continue;
+      }
       fmt::format_to(std::back_inserter(out), "{}: {}\r\n", name, value);
     }
     if (quota_.burst != 0) append_quota(out, quota_);
@@ -447,6 +472,8 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
   std::string description_;  // see describe()
   NextPiece next_piece_;     // of the answer that is being sent; null: it is complete
   Status refusal_;           // why it is not carried out
+  Sender sender_ = Sender::kProgram;
+  bool is_scripted_ = false;  // a script of the console has made the request
   bool is_judged_ = false;
   bool logging_in_ = false;  // its body waits until its user is known
   bool answering_ = false;

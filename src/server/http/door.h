@@ -2,6 +2,7 @@
 #pragma once
 
 #include <memory>
+#include <string>
 #include <vector>
 
 #include "base/byte_budget.h"
@@ -22,6 +23,9 @@ struct DoorOptions {
   Micros idle_timeout = Millis(10'000);
   // Above connections_max, so many connections of a gateway may still make one request, if it is a probe.
   size_t spare_connections = 0;
+  // See browser_guard.h. A gateway serves no console, and its clients may use any name for it.
+  bool guards_browsers = true;
+  std::vector<std::string> host_names = {};
 };
 
 class Door {

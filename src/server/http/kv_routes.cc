@@ -41,20 +41,11 @@ std::optional<uint64_t> parse_number(std::string_view text) {
 // Abseil may be built with a string_view of its own.
 absl::string_view of_abseil(std::string_view text) { return {text.data(), text.size()}; }
 
-// The ETag of a key is its version in quotes.
-std::string tag_of(Version version) { return fmt::format("\"{}\"", version.value()); }
-
 Result<Version> parse_tag(std::string_view field, std::string_view text) {
   if (text.size() > 2 && text.front() == '"' && text.back() == '"') {
     if (const auto number = parse_number(text.substr(1, text.size() - 2))) return Version(*number);
   }
   return invalid_argument(fmt::format("{} is neither * nor one ETag of a key, such as \"115000000000000000\"", field));
-}
-
-Result<api::KeyspaceRef> keyspace_of(const Request& request, const api::AdminService& admin) {
-  const auto name = request.query.find("keyspace");
-  if (name == request.query.end()) return api::KeyspaceRef();
-  return find_keyspace(admin, name->second);
 }
 
 // The max-age of Cache-Control (RFC 9111, section 5.2.1.1). Zero if there is none, or it cannot be read.
@@ -70,14 +61,6 @@ Millis age_allowed(const Request& request) {
   }
   const std::string_view rest = std::string_view(text).substr(at + kName.size());
   return Millis(std::min(parse_number(rest.substr(0, rest.find_first_of(", "))).value_or(0), kAgeSecondsMax) * 1'000);
-}
-
-Result<ReadLevel> level_of(const Request& request, const LoopServices& services) {
-  FLUX_TRY(const std::optional<std::string> level, request.header("Flux-Consistency"));
-  if (level) return ReadLevel::parse(*level);
-  const Millis age = age_allowed(request);
-  if (age == Millis()) return ReadLevel().or_else(services.default_level);
-  return ReadLevel{.consistency = api::Consistency::kBounded, .after = {}, .age_max = age};
 }
 
 Result<ReplicationMode> durability_of(const Request& request) {
@@ -144,34 +127,61 @@ Result<Wanted> wanted_of(const Request& request) {
 Result<api::Expiry> expiry_of(const Request& request) {
   const auto ttl = request.query.find("ttl");
   if (ttl == request.query.end()) return api::Expiry();
+  if (ttl->second == "keep") return api::Expiry{.kind = api::Expiry::Kind::kKeep};
   const std::optional<int64_t> millis = parse_integer(ttl->second);
   if (!millis || *millis <= 0) return invalid_argument("ttl is not a positive number of milliseconds");
   return api::Expiry{.kind = api::Expiry::Kind::kIn, .millis = *millis};
 }
 
-// Writes one command. `answer` makes the response from the result, if there was no error.
+// `answer` makes the response from the result of the first command, if there was no error.
 template <typename Answer>
-void write_one(const Request& request, const LoopServices& services, api::KeyspaceRef keyspace, api::Command command,
-               Respond respond, Answer answer) {
+void write_commands(const Request& request, const LoopServices& services, api::WriteRequest write, Respond respond,
+                    Answer answer) {
   const Result<api::SessionRef> session = session_of(request);
   if (!session.ok()) return respond(error_response(session.status()));
   const Result<ReplicationMode> durability = durability_of(request);
   if (!durability.ok()) return respond(error_response(durability.status()));
-  services.kv->write({.commands = {&command, 1},
-                      .keyspace = keyspace,
-                      .session = *session,
-                      .trace = request.trace,
-                      .durability = *durability},
-                     [respond = std::move(respond), answer,
-                      has_topology = services.admin->has_topology()](const api::WriteReply& reply) mutable {
-                       if (!reply.status.ok()) return respond(error_response(reply.status));
-                       const api::CommandResult& result = reply.results[0];
-                       if (result.code != ErrorCode::kOk) return respond(error_response({result.code, "not written"}));
-                       Response response = answer(result, reply.position.version);
-                       response.headers.emplace_back("Flux-Position", position_text(reply.position, has_topology));
-                       response.stages = reply.stages;
-                       respond(std::move(response));
-                     });
+  write.session = *session;
+  write.trace = request.trace;
+  write.durability = *durability;
+  services.kv->write(write, [respond = std::move(respond), answer,
+                             has_topology = services.admin->has_topology()](const api::WriteReply& reply) mutable {
+    if (!reply.status.ok()) return respond(error_response(reply.status));
+    for (const api::CommandResult& result : reply.results) {
+      if (result.code != ErrorCode::kOk) return respond(error_response({result.code, "not written"}));
+    }
+    Response response = answer(reply.results[0], reply.position.version);
+    response.headers.emplace_back("Flux-Position", position_text(reply.position, has_topology));
+    response.stages = reply.stages;
+    respond(std::move(response));
+  });
+}
+
+template <typename Answer>
+void write_one(const Request& request, const LoopServices& services, api::KeyspaceRef keyspace, api::Command command,
+               Respond respond, Answer answer) {
+  write_commands(request, services, {.commands = {&command, 1}, .keyspace = keyspace}, std::move(respond), answer);
+}
+
+// Makes the body of a response from a value. `range` is the header Range, of which only bytes=FIRST-[LAST] is followed.
+void set_value(std::string_view value, std::string_view range, Response& response) {
+  constexpr std::string_view kUnit = "bytes=";
+  const size_t dash = range.find('-');
+  const bool has_range = range.starts_with(kUnit) && dash != std::string_view::npos && !value.empty();
+  const auto first = has_range ? parse_number(range.substr(kUnit.size(), dash - kUnit.size())) : std::nullopt;
+  const auto last = dash + 1 == range.size() ? std::optional(UINT64_MAX) : parse_number(range.substr(dash + 1));
+  if (!first || !last || *last < *first) {
+    response.body = value;
+  } else if (*first >= value.size()) {
+    response = error_response(invalid_argument(fmt::format("the value has only {} bytes", value.size())));
+    response.status = 416;
+    response.headers.emplace_back("Content-Range", fmt::format("bytes */{}", value.size()));
+  } else {
+    const uint64_t end = std::min<uint64_t>(*last, value.size() - 1);
+    response.status = 206;
+    response.headers.emplace_back("Content-Range", fmt::format("bytes {}-{}/{}", *first, end, value.size()));
+    response.body = value.substr(*first, end + 1 - *first);
+  }
 }
 
 Response condition_failed() {
@@ -196,9 +206,11 @@ size_t listed_bytes(const api::Item& item) {
   return item.key.size() + std::min(item.value.size(), kListedValueBytesMax);
 }
 
-Response page_of(json::array items, std::string_view cursor) {
+Response page_of(json::array items, api::KeyspaceRef keyspace, std::string_view cursor) {
   json::object list{{"items", std::move(items)}};
   list["cursor"] = cursor.empty() ? json::value(nullptr) : json::value(absl::WebSafeBase64Escape(of_abseil(cursor)));
+  if (const std::optional<double> progress = list_progress(keyspace, cursor))
+    list["progress_percent"] = static_cast<int>(*progress * 100);
   return {.body = json::serialize(list) + "\n"};
 }
 
@@ -261,7 +273,8 @@ void list_lines(const LoopServices& services, ListRequest request, uint64_t item
 // Reads the query of a list.
 Result<ListRequest> list_request(const Request& request, const LoopServices& services) {
   const api::AdminService& admin = *services.admin;
-  FLUX_RETURN_IF_ERROR(request.check_parameters({"keyspace", "prefix", "start", "end", "limit", "values", "cursor"}));
+  FLUX_RETURN_IF_ERROR(
+      request.check_parameters({"keyspace", "prefix", "match", "start", "end", "limit", "values", "cursor"}));
   ListRequest list{.keys_max = kListDefault};
   FLUX_TRY(list.keyspace, keyspace_of(request, admin));
   FLUX_TRY(list.level, level_of(request, services));
@@ -271,6 +284,7 @@ Result<ListRequest> list_request(const Request& request, const LoopServices& ser
   };
   FLUX_TRY(list.range, list_range(list.keyspace, parameter("start"), parameter("end")));
   list.prefix = parameter("prefix");
+  FLUX_TRY(list.pattern, pattern_of(request));
   if (request.query.contains("limit")) {
     const std::optional<uint64_t> limit = parse_number(parameter("limit"));
     if (!limit || *limit == 0 || *limit > api::kScanKeysMax) {
@@ -302,6 +316,56 @@ void get_past_key(const Request& request, const LoopServices& services, api::Key
 
 }  // namespace
 
+std::string tag_of(Version version) { return fmt::format("\"{}\"", version.value()); }
+
+Result<api::KeyspaceRef> keyspace_of(const Request& request, const api::AdminService& admin) {
+  const auto name = request.query.find("keyspace");
+  if (name == request.query.end()) return api::KeyspaceRef();
+  return find_keyspace(admin, name->second);
+}
+
+Result<ReadLevel> level_of(const Request& request, const LoopServices& services) {
+  FLUX_TRY(const std::optional<std::string> level, request.header("Flux-Consistency"));
+  if (level) return ReadLevel::parse(*level);
+  const Millis age = age_allowed(request);
+  if (age == Millis()) return ReadLevel().or_else(services.default_level);
+  return ReadLevel{.consistency = api::Consistency::kBounded, .after = {}, .age_max = age};
+}
+
+Result<std::optional<std::string>> pattern_of(const Request& request) {
+  // A pattern is matched against thousands of keys in one turn of the loop.
+  constexpr size_t kPatternBytesMax = 1_KiB;
+  const auto match = request.query.find("match");
+  if (match == request.query.end()) return std::optional<std::string>();
+  if (match->second.size() <= kPatternBytesMax) return std::optional(match->second);
+  return invalid_argument(fmt::format("match is longer than {} bytes", kPatternBytesMax));
+}
+
+void add_ttl(const api::Item& item, WallMillis clock, Response& response) {
+  if (!item.deadline) return;
+  response.headers.emplace_back("Flux-TTL", fmt::format("{}", *item.deadline - std::min(*item.deadline, clock)));
+}
+
+void change_key(const Request& request, const LoopServices& services, const api::Command& command, bool must_exist,
+                Respond respond) {
+  const Result<api::KeyspaceRef> keyspace = keyspace_of(request, *services.admin);
+  if (!keyspace.ok()) return respond(error_response(keyspace.status()));
+  const Result<Wanted> wanted = wanted_of(request);
+  if (!wanted.ok()) return respond(error_response(wanted.status()));
+  if (must_exist && wanted->condition == api::Condition::kIfAbsent) {
+    return respond(error_response(invalid_argument("a key that does not exist cannot be changed")));
+  }
+  const bool has_condition = wanted->condition != api::Condition::kAlways;
+  const api::Condition condition = !has_condition && must_exist ? api::Condition::kIfPresent : wanted->condition;
+  const api::Command commands[] = {
+      api::Compare{.key = *request.key, .condition = condition, .if_version = wanted->version}, command};
+  write_commands(request, services, {.commands = commands, .keyspace = *keyspace, .branches = {.compares = 1}},
+                 std::move(respond), [has_condition](const api::CommandResult& guard, Version) {
+                   if (guard.applied) return Response{.status = 204};
+                   return has_condition ? condition_failed() : error_response({ErrorCode::kNotFound, kNoSuchKey});
+                 });
+}
+
 void get_key(const Request& request, const LoopServices& services, Respond respond) {
   const Result<api::KeyspaceRef> keyspace = keyspace_of(request, *services.admin);
   if (!keyspace.ok()) return respond(error_response(keyspace.status()));
@@ -318,6 +382,7 @@ void get_key(const Request& request, const LoopServices& services, Respond respo
   level->set_in(read);
   read_or_degrade(request, *services.kv, read,
                   [respond = std::move(respond), known = *known, match = *match,
+                   range = std::string(request.headers["Range"]), if_range = std::string(request.headers["If-Range"]),
                    has_topology = services.admin->has_topology()](const api::ReadReply& reply) mutable {
                     if (!reply.status.ok()) return respond(error_response(reply.status));
                     const api::Item& item = reply.items[0];
@@ -330,16 +395,15 @@ void get_key(const Request& request, const LoopServices& services, Respond respo
                     if (reply.served == api::Consistency::kBounded && reply.age) {
                       response.headers.emplace_back("Age", fmt::format("{}", reply.age->count() / 1'000));
                     }
-                    if (item.deadline) {
-                      const uint64_t left = item.deadline->value() - std::min(*item.deadline, reply.clock).value();
-                      response.headers.emplace_back("Flux-TTL", fmt::format("{}", left));
-                    }
+                    add_ttl(item, reply.clock, response);
                     const std::string& tag = response.headers[0].second;
                     if (match && *match != "*" && *match != tag) return respond(condition_failed());
                     if (known && (*known == "*" || *known == tag)) {
                       response.status = 304;
                     } else {
-                      response.body = item.value;
+                      set_value(item.value,
+                                if_range.empty() || if_range == tag ? std::string_view(range) : std::string_view(),
+                                response);
                     }
                     respond(std::move(response));
                   });
@@ -423,13 +487,14 @@ void list_keys(const Request& request, const LoopServices& services, Respond res
         items->push_back(listed(item, values));
         return listed_bytes(item);
       },
-      [items, respond = std::move(respond)](const Result<std::string>& cursor) mutable {
+      [items, keyspace = list->keyspace, is_long = request.is_long,
+       respond = std::move(respond)](const Result<std::string>& cursor) mutable {
         if (!cursor.ok()) return respond(error_response(cursor.status()));
-        if (cursor->size() > kCursorBytesMax) {
-          return respond(
-              error_response({ErrorCode::kTooLarge, "the keys here are too long for a list over HTTP; use SCAN"}));
+        if (cursor->size() > kCursorBytesMax && !is_long) {
+          return respond(error_response(
+              {ErrorCode::kTooLarge, "the keys here are too long for a list over HTTP; use SCAN, or POST /long"}));
         }
-        respond(page_of(std::move(*items), *cursor));
+        respond(page_of(std::move(*items), keyspace, *cursor));
       });
 }
 

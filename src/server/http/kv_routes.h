@@ -20,4 +20,20 @@ void close_session(const Request& request, const LoopServices& services, Respond
 
 void list_keys(const Request& request, const LoopServices& services, Respond respond);
 
+// --- For other routes about a key ------------------------------------------------------------------------------------
+
+// By the parameter `keyspace`.
+Result<api::KeyspaceRef> keyspace_of(const Request& request, const api::AdminService& admin);
+// By the headers Flux-Consistency and Cache-Control.
+Result<ReadLevel> level_of(const Request& request, const LoopServices& services);
+// The glob in the parameter `match`.
+Result<std::optional<std::string>> pattern_of(const Request& request);
+// The ETag of a key is its version in quotes.
+std::string tag_of(Version version);
+// Adds Flux-TTL if the item has a deadline.
+void add_ttl(const api::Item& item, WallMillis clock, Response& response);
+// Carries out a command on the request's key if the key is as If-Match or If-None-Match wants it, and answers with 204.
+void change_key(const Request& request, const LoopServices& services, const api::Command& command, bool must_exist,
+                Respond respond);
+
 }  // namespace flux::server::http

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <boost/json.hpp>
+#include <charconv>
 
 #include "api/errors.h"
 #include "api/key_text.h"
@@ -51,6 +52,16 @@ Result<std::optional<std::string>> Request::header(std::string_view name) const 
   return std::optional(std::string(value.data(), value.size()));
 }
 
+Result<uint64_t> Request::number(const std::string& name, uint64_t otherwise) const {
+  const auto found = query.find(name);
+  if (found == query.end()) return otherwise;
+  const std::string& text = found->second;
+  uint64_t value = 0;
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
+  if (error != std::errc() || end != text.data() + text.size()) return invalid_argument(name + " is not a number");
+  return value;
+}
+
 Status Request::check_parameters(std::initializer_list<std::string_view> known) const {
   for (const auto& [name, value] : query) {
     if (std::find(known.begin(), known.end(), name) != known.end()) continue;
@@ -84,14 +95,16 @@ Status parse_target(std::string_view target, Request& request) {
   if (!target.starts_with('/')) return Status(ErrorCode::kInvalidArgument, "the path does not begin with '/'");
   const size_t question = target.find('?');
   const std::string_view path = target.substr(0, question);
-  const bool is_for_keys = path == "/kv" || path == kFormsPath || path.starts_with(kKeysPath);
-  if (path.starts_with(kKeysPath)) {
-    request.path = kKeysPath;
-    FLUX_TRY(request.key, decode_percent(path.substr(kKeysPath.size()), true));
+  const auto* const with_key = std::ranges::find_if(kPathsWithKey, [&](auto each) { return path.starts_with(each); });
+  const bool has_key = with_key != std::end(kPathsWithKey);
+  const bool is_for_keys = path == "/kv" || path == "/watch" || path == kFormsPath || has_key;
+  if (has_key) {
+    request.path = *with_key;
+    FLUX_TRY(request.key, decode_percent(path.substr(with_key->size()), true));
   } else {
     FLUX_TRY(request.path, decode_percent(path, false));
     // The request would reach a handler of keys without a key, and no right to a key would be checked.
-    if (request.path.starts_with(kKeysPath)) {
+    if (std::ranges::any_of(kPathsWithKey, [&](auto each) { return request.path.starts_with(each); })) {
       return Status(ErrorCode::kInvalidArgument, "the path may have percent escapes only in its key");
     }
   }

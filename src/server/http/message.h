@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "api/kv_service.h"
+#include "api/limits.h"
 #include "base/status.h"
 #include "server/access/access.h"
 
@@ -20,26 +21,36 @@ namespace flux::server::http {
 
 // The path of a key is this and the key.
 inline constexpr std::string_view kKeysPath = "/kv/";
+// Likewise, for parts of a key.
+inline constexpr std::string_view kPathsWithKey[] = {kKeysPath, "/fields/", "/field/", "/ttl/"};
 // A gateway also takes keys here, in the parameter `key`.
 inline constexpr std::string_view kFormsPath = "/api/v1/kv";
 
+// See long_request.h. The line has room for a key and a field's name or a cursor, with each byte escaped.
+inline constexpr std::string_view kLongPath = "/long";
+inline constexpr size_t kLongLineBytesMax = 8 * api::kKeyBytesMax;
+
 struct Request {
   std::string method;
-  std::string path;                          // decoded, without the query; "/kv/" for every key
-  std::optional<std::string> key;            // what follows "/kv/", decoded: any bytes
+  std::string path;                          // decoded, without the query and the key
+  std::optional<std::string> key;            // what follows one of kPathsWithKey, decoded: any bytes
   std::map<std::string, std::string> query;  // decoded
   boost::beast::http::fields headers;
   std::string body;
   std::optional<TraceContext> trace;
-  access::Client client;  // who sends it; only for POST, which may change the cluster
+  access::Client client;          // who sends it; only for POST, which may change the cluster, and for kAnyUser
+  bool is_from_own_page = false;  // see browser_guard.h
+  bool is_long = false;           // see long_request.h
 
   // The value of a header; nullopt if there is none. kInvalidArgument if it is empty or comes more than once.
   Result<std::optional<std::string>> header(std::string_view name) const;
+  // A parameter of the query that is a number without a sign; `otherwise` if there is none.
+  Result<uint64_t> number(const std::string& name, uint64_t otherwise) const;
   // Refuses parameters in the query that are none of these.
   Status check_parameters(std::initializer_list<std::string_view> known) const;
-  // Whether a script or form of a web page has made the request. Browsers name the page in each request that could
-  // change something.
-  bool is_from_page() const { return headers.count("Origin") > 0; }
+  // Whether a script or form of a web page other than the console has made the request. Browsers name the page in each
+  // request that could change something.
+  bool is_from_page() const { return !is_from_own_page && headers.count("Origin") > 0; }
 };
 
 // Takes the next piece of a body; an empty one ends it.

@@ -77,11 +77,6 @@ void add_copy_metrics(MetricsBuilder& builder, const api::NodeStatus& status) {
 
 }  // namespace
 
-bool has_diverged(const api::ScrubRecord& record) {
-  const auto differs = [&](const auto& each) { return each.second != record.hashes.begin()->second; };
-  return !record.wrong.empty() || (!record.trusted && std::ranges::any_of(record.hashes, differs));
-}
-
 prometheus::ClientMetric& MetricsBuilder::add(const std::string& name, const std::string& help,
                                               prometheus::MetricType type, const Labels& labels) {
   if (families_.empty() || families_.back().name != name) {
@@ -125,13 +120,7 @@ void MetricsBuilder::histogram_seconds(const std::string& name, const std::strin
 }
 
 void MetricsBuilder::histogram_seconds(const std::string& name, const std::string& help, const Histogram& micros) {
-  TimeBuckets times{.sum_us = micros.sum()};
-  uint64_t below = 0;
-  for (size_t i = 0; i < times.counts.size(); ++i) {
-    const uint64_t up_to = i < kTimeBoundsUs.size() ? micros.count_up_to(kTimeBoundsUs[i]) : micros.count();
-    times.counts[i] = up_to - std::exchange(below, up_to);
-  }
-  histogram_seconds(name, help, times);
+  histogram_seconds(name, help, TimeBuckets::of(micros));
 }
 
 void add_status_metrics(MetricsBuilder& builder, const api::NodeStatus& status) {

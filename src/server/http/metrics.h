@@ -39,7 +39,4 @@ class MetricsBuilder {
 
 void add_status_metrics(MetricsBuilder& builder, const api::NodeStatus& status);
 
-// Whether replicas differ, and are not repaired yet.
-bool has_diverged(const api::ScrubRecord& record);
-
 }  // namespace flux::server::http

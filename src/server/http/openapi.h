@@ -13,6 +13,9 @@ namespace flux::server::http {
 // The largest body of a request that is not a value.
 inline constexpr size_t kBodyBytesMax = 64_KiB;
 
+// Operation::command for what every user may do.
+inline constexpr std::string_view kAnyUser = "any user";
+
 struct Parameter {
   std::string_view in;  // "query" or "header"
   std::string_view name;
@@ -36,6 +39,11 @@ struct Operation {
   size_t body_bytes_max = kBodyBytesMax;
   // Rate limits and traces leave out what only observes the server: health and metrics.
   bool is_probe = false;
+  // It waits for other nodes by design, and a console repeats it. So it counts neither for latency nor as slow.
+  bool is_untimed = false;
+  // What a GET means to a browser (browser_guard.h).
+  enum class Kind : uint8_t { kReads, kHasEffect, kIsPage };
+  Kind kind = Kind::kReads;
 
   bool matches(std::string_view request_path) const;
 };

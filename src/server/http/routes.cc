@@ -12,12 +12,16 @@
 #include "base/text.h"
 #include "server/http/body.h"
 #include "server/http/cluster_routes.h"
+#include "server/http/console_routes.h"
 #include "server/http/debug_routes.h"
+#include "server/http/field_routes.h"
 #include "server/http/json.h"
 #include "server/http/kv_routes.h"
 #include "server/http/metrics.h"
 #include "server/http/openapi.h"
+#include "server/http/survey_routes.h"
 #include "server/http/upkeep_routes.h"
+#include "server/http/user_routes.h"
 #include "server/http/watch_route.h"
 
 namespace flux::server::http {
@@ -150,6 +154,21 @@ void get_live(const Request&, const LoopServices&, Respond respond) {
 
 void get_description(const Request&, const LoopServices&, Respond respond);
 
+// The door carries it out itself (long_request.h).
+Operation long_operation() {
+  return {.method = "POST",
+          .path = std::string(kLongPath),
+          .what = "Carries out the request in the body, whose first line is its method and its target",
+          .handler =
+              [](const Request&, const LoopServices&, Respond respond) {
+                respond(error_response(invalid_argument("a long request cannot carry another")));
+              },
+          .command = kAnyUser,
+          .body_type = "application/octet-stream",
+          .answer_type = "*/*",
+          .body_bytes_max = api::kValueBytesMax + kLongLineBytesMax};
+}
+
 std::vector<Operation> all_operations() {
   std::vector<Operation> all = {
       {.method = "GET",
@@ -162,6 +181,7 @@ std::vector<Operation> all_operations() {
                       {"header", "Cache-Control", "max-age=SECONDS: the value may be so old"},
                       {"header", "Flux-Degrade", "stale: any replica may answer if the group is unavailable"},
                       {"query", "at", "The value at this version or time"},
+                      {"header", "Range", "bytes=FIRST-LAST: only this part of the value"},
                       kIfMatch,
                       {"header", "If-None-Match", "304 if the key has this ETag"}},
        .answer_type = kBytes},
@@ -171,7 +191,7 @@ std::vector<Operation> all_operations() {
        .handler = put_key,
        .command = "set",
        .parameters = {kKeyspace,
-                      {"query", "ttl", "Milliseconds until the key expires"},
+                      {"query", "ttl", "Milliseconds until the key expires; keep: as before"},
                       kIfMatch,
                       {"header", "If-None-Match", "*: only if there is no such key"},
                       kSession,
@@ -197,6 +217,7 @@ std::vector<Operation> all_operations() {
                       kConsistency,
                       {"query", "prefix", "Only keys that begin with this"},
                       {"query", "start", "The first key; only in a range keyspace"},
+                      {"query", "match", "Only keys that match this pattern, as in SCAN"},
                       {"query", "end", "The end of the keys, excluded; only in a range keyspace"},
                       {"query", "limit", "The most items of a page, up to 10,000"},
                       {"query", "values", "no: only the keys"},
@@ -211,8 +232,12 @@ std::vector<Operation> all_operations() {
                       {"query", "from", "Changes after this version or time; without it, those from now on"},
                       {"query", "until", "now, a version or a time: ends there; without it, goes on"},
                       {"query", "snapshot", "yes: first all keys as they are, also again after a gap"},
+                      {"query", "key", "Only this key"},
+                      {"query", "begin", "no: 412 if the keyspace has no feed, instead of turning one on"},
+                      {"query", "value_bytes_max", "Longer values are cut"},
                       {"header", "Last-Event-ID", "The id of the last event, to go on from there"}},
-       .answer_type = "text/event-stream"},
+       .answer_type = "text/event-stream",
+       .kind = Operation::Kind::kHasEffect},
       {.method = "POST",
        .path = "/session",
        .what = "Opens a session, for writes that are safe to repeat",
@@ -280,13 +305,16 @@ std::vector<Operation> all_operations() {
        .handler = get_profile,
        .command = "debug",
        .parameters = {{"query", "seconds", "How long, from 1 to 60; default: 10"}},
-       .answer_type = kBytes},
+       .answer_type = kBytes,
+       .kind = Operation::Kind::kHasEffect},
       {.method = "GET",
        .path = "/cluster",
        .what = "Describes the cluster",
        .handler = with_request_and_admin<get_cluster>,
        .command = "info",
-       .parameters = {{"query", "config", "The number of an older configuration"}}},
+       .parameters = {{"query", "config", "The number of an older configuration"},
+                      {"query", "first_shard", "Leaves out so many shards"},
+                      {"query", "shards_max", "The most shards of the answer"}}},
       {.method = "GET",
        .path = "/cluster/replication",
        .what = "The mode of replication, and the lag of each standby and reader",
@@ -316,6 +344,11 @@ std::vector<Operation> all_operations() {
        .command = kAdministration,
        .body_type = kJson}};
   add_upkeep_operations(all);
+  add_field_operations(all);
+  add_survey_operations(all);
+  add_user_operations(all);
+  add_console_operations(all);
+  all.push_back(long_operation());
   for (const std::string_view change : cluster_changes()) {
     all.push_back({.method = "POST",
                    .path = fmt::format("/cluster/{}", change),
@@ -397,7 +430,7 @@ Status check_rights(const Operation* operation, const Request& request, access::
   if (operation != nullptr && operation->command.empty()) return {};
   const access::AccountPtr& account = principal.account();
   if (account == nullptr) return {ErrorCode::kUnauthenticated, "log in first"};
-  if (operation == nullptr || account->user.may_everything()) return {};
+  if (operation == nullptr || operation->command == kAnyUser || account->user.may_everything()) return {};
   const auto parameter = [&](const char* name) {
     const auto given = request.query.find(name);
     return given == request.query.end() ? std::string_view() : std::string_view(given->second);
@@ -414,12 +447,14 @@ Status check_rights(const Operation* operation, const Request& request, access::
     use.first_argument = rest.substr(0, rest.find('/'));
   }
   std::string_view key = request.key ? std::string_view(*request.key) : std::string_view();
-  use.are_prefixes = operation->handler == list_keys || operation->handler == watch;
+  const bool watches_key = operation->handler == watch && request.query.contains("key");
+  if (watches_key) key = parameter("key");
+  use.are_prefixes = operation->handler == list_keys || (operation->handler == watch && !watches_key);
   if (use.are_prefixes) {
     const std::string_view range = acl::prefix_of_range(parameter("start"), parameter("end"));
     key = std::max(parameter("prefix"), range, [](auto a, auto b) { return a.size() < b.size(); });
   }
-  if (request.key || use.are_prefixes) use.keys = {&key, 1};
+  if (request.key || watches_key || use.are_prefixes) use.keys = {&key, 1};
   if (operation->command == "set") use.access = acl::kWrites;
   if (request.key && request.query.contains("at")) {
     FLUX_RETURN_IF_ERROR(principal.check({.command = acl::find_command("flux.watch"), .keys = use.keys}));

@@ -27,6 +27,8 @@ class Events : public std::enable_shared_from_this<Events> {
     std::string name;  // of the keyspace
     std::string prefix;
     std::optional<Version> until;  // the last change to send
+    bool is_one_key = false;       // the prefix is the whole key
+    size_t value_bytes_max = SIZE_MAX;
   };
   Events(env::Loop& loop, std::unique_ptr<api::FeedStream> stream, What what)
       : loop_(loop), stream_(std::move(stream)), what_(std::move(what)) {}
@@ -52,9 +54,9 @@ class Events : public std::enable_shared_from_this<Events> {
     is_reading_ = false;
     if (batch.has_gap) append("gap", {{"resolved", fmt::format("{}", batch.resolved.value())}});
     for (const api::Change& each : batch.changes) {
-      const std::optional<api::Change> change = filter_.narrow(each);
+      const std::optional<api::Change> change = what_.is_one_key ? part_for_key(each) : filter_.narrow(each);
       if (!change || (what_.until && change->version > *what_.until)) continue;
-      append_text(op_of(*change), change_json(*change, what_.keyspace, what_.name));
+      append_change(*change);
     }
     const MonoTime now = loop_.now();
     if (!batch.status.ok()) return end(batch.status);
@@ -72,6 +74,30 @@ class Events : public std::enable_shared_from_this<Events> {
       append("end", json::object());
     }
     text_.empty() ? read_on() : give(std::exchange(text_, {}));
+  }
+
+  // The bounds of a cleared range can be the names of other keys.
+  std::optional<api::Change> part_for_key(api::Change change) const {
+    if (change.kind != api::ChangeKind::kClear) return change.key == key_ ? std::optional(change) : std::nullopt;
+    if (key_ < change.key || (!change.value.empty() && key_ >= change.value)) return std::nullopt;
+    if (what_.keyspace.kind == api::KeyspaceKind::kRange) change.key = key_, change.value = after_key_;
+    return change;
+  }
+
+  void append_change(api::Change change) {
+    const size_t most = what_.value_bytes_max;
+    std::string sizes;
+    if (change.kind != api::ChangeKind::kClear && change.value.size() > most) {
+      sizes += fmt::format(",\"value_bytes\":{}", change.value.size());
+      change.value = change.value.substr(0, most);
+    }
+    if (change.old_value && change.old_value->size() > most) {
+      sizes += fmt::format(",\"old_bytes\":{}", change.old_value->size());
+      change.old_value = change.old_value->substr(0, most);
+    }
+    std::string text = change_json(change, what_.keyspace, what_.name);
+    text.insert(text.size() - 1, sizes);
+    append_text(op_of(change), text);
   }
 
   void tell_keys_read(const api::KeysRead& place) {
@@ -109,6 +135,8 @@ class Events : public std::enable_shared_from_this<Events> {
   const std::unique_ptr<api::FeedStream> stream_;
   const What what_;
   const PrefixFilter filter_{what_.keyspace, what_.prefix};
+  const std::string key_ = api::encoded_key(what_.keyspace, what_.prefix);
+  const std::string after_key_ = key_ + '\0';
   TakePiece take_;    // null: the client has not taken the last events yet
   std::string text_;  // events that nobody has taken
   env::TimerId silence_;
@@ -130,11 +158,8 @@ Status set_begin(const Request& request, FeedPlace& place) {
   return {};
 }
 
-void send_events(const LoopServices& services, const FeedPlace& place, Respond respond) {
-  Events::What what{.keyspace = services.admin->keyspace(place.keyspace).value_or(api::KeyspaceRef()),
-                    .name = place.keyspace,
-                    .prefix = place.prefix,
-                    .until = place.until};
+void send_events(const LoopServices& services, const FeedPlace& place, Events::What what, Respond respond) {
+  what.until = place.until;
   open_feed(services, place,
             [&services, what = std::move(what),
              respond = std::move(respond)](Result<std::unique_ptr<api::FeedStream>> stream) mutable {
@@ -153,32 +178,44 @@ void send_events(const LoopServices& services, const FeedPlace& place, Respond r
 }  // namespace
 
 void watch(const Request& request, const LoopServices& services, Respond respond) {
-  if (Status status = request.check_parameters({"keyspace", "prefix", "from", "until", "snapshot"}); !status.ok()) {
-    return respond(error_response(status));
-  }
+  const Status status =
+      request.check_parameters({"keyspace", "prefix", "key", "from", "until", "snapshot", "begin", "value_bytes_max"});
+  if (!status.ok()) return respond(error_response(status));
   const auto parameter = [&](const char* name, std::string_view otherwise) {
     const auto found = request.query.find(name);
     return found == request.query.end() ? std::string(otherwise) : found->second;
   };
+  const auto refuse = [&](std::string why) { respond(error_response(invalid_argument(std::move(why)))); };
   FeedPlace place;
-  if (const Status status = set_begin(request, place); !status.ok()) return respond(error_response(status));
-  const std::string snapshot = parameter("snapshot", "no");
-  if (snapshot != "yes" && snapshot != "no") {
-    return respond(error_response(Status(ErrorCode::kInvalidArgument, "snapshot must be yes or no")));
+  if (const Status begin = set_begin(request, place); !begin.ok()) return respond(error_response(begin));
+  const std::string snapshot = parameter("snapshot", "no"), may_begin = parameter("begin", "yes");
+  if (snapshot != "yes" && snapshot != "no") return refuse("snapshot must be yes or no");
+  if (may_begin != "yes" && may_begin != "no") return refuse("begin must be yes or no");
+  const Result<uint64_t> value_bytes_max = request.number("value_bytes_max", SIZE_MAX);
+  if (!value_bytes_max.ok()) return respond(error_response(value_bytes_max.status()));
+  const bool is_one_key = request.query.contains("key");
+  if (is_one_key && (request.query.contains("prefix") || snapshot == "yes")) {
+    return refuse("key excludes prefix and snapshot");
   }
   place.keyspace = parameter("keyspace", api::kDefaultKeyspaceName);
   place.with_snapshot = snapshot == "yes";
-  place.prefix = parameter("prefix", {});
-  if (!request.query.contains("until")) return send_events(services, place, std::move(respond));
-  auto send_until = [&services, place, respond = std::move(respond)](const Result<Version>& until) mutable {
+  place.prefix = parameter(is_one_key ? "key" : "prefix", {});
+  place.may_begin = may_begin == "yes";
+  const Events::What what{.keyspace = services.admin->keyspace(place.keyspace).value_or(api::KeyspaceRef()),
+                          .name = place.keyspace,
+                          .prefix = place.prefix,
+                          .until = {},
+                          .is_one_key = is_one_key,
+                          .value_bytes_max = *value_bytes_max};
+  if (!request.query.contains("until")) return send_events(services, place, what, std::move(respond));
+  auto send_until = [&services, place, what, respond = std::move(respond)](const Result<Version>& until) mutable {
     if (!until.ok()) return respond(error_response(until.status()));
     place.until = *until;
-    send_events(services, place, std::move(respond));
+    send_events(services, place, what, std::move(respond));
   };
   const std::string until = parameter("until", {});
   if (until != "now") return send_until(parse_place(until, Edge::kAfter));
-  newest_version(services, services.admin->keyspace(place.keyspace).value_or(api::KeyspaceRef()),
-                 std::move(send_until));
+  newest_version(services, what.keyspace, std::move(send_until));
 }
 
 }  // namespace flux::server::http

@@ -1,0 +1,132 @@
+// What nodes tell about themselves when an operator looks at the cluster. Value types.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <type_traits>
+#include <vector>
+
+#include "api/replication.h"
+#include "api/request_log.h"
+#include "base/cluster_version.h"
+#include "base/fields.h"
+
+namespace flux::api {
+
+// Every node keeps an hour of measurements in memory.
+inline constexpr Millis kSampleInterval{5'000};
+inline constexpr Millis kLoadInterval{10'000};
+inline constexpr Millis kMeasurementsKept{3'600'000};
+inline constexpr size_t kLoadRowsMax = 128;
+
+// One interval of one node. A quantile is 0 if there was nothing to measure.
+struct Sample {
+  WallMillis at;  // the end of the interval: a multiple of kSampleInterval, so that the samples of nodes line up
+  uint64_t requests_per_second = 0;
+  uint64_t request_p50_us = 0;
+  uint64_t request_p99_us = 0;
+  uint64_t sync_p99_us = 0;
+  uint64_t memory_bytes = 0;
+  uint64_t disk_free_bytes = 0;
+  uint64_t lag_us = 0;  // of the slowest replica that answers, in the groups that the node leads
+  static void fields(auto& self, auto& io) {
+    io(self.at, self.requests_per_second, self.request_p50_us, self.request_p99_us, self.sync_p99_us, self.memory_bytes,
+       self.disk_free_bytes, self.lag_us);
+  }
+};
+
+// The operations per second of a node's replicas, in rows of neighbouring shards.
+struct LoadSample {
+  struct Row {
+    ShardId first;
+    uint64_t operations = 0;
+    static void fields(auto& self, auto& io) { io(self.first, self.operations); }
+  };
+  WallMillis at;
+  std::vector<Row> rows;  // without those that were idle
+  static void fields(auto& self, auto& io) { io(self.at, self.rows); }
+};
+
+struct SentSlowRequest : SlowRequest {
+  static void fields(auto& self, auto& io) {
+    auto outcome = static_cast<uint64_t>(self.outcome);
+    io(self.id, self.at, self.door, self.command, self.key, self.client, outcome);
+    constexpr bool kIsRead = !std::is_const_v<std::remove_reference_t<decltype(self)>>;
+    if constexpr (kIsRead) {
+      self.outcome = static_cast<ErrorCode>(std::min(outcome, static_cast<uint64_t>(kLastErrorCode)));
+    }
+    for (auto* const time : {&self.took, &self.queued, &self.synced, &self.replicated, &self.answered}) {
+      int64_t micros = time->count();
+      io(micros);
+      if constexpr (kIsRead) *time = Micros(micros);
+    }
+  }
+};
+
+// What a survey wants in addition to the present state of each node.
+struct SurveyRequest {
+  std::optional<WallMillis> samples_after;
+  std::optional<WallMillis> loads_after;
+  bool slow_requests = false;
+  static void fields(auto& self, auto& io) { io(self.samples_after, self.loads_after, self.slow_requests); }
+};
+
+struct NodeReport {
+  std::string release;
+  ClusterVersion version_max;
+  uint64_t uptime_seconds = 0;
+  uint64_t memory_bytes = 0;
+  uint64_t memory_max_bytes = 0;  // 0: no limit
+  std::optional<uint64_t> disk_free_bytes;
+  uint64_t usual_sync_p99_us = 0;  // the median over the last minute's samples with syncs; 0: there are too few
+  WallMillis certificate_expires;  // the first of the node's certificates; 0: it has none
+  std::string http_address;        // a node that has started without a quorum knows it from nowhere else
+  bool has_client_tls = false;
+  bool is_log_full = false;
+  bool is_over_memory = false;
+  bool skips_syncs = false;
+  std::string exposure;                   // why strangers can reach the node; empty: they cannot
+  std::string closed;                     // why the node refuses all clients; empty: it does not
+  std::map<GroupId, std::string> halted;  // the replicas that have stopped, and why
+  std::vector<GroupReplication> led;      // the groups that the node leads
+  std::map<NodeId, Lag> lags;             // the worst of each other node in those groups
+  std::vector<Sample> samples;            // oldest first
+  std::vector<LoadSample> loads;          // likewise
+  std::vector<SentSlowRequest> slow;      // newest first
+  static void fields(auto& self, auto& io) {
+    io(self.release, self.version_max, self.uptime_seconds, self.memory_bytes, self.memory_max_bytes,
+       self.disk_free_bytes, self.usual_sync_p99_us, self.certificate_expires, self.http_address,
+       flags(self.has_client_tls, self.is_log_full, self.is_over_memory, self.skips_syncs), self.exposure, self.closed,
+       self.halted, self.led, self.lags, self.samples, self.loads, self.slow);
+  }
+};
+
+struct NodeAnswer {
+  NodeId node;
+  std::string name;
+  bool answers = false;
+  std::optional<NodeReport> report;  // none although it answers: the node runs a release without reports
+};
+
+// The load of all nodes together, in the rows of the newest configuration.
+struct LoadMap {
+  struct Row {
+    ShardId first;
+    ShardId last;
+    uint64_t shards = 0;
+    std::string keyspace;  // of the first shard
+    GroupId group;         // likewise
+  };
+  std::vector<Row> rows;
+  std::map<WallMillis, std::vector<uint64_t>> columns;  // operations per second, for each row
+};
+
+struct Survey {
+  std::vector<NodeAnswer> nodes;  // ascending
+  LoadMap load;                   // only with SurveyRequest::loads_after
+};
+
+}  // namespace flux::api

@@ -1,0 +1,41 @@
+// What one node knows of a cluster, and what the others have told that node.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "api/cluster.h"
+#include "api/survey.h"
+#include "api/upkeep.h"
+
+namespace flux::doctor {
+
+// A stream of `fluxkv cdc`.
+struct Stream {
+  std::string name;
+  bool has_owner = false;
+  bool is_paused = false;
+  bool has_problem = false;
+  WallMillis delivered;  // every sink has the changes up to this time; 0: not known
+};
+
+struct Facts {
+  WallMillis now;
+  NodeId self;  // the node that has collected the facts
+  ClusterVersion version = kNewestVersion;
+  api::ClusterView cluster;  // its shards are not needed
+  std::vector<api::NodeAnswer> nodes;
+  api::Upkeep upkeep;
+  std::vector<Stream> streams;
+
+  bool answers(NodeId node) const;
+  std::string name_of(NodeId node) const;
+  // The leader by its own word, or else one that `self` knows and that answers without a report. kNobody: none.
+  NodeId leader_of(const api::GroupView& group) const;
+};
+
+// The learners of a group that are standbys.
+std::vector<NodeId> standbys_of(const Facts& facts, const api::GroupView& group);
+inline bool is_alive(const api::GroupView& group) { return group.state != "gone" && !group.voters.empty(); }
+
+}  // namespace flux::doctor

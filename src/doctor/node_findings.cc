@@ -1,0 +1,161 @@
+// The rules about single nodes.
+#include <fmt/core.h>
+
+#include <algorithm>
+
+#include "base/progress.h"
+#include "doctor/rules.h"
+#include "doctor/wording.h"
+
+namespace flux::doctor {
+namespace {
+
+constexpr uint64_t kDiskLowBytes = 1_GiB;
+constexpr uint64_t kSlowSyncUs = 50'000;
+constexpr Millis kLagMax{5'000};
+constexpr Millis kDay = std::chrono::hours(24);
+constexpr Millis kCertificateWarning = 30 * kDay;
+constexpr Millis kCertificateAlarm = 7 * kDay;
+
+std::string bytes_text(uint64_t bytes) { return human_bytes(static_cast<double>(bytes)); }
+std::string replace_command(const std::string& name) {
+  return fmt::format("fluxctl node replace {} NEW-NODE", shell_word(name));
+}
+
+void find_in_disk(const std::string& name, const api::NodeReport& report, Findings& findings) {
+  if (report.is_log_full) {
+    findings.push_back({.kind = "disk_full",
+                        .severity = Severity::kCritical,
+                        .title = fmt::format("The disk of {} is full", name),
+                        .cause = "The node refuses writes until its log has room again. Free some space, enlarge the "
+                                 "disk, or move its replicas to a larger node.",
+                        .command = replace_command(name)});
+  } else if (report.disk_free_bytes && *report.disk_free_bytes < kDiskLowBytes) {
+    findings.push_back(
+        {.kind = "disk_low",
+         .severity = Severity::kWarning,
+         .title = fmt::format("The disk of {} has only {} free", name, bytes_text(*report.disk_free_bytes)),
+         .cause = "A node with a full disk refuses writes. Free some space, enlarge the disk, or move "
+                  "its replicas to a larger node.",
+         .command = replace_command(name)});
+  }
+  if (report.usual_sync_p99_us < kSlowSyncUs) return;
+  findings.push_back(
+      {.kind = "slow_disk",
+       .severity = Severity::kWarning,
+       .title = fmt::format("The disk of {} is slow", name),
+       .cause = fmt::format("In the last minute its slowest syncs usually took {} ms, and writes wait for "
+                            "syncs. Keep other programs off that disk, or move to a faster one.",
+                            report.usual_sync_p99_us / 1'000),
+       .command = replace_command(name)});
+}
+
+void find_in_memory(const Facts& facts, const api::NodeAnswer& node, const api::NodeReport& report,
+                    Findings& findings) {
+  const bool is_nearly_full = report.memory_max_bytes != 0 && report.memory_bytes > report.memory_max_bytes / 10 * 9;
+  if (!report.is_over_memory && !is_nearly_full) return;
+  std::string address = "HOST:PORT";
+  for (const api::NodeView& known : facts.cluster.nodes) {
+    const std::string_view resp = known.record.address(api::protocol::kResp);
+    if (known.record.id == node.node && !resp.empty()) address = resp;
+  }
+  findings.push_back(
+      {.kind = "memory_full",
+       .severity = report.is_over_memory ? Severity::kCritical : Severity::kWarning,
+       .title = fmt::format("The memory of {} is {}full", node.name, report.is_over_memory ? "" : "nearly "),
+       .cause = fmt::format("The node uses {} of its {}, and refuses writes above that. Delete keys, add nodes, or "
+                            "raise the limit, here and in --max-memory.",
+                            bytes_text(report.memory_bytes), bytes_text(report.memory_max_bytes)),
+       .command = fmt::format("redis-cli -u {}{} config set maxmemory SIZE", shell_word("redis://" + address),
+                              report.has_client_tls ? " --tls --cacert CA-FILE" : "")});
+}
+
+void find_in_certificate(const Facts& facts, const std::string& name, WallMillis expires, Findings& findings) {
+  const Millis left(expires - std::min(expires, facts.now));
+  if (expires == WallMillis() || left > kCertificateWarning) return;
+  findings.push_back(
+      {.kind = "certificate",
+       .severity = left > kCertificateAlarm ? Severity::kWarning : Severity::kCritical,
+       .title = fmt::format("A certificate of {} {}", name,
+                            left == Millis(0) ? "has expired" : "expires in " + roughly(left)),
+       .cause = "Clients and nodes refuse an expired certificate. Make a new one and replace the files; the node reads "
+                "them without a restart.",
+       .command = fmt::format("fluxctl cert create {} --overwrite", shell_word(name))});
+}
+
+void find_in_settings(const std::string& name, const api::NodeReport& report, Findings& findings) {
+  if (!report.exposure.empty()) {
+    findings.push_back({.kind = "exposed",
+                        .severity = Severity::kWarning,
+                        .title = fmt::format("Strangers can reach {}", name),
+                        .cause = fmt::format("The node says: {}.", report.exposure),
+                        .command = "fluxkv server --config FILE --password-file PASSWORD-FILE"});
+  }
+  if (!report.skips_syncs) return;
+  findings.push_back({.kind = "unsafe_sync",
+                      .severity = Severity::kWarning,
+                      .title = fmt::format("{} acknowledges writes before they are on its disk", name),
+                      .cause = "A power cut may lose acknowledged writes. Restart the node with syncs.",
+                      .command = "fluxkv server --config FILE --fsync always"});
+}
+
+void find_halted(const std::string& name, const api::NodeReport& report, Findings& findings) {
+  if (report.halted.empty()) return;
+  const auto& [group, why] = *report.halted.begin();
+  findings.push_back({.kind = "replica_halted",
+                      .severity = Severity::kCritical,
+                      .title = fmt::format("The replica of group {} on {} has stopped", group, name),
+                      .cause = fmt::format("The node says: {}. Mend the cause and restart the node. If its files are "
+                                           "damaged, replace it by an empty one.",
+                                           why),
+                      .command = fmt::format("fluxctl node replace {}", shell_word(name))});
+}
+
+void find_lag(const Facts& facts, const api::NodeAnswer& node, Findings& findings) {
+  api::Lag worst;
+  for (const api::NodeAnswer& leader : facts.nodes) {
+    if (!leader.report) continue;
+    const auto lag = leader.report->lags.find(node.node);
+    if (lag != leader.report->lags.end() && lag->second.micros > worst.micros) worst = lag->second;
+  }
+  const Millis age(worst.micros / 1'000);
+  if (age < kLagMax) return;
+  findings.push_back(
+      {.kind = "lagging_replica",
+       .severity = Severity::kWarning,
+       .title = fmt::format("{} is {} behind", node.name, roughly(age)),
+       .cause = fmt::format("One of its replicas lacks {} of the log. That passes if the node was away or "
+                            "is new. Otherwise its disk, processors or link are slower than the writes.",
+                            bytes_text(worst.bytes)),
+       .command = replace_command(node.name)});
+}
+
+Finding silence_of(const Facts& facts, const api::NodeAnswer& node) {
+  return {.kind = "node_silent",
+          .severity = Severity::kWarning,
+          .title = fmt::format("{} does not answer", node.name),
+          .cause = fmt::format("It is down, or {} cannot reach it. Start it on its machine. If its disk is lost, run "
+                               "'fluxctl node replace {}' first.",
+                               facts.name_of(facts.self), shell_word(node.name)),
+          .command = "systemctl restart fluxkv"};
+}
+
+}  // namespace
+
+void find_in_nodes(const Facts& facts, Findings& findings) {
+  for (const api::NodeAnswer& node : facts.nodes) {
+    if (!node.answers) findings.push_back(silence_of(facts, node));
+  }
+  for (const api::NodeAnswer& node : facts.nodes) {
+    if (!node.report) continue;
+    const api::NodeReport& report = *node.report;
+    find_halted(node.name, report, findings);
+    find_in_disk(node.name, report, findings);
+    find_in_memory(facts, node, report, findings);
+    find_in_certificate(facts, node.name, report.certificate_expires, findings);
+    find_lag(facts, node, findings);
+    find_in_settings(node.name, report, findings);
+  }
+}
+
+}  // namespace flux::doctor

@@ -1,0 +1,52 @@
+// Measures the requests and syncs of a node's process, interval by interval.
+#pragma once
+
+#include <algorithm>
+#include <functional>
+
+#include "api/survey.h"
+#include "main/certificates.h"
+#include "main/door_times.h"
+#include "node/node.h"
+
+namespace flux::main {
+
+class DoorsAndDiskMeter final : public node::ProcessMeter {
+ public:
+  // `times` and `certificates` outlive the meter. `stats` is first called when the loops run.
+  DoorsAndDiskMeter(const DoorTimes& times, const Certificates& certificates, std::function<node::NodeStats()> stats)
+      : times_(times), certificates_(certificates), stats_(std::move(stats)) {}
+
+  void measure(Micros elapsed, api::Sample& sample) override {
+    const server::TimeBuckets requests = since(requests_, times_.total());
+    const server::TimeBuckets syncs = since(syncs_, server::TimeBuckets::of(stats_().sync.sync_us));
+    // Rounded up, so that a few requests do not look like none.
+    const auto micros = static_cast<uint64_t>(std::max(elapsed, Micros(1)).count());
+    sample.requests_per_second = (requests.count() * 1'000'000 + micros - 1) / micros;
+    sample.request_p50_us = requests.quantile_us(0.5);
+    sample.request_p99_us = requests.quantile_us(0.99);
+    sample.sync_p99_us = syncs.quantile_us(0.99);
+  }
+
+  void describe(api::NodeReport& report) const override {
+    report.certificate_expires = certificates_.first_expiry();
+    report.has_client_tls = certificates_.has_client_tls();
+  }
+
+ private:
+  // Returns the counts that `now` has more than `before`, and makes it the new `before`.
+  static server::TimeBuckets since(server::TimeBuckets& before, const server::TimeBuckets& now) {
+    server::TimeBuckets added;
+    for (size_t i = 0; i < now.counts.size(); ++i) added.counts[i] = now.counts[i] - before.counts[i];
+    before = now;
+    return added;
+  }
+
+  const DoorTimes& times_;
+  const Certificates& certificates_;
+  const std::function<node::NodeStats()> stats_;
+  server::TimeBuckets requests_;
+  server::TimeBuckets syncs_;
+};
+
+}  // namespace flux::main

@@ -1,0 +1,153 @@
+#include "server/gather_facts.h"
+
+#include <algorithm>
+#include <boost/json.hpp>
+#include <charconv>
+#include <memory>
+#include <set>
+#include <utility>
+
+#include "api/system_keys.h"
+#include "server/listing.h"
+
+namespace flux::server {
+namespace {
+
+namespace json = boost::json;
+
+// The streams are in a group that may have no replica here, and no quorum elsewhere.
+constexpr Micros kStreamsWait = Millis(1'000);
+constexpr size_t kStreamKeysMax = 4'000;
+
+// The time of a place such as "117826421206220800" (docs/formats/stream.md); 0 if it has none.
+WallMillis time_of_place(const json::value* place) {
+  if (place == nullptr || !place->is_string()) return {};
+  const json::string& text = place->get_string();
+  uint64_t version = 0;
+  std::from_chars(text.data(), text.data() + text.size(), version);
+  return wall_of(Version(version));
+}
+
+// Users can write any value there. Returns false unless it is the state of a stream.
+bool read_stream_state(std::string_view text, doctor::Stream& stream) {
+  boost::system::error_code error;
+  const json::value state = json::parse(text, error);
+  const json::value* const sinks = error ? nullptr : state.find_pointer("/sinks", error);
+  if (sinks == nullptr || !sinks->is_array()) return false;
+  const json::value* const paused = state.find_pointer("/paused", error);
+  stream.is_paused = paused != nullptr && *paused == true;
+  for (const json::value& sink : sinks->get_array()) {
+    const json::value* const problem = sink.find_pointer("/problem", error);
+    stream.has_problem |= problem != nullptr && problem->is_string() && !problem->get_string().empty();
+    const WallMillis at = time_of_place(sink.find_pointer("/place", error));
+    if (at != WallMillis() && (stream.delivered == WallMillis() || at < stream.delivered)) stream.delivered = at;
+  }
+  return true;
+}
+
+// A node that has started without a quorum has not applied the controller's log. It knows only the members of group 0,
+// whose learners it takes for standbys.
+void add_unknown_nodes(doctor::Facts& facts) {
+  api::ClusterView& cluster = facts.cluster;
+  if (!cluster.nodes.empty() || cluster.groups.empty()) return;
+  for (const api::NodeAnswer& node : facts.nodes) {
+    api::Addresses addresses;
+    if (node.report) addresses.emplace(api::protocol::kHttp, node.report->http_address);
+    const bool is_learner = std::ranges::count(cluster.groups.front().learners, node.node) > 0;
+    cluster.nodes.push_back({.record = {.id = node.node, .name = node.name, .addresses = std::move(addresses)},
+                             .state = "active",
+                             .role = is_learner ? api::NodeRole::kStandby : api::NodeRole::kVoter});
+  }
+}
+
+// The status, the cluster, the reports and the streams are asked for at the same time.
+class FactGatherer : public std::enable_shared_from_this<FactGatherer> {
+ public:
+  FactGatherer(const LoopServices& services, absl::AnyInvocable<void(Result<doctor::Facts>)> done)
+      : services_(services), done_(std::move(done)) {}
+
+  void start() {
+    const auto self = shared_from_this();
+    services_.admin->status([self](const api::NodeStatus& status) {
+      self->facts_.now = status.now;
+      self->facts_.self = status.node_id;
+      self->facts_.version = status.cluster_version;
+      if (status.upkeep != nullptr) self->facts_.upkeep = *status.upkeep;
+      self->end_part({});
+    });
+    services_.admin->cluster_part({}, 0, 0, [self](Result<api::ClusterView> view) {
+      if (view.ok()) self->facts_.cluster = *view;
+      self->end_part(view.status());
+    });
+    services_.admin->survey({}, [self](const Status& status, const api::Survey* survey) {
+      if (survey != nullptr) self->facts_.nodes = survey->nodes;
+      self->end_part(status);
+    });
+    const std::optional<api::KeyspaceRef> keyspace = services_.admin->keyspace(api::kStreamsKeyspace);
+    if (!keyspace) return end_part({});
+    streams_timer_ = services_.loop->call_after(kStreamsWait, [self] { self->end_streams(false); });
+    read_streams({.keyspace = *keyspace,
+                  .level = {.consistency = api::Consistency::kStale},
+                  .range = api::keyspace_range(*keyspace),
+                  .keys_max = kStreamKeysMax});
+  }
+
+ private:
+  void read_streams(const ListRequest& request) {
+    const auto self = shared_from_this();
+    list_page(
+        *services_.kv, request, [self](const api::Item& item, WallMillis) { return self->add_stream_key(item); },
+        [self, next = request](const Result<std::string>& cursor) mutable {
+          if (!cursor.ok() || cursor->empty() || self->stream_keys_ >= kStreamKeysMax || self->has_streams_) {
+            return self->end_streams(cursor.ok() && cursor->empty());
+          }
+          next.cursor = *cursor;
+          self->read_streams(next);
+        });
+  }
+
+  size_t add_stream_key(const api::Item& item) {
+    ++stream_keys_;
+    const size_t slash = std::min(item.key.rfind('/'), item.key.size());
+    doctor::Stream stream{.name = std::string(item.key.substr(0, slash))};
+    if (item.key.substr(slash) == "/owner") owned_.insert(stream.name);
+    if (item.key.substr(slash) == "/state" && read_stream_state(item.value, stream))
+      streams_.push_back(std::move(stream));
+    return item.key.size() + item.value.size();
+  }
+
+  // A part of the list could lack the owner of a stream, so it is not used.
+  void end_streams(bool is_complete) {
+    if (std::exchange(has_streams_, true)) return;
+    services_.loop->cancel(streams_timer_);
+    for (doctor::Stream& stream : streams_) stream.has_owner = owned_.contains(stream.name);
+    if (is_complete) facts_.streams = std::move(streams_);
+    end_part({});
+  }
+
+  void end_part(const Status& status) {
+    if (status_.ok()) status_ = status;
+    if (--parts_left_ > 0) return;
+    add_unknown_nodes(facts_);
+    status_.ok() ? done_(std::move(facts_)) : done_(status_);
+  }
+
+  const LoopServices& services_;
+  absl::AnyInvocable<void(Result<doctor::Facts>)> done_;
+  doctor::Facts facts_;
+  Status status_;
+  int parts_left_ = 4;
+  env::TimerId streams_timer_;
+  std::vector<doctor::Stream> streams_;
+  std::set<std::string> owned_;
+  size_t stream_keys_ = 0;
+  bool has_streams_ = false;
+};
+
+}  // namespace
+
+void gather_facts(const LoopServices& services, absl::AnyInvocable<void(Result<doctor::Facts>)> done) {
+  std::make_shared<FactGatherer>(services, std::move(done))->start();
+}
+
+}  // namespace flux::server

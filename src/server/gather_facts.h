@@ -1,0 +1,13 @@
+// Collects the facts by which the doctor judges a cluster.
+#pragma once
+
+#include "doctor/facts.h"
+#include "server/loop_services.h"
+
+namespace flux::server {
+
+// Takes little more than a second, also without a quorum. Calls `done` on the loop of `services`. kUnsupported: they
+// are not those of a node.
+void gather_facts(const LoopServices& services, absl::AnyInvocable<void(Result<doctor::Facts>)> done);
+
+}  // namespace flux::server
