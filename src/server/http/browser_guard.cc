@@ -20,6 +20,14 @@ bool is_own_host(std::string_view authority, std::span<const std::string> names)
          host.ends_with(".localhost") || std::ranges::count(names, host) > 0;
 }
 
+// Without TLS, a browser marks a GET only by Accept-Language, which a page cannot remove. The fetch() of node.js sends
+// that header too, but with Sec-Fetch-Mode, which a page cannot add. That of Deno sends "*", and lacks Connection.
+bool is_plain_get_of_browser(const boost::beast::http::fields& headers) {
+  if (headers.count("Accept-Language") == 0 || headers.count("Sec-Fetch-Mode") > 0) return false;
+  return headers["Accept-Language"] != "*" || headers.count("Connection") > 0 ||
+         headers["User-Agent"].starts_with("Mozilla/");
+}
+
 Status refuse_sender(std::string why) { return {ErrorCode::kPermissionDenied, std::move(why)}; }
 
 }  // namespace
@@ -30,10 +38,7 @@ Result<Sender> check_sender(std::string_view method, const boost::beast::http::f
   const bool is_get = method == "GET" || method == "HEAD";
   const bool has_origin = headers.count(field::origin) > 0;
   const std::string_view site = headers["Sec-Fetch-Site"];
-  // Without TLS, a browser marks a GET only by Accept-Language, which a page cannot remove. The fetch() of node.js
-  // sends that header too, but with Sec-Fetch-Mode, which a page cannot add.
-  const bool is_plain_get = is_get && headers.count(field::accept_language) > 0 && headers.count("Sec-Fetch-Mode") == 0;
-  if (!has_origin && site.empty() && !is_plain_get) return Sender::kProgram;
+  if (!has_origin && site.empty() && !(is_get && is_plain_get_of_browser(headers))) return Sender::kProgram;
 
   const std::string host = lower(headers[field::host]);
   if (!is_own_host(host, host_names)) {

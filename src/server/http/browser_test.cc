@@ -30,6 +30,9 @@ std::string sender_of(const std::string& method, const std::string& path, const 
 TEST(BrowserGuard, programs_may_use_any_name) {
   EXPECT_EQ(sender_of("GET", "/watch", "other", {}), "program");
   EXPECT_EQ(sender_of("GET", "/watch", "other", {{"Accept-Language", "*"}, {"Sec-Fetch-Mode", "cors"}}), "program");
+  EXPECT_EQ(sender_of("GET", "/watch", "other", {{"Accept-Language", "*"}, {"User-Agent", "Deno/2"}}), "program");
+  EXPECT_EQ(sender_of("GET", "/kv/", "other", {{"Accept-Language", "*"}, {"Connection", "keep-alive"}}), "refused");
+  EXPECT_EQ(sender_of("GET", "/kv/", "other", {{"Accept-Language", "*"}, {"User-Agent", "Mozilla/5.0"}}), "refused");
   EXPECT_EQ(sender_of("PUT", "/kv/", "other", {{"Accept-Language", "en"}}), "program");
 }
 
