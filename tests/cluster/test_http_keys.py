@@ -220,5 +220,6 @@ def test_the_examples_and_the_description_are_true():
                 # What it describes exists. /watch never ends.
                 if method == "get" and "{" not in path and path != "/watch":
                     answer = ask(node, "GET", path + ("?seconds=1" if path == "/debug/profile" else ""))
-                    wanted = next(iter(operation["responses"]["200"]["content"]))
-                    assert answer[0] == 200 and answer[1]["Content-Type"].startswith(wanted), path
+                    status, success = next(iter(operation["responses"].items()))
+                    wanted = next(iter(success.get("content", [""])))
+                    assert answer[0] == int(status) and answer[1]["Content-Type"].startswith(wanted), path
