@@ -35,7 +35,7 @@ MonitorService::MonitorService(const UpkeepParts& parts)
 
 void MonitorService::Replicas::add(Replica& replica, MonoTime now) {
   if (!replica.running()) {
-    report.halted[replica.id()] = replica.status().halted;
+    if (std::string why = replica.status().halted; !why.empty()) report.halted[replica.id()] = std::move(why);
     return;
   }
   if (rows != nullptr && replica.id() != kControlGroup) {
