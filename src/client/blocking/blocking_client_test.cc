@@ -61,6 +61,8 @@ class ForgetfulNode final : public net::PeerReceiver {
     net::begin_wire_answer(answer, config_.num, NodeId(1));
     if (static_cast<net::WireMessage>(message.type) == net::WireMessage::kMap) {
       answer += ctrl::encode_config(config_);
+    } else if (static_cast<net::WireMessage>(message.type) == net::WireMessage::kTopology) {
+      answer += write_fields(api::Topology());
     } else {
       api::DecodedRequest request;
       FLUX_RETURN_IF_ERROR(api::decode_one_request(message.body, request));
