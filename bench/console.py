@@ -16,7 +16,8 @@ clusters = importlib.import_module("cluster")
 
 
 def in_browser(part: str, cluster: Any) -> None:
-    nodes = [{"name": node.name, "http": node.http, "resp": node.resp, "pid": node.process.pid} for node in cluster.nodes]
+    nodes = [{"name": node.name, "http": node.http, "resp": node.resp, "pid": node.process.pid}
+             for node in cluster.nodes]
     subprocess.run(["node", str(clusters.ROOT / "tests/console/measure.js"), part], check=True, timeout=1800,
                    env={**os.environ, "NODES": json.dumps(nodes)})
 

@@ -87,8 +87,9 @@ def test_parts_of_keys_over_http():
             node = cluster.nodes[0]
             client = redis.Redis(port=node.resp)
             client.set("s", "0123456789", ex=1000)
-            for wanted, answer in (("bytes=2-4", (206, b"234")), ("bytes=8-", (206, b"89")), ("bytes=8-99", (206, b"89")),
-                                   ("bytes=4-2", (200, b"0123456789")), ("bytes=0-1,3-4", (200, b"0123456789"))):
+            for wanted, answer in (("bytes=2-4", (206, b"234")), ("bytes=8-", (206, b"89")),
+                                   ("bytes=8-99", (206, b"89")), ("bytes=4-2", (200, b"0123456789")),
+                                   ("bytes=0-1,3-4", (200, b"0123456789"))):
                 assert ask(node, "GET", "/kv/s", Range=wanted)[::2] == answer, wanted
             assert ask(node, "GET", "/kv/s", Range="bytes=10-")[0] == 416
             assert ask(node, "GET", "/kv/s", Range="bytes=2-4", If_Range='"1"')[0] == 200
@@ -142,7 +143,8 @@ def test_the_history_of_one_key():
         client.flushall()
         first, second, cleared = changes(node, "key=a&value_bytes_max=3")
         assert (first["value"], first["value_bytes"], cleared["op"]) == ("123", 5, "clear")
-        assert (second["value"], second["old"], second["old_bytes"]) == ("678", "123", 5) and "value_bytes" not in second
+        assert (second["value"], second["old"], second["old_bytes"]) == ("678", "123", 5)
+        assert "value_bytes" not in second
 
 
 def test_the_new_routes_need_their_rights():
@@ -154,8 +156,9 @@ def test_the_new_routes_need_their_rights():
         login = "Basic dTpwdw=="
         assert json.loads(ask(node, "GET", "/whoami", Authorization=login)[2]) == {"name": "u"}
         assert b"#" not in ask(node, "GET", "/users")[2], "the hashes of passwords stay secret"
-        for status, line in ((200, "GET /fields/own"), (200, "GET /field/own?name=f"), (412, "GET /watch?key=own&begin=no"),
-                             (403, "GET /fields/other"), (403, "GET /field/other?name=f"), (403, "PUT /field/own?name=f"),
+        for status, line in ((200, "GET /fields/own"), (200, "GET /field/own?name=f"),
+                             (412, "GET /watch?key=own&begin=no"), (403, "GET /fields/other"),
+                             (403, "GET /field/other?name=f"), (403, "PUT /field/own?name=f"),
                              (403, "DELETE /field/own?name=f"), (403, "PUT /ttl/own?ttl=1"), (403, "DELETE /ttl/own"),
                              (403, "GET /watch?key=other"), (403, "GET /watch?prefix=own"), (403, "GET /kv?match=own"),
                              (403, "GET /users"), (403, "GET /cluster/findings"), (403, "GET /cluster/samples"),
@@ -164,7 +167,8 @@ def test_the_new_routes_need_their_rights():
             assert ask(node, *line.split(), Authorization=login)[0] == status, line
             assert ask(node, "POST", "/long", f"{line}\n", Authorization=login)[0] == status, line
         client.execute_command("acl", "setuser", "default", "resetpass", ">secret")
-        assert [ask(node, *line.split())[0] for line in ("GET /console/", "GET /whoami", "POST /long")] == [200, 401, 401]
+        for status, line in ((200, "GET /console/"), (401, "GET /whoami"), (401, "POST /long")):
+            assert ask(node, *line.split())[0] == status, line
 
 
 def test_any_node_has_the_measurements_and_findings_of_all():
@@ -180,7 +184,8 @@ def test_any_node_has_the_measurements_and_findings_of_all():
             loaded = {row["first_shard"] for column in load["columns"]
                       for row, operations in zip(load["rows"], column["operations_per_second"]) if operations > 5}
             return loaded == {hot["id"]} and len(samples) == 3 and all(
-                max(samples[1][name], default=0) > 5 for name in ("requests_per_second", "request_p99_us", "sync_p99_us"))
+                max(samples[1][name], default=0) > 5
+                for name in ("requests_per_second", "request_p99_us", "sync_p99_us"))
         wait_for("the measurements", is_measured, 60)
         assert all(node["at_ms"] == [] for node in get(first, f"/cluster/samples?after_ms={2 ** 60}")["nodes"])
         assert [shard["id"] for shard in get(first, "/cluster?first_shard=1&shards_max=2")["shards"]] == [
