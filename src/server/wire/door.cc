@@ -470,7 +470,8 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     Status status = is_small || connection->unsent_bytes() <= (full ? ByteShare::kSmallBytes : kAnswersBytesMax)
                         ? api::OwnedReadReply::encode(reply, body)
                         : Status(ErrorCode::kOverloaded, "too many answers wait to be read; ask for less at once");
-    if (status.ok() && call.takes_lineage) api::append_lineage(body, reply.position, reply.parts);
+    // Nothing may follow the message of an error.
+    if (status.ok() && reply.status.ok() && call.takes_lineage) api::append_lineage(body, reply.position, reply.parts);
     if (!status.ok()) {
       body.clear();
       (void)api::OwnedReadReply::encode({.status = std::move(status)}, body);
