@@ -1,9 +1,11 @@
 """Goal: whoever has a gRPC stub can use every service, through any node, while nodes fail. Clients that nobody here wrote
 agree with the server about the protocol, and hostile frames harm nobody else."""
+import atexit
 import base64
 import importlib
 import pathlib
 import re
+import shutil
 import socket
 import subprocess
 import sys
@@ -31,6 +33,7 @@ CASES = ("empty_unary", "large_unary", "client_streaming", "server_streaming", "
 def load_messages():
     """Returns the modules that protoc makes of our .proto files, as any user would."""
     folder = tempfile.mkdtemp(prefix="fluxkv-proto-")
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
     names = ("common", "kv", "cluster", "migration")
     subprocess.run(["protoc", "-I", str(ROOT / "proto"), f"--python_out={folder}",
                     *(f"fluxkv/v1/{name}.proto" for name in names)], check=True)

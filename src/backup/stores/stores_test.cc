@@ -62,8 +62,10 @@ class Contract : public Stores, public ::testing::WithParamInterface<std::string
     owned = true;
   }
   void TearDown() override {
-    if (!owned) return;
-    for (const std::string& name : all(*store)) EXPECT_TRUE(store->remove(name).ok());
+    if (owned) {
+      for (const std::string& name : all(*store)) EXPECT_TRUE(store->remove(name).ok());
+    }
+    Stores::TearDown();
   }
 
   std::unique_ptr<Store> store;
