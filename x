@@ -135,7 +135,7 @@ case "$command" in
     # Tests are left out. The headers that they include are checked with the other sources.
     files=${*:-$(git ls-files 'src/*.cc' | grep -v -e '_\(fuzz\|test\|bench\)\.cc$' -e /testing/)}
     # shellcheck disable=SC2086  # a word per file
-    printf '%s\n' $files | timeout 3600 xargs -P"$(nproc)" -n4 clang-tidy-19 --quiet -p build/clang
+    printf '%s\n' $files | timeout 3600 xargs -P"$(nproc)" -n4 "$(command -v clang-tidy-22 || echo clang-tidy-19)" --quiet -p build/clang
     echo "ok: $(wc -w <<<"$files") files are tidy" ;;
   lint)
     build clang generated_sources

@@ -10,11 +10,13 @@ import json
 import pathlib
 import re
 import shlex
+import shutil
 import subprocess
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 WORK = ROOT / "build/tidy"
-PROGRAM = "clang-tidy-19"
+# Version 22 does not search the headers of other libraries, and so takes a third of the time.
+PROGRAM = "clang-tidy-22" if shutil.which("clang-tidy-22") else "clang-tidy-19"
 
 
 @dataclasses.dataclass
