@@ -49,6 +49,14 @@ if(FLUX_SANITIZE)
   add_compile_options(-fsanitize=${FLUX_SANITIZE} -fno-sanitize-recover=all)
   add_link_options(-fsanitize=${FLUX_SANITIZE})
 endif()
+if(FLUX_SANITIZE MATCHES "address")
+  # AddressSanitizer guards the stack more closely, and the canaries only lengthen the build.
+  add_compile_options(-fno-stack-protector)
+endif()
+if(FLUX_SANITIZE MATCHES "undefined" AND CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
+  # ccache knows the option -fsanitize-ignorelist only by this name.
+  add_compile_options(-fsanitize-blacklist=${PROJECT_SOURCE_DIR}/cmake/ubsan-ignored.txt)
+endif()
 if(FLUX_FUZZ)
   # What libFuzzer needs to see new paths in the libraries. -fsanitize=fuzzer-no-link would also trace comparisons, which
   # makes all tests of the same build twice as slow.
