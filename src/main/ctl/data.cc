@@ -32,7 +32,8 @@ Result<std::vector<env::Address>> endpoints_for(const Common& common, const Acce
   FLUX_TRY(const json::object status, node_status(common));
   const json::object* const self = with_id(list(status, "nodes"), number(status, "node_id"));
   const std::string address = self != nullptr ? text(*self, "resp_address") : "";
-  std::ranges::stable_partition(endpoints, [&](const env::Address& each) { return each.to_string() == address; });
+  const auto own = std::ranges::find(endpoints, address, &env::Address::to_string);
+  if (own != endpoints.end()) std::rotate(endpoints.begin(), own, own + 1);
   return endpoints;
 }
 
