@@ -66,7 +66,8 @@ void Progress::on_sent(Index last, size_t bytes) {
     probe_sent = true;
   } else {
     FLUX_CHECK(state == ProgressState::kReplicate);
-    inflight.add(last, bytes);
+    // Only the loss of entries is noticed, so an append without any must not take a place in the window.
+    if (last >= next) inflight.add(last, bytes);
     next = std::max(next, last + 1);
   }
 }

@@ -44,6 +44,25 @@ class CommitRules : public ::testing::Test {
   uint64_t changes_ = 0;
 };
 
+// The append that tells a learner the commit has no entries, so no later heartbeat notices its loss.
+TEST(Learners, a_lost_empty_append_does_not_close_the_window) {
+  Cluster cluster;
+  cluster.options.learner_gather = Millis(5);
+  cluster.options.inflight_messages_max = 1;
+  cluster.bootstrap(3, 1);
+  cluster.elect(1);
+  cluster.run(Millis(200));
+  cluster.propose(1, "first");
+  cluster.stabilize();
+  ASSERT_LT(cluster.core(4).commit_index(), cluster.core(4).last_index());
+  cluster.isolate(4);
+  cluster.run(Millis(20));
+  cluster.heal();
+  cluster.propose(1, "second");
+  cluster.run(Millis(1'000));
+  EXPECT_EQ(cluster.core(4).commit_index(), cluster.core(1).last_index());
+}
+
 TEST_F(CommitRules, semi_needs_one_standby_and_no_other_learner_will_do) {
   set(kSemi);
   cluster_.isolate(2);
