@@ -17,7 +17,7 @@ namespace flux::raft {
 enum class ProgressState : uint8_t { kProbe, kReplicate, kSnapshot };
 std::string_view to_string(ProgressState state);
 
-// Appends sent to one peer and not yet answered. The caller limits them with full().
+// Appends with entries, sent to one peer and not yet answered. The caller limits them with full().
 class Inflight {
  public:
   void add(Index last, size_t bytes);
