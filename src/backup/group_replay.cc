@@ -9,6 +9,8 @@
 namespace flux::backup {
 namespace {
 
+Status wait_for_disk(engine::Engine& engine) { return engine.is_behind() ? engine.flush() : Status(); }
+
 // Engine::load() on disk would fetch the base twice, to keep old data that this engine does not have.
 Status fill(engine::Engine& engine, engine::SnapshotReader& reader) {
   engine::Batch batch;
@@ -17,6 +19,7 @@ Status fill(engine::Engine& engine, engine::SnapshotReader& reader) {
     if (has_more) batch.put(record.family, record.key, record.value, engine::Existed::kNo);
     if (!has_more || batch.bytes() >= 1_MiB) FLUX_RETURN_IF_ERROR(engine.write(std::exchange(batch, {})));
     if (!has_more) return {};
+    if (batch.empty()) FLUX_RETURN_IF_ERROR(wait_for_disk(engine));
   }
 }
 
@@ -59,7 +62,8 @@ Status GroupReplay::apply(const Run& run, Index through) {
     }
     previous = id;
   }
-  return machine_.write_changes();
+  FLUX_RETURN_IF_ERROR(machine_.write_changes());
+  return wait_for_disk(*engine_);
 }
 
 }  // namespace flux::backup

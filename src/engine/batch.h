@@ -16,6 +16,8 @@
 
 namespace flux::engine {
 
+inline constexpr size_t kKeyBytesMax = (64 << 10) + 1024;
+
 // Tells whether a key of kData exists before a change, after the earlier changes of the same batch. Engines use this to
 // keep an exact count of keys. With kUnknown, RocksDB must look the key up.
 enum class Existed : uint8_t { kUnknown, kNo, kYes };

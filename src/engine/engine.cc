@@ -6,6 +6,16 @@
 
 namespace flux::engine {
 
+Status check_key_sizes(const Batch& batch) {
+  if (batch.bytes() <= kKeyBytesMax) return {};
+  for (size_t i = 0; i < batch.size(); ++i) {
+    const Batch::Change change = batch.change(i);
+    if (change.kind != Batch::Kind::kPut || change.key.size() <= kKeyBytesMax) continue;
+    return {ErrorCode::kTooLarge, fmt::format("a key of {} bytes; the limit is {}", change.key.size(), kKeyBytesMax)};
+  }
+  return {};
+}
+
 Status values_too_large(size_t bytes_max) {
   return Status(ErrorCode::kTooLarge,
                 fmt::format("the values of the keys are larger than {} bytes together; read fewer at once", bytes_max));

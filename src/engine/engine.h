@@ -1,8 +1,8 @@
 // The store of one group: ordered byte strings in a few families, with atomic batches and snapshots.
 //
 // An engine is a cache of the log. Only data that get_durable() returns, or that was saved as a snapshot, is durable.
-// The state machine writes its applied index (family kMeta) in the same batch as the data, so that both always agree.
-// If small_writes_are_cheap(), it may write the index after the data; then both agree after each of its commits.
+// After a crash, an engine has the state after some write(). The state machine ends each write() with its applied index
+// (family kMeta), so that index and data always agree.
 //
 // Threads: an engine belongs to one thread. A Snapshot may be read and destroyed on another thread, by one thread at a
 // time. flush() and get_durable() may be called from any thread.
@@ -14,6 +14,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "base/status.h"
 #include "base/types.h"
@@ -24,8 +25,8 @@ namespace flux::engine {
 
 class SnapshotReader;
 
-// A value that is read without a copy. Memory engine: the view is valid until the next write to the engine. RocksDB:
-// this object keeps the block with the value until it is reset or destroyed. Reuse one object for many reads.
+// A value that is read without a copy. The view is valid until the next write to the engine, and as long as this object,
+// which may keep a block of RocksDB. Reuse one object for many reads.
 class PinnedValue {
  public:
   // Keeps the bytes in place, for engines that need this.
@@ -56,6 +57,9 @@ struct Lookup {
 
 // The error of multi_get().
 Status values_too_large(size_t bytes_max);
+
+// kTooLarge if the batch puts a key of more than kKeyBytesMax.
+Status check_key_sizes(const Batch& batch);
 
 // Iterates over keys in the order of their bytes: ascending, unless it comes from iterate_backward().
 //
@@ -112,12 +116,17 @@ class Engine {
   virtual std::unique_ptr<Snapshot> snapshot() = 0;
 
   // --- Writing -------------------------------------------------------------------------------------------------------
-  // Applies the whole batch or nothing of it.
+  // Applies the whole batch or nothing of it. After kCorruption or kIo, the engine takes only clear() and load().
   virtual Status write(Batch&& batch) = 0;
-  // True if many small batches cost no more than a large one, and no batch has to be atomic across a crash.
-  virtual bool small_writes_are_cheap() const { return false; }
-  // Puts one key at once, if small_writes_are_cheap(). Returns false if the engine takes only batches.
-  virtual bool put_now(Family, std::string_view /*key*/, std::string_view /*value*/, Existed) { return false; }
+  // The same for changes that must survive a crash only together with the next write().
+  virtual Status write_part(Batch&& batch) { return write(std::move(batch)); }
+  // Like write_part() for one key, without a batch. Returns false if the change needs a batch.
+  virtual bool put_now(Family family, std::string_view key, std::string_view value, Existed existed) = 0;
+  // True while changes come faster than the disk takes them. Writers must pause then, or memory grows without a bound.
+  virtual bool is_behind() const { return false; }
+  // Does what is due without a write: keeps records that were read, seals a layer, gives memory back. Call it after
+  // reads, and some times a second. Cheap. Like a write, it ends the life of all views.
+  virtual void maintain() {}
   // Erases all data of the engine.
   virtual Status clear() = 0;
   // Replaces all data by the contents of the snapshot, which need not be verified. If it is damaged, the engine keeps
@@ -141,8 +150,10 @@ class Engine {
   Result<uint64_t> state_hash();
 
   // --- Durability ----------------------------------------------------------------------------------------------------
-  // Makes the data durable if the engine can. Memory: does nothing. RocksDB: flushes the whole store; concurrent calls
-  // share one flush.
+  // Lets the next flush() cover all up to the last write(). Does not wait. Like a write, it ends the life of all views.
+  virtual void seal() {}
+  // Makes what was sealed, loaded or cleared durable, if the engine can. Memory: does nothing. RocksDB: flushes the whole
+  // store; concurrent calls share one flush.
   virtual Status flush() = 0;
   // Reads a value from files, as it would be found after a power cut. The log may be compacted only up to the applied
   // index that is durable here, or that a saved snapshot covers. Memory: always false.

@@ -86,6 +86,34 @@ void expect_same(Iterator& it, const Model& model, Family family, const std::str
   ASSERT_TRUE(it.status().ok());
 }
 
+void expect_same_backward(Iterator& it, const Model& model, Family family, const std::string& low,
+                          const std::string& high) {
+  for (auto each = model.rbegin(); each != model.rend(); ++each) {
+    if (each->first.first != family || !is_within(each->first.second, low, high)) continue;
+    ASSERT_TRUE(it.valid()) << "missing " << each->first.second;
+    ASSERT_EQ(it.key(), each->first.second);
+    ASSERT_EQ(it.value(), each->second);
+    it.next();
+  }
+  ASSERT_FALSE(it.valid()) << "too many: " << it.key();
+}
+
+// These reads leave copies in the layers of RocksDB, which later changes must hide.
+void expect_same_lookups(Engine& engine, const Model& model, History& history) {
+  std::vector<std::string> keys(history.rng().between(1, 40));
+  std::vector<Lookup> lookups(keys.size());
+  for (size_t i = 0; i < keys.size(); ++i) {
+    lookups[i].family = history.family();
+    lookups[i].key = keys[i] = history.key();
+  }
+  ASSERT_TRUE(engine.multi_get(lookups, SIZE_MAX).ok());
+  for (const Lookup& lookup : lookups) {
+    const auto expected = model.find({lookup.family, std::string(lookup.key)});
+    ASSERT_EQ(lookup.found ? lookup.value.view() : "(none)", expected == model.end() ? "(none)" : expected->second);
+  }
+  if (history.rng().chance(0.5)) engine.maintain();
+}
+
 uint64_t data_count(const Model& model) {
   return static_cast<uint64_t>(
       std::count_if(model.begin(), model.end(), [](const auto& one) { return one.first.first == Family::kData; }));
@@ -116,6 +144,7 @@ TEST_P(EngineModelTest, does_what_a_map_does) {
         const std::string low = history.key();
         const std::string high = rng.chance(0.5) ? "" : history.key();
         expect_same(*engine->iterate(family, low, high), model, family, low, high);
+        expect_same_backward(*engine->iterate_backward(family, low, high), model, family, low, high);
         if (GetParam() == Kind::kMemory) {
           const auto expected = std::count_if(model.begin(), model.end(), [&](const auto& one) {
             return one.first.first == family && one.first.second >= low && (high.empty() || one.first.second < high);
@@ -123,11 +152,21 @@ TEST_P(EngineModelTest, does_what_a_map_does) {
           ASSERT_EQ(engine->approximate_count(family, low, high), static_cast<uint64_t>(expected));
         }
       }
+      if (rng.chance(0.1)) engine->seal();
+      if (rng.chance(0.02)) {
+        ASSERT_TRUE(engine->flush().ok());
+      }
+      if (rng.chance(0.3)) expect_same_lookups(*engine, model, history);
       if (rng.chance(0.1)) snapshots.emplace_back(engine->snapshot(), model);
       if (!snapshots.empty() && rng.chance(0.1)) {
         const size_t i = rng.below(snapshots.size());
         for (const Family family : kFamilies) {
           expect_same(*snapshots[i].first->iterate(family, "", ""), snapshots[i].second, family, "", "");
+          const std::string key = history.key();
+          std::string value;
+          const auto expected = snapshots[i].second.find({family, key});
+          ASSERT_EQ(*snapshots[i].first->get(family, key, value) ? value : "(none)",
+                    expected == snapshots[i].second.end() ? "(none)" : expected->second);
         }
         snapshots.erase(snapshots.begin() + static_cast<ptrdiff_t>(i));
       }

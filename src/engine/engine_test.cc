@@ -305,7 +305,7 @@ TEST_P(EngineTest, a_damaged_snapshot_leaves_the_old_data) {
 
 TEST_P(EngineTest, sizes_are_about_right) {
   for (uint64_t i = 0; i < 4000; ++i) put(fmt::format("k{:04}", i), std::string(100, static_cast<char>(i * 31)));
-  ASSERT_TRUE(engine->flush().ok());  // RocksDB estimates sizes from its files
+  ASSERT_TRUE(seal_and_flush(*engine).ok());  // RocksDB estimates sizes from its files
   EXPECT_EQ(engine->approximate_count(Family::kData, "", ""), 4000u);
   const uint64_t half = engine->approximate_count(Family::kData, "k0000", "k2000");
   const uint64_t bytes = engine->approximate_bytes(Family::kData, "k0000", "k2000");

@@ -353,7 +353,13 @@ Status Draft::write_counts() {
 }
 
 Status Draft::write() {
-  Status status = batch_.empty() ? Status() : engine_.write(std::move(batch_));
+  Status status = engine_.write(std::move(batch_));
+  begin();
+  return status;
+}
+
+Status Draft::write_part() {
+  Status status = batch_.empty() ? Status() : engine_.write_part(std::move(batch_));
   begin();
   return status;
 }

@@ -104,8 +104,9 @@ class Draft {
   // the others leave of the total.
   Status write_counts();
 
-  // End the round: write() carries out its changes, drop() discards them.
+  // End the round: write() and write_part() carry out its changes as the engine's functions do, drop() discards them.
   Status write();
+  Status write_part();
   void drop();
 
  private:

@@ -155,7 +155,7 @@ TEST(EnginesAgree, S10_one_log_in_both_engines) {
       }
       replies_seen += replies.size();
       if (chance.chance(0.02)) {
-        ASSERT_TRUE(rocks.engine().flush().ok());
+        ASSERT_TRUE(engine::testing::seal_and_flush(rocks.engine()).ok());
       }
       if (chance.chance(0.02)) {  // a snapshot of one engine is loaded into either
         Replica& from = *both[chance.below(2)];
@@ -208,7 +208,7 @@ TEST(WriterProcess, DISABLED_writes_until_it_is_killed) {
   for (size_t i = replica.machine().applied().index.value(); i < log.size(); ++i) {
     replica.apply(log[i]);
     if (chance.chance(0.02)) {
-      ASSERT_TRUE(replica.engine().flush().ok());
+      ASSERT_TRUE(engine::testing::seal_and_flush(replica.engine()).ok());
       say('f');
     }
     if (chance.chance(0.01)) {

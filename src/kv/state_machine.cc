@@ -111,12 +111,13 @@ Status StateMachine::write_changes() {
   draft_.put_raw(Family::kMeta, kAppliedKey, encode_applied({.id = applied_, .last_version = last_version_}));
   if (own_clock_ != kNoOwnClock) draft_.put_raw(Family::kMeta, kOwnClockKey, write_fields(own_clock_));
   unwritten_ = false;
-  return write_draft();
+  next_deadline_ = std::min(next_deadline_, draft_.earliest_deadline());
+  return draft_.write();
 }
 
 Status StateMachine::write_draft() {
   next_deadline_ = std::min(next_deadline_, draft_.earliest_deadline());
-  return draft_.write();
+  return draft_.write_part();
 }
 
 Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteReply>* replies) {
@@ -126,7 +127,6 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
   is_of_version_0_ = reader.is_of_version_0();
   stamp_ = reader.stamp();
   own_clock_ = std::max(own_clock_, wall_of(stamp_));
-  const bool writes_often = engine_.small_writes_are_cheap();
   api::WriteReply unheard;
   while (!reader.done()) {
     size_t count = 0;
@@ -138,9 +138,9 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
     const auto requests = std::span(window_).first(count);
     prefetch(requests);
     for (size_t i = 0; i < count; ++i) {
-      // An engine in memory gets the changes of each request before the next request runs, and those of the last one
+      // The engine gets the changes of each request before the next request runs, and those of the last one
       // with write_changes(). Reading through a growing batch would cost more.
-      if (unwritten_ && writes_often) FLUX_RETURN_IF_ERROR(write_draft());
+      if (unwritten_) FLUX_RETURN_IF_ERROR(write_draft());
       unwritten_ = true;
       last_version_ = next_version(last_version_, stamp_);
       api::WriteReply& reply = replies != nullptr ? replies->emplace_back() : unheard;
@@ -154,7 +154,7 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
     }
   }
   if (feeds_.listens()) {
-    if (writes_often) FLUX_RETURN_IF_ERROR(write_draft());
+    FLUX_RETURN_IF_ERROR(write_draft());
     feeds_.end_entry(draft_, last_version_);
   }
   return {};

@@ -1,8 +1,7 @@
 // The replicated state machine of one group: applies the entries of the log to an engine, in order, and answers reads.
 //
-// apply() gathers changes. write_changes() writes them to the engine as one batch, with the applied index; only then do
-// reads see them. (An engine in memory gets the changes of earlier requests already during apply().) The effect of a
-// command depends on the log and the state alone.
+// apply() passes changes to the engine, and write_changes() completes them with the applied index; only then may reads
+// see them. The effect of a command depends on the log and the state alone.
 //
 // Owned by one worker; not thread-safe.
 #pragma once
@@ -39,7 +38,7 @@ struct Overdue {
   WallMillis deadline;
 };
 
-// The answer to a read. Its views are valid until the next apply(), write_changes() or load().
+// The answer to a read. Its views are valid until the next apply(), write_changes(), load() or Engine::maintain().
 struct ReadOutcome {
   Status status;
   std::vector<api::Item> items;

@@ -460,6 +460,7 @@ void Worker::on_tick() {
     for (const auto& [id, replica] : replicas_) {
       replica->give_way_if_disk_is_late(now);
       replica->end_idle_key_feeds(now);
+      replica->maintain_engine();
       replica->limit_tail(memory == 0 ? SIZE_MAX : memory / 16 / (replicas_.size() * shared_.world.loops.size()));
     }
     const LogLength log = shared_.wal.must_shrink() ? LogLength::kTooLong : LogLength::kLong;

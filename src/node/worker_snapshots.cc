@@ -185,6 +185,7 @@ void Worker::shorten_log(Replica& replica, LogLength log) {
   };
   auto flush = std::make_shared<Flush>();
   engine::Engine& engine = replica.engine();
+  engine.seal();
   shared_.world.background.submit(
       loop_, [flush, &engine] { flush->status = engine.flush(); },
       [flush, &engine] {

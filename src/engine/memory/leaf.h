@@ -16,10 +16,9 @@
 #include "base/check.h"
 #include "engine/memory/cow.h"
 #include "engine/memory/memory_meter.h"
+#include "engine/batch.h"
 
 namespace flux::engine {
-
-inline constexpr size_t kKeyBytesMax = (64 << 10) + 1024;
 
 // Owned by one thread, unless it is shared.
 class Leaf final : public CowNode {

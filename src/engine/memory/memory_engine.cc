@@ -1,7 +1,5 @@
 #include "engine/memory/memory_engine.h"
 
-#include <fmt/core.h>
-
 #include <algorithm>
 #include <optional>
 
@@ -180,7 +178,6 @@ class MemoryEngine final : public Engine {
     }
   }
 
-  bool small_writes_are_cheap() const override { return true; }
   bool put_now(Family family, std::string_view key, std::string_view value, Existed existed) override {
     if (key.size() > kKeyBytesMax) return false;  // write() reports the error
     changes_ += 1;
@@ -199,13 +196,7 @@ class MemoryEngine final : public Engine {
   std::unique_ptr<Snapshot> snapshot() override { return std::make_unique<MemorySnapshot>(meter_, seed_, tables_); }
 
   Status write(Batch&& batch) override {
-    for (size_t i = 0; i < batch.size(); ++i) {
-      const Batch::Change change = batch.change(i);
-      if (change.kind == Batch::Kind::kPut && change.key.size() > kKeyBytesMax) {
-        return Status(ErrorCode::kTooLarge,
-                      fmt::format("a key of {} bytes; the limit is {}", change.key.size(), kKeyBytesMax));
-      }
-    }
+    FLUX_RETURN_IF_ERROR(check_key_sizes(batch));
     changes_ += 1;
     for (size_t i = 0; i < batch.size(); ++i) apply(batch.change(i));
     return {};

@@ -1,339 +1,303 @@
 #include "engine/rocksdb/rocks_engine.h"
 
-#include <rocksdb/perf_context.h>
+#include <algorithm>
+#include <array>
+#include <iterator>
+#include <utility>
 
-#include "engine/rocksdb/key_counter.h"
-#include "engine/rocksdb/rocks_slice.h"
-#include "engine/rocksdb/rocks_status.h"
 #include "engine/snapshot_file.h"
 
 namespace flux::engine {
 namespace {
 
-constexpr size_t kLoadBatchBytes = 1_MiB;
-// A range is compacted after a walk has stepped over so many deleted keys, or after so much was erased in it.
-constexpr uint64_t kDeletedKeysMany = 1'000;
-constexpr uint64_t kErasedBytesMany = 1_MiB;
+using Found = Batch::Found;
 
-// Counts for this thread.
-uint64_t deleted_keys_skipped() { return rocksdb::get_perf_context()->internal_delete_skipped_count; }
+// Records that are read are copied into the open layer up to this size, and so many bytes of them at once.
+constexpr size_t kCopiedValueBytesMax = 4_KiB;
+constexpr size_t kCopiedBytesAtOnceMax = 256_KiB;
+// While room is short, only one of so many reads is copied. So keys that are read once rarely push out the others.
+constexpr uint64_t kReadsForCopy = 8;
+// A layer that has erased much is sealed after this time. Only then is disk space freed, and walks get fast again.
+constexpr std::chrono::seconds kErasedMuchPause{1};
 
-class RocksPin final : public PinnedValue::Pin {
+// Keeps the snapshot that it reads.
+class OwningIterator final : public Iterator {
  public:
-  rocksdb::PinnableSlice slice;
+  OwningIterator(std::unique_ptr<Snapshot> state, std::unique_ptr<Iterator> it)
+      : state_(std::move(state)), it_(std::move(it)) {}
+  bool valid() const override { return it_->valid(); }
+  void next() override { it_->next(); }
+  std::string_view key() const override { return it_->key(); }
+  std::string_view value() const override { return it_->value(); }
+  Status status() const override { return it_->status(); }
+
+ private:
+  const std::unique_ptr<Snapshot> state_;
+  const std::unique_ptr<Iterator> it_;
 };
 
-// Returns the pin of `value`, or a new one, without contents.
-rocksdb::PinnableSlice& pinned(PinnedValue& value) {
-  if (value.pin() == nullptr) value.pin() = std::make_unique<RocksPin>();
-  rocksdb::PinnableSlice& slice = static_cast<RocksPin&>(*value.pin()).slice;
-  slice.Reset();
-  return slice;
+bool is_all_data(Family family, std::string_view low, std::string_view high) {
+  return family == Family::kData && low.empty() && high.empty();
 }
-
-enum class Direction : uint8_t { kForward, kBackward };
-
-class RocksIterator final : public Iterator {
- public:
-  // `snapshot` nullptr: the state at creation.
-  RocksIterator(rocksdb::DB& db, GroupId group, Family family, std::string_view low, std::string_view high,
-                const rocksdb::Snapshot* snapshot, Direction direction = Direction::kForward,
-                Compactor* compactor = nullptr)
-      : compactor_(compactor),
-        is_backward_(direction == Direction::kBackward),
-        start_(RocksKey(group).of(family, low)),
-        start_slice_(start_),
-        end_(RocksKey(group).end_of(family, high)),
-        end_slice_(end_) {
-    rocksdb::ReadOptions options;
-    options.snapshot = snapshot;
-    options.fill_cache = snapshot == nullptr;
-    options.iterate_upper_bound = &end_slice_;
-    if (is_backward_) options.iterate_lower_bound = &start_slice_;
-    it_.reset(db.NewIterator(options));
-    const uint64_t before = deleted_keys_skipped();
-    is_backward_ ? it_->SeekToLast() : it_->Seek(start_slice_);
-    skipped_ = deleted_keys_skipped() - before;
-  }
-  ~RocksIterator() override {
-    if (compactor_ == nullptr || skipped_ < std::max(kDeletedKeysMany, steps_)) return;
-    const std::string reached = it_->Valid() ? it_->key().ToString() : is_backward_ ? start_ : end_;
-    is_backward_ ? compactor_->ask(reached, end_) : compactor_->ask(start_, reached);
-  }
-  bool valid() const override { return it_->Valid(); }
-  void next() override {
-    const uint64_t before = deleted_keys_skipped();
-    is_backward_ ? it_->Prev() : it_->Next();
-    skipped_ += deleted_keys_skipped() - before;
-    ++steps_;
-  }
-  std::string_view key() const override { return view(it_->key()).substr(kKeyPrefixBytes); }
-  std::string_view value() const override { return view(it_->value()); }
-  Status status() const override { return from_rocks(it_->status(), "iteration"); }
-
- private:
-  Compactor* const compactor_;  // may be null
-  uint64_t skipped_ = 0;        // deleted keys
-  uint64_t steps_ = 0;
-  const bool is_backward_;
-  const std::string start_;
-  const rocksdb::Slice start_slice_;  // of start_
-  const std::string end_;
-  const rocksdb::Slice end_slice_;  // of end_
-  std::unique_ptr<rocksdb::Iterator> it_;
-};
-
-class RocksSnapshot final : public Snapshot {
- public:
-  RocksSnapshot(rocksdb::DB& db, GroupId group) : db_(db), group_(group), snapshot_(db.GetSnapshot()) {}
-  ~RocksSnapshot() override { db_.ReleaseSnapshot(snapshot_); }
-
-  std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) const override {
-    return std::make_unique<RocksIterator>(db_, group_, family, low, high, snapshot_);
-  }
-  std::unique_ptr<Iterator> iterate_backward(Family family, std::string_view low,
-                                             std::string_view high) const override {
-    return std::make_unique<RocksIterator>(db_, group_, family, low, high, snapshot_, Direction::kBackward);
-  }
-  Result<bool> get(Family family, std::string_view key, std::string& value) const override {
-    rocksdb::ReadOptions options;
-    options.snapshot = snapshot_;
-    const rocksdb::Status status = db_.Get(options, slice(RocksKey(group_).of(family, key)), &value);
-    if (status.IsNotFound()) return false;
-    FLUX_RETURN_IF_ERROR(from_rocks(status, "get"));
-    return true;
-  }
-
- private:
-  rocksdb::DB& db_;
-  const GroupId group_;
-  const rocksdb::Snapshot* const snapshot_;
-};
 
 }  // namespace
 
-Result<std::unique_ptr<Engine>> RocksEngine::open(RocksHost& host, GroupId group) {
-  std::unique_ptr<RocksEngine> engine(new RocksEngine(host, group));
-  std::string value;
-  const rocksdb::Status loading = host.db().Get({}, loading_key(group), &value);
-  if (!loading.IsNotFound()) {
-    FLUX_RETURN_IF_ERROR(from_rocks(loading, "open"));
-    FLUX_RETURN_IF_ERROR(engine->clear());
-    return std::unique_ptr<Engine>(std::move(engine));
-  }
-  const rocksdb::Status status = host.db().Get({}, count_key(group), &value);
-  if (!status.IsNotFound()) {
-    FLUX_RETURN_IF_ERROR(from_rocks(status, "open"));
-    Decoder decoder(value);
-    engine->count_ = decoder.varint();
-    FLUX_RETURN_IF_ERROR(decoder.finish("key count"));
-  }
+RocksEngine::RocksEngine(RocksHost& host, GroupId group, uint64_t hash_seed)
+    : host_(host),
+      budget_(host.budget()),
+      stored_(std::make_shared<RocksGroup>(host.db(), host.compactor(), group)),
+      hash_seed_(hash_seed),
+      open_(std::make_shared<Layer>(budget_, hash_seed)) {
+  budget_.add_groups(1);
+}
+
+Result<std::unique_ptr<Engine>> RocksEngine::open(RocksHost& host, GroupId group, uint64_t hash_seed) {
+  std::unique_ptr<RocksEngine> engine(new RocksEngine(host, group, hash_seed));
+  FLUX_RETURN_IF_ERROR(host.writer().wait(group));  // for what an earlier engine of the group has left
+  FLUX_TRY(engine->count_, engine->stored_->open());
   return std::unique_ptr<Engine>(std::move(engine));
 }
 
-RocksEngine::~RocksEngine() { host_.engine_closed(group_); }
+RocksEngine::~RocksEngine() {
+  seal();
+  drop_saved(true);
+  budget_.add_groups(-1);
+  host_.engine_closed(stored_->id());
+}
 
 // --- Reading ---------------------------------------------------------------------------------------------------------
 
-Result<bool> RocksEngine::get(Family family, std::string_view key, PinnedValue& value) {
-  rocksdb::PinnableSlice& found = pinned(value);
-  const rocksdb::Status status = db_.Get({}, db_.DefaultColumnFamily(), slice(key_.of(family, key)), &found);
-  if (status.IsNotFound()) return false;
-  FLUX_RETURN_IF_ERROR(from_rocks(status, "get"));
-  value.point_at(view(found));
-  return true;
+Found RocksEngine::find_in_sealed(Family family, std::string_view key, PinnedValue& value) const {
+  for (const std::shared_ptr<Layer>& layer : sealed_) {
+    if (const Found found = layer->find(family, key, value); found != Found::kNothing) return found;
+  }
+  return Found::kNothing;
 }
 
+Result<bool> RocksEngine::get(Family family, std::string_view key, PinnedValue& value) {
+  Found found = open_->find(family, key, value);
+  if (found == Found::kNothing) found = find_in_sealed(family, key, value);
+  if (found == Found::kNothing) return stored_->get(family, key, value);
+  return found == Found::kPut;
+}
+
+void RocksEngine::prefetch(Family family, std::span<const std::string_view> keys) { open_->prefetch(family, keys); }
+
 Status RocksEngine::multi_get(std::span<Lookup> lookups, size_t bytes_max) {
-  std::vector<std::string> keys;
-  std::vector<rocksdb::Slice> slices;
-  std::vector<rocksdb::PinnableSlice> values(lookups.size());
-  std::vector<rocksdb::Status> statuses(lookups.size());
+  missing_.clear();
   size_t bytes = 0;
-  keys.reserve(lookups.size());
-  for (const Lookup& lookup : lookups) {
-    keys.emplace_back(key_.of(lookup.family, lookup.key));
-    slices.emplace_back(keys.back());
+  std::array<std::string_view, 16> keys;
+  for (size_t begin = 0; begin < lookups.size(); begin += keys.size()) {
+    const std::span<Lookup> some = lookups.subspan(begin, std::min(keys.size(), lookups.size() - begin));
+    std::ranges::transform(some, keys.begin(), &Lookup::key);
+    if (some.size() > 1) prefetch(some.front().family, std::span(keys).first(some.size()));
+    for (Lookup& lookup : some) {
+      Found found = open_->find(lookup.family, lookup.key, lookup.value);
+      if (found == Found::kNothing) {
+        found = find_in_sealed(lookup.family, lookup.key, lookup.value);
+        if (found == Found::kPut) note_read(lookup);
+        if (found == Found::kNothing) missing_.push_back(&lookup);
+      }
+      lookup.found = found == Found::kPut;
+      if (lookup.found) bytes += lookup.value.size();
+    }
   }
-  rocksdb::ReadOptions options;
-  options.value_size_soft_limit = bytes_max;  // RocksDB reads no further, and answers the rest with Aborted
-  db_.MultiGet(options, db_.DefaultColumnFamily(), lookups.size(), slices.data(), values.data(), statuses.data());
-  for (size_t i = 0; i < lookups.size(); ++i) {
-    if (statuses[i].IsAborted()) return values_too_large(bytes_max);
-    lookups[i].found = !statuses[i].IsNotFound();
-    if (!lookups[i].found) continue;
-    FLUX_RETURN_IF_ERROR(from_rocks(statuses[i], "multi-get"));
-    rocksdb::PinnableSlice& found = pinned(lookups[i].value);
-    found = std::move(values[i]);
-    lookups[i].value.point_at(view(found));
-    bytes += found.size();
+  if (bytes > bytes_max) return values_too_large(bytes_max);
+  if (missing_.empty()) return {};
+  const Status status = stored_->multi_get(missing_, bytes_max - bytes);
+  if (!status.ok()) return status.code() == ErrorCode::kTooLarge ? values_too_large(bytes_max) : status;
+  for (const Lookup* const lookup : missing_) {
+    if (lookup->found) note_read(*lookup);
   }
-  return bytes <= bytes_max ? Status() : values_too_large(bytes_max);
+  return {};
+}
+
+void RocksEngine::note_read(const Lookup& lookup) {
+  if (lookup.value.size() > kCopiedValueBytesMax || lookup.key.size() > kKeyBytesMax) return;
+  if (read_.bytes() >= kCopiedBytesAtOnceMax || !budget_.has_room()) return;
+  if (budget_.has_much_room() || ++reads_ % kReadsForCopy == 0) read_.put(lookup.family, lookup.key, lookup.value.view());
+}
+
+std::unique_ptr<Snapshot> RocksEngine::state(RocksGroup::Use use) const {
+  // The layers are chosen before RocksDB's state is taken. If one is saved in between, both have its changes.
+  const auto saved = std::ranges::find_if(
+      sealed_, [](const auto& layer) { return layer->has_changes() && layer->stage() == LayerStage::kSaved; });
+  std::unique_ptr<Snapshot> state = stored_->snapshot(use);
+  for (auto it = std::make_reverse_iterator(saved); it != sealed_.rend(); ++it) {
+    if ((*it)->has_changes()) state = (*it)->changes().on_top_of(std::move(state));
+  }
+  return open_->has_changes() ? open_->changes().on_top_of(std::move(state)) : std::move(state);
 }
 
 std::unique_ptr<Iterator> RocksEngine::iterate(Family family, std::string_view low, std::string_view high) {
-  return std::make_unique<RocksIterator>(db_, group_, family, low, high, nullptr, Direction::kForward,
-                                         &host_.compactor());
+  std::unique_ptr<Snapshot> now = state(RocksGroup::Use::kWalk);
+  std::unique_ptr<Iterator> it = now->iterate(family, low, high);
+  return std::make_unique<OwningIterator>(std::move(now), std::move(it));
 }
 
 std::unique_ptr<Iterator> RocksEngine::iterate_backward(Family family, std::string_view low, std::string_view high) {
-  return std::make_unique<RocksIterator>(db_, group_, family, low, high, nullptr, Direction::kBackward,
-                                         &host_.compactor());
-}
-
-std::unique_ptr<Snapshot> RocksEngine::snapshot() { return std::make_unique<RocksSnapshot>(db_, group_); }
-
-Result<bool> RocksEngine::get_durable(Family family, std::string_view key, std::string& value) const {
-  rocksdb::ReadOptions options;
-  options.read_tier = rocksdb::kPersistedTier;  // without a write-ahead log this means table files only
-  const rocksdb::Status status = db_.Get(options, slice(RocksKey(group_).of(family, key)), &value);
-  if (status.IsNotFound()) return false;
-  FLUX_RETURN_IF_ERROR(from_rocks(status, "get from files"));
-  return true;
-}
-
-uint64_t RocksEngine::approximate_bytes(Family family, std::string_view low, std::string_view high) const {
-  const std::string begin(RocksKey(group_).of(family, low));
-  const std::string end(RocksKey(group_).end_of(family, high));
-  const rocksdb::Range range(begin, end);
-  rocksdb::SizeApproximationOptions options;
-  options.include_memtables = true;
-  options.include_files = true;
-  uint64_t bytes = 0;
-  if (!db_.GetApproximateSizes(options, db_.DefaultColumnFamily(), &range, 1, &bytes).ok()) return 0;
-  return bytes;
+  std::unique_ptr<Snapshot> now = state(RocksGroup::Use::kWalk);
+  std::unique_ptr<Iterator> it = now->iterate_backward(family, low, high);
+  return std::make_unique<OwningIterator>(std::move(now), std::move(it));
 }
 
 Result<uint64_t> RocksEngine::count_range(Family family, std::string_view low, std::string_view high) const {
-  if (family == Family::kData && low.empty() && high.empty()) return count_;
-  RocksIterator it(db_, group_, family, low, high, nullptr);
+  if (is_all_data(family, low, high)) return count_;
+  const std::unique_ptr<Snapshot> now = state(RocksGroup::Use::kCopy);
+  const std::unique_ptr<Iterator> it = now->iterate(family, low, high);
   uint64_t keys = 0;
-  for (; it.valid(); it.next()) ++keys;
-  FLUX_RETURN_IF_ERROR(it.status());
+  for (; it->valid(); it->next()) ++keys;
+  FLUX_RETURN_IF_ERROR(it->status());
   return keys;
 }
 
+template <typename Measure>
+uint64_t RocksEngine::estimate(Family family, std::string_view low, std::string_view high, Measure measure) const {
+  uint64_t sum = measure(open_->changed());
+  if (open_->hides(family, low, high)) return sum;
+  for (const std::shared_ptr<Layer>& layer : sealed_) {
+    if (layer->stage() == LayerStage::kSaved) continue;
+    sum += measure(layer->changed());
+    if (layer->hides(family, low, high)) return sum;
+  }
+  return sum + measure(*stored_);
+}
+
 uint64_t RocksEngine::approximate_count(Family family, std::string_view low, std::string_view high) const {
-  if (family == Family::kData && low.empty() && high.empty()) return count_;
-  // Estimates the count from the average record size of the whole store.
-  uint64_t keys = 0;
-  uint64_t file_bytes = 0;
-  uint64_t memtable_bytes = 0;
-  db_.GetIntProperty(rocksdb::DB::Properties::kEstimateNumKeys, &keys);
-  db_.GetIntProperty(rocksdb::DB::Properties::kEstimateLiveDataSize, &file_bytes);
-  db_.GetIntProperty(rocksdb::DB::Properties::kCurSizeAllMemTables, &memtable_bytes);
-  const uint64_t all = file_bytes + memtable_bytes;
-  if (all == 0) return 0;
-  return static_cast<uint64_t>(static_cast<double>(approximate_bytes(family, low, high)) * static_cast<double>(keys) /
-                               static_cast<double>(all));
+  if (is_all_data(family, low, high)) return count_;
+  const uint64_t keys =
+      estimate(family, low, high, [&](const auto& part) { return part.approximate_count(family, low, high); });
+  return family == Family::kData ? std::min(keys, count_) : keys;
+}
+
+uint64_t RocksEngine::approximate_bytes(Family family, std::string_view low, std::string_view high) const {
+  return estimate(family, low, high, [&](const auto& part) { return part.approximate_bytes(family, low, high); });
 }
 
 // --- Writing ---------------------------------------------------------------------------------------------------------
 
+Status RocksEngine::check_writable() const {
+  if (host_.is_read_only()) return {ErrorCode::kUnsupported, "RocksDB is open only for reading"};
+  return failure_.ok() ? host_.writer().failure() : failure_;
+}
+
 Status RocksEngine::write(Batch&& batch) {
-  if (batch.empty()) return {};
-  FLUX_TRY(const int64_t change, KeyCounter(db_, group_).change_by(batch));
-  rocksdb::WriteBatch out;
-  for (size_t i = 0; i < batch.size(); ++i) {
-    const Batch::Change one = batch.change(i);
-    const rocksdb::Slice key = slice(key_.of(one.family, one.key));
-    rocksdb::Status status;
-    switch (one.kind) {
-      case Batch::Kind::kPut:
-        status = out.Put(key, slice(one.value));
-        break;
-      case Batch::Kind::kErase:
-        status = out.Delete(key);
-        break;
-      case Batch::Kind::kEraseRange: {
-        if (!one.value.empty() && one.value <= one.key) break;
-        const std::string begin = key.ToString();
-        status = out.DeleteRange(begin, slice(key_.end_of(one.family, one.value)));
-        break;
-      }
-    }
-    FLUX_RETURN_IF_ERROR(from_rocks(status, "batch"));
-  }
-  const uint64_t count = count_ + static_cast<uint64_t>(change);
-  if (change != 0) {
-    std::string value;
-    Encoder(value).varint(count);
-    FLUX_RETURN_IF_ERROR(from_rocks(out.Put(count_key(group_), value), "batch"));
-  }
-  FLUX_RETURN_IF_ERROR(write_rocks(out));
-  count_ = count;
-  if (out.HasDelete() || out.HasDeleteRange()) compact_erased(batch);
+  FLUX_RETURN_IF_ERROR(write_part(std::move(batch)));
+  is_whole_ = true;
+  maintain();
   return {};
 }
 
-void RocksEngine::compact_erased(const Batch& batch) {
-  const auto compact_if_large = [this](Family family, std::string_view low, std::string_view high) {
-    if (approximate_bytes(family, low, high) < kErasedBytesMany) return;
-    std::string begin(key_.of(family, low));
-    host_.compactor().ask(std::move(begin), std::string(key_.end_of(family, high)));
-  };
-  bool has_erased_keys = false;
-  for (size_t i = 0; i < batch.size(); ++i) {
-    const Batch::Change one = batch.change(i);
-    const bool is_range = one.kind == Batch::Kind::kEraseRange && (one.value.empty() || one.key < one.value);
-    if (is_range) compact_if_large(one.family, one.key, one.value);
-    if (one.kind == Batch::Kind::kErase && one.family == Family::kData) ++erased_, has_erased_keys = true;
+Status RocksEngine::write_part(Batch&& batch) {
+  FLUX_RETURN_IF_ERROR(check_writable());
+  FLUX_RETURN_IF_ERROR(check_key_sizes(batch));
+  is_whole_ = false;
+  for (size_t i = 0; i < batch.size() && failure_.ok(); ++i) {
+    const Batch::Change change = batch.change(i);
+    failure_ = change.kind == Batch::Kind::kEraseRange ? erase_range(change) : change_key(change);
   }
-  // More keys are gone than are left, so the compaction costs no more than their deletion did.
-  if (has_erased_keys && erased_ > count_ && (erased_ >= kDeletedKeysMany || count_ == 0)) {
-    erased_ = 0;
-    compact_if_large(Family::kData, {}, {});
-  }
+  return failure_;
 }
 
-Status RocksEngine::write_rocks(rocksdb::WriteBatch& batch) {
-  rocksdb::WriteOptions options;
-  options.disableWAL = true;
-  return from_rocks(db_.Write(options, &batch), "write");
+bool RocksEngine::put_now(Family family, std::string_view key, std::string_view value, Existed existed) {
+  const bool is_data = family == Family::kData;
+  if (key.size() > kKeyBytesMax || (is_data && existed == Existed::kUnknown)) return false;  // write() can report errors
+  is_whole_ = false;
+  open_->put(family, key, value);
+  if (is_data && existed == Existed::kNo) ++count_;
+  return true;
+}
+
+Status RocksEngine::change_key(const Batch::Change& change) {
+  if (change.key.size() > kKeyBytesMax) return {};  // an erasure of a key that cannot exist
+  const bool puts = change.kind == Batch::Kind::kPut;
+  if (change.family == Family::kData) {
+    bool existed = change.existed == Existed::kYes;
+    if (PinnedValue value; change.existed == Existed::kUnknown) {
+      FLUX_TRY(existed, get(change.family, change.key, value));
+    }
+    count_ = count_ + (puts ? 1 : 0) - (existed ? 1 : 0);
+  }
+  puts ? open_->put(change.family, change.key, change.value) : open_->erase(change.family, change.key);
+  // A few keys may have been large.
+  if (!puts && count_ == 0 && change.family == Family::kData && !erased_much_at_) erased_much_at_ = Clock::now();
+  return {};
+}
+
+Status RocksEngine::erase_range(const Batch::Change& change) {
+  const Family family = change.family;
+  const std::string_view low = change.key, high = change.value;
+  if (!high.empty() && high <= low) return {};
+  if (family == Family::kData) {
+    FLUX_TRY(const uint64_t erased, change.keys ? Result<uint64_t>(*change.keys) : count_range(family, low, high));
+    count_ -= erased;
+  }
+  if (!erased_much_at_ && approximate_bytes(family, low, high) >= kErasedBytesMany) erased_much_at_ = Clock::now();
+  open_->erase_range(family, low, high);
+  return {};
 }
 
 Status RocksEngine::clear() {
-  rocksdb::WriteBatch out;
-  FLUX_RETURN_IF_ERROR(from_rocks(out.DeleteRange(group_prefix(group_), group_end(group_)), "clear"));
-  FLUX_RETURN_IF_ERROR(write_rocks(out));
-  host_.compactor().ask(group_prefix(group_), group_end(group_));
-  count_ = 0;
-  return {};
+  return replace(0, [this] { return stored_->clear(); });
 }
 
 Status RocksEngine::load(SnapshotReader& reader) {
   FLUX_RETURN_IF_ERROR(reader.verify());
-  // The mark is written first and removed last. Batches become durable in order, so a crash in between leaves the mark.
-  rocksdb::WriteBatch out;
-  FLUX_RETURN_IF_ERROR(from_rocks(out.DeleteRange(group_prefix(group_), group_end(group_)), "load"));
-  FLUX_RETURN_IF_ERROR(from_rocks(out.Put(loading_key(group_), ""), "load"));
-  FLUX_RETURN_IF_ERROR(write_rocks(out));
-  count_ = 0;
-  Status loaded = load_records(reader);
-  if (!loaded.ok()) FLUX_RETURN_IF_ERROR(clear());
-  return loaded;
+  return replace(reader.info().records[static_cast<size_t>(Family::kData)], [&] { return stored_->load(reader); });
 }
 
-Status RocksEngine::load_records(SnapshotReader& reader) {
-  rocksdb::WriteBatch out;
-  SnapshotReader::Record record;
-  for (reader.rewind();;) {
-    FLUX_TRY(const bool more, reader.next(record));
-    if (!more) break;
-    const rocksdb::Slice key = slice(key_.of(record.family, record.key));
-    FLUX_RETURN_IF_ERROR(from_rocks(out.Put(key, slice(record.value)), "load"));
-    if (out.GetDataSize() < kLoadBatchBytes) continue;
-    FLUX_RETURN_IF_ERROR(write_rocks(out));
-    out.Clear();
+Status RocksEngine::replace(uint64_t count, absl::FunctionRef<Status()> change) {
+  FLUX_RETURN_IF_ERROR(host_.writer().wait(stored_->id()));
+  sealed_.clear();
+  open_ = std::make_shared<Layer>(budget_, hash_seed_);
+  read_.clear();
+  erased_much_at_.reset();
+  is_whole_ = true;
+  failure_ = change();
+  count_ = failure_.ok() ? count : 0;
+  return failure_;
+}
+
+// --- Layers ----------------------------------------------------------------------------------------------------------
+
+bool RocksEngine::is_behind() const {
+  const uint64_t bytes = open_->measured_bytes();
+  // After a failure the next write must come, to report it.
+  return budget_.is_full(bytes) && !budget_.may_seal(bytes) && host_.writer().failure().ok();
+}
+
+void RocksEngine::maintain() {
+  if (!read_.empty()) open_->keep_copies(std::exchange(read_, {}));
+  const uint64_t bytes = open_->measure();
+  if (!erased_much_at_ && open_->erasures() >= kErasedKeysMany) erased_much_at_ = Clock::now();
+  const bool is_due = budget_.is_full(bytes) || (erased_much_at_ && Clock::now() - *erased_much_at_ >= kErasedMuchPause);
+  if (is_due && budget_.may_seal(bytes)) seal();
+  drop_saved(false);
+}
+
+void RocksEngine::seal() {
+  if (!is_whole_ || !failure_.ok() || (open_->measure() == 0 && !open_->has_changes())) return;
+  read_.clear();  // the layer's changes may be newer
+  erased_much_at_.reset();
+  const std::shared_ptr<Layer> layer = std::exchange(open_, std::make_shared<Layer>(budget_, hash_seed_));
+  sealed_.push_front(layer);
+  if (!layer->has_changes()) return layer->set_stage(LayerStage::kSaved);
+  layer->set_stage(LayerStage::kSealed);
+  host_.writer().submit(stored_->id(), [stored = stored_, layer, changes = layer->changes(), count = count_] {
+    Status status = stored->save(changes, count);
+    if (status.ok()) layer->set_stage(LayerStage::kSaved);
+    return status;
+  });
+}
+
+// The oldest layer goes first: without a newer one, its records would be out of date.
+void RocksEngine::drop_saved(bool all) {
+  while (!sealed_.empty() && sealed_.back()->stage() == LayerStage::kSaved &&
+         (all || sealed_.size() > 1 || !budget_.has_room())) {
+    // Freeing a large layer takes too long for a loop.
+    host_.writer().submit(stored_->id(), [layer = std::move(sealed_.back())] { return Status(); });
+    sealed_.pop_back();
   }
-  const uint64_t count = reader.info().records[static_cast<size_t>(Family::kData)];
-  std::string value;
-  Encoder(value).varint(count);
-  FLUX_RETURN_IF_ERROR(from_rocks(out.Put(count_key(group_), value), "load"));
-  FLUX_RETURN_IF_ERROR(from_rocks(out.Delete(loading_key(group_)), "load"));
-  FLUX_RETURN_IF_ERROR(write_rocks(out));
-  count_ = count;
-  return {};
 }
 
 }  // namespace flux::engine

@@ -36,10 +36,14 @@ class RocksLogger final : public rocksdb::Logger {
   }
 };
 
+uint64_t memtables_bytes(const RocksOptions& options, uint64_t cache_bytes) {
+  return std::min(options.write_buffers_bytes, std::max(cache_bytes / 4, 1_MiB));
+}
+
 class RocksStoreImpl final : public RocksStore, public RocksHost {
  public:
   RocksStoreImpl(const RocksOptions& options, std::shared_ptr<rocksdb::Cache> cache)
-      : options_(options), cache_(std::move(cache)) {}
+      : options_(options), cache_(std::move(cache)), budget_(cache_) {}
 
   Status open_db(const std::string& dir, const rocksdb::Options& options) {
     rocksdb::DB* db = nullptr;
@@ -51,6 +55,7 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
       FLUX_RETURN_IF_ERROR(from_rocks(rocksdb::DB::Open(options, dir, &db), "open " + dir));
     }
     db_.reset(db);
+    if (!options_.is_read_only) options.env->DeleteFile(layer_file_path(*db_)).PermitUncheckedError();
     compactor_ = std::make_unique<Compactor>(*db_);
     return {};
   }
@@ -60,10 +65,11 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
       const std::lock_guard lock(mutex_);
       FLUX_CHECK(engines_.insert(group).second, "group {} has an engine", group);
     }
-    return RocksEngine::open(*this, group);
+    return RocksEngine::open(*this, group, options_.hash_seed);
   }
 
   Result<std::vector<GroupId>> groups() override {
+    FLUX_RETURN_IF_ERROR(writer_.wait());
     std::vector<GroupId> groups;
     const std::unique_ptr<rocksdb::Iterator> it(db_->NewIterator({}));
     for (it->SeekToFirst(); it->Valid(); it->Seek(group_end(groups.back()))) {
@@ -79,16 +85,13 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
       const std::lock_guard lock(mutex_);
       FLUX_CHECK(!engines_.contains(group), "group {} has an engine", group);
     }
-    rocksdb::WriteOptions options;
-    options.disableWAL = true;
-    FLUX_RETURN_IF_ERROR(from_rocks(
-        db_->DeleteRange(options, db_->DefaultColumnFamily(), group_prefix(group), group_end(group)), "remove"));
-    compactor_->ask(group_prefix(group), group_end(group));
+    writer_.submit(group, [this, group] { return RocksGroup(*db_, *compactor_, group).clear(); });
     return {};
   }
 
   // A caller waits for a flush that began after the call. Callers that wait for the same flush share it.
   Status flush() override {
+    FLUX_RETURN_IF_ERROR(writer_.wait());
     std::unique_lock lock(mutex_);
     const uint64_t wanted = flushes_begun_ + 1;
     while (flushes_done_ < wanted) {
@@ -112,6 +115,7 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
   RocksStats stats() const override {
     RocksStats stats;
     using Properties = rocksdb::DB::Properties;
+    stats.layer_bytes = budget_.layer_bytes();
     stats.memtable_bytes = property(Properties::kCurSizeAllMemTables);
     stats.block_cache_bytes = property(Properties::kBlockCacheUsage);
     stats.table_readers_bytes = property(Properties::kEstimateTableReadersMem);
@@ -124,18 +128,20 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
 
   void limit_memory(uint64_t bytes) override {
     const uint64_t cache_bytes = std::min(options_.block_cache_bytes, bytes);
-    cache_->SetCapacity(cache_bytes);
-    db_->GetDBOptions().write_buffer_manager->SetBufferSize(
-        std::min(options_.write_buffers_bytes, std::max(bytes / 2, 1_MiB)));
+    budget_.set_limit(cache_bytes);
+    db_->GetDBOptions().write_buffer_manager->SetBufferSize(memtables_bytes(options_, cache_bytes));
   }
 
   uint64_t memory_used() const override {
     // Memtables already count as part of the cache.
-    return cache_->GetUsage() + property(rocksdb::DB::Properties::kEstimateTableReadersMem);
+    return budget_.layer_bytes() + cache_->GetUsage() + property(rocksdb::DB::Properties::kEstimateTableReadersMem);
   }
 
   rocksdb::DB& db() override { return *db_; }
   Compactor& compactor() override { return *compactor_; }
+  LayerBudget& budget() override { return budget_; }
+  RocksWriter& writer() override { return writer_; }
+  bool is_read_only() const override { return options_.is_read_only; }
   Status flush_all() override { return flush(); }
   void engine_closed(GroupId group) override {
     const std::lock_guard lock(mutex_);
@@ -151,8 +157,10 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
 
   const RocksOptions options_;
   const std::shared_ptr<rocksdb::Cache> cache_;  // shared with the database
+  LayerBudget budget_;
   std::unique_ptr<rocksdb::DB> db_;
   std::unique_ptr<Compactor> compactor_;  // ends before the database
+  RocksWriter writer_;  // ends before both
   std::mutex mutex_;                      // guards the members below
   std::condition_variable flush_done_;
   std::set<GroupId> engines_;
@@ -165,21 +173,26 @@ rocksdb::Options options_for(const RocksOptions& options, const std::shared_ptr<
   rocksdb::BlockBasedTableOptions table;
   table.block_cache = cache;
   table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(10));
+  // Indexes and filters count against the cache. In partitions, a miss loads a few KiB of them, and not megabytes.
   table.cache_index_and_filter_blocks = true;
   table.pin_l0_filter_and_index_blocks_in_cache = true;
-  table.block_size = 16_KiB;
+  table.index_type = rocksdb::BlockBasedTableOptions::kTwoLevelIndexSearch;
+  table.partition_filters = true;
+  table.block_size = 4_KiB;  // a miss decompresses a whole block
   table.format_version = 5;
 
   rocksdb::Options out;
   out.create_if_missing = !options.is_read_only;
+  if (options.env != nullptr) out.env = options.env;
   out.info_log = std::make_shared<RocksLogger>();
   out.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
-  out.write_buffer_manager = std::make_shared<rocksdb::WriteBufferManager>(options.write_buffers_bytes, cache);
-  out.write_buffer_size = options.write_buffer_bytes;
+  out.write_buffer_manager = std::make_shared<rocksdb::WriteBufferManager>(memtables_bytes(options, options.block_cache_bytes), cache);
+  out.write_buffer_size = std::min(options.write_buffer_bytes, options.block_cache_bytes / 8);
   out.max_write_buffer_number = 4;
   out.max_background_jobs = options.background_threads;
   out.max_open_files = 1024;
   out.level_compaction_dynamic_level_bytes = true;
+  out.max_bytes_for_level_base = std::clamp(options.block_cache_bytes, 8_MiB, 1_GiB);  // four layers
   out.bytes_per_sync = 1_MiB;
   out.compression = rocksdb::kLZ4Compression;
   if (options.background_bytes_per_second > 0) {

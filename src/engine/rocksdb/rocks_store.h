@@ -1,8 +1,8 @@
 // One RocksDB for all groups of a data directory, and the engines in it.
 //
-// RocksDB's own write-ahead log is off, because the Raft log replaces it. All groups and families share one column
-// family, so a flushed memtable contains a prefix of all writes. After a power cut, every group has the state after one
-// of its earlier batches, and no partial batch. Keys are group (8 bytes, big endian) | family | key.
+// RocksDB's own write-ahead log is off, because the Raft log replaces it. Engines keep recent changes in layers in
+// memory, and RocksDB gets whole layers. After a power cut, every group has the state after one of its earlier batches,
+// and no partial batch. Keys are group (8 bytes, big endian) | family | key.
 //
 // RocksDB does its own I/O on real disks. The simulator uses the memory engine instead.
 #pragma once
@@ -14,11 +14,16 @@
 
 #include "engine/engine.h"
 
+namespace rocksdb {
+class Env;
+}
+
 namespace flux::engine {
 
 struct RocksOptions {
+  // For layers, memtables and the block cache together.
   uint64_t block_cache_bytes = 256_MiB;
-  // The size of all memtables together, and of one. They count against the block cache.
+  // The size of all memtables together, and of one. They get at most a quarter and an eighth of the memory above.
   uint64_t write_buffers_bytes = 128_MiB;
   uint64_t write_buffer_bytes = 32_MiB;
   int background_threads = 2;
@@ -26,9 +31,12 @@ struct RocksOptions {
   uint64_t background_bytes_per_second = 0;
   // No file is changed, and every write fails. The directory must exist.
   bool is_read_only = false;
+  uint64_t hash_seed = 0;        // of the layers, as in MemoryOptions
+  rocksdb::Env* env = nullptr;  // null: the real disk
 };
 
 struct RocksStats {
+  uint64_t layer_bytes = 0;
   uint64_t memtable_bytes = 0;
   uint64_t block_cache_bytes = 0;
   uint64_t table_readers_bytes = 0;
@@ -49,14 +57,14 @@ class RocksStore {
   virtual Result<std::unique_ptr<Engine>> engine(GroupId group) = 0;
   // The groups that have any data.
   virtual Result<std::vector<GroupId>> groups() = 0;
-  // Deletes all data of a group. REQUIRES: the group has no engine.
+  // Deletes all data of a group soon; flush() tells whether it has worked. REQUIRES: the group has no engine.
   virtual Status remove(GroupId group) = 0;
-  // Makes everything written so far durable.
+  // Makes all durable that was removed, or that engines have sealed. An engine seals its changes when it is destroyed.
   virtual Status flush() = 0;
   virtual RocksStats stats() const = 0;
-  // Lets the cache and the memtables use about this much, or what the options say if that is less.
+  // Lets layers, cache and memtables use about this much, or what the options say if that is less.
   virtual void limit_memory(uint64_t bytes) = 0;
-  // The memory of caches, memtables and table readers.
+  // The memory of layers, caches, memtables and table readers.
   virtual uint64_t memory_used() const = 0;
 };
 

@@ -61,7 +61,7 @@ TEST_F(RocksStoreTest, what_is_flushed_is_durable_and_says_so) {
   const std::unique_ptr<Engine> engine = engines.make(1);
   put(*engine, "a", "1", 1);
   EXPECT_EQ(durable(*engine), "(none)");
-  ASSERT_TRUE(engine->flush().ok());
+  ASSERT_TRUE(seal_and_flush(*engine).ok());
   EXPECT_EQ(durable(*engine), "1");
   put(*engine, "a", "2", 2);
   EXPECT_EQ(applied(*engine), "2");
@@ -82,6 +82,9 @@ TEST_F(RocksStoreTest, S07_apply_index_atomic) {
     batch.put(Family::kData, fmt::format("k{}", i), std::string(1000, static_cast<char>(i * 37)));
     batch.put(Family::kMeta, "applied", fmt::format("{}", i));
     ASSERT_TRUE(engine.write(std::move(batch)).ok());
+    if (engine.is_behind()) {
+      ASSERT_TRUE(engine.flush().ok());
+    }
     if (i % 1000 != 0) continue;
     const std::unique_ptr<RocksStore> crashed = after_power_cut();
     for (uint64_t group = 1; group <= 2; ++group) {
@@ -105,7 +108,7 @@ TEST_F(RocksStoreTest, S09_rocksdb_wal_mode) {
   for (uint64_t i = 1; i <= 100; ++i) {
     put(*engine, fmt::format("k{}", i), std::string(1000, 'v'), i);
     if (i == 60) {
-      ASSERT_TRUE(engine->flush().ok());
+      ASSERT_TRUE(seal_and_flush(*engine).ok());
     }
   }
   // A removal begins a compaction, which flushes at any moment. So the power is cut first.
@@ -162,7 +165,7 @@ TEST_F(RocksStoreTest, a_load_that_was_cut_off_leaves_nothing) {
   const std::unique_ptr<SnapshotReader> reader = std::move(SnapshotReader::open(fs, "snap/s")).value();
   const std::unique_ptr<Engine> engine = engines.make(1);
   put(*engine, "old", "1", 1);
-  ASSERT_TRUE(engine->flush().ok());
+  ASSERT_TRUE(seal_and_flush(*engine).ok());
   ASSERT_TRUE(engine->load(*reader).ok());
   EXPECT_EQ(engine->count(), 9000u);
   // Some memtables of the load are on disk by now, but not the last one.
@@ -174,7 +177,7 @@ TEST_F(RocksStoreTest, a_load_that_was_cut_off_leaves_nothing) {
   uint64_t keys = 0;
   for (; it->valid(); it->next()) ++keys;
   EXPECT_EQ(keys, count);
-  ASSERT_TRUE(engine->flush().ok());
+  ASSERT_TRUE(seal_and_flush(*engine).ok());
   EXPECT_EQ(std::move(after_power_cut()->engine(GroupId(1))).value()->count(), 9000u);
 }
 
@@ -183,7 +186,7 @@ TEST_F(RocksStoreTest, F30_rot_is_an_error) {
   std::unique_ptr<Engine> engine = engines.make(1);
   for (uint64_t i = 1; i <= 500; ++i)
     put(*engine, fmt::format("k{}", i), std::string(200, static_cast<char>(i * 31)), i);
-  ASSERT_TRUE(engine->flush().ok());
+  ASSERT_TRUE(seal_and_flush(*engine).ok());
   engine.reset();
   const std::string copy = engines.dir() + "/rotten";
   std::filesystem::copy(engines.dir() + "/db", copy, std::filesystem::copy_options::recursive);
@@ -222,6 +225,7 @@ TEST_F(RocksStoreTest, F30_rot_is_an_error) {
 TEST_F(RocksStoreTest, concurrent_flushes_share) {
   const std::unique_ptr<Engine> engine = engines.make(1);
   put(*engine, "a", "1", 1);
+  engine->seal();
   std::vector<std::thread> threads;
   for (int i = 0; i < 8; ++i) {
     threads.emplace_back([&] { EXPECT_TRUE(engine->flush().ok()); });
@@ -233,8 +237,8 @@ TEST_F(RocksStoreTest, concurrent_flushes_share) {
 TEST_F(RocksStoreTest, stats_are_there) {
   const std::unique_ptr<Engine> engine = engines.make(1);
   put(*engine, "a", std::string(100'000, 'x'), 1);
-  EXPECT_GT(engines.store().stats().memtable_bytes, 100'000u);
-  ASSERT_TRUE(engine->flush().ok());
+  EXPECT_GT(engines.store().stats().layer_bytes, 100'000u);
+  ASSERT_TRUE(seal_and_flush(*engine).ok());
   EXPECT_GT(engines.store().stats().sst_bytes, 0u);
   EXPECT_FALSE(engines.store().stats().write_stalled);
   EXPECT_GT(engines.store().memory_used(), 0u);

@@ -22,6 +22,11 @@ enum class Kind : uint8_t { kMemory, kRocks };
 inline constexpr RocksOptions kSmallRocks{
     .block_cache_bytes = 1_MiB, .write_buffers_bytes = 512_KiB, .write_buffer_bytes = 64_KiB};
 
+inline Status seal_and_flush(Engine& engine) {
+  engine.seal();
+  return engine.flush();
+}
+
 inline std::string kind_name(const ::testing::TestParamInfo<Kind>& info) {
   return info.param == Kind::kMemory ? "memory" : "rocksdb";
 }

@@ -256,7 +256,7 @@ bool Replica::has_room_for_next() const {
   // Scripts read the state that their entry will find.
   const bool has_room = scripts_.wants_next() ? is_readable() && core_->applied_index() == core_->last_index()
                                               : core_->has_room_for(writes_.next_entry_bytes());
-  return has_room || !core_->may_propose().ok();
+  return (has_room && !engine_wait_) || !core_->may_propose().ok();
 }
 
 bool Replica::may_propose_next() const { return has_room_for_next() && gathers_until() <= host_.loop().now(); }
@@ -277,7 +277,7 @@ MonoTime Replica::gathers_reads_until() const {
 
 MonoTime Replica::next_deadline() const {
   return std::min({core_->next_deadline(), has_room_for_next() ? gathers_until() : MonoTime::infinite(),
-                   reads_.has_new() ? gathers_reads_until() : MonoTime::infinite()});
+                   reads_.has_new() ? gathers_reads_until() : MonoTime::infinite(), engine_wait_ ? engine_wait_->next_look : MonoTime::infinite()});
 }
 
 void Replica::propose(MonoTime now, ProposedEntry asked, SharedBytes entry) {
@@ -404,7 +404,8 @@ void Replica::send_after_persist(wal::Lsn durable) {
 }
 
 void Replica::apply() {
-  if (!running() || committed_.empty() || install_) return;
+  if (!running() || committed_.empty() || install_) return engine_wait_.reset();
+  if (must_wait_for_engine()) return;
   size_t work = 0;
   auto next = committed_.begin();
   while (next != committed_.end() && work < host_.replica_options().apply_bytes_max) {
@@ -427,6 +428,16 @@ void Replica::apply() {
   state_changed_ = state_changed_ || shards_changed;
   core_->step(clock(host_.loop().now()),
               raft::Applied{.index = state_machine_.applied().index, .announce = shards_changed});
+}
+
+// The loop goes on meanwhile, so the replica keeps its role unless the wait is long.
+bool Replica::must_wait_for_engine() {
+  constexpr Micros kLookPause = Millis(2);
+  if (!engine_->is_behind()) return engine_wait_.reset(), false;
+  const MonoTime now = host_.loop().now();
+  engine_wait_ = {.since = engine_wait_ ? engine_wait_->since : now, .next_look = now + kLookPause};
+  core_->set_apply_behind(true);
+  return true;
 }
 
 // A long entry silences its leader. So the followers must learn of its commit first, and be busy for the same time.
@@ -548,6 +559,7 @@ void Replica::answer_forwarded(const Entry& entry) {
 void Replica::answer() {
   for (Answer& answer : std::exchange(answers_, {})) answer.done(std::move(answer.reply));
   answer_reads();
+  maintain_engine();
   write_groups_.waiting(host_.loop().now(), requests());
   read_groups_.waiting(host_.loop().now(), requests());
   if (leads()) {
@@ -561,7 +573,7 @@ void Replica::answer() {
 
 bool Replica::more_to_do() const {
   return running() &&
-         (core_->has_update() || (!committed_.empty() && !install_) || may_propose_next() || may_confirm_reads());
+         (core_->has_update() || (!committed_.empty() && !install_ && !engine_wait_) || may_propose_next() || may_confirm_reads());
 }
 
 // --- Changes of state ------------------------------------------------------------------------------------------------

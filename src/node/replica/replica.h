@@ -202,7 +202,7 @@ class Replica final : public raft::LogReader {
   void retire();
   bool retiring() const { return retiring_; }
   // Whether requests of this node's clients should come here. If not, another node answers them.
-  bool takes_requests(MonoTime now) const { return running() && !retiring_ && (leads() || !is_log_stuck(now)); }
+  bool takes_requests(MonoTime now) const { return running() && !retiring_ && (leads() || !(is_log_stuck(now) || is_engine_stuck(now))); }
   // What became of writes from nodes that do not see this log.
   const Outcomes& outcomes() const { return outcomes_; }
   // Whether requests wait for the outcome of a write that was proposed here or forwarded.
@@ -251,6 +251,9 @@ class Replica final : public raft::LogReader {
   void set_tells_applied(bool tells) { core_->set_tells_applied(tells); }
   // The memory for applied entries, which followers may still need.
   void limit_tail(size_t bytes) { core_->limit_tail(bytes); }
+  void maintain_engine() {
+    if (running() && !install_) engine_->maintain();
+  }
   MonoTime next_deadline() const;
 
   // raft::LogReader
@@ -329,8 +332,10 @@ class Replica final : public raft::LogReader {
   // --- Leadership (replica_leadership.cc)
   // Whether entries have been waiting for this node's disk for a long time.
   bool is_log_stuck(MonoTime now) const;
-  // The same, or the node has no space for more of the log.
-  bool is_disk_late(MonoTime now) const { return host_.admission().log_full() || is_log_stuck(now); }
+  // The same for entries that wait until the engine has saved earlier ones.
+  bool is_engine_stuck(MonoTime now) const;
+  // One of both, or the node has no space for more of the log.
+  bool is_disk_late(MonoTime now) const { return host_.admission().log_full() || is_log_stuck(now) || is_engine_stuck(now); }
 
   // --- Reads (replica_read.cc)
   void on_read_result(raft::ReadResult& result);
@@ -375,6 +380,7 @@ class Replica final : public raft::LogReader {
   void send_elsewhere(WaitingRead read);
 
   void take_updates();
+  bool must_wait_for_engine();
   bool must_announce_first(const Entry& entry);
   void apply_entry(const Entry& entry);
   void apply_membership(const Entry& entry);
@@ -433,6 +439,12 @@ class Replica final : public raft::LogReader {
   EntryId told_committed_;  // by the leader's newest answer to a forwarded write
   bool is_moving_clock_ = false;
   MonoTime move_clock_not_before_;         // for an idle feed
+  // Set while committed entries wait because the engine is behind.
+  struct EngineWait {
+    MonoTime since;
+    MonoTime next_look;
+  };
+  std::optional<EngineWait> engine_wait_;
   std::optional<MonoTime> disk_was_late_;  // when is_disk_late() was last true
   MonoTime give_way_not_before_;
   size_t successors_tried_ = 0;

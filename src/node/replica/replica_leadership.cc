@@ -10,6 +10,8 @@ namespace {
 
 // A write or sync of the log that takes this long holds up the group.
 constexpr Micros kDiskLate = Millis(1'000);
+// Saving a layer takes about a second when the disk is busy.
+constexpr Micros kEngineLate = Millis(3'000);
 // A node whose disk was late should not lead again before this time has passed.
 constexpr Micros kRecovery = Millis(60'000);
 // The time between two attempts to give way. After all other nodes have been tried, kRecovery passes first.
@@ -28,6 +30,8 @@ bool Replica::is_log_stuck(MonoTime now) const {
   return waits_for_disk() && now - unpersisted_.front().since >= kDiskLate;
 }
 
+bool Replica::is_engine_stuck(MonoTime now) const { return engine_wait_ && now - engine_wait_->since >= kEngineLate; }
+
 bool Replica::is_fit_to_lead(MonoTime now) const {
   const bool disk_is_well = !disk_was_late_ || now - *disk_was_late_ >= kRecovery;
   const bool has_applied = running() && state_machine_.applied().index + kNewLeaderLagMax >= core_->last_index();
@@ -44,7 +48,7 @@ void Replica::give_way_if_disk_is_late(MonoTime now) {
   // If the disks of all nodes are slow, nothing is won by a change. So the others must have shown that they are faster,
   // unless this node takes no writes at all.
   const bool others_are_faster = core_->commit_index() > core_->persisted_index();
-  if (!host_.admission().log_full() && !others_are_faster) return;
+  if (!host_.admission().log_full() && !is_engine_stuck(now) && !others_are_faster) return;
   // The disks of other nodes may be late, too. Such a node does not take over, so another one is tried each time.
   std::vector<NodeId> able;
   for (const raft::PeerStatus& peer : core_->peers(now)) {

@@ -1,0 +1,257 @@
+// Goal: layers reach RocksDB whole and in order, whatever the disk does, and their memory stays within the limit.
+#include <atomic>
+#include <chrono>
+#include <future>
+#include <thread>
+#include <set>
+
+#include "base/rng.h"
+#include "engine/testing/engine_fixture.h"
+#include "engine/testing/watched_disk.h"
+
+namespace flux::engine::testing {
+namespace {
+
+class Layers : public ::testing::Test {
+ protected:
+  static constexpr uint64_t kMemory = 4_MiB;
+
+  Layers() : store(std::move(RocksStore::open(db, {.block_cache_bytes = kMemory, .env = &disk})).value()) {}
+  void TearDown() override { disk.set_hook(nullptr); }
+
+  static std::unique_ptr<Engine> engine_of(RocksStore& from, uint64_t group = 1) {
+    return std::move(from.engine(GroupId(group))).value();
+  }
+  // Like a state machine: some parts, then the number of the round.
+  static Status write_round(Engine& engine, uint64_t round, uint64_t keys) {
+    Rng rng(round);
+    Batch batch;
+    if (round % 5 == 0) batch.erase_range(Family::kData, "k2", "k5");
+    for (uint64_t i = 0; i < keys; ++i) {
+      const std::string key = fmt::format("k{}", rng.below(100 * keys));
+      rng.chance(0.2) ? batch.erase(Family::kData, key) : batch.put(Family::kData, key, noise(rng, 400));
+      if (i % 10 == 0) FLUX_RETURN_IF_ERROR(engine.write_part(std::exchange(batch, {})));
+    }
+    batch.put(Family::kMeta, "round", std::to_string(round));
+    return engine.write(std::move(batch));
+  }
+  static std::string noise(Rng& rng, size_t bytes) {
+    std::string text;
+    while (text.size() < bytes) text += std::to_string(rng.next());
+    return text;
+  }
+  static uint64_t round_of(Engine& engine) {
+    PinnedValue value;
+    return *engine.get(Family::kMeta, "round", value) ? std::stoull(std::string(value.view())) : 0;
+  }
+  // Writes as a replica does, until the engine tells it to pause. Returns the last round.
+  static uint64_t write_until_behind(Engine& engine, uint64_t round = 0) {
+    while (!engine.is_behind() && round < 1'000) EXPECT_TRUE(write_round(engine, ++round, 101).ok());
+    EXPECT_TRUE(engine.is_behind());
+    return round;
+  }
+  void expect_durable_after_reopening(std::unique_ptr<Engine> engine, uint64_t round) {
+    const uint64_t hash = *engine->state_hash();
+    engine.reset();
+    store.reset();
+    store = std::move(RocksStore::open(db, {})).value();
+    engine = engine_of(*store);
+    EXPECT_EQ(round_of(*engine), round);
+    EXPECT_EQ(*engine->state_hash(), hash);
+  }
+  static bool comes_true(const std::function<bool()>& condition) {
+    for (int i = 0; i < 6'000 && !condition(); ++i) std::this_thread::sleep_for(std::chrono::milliseconds(10));
+    return condition();
+  }
+
+  TemporaryDir dir;
+  const std::string db = dir.path() + "/db";
+  WatchedDisk disk;
+  std::unique_ptr<RocksStore> store;
+};
+
+TEST_F(Layers, a_crash_at_any_step_leaves_a_whole_round_and_all_that_was_flushed) {
+  struct Crash {
+    std::string path;
+    uint64_t flushed;
+  };
+  std::vector<Crash> crashes;
+  std::atomic<uint64_t> flushed = 0;
+  disk.set_hook([&] {
+    for (const bool is_power_cut : {false, true}) {
+      crashes.push_back({.path = fmt::format("{}/crash{}", dir.path(), crashes.size()), .flushed = flushed});
+      disk.copy(db, crashes.back().path, is_power_cut);
+    }
+    return rocksdb::Status::OK();
+  });
+  const std::unique_ptr<Engine> engine = engine_of(*store);
+  std::vector<std::pair<uint64_t, uint64_t>> states = {{*engine->state_hash(), 0}};  // hash and count, by round
+  // Small layers go through the memtable, and large ones become files.
+  for (const uint64_t keys : {5U, 100U, 5U, 5U, 100U, 5U}) {
+    ASSERT_TRUE(write_round(*engine, states.size(), keys).ok());
+    states.emplace_back(*engine->state_hash(), engine->count());
+    engine->seal();
+    if (states.size() % 4 != 3) continue;
+    ASSERT_TRUE(engine->flush().ok());
+    flushed = states.size() - 1;
+  }
+  disk.set_hook(nullptr);
+  std::set<uint64_t> rounds;
+  for (const Crash& crash : crashes) {
+    SCOPED_TRACE(crash.path);
+    const Result<std::unique_ptr<RocksStore>> again = RocksStore::open(crash.path, {.is_read_only = true});
+    ASSERT_TRUE(again.ok()) << again.status().to_string();
+    const std::unique_ptr<Engine> found = engine_of(**again);
+    const uint64_t round = round_of(*found);
+    EXPECT_GE(round, crash.flushed);
+    EXPECT_EQ(std::pair(*found->state_hash(), found->count()), states.at(round));
+    rounds.insert(round);
+  }
+  EXPECT_GE(rounds.size(), 5U);
+}
+
+TEST_F(Layers, a_part_without_its_end_is_never_saved) {
+  std::unique_ptr<Engine> engine = engine_of(*store);
+  ASSERT_TRUE(write_round(*engine, 1, 10).ok());
+  ASSERT_TRUE(seal_and_flush(*engine).ok());
+  const uint64_t hash = *engine->state_hash();
+  ASSERT_TRUE(engine->put_now(Family::kData, "large", std::string(2 * kMemory, 'v'), Existed::kNo));
+  engine->maintain();
+  ASSERT_TRUE(seal_and_flush(*engine).ok());
+  engine.reset();
+  engine = engine_of(*store);
+  EXPECT_EQ(*engine->state_hash(), hash);
+}
+
+TEST_F(Layers, a_disk_that_hangs_holds_no_call_and_memory_stays_bounded) {
+  std::promise<void> answers;
+  disk.set_hook([answered = answers.get_future().share()] { return answered.wait(), rocksdb::Status::OK(); });
+  std::unique_ptr<Engine> engine = engine_of(*store);
+  const uint64_t round = write_until_behind(*engine);
+  EXPECT_LT(store->stats().layer_bytes, kMemory * 3 / 4);
+  EXPECT_EQ(round_of(*engine), round);
+  answers.set_value();
+  ASSERT_TRUE(engine->flush().ok());
+  EXPECT_FALSE(engine->is_behind());
+  expect_durable_after_reopening(std::move(engine), round);
+}
+
+TEST_F(Layers, a_full_disk_pauses_the_writes_until_there_is_space) {
+  disk.set_hook([] { return rocksdb::Status::NoSpace(); });
+  std::unique_ptr<Engine> engine = engine_of(*store);
+  const uint64_t round = write_until_behind(*engine);
+  EXPECT_EQ(engine->flush().code(), ErrorCode::kNoSpace);
+  EXPECT_TRUE(engine->is_behind());
+  disk.set_hook(nullptr);
+  EXPECT_TRUE(comes_true([&] { return !engine->is_behind(); }));
+  ASSERT_TRUE(write_round(*engine, round + 1, 10).ok());
+  expect_durable_after_reopening(std::move(engine), round + 1);
+}
+
+TEST_F(Layers, a_layer_is_saved_whichever_step_finds_no_space) {
+  std::unique_ptr<Engine> engine = engine_of(*store);
+  uint64_t round = 0;
+  for (std::atomic<bool> has_failed = true; has_failed.exchange(false);) {
+    SCOPED_TRACE(fmt::format("step {}", ++round));
+    disk.set_hook([&has_failed, steps = round]() mutable {
+      if (--steps != 0) return rocksdb::Status::OK();
+      has_failed = true;
+      return rocksdb::Status::NoSpace();
+    });
+    ASSERT_TRUE(write_round(*engine, round, 100).ok());
+    engine->seal();
+    ASSERT_TRUE(comes_true([&] { return engine->flush().ok(); }));
+    disk.set_hook(nullptr);
+    std::string durable;
+    ASSERT_TRUE(*engine->get_durable(Family::kMeta, "round", durable));
+    EXPECT_EQ(durable, std::to_string(round));
+  }
+  EXPECT_GT(round, 5U);
+  expect_durable_after_reopening(std::move(engine), round);
+}
+
+TEST_F(Layers, a_broken_disk_fails_the_next_write_and_no_later_layer_is_saved) {
+  std::unique_ptr<Engine> engine = engine_of(*store);
+  std::promise<void> fails;
+  disk.set_hook([failed = fails.get_future().share()] { return failed.wait(), rocksdb::Status::IOError(); });
+  for (const uint64_t keys : {100U, 5U}) {
+    ASSERT_TRUE(write_round(*engine, keys, keys).ok());
+    engine->seal();
+  }
+  fails.set_value();
+  EXPECT_EQ(engine->flush().code(), ErrorCode::kIo);
+  disk.set_hook(nullptr);
+  EXPECT_FALSE(engine->is_behind());
+  EXPECT_EQ(write_round(*engine, 101, 5).code(), ErrorCode::kIo);
+  engine.reset();
+  store.reset();
+  store = std::move(RocksStore::open(db, {})).value();
+  EXPECT_EQ(round_of(*engine_of(*store)), 0U);
+}
+
+TEST_F(Layers, the_file_of_an_interrupted_layer_is_not_overwritten) {
+  std::unique_ptr<Engine> engine = engine_of(*store);
+  ASSERT_TRUE(write_round(*engine, 1, 100).ok());
+  ASSERT_TRUE(seal_and_flush(*engine).ok());
+  for (const auto& file : std::filesystem::directory_iterator(db)) {
+    if (file.path().extension() == ".sst") std::filesystem::create_hard_link(file.path(), db + "/layer.part");
+  }
+  ASSERT_TRUE(std::filesystem::exists(db + "/layer.part"));
+  ASSERT_TRUE(write_round(*engine, 2, 100).ok());
+  expect_durable_after_reopening(std::move(engine), 2);
+}
+
+TEST_F(Layers, many_groups_share_one_limit) {
+  std::promise<void> answers;
+  disk.set_hook([answered = answers.get_future().share()] { return answered.wait(), rocksdb::Status::OK(); });
+  std::vector<std::unique_ptr<Engine>> engines;
+  for (uint64_t group = 1; group <= 16; ++group) engines.push_back(engine_of(*store, group));
+  for (const std::unique_ptr<Engine>& engine : engines) write_until_behind(*engine);
+  EXPECT_LT(store->stats().layer_bytes, kMemory + kMemory / 8);
+  answers.set_value();
+  store->limit_memory(kMemory / 8);
+  EXPECT_TRUE(comes_true([&] {
+    for (const std::unique_ptr<Engine>& engine : engines) engine->maintain();
+    return store->memory_used() < kMemory / 2 && store->stats().layer_bytes <= kMemory / 16;
+  }));
+}
+
+TEST_F(Layers, records_that_are_read_stay_in_memory_within_the_limit) {
+  std::unique_ptr<Engine> engine = engine_of(*store);
+  Rng rng(1);
+  constexpr int kKeys = 20'000;
+  Batch batch;
+  for (int i = 0; i < kKeys; ++i) batch.put(Family::kData, std::to_string(i), noise(rng, 400), Existed::kNo);
+  ASSERT_TRUE(engine->write(std::move(batch)).ok());
+  engine.reset();
+  ASSERT_TRUE(store->flush().ok());
+  engine = engine_of(*store);
+  uint64_t most = 0;
+  for (int i = 0; i < 3 * kKeys; ++i) {
+    const std::string key = std::to_string(i % kKeys);
+    Lookup lookup;
+    lookup.key = key;
+    ASSERT_TRUE(engine->multi_get({&lookup, 1}, SIZE_MAX).ok() && lookup.found);
+    engine->maintain();
+    if (i % 100 == 0) most = std::max(most, store->stats().layer_bytes);
+  }
+  EXPECT_GT(most, kMemory / 4);
+  EXPECT_LT(most, kMemory * 3 / 4);
+}
+
+TEST_F(Layers, erased_data_leaves_the_disk_without_further_writes) {
+  const std::unique_ptr<Engine> engine = engine_of(*store);
+  Rng rng(1);
+  Batch batch;
+  for (int i = 0; i < 10'000; ++i) batch.put(Family::kData, std::to_string(i), noise(rng, 400), Existed::kNo);
+  ASSERT_TRUE(engine->write(std::exchange(batch, {})).ok());
+  ASSERT_TRUE(seal_and_flush(*engine).ok());
+  ASSERT_GT(store->stats().sst_bytes, 2_MiB);
+  batch.erase_range(Family::kData, "", "");
+  ASSERT_TRUE(engine->write(std::move(batch)).ok());
+  EXPECT_EQ(engine->approximate_bytes(Family::kData, "1", "9"), 0U);
+  EXPECT_TRUE(comes_true([&] { return engine->maintain(), store->stats().sst_bytes < 100_KiB; }));
+}
+
+}  // namespace
+}  // namespace flux::engine::testing
