@@ -7,7 +7,10 @@
 namespace flux::api {
 
 std::string write_strings(std::span<const std::string_view> strings) {
+  size_t bytes = 0;
+  for (const std::string_view each : strings) bytes += 1 + each.size();
   std::string out;
+  out.reserve(bytes);
   for (const std::string_view each : strings) Encoder(out).bytes(each);
   return out;
 }

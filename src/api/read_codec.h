@@ -43,6 +43,12 @@ class OwnedRead {
     return kind_ == Kind::kGet && ends_.size() == 1 ? std::optional<std::string_view>(bytes_) : std::nullopt;
   }
 
+  // The key of a read that asks something else about one key; otherwise nothing.
+  std::optional<std::string_view> queried_key() const {
+    if (!(kind_ == Kind::kLook && ends_.size() == 1) && !(kind_ == Kind::kQuery && ends_.size() == 2)) return std::nullopt;
+    return std::string_view(bytes_).substr(0, ends_.front());
+  }
+
   // Null unless the read is one of a feed. Its prefix is left out; see view().
   const FeedRequest* feed() const { return kind_ == Kind::kFeed ? &feed_ : nullptr; }
   void stop_waiting_for_changes() { feed_.wait = false, feed_.until = {}; }

@@ -84,7 +84,7 @@ Status StateMachine::apply_hash_increment(const api::HashIncrement& command, Ver
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
   FLUX_TRY(Hash hash, Hash::open(draft_, key_, now.get()));
-  FLUX_TRY(const std::optional<std::string> old, hash.get(command.name));
+  FLUX_TRY(const std::optional<std::string_view> old, hash.get(command.name));
   FLUX_TRY(const std::string sum, add(old.value_or("0"), command.delta));
   FLUX_RETURN_IF_ERROR(hash.check(command.name, sum));
   FLUX_RETURN_IF_ERROR(hash.set(command.name, sum).status());

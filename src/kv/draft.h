@@ -14,6 +14,7 @@
 #include <string_view>
 #include <utility>
 #include <vector>
+#include <algorithm>
 
 #include "engine/batch.h"
 #include "engine/engine.h"
@@ -33,6 +34,8 @@ class Draft {
   // longer uses the engine. It no longer counts keys.
   void speculate(const engine::Snapshot* snapshot) { is_speculative_ = true, snapshot_ = snapshot; }
 
+  // Whether a sink wants to hear of changes.
+  bool is_heard() const { return std::ranges::any_of(sinks_, &ChangeSink::listens); }
   // Sets the cause and the version that are reported with the changes that follow.
   void set_cause(api::ChangeCause cause, Version version) { cause_ = cause, version_ = version; }
 

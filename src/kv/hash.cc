@@ -11,6 +11,7 @@ namespace flux::kv {
 namespace {
 
 constexpr char kFieldTag = 'f';
+constexpr size_t kHeadNumbersBytes = 8;  // of a packed hash
 
 uint32_t place_of_field(std::string_view name) { return crc32c(name); }
 
@@ -37,9 +38,6 @@ bool visit_part(std::string_view place_and_name, std::string_view part, Hash::Vi
 
 }  // namespace
 
-Hash::Hash(Draft& draft, std::string_view encoded_key)
-    : draft_(&draft), key_(encoded_key), home_(home_of(encoded_key)) {}
-
 Result<Hash> Hash::open(Draft& draft, std::string_view encoded_key, const Record* record) {
   FLUX_RETURN_IF_ERROR(check_type(record, api::ValueType::kHash));
   Hash hash(draft, encoded_key);
@@ -50,50 +48,61 @@ Result<Hash> Hash::open(Draft& draft, std::string_view encoded_key, const Record
   FLUX_TRY(const CollectionHead stored, read_head(*record));
   hash.count_ = stored.count;
   hash.bytes_ = stored.bytes;
-  (record->is_spread ? hash.generation_ : hash.packed_) = stored.body;
+  if (record->is_spread) hash.generation_ = stored.body;
+  if (!record->is_spread) hash.stored_ = stored.body;
   return hash;
 }
 
 std::string Hash::head() const {
-  return write_fields(CollectionHead{.count = count_, .bytes = bytes_, .body = is_spread() ? generation_ : packed_});
+  const std::string_view body = is_spread() ? generation_ : packed();
+  std::string out;
+  out.reserve(body.size() + kHeadNumbersBytes);
+  append_fields(out, CollectionHead{.count = count_, .bytes = bytes_, .body = body});
+  return out;
 }
 
 Result<Hash::PackedField> Hash::find_packed(std::string_view name) const {
-  for (Decoder decoder(packed_); decoder.remaining() > 0;) {
+  const std::string_view fields = packed();
+  for (Decoder decoder(fields); decoder.remaining() > 0;) {
     const size_t left = decoder.remaining();
     const bool is_wanted = decoder.bytes() == name;
     const std::string_view value = decoder.bytes();
     if (!decoder.ok()) return decoder.finish("a hash");
     if (is_wanted)
-      return PackedField{.offset = packed_.size() - left, .size = left - decoder.remaining(), .value = value};
+      return PackedField{.offset = fields.size() - left, .size = left - decoder.remaining(), .value = value};
   }
-  return PackedField{.offset = packed_.size()};
+  return PackedField{.offset = fields.size()};
+}
+
+void Hash::replace_packed(const PackedField& field, std::span<const std::string_view> pair) {
+  const std::string bytes = api::write_strings(pair);
+  if (!changed_) changed_ = stored_;
+  changed_->replace(field.offset, field.size, bytes);
 }
 
 std::string Hash::part_key(uint32_t place, std::string_view name) const {
-  std::string key = home_ + generation_ + kFieldTag;
+  std::string key = home_of(key_) + generation_ + kFieldTag;
   Encoder(key).u32(__builtin_bswap32(place));
   key.append(name);
   return key;
 }
 
-Result<std::optional<std::string>> Hash::get(std::string_view name) const {
+Result<std::optional<std::string_view>> Hash::get(std::string_view name) const {
   if (!is_spread()) {
     FLUX_TRY(const PackedField field, find_packed(name));
-    return field.size > 0 ? std::optional<std::string>(field.value) : std::nullopt;
+    return field.size > 0 ? std::optional(field.value) : std::nullopt;
   }
   FLUX_TRY(std::optional<std::string> part,
            draft_->get_raw(engine::Family::kParts, part_key(place_of_field(name), name)));
-  if (part) {
-    FLUX_RETURN_IF_ERROR(check_part_flags(*part));
-    part->erase(0, 1);
-  }
-  return part;
+  if (!part) return std::optional<std::string_view>();
+  FLUX_RETURN_IF_ERROR(check_part_flags(*part));
+  part_ = *std::move(part);
+  return std::optional(std::string_view(part_).substr(1));
 }
 
 Status Hash::walk(uint32_t from, Visitor visit) const {
-  if (!is_spread()) return from == 0 ? walk_packed(packed_, visit) : Status();
-  const std::string prefix = home_ + generation_ + kFieldTag;
+  if (!is_spread()) return from == 0 ? walk_packed(packed(), visit) : Status();
+  const std::string prefix = home_of(key_) + generation_ + kFieldTag;
   Status status;
   const auto take_part = [&](std::string_view key, std::string_view part) {
     status = check_part_flags(part);
@@ -129,7 +138,7 @@ Result<std::string> Hash::list(Listed listed, size_t bytes_max) const {
 
 Status Hash::check(std::string_view name, std::string_view value) const {
   // The field may spread the hash, so the packed names must fit into part keys, too.
-  if (home_.size() + std::max(name.size(), kPackedStringBytesMax) > kHomeAndNameBytesMax ||
+  if (home_of(key_).size() + std::max(name.size(), kPackedStringBytesMax) > kHomeAndNameBytesMax ||
       name.size() > api::kKeyBytesMax) {
     return {ErrorCode::kTooLarge,
             fmt::format("the name of a field is over the limit of {} bytes, which in a range keyspace includes the key",
@@ -139,7 +148,14 @@ Status Hash::check(std::string_view name, std::string_view value) const {
 }
 
 Result<bool> Hash::set(std::string_view name, std::string_view value) {
-  FLUX_TRY(const std::optional<std::string> old, get(name));
+  PackedField field;
+  std::optional<std::string_view> old;
+  if (is_spread()) {
+    FLUX_TRY(old, get(name));
+  } else {
+    FLUX_TRY(field, find_packed(name));
+    if (field.size > 0) old = field.value;
+  }
   count_ += old ? 0U : 1U;
   bytes_ = (old ? bytes_ - old->size() : bytes_ + name.size()) + value.size();
   const bool fits_head = count_ <= kPackedFieldsMax && bytes_ <= kPackedBytesMax &&
@@ -148,9 +164,8 @@ Result<bool> Hash::set(std::string_view name, std::string_view value) {
   if (is_spread()) {
     put_part(name, value);
   } else {
-    FLUX_TRY(const PackedField field, find_packed(name));
     const std::string_view pair[] = {name, value};
-    packed_.replace(field.offset, field.size, api::write_strings(pair));
+    replace_packed(field, pair);
   }
   note({.kind = api::HashEdit::Kind::kSet, .name = name, .value = value});
   return !old;
@@ -163,7 +178,7 @@ Result<int64_t> Hash::set_pairs(std::string_view list, bool only_new) {
   int64_t added = 0;
   for (size_t i = 0; i < pairs.size(); i += 2) {
     if (only_new) {
-      FLUX_TRY(const std::optional<std::string> old, get(pairs[i]));
+      FLUX_TRY(const std::optional<std::string_view> old, get(pairs[i]));
       if (old) continue;
     }
     FLUX_TRY(const bool is_new, set(pairs[i], pairs[i + 1]));
@@ -173,7 +188,7 @@ Result<int64_t> Hash::set_pairs(std::string_view list, bool only_new) {
 }
 
 Result<bool> Hash::erase(std::string_view name) {
-  FLUX_TRY(const std::optional<std::string> old, get(name));
+  FLUX_TRY(const std::optional<std::string_view> old, get(name));
   if (!old) return false;
   --count_;
   bytes_ -= name.size() + old->size();
@@ -181,20 +196,22 @@ Result<bool> Hash::erase(std::string_view name) {
     draft_->erase_part(key_, part_key(place_of_field(name), name));
   } else {
     FLUX_TRY(const PackedField field, find_packed(name));
-    packed_.erase(field.offset, field.size);
+    replace_packed(field, {});
   }
   note({.kind = api::HashEdit::Kind::kDelete, .name = name});
   return true;
 }
 
 Status Hash::spread() {
+  const std::string fields(packed());
+  stored_ = {};
+  changed_.reset();
   generation_ = draft_->new_generation();
-  for (Decoder decoder(packed_); decoder.remaining() > 0;) {
+  for (Decoder decoder(fields); decoder.remaining() > 0;) {
     const std::string_view name = decoder.bytes();
     put_part(name, decoder.bytes());
     if (!decoder.ok()) return decoder.finish("a hash");
   }
-  packed_.clear();
   return {};
 }
 
@@ -203,7 +220,7 @@ void Hash::put_part(std::string_view name, std::string_view value) {
 }
 
 void Hash::note(const api::HashEdit& edit) {
-  if (edits_.size() <= api::kHashEditsBytesMax) append_fields(edits_, edit);
+  if (draft_->is_heard() && edits_.size() <= api::kHashEditsBytesMax) append_fields(edits_, edit);
 }
 
 std::string_view Hash::edits() const {

@@ -12,6 +12,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <span>
 
 #include "api/elements.h"
 #include "kv/draft.h"
@@ -27,7 +28,8 @@ class Hash {
   static constexpr size_t kPackedStringBytesMax = 64;
   static constexpr size_t kPackedBytesMax = 2_KiB;
 
-  // A null record is a new hash. kWrongType if the record is of another type. The draft must outlive the hash.
+  // A null record is a new hash. kWrongType if the record is of another type. The draft, the key and the bytes of
+  // the record must outlive the hash. It reads those bytes only until it calls the draft for the first time.
   static Result<Hash> open(Draft& draft, std::string_view encoded_key, const Record* record);
 
   uint64_t count() const { return count_; }
@@ -36,7 +38,8 @@ class Hash {
   bool is_spread() const { return !generation_.empty(); }
   std::string head() const;
 
-  Result<std::optional<std::string>> get(std::string_view name) const;
+  // The value is valid until the next call of any member.
+  Result<std::optional<std::string_view>> get(std::string_view name) const;
   // Calls `visit` for each field from a place on, until it returns false. Places do not descend, and all fields of a
   // packed hash have the place 0. `visit` must not change the draft.
   using Visitor = absl::FunctionRef<bool(uint32_t place, std::string_view name, std::string_view value)>;
@@ -56,31 +59,36 @@ class Hash {
   Result<int64_t> set_pairs(std::string_view list, bool only_new);
   // Returns whether the field existed.
   Result<bool> erase(std::string_view name);
-  // The changes since open(), for api::Change::edits.
+  // The changes since open(), for api::Change::edits; empty unless the draft is heard.
   std::string_view edits() const;
 
  private:
-  Hash(Draft& draft, std::string_view encoded_key);
+  Hash(Draft& draft, std::string_view encoded_key) : draft_(&draft), key_(encoded_key) {}
 
-  // The bytes of a field in packed_. A missing field has size 0, at the end.
+  std::string_view packed() const { return changed_ ? std::string_view(*changed_) : stored_; }
+
+  // The bytes of a field in packed(). A missing field has size 0, at the end.
   struct PackedField {
     size_t offset = 0;
     size_t size = 0;
     std::string_view value;
   };
   Result<PackedField> find_packed(std::string_view name) const;
+  // Puts a pair, or nothing, in the place of a field.
+  void replace_packed(const PackedField& field, std::span<const std::string_view> pair);
   Status spread();
   std::string part_key(uint32_t place, std::string_view name) const;
   void put_part(std::string_view name, std::string_view value);
   void note(const api::HashEdit& edit);
 
   Draft* draft_;
-  std::string key_;
-  std::string home_;
+  std::string_view key_;
   uint64_t count_ = 0;
   uint64_t bytes_ = 0;
   std::string generation_;  // empty: the hash is packed
-  std::string packed_;
+  std::string_view stored_;  // the packed fields in the record
+  std::optional<std::string> changed_;  // replaces them
+  mutable std::string part_;  // that get() has read
   std::string edits_;
 };
 

@@ -44,7 +44,7 @@ Result<std::string> values_of(const Hash& hash, const api::Query& query) {
   FieldWriter writer(out);
   writer(names.size());
   for (const std::string_view name : names) {
-    FLUX_TRY(const std::optional<std::string> value, hash.get(name));
+    FLUX_TRY(const std::optional<std::string_view> value, hash.get(name));
     writer(value);
     FLUX_RETURN_IF_ERROR(check_answer_size(out.size()));
   }
@@ -109,7 +109,7 @@ Result<std::string> sample_of(const Hash& hash, const api::Query& query) {
     const std::string& name = names[sample.may_repeat ? rng.below(names.size()) : i];
     Encoder(out).bytes(name);
     if (sample.with_values) {
-      FLUX_TRY(const std::optional<std::string> value, hash.get(name));
+      FLUX_TRY(const std::optional<std::string_view> value, hash.get(name));
       Encoder(out).bytes(value.value_or(""));
     }
     FLUX_RETURN_IF_ERROR(check_answer_size(out.size()));
@@ -132,7 +132,7 @@ Result<std::string> ask_hash(Draft& draft, std::string_view encoded_key, const R
     case Aspect::kHashGet:
       return values_of(hash, query);
     case Aspect::kHashValueSize: {
-      FLUX_TRY(const std::optional<std::string> value, hash.get(query.arguments));
+      FLUX_TRY(const std::optional<std::string_view> value, hash.get(query.arguments));
       return value ? one_number(value->size()) : write_fields(api::Numbers(1));
     }
     case Aspect::kHashNames:

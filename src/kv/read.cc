@@ -74,6 +74,18 @@ void StateMachine::read(const api::ReadRequest& request, WallMillis wall, Rng& r
              request.what);
 }
 
+void StateMachine::prefetch(api::KeyspaceRef keyspace, std::span<const std::string_view> keys) {
+  std::array<std::string_view, kWindow> encoded;
+  window_key_count_ = 0;
+  for (size_t i = 0; i < keys.size(); ++i) {
+    std::string& bytes = window_keys_.at(i).bytes;
+    bytes.clear();
+    api::append_encoded_key(bytes, keyspace, keys[i]);
+    encoded[i] = bytes;
+  }
+  engine_.prefetch(Family::kData, std::span(encoded).first(keys.size()));
+}
+
 Status StateMachine::apply_look(const api::Look& look, api::CommandResult& result) {
   encode_key(look.key);
   FLUX_TRY(const Current now, current(key_));

@@ -143,6 +143,11 @@ class StateMachine {
   // REQUIRES: !has_unwritten().
   Result<std::vector<Overdue>> due(WallMillis wall, size_t keys_max);
 
+  // The keys of so many commands or reads are fetched from memory together.
+  static constexpr size_t kWindow = 16;
+  // A hint that these keys will be read soon. REQUIRES: there are at most kWindow, and !has_unwritten().
+  void prefetch(api::KeyspaceRef keyspace, std::span<const std::string_view> keys);
+
   uint64_t key_count() const { return draft_.count(); }
   // The number of keys of each keyspace, whether served or not. The default keyspace is included even if it has no
   // keys. REQUIRES: !has_unwritten().
@@ -300,7 +305,6 @@ class StateMachine {
   Draft draft_;
   Sessions sessions_;
   // Requests are decoded, and their keys prefetched, this many at a time. Reused, to save allocations.
-  static constexpr size_t kWindow = 16;
   std::array<api::DecodedRequest, kWindow> window_;
   struct EncodedKey {
     std::string_view of;  // the key as the entry has it; the same place in the entry is the same key

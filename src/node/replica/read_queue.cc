@@ -64,6 +64,11 @@ void ReadQueue::take_ready(Index applied, std::vector<WaitingRead>& reads) {
   if (taken == waiting.size()) confirmed_.erase(confirmed_.begin());
 }
 
+std::span<const WaitingRead> ReadQueue::peek_ready(Index applied) const {
+  if (confirmed_.empty() || confirmed_.begin()->first > applied) return {};
+  return std::span(confirmed_.begin()->second.reads).subspan(confirmed_.begin()->second.taken);
+}
+
 std::vector<WaitingRead> ReadQueue::take_confirmed() {
   std::vector<WaitingRead> all;
   for (auto& [index, confirmed] : std::exchange(confirmed_, {})) {

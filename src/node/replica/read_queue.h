@@ -14,6 +14,7 @@
 #include <map>
 #include <utility>
 #include <vector>
+#include <span>
 
 #include "node/replica/requests.h"
 
@@ -44,6 +45,8 @@ class ReadQueue {
   // one key of the same keyspace, or one other read. Empty if there is none.
   void take_ready(Index applied, std::vector<WaitingRead>& reads);
   static constexpr size_t kTogetherMax = 32;
+  // The reads that take_ready() returns next, or some of them.
+  std::span<const WaitingRead> peek_ready(Index applied) const;
 
   std::vector<WaitingRead> take_confirmed();
 

@@ -340,6 +340,8 @@ class Replica final : public raft::LogReader {
   // --- Reads (replica_read.cc)
   void on_read_result(raft::ReadResult& result);
   void answer_reads();
+  // Lets the cache misses of the next reads overlap, if they are queries of one key each. Returns their number.
+  size_t prefetch_queries();
   void serve(WaitingRead read);
   // Looks up the keys of several reads at once, so that their cache misses overlap. Each read wants the value of one
   // key. If one of them needs more than that, returns false, and none is answered.

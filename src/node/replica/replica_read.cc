@@ -114,9 +114,10 @@ void Replica::answer_reads() {
   if (reads_.has_watching() && running()) look_at_watching();
   served_bytes_ = 0;
   MonoTime until;  // 0: all reads were small so far
-  while (running() && !install_) {
+  for (size_t prefetched = 0; running() && !install_; prefetched -= std::min<size_t>(prefetched, 1)) {
     // Many large values: let others send these before more are copied.
     if (served_bytes_ >= api::kReadBytesMax) return host_.wake(*this);
+    if (prefetched == 0) prefetched = prefetch_queries();
     reads_.take_ready(state_machine_.applied().index, ready_reads_);
     if (ready_reads_.empty()) return;
     if (ready_reads_.size() > 1 && serve_together(ready_reads_)) continue;
@@ -130,6 +131,17 @@ void Replica::answer_reads() {
     reads_.add_confirmed(state_machine_.applied().index,
                          {std::move_iterator(next), std::move_iterator(ready_reads_.end())});
   }
+}
+
+size_t Replica::prefetch_queries() {
+  const std::span<const WaitingRead> next = reads_.peek_ready(state_machine_.applied().index);
+  read_keys_.clear();
+  for (const WaitingRead& read : next.first(std::min(next.size(), kv::StateMachine::kWindow))) {
+    if (!read.queried_key() || read.keyspace() != next.front().keyspace()) break;
+    read_keys_.push_back(*read.queried_key());
+  }
+  if (read_keys_.size() > 1) state_machine_.prefetch(next.front().keyspace(), read_keys_);
+  return read_keys_.size();
 }
 
 bool Replica::serve_together(std::span<WaitingRead> reads) {
