@@ -188,6 +188,9 @@ class KvService {
   virtual ~KvService() = default;
   virtual void write(const WriteRequest& request, WriteDone done) = 0;
   virtual void read(const ReadRequest& request, ReadDone done) = 0;
+  // The group that serves a key now, so that callers can join reads that would go the same way. nullopt: not known, or
+  // nothing would be gained.
+  virtual std::optional<GroupId> group_of(KeyspaceRef, std::string_view /*key*/) const { return std::nullopt; }
 };
 
 }  // namespace flux::api

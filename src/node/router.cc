@@ -379,6 +379,11 @@ void Router::read(const api::ReadRequest& request, api::ReadDone done) {
   route(WaitingRead(request, std::move(done), new_deadline(request.deadline)));
 }
 
+std::optional<GroupId> Router::group_of(api::KeyspaceRef keyspace, std::string_view key) const {
+  const GroupId group = client::single_group(routes(), keyspace, {.keys = {&key, 1}});
+  return group != kNoGroup ? std::optional(group) : std::nullopt;
+}
+
 Status Router::check_positions(const api::ReadRequest& request) const {
   const ClusterState& known = *worker_.cluster_state();
   for (const api::Position& position : request.after) {

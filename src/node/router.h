@@ -36,6 +36,7 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   // api::KvService
   void write(const api::WriteRequest& request, api::WriteDone done) override;
   void read(const api::ReadRequest& request, api::ReadDone done) override;
+  std::optional<GroupId> group_of(api::KeyspaceRef keyspace, std::string_view key) const override;
 
   // Routing
   void send(GroupId group, WaitingWrite write) override;

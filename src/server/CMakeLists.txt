@@ -13,7 +13,7 @@ flux_library(server
     resp/commands_bits.cc resp/commands_hash.cc resp/commands_lcs.cc resp/commands_object.cc resp/dump_format.cc resp/formatters.cc
     resp/commands_script.cc resp/commands_transaction.cc resp/commands_wait.cc resp/positions.cc resp/program.cc resp/script_cache.cc resp/script_engine.cc resp/transaction.cc
     resp/commands_client.cc resp/commands_process.cc resp/controls.cc resp/monitor.cc resp/subcommands.cc
-    resp/relay_host.cc resp/relayed_channels.cc
+    resp/relay_host.cc resp/relayed_channels.cc resp/session_runs.cc
     wire/catalog_writes.cc wire/door.cc wire/visible_keys.cc
   DEPS console doctor lua rpc net acl api env base
   USES proto_fluxkv proto_grpc absl::flat_hash_map absl::strings absl::time Boost::headers Boost::json prometheus-cpp::core
@@ -32,7 +32,7 @@ flux_test(server
     access/access_test.cc change_json_test.cc open_feed_test.cc read_as_of_test.cc
     http/browser_test.cc http/cluster_routes_test.cc http/http_test.cc http/users_test.cc
     resp/cluster_map_test.cc resp/cluster_test.cc resp/dump_format_test.cc resp/parser_test.cc
-    resp/positions_test.cc resp/pubsub_test.cc resp/resp_test.cc resp/scan_test.cc resp/users_test.cc
+    resp/positions_test.cc resp/pubsub_test.cc resp/resp_test.cc resp/runs_test.cc resp/scan_test.cc resp/users_test.cc
     wire/users_test.cc wire/wire_test.cc
   DEPS server env_testing)
 

@@ -211,9 +211,13 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
     in_log_ = way == RequestOrder::Way::kInLog;
     consumed += size;
     request_bytes_ = size;
+    may_join_run_ = touch_.effect == Effect::kReadValue && !in_log_ && (consumed < data.size() || !runs_.empty());
+    if (!may_join_run_ && !runs_.empty()) send_runs();
     dispatch(parser_.arguments());
     arguments_ = {};
+    may_join_run_ = false;
   }
+  if (!runs_.empty()) send_runs();
   if (closing_ || closed_) consumed = data.size();
   if (consumed == data.size()) order_.end_of_input();
   input_bytes_ = data.size() - consumed;
@@ -431,42 +435,49 @@ void Session::read(api::ReadRequest request, ReadFormatter format, int64_t extra
   slot.read_format = format;
   slot.extra = extra;
   slot.bytes = std::move(bytes);
+  if (may_join_run_ && join_run(number, request)) return;
+  if (may_join_run_) send_runs();  // a later read must not show an older value
   in_log_ ? read_in_log(number, std::get<api::GetRequest>(request.what)) : send_read(number, request);
 }
 
 // The positions are added only here. A slot does not store them, since a session of many groups has many.
-void Session::send_read(uint64_t number, api::ReadRequest& request) {
-  if (request.consistency == api::Consistency::kSession) {
-    if (seen_.is_complete() && number >= seen_since_) {
-      request.after = seen_.all();
-    } else {
-      request.consistency = api::Consistency::kLinearizable;
-    }
+void Session::add_positions(uint64_t number, api::ReadRequest& request) const {
+  if (request.consistency != api::Consistency::kSession) return;
+  if (seen_.is_complete() && number >= seen_since_) {
+    request.after = seen_.all();
+  } else {
+    request.consistency = api::Consistency::kLinearizable;
   }
+}
+
+void Session::send_read(uint64_t number, api::ReadRequest& request) {
+  add_positions(number, request);
   slots_[number - first_slot_].sent = ++sends_;
-  kv().read(request, [self = SessionPtr(this), number](const api::ReadReply& answer) {
-    Slot& at = self->slots_[number - self->first_slot_];
-    if (std::exchange(at.repeated, false)) --self->repeated_;
-    if (self->is_overtaken(number) && !self->closed_) return self->postpone(number);
-    if (!self->has_room(number)) {
-      size_t bytes = 1;
-      for (const api::Item& item : answer.items) bytes += item.value.size();
-      self->repeated_max_ = std::clamp<size_t>(kUnsentBytesMax / bytes, 1, kRepeatedMax);
-      return self->postpone(number);
-    }
-    const ReadFormatter formatter = at.read_format;
-    const int64_t given = at.extra;
-    self->note_end(at, answer.status.code(), answer.stages);
-    self->context_.stats.usage.looked_up(*at.command, answer.items);
-    if (answer.status.code() == ErrorCode::kLost) self->seen_.forget_lost();  // the client is told once
-    if (answer.status.ok()) {
-      self->seen_.note(answer.positions());
-      self->last_read_ = {.served = answer.served, .age = answer.age};
-    }
-    self->complete(number, [&](Reply& reply) {
-      if (!answer.status.ok()) return reply.error(answer.status);
-      formatter(reply, answer, given);
-    });
+  kv().read(request, [self = SessionPtr(this), number](const api::ReadReply& answer) { self->on_read_answered(number, answer); });
+}
+
+void Session::on_read_answered(uint64_t number, const api::ReadReply& answer) {
+  Slot& at = slots_[number - first_slot_];
+  if (std::exchange(at.repeated, false)) --repeated_;
+  if (is_overtaken(number) && !closed_) return postpone(number);
+  if (!has_room(number)) {
+    size_t bytes = 1;
+    for (const api::Item& item : answer.items) bytes += item.value.size();
+    repeated_max_ = std::clamp<size_t>(kUnsentBytesMax / bytes, 1, kRepeatedMax);
+    return postpone(number);
+  }
+  const ReadFormatter formatter = at.read_format;
+  const int64_t given = at.extra;
+  note_end(at, answer.status.code(), answer.stages);
+  context_.stats.usage.looked_up(*at.command, answer.items);
+  if (answer.status.code() == ErrorCode::kLost) seen_.forget_lost();  // the client is told once
+  if (answer.status.ok()) {
+    seen_.note(answer.positions());
+    last_read_ = {.served = answer.served, .age = answer.age};
+  }
+  complete(number, [&](Reply& reply) {
+    if (!answer.status.ok()) return reply.error(answer.status);
+    formatter(reply, answer, given);
   });
 }
 

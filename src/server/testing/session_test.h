@@ -65,9 +65,13 @@ class HeldService final : public api::KvService {
     last_after = to_long_text(request.after);
     const auto* get = std::get_if<api::GetRequest>(&request.what);
     if (get != nullptr) last_keys.assign(get->keys.begin(), get->keys.end());
+    if (get != nullptr) all_keys.push_back(last_keys);
     last_keyspace = request.keyspace;
     last_consistency = request.consistency;
     reads.push_back(std::move(done));
+  }
+  std::optional<GroupId> group_of(api::KeyspaceRef, std::string_view key) const override {
+    return knows_groups ? std::optional(GroupId(static_cast<uint8_t>(key.front()))) : std::nullopt;
   }
   // The versions of answers ascend by default, as those of a group do.
   void answer_write(size_t i, bool applied = true, uint64_t version = 0) {
@@ -99,6 +103,8 @@ class HeldService final : public api::KvService {
   std::vector<api::WriteDone> writes;
   std::vector<api::ReadDone> reads;
   std::vector<std::string> last_keys;  // of the newest read
+  std::vector<std::vector<std::string>> all_keys;
+  bool knows_groups = false;  // each first letter of a key has one
   api::KeyspaceRef last_keyspace;
   std::string last_after;
   ReplicationMode last_durability = ReplicationMode::kAsync;

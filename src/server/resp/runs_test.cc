@@ -1,0 +1,115 @@
+// Goal: reads that travel as one request have the answers and the order that they would have alone.
+#include <gmock/gmock.h>
+
+#include "server/testing/session_test.h"
+
+namespace flux::server::resp {
+namespace {
+
+class Runs : public SessionTest {
+ protected:
+  using Requests = std::vector<std::vector<std::string>>;
+  Runs() { kv.knows_groups = true; }
+
+  // An empty value stands for a missing key.
+  void answer(size_t i, const std::vector<std::string>& values) {
+    std::vector<api::Item> items;
+    for (const std::string& value : values) items.push_back({.found = !value.empty(), .value = value});
+    std::exchange(kv.reads.at(i), nullptr)({.status = {}, .items = items});
+  }
+  void fail(size_t i, ErrorCode code, std::span<const api::Position> parts = {}) {
+    std::exchange(kv.reads.at(i), nullptr)({.status = Status(code, "why"), .parts = parts});
+  }
+};
+
+TEST_F(Runs, each_group_gets_one_request_and_each_read_its_own_reply) {
+  feed("GET a1\r\nGET b1\r\nSTRLEN a2\r\nGET\r\nGET a3\r\nGET b2\r\n");
+  ASSERT_EQ(kv.all_keys, (Requests{{"a1", "a2", "a3"}, {"b1", "b2"}}));
+  answer(1, {"x", ""});
+  EXPECT_EQ(taken(), "");
+  answer(0, {"y", "four", "z"});
+  EXPECT_EQ(taken(),
+            "$1\r\ny\r\n$1\r\nx\r\n:4\r\n-ERR wrong number of arguments for 'get' command\r\n$1\r\nz\r\n$-1\r\n");
+}
+
+TEST_F(Runs, another_kind_of_request_ends_a_run) {
+  admin.keyspaces["1"] = {.id = KeyspaceId(7)};
+  feed("GET a1\r\nGET a2\r\nEXISTS a1\r\nGET a3\r\nMGET a1 a2\r\nGET a4\r\nSELECT 1\r\nGET a5\r\nGET a6\r\n");
+  EXPECT_EQ(kv.all_keys, (Requests{{"a1", "a2"}, {"a1"}, {"a3"}, {"a1", "a2"}, {"a4"}, {"a5", "a6"}}));
+  EXPECT_EQ(kv.last_keyspace.id, KeyspaceId(7));
+}
+
+TEST_F(Runs, a_write_waits_for_a_run_and_half_a_request_holds_none_back) {
+  feed("GET a1\r\nGET a2\r\nGET a");
+  ASSERT_EQ(kv.all_keys, (Requests{{"a1", "a2"}}));
+  feed("3\r\nGET a4\r\nSET a1 v\r\n");
+  answer(0, {"1", "2"});
+  resume();
+  EXPECT_EQ(kv.writes.size(), 0U);
+  answer(1, {"3", "4"});
+  resume();
+  EXPECT_EQ(kv.writes.size(), 1U);
+}
+
+TEST_F(Runs, a_long_pipeline_has_several_runs) {
+  std::string requests;
+  for (size_t i = 0; i < 2 * ReadRun::kReadsMax + 3; ++i) requests += "GET a\r\n";
+  feed(requests);
+  using ::testing::SizeIs;
+  EXPECT_THAT(kv.all_keys, ::testing::ElementsAre(SizeIs(ReadRun::kReadsMax), SizeIs(ReadRun::kReadsMax), SizeIs(3)));
+}
+
+TEST_F(Runs, the_error_of_one_key_does_not_reach_the_others) {
+  const api::Position moved[2];
+  for (const bool has_moved : {false, true}) {
+    const size_t run = kv.reads.size();
+    feed("GET a1\r\nGET a2\r\n");
+    has_moved ? fail(run, ErrorCode::kUnavailable, moved) : fail(run, ErrorCode::kWrongType);
+    ASSERT_EQ(kv.reads.size(), run + 3);
+    fail(run + 1, ErrorCode::kWrongType);
+    answer(run + 2, {"x"});
+    EXPECT_EQ(taken(), "-WRONGTYPE why\r\n$1\r\nx\r\n");
+  }
+}
+
+TEST_F(Runs, the_error_of_a_group_is_not_awaited_twice) {
+  feed("GET a1\r\nGET a2\r\nGET b1\r\n");
+  fail(0, ErrorCode::kUnavailable);
+  answer(1, {"x"});
+  EXPECT_EQ(kv.reads.size(), 2U);
+  EXPECT_THAT(taken(), ::testing::MatchesRegex("(-[A-Z]+ why\r\n){2}[$]1\r\nx\r\n"));
+}
+
+TEST_F(Runs, a_run_behind_a_repeated_read_is_repeated) {
+  feed("GET a\r\n");
+  feed("GET a\r\nGET a\r\n");
+  stream.unsent = 20'000'000;
+  answer(0, {"1"});
+  stream.unsent = 0;
+  session->on_drained(dummy);
+  answer(1, {"1", "1"});
+  for (size_t i = 2; i < kv.reads.size(); ++i) answer(i, {"2"});
+  EXPECT_EQ(taken(), "$1\r\n2\r\n$1\r\n2\r\n$1\r\n2\r\n");
+}
+
+TEST_F(Runs, a_run_of_a_session_names_its_positions) {
+  feed("CLIENT CONSISTENCY session\r\nSET a 1\r\n");
+  kv.answer_write_at(0, "1:9:3:0");
+  feed("GET a\r\n");
+  const std::string alone = std::exchange(kv.last_after, {});
+  ASSERT_NE(alone, "");
+  feed("GET a1\r\nGET a2\r\n");
+  EXPECT_EQ(kv.last_keys.size(), 2U);
+  EXPECT_EQ(kv.last_after, alone);
+}
+
+TEST_F(Runs, a_client_may_leave_before_the_answer) {
+  feed("GET a1\r\nGET a2\r\n");
+  std::exchange(stream.handler, nullptr)->on_closed(dummy, Status());
+  fail(0, ErrorCode::kWrongType);
+  EXPECT_EQ(kv.reads.size(), 1U);
+  EXPECT_EQ(session->describe().pending, 0U);
+}
+
+}  // namespace
+}  // namespace flux::server::resp
