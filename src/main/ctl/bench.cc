@@ -4,7 +4,7 @@
 // Open loop (--rate): every request has a time at which it is due, whether or not earlier ones were answered. Its
 // latency counts from that time, so it includes the time that requests wait while the server stalls (coordinated
 // omission).
-#include <fmt/core.h>
+#include <fmt/format.h>
 
 #include <boost/json.hpp>
 #include <cmath>
@@ -12,6 +12,7 @@
 #include <future>
 #include <memory>
 #include <thread>
+#include <optional>
 
 #include "base/histogram.h"
 #include "base/rng.h"
@@ -19,6 +20,7 @@
 #include "main/ctl/bench_values.h"
 #include "main/ctl/client.h"
 #include "main/ctl/commands.h"
+#include "main/ctl/bench_command.h"
 
 namespace flux::main::ctl {
 namespace {
@@ -38,6 +40,7 @@ struct BenchOptions {
   uint64_t key_size = 16;
   uint64_t value_size = 128;
   std::string distribution = "uniform";
+  std::optional<std::string> command;
   bool load = false;
   bool quiet = false;
   uint64_t seed = 1;
@@ -113,7 +116,7 @@ class Client final : public env::StreamHandler {
 class BenchThread {
  public:
   BenchThread(env::Network& network, const BenchOptions& options, const Login& login, std::vector<env::Address> servers,
-              uint64_t number, const Zipf* zipf)
+              uint64_t number, const Zipf* zipf, BenchCommand read, BenchCommand write)
       : network_(network),
         options_(options),
         login_(login),
@@ -121,7 +124,9 @@ class BenchThread {
         number_(number),
         zipf_(zipf),
         rng_(options.seed + number),
-        values_(options.value_size) {
+        values_(options.value_size),
+        read_(std::move(read)),
+        write_(std::move(write)) {
     share_ = options.connections / options.threads + (number < options.connections % options.threads ? 1 : 0);
     // --load: this thread's part of the key space, in order.
     next_key_ = options.key_space * number / options.threads;
@@ -145,7 +150,7 @@ class BenchThread {
   void is_ready() {
     if (++ready_ == share_) start();
   }
-  bool next_is_read() { return !options_.load && rng_.unit() < options_.read_ratio; }
+  bool next_is_read() { return !options_.load && !options_.command && rng_.unit() < options_.read_ratio; }
   // Returns the number of replies.
   uint64_t append_next(std::string& out, bool read) {
     const uint64_t replies = append_commands(out, read);
@@ -161,16 +166,14 @@ class BenchThread {
     return options_.multi + 2;
   }
   void append_command(std::string& out, bool read) {
-    uint64_t rank = 0;
-    if (options_.load) {
-      rank = next_key_++;
-    } else {
-      rank = zipf_ != nullptr ? zipf_->draw(rng_) : rng_.below(options_.key_space);
-    }
-    key_.clear();
-    fmt::format_to(std::back_inserter(key_), "key:{:0{}}", rank, options_.key_size - 4);
-    if (read) return append_request(out, {"GET", key_});
-    append_request(out, {"SET", key_, values_.of(rank)});
+    uint64_t rank = options_.load ? next_key_++ : 0;
+    (read ? read_ : write_).append(out, [&](BenchCommand::Place place, std::string& word) {
+      if (place == BenchCommand::Place::kValue) return void(word += values_.of(rank));
+      if (place == BenchCommand::Place::kDigit) return word.push_back(static_cast<char>('0' + rng_.below(10)));
+      if (!options_.load) rank = zipf_ != nullptr ? zipf_->draw(rng_) : rng_.below(options_.key_space);
+      const fmt::format_int digits(rank);
+      word.append("key:").append(options_.key_size - 4 - digits.size(), '0').append(digits.data(), digits.size());
+    });
   }
   bool wants_more() const {
     if (stopping_) return false;
@@ -276,7 +279,8 @@ class BenchThread {
   uint64_t ready_ = 0;
   std::vector<std::unique_ptr<Client>> clients_;
   const BenchValues values_;
-  std::string key_;
+  BenchCommand read_;
+  BenchCommand write_;  // or the one of --command
   uint64_t next_key_ = 0;
   uint64_t end_key_ = 0;
   uint64_t sent_ = 0;
@@ -370,12 +374,14 @@ Status run_bench(const Common& common, const BenchOptions& options) {
     return Status(ErrorCode::kInvalidArgument, fmt::format("--key-size {} cannot hold 'key:' and numbers up to {}",
                                                            options.key_size, options.key_space));
   }
+  FLUX_TRY(const BenchCommand read, BenchCommand::parse("GET {key}"));
+  FLUX_TRY(const BenchCommand write, BenchCommand::parse(options.command.value_or("SET {key} {value}")));
   FLUX_TRY(const std::vector<env::Address> servers, resp_endpoints(common));
   std::unique_ptr<Zipf> zipf;
   if (options.distribution == "zipf") zipf = std::make_unique<Zipf>(options.key_space);
   std::vector<std::unique_ptr<BenchThread>> threads;
   for (uint64_t i = 0; i < options.threads; ++i) {
-    threads.push_back(std::make_unique<BenchThread>(*common.network, options, common.login, servers, i, zipf.get()));
+    threads.push_back(std::make_unique<BenchThread>(*common.network, options, common.login, servers, i, zipf.get(), read, write));
   }
   std::vector<std::thread> running;
   std::promise<void> finished;
@@ -408,7 +414,7 @@ Status run_bench(const Common& common, const BenchOptions& options) {
     fmt::print("latency from the {} time, in milliseconds\n", options.rate > 0 ? "intended" : "sending");
     Rows rows = {{"", "COUNT", "P50", "P90", "P99", "P99.9", "MAX"}};
     if (tally.reads.count() != 0) rows.push_back(latency_row("GET", tally.reads));
-    if (tally.writes.count() != 0) rows.push_back(latency_row("SET", tally.writes));
+    if (tally.writes.count() != 0) rows.push_back(latency_row(options.command ? "command" : "SET", tally.writes));
     print_table(rows);
   }
   return {};
@@ -449,6 +455,11 @@ void add_bench_command(CLI::App& app, const Common& common, Run& run) {
   bench->add_option("--distribution", options->distribution, "How keys are chosen")
       ->check(CLI::IsMember({"uniform", "zipf"}))
       ->capture_default_str();
+  bench
+      ->add_option("--command", options->command,
+                   "Send this in place of GET and SET. Each {key} is drawn anew, {value} is that of the key before it, "
+                   "and {digit} is one of ten")
+      ->excludes("--read-ratio");
   bench->add_flag("--load", options->load, "Set every key once, in order, then stop")->excludes("--multi");
   bench->add_flag("--quiet", options->quiet, "Do not show progress");
   bench->callback([&common, &run, options] { run = [&common, options] { return run_bench(common, *options); }; });

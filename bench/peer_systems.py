@@ -1,0 +1,58 @@
+"""Valkey, Redis and Kvrocks from conda-forge, set up to sync each write as FluxKV does."""
+import pathlib
+import subprocess
+import sys
+
+import redis
+
+from systems import ROOT, RespSystem, free_ports, wait_for
+
+sys.path.insert(0, str(ROOT / "tests/interop"))
+from conda_forge import install  # noqa: E402
+
+PROGRAMS = {"valkey": ("valkey-server", "9.1"), "redis": ("redis-server", "8.8"), "kvrocks": ("kvrocks", "2.14")}
+
+
+def program(name: str) -> pathlib.Path:
+    package, version = PROGRAMS[name]
+    return pathlib.Path(install(package, version)) / "bin" / package
+
+
+def answers(port: int) -> bool:
+    try:
+        return bool(redis.Redis(port=port).ping())
+    except redis.RedisError:
+        return False
+
+
+class Peer(RespSystem):
+    """Runs one server for each list of flags. The first one is driven."""
+
+    def __init__(self, name: str, *servers: list[str]) -> None:
+        self.name, self.servers = name, servers
+
+    def start(self) -> None:
+        self.ports = self.resp_ports = free_ports(len(self.servers))  # type: ignore[no-untyped-call]
+        self.port = self.ports[0]
+        for port, flags in zip(self.ports, self.servers):
+            folder = self.dir / str(port)
+            folder.mkdir()
+            command = [str(program(self.name)), "--port", str(port), "--bind", "127.0.0.1", "--dir", str(folder),
+                       *[flag.format(first_port=self.port) for flag in flags]]
+            self.processes.append(subprocess.Popen(command, stdout=subprocess.DEVNULL, cwd=folder))
+            wait_for(self.name, lambda: answers(port))  # type: ignore[no-untyped-call]
+        for port in self.ports[1:]:
+            replica = redis.Redis(port=port)
+            wait_for("a replica",  # type: ignore[no-untyped-call]
+                     lambda: replica.info("replication")["master_link_status"] == "up")
+
+
+def in_memory(name: str, replicas: int = 0) -> Peer:
+    """Nobody waits for the replicas, so the peer promises less than three nodes of FluxKV."""
+    flags = ["--save", "", "--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0"]
+    return Peer(name, flags, *[[*flags, "--replicaof", "127.0.0.1", "{first_port}"]] * replicas)
+
+
+def kvrocks(cache_mib: int) -> Peer:
+    return Peer("kvrocks", ["--rocksdb.write_options.sync", "yes", "--rocksdb.compression", "lz4",
+                            "--rocksdb.block_cache_size", str(cache_mib), "--log-dir", "stdout"])
