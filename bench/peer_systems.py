@@ -1,21 +1,21 @@
 """Valkey, Redis and Kvrocks from conda-forge, set up to sync each write as FluxKV does."""
+import importlib
 import pathlib
 import subprocess
 import sys
 
-import redis
-
-from systems import ROOT, RespSystem, free_ports, wait_for
-
-sys.path.insert(0, str(ROOT / "tests/interop"))
-from conda_forge import install  # noqa: E402
+# These modules have no type annotations.
+redis = importlib.import_module("redis")
+systems = importlib.import_module("systems")
+sys.path.insert(0, str(systems.ROOT / "tests/interop"))
+conda_forge = importlib.import_module("conda_forge")
 
 PROGRAMS = {"valkey": ("valkey-server", "9.1"), "redis": ("redis-server", "8.8"), "kvrocks": ("kvrocks", "2.14")}
 
 
 def program(name: str) -> pathlib.Path:
     package, version = PROGRAMS[name]
-    return pathlib.Path(install(package, version)) / "bin" / package
+    return pathlib.Path(conda_forge.install(package, version)) / "bin" / package
 
 
 def answers(port: int) -> bool:
@@ -25,14 +25,14 @@ def answers(port: int) -> bool:
         return False
 
 
-class Peer(RespSystem):
+class Peer(systems.RespSystem):  # type: ignore[name-defined,misc]
     """Runs one server for each list of flags. The first one is driven."""
 
     def __init__(self, name: str, *servers: list[str]) -> None:
         self.name, self.servers = name, servers
 
     def start(self) -> None:
-        self.ports = self.resp_ports = free_ports(len(self.servers))  # type: ignore[no-untyped-call]
+        self.ports = self.resp_ports = systems.free_ports(len(self.servers))
         self.port = self.ports[0]
         for port, flags in zip(self.ports, self.servers):
             folder = self.dir / str(port)
@@ -40,11 +40,10 @@ class Peer(RespSystem):
             command = [str(program(self.name)), "--port", str(port), "--bind", "127.0.0.1", "--dir", str(folder),
                        *[flag.format(first_port=self.port) for flag in flags]]
             self.processes.append(subprocess.Popen(command, stdout=subprocess.DEVNULL, cwd=folder))
-            wait_for(self.name, lambda: answers(port))  # type: ignore[no-untyped-call]
+            systems.wait_for(self.name, lambda: answers(port))
         for port in self.ports[1:]:
             replica = redis.Redis(port=port)
-            wait_for("a replica",  # type: ignore[no-untyped-call]
-                     lambda: replica.info("replication")["master_link_status"] == "up")
+            systems.wait_for("a replica", lambda: replica.info("replication")["master_link_status"] == "up")
 
 
 def in_memory(name: str, replicas: int = 0) -> Peer:

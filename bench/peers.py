@@ -7,6 +7,7 @@ import argparse
 import collections
 import dataclasses
 import hashlib
+import importlib
 import pathlib
 import shutil
 import statistics
@@ -14,11 +15,12 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-import redis
-
 import peer_systems
-from bench import measure
-from systems import Flux
+
+# These modules have no type annotations.
+bench = importlib.import_module("bench")
+redis = importlib.import_module("redis")
+systems = importlib.import_module("systems")
 
 CONNECTIONS = 50
 KEYS, FEW_KEYS, MANY_KEYS = 100_000, 10_000, 800_000
@@ -66,7 +68,7 @@ class Contender:
 def flux(nodes: int, groups: int = 1, cache_mib: int | None = None) -> Callable[[], Any]:
     """With a cache, the engine is RocksDB."""
     flags = ["--groups", str(groups), *(["--rocksdb-cache", f"{cache_mib}MiB"] if cache_mib else [])]
-    return lambda: Flux(nodes, flags, "rocksdb" if cache_mib else "memory")  # type: ignore[no-untyped-call]
+    return lambda: systems.Flux(nodes, flags, "rocksdb" if cache_mib else "memory")
 
 
 CONTENDERS = {
@@ -112,7 +114,7 @@ def run(name: str, contender: Contender, options: argparse.Namespace, results: R
                 keys = [] if "--key-space" in LOADS[load] else ["--key-space", str(contender.keys)]
                 flags = [*LOADS[load], *keys, "--connections", str(CONNECTIONS), "--pipeline", str(pipeline),
                          "--seconds", str(options.seconds), "--warmup", str(options.seconds / 4)]
-                taken = measure(system, f"{name} {load}", flags, options.alone)  # type: ignore[no-untyped-call]
+                taken = bench.measure(system, f"{name} {load}", flags, options.alone)
                 results[name, load, pipeline].append(taken)
                 print(f"  {name} {load} x{pipeline}: {taken['ops']:.0f} ops/s", file=sys.stderr, flush=True)
         system.verify(contender.keys)

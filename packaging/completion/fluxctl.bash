@@ -119,7 +119,7 @@ _fluxctl() {
     ['fluxctl cert']=''
     ['fluxctl cert create']='--client --dir --cluster --days --overwrite'
     ['fluxctl cert revoke']='--dir'
-    ['fluxctl bench']='--connections --pipeline --multi --wait --threads --requests --key-space --key-size --value-size --seed --seconds --warmup --rate --read-ratio --distribution --load --quiet'
+    ['fluxctl bench']='--connections --pipeline --multi --wait --threads --requests --key-space --key-size --value-size --seed --seconds --warmup --rate --read-ratio --distribution --command --load --quiet'
     ['fluxctl verify']='--clients --keys --seed --history --seconds --check --wire --quiet'
     ['fluxctl chaos']='--clients --keys --seed --history --seconds --nodes --groups --engine --faults --tls --keep --quiet'
   )
@@ -238,6 +238,7 @@ _fluxctl() {
     ['fluxctl bench --rate']=''
     ['fluxctl bench --read-ratio']=''
     ['fluxctl bench --distribution']='uniform zipf'
+    ['fluxctl bench --command']=''
     ['fluxctl verify --clients']=''
     ['fluxctl verify --keys']=''
     ['fluxctl verify --seed']=''

@@ -45,7 +45,8 @@ class OwnedRead {
 
   // The key of a read that asks something else about one key; otherwise nothing.
   std::optional<std::string_view> queried_key() const {
-    if (!(kind_ == Kind::kLook && ends_.size() == 1) && !(kind_ == Kind::kQuery && ends_.size() == 2)) return std::nullopt;
+    if (!(kind_ == Kind::kLook && ends_.size() == 1) && !(kind_ == Kind::kQuery && ends_.size() == 2))
+      return std::nullopt;
     return std::string_view(bytes_).substr(0, ends_.front());
   }
 

@@ -25,8 +25,8 @@ namespace flux::engine {
 
 class SnapshotReader;
 
-// A value that is read without a copy. The view is valid until the next write to the engine, and as long as this object,
-// which may keep a block of RocksDB. Reuse one object for many reads.
+// A value that is read without a copy. The view is valid until the next write to the engine, and as long as this
+// object, which may keep a block of RocksDB. Reuse one object for many reads.
 class PinnedValue {
  public:
   // Keeps the bytes in place, for engines that need this.
@@ -150,10 +150,11 @@ class Engine {
   Result<uint64_t> state_hash();
 
   // --- Durability ----------------------------------------------------------------------------------------------------
-  // Lets the next flush() cover all up to the last write(). Does not wait. Like a write, it ends the life of all views.
+  // Lets the next flush() cover all up to the last write(), unless the disk is known to be full. Does not wait. Like a
+  // write, it ends the life of all views.
   virtual void seal() {}
-  // Makes what was sealed, loaded or cleared durable, if the engine can. Memory: does nothing. RocksDB: flushes the whole
-  // store; concurrent calls share one flush.
+  // Makes what was sealed, loaded or cleared durable, if the engine can. Memory: does nothing. RocksDB: flushes the
+  // whole store; concurrent calls share one flush.
   virtual Status flush() = 0;
   // Reads a value from files, as it would be found after a power cut. The log may be compacted only up to the applied
   // index that is durable here, or that a saved snapshot covers. Memory: always false.

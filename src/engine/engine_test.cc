@@ -322,7 +322,6 @@ TEST_P(EngineTest, sizes_are_about_right) {
 }
 
 TEST_P(EngineTest, keys_over_the_limit_are_refused_before_anything_is_done) {
-  if (GetParam() == Kind::kRocks) GTEST_SKIP() << "RocksDB takes them";
   Batch batch;
   batch.put(Family::kData, "a", "1");
   batch.put(Family::kData, std::string(100'000, 'k'), "1");

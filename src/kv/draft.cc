@@ -370,7 +370,7 @@ void Draft::drop() {
   begin();
 }
 
-void Draft::begin() {
+inline void Draft::begin() {
   batch_.clear();
   has_put_data_ = false;
   if (!fresh_parts_.empty()) fresh_parts_.clear();

@@ -6,6 +6,7 @@
 
 #include <absl/functional/function_ref.h>
 
+#include <algorithm>
 #include <map>
 #include <memory>
 #include <optional>
@@ -14,7 +15,6 @@
 #include <string_view>
 #include <utility>
 #include <vector>
-#include <algorithm>
 
 #include "engine/batch.h"
 #include "engine/engine.h"

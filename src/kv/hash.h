@@ -10,9 +10,9 @@
 #include <absl/functional/function_ref.h>
 
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
-#include <span>
 
 #include "api/elements.h"
 #include "kv/draft.h"
@@ -85,10 +85,10 @@ class Hash {
   std::string_view key_;
   uint64_t count_ = 0;
   uint64_t bytes_ = 0;
-  std::string generation_;  // empty: the hash is packed
-  std::string_view stored_;  // the packed fields in the record
+  std::string generation_;              // empty: the hash is packed
+  std::string_view stored_;             // the packed fields in the record
   std::optional<std::string> changed_;  // replaces them
-  mutable std::string part_;  // that get() has read
+  mutable std::string part_;            // that get() has read
   std::string edits_;
 };
 

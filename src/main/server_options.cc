@@ -167,7 +167,9 @@ std::vector<Setting> server_settings() {
       {"log-keep", "SIZE", "The log may grow by this much to keep entries that a backup or an absent standby lacks",
        "1GiB"},
       {"wal-segment-bytes", "SIZE", "Size of a log file, from 64MiB to 1GiB", "64MiB"},
-      {"rocksdb-cache", "SIZE", "Memory for recent changes and for the cache of the RocksDB engine. If not set, at most 1/8 of the memory limit of its cgroup",
+      {"rocksdb-cache", "SIZE",
+       "Memory for recent changes and for the cache of the RocksDB engine. If not set, at most 1/8 of the memory limit "
+       "of its cgroup",
        "256MiB"},
       {"move-rate", "SIZE", "Limit for the shards that move to this node, in bytes per second; 0: no limit", "16MiB"},
       {"split-size", "SIZE", "'fluxctl balance load': a shard of this size is split in two", "10GiB"},

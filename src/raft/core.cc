@@ -138,8 +138,9 @@ Update Core::take_update() {
   const RoleChange role{.role = role_, .term = term_, .leader = leader_};
   if (role != reported_role_) update.role_change = reported_role_ = role;
   // A driver that is behind may pause for long. Its entries are read from the disk again.
-  log_.trim(is_apply_behind_ ? commit_ : handed_, std::min(tail_bytes_allowed_,
-                              low_traffic_ ? options_.tail_bytes_max_low_traffic : options_.tail_bytes_max));
+  log_.trim(
+      is_apply_behind_ ? commit_ : handed_,
+      std::min(tail_bytes_allowed_, low_traffic_ ? options_.tail_bytes_max_low_traffic : options_.tail_bytes_max));
   return update;
 }
 

@@ -209,6 +209,10 @@ def test_kill_everything_while_the_log_is_cut_rocksdb():
     run_with_kills("rocksdb", 3, cut_then_kill_all, ["--snapshot-log-bytes", "1MiB"], "x" * 2000)
 
 
+def test_kill_everything_while_layers_are_saved_rocksdb():
+    run_with_kills("rocksdb", 3, kill_all, ["--rocksdb-cache", "1MiB"], "x" * 2000)
+
+
 def test_all_kinds_of_faults_memory():
     run_with_kills("memory", 8, any_fault)
 

@@ -14,9 +14,9 @@
 #include <vector>
 
 #include "base/check.h"
+#include "engine/batch.h"
 #include "engine/memory/cow.h"
 #include "engine/memory/memory_meter.h"
-#include "engine/batch.h"
 
 namespace flux::engine {
 

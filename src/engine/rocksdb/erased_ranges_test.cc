@@ -3,6 +3,8 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
+#include <iterator>
 #include <set>
 
 #include "base/rng.h"
@@ -32,12 +34,14 @@ TEST(ErasedRanges, agree_with_a_set_of_keys) {
       const std::vector<ErasedRanges::Range> gaps = erased.gaps(Family::kData, low, high);
       for (const std::string& key : keys) {
         ASSERT_EQ(erased.contains(Family::kData, key), gone.contains(key));
-        const auto count = std::ranges::count_if(gaps, [&](const auto& gap) { return is_within(key, gap.low, gap.high); });
+        const auto count =
+            std::ranges::count_if(gaps, [&](const auto& gap) { return is_within(key, gap.low, gap.high); });
         ASSERT_EQ(count, is_within(key, low, high) && !gone.contains(key) ? 1 : 0);
       }
       if (!is_within(low, {}, high)) continue;
       erased.add(Family::kData, low, high);
-      std::ranges::copy_if(keys, std::inserter(gone, gone.end()), [&](const auto& key) { return is_within(key, low, high); });
+      std::ranges::copy_if(keys, std::inserter(gone, gone.end()),
+                           [&](const auto& key) { return is_within(key, low, high); });
     }
   }
 }

@@ -1,5 +1,5 @@
 // Divides the memory of a store between the layers of all its groups and RocksDB's block cache. Open layers get a
-// quarter, sealed ones another quarter, and the cache gets all that layers do not use.
+// quarter, sealed ones about as much, and the cache gets all that layers do not use.
 //
 // Thread-safe.
 #pragma once
@@ -19,7 +19,8 @@ enum class LayerStage : uint8_t { kOpen, kSealed, kSaved };
 
 class LayerBudget {
  public:
-  explicit LayerBudget(std::shared_ptr<rocksdb::Cache> cache) : cache_(std::move(cache)), limit_(cache_->GetCapacity()) {}
+  explicit LayerBudget(std::shared_ptr<rocksdb::Cache> cache)
+      : cache_(std::move(cache)), limit_(cache_->GetCapacity()) {}
 
   void set_limit(uint64_t bytes);
   // Gives the cache the memory that layers leave.
@@ -29,12 +30,11 @@ class LayerBudget {
   void add_groups(int64_t groups) { groups_ += static_cast<uint64_t>(groups); }
 
   uint64_t layer_bytes() const { return of(LayerStage::kOpen) + of(LayerStage::kSealed) + of(LayerStage::kSaved); }
-  // Whether an open layer of this size should be sealed: the open layers are too large, and this one is above its share.
+  // Whether an open layer of this size should be sealed: the open layers are too large, and this one is above its
+  // share.
   bool is_full(uint64_t bytes) const { return of(LayerStage::kOpen) >= quarter() && bytes * groups_ >= quarter(); }
-  // Whether a layer of this size may join those that wait to be saved.
-  bool may_seal(uint64_t bytes) const {
-    return of(LayerStage::kSealed) == 0 || of(LayerStage::kSealed) + bytes <= quarter();
-  }
+  // Whether another layer may join those that wait to be saved. Its size does not count, or small ones would starve it.
+  bool may_seal() const { return of(LayerStage::kSealed) <= quarter() / 2; }
   // Whether layers may hold records only to speed up reads.
   bool has_room() const { return layer_bytes() <= 2 * quarter(); }
   bool has_much_room() const { return of(LayerStage::kOpen) <= quarter() / 2; }

@@ -2,8 +2,8 @@
 #include <atomic>
 #include <chrono>
 #include <future>
-#include <thread>
 #include <set>
+#include <thread>
 
 #include "base/rng.h"
 #include "engine/testing/engine_fixture.h"
@@ -130,6 +130,8 @@ TEST_F(Layers, a_disk_that_hangs_holds_no_call_and_memory_stays_bounded) {
   const uint64_t round = write_until_behind(*engine);
   EXPECT_LT(store->stats().layer_bytes, kMemory * 3 / 4);
   EXPECT_EQ(round_of(*engine), round);
+  ASSERT_TRUE(store->remove(GroupId(2)).ok());
+  EXPECT_EQ(engine_of(*store, 2)->count(), 0U) << "a new replica starts";
   answers.set_value();
   ASSERT_TRUE(engine->flush().ok());
   EXPECT_FALSE(engine->is_behind());
@@ -141,33 +143,52 @@ TEST_F(Layers, a_full_disk_pauses_the_writes_until_there_is_space) {
   std::unique_ptr<Engine> engine = engine_of(*store);
   const uint64_t round = write_until_behind(*engine);
   EXPECT_EQ(engine->flush().code(), ErrorCode::kNoSpace);
-  EXPECT_TRUE(engine->is_behind());
+  engine->seal();
+  EXPECT_TRUE(engine->is_behind()) << "an attempt to cut the log makes no room";
   disk.set_hook(nullptr);
   EXPECT_TRUE(comes_true([&] { return !engine->is_behind(); }));
   ASSERT_TRUE(write_round(*engine, round + 1, 10).ok());
   expect_durable_after_reopening(std::move(engine), round + 1);
 }
 
-TEST_F(Layers, a_layer_is_saved_whichever_step_finds_no_space) {
-  std::unique_ptr<Engine> engine = engine_of(*store);
+// A sync that fails may have written the bytes all the same.
+TEST_F(Layers, whichever_step_finds_no_space_the_store_goes_on_or_opens_again) {
+  std::set<bool> has_gone_on;
   uint64_t round = 0;
   for (std::atomic<bool> has_failed = true; has_failed.exchange(false);) {
     SCOPED_TRACE(fmt::format("step {}", ++round));
+    std::unique_ptr<Engine> engine = engine_of(*store);
+    const uint64_t before = *engine->state_hash();
     disk.set_hook([&has_failed, steps = round]() mutable {
       if (--steps != 0) return rocksdb::Status::OK();
       has_failed = true;
       return rocksdb::Status::NoSpace();
     });
     ASSERT_TRUE(write_round(*engine, round, 100).ok());
-    engine->seal();
-    ASSERT_TRUE(comes_true([&] { return engine->flush().ok(); }));
+    const uint64_t after = *engine->state_hash();
+    Status status = seal_and_flush(*engine);
+    if (status.code() == ErrorCode::kNoSpace) status = engine->flush();
+    has_gone_on.insert(status.ok());
     disk.set_hook(nullptr);
-    std::string durable;
-    ASSERT_TRUE(*engine->get_durable(Family::kMeta, "round", durable));
-    EXPECT_EQ(durable, std::to_string(round));
+    engine.reset();
+    store.reset();
+    Result<std::unique_ptr<RocksStore>> again = RocksStore::open(db, {.block_cache_bytes = kMemory, .env = &disk});
+    ASSERT_TRUE(again.ok()) << again.status().to_string();
+    store = *std::move(again);
+    const uint64_t found = *engine_of(*store)->state_hash();
+    EXPECT_TRUE(found == after || (found == before && !status.ok())) << status.to_string();
   }
-  EXPECT_GT(round, 5U);
-  expect_durable_after_reopening(std::move(engine), round);
+  EXPECT_EQ(has_gone_on.size(), 2U);
+}
+
+TEST_F(Layers, a_layer_is_not_ingested_after_an_error_of_rocksdb) {
+  const std::unique_ptr<Engine> engine = engine_of(*store);
+  ASSERT_TRUE(write_round(*engine, 1, 5).ok());
+  disk.set_hook([] { return rocksdb::Status::IOError(); });
+  ASSERT_EQ(seal_and_flush(*engine).code(), ErrorCode::kIo) << "of the memtable";
+  disk.set_hook(nullptr);
+  ASSERT_TRUE(write_round(*engine, 2, 100).ok());
+  EXPECT_EQ(seal_and_flush(*engine).code(), ErrorCode::kIo);
 }
 
 TEST_F(Layers, a_broken_disk_fails_the_next_write_and_no_later_layer_is_saved) {

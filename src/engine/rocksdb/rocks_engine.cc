@@ -59,7 +59,7 @@ Result<std::unique_ptr<Engine>> RocksEngine::open(RocksHost& host, GroupId group
 }
 
 RocksEngine::~RocksEngine() {
-  seal();
+  seal_open();
   drop_saved(true);
   budget_.add_groups(-1);
   host_.engine_closed(stored_->id());
@@ -115,7 +115,8 @@ Status RocksEngine::multi_get(std::span<Lookup> lookups, size_t bytes_max) {
 void RocksEngine::note_read(const Lookup& lookup) {
   if (lookup.value.size() > kCopiedValueBytesMax || lookup.key.size() > kKeyBytesMax) return;
   if (read_.bytes() >= kCopiedBytesAtOnceMax || !budget_.has_room()) return;
-  if (budget_.has_much_room() || ++reads_ % kReadsForCopy == 0) read_.put(lookup.family, lookup.key, lookup.value.view());
+  if (budget_.has_much_room() || ++reads_ % kReadsForCopy == 0)
+    read_.put(lookup.family, lookup.key, lookup.value.view());
 }
 
 std::unique_ptr<Snapshot> RocksEngine::state(RocksGroup::Use use) const {
@@ -201,7 +202,8 @@ Status RocksEngine::write_part(Batch&& batch) {
 
 bool RocksEngine::put_now(Family family, std::string_view key, std::string_view value, Existed existed) {
   const bool is_data = family == Family::kData;
-  if (key.size() > kKeyBytesMax || (is_data && existed == Existed::kUnknown)) return false;  // write() can report errors
+  if (key.size() > kKeyBytesMax || (is_data && existed == Existed::kUnknown))
+    return false;  // write() can report errors
   is_whole_ = false;
   open_->put(family, key, value);
   if (is_data && existed == Existed::kNo) ++count_;
@@ -263,19 +265,25 @@ Status RocksEngine::replace(uint64_t count, absl::FunctionRef<Status()> change) 
 bool RocksEngine::is_behind() const {
   const uint64_t bytes = open_->measured_bytes();
   // After a failure the next write must come, to report it.
-  return budget_.is_full(bytes) && !budget_.may_seal(bytes) && host_.writer().failure().ok();
+  return budget_.is_full(bytes) && !budget_.may_seal() && host_.writer().failure().ok();
 }
 
 void RocksEngine::maintain() {
   if (!read_.empty()) open_->keep_copies(std::exchange(read_, {}));
   const uint64_t bytes = open_->measure();
   if (!erased_much_at_ && open_->erasures() >= kErasedKeysMany) erased_much_at_ = Clock::now();
-  const bool is_due = budget_.is_full(bytes) || (erased_much_at_ && Clock::now() - *erased_much_at_ >= kErasedMuchPause);
-  if (is_due && budget_.may_seal(bytes)) seal();
+  const bool is_due =
+      budget_.is_full(bytes) || (erased_much_at_ && Clock::now() - *erased_much_at_ >= kErasedMuchPause);
+  if (is_due && (budget_.may_seal() || !open_->has_changes())) seal_open();
   drop_saved(false);
 }
 
+// Without space, each call would add a layer to those that wait, and make room for as many changes again.
 void RocksEngine::seal() {
+  if (!host_.writer().lacks_space()) seal_open();
+}
+
+void RocksEngine::seal_open() {
   if (!is_whole_ || !failure_.ok() || (open_->measure() == 0 && !open_->has_changes())) return;
   read_.clear();  // the layer's changes may be newer
   erased_much_at_.reset();

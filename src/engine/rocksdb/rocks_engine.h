@@ -79,6 +79,7 @@ class RocksEngine final : public Engine {
   Status check_writable() const;
   Status change_key(const Batch::Change& change);
   Status erase_range(const Batch::Change& change);
+  void seal_open();
   // Drops the saved layers that are not worth their memory, or all of them.
   void drop_saved(bool all);
   // Forgets the layers, and lets `change` replace what is in RocksDB by so many keys.
@@ -91,8 +92,8 @@ class RocksEngine final : public Engine {
   std::shared_ptr<Layer> open_;
   std::deque<std::shared_ptr<Layer>> sealed_;  // the newest first; saved ones only speed up reads
   uint64_t count_ = 0;
-  bool is_whole_ = true;  // the last change was the end of a write()
-  Status failure_;        // of a write that has taken effect in part
+  bool is_whole_ = true;                             // the last change was the end of a write()
+  Status failure_;                                   // of a write that has taken effect in part
   std::optional<Clock::time_point> erased_much_at_;  // in the open layer
   Batch read_;                                       // see note_read()
   uint64_t reads_ = 0;

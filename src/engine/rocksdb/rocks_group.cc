@@ -8,6 +8,7 @@
 #include <thread>
 
 #include "base/text.h"
+#include "engine/rocksdb/layer_file.h"
 #include "engine/rocksdb/rocks_slice.h"
 #include "engine/rocksdb/rocks_status.h"
 #include "engine/snapshot_file.h"
@@ -16,8 +17,8 @@ namespace flux::engine {
 namespace {
 
 constexpr size_t kLoadBatchBytes = 1_MiB;
-// RocksDB slows down writes while compactions lag, but not the ingestion of files. So a layer waits, for a limited time,
-// while the first level has this many.
+// RocksDB slows down writes while compactions lag, but not the ingestion of files. So a layer waits, for a limited
+// time, while the first level has this many.
 constexpr int64_t kFirstLevelFilesMax = 12;
 constexpr std::chrono::seconds kCompactionWaitMax{5};
 
@@ -89,7 +90,8 @@ class RocksIterator final : public Iterator {
 
 class RocksSnapshot final : public Snapshot {
  public:
-  RocksSnapshot(rocksdb::DB& db, GroupId group, Compactor* compactor) : db_(db), group_(group), compactor_(compactor), snapshot_(db.GetSnapshot()) {}
+  RocksSnapshot(rocksdb::DB& db, GroupId group, Compactor* compactor)
+      : db_(db), group_(group), compactor_(compactor), snapshot_(db.GetSnapshot()) {}
   ~RocksSnapshot() override { db_.ReleaseSnapshot(snapshot_); }
 
   std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) const override {
@@ -114,6 +116,11 @@ class RocksSnapshot final : public Snapshot {
   Compactor* const compactor_;  // see RocksIterator
   const rocksdb::Snapshot* const snapshot_;
 };
+
+// RocksDB 7.8 does not recover safely from its own lack of space, unless it is opened again.
+Status as_final(const Status& status) {
+  return status.code() == ErrorCode::kNoSpace ? Status(ErrorCode::kIo, status.message()) : status;
+}
 
 std::string encoded_count(uint64_t count) {
   std::string value;
@@ -229,8 +236,6 @@ Status RocksGroup::save(const LayerChanges& changes, uint64_t count) {
   const Result<uint64_t> erased = changes.bytes_max() < table_file_bytes_min(options)
                                       ? save_in_memtable(changes, count)
                                       : save_in_file(changes, count, options);
-  // After its own work has found no space, RocksDB refuses all changes until it is resumed.
-  if (erased.status().code() == ErrorCode::kNoSpace) db_.Resume().PermitUncheckedError();
   FLUX_RETURN_IF_ERROR(erased.status());
   for (const Family family : kFamilies) {
     for (const auto& [low, high] : changes.erased_ranges().of(family)) compact_if_large(family, low, high);
@@ -270,13 +275,13 @@ Result<uint64_t> RocksGroup::copy_changes(const LayerChanges& changes, uint64_t 
 Result<uint64_t> RocksGroup::save_in_memtable(const LayerChanges& changes, uint64_t count) {
   rocksdb::WriteBatch batch;
   FLUX_TRY(const uint64_t erased, copy_changes(changes, count, batch));
-  FLUX_RETURN_IF_ERROR(write_rocks(batch));
+  FLUX_RETURN_IF_ERROR(as_final(write_rocks(batch)));
   return erased;
 }
 
 Result<uint64_t> RocksGroup::save_in_file(const LayerChanges& changes, uint64_t count,
                                           const rocksdb::Options& options) {
-  const std::string path = layer_file_path(db_);
+  const std::string path = layer_file_path(db_.GetName());
   // An old file may be a second name of a table in use, so it must not be overwritten.
   if (!options.env->FileExists(path).IsNotFound()) {
     FLUX_RETURN_IF_ERROR(from_rocks(options.env->DeleteFile(path), "remove " + path));
@@ -286,11 +291,7 @@ Result<uint64_t> RocksGroup::save_in_file(const LayerChanges& changes, uint64_t 
     FLUX_RETURN_IF_ERROR(from_rocks(file.Open(path), "save"));
     FLUX_TRY(const uint64_t erased, copy_changes(changes, count, file));
     FLUX_RETURN_IF_ERROR(from_rocks(file.Finish(), "save"));
-    wait_for_compactions();
-    rocksdb::IngestExternalFileOptions how;
-    how.move_files = true;
-    how.write_global_seqno = false;
-    FLUX_RETURN_IF_ERROR(from_rocks(db_.IngestExternalFile({path}, how), "ingest"));
+    FLUX_RETURN_IF_ERROR(as_final(ingest(path)));
     return erased;
   };
   Result<uint64_t> erased = write_and_ingest();
@@ -298,12 +299,19 @@ Result<uint64_t> RocksGroup::save_in_file(const LayerChanges& changes, uint64_t 
   return erased;
 }
 
-void RocksGroup::wait_for_compactions() {
+Status RocksGroup::ingest(const std::string& path) {
   const auto until = std::chrono::steady_clock::now() + kCompactionWaitMax;
   for (std::string files; db_.GetProperty(rocksdb::DB::Properties::kNumFilesAtLevelPrefix + "0", &files);) {
-    if (parse_integer(files).value_or(0) < kFirstLevelFilesMax || std::chrono::steady_clock::now() >= until) return;
+    if (parse_integer(files).value_or(0) < kFirstLevelFilesMax || std::chrono::steady_clock::now() >= until) break;
     std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }
+  // An ingestion aborts the process if RocksDB has stopped after an error. A write reports that error.
+  rocksdb::WriteBatch nothing;
+  FLUX_RETURN_IF_ERROR(write_rocks(nothing));
+  rocksdb::IngestExternalFileOptions how;
+  how.move_files = true;
+  how.write_global_seqno = false;
+  return from_rocks(db_.IngestExternalFile({path}, how), "ingest");
 }
 
 void RocksGroup::compact_if_large(Family family, std::string_view low, std::string_view high) {
@@ -320,7 +328,7 @@ Status RocksGroup::write_rocks(rocksdb::WriteBatch& batch) {
 Status RocksGroup::clear() {
   rocksdb::WriteBatch out;
   FLUX_RETURN_IF_ERROR(from_rocks(out.DeleteRange(group_prefix(group_), group_end(group_)), "clear"));
-  FLUX_RETURN_IF_ERROR(write_rocks(out));
+  FLUX_RETURN_IF_ERROR(as_final(write_rocks(out)));
   compactor_.ask(group_prefix(group_), group_end(group_));
   return {};
 }

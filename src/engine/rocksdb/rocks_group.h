@@ -22,7 +22,8 @@ inline constexpr uint64_t kErasedKeysMany = 1'000;
 // time may change the group, and any thread may call the rest.
 class RocksGroup {
  public:
-  RocksGroup(rocksdb::DB& db, Compactor& compactor, GroupId id) : db_(db), compactor_(compactor), group_(id), key_(id) {}
+  RocksGroup(rocksdb::DB& db, Compactor& compactor, GroupId id)
+      : db_(db), compactor_(compactor), group_(id), key_(id) {}
 
   GroupId id() const { return group_; }
   // Returns the number of keys in kData. If the last load() was interrupted, empties the group first.
@@ -38,7 +39,7 @@ class RocksGroup {
   uint64_t approximate_bytes(Family family, std::string_view low, std::string_view high) const;
 
   // Writes all changes or none. After a power cut, the group has the state after one of these calls. `count` is the
-  // number of keys in kData afterwards. Slow.
+  // number of keys in kData afterwards. Slow. It may be repeated only after kNoSpace.
   Status save(const LayerChanges& changes, uint64_t count);
   Status clear();
   // REQUIRES: the snapshot is verified.
@@ -50,7 +51,7 @@ class RocksGroup {
   Result<uint64_t> copy_changes(const LayerChanges& changes, uint64_t count, Out& out) const;
   Result<uint64_t> save_in_memtable(const LayerChanges& changes, uint64_t count);
   Result<uint64_t> save_in_file(const LayerChanges& changes, uint64_t count, const rocksdb::Options& options);
-  void wait_for_compactions();
+  Status ingest(const std::string& path);
   // Frees the disk space of a range, if that is much.
   void compact_if_large(Family family, std::string_view low, std::string_view high);
   Status load_records(SnapshotReader& reader);
@@ -62,8 +63,5 @@ class RocksGroup {
   RocksKey key_;         // for get() and multi_get()
   uint64_t erased_ = 0;  // keys, one by one, since their last compaction
 };
-
-// The file in which a layer is written before RocksDB takes it.
-inline std::string layer_file_path(const rocksdb::DB& db) { return db.GetName() + "/layer.part"; }
 
 }  // namespace flux::engine

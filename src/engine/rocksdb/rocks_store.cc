@@ -15,6 +15,7 @@
 #include <set>
 
 #include "base/log.h"
+#include "engine/rocksdb/layer_file.h"
 #include "engine/rocksdb/rocks_engine.h"
 #include "engine/rocksdb/rocks_slice.h"
 #include "engine/rocksdb/rocks_status.h"
@@ -27,7 +28,9 @@ class RocksLogger final : public rocksdb::Logger {
  public:
   void Logv(const char* format, va_list arguments) override { Logv(rocksdb::INFO_LEVEL, format, arguments); }
   void Logv(rocksdb::InfoLogLevel severity, const char* format, va_list arguments) override {
-    const bool is_trouble = severity >= rocksdb::WARN_LEVEL && severity <= rocksdb::FATAL_LEVEL;
+    // RocksDB gives this warning for every file that it ingests.
+    const bool is_usual = std::string_view(format).find("opened without unique ID") != std::string_view::npos;
+    const bool is_trouble = severity >= rocksdb::WARN_LEVEL && severity <= rocksdb::FATAL_LEVEL && !is_usual;
     const log::Level level = is_trouble ? log::Level::kWarn : log::Level::kDebug;
     if (!log::enabled(level)) return;
     std::array<char, 4_KiB> line{};
@@ -45,17 +48,19 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
   RocksStoreImpl(const RocksOptions& options, std::shared_ptr<rocksdb::Cache> cache)
       : options_(options), cache_(std::move(cache)), budget_(cache_) {}
 
-  Status open_db(const std::string& dir, const rocksdb::Options& options) {
+  Status open_db(const std::string& dir, rocksdb::Options options) {
+    env_ = rocksdb::NewCompositeEnv(std::make_shared<LayerFileKeeper>(options.env->GetFileSystem(), dir));
+    options.env = env_.get();
     rocksdb::DB* db = nullptr;
     if (options_.is_read_only) {
       FLUX_RETURN_IF_ERROR(from_rocks(rocksdb::DB::OpenForReadOnly(options, dir, &db), "open " + dir));
     } else {
       // RocksDB would warn of a missing directory before it creates one.
       FLUX_RETURN_IF_ERROR(from_rocks(options.env->CreateDirIfMissing(dir), "create " + dir));
+      options.env->DeleteFile(layer_file_path(dir)).PermitUncheckedError();  // a crash may have left it
       FLUX_RETURN_IF_ERROR(from_rocks(rocksdb::DB::Open(options, dir, &db), "open " + dir));
     }
     db_.reset(db);
-    if (!options_.is_read_only) options.env->DeleteFile(layer_file_path(*db_)).PermitUncheckedError();
     compactor_ = std::make_unique<Compactor>(*db_);
     return {};
   }
@@ -85,6 +90,8 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
       const std::lock_guard lock(mutex_);
       FLUX_CHECK(!engines_.contains(group), "group {} has an engine", group);
     }
+    // A new engine of the group would have to wait for the job, and so for the layers of all other groups.
+    if (!writer_.has_jobs(group) && is_empty(group)) return {};
     writer_.submit(group, [this, group] { return RocksGroup(*db_, *compactor_, group).clear(); });
     return {};
   }
@@ -149,6 +156,15 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
   }
 
  private:
+  bool is_empty(GroupId group) const {
+    const std::string end = group_end(group);
+    const rocksdb::Slice bound(end);
+    rocksdb::ReadOptions options;
+    options.iterate_upper_bound = &bound;
+    const std::unique_ptr<rocksdb::Iterator> it(db_->NewIterator(options));
+    it->Seek(group_prefix(group));
+    return !it->Valid() && it->status().ok();
+  }
   uint64_t property(const std::string& name) const {
     uint64_t value = 0;
     db_->GetIntProperty(name, &value);
@@ -158,9 +174,10 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
   const RocksOptions options_;
   const std::shared_ptr<rocksdb::Cache> cache_;  // shared with the database
   LayerBudget budget_;
+  std::unique_ptr<rocksdb::Env> env_;
   std::unique_ptr<rocksdb::DB> db_;
   std::unique_ptr<Compactor> compactor_;  // ends before the database
-  RocksWriter writer_;  // ends before both
+  RocksWriter writer_;                    // ends before both
   std::mutex mutex_;                      // guards the members below
   std::condition_variable flush_done_;
   std::set<GroupId> engines_;
@@ -186,7 +203,8 @@ rocksdb::Options options_for(const RocksOptions& options, const std::shared_ptr<
   if (options.env != nullptr) out.env = options.env;
   out.info_log = std::make_shared<RocksLogger>();
   out.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
-  out.write_buffer_manager = std::make_shared<rocksdb::WriteBufferManager>(memtables_bytes(options, options.block_cache_bytes), cache);
+  out.write_buffer_manager =
+      std::make_shared<rocksdb::WriteBufferManager>(memtables_bytes(options, options.block_cache_bytes), cache);
   out.write_buffer_size = std::min(options.write_buffer_bytes, options.block_cache_bytes / 8);
   out.max_write_buffer_number = 4;
   out.max_background_jobs = options.background_threads;

@@ -31,7 +31,7 @@ struct RocksOptions {
   uint64_t background_bytes_per_second = 0;
   // No file is changed, and every write fails. The directory must exist.
   bool is_read_only = false;
-  uint64_t hash_seed = 0;        // of the layers, as in MemoryOptions
+  uint64_t hash_seed = 0;       // of the layers, as in MemoryOptions
   rocksdb::Env* env = nullptr;  // null: the real disk
 };
 

@@ -1,5 +1,6 @@
 #include "engine/rocksdb/rocks_writer.h"
 
+#include <algorithm>
 #include <chrono>
 #include <utility>
 
@@ -39,9 +40,14 @@ Status RocksWriter::wait(std::optional<GroupId> group) {
   return done_ >= wanted && !has_failed_ ? Status() : last_error_;
 }
 
+bool RocksWriter::has_jobs(GroupId group) {
+  const std::lock_guard lock(mutex_);
+  return std::ranges::find(jobs_, group, &Job::group) != jobs_.end();
+}
+
 void RocksWriter::run() {
   std::unique_lock lock(mutex_);
-  for (bool lacks_space = false;;) {
+  for (;;) {
     changed_.wait(lock, [this] { return stops_ || !jobs_.empty(); });
     if (jobs_.empty()) return;
     Job& job = jobs_.front();
@@ -50,7 +56,7 @@ void RocksWriter::run() {
     if (status.ok()) job.work = nullptr;
     lock.lock();
     changed_.notify_all();
-    const bool has_lacked_space = std::exchange(lacks_space, status.code() == ErrorCode::kNoSpace);
+    const bool has_lacked_space = lacks_space_.exchange(status.code() == ErrorCode::kNoSpace);
     if (status.ok()) {
       if (has_lacked_space) log::info("RocksDB has space again");
       jobs_.pop_front();
@@ -59,7 +65,7 @@ void RocksWriter::run() {
     }
     ++failed_attempts_;
     last_error_ = std::move(status);
-    if (!lacks_space || stops_) {
+    if (!lacks_space_ || stops_) {
       log::error("{} -> nothing more is saved in RocksDB", last_error_.to_string());
       has_failed_ = true;
       return;

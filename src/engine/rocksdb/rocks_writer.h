@@ -32,6 +32,9 @@ class RocksWriter {
   void submit(GroupId group, absl::AnyInvocable<Status()> work);
   // Waits for the jobs that were submitted so far, of one group or of all. Returns early if an attempt fails.
   Status wait(std::optional<GroupId> group = std::nullopt);
+  bool has_jobs(GroupId group);
+  // Whether the last attempt has found no space.
+  bool lacks_space() const { return lacks_space_; }
   // The error that has ended the work; OK if there was none. Cheap.
   Status failure() const { return has_failed_ ? last_error_ : Status(); }
 
@@ -49,6 +52,7 @@ class RocksWriter {
   uint64_t failed_attempts_ = 0;
   Status last_error_;  // does not change after has_failed_ is set
   std::atomic<bool> has_failed_ = false;
+  std::atomic<bool> lacks_space_ = false;
   bool stops_ = false;
   std::thread thread_;  // begins with the first job
 };

@@ -11,16 +11,16 @@
 #include <deque>
 #include <future>
 #include <memory>
-#include <thread>
 #include <optional>
+#include <thread>
 
 #include "base/histogram.h"
 #include "base/rng.h"
 #include "env/posix/epoll_loop.h"
+#include "main/ctl/bench_command.h"
 #include "main/ctl/bench_values.h"
 #include "main/ctl/client.h"
 #include "main/ctl/commands.h"
-#include "main/ctl/bench_command.h"
 
 namespace flux::main::ctl {
 namespace {
@@ -381,7 +381,8 @@ Status run_bench(const Common& common, const BenchOptions& options) {
   if (options.distribution == "zipf") zipf = std::make_unique<Zipf>(options.key_space);
   std::vector<std::unique_ptr<BenchThread>> threads;
   for (uint64_t i = 0; i < options.threads; ++i) {
-    threads.push_back(std::make_unique<BenchThread>(*common.network, options, common.login, servers, i, zipf.get(), read, write));
+    threads.push_back(
+        std::make_unique<BenchThread>(*common.network, options, common.login, servers, i, zipf.get(), read, write));
   }
   std::vector<std::thread> running;
   std::promise<void> finished;

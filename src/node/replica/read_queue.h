@@ -12,9 +12,9 @@
 
 #include <cstdint>
 #include <map>
+#include <span>
 #include <utility>
 #include <vector>
-#include <span>
 
 #include "node/replica/requests.h"
 

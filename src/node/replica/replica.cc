@@ -276,8 +276,9 @@ MonoTime Replica::gathers_reads_until() const {
 }
 
 MonoTime Replica::next_deadline() const {
-  return std::min({core_->next_deadline(), has_room_for_next() ? gathers_until() : MonoTime::infinite(),
-                   reads_.has_new() ? gathers_reads_until() : MonoTime::infinite(), engine_wait_ ? engine_wait_->next_look : MonoTime::infinite()});
+  const MonoTime next = std::min({core_->next_deadline(), has_room_for_next() ? gathers_until() : MonoTime::infinite(),
+                                  reads_.has_new() ? gathers_reads_until() : MonoTime::infinite()});
+  return engine_wait_ ? std::min(next, engine_wait_->next_look) : next;
 }
 
 void Replica::propose(MonoTime now, ProposedEntry asked, SharedBytes entry) {
@@ -572,8 +573,8 @@ void Replica::answer() {
 }
 
 bool Replica::more_to_do() const {
-  return running() &&
-         (core_->has_update() || (!committed_.empty() && !install_ && !engine_wait_) || may_propose_next() || may_confirm_reads());
+  return running() && (core_->has_update() || (!committed_.empty() && !install_ && !engine_wait_) ||
+                       may_propose_next() || may_confirm_reads());
 }
 
 // --- Changes of state ------------------------------------------------------------------------------------------------

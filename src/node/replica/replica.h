@@ -202,7 +202,9 @@ class Replica final : public raft::LogReader {
   void retire();
   bool retiring() const { return retiring_; }
   // Whether requests of this node's clients should come here. If not, another node answers them.
-  bool takes_requests(MonoTime now) const { return running() && !retiring_ && (leads() || !(is_log_stuck(now) || is_engine_stuck(now))); }
+  bool takes_requests(MonoTime now) const {
+    return running() && !retiring_ && (leads() || !(is_log_stuck(now) || is_engine_stuck(now)));
+  }
   // What became of writes from nodes that do not see this log.
   const Outcomes& outcomes() const { return outcomes_; }
   // Whether requests wait for the outcome of a write that was proposed here or forwarded.
@@ -335,7 +337,9 @@ class Replica final : public raft::LogReader {
   // The same for entries that wait until the engine has saved earlier ones.
   bool is_engine_stuck(MonoTime now) const;
   // One of both, or the node has no space for more of the log.
-  bool is_disk_late(MonoTime now) const { return host_.admission().log_full() || is_log_stuck(now) || is_engine_stuck(now); }
+  bool is_disk_late(MonoTime now) const {
+    return host_.admission().log_full() || is_log_stuck(now) || is_engine_stuck(now);
+  }
 
   // --- Reads (replica_read.cc)
   void on_read_result(raft::ReadResult& result);
@@ -440,7 +444,7 @@ class Replica final : public raft::LogReader {
   MonoTime renewed_at_;
   EntryId told_committed_;  // by the leader's newest answer to a forwarded write
   bool is_moving_clock_ = false;
-  MonoTime move_clock_not_before_;         // for an idle feed
+  MonoTime move_clock_not_before_;  // for an idle feed
   // Set while committed entries wait because the engine is behind.
   struct EngineWait {
     MonoTime since;

@@ -113,15 +113,16 @@ void Replica::retry_read(WaitingRead read, const Status& why) {
 void Replica::answer_reads() {
   if (reads_.has_watching() && running()) look_at_watching();
   served_bytes_ = 0;
-  MonoTime until;  // 0: all reads were small so far
-  for (size_t prefetched = 0; running() && !install_; prefetched -= std::min<size_t>(prefetched, 1)) {
+  MonoTime until;         // 0: all reads were small so far
+  size_t prefetched = 0;  // of the next reads
+  while (running() && !install_) {
     // Many large values: let others send these before more are copied.
     if (served_bytes_ >= api::kReadBytesMax) return host_.wake(*this);
-    if (prefetched == 0) prefetched = prefetch_queries();
     reads_.take_ready(state_machine_.applied().index, ready_reads_);
     if (ready_reads_.empty()) return;
     if (ready_reads_.size() > 1 && serve_together(ready_reads_)) continue;
     auto next = ready_reads_.begin();
+    if (next->queried_key()) prefetched = prefetched == 0 ? prefetch_queries() : prefetched - 1;
     while (next != ready_reads_.end() && served_bytes_ < api::kReadBytesMax) {
       const bool is_small = next->single_key().has_value();
       if (!is_small && until == MonoTime()) until = host_.loop().precise_now() + kReadsInRoundMax;

@@ -11,7 +11,8 @@ Result<std::unique_ptr<Engines>> Engines::open(const StorageOptions& options, ui
   if (options.engine == EngineKind::kRocksDb) {
     FLUX_TRY(engines->rocks_, engine::RocksStore::open(options.data_dir + "/rocksdb",
                                                        {.block_cache_bytes = options.rocksdb_cache_bytes,
-                                                        .write_buffers_bytes = options.rocksdb_write_buffer_bytes, .hash_seed = entropy}));
+                                                        .write_buffers_bytes = options.rocksdb_write_buffer_bytes,
+                                                        .hash_seed = entropy}));
   }
   return engines;
 }

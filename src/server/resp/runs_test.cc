@@ -15,7 +15,8 @@ class Runs : public SessionTest {
   void answer(size_t i, const std::vector<std::string>& values) {
     std::vector<api::Item> items;
     for (const std::string& value : values) items.push_back({.found = !value.empty(), .value = value});
-    std::exchange(kv.reads.at(i), nullptr)({.status = {}, .items = items});
+    const api::Position position{.group = *kv.group_of({}, kv.all_keys.at(i).front())};
+    std::exchange(kv.reads.at(i), nullptr)({.status = {}, .items = items, .position = position});
   }
   void fail(size_t i, ErrorCode code, std::span<const api::Position> parts = {}) {
     std::exchange(kv.reads.at(i), nullptr)({.status = Status(code, "why"), .parts = parts});
@@ -90,6 +91,19 @@ TEST_F(Runs, a_run_behind_a_repeated_read_is_repeated) {
   answer(1, {"1", "1"});
   for (size_t i = 2; i < kv.reads.size(); ++i) answer(i, {"2"});
   EXPECT_EQ(taken(), "$1\r\n2\r\n$1\r\n2\r\n$1\r\n2\r\n");
+}
+
+TEST_F(Runs, a_read_that_passes_a_run_of_its_group_is_repeated_after_it) {
+  feed("GET a1\r\nGET a2\r\n");
+  feed("GET a2\r\n");
+  feed("GET a2\r\nGET a3\r\n");
+  answer(2, {"1", "1"});
+  answer(1, {"1"});
+  EXPECT_EQ(kv.reads.size(), 3U);
+  answer(0, {"", "2"});
+  ASSERT_EQ(kv.reads.size(), 6U);
+  for (size_t i = 3; i < 6; ++i) answer(i, {"2"});
+  EXPECT_EQ(taken(), "$-1\r\n$1\r\n2\r\n$1\r\n2\r\n$1\r\n2\r\n$1\r\n2\r\n");
 }
 
 TEST_F(Runs, a_run_of_a_session_names_its_positions) {

@@ -453,13 +453,15 @@ void Session::add_positions(uint64_t number, api::ReadRequest& request) const {
 void Session::send_read(uint64_t number, api::ReadRequest& request) {
   add_positions(number, request);
   slots_[number - first_slot_].sent = ++sends_;
-  kv().read(request, [self = SessionPtr(this), number](const api::ReadReply& answer) { self->on_read_answered(number, answer); });
+  kv().read(request, [self = SessionPtr(this), number](const api::ReadReply& answer) {
+    self->on_read_answered(number, answer, !self->open_runs_.empty() && self->has_passed_run(number, answer));
+  });
 }
 
-void Session::on_read_answered(uint64_t number, const api::ReadReply& answer) {
+void Session::on_read_answered(uint64_t number, const api::ReadReply& answer, bool is_unusable) {
   Slot& at = slots_[number - first_slot_];
   if (std::exchange(at.repeated, false)) --repeated_;
-  if (is_overtaken(number) && !closed_) return postpone(number);
+  if ((is_unusable || is_overtaken(number)) && !closed_) return postpone(number);
   if (!has_room(number)) {
     size_t bytes = 1;
     for (const api::Item& item : answer.items) bytes += item.value.size();
@@ -561,6 +563,7 @@ void Session::repeat_postponed() {
   while (!closed_ && repeated_ < repeated_max_ && !postponed_.empty() && has_room(*postponed_.begin())) {
     const uint64_t number = *postponed_.begin();
     Slot& slot = slots_[number - first_slot_];
+    if (!open_runs_.empty() && open_runs_.begin()->first < number) return;  // it would pass that run again
     // The read leaves the log, so the log no longer orders it after the writes of its key.
     if (slot.in_log && order_.is_being_written(slot.touch)) return;
     postponed_.erase(postponed_.begin());

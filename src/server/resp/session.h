@@ -8,6 +8,7 @@
 // Owned by one loop. Requests under way keep it alive.
 #pragma once
 
+#include <absl/container/btree_map.h>
 #include <absl/functional/any_invocable.h>
 
 #include <algorithm>
@@ -36,12 +37,12 @@
 #include "server/resp/parser.h"
 #include "server/resp/positions.h"
 #include "server/resp/pubsub.h"
+#include "server/resp/read_run.h"
 #include "server/resp/relayed_channels.h"
 #include "server/resp/request_order.h"
 #include "server/resp/subscriptions.h"
 #include "server/resp/transaction.h"
 #include "server/resp/usage.h"
-#include "server/resp/read_run.h"
 
 namespace flux::server::resp {
 
@@ -382,10 +383,13 @@ class Session final : public env::StreamHandler,
   // Sends a read, whose answer fills a slot. If its reply finds no room, the read is postponed.
   void send_read(uint64_t slot, api::ReadRequest& request);
   void add_positions(uint64_t slot, api::ReadRequest& request) const;
-  void on_read_answered(uint64_t slot, const api::ReadReply& answer);
+  // `is_unusable`: the read must be sent again.
+  void on_read_answered(uint64_t slot, const api::ReadReply& answer, bool is_unusable);
   // Keeps a read until send_runs(), if it is fit for a run. Returns whether it is.
   bool join_run(uint64_t slot, const api::ReadRequest& request);
   void send_runs();
+  // Whether an earlier run is still open in a group that has answered this read.
+  bool has_passed_run(uint64_t slot, const api::ReadReply& answer) const;
   void on_run_answered(std::span<const uint64_t> slots, const api::ReadReply& answer);
   // Whether the replies that the client has yet to read leave room for this one.
   bool has_room(uint64_t slot) const;
@@ -427,18 +431,19 @@ class Session final : public env::StreamHandler,
   LastRead last_read_;
   std::function<void()> on_closed_;
 
-  const Command* command_ = nullptr;        // the current command
-  Arguments arguments_;                     // its arguments
-  Touch touch_;                             // what it does
-  bool in_log_ = false;                     // whether it is a read that runs in the log
-  bool may_join_run_ = false;  // whether it is a read of a pipeline outside the log
-  size_t request_bytes_ = 0;                // its size
-  std::deque<Slot> slots_;                  // requests whose replies have not been sent yet
-  uint64_t first_slot_ = 0;                 // the number of slots_.front()
-  std::map<uint64_t, std::string> pushes_;  // by the slot whose reply they follow
-  size_t queued_bytes_ = 0;                 // replies and pushes that wait for earlier replies
-  size_t input_bytes_ = 0;                  // input that was not consumed yet
-  std::vector<ReadRun> runs_;  // not sent yet; empty outside take_requests()
+  const Command* command_ = nullptr;              // the current command
+  Arguments arguments_;                           // its arguments
+  Touch touch_;                                   // what it does
+  bool in_log_ = false;                           // whether it is a read that runs in the log
+  bool may_join_run_ = false;                     // whether it is a read of a pipeline outside the log
+  size_t request_bytes_ = 0;                      // its size
+  std::deque<Slot> slots_;                        // requests whose replies have not been sent yet
+  uint64_t first_slot_ = 0;                       // the number of slots_.front()
+  std::map<uint64_t, std::string> pushes_;        // by the slot whose reply they follow
+  size_t queued_bytes_ = 0;                       // replies and pushes that wait for earlier replies
+  size_t input_bytes_ = 0;                        // input that was not consumed yet
+  std::vector<ReadRun> runs_;                     // not sent yet; empty outside take_requests()
+  absl::btree_map<uint64_t, GroupId> open_runs_;  // sent and not answered, by their first slot
   Backlog backlog_;
   ByteShare waiting_bytes_;       // the part of this connection in SessionContext::waiting_bytes
   std::set<uint64_t> postponed_;  // slots of reads that are sent again once there is room

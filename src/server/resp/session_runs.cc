@@ -45,6 +45,7 @@ void Session::send_runs() {
     }
     add_positions(run.slots.front(), run.request);
     ++sends_;
+    open_runs_.emplace(run.slots.front(), run.group);
     for (const uint64_t slot : run.slots) slots_[slot - first_slot_].sent = sends_;
     kv().read(run.request, [self = SessionPtr(this), slots = std::move(run.slots)](const api::ReadReply& answer) {
       self->on_run_answered(slots, answer);
@@ -53,12 +54,24 @@ void Session::send_runs() {
   runs_.clear();
 }
 
+// A run waits if one of its keys must expire first. Its other keys would then be read after later reads of them, and
+// show a newer value than those.
+bool Session::has_passed_run(uint64_t slot, const api::ReadReply& answer) const {
+  const std::span<const api::Position> positions = answer.positions();
+  return answer.status.ok() && std::any_of(open_runs_.begin(), open_runs_.lower_bound(slot), [&](const auto& run) {
+           return std::ranges::find(positions, run.second, &api::Position::group) != positions.end();
+         });
+}
+
 void Session::on_run_answered(std::span<const uint64_t> slots, const api::ReadReply& answer) {
-  const bool is_repeated = answer.status.ok() ? answer.items.size() != slots.size() : concerns_only_some(answer);
+  open_runs_.erase(slots.front());
+  const bool is_unusable = answer.status.ok()
+                               ? answer.items.size() != slots.size() || has_passed_run(slots.front(), answer)
+                               : concerns_only_some(answer);
   api::ReadReply one = answer;
   for (size_t i = 0; i < slots.size(); ++i) {
     one.items = i < answer.items.size() ? answer.items.subspan(i, 1) : std::span<const api::Item>();
-    is_repeated && !closed_ ? postpone(slots[i]) : on_read_answered(slots[i], one);
+    on_read_answered(slots[i], one, is_unusable);
   }
 }
 
