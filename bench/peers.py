@@ -46,7 +46,8 @@ LOADS = {
     "GET": command("GET {key}"),
     "SET": command("SET {key} {value}"),
     "INCR": command("INCR c:{key}"),
-    "HSET": command("HSET h:{key} f{digit} {value}", *HASHES),
+    # Kvrocks writes nothing if the value stays the same.
+    "HSET": command("HSET h:{key} f{digit} " + "{digit}" * 4 + "{value}", *HASHES[:-1], "12"),
     "HGET": command("HGET h:{key} f{digit}", *HASHES),
     "MSET": command("MSET" + " {key} {value}" * 10),
     "MGET": command("MGET" + " {key}" * 10),

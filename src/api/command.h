@@ -6,6 +6,7 @@
 #pragma once
 
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -234,11 +235,15 @@ struct ShardChange {
   std::string_view bytes;
 };
 
+using SharedText = std::shared_ptr<const std::string>;
+
 // A script (api/script_engine.h). The leader runs its request and puts the effects into the log. Not for sessions.
 struct Script {
   std::string_view key;    // its group runs the script
   std::string_view user;   // whose rights it has
   std::string_view bytes;  // the first 32 identify its text. Empty: it only makes the leader run its request
+  // If set, the bytes of the script are these, followed by `bytes`. A leader on this node does not copy them.
+  const SharedText* head = nullptr;
 };
 
 // Stops the slow script of each group. `applied` says whether there was one. Must be the only command of its request.

@@ -106,4 +106,13 @@ inline bool writes_more(const Command& command) {
          std::holds_alternative<Look>(command);
 }
 
+// Whether the command may be part of a run: it writes one key, and its size bounds its work. A leader ends an entry
+// between two requests when their work is large, and could not do so inside a run.
+inline bool fits_run(const Command& command) {
+  const bool is_plain = std::holds_alternative<Put>(command) || std::holds_alternative<Delete>(command) ||
+                        std::holds_alternative<Increment>(command) || std::holds_alternative<HashPut>(command) ||
+                        std::holds_alternative<HashDelete>(command) || std::holds_alternative<HashIncrement>(command);
+  return is_plain && !returns_value(command);
+}
+
 }  // namespace flux::api

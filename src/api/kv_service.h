@@ -69,6 +69,8 @@ struct WriteRequest {
   uint64_t lane = 0;
   // The reply also waits until these standbys have the write. If they do not in time, it is kOutcomeUnknown.
   ReplicationMode durability = ReplicationMode::kAsync;
+  // The request is small, and the service may keep it until send_runs(), to join it with the next ones of its lane.
+  bool may_join_run = false;
 };
 
 // When a request reached each stage in this process. Zero: not known, for example because another node did the work.
@@ -106,6 +108,9 @@ struct GetRequest {
   std::span<const std::string_view> keys;
   bool values = true;  // false: only whether the keys exist, with their types, versions and deadlines
   Query query;         // the part of each value that is wanted, if `values` is set
+  // If not empty, the request is a run of reads: each key has its own query. The reply may lack the last items, if they
+  // are much work. kCrossShard if the keys are in several groups. Only inside a cluster that has version 2.
+  std::span<const Query> run = {};
 
   Query wanted() const { return values ? query : Query{.aspect = Aspect::kNothing}; }
 };
@@ -188,9 +193,11 @@ class KvService {
   virtual ~KvService() = default;
   virtual void write(const WriteRequest& request, WriteDone done) = 0;
   virtual void read(const ReadRequest& request, ReadDone done) = 0;
+  // Sends the writes that wait for a run. The caller of such a write must call this before it returns to the loop.
+  virtual void send_runs() {}
   // The group that serves a key now, so that callers can join reads that would go the same way. nullopt: not known, or
   // nothing would be gained.
-  virtual std::optional<GroupId> group_of(KeyspaceRef, std::string_view /*key*/) const { return std::nullopt; }
+  virtual std::optional<GroupId> group_for_run(KeyspaceRef, std::string_view /*key*/) const { return std::nullopt; }
 };
 
 }  // namespace flux::api

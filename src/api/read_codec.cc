@@ -74,8 +74,19 @@ CommandResult look_result(const Item& item, WallMillis clock) {
 }
 
 OwnedRead::Kind OwnedRead::kind_of(const GetRequest& get) {
+  if (!get.run.empty()) return Kind::kRun;
   if (!get.values) return Kind::kLook;
   return get.query.aspect == Aspect::kString ? Kind::kGet : Kind::kQuery;
+}
+
+void OwnedRead::keep(std::string_view bytes) {
+  bytes_.append(bytes);
+  ends_.push_back(static_cast<uint32_t>(bytes_.size()));
+}
+
+void OwnedRead::keep_in_run(const Query& query) {
+  keep(query.arguments);
+  run_.push_back({.aspect = query.aspect});
 }
 
 OwnedRead::OwnedRead(const ReadRequest& request)
@@ -83,17 +94,16 @@ OwnedRead::OwnedRead(const ReadRequest& request)
       keyspace_(request.keyspace),
       after_(request.after.begin(), request.after.end()),
       age_max_(request.age_max) {
-  const auto keep = [this](std::string_view bytes) {
-    bytes_.append(bytes);
-    ends_.push_back(static_cast<uint32_t>(bytes_.size()));
-  };
   std::visit(Overloaded{
                  [&](const GetRequest& get) {
                    kind_ = kind_of(get);
                    aspect_ = get.query.aspect;
-                   ends_.reserve(get.keys.size());
+                   ends_.reserve(get.keys.size() + get.run.size());
+                   if (get.keys.size() > 1) bytes_.reserve(get.keys.size() * std::min<size_t>(get.keys[0].size(), 64));
                    for (const std::string_view key : get.keys) keep(key);
                    if (kind_ == Kind::kQuery) keep(get.query.arguments);
+                   if (kind_ == Kind::kRun) run_.reserve(get.run.size());
+                   for (const Query& query : get.run) keep_in_run(query);
                  },
                  [&](const ScanRequest& scan) {
                    kind_ = Kind::kScan;
@@ -116,11 +126,9 @@ OwnedRead::OwnedRead(const ReadRequest& request)
 }
 
 ReadRequest OwnedRead::view(std::vector<std::string_view>& keys) const {
-  keys.clear();
-  uint32_t start = 0;
-  for (const uint32_t end : ends_) {
-    keys.push_back(std::string_view(bytes_).substr(start, end - start));
-    start = end;
+  keys.resize(ends_.size());
+  for (size_t i = 0, start = 0; i < ends_.size(); start = ends_[i++]) {
+    keys[i] = {bytes_.data() + start, ends_[i] - start};
   }
   ReadRequest request{
       .what = {}, .keyspace = keyspace_, .consistency = consistency, .after = after_, .age_max = age_max_};
@@ -131,6 +139,10 @@ ReadRequest OwnedRead::view(std::vector<std::string_view>& keys) const {
       break;
     case Kind::kQuery:
       request.what = GetRequest{.keys = std::span(keys).first(keys.size() - 1), .query = {aspect_, keys.back()}};
+      break;
+    case Kind::kRun:
+      for (size_t i = 0; i < run_.size(); ++i) run_[i].arguments = keys[run_.size() + i];
+      request.what = GetRequest{.keys = std::span(keys).first(run_.size()), .run = run_};
       break;
     case Kind::kScan:
       request.what =
@@ -191,6 +203,7 @@ Status OwnedRead::encode(const ReadRequest& request, std::string& out) {
             encoder.varint(get.keys.size());
             for (const std::string_view key : get.keys) encoder.bytes(key);
             if (kind_of(get) == Kind::kQuery) append_fields(out, get.query);
+            for (const Query& query : get.run) append_fields(out, query);
           },
           [&](const ScanRequest& scan) {
             begin(Kind::kScan);
@@ -225,12 +238,13 @@ Status OwnedRead::encode(const ReadRequest& request, std::string& out) {
   return Status(ErrorCode::kTooLarge, fmt::format("the read is over the limit of {} bytes", kRequestBytesMax));
 }
 
-Result<OwnedRead> OwnedRead::decode(std::string_view bytes) {
+Result<OwnedRead> OwnedRead::decode(std::string_view bytes, Sender sender) {
   OwnedRead read;
   Decoder decoder(bytes);
   const uint8_t kind = decoder.u8();
-  if (kind < static_cast<uint8_t>(Kind::kGet) || kind > static_cast<uint8_t>(Kind::kCopies)) decoder.fail();
+  if (kind < static_cast<uint8_t>(Kind::kGet) || kind > static_cast<uint8_t>(Kind::kRun)) decoder.fail();
   read.kind_ = static_cast<Kind>(kind);
+  const bool is_run = read.kind_ == Kind::kRun;
   const uint8_t level = decoder.u8();
   if (level > kSessionWithLineage) decoder.fail();
   read.consistency = level == kSessionWithLineage ? Consistency::kSession : static_cast<Consistency>(level);
@@ -260,20 +274,23 @@ Result<OwnedRead> OwnedRead::decode(std::string_view bytes) {
   }
   if (read.kind_ == Kind::kCopies) read.copies_ = read_copies_request(decoder);
   const uint64_t count = decoder.count();
-  const bool has_keys = read.kind_ == Kind::kGet || read.kind_ == Kind::kLook || read.kind_ == Kind::kQuery;
+  const bool has_keys = read.kind_ == Kind::kGet || read.kind_ == Kind::kLook || read.kind_ == Kind::kQuery || is_run;
   const bool has_prefix = read.kind_ == Kind::kFeed && count == 1;
   const bool fits = has_keys ? count <= kCommandsPerRequestMax : count == (read.kind_ == Kind::kScan ? 2u : 0u);
   if (!fits && !has_prefix) decoder.fail();
-  for (uint64_t i = 0; i < count && decoder.ok(); ++i) {
-    read.bytes_.append(decoder.bytes());
-    read.ends_.push_back(static_cast<uint32_t>(read.bytes_.size()));
+  if (is_run && (count == 0 || sender != Sender::kNode)) decoder.fail();
+  for (uint64_t i = 0; i < count && decoder.ok(); ++i) read.keep(decoder.bytes());
+  for (uint64_t i = 0; is_run && i < count && decoder.ok(); ++i) {
+    Query query;
+    FieldReader reader(decoder);
+    reader(query);
+    read.keep_in_run(query);
   }
   if (read.kind_ == Kind::kQuery) {
     FieldReader reader(decoder);
     reader(read.aspect_);
     if (read.aspect_ == Aspect::kString) decoder.fail();
-    read.bytes_.append(decoder.bytes());
-    read.ends_.push_back(static_cast<uint32_t>(read.bytes_.size()));
+    read.keep(decoder.bytes());
   }
   FLUX_RETURN_IF_ERROR(decoder.finish("a read"));
   return read;

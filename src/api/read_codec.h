@@ -26,7 +26,9 @@ class OwnedRead {
 
   // kTooLarge if the read has too many keys or too many bytes. Every door refuses such a read.
   static Status encode(const ReadRequest& request, std::string& out);
-  static Result<OwnedRead> decode(std::string_view bytes);
+  // Only a node may send a run, because the rights of a client are checked for one query at a time.
+  enum class Sender : uint8_t { kClient, kNode };
+  static Result<OwnedRead> decode(std::string_view bytes, Sender sender = Sender::kClient);
 
   // Returns the request. It points into this object and into `keys`, which must not be moved while it is used.
   ReadRequest view(std::vector<std::string_view>& keys) const;
@@ -68,14 +70,18 @@ class OwnedRead {
     kLook = 5,
     kFeed = 6,
     kQuery = 7,
-    kCopies = 8
+    kCopies = 8,
+    kRun = 9
   };
   static Kind kind_of(const GetRequest& get);
   OwnedRead() = default;
+  void keep(std::string_view bytes);
+  void keep_in_run(const Query& query);
   Kind kind_ = Kind::kCount;
   Aspect aspect_ = Aspect::kString;        // kQuery; its arguments are kept as a last key
   std::string bytes_;                      // all keys, one after another
   absl::InlinedVector<uint32_t, 2> ends_;  // the end of each key in bytes_
+  mutable std::vector<Query> run_;         // kRun; view() points the arguments at their copies, which follow the keys
   KeyspaceRef keyspace_;
   uint32_t scan_keys_max_ = 0;
   bool scan_values_ = false;

@@ -6,6 +6,7 @@
 #include <array>
 #include <bit>
 
+#include "api/command_scope.h"
 #include "api/limits.h"
 #include "base/codec.h"
 #include "base/fields.h"
@@ -59,6 +60,7 @@ enum class Op : uint8_t {
   kEffects = 33,
   kCompareSince = 34,
   kLoad = 35,
+  kRun = 36,
 };
 
 // The cluster version of each value that a byte can have, so that decoding does not search the table.
@@ -181,12 +183,6 @@ Condition decode_condition(Decoder& decoder, Version& if_version) {
   return static_cast<Condition>(condition);
 }
 
-ErrorCode decode_code(Decoder& decoder) {
-  const uint8_t code = decoder.u8();
-  if (code > static_cast<uint8_t>(kLastErrorCode)) decoder.fail();
-  return static_cast<ErrorCode>(code);
-}
-
 void load_fields(auto& c, auto io) {
   io(c.key, nibbles(c.mode, c.type), c.is_last, c.piece, c.attempt, c.version, c.deadline, c.contents);
 }
@@ -289,7 +285,10 @@ void encode_command(Encoder& e, const Command& command) {
                    op(Op::kScript);
                    e.bytes(c.key);
                    e.bytes(c.user);
-                   e.bytes(c.bytes);
+                   const std::string_view head = c.head != nullptr ? std::string_view(**c.head) : std::string_view();
+                   e.varint(head.size() + c.bytes.size());
+                   e.raw(head);
+                   e.raw(c.bytes);
                  },
                  [&](const KillScript&) { op(Op::kKillScript); },
                  [&](const Effects& c) {
@@ -463,6 +462,8 @@ Status decode_command(Decoder& d, uint8_t op, Command& command) {
     case Op::kShardChange:
       command = ShardChange{.bytes = d.bytes()};
       return {};
+    case Op::kRun:
+      return Status(ErrorCode::kCorruption, "the mark of a run is not its last command");
   }
   return Status(ErrorCode::kUnsupported,
                 fmt::format("operation {} is not known to this version; upgrade this node", op));
@@ -479,6 +480,11 @@ bool fits(const Branches& branches, std::span<const Command> commands) {
   const auto compares = commands.first(branches.compares);
   return std::all_of(compares.begin(), compares.end(),
                      [](const Command& command) { return std::holds_alternative<Compare>(command); });
+}
+
+bool is_valid_run(const DecodedRequest& run, uint8_t flags) {
+  return (flags & ~(kHasKeyspace | kHasOrigin | kOriginIsBlind)) == 0 && !run.commands.empty() &&
+         std::ranges::all_of(run.commands, fits_run);
 }
 
 // Decodes a request without its size field.
@@ -512,10 +518,16 @@ Status decode_request(std::string_view body, DecodedRequest& request) {
                   fmt::format("{} commands in one request are over the limit of {}", count, kCommandsPerRequestMax));
   }
   request.commands.resize(count);
-  request.has_scripts = false;
+  request.has_scripts = request.is_run = false;
   for (Command& command : request.commands) {
     const uint8_t op = decoder.u8();
     request.version = std::max(request.version, kOperationVersions[op]);
+    if (op == static_cast<uint8_t>(Op::kRun) && &command == &request.commands.back()) {
+      request.commands.pop_back();
+      request.is_run = true;
+      if (!is_valid_run(request, flags)) decoder.fail();
+      break;
+    }
     FLUX_RETURN_IF_ERROR(decode_command(decoder, op, command));
     if (!decoder.ok()) break;
     if (is_of_scripts(command)) request.has_scripts = true;
@@ -635,6 +647,35 @@ Status append_request(std::string& out, const WriteRequest& request) {
   return {};
 }
 
+RunEncoder::RunEncoder(KeyspaceRef keyspace) {
+  bytes_.reserve(1_KiB);
+  Encoder encoder(bytes_);
+  encoder.u32(0);
+  encoder.u8(keyspace.is_default() ? 0 : kHasKeyspace);
+  if (!keyspace.is_default()) append_keyspace(encoder, keyspace);
+  count_at_ = bytes_.size();
+  encoder.u8(0);
+}
+
+bool RunEncoder::add(const Command& command) {
+  static_assert(kBytesMax <= std::min(kKeyBytesMax, kValueBytesMax), "no command of a run exceeds a limit");
+  if (count_ == kCommandsMax) return false;
+  const size_t before = bytes_.size();
+  Encoder encoder(bytes_);
+  encode_command(encoder, command);
+  if (bytes_.size() > kBytesMax) return bytes_.resize(before), false;
+  ++count_;
+  return true;
+}
+
+std::string RunEncoder::finish() && {
+  static_assert(kCommandsMax + 1 < 128, "the count has one byte");
+  if (count_ > 1) bytes_.push_back(static_cast<char>(Op::kRun));
+  bytes_[count_at_] = static_cast<char>(count_ > 1 ? count_ + 1 : 1);
+  put_fixed_at(bytes_.data(), static_cast<uint32_t>(bytes_.size() - kSizeBytes));
+  return std::move(bytes_);
+}
+
 void append_with_origin(std::string& out, std::string_view request, const Origin& origin) {
   const size_t start = out.size();
   Encoder encoder(out);
@@ -711,65 +752,6 @@ Result<bool> check_request(std::string_view bytes) {
   FLUX_RETURN_IF_ERROR(decode_one_request(bytes, request));
   for (const Command& command : request.commands) FLUX_RETURN_IF_ERROR(check_limits(command));
   return erases_only(request.commands);
-}
-
-void encode_results(std::string& out, const WriteReply& reply) {
-  Encoder encoder(out);
-  encoder.u8(static_cast<uint8_t>(reply.status.code()));
-  encoder.bytes(reply.status.message());
-  encoder.id(reply.position.group);
-  encoder.id(reply.position.index);
-  encoder.id(reply.position.version);
-  encoder.varint(reply.results.size());
-  for (const CommandResult& result : reply.results) {
-    encoder.u8(static_cast<uint8_t>(result.code));
-    encoder.u8(static_cast<uint8_t>((result.applied ? 1 : 0) | (result.had_value ? 2 : 0)));
-    encoder.zigzag(result.integer);
-    encoder.bytes(result.value);
-  }
-}
-
-Status decode_results(std::string_view bytes, WriteReply& reply) {
-  Decoder decoder(bytes);
-  const ErrorCode code = decode_code(decoder);
-  const std::string_view message = decoder.bytes();
-  reply.status = code == ErrorCode::kOk ? Status() : Status(code, std::string(message));
-  reply.position.group = decoder.id<GroupId>();
-  reply.position.index = decoder.id<Index>();
-  reply.position.version = decoder.id<Version>();
-  const uint64_t count = decoder.count(4);
-  reply.results.clear();
-  reply.results.reserve(count);
-  for (uint64_t i = 0; i < count; ++i) {
-    CommandResult& result = reply.results.emplace_back();
-    result.code = decode_code(decoder);
-    const uint8_t flags = decoder.u8();
-    result.applied = (flags & 1) != 0;
-    result.had_value = (flags & 2) != 0;
-    result.integer = decoder.zigzag();
-    result.value = decoder.bytes();
-  }
-  read_lineage(decoder, reply.position, reply.parts);
-  return decoder.finish("the results of a request");
-}
-
-void append_lineage(std::string& out, const Position& position, std::span<const Position> parts) {
-  if (position.config == ConfigNum() && parts.empty()) return;
-  FieldWriter writer(out);
-  writer(position.config, position.timeline, uint64_t{parts.size()});
-  for (const Position& part : parts) writer(part.group, part.index, part.config, part.timeline);
-}
-
-void read_lineage(Decoder& decoder, Position& position, std::vector<Position>& parts) {
-  position.config = {};
-  position.timeline = 0;
-  parts.clear();
-  if (decoder.remaining() == 0) return;
-  FieldReader reader(decoder);
-  reader(position.config, position.timeline);
-  parts.resize(decoder.count(4));
-  for (Position& part : parts) reader(part.group, part.index, part.config, part.timeline);
-  if (position.config == ConfigNum() && parts.empty()) decoder.fail();
 }
 
 }  // namespace flux::api

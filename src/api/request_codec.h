@@ -10,6 +10,7 @@
 //   keyspace id (varint) | kind (1); absent for the default keyspace
 //   origin   node (4) | number (8)
 //   command  op (1) | fields in the order of the structs in api/command.h: varints, and strings with a varint length
+//            In a run, the last command is op 36 without fields.
 #pragma once
 
 #include <optional>
@@ -29,6 +30,25 @@ namespace flux::api {
 // kTooLarge and leaves `out` unchanged.
 Status append_request(std::string& out, const WriteRequest& request);
 
+// Encodes a run: a request whose commands take effect as if each were a request of its own, with its own version. If a
+// command is refused, its result has the error.
+class RunEncoder {
+ public:
+  static constexpr size_t kCommandsMax = 16;
+  static constexpr size_t kBytesMax = 64_KiB;
+
+  explicit RunEncoder(KeyspaceRef keyspace);
+  // Returns false, and adds nothing, if the run would be too long. REQUIRES: fits_run(command).
+  bool add(const Command& command);
+  // With one command, the result is an ordinary request. REQUIRES: there is a command.
+  std::string finish() &&;
+
+ private:
+  std::string bytes_;
+  size_t count_at_;
+  size_t count_ = 0;
+};
+
 // Returns the nearest request that cluster version 1 has. Its commands are in `memory`.
 WriteRequest for_version_1(WriteRequest request, std::vector<Command>& memory);
 
@@ -47,6 +67,7 @@ struct Origin {
 struct DecodedRequest {
   bool all_or_nothing = false;
   bool has_scripts = false;
+  bool is_run = false;  // view() does not show this
   Branches branches;
   KeyspaceRef keyspace;
   SessionRef session;

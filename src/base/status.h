@@ -114,7 +114,15 @@ class [[nodiscard]] Result {
   const T* operator->() const { return &value(); }
 
  private:
-  void checked() const { FLUX_CHECK(value_.has_value(), "{}", status_.to_string()); }
+  void checked() const {
+    if (!value_.has_value()) [[unlikely]]
+      lacks_value();
+  }
+  // Not inlined, so that checked() is.
+  [[noreturn, gnu::noinline]] void lacks_value() const {
+    FLUX_CHECK(value_.has_value(), "{}", status_.to_string());
+    __builtin_unreachable();
+  }
 
   std::optional<T> value_;
   Status status_;

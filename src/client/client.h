@@ -200,7 +200,6 @@ class Client final : public api::KvService {
   void finish(uint64_t number, Status why);
   void out_of_time(uint64_t number);
 
-  using api::KvService::group_of;  // callers gain nothing by joining their reads: those of one turn share a packet
   GroupId group_of(const Open& open);
   // Returns the address of a connected node: the one that should answer for the group, if it is connected, otherwise
   // any. Null: no node is connected.

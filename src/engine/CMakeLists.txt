@@ -1,8 +1,8 @@
 flux_library(engine
   SOURCES batch.cc engine.cc snapshot_format.cc snapshot_file.cc
           memory/leaf.cc memory/table.cc memory/table_iterator.cc memory/memory_engine.cc
-          rocksdb/compactor.cc rocksdb/erased_ranges.cc rocksdb/layer.cc rocksdb/layer_budget.cc rocksdb/rocks_engine.cc
-          rocksdb/rocks_group.cc rocksdb/rocks_store.cc rocksdb/rocks_writer.cc
+          rocksdb/compactor.cc rocksdb/erased_ranges.cc rocksdb/fetcher.cc rocksdb/layer.cc rocksdb/layer_budget.cc rocksdb/rocks_engine.cc
+          rocksdb/rocks_group.cc rocksdb/rocks_readers.cc rocksdb/rocks_store.cc rocksdb/rocks_writer.cc
   DEPS env
   USES absl::flat_hash_map RocksDB::rocksdb-shared)
 if(FLUX_SANITIZE STREQUAL "thread")

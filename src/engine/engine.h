@@ -8,6 +8,8 @@
 // time. flush() and get_durable() may be called from any thread.
 #pragma once
 
+#include <absl/functional/any_invocable.h>
+
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -105,6 +107,12 @@ class Engine {
   virtual Status multi_get(std::span<Lookup> lookups, size_t bytes_max) = 0;
   // A hint that these keys will be read soon, so that their cache misses overlap.
   virtual void prefetch(Family, std::span<const std::string_view> /*keys*/) {}
+  // Whether a read may have to wait for a disk. Only then is fetch() of use.
+  virtual bool reads_disk() const { return false; }
+  // Lets other threads read these keys of kData, so that reads of them in the next moments hardly ever wait for the
+  // disk. Returns true if they are in memory already. Otherwise one of those threads calls `done`, unless the engine is
+  // destroyed before. The caller bounds the number of keys under way.
+  virtual bool fetch(std::span<const std::string_view> /*keys*/, absl::AnyInvocable<void()> /*done*/) { return true; }
   // Iterates over the keys in [low, high); an empty `high` means no upper bound. The iterator must not outlive the
   // engine.
   virtual std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) = 0;

@@ -26,6 +26,9 @@ constexpr size_t kKeysPerLook = 16;
 constexpr size_t kItemsKept = 1024;
 constexpr size_t kLookupBytesKept = 64_KiB;
 
+// A run of reads ends when it has looked at so many bytes. Its other reads are sent again, and share the loop fairly.
+constexpr size_t kRunWorkMax = 1_MiB;
+
 constexpr size_t kFeedPageBytesMax = 4_MiB;
 
 Status not_served() { return Status(ErrorCode::kWrongShard, "the group does not serve all of the requested keys"); }
@@ -178,6 +181,7 @@ void StateMachine::read_get(const api::GetRequest& request, api::KeyspaceRef key
       return;
     }
   }
+  if (!request.run.empty()) return read_run(request.run, wall, outcome);
   if (request.wanted().aspect != api::Aspect::kNothing)
     return read_records(0, request.keys.size(), request.query, wall, outcome);
   // The values of one part are dropped before the next part is read.
@@ -192,22 +196,38 @@ void StateMachine::read_records(size_t from, size_t to, const api::Query& query,
   const auto lookups = std::span(outcome.lookups).subspan(from, to - from);
   outcome.status = engine_.multi_get(lookups, values ? api::kReadBytesMax : SIZE_MAX);
   for (size_t i = from; i < to && outcome.status.ok(); ++i) {
-    engine::Lookup& lookup = outcome.lookups[i];
-    if (!lookup.found) continue;
-    const Result<Record> record = read_record(lookup.value.view());
-    outcome.status = record.status();
-    if (!record.ok() || !visible(*record, lookup.key, wall, outcome)) continue;
-    api::Item& item = outcome.items[i] = item_of(*record);
-    if (record->is_string() && query.aspect == api::Aspect::kString) {
-      item.value = record->value;
-      continue;
-    }
-    outcome.copies.resize(1);  // only a query of a single key needs its buffer
-    const Result<std::string_view> answer = answer_query(draft_, lookup.key, *record, query, outcome.copies.front());
-    outcome.status = answer.status();
-    if (answer.ok()) item.value = *answer;
-    if (!values) lookup.value = {};
+    read_item(i, query, wall, outcome);
+    if (!values) outcome.lookups[i].value = {};
   }
+}
+
+void StateMachine::read_run(std::span<const api::Query> queries, WallMillis wall, ReadOutcome& outcome) {
+  outcome.status = engine_.multi_get(outcome.lookups, api::kReadBytesMax);
+  outcome.copies.reserve(queries.size());
+  size_t next = 0;
+  for (size_t work = 0; next < queries.size() && work < kRunWorkMax && outcome.status.ok(); ++next) {
+    read_item(next, queries[next], wall, outcome);
+    if (outcome.items[next].found) work += outcome.lookups[next].value.size() + outcome.items[next].value.size();
+    if (queries[next].aspect >= api::Aspect::kHashScan) work += kRunWorkMax;  // it may look at much, and return little
+  }
+  outcome.items.resize(next);
+}
+
+void StateMachine::read_item(size_t place, const api::Query& query, WallMillis wall, ReadOutcome& outcome) {
+  const engine::Lookup& lookup = outcome.lookups[place];
+  if (!lookup.found) return;
+  const Result<Record> record = read_record(lookup.value.view());
+  if (!record.ok()) outcome.status = record.status();
+  if (!record.ok() || !visible(*record, lookup.key, wall, outcome)) return;
+  api::Item& item = outcome.items[place] = item_of(*record);
+  if (record->is_string() && query.aspect == api::Aspect::kString) {
+    item.value = record->value;
+    return;
+  }
+  std::string unused;
+  std::string& buffer = api::is_for_many_keys(query.aspect) ? unused : outcome.copies.emplace_back();
+  const Result<std::string_view> answer = answer_query(draft_, lookup.key, *record, query, buffer);
+  answer.ok() ? void(item.value = *answer) : void(outcome.status = answer.status());
 }
 
 void StateMachine::read_scan(const api::ScanRequest& request, api::KeyspaceRef keyspace, WallMillis wall,

@@ -48,6 +48,14 @@ Status read_migration_log_head(engine::Engine& engine, ShardInfo& info) {
   return decoder.finish("the head of a migration log");
 }
 
+// The first eight bytes, filled up with zeros. If the words of two keys differ, the keys have the same order.
+uint64_t first_word(std::string_view key) {
+  uint64_t word = 0;
+  if (key.size() >= sizeof(word)) return __builtin_bswap64(get_fixed_at<uint64_t>(key.data()));
+  for (size_t i = 0; i < key.size(); ++i) word |= uint64_t{static_cast<uint8_t>(key[i])} << (56 - 8 * i);
+  return word;
+}
+
 }  // namespace
 
 std::string migration_log_key(ShardId shard, uint64_t sequence) {
@@ -68,6 +76,7 @@ Result<MigrationLogRecord> read_migration_log_record(std::string_view bytes) {
 Status Shards::load(engine::Engine& engine) {
   config_num_ = {};
   table_.clear();
+  index_starts();
   count_migration_log(-static_cast<int>(migration_logs_));
   changed_ = true;
   engine::PinnedValue value;
@@ -86,6 +95,7 @@ Status Shards::load(engine::Engine& engine) {
   }
   FLUX_RETURN_IF_ERROR(it->status());
   std::sort(table_.begin(), table_.end(), [](const ShardInfo& a, const ShardInfo& b) { return a.start < b.start; });
+  index_starts();
   for (size_t i = 0; i < table_.size(); ++i) {
     if (i > 0 && before_end(table_[i].start, table_[i - 1].end)) {
       return Status(ErrorCode::kCorruption,
@@ -110,18 +120,24 @@ ShardInfo* Shards::mutable_find(ShardId shard) {
 }
 
 const ShardInfo* Shards::at(std::string_view encoded_key) const {
-  // Every write of every replica comes here. Borders have few bytes, so a loop is faster than a call of memcmp.
-  const auto is_before = [](std::string_view key, std::string_view border) {
-    const size_t common = std::min(key.size(), border.size());
-    for (size_t i = 0; i < common; ++i) {
-      if (key[i] != border[i]) return static_cast<uint8_t>(key[i]) < static_cast<uint8_t>(border[i]);
-    }
-    return key.size() < border.size();
-  };
-  const auto above = std::ranges::upper_bound(table_, encoded_key, is_before, &ShardInfo::start);
-  if (above == table_.begin()) return nullptr;
-  const ShardInfo& info = *std::prev(above);
-  return info.end.empty() || is_before(encoded_key, info.end) ? &info : nullptr;
+  if (start_words_.empty()) return nullptr;
+  // Every read and write comes here, with keys that no branch predictor can guess. So the search has no branch.
+  const uint64_t word = first_word(encoded_key);
+  size_t place = 0;
+  for (size_t left = start_words_.size(); left > 1; left -= left / 2) {
+    place += start_words_[place + left / 2] <= word ? left / 2 : 0;
+  }
+  if (start_words_[place] >= word) {  // the first bytes do not decide
+    const auto above = std::ranges::upper_bound(table_, encoded_key, std::less<std::string_view>(), &ShardInfo::start);
+    if (above == table_.begin()) return nullptr;
+    place = static_cast<size_t>(above - table_.begin()) - 1;
+  }
+  return before_end(encoded_key, table_[place].end) ? &table_[place] : nullptr;
+}
+
+void Shards::index_starts() {
+  start_words_.resize(table_.size());
+  std::ranges::transform(table_, start_words_.begin(), first_word, &ShardInfo::start);
 }
 
 bool Shards::serves(std::string_view encoded_key) const {
@@ -188,6 +204,7 @@ void Shards::put(Draft& draft, ShardInfo info) {
   const auto place = std::upper_bound(table_.begin(), table_.end(), info.start,
                                       [](std::string_view key, const ShardInfo& s) { return key < s.start; });
   table_.insert(place, std::move(info));
+  index_starts();
 }
 
 void Shards::remove(Draft& draft, ShardId shard) {
@@ -196,6 +213,7 @@ void Shards::remove(Draft& draft, ShardId shard) {
   if (info.migration_log) forget_migration_log(draft, info);
   draft.erase_raw(Family::kMeta, shard_key(shard));
   table_.erase(table_.begin() + (&info - table_.data()));
+  index_starts();
 }
 
 void Shards::replace(Draft& draft, ConfigNum num, std::vector<ShardInfo> table) {
@@ -208,6 +226,7 @@ void Shards::replace(Draft& draft, ConfigNum num, std::vector<ShardInfo> table) 
   std::map<ShardId, ShardInfo> old;
   for (ShardInfo& before : table_) old.emplace(before.shard, std::move(before));
   table_ = std::move(table);
+  index_starts();
   for (const ShardInfo& now : table_) {
     auto before = old.extract(now.shard);
     if (!before.empty() && before.mapped().migration_log && !now.migration_log)

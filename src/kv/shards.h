@@ -145,6 +145,8 @@ class Shards final : public ChangeSink {
   const size_t migration_log_records_max_;
   ConfigNum config_num_;
   std::vector<ShardInfo> table_;
+  std::vector<uint64_t> start_words_;  // the first bytes of each start in table_, as numbers in the same order
+  void index_starts();
   // Keys of recent operations, one of every kSampleEvery. A new key replaces the oldest. Not replicated.
   struct Sample {
     std::vector<std::string> keys;

@@ -21,6 +21,9 @@ constexpr size_t kLoggedReplyBytesMax = 16_KiB;
 // A key that expires within so many milliseconds keeps its guard, even if the script runs with all keys latched.
 constexpr uint64_t kSoonMillis = 60'000;
 
+// The bytes that a program with one guard has beside its keys, writes and results.
+constexpr size_t kProgramOverheadBytes = 48;
+
 // The draft knows nothing of shards, so it cannot follow commands on the group.
 bool is_predictable(const api::Command& command) {
   if (std::holds_alternative<api::DeleteAll>(command)) return false;
@@ -82,13 +85,16 @@ Speculation::Speculation(StateMachine& base, Version stamp, View view)
 }
 
 bool Speculation::serves(api::KeyspaceRef of, std::span<const api::Command> commands) {
+  if (of != served_.keyspace) served_ = {.keyspace = of};
   for (const api::Command& command : commands) {
     const api::CommandScope scope = api::scope_of(command);
     if (scope.kind == api::CommandScope::Kind::kRange && !shards_.serves(scope.start, scope.end)) return false;
     for (const api::KeyAccess& each : scope.keys()) {
+      if (each.key == served_.key) continue;  // a script names its key several times
       key_.clear();
       api::append_encoded_key(key_, of, each.key);
       if (!shards_.serves(key_)) return false;
+      served_.key = each.key;
     }
   }
   return true;
@@ -106,8 +112,18 @@ Status Speculation::run_next(const api::DecodedRequest& request, api::WriteReply
   return status.ok() ? reply.status : status;
 }
 
+bool Speculation::follow_run(const api::DecodedRequest& run) {
+  api::DecodedRequest one{.keyspace = run.keyspace};
+  for (const api::Command& command : run.commands) {
+    one.commands.assign(1, command);
+    if (is_exact_) follow(one);
+  }
+  return is_exact_;
+}
+
 bool Speculation::follow(const api::DecodedRequest& request) {
   FLUX_CHECK(is_exact_);
+  if (request.is_run) return follow_run(request);
   version_ = next_version(version_, stamp_);
   // A session may skip its request. The programs after it would be refused, and overtaken by later writes of their
   // lanes.
@@ -215,11 +231,11 @@ Status Speculation::run_command(const api::Command& command, api::CommandResult&
     return invalid_argument("a transaction with a script can only have commands that name their keys");
   }
   if (must_stop()) return failure_;
+  machine_.key_of_ = {};  // a script may use the same memory for another key
   for (const api::KeyAccess& each : scope.keys()) {
     FLUX_RETURN_IF_ERROR(guard(each.key, !is_blind_write(command)));
     may_write = may_write || each.access == api::Access::kWrite;
   }
-  machine_.key_of_ = {};  // a script may use the same memory for another key
   FLUX_RETURN_IF_ERROR(machine_.apply_command(command, version_, result));
   if (result.code == ErrorCode::kTooLarge) return nothing_written(result.code, result.value);
   if (may_write && result.applied) {
@@ -254,7 +270,8 @@ Status Speculation::guard(std::string_view key, bool is_read) {
   const auto [place, is_new] = touched_.try_emplace(std::string(key));
   if (!is_new || has_flushed_) return {};
   if (is_read) {
-    FLUX_TRY(const StateMachine::Current now, machine_.current(api::encoded_key(keyspace(), key)));
+    machine_.encode_key(key);
+    FLUX_TRY(const StateMachine::Current now, machine_.current(machine_.key_));
     const Version version = now.live ? now.stored->version : Version();
     const bool is_soon = now.deadline() && *now.deadline() <= machine_.now_ + kSoonMillis && version != version_;
     if (is_soon || !has_dropped_guards_) {
@@ -279,17 +296,20 @@ void Speculation::drop_lasting_guards() {
 }
 
 Result<Evaluation> Speculation::make_program(const api::DecodedRequest& request, const api::WriteReply& reply) {
-  std::vector<api::Command> commands;
-  commands.reserve(commands_ + 1);
+  std::vector<api::Command>& commands = program_.commands;
+  commands.clear();
   for (const auto& [key, touched] : touched_) {
     if (touched.version) commands.push_back(api::unchanged(key, *touched.version));
   }
   const api::Branches guards{.compares = static_cast<uint32_t>(commands.size())};
-  FLUX_RETURN_IF_ERROR(api::decode_commands(writes_, commands));
-  std::string results;
-  api::encode_results(results, reply);
-  commands.push_back(api::Effects{.clock = machine_.clock_at(version_), .results = results});
+  for (std::string_view left = writes_; !left.empty(); commands.push_back(program_.write.commands.front())) {
+    FLUX_RETURN_IF_ERROR(api::take_request(left, program_.write));
+  }
+  program_.results.clear();
+  api::encode_results(program_.results, reply);
+  commands.push_back(api::Effects{.clock = machine_.clock_at(version_), .results = program_.results});
   std::string program;
+  program.reserve(guard_bytes_ + writes_.size() + program_.results.size() + kProgramOverheadBytes);
   if (!api::append_request(program, {.commands = commands, .keyspace = request.keyspace, .branches = guards}).ok()) {
     return effects_too_large();
   }

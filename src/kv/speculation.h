@@ -68,6 +68,7 @@ class Speculation final : private Evaluator, private api::ScriptStore {
  private:
   // Called by the state machine for each command that is evaluated, those of scripts included.
   Status run_command(const api::Command& command, api::CommandResult& result) override;
+  bool follow_run(const api::DecodedRequest& run);
   Status guard(std::string_view key, bool is_read);
   void drop_lasting_guards();
   Status note_range(const api::CommandScope& range);
@@ -94,7 +95,18 @@ class Speculation final : private Evaluator, private api::ScriptStore {
   const Version stamp_;
   Version version_;  // of the newest request
   bool is_exact_ = true;
-  std::string key_;  // memory that is reused
+  struct {
+    api::KeyspaceRef keyspace;
+    std::optional<std::string> key = {};
+  } served_;  // the newest key that was found to be served
+
+  // Memory that is reused.
+  std::string key_;
+  struct {
+    std::vector<api::Command> commands;
+    api::DecodedRequest write;
+    std::string results;
+  } program_;
 
   // The state of the request that is being evaluated.
   const ScriptEnvironment* environment_ = nullptr;

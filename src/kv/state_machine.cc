@@ -138,19 +138,14 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
     const auto requests = std::span(window_).first(count);
     prefetch(requests);
     for (size_t i = 0; i < count; ++i) {
-      // The engine gets the changes of each request before the next request runs, and those of the last one
-      // with write_changes(). Reading through a growing batch would cost more.
-      if (unwritten_) FLUX_RETURN_IF_ERROR(write_draft());
-      unwritten_ = true;
-      last_version_ = next_version(last_version_, stamp_);
+      FLUX_RETURN_IF_ERROR(begin_request());
       api::WriteReply& reply = replies != nullptr ? replies->emplace_back() : unheard;
-      unheard.results.clear();
+      unheard.results.resize(0);  // unlike clear(), it keeps the memory
       unheard.status = {};
       reply.position = {.group = group_, .index = entry.index, .version = last_version_};
       next_key_ = first_key_[i];
-      if (feeds_.listens()) feeds_.begin_request(rules(), clock());
-      FLUX_RETURN_IF_ERROR(run(requests[i], last_version_, reply));
-      if (feeds_.listens()) feeds_.end_request(draft_, last_version_);
+      FLUX_RETURN_IF_ERROR(requests[i].is_run ? apply_run(requests[i], reply) : run(requests[i], last_version_, reply));
+      end_request();
     }
   }
   if (feeds_.listens()) {
@@ -160,16 +155,54 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
   return {};
 }
 
+inline Status StateMachine::begin_request() {
+  // The engine gets the changes of each request before the next request runs, and those of the last one with
+  // write_changes(). Reading through a growing batch would cost more.
+  if (unwritten_) FLUX_RETURN_IF_ERROR(write_draft());
+  unwritten_ = true;
+  last_version_ = next_version(last_version_, stamp_);
+  if (feeds_.listens()) feeds_.begin_request(rules(), clock());
+  return {};
+}
+
+inline void StateMachine::end_request() {
+  if (feeds_.listens()) feeds_.end_request(draft_, last_version_);
+}
+
+// The reply has the version of the last command. Those of the others precede it without a gap.
+Status StateMachine::apply_run(const api::DecodedRequest& run, api::WriteReply& reply) {
+  keyspace_ = run.keyspace;
+  key_of_ = {};
+  reply.results.resize(run.commands.size());
+  for (size_t i = 0; i < run.commands.size(); ++i) {
+    if (i > 0) {
+      end_request();
+      FLUX_RETURN_IF_ERROR(begin_request());
+    }
+    now_ = clock();
+    const api::CommandScope scope = api::scope_of(run.commands[i]);
+    Status refusal = sharded() ? admit_key(scope.keys().front().key) : Status();
+    if (refusal.ok() && epoch_.is_restoring()) refusal = api::loading(), has_diverged_ = true;
+    if (refusal.ok()) {
+      FLUX_RETURN_IF_ERROR(apply_command(run.commands[i], last_version_, reply.results[i]));
+    } else {
+      reply.results[i] = {.code = refusal.code(), .value = refusal.message()};
+    }
+  }
+  reply.position.version = last_version_;
+  return {};
+}
+
 // Asks the engine for the keys of all requests at once, so that their cache misses overlap.
 void StateMachine::prefetch(std::span<const api::DecodedRequest> requests) {
   size_t count = 0;
-  std::array<std::string_view, kWindow> keys;
+  std::array<std::string_view, 2 * kWindow> keys;  // the last request may reach beyond the window
   for (size_t i = 0; i < requests.size(); ++i) {
     first_key_[i] = count;
     for (const api::Command& command : requests[i].commands) {
       const api::CommandScope scope = api::scope_of(command);
       for (const api::KeyAccess& each : scope.keys()) {
-        if (count == kWindow) break;
+        if (count == keys.size()) break;
         EncodedKey& key = window_keys_[count];
         key.of = each.key;
         key.bytes.clear();

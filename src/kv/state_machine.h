@@ -162,6 +162,10 @@ class StateMachine {
   Status apply_requests(const Entry& entry, std::vector<api::WriteReply>* replies);
   void prefetch(std::span<const api::DecodedRequest> requests);
   Status write_draft();
+  // Gives the next request its version, which is last_version_ then.
+  Status begin_request();
+  void end_request();
+  Status apply_run(const api::DecodedRequest& run, api::WriteReply& reply);
   Status run(const api::DecodedRequest& request, Version version, api::WriteReply& reply);
   Status run_commands(std::span<const api::Command> commands, api::Branches branches, Version version,
                       api::WriteReply& reply);
@@ -285,6 +289,9 @@ class StateMachine {
   void read_get(const api::GetRequest& request, api::KeyspaceRef keyspace, WallMillis wall, ReadOutcome& outcome);
   // Fills in the items [from, to) of a GetRequest.
   void read_records(size_t from, size_t to, const api::Query& query, WallMillis wall, ReadOutcome& outcome);
+  void read_run(std::span<const api::Query> queries, WallMillis wall, ReadOutcome& outcome);
+  // Fills in one item from its lookup. REQUIRES: a copy that it adds to `outcome` does not move earlier ones.
+  void read_item(size_t place, const api::Query& query, WallMillis wall, ReadOutcome& outcome);
   void read_scan(const api::ScanRequest& request, api::KeyspaceRef keyspace, WallMillis wall, ReadOutcome& outcome);
   void read_random(api::KeyspaceRef keyspace, WallMillis wall, Rng& rng, ReadOutcome& outcome);
   // Whether the group serves a part of the keyspace, or is about to.
@@ -310,8 +317,8 @@ class StateMachine {
     std::string_view of;  // the key as the entry has it; the same place in the entry is the same key
     std::string bytes;
   };
-  std::array<EncodedKey, kWindow> window_keys_;  // in the order of the commands
-  std::array<size_t, kWindow> first_key_{};      // of each request, in window_keys_
+  std::array<EncodedKey, 2 * kWindow> window_keys_;  // in the order of the commands
+  std::array<size_t, kWindow> first_key_{};          // of each request, in window_keys_
   size_t window_key_count_ = 0;
   size_t next_key_ = 0;        // the one that is probably needed next
   api::KeyspaceRef keyspace_;  // of the current request

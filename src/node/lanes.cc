@@ -20,17 +20,20 @@ Lanes::~Lanes() {
   std::map<uint64_t, Lane> in_order(std::make_move_iterator(lanes_.begin()), std::make_move_iterator(lanes_.end()));
 }
 
-bool Lanes::begin(uint64_t lane, uint64_t epoch, api::WriteDone& done, InLane& order) {
+bool Lanes::begin(uint64_t lane, uint64_t epoch, InLane& order) {
   Lane& state = lanes_[lane];
   const bool goes = state.held == nullptr && state.takes(epoch);
   order = {.lane = lane, .place = state.next_place++, .epoch = state.under_way == 0 ? 0 : epoch, .home = &home_};
   if (goes) state.epoch = epoch;
   ++state.under_way;
-  done = [this, alive = alive_, lane, done = std::move(done)](api::WriteReply&& reply) mutable {
+  return goes;
+}
+
+api::WriteDone Lanes::ending(uint64_t lane, api::WriteDone done) {
+  return [this, alive = alive_, lane, done = std::move(done)](api::WriteReply&& reply) mutable {
     if (*alive) end(lane, reply.status.ok());
     done(std::move(reply));
   };
-  return goes;
 }
 
 void Lanes::hold(WaitingWrite write, bool is_refused) {

@@ -36,14 +36,16 @@ class Lanes {
   Lanes(const Lanes&) = delete;
   Lanes& operator=(const Lanes&) = delete;
 
-  // Counts a new write as under way until `done` is called, and sets `order`. If this returns false, the write must
-  // be passed to hold().
-  bool begin(uint64_t lane, uint64_t epoch, api::WriteDone& done, InLane& order);
+  // Counts a new write as under way until end(), and sets `order`. If this returns false, the write must be passed to
+  // hold().
+  bool begin(uint64_t lane, uint64_t epoch, InLane& order);
+  void end(uint64_t lane, bool has_succeeded);
+  // Returns a callback that calls end(), and then `done`.
+  api::WriteDone ending(uint64_t lane, api::WriteDone done);
   // `is_refused`: the write was sent, and has certainly not happened.
   void hold(WaitingWrite write, bool is_refused);
-  // A write that is under way becomes `parts` writes. All of them but the last that ends must call end_part().
+  // A write that is under way becomes `parts` writes. Each of them must end.
   void split(uint64_t lane, size_t parts) { lanes_.at(lane).under_way += parts - 1; }
-  void end_part(uint64_t lane) { end(lane, false); }
 
  private:
   struct Lane {
@@ -56,7 +58,6 @@ class Lanes {
 
     bool takes(uint64_t now) const { return under_way == 0 || (now != 0 && now == epoch); }
   };
-  void end(uint64_t lane, bool has_succeeded);
   void release(uint64_t lane);
 
   env::Loop& loop_;

@@ -60,7 +60,8 @@ void RemoteWrites::send_unsent() {
                            .term = term_,
                            .request = sent->second.pending.request,
                            .origin = {.node = self_, .number = number, .sees_log = false},
-                           .lane = sent->second.pending.waiter.order.lane},
+                           .lane = sent->second.pending.waiter.order.lane,
+                           .script_head = sent->second.pending.waiter.script_head},
                           [this, alive = alive_, term = term_, number](const Result<std::string_view>& answer) {
                             if (*alive) on_result(term, number, answer);
                           });

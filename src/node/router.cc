@@ -178,6 +178,8 @@ void Router::write(const api::WriteRequest& request, api::WriteDone done) {
   if (request.durability != ReplicationMode::kAsync) return write_durably(request, std::move(done));
   if (worker_.is_closed()) return answer_later(worker_.loop(), std::move(done), {.status = worker_.why_closed()});
   if (is_dropped(request.keyspace)) return answer_later(worker_.loop(), std::move(done), {.status = dropped()});
+  if (request.may_join_run && join_run(request, done)) return;
+  if (!runs_.empty()) send_runs();
   if (Status status = client::check_session(request); !status.ok()) {
     return answer_later(worker_.loop(), std::move(done), {.status = std::move(status)});
   }
@@ -230,7 +232,8 @@ void Router::write_complete(const api::WriteRequest& request, api::WriteDone don
   Replica* const replica = single != kNoGroup ? local_replica(single) : nullptr;
   if (replica != nullptr && !detours_.empty()) note_way(single, true);
   InLane order;
-  const bool goes = request.lane == 0 || lanes_.begin(request.lane, epoch_of(single), done, order);
+  const bool goes = request.lane == 0 || lanes_.begin(request.lane, epoch_of(single), order);
+  if (request.lane != 0) done = lanes_.ending(request.lane, std::move(done));
   if (goes && replica != nullptr) return replica->write(request, std::move(done), order);
   WaitingWrite write{.request = {},
                      .waiter = {.done = std::move(done), .deadline = new_deadline(request.deadline), .order = order}};
@@ -253,7 +256,8 @@ uint64_t Router::epoch_of(GroupId group) const {
 
 uint64_t Router::epoch_of(const WaitingWrite& write) {
   const bool is_routed = !write.waiter.bound && api::decode_one_request(write.request, decoded_).ok();
-  return epoch_of(is_routed ? client::single_group(routes(), decoded_.view()) : kNoGroup);
+  const GroupId group = is_routed ? client::single_group(routes(), decoded_.view()) : kNoGroup;
+  return is_routed && decoded_.is_run ? epoch_of_run(group) : epoch_of(group);
 }
 
 void Router::note_way(GroupId group, bool is_local) {
@@ -275,6 +279,7 @@ void Router::route(WaitingWrite write) {
   const GroupId single = client::single_group(routes(), request);
   if (single != kNoGroup) return send(single, std::move(write));
   if (routes().empty()) return reroute(std::move(write));
+  if (decoded_.is_run) return write.waiter.done({.status = {ErrorCode::kWrongShard, "the keys of a run have parted"}});
   scatter(request, std::move(write.waiter));
 }
 
@@ -304,7 +309,7 @@ void Router::scatter(const api::WriteRequest& request, WriteWaiter whole) {
     auto done = [this, alive = alive_, gather, part, lane = whole.order.lane](api::WriteReply reply) {
       gather->merge.add(part, std::move(reply));
       if (gather->merge.complete()) return gather->done(gather->merge.take());
-      if (lane != 0 && *alive) lanes_.end_part(lane);
+      if (lane != 0 && *alive) lanes_.end(lane, false);
     };
     write.waiter = {.done = std::move(done), .deadline = whole.deadline, .bound = bound, .order = whole.order};
   }
@@ -312,10 +317,10 @@ void Router::scatter(const api::WriteRequest& request, WriteWaiter whole) {
   for (size_t i = 0; i < writes.size(); ++i) send((*parts)[i].group, std::move(writes[i]));
 }
 
-void Router::send(GroupId group, WaitingWrite write) {
+void Router::send(GroupId group, WaitingWrite write, std::optional<bool> erases_only) {
   const auto erases = [](const std::string& bytes) {
-    const Result<bool> erases_only = api::check_request(bytes);
-    return erases_only.ok() && *erases_only;
+    const Result<bool> checked = api::check_request(bytes);
+    return checked.ok() && *checked;
   };
   Replica* const replica = local_replica(group);
   Worker& owner = workers_.owner(group);
@@ -324,8 +329,8 @@ void Router::send(GroupId group, WaitingWrite write) {
     const uint64_t epoch = write.waiter.order.epoch;
     if (epoch != 0 && epoch != workers_.epoch()) return reroute(std::move(write));  // it might overtake earlier ones
     if (replica == nullptr) return send_to_leader(group, std::move(write));
-    const bool erases_only = erases(write.request);
-    return replica->submit(std::move(write), erases_only);
+    if (!erases_only) erases_only = erases(write.request);
+    return replica->submit(std::move(write), *erases_only);
   }
   // Another worker of this node owns the replica. The answer returns to this worker, in one step however often the
   // write is sent: with more steps, the answers of later writes would overtake it.
@@ -379,11 +384,6 @@ void Router::read(const api::ReadRequest& request, api::ReadDone done) {
   route(WaitingRead(request, std::move(done), new_deadline(request.deadline)));
 }
 
-std::optional<GroupId> Router::group_of(api::KeyspaceRef keyspace, std::string_view key) const {
-  const GroupId group = client::single_group(routes(), keyspace, {.keys = {&key, 1}});
-  return group != kNoGroup ? std::optional(group) : std::nullopt;
-}
-
 Status Router::check_positions(const api::ReadRequest& request) const {
   const ClusterState& known = *worker_.cluster_state();
   for (const api::Position& position : request.after) {
@@ -406,6 +406,10 @@ void Router::route(WaitingRead read) {
                  [&](const api::GetRequest& get) {
                    const GroupId single = client::single_group(map, request.keyspace, get);
                    if (single != kNoGroup) return send(single, std::move(read));
+                   if (!get.run.empty()) {
+                     return answer_later(worker_.loop(), std::move(read.done),
+                                         {ErrorCode::kCrossShard, "the keys of a run have parted"});
+                   }
                    // The request points into the read, so the read must stay until all parts are made.
                    const auto kept = keep();
                    const api::ReadRequest again = kept->view(read_keys_);

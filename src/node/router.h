@@ -22,6 +22,7 @@
 #include "node/replica/requests.h"
 #include "node/routing.h"
 #include "node/worker.h"
+#include "node/write_run.h"
 
 namespace flux::node {
 
@@ -36,10 +37,11 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   // api::KvService
   void write(const api::WriteRequest& request, api::WriteDone done) override;
   void read(const api::ReadRequest& request, api::ReadDone done) override;
-  std::optional<GroupId> group_of(api::KeyspaceRef keyspace, std::string_view key) const override;
+  void send_runs() override;
+  std::optional<GroupId> group_for_run(api::KeyspaceRef keyspace, std::string_view key) const override;
 
   // Routing
-  void send(GroupId group, WaitingWrite write) override;
+  void send(GroupId group, WaitingWrite write) override { send(group, std::move(write), std::nullopt); }
   void send(GroupId group, WaitingRead read) override;
   void reroute(WaitingWrite write) override;
   void reroute(WaitingRead read) override;
@@ -72,6 +74,8 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   // Completes a request before it is routed. `memory` gets its commands.
   api::WriteRequest complete(api::WriteRequest request, std::vector<api::Command>& memory);
   void scatter(const api::WriteRequest& request, WriteWaiter whole);
+  // `erases_only`: see Replica::submit(); nullopt: not known yet.
+  void send(GroupId group, WaitingWrite write, std::optional<bool> erases_only);
   void send_to_leader(GroupId group, WaitingWrite write);
   // 0 while the group may begin to serve a shard between two writes. kNoGroup: any group.
   uint64_t epoch_of(GroupId group) const;
@@ -79,6 +83,11 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   void note_way(GroupId group, bool is_local);
   // Writes, and then waits for the standbys.
   void write_durably(api::WriteRequest request, api::WriteDone done);
+  // --- Runs of writes (router_runs.cc)
+  // Takes `done`, and keeps the write until send_runs(). Returns false if it is not fit for a run.
+  bool join_run(const api::WriteRequest& request, api::WriteDone& done);
+  uint64_t epoch_of_run(GroupId group);
+  void end_run(WriteRun& run, const api::WriteReply& reply, const InLane& order, MonoTime deadline);
   // --- LaneHost
   uint64_t epoch_of(const WaitingWrite& write) override;
   void send_now(WaitingWrite write) override { route(std::move(write)); }
@@ -115,6 +124,8 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   std::map<GroupId, std::unique_ptr<RemoteWrites>> remote_writes_;
   std::set<GroupId> detours_;  // the groups whose last write went to remote_writes_
   Lanes lanes_;
+  std::vector<std::unique_ptr<WriteRun>> runs_;  // not sent yet; at most one for each group
+  std::set<GroupId> takes_runs_;                 // the groups that have answered one
   std::map<uint64_t, Waiting> waiting_;
   size_t waiting_bytes_ = 0;
   uint64_t next_number_ = 1;

@@ -333,7 +333,8 @@ void Worker::forward_write(const WriteForward& write, PeerReply reply) {
   encoder.id(write.term);
   const bool names_lane = write.lane != 0 && cluster_state_->version >= kVersion2;
   if (names_lane) encoder.varint(write.lane);
-  api::append_with_origin(body, write.request, write.origin);
+  const std::string whole = write.script_head != nullptr ? with_script_head(write.request, write.script_head) : "";
+  api::append_with_origin(body, whole.empty() ? write.request : whole, write.origin);
   peers_.call(write.leader, names_lane ? PeerMessage::kWriteInLane : PeerMessage::kWrite, body, std::move(reply));
 }
 

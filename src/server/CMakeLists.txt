@@ -13,7 +13,7 @@ flux_library(server
     resp/commands_bits.cc resp/commands_hash.cc resp/commands_lcs.cc resp/commands_object.cc resp/dump_format.cc resp/formatters.cc
     resp/commands_script.cc resp/commands_transaction.cc resp/commands_wait.cc resp/positions.cc resp/program.cc resp/script_cache.cc resp/script_engine.cc resp/transaction.cc
     resp/commands_client.cc resp/commands_process.cc resp/controls.cc resp/monitor.cc resp/subcommands.cc
-    resp/relay_host.cc resp/relayed_channels.cc resp/session_runs.cc
+    resp/relay_host.cc resp/relayed_channels.cc resp/session_runs.cc resp/read_run.cc
     wire/catalog_writes.cc wire/door.cc wire/visible_keys.cc
   DEPS console doctor lua rpc net acl api env base
   USES proto_fluxkv proto_grpc absl::flat_hash_map absl::strings absl::time Boost::headers Boost::json prometheus-cpp::core

@@ -47,7 +47,8 @@ RocksEngine::RocksEngine(RocksHost& host, GroupId group, uint64_t hash_seed)
       budget_(host.budget()),
       stored_(std::make_shared<RocksGroup>(host.db(), host.compactor(), group)),
       hash_seed_(hash_seed),
-      open_(std::make_shared<Layer>(budget_, hash_seed)) {
+      open_(std::make_shared<Layer>(budget_, hash_seed)),
+      fetcher_(stored_, host.readers(), budget_) {
   budget_.add_groups(1);
 }
 
@@ -67,21 +68,34 @@ RocksEngine::~RocksEngine() {
 
 // --- Reading ---------------------------------------------------------------------------------------------------------
 
-Found RocksEngine::find_in_sealed(Family family, std::string_view key, PinnedValue& value) const {
+Found RocksEngine::find_below_open(Family family, std::string_view key, PinnedValue& value) {
   for (const std::shared_ptr<Layer>& layer : sealed_) {
     if (const Found found = layer->find(family, key, value); found != Found::kNothing) return found;
   }
-  return Found::kNothing;
+  return family == Family::kData ? fetcher_.find(key, value) : Found::kNothing;
 }
 
 Result<bool> RocksEngine::get(Family family, std::string_view key, PinnedValue& value) {
   Found found = open_->find(family, key, value);
-  if (found == Found::kNothing) found = find_in_sealed(family, key, value);
+  if (found == Found::kNothing) found = find_below_open(family, key, value);
   if (found == Found::kNothing) return stored_->get(family, key, value);
   return found == Found::kPut;
 }
 
 void RocksEngine::prefetch(Family family, std::span<const std::string_view> keys) { open_->prefetch(family, keys); }
+
+bool RocksEngine::fetch(std::span<const std::string_view> keys, absl::AnyInvocable<void()> done) {
+  constexpr size_t kWindow = 16;
+  std::vector<std::string_view> missing;
+  PinnedValue value;
+  for (size_t i = 0; i < keys.size(); ++i) {
+    if (i % kWindow == 0 && i + 1 < keys.size())
+      prefetch(Family::kData, keys.subspan(i, std::min(kWindow, keys.size() - i)));
+    if (open_->find(Family::kData, keys[i], value) != Found::kNothing) continue;
+    if (find_below_open(Family::kData, keys[i], value) == Found::kNothing) missing.push_back(keys[i]);
+  }
+  return fetcher_.fetch(missing, std::move(done));
+}
 
 Status RocksEngine::multi_get(std::span<Lookup> lookups, size_t bytes_max) {
   missing_.clear();
@@ -94,7 +108,7 @@ Status RocksEngine::multi_get(std::span<Lookup> lookups, size_t bytes_max) {
     for (Lookup& lookup : some) {
       Found found = open_->find(lookup.family, lookup.key, lookup.value);
       if (found == Found::kNothing) {
-        found = find_in_sealed(lookup.family, lookup.key, lookup.value);
+        found = find_below_open(lookup.family, lookup.key, lookup.value);
         if (found == Found::kPut) note_read(lookup);
         if (found == Found::kNothing) missing_.push_back(&lookup);
       }
@@ -251,6 +265,7 @@ Status RocksEngine::load(SnapshotReader& reader) {
 Status RocksEngine::replace(uint64_t count, absl::FunctionRef<Status()> change) {
   FLUX_RETURN_IF_ERROR(host_.writer().wait(stored_->id()));
   sealed_.clear();
+  fetcher_.forget();
   open_ = std::make_shared<Layer>(budget_, hash_seed_);
   read_.clear();
   erased_much_at_.reset();
@@ -270,6 +285,7 @@ bool RocksEngine::is_behind() const {
 
 void RocksEngine::maintain() {
   if (!read_.empty()) open_->keep_copies(std::exchange(read_, {}));
+  fetcher_.drop_old();
   const uint64_t bytes = open_->measure();
   if (!erased_much_at_ && open_->erasures() >= kErasedKeysMany) erased_much_at_ = Clock::now();
   const bool is_due =
@@ -302,6 +318,7 @@ void RocksEngine::seal_open() {
 void RocksEngine::drop_saved(bool all) {
   while (!sealed_.empty() && sealed_.back()->stage() == LayerStage::kSaved &&
          (all || sealed_.size() > 1 || !budget_.has_room())) {
+    if (sealed_.back()->has_changes()) fetcher_.forget();
     // Freeing a large layer takes too long for a loop.
     host_.writer().submit(stored_->id(), [layer = std::move(sealed_.back())] { return Status(); });
     sealed_.pop_back();

@@ -14,6 +14,7 @@
 
 #include "engine/engine.h"
 #include "engine/rocksdb/compactor.h"
+#include "engine/rocksdb/fetcher.h"
 #include "engine/rocksdb/layer.h"
 #include "engine/rocksdb/rocks_group.h"
 #include "engine/rocksdb/rocks_writer.h"
@@ -28,6 +29,7 @@ class RocksHost {
   virtual Compactor& compactor() = 0;
   virtual LayerBudget& budget() = 0;
   virtual RocksWriter& writer() = 0;
+  virtual RocksReaders& readers() = 0;
   virtual bool is_read_only() const = 0;
   virtual Status flush_all() = 0;
   virtual void engine_closed(GroupId group) = 0;
@@ -43,6 +45,8 @@ class RocksEngine final : public Engine {
   Result<bool> get(Family family, std::string_view key, PinnedValue& value) override;
   Status multi_get(std::span<Lookup> lookups, size_t bytes_max) override;
   void prefetch(Family family, std::span<const std::string_view> keys) override;
+  bool reads_disk() const override { return true; }
+  bool fetch(std::span<const std::string_view> keys, absl::AnyInvocable<void()> done) override;
   std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) override;
   std::unique_ptr<Iterator> iterate_backward(Family family, std::string_view low, std::string_view high) override;
   std::unique_ptr<Snapshot> snapshot() override { return state(RocksGroup::Use::kCopy); }
@@ -68,7 +72,8 @@ class RocksEngine final : public Engine {
   using Clock = std::chrono::steady_clock;
   RocksEngine(RocksHost& host, GroupId group, uint64_t hash_seed);
 
-  Batch::Found find_in_sealed(Family family, std::string_view key, PinnedValue& value) const;
+  // Looks in the sealed layers, and among the fetched records.
+  Batch::Found find_below_open(Family family, std::string_view key, PinnedValue& value);
   // Notes a record that was found below the open layer. It is copied there when no view into that layer is in use.
   void note_read(const Lookup& lookup);
   std::unique_ptr<Snapshot> state(RocksGroup::Use use) const;
@@ -91,6 +96,7 @@ class RocksEngine final : public Engine {
   const uint64_t hash_seed_;
   std::shared_ptr<Layer> open_;
   std::deque<std::shared_ptr<Layer>> sealed_;  // the newest first; saved ones only speed up reads
+  Fetcher fetcher_;
   uint64_t count_ = 0;
   bool is_whole_ = true;                             // the last change was the end of a write()
   Status failure_;                                   // of a write that has taken effect in part

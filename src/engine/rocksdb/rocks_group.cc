@@ -149,16 +149,28 @@ Result<uint64_t> RocksGroup::open() {
 
 // --- Reading ---------------------------------------------------------------------------------------------------------
 
-Result<bool> RocksGroup::get(Family family, std::string_view key, PinnedValue& value) {
+Result<bool> RocksGroup::get(Family family, std::string_view key, PinnedValue& value) const {
   rocksdb::PinnableSlice& found = pinned(value);
-  const rocksdb::Status status = db_.Get({}, db_.DefaultColumnFamily(), slice(key_.of(family, key)), &found);
+  const rocksdb::Status status =
+      db_.Get({}, db_.DefaultColumnFamily(), slice(RocksKey(group_).of(family, key)), &found);
   if (status.IsNotFound()) return false;
   FLUX_RETURN_IF_ERROR(from_rocks(status, "get"));
   value.point_at(view(found));
   return true;
 }
 
-Status RocksGroup::multi_get(std::span<Lookup* const> lookups, size_t bytes_max) {
+std::optional<bool> RocksGroup::get_cached(Family family, std::string_view key, PinnedValue& value) const {
+  rocksdb::PinnableSlice& found = pinned(value);
+  rocksdb::ReadOptions options;
+  options.read_tier = rocksdb::kBlockCacheTier;
+  const rocksdb::Status status =
+      db_.Get(options, db_.DefaultColumnFamily(), slice(RocksKey(group_).of(family, key)), &found);
+  if (!status.ok()) return status.IsNotFound() ? std::optional(false) : std::nullopt;
+  value.point_at(view(found));
+  return true;
+}
+
+Status RocksGroup::multi_get(std::span<Lookup* const> lookups, size_t bytes_max) const {
   if (lookups.size() == 1) {  // RocksDB's MultiGet has a high price for each call
     Lookup& only = *lookups.front();
     FLUX_TRY(only.found, get(only.family, only.key, only.value));
@@ -170,8 +182,10 @@ Status RocksGroup::multi_get(std::span<Lookup* const> lookups, size_t bytes_max)
   std::vector<rocksdb::Status> statuses(lookups.size());
   size_t bytes = 0;
   keys.reserve(lookups.size());
+  slices.reserve(lookups.size());
+  RocksKey key(group_);
   for (const Lookup* const lookup : lookups) {
-    keys.emplace_back(key_.of(lookup->family, lookup->key));
+    keys.emplace_back(key.of(lookup->family, lookup->key));
     slices.emplace_back(keys.back());
   }
   rocksdb::ReadOptions options;

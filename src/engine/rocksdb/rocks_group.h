@@ -18,19 +18,20 @@ inline uint64_t table_file_bytes_min(const rocksdb::Options& options) { return o
 inline constexpr uint64_t kErasedBytesMany = 1_MiB;
 inline constexpr uint64_t kErasedKeysMany = 1'000;
 
-// The functions that Engine has, too, follow its contract. get() and multi_get() belong to one thread. One thread at a
-// time may change the group, and any thread may call the rest.
+// The functions that Engine has, too, follow its contract. One thread at a time may change the group, and any thread
+// may read it.
 class RocksGroup {
  public:
-  RocksGroup(rocksdb::DB& db, Compactor& compactor, GroupId id)
-      : db_(db), compactor_(compactor), group_(id), key_(id) {}
+  RocksGroup(rocksdb::DB& db, Compactor& compactor, GroupId id) : db_(db), compactor_(compactor), group_(id) {}
 
   GroupId id() const { return group_; }
   // Returns the number of keys in kData. If the last load() was interrupted, empties the group first.
   Result<uint64_t> open();
 
-  Result<bool> get(Family family, std::string_view key, PinnedValue& value);
-  Status multi_get(std::span<Lookup* const> lookups, size_t bytes_max);
+  Result<bool> get(Family family, std::string_view key, PinnedValue& value) const;
+  Status multi_get(std::span<Lookup* const> lookups, size_t bytes_max) const;
+  // As get(), without the disk. nullopt: the answer is not in memory.
+  std::optional<bool> get_cached(Family family, std::string_view key, PinnedValue& value) const;
   // kWalk: for a short iteration. It fills the cache, and starts a compaction if it meets many deleted keys.
   enum class Use : uint8_t { kWalk, kCopy };
   std::unique_ptr<Snapshot> snapshot(Use use) const;
@@ -60,7 +61,6 @@ class RocksGroup {
   rocksdb::DB& db_;
   Compactor& compactor_;
   const GroupId group_;
-  RocksKey key_;         // for get() and multi_get()
   uint64_t erased_ = 0;  // keys, one by one, since their last compaction
 };
 

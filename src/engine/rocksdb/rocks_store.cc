@@ -148,6 +148,7 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
   Compactor& compactor() override { return *compactor_; }
   LayerBudget& budget() override { return budget_; }
   RocksWriter& writer() override { return writer_; }
+  RocksReaders& readers() override { return readers_; }
   bool is_read_only() const override { return options_.is_read_only; }
   Status flush_all() override { return flush(); }
   void engine_closed(GroupId group) override {
@@ -178,6 +179,7 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
   std::unique_ptr<rocksdb::DB> db_;
   std::unique_ptr<Compactor> compactor_;  // ends before the database
   RocksWriter writer_;                    // ends before both
+  RocksReaders readers_;                  // likewise
   std::mutex mutex_;                      // guards the members below
   std::condition_variable flush_done_;
   std::set<GroupId> engines_;

@@ -17,6 +17,15 @@ void take_late(std::vector<WaitingRead>& reads, MonoTime now, std::vector<Waitin
 
 }  // namespace
 
+std::vector<WaitingRead> ReadQueue::take_fetched(uint64_t ended) {
+  std::vector<WaitingRead> all;
+  for (; !fetching_.empty() && fetching_.begin()->first <= ended; fetching_.erase(fetching_.begin())) {
+    std::vector<WaitingRead>& reads = fetching_.begin()->second;
+    all.empty() ? all.swap(reads) : void(std::ranges::move(reads, std::back_inserter(all)));
+  }
+  return all;
+}
+
 void ReadQueue::add_new(WaitingRead read) {
   if (read.consistency == api::Consistency::kLease) ++new_by_lease_;
   if (new_.empty()) new_.reserve(last_batch_);
@@ -88,6 +97,7 @@ std::vector<WaitingRead> ReadQueue::take_late_unconfirmed(MonoTime now) {
   std::vector<WaitingRead> late;
   take_late(pending_, now, late);
   for (auto& [ticket, asked] : asked_) take_late(asked.reads, now, late);
+  for (auto& [fetch, reads] : fetching_) take_late(reads, now, late);
   return late;
 }
 
@@ -119,6 +129,7 @@ std::vector<WaitingRead> ReadQueue::take_all() {
   for (auto& [ticket, asked] : std::exchange(asked_, {})) take(asked.reads);
   std::vector<WaitingRead> confirmed = take_confirmed();
   take(confirmed);
+  for (auto& [fetch, reads] : std::exchange(fetching_, {})) take(reads);
   return all;
 }
 
@@ -126,6 +137,7 @@ size_t ReadQueue::count() const {
   size_t count = new_.size() + pending_.size() + watching_.size() + expiring_.size();
   for (const auto& [index, confirmed] : confirmed_) count += confirmed.reads.size() - confirmed.taken;
   for (const auto& [ticket, asked] : asked_) count += asked.reads.size();
+  for (const auto& [fetch, reads] : fetching_) count += reads.size();
   return count;
 }
 

@@ -1,5 +1,6 @@
 // The reads that wait in a replica, from their arrival until they are answered. Each is in one stage at a time:
 //
+//   fetching    waits until its keys, and those of all earlier reads, have come from the disk (read_ahead.h)
 //   new         arrived in this turn, or gathered while others are being confirmed
 //   asked       the core was asked to confirm them; all of them share one ticket
 //   confirmed   served as soon as the state machine has applied the log up to an index
@@ -22,6 +23,11 @@ namespace flux::node {
 
 class ReadQueue {
  public:
+  void add_fetching(uint64_t fetch, WaitingRead read) { fetching_[fetch].push_back(std::move(read)); }
+  bool has_fetching() const { return !fetching_.empty(); }
+  // Takes the reads of the fetches up to this one.
+  std::vector<WaitingRead> take_fetched(uint64_t ended);
+
   void add_new(WaitingRead read);
   bool has_new() const { return !new_.empty(); }
   size_t new_count() const { return new_.size(); }
@@ -53,7 +59,7 @@ class ReadQueue {
   void add_pending(WaitingRead read) { pending_.push_back(std::move(read)); }
   // All pending reads become new ones. Returns whether there were any.
   bool retry_pending();
-  // The reads in stages asked and pending whose deadline has passed.
+  // The reads in stages fetching, asked and pending whose deadline has passed.
   std::vector<WaitingRead> take_late_unconfirmed(MonoTime now);
   // The reads in stage confirmed whose deadline has passed.
   // Reads up to `applied` only wait for their turn, and are never late.
@@ -77,6 +83,7 @@ class ReadQueue {
  private:
   std::vector<WaitingRead> take_new();
 
+  std::map<uint64_t, std::vector<WaitingRead>> fetching_;
   std::vector<WaitingRead> new_;
   size_t new_by_lease_ = 0;  // the reads in new_ that need only a lease
   size_t last_batch_ = 0;    // the next one is likely to be as large

@@ -291,6 +291,9 @@ void Replica::propose(MonoTime now, ProposedEntry asked, SharedBytes entry) {
 
 void Replica::step_inputs() {
   if (!running()) return;
+  if (reads_.has_fetching()) {
+    for (WaitingRead& read : reads_.take_fetched(ahead_.fetch_for_reads())) queue(std::move(read));
+  }
   // The core decides by this time whether the lease is valid, or the fence is closed, so it must not be older than the
   // reads: the process may have been paused since the turn began.
   const bool by_lease = reads_.has_new() && reads_.lease_is_enough();
@@ -406,10 +409,11 @@ void Replica::send_after_persist(wal::Lsn durable) {
 
 void Replica::apply() {
   if (!running() || committed_.empty() || install_) return engine_wait_.reset();
-  if (must_wait_for_engine()) return;
+  const auto end = committed_.begin() + static_cast<ptrdiff_t>(entries_for_engine());
+  if (end == committed_.begin()) return;
   size_t work = 0;
   auto next = committed_.begin();
-  while (next != committed_.end() && work < host_.replica_options().apply_bytes_max) {
+  while (next != end && work < host_.replica_options().apply_bytes_max) {
     if (must_announce_first(*next)) break;
     apply_entry(*next++);
     if (!running()) return;
@@ -432,13 +436,16 @@ void Replica::apply() {
 }
 
 // The loop goes on meanwhile, so the replica keeps its role unless the wait is long.
-bool Replica::must_wait_for_engine() {
+size_t Replica::entries_for_engine() {
   constexpr Micros kLookPause = Millis(2);
-  if (!engine_->is_behind()) return engine_wait_.reset(), false;
+  const size_t entries = engine_->is_behind() ? 0
+                         : ahead_.is_needed() ? ahead_.fetch_for(committed_)
+                                              : committed_.size();
+  if (entries > 0) return engine_wait_.reset(), entries;
   const MonoTime now = host_.loop().now();
   engine_wait_ = {.since = engine_wait_ ? engine_wait_->since : now, .next_look = now + kLookPause};
   core_->set_apply_behind(true);
-  return true;
+  return 0;
 }
 
 // A long entry silences its leader. So the followers must learn of its commit first, and be busy for the same time.

@@ -28,6 +28,7 @@
 #include "node/replica/observer.h"
 #include "node/replica/options.h"
 #include "node/replica/outcomes.h"
+#include "node/replica/read_ahead.h"
 #include "node/replica/read_queue.h"
 #include "node/replica/script_stage.h"
 #include "node/replica/shard_rates.h"
@@ -51,6 +52,7 @@ struct WriteForward {
   std::string_view request;
   api::Origin origin;
   uint64_t lane = 0;
+  api::SharedText script_head = {};  // see WriteWaiter
 };
 
 // The interface of the worker for its replicas.
@@ -300,6 +302,8 @@ class Replica final : public raft::LogReader {
   ExpectedWork estimate_work(api::KeyspaceRef keyspace, std::span<const api::Command> commands);
   // Answers a write that was not accepted.
   void refuse(WriteWaiter waiter, const Status& why);
+  // Encodes a request into the next entry.
+  Status gather(api::WriteRequest request, WriteWaiter& waiter);
   // Gathers, forwards or keeps a write, depending on which node leads.
   void route(WaitingWrite write);
   void forward(WaitingWrite write);
@@ -334,7 +338,7 @@ class Replica final : public raft::LogReader {
   // --- Leadership (replica_leadership.cc)
   // Whether entries have been waiting for this node's disk for a long time.
   bool is_log_stuck(MonoTime now) const;
-  // The same for entries that wait until the engine has saved earlier ones.
+  // The same for entries and reads that wait for the disk of the engine.
   bool is_engine_stuck(MonoTime now) const;
   // One of both, or the node has no space for more of the log.
   bool is_disk_late(MonoTime now) const {
@@ -342,6 +346,8 @@ class Replica final : public raft::LogReader {
   }
 
   // --- Reads (replica_read.cc)
+  // Lets a read that has a slot wait for its confirmation, or for the log.
+  void queue(WaitingRead&& read);
   void on_read_result(raft::ReadResult& result);
   void answer_reads();
   // Lets the cache misses of the next reads overlap, if they are queries of one key each. Returns their number.
@@ -386,7 +392,8 @@ class Replica final : public raft::LogReader {
   void send_elsewhere(WaitingRead read);
 
   void take_updates();
-  bool must_wait_for_engine();
+  // How many of the committed entries the engine can take now.
+  size_t entries_for_engine();
   bool must_announce_first(const Entry& entry);
   void apply_entry(const Entry& entry);
   void apply_membership(const Entry& entry);
@@ -427,6 +434,7 @@ class Replica final : public raft::LogReader {
   WriteQueue writes_;
   WorkEstimate work_{*engine_};
   ReadQueue reads_;
+  ReadAhead ahead_{host_.loop(), *engine_, [this] { host_.wake(*this); }};
   Outcomes outcomes_;
   std::map<uint64_t, api::AdminDone> admin_;  // changes of members and transfers, by ticket
   // The number of the next request. The first one is random, so that this node does not take requests of an earlier run
@@ -445,7 +453,7 @@ class Replica final : public raft::LogReader {
   EntryId told_committed_;  // by the leader's newest answer to a forwarded write
   bool is_moving_clock_ = false;
   MonoTime move_clock_not_before_;  // for an idle feed
-  // Set while committed entries wait because the engine is behind.
+  // Set while committed entries wait because the engine is behind, or fetches their keys.
   struct EngineWait {
     MonoTime since;
     MonoTime next_look;
@@ -476,6 +484,7 @@ class Replica final : public raft::LogReader {
 
   // Memory that is reused from one request to the next.
   std::vector<api::WriteReply> replies_;
+  std::vector<api::Command> commands_;
   kv::ReadOutcome outcome_;
   size_t served_bytes_ = 0;  // values that answer_reads() has handed out in this round
   std::vector<std::string_view> read_keys_;

@@ -30,7 +30,11 @@ bool Replica::is_log_stuck(MonoTime now) const {
   return waits_for_disk() && now - unpersisted_.front().since >= kDiskLate;
 }
 
-bool Replica::is_engine_stuck(MonoTime now) const { return engine_wait_ && now - engine_wait_->since >= kEngineLate; }
+bool Replica::is_engine_stuck(MonoTime now) const {
+  const auto is_late = [now](MonoTime since) { return now - since >= kEngineLate; };
+  const std::optional<MonoTime> reads = ahead_.reads_wait_since();
+  return (engine_wait_ && is_late(engine_wait_->since)) || (reads && is_late(*reads));
+}
 
 bool Replica::is_fit_to_lead(MonoTime now) const {
   const bool disk_is_well = !disk_was_late_ || now - *disk_was_late_ >= kRecovery;
@@ -43,6 +47,7 @@ void Replica::give_way_if_disk_is_late(MonoTime now) {
   disk_was_late_ = now;
   if (!takes_requests(now)) {
     for (WaitingRead& read : reads_.take_confirmed()) send_elsewhere(std::move(read));
+    for (WaitingRead& read : reads_.take_fetched(UINT64_MAX)) send_elsewhere(std::move(read));
   }
   if (!leads() || core_->transfer_target() != kNobody || now < give_way_not_before_) return;
   // If the disks of all nodes are slow, nothing is won by a change. So the others must have shown that they are faster,

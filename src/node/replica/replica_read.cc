@@ -43,6 +43,16 @@ void Replica::submit(WaitingRead read) {
   if (slots_.taken() >= api::kGroupRequestsMax) return refuse(ErrorCode::kOverloaded, "too many requests are waiting");
   if (read.consistency == api::Consistency::kDefault) read.consistency = host_.replica_options().read_consistency;
   read.slot = take_slot();
+  if (ahead_.is_needed() && read.copies() == nullptr && read.feed() == nullptr) {
+    const uint64_t fetch = ahead_.add(read.view(read_keys_));
+    reads_.add_fetching(fetch, std::move(read));
+  } else {
+    queue(std::move(read));
+  }
+  host_.wake(*this);
+}
+
+void Replica::queue(WaitingRead&& read) {
   if (read.copies() != nullptr) {
     watch_copies(std::move(read));
   } else if (const std::optional<Index> index = readable_at(read); !index) {
@@ -53,7 +63,6 @@ void Replica::submit(WaitingRead read) {
   } else {
     reads_.add_confirmed(read.consistency == api::Consistency::kSession ? Index(0) : *index, one_read(std::move(read)));
   }
-  host_.wake(*this);
 }
 
 // Returns from which index on this replica can serve a read without asking anybody; nullopt if it must ask.

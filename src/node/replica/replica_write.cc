@@ -20,6 +20,18 @@ bool is_about_the_group(std::span<const api::Command> commands) {
   });
 }
 
+// The head of a lone script with its declared keys, if the request is far from its limit with that head, too.
+const api::SharedText* separable_head(std::span<const api::Command> commands) {
+  constexpr size_t kKeysMax = 100;
+  constexpr size_t kPartBytesMax = api::kRequestBytesMax / 4;
+  static_assert((kKeysMax + 1) * api::kKeyBytesMax < api::kRequestBytesMax / 3);
+  const auto* const script = commands.empty() ? nullptr : std::get_if<api::Script>(&commands.back());
+  if (script == nullptr || script->head == nullptr || commands.size() > kKeysMax) return nullptr;
+  const auto is_key = [](const api::Command& each) { return std::holds_alternative<api::Compare>(each); };
+  const bool is_small = std::max(script->bytes.size(), (*script->head)->size()) <= kPartBytesMax;
+  return is_small && std::ranges::all_of(commands.first(commands.size() - 1), is_key) ? script->head : nullptr;
+}
+
 }  // namespace
 
 Status Replica::admit(bool erases_only) {
@@ -74,25 +86,29 @@ void Replica::write(const api::WriteRequest& request, api::WriteDone done, const
       .may_reroute = !is_about_the_group(request.commands),
       .order = order};
   begin(waiter);
-  const auto append = [&request](std::string& out) { return api::append_request(out, request); };
   // A group of the newest version can apply every command of a client. route() checks all other requests.
   const bool needs_check = !waiter.may_reroute || state_machine_.cluster_version() < kNewestVersion;
   if (core_->may_propose().ok() && !holds_writes_back() && !writes_.has_pending() && !needs_check) {
     waiter.work = estimate_work(request.keyspace, request.commands);
-    if (request.trace) {  // it is only for the leader, which is here
-      api::WriteRequest plain = request;
-      plain.trace.reset();
-      const Status status =
-          writes_.gather(waiter, [&plain](std::string& out) { return api::append_request(out, plain); });
-      return status.ok() ? host_.wake(*this) : refuse(std::move(waiter), status);
-    }
-    // The leader encodes the request once, straight into the entry.
-    if (Status status = writes_.gather(waiter, append); !status.ok()) return refuse(std::move(waiter), status);
+    if (Status status = gather(request, waiter); !status.ok()) return refuse(std::move(waiter), status);
     return host_.wake(*this);
   }
   WaitingWrite write{.request = {}, .waiter = std::move(waiter)};
-  if (Status status = append(write.request); !status.ok()) return refuse(std::move(write.waiter), status);
+  if (Status status = api::append_request(write.request, request); !status.ok())
+    return refuse(std::move(write.waiter), status);
   route(std::move(write));
+}
+
+// The leader encodes the request once, straight into the entry.
+inline Status Replica::gather(api::WriteRequest request, WriteWaiter& waiter) {
+  request.trace.reset();  // it is only for the leader, which is here
+  if (const api::SharedText* const head = separable_head(request.commands)) {
+    waiter.script_head = *head;
+    commands_.assign(request.commands.begin(), request.commands.end());
+    std::get<api::Script>(commands_.back()).head = nullptr;
+    request.commands = commands_;
+  }
+  return writes_.gather(waiter, [&request](std::string& out) { return api::append_request(out, request); });
 }
 
 void Replica::submit(WaitingWrite write, bool erases_only) {
@@ -115,7 +131,9 @@ void Replica::route(WaitingWrite write) {
   if (core_->may_propose().ok() && !wait) {
     const Status allowed = state_machine_.check_proposal(write.request);
     if (allowed.ok()) {
-      write.waiter.work = estimate_work(state_machine_.proposal().keyspace, state_machine_.proposal().commands);
+      const api::DecodedRequest& proposal = state_machine_.proposal();
+      write.waiter.work = estimate_work(proposal.keyspace, proposal.commands);
+      if (proposal.is_run) write.waiter.work = {};  // its size bounds its work
       const Status gathered = writes_.gather(write.waiter, [&write](std::string& out) {
         out.append(write.request);
         return Status();
@@ -145,7 +163,8 @@ void Replica::forward(WaitingWrite write) {
                        .term = term,
                        .request = kept.request,
                        .origin = {.node = core_->id(), .number = number},
-                       .lane = kept.waiter.order.lane},
+                       .lane = kept.waiter.order.lane,
+                       .script_head = kept.waiter.script_head},
                       [this, alive = alive_, term, number](const Result<std::string_view>& answer) {
                         if (*alive) on_forward_result(term, number, answer);
                       });

@@ -7,6 +7,17 @@
 
 namespace flux::node {
 
+std::string with_script_head(std::string_view request, const api::SharedText& head) {
+  api::DecodedRequest decoded;
+  Status status = api::decode_one_request(request, decoded);
+  FLUX_CHECK(status.ok(), "{}", status.to_string());
+  std::get<api::Script>(decoded.commands.back()).head = &head;
+  std::string whole;
+  status = api::append_request(whole, decoded.view());
+  FLUX_CHECK(status.ok(), "{}", status.to_string());
+  return whole;
+}
+
 api::WriteReply write_reply_of(const Result<std::string_view>& answer) {
   api::WriteReply reply;
   if (!answer.ok()) {
@@ -26,7 +37,7 @@ void answer_later(env::Loop& loop, api::ReadDone done, Status status) {
 }
 
 Result<WaitingRead> WaitingRead::decode(std::string_view bytes, api::ReadDone on_done, MonoTime until) {
-  FLUX_TRY(api::OwnedRead read, api::OwnedRead::decode(bytes));
+  FLUX_TRY(api::OwnedRead read, api::OwnedRead::decode(bytes, Sender::kNode));
   return WaitingRead(std::move(read), std::move(on_done), until);
 }
 

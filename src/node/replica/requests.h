@@ -59,6 +59,7 @@ struct WriteWaiter {
   uint64_t number = 0;
   InLane order;
   ExpectedWork work;
+  api::SharedText script_head = {};  // if set, the last command of the request is a script that lacks this head
 };
 
 // The reply in the answer of another node. If the call has failed, the reply has that error.
@@ -73,6 +74,9 @@ struct WaitingWrite {
   std::string request;  // encoded, api/request_codec.h
   WriteWaiter waiter;
 };
+
+// Returns an encoded request whose script has its head again.
+std::string with_script_head(std::string_view request, const api::SharedText& head);
 
 // A log entry under construction. Requests share it until it has api::kEntryBytesTarget bytes or is proposed, usually
 // at the end of the turn.

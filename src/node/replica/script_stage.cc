@@ -59,7 +59,8 @@ bool for_each_named_key(const api::DecodedRequest& request, absl::FunctionRef<vo
 // Empty for a transaction without scripts.
 std::string text_id_of(const api::DecodedRequest& request) {
   for (const api::Command& command : request.commands) {
-    if (const auto* script = std::get_if<api::Script>(&command)) return std::string(script->bytes.substr(0, 32));
+    const auto* const script = std::get_if<api::Script>(&command);
+    if (script != nullptr) return std::string((script->head != nullptr ? **script->head : script->bytes).substr(0, 32));
   }
   return {};
 }
@@ -67,6 +68,12 @@ std::string text_id_of(const api::DecodedRequest& request) {
 void decode_checked(std::string_view bytes, api::DecodedRequest& request) {
   const Status status = api::decode_one_request(bytes, request);
   FLUX_CHECK(status.ok(), "{}", status.to_string());
+}
+
+// The request points into `bytes` and at `head`.
+void decode_with_head(std::string_view bytes, const api::SharedText& head, api::DecodedRequest& request) {
+  decode_checked(bytes, request);
+  if (head != nullptr) std::get<api::Script>(request.commands.back()).head = &head;
 }
 
 }  // namespace
@@ -135,12 +142,16 @@ ScriptStage::Staged ScriptStage::take_next(Version stamp) {
               .began = host_.loop().precise_now(),
               .speculation = kv::Speculation(state_machine_, stamp, kv::Speculation::View::kLive),
               .finished = std::move(finished_)};
+  batch.asked.reserve(draft.bytes.size());
+  batch.staged.asked.waiters.reserve(draft.waiters.size());
   kv::begin_entry(batch.asked);
   kv::begin_entry(batch.staged.entry);
   kv::stamp_entry(batch.staged.entry, stamp);
   std::vector<WaitingWrite> later;
   bool is_open = true;
+  std::string_view unfetched = std::string_view(draft.bytes).substr(kv::kEntryHeaderBytes);
   for_each_request(draft.bytes, draft.waiters, [&](std::string_view bytes, WriteWaiter waiter) {
+    if (is_open && bytes.data() == unfetched.data() && draft.waiters.size() > 1) prefetch_keys(unfetched);
     const bool is_taken = is_open && stage(batch, bytes, waiter);
     if (!is_taken) later.push_back({.request = std::string(bytes), .waiter = std::move(waiter)});
     is_open = is_taken && !batch.is_full(host_.loop().precise_now());
@@ -153,10 +164,23 @@ ScriptStage::Staged ScriptStage::take_next(Version stamp) {
   return std::move(batch.staged);
 }
 
+void ScriptStage::prefetch_keys(std::string_view& requests) {
+  std::array<std::string_view, kv::StateMachine::kWindow> keys;
+  size_t count = 0;
+  for (size_t seen = 0; seen < keys.size() && !requests.empty(); ++seen) {
+    const Status status = api::take_request(requests, request_);
+    FLUX_CHECK(status.ok(), "{}", status.to_string());
+    const auto* const declared = request_.commands.empty() ? nullptr : std::get_if<api::Compare>(&request_.commands[0]);
+    if (declared != nullptr) keys[count++] = declared->key;
+  }
+  state_machine_.prefetch(request_.keyspace, std::span(keys).first(count));  // a wrong keyspace only spoils the hint
+}
+
 bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
   const bool is_looked_at = api::has_scripts(bytes) || waiter.work.is_staged;
   if (running_ == nullptr && !is_looked_at) return batch.add_unchanged(bytes, waiter);
-  decode_checked(bytes, request_);
+  head_ = waiter.script_head;
+  decode_with_head(bytes, head_, request_);
   const bool kills = request_.commands.size() == 1 && std::holds_alternative<api::KillScript>(request_.commands[0]);
   const bool is_behind = !kills && latched_lanes_.contains(waiter.order.lane);
   if (running_ != nullptr && (is_behind || is_latched(request_))) return keep_latched(bytes, waiter);
@@ -235,11 +259,12 @@ bool ScriptStage::run_on_thread(Batch& batch, std::string_view bytes, WriteWaite
                          .steps = options.script_steps_max,
                          .is_out_of_memory = host_.admission().over_memory(),
                          .is_killed = &running_->is_killed};
-  auto work = [script = running_, run = limits, copy = std::string(bytes), make_engine = host_.scripting().make_engine,
+  auto work = [script = running_, run = limits, copy = std::string(bytes), head = head_,
+               make_engine = host_.scripting().make_engine,
                speculation = std::make_unique<kv::Speculation>(state_machine_, batch.stamp,
                                                                kv::Speculation::View::kSnapshot)]() mutable {
     api::DecodedRequest request;
-    decode_checked(copy, request);
+    decode_with_head(copy, head, request);
     script->evaluation = run.evaluate(*speculation, request, *make_engine());
     speculation.reset();
   };

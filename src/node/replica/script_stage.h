@@ -60,6 +60,8 @@ class ScriptStage {
  private:
   struct Batch;
   struct SlowScript;
+  // Takes some requests from the front, and lets the cache misses of their first declared keys overlap.
+  void prefetch_keys(std::string_view& requests);
   // These return false if the request, and all after it, must wait for a later entry. Otherwise they take the waiter.
   bool stage(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
   bool try_out(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
@@ -84,6 +86,7 @@ class ScriptStage {
   bool latches_all_ = false;               // a range is to be deleted, or the script lists keys
   std::multiset<std::string> slow_texts_;  // of the scripts that wait for the thread
   api::DecodedRequest request_;            // the one that is being staged
+  api::SharedText head_;                   // of its script
 };
 
 }  // namespace flux::node

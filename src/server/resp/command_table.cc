@@ -1,6 +1,7 @@
 // The table of all commands.
 #include <algorithm>
 #include <array>
+#include <bit>
 
 #include "base/text.h"
 #include "server/resp/command.h"
@@ -167,21 +168,41 @@ constexpr std::array kCommandTable = std::to_array<Command>({
 static_assert(std::is_sorted(kCommandTable.begin(), kCommandTable.end(),
                              [](const Command& a, const Command& b) { return a.name < b.name; }));
 
+constexpr size_t kLongestName = 32;
+constexpr size_t kPlaceCount = std::bit_ceil(4 * kCommandTable.size());
+
+// The same for each letter case.
+constexpr size_t home_of(std::string_view name) {
+  size_t hash = 0;
+  for (const char c : name) hash = hash * 31 + (static_cast<uint8_t>(c) | 0x20);
+  return hash % kPlaceCount;
+}
+
+// A hash table with linear probing. It has the place of each command in kCommandTable, plus one.
+constexpr auto kPlaces = [] {
+  std::array<uint16_t, kPlaceCount> places{};
+  for (size_t i = 0; i < kCommandTable.size(); ++i) {
+    size_t at = home_of(kCommandTable[i].name);
+    while (places[at] != 0) at = (at + 1) % places.size();
+    places[at] = static_cast<uint16_t>(i + 1);
+  }
+  return places;
+}();
+
 }  // namespace
 
 std::span<const Command> command_table() { return kCommandTable; }
 
 const Command* find_command(std::string_view name) {
-  constexpr size_t kLongest = 32;
-  if (name.size() > kLongest) return nullptr;
-  char buffer[kLongest];
-  for (size_t i = 0; i < name.size(); ++i) {
-    buffer[i] = name[i] >= 'A' && name[i] <= 'Z' ? static_cast<char>(name[i] - 'A' + 'a') : name[i];
+  if (name.size() > kLongestName) return nullptr;
+  for (size_t at = home_of(name); kPlaces[at] != 0; at = (at + 1) % kPlaces.size()) {
+    const Command& command = kCommandTable[kPlaces[at] - 1];
+    const auto same = [](char given, char known) {
+      return given == known || (known >= 'a' && given == known - 'a' + 'A');
+    };
+    if (std::ranges::equal(name, command.name, same)) return &command;
   }
-  const std::string_view wanted(buffer, name.size());
-  const auto it = std::lower_bound(kCommandTable.begin(), kCommandTable.end(), wanted,
-                                   [](const Command& command, std::string_view key) { return command.name < key; });
-  return it != kCommandTable.end() && it->name == wanted ? &*it : nullptr;
+  return nullptr;
 }
 
 acl::CommandId rule_name(const Command& command, Arguments arguments) {

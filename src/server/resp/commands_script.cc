@@ -102,15 +102,16 @@ void script_kill(Session& session, Arguments) {
   });
 }
 
+constexpr size_t kCallBytesUsual = 127;
+
 // A script runs at the leader, but PUBLISH counts the subscribers at its client's node. So these travel with it.
 constexpr size_t kAudiencesBytesMax = 64_KiB;
 
-bool may_publish(std::string_view text, Arguments arguments) {
+bool may_publish(const ScriptText& script, Arguments arguments) {
   const auto is_command = [](std::string_view word) {
     return equals_ignoring_case(word, "publish") || equals_ignoring_case(word, "spublish");
   };
-  return text.find("ublish") != std::string_view::npos || text.find("UBLISH") != std::string_view::npos ||
-         std::ranges::any_of(arguments, is_command);
+  return script.names_publish || std::ranges::any_of(arguments, is_command);
 }
 
 constexpr Subcommand kScriptSubcommands[] = {
@@ -138,7 +139,9 @@ void flush_scripts(SessionContext& context, ScriptCache::Done done) {
 ScriptPtr resolve_script(Session& session, const Command& command, Arguments arguments) {
   SessionContext& context = session.context();
   if (command.handler == cmd_evalsha) {
-    return arguments[1].size() == kShaDigits ? context.scripts->find(lower(arguments[1])) : nullptr;
+    if (arguments[1].size() != kShaDigits) return nullptr;
+    ScriptPtr as_typed = context.scripts->find(arguments[1]);
+    return as_typed != nullptr ? std::move(as_typed) : context.scripts->find(lower(arguments[1]));
   }
   // A later EVALSHA of the same transaction must find the script.
   const bool loads =
@@ -146,9 +149,9 @@ ScriptPtr resolve_script(Session& session, const Command& command, Arguments arg
   if (!loads && !command.runs_script) return nullptr;
   const std::string_view text = arguments[loads ? 2 : 1];
   if (text.size() > kScriptBytesMax) return nullptr;
-  std::string sha = lua::sha1_hex(text);
+  const std::string sha = lua::sha1_hex(text);
   if (ScriptPtr known = context.scripts->find(sha)) return known;
-  const ScriptPtr script = context.scripts->remember(std::move(sha), text);
+  const ScriptPtr script = context.scripts->remember(sha, text);
   if (!loads) context.scripts->store(context.catalog, script, kEvaluatedScriptsBytesMax, [](const Status&) {});
   return script;
 }
@@ -165,15 +168,14 @@ ScriptPlan::ScriptPlan(Session& session, const Command& command, Arguments argum
     return;
   }
   const Arguments others = arguments.subspan(3 + keys->size());
-  bytes = write_fields(ScriptRequest{.sha = script->sha,
-                                     .text = script->text,
-                                     .keyspace = keyspace,
-                                     .keys = {keys->begin(), keys->end()},
-                                     .arguments = {others.begin(), others.end()},
-                                     .is_resp3 = session.protocol() == 3,
-                                     .is_read_only = command.name.ends_with("_ro"),
-                                     .may_publish = true});
-  if (may_publish(script->text, others) && session.context().admin.cluster_version() >= kVersion2) {
+  bytes.reserve(kCallBytesUsual);
+  append_fields(bytes, ScriptCall{.keyspace = keyspace,
+                                  .keys = {keys->begin(), keys->end()},
+                                  .arguments = {others.begin(), others.end()},
+                                  .is_resp3 = session.protocol() == 3,
+                                  .is_read_only = command.name.ends_with("_ro"),
+                                  .may_publish = true});
+  if (may_publish(*script, others) && session.has_version_2()) {
     const std::vector<Audience> audiences =
         session.context().pubsub.audiences(arguments.subspan(3), kAudiencesBytesMax);
     if (!audiences.empty()) append_fields(bytes, audiences);
@@ -182,8 +184,10 @@ ScriptPlan::ScriptPlan(Session& session, const Command& command, Arguments argum
   for (const std::string_view key : *keys) {
     commands.push_back(api::declared(key));
   }
-  commands.push_back(api::Script{
-      .key = keys->empty() ? other_key : keys->front(), .user = session.principal().name(), .bytes = bytes});
+  commands.push_back(api::Script{.key = keys->empty() ? other_key : keys->front(),
+                                 .user = session.principal().name(),
+                                 .bytes = bytes,
+                                 .head = &script->head});
 }
 
 std::string_view finish_script(Session& session, const api::CommandResult& result) {
@@ -195,15 +199,16 @@ std::string_view finish_script(Session& session, const api::CommandResult& resul
 
 // EVAL script numkeys [key ...] [arg ...]
 void cmd_eval(Session& session, Arguments arguments) {
-  const ScriptPtr script = resolve_script(session, session.command(), arguments);
+  ScriptPtr script = session.take_found_script();
+  if (script == nullptr) script = resolve_script(session, session.command(), arguments);
   const ScriptPlan plan(session, session.command(), arguments, script.get(), session.keyspace_name(), "");
   if (!plan.error.empty()) return session.reply_error(plan.error);
   const auto keys = static_cast<uint32_t>(plan.commands.size() - 1);
   const bool pauses = plan.must_pause_requests();
   if (pauses) session.pause_requests();
   session.send_program(
-      {.commands = plan.commands, .keyspace = session.keyspace(), .branches = {.compares = keys}}, plan.bytes.size(),
-      [&session, pauses](uint64_t slot, const api::WriteReply& done) {
+      {.commands = plan.commands, .keyspace = session.keyspace(), .branches = {.compares = keys}},
+      plan.bytes.size() + script->text.size(), [&session, pauses](uint64_t slot, const api::WriteReply& done) {
         const std::string_view resp = done.status.ok() ? finish_script(session, done.results.back()) : "";
         if (pauses) session.resume_requests();
         session.complete(slot,

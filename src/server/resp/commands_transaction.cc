@@ -51,7 +51,7 @@ bool lists_keys(const Command& command) {
 // Runs the command that its arguments spell.
 const ScriptText& calling_script() {
   constexpr std::string_view kText = "return redis.pcall(unpack(ARGV))";
-  static const ScriptText kScript{.sha = lua::sha1_hex(kText), .text = std::string(kText)};
+  static const ScriptText kScript(lua::sha1_hex(kText), kText);
   return kScript;
 }
 

@@ -21,7 +21,7 @@ enum class Length : uint8_t { kOk, kIncomplete, kBad };
 
 // Reads the number after the type byte at data[at], and the end of the line. '-' is the only sign allowed; leading
 // zeros and spaces are errors.
-Length read_length(std::string_view data, size_t& at, int64_t& value) {
+[[gnu::noinline]] Length read_any_length(std::string_view data, size_t& at, int64_t& value) {
   const size_t end = data.find('\n', at);
   if (end == std::string_view::npos) return data.size() - at > kLengthLineMax ? Length::kBad : Length::kIncomplete;
   if (end - at > kLengthLineMax || end < at + 2 || data[end - 1] != '\r') return Length::kBad;
@@ -31,6 +31,20 @@ Length read_length(std::string_view data, size_t& at, int64_t& value) {
   const std::string_view unsigned_digits = digits.starts_with('-') ? digits.substr(1) : digits;
   if (unsigned_digits.size() > 1 && unsigned_digits.front() == '0') return Length::kBad;
   at = end + 1;
+  return Length::kOk;
+}
+
+// The same, and faster for lengths from 1 to 9,999.
+Length read_length(std::string_view data, size_t& at, int64_t& value) {
+  constexpr size_t kDigitsMax = 4;
+  if (data.size() - at < kDigitsMax + 3 || data[at + 1] == '0') return read_any_length(data, at, value);
+  size_t end = at + 1;
+  int64_t number = 0;
+  for (; end <= at + kDigitsMax && data[end] >= '0' && data[end] <= '9'; ++end)
+    number = number * 10 + (data[end] - '0');
+  if (number == 0 || data[end] != '\r' || data[end + 1] != '\n') return read_any_length(data, at, value);
+  value = number;
+  at = end + 2;
   return Length::kOk;
 }
 
@@ -139,7 +153,7 @@ Parsed Parser::parse_array(std::string_view data, size_t& consumed) {
     pieces_.push_back({.at = at, .size = bytes});
     at_ = at + bytes + 2;
   }
-  for (const Piece& piece : pieces_) arguments_.push_back(data.substr(piece.at, piece.size));
+  for (const Piece& piece : pieces_) arguments_.emplace_back(data.data() + piece.at, piece.size);
   consumed = std::exchange(at_, 0);
   return Parsed::kRequest;
 }

@@ -2,25 +2,29 @@
 
 #include <fmt/format.h>
 
+#include <array>
+#include <charconv>
+
 #include "api/errors.h"
 
 namespace flux::server::resp {
 namespace {
 
-void append_number(std::string& out, int64_t value) {
-  const fmt::format_int text(value);
-  out.append(text.data(), text.size());
+// One append costs less than three.
+void append_number_line(std::string& out, char type, int64_t value) {
+  std::array<char, 24> line;
+  line[0] = type;
+  char* const end = std::to_chars(line.data() + 1, line.data() + line.size() - 2, value).ptr;
+  end[0] = '\r';
+  end[1] = '\n';
+  out.append(line.data(), static_cast<size_t>(end + 2 - line.data()));
 }
 
 }  // namespace
 
 void Reply::error(const Status& status) { error(api::resp_error(status)); }
 
-void Reply::integer(int64_t value) {
-  out_ += ':';
-  append_number(out_, value);
-  out_.append("\r\n");
-}
+void Reply::integer(int64_t value) { append_number_line(out_, ':', value); }
 
 void Reply::real(double value) {
   const std::string text = fmt::format("{:.17g}", value);
@@ -41,11 +45,7 @@ void Reply::verbatim(std::string_view text) {
   out_.append("\r\n");
 }
 
-void Reply::header(char type, size_t size) {
-  out_ += type;
-  append_number(out_, static_cast<int64_t>(size));
-  out_.append("\r\n");
-}
+void Reply::header(char type, size_t size) { append_number_line(out_, type, static_cast<int64_t>(size)); }
 
 void Reply::line(char type, std::string_view text) {
   out_ += type;

@@ -15,7 +15,7 @@ class Runs : public SessionTest {
   void answer(size_t i, const std::vector<std::string>& values) {
     std::vector<api::Item> items;
     for (const std::string& value : values) items.push_back({.found = !value.empty(), .value = value});
-    const api::Position position{.group = *kv.group_of({}, kv.all_keys.at(i).front())};
+    const api::Position position{.group = *kv.group_for_run({}, kv.all_keys.at(i).front())};
     std::exchange(kv.reads.at(i), nullptr)({.status = {}, .items = items, .position = position});
   }
   void fail(size_t i, ErrorCode code, std::span<const api::Position> parts = {}) {

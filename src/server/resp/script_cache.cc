@@ -7,6 +7,7 @@
 #include "api/keyspace.h"
 #include "api/limits.h"
 #include "api/system_keys.h"
+#include "base/codec.h"
 #include "base/text.h"
 
 namespace flux::server::resp {
@@ -53,6 +54,17 @@ void evict_scripts(api::KvService& catalog, const std::string& from, ScriptCache
 
 }  // namespace
 
+ScriptText::ScriptText(std::string_view digest, std::string_view source) {
+  std::string bytes;
+  Encoder(bytes).bytes(digest);
+  Encoder(bytes).bytes(source);
+  head = std::make_shared<const std::string>(std::move(bytes));
+  Decoder decoder(*head);
+  sha = decoder.bytes();
+  text = decoder.bytes();
+  names_publish = text.find("ublish") != std::string_view::npos || text.find("UBLISH") != std::string_view::npos;
+}
+
 size_t ScriptCache::capacity() const {
   const uint64_t memory = memory_bytes_max_ ? memory_bytes_max_() : 0;
   if (memory == 0) return kLoadedScriptsBytesMax;
@@ -65,8 +77,8 @@ ScriptPtr ScriptCache::find(std::string_view sha) const {
   return found != by_sha_.end() ? found->second : nullptr;
 }
 
-ScriptPtr ScriptCache::remember(std::string sha, std::string_view text) {
-  const ScriptPtr script = std::make_shared<ScriptText>(ScriptText{.sha = std::move(sha), .text = std::string(text)});
+ScriptPtr ScriptCache::remember(std::string_view sha, std::string_view text) {
+  const ScriptPtr script = std::make_shared<ScriptText>(sha, text);
   const std::lock_guard lock(mutex_);
   if (!by_sha_.emplace(script->sha, script).second) return script;
   by_age_.push_back(script);

@@ -4,12 +4,12 @@
 // Thread-safe. Callbacks run on the loop of `catalog`; if that is null, as in a gateway, inside the call.
 #pragma once
 
+#include <absl/container/flat_hash_map.h>
 #include <absl/functional/any_invocable.h>
 
 #include <atomic>
 #include <deque>
 #include <functional>
-#include <map>
 #include <memory>
 #include <mutex>
 #include <string>
@@ -29,8 +29,12 @@ inline constexpr size_t kEvaluatedScriptsBytesMax = 4_MiB;
 inline constexpr std::string_view kScriptsFlushed = "\x02";
 
 struct ScriptText {
-  std::string sha;  // lower case
-  std::string text;
+  ScriptText(std::string_view digest, std::string_view source);
+
+  api::SharedText head;  // the first fields of a ScriptRequest; the views point into it
+  std::string_view sha;  // lower case
+  std::string_view text;
+  bool names_publish = false;
 };
 using ScriptPtr = std::shared_ptr<const ScriptText>;
 
@@ -46,7 +50,7 @@ class ScriptCache {
   // Null if the script is not in memory.
   ScriptPtr find(std::string_view sha) const;
   // The oldest scripts leave the memory if there are too many.
-  ScriptPtr remember(std::string sha, std::string_view text);
+  ScriptPtr remember(std::string_view sha, std::string_view text);
   void forget_all();
   // The number of scripts in memory.
   size_t size() const;
@@ -65,10 +69,10 @@ class ScriptCache {
 
   const std::function<uint64_t()> memory_bytes_max_;
   mutable std::mutex mutex_;
-  std::map<std::string_view, ScriptPtr> by_sha_;  // guarded by mutex_
-  std::deque<ScriptPtr> by_age_;                  // guarded by mutex_
-  size_t bytes_ = 0;                              // guarded by mutex_
-  std::atomic<size_t> storing_bytes_ = 0;         // of calls of store() that are under way
+  absl::flat_hash_map<std::string_view, ScriptPtr> by_sha_;  // guarded by mutex_
+  std::deque<ScriptPtr> by_age_;                             // guarded by mutex_
+  size_t bytes_ = 0;                                         // guarded by mutex_
+  std::atomic<size_t> storing_bytes_ = 0;                    // of calls of store() that are under way
 };
 
 // The effects of SCRIPT LOAD and SCRIPT FLUSH at a node. Call them on the loop of `context`.

@@ -35,15 +35,19 @@ std::string_view denial_in_script(acl::Verdict verdict) {
   return "can't access at least one of the keys mentioned in the command arguments";
 }
 
-struct AskedScript : ScriptRequest {
+struct AskedScript : ScriptCall {
+  std::string_view sha;
+  std::string_view text;
   std::vector<Audience> audiences;
 };
 
-Result<AskedScript> read_script(std::string_view bytes) {
-  Decoder decoder(bytes);
+Result<AskedScript> read_script(const api::Script& encoded) {
+  Decoder decoder(encoded.head != nullptr ? std::string_view(**encoded.head) : encoded.bytes);
   FieldReader reader(decoder);
   AskedScript script;
-  reader(static_cast<ScriptRequest&>(script));
+  reader(script.sha, script.text);
+  if (encoded.head != nullptr && decoder.done()) decoder = Decoder(encoded.bytes);
+  reader(static_cast<ScriptCall&>(script));
   if (decoder.remaining() != 0) reader(script.audiences);
   FLUX_RETURN_IF_ERROR(decoder.finish("a script"));
   if (std::ranges::any_of(script.audiences, [](const Audience& each) {
@@ -277,7 +281,7 @@ class LuaEngine final : public api::ScriptEngine {
   explicit LuaEngine(access::Access* access) : access_(access) {}
 
   Status run(const api::Script& script, api::ScriptStore& store, api::CommandResult& result) override {
-    const Result<AskedScript> request = read_script(script.bytes);
+    const Result<AskedScript> request = read_script(script);
     if (!request.ok() || request->text.size() > kScriptBytesMax) return invalid_argument("the script is malformed");
     const access::AccountPtr account =
         access_ != nullptr ? access_->table()->find(script.user) : access::open_account();

@@ -12,10 +12,8 @@
 
 namespace flux::server::resp {
 
-// The bytes of an api::Script. From cluster version 2 on, a vector of Audience may follow: what PUBLISH counts.
-struct ScriptRequest {
-  std::string_view sha;
-  std::string_view text;
+// One call of a script.
+struct ScriptCall {
   std::string_view keyspace;  // its name
   std::vector<std::string_view> keys;
   std::vector<std::string_view> arguments;
@@ -23,9 +21,16 @@ struct ScriptRequest {
   bool is_read_only = false;
   bool may_publish = false;  // false only from the gateways of cluster version 1
   static void fields(auto& self, auto& io) {
-    io(self.sha, self.text, self.keyspace, self.keys, self.arguments,
-       flags(self.is_resp3, self.is_read_only, self.may_publish));
+    io(self.keyspace, self.keys, self.arguments, flags(self.is_resp3, self.is_read_only, self.may_publish));
   }
+};
+
+// The bytes of an api::Script. From cluster version 2 on, a vector of Audience may follow: what PUBLISH counts.
+struct ScriptRequest {
+  std::string_view sha;
+  std::string_view text;
+  ScriptCall call = {};
+  static void fields(auto& self, auto& io) { io(self.sha, self.text, self.call); }
 };
 
 // The value of its result.

@@ -24,6 +24,8 @@ constexpr size_t kWriteBytesMax = 8_MiB;
 // A command that writes a whole value again counts as this large. So all that are under way end in time, even if their
 // values are as large as they can be.
 constexpr size_t kUnknownWorkBytes = 32_KiB;
+// A run copies its requests, which pays only for small ones.
+constexpr size_t kRunRequestBytesMax = 4_KiB;
 // Requests of a client that writes before it reads. Beyond this, and beyond the node's budget, the connection is not
 // read from; it is closed unless the client begins to read in time.
 constexpr size_t kBacklogBytesMax = 256_MiB;
@@ -211,13 +213,17 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
     in_log_ = way == RequestOrder::Way::kInLog;
     consumed += size;
     request_bytes_ = size;
-    may_join_run_ = touch_.effect == Effect::kReadValue && !in_log_ && (consumed < data.size() || !runs_.empty());
+    const bool is_in_pipeline = consumed < data.size() || !runs_.empty() || has_write_runs_;
+    may_join_run_ = is_in_pipeline && touch_.effect != Effect::kNone && !in_log_ && size <= kRunRequestBytesMax &&
+                    command_->handler.of_call != nullptr;
     if (!may_join_run_ && !runs_.empty()) send_runs();
     dispatch(parser_.arguments());
     arguments_ = {};
     may_join_run_ = false;
   }
+  found_script_.reset();
   if (!runs_.empty()) send_runs();
+  if (std::exchange(has_write_runs_, false)) context_.kv.send_runs();
   if (closing_ || closed_) consumed = data.size();
   if (consumed == data.size()) order_.end_of_input();
   input_bytes_ = data.size() - consumed;
@@ -253,7 +259,7 @@ bool Session::admit(Arguments arguments) {
     refuse_arity();
     return false;
   }
-  info_.last_command = command_->name;
+  if (info_.last_command != command_->name) info_.last_command = command_->name;
   if (command_->has_subcommands() && arguments.size() > 1 && arguments[1].size() <= kSubcommandBytesMax) {
     const std::string sub = lower(arguments[1]);
     const bool plain = std::all_of(sub.begin(), sub.end(), [](char c) { return (c >= 'a' && c <= 'z') || c == '-'; });
@@ -400,11 +406,14 @@ void Session::write(std::span<const api::Command> commands, WriteFormatter forma
   Slot& slot = slots_.back();
   slot.write_format = format;
   slot.extra = extra;
+  const bool may_join_run = may_join_run_ && &kv() == &context_.kv;
+  has_write_runs_ = has_write_runs_ || may_join_run;
   kv().write({.commands = commands,
               .keyspace = keyspace_,
               .all_or_nothing = all_or_nothing,
               .lane = lane(),
-              .durability = durability_},
+              .durability = durability_,
+              .may_join_run = may_join_run},
              [self = SessionPtr(this), number](const api::WriteReply& answer) {
                const Slot& at = self->slots_[number - self->first_slot_];
                const WriteFormatter formatter = at.write_format;
@@ -426,16 +435,17 @@ void Session::read(api::ReadRequest request, ReadFormatter format, int64_t extra
   read_level_.set_in(request);
   // A value that is older than its watched version would pass the guard.
   if (transaction_ != nullptr) request.consistency = api::Consistency::kLinearizable;
+  const std::optional<GroupId> group = may_join_run_ ? group_for_run(request) : std::nullopt;
   std::string bytes;
-  if (const Status status = api::OwnedRead::encode(request, bytes); !status.ok()) {
+  if (const Status status = group ? Status() : api::OwnedRead::encode(request, bytes); !status.ok()) {
     return reply([&](Reply& reply) { reply.error(status); });
   }
   const uint64_t number = open_slot();
   Slot& slot = slots_.back();
   slot.read_format = format;
   slot.extra = extra;
+  if (group) return join_run(*group, number, request);
   slot.bytes = std::move(bytes);
-  if (may_join_run_ && join_run(number, request)) return;
   if (may_join_run_) send_runs();  // a later read must not show an older value
   in_log_ ? read_in_log(number, std::get<api::GetRequest>(request.what)) : send_read(number, request);
 }
@@ -454,19 +464,20 @@ void Session::send_read(uint64_t number, api::ReadRequest& request) {
   add_positions(number, request);
   slots_[number - first_slot_].sent = ++sends_;
   kv().read(request, [self = SessionPtr(this), number](const api::ReadReply& answer) {
-    self->on_read_answered(number, answer, !self->open_runs_.empty() && self->has_passed_run(number, answer));
+    const bool is_unusable = !self->open_runs_.empty() && self->has_passed_run(number, answer);
+    if (!self->answer_read(number, answer, is_unusable)) self->postpone(number);
   });
 }
 
-void Session::on_read_answered(uint64_t number, const api::ReadReply& answer, bool is_unusable) {
+bool Session::answer_read(uint64_t number, const api::ReadReply& answer, bool is_unusable) {
   Slot& at = slots_[number - first_slot_];
   if (std::exchange(at.repeated, false)) --repeated_;
-  if ((is_unusable || is_overtaken(number)) && !closed_) return postpone(number);
+  if ((is_unusable || is_overtaken(number)) && !closed_) return false;
   if (!has_room(number)) {
     size_t bytes = 1;
     for (const api::Item& item : answer.items) bytes += item.value.size();
     repeated_max_ = std::clamp<size_t>(kUnsentBytesMax / bytes, 1, kRepeatedMax);
-    return postpone(number);
+    return false;
   }
   const ReadFormatter formatter = at.read_format;
   const int64_t given = at.extra;
@@ -481,6 +492,7 @@ void Session::on_read_answered(uint64_t number, const api::ReadReply& answer, bo
     if (!answer.status.ok()) return reply.error(answer.status);
     formatter(reply, answer, given);
   });
+  return true;
 }
 
 void Session::report(const Slot& slot, ErrorCode outcome, const api::Stages& stages) const {
@@ -632,7 +644,7 @@ void Session::finish(uint64_t number) {
   write_bytes_ -= slot.write_bytes;
   while (!slots_.empty() && slots_.front().done) {
     queued_bytes_ -= slots_.front().bytes.size();
-    if (!closed_) stream_->outbox().append(slots_.front().bytes);
+    if (!closed_ && !slots_.front().bytes.empty()) stream_->outbox().append(slots_.front().bytes);
     if (!pushes_.empty() && pushes_.begin()->first == first_slot_) {
       const std::string pushed = std::move(pushes_.extract(pushes_.begin()).mapped());
       queued_bytes_ -= pushed.size();
@@ -726,9 +738,11 @@ void Session::run_queued(const Command& queued, Arguments arguments) {
 }
 
 bool Session::must_fetch_script(Arguments arguments) {
+  found_script_.reset();
   if (std::exchange(has_fetched_script_, false) || command_->handler != cmd_evalsha) return false;
   if (loaded_scripts() == nullptr || is_stranger_ || !command_->takes(arguments)) return false;
-  if (arguments[1].size() != kShaDigits || resolve_script(*this, *command_, arguments) != nullptr) return false;
+  found_script_ = resolve_script(*this, *command_, arguments);
+  if (arguments[1].size() != kShaDigits || found_script_ != nullptr) return false;
   pause_requests();
   context_.scripts->fetch(loaded_scripts(), lower(arguments[1]), [self = SessionPtr(this)](const Status&) {
     self->has_fetched_script_ = true;

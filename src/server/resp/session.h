@@ -207,6 +207,7 @@ class Session final : public env::StreamHandler,
   const api::SlotOwners* owners() const {
     return forwards_ || !keyspace_.is_default() ? nullptr : context_.owners;  // clients route only in that keyspace
   }
+  bool has_version_2() { return has_version_2_ = has_version_2_ || context_.admin.cluster_version() >= kVersion2; }
   access::Principal& principal() { return principal_; }
   // The client, for the records of what was refused or changed.
   access::Client client() const;
@@ -266,6 +267,8 @@ class Session final : public env::StreamHandler,
   void resume_requests() { --pauses_; }
 
   // --- For transactions and scripts ---------------------------------------------------------------------------------
+  // The script of the current EVALSHA; null if it was not looked for, or not found.
+  ScriptPtr take_found_script() { return std::move(found_script_); }
   // Begins one if there is none.
   Transaction& transaction();
   bool is_queuing() const { return transaction_ != nullptr && transaction_->is_queuing; }
@@ -383,14 +386,18 @@ class Session final : public env::StreamHandler,
   // Sends a read, whose answer fills a slot. If its reply finds no room, the read is postponed.
   void send_read(uint64_t slot, api::ReadRequest& request);
   void add_positions(uint64_t slot, api::ReadRequest& request) const;
-  // `is_unusable`: the read must be sent again.
-  void on_read_answered(uint64_t slot, const api::ReadReply& answer, bool is_unusable);
-  // Keeps a read until send_runs(), if it is fit for a run. Returns whether it is.
-  bool join_run(uint64_t slot, const api::ReadRequest& request);
+  // Returns false if the read must be sent again instead, which it must if the answer `is_unusable`.
+  bool answer_read(uint64_t slot, const api::ReadReply& answer, bool is_unusable);
+  // nullopt: the read is not fit for a run.
+  std::optional<GroupId> group_for_run(const api::ReadRequest& request);
+  // Keeps a read until send_runs().
+  void join_run(GroupId group, uint64_t slot, const api::ReadRequest& request);
+  // Stores a read of a run in its slot, so that it can be sent again.
+  void keep_read(uint64_t slot, const api::ReadRequest& small);
   void send_runs();
   // Whether an earlier run is still open in a group that has answered this read.
   bool has_passed_run(uint64_t slot, const api::ReadReply& answer) const;
-  void on_run_answered(std::span<const uint64_t> slots, const api::ReadReply& answer);
+  void on_run_answered(const ReadRun& run, const api::ReadReply& answer);
   // Whether the replies that the client has yet to read leave room for this one.
   bool has_room(uint64_t slot) const;
   // Whether the client has so much to read that its next requests must wait.
@@ -431,18 +438,19 @@ class Session final : public env::StreamHandler,
   LastRead last_read_;
   std::function<void()> on_closed_;
 
-  const Command* command_ = nullptr;              // the current command
-  Arguments arguments_;                           // its arguments
-  Touch touch_;                                   // what it does
-  bool in_log_ = false;                           // whether it is a read that runs in the log
-  bool may_join_run_ = false;                     // whether it is a read of a pipeline outside the log
-  size_t request_bytes_ = 0;                      // its size
-  std::deque<Slot> slots_;                        // requests whose replies have not been sent yet
-  uint64_t first_slot_ = 0;                       // the number of slots_.front()
-  std::map<uint64_t, std::string> pushes_;        // by the slot whose reply they follow
-  size_t queued_bytes_ = 0;                       // replies and pushes that wait for earlier replies
-  size_t input_bytes_ = 0;                        // input that was not consumed yet
-  std::vector<ReadRun> runs_;                     // not sent yet; empty outside take_requests()
+  const Command* command_ = nullptr;        // the current command
+  Arguments arguments_;                     // its arguments
+  Touch touch_;                             // what it does
+  bool in_log_ = false;                     // whether it is a read that runs in the log
+  bool may_join_run_ = false;               // whether it is a small read or write of a pipeline, and no read in the log
+  bool has_write_runs_ = false;             // the service keeps some; false outside take_requests()
+  size_t request_bytes_ = 0;                // its size
+  std::deque<Slot> slots_;                  // requests whose replies have not been sent yet
+  uint64_t first_slot_ = 0;                 // the number of slots_.front()
+  std::map<uint64_t, std::string> pushes_;  // by the slot whose reply they follow
+  size_t queued_bytes_ = 0;                 // replies and pushes that wait for earlier replies
+  size_t input_bytes_ = 0;                  // input that was not consumed yet
+  std::vector<std::unique_ptr<ReadRun>> runs_;    // not sent yet; empty outside take_requests()
   absl::btree_map<uint64_t, GroupId> open_runs_;  // sent and not answered, by their first slot
   Backlog backlog_;
   ByteShare waiting_bytes_;       // the part of this connection in SessionContext::waiting_bytes
@@ -460,6 +468,8 @@ class Session final : public env::StreamHandler,
   size_t write_bytes_ = 0;                    // the size of the writes in slots_
   std::unique_ptr<Transaction> transaction_;  // null: there was no WATCH or MULTI since the last one ended
   bool has_fetched_script_ = false;           // for the request that waits
+  ScriptPtr found_script_;                    // of the current EVALSHA, if it is known already
+  bool has_version_2_ = false;
   uint32_t pauses_ = 0;
   bool held_back_ = false;  // input waits for answers, or for the client to read
   MonoTime held_since_;

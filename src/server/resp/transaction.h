@@ -65,7 +65,7 @@ void queue_command(Session& session, Arguments arguments);
 // The script of an EVAL or EVALSHA; null if it is not known, or too long. A new text is remembered and stored.
 ScriptPtr resolve_script(Session& session, const Command& command, Arguments arguments);
 
-// The commands that run a script. They point into this object, the arguments and the session's account.
+// The commands that run a script. They point into this object, the arguments, the script and the session's account.
 struct ScriptPlan {
   // `keyspace`: its name. The script runs in the group of its first key; without one, in that of `other_key`.
   ScriptPlan(Session& session, const Command& command, Arguments arguments, const ScriptText* script,

@@ -59,18 +59,24 @@ class HeldService final : public api::KvService {
  public:
   void write(const api::WriteRequest& request, api::WriteDone done) override {
     last_durability = request.durability;
+    write_calls += request.may_join_run ? 'j' : 'w';
     writes.push_back(std::move(done));
   }
+  void send_runs() override { write_calls += 's'; }
   void read(const api::ReadRequest& request, api::ReadDone done) override {
     last_after = to_long_text(request.after);
     const auto* get = std::get_if<api::GetRequest>(&request.what);
     if (get != nullptr) last_keys.assign(get->keys.begin(), get->keys.end());
     if (get != nullptr) all_keys.push_back(last_keys);
+    last_queries.clear();
+    for (const api::Query& query : get != nullptr ? get->run : std::span<const api::Query>()) {
+      last_queries.emplace_back(query.aspect, query.arguments);
+    }
     last_keyspace = request.keyspace;
     last_consistency = request.consistency;
     reads.push_back(std::move(done));
   }
-  std::optional<GroupId> group_of(api::KeyspaceRef, std::string_view key) const override {
+  std::optional<GroupId> group_for_run(api::KeyspaceRef, std::string_view key) const override {
     return knows_groups ? std::optional(GroupId(static_cast<uint8_t>(key.front()))) : std::nullopt;
   }
   // The versions of answers ascend by default, as those of a group do.
@@ -104,6 +110,8 @@ class HeldService final : public api::KvService {
   std::vector<api::ReadDone> reads;
   std::vector<std::string> last_keys;  // of the newest read
   std::vector<std::vector<std::string>> all_keys;
+  std::vector<std::pair<api::Aspect, std::string>> last_queries;  // of a run
+  std::string write_calls;    // w: a write; j: one that may join a run; s: send_runs()
   bool knows_groups = false;  // each first letter of a key has one
   api::KeyspaceRef last_keyspace;
   std::string last_after;

@@ -1,0 +1,63 @@
+// Reads records of one group from RocksDB on other threads, and keeps them for a moment, until the loop needs them
+// (docs/design/0029-layers.md). It knows only keys of kData, and only the state below the layers.
+//
+// Belongs to the thread of its engine.
+#pragma once
+
+#include <absl/container/flat_hash_map.h>
+#include <absl/functional/any_invocable.h>
+
+#include <chrono>
+#include <memory>
+#include <optional>
+#include <span>
+#include <string_view>
+#include <vector>
+
+#include "engine/rocksdb/layer_budget.h"
+#include "engine/rocksdb/rocks_group.h"
+#include "engine/rocksdb/rocks_readers.h"
+
+namespace flux::engine {
+
+class Fetcher {
+ public:
+  Fetcher(std::shared_ptr<RocksGroup> stored, RocksReaders& readers, LayerBudget& budget);
+  // Does not wait for the disk.
+  ~Fetcher();
+  Fetcher(const Fetcher&) = delete;
+  Fetcher& operator=(const Fetcher&) = delete;
+
+  // As Engine::fetch().
+  bool fetch(std::span<const std::string_view> keys, absl::AnyInvocable<void()> done);
+  // kErased: RocksDB lacks the key. kNothing: it is not known. The value is valid until drop_old() or forget().
+  Batch::Found find(std::string_view key, PinnedValue& value);
+  // Call it often.
+  void drop_old();
+  // Call it when RocksDB has changes that no layer hides. The fetches under way then have no effect.
+  void forget();
+
+ private:
+  struct Job;
+  struct Exchange;
+  // Records are dropped a generation at a time.
+  struct Generation {
+    std::vector<std::unique_ptr<Job>> jobs;
+    absl::flat_hash_map<std::string_view, std::optional<std::string_view>> records;  // point into the jobs
+    int64_t bytes = 0;
+    std::chrono::steady_clock::time_point began;
+  };
+  std::unique_ptr<Job> make_job(std::span<const std::string_view> keys) const;
+  void take_finished();
+  void keep(std::unique_ptr<Job> job);
+  void drop(Generation& generation);
+
+  const std::shared_ptr<RocksGroup> stored_;
+  RocksReaders& readers_;
+  LayerBudget& budget_;
+  const std::shared_ptr<Exchange> exchange_;  // shared with the jobs under way
+  uint64_t epoch_ = 0;                        // the number of calls of forget()
+  Generation newer_, older_;
+};
+
+}  // namespace flux::engine

@@ -1,0 +1,73 @@
+// How a router joins the writes of a pipeline into runs.
+#include <algorithm>
+#include <utility>
+
+#include "api/command_scope.h"
+#include "client/split.h"
+#include "node/router.h"
+
+namespace flux::node {
+namespace {
+
+// With more groups than this, runs would be too short to pay for the search.
+constexpr size_t kOpenRunsMax = 32;
+
+}  // namespace
+
+std::optional<GroupId> Router::group_for_run(api::KeyspaceRef keyspace, std::string_view key) const {
+  const GroupId group = client::single_group(routes(), keyspace, {.keys = {&key, 1}});
+  return group != kNoGroup ? std::optional(group) : std::nullopt;
+}
+
+bool Router::join_run(const api::WriteRequest& request, api::WriteDone& done) {
+  if (!WriteRun::takes(request) || worker_.cluster_state()->version < kVersion2) return false;
+  const GroupId group = client::single_group(routes(), request);
+  if (group == kNoGroup) return false;
+  const auto open = std::ranges::find(runs_, group, &WriteRun::group);
+  if (open != runs_.end() && (*open)->add(request, done)) return true;
+  if (open != runs_.end() || runs_.size() == kOpenRunsMax) send_runs();
+  auto run = std::make_unique<WriteRun>(group, request);
+  if (!run->add(request, done)) return false;
+  runs_.push_back(std::move(run));
+  return true;
+}
+
+// A group logs the new cluster version a moment after the controller has it, and refuses runs until then. Later writes
+// must not pass a refused run, so it goes alone until the group is known to take runs.
+uint64_t Router::epoch_of_run(GroupId group) {
+  const Replica* const own = worker_.find(group);
+  const bool has_version = own != nullptr && own->state_machine().cluster_version() >= kVersion2;
+  return has_version || takes_runs_.contains(group) ? epoch_of(group) : 0;
+}
+
+void Router::send_runs() {
+  for (std::unique_ptr<WriteRun>& run : runs_) {
+    const GroupId group = run->group();
+    const bool erases_only = run->erases_only();
+    WaitingWrite write{.request = run->finish(), .waiter = {.deadline = new_deadline(MonoTime::infinite())}};
+    const bool goes =
+        lanes_.begin(run->lane(), run->size() > 1 ? epoch_of_run(group) : epoch_of(group), write.waiter.order);
+    write.waiter.done = [this, alive = alive_, run = std::move(run), order = write.waiter.order,
+                         deadline = write.waiter.deadline](api::WriteReply reply) {
+      if (*alive) end_run(*run, reply, order, deadline);
+      run->answer(std::move(reply));
+    };
+    goes ? send(group, std::move(write), erases_only) : lanes_.hold(std::move(write), false);
+  }
+  runs_.clear();
+}
+
+// The refused writes keep the place of their run, so they go before all later writes that are refused, too.
+void Router::end_run(WriteRun& run, const api::WriteReply& reply, const InLane& order, MonoTime deadline) {
+  if (reply.status.ok() && run.size() > 1) takes_runs_.insert(reply.position.group);
+  std::vector<WaitingWrite> refused = run.take_refused(reply);
+  if (!refused.empty()) lanes_.split(order.lane, refused.size() + 1);
+  for (WaitingWrite& write : refused) {
+    write.waiter = {
+        .done = lanes_.ending(order.lane, std::move(write.waiter.done)), .deadline = deadline, .order = order};
+    lanes_.hold(std::move(write), true);
+  }
+  lanes_.end(order.lane, reply.status.ok() && refused.size() < run.size());
+}
+
+}  // namespace flux::node
