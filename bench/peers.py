@@ -5,16 +5,20 @@ servers for an operation.
 """
 import argparse
 import collections
+import contextlib
 import dataclasses
 import hashlib
 import importlib
+import itertools
 import pathlib
 import shutil
 import statistics
 import sys
+import time
 from collections.abc import Callable
 from typing import Any
 
+import peer_plot
 import peer_systems
 
 # These modules have no type annotations.
@@ -25,6 +29,9 @@ systems = importlib.import_module("systems")
 CONNECTIONS = 50
 KEYS, FEW_KEYS, MANY_KEYS = 100_000, 10_000, 800_000
 CACHE_MIB, SMALL_CACHE_MIB = 256, 32  # MANY_KEYS have 3.5 times the small one
+MILLION = 1_000_000
+AGEING_SECONDS = 3
+RETURN_SECONDS = 20  # until an allocator has given its free pages back
 LIMITER = """
 local count = redis.call('incr', KEYS[1])
 if count == 1 then redis.call('expire', KEYS[1], ARGV[1]) end
@@ -64,6 +71,7 @@ class Contender:
     loads: tuple[str, ...] = tuple(LOADS)
     keys: int = KEYS
     through_follower: bool = False
+    time_factor: int = 1  # a longer measurement includes the compactions that its writes cause
 
 
 def flux(nodes: int, groups: int = 1, cache_mib: int | None = None) -> Callable[[], Any]:
@@ -82,11 +90,15 @@ CONTENDERS = {
     "fluxkv-3-groups": Contender(flux(3, groups=4), GET_AND_SET),
     "fluxkv-rocksdb": Contender(flux(1, cache_mib=CACHE_MIB)),
     "kvrocks": Contender(lambda: peer_systems.kvrocks(CACHE_MIB)),
-    "fluxkv-rocksdb-small": Contender(flux(1, cache_mib=SMALL_CACHE_MIB), OF_STRINGS, MANY_KEYS),
-    "kvrocks-small": Contender(lambda: peer_systems.kvrocks(SMALL_CACHE_MIB), OF_STRINGS, MANY_KEYS),
+    "fluxkv-rocksdb-small": Contender(flux(1, cache_mib=SMALL_CACHE_MIB),
+                                      OF_STRINGS, MANY_KEYS, time_factor=4),
+    "kvrocks-small": Contender(lambda: peer_systems.kvrocks(SMALL_CACHE_MIB), OF_STRINGS, MANY_KEYS, time_factor=4),
 }
-PAIRS = [("fluxkv-1", "valkey"), ("fluxkv-1", "redis"), ("fluxkv-3", "valkey-3"), ("fluxkv-3-follower", "fluxkv-3"),
-         ("fluxkv-3-groups", "fluxkv-3"), ("fluxkv-rocksdb", "kvrocks"), ("fluxkv-rocksdb-small", "kvrocks-small")]
+PEERS = {"fluxkv-1": ["valkey", "redis"], "fluxkv-3": ["valkey-3"], "fluxkv-3-follower": ["fluxkv-3"],
+         "fluxkv-3-groups": ["fluxkv-3"], "fluxkv-rocksdb": ["kvrocks"], "fluxkv-rocksdb-small": ["kvrocks-small"]}
+PLOTTED = {("fluxkv-1", "valkey"): "one node / Valkey",
+           ("fluxkv-3", "valkey-3"): "three nodes / Valkey with two replicas",
+           ("fluxkv-rocksdb", "kvrocks"): "RocksDB / Kvrocks"}
 
 # The measurements of each round, by contender, load and pipeline.
 Results = dict[tuple[str, str, int], list[dict[str, float]]]
@@ -94,7 +106,10 @@ Results = dict[tuple[str, str, int], list[dict[str, float]]]
 
 def fill(system: Any, contender: Contender) -> None:
     shape = ["--load", "--connections", "16", "--pipeline", "64"]
-    system.drive([*shape, "--key-space", str(contender.keys)])
+    keys = ["--key-space", str(contender.keys)]
+    system.drive([*shape, *keys])
+    # A new server creates the files that it reuses later.
+    system.drive([*LOADS["SET"], *keys, *shape[1:], "--seconds", str(AGEING_SECONDS), "--warmup", "0"])
     if "HGET" not in contender.loads:
         return
     system.drive([*shape, *command("HSET h:{key}" + "".join(f" f{i} {{value}}" for i in range(10)), *HASHES)])
@@ -102,61 +117,113 @@ def fill(system: Any, contender: Contender) -> None:
         redis.Redis(port=system.port).script_load(text)
 
 
-def run(name: str, contender: Contender, options: argparse.Namespace, results: Results) -> None:
+def settle(system: Any) -> None:
+    """Waits for the end of compactions and rewrites, which belong to the load before."""
+    for _ in range(200):
+        watch = bench.Watch(system)
+        time.sleep(0.1)
+        watch.stop(0)
+        if watch.server_seconds < watch.seconds / 4:
+            return
+
+
+def start(name: str, options: argparse.Namespace, running: contextlib.ExitStack) -> Any:
+    contender = CONTENDERS[name.removesuffix("-other")]
     system = contender.make()
     for node in system.cluster.nodes if name.endswith("-other") else []:
         node.bin = options.other
-    with system:
-        if contender.through_follower:
-            system.port = next(port for port in system.resp_ports if port != system.port)
-        fill(system, contender)
-        for load in filter(lambda each: each in options.loads, contender.loads):
-            for pipeline in options.pipelines:
-                keys = [] if "--key-space" in LOADS[load] else ["--key-space", str(contender.keys)]
-                flags = [*LOADS[load], *keys, "--connections", str(CONNECTIONS), "--pipeline", str(pipeline),
-                         "--seconds", str(options.seconds), "--warmup", str(options.seconds / 4)]
+    running.enter_context(system)
+    if contender.through_follower:
+        system.port = next(port for port in system.resp_ports if port != system.port)
+    fill(system, contender)
+    settle(system)
+    return system
+
+
+def compare(ours: str, theirs: list[str], options: argparse.Namespace) -> Results:
+    """All servers run at once and take turns, because the speed of a machine drifts within seconds."""
+    contender = CONTENDERS[ours]
+    seconds = options.seconds * contender.time_factor
+    results: Results = collections.defaultdict(list)
+    with contextlib.ExitStack() as running:
+        servers = {name: start(name, options, running) for name in (ours, *theirs)}
+        for load, pipeline in itertools.product(contender.loads, options.pipelines):
+            keys = [] if "--key-space" in LOADS[load] else ["--key-space", str(contender.keys)]
+            flags = [*LOADS[load], *keys, "--connections", str(CONNECTIONS), "--pipeline", str(pipeline),
+                     "--seconds", str(seconds), "--warmup", str(seconds / 4)]
+            for name, system in list(servers.items()) * (options.rounds if load in options.loads else 0):
                 taken = bench.measure(system, f"{name} {load}", flags, options.alone)
                 results[name, load, pipeline].append(taken)
                 print(f"  {name} {load} x{pipeline}: {taken['ops']:.0f} ops/s", file=sys.stderr, flush=True)
-        system.verify(contender.keys)
+                settle(system)
+        for system in servers.values():
+            system.verify(contender.keys)
+    return results
 
 
-def report(ours: str, theirs: str, options: argparse.Namespace, results: Results) -> None:
-    print(f"\n{f'{ours} against {theirs}':48}{'ratio':>7}{'ops/s':>10}{'theirs':>10}{'CPU us':>8}{'theirs':>8}")
+def report(ours: str, theirs: str, options: argparse.Namespace, results: Results) -> dict[str, float]:
+    """Returns the ratio of each load with the last pipeline."""
+    ratios = {}
+    print(f"\n{f'{ours} against {theirs}':48}{'ratio':>7}{'ops/s':>10}{'theirs':>10}{'CPU us':>8}{'theirs':>8}"
+          f"{'steal':>7}")
     for load in LOADS:
         for pipeline in options.pipelines:
             own, other = results[ours, load, pipeline], results[theirs, load, pipeline]
             if not own or not other:
                 continue
-            ratio = statistics.median(a["ops"] / b["ops"] for a, b in zip(own, other))
+            ratio = ratios[load] = statistics.median(a["ops"] / b["ops"] for a, b in zip(own, other))
             rates, times = ([statistics.median(each[figure] for each in side) for side in (own, other)]
                             for figure in ("ops", "cpu_us"))
+            steal = statistics.median(each["steal"] for each in own + other)
             print(f"{f'{load}, {pipeline} at a time':48}{ratio:7.2f}{rates[0]:10.0f}{rates[1]:10.0f}"
-                  f"{times[0]:8.1f}{times[1]:8.1f}")
+                  f"{times[0]:8.1f}{times[1]:8.1f}{steal:7.0%}", flush=True)
+    return ratios
+
+
+def report_memory() -> None:
+    print(f"\n{'bytes for each of a million keys':48}{'resident':>10}{'in use':>10}")
+    for name in ("fluxkv-1", *PEERS["fluxkv-1"]):
+        with CONTENDERS[name].make() as system:
+            client = redis.Redis(port=system.port)
+            empty = client.info("memory")
+            system.drive(["--load", "--connections", "16", "--pipeline", "64", "--key-space", str(MILLION)])
+            time.sleep(RETURN_SECONDS)
+            full = client.info("memory")
+        sizes = ((full[figure] - empty[figure]) / MILLION for figure in ("used_memory_rss", "used_memory"))
+        print(f"{name:48}" + "".join(f"{size:10.0f}" for size in sizes), flush=True)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    names = sorted({ours for ours, _ in PAIRS})
+    names = [*PEERS, "memory"]
     parser.add_argument("--systems", nargs="+", choices=names, default=names, help="only these, with their peers")
     parser.add_argument("--loads", nargs="+", choices=list(LOADS), default=list(LOADS))
     parser.add_argument("--pipelines", nargs="+", type=int, default=[1, 16])
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=1)
     parser.add_argument("--alone", action="store_true", help="repeat a measurement if other programs were busy")
+    parser.add_argument("--steal-max", type=float, default=bench.STEAL_MAX, metavar="SHARE",
+                        help="repeat a measurement if the host took more of the processors")
     parser.add_argument("--other", type=pathlib.Path, metavar="DIR", help="compare with the fluxkv in DIR instead")
+    parser.add_argument("--plot", type=pathlib.Path, metavar="FILE", help="draw the last pipeline's ratios as SVG")
     options = parser.parse_args()
     if not options.other and not shutil.which("micromamba"):
         parser.error("the peers come from conda-forge by micromamba, which is not in PATH")
-    pairs = ([(ours, f"{ours}-other") for ours in options.systems] if options.other else
-             [pair for pair in PAIRS if pair[0] in options.systems])
-    results: Results = collections.defaultdict(list)
-    for number in range(1, options.rounds + 1):
-        print(f"round {number} of {options.rounds}", file=sys.stderr)
-        for name in dict.fromkeys(name for pair in pairs for name in pair):
-            run(name, CONTENDERS[name.removesuffix("-other")], options, results)
-    for ours, theirs in pairs:
-        report(ours, theirs, options, results)
+    setattr(bench, "STEAL_MAX", options.steal_max)
+    panels: peer_plot.Panels = {}
+    for ours in filter(PEERS.__contains__, options.systems):
+        theirs = [f"{ours}-other"] if options.other else PEERS[ours]
+        results = compare(ours, theirs, options)
+        for name in theirs:
+            ratios = report(ours, name, options, results)
+            if ratios and (ours, name) in PLOTTED:
+                panels[PLOTTED[ours, name]] = ratios
+    if "memory" in options.systems and not options.other:
+        report_memory()
+    if options.plot and panels:
+        caption = (f"FluxKV's throughput divided by the peer's. {CONNECTIONS} clients with {options.pipelines[-1]} "
+                   "requests each; all systems sync every write.")
+        options.plot.write_text(peer_plot.draw(caption, panels))
 
 
 if __name__ == "__main__":

@@ -20,7 +20,11 @@ struct Cost {
 
 class Budget : public ::testing::Test {
  protected:
-  Budget() : nodes_(91, 3, [](size_t, node::NodeOptions& options) { options.wal_segment_bytes = 64_MiB; }) {
+  explicit Budget(uint32_t groups = 1)
+      : nodes_(91, 3, [groups](size_t, node::NodeOptions& options) {
+          options.wal_segment_bytes = 64_MiB;
+          options.groups = groups;
+        }) {
     leader_ = nodes_.wait_leader();
     nodes_.settle();
     nodes_.network().set_tap([this](Passing& passing) {
@@ -97,6 +101,32 @@ TEST_F(Budget, of_reads) {
   EXPECT_EQ(cost.log_bytes, 0);
   EXPECT_LE(cost.messages, 0.14);
   EXPECT_LE(cost.message_bytes, 1.4);
+}
+
+class BudgetOfGroups : public Budget {
+ protected:
+  BudgetOfGroups() : Budget(4) {}
+  // So many nodes lead the groups. The one that gets the requests is among them.
+  void lead_with(size_t leaders) {
+    for (uint64_t group = 1; group <= 4; ++group) nodes_.make_leader((leader_ + group % leaders) % 3, GroupId(group));
+  }
+};
+
+// The groups that one node leads share their syncs.
+TEST_F(BudgetOfGroups, of_many_writes_at_once) {
+  lead_with(1);
+  EXPECT_LE(write(5'000, 64).syncs, 0.06);
+  lead_with(3);
+  EXPECT_LE(write(5'000, 64).syncs, 0.24);
+}
+
+// Another leader answers at once, without a round of its own.
+TEST_F(BudgetOfGroups, of_reads) {
+  lead_with(3);
+  const Cost cost = run(5'000, 64, [this](size_t i) -> Answered {
+    return [reply = nodes_.begin_get(leader_, "key:" + std::to_string(i))] { return reply->has_value(); };
+  });
+  EXPECT_LE(cost.messages, 0.26);
 }
 
 }  // namespace

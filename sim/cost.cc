@@ -1,5 +1,5 @@
 // Sends requests to a simulated cluster of three nodes, 64 at a time: "cost set 10000". tests/instructions.py counts
-// what they cost. "feed" are SETs in a keyspace with a change feed.
+// what they cost. "feed" are SETs in a keyspace with a change feed, and "run" SETs in pipelines of 16.
 #include <cstdio>
 #include <cstdlib>
 #include <string_view>
@@ -11,8 +11,8 @@ using namespace flux;
 
 int main(int argc, char** argv) {
   const std::string_view request = argc == 3 ? argv[1] : "";
-  if (request != "set" && request != "get" && request != "feed") {
-    std::fprintf(stderr, "Usage: cost set|get|feed NUMBER\n");
+  if (request != "set" && request != "get" && request != "feed" && request != "run") {
+    std::fprintf(stderr, "Usage: cost set|get|feed|run NUMBER\n");
     return 2;
   }
   sim::Nodes nodes(91, 3, [](size_t, node::NodeOptions& options) { options.wal_segment_bytes = 64_MiB; });
@@ -41,6 +41,26 @@ int main(int argc, char** argv) {
       return true;
     };
   };
+  static constexpr size_t kPipeline = 16;
+  const auto run = [&](size_t number) -> sim::Nodes::Answered {
+    const auto answers = std::make_shared<size_t>(0);
+    nodes.in_turn(leader, [&] {
+      api::KvService& kv = nodes.node(leader).kv(0);
+      for (size_t i = 0; i < kPipeline; ++i) {
+        const std::string key = key_of(number * kPipeline + i);
+        const api::Command put = api::Put{.key = key, .value = value};
+        kv.write({.commands = {&put, 1}, .lane = 1 + number % 4, .may_join_run = true},
+                 [answers](const api::WriteReply& reply) {
+                   FLUX_CHECK(reply.status.ok());
+                   ++*answers;
+                 });
+      }
+      kv.send_runs();
+    });
+    return [answers] { return *answers == kPipeline; };
+  };
   nodes.send_all(1'000, 64, set);
-  nodes.send_all(std::strtoul(argv[2], nullptr, 10), 64, request == "get" ? std::function(get) : set);
+  const size_t count = std::strtoul(argv[2], nullptr, 10);
+  if (request == "run") return nodes.send_all(count / kPipeline, 64 / kPipeline, run), 0;
+  nodes.send_all(count, 64, request == "get" ? std::function(get) : set);
 }

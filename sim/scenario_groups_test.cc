@@ -128,6 +128,8 @@ TEST(ScenarioShards, M21_leave_last_group) {
   EXPECT_EQ(nodes.change(0, api::RemoveGroup{.group = kTwo}).status.code(), ErrorCode::kPrecondition);
   clients.check();
   EXPECT_EQ(clients.errors(), 0u) << clients.first_error();
+  // The replicas of a removed group stay for 200 ms, as a quorum for its last requests.
+  nodes.pass(Millis(250));
   for (size_t i = 0; i < 3; ++i) EXPECT_FALSE(nodes.has_replica(i, kOne)) << i;
 }
 

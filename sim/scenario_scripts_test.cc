@@ -3,6 +3,7 @@
 
 #include "lua/interpreter.h"
 #include "scenario.h"
+#include "server/resp/script_cache.h"
 #include "server/resp/script_engine.h"
 
 namespace flux::sim {
@@ -21,6 +22,13 @@ class Scripts : public ::testing::Test {
     const std::string bytes = write_fields(server::resp::ScriptRequest{.sha = sha, .text = text});
     return nodes.begin_write(through, {api::Compare{.key = declared, .condition = api::Condition::kAlways},
                                        api::Script{.key = declared, .bytes = bytes}});
+  }
+  // The text is shared, as a door sends it.
+  Pending<api::WriteReply> eval_shared(size_t through, std::string_view text) {
+    const server::resp::ScriptText script(lua::sha1_hex(text), text);
+    const std::string bytes = write_fields(server::resp::ScriptCall{});
+    return nodes.begin_write(through,
+                             {api::declared("k"), api::Script{.key = "k", .bytes = bytes, .head = &script.head}});
   }
   // Returns during the script's first run on the thread.
   Pending<api::WriteReply> begin_slow(std::string_view expression, std::string_view declared) {
@@ -241,6 +249,20 @@ TEST_F(Scripts, no_write_is_proposed_while_one_that_only_reads_may_have_to_run_a
   nodes.heal();
   EXPECT_EQ(reply_of(looks), ":1");
   EXPECT_EQ(value_of("k"), "2");
+}
+
+TEST_F(Scripts, with_a_shared_text_run_on_the_loop_on_the_thread_and_through_a_follower) {
+  EXPECT_EQ(reply_of(eval_shared(leader, kDouble)), ":2");
+  EXPECT_EQ(reply_of(eval_shared(leader, kSlowDouble)), ":4");
+  EXPECT_EQ(reply_of(eval_shared(follower, kDouble)), ":8");
+}
+
+TEST_F(Scripts, take_their_shared_text_to_the_next_leader) {
+  const auto slow = eval_shared(leader, kSlowDouble);
+  nodes.pass(Millis(1));
+  nodes.make_leader(follower);
+  EXPECT_EQ(reply_of(slow), ":2");
+  EXPECT_EQ((*slow)->stages.asked, MonoTime()) << "another node has run it";
 }
 
 }  // namespace

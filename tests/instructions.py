@@ -15,7 +15,7 @@ TOOLS = {
 }
 # For one request, the work of all nodes and of the simulation.
 LIMITS = {("set", "instructions"): 28_500, ("set", "allocations"): 8.3, ("get", "instructions"): 10_250,
-          ("get", "allocations"): 6.1}
+          ("get", "allocations"): 6.1, ("run", "instructions"): 17_500, ("run", "allocations"): 3.6}
 
 
 def count(request, unit, number):

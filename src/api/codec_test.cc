@@ -327,5 +327,39 @@ TEST(Results, come_back_as_they_were_or_not_at_all) {
   EXPECT_FALSE(decode_results(bytes, again).ok()) << "an error that this build does not know";
 }
 
+TEST(OwnedRead, a_run_comes_only_from_a_node) {
+  const std::string_view keys[] = {"a", "b"};
+  const Query queries[] = {{Aspect::kHashGet, "\1f"}, {}};
+  const ReadRequest run{.what = GetRequest{.keys = keys, .run = queries}};
+  const std::string bytes = encoded(run);
+  EXPECT_FALSE(OwnedRead::decode(bytes).ok());
+  std::vector<std::string_view> views;
+  EXPECT_EQ(encoded(OwnedRead::decode(bytes, OwnedRead::Sender::kNode)->view(views)), bytes);
+  EXPECT_EQ(encoded(OwnedRead(run).view(views)), bytes);
+  EXPECT_FALSE(OwnedRead::decode(bytes.substr(0, bytes.size() - 1), OwnedRead::Sender::kNode).ok());
+}
+
+TEST(RequestCodec, a_run_is_short_and_has_only_plain_writes) {
+  RunEncoder run({});
+  const std::string large(RunEncoder::kBytesMax, 'v');
+  EXPECT_FALSE(run.add(Put{.key = "k", .value = large}));
+  for (size_t i = 0; i < RunEncoder::kCommandsMax; ++i) EXPECT_TRUE(run.add(Put{.key = "k"}));
+  EXPECT_FALSE(run.add(Put{.key = "k"}));
+  const std::string bytes = std::move(run).finish();
+  DecodedRequest decoded;
+  ASSERT_TRUE(decode_one_request(bytes, decoded).ok());
+  EXPECT_TRUE(decoded.is_run);
+  EXPECT_EQ(decoded.version, kVersion2);
+  EXPECT_EQ(decoded.commands.size(), RunEncoder::kCommandsMax);
+
+  std::string all_or_nothing = bytes, returns_old = bytes;
+  all_or_nothing[4] = 1;
+  returns_old[bytes.size() - 2] = 1;
+  const std::string only_mark("\3\0\0\0\0\1\x24", 7), two_marks("\4\0\0\0\0\2\x24\x24", 8);
+  for (const std::string& bad : {all_or_nothing, returns_old, only_mark, two_marks}) {
+    EXPECT_EQ(decode_one_request(bad, decoded).code(), ErrorCode::kCorruption) << hex(bad);
+  }
+}
+
 }  // namespace
 }  // namespace flux::api

@@ -79,7 +79,7 @@ OwnedRead::Kind OwnedRead::kind_of(const GetRequest& get) {
   return get.query.aspect == Aspect::kString ? Kind::kGet : Kind::kQuery;
 }
 
-void OwnedRead::keep(std::string_view bytes) {
+inline void OwnedRead::keep(std::string_view bytes) {
   bytes_.append(bytes);
   ends_.push_back(static_cast<uint32_t>(bytes_.size()));
 }

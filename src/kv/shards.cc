@@ -76,7 +76,7 @@ Result<MigrationLogRecord> read_migration_log_record(std::string_view bytes) {
 Status Shards::load(engine::Engine& engine) {
   config_num_ = {};
   table_.clear();
-  index_starts();
+  index_borders();
   count_migration_log(-static_cast<int>(migration_logs_));
   changed_ = true;
   engine::PinnedValue value;
@@ -95,7 +95,7 @@ Status Shards::load(engine::Engine& engine) {
   }
   FLUX_RETURN_IF_ERROR(it->status());
   std::sort(table_.begin(), table_.end(), [](const ShardInfo& a, const ShardInfo& b) { return a.start < b.start; });
-  index_starts();
+  index_borders();
   for (size_t i = 0; i < table_.size(); ++i) {
     if (i > 0 && before_end(table_[i].start, table_[i - 1].end)) {
       return Status(ErrorCode::kCorruption,
@@ -132,12 +132,14 @@ const ShardInfo* Shards::at(std::string_view encoded_key) const {
     if (above == table_.begin()) return nullptr;
     place = static_cast<size_t>(above - table_.begin()) - 1;
   }
-  return before_end(encoded_key, table_[place].end) ? &table_[place] : nullptr;
+  return word < end_words_[place] || before_end(encoded_key, table_[place].end) ? &table_[place] : nullptr;
 }
 
-void Shards::index_starts() {
+void Shards::index_borders() {
   start_words_.resize(table_.size());
   std::ranges::transform(table_, start_words_.begin(), first_word, &ShardInfo::start);
+  end_words_.resize(table_.size());
+  std::ranges::transform(table_, end_words_.begin(), first_word, &ShardInfo::end);
 }
 
 bool Shards::serves(std::string_view encoded_key) const {
@@ -204,7 +206,7 @@ void Shards::put(Draft& draft, ShardInfo info) {
   const auto place = std::upper_bound(table_.begin(), table_.end(), info.start,
                                       [](std::string_view key, const ShardInfo& s) { return key < s.start; });
   table_.insert(place, std::move(info));
-  index_starts();
+  index_borders();
 }
 
 void Shards::remove(Draft& draft, ShardId shard) {
@@ -213,7 +215,7 @@ void Shards::remove(Draft& draft, ShardId shard) {
   if (info.migration_log) forget_migration_log(draft, info);
   draft.erase_raw(Family::kMeta, shard_key(shard));
   table_.erase(table_.begin() + (&info - table_.data()));
-  index_starts();
+  index_borders();
 }
 
 void Shards::replace(Draft& draft, ConfigNum num, std::vector<ShardInfo> table) {
@@ -226,7 +228,7 @@ void Shards::replace(Draft& draft, ConfigNum num, std::vector<ShardInfo> table) 
   std::map<ShardId, ShardInfo> old;
   for (ShardInfo& before : table_) old.emplace(before.shard, std::move(before));
   table_ = std::move(table);
-  index_starts();
+  index_borders();
   for (const ShardInfo& now : table_) {
     auto before = old.extract(now.shard);
     if (!before.empty() && before.mapped().migration_log && !now.migration_log)

@@ -145,8 +145,9 @@ class Shards final : public ChangeSink {
   const size_t migration_log_records_max_;
   ConfigNum config_num_;
   std::vector<ShardInfo> table_;
-  std::vector<uint64_t> start_words_;  // the first bytes of each start in table_, as numbers in the same order
-  void index_starts();
+  // The first bytes of each start and end in table_, as numbers in the same order.
+  std::vector<uint64_t> start_words_, end_words_;
+  void index_borders();
   // Keys of recent operations, one of every kSampleEvery. A new key replaces the oldest. Not replicated.
   struct Sample {
     std::vector<std::string> keys;

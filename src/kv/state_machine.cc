@@ -140,7 +140,7 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
     for (size_t i = 0; i < count; ++i) {
       FLUX_RETURN_IF_ERROR(begin_request());
       api::WriteReply& reply = replies != nullptr ? replies->emplace_back() : unheard;
-      unheard.results.resize(0);  // unlike clear(), it keeps the memory
+      unheard.results.clear();
       unheard.status = {};
       reply.position = {.group = group_, .index = entry.index, .version = last_version_};
       next_key_ = first_key_[i];

@@ -4,12 +4,19 @@
 #include <utility>
 
 #include "api/limits.h"
+#include "api/request_codec.h"
 #include "base/probe.h"
 
 namespace flux::node {
 namespace {
 
 constexpr size_t kHeldBytesMax = 4 * api::kGroupQueuedBytesMax;
+
+Status was_passed() {
+  return {ErrorCode::kPrecondition,
+          "one of the keys moved to another group, and a later write of this connection changed another one first; "
+          "nothing was written"};
+}
 
 }  // namespace
 
@@ -20,20 +27,57 @@ Lanes::~Lanes() {
   std::map<uint64_t, Lane> in_order(std::make_move_iterator(lanes_.begin()), std::make_move_iterator(lanes_.end()));
 }
 
-bool Lanes::begin(uint64_t lane, uint64_t epoch, InLane& order) {
+bool Lanes::begin(uint64_t lane, uint64_t epoch, InLane& order, size_t places) {
   Lane& state = lanes_[lane];
   const bool goes = state.held == nullptr && state.takes(epoch);
-  order = {.lane = lane, .place = state.next_place++, .epoch = state.under_way == 0 ? 0 : epoch, .home = &home_};
+  order = {.lane = lane, .place = state.next_place, .epoch = state.under_way == 0 ? 0 : epoch, .home = &home_};
+  state.next_place += places;
   if (goes) state.epoch = epoch;
   ++state.under_way;
   return goes;
 }
 
-api::WriteDone Lanes::ending(uint64_t lane, api::WriteDone done) {
-  return [this, alive = alive_, lane, done = std::move(done)](api::WriteReply&& reply) mutable {
+void Lanes::end_with(uint64_t lane, api::WriteDone& done) {
+  done = [this, alive = alive_, lane, done = std::move(done)](api::WriteReply&& reply) mutable {
     if (*alive) end(lane, reply.status.ok());
     done(std::move(reply));
   };
+}
+
+void Lanes::watch_wide(const InLane& order, api::KeyspaceRef keyspace, std::span<const api::Command> commands,
+                       api::WriteDone& done) {
+  const bool is_behind_wide = lanes_.at(order.lane).has_wide;
+  if (!is_behind_wide && !WrittenKeys::may_be_wide(commands)) return;
+  WrittenKeys keys(keyspace, commands);
+  if (!is_behind_wide) {
+    if (keys.is_wide()) lanes_.at(order.lane).has_wide = true, ++wide_lanes_;
+    return;
+  }
+  // A group answers in the order of its log, so the refusal of an earlier write has come before this answer.
+  done = [this, alive = alive_, order, keys = std::move(keys),
+          done = std::move(done)](api::WriteReply&& reply) mutable {
+    if (*alive && (reply.status.ok() || is_indeterminate(reply.status.code()))) note_passed(order, keys);
+    done(std::move(reply));
+  };
+}
+
+void Lanes::note_passed(const InLane& order, const WrittenKeys& keys) {
+  Lane& state = lanes_.at(order.lane);
+  if (state.held == nullptr || state.held->begin()->first >= order.place) return;
+  if (state.passed == nullptr) state.passed = std::make_unique<absl::flat_hash_map<size_t, uint64_t>>();
+  for (const size_t hash : keys.hashes) (*state.passed)[hash] = std::max((*state.passed)[hash], order.place);
+}
+
+bool Lanes::is_passed(const Lane& state, const WaitingWrite& write) {
+  api::DecodedRequest request;
+  if (state.passed == nullptr || !api::decode_one_request(write.request, request).ok() || request.is_run) return false;
+  const WrittenKeys keys(request.keyspace, request.commands);
+  const auto is_later = [&](const auto& each) { return each.second > write.waiter.order.place; };
+  if (keys.has_range) return std::ranges::any_of(*state.passed, is_later);
+  return keys.is_wide() && std::ranges::any_of(keys.hashes, [&](size_t hash) {
+           const auto found = state.passed->find(hash);
+           return found != state.passed->end() && is_later(*found);
+         });
 }
 
 void Lanes::hold(WaitingWrite write, bool is_refused) {
@@ -59,7 +103,10 @@ void Lanes::end(uint64_t lane, bool has_succeeded) {
   Lane& state = found->second;
   if (has_succeeded) state.succeeded = loop_.now();
   if (--state.under_way > 0) return;
-  if (state.held == nullptr) return lanes_.erase(found);
+  if (state.held == nullptr) {
+    if (state.has_wide) --wide_lanes_;
+    return lanes_.erase(found);
+  }
   // In another turn, because this may run inside a replica. Until then the task counts as under way.
   state.under_way = 1;
   loop_.post([this, alive = alive_, lane] {
@@ -76,10 +123,16 @@ void Lanes::release(uint64_t lane) {
     const uint64_t epoch = pauses ? 0 : host_.epoch_of(state.held->begin()->second);
     if (!is_first && !state.takes(epoch)) break;
     WaitingWrite write = std::move(state.held->extract(state.held->begin()).mapped());
-    if (state.held->empty()) state.held.reset();
+    const bool must_fail = is_passed(state, write);
+    if (state.held->empty()) state.held.reset(), state.passed.reset();
     held_bytes_ -= write.request.size();
     state.epoch = epoch;
     ++state.under_way;
+    if (must_fail) {
+      FLUX_PROBE("a later write has passed a write of several keys");
+      answer_later(loop_, std::move(write.waiter.done), {.status = was_passed()});
+      continue;
+    }
     write.waiter.order.epoch = is_first ? 0 : epoch;
     write.waiter.deadline = std::max(write.waiter.deadline, state.succeeded + patience_);
     const bool is_late = write.waiter.deadline <= loop_.now();

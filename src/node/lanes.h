@@ -4,6 +4,9 @@
 // group that refuses one for its shard refuses the later ones of that shard, too. All other writes are held here. They
 // go on in order when nothing of their lane is under way.
 //
+// A write of several keys is refused if one of them has moved, so a later write of another one may pass it. It then
+// fails rather than overwrite that one.
+//
 // Owned by one loop.
 #pragma once
 
@@ -13,6 +16,7 @@
 #include <memory>
 
 #include "node/replica/requests.h"
+#include "node/written_keys.h"
 
 namespace flux::node {
 
@@ -37,11 +41,19 @@ class Lanes {
   Lanes& operator=(const Lanes&) = delete;
 
   // Counts a new write as under way until end(), and sets `order`. If this returns false, the write must be passed to
-  // hold().
-  bool begin(uint64_t lane, uint64_t epoch, InLane& order);
+  // hold(). The write gets so many places in the order, from `order.place` on.
+  bool begin(uint64_t lane, uint64_t epoch, InLane& order, size_t places = 1);
   void end(uint64_t lane, bool has_succeeded);
-  // Returns a callback that calls end(), and then `done`.
-  api::WriteDone ending(uint64_t lane, api::WriteDone done);
+  // Call it for each write that is sent, or part of one. It lets `done` report the keys, if these may matter.
+  void watch_keys(const InLane& order, api::KeyspaceRef keyspace, std::span<const api::Command> commands,
+                  api::WriteDone& done) {
+    if (wide_lanes_ > 0 || WrittenKeys::may_be_wide(commands)) watch_wide(order, keyspace, commands, done);
+  }
+  // Whether it matters which keys a write of the lane changes now. If so, they must be reported to note_passed().
+  bool may_be_passed(uint64_t lane) const { return lanes_.at(lane).has_wide && lanes_.at(lane).held != nullptr; }
+  void note_passed(const InLane& order, const WrittenKeys& keys);
+  // Lets `done` call end() first.
+  void end_with(uint64_t lane, api::WriteDone& done);
   // `is_refused`: the write was sent, and has certainly not happened.
   void hold(WaitingWrite write, bool is_refused);
   // A write that is under way becomes `parts` writes. Each of them must end.
@@ -54,10 +66,16 @@ class Lanes {
     uint64_t next_place = 0;
     MonoTime succeeded;
     bool was_refused = false;
+    bool has_wide = false;  // a write of several keys was among its writes
+    // While writes are held: for the hash of each key that was written meanwhile, the newest place of such a write.
+    std::unique_ptr<absl::flat_hash_map<size_t, uint64_t>> passed;
     std::unique_ptr<std::multimap<uint64_t, WaitingWrite>> held;  // by place; null if there are none
 
     bool takes(uint64_t now) const { return under_way == 0 || (now != 0 && now == epoch); }
   };
+  void watch_wide(const InLane& order, api::KeyspaceRef keyspace, std::span<const api::Command> commands,
+                  api::WriteDone& done);
+  static bool is_passed(const Lane& state, const WaitingWrite& write);
   void release(uint64_t lane);
 
   env::Loop& loop_;
@@ -66,6 +84,7 @@ class Lanes {
   const Micros patience_;
   absl::flat_hash_map<uint64_t, Lane> lanes_;  // Invariant: each has a write that is under way or held
   size_t held_bytes_ = 0;
+  size_t wide_lanes_ = 0;  // with has_wide
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };
 

@@ -97,7 +97,8 @@ TEST_F(LanesTest, a_write_that_has_gone_on_leaves_its_room_to_others) {
     std::optional<ErrorCode> outcome;
     WaitingWrite write{.request = std::string(api::kValueBytesMax, 'x'),
                        .waiter = {.done = [&](const api::WriteReply& reply) { outcome = reply.status.code(); }}};
-    ASSERT_TRUE(lanes_.begin(1, 0, write.waiter.done, write.waiter.order));
+    lanes_.end_with(1, write.waiter.done);
+    ASSERT_TRUE(lanes_.begin(1, 0, write.waiter.order));
     lanes_.hold(std::move(write), true);
     loop_.settle();
     ASSERT_EQ(outcome, ErrorCode::kOk) << "after " << held << " bytes";

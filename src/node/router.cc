@@ -233,11 +233,13 @@ void Router::write_complete(const api::WriteRequest& request, api::WriteDone don
   if (replica != nullptr && !detours_.empty()) note_way(single, true);
   InLane order;
   const bool goes = request.lane == 0 || lanes_.begin(request.lane, epoch_of(single), order);
-  if (request.lane != 0) done = lanes_.ending(request.lane, std::move(done));
+  if (request.lane != 0) lanes_.end_with(request.lane, done);
+  const bool is_split = goes && single == kNoGroup && !routes().empty();
+  if (request.lane != 0 && !is_split) lanes_.watch_keys(order, request.keyspace, request.commands, done);
   if (goes && replica != nullptr) return replica->write(request, std::move(done), order);
   WaitingWrite write{.request = {},
                      .waiter = {.done = std::move(done), .deadline = new_deadline(request.deadline), .order = order}};
-  if (goes && single == kNoGroup && !routes().empty()) return scatter(request, std::move(write.waiter));
+  if (is_split) return scatter(request, std::move(write.waiter));
   if (Status status = api::append_request(write.request, request); !status.ok()) {
     return answer_later(worker_.loop(), std::move(write.waiter.done), {.status = std::move(status)});
   }
@@ -305,13 +307,14 @@ void Router::scatter(const api::WriteRequest& request, WriteWaiter whole) {
                                                               .trace = request.trace});
     if (!status.ok()) return answer_later(worker_.loop(), std::move(gather->done), {.status = status});
     const std::optional<GroupId> bound = part.bound() ? std::optional(part.group) : std::nullopt;
-    part.commands.clear();  // they point into the caller's request
+    const std::vector<api::Command> commands = std::exchange(part.commands, {});  // they point into the request
     auto done = [this, alive = alive_, gather, part, lane = whole.order.lane](api::WriteReply reply) {
       gather->merge.add(part, std::move(reply));
       if (gather->merge.complete()) return gather->done(gather->merge.take());
       if (lane != 0 && *alive) lanes_.end(lane, false);
     };
     write.waiter = {.done = std::move(done), .deadline = whole.deadline, .bound = bound, .order = whole.order};
+    if (whole.order.lane != 0) lanes_.watch_keys(whole.order, request.keyspace, commands, write.waiter.done);
   }
   if (whole.order.lane != 0) lanes_.split(whole.order.lane, writes.size());
   for (size_t i = 0; i < writes.size(); ++i) send((*parts)[i].group, std::move(writes[i]));

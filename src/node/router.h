@@ -87,7 +87,7 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   // Takes `done`, and keeps the write until send_runs(). Returns false if it is not fit for a run.
   bool join_run(const api::WriteRequest& request, api::WriteDone& done);
   uint64_t epoch_of_run(GroupId group);
-  void end_run(WriteRun& run, const api::WriteReply& reply, const InLane& order, MonoTime deadline);
+  void end_run(WriteRun& run, const api::WriteReply& reply, InLane order, MonoTime deadline);
   // --- LaneHost
   uint64_t epoch_of(const WaitingWrite& write) override;
   void send_now(WaitingWrite write) override { route(std::move(write)); }

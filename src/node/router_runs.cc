@@ -45,8 +45,8 @@ void Router::send_runs() {
     const GroupId group = run->group();
     const bool erases_only = run->erases_only();
     WaitingWrite write{.request = run->finish(), .waiter = {.deadline = new_deadline(MonoTime::infinite())}};
-    const bool goes =
-        lanes_.begin(run->lane(), run->size() > 1 ? epoch_of_run(group) : epoch_of(group), write.waiter.order);
+    const bool goes = lanes_.begin(run->lane(), run->size() > 1 ? epoch_of_run(group) : epoch_of(group),
+                                   write.waiter.order, run->size());
     write.waiter.done = [this, alive = alive_, run = std::move(run), order = write.waiter.order,
                          deadline = write.waiter.deadline](api::WriteReply reply) {
       if (*alive) end_run(*run, reply, order, deadline);
@@ -57,15 +57,19 @@ void Router::send_runs() {
   runs_.clear();
 }
 
-// The refused writes keep the place of their run, so they go before all later writes that are refused, too.
-void Router::end_run(WriteRun& run, const api::WriteReply& reply, const InLane& order, MonoTime deadline) {
+// The refused writes keep the places of their run, so they go before all later writes that are refused, too.
+void Router::end_run(WriteRun& run, const api::WriteReply& reply, InLane order, MonoTime deadline) {
   if (reply.status.ok() && run.size() > 1) takes_runs_.insert(reply.position.group);
   std::vector<WaitingWrite> refused = run.take_refused(reply);
+  const bool may_have_happened = reply.status.ok() || is_indeterminate(reply.status.code());
+  if (may_have_happened && lanes_.may_be_passed(order.lane)) lanes_.note_passed(order, run.keys_left());
   if (!refused.empty()) lanes_.split(order.lane, refused.size() + 1);
   for (WaitingWrite& write : refused) {
-    write.waiter = {
-        .done = lanes_.ending(order.lane, std::move(write.waiter.done)), .deadline = deadline, .order = order};
+    write.waiter.deadline = deadline;
+    write.waiter.order = order;
+    lanes_.end_with(order.lane, write.waiter.done);
     lanes_.hold(std::move(write), true);
+    ++order.place;
   }
   lanes_.end(order.lane, reply.status.ok() && refused.size() < run.size());
 }

@@ -60,6 +60,7 @@ Worker::~Worker() {
   *alive_ = false;
   loop_.set_turn_end(nullptr);
   loop_.cancel(tick_timer_);
+  loop_.cancel(beat_timer_);
 }
 
 Status Worker::add_replica(GroupId id, Opening opening) {
@@ -103,6 +104,7 @@ Status Worker::remove_replica(GroupId id) {
   repairs_->forget(id);
   std::erase(awake_, it->second.get());
   std::erase(round_, it->second.get());
+  std::erase(gathering_, it->second.get());
   std::erase(waiting_for_disk_, it->second.get());
   std::erase(holding_requests_, it->second.get());
   by_id_.erase(id);
@@ -225,7 +227,35 @@ void Worker::run_once() {
 void Worker::collect() {
   round_.clear();
   round_.swap(awake_);
+  for (Replica* replica : round_) replica->begin_round();
+  begin_beat();
   for (Replica* replica : round_) replica->awake = false;
+}
+
+inline void Worker::begin_beat() {
+  const MonoTime now = loop_.now();
+  write_rhythm_.begin_round(now, shared_.persister.cycle_time());
+  read_rhythm_.begin_round(now, shared_.persister.cycle_time());
+  if (!write_rhythm_.is_beat() && !read_rhythm_.is_beat()) return;
+  std::erase_if(gathering_, [this](Replica* replica) {
+    if (replica->goes_on_in_beat() && !std::exchange(replica->awake, true)) round_.push_back(replica);
+    return !(replica->in_gathering_list = replica->has_gathered());
+  });
+}
+
+inline void Worker::await_beat() {
+  const MonoTime now = loop_.now();
+  const Micros cycle = shared_.persister.cycle_time();
+  write_rhythm_.end_round(now);
+  read_rhythm_.end_round(now);
+  const MonoTime next = std::min(write_rhythm_.next_beat(cycle), read_rhythm_.next_beat(cycle));
+  if (next <= now) return request_turn();
+  if (next == beat_timer_at_) return;
+  // The turn in which the timer fires has a round, like every other.
+  loop_.cancel(beat_timer_);
+  beat_timer_at_ = next;
+  if (next != MonoTime::infinite())
+    beat_timer_ = loop_.call_at(next, [this] { beat_timer_at_ = MonoTime::infinite(); });
 }
 
 void Worker::step() {
@@ -235,6 +265,8 @@ void Worker::step() {
     replica->send_after_persist(durable);
     replica->step_inputs();
   }
+  write_rhythm_.end_beat();
+  read_rhythm_.end_beat();
 }
 
 void Worker::send_now() {
@@ -281,18 +313,21 @@ void Worker::answer() {
     replica->answer();
     rearm(*replica);
     if (replica->more_to_do()) wake(*replica);
+    if (replica->has_gathered() && !std::exchange(replica->in_gathering_list, true)) gathering_.push_back(replica);
     maybe_snapshot(*replica);
     if (Observer* watcher = observer(); watcher != nullptr && !replica->ended()) watcher->stepped(*replica);
   }
   peers_.flush();
-  // Replicas that were woken during the round need another one. Post a task to get another turn, because no other event
-  // may come.
-  if (!awake_.empty() && !turn_requested_) {
-    turn_requested_ = true;
-    loop_.post([this, alive = alive_] {
-      if (*alive) turn_requested_ = false;
-    });
-  }
+  await_beat();
+  if (!awake_.empty()) request_turn();  // they were woken during the round
+}
+
+// No other event may come.
+void Worker::request_turn() {
+  if (std::exchange(turn_requested_, true)) return;
+  loop_.post([this, alive = alive_] {
+    if (*alive) turn_requested_ = false;
+  });
 }
 
 void Worker::wake(Replica& replica) {

@@ -149,7 +149,8 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
     if (script_engine_ == nullptr) script_engine_ = scripting().make_engine();
     return *script_engine_;
   }
-  Micros log_cycle_time() const override { return shared_.persister.cycle_time(); }
+  Rhythm& write_rhythm() override { return write_rhythm_; }
+  Rhythm& read_rhythm() override { return read_rhythm_; }
   void holds_requests(Replica& replica) override;
   void send(GroupId group, const raft::Message& message) override;
   void send_snapshot(Replica& replica, const raft::SnapshotRequest& request) override;
@@ -198,6 +199,10 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   void apply();
   void answer();
 
+  // Includes all replicas with gathered requests in the round, if it is a beat.
+  void begin_beat();
+  void await_beat();
+  void request_turn();
   // Wakes the replicas whose oldest unpersisted records are durable now.
   void wake_durable();
   void rearm(Replica& replica);
@@ -236,6 +241,11 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   ClusterStatePtr cluster_state_ = std::make_shared<const ClusterState>();
   Routing* routing_ = nullptr;
   bool is_closed_ = is_recovering();
+
+  Rhythm write_rhythm_, read_rhythm_;  // they outlive the replicas
+  std::vector<Replica*> gathering_;    // may have requests that wait for a beat
+  env::TimerId beat_timer_;
+  MonoTime beat_timer_at_ = MonoTime::infinite();
 
   std::map<GroupId, std::unique_ptr<Replica>> replicas_;
   std::unordered_map<GroupId, Replica*> by_id_;                      // the same, for fast lookup

@@ -33,7 +33,7 @@ std::string WriteRun::finish() { return request_ = std::move(encoder_).finish();
 
 std::vector<WaitingWrite> WriteRun::take_refused(const api::WriteReply& reply) {
   const ErrorCode code = reply.status.code();
-  const bool is_refused_whole = size() > 1 && (code == ErrorCode::kWrongShard || code == ErrorCode::kUnsupported);
+  const bool is_refused_whole = size() > 1 && (code == ErrorCode::kWrongShard || code == ErrorCode::kPrecondition);
   const auto has_moved = [](const api::CommandResult& result) { return result.code == ErrorCode::kWrongShard; };
   std::vector<WaitingWrite> refused;
   if (!is_refused_whole && std::ranges::none_of(reply.results, has_moved)) return refused;
@@ -48,6 +48,17 @@ std::vector<WaitingWrite> WriteRun::take_refused(const api::WriteReply& reply) {
   }
   FLUX_CHECK(status.ok(), "{}", status.to_string());
   return refused;
+}
+
+WrittenKeys WriteRun::keys_left() const {
+  api::DecodedRequest run;
+  const Status status = api::decode_one_request(request_, run);
+  FLUX_CHECK(status.ok(), "{}", status.to_string());
+  std::vector<api::Command> left;
+  for (size_t i = 0; i < size(); ++i) {
+    if (dones_[i]) left.push_back(run.commands[i]);
+  }
+  return {keyspace_, left};
 }
 
 void WriteRun::answer(api::WriteReply reply) {

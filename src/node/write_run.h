@@ -12,6 +12,7 @@
 #include "api/kv_service.h"
 #include "api/request_codec.h"
 #include "node/replica/requests.h"
+#include "node/written_keys.h"
 
 namespace flux::node {
 
@@ -35,7 +36,9 @@ class WriteRun {
   // Returns the writes that must be sent again, each by itself: the group does not serve their keys, or knows no runs.
   // They have only their requests and callbacks.
   std::vector<WaitingWrite> take_refused(const api::WriteReply& reply);
-  // Answers the other writes.
+  // The keys of the other writes.
+  WrittenKeys keys_left() const;
+  // Answers these.
   void answer(api::WriteReply reply);
 
  private:

@@ -328,6 +328,7 @@ class Core {
   void start_round();
   void start_reads();
   void forward_reads();
+  bool is_confirmed_by_asking(NodeId follower) const;
   void confirm_reads();
   void fail_reads(std::string_view why);
   void expire_reads();

@@ -3,6 +3,8 @@
 // The leader numbers rounds. A round starts when the leader sends heartbeats or appends with its number. A peer that
 // answers with this number, or a higher one, still followed this leader after the round started. All reads that arrive
 // before a round starts share it. Once a quorum has answered, no other leader can have committed anything before it.
+#include <algorithm>
+
 #include "base/probe.h"
 #include "raft/core.h"
 #include "raft/quorum.h"
@@ -47,14 +49,27 @@ void Core::on_message(const Message& message, const ReadIndex& read) {
   if (role_ != Role::kLeader) return reject();
   if (!progress_.contains(message.from)) return drop(message, "not a member");
   if (reads_waiting_.size() + reads_confirming_.size() >= options_.reads_pending_max) return reject();
-  const PendingRead pending{.ticket = 0,
-                            .from = message.from,
-                            .context = read.context,
-                            .deadline = now_ + with_round_trips(options_.read_timeout)};
+  PendingRead pending{.ticket = 0,
+                      .from = message.from,
+                      .context = read.context,
+                      .deadline = now_ + with_round_trips(options_.read_timeout)};
   if (lacks_standbys(now_)) return answer_read(pending, no_standby(), true);
   end_idling();
+  if (is_confirmed_by_asking(message.from)) {
+    pending.index = commit_;
+    return answer_read(pending, {});
+  }
   reads_waiting_.push_back(pending);
   flush_needed_ = true;
+}
+
+// The question shows that the follower was still in our term after its reads had come. If the two of us are a quorum,
+// a round could show nothing more. The follower's earlier reads must be answered first.
+bool Core::is_confirmed_by_asking(NodeId follower) const {
+  const auto has_shown = [&](NodeId node) { return uint64_t{node == id() || node == follower}; };
+  if (commit_ < term_start_ || is_fenced(now_) || quorum::decided_value(membership(), has_shown) == 0) return false;
+  const auto is_its = [&](const PendingRead& read) { return read.from == follower; };
+  return std::ranges::none_of(reads_waiting_, is_its) && std::ranges::none_of(reads_confirming_, is_its);
 }
 
 void Core::on_message(const Message& message, const ReadIndexResult& result) {

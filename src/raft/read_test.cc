@@ -308,5 +308,42 @@ TEST(RaftRead, a_lease_needs_a_quorum_and_our_own_term_committed) {
   EXPECT_TRUE(leader.core().lease_valid(leader.now));
 }
 
+// Returns the indexes with which the leader has answered followers.
+std::vector<Index> answered(Lone& leader) {
+  std::vector<Index> indexes;
+  for (const auto& [message, result] : all_of<ReadIndexResult>(leader.settle())) indexes.push_back(result.index);
+  return indexes;
+}
+
+TEST(RaftRead, the_question_of_a_follower_confirms_the_leader_if_both_are_a_quorum) {
+  for (const uint64_t voters : {3U, 4U}) {
+    Lone leader({.voters = voters});
+    leader.step(Campaign{});
+    for (const bool pre : {true, false}) {
+      leader.settle();
+      for (const uint64_t from : {2U, 3U}) leader.receive(from, 1, VoteResult{.pre = pre, .granted = true});
+    }
+    leader.settle();
+    for (const uint64_t from : {2U, 3U}) leader.receive(from, 1, AppendResult{.accepted = true, .index = Index(1)});
+    leader.settle();
+    ASSERT_EQ(leader.core().commit_index(), Index(1));
+    leader.receive(2, 1, ReadIndex{.context = 1});
+    EXPECT_EQ(answered(leader), std::vector<Index>(voters == 3 ? 1 : 0, Index(1))) << voters;
+  }
+}
+
+TEST(RaftRead, the_question_of_a_follower_confirms_nothing_before_the_first_commit_or_its_earlier_reads) {
+  Lone leader({.log = log_of({1})});
+  leader.lead();
+  leader.receive(2, 2, ReadIndex{.context = 1});
+  EXPECT_TRUE(answered(leader).empty());
+  leader.receive(3, 2, AppendResult{.accepted = true, .index = Index(2)});
+  leader.settle();
+  leader.receive(2, 2, ReadIndex{.context = 2});
+  EXPECT_TRUE(answered(leader).empty());
+  leader.receive(3, 1, ReadIndex{.context = 3});
+  EXPECT_EQ(std::ranges::count(answered(leader), Index(2)), 0) << "of an older term";
+}
+
 }  // namespace
 }  // namespace flux::raft::testing

@@ -1,5 +1,6 @@
-"""Goal: a node whose RocksDB takes no more layers stays responsive and within its memory, and loses nothing."""
+"""Goal: a node whose RocksDB waits for its disk stays responsive and within its memory, and loses nothing."""
 import os
+import pathlib
 
 import redis
 
@@ -72,3 +73,40 @@ def test_a_node_that_is_killed_while_layers_wait_loses_nothing():
         cluster.wait_ready()
         assert redis.Redis(port=node.resp).dbsize() >= len(acknowledged)
         assert lacking(node, acknowledged) == []
+
+
+def fill_tables(node):
+    """The first keys are in no layer and no cache afterwards."""
+    pipeline = redis.Redis(port=node.resp, socket_timeout=30).pipeline(transaction=False)
+    for number in range(600):
+        pipeline.set(f"k{number}", value_of(number))
+    assert all(pipeline.execute())
+
+
+def test_reads_and_writes_that_wait_for_the_disk_leave_the_node_responsive():
+    cluster = Cluster(1, "rocksdb", [*FLAGS, "--request-timeout", "30s"])
+    node = cluster.nodes[0]
+    flag = pathlib.Path(f"{held_layers(node)}.reads")
+    with cluster:
+        fill_tables(node)
+        for request, reply in ((("GET", "k1"), value_of(1)), (("DEL", "k50"), 1)):
+            flag.touch()
+            waiting = redis.Connection(port=node.resp, socket_timeout=30)
+            waiting.send_command(*request)
+            assert not waiting.can_read(0.5), "the key is only on the disk"
+            assert redis.Redis(port=node.resp, socket_timeout=10).ping()
+            flag.unlink()
+            assert waiting.read_response() == reply
+
+
+def test_a_leader_whose_reads_hang_lets_the_others_answer():
+    cluster = Cluster(3, "rocksdb", [*FLAGS, "--request-timeout", "30s"])
+    flags = [held_layers(node) for node in cluster.nodes]
+    with cluster:
+        stuck = cluster.leader()
+        fill_tables(stuck)
+        flag = pathlib.Path(f"{flags[cluster.nodes.index(stuck)]}.reads")
+        flag.touch()
+        assert redis.Redis(port=stuck.resp, socket_timeout=40).get("k1") == value_of(1)
+        assert not stuck.leads()
+        flag.unlink()

@@ -77,6 +77,12 @@ Samples samples_of_version_2() {
   const api::Command piece =
       api::Load{"k", api::Load::Mode::kExact, api::ValueType::kHash, false, 3, 4, Version(5), WallMillis(6), "c"};
   FLUX_CHECK(api::append_request(load, {.commands = {&piece, 1}}).ok());
+  api::RunEncoder writes({});
+  FLUX_CHECK(writes.add(api::Delete{.key = "k"}) && writes.add(api::Increment{.key = "l", .delta = 3}));
+  std::string reads;
+  const std::string_view keys[] = {"k", "l"};
+  const api::Query queries[] = {{api::Aspect::kHashValueSize, "f"}, {}};
+  FLUX_CHECK(api::OwnedRead::encode({.what = api::GetRequest{.keys = keys, .run = queries}}, reads).ok());
   ctrl::State upkept{.version = kVersion2};
   upkept.upkeep = {.timelines = {{.id = api::TimelineId(3)}},
                    .restore_steps = 1,
@@ -98,6 +104,8 @@ Samples samples_of_version_2() {
            api::LoadKeys{"r"}, api::LoadScripts{{{"s", "t"}}}, api::CountKeys{}})},
       {"controller/upkeep/state", ctrl::encode_state(upkept)},
       {"operation/35", load},
+      {"operation/36", std::move(writes).finish()},
+      {"read/run", reads},
       {"peer/survey",
        write_fields(node::ReplicaPosition{life, Term(5), true, last, Index(8), {NodeId(9)}, {NodeId(10)}})},
       {"shard/16", kv::encode(kv::SetEpoch{3, 4})},

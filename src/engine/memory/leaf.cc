@@ -147,17 +147,17 @@ bool Leaf::find(uint64_t hash, std::string_view key, std::string_view& value) co
 }
 
 void Leaf::prefetch(uint64_t hash) const {
-  constexpr size_t kCacheLineBytes = 64, kPrefetchedBytesMax = 256;
+  constexpr size_t kCacheLineBytes = 64;
   if (slot_count_ == 0) return;
   const uint32_t tag = tag_of(hash);
   for (size_t at = home_of(tag); slots_[at] != 0; at = at + 1 == slot_count_ ? 0 : at + 1) {
     if (slots_[at] >> 16 != tag) continue;
-    // The size of the record is not known before it is fetched, so the average stands in for it.
     const size_t place = place_of(slots_[at]);
-    const size_t end =
-        std::min<size_t>(place + std::min<size_t>(arena_used_ / count_, kPrefetchedBytesMax), arena_used_ - 1);
-    for (size_t line = place; line < end; line += kCacheLineBytes) __builtin_prefetch(arena_ + line);
-    __builtin_prefetch(arena_ + end);
+    __builtin_prefetch(arena_ + place);
+    // The size of the record is not known before it is fetched, so the average stands in for it.
+    if (arena_used_ < count_ * kCacheLineBytes || place + 3 * kCacheLineBytes > arena_used_) return;
+    __builtin_prefetch(arena_ + place + kCacheLineBytes);
+    __builtin_prefetch(arena_ + place + 2 * kCacheLineBytes);
     return;
   }
 }

@@ -9,8 +9,6 @@
 namespace flux::engine {
 namespace {
 
-// So few keys are looked for in RocksDB's cache first, which costs less than the way to another thread and back.
-constexpr size_t kFewKeys = 2;
 constexpr size_t kJobKeysMax = 32;
 // Larger values are only read into RocksDB's cache.
 constexpr size_t kJobBytesMax = 256_KiB;
@@ -37,24 +35,12 @@ struct Fetcher::Job {
     for (size_t i = 0; i < records.size(); ++i) all.emplace_back(&lookups[i])->key = records[i].key;
     const Status status = stored.multi_get(all, kJobBytesMax);
     for (size_t i = 0; i < records.size(); ++i) {
-      if (status.ok()) note(records[i], lookups[i].found, lookups[i].value);
+      if (status.ok()) records[i].found = lookups[i].found ? Batch::Found::kPut : Batch::Found::kErased;
+      if (records[i].found == Batch::Found::kPut) records[i].value = lookups[i].value.view();
       PinnedValue large;
       if (status.code() == ErrorCode::kTooLarge)
         static_cast<void>(stored.get(Family::kData, records[i].key, large).ok());
     }
-  }
-  // Returns whether RocksDB has all in memory.
-  bool read_cached(const RocksGroup& stored) {
-    PinnedValue value;
-    return std::ranges::all_of(records, [&](Record& record) {
-      const std::optional<bool> exists = stored.get_cached(Family::kData, record.key, value);
-      if (exists && (!*exists || value.size() <= kJobBytesMax / kJobKeysMax)) note(record, *exists, value);
-      return exists.has_value();
-    });
-  }
-  static void note(Record& record, bool exists, const PinnedValue& value) {
-    record.found = exists ? Batch::Found::kPut : Batch::Found::kErased;
-    if (exists) record.value = value.view();
   }
 };
 
@@ -82,12 +68,10 @@ std::unique_ptr<Fetcher::Job> Fetcher::make_job(std::span<const std::string_view
   return job;
 }
 
+// The loop does not look into RocksDB's cache first: version 7.8 reads partitions of an index from the disk even if it
+// is told not to.
 bool Fetcher::fetch(std::span<const std::string_view> keys, absl::AnyInvocable<void()> done) {
   if (keys.empty()) return true;
-  if (keys.size() <= kFewKeys) {
-    std::unique_ptr<Job> job = make_job(keys);
-    if (job->read_cached(*stored_)) return keep(std::move(job)), true;
-  }
   struct Whole {
     size_t keys_left;  // guarded by the exchange's mutex
     absl::AnyInvocable<void()> done;

@@ -115,7 +115,7 @@ TEST_F(Layers, a_part_without_its_end_is_never_saved) {
   ASSERT_TRUE(write_round(*engine, 1, 10).ok());
   ASSERT_TRUE(seal_and_flush(*engine).ok());
   const uint64_t hash = *engine->state_hash();
-  ASSERT_TRUE(engine->put_now(Family::kData, "large", std::string(2 * kMemory, 'v'), Existed::kNo));
+  ASSERT_TRUE(engine->put_now(Family::kData, "a large one", std::string(2 * kMemory, 'v'), Existed::kNo));
   engine->maintain();
   ASSERT_TRUE(seal_and_flush(*engine).ok());
   engine.reset();
@@ -272,6 +272,85 @@ TEST_F(Layers, erased_data_leaves_the_disk_without_further_writes) {
   ASSERT_TRUE(engine->write(std::move(batch)).ok());
   EXPECT_EQ(engine->approximate_bytes(Family::kData, "1", "9"), 0U);
   EXPECT_TRUE(comes_true([&] { return engine->maintain(), store->stats().sst_bytes < 100_KiB; }));
+}
+
+class Fetches : public Layers {
+ protected:
+  // Nothing is in memory afterwards.
+  Fetches() {
+    engine = engine_of(*store);
+    Batch batch;
+    for (size_t i = 0; i < 100; ++i) batch.put(Family::kData, names.emplace_back(fmt::format("k{}", i)), "old");
+    batch.put(Family::kData, names.emplace_back("a large one"), std::string(1_MiB, 'v'));
+    names.emplace_back("missing");
+    keys.assign(names.begin(), names.end());
+    EXPECT_TRUE(engine->write(std::move(batch)).ok());
+    engine->seal();
+    EXPECT_TRUE(engine->flush().ok());
+    engine.reset();
+    store.reset();
+    store = std::move(RocksStore::open(db, {.block_cache_bytes = kMemory, .env = &disk})).value();
+    engine = engine_of(*store);
+  }
+  // Returns whether the keys had to come from the disk.
+  bool fetch(std::span<const std::string_view> wanted) {
+    const auto is_done = std::make_shared<std::atomic<bool>>(false);
+    if (engine->fetch(wanted, [is_done] { *is_done = true; })) return false;
+    EXPECT_TRUE(comes_true([&] { return is_done->load(); }));
+    return true;
+  }
+  std::string value_of(std::string_view key) {
+    PinnedValue value;
+    return *engine->get(Family::kData, key, value) ? std::string(value.view()) : "none";
+  }
+  // The change leaves all layers.
+  void change_below_layers(Batch&& batch) {
+    ASSERT_TRUE(engine->write(std::move(batch)).ok());
+    for (uint64_t round = 1; round <= 3; ++round) {
+      engine->seal();
+      ASSERT_TRUE(engine->flush().ok());
+      Batch other;
+      other.put(Family::kMeta, "round", std::to_string(round));
+      ASSERT_TRUE(engine->write(std::move(other)).ok());
+    }
+  }
+
+  std::vector<std::string> names;
+  std::vector<std::string_view> keys;
+  std::unique_ptr<Engine> engine;
+};
+
+TEST_F(Fetches, bring_records_and_their_absence_into_memory) {
+  const std::string_view small[] = {"k0", "missing"};
+  EXPECT_TRUE(fetch(small));
+  EXPECT_FALSE(fetch(small));
+  EXPECT_TRUE(fetch(keys));
+  EXPECT_EQ(value_of("k5") + value_of("missing"), "oldnone");
+  EXPECT_EQ(value_of("a large one").size(), 1_MiB);
+}
+
+TEST_F(Fetches, never_bring_back_an_older_state) {
+  keys.erase(keys.end() - 2);
+  ASSERT_TRUE(fetch(keys));
+  ASSERT_EQ(value_of("k1"), "old");
+  Batch batch;
+  batch.put(Family::kData, "k1", "new");
+  batch.erase(Family::kData, "k2");
+  batch.put(Family::kData, "missing", "new");
+  change_below_layers(std::move(batch));
+  EXPECT_EQ(value_of("k1") + value_of("k2") + value_of("missing"), "newnonenew");
+  ASSERT_TRUE(fetch(keys));
+  ASSERT_TRUE(engine->clear().ok());
+  EXPECT_EQ(value_of("k1"), "none");
+}
+
+TEST_F(Fetches, may_outlive_their_engine) {
+  const auto calls = std::make_shared<std::atomic<int>>(0);
+  for (int i = 0; i < 50; ++i) engine->fetch(keys, [calls] { ++*calls; });
+  engine.reset();
+  const int before = *calls;
+  store.reset();
+  EXPECT_EQ(*calls, before);
 }
 
 }  // namespace

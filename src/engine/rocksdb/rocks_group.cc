@@ -159,17 +159,6 @@ Result<bool> RocksGroup::get(Family family, std::string_view key, PinnedValue& v
   return true;
 }
 
-std::optional<bool> RocksGroup::get_cached(Family family, std::string_view key, PinnedValue& value) const {
-  rocksdb::PinnableSlice& found = pinned(value);
-  rocksdb::ReadOptions options;
-  options.read_tier = rocksdb::kBlockCacheTier;
-  const rocksdb::Status status =
-      db_.Get(options, db_.DefaultColumnFamily(), slice(RocksKey(group_).of(family, key)), &found);
-  if (!status.ok()) return status.IsNotFound() ? std::optional(false) : std::nullopt;
-  value.point_at(view(found));
-  return true;
-}
-
 Status RocksGroup::multi_get(std::span<Lookup* const> lookups, size_t bytes_max) const {
   if (lookups.size() == 1) {  // RocksDB's MultiGet has a high price for each call
     Lookup& only = *lookups.front();

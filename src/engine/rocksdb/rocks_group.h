@@ -30,8 +30,6 @@ class RocksGroup {
 
   Result<bool> get(Family family, std::string_view key, PinnedValue& value) const;
   Status multi_get(std::span<Lookup* const> lookups, size_t bytes_max) const;
-  // As get(), without the disk. nullopt: the answer is not in memory.
-  std::optional<bool> get_cached(Family family, std::string_view key, PinnedValue& value) const;
   // kWalk: for a short iteration. It fills the cache, and starts a compaction if it meets many deleted keys.
   enum class Use : uint8_t { kWalk, kCopy };
   std::unique_ptr<Snapshot> snapshot(Use use) const;

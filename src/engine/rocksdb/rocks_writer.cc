@@ -1,5 +1,7 @@
 #include "engine/rocksdb/rocks_writer.h"
 
+#include <pthread.h>
+
 #include <algorithm>
 #include <chrono>
 #include <utility>
@@ -46,6 +48,7 @@ bool RocksWriter::has_jobs(GroupId group) {
 }
 
 void RocksWriter::run() {
+  pthread_setname_np(pthread_self(), "flux-layers");
   std::unique_lock lock(mutex_);
   for (;;) {
     changed_.wait(lock, [this] { return stops_ || !jobs_.empty(); });

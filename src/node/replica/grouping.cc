@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cmath>
+#include <utility>
 
 namespace flux::node {
 namespace {
@@ -43,13 +44,15 @@ void Grouping::answered(MonoTime now, size_t requests, size_t gathered) {
     measured_ = {.began = now};
     patient_ = gain_ > 0;
   }
-  // Several groups may be answered in one turn.
-  expected_ = requests + (now == answered_at_ ? expected_ : gathered);
+  // The answers to one group come in parts if it went to several Raft groups.
+  const bool is_first_part = !std::exchange(is_answered_, true) && now != answered_at_;
+  expected_ = requests + (is_first_part ? gathered : expected_);
   answered_at_ = now;
   took_ = now - begun_at_;
   measured_.requests += static_cast<double>(requests);
   const Micros at_least = is_trial() ? Micros(1) : std::max(pause_, Micros(1));
-  if (++measured_.groups >= kTrialGroups && now - measured_.began >= at_least) compare(now);
+  if (is_first_part) ++measured_.groups;
+  if (measured_.groups >= kTrialGroups && now - measured_.began >= at_least) compare(now);
 }
 
 void Grouping::waiting(MonoTime now, size_t requests) {

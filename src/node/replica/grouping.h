@@ -20,17 +20,17 @@ namespace flux::node {
 
 class Grouping {
  public:
-  // Until when gathered requests wait for the group under way. `requests`: all that wait in the replica. `log_cycle`:
+  // Until when gathered requests wait for the group under way. `requests`: all that wait. `log_cycle`:
   // how long a write and sync of the log takes.
   MonoTime waits_for_group_until(size_t requests, Micros log_cycle) const;
   // Until when `gathered` requests wait for clients that were answered. REQUIRES: no group is under way.
   MonoTime waits_for_clients_until(size_t gathered) const;
 
   // The gathered requests go on.
-  void begun(MonoTime now) { begun_at_ = now; }
+  void begun(MonoTime now) { begun_at_ = now, is_answered_ = false; }
   // A group with this many requests is answered, while `gathered` others wait to go on.
   void answered(MonoTime now, size_t requests, size_t gathered);
-  // From now on, this many requests wait in the replica.
+  // From now on, this many requests wait.
   void waiting(MonoTime now, size_t requests);
 
  private:
@@ -44,10 +44,11 @@ class Grouping {
   bool is_trial() const { return patient_ != (gain_ > 0); }
   void compare(MonoTime now);
 
-  MonoTime begun_at_;     // the newest group
-  MonoTime answered_at_;  // the newest one that is answered
-  Micros took_{};         // from the one to the other
-  size_t expected_ = 0;   // the size of the next group, if all clients come back
+  MonoTime begun_at_;         // the newest group
+  MonoTime answered_at_;      // the newest one that is answered
+  Micros took_{};             // from the one to the other
+  size_t expected_ = 0;       // the size of the next group, if all clients come back
+  bool is_answered_ = false;  // something was, since the newest group began
 
   size_t requests_ = 0;  // as waiting() told
   MonoTime counted_at_;

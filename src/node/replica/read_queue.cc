@@ -26,7 +26,7 @@ std::vector<WaitingRead> ReadQueue::take_fetched(uint64_t ended) {
   return all;
 }
 
-void ReadQueue::add_new(WaitingRead read) {
+void ReadQueue::add_new(WaitingRead&& read) {
   if (read.consistency == api::Consistency::kLease) ++new_by_lease_;
   if (new_.empty()) new_.reserve(last_batch_);
   new_.push_back(std::move(read));

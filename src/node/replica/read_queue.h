@@ -23,12 +23,12 @@ namespace flux::node {
 
 class ReadQueue {
  public:
-  void add_fetching(uint64_t fetch, WaitingRead read) { fetching_[fetch].push_back(std::move(read)); }
+  void add_fetching(uint64_t fetch, WaitingRead&& read) { fetching_[fetch].push_back(std::move(read)); }
   bool has_fetching() const { return !fetching_.empty(); }
   // Takes the reads of the fetches up to this one.
   std::vector<WaitingRead> take_fetched(uint64_t ended);
 
-  void add_new(WaitingRead read);
+  void add_new(WaitingRead&& read);
   bool has_new() const { return !new_.empty(); }
   size_t new_count() const { return new_.size(); }
   // Whether a lease is enough to confirm all new reads.

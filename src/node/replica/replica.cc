@@ -86,6 +86,8 @@ Replica::Replica(ReplicaHost& host, GroupId id, wal::Wal& wal, std::unique_ptr<e
 Replica::~Replica() {
   *alive_ = false;
   host_.loop().cancel(timer);
+  write_rhythm_.count(write_load_, {});
+  read_rhythm_.count(read_load_, {});
 }
 
 Status Replica::start(NodeId self, const raft::Membership& founding, bool promised, Term last_term_of_version_0) {
@@ -243,7 +245,8 @@ void Replica::expire_requests(MonoTime now) {
     done({.status = Status(ErrorCode::kOutcomeUnknown, "the write was not committed in time, but may be later")});
   }
   retry_pending();
-  if (may_propose_next() || may_confirm_reads() || reads_.has_watching()) host_.wake(*this);
+  const bool has_changed = requests() != write_load_.requests;
+  if (has_changed || has_room_for_next() || reads_.has_new() || reads_.has_watching()) host_.wake(*this);
 }
 
 // --- The steps of a round --------------------------------------------------------------------------------------------
@@ -259,41 +262,44 @@ bool Replica::has_room_for_next() const {
   return (has_room && !engine_wait_) || !core_->may_propose().ok();
 }
 
-bool Replica::may_propose_next() const { return has_room_for_next() && gathers_until() <= host_.loop().now(); }
-
-MonoTime Replica::gathers_until() const {
-  if (writes_.is_next_entry_full() || !core_->may_propose().ok()) return {};
-  return writes_.has_proposed() ? write_groups_.waits_for_group_until(requests(), host_.log_cycle_time())
-                                : write_groups_.waits_for_clients_until(writes_.next_entry_writes());
+bool Replica::may_propose_next() const {
+  if (!writes_.has_gathered()) return false;
+  return (write_rhythm_.is_beat() || writes_.is_next_entry_full() || !core_->may_propose().ok()) && has_room_for_next();
 }
 
-bool Replica::may_confirm_reads() const { return reads_.has_new() && gathers_reads_until() <= host_.loop().now(); }
+// Reads by lease need not wait for anybody.
+bool Replica::may_confirm_reads() const {
+  return reads_.has_new() && (read_rhythm_.is_beat() || reads_.has_new_by_lease());
+}
 
-MonoTime Replica::gathers_reads_until() const {
-  if (reads_.has_new_by_lease()) return {};  // they need not wait for anybody
-  return reads_.has_asked() ? read_groups_.waits_for_group_until(requests(), host_.log_cycle_time())
-                            : read_groups_.waits_for_clients_until(reads_.new_count());
+void Replica::count_loads() {
+  const size_t writes = writes_.has_gathered() && running() && has_room_for_next() ? writes_.next_entry_writes() : 0;
+  write_rhythm_.count(write_load_, {writes, writes_.has_proposed(), requests()});
+  read_rhythm_.count(read_load_, {reads_.new_count(), reads_.has_asked(), requests()});
 }
 
 MonoTime Replica::next_deadline() const {
-  const MonoTime next = std::min({core_->next_deadline(), has_room_for_next() ? gathers_until() : MonoTime::infinite(),
-                                  reads_.has_new() ? gathers_reads_until() : MonoTime::infinite()});
+  const MonoTime next = core_->next_deadline();
   return engine_wait_ ? std::min(next, engine_wait_->next_look) : next;
 }
 
 void Replica::propose(MonoTime now, ProposedEntry asked, SharedBytes entry) {
-  write_groups_.begun(host_.loop().now());
+  write_rhythm_.begun(host_.loop().now());
   const uint64_t ticket = next_ticket_++;
   asked.stages.asked = host_.loop().now();
   writes_.add_proposed(ticket, std::move(asked));
   core_->step(now, raft::Proposal{.ticket = ticket, .data = std::move(entry)});
 }
 
-void Replica::step_inputs() {
-  if (!running()) return;
+void Replica::begin_round() {
   if (reads_.has_fetching()) {
     for (WaitingRead& read : reads_.take_fetched(ahead_.fetch_for_reads())) queue(std::move(read));
   }
+  count_loads();
+}
+
+void Replica::step_inputs() {
+  if (!running()) return;
   // The core decides by this time whether the lease is valid, or the fence is closed, so it must not be older than the
   // reads: the process may have been paused since the turn began.
   const bool by_lease = reads_.has_new() && reads_.lease_is_enough();
@@ -313,7 +319,7 @@ void Replica::step_inputs() {
   }
   if (may_confirm_reads()) {
     // All new reads share one confirmation, and the strictest read decides which.
-    read_groups_.begun(host_.loop().now());
+    read_rhythm_.begun(host_.loop().now());
     const auto mode = by_lease && reads_.lease_is_enough() ? raft::ReadMode::kLease : raft::ReadMode::kLinearizable;
     const uint64_t ticket = next_ticket_++;
     reads_.ask(ticket, now);
@@ -321,6 +327,9 @@ void Replica::step_inputs() {
   }
   if (core_->next_deadline() <= now) core_->step(now, raft::Tick{});
   take_updates();
+  is_busy_round_ =
+      !updates_.empty() || !committed_.empty() || engine_wait_ || write_rhythm_.is_beat() || read_rhythm_.is_beat();
+  if (is_busy_round_ && has_gathered()) count_loads();
 }
 
 void Replica::take_updates() {
@@ -500,8 +509,7 @@ void Replica::answer_writes(const Entry& entry) {
   if (entry.type == EntryType::kConfig) replies_.resize(waiters.size());
   FLUX_CHECK(waiters.empty() || waiters.size() == replies_.size());
   if (!waiters.empty()) {
-    const size_t gathered = writes_.has_gathered() ? writes_.next_entry_writes() : 0;
-    write_groups_.answered(host_.loop().now(), waiters.size(), gathered);
+    write_rhythm_.answered(host_.loop().now(), waiters.size());
     if (entry.type == EntryType::kCommand) writes_.note_served(waiters.front().number);
   }
   for (auto& [place, reply] : prepared) {
@@ -568,8 +576,6 @@ void Replica::answer() {
   for (Answer& answer : std::exchange(answers_, {})) answer.done(std::move(answer.reply));
   answer_reads();
   maintain_engine();
-  write_groups_.waiting(host_.loop().now(), requests());
-  read_groups_.waiting(host_.loop().now(), requests());
   if (leads()) {
     if (Status status = sweeper_.sweep(); !status.ok()) halt(std::move(status));
   }
@@ -577,6 +583,7 @@ void Replica::answer() {
   if (std::exchange(state_changed_, false) || shards_changed || (system_ != nullptr && system_->changed())) {
     host_.state_changed(*this);
   }
+  if (is_busy_round_ || requests() != write_load_.requests) count_loads();
 }
 
 bool Replica::more_to_do() const {

@@ -23,13 +23,13 @@
 #include "kv/state_machine.h"
 #include "node/replica/admission.h"
 #include "node/replica/expiry_sweeper.h"
-#include "node/replica/grouping.h"
 #include "node/replica/key_feed_keeper.h"
 #include "node/replica/observer.h"
 #include "node/replica/options.h"
 #include "node/replica/outcomes.h"
 #include "node/replica/read_ahead.h"
 #include "node/replica/read_queue.h"
+#include "node/replica/rhythm.h"
 #include "node/replica/script_stage.h"
 #include "node/replica/shard_rates.h"
 #include "node/replica/work_estimate.h"
@@ -60,8 +60,8 @@ class ReplicaHost : public ScriptHost {
  public:
   // The time of writes: the wall clock, unless it is far ahead of those of most nodes.
   virtual WallMillis wall_now() = 0;
-  // How long a write and sync of the log takes at present.
-  virtual Micros log_cycle_time() const = 0;
+  virtual Rhythm& write_rhythm() = 0;
+  virtual Rhythm& read_rhythm() = 0;
   // Includes the replica in the round at the end of this turn.
   virtual void wake(Replica& replica) = 0;
   // Call this when a request begins to wait in the replica. The host then calls expire_requests() at intervals, until
@@ -152,6 +152,7 @@ class Replica final : public raft::LogReader {
   void expire_requests(MonoTime now);
 
   // --- The steps of a round, in this order (worker.h) ----------------------------------------------------------------
+  void begin_round();
   void step_inputs();
   void send_now();
   // Returns whether the log must be written: this replica has appended to it, or waits for records that are not written
@@ -165,6 +166,11 @@ class Replica final : public raft::LogReader {
   // Whether the replica waits for its records in the log to become durable, and whether some of them are by now.
   bool waits_for_disk() const { return running() && !unpersisted_.empty(); }
   bool has_newly_durable(wal::Lsn durable) const { return unpersisted_.empty() || unpersisted_.front().lsn <= durable; }
+  // Whether it has requests that wait for the next beat, as of its last round.
+  bool has_gathered() const { return write_load_.gathered > 0 || read_load_.gathered > 0; }
+  bool goes_on_in_beat() const {
+    return (write_load_.gathered > 0 && write_rhythm_.is_beat()) || (read_load_.gathered > 0 && read_rhythm_.is_beat());
+  }
   // Whether the replica needs another round at once.
   bool more_to_do() const;
 
@@ -267,6 +273,7 @@ class Replica final : public raft::LogReader {
   bool awake = false;
   bool in_disk_queue = false;
   bool in_request_list = false;
+  bool in_gathering_list = false;
   env::TimerId timer;
   MonoTime timer_at = MonoTime::infinite();
   MonoTime shorten_not_before;            // after a failure to save the state
@@ -303,7 +310,7 @@ class Replica final : public raft::LogReader {
   // Answers a write that was not accepted.
   void refuse(WriteWaiter waiter, const Status& why);
   // Encodes a request into the next entry.
-  Status gather(api::WriteRequest request, WriteWaiter& waiter);
+  Status gather(const api::WriteRequest& request, WriteWaiter& waiter);
   // Gathers, forwards or keeps a write, depending on which node leads.
   void route(WaitingWrite write);
   void forward(WaitingWrite write);
@@ -322,10 +329,8 @@ class Replica final : public raft::LogReader {
   void stage_scripts(MonoTime now, Version stamp);
   // Answers requests that have run without effects, once a quorum has confirmed this leader.
   void confirm_then_answer(ProposedEntry asked);
-  // Until when the next entry waits for more writes. REQUIRES: has_room_for_next().
-  MonoTime gathers_until() const;
-  // Until when new reads wait for others. REQUIRES: there are new reads.
-  MonoTime gathers_reads_until() const;
+  // Tells the rhythms what waits here.
+  void count_loads();
   bool may_confirm_reads() const;
   void keep_pending(WaitingWrite write);
   void retry_pending();
@@ -440,8 +445,10 @@ class Replica final : public raft::LogReader {
   // The number of the next request. The first one is random, so that this node does not take requests of an earlier run
   // in the log for its own.
   uint64_t next_ticket_;
-  Grouping write_groups_;  // the entries of the log
-  Grouping read_groups_;   // the reads that are confirmed together
+  Rhythm& write_rhythm_ = host_.write_rhythm();  // of the entries of the log
+  Rhythm& read_rhythm_ = host_.read_rhythm();    // of the confirmations of reads
+  Rhythm::Load write_load_, read_load_;          // as the rhythms count them
+  bool is_busy_round_ = false;                   // it may change the loads in other ways than by answering requests
   // The newest confirmation of reads: the state at `index` includes every write that was acknowledged before `at`.
   struct Confirmed {
     Index index;

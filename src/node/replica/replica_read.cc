@@ -94,7 +94,7 @@ void Replica::on_read_result(raft::ReadResult& result) {
     for (WaitingRead& read : reads) {
       read.stages = {.asked = asked_at, .synced = {}, .decided = host_.loop().now()};
     }
-    read_groups_.answered(host_.loop().now(), reads.size(), reads_.new_count());
+    read_rhythm_.answered(host_.loop().now(), reads.size());
     return reads_.add_confirmed(result.index, std::move(reads));
   }
   for (WaitingRead& read : reads) {

@@ -100,15 +100,20 @@ void Replica::write(const api::WriteRequest& request, api::WriteDone done, const
 }
 
 // The leader encodes the request once, straight into the entry.
-inline Status Replica::gather(api::WriteRequest request, WriteWaiter& waiter) {
-  request.trace.reset();  // it is only for the leader, which is here
-  if (const api::SharedText* const head = separable_head(request.commands)) {
-    waiter.script_head = *head;
-    commands_.assign(request.commands.begin(), request.commands.end());
-    std::get<api::Script>(commands_.back()).head = nullptr;
-    request.commands = commands_;
-  }
-  return writes_.gather(waiter, [&request](std::string& out) { return api::append_request(out, request); });
+inline Status Replica::gather(const api::WriteRequest& request, WriteWaiter& waiter) {
+  const auto add = [&](const api::WriteRequest& plain) {
+    return writes_.gather(waiter, [&plain](std::string& out) { return api::append_request(out, plain); });
+  };
+  const api::SharedText* const head = separable_head(request.commands);
+  if (head == nullptr && !request.trace) return add(request);
+  api::WriteRequest plain = request;
+  plain.trace.reset();  // it is only for the leader, which is here
+  if (head == nullptr) return add(plain);
+  waiter.script_head = *head;
+  commands_.assign(request.commands.begin(), request.commands.end());
+  std::get<api::Script>(commands_.back()).head = nullptr;
+  plain.commands = commands_;
+  return add(plain);
 }
 
 void Replica::submit(WaitingWrite write, bool erases_only) {

@@ -7,13 +7,22 @@
 #include "api/limits.h"
 
 namespace flux::node {
+namespace {
+
+constexpr size_t kReservedWritesMax = 1'024;
+
+}  // namespace
 
 // --- Gathered --------------------------------------------------------------------------------------------------------
 
 Status WriteQueue::gather(WriteWaiter& waiter, absl::FunctionRef<Status(std::string&)> append) {
   const bool is_new = gathered_.empty() || gathered_.back().bytes.size() >= api::kEntryBytesTarget ||
                       gathered_.back().work_bytes + waiter.work.bytes > api::kEntryWorkTarget;
-  if (is_new) kv::begin_entry(gathered_.emplace_back().bytes);
+  if (is_new) {
+    EntryDraft& draft = gathered_.emplace_back();
+    draft.waiters.reserve(last_writes_);
+    kv::begin_entry(draft.bytes);
+  }
   std::string& entry = gathered_.back().bytes;
   const size_t before = entry.size();
   if (Status status = append(entry); !status.ok()) {
@@ -42,6 +51,7 @@ Status WriteQueue::gather(WriteWaiter& waiter, absl::FunctionRef<Status(std::str
 EntryDraft WriteQueue::take_gathered() {
   EntryDraft entry = std::move(gathered_.front());
   gathered_.pop_front();
+  last_writes_ = std::min(entry.waiters.size(), kReservedWritesMax);
   gathered_bytes_ -= entry.bytes.size() - kv::kEntryHeaderBytes;
   return entry;
 }

@@ -107,6 +107,7 @@ class WriteQueue {
  private:
   std::deque<EntryDraft> gathered_;
   size_t gathered_bytes_ = 0;  // Invariant: the sum over the waiters of gathered_
+  size_t last_writes_ = 0;     // of the newest entry; the next one is likely to have as many
   std::vector<WaitingWrite> latched_;
   size_t latched_bytes_ = 0;
   std::map<uint64_t, ProposedEntry> proposed_;

@@ -84,5 +84,14 @@ TEST(Parser, lengths_are_not_believed) {
   EXPECT_EQ(parse_error(std::string(300, 'a')), "Protocol error: too big inline request");
 }
 
+TEST(Parser, a_length_is_read_alike_whatever_follows_it) {
+  for (const std::string more : {"", "*1\r\n$4\r\nPING\r\n"}) {
+    for (const std::string length : {"01", "+1", "1 ", "1\r", "", "-1", "101", "10000"}) {
+      EXPECT_NE(parse_error("*1\r\n$" + length + "\r\nx\r\n" + more), "") << length;
+    }
+    EXPECT_EQ(parse_one("*2\r\n$0\r\n\r\n$10\r\n0123456789\r\n" + more), (std::vector<std::string>{"", "0123456789"}));
+  }
+}
+
 }  // namespace
 }  // namespace flux::server::resp

@@ -1,4 +1,4 @@
-// Goal: reads that travel as one request have the answers and the order that they would have alone.
+// Goal: requests that travel as one have the answers and the order that they would have alone.
 #include <gmock/gmock.h>
 
 #include "server/testing/session_test.h"
@@ -9,7 +9,7 @@ namespace {
 class Runs : public SessionTest {
  protected:
   using Requests = std::vector<std::vector<std::string>>;
-  Runs() { kv.knows_groups = true; }
+  Runs() { kv.knows_groups = true, admin.version = kVersion2; }
 
   // An empty value stands for a missing key.
   void answer(size_t i, const std::vector<std::string>& values) {
@@ -35,8 +35,8 @@ TEST_F(Runs, each_group_gets_one_request_and_each_read_its_own_reply) {
 
 TEST_F(Runs, another_kind_of_request_ends_a_run) {
   admin.keyspaces["1"] = {.id = KeyspaceId(7)};
-  feed("GET a1\r\nGET a2\r\nEXISTS a1\r\nGET a3\r\nMGET a1 a2\r\nGET a4\r\nSELECT 1\r\nGET a5\r\nGET a6\r\n");
-  EXPECT_EQ(kv.all_keys, (Requests{{"a1", "a2"}, {"a1"}, {"a3"}, {"a1", "a2"}, {"a4"}, {"a5", "a6"}}));
+  feed("GET a1\r\nGET a2\r\nEXISTS a1 a2\r\nGET a3\r\nMGET a1 a2\r\nGET a4\r\nSELECT 1\r\nGET a5\r\nGET a6\r\n");
+  EXPECT_EQ(kv.all_keys, (Requests{{"a1", "a2"}, {"a1", "a2"}, {"a3"}, {"a1", "a2"}, {"a4"}, {"a5", "a6"}}));
   EXPECT_EQ(kv.last_keyspace.id, KeyspaceId(7));
 }
 
@@ -123,6 +123,35 @@ TEST_F(Runs, a_client_may_leave_before_the_answer) {
   fail(0, ErrorCode::kWrongType);
   EXPECT_EQ(kv.reads.size(), 1U);
   EXPECT_EQ(session->describe().pending, 0U);
+}
+
+TEST_F(Runs, any_read_of_one_key_joins_and_those_that_the_answer_lacks_are_sent_again) {
+  feed("GET a1\r\nEXISTS a2\r\nHEXISTS a3 f\r\nTTL a4\r\n");
+  ASSERT_EQ(kv.all_keys, (Requests{{"a1", "a2", "a3", "a4"}}));
+  using api::Aspect;
+  EXPECT_EQ(kv.last_queries,
+            (decltype(kv.last_queries){
+                {Aspect::kString, ""}, {Aspect::kNothing, ""}, {Aspect::kHashValueSize, "f"}, {Aspect::kNothing, ""}}));
+  answer(0, {"x", "y"});
+  ASSERT_EQ(kv.all_keys, (Requests{{"a1", "a2", "a3", "a4"}, {"a3"}, {"a4"}}));
+  answer(1, {""});
+  answer(2, {"z"});
+  EXPECT_EQ(taken(), "$1\r\nx\r\n:1\r\n:0\r\n:-1\r\n");
+}
+
+TEST_F(Runs, a_cluster_of_version_1_gets_only_runs_of_strings) {
+  admin.version = kVersion1;
+  feed("GET a1\r\nGET a2\r\nHLEN a3\r\nHLEN a4\r\n");
+  EXPECT_EQ(kv.all_keys, (Requests{{"a1", "a2"}, {"a3"}, {"a4"}}));
+}
+
+TEST_F(Runs, only_small_writes_of_a_pipeline_may_wait_and_never_beyond_its_input) {
+  feed("SET a 1\r\n");
+  EXPECT_EQ(std::exchange(kv.write_calls, {}), "w");
+  feed("SET a 1\r\nSET b " + std::string(5'000, 'v') + "\r\nSET c 1\r\n");
+  EXPECT_EQ(std::exchange(kv.write_calls, {}), "jwjs");
+  feed("SET a 1\r\nDBSIZE\r\nSET c 1\r\n");
+  EXPECT_EQ(kv.write_calls, "js");
 }
 
 }  // namespace

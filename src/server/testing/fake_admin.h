@@ -16,6 +16,7 @@ class FakeAdmin final : public api::AdminService {
  public:
   explicit FakeAdmin(env::Loop& loop) : loop_(loop) {}
 
+  ClusterVersion cluster_version() const override { return version; }
   void status(api::StatusDone done) override {
     loop_.post([done = std::move(done)]() mutable { done({.name = "n1", .node_id = NodeId(1), .version = "9.9"}); });
   }
@@ -73,6 +74,7 @@ class FakeAdmin final : public api::AdminService {
   Status outcome;
   std::function<Status(const api::UserChange&)> on_user_change = [this](const auto&) { return outcome; };
   std::map<std::string, api::KeyspaceRef, std::less<>> keyspaces = {{"default", {}}};
+  ClusterVersion version = kVersion1;
   std::vector<GroupId> groups = {GroupId(1)};  // of all keyspaces
   bool feeds = true;                           // all keyspaces have one
   // The requests it got.

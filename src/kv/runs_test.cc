@@ -1,0 +1,102 @@
+// Goal: a run of writes or of reads has the effects and the answers of its parts.
+#include <gtest/gtest.h>
+
+#include "api/command_scope.h"
+#include "api/elements.h"
+#include "engine/memory/memory_engine.h"
+#include "kv/entry_codec.h"
+#include "kv/state_machine.h"
+
+namespace flux::kv {
+namespace {
+
+class Applier {
+ public:
+  Applier() { EXPECT_TRUE(machine.load().ok()); }
+
+  std::vector<api::WriteReply> apply(std::string_view requests) {
+    std::string bytes;
+    begin_entry(bytes);
+    bytes += requests;
+    const Index index = machine.applied().index + 1;
+    stamp_entry(bytes, version_at(WallMillis(1'000 + index.value())));
+    const Entry entry{
+        .index = index, .term = Term(1), .type = EntryType::kCommand, .data = SharedBytes(std::move(bytes))};
+    std::vector<api::WriteReply> replies;
+    EXPECT_TRUE(machine.apply(entry, &replies).ok());
+    EXPECT_TRUE(machine.write_changes().ok());
+    return replies;
+  }
+  void write(const api::Command& command) {
+    std::string request;
+    EXPECT_TRUE(api::append_request(request, {.commands = {&command, 1}}).ok());
+    apply(request);
+  }
+  std::vector<std::string> read(const api::GetRequest& get) {
+    machine.read({.what = get}, {}, rng, outcome);
+    std::vector<std::string> values;
+    for (const api::Item& item : outcome.items) values.emplace_back(item.found ? item.value : "missing");
+    return values;
+  }
+
+  std::unique_ptr<engine::Engine> engine = engine::make_memory_engine({});
+  StateMachine machine{GroupId(1), *engine};
+  Rng rng{1};
+  ReadOutcome outcome;
+};
+
+api::Command random_command_of_run(Rng& rng) {
+  constexpr std::string_view kKeys[] = {"a", "b", "c"};
+  const std::string_view key = kKeys[rng.below(std::size(kKeys))];
+  const api::Expiry soon{.kind = api::Expiry::Kind::kIn, .millis = static_cast<int64_t>(rng.below(3))};
+  const api::Command commands[] = {
+      api::Put{.key = key, .value = "7"},
+      api::Put{.key = key, .value = "x", .expiry = soon, .condition = api::Condition::kIfAbsent},
+      api::Delete{.key = key},
+      api::Increment{.key = key, .delta = 2},
+      api::HashPut{.key = key, .pairs = "\1f\0015"},
+      api::HashDelete{.key = key, .names = "\1f"},
+      api::HashIncrement{.key = key, .name = "f", .delta = "1"}};
+  return commands[rng.below(std::size(commands))];
+}
+
+TEST(RunOfWrites, leaves_the_same_state_and_results_as_single_requests) {
+  Applier joined, single;
+  Rng rng(1);
+  for (int round = 0; round < 500; ++round) {
+    const api::KeyspaceRef keyspace = rng.chance(0.5) ? api::KeyspaceRef() : api::KeyspaceRef{.id = KeyspaceId(3)};
+    api::RunEncoder run(keyspace);
+    std::string requests;
+    for (uint64_t n = rng.between(1, api::RunEncoder::kCommandsMax); n > 0; --n) {
+      const api::Command command = random_command_of_run(rng);
+      ASSERT_TRUE(api::fits_run(command) && run.add(command));
+      ASSERT_TRUE(api::append_request(requests, {.commands = {&command, 1}, .keyspace = keyspace}).ok());
+    }
+    const api::WriteReply whole = joined.apply(std::move(run).finish()).at(0);
+    const std::vector<api::WriteReply> parts = single.apply(requests);
+    ASSERT_EQ(whole.results.size(), parts.size());
+    for (size_t i = 0; i < parts.size(); ++i) ASSERT_EQ(whole.results[i], parts[i].results.at(0));
+    ASSERT_EQ(whole.position, parts.back().position);
+    ASSERT_EQ(*joined.engine->state_hash(), *single.engine->state_hash());
+  }
+}
+
+TEST(RunOfReads, answers_each_query_and_ends_after_much_work) {
+  Applier applier;
+  const std::string large(600_KiB, 'v');
+  applier.write(api::Put{.key = "large", .value = large});
+  applier.write(api::Put{.key = "text", .value = "t"});
+  applier.write(api::HashPut{.key = "hash", .pairs = "\1f\1v\1g\1w"});
+  const std::string_view keys[] = {"hash", "text", "none", "hash", "large", "large", "text"};
+  const api::Query queries[] = {
+      {api::Aspect::kHashNames}, {}, {api::Aspect::kHashCount}, {api::Aspect::kHashValues}, {api::Aspect::kNothing},
+      {api::Aspect::kNothing},   {}};
+  EXPECT_EQ(applier.read({.keys = keys, .run = queries}),
+            (std::vector<std::string>{"\1f\1g", "t", "missing", "\1v\1w", "", ""}));
+  EXPECT_TRUE(applier.outcome.status.ok());
+  applier.read({.keys = std::span(keys).subspan(1, 2), .run = std::span(queries).first(2)});
+  EXPECT_EQ(applier.outcome.status.code(), ErrorCode::kWrongType);
+}
+
+}  // namespace
+}  // namespace flux::kv
