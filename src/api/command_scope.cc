@@ -6,7 +6,7 @@
 namespace flux::api {
 
 CommandScope scope_of_sources(std::string_view destination, std::string_view sources) {
-  const Result<std::vector<std::string_view>> keys = read_strings(sources, kCommandsPerRequestMax);
+  const Result<Strings> keys = read_strings(sources, kCommandsPerRequestMax);
   const size_t count = keys.ok() ? keys->size() : 0;
   CommandScope scope{.key_count = static_cast<uint32_t>(count + 1),
                      .long_list = std::make_unique<KeyAccess[]>(count + 1)};

@@ -15,8 +15,8 @@ std::string write_strings(std::span<const std::string_view> strings) {
   return out;
 }
 
-Result<std::vector<std::string_view>> read_strings(std::string_view bytes, size_t strings_max) {
-  std::vector<std::string_view> strings;
+Result<Strings> read_strings(std::string_view bytes, size_t strings_max) {
+  Strings strings;
   Decoder decoder(bytes);
   while (decoder.remaining() > 0) {
     if (strings.size() == strings_max) {

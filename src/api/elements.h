@@ -2,6 +2,8 @@
 // of hashes. Structs are encoded by base/fields.h.
 #pragma once
 
+#include <absl/container/inlined_vector.h>
+
 #include <cstdint>
 #include <optional>
 #include <span>
@@ -17,8 +19,9 @@ namespace flux::api {
 // A string list has strings one after another, each with a varint length. In a list of pairs, names and values
 // alternate.
 std::string write_strings(std::span<const std::string_view> strings);
+using Strings = absl::InlinedVector<std::string_view, 4>;
 // The views point into `bytes`. kInvalidArgument if the list is malformed, kTooLarge if it has too many strings.
-Result<std::vector<std::string_view>> read_strings(std::string_view bytes, size_t strings_max = SIZE_MAX);
+Result<Strings> read_strings(std::string_view bytes, size_t strings_max = SIZE_MAX);
 
 // Answers with a null for each thing that is missing.
 using Numbers = std::vector<std::optional<int64_t>>;

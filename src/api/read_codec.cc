@@ -57,6 +57,13 @@ CopiesRequest read_copies_request(Decoder& decoder) {
   return request;
 }
 
+// Enough for a read of these keys, unless they are long or it has many positions.
+size_t likely_bytes(std::span<const std::string_view> keys) {
+  size_t bytes = 16;
+  for (const std::string_view key : keys) bytes += 1 + key.size();
+  return bytes;
+}
+
 }  // namespace
 
 bool append_looks(const ReadRequest& request, std::vector<Command>& commands) {
@@ -199,6 +206,7 @@ Status OwnedRead::encode(const ReadRequest& request, std::string& out) {
   std::visit(
       Overloaded{
           [&](const GetRequest& get) {
+            if (get.keys.size() > 1) out.reserve(start + likely_bytes(get.keys));
             begin(kind_of(get));
             encoder.varint(get.keys.size());
             for (const std::string_view key : get.keys) encoder.bytes(key);

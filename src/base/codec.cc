@@ -30,13 +30,6 @@ uint64_t Decoder::long_varint() {
   return fail(), 0;
 }
 
-std::string_view Decoder::raw(uint64_t size) {
-  if (size > in_.size()) return fail(), std::string_view();
-  const std::string_view value = in_.substr(0, size);
-  in_.remove_prefix(size);
-  return value;
-}
-
 uint64_t Decoder::count(size_t bytes_each) {
   const uint64_t n = varint();
   if (n > in_.size() / bytes_each) return fail(), 0;

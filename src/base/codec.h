@@ -85,7 +85,12 @@ class Decoder {
     return static_cast<int64_t>(n >> 1) ^ -static_cast<int64_t>(n & 1);
   }
   std::string_view bytes() { return raw(varint()); }
-  std::string_view raw(uint64_t size);
+  std::string_view raw(uint64_t size) {
+    if (size > in_.size()) return fail(), std::string_view();
+    const std::string_view value = in_.substr(0, size);
+    in_.remove_prefix(size);
+    return value;
+  }
   template <typename Id>
   Id id() {
     const uint64_t value = varint();

@@ -172,7 +172,7 @@ Result<bool> Hash::set(std::string_view name, std::string_view value) {
 }
 
 Result<int64_t> Hash::set_pairs(std::string_view list, bool only_new) {
-  FLUX_TRY(const auto pairs, api::read_strings(list, 2 * api::kFieldsPerCommandMax));
+  FLUX_TRY(const api::Strings& pairs, api::read_strings(list, 2 * api::kFieldsPerCommandMax));
   if (pairs.empty() || pairs.size() % 2 != 0) return invalid_argument("a hash needs pairs of names and values");
   for (size_t i = 0; i < pairs.size(); i += 2) FLUX_RETURN_IF_ERROR(check(pairs[i], pairs[i + 1]));
   int64_t added = 0;

@@ -39,7 +39,7 @@ Status check_answer_size(size_t bytes) {
 }
 
 Result<std::string> values_of(const Hash& hash, const api::Query& query) {
-  FLUX_TRY(const auto names, api::read_strings(query.arguments, api::kFieldsPerCommandMax));
+  FLUX_TRY(const api::Strings& names, api::read_strings(query.arguments, api::kFieldsPerCommandMax));
   std::string out;
   FieldWriter writer(out);
   writer(names.size());
@@ -119,7 +119,7 @@ Result<std::string> sample_of(const Hash& hash, const api::Query& query) {
 
 Result<std::string> ask_hash(Draft& draft, std::string_view encoded_key, const Record& record,
                              const api::Query& query) {
-  FLUX_TRY(const Hash hash, Hash::open(draft, encoded_key, &record));
+  FLUX_TRY(const Hash& hash, Hash::open(draft, encoded_key, &record));
   switch (query.aspect) {
     case Aspect::kEncoding:
       return std::string(hash.is_spread() ? "hashtable" : "listpack");

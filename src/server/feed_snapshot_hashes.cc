@@ -60,7 +60,7 @@ Status HashReader::take(Hash& hash, const api::ReadReply& reply) {
     return {};
   }
   FLUX_RETURN_IF_ERROR(reply.status);
-  FLUX_TRY(const std::vector<std::string_view> list, api::read_strings(reply.items[0].value));
+  FLUX_TRY(const api::Strings list, api::read_strings(reply.items[0].value));
   if (list.size() % 2 != 1) return {ErrorCode::kCorruption, "a page of a hash has no cursor"};
   newest_ = std::max(newest_, reply.items[0].version);
   std::string edits;

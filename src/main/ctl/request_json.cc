@@ -121,7 +121,7 @@ class CommandDescriber {
 
   static json::array strings(std::string_view encoded) {
     json::array out;
-    const Result<std::vector<std::string_view>> all = api::read_strings(encoded);
+    const Result<api::Strings> all = api::read_strings(encoded);
     for (size_t i = 0; all.ok() && i < all->size(); ++i) out.emplace_back(api::key_text((*all)[i]));
     return out;
   }

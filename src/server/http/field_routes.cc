@@ -43,7 +43,7 @@ void read_aspect(const Request& request, const LoopServices& services, api::Quer
 
 // `scanned` is the answer of api::Aspect::kHashScan.
 Result<std::string> fields_json(std::string_view scanned, int64_t count) {
-  FLUX_TRY(const std::vector<std::string_view> strings, api::read_strings(scanned));
+  FLUX_TRY(const api::Strings strings, api::read_strings(scanned));
   if (strings.size() % 2 == 0) return Status(ErrorCode::kCorruption, "a page of a hash is malformed");
   json::array fields;
   for (size_t i = 1; i < strings.size(); i += 2) {

@@ -15,7 +15,7 @@ namespace {
 enum ListForm : int64_t { kAsArray, kAsMap, kAsPairs, kAsFirst, kAsPage };
 
 void format_list(Reply& reply, const api::ReadReply& answer, int64_t form) {
-  const Result<std::vector<std::string_view>> list = api::read_strings(answer.items.front().value);
+  const Result<api::Strings> list = api::read_strings(answer.items.front().value);
   if (!list.ok()) return reply.error(list.status());
   std::span<const std::string_view> strings = *list;
   if (form == kAsFirst) return strings.empty() ? reply.null() : reply.bulk(strings.front());
@@ -32,14 +32,28 @@ void format_list(Reply& reply, const api::ReadReply& answer, int64_t form) {
   }
 }
 
-// Replies with an array of `count` values; 0: with one value, without an array.
+// The bytes of api::Values with one element. Reading them as that list would allocate.
+struct OneValue {
+  size_t count = 0;
+  std::optional<std::string_view> value;
+  static void fields(auto& self, auto& io) { io(self.count, self.value); }
+};
+
+void format_field(Reply& reply, const api::ReadReply& answer, int64_t) {
+  const api::Item& item = answer.items.front();
+  if (!item.found) return reply.null();
+  const Result<OneValue> one = read_fields<OneValue>(item.value, "the value of a field");
+  if (!one.ok()) return reply.error(one.status());
+  one->value ? reply.bulk(*one->value) : reply.null();
+}
+
 void format_fields(Reply& reply, const api::ReadReply& answer, int64_t count) {
   const api::Item& item = answer.items.front();
   Result<api::Values> values =
       item.found ? read_fields<api::Values>(item.value, "the values of fields") : api::Values();
   if (!values.ok()) return reply.error(values.status());
-  values->resize(count == 0 ? 1 : static_cast<size_t>(count));
-  if (count > 0) reply.array(values->size());
+  values->resize(static_cast<size_t>(count));
+  reply.array(values->size());
   for (const std::optional<std::string_view>& value : *values) value ? reply.bulk(*value) : reply.null();
 }
 
@@ -76,7 +90,7 @@ void cmd_hincrbyfloat(Call& call, Arguments arguments) {
 }
 
 void cmd_hget(Call& call, Arguments arguments) {
-  query_key(call, arguments[1], {api::Aspect::kHashGet, api::write_strings(arguments.subspan(2))}, format_fields);
+  query_key(call, arguments[1], {api::Aspect::kHashGet, api::write_strings(arguments.subspan(2))}, format_field);
 }
 void cmd_hmget(Call& call, Arguments arguments) {
   const Arguments names = arguments.subspan(2);
