@@ -52,7 +52,7 @@ void StateMachine::store_hash(std::string_view encoded_key, const Hash& hash, Ve
 Status StateMachine::apply_hash_put(const api::HashPut& command, Version version, api::CommandResult& result) {
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
-  FLUX_TRY(Hash&& hash, Hash::open(draft_, key_, now.get()));
+  FLUX_TRY(Hash && hash, Hash::open(draft_, key_, now.get()));
   FLUX_TRY(result.integer, hash.set_pairs(command.pairs, command.only_new));
   result.applied = !command.only_new || result.integer > 0;
   if (!result.applied) return {};
@@ -65,7 +65,7 @@ Status StateMachine::apply_hash_delete(const api::HashDelete& command, Version v
   FLUX_TRY(const auto names, api::read_strings(command.names, api::kFieldsPerCommandMax));
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
-  FLUX_TRY(Hash&& hash, Hash::open(draft_, key_, now.get()));
+  FLUX_TRY(Hash && hash, Hash::open(draft_, key_, now.get()));
   for (const std::string_view name : names) {
     FLUX_TRY(const bool existed, hash.erase(name));
     result.integer += existed ? 1 : 0;
@@ -83,7 +83,7 @@ Status StateMachine::apply_hash_increment(const api::HashIncrement& command, Ver
   FLUX_RETURN_IF_ERROR(add("0", command.delta).status());  // as in Redis, a bad delta comes before a wrong type
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
-  FLUX_TRY(Hash&& hash, Hash::open(draft_, key_, now.get()));
+  FLUX_TRY(Hash && hash, Hash::open(draft_, key_, now.get()));
   FLUX_TRY(const std::optional<std::string_view> old, hash.get(command.name));
   FLUX_TRY(const std::string sum, add(old.value_or("0"), command.delta));
   FLUX_RETURN_IF_ERROR(hash.check(command.name, sum));
@@ -95,7 +95,7 @@ Status StateMachine::apply_hash_increment(const api::HashIncrement& command, Ver
 
 Status StateMachine::create_hash(std::string_view encoded_key, std::string_view pairs, Version version,
                                  std::optional<WallMillis> deadline, const std::optional<Record>& old) {
-  FLUX_TRY(Hash&& hash, Hash::open(draft_, encoded_key, nullptr));
+  FLUX_TRY(Hash && hash, Hash::open(draft_, encoded_key, nullptr));
   FLUX_RETURN_IF_ERROR(hash.set_pairs(pairs, false).status());
   if (hash.is_spread()) written_bytes_ += pairs.size() + hash.count() * kCopiedFieldBytes;
   store_hash(encoded_key, hash, version, deadline, old);

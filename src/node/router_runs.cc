@@ -68,6 +68,9 @@ void Router::end_run(WriteRun& run, const api::WriteReply& reply, InLane order, 
     write.waiter.deadline = deadline;
     write.waiter.order = order;
     lanes_.end_with(order.lane, write.waiter.done);
+    if (api::DecodedRequest one; api::decode_one_request(write.request, one).ok()) {
+      lanes_.watch_keys(order, one.keyspace, one.commands, write.waiter.done);
+    }
     lanes_.hold(std::move(write), true);
     ++order.place;
   }

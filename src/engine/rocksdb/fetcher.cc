@@ -10,8 +10,10 @@ namespace flux::engine {
 namespace {
 
 constexpr size_t kJobKeysMax = 32;
-// Larger values are only read into RocksDB's cache.
+// MultiGet holds all values of a file at once, so a job with more than this reads them one by one.
 constexpr size_t kJobBytesMax = 256_KiB;
+// For all jobs of a store. Further values are only read into the caches of RocksDB and of the kernel.
+constexpr size_t kHeldBytesMax = 16_MiB;
 
 constexpr int64_t kGenerationBytes = 1_MiB;
 constexpr std::chrono::seconds kGenerationTime{1};
@@ -25,23 +27,42 @@ struct Fetcher::Job {
     Batch::Found found = Batch::Found::kNothing;
     std::string value = {};
   };
-  uint64_t epoch = 0;
-  std::vector<Record> records;
+  Job(uint64_t in_epoch, std::atomic<size_t>& of_all) : epoch(in_epoch), all_held_bytes(of_all) {}
+  ~Job() { all_held_bytes -= held_bytes; }
+  Job(const Job&) = delete;
+  Job& operator=(const Job&) = delete;
 
-  // An error is left to the engine's own read, which meets it again.
-  void read(const RocksGroup& stored) {
+  // Both return whether the values are small. An error is left to the engine's own read, which meets it again.
+  bool read_together(const RocksGroup& stored) {
     std::vector<Lookup> lookups(records.size());
     std::vector<Lookup*> all;
     for (size_t i = 0; i < records.size(); ++i) all.emplace_back(&lookups[i])->key = records[i].key;
-    const Status status = stored.multi_get(all, kJobBytesMax);
-    for (size_t i = 0; i < records.size(); ++i) {
-      if (status.ok()) records[i].found = lookups[i].found ? Batch::Found::kPut : Batch::Found::kErased;
-      if (records[i].found == Batch::Found::kPut) records[i].value = lookups[i].value.view();
-      PinnedValue large;
-      if (status.code() == ErrorCode::kTooLarge)
-        static_cast<void>(stored.get(Family::kData, records[i].key, large).ok());
-    }
+    if (!stored.multi_get(all, kJobBytesMax).ok()) return false;
+    for (size_t i = 0; i < records.size(); ++i) note(records[i], lookups[i].found, lookups[i].value.view());
+    return true;
   }
+  bool read_each(const RocksGroup& stored) {
+    size_t bytes = 0;
+    for (Record& record : records) {
+      PinnedValue value;
+      const Result<bool> exists = stored.get(Family::kData, record.key, value);
+      if (exists.ok()) note(record, *exists, value.view());
+      bytes += value.size();
+    }
+    return bytes <= records.size() * (kJobBytesMax / kJobKeysMax);
+  }
+  void note(Record& record, bool exists, std::string_view value) {
+    if (!exists) return void(record.found = Batch::Found::kErased);
+    if ((all_held_bytes += value.size()) > kHeldBytesMax) return void(all_held_bytes -= value.size());
+    held_bytes += value.size();
+    record.found = Batch::Found::kPut;
+    record.value = value;
+  }
+
+  const uint64_t epoch;
+  std::atomic<size_t>& all_held_bytes;
+  size_t held_bytes = 0;
+  std::vector<Record> records;
 };
 
 struct Fetcher::Exchange {
@@ -49,6 +70,11 @@ struct Fetcher::Exchange {
   std::vector<std::unique_ptr<Job>> finished;  // guarded by mutex
   std::atomic<bool> has_finished = false;      // changes under the mutex, like the next one
   std::atomic<bool> is_closed = false;
+  std::atomic<bool> had_small_values = false;  // the newest job
+
+  void read(Job& job, const RocksGroup& stored) {
+    had_small_values = (had_small_values && job.read_together(stored)) || job.read_each(stored);
+  }
 };
 
 Fetcher::Fetcher(std::shared_ptr<RocksGroup> stored, RocksReaders& readers, LayerBudget& budget)
@@ -61,8 +87,7 @@ Fetcher::~Fetcher() {
 }
 
 std::unique_ptr<Fetcher::Job> Fetcher::make_job(std::span<const std::string_view> keys) const {
-  auto job = std::make_unique<Job>();
-  job->epoch = epoch_;
+  auto job = std::make_unique<Job>(epoch_, readers_.held_bytes());
   job->records.reserve(keys.size());
   for (const std::string_view key : keys) job->records.push_back({.key = std::string(key)});
   return job;
@@ -80,7 +105,7 @@ bool Fetcher::fetch(std::span<const std::string_view> keys, absl::AnyInvocable<v
   for (size_t begin = 0; begin < keys.size(); begin += kJobKeysMax) {
     std::unique_ptr<Job> job = make_job(keys.subspan(begin, std::min(kJobKeysMax, keys.size() - begin)));
     readers_.submit([stored = stored_, exchange = exchange_, whole, job = std::move(job)]() mutable {
-      if (!exchange->is_closed) job->read(*stored);
+      if (!exchange->is_closed) exchange->read(*job, *stored);
       const std::lock_guard lock(exchange->mutex);
       if (exchange->is_closed) return;
       whole->keys_left -= job->records.size();

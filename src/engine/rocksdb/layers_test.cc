@@ -329,6 +329,21 @@ TEST_F(Fetches, bring_records_and_their_absence_into_memory) {
   EXPECT_EQ(value_of("a large one").size(), 1_MiB);
 }
 
+TEST_F(Fetches, hold_a_bounded_part_of_large_values) {
+  names.clear();
+  Batch batch;
+  for (size_t i = 0; i < 200; ++i)
+    batch.put(Family::kData, names.emplace_back(fmt::format("l{}", i)), std::string(200_KiB, 'v'));
+  change_below_layers(std::move(batch));
+  keys.assign(names.begin(), names.end());
+  EXPECT_TRUE(fetch(keys));
+  const auto is_held = [&](std::string_view key) { return engine->fetch({&key, 1}, [] {}); };
+  const auto held = static_cast<size_t>(std::ranges::count_if(keys, is_held));
+  EXPECT_GT(held, 0U);
+  EXPECT_LE(held * 200_KiB, 16_MiB);
+  for (const std::string_view key : keys) EXPECT_EQ(value_of(key).size(), 200_KiB);
+}
+
 TEST_F(Fetches, never_bring_back_an_older_state) {
   keys.erase(keys.end() - 2);
   ASSERT_TRUE(fetch(keys));

@@ -5,6 +5,7 @@
 
 #include <absl/functional/any_invocable.h>
 
+#include <atomic>
 #include <condition_variable>
 #include <deque>
 #include <mutex>
@@ -23,10 +24,13 @@ class RocksReaders {
 
   // The callers bound the queue.
   void submit(absl::AnyInvocable<void()> job);
+  // The size of the values that jobs have read and still hold. It outlives them.
+  std::atomic<size_t>& held_bytes() { return held_bytes_; }
 
  private:
   void run();
 
+  std::atomic<size_t> held_bytes_ = 0;
   std::mutex mutex_;  // guards the members below
   std::condition_variable changed_;
   std::deque<absl::AnyInvocable<void()>> jobs_;

@@ -35,7 +35,7 @@ MonoTime Grouping::waits_for_group_until(size_t requests, Micros log_cycle) cons
 
 MonoTime Grouping::waits_for_clients_until(size_t gathered) const {
   if (!patient_ || gathered >= expected_) return {};
-  return answered_at_ + std::min(kReturnFactor * took_, kReturnMax);
+  return std::min(answered_at_ + kReturnFactor * took_, first_answer_at_ + kReturnMax);
 }
 
 void Grouping::answered(MonoTime now, size_t requests, size_t gathered) {
@@ -44,6 +44,7 @@ void Grouping::answered(MonoTime now, size_t requests, size_t gathered) {
     measured_ = {.began = now};
     patient_ = gain_ > 0;
   }
+  if (!is_answered_) first_answer_at_ = now;
   // The answers to one group come in parts if it went to several Raft groups.
   const bool is_first_part = !std::exchange(is_answered_, true) && now != answered_at_;
   expected_ = requests + (is_first_part ? gathered : expected_);

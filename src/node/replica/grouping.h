@@ -45,6 +45,7 @@ class Grouping {
   void compare(MonoTime now);
 
   MonoTime begun_at_;         // the newest group
+  MonoTime first_answer_at_;  // since then
   MonoTime answered_at_;      // the newest one that is answered
   Micros took_{};             // from the one to the other
   size_t expected_ = 0;       // the size of the next group, if all clients come back

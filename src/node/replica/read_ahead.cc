@@ -60,6 +60,11 @@ uint64_t ReadAhead::fetch_for_reads() {
   return (under_way_.empty() ? next_number_ : under_way_.begin()->first) - 1;
 }
 
+uint64_t ReadAhead::skip_reads() {
+  of_reads_ = {};
+  return next_number_++;
+}
+
 std::optional<MonoTime> ReadAhead::reads_wait_since() const {
   return under_way_.empty() ? std::nullopt : std::optional(under_way_.begin()->second);
 }

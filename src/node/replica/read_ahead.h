@@ -35,6 +35,8 @@ class ReadAhead {
   uint64_t add(const api::ReadRequest& read);
   // Begins that fetch, unless many are under way. Returns the number up to which all fetches for reads have ended.
   uint64_t fetch_for_reads();
+  // Gives up all fetches for reads without a look at the engine, and returns a number as fetch_for_reads() does.
+  uint64_t skip_reads();
 
   // Returns how many of the first entries have their keys in memory. If none has, a fetch for them is under way.
   // REQUIRES: the entries have no gaps.

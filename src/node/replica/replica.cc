@@ -293,7 +293,9 @@ void Replica::propose(MonoTime now, ProposedEntry asked, SharedBytes entry) {
 
 void Replica::begin_round() {
   if (reads_.has_fetching()) {
-    for (WaitingRead& read : reads_.take_fetched(ahead_.fetch_for_reads())) queue(std::move(read));
+    // While a snapshot is installed, the engine belongs to another thread.
+    const uint64_t fetched = install_ ? ahead_.skip_reads() : ahead_.fetch_for_reads();
+    for (WaitingRead& read : reads_.take_fetched(fetched)) queue(std::move(read));
   }
   count_loads();
 }

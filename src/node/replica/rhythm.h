@@ -43,8 +43,10 @@ class Rhythm {
     if (std::exchange(told_, requests_) != requests_) grouping_.waiting(now, requests_);
   }
 
-  // Requests go on, in a beat or because they cannot wait for one.
-  void begun(MonoTime now) { grouping_.begun(now); }
+  // Requests go on. Those that cannot wait for a beat must not put it off for the others.
+  void begun(MonoTime now) {
+    if (is_beat_) grouping_.begun(now);
+  }
   void answered(MonoTime now, size_t requests) { grouping_.answered(now, requests, gathered_); }
 
  private:

@@ -123,8 +123,10 @@ void ScriptCache::store(api::KvService* catalog, ScriptPtr script, size_t bytes_
 }
 
 void ScriptCache::store_or_evict(api::KvService& catalog, ScriptPtr script, size_t bytes_max, Done done) {
-  auto put = [this, &catalog, script, bytes_max, end = std::move(done)](const api::ReadReply& reply) mutable {
+  auto put = [this, &catalog, script, bytes_max, flushes = flushes_.load(),
+              end = std::move(done)](const api::ReadReply& reply) mutable {
     if (!reply.status.ok() || reply.items[0].found) return end(reply.status);
+    if (bytes_max < kLoadedScriptsBytesMax && flushes != flushes_) return end({});  // EVAL did not wait for this
     const auto stored = static_cast<size_t>(parse_integer(reply.items[1].value).value_or(0));
     const size_t cost = cost_of(*script);
     if (stored + cost > std::min(bytes_max, capacity())) {
@@ -145,6 +147,7 @@ void ScriptCache::store_or_evict(api::KvService& catalog, ScriptPtr script, size
 }
 
 void ScriptCache::flush(api::KvService* catalog, Done done) {
+  ++flushes_;
   auto forget = [this, done = std::move(done)](const api::WriteReply& reply) mutable {
     forget_all();
     done(reply.status);

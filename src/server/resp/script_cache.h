@@ -58,7 +58,7 @@ class ScriptCache {
   // Reads a script into memory, if the catalog has it. REQUIRES: `catalog` is set.
   void fetch(api::KvService* catalog, std::string sha, Done done);
   // If the stored scripts would have more than kLoadedScriptsBytesMax, old ones are evicted. With a smaller
-  // `bytes_max`, the script is refused instead.
+  // `bytes_max`, the script is refused instead, and a flush that begins meanwhile leaves it out.
   void store(api::KvService* catalog, ScriptPtr script, size_t bytes_max, Done done);
   void flush(api::KvService* catalog, Done done);
 
@@ -73,6 +73,7 @@ class ScriptCache {
   std::deque<ScriptPtr> by_age_;                             // guarded by mutex_
   size_t bytes_ = 0;                                         // guarded by mutex_
   std::atomic<size_t> storing_bytes_ = 0;                    // of calls of store() that are under way
+  std::atomic<uint64_t> flushes_ = 0;                        // that have begun
 };
 
 // The effects of SCRIPT LOAD and SCRIPT FLUSH at a node. Call them on the loop of `context`.
