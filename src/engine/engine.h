@@ -109,6 +109,9 @@ class Engine {
   virtual void prefetch(Family, std::span<const std::string_view> /*keys*/) {}
   // Whether a read may have to wait for a disk. Only then is fetch() of use.
   virtual bool reads_disk() const { return false; }
+  // About as many bytes come from the disk for one key of kData, whatever the caller wants of its value. It is
+  // the average size of the values that were used last. Cheap.
+  virtual size_t disk_bytes_per_key() const { return 0; }
   // Lets other threads read these keys of kData, so that reads of them in the next moments hardly ever wait for the
   // disk. Returns true if they are in memory already. Otherwise one of those threads calls `done`, unless the engine is
   // destroyed before. The caller bounds the number of keys under way.

@@ -185,8 +185,9 @@ void StateMachine::read_get(const api::GetRequest& request, api::KeyspaceRef key
   if (request.wanted().aspect != api::Aspect::kNothing)
     return read_records(0, request.keys.size(), request.query, wall, outcome);
   // The values of one part are dropped before the next part is read.
-  for (size_t from = 0; from < request.keys.size() && outcome.status.ok(); from += kKeysPerLook) {
-    read_records(from, std::min(request.keys.size(), from + kKeysPerLook), request.wanted(), wall, outcome);
+  const size_t part = std::clamp<size_t>(kRunWorkMax / (engine_.disk_bytes_per_key() + 1), 1, kKeysPerLook);
+  for (size_t from = 0; from < request.keys.size() && outcome.status.ok(); from += part) {
+    read_records(from, std::min(request.keys.size(), from + part), request.wanted(), wall, outcome);
   }
 }
 

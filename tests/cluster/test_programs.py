@@ -1,5 +1,6 @@
 """Goal: transactions and scripts behave as in Redis, are atomic, and do no harm whatever they ask for."""
 import concurrent.futures
+import hashlib
 import json
 import socket
 import sys
@@ -115,6 +116,16 @@ def test_watches_and_loaded_scripts_outlive_a_leader_and_a_move():
         assert again.script_exists(sha, "0" * 40) == [True, False] and again.evalsha(sha, 1, "{a}same") == 3
         plain.script_flush()
         wait_for("the flush on another node", lambda: again.script_exists(sha) == [False])
+
+
+def test_a_flush_removes_the_script_of_an_eval_before_it_in_the_pipeline():
+    with Cluster(1) as cluster:
+        client = connect(cluster.nodes[0])
+        for number in range(10):
+            text = f"return {number}"
+            assert client.pipeline(transaction=False).eval(text, 0).script_flush().execute() == [number, True]
+            client.script_load("return 'a later write to the catalog'")
+            assert client.script_exists(hashlib.sha1(text.encode()).hexdigest()) == [False]
 
 
 def test_bad_scripts_write_nothing_and_hold_up_nobody_else():

@@ -26,6 +26,7 @@ struct Fetcher::Job {
     std::string key;
     Batch::Found found = Batch::Found::kNothing;
     std::string value = {};
+    size_t size = 0;  // also if the value is not held
   };
   Job(uint64_t in_epoch, std::atomic<size_t>& of_all) : epoch(in_epoch), all_held_bytes(of_all) {}
   ~Job() { all_held_bytes -= held_bytes; }
@@ -53,6 +54,7 @@ struct Fetcher::Job {
   }
   void note(Record& record, bool exists, std::string_view value) {
     if (!exists) return void(record.found = Batch::Found::kErased);
+    record.size = value.size();
     if ((all_held_bytes += value.size()) > kHeldBytesMax) return void(all_held_bytes -= value.size());
     held_bytes += value.size();
     record.found = Batch::Found::kPut;
@@ -132,6 +134,7 @@ void Fetcher::keep(std::unique_ptr<Job> job) {
   if (newer_.jobs.empty()) newer_.began = std::chrono::steady_clock::now();
   size_t bytes = 0;
   for (const Job::Record& record : job->records) {
+    note_size(record.size);
     bytes += kRecordOverheadBytes + record.key.size() + record.value.size();
     if (record.found == Batch::Found::kPut) newer_.records.emplace(record.key, record.value);
     if (record.found == Batch::Found::kErased) newer_.records.emplace(record.key, std::nullopt);

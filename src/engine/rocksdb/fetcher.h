@@ -37,7 +37,13 @@ class Fetcher {
   // Call it when RocksDB has changes that no layer hides. The fetches under way then have no effect.
   void forget();
 
+  // The moving average of the sizes of the values that were fetched, or noted.
+  size_t usual_bytes() const { return size_sum_ / kSizesAveraged; }
+  void note_size(size_t bytes) { size_sum_ += bytes - usual_bytes(); }
+  void assume_size(size_t bytes) { size_sum_ = bytes * kSizesAveraged; }
+
  private:
+  static constexpr size_t kSizesAveraged = 32;
   struct Job;
   struct Exchange;
   // Records are dropped a generation at a time.
@@ -58,6 +64,7 @@ class Fetcher {
   const std::shared_ptr<Exchange> exchange_;  // shared with the jobs under way
   uint64_t epoch_ = 0;                        // the number of calls of forget()
   Generation newer_, older_;
+  size_t size_sum_ = 0;
 };
 
 }  // namespace flux::engine

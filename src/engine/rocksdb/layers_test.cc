@@ -344,6 +344,16 @@ TEST_F(Fetches, hold_a_bounded_part_of_large_values) {
   for (const std::string_view key : keys) EXPECT_EQ(value_of(key).size(), 200_KiB);
 }
 
+TEST_F(Fetches, tell_how_large_the_values_in_use_are) {
+  Batch batch;
+  for (size_t i = 0; i < 100; ++i) batch.put(Family::kData, fmt::format("l{}", i), std::string(20_KiB, 'v'));
+  change_below_layers(std::move(batch));
+  EXPECT_GT(engine->disk_bytes_per_key(), 16_KiB);
+  ASSERT_TRUE(fetch(std::span(keys).first(100)));
+  engine->maintain();
+  EXPECT_LT(engine->disk_bytes_per_key(), 4_KiB);
+}
+
 TEST_F(Fetches, never_bring_back_an_older_state) {
   keys.erase(keys.end() - 2);
   ASSERT_TRUE(fetch(keys));

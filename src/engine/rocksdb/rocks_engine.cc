@@ -17,6 +17,8 @@ constexpr size_t kCopiedValueBytesMax = 4_KiB;
 constexpr size_t kCopiedBytesAtOnceMax = 256_KiB;
 // While room is short, only one of so many reads is copied. So keys that are read once rarely push out the others.
 constexpr uint64_t kReadsForCopy = 8;
+// The files may be full of values that are erased.
+constexpr size_t kAssumedBytesMax = 1_MiB;
 // A layer that has erased much is sealed after this time. Only then is disk space freed, and walks get fast again.
 constexpr std::chrono::seconds kErasedMuchPause{1};
 
@@ -56,6 +58,10 @@ Result<std::unique_ptr<Engine>> RocksEngine::open(RocksHost& host, GroupId group
   std::unique_ptr<RocksEngine> engine(new RocksEngine(host, group, hash_seed));
   FLUX_RETURN_IF_ERROR(host.writer().wait(group));  // for what an earlier engine of the group has left
   FLUX_TRY(engine->count_, engine->stored_->open());
+  if (engine->count_ > 0) {
+    const uint64_t average = engine->approximate_bytes(Family::kData, {}, {}) / engine->count_;
+    engine->fetcher_.assume_size(std::min<uint64_t>(average, kAssumedBytesMax));
+  }
   return std::unique_ptr<Engine>(std::move(engine));
 }
 
@@ -91,8 +97,9 @@ bool RocksEngine::fetch(std::span<const std::string_view> keys, absl::AnyInvocab
   for (size_t i = 0; i < keys.size(); ++i) {
     if (i % kWindow == 0 && i + 1 < keys.size())
       prefetch(Family::kData, keys.subspan(i, std::min(kWindow, keys.size() - i)));
-    if (open_->find(Family::kData, keys[i], value) != Found::kNothing) continue;
-    if (find_below_open(Family::kData, keys[i], value) == Found::kNothing) missing.push_back(keys[i]);
+    Found found = open_->find(Family::kData, keys[i], value);
+    if (found == Found::kNothing) found = find_below_open(Family::kData, keys[i], value);
+    found == Found::kNothing ? missing.push_back(keys[i]) : fetcher_.note_size(found == Found::kPut ? value.size() : 0);
   }
   return fetcher_.fetch(missing, std::move(done));
 }
@@ -220,6 +227,7 @@ bool RocksEngine::put_now(Family family, std::string_view key, std::string_view 
     return false;  // write() can report errors
   is_whole_ = false;
   open_->put(family, key, value);
+  if (is_data) fetcher_.note_size(value.size());
   if (is_data && existed == Existed::kNo) ++count_;
   return true;
 }
@@ -232,6 +240,7 @@ Status RocksEngine::change_key(const Batch::Change& change) {
     if (PinnedValue value; change.existed == Existed::kUnknown) {
       FLUX_TRY(existed, get(change.family, change.key, value));
     }
+    if (puts) fetcher_.note_size(change.value.size());
     count_ = count_ + (puts ? 1 : 0) - (existed ? 1 : 0);
   }
   puts ? open_->put(change.family, change.key, change.value) : open_->erase(change.family, change.key);

@@ -46,6 +46,7 @@ class RocksEngine final : public Engine {
   Status multi_get(std::span<Lookup> lookups, size_t bytes_max) override;
   void prefetch(Family family, std::span<const std::string_view> keys) override;
   bool reads_disk() const override { return true; }
+  size_t disk_bytes_per_key() const override { return fetcher_.usual_bytes(); }
   bool fetch(std::span<const std::string_view> keys, absl::AnyInvocable<void()> done) override;
   std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) override;
   std::unique_ptr<Iterator> iterate_backward(Family family, std::string_view low, std::string_view high) override;

@@ -12,8 +12,9 @@ namespace {
 // The keys of one fetch. The engine keeps about as many small records.
 constexpr size_t kFetchKeysMax = 8'192;
 constexpr size_t kFetchKeyBytesMax = 512_KiB;
-// A fetch for entries takes no further entry when it has this many keys.
+// A fetch for entries takes no further entry when it has this many keys, or their values about this size.
 constexpr size_t kEntryKeysTarget = 2'048;
+constexpr size_t kEntryValueBytesTarget = 4_MiB;
 constexpr size_t kFetchesMax = 16;
 
 }  // namespace
@@ -73,10 +74,11 @@ size_t ReadAhead::fetch_for(std::span<const Entry> committed) {
   if (fetches_entries_) return 0;
   if (const Index first = committed.front().index; first < first_entry_ || first > last_entry_) {
     first_entry_ = first;
+    const size_t keys_target = std::min(kEntryKeysTarget, kEntryValueBytesTarget / (engine_.disk_bytes_per_key() + 1));
     for (const Entry& entry : committed) {
       add_keys_of(entry, of_entries_);
       last_entry_ = entry.index;
-      if (of_entries_.ends.size() >= kEntryKeysTarget || of_entries_.is_full()) break;
+      if (of_entries_.ends.size() >= keys_target || of_entries_.is_full()) break;
     }
     fetches_entries_ = !of_entries_.ends.empty() && !fetch(of_entries_, [this] { fetches_entries_ = false; });
   }

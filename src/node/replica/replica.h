@@ -306,7 +306,7 @@ class Replica final : public raft::LogReader {
   RequestSlots::Slot take_slot();
   // Gives a new write its slot and its number.
   void begin(WriteWaiter& waiter);
-  ExpectedWork estimate_work(api::KeyspaceRef keyspace, std::span<const api::Command> commands);
+  ExpectedWork estimate_work(api::KeyspaceRef keyspace, std::span<const api::Command> commands, bool is_run);
   // Answers a write that was not accepted.
   void refuse(WriteWaiter waiter, const Status& why);
   // Encodes a request into the next entry.

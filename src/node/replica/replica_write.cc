@@ -71,9 +71,13 @@ void Replica::refuse(WriteWaiter waiter, const Status& why) {
   answer_later(host_.loop(), std::move(waiter.done), {.status = why});
 }
 
-ExpectedWork Replica::estimate_work(api::KeyspaceRef keyspace, std::span<const api::Command> commands) {
+ExpectedWork Replica::estimate_work(api::KeyspaceRef keyspace, std::span<const api::Command> commands, bool is_run) {
   if (!writes_.has_gathered() && !writes_.has_proposed()) work_.forget();
-  return install_ ? ExpectedWork() : work_.of(keyspace, commands);
+  if (install_) return {};
+  ExpectedWork work = work_.of(keyspace, commands);
+  if (is_run) work = {};  // its size bounds what it copies
+  if (ahead_.is_needed()) work_.add_reads(commands.size(), work);
+  return work;
 }
 
 void Replica::write(const api::WriteRequest& request, api::WriteDone done, const InLane& order) {
@@ -89,7 +93,7 @@ void Replica::write(const api::WriteRequest& request, api::WriteDone done, const
   // A group of the newest version can apply every command of a client. route() checks all other requests.
   const bool needs_check = !waiter.may_reroute || state_machine_.cluster_version() < kNewestVersion;
   if (core_->may_propose().ok() && !holds_writes_back() && !writes_.has_pending() && !needs_check) {
-    waiter.work = estimate_work(request.keyspace, request.commands);
+    waiter.work = estimate_work(request.keyspace, request.commands, false);
     if (Status status = gather(request, waiter); !status.ok()) return refuse(std::move(waiter), status);
     return host_.wake(*this);
   }
@@ -137,8 +141,7 @@ void Replica::route(WaitingWrite write) {
     const Status allowed = state_machine_.check_proposal(write.request);
     if (allowed.ok()) {
       const api::DecodedRequest& proposal = state_machine_.proposal();
-      write.waiter.work = estimate_work(proposal.keyspace, proposal.commands);
-      if (proposal.is_run) write.waiter.work = {};  // its size bounds its work
+      write.waiter.work = estimate_work(proposal.keyspace, proposal.commands, proposal.is_run);
       const Status gathered = writes_.gather(write.waiter, [&write](std::string& out) {
         out.append(write.request);
         return Status();

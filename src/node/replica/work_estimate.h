@@ -27,6 +27,12 @@ class WorkEstimate {
 
   // Call it for each request that is gathered, in order.
   ExpectedWork of(api::KeyspaceRef keyspace, std::span<const api::Command> commands);
+  // Adds the bytes that will come from a disk, where even DEL reads a whole value.
+  void add_reads(size_t commands, ExpectedWork& work) const {
+    const size_t each = engine_.disk_bytes_per_key();
+    if (each < 4_KiB) return;
+    work.bytes = static_cast<uint32_t>(std::min<size_t>(work.bytes + each * commands, api::kEntryWrittenBytesMax));
+  }
   // All gathered requests are applied, so the engine has the sizes.
   void forget() {
     if (!grown_.empty()) grown_.clear();
