@@ -201,6 +201,68 @@ TEST_F(LateNode, sends_writes_of_several_keys_again_if_later_ones_have_other_key
   }
 }
 
+TEST_F(LateNode, never_lets_a_flush_erase_a_later_write) {
+  const api::KeyRange range = api::keyspace_range({});
+  const api::Command flush = api::DeleteRange{.start = range.start, .end = range.end};
+  std::vector<api::Command> all;
+  for (const std::string& key : keys) all.emplace_back(api::Increment{.key = key, .delta = 1});
+  std::vector<std::pair<Pending<api::WriteReply>, Answers>> rounds;
+  send_during_move([&] {
+    const auto flushed = nodes.begin_request(late, {.commands = {&flush, 1}, .lane = 1});
+    rounds.emplace_back(flushed, begin_pipeline(nodes, late, all));
+  });
+  size_t failed = 0;
+  for (const auto& [flushed, counted] : rounds) {
+    const bool has_flushed = await(nodes, flushed).status.ok();
+    if (!has_flushed) ++failed;
+    for (const auto& one : counted) ASSERT_TRUE(await(nodes, one).results.at(0).integer == 1 || !has_flushed);
+  }
+  EXPECT_GT(failed, 0U);
+}
+
+TEST(ScenarioRhythm, full_entries_of_one_group_do_not_put_off_the_writes_of_another) {
+  constexpr size_t kUnderWay = 20;
+  Nodes nodes(408, 1, with(2, 1, 2));
+  wait_quiet(nodes);
+  std::string large = "b", small = "s";
+  while (nodes.cluster_state(0)->routes->group_of(large) != kOne) large += "b";
+  while (nodes.cluster_state(0)->routes->group_of(small) != kTwo) small += "s";
+  const std::string value(600_KiB, 'v');
+  std::deque<Pending<api::WriteReply>> open;
+  Pending<api::WriteReply> lone;
+  size_t sent_before_lone = 0, most_passed = 0;
+  for (size_t sent = 0; sent < 300; nodes.pass(Micros(50))) {
+    while (!open.empty() && open.front()->has_value()) open.pop_front();
+    for (; open.size() < kUnderWay; ++sent)
+      open.push_back(nodes.begin_write(0, {api::Put{.key = large, .value = value}}));
+    if (lone == nullptr || lone->has_value()) {
+      lone = nodes.begin_write(0, {api::Put{.key = small}});
+      sent_before_lone = sent;
+    }
+    most_passed = std::max(most_passed, sent - sent_before_lone);
+  }
+  EXPECT_LE(most_passed, 3 * kUnderWay);
+}
+
+TEST(ScenarioRuns, end_where_the_keyspace_changes) {
+  Nodes nodes(407, 1);
+  ASSERT_TRUE(nodes.change(0, api::CreateKeyspace{.name = "other", .split_at = {}}).status.ok());
+  wait_quiet(nodes);
+  const api::KeyspaceRef other = nodes.cluster_state(0)->config->keyspace("other")->ref();
+  const api::Command add = api::Increment{.key = "n", .delta = 1};
+  std::vector<int64_t> counts;
+  nodes.in_turn(0, [&] {
+    api::KvService& kv = nodes.node(0).kv(0);
+    for (const api::KeyspaceRef of : {api::KeyspaceRef(), api::KeyspaceRef(), other, other, api::KeyspaceRef()}) {
+      kv.write({.commands = {&add, 1}, .keyspace = of, .lane = 1, .may_join_run = true},
+               [&](const api::WriteReply& reply) { counts.push_back(reply.results.at(0).integer); });
+    }
+    kv.send_runs();
+  });
+  nodes.until([&] { return counts.size() == 5; });
+  EXPECT_EQ(counts, (std::vector<int64_t>{1, 2, 1, 2, 3}));
+}
+
 TEST(ScenarioRuns, a_node_above_its_memory_limit_takes_the_deletes_of_a_pipeline) {
   Nodes nodes(404, 1);
   ASSERT_TRUE(nodes.put(0, "a", "1").ok());

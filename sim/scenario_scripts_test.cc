@@ -2,7 +2,7 @@
 #include <gtest/gtest.h>
 
 #include "lua/interpreter.h"
-#include "scenario.h"
+#include "scenario_shards.h"
 #include "server/resp/script_cache.h"
 #include "server/resp/script_engine.h"
 
@@ -263,6 +263,36 @@ TEST_F(Scripts, take_their_shared_text_to_the_next_leader) {
   nodes.make_leader(follower);
   EXPECT_EQ(reply_of(slow), ":2");
   EXPECT_EQ((*slow)->stages.asked, MonoTime()) << "another node has run it";
+}
+
+// The scripts wait behind each other at the former owner, whose node has no replica of the new one.
+TEST(ScriptsOfAMovedShard, take_their_shared_text_to_a_group_of_another_node) {
+  Nodes nodes(8, 2, [](size_t i, node::NodeOptions& options) {
+    with(2, 1, 2)(i, options);
+    options.request_timeout = Millis(30'000);
+    options.script_steps_on_loop_max = 20;
+    options.script_steps_max = 200;
+  });
+  balance(nodes, "off");
+  const GroupId from = nodes.cluster_state(0)->routes->group_of("k");
+  const GroupId to = from == kOne ? kTwo : kOne;
+  const size_t former = nodes.wait_leader(from);
+  ASSERT_FALSE(nodes.has_replica(former, to));
+  constexpr std::string_view kText = "for i = 1, 50000 do end return redis.call('incr', 'k')";
+  const server::resp::ScriptText script(lua::sha1_hex(kText), kText);
+  const std::string bytes = write_fields(server::resp::ScriptCall{});
+  std::vector<Pending<api::WriteReply>> calls(50);
+  for (Pending<api::WriteReply>& call : calls) {
+    call =
+        nodes.begin_write(former, {api::declared("k"), api::Script{.key = "k", .bytes = bytes, .head = &script.head}});
+  }
+  begin_move(nodes, shards_of(nodes, 0, from).front(), to);
+  for (const Pending<api::WriteReply>& call : calls) {
+    ASSERT_TRUE(nodes.until([&] { return call->has_value(); }));
+    ASSERT_TRUE((*call)->status.ok()) << (*call)->status.to_string();
+  }
+  EXPECT_EQ((*calls.back())->position.group, to);
+  EXPECT_EQ(nodes.get(former, "k").value, "50");
 }
 
 }  // namespace

@@ -3,30 +3,34 @@
 
 #include "api/command_scope.h"
 #include "api/elements.h"
+#include "api/errors.h"
 #include "engine/memory/memory_engine.h"
 #include "kv/entry_codec.h"
 #include "kv/state_machine.h"
+#include "kv/testing/shard_group.h"
 
 namespace flux::kv {
 namespace {
+
+std::vector<api::WriteReply> apply_entry(StateMachine& machine, std::string_view requests) {
+  std::string bytes;
+  begin_entry(bytes);
+  bytes += requests;
+  const Index index = machine.applied().index + 1;
+  stamp_entry(bytes, version_at(WallMillis(1'000 + index.value())));
+  const Entry entry{
+      .index = index, .term = Term(1), .type = EntryType::kCommand, .data = SharedBytes(std::move(bytes))};
+  std::vector<api::WriteReply> replies;
+  EXPECT_TRUE(machine.apply(entry, &replies).ok());
+  EXPECT_TRUE(machine.write_changes().ok());
+  return replies;
+}
 
 class Applier {
  public:
   Applier() { EXPECT_TRUE(machine.load().ok()); }
 
-  std::vector<api::WriteReply> apply(std::string_view requests) {
-    std::string bytes;
-    begin_entry(bytes);
-    bytes += requests;
-    const Index index = machine.applied().index + 1;
-    stamp_entry(bytes, version_at(WallMillis(1'000 + index.value())));
-    const Entry entry{
-        .index = index, .term = Term(1), .type = EntryType::kCommand, .data = SharedBytes(std::move(bytes))};
-    std::vector<api::WriteReply> replies;
-    EXPECT_TRUE(machine.apply(entry, &replies).ok());
-    EXPECT_TRUE(machine.write_changes().ok());
-    return replies;
-  }
+  std::vector<api::WriteReply> apply(std::string_view requests) { return apply_entry(machine, requests); }
   void write(const api::Command& command) {
     std::string request;
     EXPECT_TRUE(api::append_request(request, {.commands = {&command, 1}}).ok());
@@ -79,6 +83,18 @@ TEST(RunOfWrites, leaves_the_same_state_and_results_as_single_requests) {
     ASSERT_EQ(whole.position, parts.back().position);
     ASSERT_EQ(*joined.engine->state_hash(), *single.engine->state_hash());
   }
+}
+
+TEST(RunOfWrites, is_refused_during_a_restore) {
+  testing::ShardGroup group(1);
+  ASSERT_TRUE(group.configure(1, {testing::cut(testing::Cut::kOwn, 1), testing::cut(testing::Cut::kOwn, 2)}));
+  ASSERT_TRUE(group.did(SetEpoch{.restore_steps = 1}));
+  api::RunEncoder run({});
+  ASSERT_TRUE(run.add(api::Put{.key = "a"}) && run.add(api::Put{.key = "b"}));
+  const api::WriteReply reply = apply_entry(group.machine(), std::move(run).finish()).at(0);
+  ASSERT_EQ(reply.results.size(), 2U);
+  for (const api::CommandResult& result : reply.results) EXPECT_EQ(result.value, api::loading().message());
+  EXPECT_EQ(group.machine().key_count(), 0U);
 }
 
 TEST(RunOfReads, answers_each_query_and_ends_after_much_work) {

@@ -7,6 +7,7 @@
 #include <set>
 
 #include "kv/config_cuts.h"
+#include "kv/speculation.h"
 #include "kv/testing/shard_group.h"
 
 namespace flux::kv::testing {
@@ -54,6 +55,18 @@ TEST(Shards, a_group_owns_nothing_before_its_first_configuration) {
   EXPECT_TRUE(group.machine().take_shards_changed());
   EXPECT_TRUE(group.set(low_key(1), "1"));
   EXPECT_FALSE(group.set(high_key(1), "1"));
+}
+
+TEST(Shards, a_speculation_tells_the_same_key_of_two_keyspaces_apart) {
+  ShardGroup group(1);
+  ASSERT_TRUE(group.configure(1, {cut(Cut::kOwn, 1)}));
+  const std::string key = low_key(1);
+  Speculation speculation(group.machine(), version_at(WallMillis(kStart)), Speculation::View::kLive);
+  api::DecodedRequest request;
+  request.commands.emplace_back(api::Put{.key = key});
+  EXPECT_TRUE(speculation.serves(request));
+  request.keyspace = {.id = KeyspaceId(3)};
+  EXPECT_FALSE(speculation.serves(request));
 }
 
 TEST(Shards, a_group_without_sharding_refuses_them) {

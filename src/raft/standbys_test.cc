@@ -130,6 +130,23 @@ TEST_F(CommitRules, a_closed_fence_ends_the_lease) {
   EXPECT_FALSE(leader().lease_valid(cluster_.now));
 }
 
+// The only voter is a quorum with anybody, so a question needs no round.
+TEST_F(CommitRules, a_closed_fence_confirms_no_read_of_a_learner) {
+  set(kAsync, Millis(2'000));
+  const auto confirms_learner = [&] {
+    const uint64_t ticket = cluster_.read(4);
+    cluster_.stabilize();
+    return cluster_.reads.contains(ticket) && cluster_.reads.at(ticket).status.ok();
+  };
+  cluster_.isolate(2), cluster_.isolate(3);
+  cluster_.run(Millis(1'800));
+  EXPECT_TRUE(confirms_learner());
+  cluster_.run(Millis(200));
+  cluster_.receive(2, 1, leader().term().value(), HeartbeatResult{.round = 1});
+  ASSERT_FALSE(leader().lacks_standbys(cluster_.now)) << "a late answer opens no fence, but is no silence";
+  EXPECT_FALSE(confirms_learner());
+}
+
 TEST_F(CommitRules, a_fence_is_lifted_only_after_a_standby_has_seen_the_change) {
   set(kAsync, Millis(2'000));
   cluster_.isolate(2), cluster_.isolate(3);

@@ -1,4 +1,5 @@
 """Goal: a node whose RocksDB waits for its disk stays responsive and within its memory, and loses nothing."""
+import contextlib
 import os
 import pathlib
 
@@ -75,6 +76,34 @@ def test_a_node_that_is_killed_while_layers_wait_loses_nothing():
         assert lacking(node, acknowledged) == []
 
 
+def test_reads_during_the_installation_of_a_snapshot_leave_no_trace():
+    with Cluster(3, "rocksdb", [*FLAGS, "--snapshot-log-bytes", "1MiB", "--request-timeout", "30s"]) as cluster:
+        leader, late = cluster.leader(), cluster.follower()
+        client = redis.Redis(port=leader.resp, socket_timeout=30)
+        late.terminate()
+        counters = [f"n{number}" for number in range(200)]
+        client.mset(dict.fromkeys(counters, 1))
+        for number in range(2400):
+            client.set(f"k{number}", value_of(number))
+        late.start()
+        reader = redis.Connection(port=late.resp, socket_timeout=40)
+        asked = []
+
+        def asks_until_installed():
+            with contextlib.suppress(redis.ConnectionError):
+                reader.send_command("GET", counters[len(asked) % len(counters)])
+                asked.append(None)
+            return "installed snapshot" in late.log.read_text()
+
+        wait_for("the installation", asks_until_installed, 60)
+        for _ in asked:
+            with contextlib.suppress(redis.ResponseError):  # the node may not serve yet
+                assert reader.read_response() == b"1"
+        for name in counters:
+            client.incr(name)
+        assert redis.Redis(port=late.resp, socket_timeout=30).mget(counters) == [b"2"] * len(counters)
+
+
 def fill_tables(node):
     """The first keys are in no layer and no cache afterwards."""
     pipeline = redis.Redis(port=node.resp, socket_timeout=30).pipeline(transaction=False)
@@ -97,6 +126,23 @@ def test_reads_and_writes_that_wait_for_the_disk_leave_the_node_responsive():
             assert redis.Redis(port=node.resp, socket_timeout=10).ping()
             flag.unlink()
             assert waiting.read_response() == reply
+
+
+def test_a_later_fetch_does_not_release_the_reads_of_an_earlier_one():
+    cluster = Cluster(1, "rocksdb", [*FLAGS, "--request-timeout", "30s"])
+    node = cluster.nodes[0]
+    flag = pathlib.Path(f"{held_layers(node)}.reads")
+    with cluster:
+        fill_tables(node)
+        flag.touch()
+        waiting = {number: redis.Connection(port=node.resp, socket_timeout=30) for number in (1, 50)}
+        for number, connection in waiting.items():
+            connection.send_command("GET", f"k{number}")
+            assert not connection.can_read(0.3), "the key is only on the disk"
+        assert redis.Redis(port=node.resp, socket_timeout=10).ping()
+        flag.unlink()
+        for number, connection in waiting.items():
+            assert connection.read_response() == value_of(number)
 
 
 def test_a_leader_whose_reads_hang_lets_the_others_answer():

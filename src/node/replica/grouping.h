@@ -8,7 +8,7 @@
 // more power is kept. Power is throughput divided by response time (L. Kleinrock, "Power and Deterministic Rules of
 // Thumb for Probabilistic Problems in Computer Communications", ICC 1979).
 //
-// A lone client never waits. Owned by one worker; not thread-safe.
+// The only client of a worker never waits. Owned by one worker; not thread-safe.
 #pragma once
 
 #include <cstddef>

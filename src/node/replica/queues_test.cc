@@ -320,6 +320,18 @@ TEST_F(ReadQueueTest, late_reads_leave_whatever_they_wait_for) {
   EXPECT_EQ(queue_.count(), 1u);
 }
 
+TEST_F(ReadQueueTest, a_read_that_waits_for_a_fetch_leaves_with_it_at_its_deadline_or_with_all) {
+  queue_.add_fetching(1, read(api::Consistency::kLinearizable));
+  queue_.add_fetching(2, read(api::Consistency::kLinearizable));
+  queue_.add_fetching(3, read(api::Consistency::kLinearizable, MonoTime(Millis(1))));
+  queue_.add_fetching(3, read(api::Consistency::kLinearizable));
+  EXPECT_EQ(queue_.count(), 4u);
+  EXPECT_EQ(queue_.take_fetched(2).size(), 2u);
+  EXPECT_EQ(queue_.take_late_unconfirmed(MonoTime(Millis(2))).size(), 1u);
+  EXPECT_EQ(queue_.take_all().size(), 1u);
+  EXPECT_FALSE(queue_.has_fetching());
+}
+
 TEST_F(ReadQueueTest, all_reads_are_counted_and_taken_away_but_those_that_wait_for_an_expiry) {
   queue_.add_new(read(api::Consistency::kLinearizable));
   queue_.ask(1, {});

@@ -52,6 +52,12 @@ TEST_F(Runs, a_write_waits_for_a_run_and_half_a_request_holds_none_back) {
   EXPECT_EQ(kv.writes.size(), 1U);
 }
 
+TEST_F(Runs, reads_behind_a_write_stay_in_the_log) {
+  feed("SET a1 v\r\nGET a1\r\nGET a2\r\n");
+  EXPECT_EQ(kv.all_keys, Requests{});
+  EXPECT_EQ(kv.write_calls, "jwws");
+}
+
 TEST_F(Runs, a_long_pipeline_has_several_runs) {
   std::string requests;
   for (size_t i = 0; i < 2 * ReadRun::kReadsMax + 3; ++i) requests += "GET a\r\n";
