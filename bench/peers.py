@@ -1,7 +1,7 @@
 """Compares FluxKV with Valkey, Redis and Kvrocks, which sync each write, too. Needs micromamba.
 
 Prints FluxKV's throughput divided by the peer's, as the median of interleaved rounds, and the processor time of all
-servers for an operation.
+servers, and of the driver, for an operation.
 """
 import argparse
 import collections
@@ -165,7 +165,7 @@ def report(ours: str, theirs: str, options: argparse.Namespace, results: Results
     """Returns the ratio of each load with the last pipeline."""
     ratios = {}
     print(f"\n{f'{ours} against {theirs}':48}{'ratio':>7}{'ops/s':>10}{'theirs':>10}{'CPU us':>8}{'theirs':>8}"
-          f"{'steal':>7}")
+          f"{'driver':>8}{'steal':>7}")
     for load in LOADS:
         for pipeline in options.pipelines:
             own, other = results[ours, load, pipeline], results[theirs, load, pipeline]
@@ -174,9 +174,10 @@ def report(ours: str, theirs: str, options: argparse.Namespace, results: Results
             ratio = ratios[load] = statistics.median(a["ops"] / b["ops"] for a, b in zip(own, other))
             rates, times = ([statistics.median(each[figure] for each in side) for side in (own, other)]
                             for figure in ("ops", "cpu_us"))
+            driver = statistics.median(each["client_us"] for each in own)
             steal = statistics.median(each["steal"] for each in own + other)
             print(f"{f'{load}, {pipeline} at a time':48}{ratio:7.2f}{rates[0]:10.0f}{rates[1]:10.0f}"
-                  f"{times[0]:8.1f}{times[1]:8.1f}{steal:7.0%}", flush=True)
+                  f"{times[0]:8.1f}{times[1]:8.1f}{driver:8.1f}{steal:7.0%}", flush=True)
     return ratios
 
 
@@ -199,8 +200,8 @@ def main() -> None:
     parser.add_argument("--systems", nargs="+", choices=names, default=names, help="only these, with their peers")
     parser.add_argument("--loads", nargs="+", choices=list(LOADS), default=list(LOADS))
     parser.add_argument("--pipelines", nargs="+", type=int, default=[1, 16])
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=1)
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--seconds", type=float, default=0.5)
     parser.add_argument("--alone", action="store_true", help="repeat a measurement if other programs were busy")
     parser.add_argument("--steal-max", type=float, default=bench.STEAL_MAX, metavar="SHARE",
                         help="repeat a measurement if the host took more of the processors")

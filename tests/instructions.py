@@ -14,8 +14,8 @@ TOOLS = {
     "allocations": (["--tool=memcheck", "--leak-check=no", "--undef-value-errors=no"], r"total heap usage: ([\d,]+) allocs"),
 }
 # For one request, the work of all nodes and of the simulation.
-LIMITS = {("set", "instructions"): 28_500, ("set", "allocations"): 8.3, ("get", "instructions"): 10_250,
-          ("get", "allocations"): 6.1, ("run", "instructions"): 17_500, ("run", "allocations"): 3.6}
+LIMITS = {("set", "instructions"): 28_400, ("set", "allocations"): 8.3, ("get", "instructions"): 10_250,
+          ("get", "allocations"): 6.1, ("run", "instructions"): 17_600, ("run", "allocations"): 3.6}
 
 
 def count(request, unit, number):

@@ -345,7 +345,12 @@ Result<RecoveryReport> Recovery::examine() {
   if (!found.has_begun && !options_.ignores_halted) FLUX_RETURN_IF_ERROR(check_no_needed_replica_is_halted(found));
   const auto has_quorum = [](const auto& each) { return each.second.kind == Kind::kHasQuorum; };
   if (found.has_begun || !std::ranges::all_of(found.groups, has_quorum)) return found;
-  if (found.lost.empty() && state_.upkeep.recoveries > 0) {
+  // A survivor that has restarted may still list the nodes that the last recovery has removed.
+  const auto is_removed = [&](NodeId id) {
+    const ctrl::Node* const known = state_.config().node(id);
+    return known != nullptr && known->state == ctrl::NodeState::kRemoved;
+  };
+  if (std::ranges::all_of(found.lost, is_removed) && state_.upkeep.recoveries > 0) {
     fence_ = {.id = state_.upkeep.recovery, .survivors = {}, .forks = {}};
     return report();
   }
