@@ -484,6 +484,36 @@ TEST(ScenarioShards, M34_unreachable_destination) {
   EXPECT_EQ(nodes.get(asked, key).value, "9");
 }
 
+// The source learns all at once that one move was cancelled and that the next one waits.
+TEST(ScenarioShards, the_migration_log_of_a_cancelled_move_ends_although_another_move_is_planned) {
+  Nodes nodes(112, 3, with(2, 3, 4));
+  balance(nodes, "off");
+  const size_t source = nodes.wait_leader(kOne), other = (source + 1) % 3;
+  nodes.make_leader(other, kControlGroup);
+  const ShardId shard = shards_of(nodes, source, kOne).front();
+  const auto has_log = [&] {
+    return std::ranges::any_of(nodes.replica(source, kOne).state_machine().shards(),
+                               [](const kv::ShardInfo& each) { return each.migration_log.has_value(); });
+  };
+  bool is_deaf = false;
+  nodes.network().set_tap([&](Passing& passing) {
+    GroupId group;
+    const std::optional<raft::Message> message = raft_message(passing, group);
+    const bool is_news = is_deaf && group == kControlGroup && message && message->to == nodes.id(source);
+    return message && (group == kTwo || is_news) ? Fate::kDrop : Fate::kPass;
+  });
+  const uint64_t cancelled = begin_move(nodes, shard, kTwo);
+  nodes.until(has_log);
+  is_deaf = true;
+  ASSERT_TRUE(nodes.change(other, api::ControlPlan{.plan = cancelled, .verb = "cancel"}).status.ok());
+  const api::ClusterReply next = nodes.change(other, api::MoveShard{.shard = shard, .to = kTwo});
+  ASSERT_TRUE(next.status.ok()) << next.status.to_string();
+  ASSERT_TRUE(nodes.change(other, api::ControlPlan{.plan = next.plan, .verb = "pause"}).status.ok());
+  ASSERT_TRUE(has_log());
+  nodes.network().set_tap({});
+  EXPECT_TRUE(nodes.until([&] { return !has_log(); })) << "it would forbid a split";
+}
+
 // --- Load ------------------------------------------------------------------------------------------------------------
 
 // A shard with many keys moves: no leader misses its heartbeats, and neither the entries nor the pauses for clients

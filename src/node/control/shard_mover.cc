@@ -190,11 +190,13 @@ void ShardMover::keep_migration_log(const kv::ShardInfo& shard) {
                    kv::BeginMigrationLog{.shard = shard.shard, .plan = copy->plan.value(), .step = copy->step}, kRetry);
   }
   if (!shard.migration_log) return;
-  const ClusterState::Found open = host_.cluster_state()->open_step([&](const ctrl::Step& step) {
+  bool is_open = false;
+  host_.cluster_state()->for_each_open_step([&](const ctrl::Plan& plan, const ctrl::Step& step) {
     const auto* move = std::get_if<ctrl::MoveShard>(&step.task);
-    return move != nullptr && move->shard == shard.shard && move->from == self;
+    const bool is_its_move = move != nullptr && move->shard == shard.shard && move->from == self;
+    is_open = is_open || (is_its_move && plan.id.value() == shard.migration_log->plan);
   });
-  if (open.step != nullptr && !is_superseded) return;  // paused, or about to be handed over
+  if (is_open && !is_superseded) return;  // paused, or about to be handed over
   propose(
       shard.shard,
       kv::EndMigrationLog{.shard = shard.shard, .plan = shard.migration_log->plan, .step = shard.migration_log->step},
