@@ -16,6 +16,7 @@ OWN = [
     ("flux.rpc", ["slow"], 0),
     ("flux.scan", ["keyspace", "read", "slow"], 1),
     ("flux.watch", ["keyspace", "read", "slow"], 1),
+    ("hgetdel", ["write", "hash", "fast"], 3),
     ("waitaof", ["slow", "connection"], 0),
 ]
 

@@ -1,6 +1,6 @@
 #include "backup_scenario.h"
 
-#include "kv/hash.h"
+#include "kv/snapshot_store.h"
 
 namespace flux::sim {
 
@@ -17,10 +17,8 @@ Site::Contents Site::contents() {
         const kv::Record record = kv::read_record(it->value()).value();
         Stored& stored = all[keyspace.name + "/" + std::string(api::decoded_key(it->key()))];
         stored = {.value = std::string(record.string()), .deadline = record.deadline, .version = record.version};
-        const auto add_field = [&](uint32_t, std::string_view name, std::string_view value) {
-          return stored.value += fmt::format("{}={},", name, value), true;
-        };
-        if (!record.is_string()) FLUX_CHECK(kv::Hash::walk(*snapshot, it->key(), record, add_field).ok());
+        const auto add_piece = [&](std::string_view contents, bool) { return stored.value += contents, true; };
+        if (!record.is_string()) FLUX_CHECK(kv::export_pieces(*snapshot, it->key(), record, 1_MiB, add_piece).ok());
       }
     }
   }

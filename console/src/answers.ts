@@ -173,6 +173,7 @@ export type Change = WithBytes<"key" | "value" | "old"> & {
   cause?: string;
   type?: string;
   fields?: WithBytes<"name" | "value">[];
+  elements?: { op: string }[];
   version: string;
   prev?: string;
   time: string;

@@ -1,5 +1,5 @@
 // The commands and categories that rules can name: all of Redis 7.0, so that rules written for Redis work, and those of
-// FluxKV, which begin with "flux.", and WAITAOF.
+// FluxKV, which begin with "flux.", and those of later releases that FluxKV has.
 #pragma once
 
 #include <cstddef>

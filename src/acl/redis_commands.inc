@@ -175,6 +175,7 @@ constexpr Command kCommands[] = {
     {"hexists", 0x4042, 0, 0, false},
     {"hget", 0x4042, 1, 1, false},
     {"hgetall", 0x8042, 1, 1, false},
+    {"hgetdel", 0x4044, 3, 3, false},
     {"hincrby", 0x4044, 3, 3, false},
     {"hincrbyfloat", 0x4044, 3, 3, false},
     {"hkeys", 0x8042, 1, 1, false},

@@ -36,6 +36,8 @@ struct Use {
   std::span<const std::string_view> channels = {};
   // Each channel is a pattern of channels. A user may use only the patterns that his rules have.
   bool are_patterns = false;
+  // Has `keys`, if they are no row of the request's words.
+  std::shared_ptr<const std::vector<std::string_view>> memory = {};
 };
 
 // A later verdict came closer to being allowed.

@@ -208,6 +208,21 @@ struct Load {
   std::string_view contents;  // as Aspect::kContents returns them
 };
 
+// A command of src/types, as that library has parsed it. The result's value is a types::Answer.
+struct Operation {
+  // Bits of `traits`. They follow from the command's row, so that routers and clients need no table.
+  static constexpr uint8_t kWrites = 1;
+  static constexpr uint8_t kGrows = 2;        // it is refused above the memory limit
+  static constexpr uint8_t kReturnsMuch = 4;  // its answer may be larger than its arguments
+  static constexpr uint8_t kWorksMuch = 8;    // it may visit all elements of its keys
+  uint16_t number = 0;
+  uint8_t traits = 0;
+  std::string_view keys;       // a list of at least one key
+  std::string_view arguments;  // the fields of the command's struct
+  bool has(uint8_t trait) const { return (traits & trait) != 0; }
+  static void fields(auto& self, auto& io) { io(self.number, self.traits, self.keys, self.arguments); }
+};
+
 // FLUSHALL: deletes all keys of all keyspaces. The router sends each group a DeleteRange for the ranges that it should
 // serve. A group refuses ranges that it does not serve, so shards that have just moved are deleted too.
 struct DeleteAll {};
@@ -272,7 +287,7 @@ struct CloseSession {
 using Command =
     std::variant<Put, Delete, Increment, IncrementFloat, Append, SetRange, SetExpiry, Copy, DeleteAll, ExpireDue,
                  OpenSession, CloseSession, Control, ShardChange, DeleteRange, Compare, Script, KillScript, Effects,
-                 Look, HashPut, HashDelete, HashIncrement, SetBits, CombineBits, Restore, Load>;
+                 Look, HashPut, HashDelete, HashIncrement, SetBits, CombineBits, Restore, Load, Operation>;
 
 // The result of one command.
 struct CommandResult {

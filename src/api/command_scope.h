@@ -5,10 +5,12 @@
 #include <array>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <span>
 #include <string_view>
 
 #include "api/command.h"
+#include "base/codec.h"
 #include "base/overloaded.h"
 
 namespace flux::api {
@@ -45,6 +47,15 @@ struct CommandScope {
 // The destination comes first. A malformed list of sources names no keys; such a command is refused.
 CommandScope scope_of_sources(std::string_view destination, std::string_view sources);
 
+// The key of a list that has exactly one.
+inline std::optional<std::string_view> only_key_of(std::string_view keys) {
+  Decoder decoder(keys);
+  const std::string_view key = decoder.bytes();
+  return decoder.done() ? std::optional(key) : std::nullopt;
+}
+// A malformed list of keys counts as the empty key; such a command is refused.
+CommandScope scope_of_keys(std::string_view keys, Access access);
+
 inline CommandScope scope_of(const Command& command) {
   using Kind = CommandScope::Kind;
   const auto one = [](std::string_view key) { return CommandScope{.key_count = 1, .key_list = {KeyAccess{key}}}; };
@@ -64,6 +75,9 @@ inline CommandScope scope_of(const Command& command) {
           [&](const Restore& c) { return one(c.key); },
           [&](const Load& c) { return one(c.key); },
           [](const CombineBits& c) { return scope_of_sources(c.destination, c.sources); },
+          [](const Operation& c) {
+            return scope_of_keys(c.keys, c.has(Operation::kWrites) ? Access::kWrite : Access::kRead);
+          },
           [](const Look& c) { return CommandScope{.key_count = 1, .key_list = {KeyAccess{c.key, Access::kRead}}}; },
           [](const Copy& c) {
             const Access source = c.remove_source ? Access::kWrite : Access::kRead;
@@ -90,6 +104,7 @@ inline bool is_lone_read(std::span<const Command> commands) {
 }
 
 inline bool returns_value(const Command& command) {
+  if (const auto* operation = std::get_if<Operation>(&command)) return operation->has(Operation::kReturnsMuch);
   if (const auto* put = std::get_if<Put>(&command)) return put->return_old;
   if (const auto* erase = std::get_if<Delete>(&command)) return erase->return_old;
   if (std::holds_alternative<Look>(command) || std::holds_alternative<SetBits>(command)) return true;
@@ -100,6 +115,7 @@ inline bool returns_value(const Command& command) {
 
 // Whether the command may write or examine more bytes than it has in the log.
 inline bool writes_more(const Command& command) {
+  if (const auto* operation = std::get_if<Operation>(&command)) return operation->has(Operation::kWorksMuch);
   return std::holds_alternative<SetRange>(command) || std::holds_alternative<Append>(command) ||
          std::holds_alternative<Copy>(command) || std::holds_alternative<SetExpiry>(command) ||
          std::holds_alternative<SetBits>(command) || std::holds_alternative<CombineBits>(command) ||
@@ -109,6 +125,9 @@ inline bool writes_more(const Command& command) {
 // Whether the command may be part of a run: it writes one key, and its size bounds its work. A leader ends an entry
 // between two requests when their work is large, and could not do so inside a run.
 inline bool fits_run(const Command& command) {
+  if (const auto* operation = std::get_if<Operation>(&command)) {
+    return (operation->traits & ~Operation::kGrows) == Operation::kWrites && only_key_of(operation->keys);
+  }
   const bool is_plain = std::holds_alternative<Put>(command) || std::holds_alternative<Delete>(command) ||
                         std::holds_alternative<Increment>(command) || std::holds_alternative<HashPut>(command) ||
                         std::holds_alternative<HashDelete>(command) || std::holds_alternative<HashIncrement>(command);

@@ -74,16 +74,18 @@ struct HashSample {
   static void fields(auto& self, auto& io) { io(self.seed, self.count, flags(self.may_repeat, self.with_values)); }
 };
 
-// One step of a change to a hash. Change::edits has such steps one after another, so two changes are joined by
-// appending.
+// One step of a change to a collection. Change::edits has such steps one after another, so two changes are joined by
+// appending. docs/formats/feed.md says what the name and the value are for each type.
 struct HashEdit {
   enum class Kind : uint8_t {
     kSet = 1,
     kDelete = 2,
-    kClear = 3,     // the hash begins without fields
-    kUnlisted = 4,  // any field may have changed
+    kClear = 3,        // the collection begins without elements
+    kUnlisted = 4,     // any element may have changed
+    kInsert = 5,       // into a list
+    kDeleteRange = 6,  // of a list or a stream
   };
-  friend constexpr Kind last_of(Kind) { return Kind::kUnlisted; }
+  friend constexpr Kind last_of(Kind) { return Kind::kDeleteRange; }
   Kind kind = Kind::kSet;
   std::string_view name;
   std::string_view value;
@@ -94,7 +96,7 @@ struct HashEdit {
 struct HashChange {
   bool is_whole = false;        // the edits begin with an empty hash
   bool is_unlisted = false;     // the edits are not known; a watcher who needs the fields must read the hash
-  std::vector<HashEdit> edits;  // kSet and kDelete, in order
+  std::vector<HashEdit> edits;  // in order, without kClear and kUnlisted
 };
 // Edits that are malformed or have more than kHashEditsBytesMax count as unlisted.
 HashChange read_hash_change(std::string_view edits);

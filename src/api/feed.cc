@@ -41,6 +41,8 @@ std::string_view event_of(const Change& change) {
       return "expired";
     case ChangeCause::kHashDelete:
       return "hdel";
+    case ChangeCause::kOperation:
+      return change.event.substr(std::min<size_t>(change.event.size(), 1));
     default:
       break;
   }

@@ -59,8 +59,11 @@ enum class ChangeCause : uint8_t {
   kHashIncrementFloat = 16,
   kSetBits = 17,
   kRestore = 18,
+  kOperation = 19,  // see Change::event
 };
-constexpr ChangeCause last_of(ChangeCause) { return ChangeCause::kRestore; }
+constexpr ChangeCause last_of(ChangeCause) { return ChangeCause::kOperation; }
+// The class of the events that Redis does not publish, such as that of XACK.
+inline constexpr char kSilentEvent = '-';
 
 // Views point into the page that the change is from.
 struct Change {
@@ -75,16 +78,19 @@ struct Change {
   std::string_view value;                     // kClear, kTake: the end of the range; empty: no bound
   std::optional<std::string_view> old_value;  // only of a string
   GroupId source;                             // kTake: the group that had the range before
-  // kSet, kRead: the type of the key. A hash has no value, but edits for read_hash_change().
+  // kSet, kRead: the type of the key. A collection has no value, but edits for read_hash_change().
   ValueType type = ValueType::kString;
   std::string_view edits;
   // If a reader has joined several changes that one request made to the key: those changes, for steps_of(). Neither
   // stored nor sent between nodes.
   std::string_view steps = {};
+  // With ChangeCause::kOperation: the letter that the event's class has in notify-keyspace-events, then its name.
+  std::string_view event = {};
 
   static void fields(auto& self, auto& io) {
     io(nibbles(self.kind, self.type), self.cause, fixed(self.version), fixed(self.previous), self.deadline, self.key);
     io(self.type == ValueType::kString ? self.value : self.edits, self.old_value, self.source);
+    if (self.cause == ChangeCause::kOperation) io(self.event);
   }
   bool operator==(const Change&) const = default;
 };

@@ -51,7 +51,9 @@ inline constexpr size_t kCopiedBytesMax = 64_MiB;
 inline constexpr size_t kCombinedBytesMax = 256_MiB;
 // The answer to a query, such as all fields of a hash. The largest field fits, with its name.
 inline constexpr size_t kAnswerBytesMax = kValueBytesMax + kKeyBytesMax + 1_KiB;
-// A change feed does not list the fields of a larger change of a hash.
+// The elements that one command stores, removes or sorts.
+inline constexpr size_t kElementsPerCommandMax = 1'048'576;
+// A change feed does not list the elements of a larger change of a collection.
 inline constexpr size_t kHashEditsBytesMax = 1_MiB;
 
 // Positions that a read with Consistency::kSession may name: one of each group.
@@ -68,6 +70,11 @@ inline constexpr size_t kGroupRequestsMax = 200'000;
 // The bytes of requests that are not in a log entry yet.
 inline constexpr size_t kGroupQueuedBytesMax = 64_MiB;
 static_assert(kGroupQueuedBytesMax > 2 * kRequestBytesMax, "one large request must not block all others");
+
+// Blocked clients that wait at the leader of one group, or in one loop of a door.
+inline constexpr size_t kWaitersMax = 100'000;
+// A leader answers a waiter after this time at the latest. The waiter then asks again, and so finds a new leader.
+inline constexpr Millis kAwaitMax{2'000};
 
 // Exactly-once sessions of one group. The least recently used one is removed first.
 inline constexpr size_t kSessionsMax = 10'000;

@@ -8,11 +8,21 @@
 
 namespace flux::api {
 
-// Stored and sent: never change or reuse a number. 2 to 5 are reserved for lists, sets, sorted sets and streams.
-enum class ValueType : uint8_t { kString = 0, kHash = 1 };
-constexpr ValueType last_of(ValueType) { return ValueType::kHash; }
+// Stored and sent: never change or reuse a number.
+enum class ValueType : uint8_t {
+  kString = 0,
+  kHash = 1,
+  kList = 2,
+  kSet = 3,
+  kSortedSet = 4,
+  kStream = 5,
+};
+constexpr ValueType last_of(ValueType) { return ValueType::kStream; }
 // The name that TYPE returns.
-constexpr std::string_view name_of(ValueType type) { return type == ValueType::kHash ? "hash" : "string"; }
+constexpr std::string_view name_of(ValueType type) {
+  constexpr std::string_view kNames[] = {"string", "hash", "list", "set", "zset", "stream"};
+  return kNames[static_cast<size_t>(type)];
+}
 
 inline Status wrong_type() {
   return {ErrorCode::kWrongType, "Operation against a key holding the wrong kind of value"};
@@ -26,7 +36,7 @@ enum class Aspect : uint8_t {
   kIfString = 3,  // the string; nothing for another type
 
   // Aspects of any type.
-  kContents = 4,  // the string, or a list of pairs: all that Restore needs
+  kContents = 4,  // the string, or a list (types/value.h): all that Restore needs
   kEncoding = 5,  // the word of OBJECT ENCODING
   kMemory = 6,    // Numbers: the bytes that the key takes, approximately
 
@@ -44,9 +54,17 @@ enum class Aspect : uint8_t {
   kHashPairs = 15,      // a list of pairs
   kHashScan = 16,       // HashScan -> a list: the next cursor in decimal, then pairs
   kHashSample = 17,     // HashSample -> a list of names, or of pairs
+
+  // Aspects of src/types. The first two take keys of one group. Their only item is always found, and has the version 0
+  // if the first key does not exist.
+  kOperation = 18,  // an Operation that does not write, without its keys -> a types::Answer
+  kAwait = 19,      // a types::Await -> a types::Offer. Only a leader answers, and may take kAwaitMax
+  kPiece = 20,      // a cursor -> the next cursor as a string, then a piece of kContents
 };
-constexpr Aspect last_of(Aspect) { return Aspect::kHashSample; }
-// Whether one read may ask for the aspect of several keys.
+constexpr Aspect last_of(Aspect) { return Aspect::kPiece; }
+// Whether the keys of a read have one answer together.
+constexpr bool joins_keys(Aspect aspect) { return aspect == Aspect::kOperation || aspect == Aspect::kAwait; }
+// Whether one read may ask for the aspect of each of several keys.
 constexpr bool is_for_many_keys(Aspect aspect) { return aspect <= Aspect::kIfString; }
 
 struct Query {

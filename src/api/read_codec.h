@@ -55,6 +55,8 @@ class OwnedRead {
   // Null unless the read is one of a feed. Its prefix is left out; see view().
   const FeedRequest* feed() const { return kind_ == Kind::kFeed ? &feed_ : nullptr; }
   void stop_waiting_for_changes() { feed_.wait = false, feed_.until = {}; }
+  // Whether the read has Aspect::kAwait.
+  bool awaits() const { return kind_ == Kind::kQuery && aspect_ == Aspect::kAwait; }
   // Null unless the read is one of copies.
   const CopiesRequest* copies() const { return kind_ == Kind::kCopies ? &copies_ : nullptr; }
 

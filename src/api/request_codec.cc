@@ -7,6 +7,7 @@
 #include <bit>
 
 #include "api/command_scope.h"
+#include "api/elements.h"
 #include "api/limits.h"
 #include "base/codec.h"
 #include "base/fields.h"
@@ -61,6 +62,7 @@ enum class Op : uint8_t {
   kCompareSince = 34,
   kLoad = 35,
   kRun = 36,
+  kOperation = 37,
 };
 
 // The cluster version of each value that a byte can have, so that decoding does not search the table.
@@ -105,6 +107,20 @@ Status check_key_value(std::string_view key, std::string_view value) {
   return check_value(value);
 }
 
+Status check_keys(std::string_view list) {
+  if (const std::optional<std::string_view> only = only_key_of(list)) return check_key(*only);
+  FLUX_TRY(const Strings keys, read_strings(list, kCommandsPerRequestMax));
+  for (const std::string_view key : keys) FLUX_RETURN_IF_ERROR(check_key(key));
+  return keys.empty() ? invalid_argument("an operation has no key") : Status();
+}
+
+// The version of the numbers inside a command.
+ClusterVersion inner_version_of(const Command& command) {
+  if (const auto* look = std::get_if<Look>(&command)) return version_of(Numbering::kReadAspect, look->query.aspect);
+  const auto* restore = std::get_if<Restore>(&command);
+  return restore != nullptr ? version_of(Numbering::kValueType, restore->type) : kVersion0;
+}
+
 }  // namespace
 
 Status check_limits(const Command& command) {
@@ -132,6 +148,7 @@ Status check_limits(const Command& command) {
           [](const Restore& c) { return check_key(c.key); },
           [](const Load& c) { return check_key(c.key); },
           [](const Look& c) { return check_key(c.key); },
+          [](const Operation& c) { return check_keys(c.keys); },
           [](const Copy& c) {
             FLUX_RETURN_IF_ERROR(check_key(c.source));
             return check_key(c.destination);
@@ -248,6 +265,7 @@ void encode_command(Encoder& e, const Command& command) {
                    encode_condition(e, c.condition, c.if_version);
                  },
                  [&](const Look& c) { op(Op::kLook), append_fields(e.out(), c); },
+                 [&](const Operation& c) { op(Op::kOperation), append_fields(e.out(), c); },
                  [&](const HashPut& c) { op(Op::kHashPut), append_fields(e.out(), c); },
                  [&](const HashDelete& c) { op(Op::kHashDelete), append_fields(e.out(), c); },
                  [&](const HashIncrement& c) { op(Op::kHashIncrement), append_fields(e.out(), c); },
@@ -398,6 +416,8 @@ Status decode_command(Decoder& d, uint8_t op, Command& command) {
       return {};
     case Op::kLook:
       return decode_fields<Look>(d, command);
+    case Op::kOperation:
+      return decode_fields<Operation>(d, command);
     case Op::kHashPut:
       return decode_fields<HashPut>(d, command);
     case Op::kHashDelete:
@@ -531,6 +551,9 @@ Status decode_request(std::string_view body, DecodedRequest& request) {
     FLUX_RETURN_IF_ERROR(decode_command(decoder, op, command));
     if (!decoder.ok()) break;
     if (is_of_scripts(command)) request.has_scripts = true;
+    if (op == static_cast<uint8_t>(Op::kLook) || op == static_cast<uint8_t>(Op::kRestore)) {
+      request.version = std::max(request.version, inner_version_of(command));
+    }
   }
   if (request.has_scripts != ((flags & kHasScripts) != 0)) decoder.fail();
   if (!fits(request.branches, request.commands)) decoder.fail();
@@ -700,6 +723,7 @@ std::optional<Origin> take_origin(std::string_view& bytes) {
 
 bool erases_only(std::span<const Command> commands) {
   return std::all_of(commands.begin(), commands.end(), [](const Command& command) {
+    if (const auto* operation = std::get_if<Operation>(&command)) return !operation->has(Operation::kGrows);
     return std::holds_alternative<Delete>(command) || std::holds_alternative<DeleteAll>(command) ||
            std::holds_alternative<SetExpiry>(command) ||  // it changes no value, and may delete the key
            std::holds_alternative<Compare>(command) || std::holds_alternative<DeleteRange>(command) ||

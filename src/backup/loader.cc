@@ -4,7 +4,7 @@
 
 #include "api/key_text.h"
 #include "api/request_codec.h"
-#include "kv/hash.h"
+#include "kv/snapshot_store.h"
 
 namespace flux::backup {
 namespace {
@@ -13,7 +13,7 @@ namespace {
 constexpr size_t kBatchBytes = 256_KiB;
 constexpr size_t kBatchKeysMax = 4'000;
 constexpr size_t kBatchesUnderWayMax = 4;
-constexpr size_t kPieceFieldsMax = 10'000;
+constexpr size_t kPieceBytes = 80_KiB;  // at most 10,000 fields
 constexpr int kBrokenMax = 10;
 
 Status check_restoring(const api::LoadCounts& counts) {
@@ -33,13 +33,7 @@ Status Loader::add(api::KeyspaceRef keyspace, const engine::Snapshot& snapshot, 
                        .version = mode_ == api::Load::Mode::kExact ? record.version : Version(),
                        .deadline = record.deadline,
                        .contents = record.string()};
-  switch (record.type) {
-    case api::ValueType::kString:
-      return gather(load, encoded_key);
-    case api::ValueType::kHash:
-      return add_hash(load, snapshot, encoded_key, record);
-  }
-  return {ErrorCode::kUnsupported, fmt::format("key {} has a type of a newer release", api::key_text(load.key))};
+  return record.is_string() ? gather(load, encoded_key) : add_collection(load, snapshot, encoded_key, record);
 }
 
 Status Loader::gather(api::Load load, std::string_view encoded_key) {
@@ -56,34 +50,24 @@ Status Loader::gather(api::Load load, std::string_view encoded_key) {
   return {};
 }
 
-Status Loader::add_hash(api::Load load, const engine::Snapshot& snapshot, std::string_view encoded_key,
-                        const kv::Record& record) {
+Status Loader::add_collection(api::Load load, const engine::Snapshot& snapshot, std::string_view encoded_key,
+                              const kv::Record& record) {
   using enum api::Load::Outcome;
   for (int broken = 0; broken < kBrokenMax; ++broken) {
-    std::string pairs;
-    size_t fields = 0;
     Result<api::Load::Outcome> outcome = kStaged;
-    const auto send = [&](bool is_last) {
-      if (load.piece == 0) load.attempt = target_.connection().entropy();
+    std::optional<Status> gathered;
+    const auto send = [&](std::string_view contents, bool is_last) {
       load.is_last = is_last;
-      load.contents = pairs;
+      load.contents = contents;
+      if (load.piece == 0 && is_last) return gathered = gather(load, encoded_key), false;
+      if (load.piece == 0) load.attempt = target_.connection().entropy();
       outcome = send_piece(load);
       ++load.piece;
-      pairs.clear();
-      fields = 0;
       return outcome.ok() && *outcome == kStaged;
     };
-    const auto take_field = [&](uint32_t, std::string_view name, std::string_view value) {
-      const bool is_full = fields == kPieceFieldsMax || (fields > 0 && pairs.size() + value.size() > kBatchBytes);
-      if (is_full && !send(false)) return false;
-      Encoder(pairs).bytes(name);
-      Encoder(pairs).bytes(value);
-      return ++fields, true;
-    };
     load.piece = 0;
-    FLUX_RETURN_IF_ERROR(kv::Hash::walk(snapshot, encoded_key, record, take_field));
-    if (load.piece == 0) return load.contents = pairs, gather(load, encoded_key);
-    if (outcome.ok() && *outcome == kStaged) send(true);
+    FLUX_RETURN_IF_ERROR(kv::export_pieces(snapshot, encoded_key, record, kPieceBytes, send));
+    if (gathered) return *gathered;
     if (!outcome.ok()) return outcome.status();
     if (*outcome == kBroken) continue;
     ++counts_[*outcome];

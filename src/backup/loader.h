@@ -31,8 +31,8 @@ class Loader {
   };
 
   Status gather(api::Load load, std::string_view encoded_key);
-  Status add_hash(api::Load load, const engine::Snapshot& snapshot, std::string_view encoded_key,
-                  const kv::Record& record);
+  Status add_collection(api::Load load, const engine::Snapshot& snapshot, std::string_view encoded_key,
+                        const kv::Record& record);
   // Sends one piece, and waits for its outcome.
   Result<api::Load::Outcome> send_piece(const api::Load& load);
   Status send_gathered();

@@ -8,11 +8,13 @@
 //   another struct    its fields                string_view    as string; it points into what is read
 //
 // Some fields have another form: fixed(), from_zero(), flags(), nibbles(), or_none(). Signed integers are zigzag
-// varints.
+// varints. A double has its 8 bytes, and is never NaN.
 //
 // Each value has one spelling, and the reader refuses every other.
 #pragma once
 
+#include <bit>
+#include <cmath>
 #include <concepts>
 #include <deque>
 #include <map>
@@ -105,6 +107,7 @@ class FieldWriter {
     encoder_.u8(static_cast<uint8_t>(static_cast<int>(field.low) | static_cast<int>(field.high) << 4));
   }
   void put(int64_t number) { encoder_.zigzag(number); }
+  void put(double number) { encoder_.u64(std::bit_cast<uint64_t>(number)); }
   void put(const std::string& text) { encoder_.bytes(text); }
   void put(std::string_view text) { encoder_.bytes(text); }
   template <typename T>
@@ -186,6 +189,7 @@ class FieldReader {
   void operator()(Values&&... values) {
     (get(values), ...);
   }
+  bool ok() const { return decoder_.ok(); }
 
  private:
   template <typename Tag, typename Rep>
@@ -202,6 +206,10 @@ class FieldReader {
     field.high = high;
   }
   void get(int64_t& number) { number = decoder_.zigzag(); }
+  void get(double& number) {
+    number = std::bit_cast<double>(decoder_.u64());
+    if (std::isnan(number)) number = 0, decoder_.fail();
+  }
   void get(std::string& text) { text = std::string(decoder_.bytes()); }
   void get(std::string_view& text) { text = decoder_.bytes(); }
   template <typename T>

@@ -64,6 +64,38 @@ std::string causes_in(const json::object& object) {
   return causes;
 }
 
+void keep_edits(const json::object& object, std::string_view name, Event& event) {
+  event.is_whole = object.contains("whole") && object.at("whole") == true;
+  event.edits =
+      fmt::format(R"({{{}"{}":{}}})", event.is_whole ? R"("whole":true,)" : "", name, json::serialize(object.at(name)));
+}
+
+// UINT64_MAX, which fits no list, if the number is missing or malformed.
+uint64_t list_number(const json::object& object, std::string_view name) {
+  const json::value* const found = object.if_contains(name);
+  const bool is_valid = found != nullptr && found->is_int64() && found->get_int64() >= 0;
+  return is_valid ? static_cast<uint64_t>(found->get_int64()) : UINT64_MAX;
+}
+
+void read_elements(const json::object& object, Event& event) {
+  const json::value* const list = object.if_contains("elements");
+  if (list == nullptr || !list->is_array()) return;
+  std::vector<Element> elements;
+  for (const json::value& each : list->get_array()) {
+    if (!each.is_object()) return;
+    const json::object& edit = each.get_object();
+    const json::value* const pairs = edit.if_contains("pairs");
+    elements.push_back({.op = std::string(text(edit, "op")),
+                        .name = bytes(edit, "member").value_or(std::string(text(edit, "id"))),
+                        .value = pairs != nullptr ? json::serialize(*pairs)
+                                                  : bytes(edit, "value").value_or(std::string(text(edit, "score"))),
+                        .index = list_number(edit, "index"),
+                        .count = list_number(edit, "count")});
+  }
+  event.elements = std::move(elements);
+  keep_edits(object, "elements", event);
+}
+
 void read_fields_of_hash(const json::object& object, Event& event) {
   const json::value* const list = object.if_contains("fields");
   if (list == nullptr || !list->is_array()) return;
@@ -74,8 +106,7 @@ void read_fields_of_hash(const json::object& object, Event& event) {
     fields.push_back({.name = std::move(*name), .value = bytes(field.get_object(), "value")});
   }
   event.fields = std::move(fields);
-  event.is_whole = object.contains("whole") && object.at("whole") == true;
-  event.edits = fmt::format(R"({{{}"fields":{}}})", event.is_whole ? R"("whole":true,)" : "", json::serialize(*list));
+  keep_edits(object, "fields", event);
 }
 
 json::object object_without_old_value(std::string_view line) {
@@ -117,7 +148,7 @@ Result<Event> parse_event(std::string_view line) {
   event.value = bytes(object, "value");
   event.causes = causes_in(object);
   if (event.op == "set" || event.op == "read") event.type = object.contains("type") ? text(object, "type") : "string";
-  read_fields_of_hash(object, event);
+  event.type == "hash" ? read_fields_of_hash(object, event) : read_elements(object, event);
   event.id = text(object, "id");
   event.key_hash = hash_in(event.id);
   event.version = version(object, "version");
@@ -143,7 +174,7 @@ std::string without_old_value(std::string_view line) { return json::serialize(ob
 std::string without_values(std::string_view line) {
   json::object change = object_without_old_value(line);
   if (const std::optional<std::string> value = bytes(change, "value")) change["value_size"] = value->size();
-  for (const char* const name : {"value", "value_base64", "fields", "whole"}) change.erase(name);
+  for (const char* const name : {"value", "value_base64", "fields", "elements", "whole"}) change.erase(name);
   return json::serialize(change);
 }
 

@@ -33,6 +33,15 @@ struct Field {
   std::optional<std::string> value;  // nullopt: the field is deleted
 };
 
+// An edit of a list, a set, a sorted set or a stream.
+struct Element {
+  std::string op;
+  std::string name;    // a member, or the id of an entry
+  std::string value;   // an element of a list, a score, or the pairs of an entry as JSON
+  uint64_t index = 0;  // in a list
+  uint64_t count = 0;  // of the elements that "trim" removes from a list
+};
+
 struct Event {
   // "set", "del", "expire", "read", "clear", "complete": as in a feed. "gap": changes are missing, and all keys follow.
   // "progress", "resolved": marks; see `place`.
@@ -41,13 +50,15 @@ struct Event {
   std::string keyspace;
   std::string key;
   std::string causes;  // of the commands of one request, with commas between them; empty: there was only `cause`
-  std::string type;    // op "set" and "read": "string" or "hash"; otherwise empty
+  std::string type;    // op "set" and "read": as TYPE names it; otherwise empty
   std::optional<std::string> value;          // nullopt for a string: the value was too large
   std::optional<std::vector<Field>> fields;  // nullopt for a hash: they are not listed
-  bool is_whole = false;                     // the hash was empty before these fields
-  std::string edits;                         // `fields` and `whole` as a JSON object
-  std::string id;                            // the same for each delivery of the change
-  std::string key_hash;                      // 16 bytes; those of the id
+  // Nullopt for another collection: its edits are not listed.
+  std::optional<std::vector<Element>> elements;
+  bool is_whole = false;  // the collection was empty before these edits
+  std::string edits;      // `whole`, and `fields` or `elements`, as a JSON object
+  std::string id;         // the same for each delivery of the change
+  std::string key_hash;   // 16 bytes; those of the id
   Version version;
   Version previous;  // 0: the key is new
   Version as_of;     // op "read": the key was so at this version
@@ -67,7 +78,7 @@ struct Event {
 // kCorruption: the line is none of a stream.
 Result<Event> parse_event(std::string_view line);
 
-// For a sink that cannot take a whole change: the line without its old value, or without all values and fields.
+// For a sink that cannot take a whole change: the line without its old value, or without all values and edits.
 // REQUIRES: parse_event() accepts the line.
 std::string without_old_value(std::string_view line);
 std::string without_values(std::string_view line);

@@ -60,9 +60,10 @@ const SqlDialect kMysqlDialect{
         "kv_value=IF(" FLUX_IS_NEWER
         ",VALUES(kv_value),kv_value), "
         "{0}version=IF(" FLUX_IS_NEWER ",VALUES(version),version)",
-    .keep_newest_type = "kv_type=IF(" FLUX_IS_NEWER
-                        ",VALUES(kv_type),kv_type), "
-                        "fields_version=IF(kv_type='hash',fields_version,NULL), ",
+    // Each assignment sees the results of those before it.
+    .keep_newest_type = "fields_version=IF(" FLUX_IS_NEWER
+                        " AND NOT COALESCE(kv_type=VALUES(kv_type),0),NULL,fields_version), "
+                        "kv_type=IF(" FLUX_IS_NEWER ",VALUES(kv_type),kv_type), ",
     .insert_stream =
         "INSERT INTO kv_streams(name,epoch,place,resolved) VALUES(?,0,'',0) "
         "ON DUPLICATE KEY UPDATE name=name",

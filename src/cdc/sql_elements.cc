@@ -1,107 +1,85 @@
 #include "cdc/sql_elements.h"
 
-#include <openssl/sha.h>
-
 #include <algorithm>
 #include <array>
-#include <deque>
 #include <map>
 #include <string>
 #include <vector>
 
+#include "cdc/sql_element_rows.h"
+
 namespace flux::cdc {
 namespace {
 
-// A name may be too long for the key of a table.
-std::string hash_of_name(std::string_view name) {
-  std::array<unsigned char, SHA256_DIGEST_LENGTH> digest{};
-  SHA256(reinterpret_cast<const unsigned char*>(name.data()), name.size(), digest.data());
-  return {digest.begin(), digest.begin() + SHA256_DIGEST_LENGTH / 2};
+bool has_element_rows(std::string_view type) {
+  return type == "hash" || type == "list" || type == "set" || type == "zset" || type == "stream";
 }
 
-// The sum of the events of one hash.
-struct HashUpdate {
-  Version right_through;  // 0: the fields are not known
-  bool begins_empty = false;
-  std::map<std::string_view, const Field*> fields;  // by name
-
-  void add(const Event& event) {
-    const Version version = std::max(event.version, event.as_of);
-    if (version < right_through) return;
-    const bool is_read = event.op == "read";
-    if (!event.fields) {
-      if (is_read) right_through = {};  // it may be one of several lines, which has lost its fields on the way
-      return;
-    }
-    const bool follows =
-        is_read ? version == right_through : version > right_through && event.previous <= right_through;
-    if (!event.is_whole && (!follows || right_through == Version())) return;
-    if (event.is_whole) {
-      begins_empty = true;
-      fields.clear();
-    }
-    for (const Field& field : *event.fields) fields[field.name] = &field;
-    right_through = version;
-  }
-};
-
-Status write_update(SqlDatabase& database, std::string_view key_hash, const HashUpdate& update) {
-  if (update.begins_empty) {
-    FLUX_RETURN_IF_ERROR(
-        database.run("DELETE FROM kv_elements WHERE key_hash=?", std::array{SqlValue(key_hash)}).status());
-  }
-  std::deque<std::string> hashes;  // into which the values point
-  std::vector<SqlValue> rows;
-  for (const auto& [name, field] : update.fields) {
-    const std::string_view name_hash = hashes.emplace_back(hash_of_name(name));
-    if (field->value) {
-      rows.insert(rows.end(), {key_hash, name_hash, name, std::string_view(*field->value)});
-      continue;
-    }
-    const std::array<SqlValue, 2> row = {key_hash, name_hash};
-    FLUX_RETURN_IF_ERROR(database.run("DELETE FROM kv_elements WHERE key_hash=? AND name_hash=?", row).status());
-  }
-  FLUX_RETURN_IF_ERROR(
-      run_for_rows(database, "REPLACE INTO kv_elements(key_hash,name_hash,name,value) VALUES", "", 4, rows));
-  const std::array<SqlValue, 2> row = {update.right_through.value(), key_hash};
-  return database.run("UPDATE kv_latest SET fields_version=? WHERE key_hash=?", row).status();
+// Applies an event unless the rows have it already, or lack an earlier one. Returns the version up to which the rows
+// are right then; 0: they are not known.
+Result<Version> apply_in_order(ElementRows& rows, const Event& event, Version right_through) {
+  const Version version = std::max(event.version, event.as_of);
+  if (version < right_through) return right_through;
+  const bool is_read = event.op == "read";
+  // A read may be one of several lines, which has lost its elements on the way.
+  if (!event.fields && !event.elements) return is_read ? Version() : right_through;
+  const bool follows = is_read ? version == right_through : version > right_through && event.previous <= right_through;
+  if (!event.is_whole && (!follows || right_through == Version())) return right_through;
+  if (event.is_whole) FLUX_RETURN_IF_ERROR(rows.clear());
+  FLUX_TRY(const bool fits, rows.apply(event));
+  if (fits) return version;
+  FLUX_RETURN_IF_ERROR(rows.clear());
+  return Version();
 }
 
-Status update_hash(SqlDatabase& database, std::string_view key_hash, const std::vector<const Event*>& events) {
+Status update_collection(SqlDatabase& database, std::string_view key_hash, const std::vector<const Event*>& events) {
   FLUX_TRY(const auto row,
-           database.first_row("SELECT coalesce(fields_version,0) FROM kv_latest WHERE key_hash=? AND kv_type='hash'",
+           database.first_row("SELECT coalesce(fields_version,0),coalesce(kv_type,'') FROM kv_latest WHERE key_hash=?",
                               std::array{SqlValue(key_hash)}));
-  if (!row) return {};  // a later change has replaced the hash
-  HashUpdate update{.right_through = parse_version((*row)[0])};
-  for (const Event* const event : events) update.add(*event);
-  return write_update(database, key_hash, update);
+  if (!row || !has_element_rows((*row)[1])) return {};  // a later change has replaced the collection
+  Version right_through = parse_version((*row)[0]);
+  ElementRows rows(database, key_hash);
+  // The rows may be those of another type that the key had before.
+  if (right_through == Version() && !(events.front()->is_whole && events.front()->type == (*row)[1])) {
+    FLUX_RETURN_IF_ERROR(rows.clear());
+  }
+  for (const Event* const event : events) {
+    if (event->type != (*row)[1]) continue;
+    FLUX_TRY(right_through, apply_in_order(rows, *event, right_through));
+  }
+  FLUX_RETURN_IF_ERROR(rows.flush());
+  const std::array<SqlValue, 2> values = {right_through.value(), key_hash};
+  return database.run("UPDATE kv_latest SET fields_version=? WHERE key_hash=?", values).status();
 }
 
-// Deletes the fields of those keys that are no hashes now.
-Status drop_former_hashes(SqlDatabase& database, std::span<const SqlValue> key_hashes) {
+// Deletes the elements of those keys that are no collections now.
+Status drop_former_collections(SqlDatabase& database, std::span<const SqlValue> key_hashes) {
   if (key_hashes.empty()) return {};
   FLUX_TRY(const auto any, database.first_row("SELECT 1 FROM kv_elements LIMIT 1", {}));
   if (!any) return {};
   return run_for_rows(database,
                       "DELETE FROM kv_elements WHERE NOT EXISTS (SELECT 1 FROM kv_latest WHERE "
-                      "kv_latest.key_hash=kv_elements.key_hash AND kv_type='hash') AND key_hash IN (",
+                      "kv_latest.key_hash=kv_elements.key_hash AND kv_type IN ('hash','list','set','zset','stream')) "
+                      "AND key_hash IN (",
                       ")", 1, key_hashes);
 }
 
 }  // namespace
 
 Status update_elements(SqlDatabase& database, std::span<const Event> events) {
-  std::map<std::string_view, std::vector<const Event*>> hashes;  // by key_hash
+  std::map<std::string_view, std::vector<const Event*>> collections;  // by key_hash
   std::vector<SqlValue> others;
   for (const Event& event : events) {
-    if (event.type == "hash") {
-      hashes[event.key_hash].push_back(&event);
+    if (has_element_rows(event.type)) {
+      collections[event.key_hash].push_back(&event);
     } else if (!event.key_hash.empty()) {
       others.emplace_back(std::string_view(event.key_hash));
     }
   }
-  for (const auto& [key_hash, of_hash] : hashes) FLUX_RETURN_IF_ERROR(update_hash(database, key_hash, of_hash));
-  return drop_former_hashes(database, others);
+  for (const auto& [key_hash, of_key] : collections) {
+    FLUX_RETURN_IF_ERROR(update_collection(database, key_hash, of_key));
+  }
+  return drop_former_collections(database, others);
 }
 
 }  // namespace flux::cdc

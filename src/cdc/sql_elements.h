@@ -1,7 +1,7 @@
-// Keeps the fields of hashes in the table kv_elements of an SQL archive.
+// Keeps the elements of collections in the table kv_elements of an SQL archive.
 //
-// kv_latest.fields_version says up to which version the fields of a hash are right. A change is applied only if it
-// follows that version without a gap. Otherwise the hash stays behind, until the stream brings it whole.
+// kv_latest.fields_version says up to which version the elements are right. A change is applied only if it follows that
+// version without a gap, and so only once. Otherwise the collection stays behind, until the stream brings it whole.
 #pragma once
 
 #include <span>

@@ -18,6 +18,9 @@
 namespace flux::cdc {
 namespace {
 
+// The width of the column `cause`. A longer cause, such as xgroup-createconsumer, is whole in `causes`.
+constexpr size_t kCauseBytesMax = 16;
+
 SqlValue number(uint64_t value) { return value; }
 SqlValue text(std::string_view value) { return value; }
 SqlValue null_if_empty(std::string_view value) { return value.empty() ? SqlValue() : SqlValue(value); }
@@ -139,13 +142,15 @@ Status SqlSink::add_log_rows(std::span<const Event* const> events) {
     texts.push_back(hash_of(*event));
     texts.push_back(sql_time(event->time));
     const SqlValue previous = event->previous == Version() ? SqlValue() : number(event->previous.value());
+    const std::string_view cause = std::string_view(event->cause).substr(0, kCauseBytesMax);
     values.insert(values.end(),
-                  {number(event->version.value()), text(texts[texts.size() - 2]), text(event->op), text(event->cause),
+                  {number(event->version.value()), text(texts[texts.size() - 2]), text(event->op), text(cause),
                    text(event->keyspace), text(event->key), text_or_null(event->value), previous, text(texts.back())});
     if (!layout_.has_types) continue;
-    // A hash that is read may have several lines, but has one row.
+    // A collection that is read may have several lines, but has one row.
     const SqlValue edits = event->op == "read" ? SqlValue() : null_if_empty(event->edits);
-    values.insert(values.end(), {null_if_empty(event->type), edits, null_if_empty(event->causes)});
+    const std::string& causes = event->causes.empty() && cause != event->cause ? event->cause : event->causes;
+    values.insert(values.end(), {null_if_empty(event->type), edits, null_if_empty(causes)});
   }
   const std::string begin = fmt::format(
       "INSERT INTO {} (version,key_hash,event_type,cause,keyspace,kv_key,kv_value,prev_version,event_time{}) VALUES",

@@ -1,5 +1,5 @@
 // Archives a stream in an SQL database: each change as a row of kv_changelog, and the present keys in kv_latest and its
-// views kv_current and kv_keys, with the fields of hashes in kv_elements. docs/formats/stream.md has the tables.
+// views kv_current and kv_keys, with the elements of collections in kv_elements (docs/formats/stream.md).
 //
 // Rows and the stream's place are saved together, so nothing is missing and nothing comes twice. An older value never
 // replaces a newer one, whoever sends it.

@@ -2,6 +2,7 @@
 // or from an owner that has lost the stream. SQLite is real here; tests/cluster/test_cdc.py does the same with MariaDB.
 #include "cdc/sql_sink.h"
 
+#include <fmt/format.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <unistd.h>
@@ -24,6 +25,18 @@ std::string hash_line(std::string_view key, std::string_view op, uint64_t versio
   return fmt::format(
       R"({{"id":"{}","op":"{}","keyspace":"default","key":"{}","type":"hash",{},"version":"{}","time":"{}"}})",
       id_for_test(key, version), op, key, members, version, kTimeForTest);
+}
+
+// `more`: further members, each with a comma after it.
+std::string elements_line(std::string_view type, uint64_t version, std::string_view more, std::string_view elements,
+                          std::string_view op = "set") {
+  return fmt::format(R"({{"id":"{}","op":"{}","keyspace":"default","key":"c","type":"{}",{}"elements":[{}],)"
+                     R"("version":"{}","prev":"{}","time":"{}"}})",
+                     id_for_test("c", version), op, type, more, elements, version, version - 1, kTimeForTest);
+}
+constexpr std::string_view kWhole = R"("whole":true,)";
+std::string list_edit(std::string_view op, size_t index, std::string_view value, size_t count = 1) {
+  return fmt::format(R"({{"op":"{}","index":{},"value":"{}","count":{}}})", op, index, value, count);
 }
 
 class SqlSinkTest : public testing::Test {
@@ -59,6 +72,7 @@ class SqlSinkTest : public testing::Test {
     return ask("SELECT name||'='||value AS x FROM kv_keys JOIN kv_elements USING(key_hash) WHERE kv_key='" + key +
                "' ORDER BY name");
   }
+  std::string values_in_order() const { return ask("SELECT value AS x FROM kv_elements ORDER BY name_hash"); }
   void run(const std::vector<std::string_view>& statements) const {
     SqliteDatabase database(path_);
     ASSERT_TRUE(database.connect().ok());
@@ -316,6 +330,62 @@ TEST_F(SqlSinkTest, SaysWhatIsWrongWithADatabase) {
   SqlSink other(std::make_unique<SqliteDatabase>(path_), "s", Version(1));
   EXPECT_EQ(other.open().status().code(), ErrorCode::kInvalidArgument);
   EXPECT_THAT(other.open().status().message(), testing::HasSubstr("archive.db"));
+}
+
+TEST_F(SqlSinkTest, each_edit_of_a_list_is_applied_once) {
+  const auto sink = open();
+  std::vector<std::string> list = {"first"};
+  std::vector<std::string> lines = {elements_line("list", 10, kWhole, list_edit("insert", 0, "first"))};
+  for (uint64_t version = 11; version < 200; ++version) {
+    const size_t index = version * version / 3 % (list.size() + 1);
+    const auto at = list.begin() + static_cast<ptrdiff_t>(index);
+    const std::string value = std::to_string(version);
+    std::string_view op = "insert";
+    if (version % 11 == 0 && index + 3 <= list.size()) {
+      op = "trim", list.erase(at, at + 3);
+    } else if (version % 7 == 0 && index < list.size()) {
+      op = "remove", list.erase(at);
+    } else if (version % 5 == 0 && index < list.size()) {
+      op = "set", *at = value;
+    } else {
+      list.insert(at, value);
+    }
+    lines.insert(lines.end(), 2, elements_line("list", version, "", list_edit(op, index, value, 3)));
+    if (version % 4 != 3) continue;
+    ASSERT_TRUE(write(*sink, lines).ok());
+    ASSERT_EQ(values_in_order(), fmt::format("{}", fmt::join(list, " ")));
+    lines = {lines.back()};
+  }
+}
+
+TEST_F(SqlSinkTest, a_list_skips_the_changes_that_its_read_contains) {
+  const auto sink = open();
+  const std::string rest = elements_line("list", 10, R"("as_of":"11",)", list_edit("insert", 1, "b"), "read");
+  ASSERT_TRUE(
+      write(*sink, {elements_line("list", 10, R"("whole":true,"as_of":"11",)", list_edit("insert", 0, "a"), "read"),
+                    rest, rest, elements_line("list", 11, "", list_edit("insert", 1, "b")),
+                    elements_line("list", 12, "", list_edit("insert", 0, "c"))})
+          .ok());
+  EXPECT_EQ(values_in_order(), "c a b");
+  ASSERT_TRUE(write(*sink, {elements_line("list", 13, "", list_edit("remove", 3, "d"))}).ok());
+  EXPECT_EQ(values_in_order(), "");
+  EXPECT_EQ(ask("SELECT missing AS x FROM kv_keys"), "fields");
+}
+
+TEST_F(SqlSinkTest, the_rows_of_a_key_follow_its_type) {
+  const auto sink = open();
+  const auto fields_after = [&](const std::string& line) {
+    EXPECT_TRUE(write(*sink, {line}).ok());
+    return fields("c");
+  };
+  EXPECT_EQ(fields_after(elements_line("zset", 10, kWhole, R"({"op":"add","member":"m","score":"1.5"})")), "m=1.5");
+  EXPECT_EQ(fields_after(elements_line("set", 11, "", R"({"op":"add","member":"n"})")), "");
+  EXPECT_EQ(fields_after(elements_line("set", 12, kWhole, R"({"op":"add","member":"n"})")), "n=");
+  EXPECT_EQ(fields_after(elements_line("stream", 13, kWhole,
+                                       R"({"op":"add","id":"9-0","pairs":[]},{"op":"add","id":"10-0","pairs":[]})")),
+            "10-0=[] 9-0=[]");
+  EXPECT_EQ(fields_after(elements_line("stream", 14, "", R"({"op":"trim","id":"9-5"})")), "10-0=[]");
+  EXPECT_EQ(ask("SELECT kv_type AS x FROM kv_keys WHERE missing IS NULL"), "stream");
 }
 
 }  // namespace

@@ -48,7 +48,7 @@ const SqlDialect kSqliteDialect{
     .keep_newest_type = "kv_type=CASE WHEN " FLUX_IS_NEWER
                         " THEN excluded.kv_type ELSE kv_type END, "
                         "fields_version=CASE WHEN " FLUX_IS_NEWER
-                        " AND excluded.kv_type IS NOT 'hash' THEN NULL ELSE fields_version END, ",
+                        " AND NOT coalesce(kv_type=excluded.kv_type,0) THEN NULL ELSE fields_version END, ",
     .insert_stream = "INSERT INTO kv_streams(name,epoch,place,resolved) VALUES(?,0,'',0) ON CONFLICT DO NOTHING",
     .key_bytes = "CAST(kv_key AS BLOB)",
     .value_bytes = "CAST(? AS BLOB)",

@@ -54,7 +54,8 @@ class RequestJoiner {
                                           .cause = change.cause,
                                           .version = Version(number),
                                           .previous = change.previous,
-                                          .deadline = change.deadline});
+                                          .deadline = change.deadline,
+                                          .event = change.event});
     slots_[key.slot]->steps = *key.steps;
   }
 

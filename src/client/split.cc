@@ -201,6 +201,7 @@ GroupId single_group(const RoutingMap& map, api::KeyspaceRef keyspace, const api
 Result<std::vector<ReadPart>> split_get(const RoutingMap& map, api::KeyspaceRef keyspace,
                                         const api::GetRequest& request) {
   if (map.empty()) return unowned();
+  if (api::joins_keys(request.wanted().aspect)) return crosses(keyspace);
   std::map<GroupId, ReadPart> parts;
   for (size_t place = 0; place < request.keys.size(); ++place) {
     const GroupId group = map.group_of(keyspace, request.keys[place]);

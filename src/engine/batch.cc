@@ -74,6 +74,24 @@ bool Batch::overwrite(Family family, std::string_view key, std::string_view valu
   return true;
 }
 
+void Batch::put_again(Family family, std::string_view key, std::string_view value, Existed existed) {
+  bring_index_up_to_date();
+  const auto [found, is_new] = last_change_.try_emplace(index_key(family, key), changes_.size());
+  if (!is_new && (ranges_.empty() || ranges_.back() < found->second)) {
+    Packed& last = changes_[found->second];
+    if (last.room > 0 && last.room >= value.size()) {
+      last.value_size = static_cast<uint32_t>(value.size());
+      value.copy(buffer_.data() + last.key_offset + last.key_size, value.size());
+      return;
+    }
+  }
+  found->second = indexed_++;
+  put(family, key, value, existed);
+  const size_t spare = is_new ? 0 : value.size();
+  changes_.back().room = static_cast<uint32_t>(value.size() + spare);
+  buffer_.append(spare, '\0');
+}
+
 void Batch::bring_index_up_to_date() const {
   for (; indexed_ < changes_.size(); ++indexed_) {
     const Change one = change(indexed_);

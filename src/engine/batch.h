@@ -51,6 +51,10 @@ class Batch {
   // Replaces the value that the batch puts for the key, if it has the same size. Returns whether it did.
   bool overwrite(Family family, std::string_view key, std::string_view value);
 
+  // Like put(), for a value that will be put again and again with other sizes. It takes the place of the last such
+  // value of the key, or a new place with room to grow. So the batch stays in proportion to its newest values.
+  void put_again(Family family, std::string_view key, std::string_view value, Existed existed = Existed::kUnknown);
+
   bool empty() const { return changes_.empty(); }
   size_t size() const { return changes_.size(); }
   // Total size of keys and values.
@@ -66,6 +70,7 @@ class Batch {
     size_t key_offset;  // the value follows the key, and the number of keys in a range follows the value
     uint32_t key_size;
     uint32_t value_size;
+    uint32_t room = 0;  // for the value, if put_again() has added it
   };
   void add(Kind kind, Family family, Existed existed, std::string_view key, std::string_view value);
   void bring_index_up_to_date() const;

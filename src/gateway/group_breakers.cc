@@ -93,7 +93,7 @@ void GroupBreakers::read(api::KvService& next, const api::ReadRequest& request, 
   const auto* get = std::get_if<api::GetRequest>(&request.what);
   const bool needs_quorum =
       request.consistency == kDefault || request.consistency == kLinearizable || request.consistency == kLease;
-  if (get != nullptr && needs_quorum && !routes_.empty()) {
+  if (get != nullptr && get->query.aspect != api::Aspect::kAwait && needs_quorum && !routes_.empty()) {
     done = admit(client::single_group(routes_, request.keyspace, *get), std::move(done), nullptr);
   }
   if (done) next.read(request, std::move(done));

@@ -1,12 +1,12 @@
 flux_library(kv
   SOURCES change_feeds.cc record_format.cc entry_codec.cc shard_command.cc numbers.cc draft.cc sessions.cc speculation.cc shards.cc config_cuts.cc
     state_machine.cc apply.cc apply_shards.cc clock_repair.cc shard_export.cc read.cc
-    apply_hashes.cc apply_load.cc bits.cc collection_format.cc hash.cc queries.cc
-  DEPS api engine base)
+    apply_hashes.cc apply_load.cc bits.cc collection_format.cc operations.cc queries.cc snapshot_store.cc
+  DEPS types api engine base)
 
 flux_test(kv
   SOURCES change_feeds_test.cc engines_agree_test.cc erasures_test.cc hash_test.cc load_test.cc numbers_test.cc runs_test.cc shard_export_test.cc shard_model_test.cc shard_move_test.cc shards_test.cc
-    state_machine_test.cc versions_test.cc
+    state_machine_test.cc types_test.cc versions_test.cc
   DEPS kv env_testing)
 
 flux_fuzz(command command_fuzz.cc DEPS kv)

@@ -54,6 +54,7 @@ api::ChangeCause cause_of(const api::Command& command) {
           [](const api::HashPut&) { return Cause::kHashPut; },
           [](const api::HashDelete&) { return Cause::kHashDelete; },
           [](const api::SetBits&) { return Cause::kSetBits; },
+          [](const api::Operation&) { return Cause::kOperation; },
           [](const api::Restore&) { return Cause::kRestore; },
           [](const api::Load&) { return Cause::kRestore; },
           [](const api::HashIncrement& c) { return c.is_float ? Cause::kHashIncrementFloat : Cause::kHashIncrement; },
@@ -106,6 +107,7 @@ Status StateMachine::apply_command(const api::Command& command, Version version,
                      [&](const api::Copy& c) { return apply_copy(c, version, result); },
                      [&](const api::Compare& c) { return apply_compare(c, result); },
                      [&](const api::Look& c) { return apply_look(c, result); },
+                     [&](const api::Operation& c) { return apply_operation(c, version, result); },
                      [&](const api::HashPut& c) { return apply_hash_put(c, version, result); },
                      [&](const api::HashDelete& c) { return apply_hash_delete(c, version, result); },
                      [&](const api::HashIncrement& c) { return apply_hash_increment(c, version, result); },
@@ -358,7 +360,7 @@ Status StateMachine::apply_copy(const api::Copy& command, Version version, api::
     draft_.store(destination_key, renamed, destination.stored, api::unlisted_edits());
     source_record.is_spread = false;  // the destination owns the parts now
   } else {
-    FLUX_RETURN_IF_ERROR(copy_hash(source_key, source_record, destination_key, version, destination.stored));
+    FLUX_RETURN_IF_ERROR(copy_collection(source_key, source_record, destination_key, version));
   }
   if (command.remove_source) draft_.erase(source_key, source_record);
   result.applied = true;
@@ -426,8 +428,8 @@ Status StateMachine::apply_restore(const api::Restore& command, Version version,
   if (deadline && *deadline <= now_) {
     if (!now.live) return {};
     draft_.erase(key_, *now.stored);
-  } else if (command.type == api::ValueType::kHash) {
-    FLUX_RETURN_IF_ERROR(create_hash(key_, command.contents, version, deadline, now.stored));
+  } else if (command.type != api::ValueType::kString) {
+    FLUX_RETURN_IF_ERROR(create_collection(key_, command.type, command.contents, version, deadline));
   } else {
     FLUX_RETURN_IF_ERROR(check_string_size(command.contents.size()));
     store(key_, version, deadline, command.contents, now.stored);

@@ -1,19 +1,15 @@
 // The effect of the commands on hashes. Each command checks all that it can be refused for before its first change.
-#include <fmt/core.h>
-
 #include <cmath>
 
 #include "base/text.h"
-#include "kv/collection_format.h"
-#include "kv/hash.h"
 #include "kv/numbers.h"
 #include "kv/state_machine.h"
+#include "types/hash.h"
 
 namespace flux::kv {
 namespace {
 
-// A field that is copied counts as this many written bytes beside its own, for the time that it takes.
-constexpr size_t kCopiedFieldBytes = 512;
+using types::Hash;
 
 Result<std::string> add_integers(std::string_view stored, std::string_view added) {
   const std::optional<int64_t> value = parse_integer(stored), delta = parse_integer(added);
@@ -35,24 +31,23 @@ Result<std::string> add_floats(std::string_view stored, std::string_view added, 
 
 }  // namespace
 
-void StateMachine::store_hash(std::string_view encoded_key, const Hash& hash, Version version,
+void StateMachine::store_hash(std::string_view encoded_key, Hash& hash, Version version,
                               std::optional<WallMillis> deadline, const std::optional<Record>& old) {
-  if (hash.count() == 0) return draft_.erase(encoded_key, *old);
-  const std::string head = hash.head();
-  written_bytes_ += head.size();
-  draft_.store(encoded_key,
-               {.version = version,
-                .deadline = deadline,
-                .value = head,
-                .type = api::ValueType::kHash,
-                .is_spread = hash.is_spread()},
-               old, hash.edits());
+  std::optional<Record> record = hash.finish();
+  if (!record) return draft_.erase(encoded_key, *old);
+  record->version = version;
+  record->deadline = deadline;
+  written_bytes_ += record->value.size();
+  draft_.store(encoded_key, *record, old, hash.edits());
 }
 
 Status StateMachine::apply_hash_put(const api::HashPut& command, Version version, api::CommandResult& result) {
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
-  FLUX_TRY(Hash && hash, Hash::open(draft_, key_, now.get()));
+  FLUX_RETURN_IF_ERROR(check_type(now.get(), Hash::kType));
+  types::Context context{.store = draft_, .now = now_};
+  Hash hash(context, key_, now.get());
+  FLUX_RETURN_IF_ERROR(context.failure);
   FLUX_TRY(result.integer, hash.set_pairs(command.pairs, command.only_new));
   result.applied = !command.only_new || result.integer > 0;
   if (!result.applied) return {};
@@ -65,7 +60,10 @@ Status StateMachine::apply_hash_delete(const api::HashDelete& command, Version v
   FLUX_TRY(const auto names, api::read_strings(command.names, api::kFieldsPerCommandMax));
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
-  FLUX_TRY(Hash && hash, Hash::open(draft_, key_, now.get()));
+  FLUX_RETURN_IF_ERROR(check_type(now.get(), Hash::kType));
+  types::Context context{.store = draft_, .now = now_};
+  Hash hash(context, key_, now.get());
+  FLUX_RETURN_IF_ERROR(context.failure);
   for (const std::string_view name : names) {
     FLUX_TRY(const bool existed, hash.erase(name));
     result.integer += existed ? 1 : 0;
@@ -83,7 +81,10 @@ Status StateMachine::apply_hash_increment(const api::HashIncrement& command, Ver
   FLUX_RETURN_IF_ERROR(add("0", command.delta).status());  // as in Redis, a bad delta comes before a wrong type
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
-  FLUX_TRY(Hash && hash, Hash::open(draft_, key_, now.get()));
+  FLUX_RETURN_IF_ERROR(check_type(now.get(), Hash::kType));
+  types::Context context{.store = draft_, .now = now_};
+  Hash hash(context, key_, now.get());
+  FLUX_RETURN_IF_ERROR(context.failure);
   FLUX_TRY(const std::optional<std::string_view> old, hash.get(command.name));
   FLUX_TRY(const std::string sum, add(old.value_or("0"), command.delta));
   FLUX_RETURN_IF_ERROR(hash.check(command.name, sum));
@@ -91,28 +92,6 @@ Status StateMachine::apply_hash_increment(const api::HashIncrement& command, Ver
   store_hash(key_, hash, version, now.deadline(), now.stored);
   result = {.applied = true, .had_value = true, .integer = parse_integer(sum).value_or(0), .value = sum};
   return {};
-}
-
-Status StateMachine::create_hash(std::string_view encoded_key, std::string_view pairs, Version version,
-                                 std::optional<WallMillis> deadline, const std::optional<Record>& old) {
-  FLUX_TRY(Hash && hash, Hash::open(draft_, encoded_key, nullptr));
-  FLUX_RETURN_IF_ERROR(hash.set_pairs(pairs, false).status());
-  if (hash.is_spread()) written_bytes_ += pairs.size() + hash.count() * kCopiedFieldBytes;
-  store_hash(encoded_key, hash, version, deadline, old);
-  return {};
-}
-
-Status StateMachine::copy_hash(std::string_view source_key, const Record& source, std::string_view destination_key,
-                               Version version, const std::optional<Record>& old) {
-  FLUX_TRY(const Hash& hash, Hash::open(draft_, source_key, &source));
-  if (hash.count() > api::kFieldsPerCommandMax || hash.bytes() > api::kCopiedBytesMax) {
-    return {
-        ErrorCode::kTooLarge,
-        fmt::format("a hash of more than {} fields or {} MiB cannot be copied, and can be renamed only within its slot",
-                    api::kFieldsPerCommandMax, api::kCopiedBytesMax / 1_MiB)};
-  }
-  FLUX_TRY(const std::string pairs, hash.list(Hash::Listed::kPairs, SIZE_MAX));
-  return create_hash(destination_key, pairs, version, source.deadline, old);
 }
 
 }  // namespace flux::kv

@@ -4,8 +4,8 @@
 // no generation owns. So the head moves with the shard and is erased with the shard's keys, as the other parts are.
 #include "base/fields.h"
 #include "kv/collection_format.h"
-#include "kv/hash.h"
 #include "kv/state_machine.h"
+#include "types/value.h"
 
 namespace flux::kv {
 namespace {
@@ -20,8 +20,11 @@ struct Staged {
   uint32_t next_piece = 0;
   bool is_spread = false;
   std::string head;
-  static void fields(auto& self, auto& io) { io(fixed(self.attempt), self.next_piece, self.is_spread, self.head); }
-  Record record() const { return {.value = head, .type = api::ValueType::kHash, .is_spread = is_spread}; }
+  api::ValueType type = api::ValueType::kHash;
+  static void fields(auto& self, auto& io) {
+    io(fixed(self.attempt), self.next_piece, self.is_spread, self.head, self.type);
+  }
+  Record record() const { return {.value = head, .type = type, .is_spread = is_spread}; }
 };
 
 // No generation begins with 0xFF. The home of a range keyspace has the key already.
@@ -61,9 +64,9 @@ Status StateMachine::apply_load(const api::Load& command, Version version, api::
   if (command.piece != 0 || !command.is_last) return load_piece(command, version, result);
   FLUX_TRY(const Current now, current(key_));
   if (const auto obstacle = obstacle_to(command, now)) return tell(result, *obstacle);
-  if (command.type == api::ValueType::kHash) {
+  if (command.type != api::ValueType::kString) {
     const Version stored = is_exact ? command.version : version;
-    FLUX_RETURN_IF_ERROR(create_hash(key_, command.contents, stored, command.deadline, now.stored));
+    FLUX_RETURN_IF_ERROR(create_collection(key_, command.type, command.contents, stored, command.deadline));
   } else {
     FLUX_RETURN_IF_ERROR(check_string_size(command.contents.size()));
     store(key_, is_exact ? command.version : version, command.deadline, command.contents, now.stored);
@@ -80,15 +83,15 @@ std::optional<api::Load::Outcome> StateMachine::obstacle_to(const api::Load& com
 
 Status StateMachine::load_piece(const api::Load& command, Version version, api::CommandResult& result) {
   using enum api::Load::Outcome;
-  if (command.type != api::ValueType::kHash) return invalid_argument("only a collection comes in pieces");
+  if (command.type == api::ValueType::kString) return invalid_argument("only a collection comes in pieces");
   const std::string place = staged_key(keyspace_, key_);
-  if (place.size() > kPartKeyBytesMax) return {ErrorCode::kTooLarge, "the key is too long for a collection"};
+  if (place.size() > types::kHomeAndNameBytesMax) return {ErrorCode::kTooLarge, "the key is too long for a collection"};
   std::optional<Staged> staged;
   FLUX_TRY(const std::optional<std::string> bytes, draft_.get_raw(engine::Family::kParts, place));
   if (bytes) {
     FLUX_TRY(staged, read_fields<Staged>(*bytes, "a collection that is being loaded"));
   }
-  const bool is_ours = staged && staged->attempt == command.attempt;
+  const bool is_ours = staged && staged->attempt == command.attempt && staged->type == command.type;
   if (is_ours && command.piece < staged->next_piece) return tell(result, kStaged);  // it came twice
   if (command.piece != (is_ours ? staged->next_piece : 0)) return tell(result, kBroken);
   const Record before = staged ? staged->record() : Record();
@@ -98,18 +101,27 @@ Status StateMachine::load_piece(const api::Load& command, Version version, api::
   };
   FLUX_TRY(const Current now, current(key_));
   if (const auto obstacle = obstacle_to(command, now)) return discard(), tell(result, *obstacle);
-  FLUX_TRY(Hash hash, Hash::open(draft_, key_, is_ours ? &before : nullptr));
-  FLUX_RETURN_IF_ERROR(hash.set_pairs(command.contents, false).status());
+  types::Context context{.store = draft_, .now = now_};
+  const std::unique_ptr<types::Value> value =
+      types::Value::open(command.type, context, key_, is_ours ? &before : nullptr);
+  value->import_piece(command.contents);
+  FLUX_RETURN_IF_ERROR(context.failure);
+  const std::optional<Record> built = value->finish();
+  if (!built) return invalid_argument("a collection needs an element");
   written_bytes_ += command.contents.size();
   if (!is_ours) discard();
-  const Staged next{
-      .attempt = command.attempt, .next_piece = command.piece + 1, .is_spread = hash.is_spread(), .head = hash.head()};
+  const Staged next{.attempt = command.attempt,
+                    .next_piece = command.piece + 1,
+                    .is_spread = built->is_spread,
+                    .head = std::string(built->value),
+                    .type = command.type};
   if (!command.is_last) return draft_.put_part(key_, place, write_fields(next)), tell(result, kStaged);
   draft_.erase_part(key_, place);
   Record record = next.record();
   record.version = command.mode == api::Load::Mode::kExact ? command.version : version;
   record.deadline = command.deadline;
-  draft_.store(key_, record, now.stored, api::unlisted_edits());
+  FLUX_TRY(const std::optional<Record> old, draft_.find(key_));
+  draft_.store(key_, record, old, api::unlisted_edits());
   raise_version_to(record.version);
   return tell(result, kStored);
 }

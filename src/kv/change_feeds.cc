@@ -233,6 +233,7 @@ void ChangeFeeds::add_change(Draft& draft, Feeds::value_type& feed, const Change
     FLUX_PROBE("a key is written again after its deadline, and before it was expired");
     next = {.cause = change.cause, .version = change.version, .key = change.encoded_key};
   }
+  next.event = change.event;
   next.kind = change.record != nullptr ? api::ChangeKind::kSet : api::ChangeKind::kDelete;
   if (change.record != nullptr) {
     next.deadline = change.record->deadline;

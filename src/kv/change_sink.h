@@ -20,6 +20,7 @@ struct Change {
   Version version;                 // of the request that makes the change
   api::ChangeCause cause = api::ChangeCause::kPut;
   std::string_view edits;  // of a collection: api::Change::edits
+  std::string_view event;  // api::Change::event
 };
 
 // A change of the parts of a collection. Its head changes, too.
@@ -36,6 +37,8 @@ class ChangeSink {
  public:
   // False spares the calls below.
   bool listens() const { return listens_; }
+  // False: Change::edits may be empty.
+  virtual bool wants_edits() const { return true; }
   virtual void on_change(Draft& draft, const Change& change) = 0;
   virtual void on_part_change(Draft&, const PartChange&) {}
   // All keys in [low, high) were deleted at once; an empty `high` is no bound.

@@ -9,6 +9,7 @@
 #include "engine/memory/memory_engine.h"
 #include "kv/entry_codec.h"
 #include "kv/state_machine.h"
+#include "types/table.h"
 
 namespace {
 
@@ -54,7 +55,9 @@ void apply_to_some_keys(const api::DecodedRequest& request) {
                                         api::HashPut{.key = "c", .pairs = long_field}};
   for (const api::Command& command :
        std::span(request.commands).first(std::min(request.commands.size(), kCommandsMax))) {
-    if (api::is_for_clients(command)) commands.push_back(command);
+    const auto* const operation = std::get_if<api::Operation>(&command);
+    if (operation != nullptr ? types::check(*operation).ok() : api::is_for_clients(command))
+      commands.push_back(command);
   }
   std::string entry;
   begin_entry(entry);

@@ -6,6 +6,7 @@
 
 #include "api/keyspace.h"
 #include "kv/collection_format.h"
+#include "types/pages.h"
 
 namespace flux::kv {
 
@@ -13,6 +14,9 @@ using engine::Existed;
 using engine::Family;
 using engine::is_within;
 using Found = engine::Batch::Found;
+
+// Few parts are erased one by one, because many small erased ranges slow down the reads of RocksDB.
+constexpr size_t kFewParts = 1'000;
 
 Result<std::optional<Record>> Draft::find(std::string_view encoded_key) {
   std::string_view bytes;
@@ -50,7 +54,8 @@ void Draft::tell(std::string_view encoded_key, const Record* record, const Recor
                             .old = old,
                             .version = version_,
                             .cause = cause_,
-                            .edits = edits});
+                            .edits = edits,
+                            .event = cause_ == api::ChangeCause::kOperation ? event_ : std::string_view()});
   }
 }
 
@@ -81,7 +86,9 @@ void Draft::store(std::string_view encoded_key, const Record& record, const std:
   }
   // Each SETBIT would otherwise leave a copy of its bitmap in the batch.
   if (record_.size() >= 1_KiB && batch_.overwrite(Family::kData, encoded_key, record_)) return;
-  batch_.put(Family::kData, encoded_key, record_, existed);
+  const bool changes_often = record.type > api::ValueType::kHash && !batch_.empty();
+  changes_often ? batch_.put_again(Family::kData, encoded_key, record_, existed)
+                : batch_.put(Family::kData, encoded_key, record_, existed);
   has_put_data_ = true;
   if (!old) count(encoded_key, 1);
 }
@@ -241,13 +248,34 @@ void Draft::put_part(std::string_view encoded_key, std::string_view part_key, st
   fresh_parts_.emplace(part_key);
 }
 
+void Draft::put_page(std::string_view encoded_key, std::string_view part_key, std::string_view value) {
+  tell_part(encoded_key, part_key, false);
+  if (may_put_now() && engine_.put_now(Family::kParts, part_key, value, Existed::kUnknown)) return;
+  batch_.put_again(Family::kParts, part_key, value);
+  if (!fresh_parts_.contains(part_key)) fresh_parts_.emplace(part_key);
+}
+
+Result<bool> Draft::get_part(std::string_view part_key, std::string& value) {
+  std::string_view bytes;
+  const Found found = batch_.empty() ? Found::kNothing : batch_.find(Family::kParts, part_key, bytes);
+  if (found == Found::kErased) return false;
+  if (found == Found::kNothing) {
+    FLUX_TRY(const bool exists, get_stored(Family::kParts, part_key, pinned_part_));
+    if (!exists) return false;
+    bytes = pinned_part_.view();
+  }
+  value = bytes;
+  return true;
+}
+
 void Draft::erase_part(std::string_view encoded_key, std::string_view part_key) {
   tell_part(encoded_key, part_key, false);
   batch_.erase(Family::kParts, part_key);
 }
 
-void Draft::erase_parts(std::string_view encoded_key, std::string_view prefix) {
+void Draft::erase_parts(std::string_view encoded_key, std::string_view prefix, bool were_many) {
   tell_part(encoded_key, prefix, true);
+  if (were_many) return batch_.erase_range(Family::kParts, prefix, api::after_prefix(prefix));
   erase_part_keys(prefix, api::after_prefix(prefix));
 }
 
@@ -255,7 +283,8 @@ void Draft::release_parts(std::string_view encoded_key, const Record& old, const
   if (cause_ == api::ChangeCause::kMove) return;
   const std::string prefix = parts_prefix(encoded_key, old);
   const bool is_taken_over = record != nullptr && parts_prefix(encoded_key, *record) == prefix;
-  if (!prefix.empty() && !is_taken_over) erase_parts(encoded_key, prefix);
+  if (prefix.empty() || is_taken_over) return;
+  erase_parts(encoded_key, prefix, types::Pages::summary_of(old).parts_ever > kFewParts);
 }
 
 Status Draft::erase_parts_of_range(std::string_view low, std::string_view high) {
@@ -275,9 +304,7 @@ Status Draft::erase_parts_of_range(std::string_view low, std::string_view high) 
   }
 }
 
-// Few parts are erased one by one, because many small erased ranges slow down the reads of RocksDB.
 void Draft::erase_part_keys(std::string_view low, std::string_view high) {
-  constexpr size_t kFewParts = 1'000;
   std::vector<std::string> keys;
   const Status listed = walk_parts(low, high, [&](std::string_view key, std::string_view) {
     keys.emplace_back(key);
@@ -287,8 +314,7 @@ void Draft::erase_part_keys(std::string_view low, std::string_view high) {
   for (const std::string& key : keys) batch_.erase(Family::kParts, key);
 }
 
-Status Draft::walk_parts(std::string_view low, std::string_view high,
-                         absl::FunctionRef<bool(std::string_view key, std::string_view value)> visit) {
+Status Draft::walk_parts(std::string_view low, std::string_view high, PartVisitor visit) {
   const std::unique_ptr<engine::Iterator> stored = iterate_stored(Family::kParts, low, high);
   for (auto fresh = fresh_parts_.lower_bound(low);;) {
     const bool has_fresh = fresh != fresh_parts_.end() && is_within(*fresh, low, high);

@@ -21,10 +21,11 @@
 #include "kv/change_sink.h"
 #include "kv/erasures.h"
 #include "kv/record_format.h"
+#include "types/store.h"
 
 namespace flux::kv {
 
-class Draft {
+class Draft final : public types::Store {
  public:
   // The engine and the sinks must outlive the draft.
   explicit Draft(engine::Engine& engine, std::vector<ChangeSink*> sinks = {})
@@ -35,20 +36,24 @@ class Draft {
   void speculate(const engine::Snapshot* snapshot) { is_speculative_ = true, snapshot_ = snapshot; }
 
   // Whether a sink wants to hear of changes.
-  bool is_heard() const { return std::ranges::any_of(sinks_, &ChangeSink::listens); }
+  bool is_heard() const override {
+    return std::ranges::any_of(sinks_, [](const ChangeSink* sink) { return sink->listens() && sink->wants_edits(); });
+  }
   // Sets the cause and the version that are reported with the changes that follow.
   void set_cause(api::ChangeCause cause, Version version) { cause_ = cause, version_ = version; }
+  // For ChangeCause::kOperation. The text must stay valid until the change.
+  void set_event(std::string_view event) override { event_ = event; }
 
   // Returns the record of an encoded key with the changes of this round, expired or not. Valid until the next call of
   // any member.
-  Result<std::optional<Record>> find(std::string_view encoded_key);
+  Result<std::optional<Record>> find(std::string_view encoded_key) override;
 
   // Replaces the record. `old` is the result of find() for this key; it may be invalid afterwards. `edits` are for
   // the sinks. Both functions erase the parts of `old`, unless the new record has the same ones, or a shard is moved:
   // a move copies and erases parts by themselves.
   void store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old,
-             std::string_view edits = {});
-  void erase(std::string_view encoded_key, const Record& old);
+             std::string_view edits = {}) override;
+  void erase(std::string_view encoded_key, const Record& old) override;
   // Erases all keys. REQUIRES: the group serves all of them.
   void erase_all_data();
   // Erases [low, high), an empty `high` being no bound, and returns the number of keys erased.
@@ -61,18 +66,20 @@ class Draft {
   // The earliest deadline that was stored in this round.
   WallMillis earliest_deadline() const { return earliest_deadline_; }
 
-  // --- The parts of the collection at `encoded_key` (kv/collection_format.h). get_raw() reads one. ---
+  // --- The parts of the collection at `encoded_key` (types/record.h) ---
   // Returns a generation that no collection has had. It follows from the version of set_cause().
-  std::string new_generation();
-  void put_part(std::string_view encoded_key, std::string_view part_key, std::string_view value);
-  void erase_part(std::string_view encoded_key, std::string_view part_key);
+  std::string new_generation() override;
+  Result<bool> get_part(std::string_view part_key, std::string& value) override;
+  void put_part(std::string_view encoded_key, std::string_view part_key, std::string_view value) override;
+  void put_page(std::string_view encoded_key, std::string_view part_key, std::string_view value) override;
+  void erase_part(std::string_view encoded_key, std::string_view part_key) override;
   // Erases the parts whose keys begin with `prefix`.
-  void erase_parts(std::string_view encoded_key, std::string_view prefix);
+  // `were_many`: so many have existed that looking for them would take long.
+  void erase_parts(std::string_view encoded_key, std::string_view prefix, bool were_many = false);
   // Erases the parts of all encoded keys in [low, high). The sinks are not told.
   Status erase_parts_of_range(std::string_view low, std::string_view high);
   // Calls `visit` for the parts in [low, high), in order, until it returns false. It must not change the draft.
-  Status walk_parts(std::string_view low, std::string_view high,
-                    absl::FunctionRef<bool(std::string_view key, std::string_view value)> visit);
+  Status walk_parts(std::string_view low, std::string_view high, PartVisitor visit) override;
 
   void put_raw(engine::Family family, std::string_view key, std::string_view value) { batch_.put(family, key, value); }
   // Saves a copy of a large value, if the engine can take it at once. REQUIRES: no drop() follows in this round.
@@ -129,10 +136,12 @@ class Draft {
   const std::vector<ChangeSink*> sinks_;
   api::ChangeCause cause_ = api::ChangeCause::kPut;
   Version version_;
+  std::string_view event_;
   engine::Batch batch_;
   bool has_put_data_ = false;  // into batch_
   Erasures erasures_;
   engine::PinnedValue pinned_;
+  engine::PinnedValue pinned_part_;
   std::string scratch_;
   std::string record_;  // the bytes of the record that is being stored
   void tell(std::string_view encoded_key, const Record* record, const Record* old, std::string_view edits);

@@ -1,8 +1,7 @@
 // Goal: hashes behave like maps on both engines, also while their shard moves, and no part outlives its hash.
-#include "kv/hash.h"
-
 #include <gtest/gtest.h>
 
+#include "api/elements.h"
 #include "api/read_codec.h"
 #include "engine/testing/engine_fixture.h"
 #include "kv/collection_format.h"
@@ -253,7 +252,7 @@ TEST(CollectionFormat, parts_lie_on_the_same_side_of_a_bound_as_their_key) {
 }
 
 TEST(CollectionFormat, unknown_flags_are_unsupported) {
-  for (const char flags : {'\x04', '\x10', '\x22', '\x80'}) {
+  for (const char flags : {'\x0C', '\x10', '\x22', '\x80'}) {
     EXPECT_EQ(read_record(flags + std::string(20, '\0')).status().code(), ErrorCode::kUnsupported);
   }
 }

@@ -10,13 +10,16 @@
 #include "base/rng.h"
 #include "base/text.h"
 #include "kv/bits.h"
-#include "kv/collection_format.h"
-#include "kv/hash.h"
+#include "types/hash.h"
 
 namespace flux::kv {
 namespace {
 
 using api::Aspect;
+using types::Hash;
+
+// Aspect::kPiece returns about so many bytes.
+constexpr size_t kPieceBytes = 256_KiB;
 
 using api::kRecordOverheadBytes;
 // Redis calls strings up to this size "embstr".
@@ -117,16 +120,8 @@ Result<std::string> sample_of(const Hash& hash, const api::Query& query) {
   return out;
 }
 
-Result<std::string> ask_hash(Draft& draft, std::string_view encoded_key, const Record& record,
-                             const api::Query& query) {
-  FLUX_TRY(const Hash& hash, Hash::open(draft, encoded_key, &record));
+Result<std::string> ask_hash(const Hash& hash, const api::Query& query) {
   switch (query.aspect) {
-    case Aspect::kEncoding:
-      return std::string(hash.is_spread() ? "hashtable" : "listpack");
-    case Aspect::kMemory: {
-      const uint64_t parts = hash.is_spread() ? hash.bytes() + hash.count() * kRecordOverheadBytes : 0;
-      return one_number(kRecordOverheadBytes + encoded_key.size() + record.value.size() + parts);
-    }
     case Aspect::kHashCount:
       return one_number(hash.count());
     case Aspect::kHashGet:
@@ -149,6 +144,27 @@ Result<std::string> ask_hash(Draft& draft, std::string_view encoded_key, const R
     default:
       return api::wrong_type();
   }
+}
+
+Result<std::string> ask_collection(Draft& draft, std::string_view encoded_key, const Record& record,
+                                   const api::Query& query) {
+  if (query.aspect == Aspect::kMemory) return one_number(types::memory_of(encoded_key, record));
+  types::Context context{.store = draft, .now = {}};
+  const bool is_generic = query.aspect == Aspect::kEncoding || query.aspect == Aspect::kPiece;
+  if (record.type == Hash::kType && !is_generic) {
+    const Hash hash(context, encoded_key, &record);
+    return context.ok() ? ask_hash(hash, query) : context.failure;
+  }
+  if (!is_generic && query.aspect != Aspect::kContents) return api::wrong_type();
+  const std::unique_ptr<types::Value> value = types::Value::open(record.type, context, encoded_key, &record);
+  if (query.aspect == Aspect::kContents) return types::contents_of(context, *value, api::kAnswerBytesMax);
+  std::string contents;
+  std::string answer = query.aspect == Aspect::kEncoding
+                           ? std::string(value->encoding())
+                           : write_fields(value->export_piece(query.arguments, kPieceBytes, contents));
+  FLUX_RETURN_IF_ERROR(context.failure);
+  if (contents.size() > api::kReadBytesMax) return check_answer_size(contents.size());
+  return answer + contents;
 }
 
 Result<std::string> ask_string(std::string_view encoded_key, std::string_view value, const api::Query& query) {
@@ -181,7 +197,7 @@ Result<std::string_view> answer_query(Draft& draft, std::string_view encoded_key
   if (query.aspect == Aspect::kIfString) return record.string();
   if (record.is_string() && (query.aspect == Aspect::kString || query.aspect == Aspect::kContents)) return record.value;
   FLUX_TRY(buffer, record.is_string() ? ask_string(encoded_key, record.value, query)
-                                      : ask_hash(draft, encoded_key, record, query));
+                                      : ask_collection(draft, encoded_key, record, query));
   return std::string_view(buffer);
 }
 

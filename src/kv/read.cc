@@ -90,10 +90,16 @@ void StateMachine::prefetch(api::KeyspaceRef keyspace, std::span<const std::stri
 }
 
 Status StateMachine::apply_look(const api::Look& look, api::CommandResult& result) {
-  encode_key(look.key);
-  FLUX_TRY(const Current now, current(key_));
   api::Item item;
   std::string buffer;
+  if (look.query.aspect == api::Aspect::kOperation) {
+    FLUX_RETURN_IF_ERROR(
+        ask_operation(look.query.arguments, keyspace_, {&look.key, 1}, now_, [](auto, auto&) {}, buffer, item));
+    result = api::look_result(item, now_);
+    return {};
+  }
+  encode_key(look.key);
+  FLUX_TRY(const Current now, current(key_));
   if (now.live) {
     item = item_of(*now.stored);
     // Every replica does this work, so it counts like that of a write.
@@ -163,7 +169,8 @@ Result<uint64_t> StateMachine::count_served(api::KeyspaceRef keyspace) const {
 
 void StateMachine::read_get(const api::GetRequest& request, api::KeyspaceRef keyspace, WallMillis wall,
                             ReadOutcome& outcome) {
-  if (request.keys.size() > 1 && !api::is_for_many_keys(request.query.aspect)) {
+  const bool is_operation = request.wanted().aspect == api::Aspect::kOperation;
+  if (request.keys.size() > 1 && !api::is_for_many_keys(request.query.aspect) && !is_operation) {
     outcome.status = invalid_argument("this kind of read takes one key");
     return;
   }
@@ -181,7 +188,11 @@ void StateMachine::read_get(const api::GetRequest& request, api::KeyspaceRef key
       return;
     }
   }
-  if (!request.run.empty()) return read_run(request.run, wall, outcome);
+  if (!request.run.empty()) return read_run(request, keyspace, wall, outcome);
+  if (is_operation) {
+    outcome.items.resize(1);
+    return read_operation(request.query, keyspace, request.keys, wall, outcome, outcome.items.front());
+  }
   if (request.wanted().aspect != api::Aspect::kNothing)
     return read_records(0, request.keys.size(), request.query, wall, outcome);
   // The values of one part are dropped before the next part is read.
@@ -202,11 +213,26 @@ void StateMachine::read_records(size_t from, size_t to, const api::Query& query,
   }
 }
 
-void StateMachine::read_run(std::span<const api::Query> queries, WallMillis wall, ReadOutcome& outcome) {
+void StateMachine::read_operation(const api::Query& query, api::KeyspaceRef keyspace,
+                                  std::span<const std::string_view> keys, WallMillis wall, ReadOutcome& outcome,
+                                  api::Item& item) {
+  const auto note_overdue = [&](std::string_view key, const Record& record) { visible(record, key, wall, outcome); };
+  outcome.status =
+      ask_operation(query.arguments, keyspace, keys, clock(), note_overdue, outcome.copies.emplace_back(), item);
+}
+
+void StateMachine::read_run(const api::GetRequest& run, api::KeyspaceRef keyspace, WallMillis wall,
+                            ReadOutcome& outcome) {
+  const std::span<const api::Query> queries = run.run;
   outcome.status = engine_.multi_get(outcome.lookups, api::kReadBytesMax);
   outcome.copies.reserve(queries.size());
   size_t next = 0;
   for (size_t work = 0; next < queries.size() && work < kRunWorkMax && outcome.status.ok(); ++next) {
+    if (queries[next].aspect == api::Aspect::kOperation) {
+      read_operation(queries[next], keyspace, run.keys.subspan(next, 1), wall, outcome, outcome.items[next]);
+      work += outcome.items[next].value.size();
+      continue;
+    }
     read_item(next, queries[next], wall, outcome);
     if (outcome.items[next].found) work += outcome.lookups[next].value.size() + outcome.items[next].value.size();
     if (queries[next].aspect >= api::Aspect::kHashScan) work += kRunWorkMax;  // it may look at much, and return little

@@ -1,10 +1,7 @@
 #include "kv/record_format.h"
 
-#include <fmt/core.h>
-
 #include <bit>
 
-#include "api/limits.h"
 #include "base/codec.h"
 
 namespace flux::kv {
@@ -24,11 +21,6 @@ void append_u64_ordered(std::string& out, uint64_t value) {
 uint64_t read_u64_ordered(std::string_view eight_bytes) {
   FLUX_CHECK(eight_bytes.size() >= sizeof(uint64_t));
   return __builtin_bswap64(get_fixed_at<uint64_t>(eight_bytes.data()));
-}
-
-Status check_string_size(uint64_t bytes) {
-  if (bytes <= api::kValueBytesMax) return {};
-  return {ErrorCode::kTooLarge, fmt::format("string exceeds maximum allowed size ({} bytes)", api::kValueBytesMax)};
 }
 
 void append_record(std::string& out, const Record& record) {

@@ -3,7 +3,7 @@
 //
 //   kData    key    an encoded key (api/keyspace.h)
 //            value  flags (1) | version (8) | deadline (8, if flags & 1) | the string, or the head of a collection
-//            flags  bit 0: deadline; 1 to 3: api::ValueType; 4: spread (kv/collection_format.h). Reserved: 5 for the
+//            flags  bit 0: deadline; 1 to 3: api::ValueType; 4: spread (types/record.h). Reserved: 5 for the
 //                   version that created the key and a count of its changes, 6, and 7 for another byte of flags
 //   kExpiry  key    deadline (8, big endian) | encoded key          value  empty
 //   kMeta    "applied"      index (8) | term (8) | last version (8)
@@ -24,6 +24,7 @@
 #include "base/hlc.h"
 #include "base/log_entry.h"
 #include "base/status.h"
+#include "types/record.h"
 
 namespace flux::kv {
 
@@ -37,26 +38,7 @@ inline constexpr std::string_view kEpochKey = "epoch";  // a SetEpoch; absent: z
 inline constexpr std::string_view kSystemPrefix = "system/";
 inline constexpr std::string_view kCountPrefix = "keys/";
 
-// Points into the bytes that it was read from.
-struct Record {
-  Version version;
-  std::optional<WallMillis> deadline;
-  std::string_view value;
-  api::ValueType type = api::ValueType::kString;
-  bool is_spread = false;  // the record owns parts
-
-  bool is_string() const { return type == api::ValueType::kString; }
-  // The value as users may see it: empty for a collection.
-  std::string_view string() const { return is_string() ? value : std::string_view(); }
-  bool expired_at(WallMillis clock) const { return deadline.has_value() && *deadline <= clock; }
-};
-
-// kWrongType if there is a record, and it has another type.
-inline Status check_type(const Record* record, api::ValueType type) {
-  return record == nullptr || record->type == type ? Status() : api::wrong_type();
-}
-// kTooLarge if no string may have this size.
-Status check_string_size(uint64_t bytes);
+using types::Record, types::check_type, types::check_string_size;
 
 void append_record(std::string& out, const Record& record);
 // kCorruption if the bytes are not a record, kUnsupported if a newer version has written them.

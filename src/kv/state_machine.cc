@@ -9,6 +9,7 @@
 #include "api/limits.h"
 #include "base/probe.h"
 #include "kv/entry_codec.h"
+#include "types/table.h"
 
 namespace flux::kv {
 
@@ -38,7 +39,7 @@ StateMachine::StateMachine(GroupId group, engine::Engine& engine, const api::Sta
       engine_(engine),
       system_(system),
       shards_(limits.migration_log_records_max),
-      draft_(engine, {&shards_, &feeds_}),
+      draft_(engine, {&shards_, &feeds_, &watched_}),
       sessions_(limits) {}
 
 Status StateMachine::load() {
@@ -84,6 +85,10 @@ Status StateMachine::check_proposal(std::string_view request) {
   for (const api::Command& command : proposal_.commands) {
     if (const auto* change = std::get_if<api::ShardChange>(&command)) FLUX_RETURN_IF_ERROR(check_proposal(*change));
     if (const auto* effects = std::get_if<api::Effects>(&command)) FLUX_RETURN_IF_ERROR(reply_of(*effects).status());
+    if (const auto* operation = std::get_if<api::Operation>(&command)) {
+      FLUX_TRY(const types::Row* const row, types::check(*operation));
+      FLUX_RETURN_IF_ERROR(check_version_reached(row->version, cluster_version()));
+    }
     const auto* control = std::get_if<api::Control>(&command);
     if (control != nullptr && system_ != nullptr) FLUX_RETURN_IF_ERROR(system_->check_proposal(*control));
   }

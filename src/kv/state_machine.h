@@ -27,10 +27,14 @@
 #include "kv/shard_command.h"
 #include "kv/shards.h"
 #include "kv/system_state_machine.h"
+#include "kv/watched_keys.h"
+#include "types/await.h"
+
+namespace flux::types {
+class Hash;
+}  // namespace flux::types
 
 namespace flux::kv {
-
-class Hash;
 
 // A key whose deadline has passed.
 struct Overdue {
@@ -127,6 +131,10 @@ class StateMachine {
   using FlushHook = std::function<void(std::string_view low, std::string_view high)>;
   void set_flush_hook(FlushHook hook) { flush_hook_ = std::move(hook); }
 
+  WatchedKeys& watched() { return watched_; }
+  // What a key has for clients that wait. kWrongShard if it is not served. REQUIRES: !has_unwritten().
+  Result<types::Supply> supply(std::string_view encoded_key, const types::Wanted& wanted);
+
   // Returns the next chunk of a shard for its destination. kNotFound: there is no such migration log, or the frozen
   // copy is released already. kUnavailable: this replica has not applied enough of the log yet. REQUIRES:
   // !has_unwritten().
@@ -157,6 +165,7 @@ class StateMachine {
 
  private:
   friend class Speculation;
+  using OnRead = absl::FunctionRef<void(std::string_view encoded_key, const Record& record)>;
 
   // state_machine.cc
   Status apply_requests(const Entry& entry, std::vector<api::WriteReply>* replies);
@@ -212,14 +221,20 @@ class StateMachine {
   Status apply_hash_put(const api::HashPut& command, Version version, api::CommandResult& result);
   Status apply_hash_delete(const api::HashDelete& command, Version version, api::CommandResult& result);
   Status apply_hash_increment(const api::HashIncrement& command, Version version, api::CommandResult& result);
-  // These replace the record `old` by a hash. REQUIRES: its deadline has not passed.
-  Status create_hash(std::string_view encoded_key, std::string_view pairs, Version version,
-                     std::optional<WallMillis> deadline, const std::optional<Record>& old);
-  Status copy_hash(std::string_view source_key, const Record& source, std::string_view destination_key, Version version,
-                   const std::optional<Record>& old);
   // Erases the key if the hash has lost its last field.
-  void store_hash(std::string_view encoded_key, const Hash& hash, Version version, std::optional<WallMillis> deadline,
+  void store_hash(std::string_view encoded_key, types::Hash& hash, Version version, std::optional<WallMillis> deadline,
                   const std::optional<Record>& old);
+
+  // operations.cc: with errors as above.
+  Status apply_operation(const api::Operation& operation, Version version, api::CommandResult& result);
+  // Answers Aspect::kOperation. `item` points into `answer`.
+  Status ask_operation(std::string_view query, api::KeyspaceRef keyspace, std::span<const std::string_view> keys,
+                       WallMillis clock, OnRead on_read, std::string& answer, api::Item& item);
+  // These replace the key by a collection. REQUIRES: its deadline has not passed.
+  Status create_collection(std::string_view encoded_key, api::ValueType type, std::string_view contents,
+                           Version version, std::optional<WallMillis> deadline);
+  Status copy_collection(std::string_view source_key, const Record& source, std::string_view destination_key,
+                         Version version);
 
   // apply_shards.cc: one function per command, with errors as above.
   Status apply_shard_change(const api::ShardChange& change, Version version, api::CommandResult& result);
@@ -289,7 +304,9 @@ class StateMachine {
   void read_get(const api::GetRequest& request, api::KeyspaceRef keyspace, WallMillis wall, ReadOutcome& outcome);
   // Fills in the items [from, to) of a GetRequest.
   void read_records(size_t from, size_t to, const api::Query& query, WallMillis wall, ReadOutcome& outcome);
-  void read_run(std::span<const api::Query> queries, WallMillis wall, ReadOutcome& outcome);
+  void read_run(const api::GetRequest& run, api::KeyspaceRef keyspace, WallMillis wall, ReadOutcome& outcome);
+  void read_operation(const api::Query& query, api::KeyspaceRef keyspace, std::span<const std::string_view> keys,
+                      WallMillis wall, ReadOutcome& outcome, api::Item& item);
   // Fills in one item from its lookup. REQUIRES: a copy that it adds to `outcome` does not move earlier ones.
   void read_item(size_t place, const api::Query& query, WallMillis wall, ReadOutcome& outcome);
   void read_scan(const api::ScanRequest& request, api::KeyspaceRef keyspace, WallMillis wall, ReadOutcome& outcome);
@@ -309,6 +326,7 @@ class StateMachine {
   SystemStateMachine* const system_;
   Shards shards_;
   ChangeFeeds feeds_;
+  WatchedKeys watched_;
   Draft draft_;
   Sessions sessions_;
   // Requests are decoded, and their keys prefetched, this many at a time. Reused, to save allocations.

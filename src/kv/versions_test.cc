@@ -99,7 +99,8 @@ TEST_F(Versions, a_request_that_cannot_be_decoded_is_not_proposed_and_stops_the_
 }
 
 TEST_F(Versions, a_hash_that_cannot_be_decoded_does_not_look_smaller) {
-  const std::string head = write_fields(CollectionHead{.count = 2, .bytes = 4, .body = "\1f\1v\1g\7"});
+  std::string head;
+  types::append_head(head, {.count = 2, .bytes = 4, .body = "\1f\1v\1g\7"});
   std::string record;
   append_record(record, {.value = head, .type = api::ValueType::kHash});
   store(engine::Family::kData, api::encoded_key({}, "h"), record);

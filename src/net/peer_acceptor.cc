@@ -43,6 +43,7 @@ class Connection final : public PeerConnection,
     count_waiting();
     go_on();
   }
+  void count_call(bool counts) override { counts ? ++open_calls_ : --open_calls_; }
   size_t unsent_bytes() const override { return closing_ ? 0 : stream_->unsent_bytes(); }
   void on_drained(env::Stream&) override {
     heard_ = loop_.now();

@@ -29,6 +29,8 @@ class PeerConnection {
   virtual env::Loop& loop() = 0;
   // Answers a call. Only on the connection's loop.
   virtual void reply(uint64_t request_id, std::string_view body) = 0;
+  // Lets an unanswered call count for PeerAcceptorOptions::calls_max, or not. It must count again before its reply.
+  virtual void count_call(bool counts) = 0;
   // Replies that the other side has not taken yet.
   virtual size_t unsent_bytes() const = 0;
 };

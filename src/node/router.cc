@@ -372,13 +372,17 @@ void Router::read(const api::ReadRequest& request, api::ReadDone done) {
     if (Status status = check_positions(request); !status.ok())
       return answer_later(worker_.loop(), std::move(done), std::move(status));
   }
+  const auto* const get = std::get_if<api::GetRequest>(&request.what);
+  if (get != nullptr && get->query.aspect == api::Aspect::kAwait) {
+    return route(WaitingRead(request, std::move(done), new_deadline(request.deadline) + api::kAwaitMax));
+  }
   const bool is_for_any = std::holds_alternative<api::ScanRequest>(request.what) ||
                           std::holds_alternative<api::FeedRequest>(request.what) ||
                           std::holds_alternative<api::CopiesRequest>(request.what);
   if (map.groups().size() == 1 && !is_for_any) {
     if (Replica* replica = readable_replica(map.groups().front())) return replica->read(request, std::move(done));
   }
-  if (const auto* get = std::get_if<api::GetRequest>(&request.what)) {
+  if (get != nullptr) {
     const GroupId single = client::single_group(map, request.keyspace, *get);
     if (single != kNoGroup) {
       if (Replica* replica = readable_replica(single)) return replica->read(request, std::move(done));
@@ -536,7 +540,8 @@ void Router::random_key(api::ReadRequest request, size_t tried, MonoTime deadlin
 void Router::send(GroupId group, WaitingRead read) {
   if (Replica* replica = readable_replica(group); replica != nullptr) {
     // A follower learns only from the leader's next message what is committed. Whoever watches a feed would notice.
-    const bool wants_leader = read.copies() != nullptr || (read.feed() != nullptr && read.attempts == 0);
+    const bool wants_leader =
+        read.copies() != nullptr || read.awaits() || (read.feed() != nullptr && read.attempts == 0);
     const NodeId leader = replica->core().leader();
     if (!wants_leader || leader == self_ || leader == kNobody) return replica->submit(std::move(read));
     leader_cache_.answered(group, leader, true);
@@ -555,7 +560,7 @@ void Router::send(GroupId group, WaitingRead read) {
 void Router::send_to_peer(GroupId group, WaitingRead read) {
   const api::ReadRequest request = read.view(read_keys_);
   const ClusterState& known = *worker_.cluster_state();
-  NodeId near = read.attempts > 0 || !client::is_weak(request)
+  NodeId near = read.attempts > 0 || read.awaits() || !client::is_weak(request)
                     ? kNobody
                     : client::nearest_replica(known.config->group(group), *known.topology, worker_.options().site,
                                               self_, self_.value());
@@ -575,8 +580,9 @@ void Router::send_to_peer(GroupId group, WaitingRead read) {
     bool over = false;
   };
   const Micros left = std::max(read.deadline - worker_.loop().now(), Micros(0));
-  const Micros patience = std::min(left, worker_.options().election_timeout_min * (1 << std::min(read.attempts, 4U)) +
-                                             3 * worker_.distances().farthest());
+  const Micros patience =
+      std::min(left, worker_.options().election_timeout_min * (1 << std::min(read.attempts, 4U)) +
+                         3 * worker_.distances().farthest() + (read.awaits() ? api::kAwaitMax : Millis(0)));
   auto asked = std::make_shared<Asked>(Asked{.read = std::move(read), .silence = {}});
   const auto ask_another = [this, group, target, asked] {
     leader_cache_.answered(group, target, false);

@@ -1,6 +1,6 @@
 flux_library(server
   SOURCES
-    change_json.cc feed_snapshot.cc feed_snapshot_hashes.cc gather_facts.cc listing.cc open_feed.cc prefix_filter.cc read_as_of.cc read_level.cc request_timer.cc
+    change_json.cc feed_snapshot.cc feed_snapshot_collections.cc gather_facts.cc listing.cc open_feed.cc prefix_filter.cc read_as_of.cc read_level.cc request_timer.cc
     grpc/answer.cc grpc/cluster_methods.cc grpc/convert.cc grpc/door.cc grpc/health_methods.cc grpc/kv_methods.cc
     grpc/migration_methods.cc grpc/reflection_methods.cc grpc/watch_method.cc
     access/access.cc access/authorization.cc access/edit.cc access/judge.cc access/login_delays.cc access/principal.cc access/secret.cc
@@ -14,8 +14,10 @@ flux_library(server
     resp/commands_script.cc resp/commands_transaction.cc resp/commands_wait.cc resp/positions.cc resp/program.cc resp/script_cache.cc resp/script_engine.cc resp/transaction.cc
     resp/commands_client.cc resp/commands_process.cc resp/controls.cc resp/monitor.cc resp/subcommands.cc
     resp/relay_host.cc resp/relayed_channels.cc resp/session_runs.cc resp/read_run.cc
+    blocking_call.cc type_call.cc http/command_route.cc resp/commands_types.cc resp/session_blocking.cc
     wire/catalog_writes.cc wire/door.cc wire/visible_keys.cc
-  DEPS console doctor lua rpc net acl api env base
+    element_edits.cc resp/dump_format_rdb.cc resp/dump_format_stream.cc
+  DEPS console doctor lua rpc net types acl api env base
   USES proto_fluxkv proto_grpc absl::flat_hash_map absl::strings absl::time Boost::headers Boost::json prometheus-cpp::core
        OpenSSL::Crypto profiler)
 

@@ -18,6 +18,7 @@
 #include "base/check.h"
 #include "base/codec.h"
 #include "base/text.h"
+#include "server/element_edits.h"
 
 namespace flux::server {
 namespace {
@@ -108,13 +109,33 @@ void add_range(ObjectWriter& object, const ClearedRange& range, api::KeyspaceRef
   if (!range.end.empty()) object.add_bytes("end", range.end);
 }
 
-// A change lists no more than kHashEditsBytesMax. A hash that was read has each field, however large.
-api::HashChange hash_change_of(const api::Change& change) {
-  if (change.kind != api::ChangeKind::kRead || change.edits.size() <= api::kHashEditsBytesMax) {
-    return api::read_hash_change(change.edits);
-  }
-  const Result<api::HashEdit> field = read_fields<api::HashEdit>(change.edits, "a field");
-  return field.ok() ? api::HashChange{.edits = {*field}} : api::HashChange{.is_unlisted = true};
+// `object` is a JSON object, and `array` a JSON array that lacks its closing bracket.
+void append_to_array(std::string& array, std::string_view object) {
+  array.append(array.size() > 1 ? "," : "").append(object);
+}
+
+std::string field_json(std::string_view name, std::optional<std::string_view> value) {
+  ObjectWriter field;
+  field.add_bytes("name", name);
+  if (value) field.add_bytes("value", *value);
+  return field.finish();
+}
+
+std::string element_json(const ElementEdit& edit) {
+  ObjectWriter element;
+  element.add("op", edit.op);
+  if (edit.member) element.add_bytes("member", *edit.member);
+  if (edit.score) element.add("score", *edit.score);
+  if (edit.index) element.add_json("index", std::to_string(*edit.index));
+  if (edit.count) element.add_json("count", std::to_string(*edit.count));
+  if (edit.value) element.add_bytes("value", *edit.value);
+  if (edit.id) element.add("id", *edit.id);
+  if (edit.pairs.empty()) return element.finish();
+  std::string pairs = "[";
+  for (size_t i = 1; i < edit.pairs.size(); i += 2)
+    append_to_array(pairs, field_json(edit.pairs[i - 1], edit.pairs[i]));
+  element.add_json("pairs", pairs + "]");
+  return element.finish();
 }
 
 void add_causes(ObjectWriter& object, const api::Change& change) {
@@ -128,17 +149,16 @@ void add_causes(ObjectWriter& object, const api::Change& change) {
 void add_value(ObjectWriter& object, const api::Change& change) {
   if (change.type == api::ValueType::kString) return object.add_bytes("value", change.value);
   object.add("type", api::name_of(change.type));
-  const api::HashChange hash = hash_change_of(change);
-  if (hash.is_unlisted) return;
-  if (hash.is_whole) object.add_json("whole", "true");
-  std::string fields = "[";
-  for (const api::HashEdit& edit : hash.edits) {
-    ObjectWriter field;
-    field.add_bytes("name", edit.name);
-    if (edit.kind == api::HashEdit::Kind::kSet) field.add_bytes("value", edit.value);
-    fields.append(fields.size() > 1 ? "," : "").append(field.finish());
+  const api::HashChange listed = edits_of(change);
+  if (listed.is_unlisted) return;
+  if (listed.is_whole) object.add_json("whole", "true");
+  const bool is_hash = change.type == api::ValueType::kHash;
+  std::string edits = "[";
+  for (const api::HashEdit& edit : listed.edits) {
+    const auto value = edit.kind == api::HashEdit::Kind::kSet ? std::optional(edit.value) : std::nullopt;
+    append_to_array(edits, is_hash ? field_json(edit.name, value) : element_json(element_edit_of(change.type, edit)));
   }
-  object.add_json("fields", fields + "]");
+  object.add_json(is_hash ? "fields" : "elements", edits + "]");
 }
 
 }  // namespace

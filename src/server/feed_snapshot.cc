@@ -7,7 +7,7 @@
 #include "api/elements.h"
 #include "api/limits.h"
 #include "base/probe.h"
-#include "server/feed_snapshot_hashes.h"
+#include "server/feed_snapshot_collections.h"
 #include "server/listing.h"
 
 namespace flux::server {
@@ -25,14 +25,14 @@ class FeedWithSnapshot final : public api::FeedStream {
                          : State::kBeginning),
         at_(std::move(keys_read).value_or(api::KeysRead())),
         feed_(services.feeds->watch(keyspace, state_ == State::kReading ? at_.start : after)),
-        hashes_(*services.kv, keyspace),
+        collections_(*services.kv, keyspace),
         after_(after.value_or(Version())) {}
   ~FeedWithSnapshot() override { *alive_ = false; }
 
   void next(api::TakeBatch done) override {
     FLUX_CHECK(done_ == nullptr);
     done_ = std::move(done);
-    if (!hashes_.is_done()) return read_hashes();
+    if (!collections_.is_done()) return read_collections();
     if (state_ == State::kReading) return read_page(std::make_shared<KeysPage>());
     feed_->next([this](const api::FeedBatch& batch) { take(batch); });
   }
@@ -60,12 +60,11 @@ class FeedWithSnapshot final : public api::FeedStream {
     give({.status = {}, .changes = {}, .memory = nullptr, .resolved = {}, .has_gap = true});
   }
 
-  // Passes changes on. The hashes whose changes do not list their fields are read before the next batch.
+  // Passes changes on. The collections whose changes do not list their edits are read before the next batch.
   void take_changes(api::FeedBatch batch) {
     std::map<std::string_view, api::Change> unlisted;  // by key, with the key's last change
     for (const api::Change& change : batch.changes) {
-      const bool is_hash = change.kind == api::ChangeKind::kSet && change.type == api::ValueType::kHash;
-      if (!is_hash) {
+      if (change.kind != api::ChangeKind::kSet || change.type == api::ValueType::kString) {
         unlisted.erase(change.key);
       } else if (unlisted.contains(change.key) || api::read_hash_change(change.edits).is_unlisted) {
         unlisted[change.key] = change;
@@ -73,18 +72,18 @@ class FeedWithSnapshot final : public api::FeedStream {
     }
     for (auto& [key, last] : unlisted) {
       last.previous = last.version;
-      if (api::decoded_key(key).starts_with(prefix_)) hashes_.add(last);
+      if (api::decoded_key(key).starts_with(prefix_)) collections_.add(last);
     }
-    // A client that comes back before it has the fields must get these changes again.
-    if (!hashes_.is_done()) held_ = std::exchange(batch.resolved, after_);
+    // A client that comes back before it has the elements must get these changes again.
+    if (!collections_.is_done()) held_ = std::exchange(batch.resolved, after_);
     give(std::move(batch));
   }
 
-  void read_hashes() {
-    hashes_.next([this](const Status& status, const std::shared_ptr<KeysPage>& page) {
+  void read_collections() {
+    collections_.next([this](const Status& status, const std::shared_ptr<KeysPage>& page) {
       if (!status.ok()) return give({.status = status, .changes = {}, .memory = nullptr, .resolved = {}});
       if (state_ == State::kReading) return give_keys(page);
-      const Version resolved = hashes_.is_done() ? held_ : Version();
+      const Version resolved = collections_.is_done() ? held_ : Version();
       give({.status = {}, .changes = std::move(page->keys), .memory = page, .resolved = resolved});
     });
   }
@@ -101,7 +100,7 @@ class FeedWithSnapshot final : public api::FeedStream {
         [this, alive = alive_, page](const api::Item& item, WallMillis) -> size_t {
           if (!*alive) return 0;
           at_.newest = std::max(at_.newest, item.version);
-          // The feed brings the whole value of a string, but only the changed fields of a hash.
+          // The feed brings the whole value of a string, but only the edits of a collection.
           const bool is_string = item.type == api::ValueType::kString;
           if (is_string && item.version > at_.start) return 0;
           const api::Change read{.kind = api::ChangeKind::kRead,
@@ -109,8 +108,9 @@ class FeedWithSnapshot final : public api::FeedStream {
                                  .previous = at_.start,
                                  .deadline = item.deadline,
                                  .key = page->keep(api::encoded_key(keyspace_, item.key)),
-                                 .value = page->keep(std::string(item.value))};
-          is_string ? page->keys.push_back(read) : hashes_.add(read);
+                                 .value = page->keep(std::string(item.value)),
+                                 .type = item.type};
+          is_string ? page->keys.push_back(read) : collections_.add(read);
           return item.key.size() + item.value.size();
         },
         [this, alive = alive_, page](const Result<std::string>& cursor) {
@@ -125,10 +125,10 @@ class FeedWithSnapshot final : public api::FeedStream {
   }
 
   void give_keys(const std::shared_ptr<KeysPage>& page) {
-    // Another stream can go on from the cursor only when the client has the hashes before it.
-    if (!hashes_.is_done())
+    // Another stream can go on from the cursor only when the client has the collections before it.
+    if (!collections_.is_done())
       return give({.status = {}, .changes = std::move(page->keys), .memory = page, .resolved = {}});
-    at_.newest = std::max(at_.newest, hashes_.newest());
+    at_.newest = std::max(at_.newest, collections_.newest());
     at_.is_complete = at_.cursor.empty();
     if (at_.is_complete) state_ = State::kFollowing;
     give({.status = {}, .changes = std::move(page->keys), .memory = page, .resolved = at_.start, .keys_read = at_});
@@ -147,9 +147,9 @@ class FeedWithSnapshot final : public api::FeedStream {
   State state_;
   api::KeysRead at_;  // keys that have changed after its start are left out
   std::unique_ptr<api::FeedStream> feed_;
-  HashReader hashes_;
+  CollectionReader collections_;
   const Version after_;  // the client had all changes up to here when it came
-  Version held_;         // the feed's resolved version, while hashes are read between changes
+  Version held_;         // the feed's resolved version, while collections are read between changes
   Version told_;         // the last resolved version that the client got
   api::TakeBatch done_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);

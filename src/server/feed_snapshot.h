@@ -17,8 +17,8 @@ namespace flux::server {
 // feed is about to bring them. So no older value follows a newer one, without locks or a copy of the keyspace.
 // `resolved` stands still until the client has all keys. Until then `keys_read` tells where another stream can go on.
 //
-// Hashes come with their fields (server/feed_snapshot_hashes.h). A hash is also read after a change that does not list
-// its fields.
+// Collections come with their elements (server/feed_snapshot_collections.h). A collection is also read after a change
+// that does not list its edits.
 std::unique_ptr<api::FeedStream> watch_with_snapshot(const LoopServices& services, api::KeyspaceRef keyspace,
                                                      std::string prefix, std::optional<Version> after,
                                                      std::optional<api::KeysRead> keys_read);

@@ -15,7 +15,7 @@ def page(name):
 
 
 def test_the_examples_of_the_guides():
-    for name in ("caches", "change-feeds", "keyspaces", "transactions"):
+    for name in ("caches", "change-feeds", "keyspaces", "queues", "transactions"):
         with Cluster(1) as cluster:
             assert run_examples(page(f"guides/{name}.md"), cluster.nodes[0], {}) >= 3, name
 
@@ -27,10 +27,11 @@ def test_keys_move_from_redis():
         old.set("it's a key", b"\0\xff" * 1000, ex=3600)
         old.hset("user:1", mapping={"name": "Ada"})
         old.lpush("jobs", "one")
+        old.move("absent", 1)
         ports = {"-p 6400": f"-p {server.port}", "-p 6379": f"-p {node.resp}", "1 6379": f"1 {node.resp}"}
-        assert run_examples(page("guides/moving-from-redis.md"), node, ports) >= 5
+        assert run_examples(page("guides/moving-from-redis.md"), node, ports) >= 4
         assert new.get("it's a key") == old.get("it's a key") and 3000 < new.ttl("it's a key") <= 3600
-        assert old.dbsize() == 3
+        assert old.dbsize() == 3 and new.lrange("jobs", 0, -1) == [b"one"]
 
 
 def test_the_guide_to_backups():

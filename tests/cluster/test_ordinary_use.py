@@ -39,7 +39,7 @@ def doors(*flags, size=1):
 
 
 def test_an_error_that_redis_would_not_raise_discards_the_program():
-    steps = ["for i = 1, 50 do redis.pcall('incr', 'account' .. i) end", "redis.pcall('lpush', '{a}l', 1)",
+    steps = ["for i = 1, 50 do redis.pcall('incr', 'account' .. i) end", "redis.pcall('move', '{a}l', 1)",
              "redis.pcall('setrange', '{a}s', 2^25, 'x')", "redis.pcall('setbit', '{a}s', 2^30, 1)",
              "redis.pcall('hset', '{a}h', string.rep('n', 70000), 1)", "redis.pcall('select', 1)",
              "redis.pcall('flushall')", "redis.pcall('flushdb')", "redis.pcall('keys', '*')",

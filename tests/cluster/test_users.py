@@ -85,6 +85,8 @@ AUTH p
 PING
 """
 
+NOT_IN_REDIS_7_0 = (b"flux.", b"hgetdel", b"waitaof")
+
 # A way to call each command of FluxKV that has keys.
 CALLS = ["APPEND {0} x", "COPY {0} {1}", "DECR {0}", "DECRBY {0} 1", "DEL {0} {1}", "EXISTS {0} {1}", "EXPIRE {0} 9",
          "EXPIREAT {0} 9", "EXPIRETIME {0}", "GET {0}", "GETDEL {0}", "GETEX {0}", "GETRANGE {0} 0 1", "GETSET {0} x",
@@ -171,7 +173,7 @@ def normal(answer):
 def compare_permissions(ours, theirs):
     """The generated table of commands is that of the redis-server: categories, and what commands do with keys."""
     for category in reply(theirs, ["ACL", "CAT"]):
-        mine = {name for name in reply(ours, ["ACL", "CAT", category]) if not name.startswith((b"flux.", b"waitaof"))}
+        mine = {name for name in reply(ours, ["ACL", "CAT", category]) if not name.startswith(NOT_IN_REDIS_7_0)}
         assert mine == set(reply(theirs, ["ACL", "CAT", category])), category
     for rules in (["%R~a", "%W~b"], ["%W~a", "%R~b"], ["~a"], ["%R~a", "%R~b"], ["%W~*"]):
         for connection in (ours, theirs):

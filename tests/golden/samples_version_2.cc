@@ -127,6 +127,7 @@ Samples samples_of_version_2() {
       {"shard/chunk/own_clock", kv::encode(repaired)},
   };
   samples.merge(samples_of_standbys());
+  samples.merge(samples_of_types());
   return samples;
 }
 

@@ -58,21 +58,22 @@ interface Props {
   place: Place;
   /** Of the key as it is now. */
   tag: string | undefined;
-  isHash: boolean;
+  /** The type of the key, if it is a collection now. */
+  collection: string | undefined;
   changed: () => void;
 }
 
-export function History({ place, tag, isHash, changed }: Props): VNode {
+export function History({ place, tag, collection, changed }: Props): VNode {
   const past = useLoaded((signal) => loadPast(place, signal), [place, tag]);
   const [first, setFirst] = useState(0);
   const [dialog, open] = useDialog();
   if (hasStatus(past.error, 412)) return <NoFeed keyspace={place.keyspace} begun={past.reload} />;
 
-  const button = (title: string, preview: Bytes, dropsHash: boolean, run: () => Promise<void>): VNode => {
+  const button = (title: string, preview: Bytes, dropsAll: boolean, run: () => Promise<void>): VNode => {
     const confirm = (close: () => void): VNode => (
-      <Dialog title={title} verb="Put back" isDangerous={dropsHash} run={() => run().then(changed)} close={close}>
+      <Dialog title={title} verb="Put back" isDangerous={dropsAll} run={() => run().then(changed)} close={close}>
         <p>This is a new write, and the key keeps its expiry. It fails if the key has changed since it was loaded.</p>
-        {dropsHash && <strong>The key is a hash now. This deletes all its fields.</strong>}
+        {dropsAll && <strong>The key is a {collection} now. This deletes all its elements.</strong>}
         <pre class="value">
           <Shown bytes={preview} most={2000} hasLines />
         </pre>
@@ -82,7 +83,7 @@ export function History({ place, tag, isHash, changed }: Props): VNode {
   };
   // The feed has sent only the beginning of a long value.
   const putBackValue = (at: bigint, preview: Bytes): VNode =>
-    button("Put this value back", preview, isHash, async () => {
+    button("Put this value back", preview, collection !== undefined, async () => {
       const body = await (await ask("GET", "/kv/", place, { query: { at: String(at) } })).blob();
       await write("PUT", "/kv/", place, tag, { query: { ttl: "keep" }, body });
     });
@@ -132,6 +133,11 @@ export function History({ place, tag, isHash, changed }: Props): VNode {
         })}
         {(change.fields?.length ?? 0) > FIELDS_SHOWN && (
           <p class="aside">and {count((change.fields?.length ?? 0) - FIELDS_SHOWN)} more fields</p>
+        )}
+        {change.elements !== undefined && (
+          <p class="aside">
+            {count(change.elements.length, "edit")} of the {change.type}
+          </p>
         )}
       </li>
     );

@@ -20,6 +20,8 @@ export interface Found {
   string?: { size: number; start: number; block: Bytes };
   /** For a hash. */
   fields?: number;
+  /** For a list, a set, a sorted set or a stream. */
+  otherType?: string;
 }
 
 export function ask(method: string, path: string, place: Place, options: Options = {}): Promise<Response> {
@@ -36,6 +38,19 @@ function headOf(response: Response): Found {
   return { tag, expiresAt: ttl === null ? undefined : Date.now() + Number(ttl) };
 }
 
+async function findCollection(place: Place, signal: AbortSignal): Promise<Found> {
+  try {
+    const response = await ask("GET", "/fields/", place, { query: { limit: 1 }, signal });
+    return { ...headOf(response), fields: ((await response.json()) as FieldPage).count };
+  } catch (error) {
+    if (!hasStatus(error, 409)) throw error;
+    const response = await ask("GET", "/type/", place, { signal });
+    const { type } = (await response.json()) as { type: string };
+    if (type === "string" || type === "hash") throw error;
+    return { ...headOf(response), otherType: type };
+  }
+}
+
 export async function find(place: Place, start: number, signal: AbortSignal): Promise<Found> {
   try {
     const headers = { Range: `bytes=${String(start)}-${String(start + BLOCK_BYTES - 1)}` };
@@ -47,12 +62,11 @@ export async function find(place: Place, start: number, signal: AbortSignal): Pr
   } catch (error) {
     if (hasStatus(error, 416) && start > 0) return find(place, 0, signal);
     if (hasStatus(error, 404) && /no such key/.test((error as Error).message)) return { tag: undefined };
-    // The key is a hash, or the user may read only hashes.
+    // The key is no string, or the user may read only hashes.
     if (!hasStatus(error, 409, 403)) throw error;
-    const response = await ask("GET", "/fields/", place, { query: { limit: 1 }, signal }).catch((second: unknown) => {
+    return findCollection(place, signal).catch((second: unknown) => {
       throw hasStatus(error, 403) ? error : second;
     });
-    return { ...headOf(response), fields: ((await response.json()) as FieldPage).count };
   }
 }
 

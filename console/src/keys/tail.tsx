@@ -83,6 +83,7 @@ function ChangeRow({ change, keyspace }: { change: Change; keyspace: Bytes }): V
         {value !== undefined && <Shown bytes={value} />}
         {change.value_bytes !== undefined && <span class="aside">… {size(change.value_bytes)}</span>}
         {change.fields !== undefined && <span class="aside">{count(change.fields.length, "field")}</span>}
+        {change.elements !== undefined && <span class="aside">{count(change.elements.length, "edit")}</span>}
       </td>
     </tr>
   );

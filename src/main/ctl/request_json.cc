@@ -7,6 +7,7 @@
 
 #include "api/elements.h"
 #include "api/key_text.h"
+#include "types/table.h"
 
 namespace flux::main::ctl {
 namespace {
@@ -98,6 +99,11 @@ class CommandDescriber {
     if (c.deadline) out["expires_at_ms"] = c.deadline->value();
     return out;
   }
+  json::object operator()(const api::Operation& c) const {
+    const types::Row* const row = types::find_row(c.number);
+    const std::string name = row != nullptr ? std::string(row->name) : fmt::format("operation {}", c.number);
+    return {{"op", name}, {"keys", strings(c.keys)}, {"arguments", api::key_text(c.arguments)}};
+  }
   json::object operator()(const api::DeleteAll&) const { return {{"op", "flushall"}}; }
   json::object operator()(const api::DeleteRange& c) const {
     return {{"op", "clear"}, {"start", api::key_text(c.start)}, {"end", api::key_text(c.end)}};
@@ -129,8 +135,11 @@ class CommandDescriber {
   static void add_contents(json::object& out, api::ValueType type, std::string_view contents) {
     if (type == api::ValueType::kString) {
       out["value"] = api::key_text(contents);
-    } else {
+    } else if (type == api::ValueType::kHash) {
       out["pairs"] = strings(contents);
+    } else {
+      out["type"] = api::name_of(type);
+      out["elements"] = strings(contents);
     }
   }
 
@@ -147,6 +156,12 @@ class CommandDescriber {
   }
 };
 
+bool only_reads(const api::Command& command) {
+  if (const auto* const operation = std::get_if<api::Operation>(&command))
+    return !operation->has(api::Operation::kWrites);
+  return std::holds_alternative<api::Compare>(command) || std::holds_alternative<api::Look>(command);
+}
+
 }  // namespace
 
 bool add_request_fields(json::object& line, const api::DecodedRequest& request) {
@@ -155,7 +170,7 @@ bool add_request_fields(json::object& line, const api::DecodedRequest& request) 
   for (const api::Command& command : request.commands) {
     json::object described = std::visit(CommandDescriber(), command);
     if (described.empty()) continue;
-    writes = writes || !(std::holds_alternative<api::Compare>(command) || std::holds_alternative<api::Look>(command));
+    writes = writes || !only_reads(command);
     commands.push_back(std::move(described));
   }
   line["keyspace"] = request.keyspace.id.value();

@@ -37,9 +37,29 @@ json::object change_in(const Event& event) {
 
 std::string shown(const json::object& change, const std::string& name) { return api::key_text(bytes_of(change, name)); }
 
+// For example " insert 0 a, trim 3 2". The pairs of a stream's entry follow its id.
+std::string elements_text(const json::array& elements) {
+  std::string line;
+  for (const json::value& each : elements) {
+    const json::object& element = each.as_object();
+    line += fmt::format("{} {}", line.empty() ? "" : ",", text(element, "op"));
+    for (const std::string name : {"index", "count", "member", "score", "value", "id"}) {
+      const json::value* const found = element.if_contains(name);
+      if (found == nullptr && !element.contains(name + "_base64")) continue;
+      line += " " + (found != nullptr && found->is_number() ? json::serialize(*found) : shown(element, name));
+    }
+    if (!element.contains("pairs")) continue;
+    for (const json::value& pair : element.at("pairs").as_array()) {
+      line += fmt::format(" {}={}", shown(pair.as_object(), "name"), shown(pair.as_object(), "value"));
+    }
+  }
+  return line;
+}
+
 // For example " (hash) a=1 -b", where b is deleted.
 std::string fields_text(const json::object& change) {
   std::string line = fmt::format(" ({})", text(change, "type"));
+  if (change.contains("elements")) return line + elements_text(change.at("elements").as_array());
   if (!change.contains("fields")) return line;
   for (const json::value& each : change.at("fields").as_array()) {
     const json::object& field = each.as_object();

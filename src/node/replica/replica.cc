@@ -441,7 +441,7 @@ void Replica::apply() {
   }
   // Other nodes act on changes of shards as soon as their replicas have them.
   const bool shards_changed = state_machine_.take_shards_changed();
-  state_changed_ = state_changed_ || shards_changed;
+  if (shards_changed) state_changed_ = true, state_machine_.watched().touch_all();
   core_->step(clock(host_.loop().now()),
               raft::Applied{.index = state_machine_.applied().index, .announce = shards_changed});
 }
@@ -625,6 +625,7 @@ void Replica::fail_all(const Status& why) {
     write.waiter.done({.status = why});
   }
   for (WaitingRead& read : reads_.take_all()) read.done({.status = why});
+  waits_.dismiss_all();
   renewals_.clear();
   for (auto& [ticket, done] : std::exchange(admin_, {})) done(unknown);
 }

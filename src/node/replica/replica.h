@@ -32,6 +32,7 @@
 #include "node/replica/rhythm.h"
 #include "node/replica/script_stage.h"
 #include "node/replica/shard_rates.h"
+#include "node/replica/wait_queue.h"
 #include "node/replica/work_estimate.h"
 #include "node/replica/write_queue.h"
 #include "raft/core.h"
@@ -358,6 +359,7 @@ class Replica final : public raft::LogReader {
   // Lets the cache misses of the next reads overlap, if they are queries of one key each. Returns their number.
   size_t prefetch_queries();
   void serve(WaitingRead read);
+  void serve_await(WaitingRead read);
   // Looks up the keys of several reads at once, so that their cache misses overlap. Each read wants the value of one
   // key. If one of them needs more than that, returns false, and none is answered.
   bool serve_together(std::span<WaitingRead> reads);
@@ -475,6 +477,8 @@ class Replica final : public raft::LogReader {
   bool is_confirming_scripts_ = false;
   uint8_t rounds_announced_ = 0;  // see must_announce_first()
   ShardRates shard_rates_;
+  WaitQueue waits_{host_.loop(), state_machine_, host_.replica_options().election_timeout_max,
+                   [this] { host_.wake(*this); }};
   KeyFeedKeeper key_feeds_{state_machine_.feeds(), std::bind_front(&Replica::set_key_feed, this)};
 
   // The core's updates of this round, and the unfinished work of earlier ones.

@@ -120,6 +120,7 @@ void Replica::retry_read(WaitingRead read, const Status& why) {
 }
 
 void Replica::answer_reads() {
+  if (!waits_.empty()) leads() && !retiring_ && !install_ ? waits_.serve_changed() : waits_.dismiss_all();
   if (reads_.has_watching() && running()) look_at_watching();
   served_bytes_ = 0;
   MonoTime until;         // 0: all reads were small so far
@@ -177,7 +178,16 @@ bool Replica::serve_together(std::span<WaitingRead> reads) {
   return true;
 }
 
+void Replica::serve_await(WaitingRead read) {
+  if (!leads()) return send_elsewhere(std::move(read));
+  read.slot.free();
+  const Status status = waits_.take(read);
+  if (status.code() == ErrorCode::kWrongShard && read.may_reroute) return send_elsewhere(std::move(read));
+  if (!status.ok()) read.done({.status = status});
+}
+
 void Replica::serve(WaitingRead read) {
+  if (read.awaits()) return serve_await(std::move(read));
   if (const api::FeedRequest* const feed = read.feed(); feed != nullptr && feed->keys_only) {
     if (!leads()) {
       read.slot.free();

@@ -8,6 +8,7 @@
 #include "base/overloaded.h"
 #include "kv/bits.h"
 #include "kv/collection_format.h"
+#include "types/table.h"
 
 namespace flux::node {
 namespace {
@@ -82,6 +83,7 @@ size_t WorkEstimate::work_of(const api::Command& command, bool is_alone) {
                             largest = std::max(largest, size_of(each.key));
                           return note_size(c.destination, largest) * scope.keys().size();
                         },
+                        [&](const api::Operation& c) { return work_of(c, api::scope_of(command)); },
                         [&](const api::Restore& c) { return note_size(c.key, c.contents.size()); },
                         [&](const api::HashPut& c) { return of_fields(c.key, c.pairs); },
                         [&](const api::HashDelete& c) { return of_fields(c.key, c.names); },
@@ -89,6 +91,36 @@ size_t WorkEstimate::work_of(const api::Command& command, bool is_alone) {
                         [](const auto&) { return size_t{0}; },
                     },
                     command);
+}
+
+// An element that is not applied yet is noted as the size of its key.
+size_t WorkEstimate::work_of(const api::Operation& operation, const api::CommandScope& scope) {
+  const types::Row* const row =
+      operation.has(api::Operation::kReturnsMuch) ? types::find_row(operation.number) : nullptr;
+  if (row == nullptr) {
+    const std::string_view key = scope.keys().front().key;
+    if (operation.arguments.size() >= kUnnotedBytesMax / 2)
+      note_size(key, std::max(size_of(key), operation.arguments.size()), 0);
+    return 0;
+  }
+  const uint64_t elements = row->work == types::kSome ? row->elements(operation.arguments) : UINT64_MAX;
+  size_t work = 0;
+  for (const api::KeyAccess& each : scope.keys()) {
+    const auto noted = grown_.find(hash_of(each.key));
+    const size_t coming = noted != grown_.end() ? noted->second : 0;
+    work += coming * std::min<uint64_t>(elements, 16);
+    engine::PinnedValue value;
+    const Result<bool> exists = engine_.get(engine::Family::kData, key_, value);
+    if (!exists.ok() || !*exists) continue;
+    const Result<kv::Record> record = kv::read_record(value.view());
+    if (!record.ok() || !record->is_spread) continue;
+    const Result<kv::CollectionHead> head = kv::read_head(*record);
+    if (!head.ok()) continue;
+    const uint64_t each_bytes = types::Pages::summary_of(*record).element_bytes_max + kElementWorkBytes;
+    const uint64_t whole = head->bytes + head->count * kElementWorkBytes;
+    work += elements < head->count ? std::min(whole, elements * each_bytes) : whole;
+  }
+  return work;
 }
 
 size_t WorkEstimate::hash_of(std::string_view key) {

@@ -10,7 +10,7 @@
 #include <string>
 #include <string_view>
 
-#include "api/command.h"
+#include "api/command_scope.h"
 #include "api/keyspace.h"
 #include "api/limits.h"
 #include "engine/engine.h"
@@ -40,6 +40,7 @@ class WorkEstimate {
 
  private:
   size_t work_of(const api::Command& command, bool is_alone);
+  size_t work_of(const api::Operation& operation, const api::CommandScope& scope);
   // The size that the value will have. `with_parts`: also if a collection has its elements outside its head.
   size_t size_of(std::string_view key, bool with_parts = false);
   // Returns `size`. Small values are too many to note, and too small to matter unless they keep growing.

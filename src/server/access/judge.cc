@@ -7,6 +7,7 @@
 #include "acl/commands.h"
 #include "api/command_scope.h"
 #include "base/overloaded.h"
+#include "types/table.h"
 
 namespace flux::server::access {
 namespace {
@@ -27,9 +28,23 @@ Status check_keyspace(Principal& principal, api::KeyspaceRef keyspace, std::stri
   return keyspace.is_default() ? Status() : principal.check({.command = id<"select">(), .first_argument = name});
 }
 
-// The command of Redis that shows as much of a key as the aspect does.
-acl::CommandId command_of(api::Aspect aspect) {
-  switch (aspect) {
+// Only an operator gets as far as the error for a number without a row.
+acl::CommandId command_of_row(uint16_t number) {
+  const types::Row* const row = types::find_row(number);
+  return row != nullptr ? acl::find_command(row->name) : id<"flux.cluster">();
+}
+
+// The command of Redis that shows as much of a key as the query does.
+acl::CommandId command_of(const api::Query& query) {
+  switch (query.aspect) {
+    case api::Aspect::kOperation: {
+      const Result<api::Operation> operation = types::operation_of(query.arguments, {});
+      return command_of_row(operation.ok() ? operation->number : 0);
+    }
+    case api::Aspect::kAwait:
+      return id<"blpop">();
+    case api::Aspect::kPiece:
+      return id<"dump">();
     case api::Aspect::kString:
       break;
     case api::Aspect::kNothing:
@@ -102,6 +117,9 @@ Commands commands_like(const api::Query& query) {
       return {id<"hget">()};
     case api::Aspect::kHashValueSize:
       return {id<"hexists">()};
+    case api::Aspect::kAwait:  // it tells whether a key has elements
+      return {id<"brpop">(),    id<"blmove">(), id<"brpoplpush">(), id<"blmpop">(),    id<"bzpopmin">(),
+              id<"bzpopmax">(), id<"bzmpop">(), id<"xread">(),      id<"xreadgroup">()};
     default:
       return {};
   }
@@ -178,7 +196,7 @@ Status check_command(Principal& principal, const api::Command& command) {
           [&](const api::Compare& c) {
             return c.condition == api::Condition::kAlways ? Status() : one(id<"exists">(), c.key);
           },
-          [&](const api::Look& c) { return one(command_of(c.query.aspect), c.key); },
+          [&](const api::Look& c) { return one(command_of(c.query), c.key); },
           [&](const api::HashPut& c) { return one(c.only_new ? id<"hsetnx">() : id<"hset">(), c.key); },
           [&](const api::HashDelete& c) { return one(id<"hdel">(), c.key); },
           [&](const api::HashIncrement& c) { return one(c.is_float ? id<"hincrbyfloat">() : id<"hincrby">(), c.key); },
@@ -189,6 +207,10 @@ Status check_command(Principal& principal, const api::Command& command) {
             std::vector<std::string_view> keys;
             for (const api::KeyAccess& each : scope.keys()) keys.push_back(each.key);
             return principal.check({.command = id<"bitop">(), .keys = keys});
+          },
+          [&](const api::Operation& c) {
+            FLUX_TRY(const api::Strings keys, api::read_strings(c.keys, api::kCommandsPerRequestMax));
+            return principal.check({.command = command_of_row(c.number), .keys = keys});
           },
           [&](const api::DeleteAll&) { return principal.check({.command = id<"flushall">()}); },
           [&](const api::DeleteRange&) {
@@ -254,7 +276,7 @@ Status check_read(Principal& principal, const api::ReadRequest& request, std::st
           [&](const api::GetRequest& get) {
             const api::Aspect aspect = get.wanted().aspect;
             const acl::CommandId of =
-                aspect == api::Aspect::kString && get.keys.size() != 1 ? id<"mget">() : command_of(aspect);
+                aspect == api::Aspect::kString && get.keys.size() != 1 ? id<"mget">() : command_of(get.wanted());
             return check_any(principal, {.command = of, .keys = get.keys}, commands_like(get.wanted()));
           },
           [&](const api::ScanRequest& scan) { return all(id<"flux.scan">(), prefix_of(scan, request.keyspace)); },

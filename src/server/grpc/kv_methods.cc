@@ -1,6 +1,8 @@
 // fluxkv.v1.KV (proto/fluxkv/v1/kv.proto).
 #include <fmt/core.h>
 
+#include <charconv>
+
 #include "acl/commands.h"
 #include "api/command_scope.h"
 #include "api/limits.h"
@@ -8,6 +10,7 @@
 #include "server/grpc/convert.h"
 #include "server/grpc/services.h"
 #include "server/listing.h"
+#include "server/type_call.h"
 
 namespace flux::server::grpc {
 namespace {
@@ -264,6 +267,59 @@ void transact(const proto::TxnRequest& request, const LoopServices& services, co
   });
 }
 
+// --- Lists, sets, sorted sets and streams ----------------------------------------------------------------------------
+
+void set_answer(proto::Answer& message, const AnswerTree& tree) {
+  using enum types::AnswerKind;
+  if (tree.kind == kInteger) {
+    message.set_integer(tree.integer);
+  } else if (tree.kind == kDouble) {
+    double score = 0;
+    std::from_chars(tree.text.data(), tree.text.data() + tree.text.size(), score);
+    message.set_score(score);
+  } else if (tree.kind == kArray) {
+    proto::Answer::List& list = *message.mutable_list();
+    for (const AnswerTree& each : tree.elements) set_answer(*list.add_elements(), each);
+  } else if (tree.kind != kNull && tree.kind != kNullArray) {
+    message.set_text(tree.text.data(), tree.text.size());
+  }
+}
+
+template <typename Reply>
+void answer_execute(rpc::Call& call, const Reply& reply) {
+  context_of(call).timer.set_stages(reply.stages);
+  const Result<AnswerTree> tree = answer_of(reply);
+  if (!tree.ok()) return fail(call, tree.status());
+  proto::ExecuteResponse response;
+  set_answer(*response.mutable_answer(), *tree);
+  if constexpr (std::is_same_v<Reply, api::WriteReply>) {
+    set_written(response, reply);
+  } else {
+    set_served(*response.mutable_served(), reply);
+  }
+  answer(call, response);
+}
+
+void execute(const proto::ExecuteRequest& request, const LoopServices& services, const CallPtr& call) {
+  Result<api::WriteRequest> write = write_request(request, services);
+  if (!write.ok()) return fail(*call, write.status());
+  const std::vector<std::string_view> words(request.words().begin(), request.words().end());
+  const Result<TypeCall> parsed = TypeCall::parse(words, write->keyspace, services);
+  if (!parsed.ok()) return fail(*call, parsed.status());
+  const auto done = [call](const auto& reply) { answer_execute(*call, reply); };
+  if (parsed->writes()) {
+    const api::Command command = parsed->command();
+    write->commands = {&command, 1};
+    if (prepare(*call, *write, request.keyspace())) services.kv->write(*write, done);
+    return;
+  }
+  const Result<ReadLevel> level = level_of(request.consistency(), services.default_level);
+  if (!level.ok()) return fail(*call, level.status());
+  api::ReadRequest read{.what = parsed->get(), .keyspace = write->keyspace};
+  level->set_in(read);
+  if (prepare(*call, read, request.keyspace())) services.kv->read(read, done);
+}
+
 // --- Sessions --------------------------------------------------------------------------------------------------------
 
 void open_session(const proto::OpenSessionRequest&, const LoopServices& services, const CallPtr& call) {
@@ -406,6 +462,7 @@ void add_kv_methods(rpc::Methods& methods, const LoopServices& services) {
   add("OpenSession", method(services, open_session));
   add("CloseSession", method(services, close_session));
   add("Command", method(services, run_command));
+  add("Execute", method(services, execute));
 }
 
 }  // namespace flux::server::grpc

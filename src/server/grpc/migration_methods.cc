@@ -25,7 +25,7 @@ struct SlotScan {
   CallPtr call;
   api::KvService& kv;
   ListRequest list;
-  std::deque<std::string> hashes;  // the keys of the last page whose fields are not sent yet
+  std::deque<std::string> collections;  // the keys of the last page whose contents are not sent yet
 };
 
 // The value of `item` is that of api::Aspect::kContents.
@@ -33,13 +33,16 @@ void send_contents(Call& call, std::string_view key, const api::Item& item, Wall
   proto::KeyValue message;
   message.set_key(key.data(), key.size());
   set_item(message, item, clock);
-  if (item.type == api::ValueType::kHash) {
-    message.clear_value();
-    message.set_type(std::string(api::name_of(item.type)));
-    for (Decoder pairs(item.value); pairs.remaining() > 0;) {
+  if (item.type == api::ValueType::kString) return send(call, message);
+  message.clear_value();
+  message.set_type(std::string(api::name_of(item.type)));
+  for (Decoder contents(item.value); contents.remaining() > 0;) {
+    if (item.type == api::ValueType::kHash) {
       proto::Field& field = *message.add_fields();
-      field.mutable_name()->assign(pairs.bytes());
-      field.mutable_value()->assign(pairs.bytes());
+      field.mutable_name()->assign(contents.bytes());
+      field.mutable_value()->assign(contents.bytes());
+    } else {
+      message.add_elements()->assign(contents.bytes());
     }
   }
   send(call, message);
@@ -47,32 +50,44 @@ void send_contents(Call& call, std::string_view key, const api::Item& item, Wall
 
 void read_slots_page(const std::shared_ptr<SlotScan>& scan);
 
-// Sends the hashes of a page one by one, and goes on with the next page.
+// Sends the collections of a page one by one, and goes on with the next page.
 void finish_slots_page(const std::shared_ptr<SlotScan>& scan) {
-  if (scan->hashes.empty()) {
+  if (scan->collections.empty()) {
     if (scan->list.cursor.empty()) return scan->call->finish();
     return scan->call->when_writable([scan] { read_slots_page(scan); });
   }
-  const std::string_view key = scan->hashes.front();
+  const std::string_view key = scan->collections.front();
   api::ReadRequest read{.what = api::GetRequest{.keys = {&key, 1}, .query = {api::Aspect::kContents}}};
   scan->list.level.set_in(read);
   scan->kv.read(read, [scan, key](const api::ReadReply& reply) {
     if (!reply.status.ok()) return fail(*scan->call, reply.status.with(api::key_text(key)));
     if (reply.items[0].found) send_contents(*scan->call, key, reply.items[0], reply.clock);
-    scan->hashes.pop_front();
+    scan->collections.pop_front();
     scan->call->when_writable([scan] { finish_slots_page(scan); });
   });
 }
 
-// The command points into `item` and `pairs`.
-Result<api::Command> command_to_set(const proto::KeyValue& item, std::string& pairs) {
+Result<api::ValueType> collection_type_named(std::string_view name) {
+  using enum api::ValueType;
+  for (const api::ValueType type : {kHash, kList, kSet, kSortedSet, kStream}) {
+    if (name == api::name_of(type)) return type;
+  }
+  return invalid_argument("a key has an unknown type");
+}
+
+// The command points into `item` and `contents`.
+Result<api::Command> command_to_set(const proto::KeyValue& item, std::string& contents) {
   FLUX_TRY(const api::Expiry expiry, expiry_of(item.ttl_ms(), false));
   if (item.type().empty()) return api::Command(api::Put{.key = item.key(), .value = item.value(), .expiry = expiry});
-  if (item.type() != api::name_of(api::ValueType::kHash)) return invalid_argument("a key has an unknown type");
-  for (const proto::Field& field : item.fields())
-    Encoder(pairs).bytes(field.name()), Encoder(pairs).bytes(field.value());
-  return api::Command(api::Restore{
-      .key = item.key(), .type = api::ValueType::kHash, .contents = pairs, .expiry = expiry, .replace = true});
+  FLUX_TRY(const api::ValueType type, collection_type_named(item.type()));
+  if (type == api::ValueType::kHash ? !item.elements().empty() : !item.fields().empty()) {
+    return invalid_argument("a hash must have only fields, and another collection only elements");
+  }
+  Encoder out(contents);
+  for (const proto::Field& field : item.fields()) out.bytes(field.name()), out.bytes(field.value());
+  for (const std::string& element : item.elements()) out.bytes(element);
+  return api::Command(
+      api::Restore{.key = item.key(), .type = type, .contents = contents, .expiry = expiry, .replace = true});
 }
 
 void read_slots_page(const std::shared_ptr<SlotScan>& scan) {
@@ -87,7 +102,7 @@ void read_slots_page(const std::shared_ptr<SlotScan>& scan) {
         if (item.type == api::ValueType::kString) {
           send_contents(*scan->call, item.key, item, clock);
         } else {
-          scan->hashes.emplace_back(item.key);
+          scan->collections.emplace_back(item.key);
         }
         return item.key.size() + item.value.size();
       },
@@ -145,9 +160,9 @@ class BatchSet final : public rpc::Receiver {
       return answer(call_, response);
     }
     std::vector<api::Command> commands;
-    std::deque<std::string> pairs;
+    std::deque<std::string> contents;
     for (const proto::KeyValue& item : items_) {
-      const Result<api::Command> command = command_to_set(item, pairs.emplace_back());
+      const Result<api::Command> command = command_to_set(item, contents.emplace_back());
       if (!command.ok()) return fail(call_, command.status());
       commands.push_back(*command);
     }

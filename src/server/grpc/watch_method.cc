@@ -2,6 +2,7 @@
 #include "acl/commands.h"
 #include "api/elements.h"
 #include "server/change_json.h"
+#include "server/element_edits.h"
 #include "server/grpc/convert.h"
 #include "server/grpc/services.h"
 #include "server/open_feed.h"
@@ -31,6 +32,21 @@ bool may_read(const Watch& watch) {
          may(*watch.call, {.command = kWatch, .keys = {&prefix, 1}, .access = acl::kReads, .are_prefixes = true});
 }
 
+void set_element_edit(proto::ElementEdit& out, const ElementEdit& edit) {
+  out.mutable_op()->assign(edit.op);
+  if (edit.member) out.mutable_member()->assign(*edit.member);
+  if (edit.score) out.mutable_score()->assign(*edit.score);
+  out.set_index(edit.index.value_or(0));
+  out.set_count(edit.count.value_or(0));
+  if (edit.value) out.mutable_value()->assign(*edit.value);
+  if (edit.id) out.mutable_id()->assign(*edit.id);
+  for (size_t i = 1; i < edit.pairs.size(); i += 2) {
+    proto::Field& pair = *out.add_pairs();
+    pair.mutable_name()->assign(edit.pairs[i - 1]);
+    pair.mutable_value()->assign(edit.pairs[i]);
+  }
+}
+
 void add_change(proto::WatchResponse& response, const api::Change& change, api::KeyspaceRef keyspace) {
   proto::Change& out = *response.add_changes();
   const auto set = [](std::string* to, std::string_view bytes) { to->assign(bytes); };
@@ -55,11 +71,15 @@ void add_change(proto::WatchResponse& response, const api::Change& change, api::
   out.set_previous(change.previous.value());
   if (change.deadline) out.set_expires_ms(change.deadline->value());
   if (change.type == api::ValueType::kString) return;
-  const api::HashChange hash = api::read_hash_change(change.edits);
+  const api::HashChange listed = edits_of(change);
   set(out.mutable_type(), api::name_of(change.type));
-  out.set_whole(hash.is_whole);
-  out.set_unlisted(hash.is_unlisted);
-  for (const api::HashEdit& edit : hash.edits) {
+  out.set_whole(listed.is_whole);
+  out.set_unlisted(listed.is_unlisted);
+  for (const api::HashEdit& edit : listed.edits) {
+    if (change.type != api::ValueType::kHash) {
+      set_element_edit(*out.add_elements(), element_edit_of(change.type, edit));
+      continue;
+    }
     proto::Field& field = *out.add_fields();
     set(field.mutable_name(), edit.name);
     if (edit.kind == api::HashEdit::Kind::kSet) set(field.mutable_value(), edit.value);

@@ -296,6 +296,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     Request& request = request_;
     if (request.method == "POST" || (operation_ != nullptr && operation_->command == kAnyUser)) {
       request.client = principal_.client();
+      request.principal = &principal_;
     }
     request.body = std::move(message.body());
     keep_alive_ = message.keep_alive();

@@ -128,6 +128,15 @@ void delete_field(const Request& request, const LoopServices& services, Respond 
   change_key(request, services, api::HashDelete{.key = *request.key, .names = names}, false, std::move(respond));
 }
 
+void get_type(const Request& request, const LoopServices& services, Respond respond) {
+  if (Status status = request.check_parameters({"keyspace"}); !status.ok()) return respond(error_response(status));
+  read_aspect(request, services, {api::Aspect::kNothing, {}}, std::move(respond),
+              [](const api::Item& item, Response response, Respond done) {
+                response.body = fmt::format("{{\"type\":\"{}\"}}\n", api::name_of(item.type));
+                done(std::move(response));
+              });
+}
+
 void put_ttl(const Request& request, const LoopServices& services, Respond respond) {
   if (Status status = request.check_parameters({"keyspace", "ttl"}); !status.ok())
     return respond(error_response(status));
@@ -166,6 +175,12 @@ void add_field_operations(Operations& operations) {
                         .command = "hget",
                         .parameters = {kSpace, kName},
                         .answer_type = "application/octet-stream"});
+  operations.push_back({.method = "GET",
+                        .path = "/type/{key}",
+                        .what = "Returns the type of a key",
+                        .handler = get_type,
+                        .command = "type",
+                        .parameters = {kSpace}});
   const auto add_change = [&](Operation operation) {
     operation.parameters.insert(operation.parameters.end(), {kSpace, kUnchanged});
     operation.status = 204;

@@ -1,4 +1,4 @@
-// The fields of a hash, and the expiry of a key of any type.
+// The fields of a hash, and the type and expiry of a key of any type.
 #pragma once
 
 #include "server/http/openapi.h"

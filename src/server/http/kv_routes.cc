@@ -70,12 +70,6 @@ Result<ReplicationMode> durability_of(const Request& request) {
   return *durability;
 }
 
-// A program that was written for the short form may take it apart. So the long one comes with the features that need
-// it.
-std::string position_text(const api::Position& position, bool has_topology) {
-  return has_topology ? to_long_text({&position, 1}) : to_text(position);
-}
-
 // Reads one key. If the request allows it and the key's group is unavailable, reads it again from any replica.
 void read_or_degrade(const Request& request, api::KvService& kv, api::ReadRequest read, api::ReadDone done) {
   if (request.trace) read.trace = &*request.trace;
@@ -137,13 +131,7 @@ Result<api::Expiry> expiry_of(const Request& request) {
 template <typename Answer>
 void write_commands(const Request& request, const LoopServices& services, api::WriteRequest write, Respond respond,
                     Answer answer) {
-  const Result<api::SessionRef> session = session_of(request);
-  if (!session.ok()) return respond(error_response(session.status()));
-  const Result<ReplicationMode> durability = durability_of(request);
-  if (!durability.ok()) return respond(error_response(durability.status()));
-  write.session = *session;
-  write.trace = request.trace;
-  write.durability = *durability;
+  if (const Status status = apply_write_headers(request, write); !status.ok()) return respond(error_response(status));
   services.kv->write(write, [respond = std::move(respond), answer,
                              has_topology = services.admin->has_topology()](const api::WriteReply& reply) mutable {
     if (!reply.status.ok()) return respond(error_response(reply.status));
@@ -315,6 +303,19 @@ void get_past_key(const Request& request, const LoopServices& services, api::Key
 }
 
 }  // namespace
+
+// A program that was written for the short form may take it apart. So the long one comes with the features that need
+// it.
+std::string position_text(const api::Position& position, bool has_topology) {
+  return has_topology ? to_long_text({&position, 1}) : to_text(position);
+}
+
+Status apply_write_headers(const Request& request, api::WriteRequest& write) {
+  FLUX_TRY(write.session, session_of(request));
+  FLUX_TRY(write.durability, durability_of(request));
+  write.trace = request.trace;
+  return {};
+}
 
 std::string tag_of(Version version) { return fmt::format("\"{}\"", version.value()); }
 

@@ -26,6 +26,10 @@ void list_keys(const Request& request, const LoopServices& services, Respond res
 Result<api::KeyspaceRef> keyspace_of(const Request& request, const api::AdminService& admin);
 // By the headers Flux-Consistency and Cache-Control.
 Result<ReadLevel> level_of(const Request& request, const LoopServices& services);
+// Sets the session, the durability and the trace of a write.
+Status apply_write_headers(const Request& request, api::WriteRequest& write);
+// For the header Flux-Position.
+std::string position_text(const api::Position& position, bool has_topology);
 // The glob in the parameter `match`.
 Result<std::optional<std::string>> pattern_of(const Request& request);
 // The ETag of a key is its version in quotes.

@@ -17,12 +17,16 @@
 #include "base/status.h"
 #include "server/access/access.h"
 
+namespace flux::server::access {
+class Principal;
+}  // namespace flux::server::access
+
 namespace flux::server::http {
 
 // The path of a key is this and the key.
 inline constexpr std::string_view kKeysPath = "/kv/";
 // Likewise, for parts of a key.
-inline constexpr std::string_view kPathsWithKey[] = {kKeysPath, "/fields/", "/field/", "/ttl/"};
+inline constexpr std::string_view kPathsWithKey[] = {kKeysPath, "/fields/", "/field/", "/ttl/", "/type/"};
 // A gateway also takes keys here, in the parameter `key`.
 inline constexpr std::string_view kFormsPath = "/api/v1/kv";
 
@@ -38,9 +42,10 @@ struct Request {
   boost::beast::http::fields headers;
   std::string body;
   std::optional<TraceContext> trace;
-  access::Client client;          // who sends it; only for POST, which may change the cluster, and for kAnyUser
-  bool is_from_own_page = false;  // see browser_guard.h
-  bool is_long = false;           // see long_request.h
+  access::Client client;  // who sends it; only for POST, which may change the cluster, and for kAnyUser
+  access::Principal* principal = nullptr;  // for the same requests; valid as long as their Respond
+  bool is_from_own_page = false;           // see browser_guard.h
+  bool is_long = false;                    // see long_request.h
 
   // The value of a header; nullopt if there is none. kInvalidArgument if it is empty or comes more than once.
   Result<std::optional<std::string>> header(std::string_view name) const;

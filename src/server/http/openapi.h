@@ -22,6 +22,14 @@ struct Parameter {
   std::string_view what;
 };
 
+// Parameters of several operations.
+inline constexpr Parameter kKeyspace{"query", "keyspace", "The keyspace; without it, the default one"};
+inline constexpr Parameter kConsistency{"header", "Flux-Consistency",
+                                        "linearizable, lease, stale, bounded=MILLISECONDS, or session=POSITIONS"};
+inline constexpr Parameter kSession{"header", "Flux-Session", "SESSION:NUMBER, to repeat the request safely"};
+inline constexpr Parameter kDurability{
+    "header", "Flux-Durability", "async, semi or full: the answer waits until no, one or all standbys have the write"};
+
 struct Operation {
   using Handler = void (*)(const Request& request, const LoopServices& services, Respond respond);
 

@@ -12,6 +12,7 @@
 #include "base/text.h"
 #include "server/http/body.h"
 #include "server/http/cluster_routes.h"
+#include "server/http/command_route.h"
 #include "server/http/console_routes.h"
 #include "server/http/debug_routes.h"
 #include "server/http/field_routes.h"
@@ -125,13 +126,6 @@ void post_clock_repair(const Request& request, api::AdminService& admin, Respond
 constexpr std::string_view kAdministration = "flux.cluster";
 constexpr std::string_view kSessions = "session";
 
-// Parameters of several operations.
-constexpr Parameter kKeyspace{"query", "keyspace", "The keyspace; without it, the default one"};
-constexpr Parameter kConsistency{"header", "Flux-Consistency",
-                                 "linearizable, lease, stale, bounded=MILLISECONDS, or session=POSITIONS"};
-constexpr Parameter kSession{"header", "Flux-Session", "SESSION:NUMBER, to repeat the request safely"};
-constexpr Parameter kDurability{"header", "Flux-Durability",
-                                "async, semi or full: the answer waits until no, one or all standbys have the write"};
 constexpr Parameter kIfMatch{"header", "If-Match", "Only if the key has this ETag; *: only if it exists"};
 
 constexpr std::string_view kJson = "application/json";
@@ -345,6 +339,7 @@ std::vector<Operation> all_operations() {
        .body_type = kJson}};
   add_upkeep_operations(all);
   add_field_operations(all);
+  add_command_operation(all);
   add_survey_operations(all);
   add_user_operations(all);
   add_console_operations(all);

@@ -12,6 +12,10 @@
 #include "api/slot_owners.h"
 #include "server/resp/reply.h"
 
+namespace flux::types {
+struct Row;
+}  // namespace flux::types
+
 namespace flux::server::resp {
 
 class Call;
@@ -54,6 +58,7 @@ void cmd_object(Call& call, Arguments arguments);
 void cmd_pubsub(Session& session, Arguments arguments);
 void cmd_script(Session& session, Arguments arguments);
 void cmd_slowlog(Session& session, Arguments arguments);
+void cmd_of_subrows(Call& call, Arguments arguments);
 
 struct Command {
   std::string_view name;  // lower case
@@ -67,7 +72,9 @@ struct Command {
   std::string_view group;
   std::string_view summary;
   Handler handler;
-  bool runs_script = false;  // its keys are those of declared_keys()
+  bool runs_script = false;         // its keys are those of declared_keys()
+  const types::Row* row = nullptr;  // if src/types declares it
+  bool has_movable_keys = false;    // only the parser of its row finds them all
 
   bool takes(Arguments arguments) const {
     const auto count = static_cast<int>(arguments.size());
@@ -77,7 +84,8 @@ struct Command {
   bool has_subcommands() const {
     return handler == cmd_acl || handler == cmd_client || handler == cmd_cluster || handler == cmd_command ||
            handler == cmd_config || handler == cmd_function || handler == cmd_latency || handler == cmd_pubsub ||
-           handler == cmd_script || handler == cmd_slowlog || handler == cmd_memory || handler == cmd_object;
+           handler == cmd_script || handler == cmd_slowlog || handler == cmd_memory || handler == cmd_object ||
+           handler == cmd_of_subrows;
   }
   // Whether its arguments are channels, or their patterns. Shard channels stand where other commands have keys, so that
   // clients find their slots.
@@ -169,6 +177,7 @@ void cmd_monitor(Session& session, Arguments arguments);
 void cmd_mset(Call& call, Arguments arguments);
 void cmd_msetnx(Call& call, Arguments arguments);
 void cmd_multi(Session& session, Arguments arguments);
+void cmd_of_row(Call& call, Arguments arguments);
 void cmd_persist(Call& call, Arguments arguments);
 void cmd_pexpire(Call& call, Arguments arguments);
 void cmd_pexpireat(Call& call, Arguments arguments);

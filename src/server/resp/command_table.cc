@@ -5,6 +5,7 @@
 
 #include "base/text.h"
 #include "server/resp/command.h"
+#include "types/table.h"
 
 namespace flux::server::resp {
 namespace {
@@ -169,7 +170,7 @@ static_assert(std::is_sorted(kCommandTable.begin(), kCommandTable.end(),
                              [](const Command& a, const Command& b) { return a.name < b.name; }));
 
 constexpr size_t kLongestName = 32;
-constexpr size_t kPlaceCount = std::bit_ceil(4 * kCommandTable.size());
+constexpr size_t kPlaceCount = 1'024;
 
 // The same for each letter case.
 constexpr size_t home_of(std::string_view name) {
@@ -178,25 +179,52 @@ constexpr size_t home_of(std::string_view name) {
   return hash % kPlaceCount;
 }
 
-// A hash table with linear probing. It has the place of each command in kCommandTable, plus one.
-constexpr auto kPlaces = [] {
-  std::array<uint16_t, kPlaceCount> places{};
-  for (size_t i = 0; i < kCommandTable.size(); ++i) {
-    size_t at = home_of(kCommandTable[i].name);
-    while (places[at] != 0) at = (at + 1) % places.size();
-    places[at] = static_cast<uint16_t>(i + 1);
+// The subcommands of one command become one entry.
+std::vector<Command> with_rows() {
+  std::vector<Command> all(kCommandTable.begin(), kCommandTable.end());
+  for (const types::Row& row : types::table()) {
+    const std::string_view name = row.name.substr(0, row.name.find('|'));
+    if (name == all.back().name) continue;
+    const Effect effect = row.memory == types::kReads ? kReadValue : kWrite;
+    const int step = row.keys.first != 0 ? 1 : 0;
+    all.push_back({name, row.arity, effect, row.work != types::kAll, false, row.keys.first, row.keys.last, step,
+                   row.group, row.summary, cmd_of_row, false, &row, row.keys.are_movable});
+    if (name == row.name) continue;
+    all.back().arity = -2;
+    all.back().summary = "Has subcommands; ask it for HELP.";
+    all.back().handler = cmd_of_subrows;
   }
-  return places;
-}();
+  std::ranges::sort(all, {}, &Command::name);
+  FLUX_CHECK(all.size() < kPlaceCount / 3 && std::ranges::adjacent_find(all, {}, &Command::name) == all.end());
+  return all;
+}
+
+struct Commands {
+  Commands() {
+    for (const Command& command : all) {
+      size_t at = home_of(command.name);
+      while (places[at] != nullptr) at = (at + 1) % places.size();
+      places[at] = &command;
+    }
+  }
+  const std::vector<Command> all = with_rows();
+  std::array<const Command*, kPlaceCount> places = {};  // a hash table with linear probing
+};
+
+const Commands& all_of_door() {
+  static const Commands kCommands;
+  return kCommands;
+}
 
 }  // namespace
 
-std::span<const Command> command_table() { return kCommandTable; }
+std::span<const Command> command_table() { return all_of_door().all; }
 
 const Command* find_command(std::string_view name) {
   if (name.size() > kLongestName) return nullptr;
-  for (size_t at = home_of(name); kPlaces[at] != 0; at = (at + 1) % kPlaces.size()) {
-    const Command& command = kCommandTable[kPlaces[at] - 1];
+  const auto& places = all_of_door().places;
+  for (size_t at = home_of(name); places[at] != nullptr; at = (at + 1) % places.size()) {
+    const Command& command = *places[at];
     const auto same = [](char given, char known) {
       return given == known || (known >= 'a' && given == known - 'a' + 'A');
     };
@@ -208,11 +236,11 @@ const Command* find_command(std::string_view name) {
 acl::CommandId rule_name(const Command& command, Arguments arguments) {
   static const std::vector<acl::CommandId> kNames = [] {
     std::vector<acl::CommandId> names;
-    for (const Command& each : kCommandTable) names.push_back(acl::find_command(each.name));
+    for (const Command& each : command_table()) names.push_back(acl::find_command(each.name));
     return names;
   }();
   if (command.has_subcommands() && arguments.size() > 1) return acl::find_command(command.name, arguments[1]);
-  return kNames[static_cast<size_t>(&command - kCommandTable.data())];
+  return kNames[static_cast<size_t>(&command - command_table().data())];
 }
 
 acl::Use use_of(const Command& command, Arguments arguments) {
@@ -229,8 +257,15 @@ acl::Use use_of(const Command& command, Arguments arguments) {
   if (command.runs_script) {
     if (const Result<Arguments> keys = declared_keys(arguments); keys.ok()) use.keys = *keys;
   }
+  if (command.has_movable_keys) {
+    const api::Strings keys = types::parse(*command.row, arguments, {}, 0).keys;
+    use.memory = std::make_shared<const std::vector<std::string_view>>(keys.begin(), keys.end());
+    use.keys = *use.memory;
+    return use;
+  }
   if (command.first_key == 0 || command.first_key >= std::ssize(arguments)) return use;
-  const size_t end = command.last_key < 0 ? arguments.size() : static_cast<size_t>(command.last_key) + 1;
+  const size_t end = command.last_key < 0 ? arguments.size() + 1 - static_cast<size_t>(-command.last_key)
+                                          : static_cast<size_t>(command.last_key) + 1;
   const auto first = static_cast<size_t>(command.first_key);
   use.keys = arguments.subspan(first, end - first);
   use.key_step = static_cast<size_t>(command.key_step);

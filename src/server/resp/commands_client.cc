@@ -236,6 +236,31 @@ void client_getredir(Session& session, Arguments) {
   session.reply([](Reply& reply) { reply.integer(-1); });
 }
 
+void client_unblock(Session& session, Arguments words) {
+  const bool with_error = words.size() == 2 && equals_ignoring_case(words[1], "error");
+  if (words.size() == 2 && !with_error && !equals_ignoring_case(words[1], "timeout")) {
+    return session.reply_error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
+  }
+  const std::optional<int64_t> id = parse_integer(words[0]);
+  if (!id) return session.reply_error(kNotInteger);
+  const auto found = std::make_shared<bool>(false);
+  session.context().door.visit_sessions(
+      session.context().loop,
+      [found, id = static_cast<uint64_t>(*id), with_error](Session& each) {
+        if (each.info().id != id || !each.is_blocked()) return;
+        *found = true;
+        Status why =
+            with_error ? Status(ErrorCode::kCancelled, "UNBLOCKED client unblocked via CLIENT UNBLOCK") : Status();
+        // Not from here: the session may end.
+        each.context().loop.post([self = SessionPtr(&each), why = std::move(why)] {
+          if (self->is_blocked()) self->unblock(why);
+        });
+      },
+      [found, self = SessionPtr(&session), slot = session.open_slot()] {
+        self->complete(slot, [&](Reply& reply) { reply.integer(*found ? 1 : 0); });
+      });
+}
+
 constexpr Subcommand kClientSubcommands[] = {
     {"CONSISTENCY <level>", 1, 1, client_consistency, "Sets the consistency of this connection's reads."},
     {"DURABILITY (ASYNC|SEMI|FULL)", 1, 1, client_durability,
@@ -257,6 +282,7 @@ constexpr Subcommand kClientSubcommands[] = {
     {"SETNAME <name>", 1, 1, client_setname, "Names this connection."},
     {"TRACKING OFF", 1, kManyArguments, client_tracking, "Has no effect: tracking is always off."},
     {"TRACKINGINFO", 0, 0, client_trackinginfo, "Shows that tracking is off."},
+    {"UNBLOCK <id> [TIMEOUT|ERROR]", 1, 2, client_unblock, "Ends the wait of a blocked connection of this node."},
     {"UNPAUSE", 0, 0, client_unpause, "Ends a pause."},
 };
 

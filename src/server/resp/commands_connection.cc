@@ -74,6 +74,7 @@ std::string client_line(const ClientInfo& client, MonoTime now) {
       client.id, client.address, client.local_address, client.name, seconds(client.connected),
       seconds(client.last_request),
       client.is_monitor        ? 'O'
+      : client.is_blocked      ? 'b'
       : client.is_subscriber() ? 'P'
                                : 'N',
       client.keyspace == api::kDefaultKeyspaceName ? "0" : client.keyspace, client.subscriptions[0],

@@ -15,6 +15,7 @@
 #include "server/resp/session.h"
 #include "server/resp/subcommands.h"
 #include "server/resp/version.h"
+#include "types/row.h"
 
 namespace flux::server::resp {
 namespace {
@@ -23,7 +24,10 @@ void describe_command(Reply& reply, const Command& command) {
   std::vector<std::string_view> flags;
   if (command.effect == Effect::kWrite) flags.push_back("write");
   if (is_read(command.effect) && !command.names_channels()) flags.push_back("readonly");
-  if (command.effect == Effect::kWrite && command.first_key != 0) flags.push_back("denyoom");
+  const bool grows = command.row != nullptr ? command.row->memory == types::kGrows
+                                            : command.effect == Effect::kWrite && command.first_key != 0;
+  if (grows) flags.push_back("denyoom");
+  if (command.has_movable_keys) flags.push_back("movablekeys");
   if (command.admin) flags.push_back("admin");
   if (command.names_channels()) flags.push_back("pubsub");
   if (command.fast) flags.push_back("fast");
@@ -143,7 +147,7 @@ void info_server(Info& info) {
 void info_clients(Info& info) {
   info.line("connected_clients", info.context.door.stats().connections);
   info.line("maxclients", info.setting("maxclients"));
-  info.line("blocked_clients", 0);
+  info.line("blocked_clients", info.context.door.stats().blocked_clients);
 }
 
 // 0 if the system does not tell.
@@ -452,7 +456,7 @@ void command_docs(Session& session, Arguments names) {
 void command_getkeys(Session& session, Arguments request) {
   const Command* const command = find_command(request.front());
   if (command == nullptr) return session.reply_error("ERR Invalid command specified");
-  if ((command->first_key == 0 && !command->runs_script) || command->names_channels())
+  if ((command->first_key == 0 && !command->runs_script && !command->has_movable_keys) || command->names_channels())
     return session.reply_error("ERR The command has no key arguments");
   if (!command->takes(request)) return session.reply_error("ERR Invalid number of arguments specified for command");
   const acl::Use use = use_of(*command, request);

@@ -27,6 +27,7 @@ constexpr size_t kConnectionCommandsMax = 100;
 
 // Whether the work and the result of a command are as small as its arguments.
 bool is_plain_write(const api::Command& command) {
+  if (std::holds_alternative<api::Operation>(command)) return api::fits_run(command);
   if (const auto* put = std::get_if<api::Put>(&command)) return !put->return_old;
   if (const auto* erase = std::get_if<api::Delete>(&command)) return !erase->return_old;
   return std::holds_alternative<api::Increment>(command) || std::holds_alternative<api::Compare>(command) ||
@@ -151,8 +152,8 @@ class Execution final : private ProgramCall {
     if (!transaction_->watched().empty()) first_key_ = api::decoded_key(transaction_->watched().begin()->first);
     for (const Transaction::Queued& queued : transaction_->queue()) {
       if (first_key_) return;
-      const Arguments keys = use_of(*queued.command, transaction_->arguments_of(queued)).keys;
-      if (!keys.empty()) first_key_ = keys.front();
+      const acl::Use use = use_of(*queued.command, transaction_->arguments_of(queued));
+      if (!use.keys.empty()) first_key_ = use.keys.front();
     }
     const auto is_script = [](const Transaction::Queued& each) { return each.command->runs_script; };
     if (!first_key_ && (last_write_ != nullptr || std::ranges::any_of(transaction_->queue(), is_script)))

@@ -114,6 +114,8 @@ class DoorImpl final : public Door, public DoorView {
       sum.commands += per_loop->stats.commands.value();
       sum.errors += per_loop->stats.errors.value();
       sum.protocol_errors += per_loop->stats.protocol_errors.value();
+      const uint64_t waits_ended = per_loop->stats.waits_ended.value();  // first, so that it is not ahead
+      sum.blocked_clients += per_loop->stats.waits_begun.value() - waits_ended;
       sum.subscribers_disconnected += per_loop->stats.subscribers_disconnected.value();
     }
     return sum;

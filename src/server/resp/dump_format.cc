@@ -1,19 +1,45 @@
 #include "server/resp/dump_format.h"
 
+#include <absl/container/flat_hash_set.h>
+
 #include <array>
+#include <bit>
+#include <cmath>
 
 #include "api/elements.h"
 #include "api/limits.h"
 #include "base/codec.h"
+#include "server/resp/dump_format_rdb.h"
+#include "server/resp/dump_format_stream.h"
+#include "types/answer.h"
+#include "types/args.h"
 
 namespace flux::server::resp {
 namespace {
 
 constexpr uint16_t kRdbVersion = 10;     // Redis 7.0
 constexpr uint16_t kRdbVersionMax = 12;  // Redis 7.4, in which these types are the same
-constexpr uint8_t kRdbString = 0;
-constexpr uint8_t kRdbHash = 4;
-constexpr uint8_t kRdbListpackHash = 16;
+
+enum RdbType : uint8_t {
+  kRdbString = 0,
+  kRdbList = 1,
+  kRdbSet = 2,
+  kRdbTextSortedSet = 3,
+  kRdbHash = 4,
+  kRdbSortedSet = 5,
+  kRdbZiplistList = 10,
+  kRdbIntset = 11,
+  kRdbZiplistSortedSet = 12,
+  kRdbZiplistHash = 13,
+  kRdbZiplistQuicklist = 14,
+  kRdbStream1 = 15,
+  kRdbListpackHash = 16,
+  kRdbListpackSortedSet = 17,
+  kRdbListpackQuicklist = 18,
+  kRdbStream2 = 19,
+  kRdbListpackSet = 20,
+  kRdbStream3 = 21,
+};
 
 uint64_t crc64(std::string_view bytes) {
   static constexpr std::array<uint64_t, 256> kTable = [] {
@@ -30,93 +56,118 @@ uint64_t crc64(std::string_view bytes) {
   return crc;
 }
 
-void write_rdb_length(Encoder& out, size_t length) {
-  if (length < 1 << 6) return out.u8(static_cast<uint8_t>(length));
-  if (length < 1 << 14) return out.u16(__builtin_bswap16(static_cast<uint16_t>(length | 0x4000)));
-  out.u8(0x80);
-  out.u32(__builtin_bswap32(static_cast<uint32_t>(length)));
-}
-
-void write_rdb_string(Encoder& out, std::string_view text) {
-  write_rdb_length(out, text.size());
-  out.raw(text);
-}
-
-// `first` is the length's first byte, which has been read.
-uint64_t read_rdb_length(Decoder& in, uint64_t first) {
-  if (first < 0x40) return first;
-  if (first < 0x80) return (first & 0x3F) << 8 | in.u8();
-  if (first == 0x80) return __builtin_bswap32(in.u32());
-  if (first != 0x81) in.fail();
-  return __builtin_bswap64(in.u64());
-}
-
-std::string signed_text(uint64_t number, unsigned bits) {
-  return std::to_string(static_cast<int64_t>(number << (64 - bits)) >> (64 - bits));
-}
-
-// Reads a signed little-endian integer.
-std::string read_integer_text(Decoder& in, unsigned bytes) {
-  uint64_t number = 0;
-  for (unsigned i = 0; i < bytes; ++i) number |= uint64_t{in.u8()} << 8 * i;
-  return signed_text(number, 8 * bytes);
-}
-
-// LZF has runs of literal bytes, and references to earlier output, which may overlap their own.
-std::optional<std::string> expand_lzf(std::string_view compressed, uint64_t size) {
-  if (size > api::kValueBytesMax) return std::nullopt;
-  std::string out;
-  Decoder in(compressed);
-  while (in.remaining() > 0 && out.size() < size) {
-    const size_t control = in.u8();
-    size_t length = control >> 5;
-    if (length == 0) {
-      out.append(in.raw(control + 1));
+Status write_rdb_elements(Encoder& out, api::ValueType type, std::string_view contents) {
+  FLUX_TRY(const api::Strings strings, api::read_strings(contents));
+  const bool has_scores = type == api::ValueType::kSortedSet;
+  const bool has_pairs = has_scores || type == api::ValueType::kHash;
+  out.u8(has_scores ? kRdbSortedSet : has_pairs ? kRdbHash : type == api::ValueType::kSet ? kRdbSet : kRdbList);
+  write_rdb_length(out, strings.size() / (has_pairs ? 2 : 1));
+  for (size_t i = 0; i < strings.size(); ++i) {
+    if (!has_scores || i % 2 == 0) {
+      write_rdb_string(out, strings[i]);
       continue;
     }
-    if (length == 7) length += in.u8();
-    const size_t distance = ((control & 0x1F) << 8 | in.u8()) + 1;
-    if (distance > out.size()) return std::nullopt;
-    for (size_t i = 0; i < length + 2; ++i) out.push_back(out[out.size() - distance]);
+    const std::optional<double> score = types::parse_score(strings[i]);
+    if (!score) return {ErrorCode::kCorruption, "a score of a sorted set is no number"};
+    out.u64(std::bit_cast<uint64_t>(*score));
   }
-  if (!in.done() || out.size() != size) return std::nullopt;
-  return out;
+  return {};
 }
 
-std::string read_rdb_string(Decoder& in) {
-  const uint8_t first = in.u8();
-  if (first >= 0xC0 && first <= 0xC2) return read_integer_text(in, 1U << (first - 0xC0));
-  if (first != 0xC3) return std::string(in.raw(read_rdb_length(in, first)));
-  const uint64_t compressed_size = read_rdb_length(in, in.u8());
-  const uint64_t size = read_rdb_length(in, in.u8());
-  std::optional<std::string> text = expand_lzf(in.raw(compressed_size), size);
-  if (!text) in.fail();
-  return std::move(text).value_or("");
-}
-
-std::string read_listpack_entry(Decoder& in) {
-  const unsigned first = in.u8();
-  if (first < 0x80) return std::to_string(first);
-  if (first < 0xC0) return std::string(in.raw(first & 0x3F));
-  if (first < 0xE0) return signed_text((first & 0x1F) << 8 | in.u8(), 13);
-  if (first < 0xF0) return std::string(in.raw((first & 0x0F) << 8 | in.u8()));
-  if (first == 0xF0) return std::string(in.raw(in.u32()));
-  if (first > 0xF4) in.fail();
-  return read_integer_text(in, first < 0xF4 ? first - 0xF1 + 2 : 8);
-}
-
-// listpack: its size (4) | a count (2) | entries, each followed by its size in groups of 7 bits | 0xFF
-bool read_listpack(std::string_view listpack, std::string& strings) {
-  Decoder in(listpack);
-  if (in.u32() != listpack.size()) return false;
-  in.u16();
-  while (in.remaining() > 1 && strings.size() <= api::kAnswerBytesMax) {
-    const size_t left = in.remaining();
-    Encoder(strings).bytes(read_listpack_entry(in));
-    const size_t size = left - in.remaining();
-    in.raw(size <= 127 ? 1 : size < 16'383 ? 2 : size < 2'097'151 ? 3 : 4);
+// The score is not checked here: text that is no number stays so.
+std::string read_rdb_score(RdbDecoder& in, bool is_binary) {
+  if (is_binary) {
+    const double score = std::bit_cast<double>(in.u64());
+    return std::isnan(score) ? "nan" : types::score_text(score);
   }
-  return in.u8() == 0xFF && in.done();
+  const uint8_t size = in.u8();
+  return std::string(size == 253 ? "nan" : size == 254 ? "inf" : size == 255 ? "-inf" : in.raw(size));
+}
+
+// Reads one of the things that a value counts: an element, a pair, or a node of a quicklist.
+bool read_rdb_item(RdbDecoder& in, uint8_t type, std::string& contents) {
+  if (type == kRdbZiplistQuicklist) return read_ziplist(in.string(), contents);
+  if (type == kRdbListpackQuicklist) {
+    constexpr uint64_t kPlainNode = 1;
+    constexpr uint64_t kPackedNode = 2;
+    const uint64_t node = in.length();
+    if (node != kPlainNode) return node == kPackedNode && read_listpack(in.string(), contents);
+  }
+  Encoder out(contents);
+  out.bytes(in.string());
+  if (type == kRdbHash) out.bytes(in.string());
+  if (type == kRdbSortedSet || type == kRdbTextSortedSet) out.bytes(read_rdb_score(in, type == kRdbSortedSet));
+  return in.ok() && contents.size() <= api::kAnswerBytesMax;
+}
+
+bool read_rdb_items(RdbDecoder& in, uint8_t type, std::string& contents) {
+  for (uint64_t left = in.length(); left > 0; --left) {
+    if (!read_rdb_item(in, type, contents)) return false;
+  }
+  return true;
+}
+
+// Returns the type of the value, or nothing if the value is malformed.
+std::optional<api::ValueType> read_rdb_value(RdbDecoder& in, std::string& contents) {
+  using enum api::ValueType;
+  const auto type_if = [](bool is_read, api::ValueType type) { return is_read ? std::optional(type) : std::nullopt; };
+  switch (const uint8_t type = in.u8()) {
+    case kRdbString:
+      contents = in.string();
+      return kString;
+    case kRdbList:
+    case kRdbZiplistQuicklist:
+    case kRdbListpackQuicklist:
+      return type_if(read_rdb_items(in, type, contents), kList);
+    case kRdbSet:
+      return type_if(read_rdb_items(in, type, contents), kSet);
+    case kRdbHash:
+      return type_if(read_rdb_items(in, type, contents), kHash);
+    case kRdbTextSortedSet:
+    case kRdbSortedSet:
+      return type_if(read_rdb_items(in, type, contents), kSortedSet);
+    case kRdbIntset:
+      return type_if(read_intset(in.string(), contents), kSet);
+    case kRdbZiplistList:
+      return type_if(read_ziplist(in.string(), contents), kList);
+    case kRdbZiplistSortedSet:
+      return type_if(read_ziplist(in.string(), contents), kSortedSet);
+    case kRdbZiplistHash:
+      return type_if(read_ziplist(in.string(), contents), kHash);
+    case kRdbListpackHash:
+      return type_if(read_listpack(in.string(), contents), kHash);
+    case kRdbListpackSortedSet:
+      return type_if(read_listpack(in.string(), contents), kSortedSet);
+    case kRdbListpackSet:
+      return type_if(read_listpack(in.string(), contents), kSet);
+    case kRdbStream1:
+      return type_if(read_rdb_stream(in, RdbStreamLayout::kRedis5, contents), kStream);
+    case kRdbStream2:
+      return type_if(read_rdb_stream(in, RdbStreamLayout::kRedis70, contents), kStream);
+    case kRdbStream3:
+      return type_if(read_rdb_stream(in, RdbStreamLayout::kRedis72, contents), kStream);
+    default:
+      return std::nullopt;
+  }
+}
+
+// Returns false if a member repeats or lacks a score. Rewrites scores in the form that contents have.
+bool settle_dumped_members(DumpedValue& value) {
+  const bool has_scores = value.type == api::ValueType::kSortedSet;
+  absl::flat_hash_set<std::string_view> members;
+  std::string pairs;
+  for (Decoder in(value.contents); in.remaining() > 0;) {
+    const std::string_view member = in.bytes();
+    if (!members.insert(member).second) return false;
+    if (!has_scores) continue;
+    const std::optional<double> score = types::parse_score(in.bytes());
+    if (!score) return false;
+    Encoder(pairs).bytes(member);
+    Encoder(pairs).bytes(types::score_text(*score));
+    if (pairs.size() > api::kAnswerBytesMax) return false;
+  }
+  if (has_scores) value.contents = std::move(pairs);
+  return true;
 }
 
 }  // namespace
@@ -127,11 +178,11 @@ Result<std::string> write_dump(api::ValueType type, std::string_view contents) {
   if (type == api::ValueType::kString) {
     out.u8(kRdbString);
     write_rdb_string(out, contents);
+  } else if (type == api::ValueType::kStream) {
+    out.u8(kRdbStream2);
+    FLUX_RETURN_IF_ERROR(write_rdb_stream(out, contents));
   } else {
-    FLUX_TRY(const auto strings, api::read_strings(contents));
-    out.u8(kRdbHash);
-    write_rdb_length(out, strings.size() / 2);
-    for (const std::string_view each : strings) write_rdb_string(out, each);
+    FLUX_RETURN_IF_ERROR(write_rdb_elements(out, type, contents));
   }
   out.u16(kRdbVersion);
   out.u64(crc64(payload));
@@ -148,25 +199,20 @@ std::optional<std::string_view> body_of_dump(std::string_view payload) {
 }
 
 std::optional<DumpedValue> read_dump_body(std::string_view body) {
-  Decoder in(body);
-  const uint8_t type = in.u8();
-  DumpedValue value{.type = type == kRdbString ? api::ValueType::kString : api::ValueType::kHash};
-  if (type == kRdbString) {
-    value.contents = read_rdb_string(in);
-  } else if (type == kRdbHash) {
-    for (uint64_t left = read_rdb_length(in, in.u8()); left > 0 && in.ok(); --left) {
-      Encoder(value.contents).bytes(read_rdb_string(in));
-      Encoder(value.contents).bytes(read_rdb_string(in));
-      if (value.contents.size() > api::kAnswerBytesMax) return std::nullopt;
-    }
-  } else if (type != kRdbListpackHash || !read_listpack(read_rdb_string(in), value.contents)) {
-    return std::nullopt;
+  RdbDecoder in(body);
+  DumpedValue value;
+  const std::optional<api::ValueType> type = read_rdb_value(in, value.contents);
+  if (!type || !in.done()) return std::nullopt;
+  value.type = *type;
+  if (type == api::ValueType::kString) return value;
+  if (value.contents.empty()) return std::nullopt;
+  if (type == api::ValueType::kHash) {
+    const auto strings = api::read_strings(value.contents, 2 * api::kFieldsPerCommandMax);
+    // With too many fields the command is refused, which gives the better message.
+    if (strings.ok() && strings->size() % 2 != 0) return std::nullopt;
   }
-  if (!in.done()) return std::nullopt;
-  if (type == kRdbString) return value;
-  const auto strings = api::read_strings(value.contents, 2 * api::kFieldsPerCommandMax);
-  // With too many fields the command is refused, which gives the better message.
-  if (strings.ok() && (strings->empty() || strings->size() % 2 != 0)) return std::nullopt;
+  const bool has_members = type == api::ValueType::kSet || type == api::ValueType::kSortedSet;
+  if (has_members && !settle_dumped_members(value)) return std::nullopt;
   return value;
 }
 

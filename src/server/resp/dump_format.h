@@ -1,11 +1,17 @@
 // The payload of DUMP and RESTORE, which is that of Redis: one value as in an RDB file.
 //
 //   payload  body | RDB version (2) | CRC-64/Jones of all before (8)
-//   body     0 | string;  4 | length: the number of fields | names and values as strings;  16 | a listpack as a string
-//   length   by the two highest bits: 0: 6 bits; 1: 14 bits; 0x80: 4 bytes; 0x81: 8 bytes; all big endian
-//   string   length | bytes;  0xC0, 0xC1, 0xC2 | an integer of 1, 2, 4 bytes;  0xC3 | length | plain length | LZF
+//   body     type (1) | value
 //
-// FluxKV writes only types 0 and 4, with plain strings.
+//   value of       written and read                          only read
+//   a string       0: string
+//   a list         1: count | strings                        10: ziplist; 14, 18: count | ziplists or listpacks
+//   a set          2: count | strings                        11: intset; 20: listpack
+//   a hash         4: count | names and values               13: ziplist; 16: listpack
+//   a sorted set   5: count | members, each with a double    3: scores as text; 12: ziplist; 17: listpack
+//   a stream       19: see dump_format_stream.h              15, 21
+//
+// dump_format_rdb.h has the encodings. FluxKV writes only plain strings.
 #pragma once
 
 #include <optional>

@@ -29,4 +29,7 @@ std::optional<int64_t> first_number(std::string_view numbers);
 // Replies with the number that a query has found, or else with `otherwise`.
 void format_number(Reply& reply, const api::ReadReply& answer, int64_t otherwise);
 
+// Replies with a types::Answer.
+void write_answer(Reply& reply, std::string_view answer);
+
 }  // namespace flux::server::resp

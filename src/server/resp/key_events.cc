@@ -29,6 +29,7 @@ constexpr EventClasses class_of(char letter) { return EventClasses{1} << kLetter
 constexpr EventClasses kGeneric = class_of('g');
 constexpr EventClasses kString = class_of('$');
 constexpr EventClasses kOfHash = class_of('h');
+constexpr EventClasses kOfCollections = class_of('l') | class_of('s') | class_of('z') | class_of('t');
 constexpr EventClasses kExpired = class_of('x');
 constexpr EventClasses kNew = class_of('n');
 constexpr EventClasses kByKey = class_of('K');
@@ -106,6 +107,11 @@ std::vector<KeyEvent> events_of(const api::Change& change) {
     case api::ChangeCause::kExpiry:
       events.push_back({kExpired, name});
       break;
+    case api::ChangeCause::kOperation:
+      if (kLetters.find(change.event.front()) != std::string_view::npos)
+        events.push_back({class_of(change.event.front()), name});
+      if (change.kind == api::ChangeKind::kDelete && name != "del") events.push_back({kGeneric, "del"});
+      break;
     case api::ChangeCause::kHashPut:
     case api::ChangeCause::kHashDelete:
     case api::ChangeCause::kHashIncrement:
@@ -163,7 +169,7 @@ void KeyEvents::answer(Waiter& waiter, const Status& status) {
 
 bool KeyEvents::is_wanted(int database) const {
   const EventClasses classes = classes_;
-  if ((classes & (kGeneric | kString | kOfHash | kExpired | kNew)) == 0) return false;
+  if ((classes & (kGeneric | kString | kOfHash | kOfCollections | kExpired | kNew)) == 0) return false;
   return ((classes & kByKey) != 0 && pubsub_.has_listeners(database, EventChannel::kKeyspace)) ||
          ((classes & kByEvent) != 0 && pubsub_.has_listeners(database, EventChannel::kKeyevent));
 }

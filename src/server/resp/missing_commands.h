@@ -10,16 +10,6 @@ namespace flux::server::resp {
 
 inline bool is_missing_command(std::string_view name) {
   constexpr std::string_view kNames =
-      " blmove blmpop blpop brpop brpoplpush lindex linsert llen lmove lmpop lpop lpos lpush lpushx lrange lrem lset"
-      " ltrim rpop rpoplpush rpush rpushx"
-      " sadd scard sdiff sdiffstore sinter sintercard sinterstore sismember smembers smismember smove spop srandmember"
-      " srem sscan sunion sunionstore"
-      " bzmpop bzpopmax bzpopmin zadd zcard zcount zdiff zdiffstore zincrby zinter zintercard zinterstore zlexcount "
-      "zmpop"
-      " zmscore zpopmax zpopmin zrandmember zrange zrangebylex zrangebyscore zrangestore zrank zrem zremrangebylex"
-      " zremrangebyrank zremrangebyscore zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion"
-      " zunionstore"
-      " xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup xrevrange xsetid xtrim"
       " geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch"
       " geosearchstore pfadd pfcount pfmerge"
       " hexpire hexpireat hexpiretime hpersist hpexpire hpexpireat hpexpiretime hpttl httl"

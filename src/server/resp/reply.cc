@@ -26,10 +26,7 @@ void Reply::error(const Status& status) { error(api::resp_error(status)); }
 
 void Reply::integer(int64_t value) { append_number_line(out_, ':', value); }
 
-void Reply::real(double value) {
-  const std::string text = fmt::format("{:.17g}", value);
-  protocol_ >= 3 ? line(',', text) : bulk(text);
-}
+void Reply::real(double value) { real(fmt::format("{:.17g}", value)); }
 
 void Reply::bulk(std::string_view bytes) {
   header('$', bytes.size());

@@ -31,6 +31,7 @@ class Reply {
   void integer(int64_t value);
   void bulk(std::string_view bytes);
   void real(double value);
+  void real(std::string_view decimal) { protocol_ >= 3 ? line(',', decimal) : bulk(decimal); }
   void null() { out_.append(protocol_ >= 3 ? "_\r\n" : "$-1\r\n"); }
   void null_array() { out_.append(protocol_ >= 3 ? "_\r\n" : "*-1\r\n"); }
   void array(size_t size) { header('*', size); }

@@ -18,7 +18,9 @@ uint64_t bit_of(uint64_t key) { return uint64_t{1} << (key >> 58); }
 
 Touch touch_of(const Command& command, Arguments arguments, KeyspaceId keyspace) {
   Touch touch{.effect = command.effect, .walks = command.effect == Effect::kRead && command.first_key == 0};
-  if (command.first_key == 0 || (touch.effect != Effect::kReadValue && touch.effect != Effect::kWrite)) return touch;
+  if (command.first_key == 0 || command.has_movable_keys ||
+      (touch.effect != Effect::kReadValue && touch.effect != Effect::kWrite))
+    return touch;
   const auto size = static_cast<int>(arguments.size());
   const int last = command.last_key < 0 ? size + command.last_key : command.last_key;
   const bool single = command.first_key < size && last < command.first_key + command.key_step;

@@ -107,6 +107,7 @@ Session::Session(SessionContext& context, std::unique_ptr<env::Stream> stream, u
 Session::~Session() { detach(); }
 
 void Session::detach() {
+  closed_ ? hang_up() : abandon_blocked();
   monitor_.reset();
   turns_.clear();
   for (env::TimerId* const timer : {&login_timeout_, &pause_timer_, &stall_timer_}) {
@@ -693,6 +694,7 @@ void Session::on_drained(env::Stream&) {
 // The client may still wait for replies. Input that is left in the stream is only a part of a request.
 bool Session::on_input_end(env::Stream&) {
   has_input_ended_ = true;
+  hang_up();
   if (backlog_.empty() || !held_back_) finish_and_close();
   return true;
 }
@@ -701,6 +703,7 @@ void Session::finish_and_close() {
   if (closed_) return;
   closing_ = true;
   if (slots_.empty()) stream_->close_after_flush();
+  hang_up();
 }
 
 // --- Transactions and scripts ----------------------------------------------------------------------------------------
@@ -774,6 +777,7 @@ ClientInfo Session::describe() const {
   info.protocol = protocol_;
   info.user = principal_.name();
   info.is_monitor = monitor_ != nullptr;
+  info.is_blocked = is_blocked();
   if (is_queuing()) info.queued = std::ssize(transaction_->queue());
   info.pending = slots_.size();
   info.unsent_bytes = stream_ ? stream_->unsent_bytes() : 0;

@@ -44,6 +44,10 @@
 #include "server/resp/transaction.h"
 #include "server/resp/usage.h"
 
+namespace flux::server {
+class BlockingCall;
+}  // namespace flux::server
+
 namespace flux::server::resp {
 
 class KeyEvents;
@@ -69,6 +73,7 @@ struct ClientInfo {
   std::string keyspace{api::kDefaultKeyspaceName};
   int protocol = 2;
   bool is_monitor = false;
+  bool is_blocked = false;
   int64_t queued = -1;  // commands since MULTI; -1: there was none
   size_t pending = 0;
   size_t unsent_bytes = 0;
@@ -97,6 +102,7 @@ struct DoorStats {
   uint64_t subscribers_disconnected = 0;  // by this node: they were too slow, or events were lost
   PubSubStats pubsub;
   UsageTotals usage = {};
+  uint64_t blocked_clients = 0;
 };
 
 // The counters of one loop's sessions.
@@ -107,6 +113,8 @@ struct LoopStats {
   Counter errors;
   Counter protocol_errors;
   Counter subscribers_disconnected;
+  Counter waits_begun;
+  Counter waits_ended;
   Usage usage;
 };
 
@@ -266,6 +274,13 @@ class Session final : public env::StreamHandler,
   void pause_requests() { ++pauses_; }
   void resume_requests() { --pauses_; }
 
+  // --- For blocking commands (session_blocking.cc) -------------------------------------------------------------------
+  // Answers the current request when it has an element, or its time is over. Later requests wait.
+  void block(const types::Row& row, Arguments arguments);
+  bool is_blocked() const;
+  // Ends the wait with an error, or as if its time were over. REQUIRES: is_blocked().
+  void unblock(Status with);
+
   // --- For transactions and scripts ---------------------------------------------------------------------------------
   // The script of the current EVALSHA; null if it was not looked for, or not found.
   ScriptPtr take_found_script() { return std::move(found_script_); }
@@ -414,6 +429,9 @@ class Session final : public env::StreamHandler,
   void read_in_log(uint64_t slot, const api::GetRequest& get);
   void note_written(const api::WriteReply& answer);
   void take_turn();
+  // Tells a blocking command that its client has left.
+  void hang_up();
+  void abandon_blocked();
   void finish(uint64_t slot);
   // Stops reading input until go_on(). `next` is what the request that must wait does.
   void hold_back(Touch next);
@@ -476,6 +494,7 @@ class Session final : public env::StreamHandler,
   Touch next_;                                    // if held back: what the request that waits does
   std::unique_ptr<Subscriptions> subscriptions_;  // null: the client has never subscribed
   std::unique_ptr<Monitor> monitor_;
+  std::shared_ptr<BlockingCall> blocked_;
   uint64_t muted_requests_ = 0;
   env::TimerId pause_timer_;
   env::TimerId stall_timer_;  // runs while the backlog is full

@@ -45,7 +45,7 @@ class Usage {
   // Counts the items of a read, if its command names keys.
   void looked_up(const Command& command, std::span<const api::Item> items) {
     if (command.first_key == 0) return;
-    for (const api::Item& item : items) looked_up(item.found);
+    for (const api::Item& item : items) looked_up(item.found && (command.row == nullptr || item.version != Version()));
   }
 
   void add_to(UsageTotals& totals) const {

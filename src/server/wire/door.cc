@@ -6,6 +6,7 @@
 #include <atomic>
 #include <map>
 
+#include "api/feed.h"
 #include "api/key_text.h"
 #include "api/read_codec.h"
 #include "api/request_codec.h"
@@ -16,6 +17,7 @@
 #include "server/open_feed.h"
 #include "server/request_timer.h"
 #include "server/wire/visible_keys.h"
+#include "types/table.h"
 
 namespace flux::server::wire {
 namespace {
@@ -36,6 +38,20 @@ struct Call {
 };
 
 Status no_such_login() { return {ErrorCode::kUnauthenticated, "there is no such login on this connection"}; }
+
+Status upgrade_for_types() {
+  return {ErrorCode::kUnsupported, "a key has a type that this client does not know; upgrade the client"};
+}
+
+// Whether a client of version 1 would take a page of a feed for damaged.
+bool has_new_types(const api::ReadReply& reply) {
+  const Result<api::FeedPage> page =
+      read_fields<api::FeedPage>(reply.items.empty() ? "" : reply.items[0].value, "a page");
+  const Result<std::vector<api::Change>> changes = api::read_changes(page.ok() ? page->changes : "");
+  return changes.ok() && std::ranges::any_of(*changes, [](const api::Change& change) {
+           return change.type > api::ValueType::kHash || change.cause == api::ChangeCause::kOperation;
+         });
+}
 
 class DoorImpl final : public Door, public net::PeerReceiver {
  public:
@@ -76,6 +92,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     LoopServices services{};
     Counter requests;
     Counter errors;
+    size_t awaits = 0;
     api::DecodedRequest request;         // reused, to save allocations
     std::vector<std::string_view> keys;  // reused, too
   };
@@ -321,6 +338,10 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (status.ok() && !std::ranges::all_of(here.request.commands, is_allowed)) {
       status = Status(ErrorCode::kInvalidArgument, "the request has a command that is not for clients");
     }
+    for (const api::Command& command : here.request.commands) {
+      const auto* const operation = std::get_if<api::Operation>(&command);
+      if (status.ok() && operation != nullptr) status = types::check(*operation).status();
+    }
     if (status.ok() && here.request.origin) {
       status = Status(ErrorCode::kInvalidArgument, "the request names a node that has forwarded it");
     }
@@ -392,7 +413,24 @@ class DoorImpl final : public Door, public net::PeerReceiver {
                           pass_on(here, std::move(call), read.view(here.keys));
                         });
     }
-    pass_on(here, std::move(call), request);
+    asked->awaits() ? await(here, std::move(call), request) : pass_on(here, std::move(call), request);
+  }
+
+  // Waits have their own limit, and are not slow.
+  void await(PerLoop& here, Call call, const api::ReadRequest& request) {
+    const std::shared_ptr<net::PeerConnection> connection = call.connection.lock();
+    if (connection == nullptr) return;
+    if (here.awaits >= api::kWaitersMax) {
+      return answer_read(here, call, {.status = {ErrorCode::kOverloaded, "too many clients are blocked"}});
+    }
+    ++here.awaits;
+    connection->count_call(false);
+    here.kv->read(request, [this, &here, call = std::move(call)](const api::ReadReply& reply) mutable {
+      --here.awaits;
+      if (const std::shared_ptr<net::PeerConnection> still = call.connection.lock()) still->count_call(true);
+      call.timer.begin(here.services, {});
+      answer_read(here, call, reply);
+    });
   }
 
   void read_scripts(PerLoop& here, Call call, std::string_view body, Login* login) {
@@ -453,8 +491,10 @@ class DoorImpl final : public Door, public net::PeerReceiver {
   }
 
   void pass_on(PerLoop& here, Call call, const api::ReadRequest& request) {
-    here.kv->read(request, [this, &here, call = std::move(call)](const api::ReadReply& reply) {
-      answer_read(here, call, reply);
+    const bool is_old_watcher = !call.takes_lineage && std::holds_alternative<api::FeedRequest>(request.what);
+    here.kv->read(request, [this, &here, is_old_watcher, call = std::move(call)](const api::ReadReply& reply) {
+      answer_read(here, call,
+                  is_old_watcher && has_new_types(reply) ? api::ReadReply{.status = upgrade_for_types()} : reply);
     });
   }
 
@@ -470,6 +510,8 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     Status status = is_small || connection->unsent_bytes() <= (full ? ByteShare::kSmallBytes : kAnswersBytesMax)
                         ? api::OwnedReadReply::encode(reply, body)
                         : Status(ErrorCode::kOverloaded, "too many answers wait to be read; ask for less at once");
+    const auto is_new = [](const api::Item& item) { return item.type > api::ValueType::kHash; };
+    if (!call.takes_lineage && std::ranges::any_of(reply.items, is_new)) status = upgrade_for_types();
     // Nothing may follow the message of an error.
     if (status.ok() && reply.status.ok() && call.takes_lineage) api::append_lineage(body, reply.position, reply.parts);
     if (!status.ok()) {

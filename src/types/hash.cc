@@ -1,13 +1,13 @@
-#include "kv/hash.h"
+#include "types/hash.h"
 
 #include <fmt/core.h>
 
 #include <algorithm>
 
 #include "base/crc32c.h"
-#include "kv/collection_format.h"
+#include "base/text.h"
 
-namespace flux::kv {
+namespace flux::types {
 namespace {
 
 constexpr char kFieldTag = 'f';
@@ -38,27 +38,22 @@ bool visit_part(std::string_view place_and_name, std::string_view part, Hash::Vi
 
 }  // namespace
 
-Result<Hash> Hash::open(Draft& draft, std::string_view encoded_key, const Record* record) {
-  FLUX_RETURN_IF_ERROR(check_type(record, api::ValueType::kHash));
-  Hash hash(draft, encoded_key);
-  if (record == nullptr) {
-    hash.note({.kind = api::HashEdit::Kind::kClear});
-    return hash;
-  }
-  FLUX_TRY(const CollectionHead stored, read_head(*record));
-  hash.count_ = stored.count;
-  hash.bytes_ = stored.bytes;
-  if (record->is_spread) hash.generation_ = stored.body;
-  if (!record->is_spread) hash.stored_ = stored.body;
-  return hash;
+Hash::Hash(Context& context, std::string_view encoded_key, const Record* record)
+    : Value(context, record), key_(encoded_key) {
+  if (record == nullptr) return;
+  const CollectionHead stored = context.take(read_head(*record));
+  count_ = stored.count;
+  bytes_ = stored.bytes;
+  if (record->is_spread) generation_ = stored.body;
+  if (!record->is_spread) stored_ = stored.body;
 }
 
-std::string Hash::head() const {
+std::optional<Record> Hash::finish() {
+  if (count_ == 0) return std::nullopt;
   const std::string_view body = is_spread() ? generation_ : packed();
-  std::string out;
-  out.reserve(body.size() + kHeadNumbersBytes);
-  append_fields(out, CollectionHead{.count = count_, .bytes = bytes_, .body = body});
-  return out;
+  head_.reserve(body.size() + kHeadNumbersBytes);
+  append_head(head_, {.count = count_, .bytes = bytes_, .body = body});
+  return Record{.value = head_, .type = kType, .is_spread = is_spread()};
 }
 
 Result<Hash::PackedField> Hash::find_packed(std::string_view name) const {
@@ -92,11 +87,9 @@ Result<std::optional<std::string_view>> Hash::get(std::string_view name) const {
     FLUX_TRY(const PackedField field, find_packed(name));
     return field.size > 0 ? std::optional(field.value) : std::nullopt;
   }
-  FLUX_TRY(std::optional<std::string> part,
-           draft_->get_raw(engine::Family::kParts, part_key(place_of_field(name), name)));
-  if (!part) return std::optional<std::string_view>();
-  FLUX_RETURN_IF_ERROR(check_part_flags(*part));
-  part_ = *std::move(part);
+  FLUX_TRY(const bool exists, context().store.get_part(part_key(place_of_field(name), name), part_));
+  if (!exists) return std::optional<std::string_view>();
+  FLUX_RETURN_IF_ERROR(check_part_flags(part_));
   return std::optional(std::string_view(part_).substr(1));
 }
 
@@ -108,20 +101,25 @@ Status Hash::walk(uint32_t from, Visitor visit) const {
     status = check_part_flags(part);
     return status.ok() && visit_part(key.substr(prefix.size()), part, visit);
   };
-  FLUX_RETURN_IF_ERROR(draft_->walk_parts(part_key(from, {}), api::after_prefix(prefix), take_part));
+  FLUX_RETURN_IF_ERROR(context().store.walk_parts(part_key(from, {}), api::after_prefix(prefix), take_part));
   return status;
 }
 
-Status Hash::walk(const engine::Snapshot& snapshot, std::string_view encoded_key, const Record& record, Visitor visit) {
-  FLUX_TRY(const CollectionHead stored, read_head(record));
-  if (!record.is_spread) return walk_packed(stored.body, visit);
-  const std::string prefix = parts_prefix(encoded_key, record) + kFieldTag;
-  const auto part = snapshot.iterate(engine::Family::kParts, prefix, api::after_prefix(prefix));
-  for (; part->valid(); part->next()) {
-    FLUX_RETURN_IF_ERROR(check_part_flags(part->value()));
-    if (!visit_part(part->key().substr(prefix.size()), part->value(), visit)) break;
-  }
-  return part->status();
+// A piece ends only between places, because the cursor cannot tell the fields of one place apart.
+std::string Hash::export_piece(std::string_view cursor, size_t bytes, std::string& contents) {
+  std::string next;
+  uint32_t last = 0;
+  uint64_t fields = 0;
+  const auto take_field = [&](uint32_t place, std::string_view name, std::string_view value) {
+    const bool is_full = contents.size() + name.size() + value.size() > bytes || fields >= bytes / 8;
+    if (fields++ > 0 && place != last && is_full) return next = std::to_string(place), false;
+    last = place;
+    Encoder(contents).bytes(name);
+    Encoder(contents).bytes(value);
+    return true;
+  };
+  context().fail(walk(static_cast<uint32_t>(parse_integer(cursor).value_or(0)), take_field));
+  return next;
 }
 
 Result<std::string> Hash::list(Listed listed, size_t bytes_max) const {
@@ -167,7 +165,7 @@ Result<bool> Hash::set(std::string_view name, std::string_view value) {
     const std::string_view pair[] = {name, value};
     replace_packed(field, pair);
   }
-  note({.kind = api::HashEdit::Kind::kSet, .name = name, .value = value});
+  note(api::HashEdit::Kind::kSet, name, value);
   return !old;
 }
 
@@ -193,12 +191,12 @@ Result<bool> Hash::erase(std::string_view name) {
   --count_;
   bytes_ -= name.size() + old->size();
   if (is_spread()) {
-    draft_->erase_part(key_, part_key(place_of_field(name), name));
+    context().store.erase_part(key_, part_key(place_of_field(name), name));
   } else {
     FLUX_TRY(const PackedField field, find_packed(name));
     replace_packed(field, {});
   }
-  note({.kind = api::HashEdit::Kind::kDelete, .name = name});
+  note(api::HashEdit::Kind::kDelete, name);
   return true;
 }
 
@@ -206,7 +204,7 @@ Status Hash::spread() {
   const std::string fields(packed());
   stored_ = {};
   changed_.reset();
-  generation_ = draft_->new_generation();
+  generation_ = context().store.new_generation();
   for (Decoder decoder(fields); decoder.remaining() > 0;) {
     const std::string_view name = decoder.bytes();
     put_part(name, decoder.bytes());
@@ -216,15 +214,7 @@ Status Hash::spread() {
 }
 
 void Hash::put_part(std::string_view name, std::string_view value) {
-  draft_->put_part(key_, part_key(place_of_field(name), name), std::string(1, '\0').append(value));
+  context().store.put_part(key_, part_key(place_of_field(name), name), std::string(1, '\0').append(value));
 }
 
-void Hash::note(const api::HashEdit& edit) {
-  if (draft_->is_heard() && edits_.size() <= api::kHashEditsBytesMax) append_fields(edits_, edit);
-}
-
-std::string_view Hash::edits() const {
-  return edits_.size() <= api::kHashEditsBytesMax ? std::string_view(edits_) : api::unlisted_edits();
-}
-
-}  // namespace flux::kv
+}  // namespace flux::types

@@ -1,0 +1,118 @@
+// Runs the commands of src/types, and makes and copies collections of any type.
+#include <fmt/core.h>
+
+#include "api/errors.h"
+#include "kv/collection_format.h"
+#include "kv/state_machine.h"
+#include "types/hash.h"
+#include "types/table.h"
+
+namespace flux::kv {
+namespace {
+
+// A field that is copied counts as this many written bytes beside its own, for the time that it takes.
+constexpr size_t kCopiedFieldBytes = 512;
+
+Status check_copy(api::ValueType type, const CollectionHead& head) {
+  const bool is_hash = type == api::ValueType::kHash;
+  const size_t elements_max = is_hash ? api::kFieldsPerCommandMax : api::kElementsPerCommandMax;
+  const size_t bytes_max = is_hash ? api::kCopiedBytesMax : 2 * api::kCopiedBytesMax;  // pages have more than elements
+  if (head.count <= elements_max && head.bytes <= bytes_max) return {};
+  return {ErrorCode::kTooLarge,
+          fmt::format("a {} of more than {} {} or {} MiB cannot be copied, and can be renamed only within its slot",
+                      api::name_of(type), elements_max, is_hash ? "fields" : "elements", bytes_max / 1_MiB)};
+}
+
+}  // namespace
+
+Status StateMachine::apply_operation(const api::Operation& operation, Version version, api::CommandResult& result) {
+  types::Context context{.store = draft_, .now = now_};
+  FLUX_TRY(const types::Outcome outcome,
+           types::run(operation, context, [](auto, auto&) {}, keyspace_, version, result.value));
+  result.applied = outcome.has_changed;
+  result.had_value = true;
+  // A draft keeps only the last state of a page, and has its own limit.
+  if (evaluator_ == nullptr) written_bytes_ += context.work_bytes;
+  return {};
+}
+
+Status StateMachine::ask_operation(std::string_view query, api::KeyspaceRef keyspace,
+                                   std::span<const std::string_view> keys, WallMillis clock, OnRead on_read,
+                                   std::string& answer, api::Item& item) {
+  const std::string key_list = api::write_strings(keys);
+  FLUX_TRY(const api::Operation operation, types::operation_of(query, key_list));
+  types::Context context{.store = draft_, .now = clock};
+  FLUX_TRY(const types::Outcome outcome, types::run(operation, context, on_read, keyspace, {}, answer));
+  item = {.found = true, .value = answer, .version = outcome.first_version};
+  return {};
+}
+
+Result<types::Supply> StateMachine::supply(std::string_view encoded_key, const types::Wanted& wanted) {
+  if (epoch_.is_restoring()) return api::loading();
+  if (!serves(encoded_key)) return Status(ErrorCode::kWrongShard, "the group does not serve the key");
+  FLUX_TRY(const std::optional<Record> record, draft_.find(encoded_key));
+  types::Context context{.store = draft_, .now = clock()};
+  const bool is_live = record && !record->expired_at(clock());
+  types::Supply found = types::supply_of(context, encoded_key, is_live ? &*record : nullptr, wanted);
+  FLUX_RETURN_IF_ERROR(context.failure);
+  return found;
+}
+
+Status StateMachine::create_collection(std::string_view encoded_key, api::ValueType type, std::string_view contents,
+                                       Version version, std::optional<WallMillis> deadline) {
+  if (type != api::ValueType::kHash && home_of(encoded_key).size() > types::kHomeAndNameBytesMax) {
+    return {ErrorCode::kTooLarge, "the key is too long for a collection"};
+  }
+  types::Context context{.store = draft_, .now = now_};
+  const std::unique_ptr<types::Value> value = types::Value::open(type, context, encoded_key, nullptr);
+  value->import_piece(contents);
+  FLUX_RETURN_IF_ERROR(context.failure);
+  std::optional<Record> record = value->finish();
+  if (!record) return invalid_argument("a collection needs an element");
+  if (record->is_spread) {
+    FLUX_TRY(const CollectionHead head, read_head(*record));
+    written_bytes_ +=
+        type == api::ValueType::kHash ? contents.size() + head.count * kCopiedFieldBytes : context.work_bytes;
+  }
+  written_bytes_ += record->value.size();
+  record->version = version;
+  record->deadline = deadline;
+  FLUX_TRY(const std::optional<Record> old, draft_.find(encoded_key));
+  draft_.store(encoded_key, *record, old, value->edits());
+  return {};
+}
+
+Status StateMachine::copy_collection(std::string_view source_key, const Record& source,
+                                     std::string_view destination_key, Version version) {
+  FLUX_TRY(CollectionHead head, read_head(source));
+  FLUX_RETURN_IF_ERROR(check_copy(source.type, head));
+  if (source.type == api::ValueType::kHash || !source.is_spread) {
+    types::Context context{.store = draft_, .now = now_};
+    FLUX_TRY(const std::string contents,
+             types::contents_of(context, *types::Value::open(source.type, context, source_key, &source), SIZE_MAX / 2));
+    return create_collection(destination_key, source.type, contents, version, source.deadline);
+  }
+  // Pages do not know their key, so they are copied as they are.
+  const std::string from = parts_prefix(source_key, source);
+  std::vector<std::pair<std::string, std::string>> parts;
+  FLUX_RETURN_IF_ERROR(
+      draft_.walk_parts(from, api::after_prefix(from), [&](std::string_view key, std::string_view part) {
+        return parts.emplace_back(key.substr(from.size()), part), true;
+      }));
+  const std::string generation = draft_.new_generation();
+  const std::string to = home_of(destination_key) + generation;
+  if (to.size() + 8 > kPartKeyBytesMax) return {ErrorCode::kTooLarge, "the key is too long for a collection"};
+  for (const auto& [key, part] : parts) draft_.put_page(destination_key, to + key, part);
+  written_bytes_ += head.bytes;
+  head.body = generation;
+  std::string value;
+  types::append_head(value, head);
+  Record record = source;
+  record.version = version;
+  record.value = value;
+  FLUX_TRY(const std::optional<Record> old, draft_.find(destination_key));
+  draft_.store(destination_key, record, old, api::unlisted_edits());
+  return {};
+}
+
+}  // namespace flux::kv

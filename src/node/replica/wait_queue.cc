@@ -1,0 +1,159 @@
+#include "node/replica/wait_queue.h"
+
+#include "api/limits.h"
+
+namespace flux::node {
+namespace {
+
+constexpr Micros kWaitTick = Millis(100);
+
+}  // namespace
+
+WaitQueue::WaitQueue(env::Loop& loop, kv::StateMachine& state_machine, Micros offer_time, std::function<void()> wake)
+    : loop_(loop), state_machine_(state_machine), offer_time_(offer_time), wake_(std::move(wake)) {}
+
+Status WaitQueue::take(WaitingRead& read) {
+  using enum types::Await::Step;
+  const api::ReadRequest request = read.view(read_keys_);
+  const auto& get = std::get<api::GetRequest>(request.what);
+  Result<types::Await> await = read_fields<types::Await>(get.query.arguments, "a wait");
+  if (!await.ok() || await->wanted.size() != get.keys.size() || get.keys.empty())
+    return invalid_argument("a wait is malformed");
+  if (await->step == kWait && waiters_.size() >= api::kWaitersMax)
+    return {ErrorCode::kOverloaded, "too many clients are blocked"};
+  std::vector<std::string> keys;
+  std::vector<types::Supply> supplies;
+  for (size_t i = 0; i < get.keys.size(); ++i) {
+    keys.push_back(api::encoded_key(request.keyspace, get.keys[i]));
+    if (await->step == kLeave) continue;
+    FLUX_TRY(supplies.emplace_back(), state_machine_.supply(keys.back(), await->wanted[i]));
+  }
+  serve_changed();  // earlier clients come first
+  types::Offer offer;
+  for (size_t i = 0; i < keys.size(); ++i) {
+    Line& line = line_of(keys[i], await->wanted[i]);
+    withdraw(line, await->ticket);
+    if (await->step == kLeave) continue;
+    if (await->step == kBegin) offer.last_ids.push_back(supplies[i].last_id);
+    const uint64_t supply =
+        await->step == kBegin && supplies[i].has_other_type ? types::Supply::kForAll : supplies[i].waiters;
+    if (!offer.key && try_offer(keys[i], line, await->ticket, supply)) offer.key = static_cast<uint32_t>(i);
+  }
+  if (await->step == kWait && !offer.key) {
+    const uint64_t number = next_number_++;
+    for (size_t i = 0; i < keys.size(); ++i) line_of(keys[i], await->wanted[i]).waiting.emplace(await->ticket, number);
+    waiters_.emplace(number, Waiter{std::move(read.done), loop_.now() + api::kAwaitMax, *std::move(await), keys});
+  } else {
+    answers_.emplace_back(std::move(read.done), std::move(offer));
+  }
+  for (const std::string& key : keys) serve(key);
+  if (!empty() && !std::exchange(is_ticking_, true)) timer_.start(kWaitTick, [this] { tick(); });
+  send_answers();
+  return {};
+}
+
+WaitQueue::Line& WaitQueue::line_of(const std::string& key, const types::Wanted& wanted) {
+  const auto [lines, is_new] = keys_.try_emplace(key);
+  if (is_new) state_machine_.watched().watch(key);
+  return lines->second[wanted];
+}
+
+void WaitQueue::withdraw(Line& line, types::Ticket ticket) {
+  line.offers.erase(ticket);
+  if (const auto own = line.waiting.find(ticket); own != line.waiting.end()) dismiss(own->second, nullptr);
+}
+
+bool WaitQueue::try_offer(const std::string& key, Line& line, types::Ticket ticket, uint64_t supply) {
+  if (supply <= line.offers.size()) return false;
+  if (supply == types::Supply::kForAll) return true;
+  line.offers[ticket] = loop_.now() + offer_time_;
+  lapses_.push_back({.at = loop_.now() + offer_time_, .key = key});
+  return true;
+}
+
+void WaitQueue::serve_changed() {
+  if (!state_machine_.watched().has_changed()) return;
+  for (const std::string& key : state_machine_.watched().take_changed()) serve(key);
+  send_answers();
+}
+
+void WaitQueue::serve(const std::string& key) {
+  const auto lines = keys_.find(key);
+  if (lines == keys_.end()) return;
+  for (auto& [wanted, line] : lines->second) {
+    if (line.waiting.empty()) continue;
+    const Result<types::Supply> supply = state_machine_.supply(key, wanted);
+    while (!line.waiting.empty()) {
+      const auto [ticket, number] = *line.waiting.begin();
+      if (!supply.ok()) {
+        dismiss(number, nullptr);  // its next request gets the error
+        continue;
+      }
+      if (supply->waiters <= line.offers.size()) break;
+      // One entry of the log may have filled several of the waiter's keys, and it prefers the first.
+      const Waiter& waiter = waiters_.at(number);
+      for (size_t i = 0;; ++i) {
+        Line& own = line_of(waiter.keys[i], waiter.await.wanted[i]);
+        if (own.waiting.empty() || own.waiting.begin()->second != number) continue;
+        const Result<types::Supply> has =
+            &own == &line ? supply : state_machine_.supply(waiter.keys[i], waiter.await.wanted[i]);
+        if (!has.ok() || !try_offer(waiter.keys[i], own, ticket, has->waiters)) continue;
+        dismiss(number, &own);
+        break;
+      }
+    }
+  }
+  std::erase_if(lines->second,
+                [](const auto& each) { return each.second.waiting.empty() && each.second.offers.empty(); });
+  if (!lines->second.empty()) return;
+  keys_.erase(lines);
+  state_machine_.watched().unwatch(key);
+}
+
+void WaitQueue::dismiss(uint64_t number, const Line* offered) {
+  Waiter waiter = std::move(waiters_.extract(number).mapped());
+  types::Offer offer;
+  for (size_t i = 0; i < waiter.keys.size(); ++i) {
+    Line& line = line_of(waiter.keys[i], waiter.await.wanted[i]);
+    line.waiting.erase(waiter.await.ticket);
+    if (&line == offered && !offer.key) offer.key = static_cast<uint32_t>(i);
+    if (line.waiting.empty()) state_machine_.watched().touch(waiter.keys[i]);  // so that the line is erased
+  }
+  answers_.emplace_back(std::move(waiter.done), std::move(offer));
+}
+
+void WaitQueue::dismiss_all() {
+  while (!waiters_.empty()) dismiss(waiters_.begin()->first, nullptr);
+  for (const auto& [key, lines] : std::exchange(keys_, {})) state_machine_.watched().unwatch(key);
+  lapses_.clear();
+  send_answers();
+}
+
+void WaitQueue::send_answers() {
+  for (auto& [done, offer] : std::exchange(answers_, {})) {
+    const std::string bytes = write_fields(offer);
+    const api::Item item{.found = true, .value = bytes};
+    done({.items = {&item, 1}});
+  }
+}
+
+void WaitQueue::tick() {
+  const MonoTime now = loop_.now();
+  while (!waiters_.empty() && waiters_.begin()->second.until <= now) dismiss(waiters_.begin()->first, nullptr);
+  kv::WatchedKeys::Keys due;
+  for (; !lapses_.empty() && lapses_.front().at <= now; lapses_.pop_front()) due.insert(std::move(lapses_.front().key));
+  for (const std::string& key : due) {
+    const auto lines = keys_.find(key);
+    if (lines == keys_.end()) continue;
+    for (auto& [wanted, line] : lines->second) {
+      std::erase_if(line.offers, [&](const auto& offer) { return offer.second <= now; });
+    }
+    state_machine_.watched().touch(key);
+  }
+  is_ticking_ = !empty();
+  is_ticking_ ? timer_.start(kWaitTick, [this] { tick(); }) : lapses_.clear();
+  if (state_machine_.watched().has_changed()) wake_();
+  send_answers();
+}
+
+}  // namespace flux::node

@@ -1,0 +1,88 @@
+// A command that waits for an element, such as BLPOP, at its client's node (docs/design/0031-blocking.md). It waits
+// for an offer of its keys' leaders, and then runs the command as an ordinary request.
+//
+// Owned by one loop. Requests under way keep it alive.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "api/kv_service.h"
+#include "env/scoped_timer.h"
+#include "types/table.h"
+
+namespace flux::server {
+
+class BlockingCall final : public std::enable_shared_from_this<BlockingCall> {
+ public:
+  struct Outcome {
+    Status status = {};
+    std::string answer = {};      // a types::Answer; empty: there was no element in time
+    bool is_client_gone = false;  // it gets no reply, and nothing was taken
+    api::Position position = {};  // of the command
+  };
+  struct Client {
+    api::KeyspaceRef keyspace = {};
+    uint64_t lane = 0;
+    ReplicationMode durability = ReplicationMode::kAsync;
+    std::function<Status()> check_rights = {};  // called before the command runs; may be null
+    std::function<void()> on_wait = {};         // called when the first try has found nothing; may be null
+    std::function<void(const Outcome&)> done = {};
+  };
+
+  // REQUIRES: the words are a valid call of the row that blocks.
+  BlockingCall(env::Loop& loop, const types::Row& row, std::span<const std::string_view> words, types::Ticket ticket);
+  std::span<const std::string_view> words() const { return words_; }
+  bool has_waited() const { return has_waited_; }
+
+  // `kv` must live as long as `client`.
+  void start(api::KvService& kv, Client client);
+  // Ends the wait with an error, or as if its time were over. A command under way ends first, and wins if it succeeds.
+  void unblock(Status with);
+  // The client will send nothing more. It still gets an element that it need not wait for.
+  void hang_up();
+  // Ends the timers, and calls nobody any more.
+  void abandon();
+
+ private:
+  using Step = types::Await::Step;
+  enum class State : uint8_t { kNew, kAsking, kRunning, kEnded };
+
+  void ask(Step step);
+  // Asks for all keys, or only for the one at `first` if they are in several groups.
+  void send(Step step, size_t first);
+  void on_offer(uint64_t round, size_t first, const api::ReadReply& reply);
+  void run(size_t offered);
+  void on_result(Outcome outcome);
+  void on_nothing();
+  void check_destination();
+  void put_back(std::string_view answer);
+  void end(const Outcome& outcome);
+
+  env::Loop& loop_;
+  const std::vector<std::string> texts_;
+  const std::vector<std::string_view> words_;
+  types::Parsed parsed_;
+  const types::Ticket ticket_;
+  api::KvService* kv_ = nullptr;
+  Client client_;
+  State state_ = State::kNew;
+  bool is_split_ = false;
+  bool has_waited_ = false;
+  bool is_late_ = false;
+  bool has_hung_up_ = false;
+  std::optional<Status> unblocked_;
+  // Of the newest question:
+  Step step_ = Step::kBegin;
+  uint64_t round_ = 0;
+  size_t unanswered_ = 0;
+  std::optional<size_t> offered_;
+  env::ScopedTimer timeout_{loop_};
+  env::ScopedTimer pause_{loop_};
+};
+
+}  // namespace flux::server

@@ -1,0 +1,208 @@
+#include "server/resp/dump_format_rdb.h"
+
+#include <algorithm>
+#include <optional>
+
+namespace flux::server::resp {
+namespace {
+
+constexpr uint8_t kPackEnd = 0xFF;
+constexpr uint16_t kPackCountUnknown = 0xFFFF;
+
+int64_t sign_extended(uint64_t number, unsigned bits) {
+  return static_cast<int64_t>(number << (64 - bits)) >> (64 - bits);
+}
+
+// Reads a signed little-endian integer.
+int64_t read_signed(Decoder& in, unsigned bytes) {
+  uint64_t number = 0;
+  for (unsigned i = 0; i < bytes; ++i) number |= uint64_t{in.u8()} << 8 * i;
+  return sign_extended(number, 8 * bytes);
+}
+
+std::string read_integer_text(Decoder& in, unsigned bytes) { return std::to_string(read_signed(in, bytes)); }
+
+// LZF has runs of literal bytes, and references to earlier output, which may overlap their own.
+std::optional<std::string> expand_lzf(std::string_view compressed, uint64_t size) {
+  if (size > api::kAnswerBytesMax) return std::nullopt;
+  std::string out;
+  Decoder in(compressed);
+  while (in.remaining() > 0 && out.size() < size) {
+    const size_t control = in.u8();
+    size_t length = control >> 5;
+    if (length == 0) {
+      out.append(in.raw(control + 1));
+      continue;
+    }
+    if (length == 7) length += in.u8();
+    const size_t distance = ((control & 0x1F) << 8 | in.u8()) + 1;
+    if (distance > out.size()) return std::nullopt;
+    for (size_t i = 0; i < length + 2; ++i) out.push_back(out[out.size() - distance]);
+  }
+  if (!in.done() || out.size() != size) return std::nullopt;
+  return out;
+}
+
+std::string read_listpack_entry(Decoder& in) {
+  const unsigned first = in.u8();
+  if (first < 0x80) return std::to_string(first);
+  if (first < 0xC0) return std::string(in.raw(first & 0x3F));
+  if (first < 0xE0) return std::to_string(sign_extended((first & 0x1F) << 8 | in.u8(), 13));
+  if (first < 0xF0) return std::string(in.raw((first & 0x0F) << 8 | in.u8()));
+  if (first == 0xF0) return std::string(in.raw(in.u32()));
+  if (first > 0xF4) in.fail();
+  return read_integer_text(in, first < 0xF4 ? first - 0xF1 + 2 : 8);
+}
+
+// The bytes that follow a listpack's entry of this size.
+unsigned listpack_trailer_bytes(size_t size) { return size <= 127 ? 1 : size < 16'383 ? 2 : size < 2'097'151 ? 3 : 4; }
+
+std::string read_ziplist_entry(Decoder& in) {
+  const unsigned first = in.u8();
+  if (first < 0x40) return std::string(in.raw(first));
+  if (first < 0x80) return std::string(in.raw((first & 0x3F) << 8 | in.u8()));
+  if (first == 0x80) return std::string(in.raw(__builtin_bswap32(in.u32())));
+  if (first >= 0xF1 && first <= 0xFD) return std::to_string(first - 0xF1);
+  if (first == 0xFE) return read_integer_text(in, 1);
+  if (first == 0xC0) return read_integer_text(in, 2);
+  if (first == 0xF0) return read_integer_text(in, 3);
+  if (first == 0xD0) return read_integer_text(in, 4);
+  if (first != 0xE0) in.fail();
+  return read_integer_text(in, 8);
+}
+
+bool ends_pack(Decoder& in, uint16_t stated_count, size_t count) {
+  return in.u8() == kPackEnd && in.done() && (stated_count == kPackCountUnknown || stated_count == count);
+}
+
+}  // namespace
+
+void write_rdb_length(Encoder& out, uint64_t length) {
+  if (length < 1 << 6) return out.u8(static_cast<uint8_t>(length));
+  if (length < 1 << 14) return out.u16(__builtin_bswap16(static_cast<uint16_t>(length | 0x4000)));
+  out.u8(length <= UINT32_MAX ? 0x80 : 0x81);
+  if (length <= UINT32_MAX) return out.u32(__builtin_bswap32(static_cast<uint32_t>(length)));
+  out.u64(__builtin_bswap64(length));
+}
+
+void write_rdb_string(Encoder& out, std::string_view text) {
+  write_rdb_length(out, text.size());
+  out.raw(text);
+}
+
+uint64_t RdbDecoder::length_after(uint64_t first_byte) {
+  if (first_byte < 0x40) return first_byte;
+  if (first_byte < 0x80) return (first_byte & 0x3F) << 8 | u8();
+  if (first_byte == 0x80) return __builtin_bswap32(u32());
+  if (first_byte != 0x81) fail();
+  return __builtin_bswap64(u64());
+}
+
+std::string RdbDecoder::string() {
+  const uint8_t first = u8();
+  if (first >= 0xC0 && first <= 0xC2) return read_integer_text(*this, 1U << (first - 0xC0));
+  if (first != 0xC3) return std::string(raw(length_after(first)));
+  const uint64_t compressed_size = length();
+  const uint64_t size = length();
+  if (size > expansion_left_) return fail(), std::string();
+  expansion_left_ -= size;
+  std::optional<std::string> text = expand_lzf(raw(compressed_size), size);
+  if (!text) fail();
+  return std::move(text).value_or("");
+}
+
+bool read_listpack(std::string_view listpack, std::string& strings) {
+  Decoder in(listpack);
+  if (in.u32() != listpack.size()) return false;
+  const uint16_t stated_count = in.u16();
+  size_t count = 0;
+  for (; in.remaining() > 1; ++count) {
+    const size_t left = in.remaining();
+    Encoder(strings).bytes(read_listpack_entry(in));
+    if (strings.size() > api::kAnswerBytesMax) return false;
+    in.raw(listpack_trailer_bytes(left - in.remaining()));
+  }
+  return ends_pack(in, stated_count, count);
+}
+
+bool read_ziplist(std::string_view ziplist, std::string& strings) {
+  Decoder in(ziplist);
+  if (in.u32() != ziplist.size() || in.u32() >= ziplist.size()) return false;
+  const uint16_t stated_count = in.u16();
+  size_t count = 0;
+  for (size_t previous_size = 0; in.remaining() > 1; ++count) {
+    const size_t left = in.remaining();
+    const uint32_t first = in.u8();
+    if (first == kPackEnd || (first == 0xFE ? in.u32() : first) != previous_size) return false;
+    Encoder(strings).bytes(read_ziplist_entry(in));
+    if (strings.size() > api::kAnswerBytesMax) return false;
+    previous_size = left - in.remaining();
+  }
+  return ends_pack(in, stated_count, count);
+}
+
+bool read_intset(std::string_view intset, std::string& strings) {
+  Decoder in(intset);
+  const uint32_t width = in.u32();
+  const uint64_t count = in.u32();
+  if (!in.ok() || (width != 2 && width != 4 && width != 8) || count * width != in.remaining()) return false;
+  for (std::optional<int64_t> previous; in.remaining() > 0;) {
+    const int64_t number = read_signed(in, width);
+    Encoder(strings).bytes(std::to_string(number));
+    if ((previous && number <= *previous) || strings.size() > api::kAnswerBytesMax) return false;
+    previous = number;
+  }
+  return true;
+}
+
+void ListpackWriter::add_string(std::string_view text) {
+  const size_t begin = entries_.size();
+  Encoder out(entries_);
+  if (text.size() < 1 << 6) {
+    out.u8(static_cast<uint8_t>(0x80 | text.size()));
+  } else if (text.size() < 1 << 12) {
+    out.u16(__builtin_bswap16(static_cast<uint16_t>(0xE000 | text.size())));
+  } else {
+    out.u8(0xF0);
+    out.u32(static_cast<uint32_t>(text.size()));
+  }
+  out.raw(text);
+  end_entry(begin);
+}
+
+void ListpackWriter::add_integer(int64_t number) {
+  const size_t begin = entries_.size();
+  Encoder out(entries_);
+  if (number >= 0 && number < 0x80) {
+    out.u8(static_cast<uint8_t>(number));
+  } else if (number >= INT16_MIN && number <= INT16_MAX) {
+    out.u8(0xF1);
+    out.u16(static_cast<uint16_t>(number));
+  } else {
+    out.u8(0xF4);
+    out.u64(static_cast<uint64_t>(number));
+  }
+  end_entry(begin);
+}
+
+void ListpackWriter::end_entry(size_t begin) {
+  const size_t size = entries_.size() - begin;
+  const unsigned groups = listpack_trailer_bytes(size);
+  for (unsigned i = 0; i < groups; ++i) {
+    Encoder(entries_).u8(static_cast<uint8_t>((size >> 7 * (groups - 1 - i) & 0x7F) | (i == 0 ? 0U : 0x80U)));
+  }
+  ++count_;
+}
+
+std::string ListpackWriter::finish() const {
+  constexpr size_t kFrameBytes = 7;
+  std::string listpack;
+  Encoder out(listpack);
+  out.u32(static_cast<uint32_t>(entries_.size() + kFrameBytes));
+  out.u16(static_cast<uint16_t>(std::min<size_t>(count_, kPackCountUnknown)));
+  out.raw(entries_);
+  out.u8(kPackEnd);
+  return listpack;
+}
+
+}  // namespace flux::server::resp

@@ -1,0 +1,21 @@
+flux_library(types
+  SOURCES answer.cc args.cc buckets.cc hash.cc keys.cc kinds.cc list.cc page.cc pages.cc record.cc set.cc sorted_set.cc
+    stream.cc stream_groups.cc stream_id.cc table.cc tree.cc value.cc xxh3.cc
+    hash_commands.cc list_commands.cc set_commands.cc sorted_set_algebra.cc sorted_set_commands.cc stream_commands.cc
+    stream_group_commands.cc stream_info_commands.cc
+  DEPS api base
+  USES absl::flat_hash_map absl::flat_hash_set absl::node_hash_map)
+# All processors must compute the same scores.
+target_compile_options(flux_types PRIVATE -ffp-contract=off)
+
+# The commands change more often than the storage.
+set_target_properties(flux_types PROPERTIES UNITY_BUILD_MODE GROUP)
+get_target_property(sources flux_types SOURCES)
+foreach(source IN LISTS sources)
+  string(REGEX MATCH "(commands|algebra)" is_command ${source})
+  if(is_command)
+    set_source_files_properties(${source} PROPERTIES UNITY_GROUP commands)
+  else()
+    set_source_files_properties(${source} PROPERTIES UNITY_GROUP storage)
+  endif()
+endforeach()

@@ -1,0 +1,83 @@
+// A short sequence of byte strings, which is read and changed in its stored form.
+//
+//   page  level (1) | count (2) | [total (6) | loose (2): if level > 0] | the end of each item (2) | the items
+//
+// The highest bit of an end marks an item that is cut. No bytes at all are an empty page of level 0. Damaged bytes give
+// wrong items, but no access outside the page.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "base/codec.h"
+
+namespace flux::types {
+
+struct Item {
+  std::string_view bytes;
+  bool is_cut = false;  // the bytes are only the beginning of something longer
+};
+
+// Numbers of parts and counts of items have 6 bytes.
+inline constexpr size_t kNumberBytes = 6;
+inline uint64_t get_number(const char* source) {
+  return get_fixed_at<uint32_t>(source) | uint64_t{get_fixed_at<uint16_t>(source + 4)} << 32;
+}
+inline void put_number(char* target, uint64_t number) { std::memcpy(target, &number, kNumberBytes); }
+
+class Page {
+ public:
+  // A longer page is split. With the header that the memory engine adds, it fills an allocation of 1 KiB.
+  static constexpr size_t kBytesTarget = 1'016;
+  // The ends have 15 bits.
+  static constexpr size_t kBytesMax = 0x7FFF;
+
+  Page() = default;
+  explicit Page(uint8_t level) : bytes_(header_bytes(level), '\0') { bytes_[0] = static_cast<char>(level); }
+
+  // The stored form. Call is_well_formed() after setting it.
+  std::string& bytes() { return bytes_; }
+  const std::string& bytes() const { return bytes_; }
+  bool is_well_formed() const;
+
+  uint8_t level() const { return bytes_.empty() ? 0 : static_cast<uint8_t>(bytes_[0]); }
+  size_t size() const { return bytes_.empty() ? 0 : get_fixed_at<uint16_t>(bytes_.data() + 1); }
+  // Valid until the page changes. REQUIRES: place < size().
+  Item item(size_t place) const {
+    const size_t end = end_of(place + 1), begin = std::min(end_of(place), end);
+    return {.bytes = {bytes_.data() + begin, end - begin}, .is_cut = (raw_end(place) & kCut) != 0};
+  }
+
+  // REQUIRES: the item does not point into the page, and the page stays within kBytesMax.
+  void insert(size_t place, Item item);
+  void erase(size_t first, size_t count);
+  // Moves the items from `first` on to a new page. REQUIRES: 0 < first < size().
+  Page split(size_t first);
+  void append(const Page& other);
+  // The place that halves the bytes. REQUIRES: size() >= 2.
+  size_t middle() const;
+
+  // Two numbers for a tree (tree.h). REQUIRES: level() > 0.
+  uint64_t total() const { return get_number(bytes_.data() + 3); }
+  size_t loose() const { return get_fixed_at<uint16_t>(bytes_.data() + 3 + kNumberBytes); }
+  void set_total(uint64_t total, size_t loose);
+
+ private:
+  static constexpr uint16_t kCut = 0x8000;
+  static size_t header_bytes(uint8_t level) { return level == 0 ? 3 : 5 + kNumberBytes; }
+  size_t ends_at() const { return header_bytes(level()); }
+  uint16_t raw_end(size_t place) const { return get_fixed_at<uint16_t>(bytes_.data() + ends_at() + 2 * place); }
+  // The offset after the first `items` items.
+  size_t end_of(size_t items) const {
+    const size_t end = items == 0 ? 0 : raw_end(items - 1) & kBytesMax;
+    return std::min(ends_at() + 2 * size() + end, bytes_.size());
+  }
+  void shift_ends(size_t first, size_t by);
+  void set_size(size_t size) { put_fixed_at(bytes_.data() + 1, static_cast<uint16_t>(size)); }
+
+  std::string bytes_;
+};
+
+}  // namespace flux::types

@@ -1,0 +1,179 @@
+#include "types/pages.h"
+
+#include <fmt/core.h>
+
+#include <bit>
+
+namespace flux::types {
+namespace {
+
+constexpr size_t kTrailerBytes = kNumberBytes + 8;
+// A page grows by one item before it is split.
+constexpr size_t kPageCapacity = 1'500;
+
+const char* trailer_of(Item cut) {
+  static constexpr char kNone[kTrailerBytes] = {};
+  return cut.bytes.size() < kTrailerBytes ? kNone : cut.bytes.data() + cut.bytes.size() - kTrailerBytes;
+}
+
+}  // namespace
+
+std::string_view Pages::load(const Record& record, const CollectionHead& head) {
+  Decoder decoder(head.rest);
+  largest_ = decoder.u8();
+  if (record.is_spread) {
+    adopt(head.body);
+    parts_ = decoder.varint();
+    next_ = decoder.varint();
+    bytes_ = decoder.varint();
+  }
+  const std::string_view state = decoder.bytes();
+  root_.bytes().reserve(decoder.remaining() + 64);
+  root_.bytes() = decoder.raw(decoder.remaining());
+  if (!decoder.ok() || !root_.is_well_formed()) root_ = {}, fail_as_damaged();
+  return state;
+}
+
+void Pages::adopt(std::string_view generation) {
+  prefix_ = home_of(key_);
+  home_bytes_ = prefix_.size();
+  prefix_.append(generation);
+}
+
+Pages::Summary Pages::summary_of(const Record& record) {
+  const Result<CollectionHead> head = read_head(record);
+  if (!head.ok() || head->rest.empty()) return {};
+  Decoder decoder(head->rest);
+  Summary summary{.element_bytes_max = uint64_t{1} << (decoder.u8() & 31)};
+  if (record.is_spread) summary.parts = decoder.varint(), summary.parts_ever = decoder.varint();
+  return summary;
+}
+
+void Pages::fail_as_damaged() const { context_.fail({ErrorCode::kCorruption, "a page of a collection is damaged"}); }
+
+std::string_view Pages::part_key(uint64_t number) {
+  const uint64_t index = number & ~kIndexed;
+  const auto bytes = static_cast<unsigned>((std::bit_width(index) + 7) / 8);
+  part_key_ = prefix_;
+  part_key_.push_back(static_cast<char>(bytes | (number != index ? 0x10U : 0U)));
+  for (unsigned i = bytes; i-- > 0;) part_key_.push_back(static_cast<char>(index >> 8 * i));
+  return part_key_;
+}
+
+void Pages::get(uint64_t number, std::string& bytes) {
+  const bool may_exist = parts_ > 0 && context_.ok();
+  if (!may_exist || !context_.take(context_.store.get_part(part_key(number), bytes))) bytes.clear();
+}
+
+Pages::Part& Pages::fetch(uint64_t number) {
+  const auto [place, is_new] = known_.try_emplace(number);
+  Part& part = place->second;
+  if (!is_new) return part;
+  if (parts_ > 0) part.page.bytes().reserve(kPageCapacity);
+  get(number, part.page.bytes());
+  part.stored_bytes = part.page.bytes().size();
+  if (!part.page.is_well_formed()) part.page = {}, fail_as_damaged();
+  return part;
+}
+
+const Page& Pages::peek(uint64_t number, Page& scratch) {
+  if (const auto known = known_.find(number); known != known_.end()) return known->second.page;
+  get(number, scratch.bytes());
+  if (!scratch.is_well_formed()) scratch = {}, fail_as_damaged();
+  return scratch;
+}
+
+Page& Pages::note_changed(uint64_t number, Part& part) {
+  if (!std::exchange(part.is_changed, true)) changed_.emplace_back(number, &part);
+  return part.page;
+}
+
+Page& Pages::change(uint64_t number) { return number == kRoot ? root_ : note_changed(number, fetch(number)); }
+
+uint64_t Pages::add(Page page) {
+  const uint64_t number = next_++;
+  note_changed(number, known_[number]) = std::move(page);
+  return number;
+}
+
+Item Pages::keep(std::string_view element, Cutting cutting, uint32_t place, std::string& buffer) {
+  largest_ = std::max(largest_, static_cast<uint8_t>(std::bit_width(element.size())));
+  added_bytes_ += element.size();
+  if (added_bytes_ > api::kEntryWrittenBytesMax) {
+    context_.fail(
+        {ErrorCode::kTooLarge, fmt::format("a command stores at most {} MiB", api::kEntryWrittenBytesMax / 1_MiB)});
+    return {};
+  }
+  if (element.size() <= cutting.bytes_max) return {.bytes = element};
+  Page rest;
+  rest.bytes() = element.substr(cutting.kept);
+  buffer = element.substr(0, cutting.kept);
+  buffer.resize(cutting.kept + kNumberBytes);
+  put_number(buffer.data() + cutting.kept, add(std::move(rest)));
+  Encoder(buffer).u32(static_cast<uint32_t>(element.size()));
+  Encoder(buffer).u32(place);
+  return {.bytes = buffer, .is_cut = true};
+}
+
+std::string_view Pages::beginning_of(Item item) {
+  return item.is_cut ? item.bytes.substr(0, item.bytes.size() - kTrailerBytes) : item.bytes;
+}
+
+size_t Pages::size_of(Item item) {
+  return item.is_cut ? get_fixed_at<uint32_t>(trailer_of(item) + kNumberBytes) : item.bytes.size();
+}
+
+uint32_t Pages::place_of(Item cut) { return get_fixed_at<uint32_t>(trailer_of(cut) + kNumberBytes + 4); }
+
+std::string_view Pages::join(Item cut, std::string& buffer) {
+  const uint64_t number = get_number(trailer_of(cut));
+  const auto known = known_.find(number);
+  known != known_.end() ? void(buffer = known->second.page.bytes()) : get(number, buffer);
+  buffer.insert(0, beginning_of(cut));
+  if (buffer.size() != size_of(cut)) fail_as_damaged();
+  return buffer;
+}
+
+int Pages::compare_cut(Item cut, std::string_view key) {
+  const std::string_view beginning = beginning_of(cut);
+  if (const int order = beginning.compare(key.substr(0, beginning.size())); order != 0) return order;
+  std::string buffer;
+  return join(cut, buffer).compare(key);
+}
+
+void Pages::release(Item item) {
+  if (!item.is_cut) return;
+  const uint64_t number = get_number(trailer_of(item));
+  const auto [place, is_new] = known_.try_emplace(number);
+  if (is_new) place->second.stored_bytes = size_of(item) - beginning_of(item).size();
+  note_changed(number, place->second) = {};
+}
+
+void Pages::flush() {
+  for (const auto& [number, part] : changed_) {
+    const std::string& bytes = part->page.bytes();
+    const bool was_stored = part->stored_bytes > 0;
+    bytes_ += bytes.size() - part->stored_bytes;
+    if (bytes.empty()) {
+      if (was_stored) --parts_, context_.store.erase_part(key_, part_key(number));
+      continue;
+    }
+    if (prefix_.empty()) adopt(context_.store.new_generation());
+    if (!was_stored) ++parts_;
+    if (!was_stored && (number >= kIndexed || number < kFirstNumber)) ++next_;  // for Summary::parts_ever
+    context_.work_bytes += bytes.size();
+    context_.store.put_page(key_, part_key(number), bytes);
+  }
+  changed_.clear();
+}
+
+void Pages::append_to_head(std::string& head, std::string_view state) const {
+  head.reserve(head.size() + state.size() + root_.bytes().size() + 24);
+  Encoder encoder(head);
+  encoder.u8(std::min(largest_, static_cast<uint8_t>(std::bit_width(bytes_ + root_.bytes().size()))));
+  if (has_parts()) encoder.varint(parts_), encoder.varint(next_), encoder.varint(bytes_);
+  encoder.bytes(state);
+  encoder.raw(root_.bytes());
+}
+
+}  // namespace flux::types

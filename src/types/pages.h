@@ -1,0 +1,110 @@
+// The parts of one collection while a command runs. They are read by their numbers, never by iterating, and changes
+// stay here until flush(). So a command writes each part once, and one that fails writes none.
+//
+//   in the head  largest (1) | [parts, next number, bytes (varints): if spread] | state (string) | the root page
+//   part key     ... | 0x10 if indexed + the bytes of the number (1) | the number, big endian
+//   cut item     the beginning of the element | the number of the part with its rest (6) | its size (4) | place (4)
+#pragma once
+
+#include <absl/container/inlined_vector.h>
+#include <absl/container/node_hash_map.h>
+
+#include <string>
+#include <string_view>
+
+#include "types/page.h"
+#include "types/store.h"
+
+namespace flux::types {
+
+// An element of more than `bytes_max` is cut after `kept` bytes. Its rest has a part of its own.
+struct Cutting {
+  size_t bytes_max = 256;
+  size_t kept = 0;
+};
+
+class Pages {
+ public:
+  // The page in the head.
+  static constexpr uint64_t kRoot = 0;
+  // Lower numbers are for pages with a fixed purpose.
+  static constexpr uint64_t kFirstNumber = 8;
+  // The number of a part that is found by computing an index.
+  static constexpr uint64_t indexed(uint64_t index) { return index | kIndexed; }
+
+  // The context and the key must outlive this object.
+  Pages(Context& context, std::string_view encoded_key) : context_(context), key_(encoded_key) {}
+  // Returns the state that the type has stored. It points into the record.
+  std::string_view load(const Record& record, const CollectionHead& head);
+
+  Context& context() const { return context_; }
+  void fail_as_damaged() const;
+
+  // A part that does not exist is empty, and an empty one is erased. References stay valid.
+  const Page& read(uint64_t number) { return number == kRoot ? root_ : fetch(number).page; }
+  // The same, but a page that has not been read goes to `scratch`, so that a long walk needs no memory.
+  const Page& peek(uint64_t number, Page& scratch);
+  Page& change(uint64_t number);
+  uint64_t add(Page page);
+
+  // Returns the item of an element. It points to the element, or into `buffer`.
+  Item keep(std::string_view element, Cutting cutting, uint32_t place, std::string& buffer);
+  // Returns the element of an item. It points to the item, or into `buffer`.
+  std::string_view element_of(Item item, std::string& buffer) { return item.is_cut ? join(item, buffer) : item.bytes; }
+  // Erases the rest of an item.
+  void release(Item item);
+  // Compares the element of an item with a key, like std::string_view::compare().
+  int compare(Item item, std::string_view key) {
+    return item.is_cut ? compare_cut(item, key) : item.bytes.compare(key);
+  }
+  // What an item tells without its rest.
+  static std::string_view beginning_of(Item item);
+  static size_t size_of(Item item);
+  static uint32_t place_of(Item cut);
+
+  // Writes the changed parts. Afterwards only the members below may be called.
+  void flush();
+  bool has_parts() const { return parts_ > 0; }
+  std::string_view generation() const { return std::string_view(prefix_).substr(home_bytes_); }
+  uint64_t bytes() const { return bytes_; }
+  void append_to_head(std::string& head, std::string_view state) const;
+
+  // What a head says of its collection. All 0 for a hash.
+  struct Summary {
+    uint64_t element_bytes_max = 0;  // no element is larger
+    uint64_t parts = 0;
+    uint64_t parts_ever = 0;  // with those that were erased
+  };
+  static Summary summary_of(const Record& record);
+
+ private:
+  static constexpr uint64_t kIndexed = uint64_t{1} << 63;
+  struct Part {
+    Page page;
+    size_t stored_bytes = 0;
+    bool is_changed = false;
+  };
+  void adopt(std::string_view generation);
+  Part& fetch(uint64_t number);
+  void get(uint64_t number, std::string& bytes);
+  Page& note_changed(uint64_t number, Part& part);
+  std::string_view part_key(uint64_t number);
+  std::string_view join(Item cut, std::string& buffer);
+  int compare_cut(Item cut, std::string_view key);
+
+  Context& context_;
+  std::string_view key_;
+  std::string prefix_;  // of the part keys; empty: there is no generation yet
+  size_t home_bytes_ = 0;
+  uint8_t largest_ = 0;  // elements have fewer than 2^largest_ bytes
+  uint64_t parts_ = 0;
+  uint64_t next_ = kFirstNumber;
+  uint64_t bytes_ = 0;
+  size_t added_bytes_ = 0;
+  Page root_;
+  absl::node_hash_map<uint64_t, Part> known_;
+  absl::InlinedVector<std::pair<uint64_t, Part*>, 8> changed_;  // the order of known_ differs between replicas
+  std::string part_key_;
+};
+
+}  // namespace flux::types

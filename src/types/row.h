@@ -1,0 +1,123 @@
+// One command, declared once: docs/internals/adding-a-command.md.
+//
+// A command is a struct with
+//
+//   static void fields(auto& self, auto& io)     its arguments in the log; they never change again
+//   static T parse(Args& args)                   at the door
+//   void run(Keys& keys, Answer& answer) const   on every replica, with the same result
+//   uint64_t elements() const                    only with Work::kSome: how many it takes at most
+//
+// run() gets any fields that can be decoded, also those that parse() would never return.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/cluster_version.h"
+#include "types/answer.h"
+#include "types/args.h"
+#include "types/keys.h"
+
+namespace flux::types {
+
+// The places of the keys among the words, the name being word 0, as COMMAND shows them.
+struct KeyPositions {
+  int first = 1;
+  int last = 1;              // negative: counted from the end
+  bool are_movable = false;  // only the parser finds all keys
+};
+inline constexpr KeyPositions kOneKey{1, 1};
+inline constexpr KeyPositions kTwoKeys{1, 2};
+inline constexpr KeyPositions kAllKeys{1, -1};
+inline constexpr KeyPositions kKeysThenTimeout{1, -2};
+inline constexpr KeyPositions kKeyOfSubcommand{2, 2};
+inline constexpr KeyPositions kCountedKeys{0, 0, true};
+inline constexpr KeyPositions kKeyThenCounted{1, 1, true};
+
+enum class Memory : uint8_t {
+  kReads,
+  kFrees,  // it writes, and also runs above the memory limit: it is needed to drain a queue
+  kGrows,
+};
+enum class Work : uint8_t {
+  kSmall,  // its work and its answer are about as large as its arguments
+  kSome,   // it takes or returns elements(), which may be large
+  kAll,    // it may visit all elements of its keys
+};
+using enum Memory;
+using enum Work;
+
+struct Row {
+  ClusterVersion version;  // the first that has the command
+  uint16_t number;         // in the log: never change or reuse one
+  std::string_view name;   // lower case; a subcommand is "xgroup|create"
+  int arity;               // the number of words; negative: at least so many
+  KeyPositions keys;
+  Memory memory;
+  Work work;
+  std::string_view summary;
+  std::string_view group = {};  // set by the table
+
+  // Appends the fields.
+  void (*parse)(Args& args, std::string& arguments) = nullptr;
+  void (*run)(std::string_view arguments, Keys& keys, Answer& answer) = nullptr;
+  uint64_t (*elements)(std::string_view arguments) = nullptr;
+
+  // For api::Operation.
+  uint8_t traits() const;
+};
+using Rows = std::vector<Row>;
+
+template <typename T>
+bool decode_arguments(std::string_view arguments, T& command) {
+  Decoder decoder(arguments);
+  FieldReader reader(decoder);
+  reader(command);
+  return decoder.done();
+}
+
+// `parse`: for a command that has the effect of T with other words.
+template <typename T, auto parse = &T::parse>
+Row row(ClusterVersion version, uint16_t number, std::string_view name, int arity, KeyPositions keys, Memory memory,
+        Work work, std::string_view summary) {
+  Row made{version, number, name, arity, keys, memory, work, summary};
+  made.parse = [](Args& args, std::string& arguments) { append_fields<T>(arguments, parse(args)); };
+  made.run = [](std::string_view arguments, Keys& of, Answer& answer) {
+    T command;
+    decode_arguments(arguments, command) ? command.run(of, answer)
+                                         : of.fail("the arguments of an operation are malformed");
+  };
+  if constexpr (requires(const T& command) { command.elements(); }) {
+    made.elements = [](std::string_view arguments) -> uint64_t {
+      T command;
+      return decode_arguments(arguments, command) ? command.elements() : 0;
+    };
+  }
+  return made;
+}
+
+// The base of a command that has no fields.
+struct NoFields {
+  static void fields(auto&, auto&) {}
+};
+
+// The parser of a command that has only keys.
+template <typename T>
+T parse_keys(Args& args) {
+  args.keys(args.left());
+  return {};
+}
+
+// The rows of each file of commands.
+Rows hash_rows();
+Rows list_rows();
+Rows set_rows();
+Rows sorted_set_rows();
+Rows sorted_set_algebra_rows();
+Rows stream_rows();
+Rows stream_group_rows();
+Rows stream_info_rows();
+
+}  // namespace flux::types

@@ -1,0 +1,172 @@
+// The commands that combine sorted sets. A set counts as a sorted set whose scores are 1.
+#include <absl/container/flat_hash_map.h>
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <cmath>
+
+#include "types/row.h"
+#include "types/set.h"
+#include "types/sorted_set.h"
+
+namespace flux::types {
+namespace {
+
+enum class Algebra : uint8_t { kUnion, kIntersection, kDifference };
+enum class Output : uint8_t { kAnswer, kStore, kCount };
+enum class Aggregate : uint8_t { kSum = 1, kMin = 2, kMax = 3 };
+constexpr Aggregate last_of(Aggregate) { return Aggregate::kMax; }
+
+double or_zero(double score) { return std::isnan(score) ? 0 : score; }
+
+double aggregate(Aggregate how, double total, double score) {
+  if (how == Aggregate::kSum) return or_zero(total + score);
+  return (how == Aggregate::kMin ? score < total : score > total) ? score : total;
+}
+
+struct Source {
+  const Set* plain = nullptr;
+  const SortedSet* sorted = nullptr;
+  double weight = 1;
+  size_t place = 0;
+
+  uint64_t size() const { return plain != nullptr ? plain->size() : sorted->size(); }
+  std::optional<double> score_of(std::string_view member) const {
+    if (plain == nullptr) return sorted->score_of(member);
+    return plain->contains(member) ? std::optional(1.0) : std::nullopt;
+  }
+  void visit(SortedSet::Visitor take) const {
+    if (plain == nullptr) return sorted->visit({0, size()}, Direction::kForward, take);
+    plain->visit_all([&](std::string_view member) { take({member, 1}); });
+  }
+};
+
+struct Combining {
+  Several<double> weights;
+  Aggregate how = Aggregate::kSum;
+  bool with_scores = false;
+  uint64_t limit = 0;
+  static void fields(auto& self, auto& io) { io(self.weights, self.how, self.with_scores, self.limit); }
+
+  static Combining parse(Args& args, Algebra algebra, Output output) {
+    if (output == Output::kStore) args.key();
+    const int64_t given = args.integer();
+    if (given < 1) args.fail(fmt::format("at least 1 input key is needed for '{}' command", args.name()));
+    const auto count = static_cast<size_t>(given);
+    args.keys(count);
+    const bool has_scores = algebra != Algebra::kDifference && output != Output::kCount;
+    Combining combining;
+    while (!args.done()) {
+      if (has_scores && args.option("weights", count)) {
+        combining.weights.resize(count);
+        for (double& weight : combining.weights) weight = args.score("weight value is not a float");
+      } else if (has_scores && args.option("aggregate", 1)) {
+        combining.how = args.option("sum")          ? Aggregate::kSum
+                        : args.either("min", "max") ? Aggregate::kMin
+                                                    : Aggregate::kMax;
+      } else if (output == Output::kAnswer && args.option("withscores")) {
+        combining.with_scores = true;
+      } else if (output == Output::kCount && args.option("limit", 1)) {
+        combining.limit = args.at_least(0, "LIMIT can't be negative");
+      } else {
+        args.fail();
+      }
+    }
+    return combining;
+  }
+
+  // Sums are rounded, so their order matters. It is that of Redis: the smallest source first.
+  std::vector<Source> open_sources(Keys& keys, size_t first, Algebra algebra) const {
+    std::vector<Source> sources;
+    for (size_t i = first; i < keys.size(); ++i) {
+      Source& source =
+          sources.emplace_back(Source{.weight = i - first < weights.size() ? weights[i - first] : 1, .place = i});
+      keys.type(i) == Set::kType ? void(source.plain = &keys.open<Set>(i))
+                                 : void(source.sorted = &keys.open<SortedSet>(i));
+    }
+    const auto order = [](const Source& each) { return std::pair(each.size(), each.place); };
+    if (algebra != Algebra::kDifference) std::ranges::sort(sources, {}, order);
+    return sources;
+  }
+
+  // Returns the scores and the members of the result, in order.
+  std::vector<std::pair<double, std::string>> combine(Keys& keys, size_t first, Algebra algebra) const {
+    const std::vector<Source> sources = open_sources(keys, first, algebra);
+    std::vector<std::pair<double, std::string>> result;
+    if (sources.empty() || !keys.allows(sources.front().size())) return result;
+    if (algebra == Algebra::kUnion) {
+      absl::flat_hash_map<std::string, double> totals;
+      for (const Source& source : sources) {
+        if (!keys.allows(source.size())) break;
+        source.visit([&](Scored each) {
+          const double score = or_zero(each.score * source.weight);
+          const auto [total, is_new] = totals.try_emplace(std::string(each.member), score);
+          is_new ? void(keys.allows(totals.size())) : void(total->second = aggregate(how, total->second, score));
+        });
+      }
+      for (const auto& [member, total] : totals) result.emplace_back(total, member);
+    } else {
+      sources.front().visit([&](Scored each) {
+        double total = or_zero(each.score * sources.front().weight);
+        for (const Source& other : std::span(sources).subspan(1)) {
+          const std::optional<double> score = other.score_of(each.member);
+          if (score.has_value() == (algebra == Algebra::kDifference)) return;
+          if (score) total = aggregate(how, total, *score * other.weight);
+        }
+        result.emplace_back(total, each.member);
+      });
+    }
+    std::ranges::sort(result);
+    return result;
+  }
+};
+
+template <Algebra algebra, Output output>
+struct SortedCombine {
+  Combining combining;
+  static void fields(auto& self, auto& io) { io(self.combining); }
+  static SortedCombine parse(Args& args) { return {Combining::parse(args, algebra, output)}; }
+  void run(Keys& keys, Answer& answer) const {
+    const auto members = combining.combine(keys, output == Output::kStore ? 1 : 0, algebra);
+    if (output == Output::kCount)
+      return answer.integer(std::min(members.size(), combining.limit == 0 ? SIZE_MAX : combining.limit));
+    if (output == Output::kStore) {
+      constexpr std::string_view kEvents[] = {"zunionstore", "zinterstore", "zdiffstore"};
+      SortedSet& result = keys.create<SortedSet>(0);
+      for (const auto& [score, member] : members) result.set({member, score}, {});
+      keys.save(result, kEvents[static_cast<size_t>(algebra)]);
+      return answer.integer(members.size());
+    }
+    answer.begin(combining.with_scores ? AnswerKind::kPairs : AnswerKind::kArray, members.size());
+    for (const auto& [score, member] : members) {
+      answer.string(member);
+      if (combining.with_scores) answer.real(score);
+    }
+  }
+};
+
+template <Algebra algebra, Output output>
+Row row_of_algebra(uint16_t number, std::string_view name, std::string_view summary) {
+  constexpr bool kStores = output == Output::kStore;
+  return row<SortedCombine<algebra, output>>(kVersion2, number, name, kStores ? -4 : -3,
+                                             kStores ? kKeyThenCounted : kCountedKeys, kStores ? kGrows : kReads, kAll,
+                                             summary);
+}
+
+}  // namespace
+
+Rows sorted_set_algebra_rows() {
+  using enum Algebra;
+  using enum Output;
+  return {
+      row_of_algebra<kUnion, kAnswer>(98, "zunion", "Returns the union of sorted sets."),
+      row_of_algebra<kIntersection, kAnswer>(99, "zinter", "Returns the intersection of sorted sets."),
+      row_of_algebra<kDifference, kAnswer>(100, "zdiff", "Returns the members of a sorted set that others lack."),
+      row_of_algebra<kUnion, kStore>(101, "zunionstore", "Stores the union of sorted sets."),
+      row_of_algebra<kIntersection, kStore>(102, "zinterstore", "Stores the intersection of sorted sets."),
+      row_of_algebra<kDifference, kStore>(103, "zdiffstore", "Stores the members of a sorted set that others lack."),
+      row_of_algebra<kIntersection, kCount>(104, "zintercard", "Counts the intersection of sorted sets."),
+  };
+}
+
+}  // namespace flux::types

@@ -1,0 +1,253 @@
+// The commands that change the consumer groups of streams.
+#include <absl/strings/ascii.h>
+
+#include "api/feed.h"
+#include "types/stream_words.h"
+
+namespace flux::types {
+namespace {
+
+// Fails unless the stream exists.
+Stream& open_for_xgroup(Keys& keys) {
+  Stream& stream = keys.open<Stream>(0);
+  if (!stream.exists()) {
+    keys.fail(
+        "The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option "
+        "to create an empty stream automatically.");
+  }
+  return stream;
+}
+
+template <bool creates>
+struct GroupPut {
+  std::string_view name;
+  std::optional<StreamId> id;  // nothing: the last one
+  std::optional<uint64_t> entries_read;
+  bool makes_stream = false;
+  static void fields(auto& self, auto& io) { io(self.name, self.id, self.entries_read, self.makes_stream); }
+  static GroupPut parse(Args& args) {
+    args.key();
+    GroupPut put{.name = args.word()};
+    const std::string_view word = args.word();
+    bool is_valid = args.left() <= (creates ? 3 : 2);
+    while (!args.done() && is_valid) {
+      if (creates && args.option("mkstream")) {
+        put.makes_stream = true;
+      } else if (is_valid = args.option("entriesread", 1); is_valid) {
+        const int64_t count = args.integer();
+        if (count < -1) args.fail("value for ENTRIESREAD must be positive or -1");
+        if (count >= 0) put.entries_read = static_cast<uint64_t>(count);
+      }
+    }
+    if (!is_valid) {
+      args.fail(fmt::format("unknown subcommand or wrong number of arguments for '{}'. Try XGROUP HELP.",
+                            creates ? "CREATE" : "SETID"));
+    }
+    if (word != "$") put.id = creates ? parse_id(args, word) : parse_id_or_end(args, word);
+    return put;
+  }
+  void run(Keys& keys, Answer& answer) const {
+    Stream& stream = creates && makes_stream ? keys.open<Stream>(0) : open_for_xgroup(keys);
+    if (creates && stream.groups().find(name)) return keys.fail_with("BUSYGROUP Consumer Group name already exists");
+    if (!creates && !need_group_of_key(keys, name)) return;
+    stream.groups().put(StreamGroup{name, id.value_or(stream.counters().last_id), entries_read});
+    keys.save(stream, creates ? "xgroup-create" : "xgroup-setid");
+    answer.ok();
+  }
+};
+
+struct GroupDestroy {
+  std::string_view name;
+  static void fields(auto& self, auto& io) { io(self.name); }
+  static GroupDestroy parse(Args& args) { return args.key(), GroupDestroy{args.word()}; }
+  void run(Keys& keys, Answer& answer) const {
+    Stream& stream = open_for_xgroup(keys);
+    if (!stream.groups().find(name)) return answer.integer(0);
+    stream.groups().erase(name);
+    keys.save(stream, "xgroup-destroy");
+    answer.integer(1);
+  }
+};
+
+template <bool creates>
+struct ConsumerChange {
+  std::string_view group, name;
+  static void fields(auto& self, auto& io) { io(self.group, self.name); }
+  static ConsumerChange parse(Args& args) { return args.key(), ConsumerChange{args.word(), args.word()}; }
+  void run(Keys& keys, Answer& answer) const {
+    Stream& stream = open_for_xgroup(keys);
+    if (!need_group_of_key(keys, group) || stream.groups().has_consumer(group, name) == creates)
+      return answer.integer(0);
+    if (creates) return see_consumer(keys, stream, group, name), answer.integer(1);
+    const uint64_t pending = stream.groups().pending_of({group, name}).count;
+    if (!keys.allows(pending)) return;
+    stream.groups().erase_consumer(group, name);
+    keys.save(stream, "xgroup-delconsumer");
+    answer.integer(pending);
+  }
+};
+
+struct Acknowledge {
+  std::string_view group;
+  Several<StreamId> ids;
+  static void fields(auto& self, auto& io) { io(self.group, self.ids); }
+  static Acknowledge parse(Args& args) { return args.key(), Acknowledge{args.word(), parse_ids(args)}; }
+  void run(Keys& keys, Answer& answer) const {
+    Stream& stream = keys.open<Stream>(0);
+    const auto count =
+        std::ranges::count_if(ids, [&](StreamId id) { return stream.groups().erase_pending(group, id); });
+    if (count > 0) keys.save(stream, "xack", api::kSilentEvent);
+    answer.integer(count);
+  }
+};
+
+// The words with which XCLAIM and XAUTOCLAIM begin, and what both do with an entry.
+struct Claimant {
+  std::string_view group, consumer;
+  uint64_t idle_min = 0;
+  bool just_ids = false;
+  static void fields(auto& self, auto& io) { io(self.group, self.consumer, self.idle_min, self.just_ids); }
+  static Claimant parse(Args& args) {
+    args.key();
+    return {
+        args.word(), args.word(),
+        parse_amount(args, "Invalid min-idle-time argument for " + absl::AsciiStrToUpper(std::string(args.name())))};
+  }
+  // `pending` has the time and the number of deliveries that the entry is to have.
+  void take(Stream& stream, StreamPending pending, Span entry, Answer& answer) const {
+    pending.consumer = consumer;
+    stream.groups().put(pending);
+    just_ids ? answer.string(pending.id.text()) : answer_entries(answer, stream, entry);
+  }
+};
+
+struct Claim {
+  Claimant by;
+  Several<StreamId> ids;
+  bool forces = false;
+  std::optional<int64_t> idle, time, deliveries;
+  StreamId last_id;
+  static void fields(auto& self, auto& io) {
+    io(self.by, self.ids, self.forces, self.idle, self.time, self.deliveries, self.last_id);
+  }
+  static Claim parse(Args& args) {
+    Claim claim{.by = Claimant::parse(args)};
+    while (StreamId::parse(args.peek())) claim.ids.push_back(parse_id(args, args.word()));
+    while (!args.done()) {
+      if (args.option("force")) {
+        claim.forces = true;
+      } else if (args.option("justid")) {
+        claim.by.just_ids = true;
+      } else if (args.option("idle", 1)) {
+        claim.time.reset(), claim.idle = args.integer("Invalid IDLE option argument for XCLAIM");
+      } else if (args.option("time", 1)) {
+        claim.idle.reset(), claim.time = args.integer("Invalid TIME option argument for XCLAIM");
+      } else if (args.option("retrycount", 1)) {
+        claim.deliveries = args.integer("Invalid RETRYCOUNT option argument for XCLAIM");
+      } else if (args.option("lastid", 1)) {
+        claim.last_id = parse_id(args, args.word());
+      } else {
+        args.fail(fmt::format("Unrecognized XCLAIM option '{}'", quoted(args.peek())));
+      }
+    }
+    return claim;
+  }
+  // A time before 1970 or in the future is now.
+  WallMillis delivery_time(WallMillis now) const {
+    const uint64_t wanted = time ? static_cast<uint64_t>(*time) : now.value() - static_cast<uint64_t>(idle.value_or(0));
+    return std::min(WallMillis(wanted), now);
+  }
+  uint64_t elements() const { return ids.size(); }
+  void run(Keys& keys, Answer& answer) const {
+    std::optional<StreamGroup> group = need_group(keys, 0, by.group);
+    if (!group) return;
+    Stream& stream = keys.open<Stream>(0);
+    bool has_changed = last_id > group->last_delivered;
+    if (has_changed) group->last_delivered = last_id, stream.groups().put(*group);
+    const size_t opened = answer.open(AnswerKind::kArray);
+    uint64_t claimed = 0;
+    for (const StreamId id : ids) {
+      const Span entry = stream.span_of(id, id);
+      if (entry.count == 0) {
+        has_changed = stream.groups().erase_pending(by.group, id) || has_changed;
+        continue;
+      }
+      const std::optional<StreamPending> old = stream.groups().find_pending(by.group, id);
+      if (old ? idle_time(old->delivered, keys.now()) < by.idle_min : !forces) continue;
+      const uint64_t count =
+          deliveries >= 0 ? static_cast<uint64_t>(*deliveries) : (old ? old->deliveries : 1) + (by.just_ids ? 0 : 1);
+      if (claimed++ == 0) see_consumer(keys, stream, by.group, by.consumer);
+      by.take(stream, {by.group, id, {}, delivery_time(keys.now()), count}, entry, answer);
+    }
+    answer.close(opened, claimed);
+    if (has_changed || claimed > 0) keys.save(stream, "xclaim", api::kSilentEvent);
+  }
+};
+
+struct AutoClaim {
+  static constexpr uint64_t kLooksPerClaim = 10;
+  Claimant by;
+  StreamId first;
+  uint64_t count = 100;
+  static void fields(auto& self, auto& io) { io(self.by, self.first, self.count); }
+  static AutoClaim parse(Args& args) {
+    AutoClaim claim{.by = Claimant::parse(args), .first = parse_range_end(args, args.word(), false)};
+    while (!args.done()) {
+      if (args.option("count", 1)) {
+        claim.count = args.at_least(1, "COUNT must be > 0");
+        if (claim.count > INT64_MAX / sizeof(StreamId)) args.fail("COUNT must be > 0");
+      } else if (claim.by.just_ids = args.option("justid"); !claim.by.just_ids) {
+        args.fail();
+      }
+    }
+    return claim;
+  }
+  // The cursor lets a client go on.
+  uint64_t elements() const { return std::min<uint64_t>(count, api::kFieldsPerCommandMax); }
+  void run(Keys& keys, Answer& answer) const {
+    if (!need_group(keys, 0, by.group)) return;
+    Stream& stream = keys.open<Stream>(0);
+    std::vector<std::pair<StreamPending, Span>> claimed;
+    std::vector<StreamId> deleted;
+    StreamId next;
+    uint64_t looks = 0;
+    stream.groups().visit_pending(stream.groups().pending_of({by.group}, first), false, [&](const StreamPending& each) {
+      if (looks++ == kLooksPerClaim * elements() || claimed.size() + deleted.size() == elements())
+        return next = each.id, false;
+      const Span entry = stream.span_of(each.id, each.id);
+      if (entry.count == 0) return deleted.push_back(each.id), true;
+      if (idle_time(each.delivered, keys.now()) < by.idle_min) return true;
+      claimed.emplace_back(StreamPending{by.group, each.id, {}, keys.now(), each.deliveries + (by.just_ids ? 0 : 1)},
+                           entry);
+      return true;
+    });
+    if (!claimed.empty()) see_consumer(keys, stream, by.group, by.consumer);
+    answer.array(3);
+    answer.string(next.text());
+    answer.array(claimed.size());
+    for (const auto& [pending, entry] : claimed) by.take(stream, pending, entry, answer);
+    answer.array(deleted.size());
+    for (const StreamId id : deleted) stream.groups().erase_pending(by.group, id), answer.string(id.text());
+    if (!claimed.empty() || !deleted.empty()) keys.save(stream, "xautoclaim", api::kSilentEvent);
+  }
+};
+
+}  // namespace
+
+Rows stream_group_rows() {
+  constexpr ClusterVersion v2 = kVersion2;
+  constexpr KeyPositions kKey = kKeyOfSubcommand;
+  return {
+      row<GroupPut<true>>(v2, 120, "xgroup|create", -5, kKey, kGrows, kSmall, "Creates a consumer group."),
+      row<GroupPut<false>>(v2, 121, "xgroup|setid", -5, kKey, kFrees, kSmall, "Sets the last id that a group has got."),
+      row<GroupDestroy>(v2, 122, "xgroup|destroy", 4, kKey, kFrees, kAll, "Deletes a consumer group."),
+      row<ConsumerChange<true>>(v2, 123, "xgroup|createconsumer", 5, kKey, kGrows, kSmall, "Creates a consumer."),
+      row<ConsumerChange<false>>(v2, 124, "xgroup|delconsumer", 5, kKey, kFrees, kAll,
+                                 "Deletes a consumer, and forgets its pending entries."),
+      row<Acknowledge>(v2, 125, "xack", -4, kOneKey, kFrees, kSmall, "Acknowledges pending entries."),
+      row<Claim>(v2, 126, "xclaim", -6, kOneKey, kFrees, kSome, "Gives pending entries to another consumer."),
+      row<AutoClaim>(v2, 127, "xautoclaim", -6, kOneKey, kFrees, kSome, "Finds idle pending entries and claims them."),
+  };
+}
+
+}  // namespace flux::types

@@ -1,0 +1,86 @@
+// The arguments and answers that the commands on streams share.
+#pragma once
+
+#include <fmt/core.h>
+
+#include "types/row.h"
+#include "types/stream.h"
+
+namespace flux::types {
+
+// Takes neither "-" nor "+".
+inline StreamId parse_id(Args& args, std::string_view word, uint64_t missing = 0) {
+  const std::optional<StreamId> id = StreamId::parse(word, missing);
+  if (!id) args.fail("Invalid stream ID specified as stream command argument");
+  return id.value_or(StreamId());
+}
+
+inline StreamId parse_id_or_end(Args& args, std::string_view word, uint64_t missing = 0) {
+  return word == "-" ? StreamId() : word == "+" ? StreamId::max() : parse_id(args, word, missing);
+}
+
+// Returns the first or the last id of a range. An id after "(" is left out.
+inline StreamId parse_range_end(Args& args, std::string_view word, bool is_last) {
+  const uint64_t missing = is_last ? UINT64_MAX : 0;
+  if (word.size() < 2 || word.front() != '(') return parse_id_or_end(args, word, missing);
+  const StreamId outside = parse_id(args, word.substr(1), missing);
+  const std::optional<StreamId> inside = is_last ? outside.previous() : outside.next();
+  if (!inside) args.fail(is_last ? "invalid end ID for the interval" : "invalid start ID for the interval");
+  return inside.value_or(StreamId());
+}
+
+inline Several<StreamId> parse_ids(Args& args) {
+  Several<StreamId> ids;
+  while (!args.done()) ids.push_back(parse_id(args, args.word()));
+  return ids;
+}
+
+// A negative count is 0.
+inline uint64_t parse_amount(Args& args, std::string_view error = Args::kNotInteger) {
+  return static_cast<uint64_t>(std::max<int64_t>(args.integer(error), 0));
+}
+
+inline void answer_entry(Answer& answer, StreamId id, std::span<const std::string_view> pairs) {
+  answer.array(2);
+  answer.string(id.text());
+  answer.array(pairs.size());
+  for (const std::string_view each : pairs) answer.string(each);
+}
+
+// Answers with the entries one after another, in no array.
+inline void answer_entries(Answer& answer, const Stream& stream, Span span, Direction direction = Direction::kForward) {
+  stream.visit(span, direction, [&](StreamId id, auto pairs) { return answer_entry(answer, id, pairs), true; });
+}
+
+inline uint64_t idle_time(WallMillis since, WallMillis now) { return now.value() - std::min(since, now).value(); }
+
+// A name as an error quotes it.
+inline std::string_view quoted(std::string_view name) {
+  return name.substr(0, std::min<size_t>(name.find('\0'), 1_KiB));
+}
+
+// Fails if the stream at a place lacks the group. `more` ends the error.
+inline std::optional<StreamGroup> need_group(Keys& keys, size_t place, std::string_view name,
+                                             std::string_view more = {}) {
+  const std::optional<StreamGroup> group = keys.open<Stream>(place).groups().find(name);
+  if (!group)
+    keys.fail_with(
+        fmt::format("NOGROUP No such key '{}' or consumer group '{}'{}", quoted(keys.name(place)), quoted(name), more));
+  return group;
+}
+
+// The same for the subcommands, which tell a missing key apart.
+inline std::optional<StreamGroup> need_group_of_key(Keys& keys, std::string_view name) {
+  const std::optional<StreamGroup> group = keys.open<Stream>(0).groups().find(name);
+  if (!group)
+    keys.fail_with(
+        fmt::format("NOGROUP No such consumer group '{}' for key name '{}'", quoted(name), quoted(keys.name(0))));
+  return group;
+}
+
+// Notes that a consumer was seen now, and saves the stream if the consumer is new.
+inline void see_consumer(Keys& keys, Stream& stream, std::string_view group, std::string_view name) {
+  if (stream.groups().put(StreamConsumer{group, name, keys.now()})) keys.save(stream, "xgroup-createconsumer");
+}
+
+}  // namespace flux::types

@@ -1,0 +1,119 @@
+#include "types/table.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+
+namespace flux::types {
+namespace {
+
+struct Table {
+  Table() {
+    add("hash", hash_rows());
+    add("list", list_rows());
+    add("set", set_rows());
+    add("sorted-set", sorted_set_rows());
+    add("sorted-set", sorted_set_algebra_rows());
+    add("stream", stream_rows());
+    add("stream", stream_group_rows());
+    add("stream", stream_info_rows());
+    std::ranges::sort(rows, {}, &Row::name);
+    by_number.resize(std::ranges::max(rows, {}, &Row::number).number + 1U);
+    for (const Row& each : rows) {
+      FLUX_CHECK(by_number[each.number] == nullptr, "two commands have the number {}", each.number);
+      FLUX_CHECK(each.work != kSome || each.elements != nullptr, "{} does not count its elements", each.name);
+      by_number[each.number] = &each;
+    }
+  }
+  void add(std::string_view group, const Rows& more) {
+    for (const Row& each : more) rows.emplace_back(each).group = group;
+  }
+
+  Rows rows;
+  std::vector<const Row*> by_number;
+};
+
+const Table& the_table() {
+  static const Table kTable;
+  return kTable;
+}
+
+struct Query {
+  uint16_t number = 0;
+  std::string_view arguments;
+  static void fields(auto& self, auto& io) { io(self.number, self.arguments); }
+};
+
+}  // namespace
+
+uint8_t Row::traits() const {
+  return static_cast<uint8_t>(
+      (memory != kReads ? api::Operation::kWrites : 0) | (memory == kGrows ? api::Operation::kGrows : 0) |
+      (work != kSmall ? api::Operation::kReturnsMuch : 0) | (work == kAll ? api::Operation::kWorksMuch : 0));
+}
+
+std::span<const Row> table() { return the_table().rows; }
+
+const Row* find_row(uint16_t number) {
+  const std::vector<const Row*>& rows = the_table().by_number;
+  return number < rows.size() ? rows[number] : nullptr;
+}
+
+const Row* find_row(std::string_view name) {
+  const auto found = std::ranges::lower_bound(table(), name, {}, &Row::name);
+  return found != table().end() && found->name == name ? &*found : nullptr;
+}
+
+Parsed parse(const Row& row, std::span<const std::string_view> words, WallMillis now, uint64_t seed) {
+  const bool is_subcommand = row.keys.first == kKeyOfSubcommand.first;
+  Args args(row.name, words.subspan(is_subcommand ? 2 : 1), now, seed);
+  Parsed parsed{.number = row.number, .traits = row.traits()};
+  row.parse(args, parsed.arguments);
+  if (!args.done()) args.fail();
+  parsed.keys = args.found_keys();
+  if (!args.ok()) return parsed.error = args.error(), parsed;
+  parsed.key_list = api::write_strings(parsed.keys);
+  parsed.blocking = std::move(args.blocking);
+  return parsed;
+}
+
+Result<const Row*> check(const api::Operation& operation) {
+  const Row* const row = find_row(operation.number);
+  if (row == nullptr) return invalid_argument(fmt::format("this node lacks command {}; upgrade it", operation.number));
+  if (operation.traits == row->traits()) return row;
+  return invalid_argument(fmt::format("the traits of an operation are not those of {}", row->name));
+}
+
+std::string query_of(const api::Operation& operation) {
+  return write_fields(Query{.number = operation.number, .arguments = operation.arguments});
+}
+
+Result<api::Operation> operation_of(std::string_view query, std::string_view key_list) {
+  const Result<Query> asked = read_fields<Query>(query, "the arguments of a read");
+  if (!asked.ok()) return invalid_argument(asked.status().message());
+  const Row* const row = find_row(asked->number);
+  if (row == nullptr || row->memory != kReads) return invalid_argument("a read names no command that only reads");
+  return api::Operation{asked->number, row->traits(), key_list, asked->arguments};
+}
+
+Result<Outcome> run(const api::Operation& operation, Context& context, OnRead on_read, api::KeyspaceRef keyspace,
+                    Version version, std::string& answer) {
+  const Row* const row = find_row(operation.number);
+  if (row == nullptr) {
+    return Status(ErrorCode::kUnsupported,
+                  fmt::format("command {} is not known to this version; upgrade this node", operation.number));
+  }
+  Keys keys(context, on_read, keyspace, operation);
+  Answer writer(context, answer,
+                operation.has(api::Operation::kWrites) ? api::kAnswerBytesMax : api::kReadBytesMax - 1_MiB);
+  row->run(operation.arguments, keys, writer);
+  Outcome outcome{.has_changed = context.ok() && keys.commit(version), .first_version = keys.first_version()};
+  if (context.failure.code() == ErrorCode::kPrecondition) {
+    writer.cut(0);
+    writer.text(AnswerKind::kError, std::exchange(context.failure, {}).message());
+  }
+  FLUX_RETURN_IF_ERROR(context.failure);
+  return outcome;
+}
+
+}  // namespace flux::types

@@ -1,0 +1,143 @@
+// Commands and answers as text, for tests.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "types/table.h"
+
+namespace flux::types::testing {
+
+using Line = std::vector<std::string>;
+
+inline Line split_words(std::string_view text) {
+  Line line(1);
+  for (const char c : text) c == ' ' ? void(line.emplace_back()) : line.back().push_back(c);
+  return line;
+}
+
+inline const Row& row_of(const Line& line) {
+  const Row* row = find_row(line.front());
+  if (row == nullptr) row = find_row(line.at(0) + '|' + line.at(1));
+  FLUX_CHECK(row != nullptr, "{}", line.front());
+  return *row;
+}
+
+// The result points to the line.
+inline Parsed parse_line(const Line& line, uint64_t seed = 1) {
+  Parsed parsed = parse(row_of(line), std::vector<std::string_view>(line.begin(), line.end()), WallMillis(1), seed);
+  FLUX_CHECK(parsed.error.empty(), "{}: {}", line.front(), parsed.error);
+  return parsed;
+}
+
+// The integers and texts of an answer, in order.
+inline Line leaves_of(std::string_view answer) {
+  Line leaves;
+  for (Decoder decoder(answer); decoder.remaining() > 0;) {
+    const AnswerToken token = read_token(decoder);
+    if (token.kind == AnswerKind::kInteger) leaves.push_back(std::to_string(token.number));
+    if (token.kind > AnswerKind::kInteger && token.kind < AnswerKind::kArray) leaves.emplace_back(token.text);
+  }
+  return leaves;
+}
+
+// A call of each row. The first letter of a key is that of its type, and x that of a stream.
+inline constexpr std::string_view kSampleCalls[] = {
+    "hgetdel h fields 1 f",
+    "lpush l a b",
+    "rpush l c d e f g h i j k l m",
+    "lpushx l n",
+    "rpushx l o",
+    "lpop l",
+    "rpop l 2",
+    "lmpop 2 l l2 left count 2",
+    "blmpop 1 2 l l2 right",
+    "blpop l l2 1",
+    "brpop l 0",
+    "lmove l l2 left right",
+    "blmove l l2 right left 1",
+    "rpoplpush l l2",
+    "brpoplpush l l2 1",
+    "llen l",
+    "lindex l -1",
+    "lset l 0 p",
+    "lrange l 0 -1",
+    "ltrim l 0 -2",
+    "linsert l before p q",
+    "lrem l -1 q",
+    "lpos l p rank 1 count 0 maxlen 9",
+    "sadd s a b c d e f g",
+    "srem s a",
+    "sismember s b",
+    "smismember s a b",
+    "scard s",
+    "smembers s",
+    "spop s 2",
+    "srandmember s -3",
+    "smove s s2 b",
+    "sscan s 0 match * count 5",
+    "sunion s s2",
+    "sinter s s2",
+    "sdiff s s2",
+    "sunionstore s3 s s2",
+    "sinterstore s3 s s3",
+    "sdiffstore s3 s s2",
+    "sintercard 2 s s2 limit 1",
+    "zadd z nx ch 1 a 2 b 3 c 4 d 5 e 6 f 7 g 8 h 9 i 10 j 11 k 12 l 13 m 14 n",
+    "zincrby z 0.5 a",
+    "zrem z b",
+    "zcard z",
+    "zscore z a",
+    "zmscore z a b",
+    "zrank z c withscore",
+    "zrevrank z c",
+    "zcount z (1 +inf",
+    "zlexcount z - [c",
+    "zrange z 9 1 byscore rev limit 1 2 withscores",
+    "zrevrange z 0 1",
+    "zrangebyscore z 1 4",
+    "zrevrangebyscore z 4 1",
+    "zrangebylex z (a +",
+    "zrevrangebylex z + -",
+    "zrangestore z2 z 0 2",
+    "zremrangebyrank z 0 0",
+    "zremrangebyscore z 3 3",
+    "zremrangebylex z [d [d",
+    "zpopmin z",
+    "zpopmax z 1",
+    "zmpop 1 z min",
+    "bzmpop 1 1 z max count 1",
+    "bzpopmin z 1",
+    "bzpopmax z 1",
+    "zrandmember z 2 withscores",
+    "zscan z 0",
+    "zunion 2 z z2 weights 2 3 aggregate max withscores",
+    "zinter 2 z z2",
+    "zdiff 2 z z2",
+    "zunionstore z3 2 z z2",
+    "zinterstore z3 2 z z3",
+    "zdiffstore z3 2 z z2",
+    "zintercard 2 z z2 limit 1",
+    "xadd x maxlen ~ 9 1-1 f v",
+    "xgroup create x g 0 mkstream entriesread 0",
+    "xsetid x 5-5 entriesadded 7 maxdeletedid 1-0",
+    "xlen x",
+    "xrange x - + count 1",
+    "xrevrange x + (0",
+    "xread count 1 block 1 streams x 0",
+    "xreadgroup group g c count 1 streams x >",
+    "xgroup setid x g $",
+    "xgroup createconsumer x g d",
+    "xclaim x g d 0 1-1 idle 1 retrycount 2 force justid lastid 6-0",
+    "xautoclaim x g e 0 - count 1",
+    "xpending x g idle 0 - + 9 e",
+    "xinfo stream x full count 1",
+    "xinfo groups x",
+    "xinfo consumers x g",
+    "xack x g 1-1",
+    "xgroup delconsumer x g d",
+    "xgroup destroy x g",
+    "xdel x 1-1",
+    "xtrim x minid 9"};
+
+}  // namespace flux::types::testing

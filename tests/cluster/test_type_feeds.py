@@ -1,0 +1,43 @@
+"""Goal: lists, sets, sorted sets and streams reach watchers element by element, and survive DUMP and RESTORE."""
+import json
+
+import redis
+
+from cluster import Cluster, http
+from test_as_of import begin_feed, connect
+
+ADDED = {
+    "list": [{"op": "insert", "index": 0, "value": "a"}, {"op": "insert", "index": 1, "value": "b"}],
+    "set": [{"op": "add", "member": "m"}],
+    "zset": [{"op": "add", "member": "m", "score": "1.5"}],
+    "stream": [{"op": "add", "id": "1-1", "pairs": [{"name": "f", "value": "v"}]}],
+}
+
+
+def changes(cluster, *command):
+    return [line for line in map(json.loads, cluster.ctl("-o", "json", *command).splitlines()) if "key" in line]
+
+
+def test_collections_reach_watchers_and_come_back_from_dumps():
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+        begin_feed(cluster, "default")
+        client, binary = connect(node), redis.Redis(port=node.resp)
+        client.rpush("list", "a", "b")
+        client.sadd("set", "m")
+        client.zadd("zset", {"m": 1.5})
+        client.xadd("stream", {"f": "v"}, id="1-1")
+        for key, elements in ADDED.items():
+            binary.restore(f"copy:{key}", 0, binary.dump(key))
+            [made] = changes(cluster, "history", key)
+            [read] = changes(cluster, "watch", f"copy:{key}", "--snapshot", "--count", "1")
+            for change in made, read:
+                assert change["type"] == key and change["whole"] and change["elements"] == elements, change
+                assert "fields" not in change and "value" not in change, change
+            assert http("GET", node.http, f"/type/{key}")[0] == 200
+            assert http("GET", node.http, f"/kv/{key}")[0] == http("GET", node.http, f"/fields/{key}")[0] == 409
+
+        client.lpop("list")
+        popped = changes(cluster, "history", "list")[-1]
+        assert popped["cause"] == "lpop" and popped["elements"] == [{"op": "remove", "index": 0, "value": "a"}], popped
+        assert "list (list) remove 0 a" in cluster.ctl("history", "list")

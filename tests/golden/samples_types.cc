@@ -1,0 +1,49 @@
+#include "kv/testing/shard_group.h"
+#include "samples.h"
+#include "types/testing/words.h"
+
+namespace flux::golden {
+
+Samples samples_of_types() {
+  using types::testing::Line;
+  kv::testing::ShardGroup group(1);
+  group.configure(1, {kv::testing::cut(kv::ShardCut::Kind::kOwn, 1), kv::testing::cut(kv::ShardCut::Kind::kOwn, 2)});
+  const auto stored = [&](engine::Family family) {
+    return write_fields(engine::content_hash(*group.engine().snapshot(), family, {}, {}).value());
+  };
+  Samples samples;
+  group.run(api::HashPut{.key = "h", .pairs = "\1f\1v"});
+  for (const std::string_view sample : types::testing::kSampleCalls) {
+    const Line line = types::testing::split_words(sample);
+    const types::Parsed parsed = types::testing::parse_line(line);
+    const std::string answer = group.run(parsed.operation()).value;
+    samples["types/" + std::string(types::testing::row_of(line).name)] = write_fields(parsed.operation()) + answer;
+  }
+  samples["types/packed"] = stored(engine::Family::kData);
+  const auto run = [&](const Line& line) { group.run(types::testing::parse_line(line).operation()); };
+  run({"xgroup", "create", "x", "g", "0"});
+  for (size_t i = 0; i < 900; ++i) {
+    const std::string element = std::string(i * 37 % 350, 'e') + std::to_string(i);
+    run({"lpush", "l", element});
+    run({"sadd", "s", element});
+    run({"zadd", "z", std::to_string(i % 7), element});
+    run({"xadd", "x", "*", "f", element});
+    if (i % 3 != 0) continue;
+    run({"rpop", "l"});
+    run({"spop", "s"});
+    run({"zremrangebyrank", "z", std::to_string(i / 3), std::to_string(i / 3)});
+    run({"xreadgroup", "group", "g", "c", "streams", "x", ">"});
+  }
+  samples["types/spread"] = stored(engine::Family::kData) + stored(engine::Family::kParts);
+  samples["types/await"] =
+      write_fields(types::Await{types::Await::Step::kWait, {WallMillis(3), 4}, {{api::ValueType::kStream, "g", "a"}}});
+  samples["types/offer"] = write_fields(types::Offer{1, {"a"}});
+  samples["types/change"] = write_fields(api::Change{.cause = api::ChangeCause::kOperation,
+                                                     .key = "k",
+                                                     .type = api::ValueType::kList,
+                                                     .edits = "e",
+                                                     .event = "llpush"});
+  return samples;
+}
+
+}  // namespace flux::golden
