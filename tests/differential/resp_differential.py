@@ -2,7 +2,7 @@
 """Sends the same bytes to redis-server and to fluxkv. The answers must be the same, except for the differences in
 docs/reference/differences.md.
 
-    resp_differential.py [--seconds S] [--from SEED] [--seed N] [--gateway] [FILE...]
+    resp_differential.py [--seconds S] [--from SEED] [--seed N] [--gateway] [--only KIND] [FILE...]
 
 Without --seed or files, it runs the cases in tests/fuzz/resp_differential and then new ones until the time is over,
 beginning with SEED or a random one. A case is all input of one connection: commands as clients send them, incompatible
@@ -10,7 +10,9 @@ options, numbers at the limits, binary keys, protocol errors. A case with differ
 build/fuzz/failures; pass it as FILE to run it again.
 """
 import argparse
+import itertools
 import json
+import os
 import pathlib
 import random
 import re
@@ -22,6 +24,9 @@ import time
 
 import redis
 
+import type_replies
+from type_cases import ONE_SHAPE as KEEP_WHOLE, TypeMaker
+
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 sys.path.insert(0, str(ROOT / "tests/cluster"))
 from cluster import Cluster, free_ports, wait_for  # noqa: E402  (its folder must be known first)
@@ -29,6 +34,7 @@ from gateway import Gateway  # noqa: E402
 
 KEPT = ROOT / "tests/fuzz/resp_differential"
 FAILURES = ROOT / "build/fuzz/failures"
+TYPES = ("list", "set", "zset", "stream")
 END = b"*2\r\n$4\r\nECHO\r\n$8\r\n<the-end\r\n"
 END_REPLY = b"$8\r\n<the-end\r\n"
 
@@ -225,6 +231,14 @@ class Maker:
         return items
 
 
+def make_case(seed, only):
+    """Every other case is about one of TYPES, unless `only` names the kind of all cases."""
+    rng = random.Random(seed)
+    if only in TYPES or (only is None and seed % 2 == 1):
+        return TypeMaker(rng).case([only] if only else TYPES)
+    return Maker(rng).case()
+
+
 def encode(item):
     if "command" in item:
         words = [word.encode("latin-1") for word in item["command"]]
@@ -236,20 +250,11 @@ def encode(item):
 
 def take_reply(data):
     """Returns the first complete reply; None if there is none."""
-    end = data.find(b"\r\n")
-    if end < 0:
+    try:
+        end = type_replies.parse(data)[1]
+    except ValueError:
         return None
-    kind, size, at = data[:1], data[1:end], end + 2
-    if kind in b"$=!" and size not in (b"-1",):
-        at += int(size) + 2
-        return data[:at] if len(data) >= at else None
-    if kind in b"*%~>" and size not in (b"-1",):
-        for _ in range(int(size) * (2 if kind == b"%" else 1)):
-            inner = take_reply(data[at:])
-            if inner is None:
-                return None
-            at += len(inner)
-    return data[:at]
+    return data[:end] if end <= len(data) else None
 
 
 def split_replies(data):
@@ -362,23 +367,46 @@ def up_to_the_advice(reply):
     return reply.partition(b". Try ")[0] if reply.startswith(b"-ERR unknown subcommand ") else reply
 
 
+def are_alike(item, expected, got, earlier):
+    """Returns whether both replies to an item are right. `earlier` has the commands before it."""
+    if up_to_the_advice(expected) == up_to_the_advice(got) or value_limit(expected, got):
+        return True
+    if item is None:
+        return False
+    words = type_replies.without_script(item.get("command", [name_of(item)]))
+    name = words[0].upper()
+    if name in EXCEPTIONS:
+        return EXCEPTIONS[name](expected, got)
+    return type_replies.are_alike(words, expected, got, earlier)
+
+
+def with_transactions_opened(answered):
+    """Yields (item, reply of redis, reply of fluxkv). The elements of EXEC's replies come with their own items."""
+    queued = []
+    for item, expected, got in answered:
+        if item is not None and name_of(item) == "EXEC" and all(
+                each.startswith(b"*%d\r\n" % len(queued)) for each in (expected, got)):
+            yield from zip(queued, *(split_replies(each.partition(b"\r\n")[2]) for each in (expected, got)))
+        else:
+            yield item, expected, got
+        queued = queued + [item] if expected == b"+QUEUED\r\n" else []
+
+
 def first_difference(items, theirs, ours):
     """Returns None, or (item or None, reply of redis, reply of fluxkv)."""
     commands = [item for item in items if "resp3" not in item]
     known = next((i for i, item in enumerate(commands) if "raw" in item), len(commands))
     theirs, ours = split_replies(theirs), split_replies(ours)
-    for i in range(max(len(theirs), len(ours))):
-        expected = theirs[i] if i < len(theirs) else b""
-        got = ours[i] if i < len(ours) else b""
-        item = commands[i] if i < known else None
+    replies = itertools.zip_longest(theirs, ours, fillvalue=b"")
+    answered = ((commands[i] if i < known else None, *both) for i, both in enumerate(replies))
+    earlier = []
+    for item, expected, got in with_transactions_opened(answered):
         # Redis accepts any two bytes as the end of a bulk string; FluxKV closes the connection.
         if got == b"-ERR Protocol error: bulk string does not end with CRLF\r\n" and item is None:
             return None
-        if up_to_the_advice(expected) == up_to_the_advice(got) or value_limit(expected, got):
-            continue
-        if item is not None and name_of(item) in EXCEPTIONS and EXCEPTIONS[name_of(item)](expected, got):
-            continue
-        return item, expected, got
+        if not are_alike(item, expected, got, earlier):
+            return item, expected, got
+        earlier.append(item.get("command", []) if item else [])
     return None
 
 
@@ -426,7 +454,8 @@ class RedisServer:
         (self.port,) = free_ports(1)
         self.dir = tempfile.TemporaryDirectory(prefix="fluxkv-redis-")
         self.process = subprocess.Popen(
-            ["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--save", "", "--dir", self.dir.name],
+            ["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--save", "", "--dir", self.dir.name,
+             "--hz", "200"],  # Redis notices the timeouts of blocked clients this often
             stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         wait_for("redis-server", self.listens)
         return self
@@ -447,7 +476,7 @@ class Pair:
         self.flux = Door(flux_port)
 
     def difference(self, items, patience=0.2):
-        theirs = self.redis.answers(items, patience)
+        theirs = self.redis.answers([type_replies.for_redis(item) for item in items], patience)
         # Where Redis waits for more bytes, FluxKV must wait, too.
         ours = self.flux.answers(items, 5.0 if theirs.endswith(END_REPLY) else patience)
         return first_difference(items, theirs, ours)
@@ -465,7 +494,10 @@ class Pair:
                     at += size
             size //= 2
         for i, item in enumerate(items):
-            for word in reversed(range(1, len(item.get("command", [])))):
+            words = type_replies.without_script(item.get("command", [""]))
+            if words[0] in KEEP_WHOLE or len(words) > 40:
+                continue
+            for word in reversed(range(len(item.get("command", [])) - len(words) + 1, len(item.get("command", [])))):
                 shorter = {"command": item["command"][:word] + item["command"][word + 1:]}
                 if self.difference(items[:i] + [shorter] + items[i + 1:]):
                     item = items[i] = shorter
@@ -491,6 +523,8 @@ def exchange_dumps(ports):
 def tell(items, difference):
     item, expected, got = difference
     lines = [f"     {json.dumps(each)[:300]}" for each in items]
+    start = max(0, len(os.path.commonprefix([expected, got])) - 150)
+    expected, got = expected[start:], got[start:]
     return "\n".join(lines + [f"   at     {json.dumps(item)[:300]}", f"   redis  {expected[:300]}", f"   fluxkv {got[:300]}"])
 
 
@@ -511,13 +545,16 @@ def main():
     parser.add_argument("--from", type=int, dest="first", metavar="SEED", help="the first new case; default: random")
     parser.add_argument("--seed", type=int, help="run only this case")
     parser.add_argument("--gateway", action="store_true", help="send the cases through a gateway")
+    parser.add_argument("--only", choices=(*TYPES, "other"), help="make only cases of this kind, and exchange no dumps")
     parser.add_argument("files", nargs="*", type=pathlib.Path, help="stored cases to run")
     options = parser.parse_args()
     problems, cases = [], 0
     with RedisServer() as theirs, Cluster(1) as cluster, Gateway(cluster) as gateway:
         ours = gateway if options.gateway else cluster.nodes[0]
         pair = Pair(theirs.port, ours.resp)
-        exchange_dumps([theirs.port, ours.resp])
+        if options.only is None:
+            exchange_dumps([theirs.port, ours.resp])
+            type_replies.exchange_dumps([theirs.port, ours.resp])
 
         def run(name, items):
             # On a busy machine, a missing answer may only be late.
@@ -535,12 +572,12 @@ def main():
         for path in files:
             run(path.name, load(path))
         if options.seed is not None:
-            run(options.seed, Maker(random.Random(options.seed)).case())
+            run(options.seed, make_case(options.seed, options.only))
         elif not options.files:
             until = time.monotonic() + options.seconds
             base = random.SystemRandom().randrange(1 << 40) if options.first is None else options.first
             while time.monotonic() < until and len(problems) < 10:
-                run(base + cases, Maker(random.Random(base + cases)).case())
+                run(base + cases, make_case(base + cases, options.only))
                 cases += 1
     print(f"{len(files)} stored and {cases} new cases, {len(problems)} with different answers")
     return 1 if problems else 0

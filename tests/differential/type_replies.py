@@ -1,0 +1,172 @@
+"""The allowed differences between the replies of Redis and FluxKV for lists, sets, sorted sets and streams."""
+import collections
+
+import redis
+
+from type_cases import SCRIPTS
+
+# `kind` is the first byte of a reply. `value` is a list of replies, the bytes of a scalar, or None for a null.
+Reply = collections.namedtuple("Reply", "kind value")
+ANY_NUMBER = Reply(b":", b"any")
+
+UNORDERED = ("SMEMBERS", "SINTER", "SUNION", "SDIFF", "SPOP", "SRANDMEMBER", "ZRANDMEMBER")
+# Redis looks at the key before it checks some arguments of these commands. The values are replies for a missing key.
+NULL, EMPTY_PAGE = (b"$-1\r\n", b"_\r\n"), (b"*2\r\n$1\r\n0\r\n*0\r\n",)
+KEY_FIRST = {
+    "LINDEX": NULL, "SSCAN": EMPTY_PAGE, "ZSCAN": EMPTY_PAGE, "XDEL": (b":0\r\n",), "XACK": (b":0\r\n",),
+    **dict.fromkeys("""LSET ZUNION ZINTER ZDIFF ZUNIONSTORE ZINTERSTORE ZDIFFSTORE ZINTERCARD XGROUP XINFO XCLAIM XREAD
+                    XREADGROUP""".split(), ())}
+ABOUT_THE_KEY = (b"-WRONGTYPE ", b"-NOGROUP ", b"-ERR no such key", b"-ERR The XGROUP subcommand requires the key")
+ABOUT_ARGUMENTS = (b"-ERR syntax error", b"-ERR value is ", b"-ERR weight value is not", b"-ERR LIMIT can't be",
+                   b"-ERR Invalid ",
+                   b"-ERR Unrecognized XCLAIM option", b"-ERR The $ ID is", b"-ERR The > ID can",
+                   b"-ERR unknown subcommand or")
+# Times, and the shape of Redis's tree.
+OWN_NUMBERS = (b"idle", b"seen-time", b"radix-tree-keys", b"radix-tree-nodes")
+
+HGETDEL = """local values = {}
+for i, field in ipairs(ARGV) do
+  values[i] = redis.pcall('HGET', KEYS[1], field)
+  if type(values[i]) == 'table' then return values[i] end
+  redis.call('HDEL', KEYS[1], field)
+end
+return values"""
+
+
+def for_redis(item):
+    """Returns the item that Redis 7.0 gets. A script stands in for HGETDEL, which is newer."""
+    words = item.get("command", [""])
+    return {"command": ["EVAL", HGETDEL, "1", words[1], *words[4:]]} if words[0] == "HGETDEL" and words[4:] else item
+
+
+def parse(data, at=0):
+    """Returns the reply that begins at `at`, and the place of its end."""
+    end = data.index(b"\r\n", at)
+    kind, line, at = data[at:at + 1], data[at + 1:end], end + 2
+    if kind not in b"$=!*%~>":
+        return Reply(kind, line), at
+    if line == b"-1":
+        return Reply(kind, None), at
+    if kind in b"$=!":
+        return Reply(kind, data[at:at + int(line)]), at + int(line) + 2
+    elements = []
+    for _ in range(int(line) * (2 if kind == b"%" else 1)):
+        element, at = parse(data, at)
+        elements.append(element)
+    return Reply(kind, elements), at
+
+
+def in_order(reply, width):
+    """Sorts the elements, of which `width` belong together unless they are nested."""
+    if not isinstance(reply.value, list):
+        return reply
+    width = 1 if reply.value and isinstance(reply.value[0].value, list) else width
+    return Reply(reply.kind, sorted((reply.value[i:i + width] for i in range(0, len(reply.value), width)), key=repr))
+
+
+def without_negative_zero(reply):
+    if isinstance(reply.value, list):
+        return Reply(reply.kind, [without_negative_zero(each) for each in reply.value])
+    return Reply(reply.kind, b"0") if reply.value == b"-0" else reply
+
+
+def without_delivery_times(pending):
+    """A pending entry ends with a time and the count of its deliveries."""
+    return Reply(pending.kind, [Reply(entry.kind, [*entry.value[:-2], ANY_NUMBER, entry.value[-1]])
+                                for entry in pending.value])
+
+
+def without_own_numbers(reply, names):
+    """Hides the values of these names in a reply of XINFO."""
+    if not isinstance(reply.value, list):
+        return reply
+    elements = []
+    for name, each in zip([None] + [each.value for each in reply.value], reply.value):
+        if name in names:
+            elements.append(ANY_NUMBER)
+        elif name == b"pending" and isinstance(each.value, list):
+            elements.append(without_delivery_times(each))
+        else:
+            elements.append(without_own_numbers(each, names))
+    return Reply(reply.kind, elements)
+
+
+def normal_form(words, reply, after_trim):
+    """Returns the reply without the parts that each server may choose."""
+    name = words[0]
+    if name.startswith(("Z", "BZ")):
+        reply = without_negative_zero(reply)
+    if not isinstance(reply.value, list):
+        return reply
+    if name in UNORDERED:
+        return in_order(reply, 2 if "WITHSCORES" in words else 1)
+    if name == "SSCAN":
+        return Reply(reply.kind, [in_order(each, 1) for each in reply.value])
+    if name == "ZSCAN":  # here the spelling of a score depends on Redis's encoding: 1e+17 or 100000000000000000
+        cursor, page = reply.value
+        pairs = [Reply(each.kind, float(each.value)) if i % 2 else each for i, each in enumerate(page.value)]
+        return Reply(reply.kind, [cursor, in_order(Reply(page.kind, pairs), 2)])
+    if name == "XPENDING" and len(words) > 3:
+        return without_delivery_times(reply)
+    if name == "XINFO":
+        return without_own_numbers(reply, OWN_NUMBERS + ((b"lag",) if after_trim else ()))
+    return reply
+
+
+def without_script(words):
+    """Returns the command that a script of the cases calls."""
+    return words[3:] if words[0] == "EVAL" and words[3:] and words[1] in SCRIPTS else words
+
+
+def are_alike(words, theirs, ours, earlier):
+    """Returns whether both replies to a command are right. `earlier` has the commands before it."""
+    if not theirs or not ours:
+        return False
+    if words[0] in KEY_FIRST and theirs.startswith(ABOUT_THE_KEY + KEY_FIRST[words[0]]) and theirs != ours:
+        return ours.startswith(ABOUT_ARGUMENTS)
+    if words[0] in ("ZRANK", "ZREVRANK") and len(words) == 4:  # the place of WITHSCORE
+        return theirs.startswith(b"-ERR wrong number of arguments") and ours == b"-ERR syntax error\r\n"
+    after_trim = any("MAXLEN" in each or "MINID" in each for each in earlier)
+    return normal_form(words, parse(theirs)[0], after_trim) == normal_form(words, parse(ours)[0], after_trim)
+
+
+def exchange_dumps(ports):
+    """Each server must restore the other's dumps of collections, in all encodings that Redis chooses."""
+    numbers = [b"%d" % (sign * 2**bits) for bits in (0, 6, 7, 11, 14, 22, 30, 62) for sign in (1, -1)]
+    samples = [[b"1", b"-2"], numbers, [b"", b"a", b"x" * 63], [b"ab" * 200, b"abc" * 9_000, b"7"],
+               [b"element %d" % i for i in range(3_000)]]
+    scores = ["0", "1.5", "-inf", "inf", "0.1", "1e300", "-7"]
+
+    def stream(elements):
+        adds = [["XADD", "dumped", f"{i // 3 + 1}-{i % 3}", f"field{i % 7 // 5}", each] for i,
+                each in enumerate(elements)]
+        return adds + [["XGROUP", "CREATE", "dumped", "g", "0"], ["XGROUP", "CREATE", "dumped", "idle", "$"],
+                       ["XREADGROUP", "GROUP", "g", "c", "COUNT", "200", "STREAMS", "dumped", ">"],
+                       ["XGROUP", "CREATECONSUMER", "dumped", "g", "d"], ["XDEL", "dumped", "1-1"]]
+
+    whole_stream = ["XINFO", "STREAM", "dumped", "FULL", "COUNT", "0"]
+    cases = [([["XGROUP", "CREATE", "dumped", "g", "$", "MKSTREAM"]], whole_stream)]
+    for elements in samples:
+        scored = [word for i, each in enumerate(elements) for word in (scores[i % len(scores)], each)]
+        cases += [([["RPUSH", "dumped", *elements]], ["LRANGE", "dumped", "0", "-1"]),
+                  ([["SADD", "dumped", *elements]], ["SMEMBERS", "dumped"]),
+                  ([["ZADD", "dumped", *scored]], ["ZRANGE", "dumped", "0", "-1", "WITHSCORES"]),
+                  (stream(elements), whole_stream)]
+
+    def contents(client, read):
+        reply = client.execute_command(*read)
+        if read is whole_stream:
+            return [pair for pair in zip(reply[::2], reply[1::2]) if not pair[0].startswith(b"radix-tree-")]
+        return sorted(reply) if read[0] == "SMEMBERS" else reply
+
+    clients = [redis.Redis(port=port, socket_timeout=20) for port in ports]
+    for client in clients:
+        client.response_callbacks.clear()
+    for source, destination in (clients, clients[::-1]):
+        for writes, read in cases:
+            pipeline = source.pipeline(transaction=False).delete("dumped")
+            for write in writes:
+                pipeline.execute_command(*write)
+            pipeline.execute()
+            destination.restore("dumped", 0, source.dump("dumped"), replace=True)
+            assert contents(destination, read) == contents(source, read), f"{source} dumped {str(writes)[:200]}"
