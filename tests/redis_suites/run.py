@@ -19,14 +19,23 @@ HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "cluster"))
 from cluster import ROOT, Cluster, free_ports, wait_for  # noqa: E402
 
-SUITES = ["type/string", "type/hash", "type/incr", "expire", "keyspace", "scan", "protocol", "multi", "bitops",
-          "bitfield", "dump", "scripting"]
+SUITES = ["type/string", "type/hash", "type/incr", "type/list", "type/list-2", "type/list-3", "type/set", "type/zset",
+          "type/stream", "type/stream-cgroups", "expire", "keyspace", "scan", "protocol", "multi", "bitops", "bitfield",
+          "dump", "scripting"]
+TUNING = "(hash-max-|list-|set-max-|zset-max-|stream-node-max-|lua-time-limit)"
 # Changes to a temporary copy of the suites, for both servers.
 EDITS = [
     # The tests of scripts would run a second time with FUNCTION, under the same names.
     (r"foreach is_eval \{0 1\}", "foreach is_eval {1}"),
     # These settings tune the insides of Redis. The tests around them also make sense where the settings are refused.
-    (r"(?m)^ *((r config set|config_set) (hash-max-|lua-time-limit).*|r debug set-[a-z-]+ \d)$", r"catch {\1}; format OK"),
+    (rf"(?m)^ *((r config set|config_set) {TUNING}.*|r debug (set-|quicklist-)[a-z-]+ \w+)$", r"catch {\1}; format OK"),
+    (rf"\[(config_get_set {TUNING}[^]]*)\]", r"[\1 mayfail]"),
+    # A block of tests asks for such settings, too.
+    (r"r config set \$param \$val", r"catch {\g<0>}"),
+    # The tests that reload the data also check it.
+    (r"(?m)^ *r debug reload$", r"catch {\g<0>}"),
+    # One test of SRANDMEMBER needs the process id of the server, so it fails with an external Redis, too.
+    (r"\{OK\} \{needs:debug slow\}", "{OK} {external:skip}"),
 ]
 
 
@@ -45,8 +54,8 @@ def read_skipped():
 
 def copy_suites(checkout, folder):
     shutil.copytree(checkout / "tests", folder / "tests")
-    for suite in SUITES:
-        path = folder / f"tests/unit/{suite}.tcl"
+    for name in ["support/server", *(f"unit/{suite}" for suite in SUITES)]:
+        path = folder / f"tests/{name}.tcl"
         for pattern, replacement in EDITS:
             path.write_text(re.sub(pattern, replacement, path.read_text()))
 
