@@ -71,14 +71,18 @@ const checks = {
     await assert.rejects(forgotten.unlock());
   },
 
-  // Only its mutex: the semaphores need sorted sets.
   async 'redis-semaphore'() {
-    const {Mutex} = require('redis-semaphore');
+    const {Mutex, Semaphore} = require('redis-semaphore');
     assert.equal(await mostHolders(ioredis(), async (client) => {
       const mutex = new Mutex(client, 'mutex');
       await mutex.acquire();
       return () => mutex.release();
     }), 1);
+    assert.ok(await mostHolders(ioredis(), async (client) => {
+      const semaphore = new Semaphore(client, 'semaphore', 3);
+      await semaphore.acquire();
+      return () => semaphore.release();
+    }) <= 3);
   },
 
   async 'rate-limiter-flexible'() {

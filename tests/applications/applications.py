@@ -45,7 +45,7 @@ def check_redis_py():
 
 
 def check_celery():
-    """The result backend. The broker is in memory: with Redis it needs lists."""
+    """The result backend. job_queues.py checks the broker."""
     back, front = (celery.Celery(broker="memory://", backend=url) for url in URLS[:2])
     back.conf.broker_transport_options = {"polling_interval": 0.02}
 
@@ -102,13 +102,13 @@ def check_flask_session():
 
 
 def check_limits():
-    """The fixed window. The moving window needs lists."""
     storages = [limits.storage.storage_from_string(url) for url in URLS]
-    limiters = [limits.strategies.FixedWindowRateLimiter(storage) for storage in storages]
     limit = limits.parse("20/hour")
-    assert sum(race(limiters, 60, lambda limiter: limiter.hit(limit, "ann"))) == 20
-    limiters[0].clear(limit, "ann")
-    assert limiters[1].hit(limit, "ann")
+    for strategy in (limits.strategies.FixedWindowRateLimiter, limits.strategies.MovingWindowRateLimiter):
+        limiters, user = [strategy(storage) for storage in storages], strategy.__name__
+        assert sum(race(limiters, 60, lambda limiter: limiter.hit(limit, user))) == 20
+        limiters[0].clear(limit, user)
+        assert limiters[1].hit(limit, user)
 
 
 def check_dogpile_cache():
