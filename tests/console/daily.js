@@ -154,6 +154,20 @@ async function pagesThroughLargeThings(page) {
   await confirm(page, "Delete");
   assert.equal(redis("hlen", "hash"), "2999");
 
+  for (const [key, add, onSecondPage] of [
+    ["list", "'rpush', KEYS[1], 'e' .. i", "e60"],
+    ["set", "'sadd', KEYS[1], 'e' .. i", undefined],
+    ["zset", "'zadd', KEYS[1], i, 'e' .. i", "e60"],
+    ["stream", "'xadd', KEYS[1], i .. '-1', 'f', 'e' .. i", "f=e60"],
+  ]) {
+    redis("eval", `for i = 1, 60 do redis.call(${add}) end`, "1", key);
+    await open(page, `keys?key=${key}`);
+    await sees(page.locator("tbody"), /e\d+/);
+    if (onSecondPage === undefined) continue;
+    await press(page, "Next page");
+    await sees(page.locator("tbody"), onSecondPage);
+  }
+
   await open(page, "keys?search=many:*");
   await sees(page, "25,001 keys, and that is all");
   await page.getByRole("tree").focus();

@@ -8,6 +8,7 @@ import { Dialog, useDialog } from "../parts/dialog";
 import { Await, Empty, Failure } from "../parts/states";
 import { type Route, changedAddress, numberIn } from "../route";
 import { Editor, ExpiryEditor } from "./editor";
+import { Elements } from "./elements";
 import { Fields } from "./fields";
 import { History } from "./history";
 import { BLOCK_BYTES, type Found, type Place, ask, change, download, find } from "./store";
@@ -87,12 +88,11 @@ export function Key({ place, query }: { place: Place; query: Route["query"] }): 
     ["Value", changedAddress({ tab: undefined })],
     ["History", changedAddress({ tab: "history" })],
   ];
-  const content = ({ tag, string }: Found): VNode => {
-    if (tab === "History")
-      return (
-        <History place={place} tag={tag} isHash={tag !== undefined && string === undefined} changed={data.reload} />
-      );
+  const content = ({ tag, string, otherType }: Found): VNode => {
+    const collection = tag !== undefined && string === undefined ? (otherType ?? "hash") : undefined;
+    if (tab === "History") return <History place={place} tag={tag} collection={collection} changed={data.reload} />;
     if (string !== undefined) return <Value string={string} offset={offset} as={query.as} />;
+    if (tag !== undefined && otherType !== undefined) return <Elements place={place} tag={tag} type={otherType} />;
     if (tag !== undefined) return <Fields place={place} tag={tag} changed={data.reload} />;
     return (
       <Empty title="There is no such key">
@@ -110,8 +110,9 @@ export function Key({ place, query }: { place: Place; query: Route["query"] }): 
           <>
             {found.tag !== undefined && (
               <p class="aside facts">
-                <Badge>{found.string ? "string" : "hash"}</Badge>{" "}
-                {found.string ? size(found.string.size) : count(found.fields ?? 0, "field")} ·{" "}
+                <Badge>{found.string ? "string" : (found.otherType ?? "hash")}</Badge>{" "}
+                {found.string && `${size(found.string.size)} · `}
+                {found.fields !== undefined && `${count(found.fields, "field")} · `}
                 <Expiry at={found.expiresAt} /> · version {found.tag.replaceAll('"', "")}
               </p>
             )}
