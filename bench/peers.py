@@ -161,12 +161,13 @@ def compare(ours: str, theirs: list[str], options: argparse.Namespace) -> Result
     return results
 
 
-def report(ours: str, theirs: str, options: argparse.Namespace, results: Results) -> dict[str, float]:
+def report(ours: str, theirs: str, options: argparse.Namespace, results: Results,
+           loads: list[str]) -> dict[str, float]:
     """Returns the ratio of each load with the last pipeline."""
     ratios = {}
     print(f"\n{f'{ours} against {theirs}':48}{'ratio':>7}{'ops/s':>10}{'theirs':>10}{'CPU us':>8}{'theirs':>8}"
           f"{'driver':>8}{'steal':>7}")
-    for load in LOADS:
+    for load in loads:
         for pipeline in options.pipelines:
             own, other = results[ours, load, pipeline], results[theirs, load, pipeline]
             if not own or not other:
@@ -216,7 +217,7 @@ def main() -> None:
         theirs = [f"{ours}-other"] if options.other else PEERS[ours]
         results = compare(ours, theirs, options)
         for name in theirs:
-            ratios = report(ours, name, options, results)
+            ratios = report(ours, name, options, results, list(LOADS))
             if ratios and (ours, name) in PLOTTED:
                 panels[PLOTTED[ours, name]] = ratios
     if "memory" in options.systems and not options.other:
