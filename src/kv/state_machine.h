@@ -132,7 +132,7 @@ class StateMachine {
   void set_flush_hook(FlushHook hook) { flush_hook_ = std::move(hook); }
 
   WatchedKeys& watched() { return watched_; }
-  // What a key has for clients that wait. kWrongShard if it is not served. REQUIRES: !has_unwritten().
+  // Returns a key's supply for waiters. kWrongShard if it is not served. REQUIRES: !has_unwritten().
   Result<types::Supply> supply(std::string_view encoded_key, const types::Wanted& wanted);
 
   // Returns the next chunk of a shard for its destination. kNotFound: there is no such migration log, or the frozen

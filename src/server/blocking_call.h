@@ -76,7 +76,7 @@ class BlockingCall final : public std::enable_shared_from_this<BlockingCall> {
   bool is_late_ = false;
   bool has_hung_up_ = false;
   std::optional<Status> unblocked_;
-  // Of the newest question:
+  // These members describe the newest question:
   Step step_ = Step::kBegin;
   uint64_t round_ = 0;
   size_t unanswered_ = 0;

@@ -59,7 +59,7 @@ class CollectionReader {
     api::Change read;    // without its key
     std::string cursor;  // empty: the first page is next
     bool is_read = false;
-    // Of a list:
+    // Only a list uses these members:
     Version version;        // of the pages so far
     uint64_t elements = 0;  // in those pages
     int attempts = 0;
@@ -77,7 +77,7 @@ class CollectionReader {
   const api::KeyspaceRef keyspace_;
   std::deque<Collection> collections_;
   Version newest_;
-  // Of the call that waits:
+  // These members belong to the call that waits:
   size_t asked_ = 0;
   Status status_;
   std::shared_ptr<KeysPage> page_;

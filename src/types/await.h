@@ -12,10 +12,10 @@
 
 namespace flux::types {
 
-// What a client waits for at one key.
+// A client waits for this at one key.
 struct Wanted {
   api::ValueType type = api::ValueType::kList;
-  // Of a stream: entries for this consumer group, or else entries after this id (stream_id.h). No id: the last one.
+  // A stream's reader wants entries for this consumer group, or else after this id (stream_id.h). No id: the last one.
   std::optional<std::string> group = {};
   std::optional<std::string> after = {};
   static void fields(auto& self, auto& io) { io(self.type, self.group, self.after); }
@@ -58,7 +58,7 @@ struct Supply {
   bool has_other_type = false;
   std::string last_id = {};  // if it was wanted
 };
-// What a key has for its waiters. `record`: null if the key does not exist.
+// Returns a key's supply for its waiters. `record`: null if the key does not exist.
 Supply supply_of(Context& context, std::string_view encoded_key, const Record* record, const Wanted& wanted);
 
 }  // namespace flux::types

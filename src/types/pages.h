@@ -57,7 +57,7 @@ class Pages {
   int compare(Item item, std::string_view key) {
     return item.is_cut ? compare_cut(item, key) : item.bytes.compare(key);
   }
-  // What an item tells without its rest.
+  // An item tells this much without its rest.
   static std::string_view beginning_of(Item item);
   static size_t size_of(Item item);
   static uint32_t place_of(Item cut);
