@@ -1,12 +1,15 @@
 """Measures lists, sets, sorted sets and streams against Valkey and Kvrocks, which sync each write. Needs micromamba.
 
-Prints throughput as `./x bench peers` does, the memory of an element, and how the cost of a command grows.
+Prints throughput as `./x bench peers` does, the memory of an element, how the cost of a command grows, and
+BullMQ's jobs a second.
 """
 import argparse
 import collections
 import contextlib
 import importlib
+import pathlib
 import statistics
+import subprocess
 import time
 from typing import Any
 
@@ -19,10 +22,12 @@ redis = importlib.import_module("redis")
 MEMBERS = 100_000
 SCORE = "{digit}" * 6
 # Each round of LPOP follows one of LPUSH, and the list begins with enough elements for the difference.
+# The driver sends the same members in each round, so SADD needs other keys to add any.
 LOADS = {
     "LPUSH": "LPUSH list {value}",
     "LPOP": "LPOP list",
-    "SADD": "SADD set{digit}{digit} {key}",
+    "SADD": "SADD set{digit}{digit}:ROUND {key}",
+    "SADD, known": "SADD known {key}",
     "ZADD": f"ZADD zset {SCORE} {{key}}",
     "ZRANGE": "ZRANGE zset 5000 5009",
     "XADD": "XADD stream * field {value}",
@@ -46,18 +51,29 @@ def compare(ours: str, options: argparse.Namespace) -> None:
     with contextlib.ExitStack() as running:
         servers = {name: running.enter_context(peers.CONTENDERS[name].make()) for name in (ours, PAIRS[ours])}
         for system in servers.values():
-            fill(system, "zset", "zset", MEMBERS)
             client = redis.Redis(port=system.port)
+            client.zadd("zset", {f"key:{number:012}": number * 7_919 % 10**6 for number in range(MEMBERS)})
+            client.sadd("known", *(f"key:{number:012}" for number in range(MEMBERS)))
             for _ in range(100):
                 client.rpush("list", *["v" * 16] * 10_000)
-        for pipeline in options.pipelines * options.rounds:
+        for number, pipeline in enumerate(options.pipelines * options.rounds):
             for load, text in LOADS.items():
                 for name, system in servers.items():
-                    flags = flags_of(text, MEMBERS, pipeline, options.seconds)
+                    flags = flags_of(text.replace("ROUND", str(number)), MEMBERS, pipeline, options.seconds)
                     results[name, load, pipeline].append(bench.measure(system, f"{name} {load}", flags, False))
                     peers.settle(system)
         assert all(redis.Redis(port=system.port).llen("list") > 0 for system in servers.values()), "LPOP ran dry"
     peers.report(ours, PAIRS[ours], options, results, list(LOADS))
+
+
+def steady_memory(client: Any) -> int:
+    """Returns the bytes in use once they have stayed within a thousandth for a second."""
+    sizes: list[int] = []
+    while len(sizes) < 5 or max(sizes[-5:]) > 1.001 * min(sizes[-5:]):
+        assert len(sizes) < 200, "the memory in use does not settle"
+        sizes.append(client.info("memory")["used_memory"])
+        time.sleep(0.25)
+    return sizes[-1]
 
 
 def report_memory() -> None:
@@ -68,10 +84,9 @@ def report_memory() -> None:
             with peers.CONTENDERS[name].make() as system:
                 client = redis.Redis(port=system.port)
                 fill(system, kind, "warm", peers.MILLION // 2)  # buffers and the tail of the log have their size then
-                before = client.info("memory")["used_memory"]
+                before = steady_memory(client)
                 fill(system, kind, "key", peers.MILLION)
-                time.sleep(1)
-                sizes.append((client.info("memory")["used_memory"] - before) / peers.MILLION)
+                sizes.append((steady_memory(client) - before) / peers.MILLION)
         print(f"{kind:48}{sizes[0] / sizes[1]:7.2f}{sizes[0]:10.1f}{sizes[1]:10.1f}", flush=True)
 
 
@@ -112,20 +127,59 @@ def report_growth(name: str, options: argparse.Namespace) -> None:
         show("LPOP after ten million elements, and at first", pop_cost(), first)
 
 
+def report_writes(options: argparse.Namespace) -> None:
+    """Counts the bytes that RocksDB's node writes: its log, its flushes and its compactions."""
+    print(f"\n{'ZADD among a million members on RocksDB':48}{'ops/s':>7}{'bytes':>10}{'CPU us':>10}")
+    for name, cache in (("fluxkv-rocksdb", "within the cache"), ("fluxkv-rocksdb-small", "beyond the cache")):
+        with peers.CONTENDERS[name].make() as system:
+            client = redis.Redis(port=system.port)
+            counters = pathlib.Path(f"/proc/{client.info()['process_id']}/io")
+
+            def totals() -> tuple[int, int]:
+                peers.settle(system)
+                written = int(counters.read_text().split("wchar:")[1].split()[0])
+                return written, client.info("commandstats")["cmdstat_zadd"]["calls"]
+            fill(system, "zset", "zset", peers.MILLION)
+            before = totals()
+            result = bench.measure(system, name, flags_of(LOADS["ZADD"], peers.MILLION, 16, 20 * options.seconds), False)
+            written, calls = (now - then for now, then in zip(totals(), before))
+            print(f"{cache:48}{result['ops']:7.0f}{written / calls:10.0f}{result['cpu_us']:10.1f}", flush=True)
+
+
+def report_jobs(options: argparse.Namespace) -> None:
+    root = pathlib.Path(__file__).resolve().parent.parent
+    subprocess.run([root / "scripts/install-node-packages", "tests/applications"], cwd=root, check=True)
+    rates = collections.defaultdict(list)
+    with peers.CONTENDERS["fluxkv-3"].make() as ours, peers.CONTENDERS["valkey"].make() as theirs:
+        for system in (ours, theirs) * options.rounds:
+            command = ["node", str(root / "bench/bullmq_jobs.js"), str(system.port)]
+            rates[system is ours].append(float(subprocess.check_output(command, timeout=120)))
+    own, other = statistics.median(rates[True]), statistics.median(rates[False])
+    print(f"\n{'BullMQ: jobs a second':48}{'ratio':>7}{'3 nodes':>10}{'Valkey':>10}")
+    print(f"{'50 producers, 50 workers':48}{own / other:7.2f}{own:10.0f}{other:10.0f}", flush=True)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(prog="./x bench types", description=__doc__.split("\n")[0])
-    names = [*PAIRS, "memory", "growth"]
+    names = [*PAIRS, "memory", "growth", "writes", "jobs"]
     parser.add_argument("--systems", nargs="+", choices=names, default=names)
     parser.add_argument("--pipelines", nargs="+", type=int, default=[1, 16])
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=0.5)
+    parser.add_argument("--steal-max", type=float, default=bench.STEAL_MAX, metavar="SHARE",
+                        help="repeat a measurement during which the host took more of the machine")
     options = parser.parse_args()
+    setattr(bench, "STEAL_MAX", options.steal_max)
     for ours in filter(PAIRS.__contains__, options.systems):
         compare(ours, options)
     if "memory" in options.systems:
         report_memory()
     for name in PAIRS if "growth" in options.systems else ():
         report_growth(name, options)
+    if "writes" in options.systems:
+        report_writes(options)
+    if "jobs" in options.systems:
+        report_jobs(options)
 
 
 if __name__ == "__main__":
