@@ -12,6 +12,9 @@ flux::Status hello(const flux::env::Address& node) {
                                   {.endpoints = {node}, .name = "hello", .request_timeout = flux::Millis(5'000)}));
   FLUX_RETURN_IF_ERROR(client->put("hello", "world"));
   FLUX_TRY(const std::optional<std::string> value, client->get("hello"));
+  // Lists, sets and the other types take the words of their Redis commands.
+  FLUX_RETURN_IF_ERROR(client->execute({"RPUSH", "hello:names", value.value_or("nobody")}).status());
+  FLUX_TRY(const flux::types::AnswerTree name, client->execute({"LINDEX", "hello:names", "-1"}));
   // Sent again until it is answered, and counted once, whichever node dies meanwhile.
   FLUX_TRY(const int64_t runs, client->increment("hello:runs"));
   // Both writes or none: only the first run finds the key absent.
@@ -19,7 +22,7 @@ flux::Status hello(const flux::env::Address& node) {
            client->transaction({{.key = "{hello}:first", .condition = flux::api::Condition::kIfAbsent}},
                                {flux::api::Put{.key = "{hello}:first", .value = "done"},
                                 flux::api::Increment{.key = "{hello}:firsts", .delta = 1}}));
-  fmt::print("hello {}, run {}{}\n", value.value_or("nobody"), runs, first.held ? ", the first" : "");
+  fmt::print("hello {}, run {}{}\n", name.text, runs, first.held ? ", the first" : "");
   return {};
 }
 

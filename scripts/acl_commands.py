@@ -9,6 +9,9 @@ import redis
 
 # The commands that Redis 7.0 does not have: name, categories, what they do with keys.
 OWN = [
+    ("delex", ["write", "string", "fast"], 3),
+    ("delifeq", ["write", "string", "fast"], 3),
+    ("digest", ["read", "string", "fast"], 1),
     ("flux.backup", ["admin", "slow", "dangerous"], 0),
     ("flux.cluster", ["admin", "slow", "dangerous"], 0),
     ("flux.forward", ["fast", "connection"], 0),
@@ -16,8 +19,15 @@ OWN = [
     ("flux.rpc", ["slow"], 0),
     ("flux.scan", ["keyspace", "read", "slow"], 1),
     ("flux.watch", ["keyspace", "read", "slow"], 1),
+    *[(name, ["write", "hash", "fast"], 2)
+      for name in ("hexpire", "hexpireat", "hpersist", "hpexpire", "hpexpireat", "hsetex")],
+    *[(name, ["read", "hash", "fast"], 1) for name in ("hexpiretime", "hpexpiretime", "hpttl", "httl")],
     ("hgetdel", ["write", "hash", "fast"], 3),
+    ("hgetex", ["write", "hash", "fast"], 3),
+    ("msetex", ["write", "string", "slow"], 2),
     ("waitaof", ["slow", "connection"], 0),
+    ("xackdel", ["write", "stream", "fast"], 2),
+    ("xdelex", ["write", "stream", "fast"], 2),
 ]
 
 
@@ -30,8 +40,7 @@ def access(spec: dict) -> int:
 def rows(command: list) -> list:
     name, flags, categories, specs, subcommands = command[0], command[2], command[6], command[8], command[9]
     keys = [access(dict(zip(spec[::2], spec[1::2]))) for spec in specs] or [0]
-    keys += keys[-1:]
-    found = [(name.decode(), [c.decode()[1:] for c in categories], keys[0], keys[1], b"no_auth" in flags)]
+    found = [(name.decode(), [c.decode()[1:] for c in categories], keys[0], keys[-1], b"no_auth" in flags)]
     for each in subcommands:
         found += rows(each)
     return found

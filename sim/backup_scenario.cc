@@ -16,9 +16,10 @@ Site::Contents Site::contents() {
       for (auto it = snapshot->iterate(engine::Family::kData, range.start, range.end); it->valid(); it->next()) {
         const kv::Record record = kv::read_record(it->value()).value();
         Stored& stored = all[keyspace.name + "/" + std::string(api::decoded_key(it->key()))];
-        stored = {.value = std::string(record.string()), .deadline = record.deadline, .version = record.version};
+        stored = {.value = std::string(record.packed_string()), .deadline = record.deadline, .version = record.version};
         const auto add_piece = [&](std::string_view contents, bool) { return stored.value += contents, true; };
-        if (!record.is_string()) FLUX_CHECK(kv::export_pieces(*snapshot, it->key(), record, 1_MiB, add_piece).ok());
+        if (!record.is_packed_string())
+          FLUX_CHECK(kv::export_pieces(*snapshot, it->key(), record, 1_MiB, add_piece).ok());
       }
     }
   }

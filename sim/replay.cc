@@ -59,11 +59,10 @@ Status Replay::check_deadlines() {
   uint64_t with_deadline = 0;
   for (auto it = engine_->iterate(engine::Family::kData, {}, {}); it->valid(); it->next(), ++keys) {
     FLUX_TRY(const kv::Record record, kv::read_record(it->value()));
-    if (!record.deadline) continue;
+    if (!record.due()) continue;
     ++with_deadline;
     engine::PinnedValue value;
-    FLUX_TRY(const bool listed,
-             engine_->get(engine::Family::kExpiry, kv::expiry_key(*record.deadline, it->key()), value));
+    FLUX_TRY(const bool listed, engine_->get(engine::Family::kExpiry, kv::expiry_key(*record.due(), it->key()), value));
     if (!listed) return Status(ErrorCode::kCorruption, "the deadline of a key is not in the expiry index");
   }
   uint64_t listed = 0;

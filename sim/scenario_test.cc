@@ -124,7 +124,7 @@ TEST(Scenario, R37_a_command_that_fails_fails_alike_on_every_replica) {
   EXPECT_EQ(reply.results.at(1).code, ErrorCode::kNotInteger);
   EXPECT_EQ(reply.results.at(2).code, ErrorCode::kNotFloat);
   EXPECT_EQ(reply.results.at(3).integer, 2);
-  const api::SetRange too_far{.key = "a", .offset = api::kValueBytesMax, .value = "x"};
+  const api::SetRange too_far{.key = "a", .offset = api::kStringBytesMax, .value = "x"};
   EXPECT_EQ(nodes.write(leader, {too_far}).results.at(0).code, ErrorCode::kTooLarge);
   nodes.settle();
   for (size_t i = 0; i < 3; ++i) EXPECT_EQ(nodes.hash(i), nodes.hash(leader)) << i;

@@ -58,7 +58,7 @@ TEST(ScenarioWork, a_transaction_that_reaches_a_limit_has_no_effect) {
   ASSERT_TRUE(nodes.write(0, {api::OpenSession{.client = 5}}).status.ok());
   const std::string long_name(api::kKeyBytesMax + 100, 'n');
   const std::vector<api::Command> too_large[] = {
-      {api::SetRange{.key = "k", .offset = api::kValueBytesMax - 1, .value = "x"},
+      {api::SetRange{.key = "k", .offset = api::kStringBytesMax - 1, .value = "x"},
        api::Append{.key = "k", .value = "y"}},
       {api::SetRange{.key = "k", .offset = 9_MiB, .value = "x"}, api::Look{.key = "k"}, api::Look{.key = "k"},
        api::Look{.key = "k"}},
@@ -77,7 +77,8 @@ TEST(ScenarioWork, a_transaction_that_reaches_a_limit_has_no_effect) {
 TEST(ScenarioWork, a_repeated_transaction_gets_its_first_reply) {
   Nodes nodes(314, 1);
   ASSERT_TRUE(nodes.write(0, {api::OpenSession{.client = 5}}).status.ok());
-  ASSERT_TRUE(nodes.write(0, {api::SetRange{.key = "k", .offset = api::kValueBytesMax - 2, .value = "x"}}).status.ok());
+  ASSERT_TRUE(
+      nodes.write(0, {api::SetRange{.key = "k", .offset = api::kStringBytesMax - 2, .value = "x"}}).status.ok());
   for (int tries = 0; tries < 2; ++tries) {
     EXPECT_TRUE(nodes.write(0, {api::declared("k"), api::Append{.key = "k", .value = "y"}}, {5, 1}).status.ok());
   }

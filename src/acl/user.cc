@@ -79,6 +79,8 @@ bool Grants::Compiled::allows_command(const Use& use) const {
 
 size_t Grants::Compiled::first_denied(const Use& use) const {
   if (all_keys) return use.keys.size();
+  const auto reads_all = [](const Keys& each) { return (each.access & kReads) != 0 && each.cover({}); };
+  if (use.reads_any_key && std::none_of(keys.begin(), keys.end(), reads_all)) return 0;
   const Command& command = acl::commands()[use.command];
   for (size_t at = 0; at < use.keys.size(); at += use.key_step) {
     const uint8_t listed = at == 0 ? command.first_key : command.other_keys;

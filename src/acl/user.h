@@ -33,6 +33,8 @@ struct Use {
   uint8_t access = kAsListed;
   // Each key stands for all keys that begin with it.
   bool are_prefixes = false;
+  // The command may also read keys that it does not name. A denial has the place of the first key.
+  bool reads_any_key = false;
   std::span<const std::string_view> channels = {};
   // Each channel is a pattern of channels. A user may use only the patterns that his rules have.
   bool are_patterns = false;

@@ -179,7 +179,7 @@ struct Restore {
   bool replace = false;
 };
 
-// Sets a key to its value in a backup. The result's integer is an Outcome. A large collection comes in several pieces,
+// Sets a key to its value in a backup. The result's integer is an Outcome. A large value comes in several pieces,
 // one after the other; the key changes with the last one. A command that comes twice does no harm.
 struct Load {
   enum class Mode : uint8_t {
@@ -210,11 +210,12 @@ struct Load {
 
 // A command of src/types, as that library has parsed it. The result's value is a types::Answer.
 struct Operation {
-  // Bits of `traits`. They follow from the command's row, so that routers and clients need no table.
+  // Bits of `traits`. They follow from the command's row and arguments, so that routers and clients need no table.
   static constexpr uint8_t kWrites = 1;
-  static constexpr uint8_t kGrows = 2;        // it is refused above the memory limit
-  static constexpr uint8_t kReturnsMuch = 4;  // its answer may be larger than its arguments
-  static constexpr uint8_t kWorksMuch = 8;    // it may visit all elements of its keys
+  static constexpr uint8_t kGrows = 2;         // it is refused above the memory limit
+  static constexpr uint8_t kReturnsMuch = 4;   // its answer may be larger than its arguments
+  static constexpr uint8_t kWorksMuch = 8;     // it may visit all elements of its keys
+  static constexpr uint8_t kReadsAnyKey = 16;  // it may also read keys of the group that it does not name
   uint16_t number = 0;
   uint8_t traits = 0;
   std::string_view keys;       // a list of at least one key
@@ -233,7 +234,7 @@ struct DeleteRange {
   std::string_view end;    // encoded key, excluded; empty: no upper bound
 };
 
-// Deletes a key whose deadline has passed. Only the leader itself proposes this.
+// Deletes a key whose deadline has passed, or such fields of a hash. Only the leader itself proposes this.
 struct ExpireDue {
   std::string_view encoded_key;
   WallMillis deadline;

@@ -2,6 +2,8 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
+
 #include "api/limits.h"
 
 namespace flux::api {
@@ -26,6 +28,14 @@ Result<Strings> read_strings(std::string_view bytes, size_t strings_max) {
   }
   if (!decoder.ok()) return invalid_argument("a list of strings is malformed");
   return strings;
+}
+
+std::pair<uint64_t, uint64_t> StringRange::within(uint64_t size) const {
+  const auto end = static_cast<int64_t>(size);
+  const int64_t from = std::max<int64_t>(first < 0 ? first + end : first, 0);
+  const int64_t to = std::min(std::max<int64_t>(last < 0 ? last + end : last, 0), end - 1);
+  if (from > to || (first < 0 && last < 0 && first > last)) return {};
+  return {static_cast<uint64_t>(from), static_cast<uint64_t>(to - from + 1)};
 }
 
 HashChange read_hash_change(std::string_view edits) {

@@ -9,6 +9,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "base/fields.h"
@@ -26,6 +27,15 @@ Result<Strings> read_strings(std::string_view bytes, size_t strings_max = SIZE_M
 // Answers with a null for each thing that is missing.
 using Numbers = std::vector<std::optional<int64_t>>;
 using Values = std::vector<std::optional<std::string_view>>;
+
+// The bytes of GETRANGE. Both ends are included. A negative end counts from the end of the string.
+struct StringRange {
+  int64_t first = 0;
+  int64_t last = -1;
+  static void fields(auto& self, auto& io) { io(self.first, self.last); }
+  // The offset and the number of the bytes in a string of this size.
+  std::pair<uint64_t, uint64_t> within(uint64_t size) const;
+};
 
 // --- Bits. Bit 0 is the highest bit of the first byte. ---
 

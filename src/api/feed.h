@@ -64,6 +64,8 @@ enum class ChangeCause : uint8_t {
 constexpr ChangeCause last_of(ChangeCause) { return ChangeCause::kOperation; }
 // The class of the events that Redis does not publish, such as that of XACK.
 inline constexpr char kSilentEvent = '-';
+// The event of the fields of a hash whose deadlines have passed.
+inline constexpr std::string_view kFieldsExpiredEvent = "hhexpired";
 
 // Views point into the page that the change is from.
 struct Change {
@@ -86,10 +88,13 @@ struct Change {
   std::string_view steps = {};
   // With ChangeCause::kOperation: the letter that the event's class has in notify-keyspace-events, then its name.
   std::string_view event = {};
+  // kSet, kRead: the size of a string of more than kValueBytesMax, which has no `value`. Otherwise 0.
+  uint64_t omitted_bytes = 0;
 
   static void fields(auto& self, auto& io) {
     io(nibbles(self.kind, self.type), self.cause, fixed(self.version), fixed(self.previous), self.deadline, self.key);
-    io(self.type == ValueType::kString ? self.value : self.edits, self.old_value, self.source);
+    io(self.type == ValueType::kString ? self.value : self.edits, self.old_value);
+    self.kind == ChangeKind::kSet ? io(self.omitted_bytes) : io(self.source);
     if (self.cause == ChangeCause::kOperation) io(self.event);
   }
   bool operator==(const Change&) const = default;

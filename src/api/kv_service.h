@@ -169,6 +169,7 @@ struct Item {
   std::string_view value;  // the answer to the query; in a scan the string, and empty for another type
   Version version;
   std::optional<WallMillis> deadline;
+  uint64_t omitted_bytes = 0;  // in a scan: the size of a string that is too large for `value`
 };
 
 struct ReadReply {

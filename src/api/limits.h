@@ -12,6 +12,8 @@ namespace flux::api {
 inline constexpr size_t kKeyBytesMax = 64_KiB;
 inline constexpr size_t kEncodedKeyBytesMax = kKeyBytesMax + 8;  // with the prefix of api/keyspace.h, plus one byte
 inline constexpr size_t kValueBytesMax = 16_MiB;
+// A string may grow beyond a value by APPEND, SETRANGE and the commands on bits. It is then read in ranges.
+inline constexpr size_t kStringBytesMax = 512_MiB;
 
 // One request: all its commands, keys and values, as encoded in the log.
 inline constexpr size_t kRequestBytesMax = 24_MiB;
@@ -22,8 +24,8 @@ inline constexpr size_t kEntryBytesTarget = 512_KiB;
 inline constexpr size_t kEntryBytesMax = kRequestBytesMax + 64_KiB;
 static_assert(kEntryBytesMax <= 32_MiB, "an entry must fit the log's and the consensus core's largest entry");
 
-// An entry also ends when its commands will copy about this many bytes of values. SETBIT has a few bytes in the log,
-// but writes its whole value. As many bytes of an entry's reads are answered; the others run again outside the log.
+// An entry also ends when its commands will copy about this many bytes of values. COPY has a few bytes in the log,
+// but writes a whole value. As many bytes of an entry's reads are answered; the others run again outside the log.
 inline constexpr size_t kEntryWorkTarget = 4_MiB;
 
 // One frame between nodes.
@@ -82,8 +84,10 @@ inline constexpr size_t kSessionsMax = 10'000;
 inline constexpr size_t kSessionWindow = 64;
 // A session that is unused for this long, by the log's clock, is removed.
 inline constexpr Millis kSessionIdleMax{3'600'000};
-// A larger reply is not kept. A retry then learns only that the request was applied.
+// Of larger replies a group keeps the newest, within a budget, and none when their shard moves. A retry of another one
+// learns only that the request was applied.
 inline constexpr size_t kSessionReplyBytesMax = 64_KiB;
+inline constexpr size_t kLargeRepliesBytesMax = 32_MiB;
 
 // Changes in a moving shard that its destination has not read yet. With one more, the copy starts over.
 inline constexpr size_t kMigrationLogRecordsMax = 1'000'000;

@@ -31,7 +31,7 @@ inline Status wrong_type() {
 // The part of a value that a read returns. The comments show "arguments -> answer", with the encodings of
 // api/elements.h. A key that does not exist has no answer. Stored and sent: never change or reuse a number.
 enum class Aspect : uint8_t {
-  kString = 1,    // the string; kWrongType for another type
+  kString = 1,    // the string; kWrongType for another type, kTooLarge above kValueBytesMax
   kNothing = 2,   // only the type, the version and the deadline, which all aspects return
   kIfString = 3,  // the string; nothing for another type
 
@@ -60,10 +60,16 @@ enum class Aspect : uint8_t {
   kOperation = 18,  // an Operation that does not write, without its keys -> a types::Answer
   kAwait = 19,      // a types::Await -> a types::Offer. Only a leader answers, and may take kAwaitMax
   kPiece = 20,      // a cursor -> the next cursor as a string, then a piece of kContents
+
+  // More aspects of strings; kWrongType for another type.
+  kStringSize = 21,   // Numbers
+  kStringRange = 22,  // StringRange -> the bytes
 };
-constexpr Aspect last_of(Aspect) { return Aspect::kPiece; }
+constexpr Aspect last_of(Aspect) { return Aspect::kStringRange; }
 // Whether the keys of a read have one answer together.
 constexpr bool joins_keys(Aspect aspect) { return aspect == Aspect::kOperation || aspect == Aspect::kAwait; }
+// Whether the answer may take much more work than its size.
+constexpr bool looks_at_much(Aspect aspect) { return aspect >= Aspect::kHashScan && aspect <= Aspect::kPiece; }
 // Whether one read may ask for the aspect of each of several keys.
 constexpr bool is_for_many_keys(Aspect aspect) { return aspect <= Aspect::kIfString; }
 

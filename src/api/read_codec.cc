@@ -15,6 +15,8 @@ namespace {
 
 // Stands for Consistency::kSession with positions that have a configuration and a timeline (cluster version 2).
 constexpr uint8_t kSessionWithLineage = 6;
+// A flag of an item: the size of a string that it omits follows (cluster version 2).
+constexpr uint8_t kOmitsValue = 0x80;
 
 bool has_lineage(std::span<const Position> positions) {
   return std::ranges::any_of(positions, [](const Position& position) { return position.config != ConfigNum(); });
@@ -364,12 +366,14 @@ Status OwnedReadReply::encode(const ReadReply& reply, std::string& out) {
   encoder.varint(reply.age ? static_cast<uint64_t>(reply.age->count()) + 1 : 0);
   encoder.varint(reply.items.size());
   for (const Item& item : reply.items) {
-    encoder.u8(static_cast<uint8_t>((item.found ? 1 : 0) | (item.deadline ? 2 : 0) | static_cast<int>(item.type) << 2));
+    encoder.u8(static_cast<uint8_t>((item.found ? 1 : 0) | (item.deadline ? 2 : 0) | static_cast<int>(item.type) << 2 |
+                                    (item.omitted_bytes != 0 ? kOmitsValue : 0)));
     encoder.bytes(item.key);
     if (!item.found) continue;
     encoder.bytes(item.value);
     encoder.id(item.version);
     if (item.deadline) encoder.id(*item.deadline);
+    if (item.omitted_bytes != 0) encoder.varint(item.omitted_bytes);
     if (out.size() > kPeerFrameBytesMax - 1_MiB) {
       return Status(ErrorCode::kTooLarge, "the values together are too large for one reply between nodes");
     }
@@ -403,13 +407,14 @@ Status OwnedReadReply::decode(std::string_view bytes) {
     Item& item = items_.emplace_back();
     const uint8_t flags = decoder.u8();
     item.found = (flags & 1) != 0;
-    item.type = static_cast<ValueType>(flags >> 2);
+    item.type = static_cast<ValueType>((flags & ~kOmitsValue) >> 2);
     if (item.type > last_of(ValueType()) || (!item.found && flags != 0)) decoder.fail();
     item.key = keep(decoder.bytes());
     if (!item.found) continue;
     item.value = keep(decoder.bytes());
     item.version = decoder.id<Version>();
     if ((flags & 2) != 0) item.deadline = decoder.id<WallMillis>();
+    if ((flags & kOmitsValue) != 0 && (item.omitted_bytes = decoder.varint()) == 0) decoder.fail();
   }
   read_lineage(decoder, reply_.position, parts_);
   FLUX_RETURN_IF_ERROR(decoder.finish("the answer to a read"));

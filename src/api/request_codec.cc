@@ -132,9 +132,9 @@ Status check_limits(const Command& command) {
           [](const IncrementFloat& c) { return check_key_value(c.key, c.delta); },
           [](const Append& c) { return check_key_value(c.key, c.value); },
           [](const SetRange& c) {
-            if (c.offset > kValueBytesMax) {
+            if (c.offset > kStringBytesMax) {
               return Status(ErrorCode::kTooLarge,
-                            fmt::format("offset {} is over the largest value of {} bytes", c.offset, kValueBytesMax));
+                            fmt::format("offset {} is over the largest value of {} bytes", c.offset, kStringBytesMax));
             }
             return check_key_value(c.key, c.value);
           },

@@ -32,8 +32,8 @@ Status Loader::add(api::KeyspaceRef keyspace, const engine::Snapshot& snapshot, 
                        .type = record.type,
                        .version = mode_ == api::Load::Mode::kExact ? record.version : Version(),
                        .deadline = record.deadline,
-                       .contents = record.string()};
-  return record.is_string() ? gather(load, encoded_key) : add_collection(load, snapshot, encoded_key, record);
+                       .contents = record.packed_string()};
+  return record.is_packed_string() ? gather(load, encoded_key) : add_collection(load, snapshot, encoded_key, record);
 }
 
 Status Loader::gather(api::Load load, std::string_view encoded_key) {

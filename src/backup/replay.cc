@@ -125,7 +125,7 @@ Result<std::map<std::string, std::string>> Replay::scripts() const {
     FLUX_TRY(const kv::Record record, kv::read_record(it->value()));
     const std::string_view key = api::decoded_key(it->key());
     if (key.size() == 40 && key.find_first_not_of("0123456789abcdef") == std::string_view::npos) {
-      scripts.emplace(key, record.string());
+      scripts.emplace(key, record.packed_string());
     }
   }
   FLUX_RETURN_IF_ERROR(it->status());

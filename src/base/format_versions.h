@@ -63,7 +63,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kLogFile, 2, 2, kVersion1},              // with moved entries
 
     {Numbering::kOperation, 34, 37, kVersion2},          // a guard on the past of an absent key, load, run, operation
-    {Numbering::kReadAspect, 18, 20, kVersion2},         // operation, await, piece
+    {Numbering::kReadAspect, 18, 22, kVersion2},         // operation, await, piece, size and range of a string
     {Numbering::kValueType, 2, 5, kVersion2},            // list, set, sorted set, stream
     {Numbering::kEntryFormat, 0, 0, kVersion2},          // marks an entry that version 0 wrote
     {Numbering::kShardCommand, 13, 17, kVersion2},       // set version, set key feed, repair clock, set epoch, check

@@ -1,6 +1,6 @@
 flux_library(kv
   SOURCES change_feeds.cc record_format.cc entry_codec.cc shard_command.cc numbers.cc draft.cc sessions.cc speculation.cc shards.cc config_cuts.cc
-    state_machine.cc apply.cc apply_shards.cc clock_repair.cc shard_export.cc read.cc
+    state_machine.cc apply.cc apply_shards.cc apply_strings.cc clock_repair.cc shard_export.cc read.cc
     apply_hashes.cc apply_load.cc bits.cc collection_format.cc operations.cc queries.cc snapshot_store.cc
   DEPS types api engine base)
 

@@ -10,7 +10,6 @@
 #include "base/overloaded.h"
 #include "base/probe.h"
 #include "base/text.h"
-#include "kv/bits.h"
 #include "kv/collection_format.h"
 #include "kv/numbers.h"
 #include "kv/state_machine.h"
@@ -117,7 +116,7 @@ Status StateMachine::apply_command(const api::Command& command, Version version,
                      [&](const api::Load& c) { return apply_load(c, version, result); },
                      [&](const api::DeleteAll&) { return apply_delete_range({}, {}, version, result); },
                      [&](const api::DeleteRange& c) { return apply_delete_range(c.start, c.end, version, result); },
-                     [&](const api::ExpireDue& c) { return apply_expire_due(c, result); },
+                     [&](const api::ExpireDue& c) { return apply_expire_due(c, version, result); },
                      [&](const api::Script&) { return refuse_misplaced(result); },
                      [&](const api::KillScript&) { return refuse_misplaced(result); },
                      [&](const api::Effects&) { return refuse_misplaced(result); },
@@ -186,9 +185,7 @@ Status StateMachine::apply_put(const api::Put& put, Version version, api::Comman
   encode_key(put.key);
   FLUX_TRY(const Current now, current(key_));
   if (put.return_old && now.live) {
-    FLUX_RETURN_IF_ERROR(now.check_string());
-    result.had_value = true;
-    result.value = now.stored->value;
+    FLUX_RETURN_IF_ERROR(return_string(*now.stored, result));
   }
   if (!now.is(put.condition, put.if_version)) return {};
   const auto old_deadline = now.deadline();
@@ -200,7 +197,10 @@ Status StateMachine::apply_put(const api::Put& put, Version version, api::Comman
 Status StateMachine::apply_compare(const api::Compare& command, api::CommandResult& result) {
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
-  result.applied = now.is(command.condition, command.if_version);
+  // The version of a hash changes only when its expired fields are erased, a moment after they are gone.
+  const bool has_lost_fields =
+      command.condition == api::Condition::kIfVersion && now.live && now.stored->first_field_deadline <= now_;
+  result.applied = now.is(command.condition, command.if_version) && !has_lost_fields;
   return {};
 }
 
@@ -214,11 +214,7 @@ Status StateMachine::apply_delete(const api::Delete& command, api::CommandResult
   if (now.live) {
     result.applied = true;
     result.integer = 1;
-    if (command.return_old) {
-      FLUX_RETURN_IF_ERROR(now.check_string());
-      result.had_value = true;
-      result.value = now.stored->value;
-    }
+    if (command.return_old) FLUX_RETURN_IF_ERROR(return_string(*now.stored, result));
   }
   draft_.erase(key_, *now.stored);
   return {};
@@ -230,7 +226,7 @@ Status StateMachine::apply_increment(const api::Increment& command, Version vers
   FLUX_RETURN_IF_ERROR(now.check_string());
   int64_t value = 0;
   if (now.live) {
-    const std::optional<int64_t> stored = parse_integer(now.stored->value);
+    const std::optional<int64_t> stored = parse_integer(now.stored->packed_string());
     if (!stored) {
       result.code = ErrorCode::kNotInteger;
       result.value = "value is not an integer or out of range";
@@ -257,7 +253,7 @@ Status StateMachine::apply_increment_float(const api::IncrementFloat& command, V
   FLUX_RETURN_IF_ERROR(now.check_string());
   const FloatBits bits = float_bits_of(rules());
   const std::optional<long double> delta = parse_float(command.delta, bits);
-  const std::optional<long double> stored = now.live ? parse_float(now.stored->value, bits) : 0.0L;
+  const std::optional<long double> stored = now.live ? parse_float(now.stored->packed_string(), bits) : 0.0L;
   if (!delta || !stored) {
     result.code = ErrorCode::kNotFloat;
     result.value = "value is not a valid float";
@@ -278,49 +274,11 @@ Status StateMachine::apply_increment_float(const api::IncrementFloat& command, V
   return {};
 }
 
-Status StateMachine::apply_append(const api::Append& command, Version version, api::CommandResult& result) {
-  encode_key(command.key);
-  FLUX_TRY(const Current now, current(key_));
-  FLUX_RETURN_IF_ERROR(now.check_string());
-  std::string value(now.live ? now.stored->value : std::string_view());
-  FLUX_RETURN_IF_ERROR(check_string_size(value.size() + command.value.size()));
-  value.append(command.value);
-  const auto deadline = now.deadline();
-  store(key_, version, deadline, value, now.stored);
-  result.integer = static_cast<int64_t>(value.size());
-  result.applied = true;
-  return {};
-}
-
-Status StateMachine::apply_set_range(const api::SetRange& command, Version version, api::CommandResult& result) {
-  encode_key(command.key);
-  FLUX_TRY(const Current now, current(key_));
-  FLUX_RETURN_IF_ERROR(now.check_string());
-  std::string value(now.live ? now.stored->value : std::string_view());
-  if (command.value.empty()) {  // changes nothing and creates nothing, as in Redis
-    result.integer = static_cast<int64_t>(value.size());
-    return {};
-  }
-  const uint64_t end = command.offset + command.value.size();
-  FLUX_RETURN_IF_ERROR(check_string_size(end));
-  if (value.size() < end) value.resize(end, '\0');
-  value.replace(command.offset, command.value.size(), command.value);
-  const auto deadline = now.deadline();
-  store(key_, version, deadline, value, now.stored);
-  result.integer = static_cast<int64_t>(value.size());
-  result.applied = true;
-  return {};
-}
-
 Status StateMachine::apply_set_expiry(const api::SetExpiry& command, Version version, api::CommandResult& result) {
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
   if (!now.live) return {};
-  if (command.return_value) {
-    FLUX_RETURN_IF_ERROR(now.check_string());
-    result.had_value = true;
-    result.value = now.stored->value;
-  }
+  if (command.return_value) FLUX_RETURN_IF_ERROR(return_string(*now.stored, result));
   const std::optional<WallMillis> old = now.stored->deadline;
   const std::optional<WallMillis> deadline = resolve(command.expiry, now_, old);
   if (command.expiry.kind == ExpiryKind::kKeep) return {};
@@ -352,7 +310,7 @@ Status StateMachine::apply_copy(const api::Copy& command, Version version, api::
   }
   FLUX_TRY(const Current destination, current(destination_key));
   if (destination.live && !command.replace) return {};
-  if (source_record.is_string()) {
+  if (source_record.is_packed_string()) {
     store(destination_key, version, source_record.deadline, value, destination.stored);
   } else if (source_record.is_spread && command.remove_source && home_of(source_key) == home_of(destination_key)) {
     Record renamed = source_record;
@@ -364,59 +322,6 @@ Status StateMachine::apply_copy(const api::Copy& command, Version version, api::
   }
   if (command.remove_source) draft_.erase(source_key, source_record);
   result.applied = true;
-  return {};
-}
-
-Status StateMachine::apply_set_bits(const api::SetBits& command, Version version, api::CommandResult& result) {
-  FLUX_TRY(const api::BitFields fields, read_bit_fields(command.operations));
-  encode_key(command.key);
-  FLUX_TRY(const Current now, current(key_));
-  FLUX_RETURN_IF_ERROR(now.check_string());
-  std::string value(now.live ? now.stored->value : std::string_view());
-  size_t size = value.size();
-  for (const api::BitField& field : fields) {
-    if (field.action != api::BitField::Action::kGet)
-      size = std::max(size, (size_t{field.offset} + field.width + 7) / 8);
-  }
-  FLUX_RETURN_IF_ERROR(check_string_size(size));
-  result.applied = size > value.size();
-  value.resize(size);
-  api::Numbers numbers;
-  for (const api::BitField& field : fields) {
-    const int64_t old = get_bit_field(value, field);
-    numbers.push_back(run_bit_field(value, field));
-    result.applied = result.applied || get_bit_field(value, field) != old;
-  }
-  if (result.applied) store(key_, version, now.deadline(), value, now.stored);
-  if (!result.applied && evaluator_ == nullptr) written_bytes_ += value.size();  // the copy took as long
-  result.had_value = true;
-  result.value = write_fields(numbers);
-  return {};
-}
-
-Status StateMachine::apply_combine_bits(const api::CombineBits& command, Version version, api::CommandResult& result) {
-  using Operation = api::CombineBits::Operation;
-  FLUX_TRY(const auto sources, api::read_strings(command.sources, api::kCommandsPerRequestMax));
-  const bool negates = command.operation == Operation::kNot;
-  if (negates && sources.size() != 1) return invalid_argument("BITOP NOT must be called with a single source key.");
-  std::string sum;
-  size_t bytes = 0;
-  for (size_t i = 0; i < sources.size(); ++i) {
-    FLUX_TRY(const Current source, current(api::encoded_key(keyspace_, sources[i])));
-    FLUX_RETURN_IF_ERROR(source.check_string());
-    combine_bits(i > 0 || negates ? command.operation : Operation::kOr, sum,
-                 source.live ? source.stored->value : std::string_view());
-    bytes += sum.size();
-    if (bytes > api::kCombinedBytesMax) {
-      return {ErrorCode::kTooLarge,
-              fmt::format("BITOP combines at most {} MiB; name fewer keys", api::kCombinedBytesMax / 1_MiB)};
-    }
-  }
-  encode_key(command.destination);
-  FLUX_TRY(const Current now, current(key_));
-  result.integer = static_cast<int64_t>(sum.size());
-  result.applied = now.live || !sum.empty();
-  if (result.applied) sum.empty() ? draft_.erase(key_, *now.stored) : store(key_, version, {}, sum, now.stored);
   return {};
 }
 
@@ -438,15 +343,17 @@ Status StateMachine::apply_restore(const api::Restore& command, Version version,
   return {};
 }
 
-Status StateMachine::apply_expire_due(const api::ExpireDue& command, api::CommandResult& result) {
+Status StateMachine::apply_expire_due(const api::ExpireDue& command, Version version, api::CommandResult& result) {
   const std::string_view key = command.encoded_key;
   if (!serves(key)) {
     FLUX_PROBE("a key expires after its shard has moved away");
     return {};
   }
   FLUX_TRY(const Current now, current(key));
+  if (now.live && now.stored->first_field_deadline <= now_)
+    return erase_expired_fields(key, *now.stored, version, result);
   // The key may have been written again, or given another deadline, since the leader looked.
-  if (!now.stored || now.live || now.stored->deadline != command.deadline) return {};
+  if (!now.stored || now.live || now.stored->due() != command.deadline) return {};
   draft_.erase(key, *now.stored);
   result.applied = true;
   return {};

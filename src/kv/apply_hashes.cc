@@ -11,6 +11,10 @@ namespace {
 
 using types::Hash;
 
+// One command erases so many expired fields of a hash. Each counts as this many written bytes, for the time it takes.
+constexpr size_t kExpiredFieldsMax = 1'000;
+constexpr size_t kExpiredFieldBytes = 512;
+
 Result<std::string> add_integers(std::string_view stored, std::string_view added) {
   const std::optional<int64_t> value = parse_integer(stored), delta = parse_integer(added);
   if (!delta) return Status(ErrorCode::kNotInteger, "value is not an integer or out of range");
@@ -31,29 +35,47 @@ Result<std::string> add_floats(std::string_view stored, std::string_view added, 
 
 }  // namespace
 
-void StateMachine::store_hash(std::string_view encoded_key, Hash& hash, Version version,
-                              std::optional<WallMillis> deadline, const std::optional<Record>& old) {
+Status StateMachine::store_hash(std::string_view encoded_key, Hash& hash, Version version,
+                                std::optional<WallMillis> deadline, std::optional<Record> old) {
   std::optional<Record> record = hash.finish();
-  if (!record) return draft_.erase(encoded_key, *old);
+  FLUX_RETURN_IF_ERROR(hash.failure());
+  if (old && old->first_field_deadline != types::kNever) {  // storing pages has ended the life of the record
+    FLUX_TRY(old, draft_.find(encoded_key));
+  }
+  if (!record) return draft_.erase(encoded_key, *old), Status();
   record->version = version;
   record->deadline = deadline;
   written_bytes_ += record->value.size();
   draft_.store(encoded_key, *record, old, hash.edits());
+  return {};
+}
+
+// The fields are gone already, so an entry that has done much leaves them to a later one.
+Status StateMachine::erase_expired_fields(std::string_view encoded_key, const Record& record, Version version,
+                                          api::CommandResult& result) {
+  if (written_bytes_ > api::kEntryWorkTarget) return {};
+  types::Context context = new_context();
+  Hash hash(context, encoded_key, &record);
+  FLUX_TRY(const uint64_t erased, hash.erase_expired(kExpiredFieldsMax));
+  written_bytes_ += erased * kExpiredFieldBytes;
+  result.integer = static_cast<int64_t>(erased);
+  draft_.set_cause(api::ChangeCause::kOperation, version);
+  draft_.set_event(api::kFieldsExpiredEvent);
+  return store_hash(encoded_key, hash, version, record.deadline, record);
 }
 
 Status StateMachine::apply_hash_put(const api::HashPut& command, Version version, api::CommandResult& result) {
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
   FLUX_RETURN_IF_ERROR(check_type(now.get(), Hash::kType));
-  types::Context context{.store = draft_, .now = now_};
+  types::Context context = new_context();
   Hash hash(context, key_, now.get());
   FLUX_RETURN_IF_ERROR(context.failure);
   FLUX_TRY(result.integer, hash.set_pairs(command.pairs, command.only_new));
   result.applied = !command.only_new || result.integer > 0;
   if (!result.applied) return {};
   if (hash.is_spread()) written_bytes_ += command.pairs.size();
-  store_hash(key_, hash, version, now.deadline(), now.stored);
-  return {};
+  return store_hash(key_, hash, version, now.deadline(), now.stored);
 }
 
 Status StateMachine::apply_hash_delete(const api::HashDelete& command, Version version, api::CommandResult& result) {
@@ -61,7 +83,7 @@ Status StateMachine::apply_hash_delete(const api::HashDelete& command, Version v
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
   FLUX_RETURN_IF_ERROR(check_type(now.get(), Hash::kType));
-  types::Context context{.store = draft_, .now = now_};
+  types::Context context = new_context();
   Hash hash(context, key_, now.get());
   FLUX_RETURN_IF_ERROR(context.failure);
   for (const std::string_view name : names) {
@@ -69,8 +91,7 @@ Status StateMachine::apply_hash_delete(const api::HashDelete& command, Version v
     result.integer += existed ? 1 : 0;
   }
   result.applied = result.integer > 0;
-  if (result.applied) store_hash(key_, hash, version, now.deadline(), now.stored);
-  return {};
+  return result.applied ? store_hash(key_, hash, version, now.deadline(), now.stored) : Status();
 }
 
 Status StateMachine::apply_hash_increment(const api::HashIncrement& command, Version version,
@@ -82,14 +103,14 @@ Status StateMachine::apply_hash_increment(const api::HashIncrement& command, Ver
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
   FLUX_RETURN_IF_ERROR(check_type(now.get(), Hash::kType));
-  types::Context context{.store = draft_, .now = now_};
+  types::Context context = new_context();
   Hash hash(context, key_, now.get());
   FLUX_RETURN_IF_ERROR(context.failure);
-  FLUX_TRY(const std::optional<std::string_view> old, hash.get(command.name));
-  FLUX_TRY(const std::string sum, add(old.value_or("0"), command.delta));
+  FLUX_TRY(const std::optional<Hash::Field> old, hash.find(command.name));
+  FLUX_TRY(const std::string sum, add(old ? old->value : "0", command.delta));
   FLUX_RETURN_IF_ERROR(hash.check(command.name, sum));
-  FLUX_RETURN_IF_ERROR(hash.set(command.name, sum).status());
-  store_hash(key_, hash, version, now.deadline(), now.stored);
+  FLUX_RETURN_IF_ERROR(hash.set(command.name, sum, old ? old->deadline : types::kNever).status());
+  FLUX_RETURN_IF_ERROR(store_hash(key_, hash, version, now.deadline(), now.stored));
   result = {.applied = true, .had_value = true, .integer = parse_integer(sum).value_or(0), .value = sum};
   return {};
 }

@@ -1,6 +1,6 @@
 // The effects of the commands of a restore.
 //
-// A collection that comes in several pieces is built beside its key. Until the last piece, its head is in a part that
+// A value that comes in several pieces is built beside its key. Until the last piece, its head is in a part that
 // no generation owns. So the head moves with the shard and is erased with the shard's keys, as the other parts are.
 #include "base/fields.h"
 #include "kv/collection_format.h"
@@ -22,7 +22,7 @@ struct Staged {
   std::string head;
   api::ValueType type = api::ValueType::kHash;
   static void fields(auto& self, auto& io) {
-    io(fixed(self.attempt), self.next_piece, self.is_spread, self.head, self.type);
+    io(fixed(self.attempt), self.next_piece, self.is_spread, self.head, from_zero(self.type));
   }
   Record record() const { return {.value = head, .type = type, .is_spread = is_spread}; }
 };
@@ -83,7 +83,6 @@ std::optional<api::Load::Outcome> StateMachine::obstacle_to(const api::Load& com
 
 Status StateMachine::load_piece(const api::Load& command, Version version, api::CommandResult& result) {
   using enum api::Load::Outcome;
-  if (command.type == api::ValueType::kString) return invalid_argument("only a collection comes in pieces");
   const std::string place = staged_key(keyspace_, key_);
   if (place.size() > types::kHomeAndNameBytesMax) return {ErrorCode::kTooLarge, "the key is too long for a collection"};
   std::optional<Staged> staged;
@@ -101,12 +100,14 @@ Status StateMachine::load_piece(const api::Load& command, Version version, api::
   };
   FLUX_TRY(const Current now, current(key_));
   if (const auto obstacle = obstacle_to(command, now)) return discard(), tell(result, *obstacle);
-  types::Context context{.store = draft_, .now = now_};
+  types::Context context = new_context();
+  context.packed_string_bytes_max = types::kPackedStringBytesMax;  // each piece would copy all earlier ones
   const std::unique_ptr<types::Value> value =
       types::Value::open(command.type, context, key_, is_ours ? &before : nullptr);
   value->import_piece(command.contents);
   FLUX_RETURN_IF_ERROR(context.failure);
   const std::optional<Record> built = value->finish();
+  FLUX_RETURN_IF_ERROR(context.failure);
   if (!built) return invalid_argument("a collection needs an element");
   written_bytes_ += command.contents.size();
   if (!is_ours) discard();
@@ -117,7 +118,7 @@ Status StateMachine::load_piece(const api::Load& command, Version version, api::
                     .type = command.type};
   if (!command.is_last) return draft_.put_part(key_, place, write_fields(next)), tell(result, kStaged);
   draft_.erase_part(key_, place);
-  Record record = next.record();
+  Record record = *built;
   record.version = command.mode == api::Load::Mode::kExact ? command.version : version;
   record.deadline = command.deadline;
   FLUX_TRY(const std::optional<Record> old, draft_.find(key_));

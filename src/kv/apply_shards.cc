@@ -36,7 +36,7 @@ Result<ShardCommand> decode_whole(const api::ShardChange& change) {
   for (const ChunkItem& item : import->chunk.items) {
     if (item.is_part || !item.record) continue;
     FLUX_TRY(const Record record, read_record(*item.record));
-    if (!record.is_string()) FLUX_RETURN_IF_ERROR(read_head(record).status());
+    if (!record.is_packed_string()) FLUX_RETURN_IF_ERROR(read_head(record).status());
   }
   api::WriteReply reply;
   for (const MovedSession& session : import->chunk.sessions) {

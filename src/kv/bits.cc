@@ -23,9 +23,9 @@ struct BitSpan {
   bool is_at_word() const { return at % 8 == 0 && at + 64 <= end; }
 };
 
-BitSpan span_of(std::string_view value, const api::BitRange& range) {
+BitSpan span_of(uint64_t bytes, const api::BitRange& range) {
   const int64_t unit = range.in_bits ? 1 : 8;
-  const int64_t size = static_cast<int64_t>(value.size()) * 8 / unit;
+  const int64_t size = static_cast<int64_t>(bytes) * 8 / unit;
   const auto from_start = [size](int64_t at) { return std::max<int64_t>(at < 0 ? at + size : at, 0); };
   const int64_t first = from_start(range.first);
   const int64_t last = std::min(from_start(range.last.value_or(-1)), size - 1);
@@ -33,32 +33,73 @@ BitSpan span_of(std::string_view value, const api::BitRange& range) {
   return {.at = static_cast<uint64_t>(first * unit), .end = static_cast<uint64_t>((last + 1) * unit)};
 }
 
-}  // namespace
+// Visits the stretches of a string that have bits of a span, with those bits counted from the stretch's `first_bit`.
+void visit_span(const types::String& string, BitSpan span,
+                absl::FunctionRef<bool(uint64_t first_bit, std::string_view bytes, BitSpan within)> visit) {
+  string.visit(span.at / 8, (span.end + 7) / 8, [&](uint64_t offset, std::string_view bytes) {
+    const uint64_t first = 8 * offset, at = std::max(span.at, first),
+                   end = std::min(span.end, first + 8 * bytes.size());
+    return at >= end || visit(first, bytes, {.at = at - first, .end = end - first});
+  });
+}
 
-int64_t count_bits(std::string_view value, const api::BitRange& range) {
-  if (range.first < 0 && range.last && range.first > *range.last) return 0;
-  int64_t count = 0;
-  for (BitSpan span = span_of(value, range); span.at < span.end;) {
-    if (span.is_at_word()) {
-      count += std::popcount(get_fixed_at<uint64_t>(&value[span.at / 8]));
-      span.at += 64;
-    } else {
-      count += bit_at(value, span.at++) ? 1 : 0;
+// The bytes that have the bits of a field.
+struct Window {
+  Window(const types::String& string, const api::BitField& field)
+      : bytes(string.read(field.offset / 8, (field.offset % 8 + field.width + 7U) / 8)),
+        first(field.offset % 8),
+        end(first + field.width) {}
+  int64_t number(bool is_signed) const {
+    uint64_t bits = is_signed && bit_at(bytes, first) ? UINT64_MAX : 0;
+    for (uint64_t at = first; at < end; ++at) bits = bits << 1 | (bit_at(bytes, at) ? 1U : 0U);
+    return static_cast<int64_t>(bits);
+  }
+  void set(uint64_t bits) {
+    bytes.resize((end + 7) / 8);
+    for (uint64_t at = end; at-- > first; bits >>= 1) {
+      if (bit_at(bytes, at) != ((bits & 1) != 0)) bytes[at / 8] = static_cast<char>(bytes[at / 8] ^ (0x80 >> at % 8));
     }
   }
+  std::string bytes;
+  uint64_t first, end;
+};
+
+}  // namespace
+
+int64_t count_bits(const types::String& string, const api::BitRange& range) {
+  if (range.first < 0 && range.last && range.first > *range.last) return 0;
+  int64_t count = 0;
+  visit_span(string, span_of(string.size(), range), [&](uint64_t, std::string_view bytes, BitSpan span) {
+    while (span.at < span.end) {
+      if (span.is_at_word()) {
+        count += std::popcount(get_fixed_at<uint64_t>(&bytes[span.at / 8]));
+        span.at += 64;
+      } else {
+        count += bit_at(bytes, span.at++) ? 1 : 0;
+      }
+    }
+    return true;
+  });
   return count;
 }
 
-int64_t find_bit(std::string_view value, const api::BitRange& range) {
-  BitSpan span = span_of(value, range);
-  if (span.at == span.end) return -1;
+int64_t find_bit(const types::String& string, const api::BitRange& range) {
+  const BitSpan all = span_of(string.size(), range);
+  if (all.at == all.end) return -1;
   const uint64_t without = range.bit ? 0 : UINT64_MAX;
-  while (span.at < span.end) {
-    if (bit_at(value, span.at) == range.bit) return static_cast<int64_t>(span.at);
-    span.at += span.is_at_word() && get_fixed_at<uint64_t>(&value[span.at / 8]) == without ? 64U : 1U;
-  }
+  uint64_t next = all.at;  // no earlier bit is the wanted one
+  bool is_found = false;
+  visit_span(string, all, [&](uint64_t first_bit, std::string_view bytes, BitSpan span) {
+    if (!range.bit && first_bit > next) return false;  // zeros lie between the stretches
+    while (span.at < span.end && bit_at(bytes, span.at) != range.bit) {
+      span.at += span.is_at_word() && get_fixed_at<uint64_t>(&bytes[span.at / 8]) == without ? 64U : 1U;
+    }
+    next = first_bit + span.at;
+    is_found = span.at < span.end;
+    return !is_found;
+  });
   // A range without an end includes the zeros after the string.
-  return range.bit || range.last ? -1 : static_cast<int64_t>(span.end);
+  return is_found || (!range.bit && (next < all.end || !range.last)) ? static_cast<int64_t>(next) : -1;
 }
 
 Result<api::BitFields> read_bit_fields(std::string_view bytes) {
@@ -72,16 +113,24 @@ Result<api::BitFields> read_bit_fields(std::string_view bytes) {
   return invalid_argument("the operations on bits are malformed or too many");
 }
 
-int64_t get_bit_field(std::string_view value, const api::BitField& field) {
-  uint64_t number = field.is_signed && bit_at(value, field.offset) ? UINT64_MAX : 0;
-  for (uint64_t i = 0; i < field.width; ++i) number = number << 1 | (bit_at(value, field.offset + i) ? 1U : 0U);
-  return static_cast<int64_t>(number);
+uint64_t size_for(const api::BitFields& fields) {
+  uint64_t size = 0;
+  for (const api::BitField& field : fields) {
+    if (field.action != api::BitField::Action::kGet)
+      size = std::max(size, (uint64_t{field.offset} + field.width + 7) / 8);
+  }
+  return size;
 }
 
-std::optional<int64_t> run_bit_field(std::string& value, const api::BitField& field) {
+int64_t get_bit_field(const types::String& string, const api::BitField& field) {
+  return Window(string, field).number(field.is_signed);
+}
+
+std::optional<int64_t> run_bit_field(types::String& string, const api::BitField& field, bool& has_changed) {
   using Action = api::BitField::Action;
   using Overflow = api::BitField::Overflow;
-  const int64_t old = get_bit_field(value, field);
+  Window window(string, field);
+  const int64_t old = window.number(field.is_signed);
   if (field.action == Action::kGet) return old;
   WideInteger wanted = field.operand;
   if (field.action == Action::kAdd) wanted += old;
@@ -91,11 +140,10 @@ std::optional<int64_t> run_bit_field(std::string& value, const api::BitField& fi
   const WideInteger least = field.is_signed ? -numbers / 2 : 0;
   const WideInteger nearest = std::clamp(wanted, least, least + numbers - 1);
   if (nearest != wanted && field.overflow == Overflow::kFail) return std::nullopt;
-  auto bits = static_cast<uint64_t>(field.overflow == Overflow::kSaturate ? nearest : wanted);
-  for (uint64_t at = uint64_t{field.offset} + field.width; at-- > field.offset; bits >>= 1) {
-    if (bit_at(value, at) != ((bits & 1) != 0)) value[at / 8] = static_cast<char>(value[at / 8] ^ (0x80 >> at % 8));
-  }
-  return field.action == Action::kAdd ? get_bit_field(value, field) : old;
+  window.set(static_cast<uint64_t>(field.overflow == Overflow::kSaturate ? nearest : wanted));
+  const int64_t now = window.number(field.is_signed);
+  if (now != old) string.write(field.offset / 8, window.bytes), has_changed = true;
+  return field.action == Action::kAdd ? now : old;
 }
 
 void combine_bits(api::CombineBits::Operation operation, std::string& sum, std::string_view value) {

@@ -9,6 +9,7 @@
 #include "base/probe.h"
 #include "kv/draft.h"
 #include "kv/record_format.h"
+#include "types/byte_string.h"
 
 namespace flux::kv {
 namespace {
@@ -54,6 +55,13 @@ Version version_of(std::string_view record_key) {
 }
 
 uint64_t age_ms(Version from, Version to) { return wall_of(to).value() - std::min(wall_of(from), wall_of(to)).value(); }
+
+// The string of a change. It points into the record or into `buffer`.
+std::string_view string_of(Draft& draft, std::string_view encoded_key, const Record& record, std::string& buffer) {
+  const Result<std::string_view> whole = types::whole_string(draft, encoded_key, record, buffer);
+  if (!whole.ok()) draft.fail(whole.status());
+  return whole.ok() ? *whole : std::string_view();
+}
 
 // Of the changes that a request makes to one key, readers use the old value of the first and the value of the last.
 // Removes all other values, and returns their bytes.
@@ -221,13 +229,21 @@ void ChangeFeeds::on_change(Draft& draft, const Change& change) {
 
 void ChangeFeeds::add_change(Draft& draft, Feeds::value_type& feed, const Change& change) const {
   api::Change next{.cause = change.cause, .version = change.version, .key = change.encoded_key};
+  const uint64_t omitted = change.record != nullptr ? types::omitted_bytes_of(*change.record) : 0;
+  std::string value, old_value;
   if (change.old != nullptr) {
     next.previous = change.old->version;
-    if (feed.second.head.limits.old_values && change.old->is_string()) next.old_value = change.old->value;
+    // A string that is too large for a change is written in place, so the parts of its old value may be gone.
+    const bool is_known = change.old->is_packed_string() || (omitted == 0 && types::omitted_bytes_of(*change.old) == 0);
+    if (feed.second.head.limits.old_values && change.old->is_string() && is_known) {
+      next.old_value = string_of(draft, change.encoded_key, *change.old, old_value);
+    }
   }
   if (change.old != nullptr && change.old->expired_at(clock_)) {
-    next.kind = api::ChangeKind::kExpire;
-    next.cause = api::ChangeCause::kExpiry;
+    const bool by_fields = change.old->last_field_deadline < change.old->deadline.value_or(types::kNever);
+    next.kind = by_fields ? api::ChangeKind::kDelete : api::ChangeKind::kExpire;
+    next.cause = by_fields ? api::ChangeCause::kOperation : api::ChangeCause::kExpiry;
+    if (by_fields) next.event = api::kFieldsExpiredEvent;
     append(draft, feed, next);
     if (change.record == nullptr) return;
     FLUX_PROBE("a key is written again after its deadline, and before it was expired");
@@ -240,7 +256,9 @@ void ChangeFeeds::add_change(Draft& draft, Feeds::value_type& feed, const Change
     next.type = change.record->type;
   }
   if (change.record != nullptr && !is_key_feed(feed.first)) {
-    next.value = change.record->string();
+    if (change.record->is_string() && omitted == 0)
+      next.value = string_of(draft, change.encoded_key, *change.record, value);
+    next.omitted_bytes = omitted;
     next.edits = change.edits;
   }
   append(draft, feed, next);

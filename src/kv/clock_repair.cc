@@ -88,16 +88,21 @@ Result<bool> StateMachine::repair_keys(ClockRepair& repair, Version version) {
     Draft::Walk walk(draft_, repair.next, {});
     std::string key;
     Record record;
+    bool stays_at_key = false;
     for (size_t keys = 0, bytes = 0; keys < kRepairKeysMax && bytes < kRepairBytesMax; ++keys) {
       FLUX_TRY(more, walk.next(key, record));
       if (!more) break;
       bytes += key.size() + record.value.size();
-      if (!record.deadline || !serves(key)) continue;
+      if (!record.due() || !serves(key)) continue;
       // A key from before the jump has its true deadline, however late that is.
-      const bool is_late = *record.deadline > repair.wrong && wall_of(record.version) > before_jump;
-      if (repair.has_set_clock() ? is_late : record.expired_at(now_)) found.push_back({key, *record.deadline});
+      const bool is_late = record.deadline > repair.wrong && wall_of(record.version) > before_jump;
+      if (repair.has_set_clock() && is_late) found.push_back({key, *record.deadline});
+      if (repair.has_set_clock() || record.due() > now_) continue;
+      found.push_back({key, *record.due()});
+      // One command may not erase all expired fields of a hash, so the pass comes back to it.
+      if (stays_at_key = !record.expired_at(now_); stays_at_key) break;
     }
-    repair.next = key + '\0';
+    repair.next = stays_at_key ? key : key + '\0';
   }
   for (const auto& [key, deadline] : found) {
     api::Command command = api::ExpireDue{.encoded_key = key, .deadline = deadline};

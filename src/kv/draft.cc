@@ -68,14 +68,15 @@ void Draft::tell_cleared(std::string_view low, std::string_view high) {
 void Draft::store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old,
                   std::string_view edits) {
   tell(encoded_key, &record, old ? &*old : nullptr, edits);
-  if (!old || old->deadline) erasures_.note_created(record.version);
+  const std::optional<WallMillis> due = record.due(), old_due = old ? old->due() : std::nullopt;
+  if (!old || old_due) erasures_.note_created(record.version);
   if (old && old->is_spread) release_parts(encoded_key, *old, &record);
-  if (old && old->deadline && old->deadline != record.deadline) {
-    batch_.erase(Family::kExpiry, expiry_key(*old->deadline, encoded_key));
+  if (old_due && old_due != due) {
+    batch_.erase(Family::kExpiry, expiry_key(*old_due, encoded_key));
   }
-  if (record.deadline && !(old && old->deadline == record.deadline)) {
-    batch_.put(Family::kExpiry, expiry_key(*record.deadline, encoded_key), {});
-    earliest_deadline_ = std::min(earliest_deadline_, *record.deadline);
+  if (due && due != old_due) {
+    batch_.put(Family::kExpiry, expiry_key(*due, encoded_key), {});
+    earliest_deadline_ = std::min(earliest_deadline_, *due);
   }
   record_.clear();
   append_record(record_, record);
@@ -86,7 +87,7 @@ void Draft::store(std::string_view encoded_key, const Record& record, const std:
   }
   // Each SETBIT would otherwise leave a copy of its bitmap in the batch.
   if (record_.size() >= 1_KiB && batch_.overwrite(Family::kData, encoded_key, record_)) return;
-  const bool changes_often = record.type > api::ValueType::kHash && !batch_.empty();
+  const bool changes_often = (record.type > api::ValueType::kHash || record.is_spread) && !batch_.empty();
   changes_often ? batch_.put_again(Family::kData, encoded_key, record_, existed)
                 : batch_.put(Family::kData, encoded_key, record_, existed);
   has_put_data_ = true;
@@ -97,7 +98,7 @@ void Draft::erase(std::string_view encoded_key, const Record& old) {
   tell(encoded_key, nullptr, &old, {});
   if (cause_ != api::ChangeCause::kMove) erasures_.note_erased(encoded_key, old.version);
   if (old.is_spread) release_parts(encoded_key, old, nullptr);
-  if (old.deadline) batch_.erase(Family::kExpiry, expiry_key(*old.deadline, encoded_key));
+  if (old.due()) batch_.erase(Family::kExpiry, expiry_key(*old.due(), encoded_key));
   batch_.erase(Family::kData, encoded_key, Existed::kYes);
   count(encoded_key, -1);
 }
@@ -178,7 +179,7 @@ Status Draft::erase_deadlines(std::string_view low, std::string_view high) {
     for (Walk walk(*this, low, high);;) {
       FLUX_TRY(const bool more, walk.next(key, record));
       if (!more) return {};
-      if (record.deadline) batch_.erase(Family::kExpiry, expiry_key(*record.deadline, key));
+      if (record.due()) batch_.erase(Family::kExpiry, expiry_key(*record.due(), key));
     }
   }
   std::vector<std::string> fresh;  // deadlines that this round has put
@@ -379,18 +380,19 @@ Status Draft::write_counts() {
 }
 
 Status Draft::write() {
-  Status status = engine_.write(std::move(batch_));
+  Status status = failure_.ok() ? engine_.write(std::move(batch_)) : failure_;
   begin();
   return status;
 }
 
 Status Draft::write_part() {
-  Status status = batch_.empty() ? Status() : engine_.write_part(std::move(batch_));
+  Status status = batch_.empty() || !failure_.ok() ? failure_ : engine_.write_part(std::move(batch_));
   begin();
   return status;
 }
 
 void Draft::drop() {
+  failure_ = {};
   generation_count_ = 0;
   keyspace_deltas_.clear();
   begin();

@@ -114,6 +114,9 @@ class Draft final : public types::Store {
   // the others leave of the total.
   Status write_counts();
 
+  // Lets the writes of the draft fail. For a sink whose read of the engine has failed.
+  void fail(Status why) { failure_ = std::move(why); }
+
   // End the round: write() and write_part() carry out its changes as the engine's functions do, drop() discards them.
   Status write();
   Status write_part();
@@ -138,6 +141,7 @@ class Draft final : public types::Store {
   Version version_;
   std::string_view event_;
   engine::Batch batch_;
+  Status failure_;
   bool has_put_data_ = false;  // into batch_
   Erasures erasures_;
   engine::PinnedValue pinned_;

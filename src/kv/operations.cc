@@ -17,7 +17,12 @@ Status check_copy(api::ValueType type, const CollectionHead& head) {
   const bool is_hash = type == api::ValueType::kHash;
   const size_t elements_max = is_hash ? api::kFieldsPerCommandMax : api::kElementsPerCommandMax;
   const size_t bytes_max = is_hash ? api::kCopiedBytesMax : 2 * api::kCopiedBytesMax;  // pages have more than elements
-  if (head.count <= elements_max && head.bytes <= bytes_max) return {};
+  if ((head.count <= elements_max || type == api::ValueType::kString) && head.bytes <= bytes_max) return {};
+  if (type == api::ValueType::kString) {
+    return {ErrorCode::kTooLarge,
+            fmt::format("a string of more than {} MiB cannot be copied, and can be renamed only within its slot",
+                        bytes_max / 1_MiB)};
+  }
   return {ErrorCode::kTooLarge,
           fmt::format("a {} of more than {} {} or {} MiB cannot be copied, and can be renamed only within its slot",
                       api::name_of(type), elements_max, is_hash ? "fields" : "elements", bytes_max / 1_MiB)};
@@ -25,10 +30,19 @@ Status check_copy(api::ValueType type, const CollectionHead& head) {
 
 }  // namespace
 
+Status StateMachine::admit_unnamed(api::KeyspaceRef keyspace, std::string_view key) {
+  if (evaluator_ != nullptr) return evaluator_->admit_unnamed(key);
+  const std::string encoded = api::encoded_key(keyspace, key);
+  if (assumed_shards_ != nullptr ? assumed_shards_->serves(encoded) : serves(encoded)) return {};
+  return {ErrorCode::kPrecondition, "CROSSSLOT a pattern names a key of another group; give the keys one {hashtag}"};
+}
+
 Status StateMachine::apply_operation(const api::Operation& operation, Version version, api::CommandResult& result) {
-  types::Context context{.store = draft_, .now = now_};
+  types::Context context = new_context();
+  const auto ignore = [](std::string_view, const Record&) {};
+  const auto may_read = [this](std::string_view key) { return admit_unnamed(keyspace_, key); };
   FLUX_TRY(const types::Outcome outcome,
-           types::run(operation, context, [](auto, auto&) {}, keyspace_, version, result.value));
+           types::run(operation, context, {ignore, may_read}, keyspace_, version, result.value));
   result.applied = outcome.has_changed;
   result.had_value = true;
   // A draft keeps only the last state of a page, and has its own limit.
@@ -42,7 +56,8 @@ Status StateMachine::ask_operation(std::string_view query, api::KeyspaceRef keys
   const std::string key_list = api::write_strings(keys);
   FLUX_TRY(const api::Operation operation, types::operation_of(query, key_list));
   types::Context context{.store = draft_, .now = clock};
-  FLUX_TRY(const types::Outcome outcome, types::run(operation, context, on_read, keyspace, {}, answer));
+  const auto may_read = [&](std::string_view key) { return admit_unnamed(keyspace, key); };
+  FLUX_TRY(const types::Outcome outcome, types::run(operation, context, {on_read, may_read}, keyspace, {}, answer));
   item = {.found = true, .value = answer, .version = outcome.first_version};
   return {};
 }
@@ -63,7 +78,11 @@ Status StateMachine::create_collection(std::string_view encoded_key, api::ValueT
   if (type != api::ValueType::kHash && home_of(encoded_key).size() > types::kHomeAndNameBytesMax) {
     return {ErrorCode::kTooLarge, "the key is too long for a collection"};
   }
-  types::Context context{.store = draft_, .now = now_};
+  if (type == api::ValueType::kHash && rules() < kVersion2) {  // fields have no deadlines yet
+    FLUX_TRY(const api::Strings pairs, api::read_strings(contents, 2 * api::kFieldsPerCommandMax));
+    if (pairs.size() % 2 != 0) return invalid_argument("a hash needs pairs of names and values");
+  }
+  types::Context context = new_context();
   const std::unique_ptr<types::Value> value = types::Value::open(type, context, encoded_key, nullptr);
   value->import_piece(contents);
   FLUX_RETURN_IF_ERROR(context.failure);
@@ -87,7 +106,7 @@ Status StateMachine::copy_collection(std::string_view source_key, const Record& 
   FLUX_TRY(CollectionHead head, read_head(source));
   FLUX_RETURN_IF_ERROR(check_copy(source.type, head));
   if (source.type == api::ValueType::kHash || !source.is_spread) {
-    types::Context context{.store = draft_, .now = now_};
+    types::Context context = new_context();
     FLUX_TRY(const std::string contents,
              types::contents_of(context, *types::Value::open(source.type, context, source_key, &source), SIZE_MAX / 2));
     return create_collection(destination_key, source.type, contents, version, source.deadline);

@@ -5,10 +5,8 @@
 #include <algorithm>
 #include <vector>
 
-#include "api/memory_usage.h"
 #include "base/glob.h"
 #include "base/rng.h"
-#include "base/text.h"
 #include "kv/bits.h"
 #include "types/hash.h"
 
@@ -21,9 +19,6 @@ using types::Hash;
 // Aspect::kPiece returns about so many bytes.
 constexpr size_t kPieceBytes = 256_KiB;
 
-using api::kRecordOverheadBytes;
-// Redis calls strings up to this size "embstr".
-constexpr size_t kEmbeddedBytesMax = 44;
 // A sample is drawn from at least this many neighbouring fields, so that uneven gaps between places hardly matter.
 constexpr uint64_t kSampledFieldsMin = 128;
 
@@ -134,7 +129,6 @@ Result<std::string> ask_hash(const Hash& hash, const api::Query& query) {
       return hash.list(Hash::Listed::kNames, api::kAnswerBytesMax);
     case Aspect::kHashValues:
       return hash.list(Hash::Listed::kValues, api::kAnswerBytesMax);
-    case Aspect::kContents:
     case Aspect::kHashPairs:
       return hash.list(Hash::Listed::kPairs, api::kAnswerBytesMax);
     case Aspect::kHashScan:
@@ -146,42 +140,26 @@ Result<std::string> ask_hash(const Hash& hash, const api::Query& query) {
   }
 }
 
-Result<std::string> ask_collection(Draft& draft, std::string_view encoded_key, const Record& record,
-                                   const api::Query& query) {
-  if (query.aspect == Aspect::kMemory) return one_number(types::memory_of(encoded_key, record));
-  types::Context context{.store = draft, .now = {}};
-  const bool is_generic = query.aspect == Aspect::kEncoding || query.aspect == Aspect::kPiece;
-  if (record.type == Hash::kType && !is_generic) {
-    const Hash hash(context, encoded_key, &record);
-    return context.ok() ? ask_hash(hash, query) : context.failure;
-  }
-  if (!is_generic && query.aspect != Aspect::kContents) return api::wrong_type();
-  const std::unique_ptr<types::Value> value = types::Value::open(record.type, context, encoded_key, &record);
-  if (query.aspect == Aspect::kContents) return types::contents_of(context, *value, api::kAnswerBytesMax);
-  std::string contents;
-  std::string answer = query.aspect == Aspect::kEncoding
-                           ? std::string(value->encoding())
-                           : write_fields(value->export_piece(query.arguments, kPieceBytes, contents));
-  FLUX_RETURN_IF_ERROR(context.failure);
-  if (contents.size() > api::kReadBytesMax) return check_answer_size(contents.size());
-  return answer + contents;
-}
-
-Result<std::string> ask_string(std::string_view encoded_key, std::string_view value, const api::Query& query) {
+Result<std::string> ask_string(const types::String& string, const api::Query& query) {
   switch (query.aspect) {
-    case Aspect::kEncoding:
-      return std::string(value.size() > kEmbeddedBytesMax ? "raw" : parse_integer(value) ? "int" : "embstr");
-    case Aspect::kMemory:
-      return one_number(kRecordOverheadBytes + encoded_key.size() + value.size());
+    case Aspect::kStringSize:
+      return one_number(string.size());
+    case Aspect::kStringRange: {
+      FLUX_TRY(const api::StringRange range, read_arguments<api::StringRange>(query));
+      const auto [offset, count] = range.within(string.size());
+      if (count <= api::kValueBytesMax) return string.read(offset, count);
+      return Status(ErrorCode::kTooLarge, fmt::format("the reply would have more than {} MiB; ask for fewer bytes",
+                                                      api::kValueBytesMax / 1_MiB));
+    }
     case Aspect::kBitCount:
     case Aspect::kBitPosition: {
       FLUX_TRY(const api::BitRange range, read_arguments<api::BitRange>(query));
-      return one_number(query.aspect == Aspect::kBitCount ? count_bits(value, range) : find_bit(value, range));
+      return one_number(query.aspect == Aspect::kBitCount ? count_bits(string, range) : find_bit(string, range));
     }
     case Aspect::kBitFields: {
       FLUX_TRY(const api::BitFields fields, read_bit_fields(query.arguments));
       api::Numbers numbers;
-      for (const api::BitField& field : fields) numbers.emplace_back(get_bit_field(value, field));
+      for (const api::BitField& field : fields) numbers.emplace_back(get_bit_field(string, field));
       return write_fields(numbers);
     }
     default:
@@ -189,15 +167,40 @@ Result<std::string> ask_string(std::string_view encoded_key, std::string_view va
   }
 }
 
+Result<std::string> ask_any(types::Context& context, types::Value& value, const api::Query& query) {
+  if (query.aspect == Aspect::kEncoding) return std::string(value.encoding());
+  if (query.aspect == Aspect::kContents) return types::contents_of(context, value, api::kAnswerBytesMax);
+  std::string contents;
+  const std::string cursor = value.export_piece(query.arguments, kPieceBytes, contents);
+  if (contents.size() > api::kReadBytesMax) return check_answer_size(contents.size());
+  return write_fields(cursor) + contents;
+}
+
+Result<std::string> ask(types::Context& context, std::string_view encoded_key, const Record& record,
+                        const api::Query& query) {
+  if (query.aspect == Aspect::kMemory) return one_number(types::memory_of(encoded_key, record));
+  const bool is_of_any =
+      query.aspect == Aspect::kEncoding || query.aspect == Aspect::kPiece || query.aspect == Aspect::kContents;
+  if (record.is_string()) {
+    types::String string(context, encoded_key, &record);
+    return is_of_any ? ask_any(context, string, query) : ask_string(string, query);
+  }
+  if (is_of_any) return ask_any(context, *types::Value::open(record.type, context, encoded_key, &record), query);
+  return record.type == Hash::kType ? ask_hash(Hash(context, encoded_key, &record), query) : api::wrong_type();
+}
+
 }  // namespace
 
 Result<std::string_view> answer_query(Draft& draft, std::string_view encoded_key, const Record& record,
-                                      const api::Query& query, std::string& buffer) {
-  if (query.aspect == Aspect::kNothing) return std::string_view();
-  if (query.aspect == Aspect::kIfString) return record.string();
-  if (record.is_string() && (query.aspect == Aspect::kString || query.aspect == Aspect::kContents)) return record.value;
-  FLUX_TRY(buffer, record.is_string() ? ask_string(encoded_key, record.value, query)
-                                      : ask_collection(draft, encoded_key, record, query));
+                                      const api::Query& query, WallMillis clock, std::string& buffer) {
+  if (query.aspect == Aspect::kNothing || (query.aspect == Aspect::kIfString && !record.is_string()))
+    return std::string_view();
+  if (record.is_string() && query.aspect <= Aspect::kContents)
+    return types::whole_string(draft, encoded_key, record, buffer);
+  types::Context context{.store = draft, .now = clock};
+  Result<std::string> answer = ask(context, encoded_key, record, query);
+  FLUX_RETURN_IF_ERROR(context.failure);
+  FLUX_TRY(buffer, std::move(answer));
   return std::string_view(buffer);
 }
 

@@ -1,4 +1,6 @@
 // Reads see the committed state. The log's clock decides expiry.
+#include <fmt/core.h>
+
 #include <algorithm>
 
 #include "api/errors.h"
@@ -9,6 +11,7 @@
 #include "base/overloaded.h"
 #include "kv/queries.h"
 #include "kv/state_machine.h"
+#include "types/byte_string.h"
 
 namespace flux::kv {
 
@@ -32,6 +35,10 @@ constexpr size_t kRunWorkMax = 1_MiB;
 constexpr size_t kFeedPageBytesMax = 4_MiB;
 
 Status not_served() { return Status(ErrorCode::kWrongShard, "the group does not serve all of the requested keys"); }
+
+Status too_many_bytes() {
+  return {ErrorCode::kTooLarge, fmt::format("the values together have more than {} bytes", api::kReadBytesMax)};
+}
 
 // Without the key and the value.
 api::Item item_of(const Record& record) {
@@ -106,10 +113,10 @@ Status StateMachine::apply_look(const api::Look& look, api::CommandResult& resul
     const api::Aspect aspect = look.query.aspect;
     if (evaluator_ == nullptr) {
       if (aspect == api::Aspect::kBitCount || aspect == api::Aspect::kBitPosition)
-        written_bytes_ += now.stored->value.size();
-      if (aspect >= api::Aspect::kHashScan) written_bytes_ += api::kScanBytesTarget;
+        written_bytes_ += now.stored->is_string() ? types::size_of_string(*now.stored) : now.stored->value.size();
+      if (api::looks_at_much(aspect)) written_bytes_ += api::kScanBytesTarget;
     }
-    FLUX_TRY(item.value, answer_query(draft_, key_, *now.stored, look.query, buffer));
+    FLUX_TRY(item.value, answer_query(draft_, key_, *now.stored, look.query, now_, buffer));
   }
   result = api::look_result(item, now_);
   return {};
@@ -117,10 +124,12 @@ Status StateMachine::apply_look(const api::Look& look, api::CommandResult& resul
 
 bool StateMachine::visible(const Record& record, std::string_view encoded_key, WallMillis wall,
                            ReadOutcome& outcome) const {
-  if (!record.deadline) return true;
+  const std::optional<WallMillis> due = record.due();
+  if (!due) return true;
   if (record.expired_at(clock())) return false;
-  if (record.expired_at(wall)) {
-    outcome.overdue.push_back({.encoded_key = std::string(encoded_key), .deadline = *record.deadline});
+  // If fields have expired by the log's clock, the sweeper is at work, and keeps that clock at the present.
+  if (record.expired_at(wall) || (*due > clock() && *due <= wall)) {
+    outcome.overdue.push_back({.encoded_key = std::string(encoded_key), .deadline = *due});
   }
   return true;
 }
@@ -207,8 +216,10 @@ void StateMachine::read_records(size_t from, size_t to, const api::Query& query,
   const bool values = query.aspect != api::Aspect::kNothing;
   const auto lookups = std::span(outcome.lookups).subspan(from, to - from);
   outcome.status = engine_.multi_get(lookups, values ? api::kReadBytesMax : SIZE_MAX);
-  for (size_t i = from; i < to && outcome.status.ok(); ++i) {
+  for (size_t i = from, bytes = 0; i < to && outcome.status.ok(); ++i) {
     read_item(i, query, wall, outcome);
+    bytes += outcome.items[i].value.size();  // the engine has seen only the heads of spread strings
+    if (bytes > api::kReadBytesMax) outcome.status = too_many_bytes();
     if (!values) outcome.lookups[i].value = {};
   }
 }
@@ -235,7 +246,11 @@ void StateMachine::read_run(const api::GetRequest& run, api::KeyspaceRef keyspac
     }
     read_item(next, queries[next], wall, outcome);
     if (outcome.items[next].found) work += outcome.lookups[next].value.size() + outcome.items[next].value.size();
-    if (queries[next].aspect >= api::Aspect::kHashScan) work += kRunWorkMax;  // it may look at much, and return little
+    const bool reads_bits =
+        queries[next].aspect == api::Aspect::kBitCount || queries[next].aspect == api::Aspect::kBitPosition;
+    if (reads_bits && outcome.items[next].found && outcome.status.ok())
+      work += types::size_of_string(*read_record(outcome.lookups[next].value.view()));
+    if (api::looks_at_much(queries[next].aspect)) work += kRunWorkMax;
   }
   outcome.items.resize(next);
 }
@@ -247,13 +262,14 @@ void StateMachine::read_item(size_t place, const api::Query& query, WallMillis w
   if (!record.ok()) outcome.status = record.status();
   if (!record.ok() || !visible(*record, lookup.key, wall, outcome)) return;
   api::Item& item = outcome.items[place] = item_of(*record);
-  if (record->is_string() && query.aspect == api::Aspect::kString) {
+  if (record->is_packed_string() && query.aspect == api::Aspect::kString) {
     item.value = record->value;
     return;
   }
   std::string unused;
-  std::string& buffer = api::is_for_many_keys(query.aspect) ? unused : outcome.copies.emplace_back();
-  const Result<std::string_view> answer = answer_query(draft_, lookup.key, *record, query, buffer);
+  std::string& buffer =
+      api::is_for_many_keys(query.aspect) && !record->is_spread ? unused : outcome.copies.emplace_back();
+  const Result<std::string_view> answer = answer_query(draft_, lookup.key, *record, query, clock(), buffer);
   answer.ok() ? void(item.value = *answer) : void(outcome.status = answer.status());
 }
 
@@ -286,7 +302,14 @@ void StateMachine::read_scan(const api::ScanRequest& request, api::KeyspaceRef k
     if (!visible(*record, it->key(), wall, outcome)) continue;
     api::Item item = item_of(*record);
     item.key = outcome.copies.emplace_back(api::decoded_key(it->key()));
-    if (request.values) item.value = outcome.copies.emplace_back(record->string());
+    item.omitted_bytes = request.values ? types::omitted_bytes_of(*record) : 0;
+    if (request.values && record->is_string() && item.omitted_bytes == 0) {
+      std::string& copy = outcome.copies.emplace_back(record->packed_string());
+      outcome.status = types::whole_string(draft_, it->key(), *record, copy).status();
+      if (!outcome.status.ok()) return;
+      item.value = copy;
+      if (record->is_spread) bytes += copy.size();
+    }
     outcome.items.push_back(item);
   }
   outcome.status = it->status();

@@ -10,6 +10,7 @@ namespace {
 constexpr uint8_t kHasDeadline = 1;
 constexpr int kTypeShift = 1;
 constexpr uint8_t kIsSpread = 16;
+constexpr uint8_t kHasFieldDeadlines = 64;
 
 }  // namespace
 
@@ -25,10 +26,13 @@ uint64_t read_u64_ordered(std::string_view eight_bytes) {
 
 void append_record(std::string& out, const Record& record) {
   Encoder encoder(out);
+  const bool has_field_deadlines = record.first_field_deadline != types::kNever;
   encoder.u8(static_cast<uint8_t>((record.deadline ? kHasDeadline : 0) | static_cast<int>(record.type) << kTypeShift |
-                                  (record.is_spread ? kIsSpread : 0)));
+                                  (record.is_spread ? kIsSpread : 0) | (has_field_deadlines ? kHasFieldDeadlines : 0)));
   encoder.u64(record.version.value());
   if (record.deadline) encoder.u64(record.deadline->value());
+  if (has_field_deadlines)
+    encoder.u64(record.first_field_deadline.value()), encoder.u64(record.last_field_deadline.value());
   encoder.raw(record.value);
 }
 
@@ -38,16 +42,24 @@ Result<Record> read_record(std::string_view bytes) {
   const uint8_t flags = decoder.u8();
   record.version = Version(decoder.u64());
   if ((flags & kHasDeadline) != 0) record.deadline = WallMillis(decoder.u64());
-  if (!decoder.ok()) {
-    return Status(ErrorCode::kCorruption, "a stored value has a malformed header");
-  }
   if (flags > kHasDeadline) {
-    record.type = static_cast<api::ValueType>((flags & ~kIsSpread) >> kTypeShift);
+    record.type = static_cast<api::ValueType>((flags & ~(kIsSpread | kHasFieldDeadlines)) >> kTypeShift);
     record.is_spread = (flags & kIsSpread) != 0;
-    if (record.is_string() || record.type > last_of(record.type)) {
+    const bool has_field_deadlines = (flags & kHasFieldDeadlines) != 0;
+    const bool may_have_them = record.type == api::ValueType::kHash && record.is_spread;
+    if (decoder.ok() && (record.type > last_of(record.type) || (has_field_deadlines && !may_have_them))) {
       return Status(ErrorCode::kUnsupported,
                     "a stored value has flags that this version does not know; upgrade this node");
     }
+    if (has_field_deadlines) {
+      record.first_field_deadline = WallMillis(decoder.u64());
+      record.last_field_deadline = WallMillis(decoder.u64());
+      if (record.first_field_deadline == types::kNever || record.first_field_deadline > record.last_field_deadline)
+        decoder.fail();
+    }
+  }
+  if (!decoder.ok()) {
+    return Status(ErrorCode::kCorruption, "a stored value has a malformed header");
   }
   record.value = decoder.raw(decoder.remaining());
   return record;

@@ -27,6 +27,15 @@ std::string reply_key(uint64_t client, uint64_t sequence) {
 
 constexpr std::string_view kForgottenKey = "sessions/forgotten";
 
+std::string reply_not_kept(const api::Position& position) {
+  std::string encoded;
+  api::encode_results(
+      encoded, {.status = {ErrorCode::kOutcomeUnknown, "the request was applied, but its reply was too large to keep"},
+                .results = {},
+                .position = position});
+  return encoded;
+}
+
 bool idle_too_long(Version last_use, Version now, Millis idle_max) {
   const uint64_t idle = wall_of(now).value() - wall_of(last_use).value();
   return idle > static_cast<uint64_t>(idle_max.count());
@@ -37,6 +46,7 @@ bool idle_too_long(Version last_use, Version now, Millis idle_max) {
 Status Sessions::load(engine::Engine& engine) {
   by_client_.clear();
   by_use_.clear();
+  large_.clear();
   forgotten_ = {};
   engine::PinnedValue value;
   FLUX_TRY(const bool forgotten, engine.get(Family::kMeta, kForgottenKey, value));
@@ -64,6 +74,10 @@ Status Sessions::load(engine::Engine& engine) {
         return Status(ErrorCode::kCorruption, "a session reply has no session");
       }
       found->second.kept.insert(read_u64_ordered(it->key().substr(8)));
+      if (it->value().size() <= api::kSessionReplyBytesMax) continue;
+      api::WriteReply reply;
+      FLUX_RETURN_IF_ERROR(api::decode_results(it->value(), reply));
+      large_[{client, read_u64_ordered(it->key().substr(8))}] = {reply.position, it->value().size()};
     }
   }
   return it->status();
@@ -110,7 +124,8 @@ Result<Sessions::Verdict> Sessions::begin(Draft& draft, const api::SessionRef& r
   return Verdict::kAnswered;
 }
 
-void Sessions::finish(Draft& draft, const api::SessionRef& ref, Version now, const api::WriteReply& reply) {
+void Sessions::finish(Draft& draft, const api::SessionRef& ref, Version now, const api::WriteReply& reply,
+                      ClusterVersion rules) {
   const auto it = by_client_.find(ref.client);
   // The request itself may have closed its session, or have opened so many others that this one was dropped. Then it
   // cannot be retried.
@@ -118,18 +133,33 @@ void Sessions::finish(Draft& draft, const api::SessionRef& ref, Version now, con
   Session& session = it->second;
   std::string encoded;
   api::encode_results(encoded, reply);
-  if (encoded.size() > api::kSessionReplyBytesMax) {
-    api::WriteReply not_kept;
-    not_kept.status =
-        Status(ErrorCode::kOutcomeUnknown, "the request was applied, but its reply was too large to keep");
-    not_kept.position = reply.position;
-    encoded.clear();
-    api::encode_results(encoded, not_kept);
+  if (encoded.size() > (rules >= kVersion2 ? api::kLargeRepliesBytesMax : api::kSessionReplyBytesMax)) {
+    encoded = reply_not_kept(reply.position);
+  } else if (encoded.size() > api::kSessionReplyBytesMax) {
+    make_room_for(draft, encoded.size());
+    large_[{ref.client, ref.sequence}] = {reply.position, encoded.size()};
   }
   draft.put_raw(Family::kSession, reply_key(ref.client, ref.sequence), encoded);
   session.kept.insert(ref.sequence);
   keep_window(draft, ref.client, session);
   touch(draft, ref.client, session, now);
+}
+
+void Sessions::make_room_for(Draft& draft, size_t bytes) {
+  for (const auto& [request, reply] : large_) bytes += reply.bytes;
+  while (bytes > api::kLargeRepliesBytesMax) {
+    const auto oldest =
+        std::ranges::min_element(large_, {}, [](const auto& each) { return each.second.position.version; });
+    draft.put_raw(Family::kSession, reply_key(oldest->first.first, oldest->first.second),
+                  reply_not_kept(oldest->second.position));
+    bytes -= oldest->second.bytes;
+    large_.erase(oldest);
+  }
+}
+
+void Sessions::erase_reply(Draft& draft, uint64_t client, uint64_t sequence) {
+  draft.erase_raw(Family::kSession, reply_key(client, sequence));
+  large_.erase({client, sequence});
 }
 
 Result<std::optional<uint64_t>> Sessions::read(engine::Engine& engine, uint64_t client, size_t bytes_max,
@@ -143,6 +173,11 @@ Result<std::optional<uint64_t>> Sessions::read(engine::Engine& engine, uint64_t 
                        .replies = {}};
     bytes += 32;
     for (const uint64_t sequence : it->second.kept) {
+      if (const auto large = large_.find({it->first, sequence}); large != large_.end()) {  // it may not fit a chunk
+        bytes += moved.replies.emplace_back(MovedSession::Reply{sequence, reply_not_kept(large->second.position)})
+                     .bytes.size();
+        continue;
+      }
       engine::PinnedValue value;
       FLUX_TRY(const bool found, engine.get(Family::kSession, reply_key(it->first, sequence), value));
       if (!found) return Status(ErrorCode::kCorruption, "a kept session reply is missing");
@@ -191,7 +226,7 @@ void Sessions::merge(Draft& draft, const MovedSession& moved) {
   }
   while (!session.kept.empty() && *session.kept.begin() <= session.low) {
     FLUX_PROBE("a reply that came with a shard is older than its session keeps");
-    draft.erase_raw(Family::kSession, reply_key(moved.client, *session.kept.begin()));
+    erase_reply(draft, moved.client, *session.kept.begin());
     session.kept.erase(session.kept.begin());
   }
   keep_window(draft, moved.client, session);
@@ -203,7 +238,7 @@ void Sessions::keep_window(Draft& draft, uint64_t client, Session& session) {
   while (session.kept.size() > limits_.session_window) {
     session.low = *session.kept.begin();
     session.kept.erase(session.kept.begin());
-    draft.erase_raw(Family::kSession, reply_key(client, session.low));
+    erase_reply(draft, client, session.low);
   }
 }
 
@@ -220,7 +255,7 @@ void Sessions::forget(Draft& draft, uint64_t client) {
   const auto it = by_client_.find(client);
   const uint64_t opened = it->second.opened.value();
   forgot(draft, WallMillis(std::max(opened, opened + 1)));  // a time near the maximum, sent by a peer, must not wrap
-  for (const uint64_t sequence : it->second.kept) draft.erase_raw(Family::kSession, reply_key(client, sequence));
+  for (const uint64_t sequence : it->second.kept) erase_reply(draft, client, sequence);
   draft.erase_raw(Family::kSession, client_key(client));
   by_use_.erase({it->second.last_use, client});
   by_client_.erase(it);

@@ -26,6 +26,7 @@
 
 #include "api/kv_service.h"
 #include "api/limits.h"
+#include "base/cluster_version.h"
 #include "kv/draft.h"
 #include "kv/shard_command.h"
 
@@ -52,7 +53,9 @@ class Sessions {
     return found != by_client_.end() && ref.sequence > found->second.low && !found->second.kept.contains(ref.sequence);
   }
   // Keeps the reply of a request for which begin() returned kRun, unless the request has ended its own session.
-  void finish(Draft& draft, const api::SessionRef& ref, Version now, const api::WriteReply& reply);
+  // `rules`: cluster version 1 keeps no large reply.
+  void finish(Draft& draft, const api::SessionRef& ref, Version now, const api::WriteReply& reply,
+              ClusterVersion rules);
 
   // Exports sessions that move with a shard. Appends those of clients from `client` on to `out`: at least one if there
   // is any, and no more than `bytes_max` otherwise. Returns the client to go on with, or nothing after the last one.
@@ -73,6 +76,12 @@ class Sessions {
     uint64_t low = 0;
     std::set<uint64_t> kept;  // sequences whose replies are stored
   };
+  struct LargeReply {
+    api::Position position;
+    size_t bytes = 0;
+  };
+  void make_room_for(Draft& draft, size_t bytes);
+  void erase_reply(Draft& draft, uint64_t client, uint64_t sequence);
   void merge(Draft& draft, const MovedSession& moved);
   void forgot(Draft& draft, WallMillis before);
   void keep_window(Draft& draft, uint64_t client, Session& session);
@@ -83,7 +92,8 @@ class Sessions {
   WallMillis forgotten_;
   // The sessions in the engine, without their replies.
   std::map<uint64_t, Session> by_client_;
-  std::set<std::pair<Version, uint64_t>> by_use_;  // Invariant: one element per session.
+  std::set<std::pair<Version, uint64_t>> by_use_;              // Invariant: one element per session.
+  std::map<std::pair<uint64_t, uint64_t>, LargeReply> large_;  // by client and sequence
 };
 
 }  // namespace flux::kv

@@ -10,7 +10,7 @@
 
 namespace flux::kv {
 
-// Passes the contents of a collection (types/value.h) to `take` in pieces of about `bytes`, until it returns false.
+// Passes the contents of a value (types/value.h) to `take` in pieces of about `bytes`, until it returns false.
 using PieceVisitor = absl::FunctionRef<bool(std::string_view contents, bool is_last)>;
 Status export_pieces(const engine::Snapshot& snapshot, std::string_view encoded_key, const Record& record, size_t bytes,
                      PieceVisitor take);

@@ -79,6 +79,8 @@ Speculation::Speculation(StateMachine& base, Version stamp, View view)
   FLUX_CHECK(!base.has_unwritten());
   machine_.cluster_version_ = base.cluster_version();
   machine_.epoch_ = base.epoch_;
+  if (base.sharded()) machine_.assumed_shards_ = &shards_;
+  for (const auto& [keyspace, limits] : base.feeds_.limits()) machine_.assumed_feeds_.push_back(keyspace);
   machine_.own_clock_ = std::max(base.own_clock_, wall_of(stamp));
   machine_.draft_.speculate(snapshot_.get());
   machine_.draft_.erasures().note_created(base.draft_.erasures().newest_created());
@@ -237,6 +239,7 @@ Status Speculation::run_command(const api::Command& command, api::CommandResult&
     may_write = may_write || each.access == api::Access::kWrite;
   }
   FLUX_RETURN_IF_ERROR(machine_.apply_command(command, version_, result));
+  FLUX_RETURN_IF_ERROR(failure_);
   if (result.code == ErrorCode::kTooLarge) return nothing_written(result.code, result.value);
   if (may_write && result.applied) {
     FLUX_RETURN_IF_ERROR(api::append_request(writes_, {.commands = {&command, 1}}));
@@ -248,6 +251,17 @@ Status Speculation::run_command(const api::Command& command, api::CommandResult&
   }
   if (is_too_large()) drop_lasting_guards();
   return check_limits(result);
+}
+
+Status Speculation::admit_unnamed(std::string_view key) {
+  const api::Command named = api::declared(key);
+  if (!serves(keyspace(), {&named, 1})) abort(kOtherGroup);
+  FLUX_RETURN_IF_ERROR(failure_);
+  machine_.key_of_ = {};
+  Status status = guard(key, true);
+  machine_.key_of_ = {};
+  if (is_too_large()) drop_lasting_guards();
+  return status;
 }
 
 bool Speculation::is_too_large() const {

@@ -68,6 +68,7 @@ class Speculation final : private Evaluator, private api::ScriptStore {
  private:
   // Called by the state machine for each command that is evaluated, those of scripts included.
   Status run_command(const api::Command& command, api::CommandResult& result) override;
+  Status admit_unnamed(std::string_view key) override;
   bool follow_run(const api::DecodedRequest& run);
   Status guard(std::string_view key, bool is_read);
   void drop_lasting_guards();

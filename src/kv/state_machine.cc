@@ -252,7 +252,7 @@ Status StateMachine::run(const api::DecodedRequest& request, Version version, ap
   }
   if (go) FLUX_RETURN_IF_ERROR(run_commands(request.commands, request.branches, version, reply));
   if (!go) reply.results.resize(request.commands.size());
-  if (in_session) sessions_.finish(draft_, request.session, version, reply);
+  if (in_session) sessions_.finish(draft_, request.session, version, reply, rules());
   return {};
 }
 
@@ -310,7 +310,9 @@ Status StateMachine::run_effects(const api::DecodedRequest& request, const api::
     FLUX_TRY(const Current now, current(key_));
     // The commands will run by the earlier clock, and must not find a key that has come and expired since.
     const bool was_live = now.stored && !now.stored->expired_at(effects.clock);
-    held = held && now.live == was_live && now.is(guard.condition, guard.if_version);
+    const bool has_lost_fields =
+        now.live && now.stored->first_field_deadline > effects.clock && now.stored->first_field_deadline <= now_;
+    held = held && now.live == was_live && !has_lost_fields && now.is(guard.condition, guard.if_version);
   }
   if (!held) {
     FLUX_PROBE("the effects of a script are refused");

@@ -32,6 +32,7 @@
 
 namespace flux::types {
 class Hash;
+class String;
 }  // namespace flux::types
 
 namespace flux::kv {
@@ -65,6 +66,8 @@ struct ReadOutcome {
 class Evaluator {
  public:
   virtual Status run_command(const api::Command& command, api::CommandResult& result) = 0;
+  // The current command is about to read a key that it has not named.
+  virtual Status admit_unnamed(std::string_view key) = 0;
 
  protected:
   ~Evaluator() = default;
@@ -124,6 +127,9 @@ class StateMachine {
   bool take_shards_changed() { return shards_.take_changed(); }
 
   const ChangeFeeds& feeds() const { return feeds_; }
+  // A string of the keyspace stays packed up to this size. Older cluster versions have no other strings, and a feed
+  // needs the whole value of each change anyway.
+  size_t packed_string_bytes_max(KeyspaceId keyspace) const;
   const SetEpoch& epoch() const { return epoch_; }
   // Whether the newest entry has a Check.
   bool has_check() const { return has_check_; }
@@ -206,31 +212,48 @@ class StateMachine {
   Status apply_compare(const api::Compare& command, api::CommandResult& result);
   Status apply_increment(const api::Increment& command, Version version, api::CommandResult& result);
   Status apply_increment_float(const api::IncrementFloat& command, Version version, api::CommandResult& result);
-  Status apply_append(const api::Append& command, Version version, api::CommandResult& result);
-  Status apply_set_range(const api::SetRange& command, Version version, api::CommandResult& result);
   Status apply_set_expiry(const api::SetExpiry& command, Version version, api::CommandResult& result);
   Status apply_copy(const api::Copy& command, Version version, api::CommandResult& result);
-  Status apply_set_bits(const api::SetBits& command, Version version, api::CommandResult& result);
-  Status apply_combine_bits(const api::CombineBits& command, Version version, api::CommandResult& result);
   Status apply_restore(const api::Restore& command, Version version, api::CommandResult& result);
   Status apply_control(const api::Control& command, api::CommandResult& result);
-  Status apply_expire_due(const api::ExpireDue& command, api::CommandResult& result);
+  Status apply_expire_due(const api::ExpireDue& command, Version version, api::CommandResult& result);
   Status apply_delete_range(std::string_view low, std::string_view high, Version version, api::CommandResult& result);
+
+  // apply_strings.cc: with errors as above.
+  Status apply_append(const api::Append& command, Version version, api::CommandResult& result);
+  Status apply_set_range(const api::SetRange& command, Version version, api::CommandResult& result);
+  Status apply_set_bits(const api::SetBits& command, Version version, api::CommandResult& result);
+  Status apply_combine_bits(const api::CombineBits& command, Version version, api::CommandResult& result);
+  // Calls `change` with the string of a key, and stores the string if that sets `applied`.
+  Status change_string(std::string_view key, Version version, api::CommandResult& result,
+                       absl::FunctionRef<Status(types::String&)> change);
+  Status store_string(types::Context& context, types::String& string, Version version,
+                      std::optional<WallMillis> deadline, std::optional<Record> old);
+  Status check_growth(uint64_t size) const { return rules() < kVersion2 ? check_string_size(size) : Status(); }
+  // Lets the result return the string of key_.
+  Status return_string(const Record& record, api::CommandResult& result);
 
   // apply_hashes.cc: with errors as above.
   Status apply_hash_put(const api::HashPut& command, Version version, api::CommandResult& result);
   Status apply_hash_delete(const api::HashDelete& command, Version version, api::CommandResult& result);
   Status apply_hash_increment(const api::HashIncrement& command, Version version, api::CommandResult& result);
+  Status erase_expired_fields(std::string_view encoded_key, const Record& record, Version version,
+                              api::CommandResult& result);
   // Erases the key if the hash has lost its last field.
-  void store_hash(std::string_view encoded_key, types::Hash& hash, Version version, std::optional<WallMillis> deadline,
-                  const std::optional<Record>& old);
+  Status store_hash(std::string_view encoded_key, types::Hash& hash, Version version,
+                    std::optional<WallMillis> deadline, std::optional<Record> old);
 
   // operations.cc: with errors as above.
+  // For the values of the current request.
+  types::Context new_context() {
+    return {.store = draft_, .now = now_, .packed_string_bytes_max = packed_string_bytes_max(keyspace_.id)};
+  }
+  Status admit_unnamed(api::KeyspaceRef keyspace, std::string_view key);
   Status apply_operation(const api::Operation& operation, Version version, api::CommandResult& result);
   // Answers Aspect::kOperation. `item` points into `answer`.
   Status ask_operation(std::string_view query, api::KeyspaceRef keyspace, std::span<const std::string_view> keys,
                        WallMillis clock, OnRead on_read, std::string& answer, api::Item& item);
-  // These replace the key by a collection. REQUIRES: its deadline has not passed.
+  // These replace the key by a collection, or by a copy of a spread string. REQUIRES: its deadline has not passed.
   Status create_collection(std::string_view encoded_key, api::ValueType type, std::string_view contents,
                            Version version, std::optional<WallMillis> deadline);
   Status copy_collection(std::string_view source_key, const Record& source, std::string_view destination_key,
@@ -326,6 +349,9 @@ class StateMachine {
   SystemStateMachine* const system_;
   Shards shards_;
   ChangeFeeds feeds_;
+  // Those of the state machine that this one runs ahead of (speculation.h).
+  std::vector<KeyspaceId> assumed_feeds_;
+  const Shards* assumed_shards_ = nullptr;
   WatchedKeys watched_;
   Draft draft_;
   Sessions sessions_;

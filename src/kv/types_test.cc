@@ -1,6 +1,7 @@
 // Goal: collections behave like their models on both engines, at any size, and leave no part behind.
 #include <gtest/gtest.h>
 
+#include <bit>
 #include <deque>
 #include <set>
 
@@ -34,13 +35,15 @@ class TypesTest : public ::testing::Test {
   uint64_t parts() { return *group.engine().count_range(engine::Family::kParts, {}, {}); }
   // Long ones share a beginning that no page can tell apart.
   std::string element(uint64_t of) { return std::string(of % 11 == 0 ? 400 : of % 60, 'e') + to_string(of); }
+  std::string ask(std::string_view key, const api::Query& query) {
+    group.machine().read({.what = api::GetRequest{.keys = {&key, 1}, .query = query}}, {}, rng, group.outcome);
+    EXPECT_TRUE(group.outcome.status.ok()) << group.outcome.status.to_string();
+    return std::string(group.outcome.items.at(0).value);
+  }
+  static std::string one_number(auto number) { return write_fields(api::Numbers(1, static_cast<int64_t>(number))); }
   // Replaces a key by its own dump, and by a copy in another slot.
   void dump_and_copy(const std::string& key) {
-    Rng unused(1);
-    const std::string_view keys[] = {key};
-    group.machine().read({.what = api::GetRequest{.keys = keys, .query = {api::Aspect::kContents}}}, {}, unused,
-                         group.outcome);
-    const std::string contents(group.outcome.items.at(0).value);
+    const std::string contents = ask(key, {api::Aspect::kContents});
     const api::Restore restore{.key = key, .type = group.outcome.items[0].type, .contents = contents, .replace = true};
     if (rng.chance(0.5)) {
       EXPECT_TRUE(group.run(restore).applied);
@@ -180,6 +183,160 @@ TEST_F(TypesTest, a_queue_writes_about_one_page_beside_its_head_and_keeps_them_f
   keeps_parts = true;
 }
 
+TEST_F(TypesTest, fields_end_at_their_deadlines_whether_they_are_swept_or_not) {
+  ASSERT_TRUE(group.did(SetVersion{kVersion2}));
+  std::map<std::string, uint64_t> deadlines;
+  const auto sweep = [&] {
+    const std::vector<Overdue> due = group.machine().due(WallMillis(group.now_ms), 10).value();
+    for (const Overdue& each : due) group.run(api::ExpireDue{each.encoded_key, each.deadline});
+  };
+  for (int step = 0; step < 2'500; ++step) {
+    std::erase_if(deadlines, [&](const auto& each) { return each.second <= group.now_ms; });
+    const std::string name = element(rng.below(step % 1'000 < 700 ? 600 : 3));
+    const uint64_t at = group.now_ms + rng.between(1, 300);
+    const bool exists = deadlines.contains(name);
+    if (const uint64_t choice = rng.below(20); choice < 9) {
+      call({"hsetex", "h", "pxat", to_string(deadlines[name] = at), "fields", "1", name, "1"});
+    } else if (choice < 11) {
+      ASSERT_EQ(call({"hpexpireat", "h", to_string(at), "fields", "1", name}), Line{exists ? "1" : "-2"});
+      if (exists) deadlines[name] = at;
+    } else if (choice == 11 && name.size() < 8) {
+      ASSERT_EQ(group.run(api::HashPut{.key = "h", .pairs = write_fields(name) + "\0011"}).integer, exists ? 0 : 1);
+      deadlines[name] = UINT64_MAX;
+    } else if (choice == 12 && exists) {
+      ASSERT_TRUE(group.run(api::HashIncrement{.key = "h", .name = name, .delta = "1"}).applied);
+    } else if (choice == 13) {
+      ASSERT_EQ(group.run(api::HashDelete{.key = "h", .names = write_fields(name)}).integer, deadlines.erase(name));
+    } else if (choice == 14) {
+      sweep();
+    } else if (choice == 15 && exists && deadlines[name] > group.now_ms + 5 && step % 5 == 0) {
+      dump_and_copy("h");
+    } else if (choice < 18) {
+      ASSERT_EQ(call({"hpexpiretime", "h", "fields", "1", name}),
+                Line{!exists ? "-2" : to_string(static_cast<int64_t>(deadlines[name]))});
+    } else {
+      group.set("clock", "moves");
+      const std::string names = ask("h", {api::Aspect::kHashNames});
+      ASSERT_EQ(api::read_strings(names)->size(), deadlines.size());
+      ASSERT_EQ(ask("h", {api::Aspect::kHashCount}), deadlines.empty() ? "" : one_number(deadlines.size()));
+    }
+  }
+  for (const auto& [name, at] : deadlines) call({"hpexpire", "h", "5000", "fields", "1", name});
+  group.now_ms += 10'000;
+  sweep();
+  EXPECT_EQ(group.count(), 1U);
+  EXPECT_EQ(*group.engine().count_range(engine::Family::kExpiry, {}, {}), 0U);
+}
+
+TEST_F(TypesTest, one_command_erases_a_thousand_expired_fields) {
+  Line line = {"hsetex", "h", "px", "5", "fields", "2500"};
+  for (int i = 0; i < 5'000; ++i) line.push_back(to_string(i));
+  call(line);
+  call({"hpersist", "h", "fields", "1", "0"});
+  const Version version = group.machine().last_version();
+  group.now_ms += 10;
+  EXPECT_FALSE(group.run(api::unchanged("h", version)).applied);
+  for (const int64_t erased : {1'000, 1'000, 499}) {
+    const Overdue due = group.machine().due(WallMillis(group.now_ms), 10).value().at(0);
+    EXPECT_EQ(group.run(api::ExpireDue{due.encoded_key, due.deadline}).integer, erased);
+    EXPECT_EQ(ask("h", {api::Aspect::kHashCount}), one_number(1));
+  }
+  EXPECT_TRUE(group.machine().due(WallMillis(group.now_ms), 10)->empty());
+  EXPECT_EQ(parts(), 1U);
+  keeps_parts = true;
+}
+
+TEST_F(TypesTest, a_read_waits_for_a_field_that_only_the_wall_clock_has_ended) {
+  call({"hsetex", "h", "px", "50", "fields", "2", "a", "1", "b", "2"});
+  call({"hpersist", "h", "fields", "1", "b"});
+  const std::string_view keys[] = {"h"};
+  for (const uint64_t later : {10U, 100U}) {
+    group.machine().read({.what = api::GetRequest{.keys = keys, .query = {api::Aspect::kHashCount}}},
+                         WallMillis(group.now_ms + later), rng, group.outcome);
+    EXPECT_EQ(group.outcome.overdue.size(), later / 100);
+  }
+  keeps_parts = true;
+}
+
+TEST_F(TypesTest, a_large_string_is_its_model_and_a_change_writes_only_its_parts) {
+  ASSERT_TRUE(group.did(SetVersion{kVersion2}));
+  std::string model;
+  for (int step = 0; step < 600; ++step) {
+    const size_t at = rng.below(40) * 4'096 + rng.below(3) * 2'047;
+    const std::string bytes(rng.between(1, 9'000),
+                            rng.chance(0.4) ? '\0' : static_cast<char>(rng.next() | (rng.chance(0.5) ? 0xFF : 0)));
+    model.resize(std::max(model.size(), at + bytes.size()));
+    model.replace(at, bytes.size(), bytes);
+    ASSERT_EQ(group.run(api::SetRange{.key = "t", .offset = at, .value = bytes}).integer, std::ssize(model));
+    ASSERT_LT(group.machine().work_bytes(), 36_KiB);
+    const size_t first = rng.below(model.size()), last = rng.between(first, model.size() - 1);
+    const std::string part = model.substr(first, last - first + 1);
+    const api::BitRange range{
+        .first = static_cast<int64_t>(first), .last = static_cast<int64_t>(last), .bit = rng.chance(0.5)};
+    ASSERT_EQ(ask("t", {api::Aspect::kStringRange, write_fields(api::StringRange{range.first, *range.last})}), part);
+    int64_t ones = 0, found = -1;
+    for (size_t i = part.size(); i-- > 0;) {
+      const auto byte = static_cast<uint8_t>(part[i]);
+      ones += std::popcount(byte);
+      if (const int skipped = range.bit ? std::countl_zero(byte) : std::countl_one(byte); skipped < 8)
+        found = static_cast<int64_t>(8 * (first + i)) + skipped;
+    }
+    ASSERT_EQ(ask("t", {api::Aspect::kBitCount, write_fields(range)}), one_number(ones));
+    ASSERT_EQ(ask("t", {api::Aspect::kBitPosition, write_fields(range)}), one_number(found));
+    if (step % 100 == 99) dump_and_copy("t"), group.run(api::Append{.key = "t"});
+  }
+  EXPECT_GT(parts(), 20U);
+  EXPECT_EQ(group.run(api::Delete{.key = "t", .return_old = true}).value, model);
+}
+
+TEST_F(TypesTest, cluster_version_1_gets_no_spread_string_and_no_deadline_of_a_field) {
+  EXPECT_TRUE(group.run(api::SetRange{.key = "t", .offset = 100'000, .value = "x"}).applied);
+  EXPECT_EQ(group.run(api::SetRange{.key = "t", .offset = 16_MiB, .value = "x"}).code, ErrorCode::kTooLarge);
+  EXPECT_EQ(group.run(api::Restore{.key = "h", .type = api::ValueType::kHash, .contents = "\1f\1v\1\x7F"}).code,
+            ErrorCode::kInvalidArgument);
+}
+
+TEST_F(TypesTest, a_repeated_pop_gets_its_large_element_while_the_budget_lasts) {
+  ASSERT_TRUE(group.did(SetVersion{kVersion2}));
+  group.run(api::OpenSession{.client = 7, .opened = WallMillis(1)});
+  const Line line = {"lpop", "l"};
+  const types::Parsed pop = parse_line(line);
+  for (uint64_t number = 1; number <= 4; ++number) {
+    call({"rpush", "l", std::string(10_MiB, 'e') + to_string(number)});
+    group.ask(pop.operation(), 7, number);
+    if (number == 2) group.reload();
+  }
+  EXPECT_EQ(group.ask(pop.operation(), 7, 1).status.code(), ErrorCode::kOutcomeUnknown);
+  for (uint64_t number = 2; number <= 4; ++number) {
+    EXPECT_TRUE(group.ask(pop.operation(), 7, number).results.at(0).value.ends_with("e" + to_string(number)));
+  }
+}
+
+TEST_F(TypesTest, a_string_is_loaded_in_pieces) {
+  ASSERT_TRUE(group.did(SetVersion{kVersion2}));
+  std::string whole;
+  for (uint32_t piece = 0; piece < 4; ++piece) {
+    const std::string bytes(10'000, static_cast<char>(piece));
+    whole += bytes;
+    EXPECT_TRUE(group.run(api::Load{.key = "t", .is_last = piece == 3, .piece = piece, .contents = bytes}).applied);
+  }
+  EXPECT_EQ(group.run(api::Delete{.key = "t", .return_old = true}).value, whole);
+}
+
+TEST_F(TypesTest, forged_hyperloglogs_get_an_error_and_stay_as_they_are) {
+  call({"pfadd", "p", "a", "b", "c"});
+  const std::string valid = group.get("p");
+  for (int round = 0; round < 500; ++round) {
+    std::string forged = valid;
+    if (round % 5 == 0) forged.resize(rng.below(2 * forged.size()) + 1, '\x7F');
+    forged[rng.below(forged.size())] = static_cast<char>(rng.next());
+    group.set("p", forged);
+    const bool is_refused = call({"pfadd", "p", "d"}).at(0).size() > 1;
+    EXPECT_EQ(call({"pfmerge", "p2", "p"}) != Line{"OK"}, is_refused);
+    EXPECT_TRUE(!is_refused || group.get("p") == forged);
+  }
+}
+
 TEST_F(TypesTest, a_command_that_fails_halfway_changes_nothing) {
   call({"rpush", "l", std::string(9_MiB, 'a'), std::string(9_MiB, 'b')});
   call({"sadd", "s", "a"});
@@ -194,6 +351,7 @@ TEST_F(TypesTest, each_row_has_a_sample_that_runs_and_refuses_another_type) {
   std::set<std::string_view> seen;
   group.run(api::HashPut{.key = "h", .pairs = "\1f\1v"});
   group.set("text", "v");
+  call({"sadd", "members", "m"});
   for (const std::string_view sample : types::testing::kSampleCalls) {
     const Line line = split_words(sample);
     const types::Row& row = types::testing::row_of(line);
@@ -203,13 +361,18 @@ TEST_F(TypesTest, each_row_has_a_sample_that_runs_and_refuses_another_type) {
       EXPECT_EQ(parsed.keys.front(), line.at(static_cast<size_t>(row.keys.first))) << sample;
     }
     api::Operation wrong = parsed.operation();
-    const std::string texts = api::write_strings(std::vector<std::string_view>(parsed.keys.size(), "text"));
-    wrong.keys = texts;
-    EXPECT_EQ(group.run(wrong).code, ErrorCode::kWrongType) << sample;
+    const bool is_of_strings = row.group == "string" || row.group == "hyperloglog";
+    const std::string others =
+        api::write_strings(std::vector<std::string_view>(parsed.keys.size(), is_of_strings ? "members" : "text"));
+    wrong.keys = others;
+    const ErrorCode refusal = row.name == "msetex"  ? ErrorCode::kOk
+                              : row.name == "delex" ? ErrorCode::kInvalidArgument
+                                                    : ErrorCode::kWrongType;
+    EXPECT_EQ(group.run(wrong).code, refusal) << sample;
     const api::CommandResult result = group.run(parsed.operation());
     EXPECT_EQ(result.code, ErrorCode::kOk) << sample;
     EXPECT_NE(result.value.front(), static_cast<char>(types::AnswerKind::kError)) << sample;
-    EXPECT_FALSE(result.applied && row.memory == types::kReads) << sample;
+    EXPECT_FALSE(result.applied && !parsed.writes()) << sample;
   }
   EXPECT_EQ(seen.size(), types::table().size());
   EXPECT_EQ(group.get("text"), "v");

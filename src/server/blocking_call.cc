@@ -70,7 +70,8 @@ void BlockingCall::ask(Step step) {
 void BlockingCall::send(Step step, size_t first) {
   const std::span<const types::Wanted> all = parsed_.blocking->wanted;
   const std::span<const types::Wanted> wanted = is_split_ ? all.subspan(first, 1) : all;
-  const std::string arguments = write_fields(types::Await{step, ticket_, {wanted.begin(), wanted.end()}});
+  const std::string arguments =
+      write_fields(types::Await{step, ticket_, {wanted.begin(), wanted.end()}, parsed_.blocking->count});
   // The answers to these two steps count as reads.
   const bool is_read = step == Step::kBegin || step == Step::kEnd;
   kv_->read({.what = api::GetRequest{.keys = std::span(parsed_.keys).subspan(first, wanted.size()),

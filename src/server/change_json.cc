@@ -147,6 +147,7 @@ void add_causes(ObjectWriter& object, const api::Change& change) {
 }
 
 void add_value(ObjectWriter& object, const api::Change& change) {
+  if (change.omitted_bytes != 0) return object.add_json("value_size", std::to_string(change.omitted_bytes));
   if (change.type == api::ValueType::kString) return object.add_bytes("value", change.value);
   object.add("type", api::name_of(change.type));
   const api::HashChange listed = edits_of(change);

@@ -109,7 +109,8 @@ class FeedWithSnapshot final : public api::FeedStream {
                                  .deadline = item.deadline,
                                  .key = page->keep(api::encoded_key(keyspace_, item.key)),
                                  .value = page->keep(std::string(item.value)),
-                                 .type = item.type};
+                                 .type = item.type,
+                                 .omitted_bytes = item.omitted_bytes};
           is_string ? page->keys.push_back(read) : collections_.add(read);
           return item.key.size() + item.value.size();
         },

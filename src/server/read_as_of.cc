@@ -145,6 +145,7 @@ class PastRead : public std::enable_shared_from_this<PastRead> {
     past_.reset();
     const bool is_live = change.kind == api::ChangeKind::kSet && (!change.deadline || *change.deadline > wall_of(at_));
     was_collection_ = is_live && change.type != api::ValueType::kString;
+    was_omitted_ = is_live && change.omitted_bytes != 0;
     if (is_live) past_ = {.value = std::string(change.value), .version = change.version};
   }
 
@@ -152,6 +153,7 @@ class PastRead : public std::enable_shared_from_this<PastRead> {
     // The former owner may have a change that is nearer to at_.
     if (former_) return search(wanted_, *former_);
     if (is_known_ && was_collection_) return done_(api::wrong_type());
+    if (is_known_ && was_omitted_) return refuse("the value of that time was too large for a change");
     if (is_known_) return done_(std::move(past_));
     // Also for a key that is absent and has no later change: its deadline may just have passed.
     if (wanted_ == Wanted::kNext)
@@ -186,6 +188,7 @@ class PastRead : public std::enable_shared_from_this<PastRead> {
   Version replaced_;              // by the next change; 0: none, or not known
   bool is_known_ = false;         // past_ is the answer
   bool was_collection_ = false;   // the key held no string then
+  bool was_omitted_ = false;
   std::optional<PastValue> past_;
 };
 

@@ -37,6 +37,7 @@ struct Blocking {
   std::vector<Wanted> wanted;  // one for each of the first keys
   // The command that puts the elements back if the client is gone; empty: none is needed.
   std::string_view undo = {};
+  uint64_t count = 1;  // the most elements that the command takes
   // If set, returns the arguments for some of the keys. The command then takes from all keys that are ready.
   std::function<std::string(std::span<const Wanted> some, bool has_waited)> arguments_for = {};
 };
@@ -51,10 +52,13 @@ class Args {
   static constexpr std::string_view kNotInteger = "value is not an integer or out of range";
 
   // `words` are those after the name. `now` is the door's time, and `seed` a random number.
-  Args(std::string_view name, std::span<const std::string_view> words, WallMillis now, uint64_t seed)
-      : name_(name), words_(words), now_(now), seed_(seed) {}
+  Args(std::string_view name, std::string_view typed_name, std::span<const std::string_view> words, WallMillis now,
+       uint64_t seed)
+      : name_(name), typed_name_(typed_name), words_(words), now_(now), seed_(seed) {}
 
   std::string_view name() const { return name_; }
+  // The first word, in the letter case of the client.
+  std::string_view typed_name() const { return typed_name_; }
   // Only for reads. A write uses the clock of its request.
   WallMillis now() const { return now_; }
   // A command that draws at random has the seed among its fields, so that all replicas draw the same.
@@ -99,6 +103,7 @@ class Args {
 
  private:
   std::string_view name_;
+  std::string_view typed_name_;
   std::span<const std::string_view> words_;
   WallMillis now_;
   uint64_t seed_;

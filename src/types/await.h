@@ -42,7 +42,8 @@ struct Await {
   Step step = Step::kBegin;
   Ticket ticket;
   std::vector<Wanted> wanted;  // one for each key
-  static void fields(auto& self, auto& io) { io(self.step, self.ticket, self.wanted); }
+  uint64_t count = 1;          // an offer holds up to so many elements
+  static void fields(auto& self, auto& io) { io(self.step, self.ticket, self.wanted, self.count); }
 };
 
 // The answer to it.

@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <vector>
 
 #include "base/crc32c.h"
 #include "base/text.h"
@@ -11,29 +12,27 @@ namespace flux::types {
 namespace {
 
 constexpr char kFieldTag = 'f';
+constexpr char kHasDeadlineFlag = 1;
 constexpr size_t kHeadNumbersBytes = 8;  // of a packed hash
 
 uint32_t place_of_field(std::string_view name) { return crc32c(name); }
 
-Status check_part_flags(std::string_view part) {
-  if (part.starts_with('\0')) return {};
-  return {ErrorCode::kUnsupported, "a field of a hash has flags that this version does not know"};
-}
-
-Status walk_packed(std::string_view packed, Hash::Visitor visit) {
-  for (Decoder decoder(packed); decoder.remaining() > 0;) {
-    const std::string_view name = decoder.bytes();
-    const std::string_view value = decoder.bytes();
-    if (!decoder.ok()) return decoder.finish("a hash");
-    if (!visit(0, name, value)) break;
+Result<Hash::Field> read_field(std::string_view part) {
+  if (part.starts_with('\0')) return Hash::Field{.value = part.substr(1)};
+  if (!part.starts_with(kHasDeadlineFlag) || part.size() <= sizeof(uint64_t)) {
+    return Status(ErrorCode::kUnsupported, "a field of a hash has flags that this version does not know");
   }
-  return {};
+  return Hash::Field{part.substr(1 + sizeof(uint64_t)), WallMillis(get_fixed_at<uint64_t>(part.data() + 1))};
 }
 
-bool visit_part(std::string_view place_and_name, std::string_view part, Hash::Visitor visit) {
-  Decoder decoder(place_and_name);
-  const uint32_t place = __builtin_bswap32(decoder.u32());
-  return visit(place, decoder.raw(decoder.remaining()), part.substr(1));
+std::string deadline_element(WallMillis deadline, std::string_view name) {
+  std::string element;
+  Encoder(element).u64(__builtin_bswap64(deadline.value()));
+  return element.append(name);
+}
+
+WallMillis deadline_of_element(std::string_view element) {
+  return WallMillis(__builtin_bswap64(Decoder(element).u64()));
 }
 
 }  // namespace
@@ -46,14 +45,36 @@ Hash::Hash(Context& context, std::string_view encoded_key, const Record* record)
   bytes_ = stored.bytes;
   if (record->is_spread) generation_ = stored.body;
   if (!record->is_spread) stored_ = stored.body;
+  if (stored.rest.empty()) return;
+  deadlines();
+  deadlines_->pages.load(*record, stored);
+}
+
+Tree& Hash::deadlines() {
+  if (deadlines_ == nullptr) {
+    deadlines_ = std::make_unique<Deadlines>(context(), key_);
+    deadlines_->pages.share(generation_);
+  }
+  return deadlines_->tree;
+}
+
+uint64_t Hash::count_expired() const {
+  return deadlines_ == nullptr ? 0 : deadlines_->tree.rank(deadline_element(context().now + 1, {}));
 }
 
 std::optional<Record> Hash::finish() {
+  Record record{.type = kType, .is_spread = is_spread()};
+  const uint64_t mortal = deadlines_ != nullptr ? deadlines().size() : 0;
+  if (mortal > 0) record.first_field_deadline = deadline_of_element(deadlines().at(0));
+  if (mortal > 0 && mortal == count_) record.last_field_deadline = deadline_of_element(deadlines().at(mortal - 1));
+  if (deadlines_ != nullptr) deadlines_->pages.flush();
   if (count_ == 0) return std::nullopt;
   const std::string_view body = is_spread() ? generation_ : packed();
   head_.reserve(body.size() + kHeadNumbersBytes);
   append_head(head_, {.count = count_, .bytes = bytes_, .body = body});
-  return Record{.value = head_, .type = kType, .is_spread = is_spread()};
+  if (mortal > 0) deadlines_->pages.append_to_head(head_, {});
+  record.value = head_;
+  return record;
 }
 
 Result<Hash::PackedField> Hash::find_packed(std::string_view name) const {
@@ -82,24 +103,48 @@ std::string Hash::part_key(uint32_t place, std::string_view name) const {
   return key;
 }
 
-Result<std::optional<std::string_view>> Hash::get(std::string_view name) const {
+Result<std::optional<Hash::Field>> Hash::find_stored(std::string_view name) const {
   if (!is_spread()) {
     FLUX_TRY(const PackedField field, find_packed(name));
-    return field.size > 0 ? std::optional(field.value) : std::nullopt;
+    return field.size > 0 ? std::optional(Field{.value = field.value}) : std::nullopt;
   }
   FLUX_TRY(const bool exists, context().store.get_part(part_key(place_of_field(name), name), part_));
-  if (!exists) return std::optional<std::string_view>();
-  FLUX_RETURN_IF_ERROR(check_part_flags(part_));
-  return std::optional(std::string_view(part_).substr(1));
+  if (!exists) return std::optional<Field>();
+  FLUX_TRY(const Field field, read_field(part_));
+  return std::optional(field);
+}
+
+Result<std::optional<Hash::Field>> Hash::find(std::string_view name) const {
+  FLUX_TRY(const std::optional<Field> field, find_stored(name));
+  return field && field->deadline > context().now ? field : std::nullopt;
+}
+
+Result<std::optional<std::string_view>> Hash::get(std::string_view name) const {
+  FLUX_TRY(const std::optional<Field> field, find(name));
+  return field ? std::optional(field->value) : std::nullopt;
 }
 
 Status Hash::walk(uint32_t from, Visitor visit) const {
-  if (!is_spread()) return from == 0 ? walk_packed(packed(), visit) : Status();
+  return walk_fields(
+      from, [&](uint32_t place, std::string_view name, Field field) { return visit(place, name, field.value); });
+}
+
+Status Hash::walk_fields(uint32_t from, absl::FunctionRef<bool(uint32_t, std::string_view, Field)> visit) const {
+  for (Decoder decoder(from == 0 ? packed() : std::string_view()); decoder.remaining() > 0;) {
+    const std::string_view name = decoder.bytes();
+    const std::string_view value = decoder.bytes();
+    if (!decoder.ok()) return decoder.finish("a hash");
+    if (!visit(0, name, {.value = value})) break;
+  }
+  if (!is_spread()) return {};
   const std::string prefix = home_of(key_) + generation_ + kFieldTag;
   Status status;
   const auto take_part = [&](std::string_view key, std::string_view part) {
-    status = check_part_flags(part);
-    return status.ok() && visit_part(key.substr(prefix.size()), part, visit);
+    const Result<Field> field = read_field(part);
+    if (!field.ok()) return status = field.status(), false;
+    Decoder decoder(key.substr(prefix.size()));
+    const uint32_t place = __builtin_bswap32(decoder.u32());
+    return field->deadline <= context().now || visit(place, decoder.raw(decoder.remaining()), *field);
   };
   FLUX_RETURN_IF_ERROR(context().store.walk_parts(part_key(from, {}), api::after_prefix(prefix), take_part));
   return status;
@@ -110,16 +155,38 @@ std::string Hash::export_piece(std::string_view cursor, size_t bytes, std::strin
   std::string next;
   uint32_t last = 0;
   uint64_t fields = 0;
-  const auto take_field = [&](uint32_t place, std::string_view name, std::string_view value) {
-    const bool is_full = contents.size() + name.size() + value.size() > bytes || fields >= bytes / 8;
-    if (fields++ > 0 && place != last && is_full) return next = std::to_string(place), false;
+  std::string times;
+  const auto take_field = [&](uint32_t place, std::string_view name, Field field) {
+    const bool is_full = contents.size() + name.size() + field.value.size() > bytes || fields >= bytes / 8;
+    if (fields > 0 && place != last && is_full) return next = std::to_string(place), false;
+    ++fields;
     last = place;
     Encoder(contents).bytes(name);
-    Encoder(contents).bytes(value);
+    Encoder(contents).bytes(field.value);
+    Encoder(times).varint(field.deadline != kNever ? field.deadline.value() : 0);
     return true;
   };
-  context().fail(walk(static_cast<uint32_t>(parse_integer(cursor).value_or(0)), take_field));
+  context().fail(walk_fields(static_cast<uint32_t>(parse_integer(cursor).value_or(0)), take_field));
+  if (times.find_first_not_of('\0') != std::string::npos) Encoder(contents).bytes(times);
   return next;
+}
+
+void Hash::import_piece(std::string_view contents) {
+  const api::Strings strings = context().take(api::read_strings(contents, 2 * api::kFieldsPerCommandMax + 1));
+  const std::span<const std::string_view> pairs = std::span(strings).first(strings.size() / 2 * 2);
+  std::vector<WallMillis> times(pairs.size() / 2, kNever);
+  if (pairs.size() < strings.size()) {
+    Decoder decoder(strings.back());
+    for (WallMillis& time : times) {
+      if (const uint64_t millis = decoder.varint(); millis != 0)
+        time = WallMillis(std::min<uint64_t>(millis, INT64_MAX));
+    }
+    if (!decoder.done()) context().fail(invalid_argument("a hash needs pairs of names and values"));
+  }
+  // A later piece is empty if its fields have expired.
+  if (!contents.empty() || count_ == 0) context().fail(check_pairs(pairs));
+  for (size_t i = 0; i < times.size() && context().ok(); ++i)
+    context().take(set(pairs[2 * i], pairs[2 * i + 1], times[i]));
 }
 
 Result<std::string> Hash::list(Listed listed, size_t bytes_max) const {
@@ -145,34 +212,44 @@ Status Hash::check(std::string_view name, std::string_view value) const {
   return check_string_size(value.size());
 }
 
-Result<bool> Hash::set(std::string_view name, std::string_view value) {
+Result<bool> Hash::set(std::string_view name, std::string_view value, WallMillis deadline) {
   PackedField field;
-  std::optional<std::string_view> old;
+  std::optional<Field> old;
   if (is_spread()) {
-    FLUX_TRY(old, get(name));
+    FLUX_TRY(old, find_stored(name));
   } else {
     FLUX_TRY(field, find_packed(name));
-    if (field.size > 0) old = field.value;
+    if (field.size > 0) old = Field{.value = field.value};
   }
   count_ += old ? 0U : 1U;
-  bytes_ = (old ? bytes_ - old->size() : bytes_ + name.size()) + value.size();
+  bytes_ = (old ? bytes_ - old->value.size() : bytes_ + name.size()) + value.size();
   const bool fits_head = count_ <= kPackedFieldsMax && bytes_ <= kPackedBytesMax &&
-                         std::max(name.size(), value.size()) <= kPackedStringBytesMax;
+                         std::max(name.size(), value.size()) <= kPackedStringBytesMax && deadline == kNever;
   if (!is_spread() && !fits_head) FLUX_RETURN_IF_ERROR(spread());
   if (is_spread()) {
-    put_part(name, value);
+    put_part(name, {value, deadline});
   } else {
     const std::string_view pair[] = {name, value};
     replace_packed(field, pair);
   }
+  if (const WallMillis before = old ? old->deadline : kNever; before != deadline) {
+    if (before != kNever) deadlines().remove(deadline_element(before, name));
+    if (deadline != kNever) deadlines().add(deadline_element(deadline, name));
+    FLUX_RETURN_IF_ERROR(context().failure);
+  }
   note(api::HashEdit::Kind::kSet, name, value);
-  return !old;
+  return !old || old->deadline <= context().now;
+}
+
+Status Hash::check_pairs(std::span<const std::string_view> pairs) const {
+  if (pairs.empty() || pairs.size() % 2 != 0) return invalid_argument("a hash needs pairs of names and values");
+  for (size_t i = 0; i < pairs.size(); i += 2) FLUX_RETURN_IF_ERROR(check(pairs[i], pairs[i + 1]));
+  return {};
 }
 
 Result<int64_t> Hash::set_pairs(std::string_view list, bool only_new) {
   FLUX_TRY(const api::Strings& pairs, api::read_strings(list, 2 * api::kFieldsPerCommandMax));
-  if (pairs.empty() || pairs.size() % 2 != 0) return invalid_argument("a hash needs pairs of names and values");
-  for (size_t i = 0; i < pairs.size(); i += 2) FLUX_RETURN_IF_ERROR(check(pairs[i], pairs[i + 1]));
+  FLUX_RETURN_IF_ERROR(check_pairs(pairs));
   int64_t added = 0;
   for (size_t i = 0; i < pairs.size(); i += 2) {
     if (only_new) {
@@ -186,18 +263,38 @@ Result<int64_t> Hash::set_pairs(std::string_view list, bool only_new) {
 }
 
 Result<bool> Hash::erase(std::string_view name) {
-  FLUX_TRY(const std::optional<std::string_view> old, get(name));
-  if (!old) return false;
+  FLUX_TRY(const std::optional<Field> old, find(name));
+  if (old) FLUX_RETURN_IF_ERROR(erase_stored(name, *old));
+  return old.has_value();
+}
+
+Result<uint64_t> Hash::erase_expired(uint64_t most) {
+  std::vector<std::string> names;
+  if (const uint64_t count = std::min(count_expired(), most); count > 0) {
+    for (const std::string_view element : deadlines().walk({0, count}))
+      names.emplace_back(element.substr(std::min(element.size(), sizeof(uint64_t))));
+  }
+  for (const std::string& name : names) {
+    FLUX_TRY(const std::optional<Field> field, find_stored(name));
+    if (!field) return Status(ErrorCode::kCorruption, "a hash has a deadline without its field");
+    FLUX_RETURN_IF_ERROR(erase_stored(name, *field));
+  }
+  FLUX_RETURN_IF_ERROR(context().failure);
+  return uint64_t{names.size()};
+}
+
+Status Hash::erase_stored(std::string_view name, const Field& field) {
   --count_;
-  bytes_ -= name.size() + old->size();
+  bytes_ -= name.size() + field.value.size();
   if (is_spread()) {
     context().store.erase_part(key_, part_key(place_of_field(name), name));
   } else {
-    FLUX_TRY(const PackedField field, find_packed(name));
-    replace_packed(field, {});
+    FLUX_TRY(const PackedField packed_field, find_packed(name));
+    replace_packed(packed_field, {});
   }
+  if (field.deadline != kNever) deadlines().remove(deadline_element(field.deadline, name));
   note(api::HashEdit::Kind::kDelete, name);
-  return true;
+  return context().failure;
 }
 
 Status Hash::spread() {
@@ -207,14 +304,17 @@ Status Hash::spread() {
   generation_ = context().store.new_generation();
   for (Decoder decoder(fields); decoder.remaining() > 0;) {
     const std::string_view name = decoder.bytes();
-    put_part(name, decoder.bytes());
+    put_part(name, {.value = decoder.bytes()});
     if (!decoder.ok()) return decoder.finish("a hash");
   }
   return {};
 }
 
-void Hash::put_part(std::string_view name, std::string_view value) {
-  context().store.put_part(key_, part_key(place_of_field(name), name), std::string(1, '\0').append(value));
+void Hash::put_part(std::string_view name, Field field) {
+  std::string part(1, field.deadline != kNever ? kHasDeadlineFlag : '\0');
+  if (field.deadline != kNever) Encoder(part).u64(field.deadline.value());
+  context().work_bytes += field.value.size();
+  context().store.put_part(key_, part_key(place_of_field(name), name), part.append(field.value));
 }
 
 }  // namespace flux::types

@@ -1,7 +1,13 @@
-// One hash, packed or spread, as a command or a query sees it. Its contents are its names and values in turn.
+// One hash, packed or spread, as a command or a query sees it. Its contents are its names and values in turn. If a
+// field of a piece has a deadline, one more string ends the piece: a varint for each field, its deadline or 0.
 //
 //   packed elements  a list of pairs (api/elements.h), in the order in which the fields were added
-//   part key         ... | 'f' | place (4, big endian) | name          value  flags (1) = 0 | the field's value
+//   part key         ... | 'f' | place (4, big endian) | name
+//   part             flags (1) | deadline (8, if flags = 1) | the field's value
+//   element          of the tree of deadlines: deadline (8, big endian) | name
+//
+// The first deadline spreads a hash. A field does not exist after its deadline, although its part stays until
+// erase_expired().
 //
 // The place of a field is a checksum of its name. So a number can say where a scan goes on, and a random number finds
 // a random field.
@@ -9,11 +15,13 @@
 
 #include <absl/functional/function_ref.h>
 
+#include <memory>
 #include <optional>
 #include <span>
 #include <string>
 #include <string_view>
 
+#include "types/tree.h"
 #include "types/value.h"
 
 namespace flux::types {
@@ -31,12 +39,15 @@ class Hash final : public Value {
   // The hash reads the bytes of the record until it calls the store for the first time.
   Hash(Context& context, std::string_view encoded_key, const Record* record);
 
-  uint64_t count() const { return count_; }
-  // The size of all names and values.
-  uint64_t bytes() const { return bytes_; }
+  uint64_t count() const { return count_ - count_expired(); }
   bool is_spread() const { return !generation_.empty(); }
 
+  struct Field {
+    std::string_view value;
+    WallMillis deadline = kNever;
+  };
   // The value is valid until the next call of any member.
+  Result<std::optional<Field>> find(std::string_view name) const;
   Result<std::optional<std::string_view>> get(std::string_view name) const;
   // Calls `visit` for each field from a place on, until it returns false. Places do not descend, and all fields of a
   // packed hash have the place 0. `visit` must not change the store.
@@ -48,19 +59,35 @@ class Hash final : public Value {
 
   // kTooLarge if the hash cannot have such a field.
   Status check(std::string_view name, std::string_view value) const;
-  // Returns whether the field is new. REQUIRES: check() is OK.
-  Result<bool> set(std::string_view name, std::string_view value);
+  Status check_pairs(std::span<const std::string_view> pairs) const;
+  // Returns whether the field is new. REQUIRES: check() is OK, and the value does not point into the hash.
+  Result<bool> set(std::string_view name, std::string_view value, WallMillis deadline = kNever);
   // Sets a list of pairs, or nothing if one of them is refused. Returns the number of new fields.
   Result<int64_t> set_pairs(std::string_view list, bool only_new);
   // Returns whether the field existed.
   Result<bool> erase(std::string_view name);
+  // Erases the parts of up to `most` fields whose deadlines have passed. Returns their number.
+  Result<uint64_t> erase_expired(uint64_t most);
 
   std::string_view encoding() const override { return is_spread() ? "hashtable" : "listpack"; }
   std::string export_piece(std::string_view cursor, size_t bytes, std::string& contents) override;
-  void import_piece(std::string_view contents) override { context().take(set_pairs(contents, false)); }
+  void import_piece(std::string_view contents) override;
   std::optional<Record> finish() override;
 
  private:
+  struct Deadlines {
+    Deadlines(Context& context, std::string_view encoded_key) : pages(context, encoded_key) {}
+    Pages pages;
+    Tree tree{pages, {.cutting = {.bytes_max = 256, .kept = 40}}};
+  };
+  Tree& deadlines();
+  uint64_t count_expired() const;
+  // These also find the fields that have expired.
+  Result<std::optional<Field>> find_stored(std::string_view name) const;
+  Status erase_stored(std::string_view name, const Field& field);
+  Status walk_fields(uint32_t from,
+                     absl::FunctionRef<bool(uint32_t place, std::string_view name, Field field)> visit) const;
+
   std::string_view packed() const { return changed_ ? std::string_view(*changed_) : stored_; }
 
   // The bytes of a field in packed(). A missing field has size 0, at the end.
@@ -74,15 +101,16 @@ class Hash final : public Value {
   void replace_packed(const PackedField& field, std::span<const std::string_view> pair);
   Status spread();
   std::string part_key(uint32_t place, std::string_view name) const;
-  void put_part(std::string_view name, std::string_view value);
+  void put_part(std::string_view name, Field field);
 
   std::string_view key_;
   uint64_t count_ = 0;
   uint64_t bytes_ = 0;
-  std::string generation_;              // empty: the hash is packed
-  std::string_view stored_;             // the packed fields in the record
-  std::optional<std::string> changed_;  // replaces them
-  mutable std::string part_;            // that get() has read
+  std::string generation_;                // empty: the hash is packed
+  std::string_view stored_;               // the packed fields in the record
+  std::optional<std::string> changed_;    // replaces them
+  mutable std::string part_;              // that find() has read
+  std::unique_ptr<Deadlines> deadlines_;  // null: no field has one
   std::string head_;
 };
 

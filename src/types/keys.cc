@@ -1,12 +1,14 @@
 #include "types/keys.h"
+#include "types/byte_string.h"
+#include "types/hash.h"
 
 #include <absl/container/flat_hash_map.h>
 #include <fmt/core.h>
 
 namespace flux::types {
 
-Keys::Keys(Context& context, OnRead on_read, api::KeyspaceRef keyspace, const api::Operation& operation)
-    : context_(context), on_read_(on_read), keyspace_(keyspace), traits_(operation.traits) {
+Keys::Keys(Context& context, const Observer& observer, api::KeyspaceRef keyspace, const api::Operation& operation)
+    : context_(context), observer_(observer), keyspace_(keyspace), traits_(operation.traits) {
   Decoder names(operation.keys);
   while (names.remaining() > 0 && slots_.size() < api::kCommandsPerRequestMax)
     slots_.push_back({.name = names.bytes()});
@@ -27,7 +29,7 @@ std::optional<Record> Keys::look(Slot& slot) {
   std::optional<Record> record = ok() ? context_.take(context_.store.find(slot.encoded)) : std::nullopt;
   slot.is_known = true;
   if (!record || record->expired_at(now())) return std::nullopt;
-  on_read_(slot.encoded, *record);
+  observer_.on_read(slot.encoded, *record);
   slot.type = record->type, slot.version = record->version, slot.deadline = record->deadline;
   return record;
 }
@@ -36,6 +38,20 @@ std::optional<api::ValueType> Keys::type(size_t place) {
   Slot& slot = slot_at(place);
   if (!slot.is_known) look(slot);
   return slot.type;
+}
+
+std::optional<WallMillis> Keys::deadline(size_t place) { return type(place) ? slot_at(place).deadline : std::nullopt; }
+
+std::optional<std::string> Keys::look_up(std::string_view name, std::optional<std::string_view> field) {
+  if ((traits_ & api::Operation::kReadsAnyKey) == 0) fail("the operation may only read its own keys");
+  if (!ok() || name.size() > api::kKeyBytesMax) return std::nullopt;
+  context_.fail(observer_.admit(name));
+  Slot slot{.name = name, .encoded = api::encoded_key(keyspace_, name)};
+  const std::optional<Record> record = look(slot);
+  if (!record || record->type != (field ? Hash::kType : String::kType)) return std::nullopt;
+  if (!field) return std::string(String(context_, slot.encoded, &*record).whole());
+  const Hash hash(context_, slot.encoded, &*record);
+  return std::optional<std::string>(take(hash.get(*field)));
 }
 
 Value& Keys::open(size_t place, api::ValueType type) {
@@ -82,10 +98,10 @@ void Keys::erase(size_t place, std::string_view event, char of_class) {
   saved_.push_back({.slot = slot_at(place).first, .opened = {}, .event = std::string(1, of_class).append(event)});
 }
 
-bool Keys::allows(uint64_t elements) {
-  if (elements > api::kElementsPerCommandMax) {
-    context_.fail({ErrorCode::kTooLarge, fmt::format("value is out of range: one command takes at most {} elements",
-                                                     api::kElementsPerCommandMax)});
+bool Keys::allows(uint64_t elements, uint64_t most) {
+  if (elements > most) {
+    context_.fail(
+        {ErrorCode::kTooLarge, fmt::format("value is out of range: one command takes at most {} elements", most)});
   }
   return ok();
 }
@@ -104,9 +120,11 @@ bool Keys::commit(const Saved& saved, Version version) {
   const std::string& key = slots_[saved.slot].encoded;
   std::optional<Record> old = context_.take(context_.store.find(key));
   if (!ok()) return false;
-  // The value has erased its last parts itself. Looking for them would cross all that it has ever erased.
-  if (old && opened != nullptr && opened->is_stored && !(record && record->is_spread)) old->is_spread = false;
+  // A collection has erased its last parts itself. Looking for them would cross all that it has ever erased.
+  if (old && !old->is_string() && opened != nullptr && opened->is_stored && !(record && record->is_spread))
+    old->is_spread = false;
   if (record) record->version = version, record->deadline = opened->deadline;
+  if (record && record->is_packed_string() && record->expired_at(now())) record.reset();
   if (record) {
     context_.work_bytes += record->value.size();
     context_.store.set_event(saved.event);

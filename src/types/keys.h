@@ -17,13 +17,17 @@
 
 namespace flux::types {
 
-// Called with each record that a command reads, unless it has expired.
-using OnRead = absl::FunctionRef<void(std::string_view encoded_key, const Record& record)>;
+struct Observer {
+  // Called with each record that a command reads, unless it has expired.
+  absl::FunctionRef<void(std::string_view encoded_key, const Record& record)> on_read;
+  // Called before a command reads a key that it has not named. An error fails the command. It may use the store.
+  absl::FunctionRef<Status(std::string_view key)> admit;
+};
 
 class Keys {
  public:
   // All arguments must outlive this object.
-  Keys(Context& context, OnRead on_read, api::KeyspaceRef keyspace, const api::Operation& operation);
+  Keys(Context& context, const Observer& observer, api::KeyspaceRef keyspace, const api::Operation& operation);
   Keys(const Keys&) = delete;
 
   // The keys that the command has named, by their places in its envelope.
@@ -42,6 +46,14 @@ class Keys {
   T& create(size_t place) {
     return static_cast<T&>(create(place, T::kType));
   }
+  // Reads any key of the group. Returns its string, or with `field` that field of its hash; nothing if it has none.
+  // REQUIRES: Reach::reads_any_key.
+  std::optional<std::string> look_up(std::string_view name, std::optional<std::string_view> field);
+
+  // Nothing if the key has none, or does not exist.
+  std::optional<WallMillis> deadline(size_t place);
+  // Sets the deadline with which a value is saved. If it has passed, saving deletes the key.
+  void set_deadline(const Value& value, std::optional<WallMillis> at) { opened_[index_of(value)].deadline = at; }
 
   // Stores the value at commit(), or deletes its key if it is empty. `event` is the name that Redis has for the change,
   // and `of_class` its letter in notify-keyspace-events, unless that is the letter of the type. A value may be saved
@@ -57,12 +69,13 @@ class Keys {
   T take(Result<T> result) {
     return context_.take(std::move(result));
   }
+  void check(Status status) { context_.fail(std::move(status)); }
   // `error` is the text after "ERR ".
   void fail(std::string error) { context_.fail(invalid_argument(std::move(error))); }
   // `line` begins with another word than ERR.
   void fail_with(std::string line) { context_.fail({ErrorCode::kPrecondition, std::move(line)}); }
   // Fails with kTooLarge if one command cannot take so many elements. Returns ok().
-  bool allows(uint64_t elements);
+  bool allows(uint64_t elements, uint64_t most = api::kElementsPerCommandMax);
 
   // Stores what was saved. Returns whether a key has changed. REQUIRES: ok().
   bool commit(Version version);
@@ -103,7 +116,7 @@ class Keys {
   bool commit(const Saved& saved, Version version);
 
   Context& context_;
-  const OnRead on_read_;
+  const Observer& observer_;
   const api::KeyspaceRef keyspace_;
   const uint8_t traits_;
   absl::InlinedVector<Slot, 2> slots_;  // never moved: the values point into them

@@ -1,5 +1,6 @@
 // The only place that lists the types.
 #include "types/await.h"
+#include "types/byte_string.h"
 #include "types/hash.h"
 #include "types/list.h"
 #include "types/set.h"
@@ -24,8 +25,9 @@ std::unique_ptr<Value> Value::open(api::ValueType type, Context& context, std::s
     case api::ValueType::kStream:
       return std::make_unique<Stream>(context, encoded_key, record);
   }
-  FLUX_CHECK(false, "a string has no elements");
-  return nullptr;
+  auto string = std::make_unique<String>(context, encoded_key, record);
+  string->detach();
+  return string;
 }
 
 Supply supply_of(Context& context, std::string_view encoded_key, const Record* record, const Wanted& wanted) {

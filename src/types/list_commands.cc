@@ -64,7 +64,7 @@ struct ListPopAny {
   static ListPopAny parse_blocking(Args& args) {
     const std::string_view timeout = args.word();
     const ListPopAny pop = parse(args);
-    block_on_keys(args, args.seconds(timeout), List::kType, push_event(pop.side));
+    block_on_keys(args, args.seconds(timeout), List::kType, push_event(pop.side), pop.elements());
     return pop;
   }
   template <Side from>

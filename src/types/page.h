@@ -45,9 +45,16 @@ class Page {
   uint8_t level() const { return bytes_.empty() ? 0 : static_cast<uint8_t>(bytes_[0]); }
   size_t size() const { return bytes_.empty() ? 0 : get_fixed_at<uint16_t>(bytes_.data() + 1); }
   // Valid until the page changes. REQUIRES: place < size().
-  Item item(size_t place) const {
+  [[gnu::always_inline]] Item item(size_t place) const {
     const size_t end = end_of(place + 1), begin = std::min(end_of(place), end);
     return {.bytes = {bytes_.data() + begin, end - begin}, .is_cut = (raw_end(place) & kCut) != 0};
+  }
+  // The number at an offset in an item of a page above level 0; 0 if it is outside the page.
+  [[gnu::always_inline]] uint64_t number_in(size_t place, size_t offset) const {
+    const char* const ends = bytes_.data() + header_bytes(1);
+    const size_t begin = place == 0 ? 0 : get_fixed_at<uint16_t>(ends + 2 * (place - 1)) & kBytesMax;
+    const size_t at = header_bytes(1) + 2 * size() + begin + offset;
+    return at + kNumberBytes <= bytes_.size() ? get_number(bytes_.data() + at) : 0;
   }
 
   // REQUIRES: the item does not point into the page, and the page stays within kBytesMax.

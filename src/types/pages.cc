@@ -37,7 +37,9 @@ std::string_view Pages::load(const Record& record, const CollectionHead& head) {
 void Pages::adopt(std::string_view generation) {
   prefix_ = home_of(key_);
   home_bytes_ = prefix_.size();
-  prefix_.append(generation);
+  prefix_bytes_ = home_bytes_ + generation.size();
+  prefix_.resize(prefix_bytes_ + 1 + sizeof(uint64_t));
+  generation.copy(prefix_.data() + home_bytes_, generation.size());
 }
 
 Pages::Summary Pages::summary_of(const Record& record) {
@@ -54,10 +56,10 @@ void Pages::fail_as_damaged() const { context_.fail({ErrorCode::kCorruption, "a 
 std::string_view Pages::part_key(uint64_t number) {
   const uint64_t index = number & ~kIndexed;
   const auto bytes = static_cast<unsigned>((std::bit_width(index) + 7) / 8);
-  part_key_ = prefix_;
-  part_key_.push_back(static_cast<char>(bytes | (number != index ? 0x10U : 0U)));
-  for (unsigned i = bytes; i-- > 0;) part_key_.push_back(static_cast<char>(index >> 8 * i));
-  return part_key_;
+  char* next = prefix_.data() + prefix_bytes_;
+  *next++ = static_cast<char>(bytes | (number != index ? 0x10U : 0U));
+  for (unsigned i = bytes; i-- > 0;) *next++ = static_cast<char>(index >> 8 * i);
+  return {prefix_.data(), next};
 }
 
 void Pages::get(uint64_t number, std::string& bytes) {
@@ -65,10 +67,23 @@ void Pages::get(uint64_t number, std::string& bytes) {
   if (!may_exist || !context_.take(context_.store.get_part(part_key(number), bytes))) bytes.clear();
 }
 
+Pages::Part* Pages::find_known(uint64_t number) {
+  for (size_t i = 0; i < first_count_; ++i) {
+    if (first_numbers_[i] == number) return &first_known_[i];
+  }
+  const auto later = later_known_.empty() ? later_known_.end() : later_known_.find(number);
+  return later != later_known_.end() ? &later->second : nullptr;
+}
+
+Pages::Part& Pages::add_known(uint64_t number) {
+  if (first_count_ == first_known_.size()) return later_known_[number];
+  first_numbers_[first_count_] = number;
+  return first_known_[first_count_++];
+}
+
 Pages::Part& Pages::fetch(uint64_t number) {
-  const auto [place, is_new] = known_.try_emplace(number);
-  Part& part = place->second;
-  if (!is_new) return part;
+  if (Part* const known = find_known(number)) return *known;
+  Part& part = add_known(number);
   if (parts_ > 0) part.page.bytes().reserve(kPageCapacity);
   get(number, part.page.bytes());
   part.stored_bytes = part.page.bytes().size();
@@ -77,7 +92,7 @@ Pages::Part& Pages::fetch(uint64_t number) {
 }
 
 const Page& Pages::peek(uint64_t number, Page& scratch) {
-  if (const auto known = known_.find(number); known != known_.end()) return known->second.page;
+  if (const Part* const known = find_known(number)) return known->page;
   get(number, scratch.bytes());
   if (!scratch.is_well_formed()) scratch = {}, fail_as_damaged();
   return scratch;
@@ -92,7 +107,7 @@ Page& Pages::change(uint64_t number) { return number == kRoot ? root_ : note_cha
 
 uint64_t Pages::add(Page page) {
   const uint64_t number = next_++;
-  note_changed(number, known_[number]) = std::move(page);
+  note_changed(number, add_known(number)) = std::move(page);
   return number;
 }
 
@@ -127,8 +142,8 @@ uint32_t Pages::place_of(Item cut) { return get_fixed_at<uint32_t>(trailer_of(cu
 
 std::string_view Pages::join(Item cut, std::string& buffer) {
   const uint64_t number = get_number(trailer_of(cut));
-  const auto known = known_.find(number);
-  known != known_.end() ? void(buffer = known->second.page.bytes()) : get(number, buffer);
+  const Part* const known = find_known(number);
+  known != nullptr ? void(buffer = known->page.bytes()) : get(number, buffer);
   buffer.insert(0, beginning_of(cut));
   if (buffer.size() != size_of(cut)) fail_as_damaged();
   return buffer;
@@ -144,9 +159,9 @@ int Pages::compare_cut(Item cut, std::string_view key) {
 void Pages::release(Item item) {
   if (!item.is_cut) return;
   const uint64_t number = get_number(trailer_of(item));
-  const auto [place, is_new] = known_.try_emplace(number);
-  if (is_new) place->second.stored_bytes = size_of(item) - beginning_of(item).size();
-  note_changed(number, place->second) = {};
+  Part* part = find_known(number);
+  if (part == nullptr) (part = &add_known(number))->stored_bytes = size_of(item) - beginning_of(item).size();
+  note_changed(number, *part) = {};
 }
 
 void Pages::flush() {
@@ -171,7 +186,7 @@ void Pages::append_to_head(std::string& head, std::string_view state) const {
   head.reserve(head.size() + state.size() + root_.bytes().size() + 24);
   Encoder encoder(head);
   encoder.u8(std::min(largest_, static_cast<uint8_t>(std::bit_width(bytes_ + root_.bytes().size()))));
-  if (has_parts()) encoder.varint(parts_), encoder.varint(next_), encoder.varint(bytes_);
+  if (has_parts() || is_shared_) encoder.varint(parts_), encoder.varint(next_), encoder.varint(bytes_);
   encoder.bytes(state);
   encoder.raw(root_.bytes());
 }

@@ -9,6 +9,7 @@
 #include <absl/container/inlined_vector.h>
 #include <absl/container/node_hash_map.h>
 
+#include <array>
 #include <string>
 #include <string_view>
 
@@ -36,6 +37,8 @@ class Pages {
   Pages(Context& context, std::string_view encoded_key) : context_(context), key_(encoded_key) {}
   // Returns the state that the type has stored. It points into the record.
   std::string_view load(const Record& record, const CollectionHead& head);
+  // Lets the pages use the generation of a collection that has other parts, too.
+  void share(std::string_view generation) { adopt(generation), is_shared_ = true; }
 
   Context& context() const { return context_; }
   void fail_as_damaged() const;
@@ -65,11 +68,13 @@ class Pages {
   // Writes the changed parts. Afterwards only the members below may be called.
   void flush();
   bool has_parts() const { return parts_ > 0; }
-  std::string_view generation() const { return std::string_view(prefix_).substr(home_bytes_); }
+  std::string_view generation() const {
+    return std::string_view(prefix_).substr(home_bytes_, prefix_bytes_ - home_bytes_);
+  }
   uint64_t bytes() const { return bytes_; }
   void append_to_head(std::string& head, std::string_view state) const;
 
-  // What a head says of its collection. All 0 for a hash.
+  // What a head says of its collection. All 0 for a string, and for a hash without deadlines.
   struct Summary {
     uint64_t element_bytes_max = 0;  // no element is larger
     uint64_t parts = 0;
@@ -85,6 +90,9 @@ class Pages {
     bool is_changed = false;
   };
   void adopt(std::string_view generation);
+  Part* find_known(uint64_t number);
+  // REQUIRES: the part is not known.
+  Part& add_known(uint64_t number);
   Part& fetch(uint64_t number);
   void get(uint64_t number, std::string& bytes);
   Page& note_changed(uint64_t number, Part& part);
@@ -94,17 +102,22 @@ class Pages {
 
   Context& context_;
   std::string_view key_;
-  std::string prefix_;  // of the part keys; empty: there is no generation yet
+  std::string prefix_;  // of the part keys, and room for their ends; empty: there is no generation yet
+  size_t prefix_bytes_ = 0;
   size_t home_bytes_ = 0;
+  bool is_shared_ = false;
   uint8_t largest_ = 0;  // elements have fewer than 2^largest_ bytes
   uint64_t parts_ = 0;
   uint64_t next_ = kFirstNumber;
   uint64_t bytes_ = 0;
   size_t added_bytes_ = 0;
   Page root_;
-  absl::node_hash_map<uint64_t, Part> known_;
-  absl::InlinedVector<std::pair<uint64_t, Part*>, 8> changed_;  // the order of known_ differs between replicas
-  std::string part_key_;
+  // Most commands use a few parts, which then need no table.
+  std::array<uint64_t, 6> first_numbers_{};
+  std::array<Part, 6> first_known_;
+  size_t first_count_ = 0;
+  absl::node_hash_map<uint64_t, Part> later_known_;
+  absl::InlinedVector<std::pair<uint64_t, Part*>, 8> changed_;  // the order of later_known_ differs between replicas
 };
 
 }  // namespace flux::types

@@ -27,9 +27,9 @@ inline uint64_t parse_count_option(Args& args) {
 }
 
 // Lets a command wait for any of the keys that it has so far.
-inline void block_on_keys(Args& args, Millis timeout, api::ValueType type, std::string_view undo) {
-  args.blocking =
-      Blocking{.timeout = timeout, .wanted = {args.found_keys().size(), Wanted{.type = type}}, .undo = undo};
+inline void block_on_keys(Args& args, Millis timeout, api::ValueType type, std::string_view undo, uint64_t count = 1) {
+  args.blocking = Blocking{
+      .timeout = timeout, .wanted = {args.found_keys().size(), Wanted{.type = type}}, .undo = undo, .count = count};
 }
 
 // [count]

@@ -34,7 +34,8 @@ Status check_string_size(uint64_t bytes) {
 Result<CollectionHead> read_head(const Record& record) {
   Decoder decoder(record.value);
   CollectionHead head{.count = decoder.varint(), .bytes = decoder.varint(), .body = decoder.bytes()};
-  if (record.type != api::ValueType::kHash) head.rest = decoder.raw(decoder.remaining());
+  if (record.type > api::ValueType::kHash || (!record.is_string() && record.is_spread))
+    head.rest = decoder.raw(decoder.remaining());
   FLUX_RETURN_IF_ERROR(decoder.finish("the head of a collection"));
   return head;
 }

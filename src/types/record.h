@@ -10,6 +10,7 @@
 // Homes have the order of their keys, so the parts of a shard are one range.
 #pragma once
 
+#include <algorithm>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -22,6 +23,8 @@
 
 namespace flux::types {
 
+inline constexpr WallMillis kNever{UINT64_MAX};
+
 // Points into the bytes that it was read from (kv/record_format.h).
 struct Record {
   Version version;
@@ -29,11 +32,22 @@ struct Record {
   std::string_view value;
   api::ValueType type = api::ValueType::kString;
   bool is_spread = false;  // the record owns parts
+  // Of a hash: the deadline of the field that expires first, and of the one that expires last.
+  WallMillis first_field_deadline = kNever;
+  WallMillis last_field_deadline = kNever;
 
   bool is_string() const { return type == api::ValueType::kString; }
-  // The value as users may see it: empty for a collection.
-  std::string_view string() const { return is_string() ? value : std::string_view(); }
-  bool expired_at(WallMillis clock) const { return deadline.has_value() && *deadline <= clock; }
+  // Whether `value` is the string itself, and no head.
+  bool is_packed_string() const { return is_string() && !is_spread; }
+  // Empty unless is_packed_string().
+  std::string_view packed_string() const { return is_packed_string() ? value : std::string_view(); }
+  bool expired_at(WallMillis clock) const {
+    return (deadline.has_value() && *deadline <= clock) || last_field_deadline <= clock;
+  }
+  // The time at which the key or one of its fields expires next. The expiry index has the key at this time.
+  std::optional<WallMillis> due() const {
+    return first_field_deadline == kNever ? deadline : std::min(first_field_deadline, deadline.value_or(kNever));
+  }
 };
 
 // kWrongType if there is a record, and it has another type.
@@ -48,12 +62,12 @@ inline constexpr size_t kHomeAndNameBytesMax = api::kEncodedKeyBytesMax;
 inline constexpr size_t kPartKeyBytesMax = kHomeAndNameBytesMax + 32;
 
 struct CollectionHead {
-  uint64_t count = 0;     // of elements
+  uint64_t count = 0;     // of elements, or of the bytes of a string
   uint64_t bytes = 0;     // a hash: of its names and values; other types: of their parts
   std::string_view body;  // Record::is_spread: the generation; otherwise the fields of a hash, or nothing
-  std::string_view rest;  // for Pages
+  std::string_view rest;  // for Pages; a string has none, and a hash only if fields have deadlines
 };
-// REQUIRES: !record.is_string().
+// REQUIRES: !record.is_packed_string().
 Result<CollectionHead> read_head(const Record& record);
 void append_head(std::string& out, const CollectionHead& head);
 

@@ -6,6 +6,7 @@
 //   static T parse(Args& args)                   at the door
 //   void run(Keys& keys, Answer& answer) const   on every replica, with the same result
 //   uint64_t elements() const                    only with Work::kSome: how many it takes at most
+//   Reach reach() const                          only if its arguments decide that
 //
 // run() gets any fields that can be decoded, also those that parse() would never return.
 #pragma once
@@ -49,6 +50,11 @@ enum class Work : uint8_t {
 using enum Memory;
 using enum Work;
 
+struct Reach {
+  bool writes = true;          // false: this call only reads, although its row may write
+  bool reads_any_key = false;  // it uses Keys::look_up()
+};
+
 struct Row {
   ClusterVersion version;  // the first that has the command
   uint16_t number;         // in the log: never change or reuse one
@@ -64,9 +70,10 @@ struct Row {
   void (*parse)(Args& args, std::string& arguments) = nullptr;
   void (*run)(std::string_view arguments, Keys& keys, Answer& answer) = nullptr;
   uint64_t (*elements)(std::string_view arguments) = nullptr;
+  Reach (*reach)(std::string_view arguments) = nullptr;
 
   // For api::Operation.
-  uint8_t traits() const;
+  uint8_t traits(std::string_view arguments) const;
 };
 using Rows = std::vector<Row>;
 
@@ -95,6 +102,12 @@ Row row(ClusterVersion version, uint16_t number, std::string_view name, int arit
       return decode_arguments(arguments, command) ? command.elements() : 0;
     };
   }
+  if constexpr (requires(const T& command) { command.reach(); }) {
+    made.reach = [](std::string_view arguments) {
+      T command;
+      return decode_arguments(arguments, command) ? command.reach() : Reach();
+    };
+  }
   return made;
 }
 
@@ -111,13 +124,17 @@ T parse_keys(Args& args) {
 }
 
 // The rows of each file of commands.
+Rows geo_rows();
 Rows hash_rows();
+Rows hyperloglog_rows();
 Rows list_rows();
 Rows set_rows();
+Rows sort_rows();
 Rows sorted_set_rows();
 Rows sorted_set_algebra_rows();
 Rows stream_rows();
 Rows stream_group_rows();
 Rows stream_info_rows();
+Rows string_rows();
 
 }  // namespace flux::types

@@ -313,7 +313,7 @@ struct SortedPopAny {
   static SortedPopAny parse_blocking(Args& args) {
     const std::string_view timeout = args.word();
     const SortedPopAny pop = parse(args);
-    block_on_keys(args, args.seconds(timeout), SortedSet::kType, "zadd");
+    block_on_keys(args, args.seconds(timeout), SortedSet::kType, "zadd", pop.elements());
     return pop;
   }
   template <Direction from>

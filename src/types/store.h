@@ -42,6 +42,8 @@ class Store {
   ~Store() = default;
 };
 
+inline constexpr size_t kPackedStringBytesMax = 16_KiB;
+
 // The state that all values of one command share.
 //
 // The first failure stays, as in a Decoder. Afterwards values read as empty or wrong, and nothing is stored. So a
@@ -51,6 +53,8 @@ struct Context {
   WallMillis now;  // the clock of the request
   Status failure = {};
   size_t work_bytes = 0;  // that were stored
+  // A string that is changed in place is spread above this size, and packed otherwise.
+  size_t packed_string_bytes_max = kPackedStringBytesMax;
 
   bool ok() const { return failure.ok(); }
   void fail(Status why) {

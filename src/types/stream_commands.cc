@@ -245,7 +245,7 @@ struct StreamRead {
     return parse_id(args, args.word());
   }
   Blocking blocking(Millis timeout) const {
-    Blocking wait{.timeout = timeout, .wanted = {}};
+    Blocking wait{.timeout = timeout, .wanted = {}, .count = elements()};
     for (const std::optional<StreamId>& id : after) {
       Wanted& wanted = wait.wanted.emplace_back(Wanted{.type = Stream::kType});
       if (in_group) wanted.group = group;

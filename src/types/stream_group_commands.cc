@@ -101,6 +101,67 @@ struct Acknowledge {
   }
 };
 
+// XDELEX, and with a group XACKDEL.
+template <bool acknowledges>
+struct DeleteEntries {
+  // What becomes of an entry that groups still need.
+  enum class Needed : uint8_t { kKeepPending = 1, kErasePending = 2, kKeepEntry = 3 };
+  friend constexpr Needed last_of(Needed) { return Needed::kKeepEntry; }
+  static constexpr int kMissing = -1, kDeleted = 1, kStillNeeded = 2;
+
+  std::string_view group;
+  std::optional<Needed> needed;
+  Several<StreamId> ids;
+  static void fields(auto& self, auto& io) { io(self.group, self.needed, self.ids); }
+  static DeleteEntries parse(Args& args) {
+    args.key();
+    DeleteEntries command{.group = acknowledges ? args.word() : std::string_view()};
+    while (!args.done()) {
+      if (args.option("ids", 1)) {
+        const uint64_t count = args.at_least(1, "Number of IDs must be a positive integer");
+        if (count > args.left()) args.fail("The `numids` parameter must match the number of arguments");
+        command.ids.clear();
+        for (const std::string_view word : args.words(count)) command.ids.push_back(parse_id(args, word));
+      } else if (command.needed) {
+        args.fail();
+      } else {
+        command.needed = args.option("keepref")           ? Needed::kKeepPending
+                         : args.either("delref", "acked") ? Needed::kErasePending
+                                                          : Needed::kKeepEntry;
+      }
+    }
+    if (command.ids.empty()) args.fail("IDS option is required");
+    return command;
+  }
+  uint64_t elements() const { return ids.size(); }
+  void run(Keys& keys, Answer& answer) const {
+    Stream& stream = keys.open<Stream>(0);
+    StreamGroups& groups = stream.groups();
+    std::vector<std::pair<std::string, StreamId>> readers;  // the groups, with their last delivered ids
+    if (needed > Needed::kKeepPending && keys.allows(groups.size() * ids.size())) {
+      groups.visit_groups({0, groups.size()}, [&](const StreamGroup& each) {
+        return readers.emplace_back(each.name, each.last_delivered), true;
+      });
+    }
+    bool has_deleted = false, has_acknowledged = false;
+    const auto take = [&](StreamId id) {
+      if (acknowledges && !groups.erase_pending(group, id)) return kMissing;
+      has_acknowledged = has_acknowledged || acknowledges;
+      for (const auto& [name, last_delivered] : readers) {
+        if (needed == Needed::kErasePending) has_acknowledged = groups.erase_pending(name, id) || has_acknowledged;
+        if (needed == Needed::kKeepEntry && (last_delivered < id || groups.find_pending(name, id))) return kStillNeeded;
+      }
+      const bool existed = stream.erase(id);
+      has_deleted = has_deleted || existed;
+      return existed || acknowledges ? kDeleted : kMissing;
+    };
+    answer.array(ids.size());
+    for (const StreamId id : ids) answer.integer(take(id));
+    if (has_deleted) return keys.save(stream, "xdel");
+    if (has_acknowledged) keys.save(stream, "xack", api::kSilentEvent);
+  }
+};
+
 // The words with which XCLAIM and XAUTOCLAIM begin, and what both do with an entry.
 struct Claimant {
   std::string_view group, consumer;
@@ -247,6 +308,10 @@ Rows stream_group_rows() {
       row<Acknowledge>(v2, 125, "xack", -4, kOneKey, kFrees, kSmall, "Acknowledges pending entries."),
       row<Claim>(v2, 126, "xclaim", -6, kOneKey, kFrees, kSome, "Gives pending entries to another consumer."),
       row<AutoClaim>(v2, 127, "xautoclaim", -6, kOneKey, kFrees, kSome, "Finds idle pending entries and claims them."),
+      row<DeleteEntries<false>>(kVersion2, 135, "xdelex", -5, kOneKey, kFrees, kSome,
+                                "Deletes entries, with regard to the groups that need them."),
+      row<DeleteEntries<true>>(kVersion2, 136, "xackdel", -6, kOneKey, kFrees, kSome,
+                               "Acknowledges entries and deletes them."),
   };
 }
 

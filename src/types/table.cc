@@ -9,7 +9,10 @@ namespace {
 
 struct Table {
   Table() {
+    add("generic", sort_rows());
+    add("geo", geo_rows());
     add("hash", hash_rows());
+    add("hyperloglog", hyperloglog_rows());
     add("list", list_rows());
     add("set", set_rows());
     add("sorted-set", sorted_set_rows());
@@ -17,6 +20,7 @@ struct Table {
     add("stream", stream_rows());
     add("stream", stream_group_rows());
     add("stream", stream_info_rows());
+    add("string", string_rows());
     std::ranges::sort(rows, {}, &Row::name);
     by_number.resize(std::ranges::max(rows, {}, &Row::number).number + 1U);
     for (const Row& each : rows) {
@@ -46,10 +50,13 @@ struct Query {
 
 }  // namespace
 
-uint8_t Row::traits() const {
+uint8_t Row::traits(std::string_view arguments) const {
+  const Reach of_call = reach != nullptr ? reach(arguments) : Reach();
+  const Memory effect = of_call.writes ? memory : kReads;
   return static_cast<uint8_t>(
-      (memory != kReads ? api::Operation::kWrites : 0) | (memory == kGrows ? api::Operation::kGrows : 0) |
-      (work != kSmall ? api::Operation::kReturnsMuch : 0) | (work == kAll ? api::Operation::kWorksMuch : 0));
+      (effect != kReads ? api::Operation::kWrites : 0) | (effect == kGrows ? api::Operation::kGrows : 0) |
+      (work != kSmall ? api::Operation::kReturnsMuch : 0) | (work == kAll ? api::Operation::kWorksMuch : 0) |
+      (of_call.reads_any_key ? api::Operation::kReadsAnyKey : 0));
 }
 
 std::span<const Row> table() { return the_table().rows; }
@@ -66,9 +73,10 @@ const Row* find_row(std::string_view name) {
 
 Parsed parse(const Row& row, std::span<const std::string_view> words, WallMillis now, uint64_t seed) {
   const bool is_subcommand = row.keys.first == kKeyOfSubcommand.first;
-  Args args(row.name, words.subspan(is_subcommand ? 2 : 1), now, seed);
-  Parsed parsed{.number = row.number, .traits = row.traits()};
+  Args args(row.name, words.front(), words.subspan(is_subcommand ? 2 : 1), now, seed);
+  Parsed parsed{.number = row.number};
   row.parse(args, parsed.arguments);
+  parsed.traits = row.traits(parsed.arguments);
   if (!args.done()) args.fail();
   parsed.keys = args.found_keys();
   if (!args.ok()) return parsed.error = args.error(), parsed;
@@ -80,7 +88,7 @@ Parsed parse(const Row& row, std::span<const std::string_view> words, WallMillis
 Result<const Row*> check(const api::Operation& operation) {
   const Row* const row = find_row(operation.number);
   if (row == nullptr) return invalid_argument(fmt::format("this node lacks command {}; upgrade it", operation.number));
-  if (operation.traits == row->traits()) return row;
+  if (operation.traits == row->traits(operation.arguments)) return row;
   return invalid_argument(fmt::format("the traits of an operation are not those of {}", row->name));
 }
 
@@ -92,18 +100,19 @@ Result<api::Operation> operation_of(std::string_view query, std::string_view key
   const Result<Query> asked = read_fields<Query>(query, "the arguments of a read");
   if (!asked.ok()) return invalid_argument(asked.status().message());
   const Row* const row = find_row(asked->number);
-  if (row == nullptr || row->memory != kReads) return invalid_argument("a read names no command that only reads");
-  return api::Operation{asked->number, row->traits(), key_list, asked->arguments};
+  const uint8_t traits = row != nullptr ? row->traits(asked->arguments) : api::Operation::kWrites;
+  if ((traits & api::Operation::kWrites) != 0) return invalid_argument("a read names no command that only reads");
+  return api::Operation{asked->number, traits, key_list, asked->arguments};
 }
 
-Result<Outcome> run(const api::Operation& operation, Context& context, OnRead on_read, api::KeyspaceRef keyspace,
-                    Version version, std::string& answer) {
+Result<Outcome> run(const api::Operation& operation, Context& context, const Observer& observer,
+                    api::KeyspaceRef keyspace, Version version, std::string& answer) {
   const Row* const row = find_row(operation.number);
   if (row == nullptr) {
     return Status(ErrorCode::kUnsupported,
                   fmt::format("command {} is not known to this version; upgrade this node", operation.number));
   }
-  Keys keys(context, on_read, keyspace, operation);
+  Keys keys(context, observer, keyspace, operation);
   Answer writer(context, answer,
                 operation.has(api::Operation::kWrites) ? api::kAnswerBytesMax : api::kReadBytesMax - 1_MiB);
   row->run(operation.arguments, keys, writer);

@@ -27,6 +27,7 @@ struct Parsed {
   std::optional<Blocking> blocking;  // it may point to the words
 
   api::Operation operation() const { return {number, traits, key_list, arguments}; }
+  bool writes() const { return (traits & api::Operation::kWrites) != 0; }
 };
 // `words` begin with the name, and fit the row's arity. `now` and `seed`: see Args.
 Parsed parse(const Row& row, std::span<const std::string_view> words, WallMillis now, uint64_t seed);
@@ -44,7 +45,7 @@ struct Outcome {
 };
 // Runs an operation and writes its answer. After an error of the user, nothing has changed. kUnsupported: this build
 // lacks the row.
-Result<Outcome> run(const api::Operation& operation, Context& context, OnRead on_read, api::KeyspaceRef keyspace,
-                    Version version, std::string& answer);
+Result<Outcome> run(const api::Operation& operation, Context& context, const Observer& observer,
+                    api::KeyspaceRef keyspace, Version version, std::string& answer);
 
 }  // namespace flux::types

@@ -17,7 +17,7 @@ struct Child {
   Item separator;
 };
 
-Child child_at(const Page& inner, size_t place) {
+inline Child child_at(const Page& inner, size_t place) {
   const Item item = inner.item(place);
   if (item.bytes.size() < 2 * kNumberBytes) return {};
   return {.number = get_number(item.bytes.data()),
@@ -39,8 +39,8 @@ void set_count(Page& inner, size_t place, uint64_t count) {
 }
 
 // The true count of a child, if the page has `total` elements.
-uint64_t count_at(const Page& inner, size_t place, uint64_t total) {
-  return child_at(inner, place).count + (place == inner.loose() ? total - inner.total() : 0);
+[[gnu::always_inline]] inline uint64_t count_at(const Page& inner, size_t place, uint64_t total) {
+  return inner.number_in(place, kNumberBytes) + (place == inner.loose() ? total - inner.total() : 0);
 }
 
 // REQUIRES: no count of the page is out of date.
@@ -91,7 +91,7 @@ Tree::Path Tree::root_path() const {
 // Adds the child that the last step has chosen.
 bool Tree::descend(Path& path, Page* scratch) const {
   const Step parent = path.back();
-  const uint64_t number = child_at(*parent.page, parent.place).number;
+  const uint64_t number = parent.page->number_in(parent.place, 0);
   const uint64_t total = count_at(*parent.page, parent.place, parent.total);
   const bool is_leaf = parent.page->level() == 1;
   const Page& page = is_leaf && scratch != nullptr ? pages_.peek(number, *scratch) : pages_.read(number);

@@ -50,7 +50,7 @@ uint64_t memory_of(std::string_view encoded_key, const Record& record) {
   const uint64_t own = api::kRecordOverheadBytes + encoded_key.size();
   const Result<CollectionHead> head = record.is_spread ? read_head(record) : CollectionHead();
   if (!head.ok() || !record.is_spread) return own + record.value.size();
-  const uint64_t parts = record.type == api::ValueType::kHash ? head->count : Pages::summary_of(record).parts;
+  const uint64_t parts = Pages::summary_of(record).parts + (record.type == api::ValueType::kHash ? head->count : 0);
   return own + record.value.size() + head->bytes + parts * api::kRecordOverheadBytes;
 }
 

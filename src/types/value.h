@@ -1,7 +1,7 @@
 // The value of one key while a command runs, of any type.
 //
-// The *contents* of a value are its elements as a list of strings (api/elements.h), without any trace of its layout.
-// DUMP, RESTORE, backups and the first keys of a feed use them. The header of each type has their form.
+// The *contents* of a collection are its elements as a list of strings (api/elements.h), without any trace of its
+// layout. DUMP, RESTORE, backups and the first keys of a feed use them. The header of each type has their form.
 #pragma once
 
 #include <memory>
@@ -17,7 +17,7 @@ namespace flux::types {
 class Value {
  public:
   // Returns a value of a type. A null record is a new, empty one. The context and the key must outlive the value.
-  // REQUIRES: the type is no string, and the record has it.
+  // REQUIRES: the record has the type.
   static std::unique_ptr<Value> open(api::ValueType type, Context& context, std::string_view encoded_key,
                                      const Record* record);
   Value(const Value&) = delete;
@@ -37,6 +37,7 @@ class Value {
   virtual std::optional<Record> finish() = 0;
   // The changes since the value was opened, for api::Change::edits; empty unless the store is heard.
   std::string_view edits() const;
+  const Status& failure() const { return context_.failure; }
 
  protected:
   Value(Context& context, const Record* record);

@@ -38,7 +38,10 @@ ZSCAN a 0, ZUNION 2 a b, ZINTER 2 a b, ZDIFF 2 a b, ZINTERCARD 2 a b, ZUNIONSTOR
 ZDIFFSTORE a 1 b, XADD a * f v, XLEN a, XRANGE a - +, XREVRANGE a + -, XDEL a 1, XTRIM a MAXLEN 0, XSETID a 1,
 XREAD STREAMS a b 0 0, XREAD BLOCK 1 STREAMS a b $ $, XGROUP CREATE a g 0, XGROUP DESTROY a g,
 XREADGROUP GROUP g c STREAMS a b > >, XACK a g 1, XPENDING a g, XCLAIM a g c 0 1, XAUTOCLAIM a g c 0 0,
-XINFO STREAM a, XINFO GROUPS a""".split(",")
+XINFO STREAM a, XINFO GROUPS a, PFADD a x, PFCOUNT a b, PFMERGE a b, GEOADD a 1 1 x, GEOPOS a x, GEOHASH a x,
+GEODIST a x y, GEOSEARCH a FROMMEMBER x BYRADIUS 1 m, GEOSEARCHSTORE a b FROMMEMBER x BYRADIUS 1 m,
+GEORADIUS a 1 1 1 m, GEORADIUS a 1 1 1 m STORE b, GEORADIUS_RO a 1 1 1 m, GEORADIUSBYMEMBER a x 1 m STOREDIST b,
+SORT a, SORT a STORE b, SORT_RO a BY nosort""".split(",")
 
 # Writes with all events of keys, and writes that change nothing and so have none.
 WRITES = """RPUSH l a b c d e f, LPUSH l z, LPUSHX l y, RPUSHX none x, LPOP l, RPOP l 2, LSET l 0 x,
@@ -49,7 +52,10 @@ ZINCRBY z 0.5 a, ZADD z INCR 0.25 a, ZUNIONSTORE z2 1 z, ZINTERSTORE z2 1 z, ZDI
 ZREMRANGEBYLEX z2 - +, ZREM z a, ZPOPMIN z, BZPOPMAX z 1, ZREMRANGEBYRANK z 0 0, ZREMRANGEBYSCORE z 4 4,
 ZMPOP 1 z MIN COUNT 9, XADD x 1 f v, XADD x 2 f v, XADD x MAXLEN 2 3 f v, XGROUP CREATE x g 0,
 XREADGROUP GROUP g c STREAMS x >, XACK x g 2, XGROUP CREATECONSUMER x g d, XGROUP DELCONSUMER x g d, XGROUP SETID x g 0,
-XGROUP DESTROY x g, XDEL x 2, XDEL x 2, XTRIM x MAXLEN 0, XSETID x 9, RENAME x x2, DEL x2, SET end 1""".split(",")
+XGROUP DESTROY x g, XDEL x 2, XDEL x 2, XTRIM x MAXLEN 0, XSETID x 9, RENAME x x2, DEL x2,
+PFADD p a, PFADD p a, PFMERGE p2 p, GEOADD g 1 1 a, GEORADIUS g 1 1 9 km STORE g2, SORT g ALPHA STORE l,
+GEOSEARCHSTORE g2 g FROMMEMBER a BYBOX 1 1 m, GEORADIUS g 9 9 1 m STORE g2, SORT none STORE l, SETBIT b 999999 1,
+APPEND b x, SET end 1""".split(",")
 
 
 class Client:
@@ -152,6 +158,17 @@ def test_waiters_are_served_in_order_of_arrival():
         readers = [waiter(server, "XREAD BLOCK 0 STREAMS news 0") for server in servers]
         writer("XADD news 1-1 f v")
         assert [reader.reply() for reader in readers] == [[["news", [["1-1", ["f", "v"]]]]]] * len(servers)
+
+
+def test_a_waiter_with_a_count_is_not_overtaken():
+    with Cluster() as cluster:
+        first = waiter(cluster.follower(), "BLMPOP 0 1 queue LEFT COUNT 3")
+        second = waiter(cluster.leader(), "BLMPOP 0 1 queue LEFT COUNT 3")
+        writer = Client(cluster.leader().resp)
+        writer("RPUSH queue a b c")
+        assert first.reply() == ["queue", ["a", "b", "c"]]
+        writer("RPUSH queue d")
+        assert second.reply() == ["queue", ["d"]]
 
 
 def test_every_kind_of_write_wakes_a_waiter():
@@ -339,6 +356,9 @@ def fill(client, size):
         assert [client.reply() for _ in range(500)][-1] == f"{first + 500}-1"
     client("XGROUP CREATE stream g 0")
     client(f"XREADGROUP GROUP g c COUNT {size // 2} STREAMS stream >")
+    assert client("HSETEX", "hash", "EXAT", 4_000_000_000, "FIELDS", size, *(w for each in elements for w in (each, 1)))
+    assert client("HPERSIST", "hash", "FIELDS", 1, elements[1]) == [1]
+    assert client("SETRANGE text 50000 middle") and client("SETRANGE huge 20000000 end") == 20_000_003
     return elements
 
 
@@ -380,12 +400,15 @@ def test_events_of_keys_are_those_of_redis():
         assert not differences, differences
 
 
-def contents(node):
+def contents(node, *settings):
     client = Client(node.resp, db=1)
+    assert all(client(setting) == "OK" for setting in settings)
     stream = client("XINFO STREAM stream FULL COUNT 0")
     return {"list": client("LRANGE list 0 -1"), "set": sorted(client("SMEMBERS set")),
             "zset": client("ZRANGE zset 0 -1 WITHSCORES"), "middle": client("ZRANGE zset 3000 3001"),
-            "stream": dict(zip(stream[::2], stream[1::2])), "expiry": client("PEXPIRETIME list")}
+            "stream": dict(zip(stream[::2], stream[1::2])), "expiry": client("PEXPIRETIME list"),
+            "hash": client("HEXPIRETIME", "hash", "FIELDS", 10_000, *sorted(client("HKEYS hash"))),
+            "text": client("GET text"), "huge": [client("GETRANGE huge -9 -1"), client("BITPOS huge 1")]}
 
 
 def check_large_collections(engine, other_engine):
@@ -425,6 +448,19 @@ def check_large_collections(engine, other_engine):
             expect(restored.nodes[0], expected, "after the restore")
             client = Client(restored.nodes[0].resp, db=1)
             assert client("RPUSH", "list", *elements) and client("LPOP list 20000") == expected["list"] + elements
+
+
+def test_a_replica_catches_up_with_collections_from_a_snapshot():
+    for engine in "memory", "rocksdb":
+        with Cluster(1, engine, ["--groups", "2", "--snapshot-log-bytes", "1MiB"]) as cluster:
+            create_keyspace_of_one_shard(cluster)
+            fill(Client(cluster.nodes[0].resp, db=1), 10_000)
+            expected = contents(cluster.nodes[0])
+            assert Client(cluster.nodes[0].resp)("SAVE") == "OK"
+            late = cluster.join("late")
+            cluster.ctl("keyspace", "replication", "1", "2", "--wait")
+            assert contents(late, "CLIENT CONSISTENCY stale") == expected
+            assert "snapshot" in late.log.read_text()
 
 
 def test_large_collections_in_memory_move_restart_and_are_restored():

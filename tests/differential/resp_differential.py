@@ -26,6 +26,7 @@ import redis
 
 import type_replies
 from type_cases import ONE_SHAPE as KEEP_WHOLE, TypeMaker
+from value_cases import ValueMaker
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 sys.path.insert(0, str(ROOT / "tests/cluster"))
@@ -35,6 +36,7 @@ from gateway import Gateway  # noqa: E402
 KEPT = ROOT / "tests/fuzz/resp_differential"
 FAILURES = ROOT / "build/fuzz/failures"
 TYPES = ("list", "set", "zset", "stream")
+BUILT_ON_TYPES = ("hll", "geo", "sort", "bitmap")
 END = b"*2\r\n$4\r\nECHO\r\n$8\r\n<the-end\r\n"
 END_REPLY = b"$8\r\n<the-end\r\n"
 
@@ -232,10 +234,12 @@ class Maker:
 
 
 def make_case(seed, only):
-    """Every other case is about one of TYPES, unless `only` names the kind of all cases."""
+    """A third of the cases is about TYPES and a third about BUILT_ON_TYPES, unless `only` names a kind."""
     rng = random.Random(seed)
-    if only in TYPES or (only is None and seed % 2 == 1):
+    if only in TYPES or (only is None and seed % 3 == 1):
         return TypeMaker(rng).case([only] if only else TYPES)
+    if only in BUILT_ON_TYPES or (only is None and seed % 3 == 2):
+        return ValueMaker(rng).case([only] if only else BUILT_ON_TYPES)
     return Maker(rng).case()
 
 
@@ -285,12 +289,6 @@ def number_within(allowed):
 
 def in_any_order(theirs, ours):
     return sorted(split_replies(theirs.partition(b"\r\n")[2])) == sorted(split_replies(ours.partition(b"\r\n")[2]))
-
-
-def value_limit(theirs, ours):
-    """In FluxKV a value has at most 16 MiB."""
-    words = b"-ERR string exceeds maximum allowed size ("
-    return theirs == words + b"proto-max-bulk-len)\r\n" and ours == words + b"16777216 bytes)\r\n"
 
 
 def time_of_no_key(theirs, ours):
@@ -369,7 +367,7 @@ def up_to_the_advice(reply):
 
 def are_alike(item, expected, got, earlier):
     """Returns whether both replies to an item are right. `earlier` has the commands before it."""
-    if up_to_the_advice(expected) == up_to_the_advice(got) or value_limit(expected, got):
+    if up_to_the_advice(expected) == up_to_the_advice(got):
         return True
     if item is None:
         return False
@@ -450,11 +448,14 @@ class Door:
 
 
 class RedisServer:
+    def __init__(self, program="redis-server"):
+        self.program = program
+
     def __enter__(self):
         (self.port,) = free_ports(1)
         self.dir = tempfile.TemporaryDirectory(prefix="fluxkv-redis-")
         self.process = subprocess.Popen(
-            ["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--save", "", "--dir", self.dir.name,
+            [self.program, "--port", str(self.port), "--bind", "127.0.0.1", "--save", "", "--dir", self.dir.name,
              "--hz", "200"],  # Redis notices the timeouts of blocked clients this often
             stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         wait_for("redis-server", self.listens)
@@ -545,7 +546,8 @@ def main():
     parser.add_argument("--from", type=int, dest="first", metavar="SEED", help="the first new case; default: random")
     parser.add_argument("--seed", type=int, help="run only this case")
     parser.add_argument("--gateway", action="store_true", help="send the cases through a gateway")
-    parser.add_argument("--only", choices=(*TYPES, "other"), help="make only cases of this kind, and exchange no dumps")
+    parser.add_argument("--only", choices=(*TYPES, *BUILT_ON_TYPES, "other"),
+                        help="make only cases of this kind, and exchange no dumps")
     parser.add_argument("files", nargs="*", type=pathlib.Path, help="stored cases to run")
     options = parser.parse_args()
     problems, cases = [], 0

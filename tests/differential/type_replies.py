@@ -1,5 +1,6 @@
 """The allowed differences between the replies of Redis and FluxKV for lists, sets, sorted sets and streams."""
 import collections
+import re
 
 import redis
 
@@ -10,15 +11,19 @@ Reply = collections.namedtuple("Reply", "kind value")
 ANY_NUMBER = Reply(b":", b"any")
 
 UNORDERED = ("SMEMBERS", "SINTER", "SUNION", "SDIFF", "SPOP", "SRANDMEMBER", "ZRANDMEMBER")
+SEARCHES = ("GEOSEARCH", "GEORADIUS", "GEORADIUS_RO", "GEORADIUSBYMEMBER", "GEORADIUSBYMEMBER_RO")
 # Redis looks at the key before it checks some arguments of these commands. The values are replies for a missing key.
 NULL, EMPTY_PAGE = (b"$-1\r\n", b"_\r\n"), (b"*2\r\n$1\r\n0\r\n*0\r\n",)
 KEY_FIRST = {
     "LINDEX": NULL, "SSCAN": EMPTY_PAGE, "ZSCAN": EMPTY_PAGE, "XDEL": (b":0\r\n",), "XACK": (b":0\r\n",),
     **dict.fromkeys("""LSET ZUNION ZINTER ZDIFF ZUNIONSTORE ZINTERSTORE ZDIFFSTORE ZINTERCARD XGROUP XINFO XCLAIM XREAD
-                    XREADGROUP""".split(), ())}
-ABOUT_THE_KEY = (b"-WRONGTYPE ", b"-NOGROUP ", b"-ERR no such key", b"-ERR The XGROUP subcommand requires the key")
+                    XREADGROUP""".split(), ()),
+    **dict.fromkeys(SEARCHES + ("GEOSEARCHSTORE",), (b"*0\r\n", b":0\r\n"))}
+ABOUT_THE_KEY = (b"-WRONGTYPE ", b"-NOGROUP ", b"-ERR no such key", b"-ERR The XGROUP subcommand requires the key",
+                 b"-ERR could not decode requested zset member")
 ABOUT_ARGUMENTS = (b"-ERR syntax error", b"-ERR value is ", b"-ERR weight value is not", b"-ERR LIMIT can't be",
-                   b"-ERR Invalid ",
+                   b"-ERR Invalid ", b"-ERR invalid longitude", b"-ERR unsupported unit", b"-ERR need numeric",
+                   b"-ERR radius cannot", b"-ERR height or width", b"-ERR COUNT must",
                    b"-ERR Unrecognized XCLAIM option", b"-ERR The $ ID is", b"-ERR The > ID can",
                    b"-ERR unknown subcommand or")
 # Times, and the shape of Redis's tree.
@@ -91,15 +96,26 @@ def without_own_numbers(reply, names):
     return Reply(reply.kind, elements)
 
 
+def with_fewer_digits(reply):
+    if isinstance(reply.value, list):
+        return Reply(reply.kind, [with_fewer_digits(each) for each in reply.value])
+    is_fraction = re.fullmatch(rb"\d+\.\d+(e-\d+)?", reply.value or b"")
+    return Reply(reply.kind, b"%.10g" % float(reply.value)) if is_fraction else reply
+
+
 def normal_form(words, reply, after_trim):
     """Returns the reply without the parts that each server may choose."""
     name = words[0]
     if name.startswith(("Z", "BZ")):
         reply = without_negative_zero(reply)
+    if words[:2] == ["ZRANGE", "near"]:  # the last digits of a stored distance depend on Redis's C library
+        return with_fewer_digits(reply)
     if not isinstance(reply.value, list):
         return reply
     if name in UNORDERED:
         return in_order(reply, 2 if "WITHSCORES" in words else 1)
+    if name in SEARCHES and not {"ASC", "desc", "COUNT"} & set(words):
+        return in_order(reply, 1)
     if name == "SSCAN":
         return Reply(reply.kind, [in_order(each, 1) for each in reply.value])
     if name == "ZSCAN":  # here the spelling of a score depends on Redis's encoding: 1e+17 or 100000000000000000

@@ -123,6 +123,16 @@ Result<bool> BlockingClient::erase(std::string_view key) {
   return result.applied;
 }
 
+Result<types::AnswerTree> BlockingClient::execute(const std::vector<std::string_view>& words,
+                                                  api::KeyspaceRef keyspace) {
+  const auto now = std::chrono::duration_cast<Millis>(std::chrono::system_clock::now().time_since_epoch());
+  FLUX_TRY(const types::Call call,
+           types::Call::parse(words, WallMillis(static_cast<uint64_t>(now.count())), random_id()));
+  if (!call.writes()) return types::answer_of(read({.what = call.get(), .keyspace = keyspace})->view());
+  const api::Command command = call.command();
+  return types::answer_of(write({.commands = {&command, 1}, .keyspace = keyspace}));
+}
+
 Result<Transacted> BlockingClient::transaction(const std::vector<api::Compare>& guards,
                                                const std::vector<api::Command>& commands, api::KeyspaceRef keyspace) {
   std::vector<api::Command> program(guards.begin(), guards.end());

@@ -17,6 +17,7 @@
 #include "client/client.h"
 #include "client/session_writer.h"
 #include "env/posix/epoll_loop.h"
+#include "types/call.h"
 
 namespace flux::client {
 
@@ -47,6 +48,10 @@ class BlockingClient {
   Result<bool> erase(std::string_view key);
   // Returns the new value.
   Result<int64_t> increment(std::string_view key, int64_t delta = 1);
+
+  // Runs a command of lists, sets, sorted sets, streams or the like, given its words: {"RPUSH", "jobs", "a"}.
+  // kInvalidArgument: there is no such command here (docs/guides/api.md), its words are wrong, or it would wait.
+  Result<types::AnswerTree> execute(const std::vector<std::string_view>& words, api::KeyspaceRef keyspace = {});
 
   // Runs the commands together, in order, if all guards hold: see api::unchanged(). The error of one command is its
   // result, and the others still run. kCrossShard: the keys are in several groups.

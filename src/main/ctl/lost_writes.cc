@@ -104,8 +104,8 @@ Status print_later_keys(GroupId group, const OldState& state, WallMillis fork_ti
                       {"keyspace", keyspace->id.value()},
                       {"key", api::key_text(api::decoded_key(encoded))},
                       {"version", std::to_string(record.version.value())}};
-    if (record.is_string()) line["value"] = api::key_text(record.value);
-    if (!record.is_string()) line["type"] = api::name_of(record.type);
+    if (record.is_packed_string()) line["value"] = api::key_text(record.value);
+    if (!record.is_packed_string()) line["type"] = api::name_of(record.type);
     if (record.deadline) line["expires_at_ms"] = record.deadline->value();
     fmt::print("{}\n", json::serialize(line));
     return {};

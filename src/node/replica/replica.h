@@ -439,7 +439,7 @@ class Replica final : public raft::LogReader {
   // Invariant: as many slots are taken as requests are in the two queues.
   RequestSlots slots_;
   WriteQueue writes_;
-  WorkEstimate work_{*engine_};
+  WorkEstimate work_{state_machine_};
   ReadQueue reads_;
   ReadAhead ahead_{host_.loop(), *engine_, [this] { host_.wake(*this); }};
   Outcomes outcomes_;

@@ -195,7 +195,7 @@ void Replica::serve(WaitingRead read) {
     }
     key_feeds_.note_read(read.keyspace().id, host_.loop().now(), host_.admission().memory_bytes_max());
   }
-  const WallMillis wall = leads() ? host_.wall_now() : WallMillis(0);
+  const WallMillis wall = leads() ? std::min(host_.wall_now(), read.wall_max) : WallMillis(0);
   state_machine_.read(read.view(read_keys_), wall, rng_, outcome_);
   if (outcome_.status.code() == ErrorCode::kWrongShard && read.may_reroute) {
     FLUX_PROBE("a shard moved away before a read of it was served");
@@ -299,6 +299,7 @@ void Replica::commit_expiry_then_read(const std::vector<kv::Overdue>& overdue, W
   FLUX_PROBE("a read meets a key that is overdue by the wall clock");
   const std::vector<api::Command> commands = expire_commands(overdue);
   const uint64_t ticket = next_ticket_++;
+  read.wall_max = std::min(read.wall_max, host_.wall_now());
   reads_.add_expiring(ticket, std::move(read));
   write({.commands = commands}, [this, alive = alive_, ticket](const api::WriteReply& reply) {
     if (!*alive) return;

@@ -125,6 +125,8 @@ struct WaitingRead : api::OwnedRead {
   api::Stages stages;
   RequestSlots::Slot slot;  // while the read waits in a replica
   MonoTime watches_until;   // see ReadQueue::add_watching()
+  // The read waits only for deadlines up to this time. The fields of a hash may expire faster than a commit takes.
+  WallMillis wall_max{UINT64_MAX};
 };
 
 inline std::vector<WaitingRead> one_read(WaitingRead read) {

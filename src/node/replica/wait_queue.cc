@@ -1,5 +1,7 @@
 #include "node/replica/wait_queue.h"
 
+#include <algorithm>
+
 #include "api/limits.h"
 
 namespace flux::node {
@@ -37,7 +39,7 @@ Status WaitQueue::take(WaitingRead& read) {
     if (await->step == kBegin) offer.last_ids.push_back(supplies[i].last_id);
     const uint64_t supply =
         await->step == kBegin && supplies[i].has_other_type ? types::Supply::kForAll : supplies[i].waiters;
-    if (!offer.key && try_offer(keys[i], line, await->ticket, supply)) offer.key = static_cast<uint32_t>(i);
+    if (!offer.key && try_offer(keys[i], line, *await, supply)) offer.key = static_cast<uint32_t>(i);
   }
   if (await->step == kWait && !offer.key) {
     const uint64_t number = next_number_++;
@@ -59,14 +61,17 @@ WaitQueue::Line& WaitQueue::line_of(const std::string& key, const types::Wanted&
 }
 
 void WaitQueue::withdraw(Line& line, types::Ticket ticket) {
-  line.offers.erase(ticket);
+  if (const auto offer = line.offers.extract(ticket)) line.held -= offer.mapped().elements;
   if (const auto own = line.waiting.find(ticket); own != line.waiting.end()) dismiss(own->second, nullptr);
 }
 
-bool WaitQueue::try_offer(const std::string& key, Line& line, types::Ticket ticket, uint64_t supply) {
-  if (supply <= line.offers.size()) return false;
+bool WaitQueue::try_offer(const std::string& key, Line& line, const types::Await& await, uint64_t supply) {
+  if (supply <= line.held) return false;
   if (supply == types::Supply::kForAll) return true;
-  line.offers[ticket] = loop_.now() + offer_time_;
+  Held& offer = line.offers[await.ticket];
+  line.held -= offer.elements;
+  offer = {.until = loop_.now() + offer_time_, .elements = std::clamp<uint64_t>(await.count, 1, supply - line.held)};
+  line.held += offer.elements;
   lapses_.push_back({.at = loop_.now() + offer_time_, .key = key});
   return true;
 }
@@ -84,12 +89,12 @@ void WaitQueue::serve(const std::string& key) {
     if (line.waiting.empty()) continue;
     const Result<types::Supply> supply = state_machine_.supply(key, wanted);
     while (!line.waiting.empty()) {
-      const auto [ticket, number] = *line.waiting.begin();
+      const uint64_t number = line.waiting.begin()->second;
       if (!supply.ok()) {
         dismiss(number, nullptr);  // its next request gets the error
         continue;
       }
-      if (supply->waiters <= line.offers.size()) break;
+      if (supply->waiters <= line.held) break;
       // One entry of the log may have filled several of the waiter's keys, and it prefers the first.
       const Waiter& waiter = waiters_.at(number);
       for (size_t i = 0;; ++i) {
@@ -97,7 +102,7 @@ void WaitQueue::serve(const std::string& key) {
         if (own.waiting.empty() || own.waiting.begin()->second != number) continue;
         const Result<types::Supply> has =
             &own == &line ? supply : state_machine_.supply(waiter.keys[i], waiter.await.wanted[i]);
-        if (!has.ok() || !try_offer(waiter.keys[i], own, ticket, has->waiters)) continue;
+        if (!has.ok() || !try_offer(waiter.keys[i], own, waiter.await, has->waiters)) continue;
         dismiss(number, &own);
         break;
       }
@@ -146,7 +151,9 @@ void WaitQueue::tick() {
     const auto lines = keys_.find(key);
     if (lines == keys_.end()) continue;
     for (auto& [wanted, line] : lines->second) {
-      std::erase_if(line.offers, [&](const auto& offer) { return offer.second <= now; });
+      std::erase_if(line.offers, [&](const auto& offer) { return offer.second.until <= now; });
+      line.held = 0;
+      for (const auto& [ticket, offer] : line.offers) line.held += offer.elements;
     }
     state_machine_.watched().touch(key);
   }

@@ -1,7 +1,7 @@
 // The clients that wait for elements of a group's keys, at its leader (docs/design/0031-blocking.md).
 //
-// A key has a line for each thing that is wanted of it, in the order of the tickets. The queue makes as many offers as
-// there are elements. An offer holds its element until its door leaves or asks again, or until it lapses.
+// A key has a line for each thing that is wanted of it, in the order of the tickets. An offer holds as many elements
+// as its command takes, until its door leaves or asks again, or until it lapses.
 //
 // Owned by one worker; not thread-safe.
 #pragma once
@@ -33,9 +33,14 @@ class WaitQueue {
   bool empty() const { return keys_.empty(); }
 
  private:
+  struct Held {
+    MonoTime until;
+    uint64_t elements = 0;
+  };
   struct Line {
     std::map<types::Ticket, uint64_t> waiting;  // to the numbers of the waiters
-    std::map<types::Ticket, MonoTime> offers;   // until when
+    std::map<types::Ticket, Held> offers;
+    uint64_t held = 0;  // the elements of all offers
   };
   using Lines = std::map<types::Wanted, Line>;
   struct Waiter {
@@ -53,7 +58,7 @@ class WaitQueue {
   // Ends the wait and the offer that a ticket has in a line.
   void withdraw(Line& line, types::Ticket ticket);
   // `supply`: what the key has for the line. Returns whether that is enough.
-  bool try_offer(const std::string& key, Line& line, types::Ticket ticket, uint64_t supply);
+  bool try_offer(const std::string& key, Line& line, const types::Await& await, uint64_t supply);
   void serve(const std::string& key);
   // `offered`: the line that has an element for the waiter; null if there is none.
   void dismiss(uint64_t number, const Line* offered);

@@ -18,14 +18,6 @@ constexpr size_t kNotedKeysMax = 65'536;
 // An element of a collection takes as long as this many bytes.
 constexpr size_t kElementWorkBytes = 256;
 
-size_t size_for_bits(std::string_view operations) {
-  size_t size = 0;
-  const Result<api::BitFields> fields = kv::read_bit_fields(operations);
-  if (!fields.ok()) return size;
-  for (const api::BitField& field : *fields) size = std::max(size, (size_t{field.offset} + field.width + 7) / 8);
-  return size;
-}
-
 }  // namespace
 
 ExpectedWork WorkEstimate::of(api::KeyspaceRef keyspace, std::span<const api::Command> commands) {
@@ -57,40 +49,53 @@ size_t WorkEstimate::work_of(const api::Command& command, bool is_alone) {
   const auto of_fields = [&](std::string_view key, std::string_view fields) {
     return !is_alone && key.size() + fields.size() >= api::kKeyBytesMax / 2 ? kTriedWorkMin : 0;
   };
-  return std::visit(Overloaded{
-                        [&](const api::Put& c) {
-                          const size_t old = c.return_old ? size_of(c.key) : 0;
-                          if (c.value.size() >= kUnnotedBytesMax / 2)
-                            note_size(c.key, std::max(size_of(c.key), c.value.size()));
-                          return old;
-                        },
-                        [&](const api::Delete& c) { return c.return_old ? size_of(c.key) : 0; },
-                        [&](const api::Append& c) { return note_size(c.key, size_of(c.key) + c.value.size(), 0); },
-                        [&](const api::SetRange& c) {
-                          const size_t end = std::min<uint64_t>(c.offset, api::kValueBytesMax) + c.value.size();
-                          return note_size(c.key, std::max(size_of(c.key), end));
-                        },
-                        [&](const api::SetBits& c) {
-                          return note_size(c.key, std::max(size_of(c.key), size_for_bits(c.operations)));
-                        },
-                        [&](const api::SetExpiry& c) { return size_of(c.key); },
-                        [&](const api::Copy& c) { return note_size(c.destination, size_of(c.source, true)); },
-                        [&](const api::Look& c) { return size_of(c.key, c.query.aspect != api::Aspect::kHashCount); },
-                        [&](const api::CombineBits& c) {
-                          const api::CommandScope scope = api::scope_of(command);
-                          size_t largest = 0;
-                          for (const api::KeyAccess& each : scope.keys())
-                            largest = std::max(largest, size_of(each.key));
-                          return note_size(c.destination, largest) * scope.keys().size();
-                        },
-                        [&](const api::Operation& c) { return work_of(c, api::scope_of(command)); },
-                        [&](const api::Restore& c) { return note_size(c.key, c.contents.size()); },
-                        [&](const api::HashPut& c) { return of_fields(c.key, c.pairs); },
-                        [&](const api::HashDelete& c) { return of_fields(c.key, c.names); },
-                        [&](const api::HashIncrement& c) { return of_fields(c.key, c.name); },
-                        [](const auto&) { return size_t{0}; },
-                    },
-                    command);
+  return std::visit(
+      Overloaded{
+          [&](const api::Put& c) {
+            const size_t old = c.return_old ? size_of(c.key) : 0;
+            if (c.value.size() >= kUnnotedBytesMax / 2) note_size(c.key, std::max(size_of(c.key), c.value.size()));
+            return old;
+          },
+          [&](const api::Delete& c) { return c.return_old ? size_of(c.key) : 0; },
+          [&](const api::Append& c) { return work_of_change(c.key, size_of(c.key) + c.value.size(), 1, 0); },
+          [&](const api::SetRange& c) {
+            const size_t end = std::min<uint64_t>(c.offset, api::kStringBytesMax) + c.value.size();
+            return work_of_change(c.key, std::max(size_of(c.key), end), 1);
+          },
+          [&](const api::SetBits& c) {
+            const Result<api::BitFields> fields = kv::read_bit_fields(c.operations);
+            if (!fields.ok()) return size_t{0};
+            return work_of_change(c.key, std::max<size_t>(size_of(c.key), kv::size_for(*fields)), fields->size());
+          },
+          [&](const api::SetExpiry& c) { return size_of(c.key); },
+          [&](const api::Copy& c) { return note_size(c.destination, size_of(c.source, true)); },
+          [&](const api::Look& c) { return size_of(c.key, c.query.aspect != api::Aspect::kHashCount); },
+          [&](const api::CombineBits& c) {
+            const api::CommandScope scope = api::scope_of(command);
+            size_t largest = 0;
+            for (const api::KeyAccess& each : scope.keys()) largest = std::max(largest, size_of(each.key));
+            return note_size(c.destination, largest) * scope.keys().size();
+          },
+          [&](const api::Operation& c) { return work_of(c, api::scope_of(command)); },
+          [&](const api::Restore& c) { return note_size(c.key, c.contents.size()); },
+          [&](const api::HashPut& c) { return of_fields(c.key, c.pairs); },
+          [&](const api::HashDelete& c) { return of_fields(c.key, c.names); },
+          [&](const api::HashIncrement& c) { return of_fields(c.key, c.name); },
+          [](const auto&) { return size_t{0}; },
+      },
+      command);
+}
+
+size_t WorkEstimate::work_of_change(std::string_view key, size_t size, size_t parts, size_t size_min) {
+  const bool was_noted = grown_.contains(hash_of(key));
+  note_size(key, size, size_min);
+  if (size > api::kStringBytesMax) return kTriedWorkMin;  // it is refused, and so must the rest of its transaction be
+  if (std::min(size, api::kValueBytesMax) <= state_machine_.packed_string_bytes_max(keyspace_.id))
+    return std::min(size, api::kValueBytesMax);
+  // The first change spreads a string that SET has written.
+  engine::PinnedValue value;
+  const Result<bool> exists = was_noted ? false : engine_.get(engine::Family::kData, key_, value);
+  return (exists.ok() && *exists ? value.size() : 0) + parts * types::String::kPartBytes;
 }
 
 // An element that is not applied yet is noted as the size of its key.
@@ -104,7 +109,7 @@ size_t WorkEstimate::work_of(const api::Operation& operation, const api::Command
     return 0;
   }
   const uint64_t elements = row->work == types::kSome ? row->elements(operation.arguments) : UINT64_MAX;
-  size_t work = 0;
+  size_t work = operation.has(api::Operation::kReadsAnyKey) ? api::kEntryWorkTarget : 0;
   for (const api::KeyAccess& each : scope.keys()) {
     const auto noted = grown_.find(hash_of(each.key));
     const size_t coming = noted != grown_.end() ? noted->second : 0;
@@ -113,10 +118,13 @@ size_t WorkEstimate::work_of(const api::Operation& operation, const api::Command
     const Result<bool> exists = engine_.get(engine::Family::kData, key_, value);
     if (!exists.ok() || !*exists) continue;
     const Result<kv::Record> record = kv::read_record(value.view());
-    if (!record.ok() || !record->is_spread) continue;
+    if (record.ok() && record->is_string()) work += types::size_of_string(*record);
+    if (!record.ok() || !record->is_spread || record->is_string()) continue;
     const Result<kv::CollectionHead> head = kv::read_head(*record);
     if (!head.ok()) continue;
-    const uint64_t each_bytes = types::Pages::summary_of(*record).element_bytes_max + kElementWorkBytes;
+    const uint64_t average = head->bytes / std::max<uint64_t>(head->count, 1);  // a hash knows no largest field
+    const uint64_t each_bytes =
+        std::max(types::Pages::summary_of(*record).element_bytes_max, average) + kElementWorkBytes;
     const uint64_t whole = head->bytes + head->count * kElementWorkBytes;
     work += elements < head->count ? std::min(whole, elements * each_bytes) : whole;
   }
@@ -135,6 +143,7 @@ size_t WorkEstimate::size_of(std::string_view key, bool with_parts) {
   const Result<bool> exists = engine_.get(engine::Family::kData, key_, value);
   if (!exists.ok() || !*exists) return 0;  // apply meets an error again, and reports it
   const Result<kv::Record> record = kv::read_record(value.view());
+  if (record.ok() && record->is_string() && record->is_spread) return types::size_of_string(*record);
   if (!with_parts || !record.ok() || !record->is_spread) return value.size();
   const Result<kv::CollectionHead> head = kv::read_head(*record);
   return head.ok() ? head->bytes + head->count * kElementWorkBytes : 0;
@@ -143,7 +152,7 @@ size_t WorkEstimate::size_of(std::string_view key, bool with_parts) {
 size_t WorkEstimate::note_size(std::string_view key, size_t size, size_t size_min) {
   if (size < size_min) return size;
   if (grown_.size() >= kNotedKeysMax) grown_.clear();
-  grown_[hash_of(key)] = std::min(size, api::kValueBytesMax);
+  grown_[hash_of(key)] = std::min(size, api::kStringBytesMax);
   return size;
 }
 

@@ -13,7 +13,7 @@
 #include "api/command_scope.h"
 #include "api/keyspace.h"
 #include "api/limits.h"
-#include "engine/engine.h"
+#include "kv/state_machine.h"
 #include "node/replica/requests.h"
 
 namespace flux::node {
@@ -23,7 +23,8 @@ inline constexpr size_t kTriedWorkMin = api::kValueBytesMax / 2;
 
 class WorkEstimate {
  public:
-  explicit WorkEstimate(engine::Engine& engine) : engine_(engine) {}
+  explicit WorkEstimate(kv::StateMachine& state_machine)
+      : state_machine_(state_machine), engine_(state_machine.engine()) {}
 
   // Call it for each request that is gathered, in order.
   ExpectedWork of(api::KeyspaceRef keyspace, std::span<const api::Command> commands);
@@ -43,10 +44,13 @@ class WorkEstimate {
   size_t work_of(const api::Operation& operation, const api::CommandScope& scope);
   // The size that the value will have. `with_parts`: also if a collection has its elements outside its head.
   size_t size_of(std::string_view key, bool with_parts = false);
+  // The work of a change to a string, which has `size` bytes afterwards. Above a size only `parts` are written.
+  size_t work_of_change(std::string_view key, size_t size, size_t parts, size_t size_min = 4_KiB);
   // Returns `size`. Small values are too many to note, and too small to matter unless they keep growing.
   size_t note_size(std::string_view key, size_t size, size_t size_min = 4_KiB);
   size_t hash_of(std::string_view key);
 
+  const kv::StateMachine& state_machine_;
   engine::Engine& engine_;
   absl::flat_hash_map<size_t, size_t> grown_;  // the sizes after requests that are not applied yet, by hash of the key
   api::KeyspaceRef keyspace_;                  // of the current request

@@ -47,6 +47,10 @@ acl::CommandId command_of(const api::Query& query) {
       return id<"dump">();
     case api::Aspect::kString:
       break;
+    case api::Aspect::kStringSize:
+      return id<"strlen">();
+    case api::Aspect::kStringRange:
+      return id<"getrange">();
     case api::Aspect::kNothing:
       return id<"exists">();
     case api::Aspect::kIfString:
@@ -83,6 +87,12 @@ acl::CommandId command_of(const api::Query& query) {
   return id<"get">();
 }
 
+bool reads_any_key(const api::Query& query) {
+  if (query.aspect != api::Aspect::kOperation) return false;
+  const Result<api::Operation> operation = types::operation_of(query.arguments, {});
+  return operation.ok() && operation->has(api::Operation::kReadsAnyKey);
+}
+
 // The leader judges each command that the script calls, by the rules of its user.
 Status check_script(Principal& principal, const api::Script& script) {
   const AccountPtr account = principal.account();
@@ -111,6 +121,8 @@ Commands commands_like(const api::Query& query) {
       return {id<"lcs">()};  // of a key with itself
     case api::Aspect::kMemory:
       return {id<"strlen">()};
+    case api::Aspect::kStringRange:
+      return {id<"substr">()};
     case api::Aspect::kBitFields:
       return {id<"getbit">(), id<"bitfield">()};
     case api::Aspect::kHashGet:
@@ -196,7 +208,12 @@ Status check_command(Principal& principal, const api::Command& command) {
           [&](const api::Compare& c) {
             return c.condition == api::Condition::kAlways ? Status() : one(id<"exists">(), c.key);
           },
-          [&](const api::Look& c) { return one(command_of(c.query), c.key); },
+          [&](const api::Look& c) {
+            return check_any(
+                principal,
+                {.command = command_of(c.query), .keys = {&c.key, 1}, .reads_any_key = reads_any_key(c.query)},
+                commands_like(command));
+          },
           [&](const api::HashPut& c) { return one(c.only_new ? id<"hsetnx">() : id<"hset">(), c.key); },
           [&](const api::HashDelete& c) { return one(id<"hdel">(), c.key); },
           [&](const api::HashIncrement& c) { return one(c.is_float ? id<"hincrbyfloat">() : id<"hincrby">(), c.key); },
@@ -210,7 +227,9 @@ Status check_command(Principal& principal, const api::Command& command) {
           },
           [&](const api::Operation& c) {
             FLUX_TRY(const api::Strings keys, api::read_strings(c.keys, api::kCommandsPerRequestMax));
-            return principal.check({.command = command_of_row(c.number), .keys = keys});
+            return principal.check({.command = command_of_row(c.number),
+                                    .keys = keys,
+                                    .reads_any_key = c.has(api::Operation::kReadsAnyKey)});
           },
           [&](const api::DeleteAll&) { return principal.check({.command = id<"flushall">()}); },
           [&](const api::DeleteRange&) {
@@ -277,7 +296,8 @@ Status check_read(Principal& principal, const api::ReadRequest& request, std::st
             const api::Aspect aspect = get.wanted().aspect;
             const acl::CommandId of =
                 aspect == api::Aspect::kString && get.keys.size() != 1 ? id<"mget">() : command_of(get.wanted());
-            return check_any(principal, {.command = of, .keys = get.keys}, commands_like(get.wanted()));
+            return check_any(principal, {.command = of, .keys = get.keys, .reads_any_key = reads_any_key(get.wanted())},
+                             commands_like(get.wanted()));
           },
           [&](const api::ScanRequest& scan) { return all(id<"flux.scan">(), prefix_of(scan, request.keyspace)); },
           [&](const api::CountRequest&) { return principal.check({.command = id<"dbsize">()}); },

@@ -269,7 +269,7 @@ void transact(const proto::TxnRequest& request, const LoopServices& services, co
 
 // --- Lists, sets, sorted sets and streams ----------------------------------------------------------------------------
 
-void set_answer(proto::Answer& message, const AnswerTree& tree) {
+void set_answer(proto::Answer& message, const types::AnswerTree& tree) {
   using enum types::AnswerKind;
   if (tree.kind == kInteger) {
     message.set_integer(tree.integer);
@@ -279,7 +279,7 @@ void set_answer(proto::Answer& message, const AnswerTree& tree) {
     message.set_score(score);
   } else if (tree.kind == kArray) {
     proto::Answer::List& list = *message.mutable_list();
-    for (const AnswerTree& each : tree.elements) set_answer(*list.add_elements(), each);
+    for (const types::AnswerTree& each : tree.elements) set_answer(*list.add_elements(), each);
   } else if (tree.kind != kNull && tree.kind != kNullArray) {
     message.set_text(tree.text.data(), tree.text.size());
   }
@@ -288,7 +288,7 @@ void set_answer(proto::Answer& message, const AnswerTree& tree) {
 template <typename Reply>
 void answer_execute(rpc::Call& call, const Reply& reply) {
   context_of(call).timer.set_stages(reply.stages);
-  const Result<AnswerTree> tree = answer_of(reply);
+  const Result<types::AnswerTree> tree = types::answer_of(reply);
   if (!tree.ok()) return fail(call, tree.status());
   proto::ExecuteResponse response;
   set_answer(*response.mutable_answer(), *tree);
@@ -304,7 +304,7 @@ void execute(const proto::ExecuteRequest& request, const LoopServices& services,
   Result<api::WriteRequest> write = write_request(request, services);
   if (!write.ok()) return fail(*call, write.status());
   const std::vector<std::string_view> words(request.words().begin(), request.words().end());
-  const Result<TypeCall> parsed = TypeCall::parse(words, write->keyspace, services);
+  const Result<types::Call> parsed = parse_type_call(words, write->keyspace, services);
   if (!parsed.ok()) return fail(*call, parsed.status());
   const auto done = [call](const auto& reply) { answer_execute(*call, reply); };
   if (parsed->writes()) {
@@ -409,6 +409,7 @@ void read_page(const std::shared_ptr<Scan>& scan) {
         each.set_key(item.key.data(), item.key.size());
         set_item(each, item, clock);
         if (item.type != api::ValueType::kString) each.set_type(std::string(api::name_of(item.type)));
+        each.set_omitted_bytes(item.omitted_bytes);
         return item.key.size() + item.value.size();
       },
       [scan](const Result<std::string>& cursor) {

@@ -2,15 +2,16 @@
 #include <fluxkv/v1/migration.pb.h>
 
 #include <algorithm>
-#include <memory>
-
 #include <deque>
-#include "acl/commands.h"
+#include <memory>
+#include <set>
 
+#include "acl/commands.h"
 #include "api/elements.h"
 #include "api/key_text.h"
 #include "api/limits.h"
 #include "api/slot.h"
+#include "base/entropy.h"
 #include "server/grpc/convert.h"
 #include "server/grpc/services.h"
 #include "server/listing.h"
@@ -21,48 +22,96 @@ namespace {
 using rpc::Call;
 using rpc::CallPtr;
 
+// A value that changes while its pieces are read begins anew, so many times.
+constexpr int kPieceAttemptsMax = 3;
+
+// A value that is too large for one read.
+struct Pieces {
+  std::string cursor;
+  uint32_t next = 0;
+  Version version;  // of the value, at its first piece
+  int attempts = 0;
+};
+
 struct SlotScan {
   CallPtr call;
   api::KvService& kv;
   ListRequest list;
-  std::deque<std::string> collections;  // the keys of the last page whose contents are not sent yet
+  std::deque<std::string> unsent;     // the keys of the last page whose values the page has not had
+  std::optional<Pieces> pieces = {};  // of the first of them
 };
 
-// The value of `item` is that of api::Aspect::kContents.
-void send_contents(Call& call, std::string_view key, const api::Item& item, WallMillis clock) {
+// The value of `item` is that of api::Aspect::kContents, or a piece of it.
+proto::KeyValue message_of(std::string_view key, const api::Item& item, WallMillis clock) {
   proto::KeyValue message;
   message.set_key(key.data(), key.size());
   set_item(message, item, clock);
-  if (item.type == api::ValueType::kString) return send(call, message);
+  if (item.type == api::ValueType::kString) return message;
   message.clear_value();
   message.set_type(std::string(api::name_of(item.type)));
   for (Decoder contents(item.value); contents.remaining() > 0;) {
-    if (item.type == api::ValueType::kHash) {
+    const std::string_view text = contents.bytes();
+    if (item.type != api::ValueType::kHash) {
+      message.add_elements()->assign(text);
+    } else if (contents.remaining() > 0) {
       proto::Field& field = *message.add_fields();
-      field.mutable_name()->assign(contents.bytes());
+      field.mutable_name()->assign(text);
       field.mutable_value()->assign(contents.bytes());
     } else {
-      message.add_elements()->assign(contents.bytes());
+      Decoder times(text);
+      for (proto::Field& field : *message.mutable_fields()) field.set_expires_ms(times.varint());
     }
   }
-  send(call, message);
+  return message;
+}
+
+// Returns whether the scan is done with the key.
+Result<bool> send_piece(SlotScan& scan, std::string_view key, const api::ReadReply& reply) {
+  Pieces& pieces = *scan.pieces;
+  if (reply.status.ok() && !reply.items[0].found) return true;
+  FLUX_RETURN_IF_ERROR(reply.status);
+  api::Item item = reply.items[0];
+  if (pieces.next > 0 && item.version != pieces.version) {
+    pieces = {.attempts = pieces.attempts + 1};
+    if (pieces.attempts < kPieceAttemptsMax) return false;
+    return Status(ErrorCode::kPrecondition, "the large value keeps changing; stop its writers and scan its slot again");
+  }
+  Decoder answer(item.value);
+  pieces.cursor = answer.bytes();
+  pieces.version = item.version;
+  item.value = answer.raw(answer.remaining());
+  proto::KeyValue message = message_of(key, item, reply.clock);
+  message.set_piece(pieces.next++);
+  message.set_has_more(!pieces.cursor.empty());
+  send(*scan.call, message);
+  return pieces.cursor.empty();
+}
+
+Result<bool> send_value(SlotScan& scan, std::string_view key, const api::ReadReply& reply) {
+  if (scan.pieces) return send_piece(scan, key, reply);
+  if (reply.status.code() == ErrorCode::kTooLarge) return scan.pieces.emplace(), false;
+  FLUX_RETURN_IF_ERROR(reply.status);
+  if (reply.items[0].found) send(*scan.call, message_of(key, reply.items[0], reply.clock));
+  return true;
 }
 
 void read_slots_page(const std::shared_ptr<SlotScan>& scan);
 
-// Sends the collections of a page one by one, and goes on with the next page.
+// Sends the unsent values of a page one by one, and goes on with the next page.
 void finish_slots_page(const std::shared_ptr<SlotScan>& scan) {
-  if (scan->collections.empty()) {
+  if (scan->unsent.empty()) {
     if (scan->list.cursor.empty()) return scan->call->finish();
     return scan->call->when_writable([scan] { read_slots_page(scan); });
   }
-  const std::string_view key = scan->collections.front();
-  api::ReadRequest read{.what = api::GetRequest{.keys = {&key, 1}, .query = {api::Aspect::kContents}}};
+  const std::string_view key = scan->unsent.front();
+  const api::Query query =
+      scan->pieces ? api::Query{api::Aspect::kPiece, scan->pieces->cursor} : api::Query{api::Aspect::kContents};
+  api::ReadRequest read{.what = api::GetRequest{.keys = {&key, 1}, .query = query}};
   scan->list.level.set_in(read);
   scan->kv.read(read, [scan, key](const api::ReadReply& reply) {
-    if (!reply.status.ok()) return fail(*scan->call, reply.status.with(api::key_text(key)));
-    if (reply.items[0].found) send_contents(*scan->call, key, reply.items[0], reply.clock);
-    scan->collections.pop_front();
+    const Result<bool> is_sent = send_value(*scan, key, reply);
+    if (!is_sent.ok()) return fail(*scan->call, is_sent.status().with(api::key_text(key)));
+    if (*is_sent) scan->unsent.pop_front(), scan->pieces.reset();
     scan->call->when_writable([scan] { finish_slots_page(scan); });
   });
 }
@@ -86,8 +135,26 @@ Result<api::Command> command_to_set(const proto::KeyValue& item, std::string& co
   Encoder out(contents);
   for (const proto::Field& field : item.fields()) out.bytes(field.name()), out.bytes(field.value());
   for (const std::string& element : item.elements()) out.bytes(element);
+  if (std::ranges::any_of(item.fields(), [](const proto::Field& field) { return field.expires_ms() != 0; })) {
+    std::string times;
+    for (const proto::Field& field : item.fields()) Encoder(times).varint(field.expires_ms());
+    out.bytes(times);
+  }
   return api::Command(
       api::Restore{.key = item.key(), .type = type, .contents = contents, .expiry = expiry, .replace = true});
+}
+
+// Turns the command that would set a whole key into that of one piece.
+api::Load as_piece(const api::Command& whole, const proto::KeyValue& item, uint64_t attempt, WallMillis now) {
+  const auto* const restore = std::get_if<api::Restore>(&whole);
+  return {.key = item.key(),
+          .mode = api::Load::Mode::kReplace,
+          .type = restore != nullptr ? restore->type : api::ValueType::kString,
+          .is_last = !item.has_more(),
+          .piece = item.piece(),
+          .attempt = attempt,
+          .deadline = item.ttl_ms() != 0 ? std::optional(now + item.ttl_ms()) : std::nullopt,
+          .contents = restore != nullptr ? restore->contents : item.value()};
 }
 
 void read_slots_page(const std::shared_ptr<SlotScan>& scan) {
@@ -99,10 +166,10 @@ void read_slots_page(const std::shared_ptr<SlotScan>& scan) {
   list_page(
       scan->kv, scan->list,
       [scan](const api::Item& item, WallMillis clock) {
-        if (item.type == api::ValueType::kString) {
-          send_contents(*scan->call, item.key, item, clock);
+        if (item.type == api::ValueType::kString && item.omitted_bytes == 0) {
+          send(*scan->call, message_of(item.key, item, clock));
         } else {
-          scan->collections.emplace_back(item.key);
+          scan->unsent.emplace_back(item.key);
         }
         return item.key.size() + item.value.size();
       },
@@ -155,6 +222,7 @@ class BatchSet final : public rpc::Receiver {
 
   void write() {
     if (items_.empty()) {
+      discard_incomplete();
       proto::BatchSetResponse response;
       response.set_count(count_);
       return answer(call_, response);
@@ -168,14 +236,29 @@ class BatchSet final : public rpc::Receiver {
     }
     api::WriteRequest request{.commands = commands};
     if (!prepare(call_, request, {})) return;
+    // The rights are those for the whole key.
+    std::vector<bool> are_pieces;
+    for (const proto::KeyValue& item : items_) {
+      api::Command& command = commands[are_pieces.size()];
+      are_pieces.push_back(item.piece() != 0 || item.has_more());
+      if (item.piece() == 0 && item.has_more()) attempt_ = random_id();
+      if (are_pieces.back())
+        item.has_more() ? void(incomplete_.insert(item.key())) : void(incomplete_.erase(item.key()));
+      if (are_pieces.back()) command = as_piece(command, item, attempt_, services_.loop->wall_now());
+    }
     is_writing_ = true;
-    services_.kv->write(request, [this, kept = CallPtr(&call_), size = items_.size()](const api::WriteReply& reply) {
+    services_.kv->write(request, [this, kept = CallPtr(&call_), are_pieces](const api::WriteReply& reply) {
       is_writing_ = false;
       if (!reply.status.ok()) return fail(call_, reply.status);
-      for (const api::CommandResult& result : reply.results) {
+      for (size_t i = 0; i < std::min(reply.results.size(), are_pieces.size()); ++i) {
+        const api::CommandResult& result = reply.results[i];
         if (result.code != ErrorCode::kOk) return fail(call_, Status(result.code, result.value));
+        const auto outcome =
+            are_pieces[i] ? static_cast<api::Load::Outcome>(result.integer) : api::Load::Outcome::kStored;
+        if (outcome == api::Load::Outcome::kBroken)
+          return fail(call_, invalid_argument("the pieces of a value must follow each other, from 0 on"));
+        if (outcome == api::Load::Outcome::kStored) ++count_;
       }
-      count_ += size;
       if (!items_.empty() || ended_) write();
       call_.resume_messages();
     });
@@ -183,11 +266,21 @@ class BatchSet final : public rpc::Receiver {
     bytes_ = 0;
   }
 
+  // A key that is deleted during its scan has no last piece. A piece that has expired erases the earlier ones.
+  void discard_incomplete() {
+    for (const std::string& key : incomplete_) {
+      const api::Command discard = api::Load{.key = key, .is_last = false, .deadline = WallMillis(0)};
+      services_.kv->write({.commands = {&discard, 1}}, [](const api::WriteReply&) {});
+    }
+  }
+
   const LoopServices& services_;
   Call& call_;  // owns this object
   std::vector<proto::KeyValue> items_;
   size_t bytes_ = 0;
   uint64_t count_ = 0;
+  uint64_t attempt_ = 0;              // of the newest value that comes in pieces
+  std::set<std::string> incomplete_;  // the keys whose last pieces have not come
   bool is_writing_ = false;
   bool ended_ = false;
 };

@@ -70,6 +70,7 @@ void add_change(proto::WatchResponse& response, const api::Change& change, api::
   if (change.old_value) set(out.mutable_old_value(), *change.old_value);
   out.set_previous(change.previous.value());
   if (change.deadline) out.set_expires_ms(change.deadline->value());
+  out.set_omitted_bytes(change.omitted_bytes);
   if (change.type == api::ValueType::kString) return;
   const api::HashChange listed = edits_of(change);
   set(out.mutable_type(), api::name_of(change.type));

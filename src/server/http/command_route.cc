@@ -45,13 +45,13 @@ Result<std::vector<std::string>> words_of(std::string_view body) {
   return words;
 }
 
-json::value json_of(const AnswerTree& tree) {
+json::value json_of(const types::AnswerTree& tree) {
   using enum types::AnswerKind;
   if (tree.kind == kNull || tree.kind == kNullArray) return nullptr;
   if (tree.kind == kInteger) return tree.integer;
   if (tree.kind == kArray) {
     json::array elements;
-    for (const AnswerTree& each : tree.elements) elements.push_back(json_of(each));
+    for (const types::AnswerTree& each : tree.elements) elements.push_back(json_of(each));
     return elements;
   }
   json::object object;
@@ -61,7 +61,7 @@ json::value json_of(const AnswerTree& tree) {
 
 template <typename Reply>
 Response response_to(const Reply& reply, bool has_topology) {
-  const Result<AnswerTree> tree = answer_of(reply);
+  const Result<types::AnswerTree> tree = types::answer_of(reply);
   if (!tree.ok()) return error_response(tree.status());
   return {.headers = {{"Flux-Position", position_text(reply.position, has_topology)}},
           .body = "{\"answer\":" + json::serialize(json_of(*tree)) + "}\n",
@@ -74,7 +74,7 @@ Status begin_command(const Request& request, const LoopServices& services, Respo
   FLUX_TRY(const api::KeyspaceRef keyspace, keyspace_of(request, *services.admin));
   FLUX_TRY(const std::vector<std::string> texts, words_of(request.body));
   const std::vector<std::string_view> words(texts.begin(), texts.end());
-  FLUX_TRY(const TypeCall call, TypeCall::parse(words, keyspace, services));
+  FLUX_TRY(const types::Call call, parse_type_call(words, keyspace, services));
   const std::string name = keyspace.is_default() ? "" : request.query.at("keyspace");
   const bool has_topology = services.admin->has_topology();
   if (call.writes()) {

@@ -181,10 +181,10 @@ json::object listed(const api::Item& item, bool values) {
   add_bytes(object, "key", item.key);
   if (item.type != api::ValueType::kString) {
     object["type"] = api::name_of(item.type);
-  } else if (values && item.value.size() <= kListedValueBytesMax) {
+  } else if (values && item.omitted_bytes == 0 && item.value.size() <= kListedValueBytesMax) {
     add_bytes(object, "value", item.value);
   } else if (values) {
-    object["value_bytes"] = item.value.size();
+    object["value_bytes"] = item.value.size() + item.omitted_bytes;
   }
   object["version"] = fmt::format("{}", item.version.value());  // too large for the numbers of JavaScript
   return object;

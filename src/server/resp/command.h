@@ -231,6 +231,8 @@ std::string redirection(const api::SlotOwners& owners, const Command& command, A
 
 // --- Argument helpers ---
 bool equals_ignoring_case(std::string_view a, std::string_view upper_or_lower);
+// Whether an option of SET compares the old value.
+bool is_comparison(std::string_view option);
 
 inline constexpr std::string_view kNotInteger = "ERR value is not an integer or out of range";
 // The name of the keyspace for a database; "0" is the default keyspace.

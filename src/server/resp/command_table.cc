@@ -179,12 +179,12 @@ constexpr size_t home_of(std::string_view name) {
   return hash % kPlaceCount;
 }
 
-// The subcommands of one command become one entry.
+// The subcommands of one command become one entry. A row of an older command is called by its handler.
 std::vector<Command> with_rows() {
   std::vector<Command> all(kCommandTable.begin(), kCommandTable.end());
   for (const types::Row& row : types::table()) {
     const std::string_view name = row.name.substr(0, row.name.find('|'));
-    if (name == all.back().name) continue;
+    if (std::ranges::count(all, name, &Command::name) > 0) continue;
     const Effect effect = row.memory == types::kReads ? kReadValue : kWrite;
     const int step = row.keys.first != 0 ? 1 : 0;
     all.push_back({name, row.arity, effect, row.work != types::kAll, false, row.keys.first, row.keys.last, step,
@@ -258,8 +258,9 @@ acl::Use use_of(const Command& command, Arguments arguments) {
     if (const Result<Arguments> keys = declared_keys(arguments); keys.ok()) use.keys = *keys;
   }
   if (command.has_movable_keys) {
-    const api::Strings keys = types::parse(*command.row, arguments, {}, 0).keys;
-    use.memory = std::make_shared<const std::vector<std::string_view>>(keys.begin(), keys.end());
+    const types::Parsed parsed = types::parse(*command.row, arguments, {}, 0);
+    use.memory = std::make_shared<const std::vector<std::string_view>>(parsed.keys.begin(), parsed.keys.end());
+    use.reads_any_key = parsed.operation().has(api::Operation::kReadsAnyKey);
     use.keys = *use.memory;
     return use;
   }
@@ -270,8 +271,9 @@ acl::Use use_of(const Command& command, Arguments arguments) {
   use.keys = arguments.subspan(first, end - first);
   use.key_step = static_cast<size_t>(command.key_step);
   if (command.handler == cmd_set) {
-    const bool gets = std::any_of(arguments.begin() + 3, arguments.end(),
-                                  [](std::string_view option) { return equals_ignoring_case(option, "get"); });
+    const bool gets = std::any_of(arguments.begin() + 3, arguments.end(), [](std::string_view option) {
+      return equals_ignoring_case(option, "get") || is_comparison(option);
+    });
     use.access = gets ? acl::kReads | acl::kWrites : acl::kWrites;
   }
   return use;
@@ -284,6 +286,11 @@ Result<Arguments> declared_keys(Arguments arguments) {
   if (*count > std::ssize(arguments) - 3)
     return invalid_argument("Number of keys can't be greater than number of args");
   return arguments.subspan(3, static_cast<size_t>(*count));
+}
+
+bool is_comparison(std::string_view option) {
+  constexpr std::string_view kNames[] = {"ifeq", "ifne", "ifdeq", "ifdne"};
+  return std::ranges::any_of(kNames, [&](std::string_view name) { return equals_ignoring_case(option, name); });
 }
 
 bool equals_ignoring_case(std::string_view a, std::string_view b) {

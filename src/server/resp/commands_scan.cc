@@ -320,7 +320,8 @@ void cmd_flux_scan(Session& session, Arguments arguments) {
         reply.array(page.items.size() * (with_values != 0 ? 2 : 1));
         for (const api::Item& item : page.items) {
           reply.bulk(item.key);
-          if (with_values != 0) item.type == api::ValueType::kString ? reply.bulk(item.value) : reply.null();
+          if (with_values != 0)
+            item.type == api::ValueType::kString&& item.omitted_bytes == 0 ? reply.bulk(item.value) : reply.null();
         }
       },
       values ? 1 : 0);

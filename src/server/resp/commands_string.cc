@@ -14,6 +14,7 @@
 #include "server/resp/expiry_arguments.h"
 #include "server/resp/formatters.h"
 #include "server/resp/session.h"
+#include "types/table.h"
 
 namespace flux::server::resp {
 namespace {
@@ -35,6 +36,9 @@ void read_one(Call& call, std::string_view key, ReadFormatter format, int64_t ex
   const std::string_view keys[] = {key};
   call.read({.what = api::GetRequest{.keys = keys}}, format, extra);
 }
+
+// Whether a part of a string can be asked for. A script asks the node on which it runs.
+bool has_string_queries(Call& call) { return call.connection() == nullptr || call.connection()->has_version_2(); }
 
 // Whether a gateway serves the call, and a node would refuse to send it the value of the key.
 bool lacks_right_to_value(Call& call, std::string_view key) {
@@ -97,7 +101,7 @@ void cmd_get(Call& call, Arguments arguments) {
   get_as_of(*call.session(), arguments[1], arguments.back());
 }
 
-// SET key value [NX|XX] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]
+// SET key value [NX|XX|IFEQ value|IFNE value|IFDEQ digest|IFDNE digest] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]
 void cmd_set(Call& call, Arguments arguments) {
   Put put{.key = arguments[1], .value = arguments[2]};
   TimeOption time;
@@ -109,6 +113,8 @@ void cmd_set(Call& call, Arguments arguments) {
       put.condition = api::Condition::kIfPresent;
     } else if (equals_ignoring_case(option, "get")) {
       put.return_old = true;
+    } else if (is_comparison(option) && i + 1 < arguments.size()) {
+      return call_row(call, *types::find_row("set"), arguments);
     } else if (equals_ignoring_case(option, "keepttl") && !time.unit) {
       put.expiry.kind = api::Expiry::Kind::kKeep;
     } else if (put.expiry.kind == api::Expiry::Kind::kKeep || !time.take(arguments, i)) {
@@ -197,12 +203,10 @@ void cmd_setrange(Call& call, Arguments arguments) {
   const std::optional<int64_t> offset = parse_integer(arguments[2]);
   if (!offset) return call.reply_error(kNotInteger);
   if (*offset < 0) return call.reply_error("ERR offset is out of range");
-  if (static_cast<uint64_t>(*offset) + arguments[3].size() > api::kValueBytesMax && !arguments[3].empty()) {
-    const std::string why = fmt::format("string exceeds maximum allowed size ({} bytes)", api::kValueBytesMax);
-    const bool fits_redis = static_cast<uint64_t>(*offset) + arguments[3].size() <= 512_MiB;
-    return fits_redis ? call.refuse(why) : call.reply_error("ERR " + why);
+  if (static_cast<uint64_t>(*offset) + arguments[3].size() > api::kStringBytesMax && !arguments[3].empty()) {
+    return call.reply_error("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
   }
-  const auto at = std::min<uint64_t>(static_cast<uint64_t>(*offset), api::kValueBytesMax);
+  const uint64_t at = arguments[3].empty() ? 0 : static_cast<uint64_t>(*offset);
   write_one(call, api::SetRange{.key = arguments[1], .offset = at, .value = arguments[3]}, format_integer);
 }
 
@@ -210,6 +214,11 @@ void cmd_getrange(Call& call, Arguments arguments) {
   const std::optional<int64_t> start = parse_integer(arguments[2]);
   const std::optional<int64_t> end = parse_integer(arguments[3]);
   if (!start || !end) return call.reply_error(kNotInteger);
+  if (has_string_queries(call)) {
+    return query_key(
+        call, arguments[1], {api::Aspect::kStringRange, write_fields(api::StringRange{*start, *end})},
+        [](Reply& reply, const api::ReadReply& answer, int64_t) { reply.bulk(answer.items.front().value); });
+  }
   // Packs both ends into one number. Values are shorter than 2^31 bytes, so clamping cannot change the result, with one
   // exception: two ends far before the first byte might change their order. That range is empty.
   constexpr int64_t kLimit = INT32_MAX;
@@ -222,19 +231,15 @@ void cmd_getrange(Call& call, Arguments arguments) {
       call, arguments[1],
       [](Reply& reply, const api::ReadReply& answer, int64_t extra) {
         const std::string_view value = answer.items.front().value;
-        const auto size = static_cast<int64_t>(value.size());
-        int64_t from = extra >> 32;
-        int64_t to = static_cast<int32_t>(extra & 0xFFFFFFFF);
-        if (from < 0 && to < 0 && from > to) return reply.bulk({});
-        from = std::max<int64_t>(from < 0 ? from + size : from, 0);
-        to = std::min(std::max<int64_t>(to < 0 ? to + size : to, 0), size - 1);
-        if (from > to || size == 0) return reply.bulk({});
-        reply.bulk(value.substr(static_cast<size_t>(from), static_cast<size_t>(to - from + 1)));
+        const auto [offset, count] =
+            api::StringRange{extra >> 32, static_cast<int32_t>(extra & 0xFFFFFFFF)}.within(value.size());
+        reply.bulk(value.substr(offset, count));
       },
       packed);
 }
 
 void cmd_strlen(Call& call, Arguments arguments) {
+  if (has_string_queries(call)) return query_key(call, arguments[1], {api::Aspect::kStringSize}, format_number);
   if (lacks_right_to_value(call, arguments[1])) {
     const size_t overhead = api::kRecordOverheadBytes + api::encoded_key(call.keyspace(), arguments[1]).size();
     return query_key(call, arguments[1], {api::Aspect::kMemory}, format_length, static_cast<int64_t>(overhead));

@@ -7,7 +7,7 @@
 #include "base/text.h"
 #include "server/resp/formatters.h"
 #include "server/resp/session.h"
-#include "server/type_call.h"
+#include "types/call.h"
 #include "types/table.h"
 
 namespace flux::server::resp {
@@ -20,7 +20,7 @@ void write_next(Reply& reply, Decoder& answer, int depth) {
   const auto count = static_cast<size_t>(token.number);
   const bool is_resp3 = reply.protocol() >= 3;
   bool nests = false;
-  if (token.kind >= AnswerKind::kArray && (depth > kAnswerDepthMax || count > answer.remaining()))
+  if (token.kind >= AnswerKind::kArray && (depth > types::kAnswerDepthMax || count > answer.remaining()))
     return answer.fail(), reply.null();
   switch (token.kind) {
     case AnswerKind::kNull:
@@ -62,6 +62,8 @@ void write_next(Reply& reply, Decoder& answer, int depth) {
   }
 }
 
+}  // namespace
+
 void call_row(Call& call, const types::Row& row, Arguments arguments) {
   thread_local Rng seeds(system_entropy());
   const types::Parsed parsed = types::parse(row, arguments, call.wall_now(), seeds.next());
@@ -76,7 +78,7 @@ void call_row(Call& call, const types::Row& row, Arguments arguments) {
     }
   }
   if (parsed.blocking && session != nullptr) return session->block(row, arguments);
-  if (row.memory != types::kReads || session == nullptr) {
+  if (parsed.writes() || session == nullptr) {
     return write_one(call, parsed.operation(), [](Reply& reply, const api::WriteReply& answer, int64_t) {
       if (!reply_if_failed(reply, answer)) write_answer(reply, answer.results.front().value);
     });
@@ -87,8 +89,6 @@ void call_row(Call& call, const types::Row& row, Arguments arguments) {
               write_answer(reply, answer.items.empty() ? "" : answer.items.front().value);
             });
 }
-
-}  // namespace
 
 void write_answer(Reply& reply, std::string_view answer) {
   Decoder decoder(answer);
@@ -101,12 +101,12 @@ void cmd_of_subrows(Call& call, Arguments arguments) {
   const std::string_view name = call.command().name;
   const std::string prefix = std::string(name) + '|', upper = absl::AsciiStrToUpper(std::string(name));
   const std::string whole = prefix + lower(arguments[1].substr(0, kShownBytesMax));
-  const types::Row* const row = row_of_call(arguments);
+  const types::Row* const row = types::row_of_call(arguments);
   const bool is_help = equals_ignoring_case(arguments[1], "help");
   if (row == nullptr && !is_help) {
     return call.reply_error(fmt::format("ERR unknown subcommand '{}'. Try {} HELP.", shown(arguments[1]), upper));
   }
-  if (!fits_arity(is_help ? 2 : row->arity, arguments)) {
+  if (!types::fits_arity(is_help ? 2 : row->arity, arguments)) {
     return call.reply_error(fmt::format("ERR wrong number of arguments for '{}' command", whole));
   }
   if (!is_help) return call_row(call, *row, arguments);

@@ -9,6 +9,7 @@
 #include "api/elements.h"
 #include "api/limits.h"
 #include "base/codec.h"
+#include "base/text.h"
 #include "server/resp/dump_format_rdb.h"
 #include "server/resp/dump_format_stream.h"
 #include "types/answer.h"
@@ -18,7 +19,7 @@ namespace flux::server::resp {
 namespace {
 
 constexpr uint16_t kRdbVersion = 10;     // Redis 7.0
-constexpr uint16_t kRdbVersionMax = 12;  // Redis 7.4, in which these types are the same
+constexpr uint16_t kRdbVersionMax = 12;  // Redis 7.4, which has added the deadlines of fields
 
 enum RdbType : uint8_t {
   kRdbString = 0,
@@ -39,6 +40,8 @@ enum RdbType : uint8_t {
   kRdbStream2 = 19,
   kRdbListpackSet = 20,
   kRdbStream3 = 21,
+  kRdbHashWithDeadlines = 24,
+  kRdbListpackHashWithDeadlines = 25,
 };
 
 uint64_t crc64(std::string_view bytes) {
@@ -56,8 +59,52 @@ uint64_t crc64(std::string_view bytes) {
   return crc;
 }
 
-Status write_rdb_elements(Encoder& out, api::ValueType type, std::string_view contents) {
+// The deadline of each field counts from the first one, plus 1. `times`: as in the contents of a hash.
+void write_rdb_mortal_hash(Encoder& out, std::span<const std::string_view> pairs, std::string_view times) {
+  uint64_t first = UINT64_MAX;
+  for (Decoder in(times); in.remaining() > 0;) {
+    if (const uint64_t time = in.varint(); time != 0) first = std::min(first, time);
+  }
+  out.u8(kRdbHashWithDeadlines);
+  out.u64(first);
+  write_rdb_length(out, pairs.size() / 2);
+  Decoder in(times);
+  for (size_t i = 0; i < pairs.size(); i += 2) {
+    const uint64_t time = in.varint();
+    write_rdb_length(out, time == 0 ? 0 : time - first + 1);
+    write_rdb_string(out, pairs[i]);
+    write_rdb_string(out, pairs[i + 1]);
+  }
+}
+
+bool read_rdb_mortal_hash(RdbDecoder& in, bool is_listpack, std::string& contents) {
+  const uint64_t first = in.u64();
+  std::string times, triples;
+  if (is_listpack && !read_listpack(in.string(), triples)) return false;
+  Encoder out(contents);
+  for (Decoder each(triples); each.remaining() > 0;) {
+    out.bytes(each.bytes()), out.bytes(each.bytes());
+    const std::optional<int64_t> time = parse_integer(each.bytes());
+    if (time < 0) return false;
+    Encoder(times).varint(static_cast<uint64_t>(*time));
+  }
+  for (uint64_t left = is_listpack ? 0 : in.length(); left > 0; --left) {
+    const uint64_t time = in.length();
+    Encoder(times).varint(time == 0 ? 0 : first + time - 1);
+    out.bytes(in.string()), out.bytes(in.string());
+    if (!in.ok() || contents.size() > api::kAnswerBytesMax) return false;
+  }
+  if (times.find_first_not_of('\0') != std::string::npos) out.bytes(times);
+  return true;
+}
+
+// Returns the oldest RDB version that has the type.
+Result<uint16_t> write_rdb_elements(Encoder& out, api::ValueType type, std::string_view contents) {
   FLUX_TRY(const api::Strings strings, api::read_strings(contents));
+  if (type == api::ValueType::kHash && strings.size() % 2 != 0) {
+    write_rdb_mortal_hash(out, std::span(strings).first(strings.size() - 1), strings.back());
+    return kRdbVersionMax;
+  }
   const bool has_scores = type == api::ValueType::kSortedSet;
   const bool has_pairs = has_scores || type == api::ValueType::kHash;
   out.u8(has_scores ? kRdbSortedSet : has_pairs ? kRdbHash : type == api::ValueType::kSet ? kRdbSet : kRdbList);
@@ -68,10 +115,10 @@ Status write_rdb_elements(Encoder& out, api::ValueType type, std::string_view co
       continue;
     }
     const std::optional<double> score = types::parse_score(strings[i]);
-    if (!score) return {ErrorCode::kCorruption, "a score of a sorted set is no number"};
+    if (!score) return Status(ErrorCode::kCorruption, "a score of a sorted set is no number");
     out.u64(std::bit_cast<uint64_t>(*score));
   }
-  return {};
+  return kRdbVersion;
 }
 
 // The score is not checked here: text that is no number stays so.
@@ -136,6 +183,9 @@ std::optional<api::ValueType> read_rdb_value(RdbDecoder& in, std::string& conten
       return type_if(read_ziplist(in.string(), contents), kHash);
     case kRdbListpackHash:
       return type_if(read_listpack(in.string(), contents), kHash);
+    case kRdbHashWithDeadlines:
+    case kRdbListpackHashWithDeadlines:
+      return type_if(read_rdb_mortal_hash(in, type == kRdbListpackHashWithDeadlines, contents), kHash);
     case kRdbListpackSortedSet:
       return type_if(read_listpack(in.string(), contents), kSortedSet);
     case kRdbListpackSet:
@@ -175,6 +225,7 @@ bool settle_dumped_members(DumpedValue& value) {
 Result<std::string> write_dump(api::ValueType type, std::string_view contents) {
   std::string payload;
   Encoder out(payload);
+  uint16_t version = kRdbVersion;
   if (type == api::ValueType::kString) {
     out.u8(kRdbString);
     write_rdb_string(out, contents);
@@ -182,9 +233,9 @@ Result<std::string> write_dump(api::ValueType type, std::string_view contents) {
     out.u8(kRdbStream2);
     FLUX_RETURN_IF_ERROR(write_rdb_stream(out, contents));
   } else {
-    FLUX_RETURN_IF_ERROR(write_rdb_elements(out, type, contents));
+    FLUX_TRY(version, write_rdb_elements(out, type, contents));
   }
-  out.u16(kRdbVersion);
+  out.u16(version);
   out.u64(crc64(payload));
   return payload;
 }
@@ -206,7 +257,7 @@ std::optional<DumpedValue> read_dump_body(std::string_view body) {
   value.type = *type;
   if (type == api::ValueType::kString) return value;
   if (value.contents.empty()) return std::nullopt;
-  if (type == api::ValueType::kHash) {
+  if (type == api::ValueType::kHash && static_cast<uint8_t>(body.front()) < kRdbHashWithDeadlines) {
     const auto strings = api::read_strings(value.contents, 2 * api::kFieldsPerCommandMax);
     // With too many fields the command is refused, which gives the better message.
     if (strings.ok() && strings->size() % 2 != 0) return std::nullopt;

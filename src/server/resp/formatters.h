@@ -29,6 +29,8 @@ std::optional<int64_t> first_number(std::string_view numbers);
 // Replies with the number that a query has found, or else with `otherwise`.
 void format_number(Reply& reply, const api::ReadReply& answer, int64_t otherwise);
 
+// Carries out a command of src/types.
+void call_row(Call& call, const types::Row& row, Arguments arguments);
 // Replies with a types::Answer.
 void write_answer(Reply& reply, std::string_view answer);
 

@@ -9,11 +9,7 @@
 namespace flux::server::resp {
 
 inline bool is_missing_command(std::string_view name) {
-  constexpr std::string_view kNames =
-      " geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch"
-      " geosearchstore pfadd pfcount pfmerge"
-      " hexpire hexpireat hexpiretime hpersist hpexpire hpexpireat hpexpiretime hpttl httl"
-      " migrate move sort sort_ro swapdb ";
+  constexpr std::string_view kNames = " migrate move swapdb ";
   return name.size() < 32 && name.find(' ') == std::string_view::npos &&
          kNames.find(" " + lower(name) + " ") != std::string_view::npos;
 }

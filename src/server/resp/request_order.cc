@@ -1,4 +1,5 @@
 #include "server/resp/request_order.h"
+#include "types/table.h"
 
 #include <algorithm>
 #include <functional>
@@ -18,6 +19,9 @@ uint64_t bit_of(uint64_t key) { return uint64_t{1} << (key >> 58); }
 
 Touch touch_of(const Command& command, Arguments arguments, KeyspaceId keyspace) {
   Touch touch{.effect = command.effect, .walks = command.effect == Effect::kRead && command.first_key == 0};
+  // A call that only reads is sent as a read, although its command may write. It then waits for all earlier writes.
+  const bool may_only_read = command.row != nullptr && command.row->reach != nullptr && command.takes(arguments);
+  if (may_only_read && !types::parse(*command.row, arguments, {}, 0).writes()) return {.effect = Effect::kRead};
   if (command.first_key == 0 || command.has_movable_keys ||
       (touch.effect != Effect::kReadValue && touch.effect != Effect::kWrite))
     return touch;

@@ -24,13 +24,13 @@ class Runs : public SessionTest {
 };
 
 TEST_F(Runs, each_group_gets_one_request_and_each_read_its_own_reply) {
-  feed("GET a1\r\nGET b1\r\nSTRLEN a2\r\nGET\r\nGET a3\r\nGET b2\r\n");
+  feed("GET a1\r\nGET b1\r\nEXISTS a2\r\nGET\r\nGET a3\r\nGET b2\r\n");
   ASSERT_EQ(kv.all_keys, (Requests{{"a1", "a2", "a3"}, {"b1", "b2"}}));
   answer(1, {"x", ""});
   EXPECT_EQ(taken(), "");
   answer(0, {"y", "four", "z"});
   EXPECT_EQ(taken(),
-            "$1\r\ny\r\n$1\r\nx\r\n:4\r\n-ERR wrong number of arguments for 'get' command\r\n$1\r\nz\r\n$-1\r\n");
+            "$1\r\ny\r\n$1\r\nx\r\n:1\r\n-ERR wrong number of arguments for 'get' command\r\n$1\r\nz\r\n$-1\r\n");
 }
 
 TEST_F(Runs, another_kind_of_request_ends_a_run) {

@@ -16,7 +16,7 @@
 #include "server/resp/scan_cursor.h"
 #include "server/resp/script_cache.h"
 #include "server/resp/version.h"
-#include "server/type_call.h"
+#include "types/call.h"
 
 namespace flux::server::resp {
 namespace {
@@ -80,11 +80,11 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
     }
     const bool has_subrow = called != nullptr && called->handler == cmd_of_subrows && words.size() > 1 &&
                             !equals_ignoring_case(words[1], "help");
-    const types::Row* const subrow = has_subrow ? row_of_call(words) : nullptr;
+    const types::Row* const subrow = has_subrow ? types::row_of_call(words) : nullptr;
     if (called == nullptr || (has_subrow && subrow == nullptr)) {
       return reply.error("ERR Unknown Redis command called from script");
     }
-    if (has_subrow ? !fits_arity(subrow->arity, words) : !called->takes(words)) {
+    if (has_subrow ? !types::fits_arity(subrow->arity, words) : !called->takes(words)) {
       return reply.error("ERR Wrong number of args calling Redis command from script");
     }
     const Handler handler = called->handler;

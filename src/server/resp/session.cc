@@ -46,7 +46,7 @@ constexpr Micros kHttpWarningPause = std::chrono::minutes(1);
 // CLIENT LIST shows subcommands up to this length.
 constexpr size_t kSubcommandBytesMax = 32;
 
-constexpr ParserLimits kLimits{.arguments_max = api::kCommandsPerRequestMax * 2 + 8,
+constexpr ParserLimits kLimits{.arguments_max = api::kElementsPerCommandMax * 2 + 8,
                                .bulk_bytes_max = api::kValueBytesMax + 64_KiB};
 
 // A client that has to log in (compare CVE-2021-32675, CVE-2025-21605).

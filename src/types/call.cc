@@ -1,23 +1,20 @@
-#include "server/type_call.h"
+#include "types/call.h"
 
 #include <fmt/core.h>
 
 #include "api/key_text.h"
-#include "base/entropy.h"
 #include "base/text.h"
 
-namespace flux::server {
+namespace flux::types {
 namespace {
-
-using types::AnswerKind;
 
 constexpr size_t kNameBytesMax = 64;
 
-Result<const types::Row*> checked_row(std::span<const std::string_view> words) {
+Result<const Row*> checked_row(std::span<const std::string_view> words) {
   if (words.empty()) return invalid_argument("the command has no words");
-  const types::Row* const row = row_of_call(words);
+  const Row* const row = row_of_call(words);
   if (row == nullptr) {
-    return invalid_argument(fmt::format("these words are no command of lists, sets, sorted sets or streams: {} ...",
+    return invalid_argument(fmt::format("these words are no command that can be sent this way: {} ...",
                                         api::key_text(words[0].substr(0, kNameBytesMax))));
   }
   if (fits_arity(row->arity, words)) return row;
@@ -25,9 +22,9 @@ Result<const types::Row*> checked_row(std::span<const std::string_view> words) {
 }
 
 AnswerTree read_tree(Decoder& answer, int depth) {
-  const types::AnswerToken token = types::read_token(answer);
+  const AnswerToken token = read_token(answer);
   if (token.kind < AnswerKind::kArray) {
-    return {.kind = token.kind, .integer = token.number, .text = token.text, .elements = {}};
+    return {.kind = token.kind, .integer = token.number, .text = std::string(token.text), .elements = {}};
   }
   const auto count = static_cast<size_t>(token.number);
   AnswerTree tree;
@@ -53,31 +50,27 @@ Result<AnswerTree> tree_of(std::string_view bytes) {
 
 }  // namespace
 
-const types::Row* row_of_call(std::span<const std::string_view> words) {
+const Row* row_of_call(std::span<const std::string_view> words) {
   const std::string name = lower(words[0].substr(0, kNameBytesMax));
   if (name.find('|') != std::string::npos) return nullptr;
-  const types::Row* const row = types::find_row(name);
+  const Row* const row = find_row(name);
   if (row != nullptr || words.size() == 1) return row;
-  return types::find_row(name + '|' + lower(words[1].substr(0, kNameBytesMax)));
+  return find_row(name + '|' + lower(words[1].substr(0, kNameBytesMax)));
 }
 
-Result<TypeCall> TypeCall::parse(std::span<const std::string_view> words, api::KeyspaceRef keyspace,
-                                 const LoopServices& services) {
-  FLUX_TRY(const types::Row* const row, checked_row(words));
-  TypeCall call;
-  call.parsed_ = types::parse(*row, words, services.loop->wall_now(), random_id());
+Result<Call> Call::parse(std::span<const std::string_view> words, WallMillis now, uint64_t seed) {
+  FLUX_TRY(const Row* const row, checked_row(words));
+  Call call;
+  call.parsed_ = types::parse(*row, words, now, seed);
   if (!call.parsed_.error.empty()) return invalid_argument(api::key_text(call.parsed_.error));
   if (call.parsed_.blocking) return invalid_argument("a command can wait only over RESP; use its form that does not");
-  const Status reached = check_version_reached(row->version, services.admin->cluster_version());
-  // A node that is starting does not know the version yet. Its leader does.
-  if (!reached.ok() && !services.admin->groups_of(keyspace).empty()) return reached;
-  call.writes_ = row->memory != types::kReads;
-  if (!call.writes_) call.query_ = types::query_of(call.parsed_.operation());
+  if (!call.writes()) call.query_ = query_of(call.parsed_.operation());
   return call;
 }
 
 Result<AnswerTree> answer_of(const api::WriteReply& reply) {
   FLUX_RETURN_IF_ERROR(reply.status);
+  if (reply.results.empty()) return tree_of({});
   const api::CommandResult& result = reply.results.front();
   if (result.code != ErrorCode::kOk) return Status(result.code, result.value);
   return tree_of(result.value);
@@ -88,4 +81,4 @@ Result<AnswerTree> answer_of(const api::ReadReply& reply) {
   return tree_of(reply.items.empty() ? "" : reply.items.front().value);
 }
 
-}  // namespace flux::server
+}  // namespace flux::types

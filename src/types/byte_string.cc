@@ -1,0 +1,197 @@
+#include "types/byte_string.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+
+#include "base/text.h"
+
+namespace flux::types {
+namespace {
+
+constexpr char kStringPartTag = 's';
+// Redis calls strings up to this size "embstr".
+constexpr size_t kEmbeddedBytesMax = 44;
+
+Status check_readable(uint64_t size) {
+  if (size <= api::kValueBytesMax) return {};
+  return {ErrorCode::kTooLarge,
+          fmt::format("the string has more than {} MiB; read it with GETRANGE", api::kValueBytesMax / 1_MiB)};
+}
+
+std::string_view without_last_zeros(std::string_view bytes) {
+  return bytes.substr(0, bytes.find_last_not_of('\0') + 1);
+}
+
+}  // namespace
+
+String::String(Context& context, std::string_view encoded_key, const Record* record)
+    : Value(context, record), key_(encoded_key), exists_(record != nullptr) {
+  if (record == nullptr) return;
+  if (!record->is_spread) {
+    packed_ = record->value;
+    size_ = packed_.size();
+    return;
+  }
+  const CollectionHead head = context.take(read_head(*record));
+  is_spread_ = true;
+  size_ = std::min<uint64_t>(head.count, api::kStringBytesMax);
+  stored_bytes_ = head.bytes;
+  generation_ = head.body;
+}
+
+void String::detach() {
+  if (packed_.data() != own_.data()) packed_ = own_.assign(packed_);
+}
+
+std::string_view String::whole() {
+  if (!is_spread_) return packed_;
+  context().fail(check_readable(size_));
+  return own_ = context().ok() ? read(0, size_) : std::string();
+}
+
+std::string String::read(uint64_t offset, uint64_t count) const {
+  if (offset >= size_) return {};
+  if (!is_spread_) return std::string(packed_.substr(offset, count));
+  std::string bytes(std::min(count, size_ - offset), '\0');
+  visit(offset, offset + bytes.size(), [&](uint64_t at, std::string_view stretch) {
+    const uint64_t first = std::max(at, offset), end = std::min(at + stretch.size(), offset + bytes.size());
+    if (first < end) stretch.copy(&bytes[first - offset], end - first, first - at);
+    return true;
+  });
+  return bytes;
+}
+
+void String::visit(uint64_t first, uint64_t end, Visitor take) const {
+  if (!is_spread_) return void(take(0, packed_));
+  uint64_t next = first / kPartBytes;
+  const uint64_t last = (std::min(end, size_) + kPartBytes - 1) / kPartBytes;
+  for (auto part = changed_.lower_bound(next); part != changed_.end() && part->first < last; ++part) {
+    if (!visit_stored(next, part->first, take) || !take(part->first * kPartBytes, part->second.bytes)) return;
+    next = part->first + 1;
+  }
+  visit_stored(next, last, take);
+}
+
+bool String::visit_stored(uint64_t first, uint64_t end, Visitor take) const {
+  if (first >= end || generation_.empty() || !context().ok()) return true;
+  if (first + 1 == end) {
+    std::string part;
+    return !context().take(context().store.get_part(part_key(first), part)) || take(first * kPartBytes, part);
+  }
+  bool goes_on = true;
+  context().fail(
+      context().store.walk_parts(part_key(first), part_key(end), [&](std::string_view key, std::string_view part) {
+        const uint64_t number = __builtin_bswap32(get_fixed_at<uint32_t>(key.data() + key.size() - sizeof(uint32_t)));
+        return goes_on = take(number * kPartBytes, part);
+      }));
+  return goes_on;
+}
+
+std::string String::part_key(uint64_t number) const {
+  std::string key = home_of(key_) + generation_ + kStringPartTag;
+  Encoder(key).u32(__builtin_bswap32(static_cast<uint32_t>(number)));
+  return key;
+}
+
+void String::write(uint64_t offset, std::string_view bytes) {
+  if (offset > api::kStringBytesMax || offset + bytes.size() > api::kStringBytesMax) {
+    return context().fail({ErrorCode::kTooLarge, "string exceeds maximum allowed size (proto-max-bulk-len)"});
+  }
+  size_ = std::max(size_, offset + bytes.size());
+  if (!is_spread_ && size_ > context().packed_string_bytes_max) spread();
+  if (is_spread_) return write_parts(offset, bytes);
+  detach();
+  if (own_.size() < size_) own_.resize(size_);
+  packed_ = own_.replace(offset, bytes.size(), bytes);
+}
+
+void String::spread() {
+  if (home_of(key_).size() > kHomeAndNameBytesMax)
+    context().fail({ErrorCode::kTooLarge, "the key is too long for a large string"});
+  is_spread_ = true;
+  write_parts(0, std::exchange(packed_, {}));
+}
+
+void String::write_parts(uint64_t offset, std::string_view bytes) {
+  while (!bytes.empty() && context().ok()) {
+    const uint64_t number = offset / kPartBytes, at = offset % kPartBytes;
+    const std::string_view piece = bytes.substr(0, kPartBytes - at);
+    const auto [place, is_new] = changed_.try_emplace(number);
+    Part& part = place->second;
+    if (is_new && !generation_.empty()) {
+      context().take(context().store.get_part(part_key(number), part.bytes));
+      part.stored_bytes = part.bytes.size();
+    }
+    if (part.bytes.size() > at || !without_last_zeros(piece).empty()) {
+      part.bytes.resize(std::max<size_t>(part.bytes.size(), at + piece.size()));
+      part.bytes.replace(at, piece.size(), piece);
+    }
+    offset += piece.size();
+    bytes.remove_prefix(piece.size());
+  }
+  if (changed_.size() > api::kEntryWrittenBytesMax / kPartBytes) {
+    context().fail(
+        {ErrorCode::kTooLarge, fmt::format("a command stores at most {} MiB", api::kEntryWrittenBytesMax / 1_MiB)});
+  }
+}
+
+void String::assign(std::string bytes) {
+  packed_ = own_ = std::move(bytes);
+  size_ = packed_.size();
+  is_spread_ = false;
+  generation_.clear();
+  stored_bytes_ = 0;
+  changed_.clear();
+}
+
+std::string_view String::encoding() const {
+  return size_ > kEmbeddedBytesMax ? "raw" : parse_integer(packed_) ? "int" : "embstr";
+}
+
+std::string String::export_piece(std::string_view cursor, size_t bytes, std::string& contents) {
+  const uint64_t offset = std::min(static_cast<uint64_t>(parse_integer(cursor).value_or(0)), size_);
+  contents += read(offset, bytes);
+  return bytes < size_ - offset ? std::to_string(offset + bytes) : std::string();
+}
+
+std::optional<Record> String::finish() {
+  if (is_spread_ && size_ <= context().packed_string_bytes_max) assign(read(0, size_));
+  if (!is_spread_) return Record{.value = packed_};
+  if (!context().ok()) return std::nullopt;
+  if (generation_.empty()) generation_ = context().store.new_generation();
+  for (const auto& [number, part] : changed_) {
+    const std::string_view bytes = without_last_zeros(part.bytes);
+    stored_bytes_ += bytes.size() - part.stored_bytes;
+    context().work_bytes += kPartBytes;
+    if (!bytes.empty()) context().store.put_page(key_, part_key(number), bytes);
+    if (bytes.empty() && part.stored_bytes > 0) context().store.erase_part(key_, part_key(number));
+  }
+  own_.clear();
+  append_head(own_, {.count = size_, .bytes = stored_bytes_, .body = generation_});
+  return Record{.value = own_, .is_spread = true};
+}
+
+Result<std::string_view> whole_string(Store& store, std::string_view encoded_key, const Record& record,
+                                      std::string& buffer) {
+  if (!record.is_spread) return record.value;
+  Context context{.store = store, .now = {}};
+  const String string(context, encoded_key, &record);
+  FLUX_RETURN_IF_ERROR(check_readable(string.size()));
+  buffer = string.read(0, string.size());
+  FLUX_RETURN_IF_ERROR(context.failure);
+  return std::string_view(buffer);
+}
+
+uint64_t size_of_string(const Record& record) {
+  if (!record.is_spread) return record.value.size();
+  const Result<CollectionHead> head = read_head(record);
+  return head.ok() ? head->count : 0;
+}
+
+uint64_t omitted_bytes_of(const Record& record) {
+  const uint64_t size = record.is_string() && record.is_spread ? size_of_string(record) : 0;
+  return size > api::kValueBytesMax ? size : 0;
+}
+
+}  // namespace flux::types

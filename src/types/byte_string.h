@@ -1,0 +1,80 @@
+// A string, for the commands that change or read a part of it. Its contents are its bytes.
+//
+// A packed string is the value of its record. A spread one has a head, and a part for each 4 KiB. A part ends before
+// its trailing zeros, and one of only zeros does not exist.
+//
+//   part key  ... | 's' | the number of the part (4, big endian)
+#pragma once
+
+#include <absl/functional/function_ref.h>
+
+#include <map>
+#include <string>
+#include <string_view>
+
+#include "types/value.h"
+
+namespace flux::types {
+
+class String final : public Value {
+ public:
+  static constexpr api::ValueType kType = api::ValueType::kString;
+  static constexpr size_t kPartBytes = 4_KiB;
+
+  // A packed string points into its record until detach() or its first change.
+  String(Context& context, std::string_view encoded_key, const Record* record);
+  void detach();
+
+  // False for a new one.
+  bool exists() const { return exists_; }
+  uint64_t size() const { return size_; }
+  // Valid until the next call of any member. Fails with kTooLarge above api::kValueBytesMax.
+  std::string_view whole();
+  // The result ends with the string.
+  std::string read(uint64_t offset, uint64_t count) const;
+  // Visits stretches that cover all bytes of [first, end) which are not 0, in order, until `visit` returns false. A
+  // stretch may reach beyond the range. `visit` must not use the store.
+  using Visitor = absl::FunctionRef<bool(uint64_t offset, std::string_view bytes)>;
+  void visit(uint64_t first, uint64_t end, Visitor visit) const;
+
+  // Fills a gap with zeros. Fails with kTooLarge beyond api::kStringBytesMax.
+  void write(uint64_t offset, std::string_view bytes);
+  // Replaces the string by a packed one. REQUIRES: it has at most api::kValueBytesMax.
+  void assign(std::string bytes);
+
+  std::string_view encoding() const override;
+  std::string export_piece(std::string_view cursor, size_t bytes, std::string& contents) override;
+  void import_piece(std::string_view contents) override { write(size_, contents); }
+  std::optional<Record> finish() override;
+
+ private:
+  struct Part {
+    std::string bytes;
+    size_t stored_bytes = 0;
+  };
+  void spread();
+  void write_parts(uint64_t offset, std::string_view bytes);
+  std::string part_key(uint64_t number) const;
+  // Visits the parts with the numbers [first, end), as the store has them. Returns false if `visit` did.
+  bool visit_stored(uint64_t first, uint64_t end, Visitor visit) const;
+
+  std::string_view key_;
+  const bool exists_;
+  uint64_t size_ = 0;
+  bool is_spread_ = false;
+  std::string_view packed_;  // in the record, or all of `own_`
+  std::string own_;
+  std::string generation_;  // empty: no part is stored
+  uint64_t stored_bytes_ = 0;
+  std::map<uint64_t, Part> changed_;  // by number
+};
+
+// Returns all bytes of a string. They point into the record or into `buffer`. kTooLarge above api::kValueBytesMax.
+Result<std::string_view> whole_string(Store& store, std::string_view encoded_key, const Record& record,
+                                      std::string& buffer);
+// REQUIRES: record.is_string().
+uint64_t size_of_string(const Record& record);
+// The size of a string that is too large to be read whole. 0 for any other value.
+uint64_t omitted_bytes_of(const Record& record);
+
+}  // namespace flux::types

@@ -1,0 +1,166 @@
+"""Goal: fields that expire, large strings and SORT work with feeds, archives, groups, rights and the Migration service."""
+import json
+import re
+import time
+
+import redis
+
+from cluster import Cluster, http, wait_for
+from gateway import Gateway
+from test_as_of import as_of, begin_feed, connect
+from test_cdc import Consumer, Sqlite, as_bytes, has_all_keys
+from test_grpc import Stub, kv, migration
+from test_queues import Client
+from test_type_doors import post
+from test_type_feeds import changes
+
+MIB = 1 << 20
+
+
+def test_fields_expire_for_readers_watchers_and_transactions():
+    with Cluster() as cluster:
+        begin_feed(cluster, "default")
+        client, listener = Client(cluster.follower().resp), Client(cluster.leader().resp)
+        assert listener("CONFIG SET notify-keyspace-events KA") == "OK"
+        listener("PSUBSCRIBE __keyspace@0__:*")
+        assert client("HSET h lasting 1") == client("HSETEX h PX 300 FIELDS 1 brief 2") == 1
+        assert 0 < client("HPTTL h FIELDS 1 brief")[0] <= 300 and client("WATCH h") == "OK"
+        assert [listener.reply()[3] for _ in range(4)] == ["hset", "hset", "hexpire", "hexpired"]
+        assert client("MULTI") and client("HLEN h") and client("EXEC") is None
+        assert client("HGETALL h") == ["lasting", "1"]
+        assert changes(cluster, "history", "h")[-1]["fields"] == [{"name": "brief"}]
+        assert client("HPEXPIRE h 50 FIELDS 1 lasting") == [1]
+        assert [listener.reply()[3] for _ in range(3)] == ["hexpire", "hexpired", "del"]
+        assert client("DBSIZE") == 0
+
+
+def test_a_hash_is_read_while_its_fields_keep_expiring():
+    with Cluster() as cluster:
+        client = Client(cluster.leader().resp)
+        script = "for i = 1, 3000 do redis.call('HSETEX', 'h', 'PX', i, 'FIELDS', 1, i, i) end"
+        assert client("HSET h lasting 1") == 1 and client("EVAL", script, 1, "h") is None
+        lengths = [client("HLEN h")]
+        while lengths[-1] > 1:
+            lengths.append(client("HLEN h"))
+            time.sleep(0.01)
+        assert lengths == sorted(lengths, reverse=True) and len(lengths) > 2
+
+
+def test_a_large_string_reaches_watchers_and_scans_whole_or_by_its_size():
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+        client = connect(node)
+        text = "a" * 30_000
+        assert client.append("text", text) == 30_000 and client.append("old", text)
+        begin_feed(cluster, "default", "--old-values")
+        assert client.expire("text", 1_000) and client.append("text", "b") and client.delete("old")
+        expired, appended = changes(cluster, "history", "text")
+        assert expired["value"] == appended["old"] == changes(cluster, "history", "old")[0]["old"] == text
+        assert appended["value"] == text + "b"
+
+        assert client.setbit("bits", 2**32 - 1, 1) == 0 and client.strlen("bits") == 512 * MIB
+        assert client.bitcount("bits") == 1 and client.memory_usage("bits") < 10_000
+        assert "GETRANGE" in Client(node.resp)("GET bits") and "maximum allowed" in Client(node.resp)("APPEND bits x")
+        [made] = changes(cluster, "history", "bits")
+        [read] = changes(cluster, "watch", "bits", "--snapshot", "--count", "1")
+        assert all(change["value_size"] == 512 * MIB and "value" not in change for change in (made, read))
+        assert client.set("bits", "small") and "too large" in as_of(client, "bits", made["version"])
+        assert client.setrange("bits", 17 * MIB, "x")
+        scanned = {item.key: item for page in Stub(node).kv("Scan") for item in page.items}
+        assert scanned[b"bits"].omitted_bytes == 17 * MIB + 1 and len(scanned[b"text"].value) == 30_001
+        listed = json.loads(http("GET", node.http, "/kv?prefix=bits&values=yes")[1])["items"]
+        assert [item["value_bytes"] for item in listed] == [17 * MIB + 1]
+
+
+def test_sort_reads_the_keys_of_its_group_with_the_right_to_all_keys():
+    with Cluster(1, flags=["--groups", "2"]) as cluster, Gateway(cluster) as gateway:
+        node = cluster.nodes[0]
+        admin = Client(node.resp)
+        assert admin("RPUSH {t}l", *range(20)) == 20 and admin("SET {t}w7 -1") == "OK"
+        assert admin("SORT {t}l BY {t}w* LIMIT 0 1 GET # GET {t}w*") == ["7", "-1"]
+        for call in ["SORT {t}l BY w*"], ["SORT {t}l BY w* STORE {t}out"]:
+            assert "CROSSSLOT" in admin(*call)
+        script = "redis.call('SET', '{t}out', 1) return redis.pcall('SORT', KEYS[1], 'BY', 'w*')"
+        assert "nothing was written" in admin("EVAL", script, 1, "{t}l") and admin("EXISTS {t}out") == 0
+        slow = "for i = 1, 3e6 do end return redis.call('SORT', KEYS[1], 'GET', '{t}w*', 'STORE', '{t}out')"
+        assert admin("EVAL", slow, 1, "{t}l") == 20 and admin("LINDEX {t}out 7") == "-1"
+        # A pipeline keeps its order, although a SORT without STORE is a read.
+        for i in range(50):
+            admin.send(f"SET {{t}}w3 {-2 - i}").send("SORT {t}l BY {t}w* LIMIT 0 1 GET {t}w*")
+        assert [admin.reply() for _ in range(100)][1::2] == [[str(-2 - i)] for i in range(50)]
+
+        admin("ACL SETUSER some on >secret ~{t}l ~{t}out +@all")
+        admin("ACL SETUSER reader on >secret %R~* ~{t}out +@all")
+        for server in node, gateway:
+            some, reader = (Client(server.resp, username=name, password="secret") for name in ("some", "reader"))
+            wait_for("the users", lambda: reader("SORT {t}l GET {t}w* STORE {t}out") == 20)
+            assert len(some("SORT {t}l BY nosort GET #")) == 20
+            for call in "SORT {t}l GET {t}w*", "SORT_RO {t}l BY {t}w*", "SORT {t}l GET {t}w* STORE {t}out":
+                assert some(call).startswith("NoPermissionError"), call
+                assert "can't access" in some("EVAL", "return redis.call(unpack(ARGV))", 1, "{t}l", *call.split())
+                assert post(server.http, call.split(), {"Authorization": "Basic c29tZTpzZWNyZXQ="}) == 403
+            assert reader("SORT {t}out STORE {t}l").startswith("NoPermissionError")
+
+
+def test_the_migration_service_copies_all_types_and_large_values():
+    with Cluster(1) as source, Cluster(1, "rocksdb", ["--groups", "2"]) as target:
+        old, new = (redis.Redis(port=each.nodes[0].resp) for each in (source, target))
+        for i in range(18):
+            old.rpush("list", *[bytes([i, j]) * 50_000 for j in range(10)])
+        old.setrange("text", 17 * MIB, "end")
+        old.sadd("set", *range(1_000))
+        old.zadd("zset", {"a": 0.1, "b": "-inf"})
+        old.execute_command("XADD", "stream", "1-1", "f", "v")
+        old.execute_command("XGROUP", "CREATE", "stream", "g", "0")
+        old.hset("hash", "lasting", 1)
+        old.execute_command("HSETEX", "hash", "EXAT", 4_000_000_000, "FIELDS", 1, "brief", 2)
+        old.expire("list", 1_000)
+        keys = Stub(source.nodes[0]).call("/fluxkv.v1.Migration/Scan", migration.MigrationScanRequest(), kv.KeyValue,
+                                          "unary_stream", timeout=60)
+        done = Stub(target.nodes[0]).call("/fluxkv.v1.Migration/BatchSet", keys, migration.BatchSetResponse,
+                                          "stream_unary", 60)
+        assert done.count == new.dbsize() == 6 and 0 < new.ttl("list") <= 1_000
+        for read in ("LRANGE list 0 -1", "GETRANGE text -9 -1", "STRLEN text", "SORT set", "DUMP zset", "DUMP stream",
+                     "HEXPIRETIME hash FIELDS 2 lasting brief"):
+            assert new.execute_command(*read.split()) == old.execute_command(*read.split()), read
+
+
+def test_an_archive_follows_collections_and_expired_fields():
+    with Cluster(1) as cluster:
+        client, archive = Client(cluster.nodes[0].resp), Sqlite(cluster)
+
+        def elements(key, order="name"):
+            rows = archive.run("SELECT name, value FROM kv_keys JOIN kv_elements USING (key_hash) "
+                               f"WHERE missing IS NULL AND kv_key = '{key}' ORDER BY {order}")
+            return [tuple(each if each is None else as_bytes(each).decode() for each in row) for row in rows]
+
+        for write in "RPUSH list a b c d", "SADD set a b", "ZADD zset 1.5 a", "XADD stream 1-1 f v", "HSET hash a 1":
+            client(write)
+        with Consumer(cluster, archive.address()):
+            wait_for("all keys", lambda: has_all_keys(archive))
+            for write in ("LPOP list", "LINSERT list AFTER b x", "LPUSH list y", "LTRIM list 0 -2", "SREM set a",
+                          "ZINCRBY zset 1 a", "XADD stream MAXLEN 1 2-1 f w", "HSET hash b 2", "HPEXPIRE hash 1 FIELDS 1 a"):
+                client(write)
+            wait_for("the expiry", lambda: elements("hash") == [("b", "2")])
+            assert [value for _, value in elements("list", "name_hash")] == client("LRANGE list 0 -1") == list("ybxc")
+            assert [name for name, _ in elements("set")] == ["b"] and elements("zset") == [("a", "2.5")]
+            assert [name for name, _ in elements("stream")] == ["2-1"]
+
+
+def test_a_command_with_300000_arguments_works_or_is_refused_and_the_connection_lives():
+    with Cluster(1) as cluster:
+        client = connect(cluster.nodes[0])
+        words = [str(i) for i in range(300_000)]
+        assert client.zadd("z", dict.fromkeys(words[:150_000], 1)) == 150_000
+        assert client.sadd("s", *words) == client.rpush("l", *words) == client.srem("s", *words) == 300_000
+        assert client.eval("return #ARGV", 0, *words) == 300_000
+        connection = client.client_id()
+        for start in ("MSET", "MSETNX", "MGET", "DEL", "EXISTS", "TOUCH", "WATCH", "HSET h", "HDEL h", "SUNION",
+                      "PFCOUNT", "BITOP OR b", "ZUNIONSTORE u 300000", "MSETEX 150000", "EVAL return 300000"):
+            try:
+                client.execute_command(*start.split(), *words)
+            except redis.ResponseError as error:
+                assert re.search("limit|at most|more than", str(error)), (start, error)
+            else:
+                raise AssertionError(start)
+        assert client.client_id() == connection and client.dbsize() == 2

@@ -1,0 +1,99 @@
+"""Goal: the commands that Redis 7.0 lacks answer as in Valkey 9.1, or else as in Redis 8.8."""
+import random
+import sys
+
+import redis
+
+from cluster import ROOT, Cluster
+from conda_forge import install
+
+sys.path.insert(0, str(ROOT / "tests/differential"))
+from resp_differential import Door, RedisServer, first_difference, tell  # noqa: E402  (its folder comes first)
+from type_cases import SCRIPTS, TypeMaker  # noqa: E402
+
+LATER = ["4000000000", "4000000001", "5000000000"]  # seconds since 1970
+DIGEST_OF_V = "f7042be43fb80714"
+
+
+class NewerMaker(TypeMaker):
+    def of_fields(self):
+        pick, maybe, key = self.pick, self.maybe, self.rarely(["string", "none"], "hash")
+        names = self.rng.sample([f"f{i}" for i in range(self.size)], self.rng.randint(1, 4))
+        fields = ["FIELDS", self.rarely(["0", "x"], str(len(names)), 0.03)]
+        pairs = [word for name in names for word in (name, pick("1", "2", "v" * 80))]
+        second = self.rarely(["1", "-1", "x"], pick(*LATER))
+        expiry = pick(["EXAT", second], ["PXAT", second + "499"], [])
+        if fields[1] != str(len(names)):  # with two errors, the servers name different ones
+            return [pick("HPERSIST", "HGETEX"), "hash", *fields, *names]
+        return pick(
+            ["HSET", key, *pairs], ["HDEL", key, *names], ["HINCRBY", key, names[0], "1"], ["HLEN", key],
+            ["HGETALL", key], ["HMGET", key, *names], ["HGETDEL", key, *fields, *names],
+            ["HEXPIREAT", "hash", second, *maybe(pick("NX", "XX", "GT", "LT")), *fields, *names],
+            ["HPEXPIREAT", "hash", pick(*LATER) + "500", *maybe("XX", pick("NX", "GT", "LT")), *fields, *names],
+            ["HEXPIRE", key, "0", *fields, *names], ["HPERSIST", key, *fields, *names],
+            [pick("HEXPIRETIME", "HPEXPIRETIME"), key, *fields, *names],
+            ["HGETEX", "hash", *pick(expiry, ["PERSIST"]), *fields, *names],
+            ["HSETEX", "hash", *maybe(pick("FNX", "FXX", "XX")), *pick(expiry, ["KEEPTTL"]), *fields, *pairs],
+            pick(["COPY", "none", "hash", "REPLACE"], ["RENAME", "hash", "none"], ["EXISTS", key], ["TTL", key]))
+
+    def of_valkey_strings(self):
+        pick, maybe, key = self.pick, self.maybe, self.pick("a", "b", "hash")
+        expiry = pick(["EXAT", pick("1", "0", *LATER)], ["KEEPTTL"], [])
+        return pick(["DELIFEQ", key, pick("v", "w")], ["SET", key, pick("v", "w")], ["EXPIRETIME", key], ["MGET", key],
+                    ["SET", key, pick("v", "w"), "IFEQ", pick("v", "w"), *maybe("GET"), *expiry],
+                    ["MSETEX", pick("2", "2", "2", "0", "3"), key, "v", "b", "w", *maybe(pick("NX", "XX")), *expiry])
+
+    def of_redis_strings(self):
+        pick, key = self.pick, self.pick("a", "b", "hash")
+        comparison = pick([pick("IFEQ", "IFNE"), pick("v", "w")],
+                          [pick("IFDEQ", "IFDNE"), pick(DIGEST_OF_V, DIGEST_OF_V.upper(), "0" * 16)])
+        return pick(["DELEX", key, *self.maybe(*comparison, share=0.9)], ["SET", key, pick("v", "w")], ["DIGEST", key],
+                    ["SET", key, pick("v", "w", "x" * 300), *comparison, *self.maybe("GET")], ["MGET", key])
+
+    def of_deletions(self):
+        pick, group = self.pick, self.pick("g", "g", "g2", "none")
+        ids = self.some(lambda: f"{self.rng.randint(1, 12)}-1")
+        tail = [*self.maybe(pick("KEEPREF", "DELREF", "ACKED"), share=0.8), "IDS", str(len(ids)), *ids]
+        return pick(["XDELEX", "x", *tail], ["XACKDEL", "x", group, *tail], ["XACKDEL", "x", group, *tail],
+                    ["XREADGROUP", "GROUP", pick("g", "g2"), "c", "COUNT", "3", "STREAMS", "x", ">"],
+                    ["XPENDING", "x", pick("g", "g2")], ["XRANGE", "x", "-", "+"])
+
+    def case(self, make):
+        beginning = [["SET", "string", "v"], ["HSET", "hash", *(f"f{i // 2}" for i in range(self.size // 2 * 2))],
+                     *(["XADD", "x", f"{i}-1", "f", "v"] for i in range(1, 11)),
+                     *(["XGROUP", "CREATE", "x", group, "0"] for group in ("g", "g2"))]
+        commands = self.some(lambda: make(self), 10, 60)
+        if self.rng.random() < 0.2:
+            commands = [["EVAL", SCRIPTS[0], "0", *each] for each in commands]
+        if self.has_transaction:
+            commands = [["MULTI"], *commands, ["EXEC"]]
+        return self.maybe({"resp3": True}) + [{"command": each} for each in beginning + commands]
+
+
+def compare(package, version, makers):
+    with RedisServer(install(package, version) / "bin" / package) as oracle, Cluster(1) as cluster:
+        doors = Door(oracle.port), Door(cluster.nodes[0].resp)
+        for seed in range(600):
+            items = NewerMaker(random.Random(seed)).case(makers[seed % len(makers)])
+            difference = first_difference(items, *(door.answers(items, 10) for door in doors))
+            assert difference is None, f"seed {seed}\n{tell(items, difference)}"
+
+
+def test_fields_with_deadlines_and_conditional_writes_are_those_of_valkey():
+    compare("valkey-server", "9.1", [NewerMaker.of_fields, NewerMaker.of_fields, NewerMaker.of_valkey_strings])
+
+
+def test_digests_and_deletions_of_entries_are_those_of_redis():
+    compare("redis-server", "8.8", [NewerMaker.of_redis_strings, NewerMaker.of_deletions])
+
+
+def test_redis_restores_a_hash_with_deadlines():
+    with RedisServer(install("redis-server", "8.8") / "bin/redis-server") as oracle, Cluster(1) as cluster:
+        ours, theirs = redis.Redis(port=cluster.nodes[0].resp), redis.Redis(port=oracle.port)
+        ours.hset("h", mapping={"a": 1, "b": 2, "c": 3})
+        for name, second in zip("ac", LATER):
+            ours.execute_command("HEXPIREAT", "h", second, "FIELDS", 1, name)
+        theirs.restore("h", 0, ours.dump("h"))
+        assert theirs.hgetall("h") == ours.hgetall("h")
+        times = theirs.execute_command("HEXPIRETIME", "h", "FIELDS", 3, "a", "b", "c")
+        assert times == [int(LATER[0]), -1, int(LATER[1])]
