@@ -141,7 +141,8 @@ def report_writes(options: argparse.Namespace) -> None:
                 return written, client.info("commandstats")["cmdstat_zadd"]["calls"]
             fill(system, "zset", "zset", peers.MILLION)
             before = totals()
-            result = bench.measure(system, name, flags_of(LOADS["ZADD"], peers.MILLION, 16, 20 * options.seconds), False)
+            flags = flags_of(LOADS["ZADD"], peers.MILLION, 16, 20 * options.seconds)
+            result = bench.measure(system, name, flags, False)
             written, calls = (now - then for now, then in zip(totals(), before))
             print(f"{cache:48}{result['ops']:7.0f}{written / calls:10.0f}{result['cpu_us']:10.1f}", flush=True)
 

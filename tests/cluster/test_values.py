@@ -1,4 +1,4 @@
-"""Goal: fields that expire, large strings and SORT work with feeds, archives, groups, rights and the Migration service."""
+"""Goal: fields that expire, large strings and SORT work with feeds, archives, groups, rights and migrations."""
 import json
 import re
 import time
@@ -139,7 +139,8 @@ def test_an_archive_follows_collections_and_expired_fields():
         with Consumer(cluster, archive.address()):
             wait_for("all keys", lambda: has_all_keys(archive))
             for write in ("LPOP list", "LINSERT list AFTER b x", "LPUSH list y", "LTRIM list 0 -2", "SREM set a",
-                          "ZINCRBY zset 1 a", "XADD stream MAXLEN 1 2-1 f w", "HSET hash b 2", "HPEXPIRE hash 1 FIELDS 1 a"):
+                          "ZINCRBY zset 1 a", "XADD stream MAXLEN 1 2-1 f w", "HSET hash b 2",
+                          "HPEXPIRE hash 1 FIELDS 1 a"):
                 client(write)
             wait_for("the expiry", lambda: elements("hash") == [("b", "2")])
             assert [value for _, value in elements("list", "name_hash")] == client("LRANGE list 0 -1") == list("ybxc")

@@ -47,7 +47,8 @@ class ValueMaker(TypeMaker):
             ["GEOSEARCHSTORE", "near", key, *area, *order, *maybe("STOREDIST")],
             [pick("GEORADIUS", "GEORADIUS_RO"), key, *self.place(), self.length(), unit, *order, *store],
             [pick("GEORADIUSBYMEMBER", "GEORADIUSBYMEMBER_RO"), key, member, self.length(), unit, *order, *store],
-            ["GEORADIUS", key, "0", "0", pick("-1", "x", "1"), pick("m", "yd")], ["ZRANGE", "near", "0", "-1", "WITHSCORES"])
+            ["GEORADIUS", key, "0", "0", pick("-1", "x", "1"), pick("m", "yd")],
+            ["ZRANGE", "near", "0", "-1", "WITHSCORES"])
 
     def of_sort(self):
         """Redis leaves the order of a set, and that of equal weights with ALPHA, to chance."""
