@@ -246,6 +246,35 @@ TEST_F(TypesTest, one_command_erases_a_thousand_expired_fields) {
   keeps_parts = true;
 }
 
+TEST_F(TypesTest, a_hash_keeps_its_own_deadline_when_expired_fields_are_erased) {
+  call({"hsetex", "h", "px", "5", "fields", "2", "a", "1", "b", "2"});
+  call({"hpersist", "h", "fields", "1", "b"});
+  ASSERT_TRUE(group.run(api::SetExpiry{.key = "h", .expiry = {api::Expiry::Kind::kIn, 1'000}}).applied);
+  for (const uint64_t keys_left : {1U, 0U}) {
+    group.now_ms += 600;
+    const std::vector<Overdue> due = group.machine().due(WallMillis(group.now_ms), 10).value();
+    for (const Overdue& each : due) group.run(api::ExpireDue{each.encoded_key, each.deadline});
+    EXPECT_EQ(group.count(), keys_left);
+  }
+}
+
+TEST_F(TypesTest, a_field_that_has_expired_is_new_before_it_is_swept) {
+  group.run(api::HashPut{.key = "h", .pairs = "\1f\1v\1g\1v"});
+  call({"hpexpire", "h", "5", "fields", "1", "f"});
+  group.now_ms += 10;
+  EXPECT_EQ(group.run(api::HashPut{.key = "h", .pairs = "\1f\1w", .only_new = true}).integer, 1);
+  EXPECT_EQ(call({"httl", "h", "fields", "1", "f"}), Line{"-1"});
+  keeps_parts = true;
+}
+
+TEST_F(TypesTest, a_field_without_a_deadline_ends_later_than_any_other) {
+  group.run(api::HashPut{.key = "h", .pairs = "\1f\1v"});
+  EXPECT_EQ(number({"hexpire", "h", "100", "gt", "fields", "1", "f"}), 0U);
+  EXPECT_EQ(number({"hexpire", "h", "100", "lt", "fields", "1", "f"}), 1U);
+  EXPECT_EQ(number({"hexpire", "h", "200", "gt", "fields", "1", "f"}), 1U);
+  keeps_parts = true;
+}
+
 TEST_F(TypesTest, a_read_waits_for_a_field_that_only_the_wall_clock_has_ended) {
   call({"hsetex", "h", "px", "50", "fields", "2", "a", "1", "b", "2"});
   call({"hpersist", "h", "fields", "1", "b"});
@@ -289,6 +318,21 @@ TEST_F(TypesTest, a_large_string_is_its_model_and_a_change_writes_only_its_parts
   EXPECT_EQ(group.run(api::Delete{.key = "t", .return_old = true}).value, model);
 }
 
+TEST_F(TypesTest, a_string_is_copied_although_it_has_more_bytes_than_a_command_takes_elements) {
+  ASSERT_TRUE(group.did(SetVersion{kVersion2}));
+  group.run(api::SetRange{.key = "t", .offset = api::kElementsPerCommandMax, .value = "x"});
+  EXPECT_TRUE(group.run(api::Copy{.source = "t", .destination = "t2"}).applied);
+  EXPECT_TRUE(group.get("t2") == group.get("t"));
+  keeps_parts = true;
+}
+
+TEST_F(TypesTest, a_missing_key_differs_from_every_value) {
+  EXPECT_EQ(call({"set", "t", "v", "ifeq", ""}), Line());
+  EXPECT_EQ(call({"set", "t", "v", "ifne", ""}), Line{"OK"});
+  EXPECT_EQ(call({"set", "t2", "v", "ifdne", "0123456789abcdef"}), Line{"OK"});
+  EXPECT_EQ(group.count(), 2U);
+}
+
 TEST_F(TypesTest, cluster_version_1_gets_no_spread_string_and_no_deadline_of_a_field) {
   EXPECT_TRUE(group.run(api::SetRange{.key = "t", .offset = 100'000, .value = "x"}).applied);
   EXPECT_EQ(group.run(api::SetRange{.key = "t", .offset = 16_MiB, .value = "x"}).code, ErrorCode::kTooLarge);
@@ -312,6 +356,19 @@ TEST_F(TypesTest, a_repeated_pop_gets_its_large_element_while_the_budget_lasts) 
   }
 }
 
+TEST_F(TypesTest, a_closed_session_gives_back_the_budget_of_its_large_replies) {
+  ASSERT_TRUE(group.did(SetVersion{kVersion2}));
+  const Line line = {"lpop", "l"};
+  const types::Parsed pop = parse_line(line);
+  for (uint64_t client = 1; client <= 3; ++client) {
+    group.run(api::OpenSession{.client = client, .opened = WallMillis(group.now_ms)});
+    call({"rpush", "l", std::string(12_MiB, 'e')});
+    group.ask(pop.operation(), client, 1);
+    if (client == 2) group.run(api::CloseSession{.client = client});
+  }
+  EXPECT_EQ(group.ask(pop.operation(), 1, 1).status.code(), ErrorCode::kOk);
+}
+
 TEST_F(TypesTest, a_string_is_loaded_in_pieces) {
   ASSERT_TRUE(group.did(SetVersion{kVersion2}));
   std::string whole;
@@ -321,6 +378,18 @@ TEST_F(TypesTest, a_string_is_loaded_in_pieces) {
     EXPECT_TRUE(group.run(api::Load{.key = "t", .is_last = piece == 3, .piece = piece, .contents = bytes}).applied);
   }
   EXPECT_EQ(group.run(api::Delete{.key = "t", .return_old = true}).value, whole);
+}
+
+TEST_F(TypesTest, a_hyperloglog_keeps_the_element_that_makes_it_dense) {
+  for (int i = 0; group.get("p").size() < 12_KiB; ++i) {
+    call({"pfadd", "p", to_string(i)});
+    ASSERT_EQ(number({"pfadd", "p", to_string(i)}), 0U) << i;
+  }
+}
+
+TEST_F(TypesTest, a_sort_without_weights_takes_a_set_in_the_order_of_its_bytes) {
+  call({"sadd", "s", "d", "a", "e", "c", "b"});
+  EXPECT_EQ(call({"sort", "s", "by", "nosort", "desc", "limit", "1", "3"}), (Line{"d", "c", "b"}));
 }
 
 TEST_F(TypesTest, forged_hyperloglogs_get_an_error_and_stay_as_they_are) {
