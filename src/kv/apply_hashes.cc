@@ -64,6 +64,17 @@ Status StateMachine::erase_expired_fields(std::string_view encoded_key, const Re
   return store_hash(encoded_key, hash, version, record.deadline, record);
 }
 
+Result<bool> StateMachine::has_lost_fields_since(WallMillis then, const Record* record) {
+  if (record == nullptr || record->first_field_deadline > now_ || then >= now_) return false;
+  types::Context context = new_context();
+  const Hash hash(context, key_, record);
+  const uint64_t left = hash.count();
+  context.now = then;
+  const bool has_lost = hash.count() > left;
+  FLUX_RETURN_IF_ERROR(context.failure);
+  return has_lost;
+}
+
 Status StateMachine::apply_hash_put(const api::HashPut& command, Version version, api::CommandResult& result) {
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));

@@ -310,8 +310,7 @@ Status StateMachine::run_effects(const api::DecodedRequest& request, const api::
     FLUX_TRY(const Current now, current(key_));
     // The commands will run by the earlier clock, and must not find a key that has come and expired since.
     const bool was_live = now.stored && !now.stored->expired_at(effects.clock);
-    const bool has_lost_fields =
-        now.live && now.stored->first_field_deadline > effects.clock && now.stored->first_field_deadline <= now_;
+    FLUX_TRY(const bool has_lost_fields, has_lost_fields_since(effects.clock, now.get()));
     held = held && now.live == was_live && !has_lost_fields && now.is(guard.condition, guard.if_version);
   }
   if (!held) {

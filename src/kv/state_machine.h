@@ -239,6 +239,8 @@ class StateMachine {
   Status apply_hash_increment(const api::HashIncrement& command, Version version, api::CommandResult& result);
   Status erase_expired_fields(std::string_view encoded_key, const Record& record, Version version,
                               api::CommandResult& result);
+  // Whether fields of the record of key_ have expired between that time and now_.
+  Result<bool> has_lost_fields_since(WallMillis then, const Record* record);
   // Erases the key if the hash has lost its last field.
   Status store_hash(std::string_view encoded_key, types::Hash& hash, Version version,
                     std::optional<WallMillis> deadline, std::optional<Record> old);

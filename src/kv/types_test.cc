@@ -267,6 +267,43 @@ TEST_F(TypesTest, a_field_that_has_expired_is_new_before_it_is_swept) {
   keeps_parts = true;
 }
 
+TEST_F(TypesTest, a_command_that_names_too_many_bytes_of_fields_changes_nothing) {
+  call({"hsetex", "h", "ex", "100", "fields", "2", "small", "v", "large", std::string(8_MiB, 'v')});
+  for (const std::string_view start : {"hexpire h 5", "hpersist h", "httl h", "hgetdel h"}) {
+    Line line = types::testing::split_words(std::string(start) + " fields 34 small");
+    line.insert(line.end(), 33, "large");
+    EXPECT_EQ(group.run(parse_line(line).operation()).code, ErrorCode::kTooLarge) << start;
+  }
+  Line line = {"hexpire", "h", "200", "gt", "fields", "1000"};
+  line.insert(line.end(), 1'000, "small");
+  EXPECT_EQ(number(line), 1U);
+  keeps_parts = true;
+}
+
+TEST_F(TypesTest, the_effects_of_a_script_are_refused_if_a_further_field_has_expired_since) {
+  group.run(api::HashPut{.key = "h", .pairs = "\1f\1v\1g\1v\1h\1v"});
+  call({"hpexpire", "h", "10", "fields", "1", "f"});
+  call({"hpexpire", "h", "50", "fields", "1", "g"});
+  const api::Command commands[] = {api::Compare{.key = "h"}, api::Effects{.clock = WallMillis(group.now_ms + 20)}};
+  for (const ErrorCode code : {ErrorCode::kOk, ErrorCode::kWrongShard}) {
+    group.now_ms += 30;
+    EXPECT_EQ(group.apply({.commands = commands, .branches = {.compares = 1}}).status.code(), code);
+  }
+  keeps_parts = true;
+}
+
+TEST_F(TypesTest, a_key_that_leaves_no_room_for_parts_has_its_string_whole) {
+  ASSERT_TRUE(group.did(SetVersion{kVersion2}));
+  const std::string key(40'000, '\0');
+  const Line line = {"set", key, "v", "ifne", "w"};
+  const types::Parsed set = parse_line(line);
+  for (const api::Command& command :
+       {api::Command(set.operation()), {api::SetRange{key, 100_KiB, "x"}}, {api::Delete{key}}}) {
+    const api::KeyspaceRef ranges{KeyspaceId(7), api::KeyspaceKind::kRange};
+    EXPECT_TRUE(group.apply({.commands = {&command, 1}, .keyspace = ranges}).results.at(0).applied);
+  }
+}
+
 TEST_F(TypesTest, a_field_without_a_deadline_ends_later_than_any_other) {
   group.run(api::HashPut{.key = "h", .pairs = "\1f\1v"});
   EXPECT_EQ(number({"hexpire", "h", "100", "gt", "fields", "1", "f"}), 0U);
@@ -385,6 +422,13 @@ TEST_F(TypesTest, a_hyperloglog_keeps_the_element_that_makes_it_dense) {
     call({"pfadd", "p", to_string(i)});
     ASSERT_EQ(number({"pfadd", "p", to_string(i)}), 0U) << i;
   }
+}
+
+TEST_F(TypesTest, a_hyperloglog_has_the_same_bytes_whether_elements_come_alone_or_together) {
+  Line together = {"pfadd", "p2"};
+  for (int i = 0; i < 600; ++i) call({"pfadd", "p", together.emplace_back(to_string(i % 500))});
+  call(together);
+  EXPECT_EQ(group.get("p"), group.get("p2"));
 }
 
 TEST_F(TypesTest, a_sort_without_weights_takes_a_set_in_the_order_of_its_bytes) {

@@ -23,6 +23,8 @@ std::string_view without_last_zeros(std::string_view bytes) {
   return bytes.substr(0, bytes.find_last_not_of('\0') + 1);
 }
 
+bool has_room_for_parts(std::string_view encoded_key) { return home_of(encoded_key).size() <= kHomeAndNameBytesMax; }
+
 }  // namespace
 
 String::String(Context& context, std::string_view encoded_key, const Record* record)
@@ -99,7 +101,8 @@ void String::write(uint64_t offset, std::string_view bytes) {
     return context().fail({ErrorCode::kTooLarge, "string exceeds maximum allowed size (proto-max-bulk-len)"});
   }
   size_ = std::max(size_, offset + bytes.size());
-  if (!is_spread_ && size_ > context().packed_string_bytes_max) spread();
+  const bool is_large = !is_spread_ && size_ > context().packed_string_bytes_max;
+  if (is_large && (size_ > api::kValueBytesMax || has_room_for_parts(key_))) spread();
   if (is_spread_) return write_parts(offset, bytes);
   detach();
   if (own_.size() < size_) own_.resize(size_);
@@ -107,8 +110,7 @@ void String::write(uint64_t offset, std::string_view bytes) {
 }
 
 void String::spread() {
-  if (home_of(key_).size() > kHomeAndNameBytesMax)
-    context().fail({ErrorCode::kTooLarge, "the key is too long for a large string"});
+  if (!has_room_for_parts(key_)) context().fail({ErrorCode::kTooLarge, "the key is too long for a large string"});
   is_spread_ = true;
   write_parts(0, std::exchange(packed_, {}));
 }

@@ -216,20 +216,26 @@ struct AreaSearch {
     double score;
     std::string member;
   };
+  static bool allows_bytes(Keys& keys, uint64_t bytes) {
+    if (bytes > api::kCombinedBytesMax && keys.ok())
+      keys.check({ErrorCode::kTooLarge, fmt::format("a search finds at most {} MiB", api::kCombinedBytesMax / 1_MiB)});
+    return keys.ok();
+  }
   std::vector<Found> find(Keys& keys, const SortedSet& set) const {
     // A search with ANY looks at so many members before it asks whether it has enough.
     constexpr uint64_t kStep = 256;
     std::vector<Found> found;
     const std::optional<Area> area = set.size() > 0 ? area_in(keys, set) : std::nullopt;
     if (!area) return found;
-    uint64_t seen = 0;
+    uint64_t seen = 0, bytes = 0;
     for (const Area::Scores& cell : area->cover()) {
       Span left = set.span_of(ScoreBound{cell.first}, ScoreBound{cell.end, true});
       while (left.count > 0 && !(takes_any && found.size() >= most)) {
         const Span step{left.first, takes_any ? std::min(left.count, kStep) : left.count};
         if (!keys.allows(seen += step.count)) return {};
         set.visit(step, Direction::kForward, [&](Scored each) {
-          if (double meters = 0; area->has(Place::of_score(each.score), meters))
+          if (double meters = 0;
+              area->has(Place::of_score(each.score), meters) && allows_bytes(keys, bytes += each.member.size()))
             found.push_back({meters, found.size(), each.score, std::string(each.member)});
         });
         left = Span::between(step.first + step.count, left.first + left.count);

@@ -132,6 +132,7 @@ std::vector<Area::Scores> Area::cover() const {
     const Scores cell{static_cast<double>(number << finer), static_cast<double>((number + 1) << finer)};
     if (std::ranges::find(cells, cell) == cells.end()) cells.push_back(cell);
   }
+  cells.push_back({0x1p52, 0x1p54});  // places on the upper bounds, which lie in no cell
   return cells;
 }
 

@@ -43,7 +43,7 @@ TEST(Geohash, the_cells_of_an_area_have_all_its_places_once) {
     const std::vector<Area::Scores> cells = area.cover();
     for (int i = 0; i < 50; ++i) {
       const double longitude = std::remainder(near(area.middle.longitude, degrees * (i % 2 == 0 ? 1 : 12), 1e9), 360);
-      const double score = Place{longitude, near(area.middle.latitude, degrees, 85.0511)}.score();
+      const double score = Place{i == 0 ? 180 : longitude, near(area.middle.latitude, degrees, 85.05112878)}.score();
       if (double distance = 0; !area.has(Place::of_score(score), distance)) continue;
       ++inside;
       ASSERT_EQ(

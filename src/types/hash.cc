@@ -203,7 +203,7 @@ Result<std::string> Hash::list(Listed listed, size_t bytes_max) const {
 
 Status Hash::check(std::string_view name, std::string_view value) const {
   // The field may spread the hash, so the packed names must fit into part keys, too.
-  if (home_of(key_).size() + std::max(name.size(), kPackedStringBytesMax) > kHomeAndNameBytesMax ||
+  if (home_of(key_).size() + std::max(name.size(), kPackedTextBytesMax) > kHomeAndNameBytesMax ||
       name.size() > api::kKeyBytesMax) {
     return {ErrorCode::kTooLarge,
             fmt::format("the name of a field is over the limit of {} bytes, which in a range keyspace includes the key",
@@ -224,7 +224,7 @@ Result<bool> Hash::set(std::string_view name, std::string_view value, WallMillis
   count_ += old ? 0U : 1U;
   bytes_ = (old ? bytes_ - old->value.size() : bytes_ + name.size()) + value.size();
   const bool fits_head = count_ <= kPackedFieldsMax && bytes_ <= kPackedBytesMax &&
-                         std::max(name.size(), value.size()) <= kPackedStringBytesMax && deadline == kNever;
+                         std::max(name.size(), value.size()) <= kPackedTextBytesMax && deadline == kNever;
   if (!is_spread() && !fits_head) FLUX_RETURN_IF_ERROR(spread());
   if (is_spread()) {
     put_part(name, {value, deadline});
@@ -244,6 +244,20 @@ Result<bool> Hash::set(std::string_view name, std::string_view value, WallMillis
 Status Hash::check_pairs(std::span<const std::string_view> pairs) const {
   if (pairs.empty() || pairs.size() % 2 != 0) return invalid_argument("a hash needs pairs of names and values");
   for (size_t i = 0; i < pairs.size(); i += 2) FLUX_RETURN_IF_ERROR(check(pairs[i], pairs[i + 1]));
+  return {};
+}
+
+Status Hash::check_named(std::span<const std::string_view> words, size_t width) const {
+  const uint64_t largest = std::min<uint64_t>(bytes_, api::kValueBytesMax);
+  uint64_t bytes = 0;
+  for (size_t i = 0; bytes + (words.size() - i) / width * largest > api::kEntryWrittenBytesMax; i += width) {
+    if (bytes > api::kEntryWrittenBytesMax) {
+      return {ErrorCode::kTooLarge,
+              fmt::format("the fields that one command names have at most {} MiB", api::kEntryWrittenBytesMax / 1_MiB)};
+    }
+    FLUX_TRY(const std::optional<Field> field, find_stored(words[i]));
+    bytes += field ? field->value.size() : 0;
+  }
   return {};
 }
 
@@ -274,13 +288,14 @@ Result<uint64_t> Hash::erase_expired(uint64_t most) {
     for (const std::string_view element : deadlines().walk({0, count}))
       names.emplace_back(element.substr(std::min(element.size(), sizeof(uint64_t))));
   }
-  for (const std::string& name : names) {
-    FLUX_TRY(const std::optional<Field> field, find_stored(name));
+  uint64_t erased = 0;
+  for (const uint64_t before = bytes_; erased < names.size() && before - bytes_ < api::kCopiedBytesMax; ++erased) {
+    FLUX_TRY(const std::optional<Field> field, find_stored(names[erased]));
     if (!field) return Status(ErrorCode::kCorruption, "a hash has a deadline without its field");
-    FLUX_RETURN_IF_ERROR(erase_stored(name, *field));
+    FLUX_RETURN_IF_ERROR(erase_stored(names[erased], *field));
   }
   FLUX_RETURN_IF_ERROR(context().failure);
-  return uint64_t{names.size()};
+  return erased;
 }
 
 Status Hash::erase_stored(std::string_view name, const Field& field) {

@@ -33,7 +33,7 @@ class Hash final : public Value {
   static constexpr api::ValueType kType = api::ValueType::kHash;
   // A hash stays packed within these limits, and is never packed again. They must be the same on all replicas.
   static constexpr size_t kPackedFieldsMax = 128;
-  static constexpr size_t kPackedStringBytesMax = 64;
+  static constexpr size_t kPackedTextBytesMax = 64;
   static constexpr size_t kPackedBytesMax = 2_KiB;
 
   // The hash reads the bytes of the record until it calls the store for the first time.
@@ -60,13 +60,15 @@ class Hash final : public Value {
   // kTooLarge if the hash cannot have such a field.
   Status check(std::string_view name, std::string_view value) const;
   Status check_pairs(std::span<const std::string_view> pairs) const;
+  // kTooLarge if one command cannot read the fields that every `width`th word names. Each time counts.
+  Status check_named(std::span<const std::string_view> words, size_t width) const;
   // Returns whether the field is new. REQUIRES: check() is OK, and the value does not point into the hash.
   Result<bool> set(std::string_view name, std::string_view value, WallMillis deadline = kNever);
   // Sets a list of pairs, or nothing if one of them is refused. Returns the number of new fields.
   Result<int64_t> set_pairs(std::string_view list, bool only_new);
   // Returns whether the field existed.
   Result<bool> erase(std::string_view name);
-  // Erases the parts of up to `most` fields whose deadlines have passed. Returns their number.
+  // Erases up to `most` fields whose deadlines have passed, fewer if they are large. Returns their number.
   Result<uint64_t> erase_expired(uint64_t most);
 
   std::string_view encoding() const override { return is_spread() ? "hashtable" : "listpack"; }

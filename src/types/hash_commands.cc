@@ -24,11 +24,16 @@ Words parse_fields(Args& args, size_t width = 1) {
 
 bool is_at_fields(const Args& args) { return args.done() || is_word(args.peek(), "fields"); }
 
-// Opens the hash for a command with so many fields.
-Hash& open_hash(Keys& keys, size_t fields) {
+// Opens the hash for a command that has `width` words for each field.
+Hash& open_hash(Keys& keys, const Words& words, size_t width = 1) {
   Hash& hash = keys.open<Hash>(0);
-  keys.allows(fields, api::kFieldsPerCommandMax);
+  if (keys.allows(words.size() / width, api::kFieldsPerCommandMax)) keys.check(hash.check_named(words, width));
   return hash;
+}
+
+// Reads nothing once the command has failed.
+std::optional<Hash::Field> find_field(Keys& keys, const Hash& hash, std::string_view name) {
+  return keys.ok() ? keys.take(hash.find(name)) : std::nullopt;
 }
 
 // Changes the deadlines of fields, and saves the hash with their events.
@@ -39,7 +44,7 @@ class DeadlineChanges {
   // Returns whether the field stays.
   bool set(std::string_view name, Hash::Field field, WallMillis deadline) {
     const bool stays = deadline > keys_.now();
-    if (!keys_.ok() || (deadline == kNever && field.deadline == kNever)) return stays;
+    if (deadline == kNever && field.deadline == kNever) return stays;
     keys_.take(stays ? hash_.set(name, std::string(field.value), deadline) : hash_.erase(name));
     event_ = !stays ? "hexpired" : deadline == kNever ? "hpersist" : "hexpire";
     return stays;
@@ -59,9 +64,9 @@ std::set<std::string_view> answer_values(Keys& keys, const Hash& hash, const Wor
   std::set<std::string_view> found;
   answer.array(names.size());
   for (const std::string_view name : names) {
-    const std::optional<std::string_view> value = keys.ok() ? keys.take(hash.get(name)) : std::nullopt;
-    const bool is_first = value && found.insert(name).second;
-    is_first || (value && !once) ? answer.string(*value) : answer.null();
+    const std::optional<Hash::Field> field = find_field(keys, hash, name);
+    const bool is_first = field && found.insert(name).second;
+    is_first || (field && !once) ? answer.string(field->value) : answer.null();
   }
   return keys.ok() ? found : std::set<std::string_view>();
 }
@@ -72,7 +77,7 @@ struct HashGetDelete {
   static HashGetDelete parse(Args& args) { return args.key(), HashGetDelete{parse_fields(args)}; }
   uint64_t elements() const { return names.size(); }
   void run(Keys& keys, Answer& answer) const {
-    Hash& hash = open_hash(keys, names.size());
+    Hash& hash = open_hash(keys, names);
     const std::set<std::string_view> found = answer_values(keys, hash, names, true, answer);
     for (const std::string_view name : found) keys.take(hash.erase(name));
     if (!found.empty()) keys.save(hash, "hdel");
@@ -94,13 +99,13 @@ struct HashGetExpire {
   uint64_t elements() const { return names.size(); }
   Reach reach() const { return {.writes = time || persists}; }
   void run(Keys& keys, Answer& answer) const {
-    Hash& hash = open_hash(keys, names.size());
+    Hash& hash = open_hash(keys, names);
     const WallMillis deadline = time ? time->deadline(keys.now()) : kNever;
     const std::set<std::string_view> found = answer_values(keys, hash, names, deadline <= keys.now(), answer);
     if (!reach().writes) return;
     DeadlineChanges changes(keys, hash);
     for (const std::string_view name : found) {
-      if (const std::optional<Hash::Field> field = keys.take(hash.find(name))) changes.set(name, *field, deadline);
+      if (const std::optional<Hash::Field> field = find_field(keys, hash, name)) changes.set(name, *field, deadline);
     }
     changes.save();
   }
@@ -122,7 +127,7 @@ struct HashSetExpire {
   }
   void run(Keys& keys, Answer& answer) const {
     bool is_allowed = of_key.allows(keys.type(0).has_value());
-    Hash& hash = open_hash(keys, pairs.size() / 2);
+    Hash& hash = open_hash(keys, pairs, 2);
     keys.check(hash.check_pairs(pairs));
     for (size_t i = 0; i < pairs.size() && of_fields.any() && is_allowed && keys.ok(); i += 2) {
       is_allowed = of_fields.allows(keys.take(hash.get(pairs[i])).has_value());
@@ -179,12 +184,12 @@ struct HashExpire {
     return of_deadline.allows(old != kNever) && (!only_later || deadline > old) && (!only_earlier || deadline < old);
   }
   void run(Keys& keys, Answer& answer) const {
-    Hash& hash = open_hash(keys, names.size());
+    Hash& hash = open_hash(keys, names);
     DeadlineChanges changes(keys, hash);
     const WallMillis deadline = time.deadline(keys.now());
     answer.array(names.size());
     for (const std::string_view name : names) {
-      const std::optional<Hash::Field> field = keys.take(hash.find(name));
+      const std::optional<Hash::Field> field = find_field(keys, hash, name);
       answer.integer(!field                                ? kNoField
                      : !allows(field->deadline, deadline)  ? 0
                      : changes.set(name, *field, deadline) ? 1
@@ -200,11 +205,11 @@ struct HashPersist {
   static HashPersist parse(Args& args) { return args.key(), HashPersist{parse_fields(args)}; }
   uint64_t elements() const { return names.size(); }
   void run(Keys& keys, Answer& answer) const {
-    Hash& hash = open_hash(keys, names.size());
+    Hash& hash = open_hash(keys, names);
     DeadlineChanges changes(keys, hash);
     answer.array(names.size());
     for (const std::string_view name : names) {
-      const std::optional<Hash::Field> field = keys.take(hash.find(name));
+      const std::optional<Hash::Field> field = find_field(keys, hash, name);
       answer.integer(!field ? kNoField : field->deadline == kNever ? kNoDeadline : 1);
       if (field) changes.set(name, *field, kNever);
     }
@@ -226,11 +231,11 @@ struct HashTimes {
             .names = parse_fields(args)};
   }
   void run(Keys& keys, Answer& answer) const {
-    const Hash& hash = open_hash(keys, names.size());
+    const Hash& hash = open_hash(keys, names);
     const WallMillis origin = now ? std::max(*now, keys.now()) : WallMillis(0);
     answer.array(names.size());
     for (const std::string_view name : names) {
-      const std::optional<Hash::Field> field = keys.take(hash.find(name));
+      const std::optional<Hash::Field> field = find_field(keys, hash, name);
       if (!field || field->deadline == kNever) {
         answer.integer(field ? kNoDeadline : kNoField);
         continue;

@@ -127,10 +127,20 @@ HyperLogLog::HyperLogLog() : bytes_(kSketchMagic) {
 
 bool HyperLogLog::is_dense() const { return bytes_[kEncodingAt] == kDenseSketch; }
 
-bool HyperLogLog::add(std::string_view element) {
-  const uint64_t hash = sketch_hash(element);
-  const int zeros = std::min(std::countr_zero(hash >> kIndexBits), kRankBits);
-  return raise(hash % kRegisters, static_cast<uint8_t>(zeros + 1));
+bool HyperLogLog::add(std::span<const std::string_view> elements) {
+  // A look at a sparse register walks over the runs before it. Many elements first ask a copy that is unpacked.
+  constexpr size_t kFewElements = 16;
+  std::optional<Registers> known;
+  if (!is_dense() && elements.size() > kFewElements) merge_into(known.emplace());
+  bool has_changed = false;
+  for (const std::string_view element : elements) {
+    const uint64_t hash = sketch_hash(element);
+    const auto value = static_cast<uint8_t>(std::min(std::countr_zero(hash >> kIndexBits), kRankBits) + 1);
+    if (known && (*known)[hash % kRegisters] >= value) continue;
+    if (known) (*known)[hash % kRegisters] = value;
+    has_changed = raise(hash % kRegisters, value) || has_changed;
+  }
+  return has_changed;
 }
 
 bool HyperLogLog::raise(size_t index, uint8_t value) {

@@ -1,13 +1,14 @@
 // A HyperLogLog of 16,384 registers, in the bytes that Redis keeps in a string. Equal input gives equal bytes.
 //
-//   string  "HYLL" | 0: dense, 1: sparse | 0 (3) | the count (8); its highest bit says that it is out of date |
-//   registers dense   6 bits for each register, from the lowest bit of the first byte on sparse  runs of equal
-//   registers: 00nnnnnn, n + 1 zeros; 01nnnnnn nnnnnnnn, the same; 1vvvvvnn, n + 1 times v + 1
+//   string: "HYLL" | 0: dense, 1: sparse | 0 (3) | the count (8); its highest bit: it is out of date | registers
+//   dense registers: 6 bits for each, from the lowest bit of the first byte on
+//   sparse registers: runs. 00nnnnnn: n + 1 zeros; 01nnnnnn nnnnnnnn: the same; 1vvvvvnn: n + 1 times v + 1
 #pragma once
 
 #include <array>
 #include <cstdint>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 
@@ -32,7 +33,7 @@ class HyperLogLog {
   bool is_dense() const;
 
   // Both return whether a register has changed. Call forget_count() afterwards.
-  bool add(std::string_view element);
+  bool add(std::span<const std::string_view> elements);
   bool raise(size_t index, uint8_t value);
   void make_dense();
 

@@ -48,8 +48,7 @@ struct SketchAdd {
   uint64_t elements() const { return 1; }  // it writes the whole string
   void run(Keys& keys, Answer& answer) const {
     HyperLogLog sketch = open_sketch(keys, 0);
-    bool has_changed = !keys.type(0);
-    for (const std::string_view element : added) has_changed = sketch.add(element) || has_changed;
+    const bool has_changed = sketch.add(added) || !keys.type(0);
     if (has_changed) save_sketch(keys, sketch);
     answer.integer(has_changed ? 1 : 0);
   }

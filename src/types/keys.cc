@@ -87,7 +87,8 @@ void Keys::save(Value& value, std::string_view event, char of_class) {
   const size_t index = index_of(value);
   const char letter = of_class != 0 ? of_class : kClasses[static_cast<size_t>(opened_[index].type)];
   const std::string& key = slots_[opened_[index].slot].encoded;
-  if (key.size() > api::kKeyBytesMax / 4 && home_of(key).size() > kHomeAndNameBytesMax) {
+  if (key.size() > api::kKeyBytesMax / 4 && opened_[index].type != String::kType &&
+      home_of(key).size() > kHomeAndNameBytesMax) {
     return context_.fail({ErrorCode::kTooLarge, "the key is too long for a collection"});
   }
   saved_.push_back({.slot = opened_[index].slot, .opened = index, .event = std::string(1, letter).append(event)});

@@ -22,7 +22,8 @@ struct Comparison {
     for (size_t i = 0; i < std::size(kNames); ++i) {
       if (!args.option(kNames[i], 1)) continue;
       const Comparison comparison{.wants_equal = i % 2 == 0, .is_of_digest = i >= 2, .operand = args.word()};
-      if (comparison.is_of_digest && comparison.operand.size() != kDigestDigits)
+      const bool is_hex = comparison.operand.find_first_not_of("0123456789abcdefABCDEF") == std::string_view::npos;
+      if (comparison.is_of_digest && (comparison.operand.size() != kDigestDigits || !is_hex))
         args.fail("must be exactly 16 hexadecimal characters");
       return comparison;
     }
