@@ -170,6 +170,17 @@ TEST_F(ScenarioRestore, undo_takes_no_older_flush_for_one_that_is_not_stored) {
   EXPECT_EQ(site->values().size(), 1U);
 }
 
+TEST_F(ScenarioRestore, a_cut_without_keys_is_refused_although_no_log_has_the_flush) {
+  start();
+  put("k", "v");
+  create();
+  ASSERT_TRUE(site->nodes.write(0, {api::Delete{.key = "k"}}).status.ok());
+  site->nodes.pass(Millis(60'000));
+  create();
+  Site fresh(347, 1, with(1, 1, 1));
+  EXPECT_NE(restore(fresh, {}).status().message().find("has no keys"), std::string::npos);
+}
+
 TEST_F(ScenarioRestore, timeline_of_an_empty_cluster_hides_no_keys) {
   start();
   put("k", "v");

@@ -78,9 +78,16 @@ Status check_no_later_flush(const RestorePlan& plan, const api::BackupReport* re
 // An agent stores a new cluster as it is, also if that has yet to get its keys back.
 Status check_not_empty(const Repository& repository, const RestorePlan& plan) {
   const std::vector<Span>& spans = plan.inventory.history.spans;
-  if (spans.front().timeline == plan.cut.timeline && plan.inventory.history.flushes.empty()) return {};
+  bool had_keys = spans.front().timeline != plan.cut.timeline || !plan.inventory.history.flushes.empty();
+  if (!had_keys && spans.front().last.link >= plan.replay.cut) return {};
   FLUX_TRY(const bool is_empty, is_empty_cut(repository, plan.inventory, plan.replay.cut));
-  if (!is_empty) return {};
+  // No log tells of a flush between two spans.
+  for (auto span = spans.begin(); is_empty && !had_keys && span != spans.end() && span->last.link < plan.replay.cut;
+       ++span) {
+    FLUX_TRY(const bool was_empty, is_empty_cut(repository, plan.inventory, span->last.link));
+    had_keys = !was_empty;
+  }
+  if (!is_empty || !had_keys) return {};
   return refusal(fmt::format("the cut of {} has no keys; choose one from 'fluxkv backup list' with --at or --timeline",
                              date_time_text(plan.cut.time)));
 }
