@@ -87,6 +87,26 @@ def test_digests_and_deletions_of_entries_are_those_of_redis():
     compare("redis-server", "8.8", [NewerMaker.of_redis_strings, NewerMaker.of_deletions])
 
 
+def test_keys_migrate_from_redis_8_and_valkey_9():
+    for package, version in (("redis-server", "8.8"), ("valkey-server", "9.1")):
+        with RedisServer(install(package, version) / "bin/redis-server") as source, Cluster(1) as cluster:
+            port = cluster.nodes[0].resp
+            ours, theirs = redis.Redis(port=port), redis.Redis(port=source.port)
+            for write in ("SET t v", "RPUSH l a 1", "SADD s a", "ZADD z 1.5 a", "HSET h a 1", "HSET e a 1",
+                          f"HSETEX e EXAT {LATER[0]} FIELDS 1 b 2", "XADD x 1-1 f v", "XADD x 2-1 f w",
+                          "XGROUP CREATE x g 0", "XGROUP CREATE x g2 $", "XREADGROUP GROUP g c COUNT 1 STREAMS x >"):
+                theirs.execute_command(*write.split())
+            theirs.migrate("127.0.0.1", port, list("tlszhex"), 0, 5_000, copy=True)
+            for read in ("GET t", "LRANGE l 0 -1", "SMEMBERS s", "ZSCORE z a", "HGETALL h", "HGETALL e",
+                         "HEXPIRETIME e FIELDS 2 a b", "XRANGE x - +", "XPENDING x g", "XPENDING x g2"):
+                assert ours.execute_command(*read.split()) == theirs.execute_command(*read.split()), (package, read)
+            theirs.setbit("bits", 160_000_000, 1)
+            try:
+                raise AssertionError(ours.restore("bits", 0, theirs.dump("bits")))
+            except redis.ResponseError as error:
+                assert "SETRANGE" in str(error), error
+
+
 def test_redis_restores_a_hash_with_deadlines():
     with RedisServer(install("redis-server", "8.8") / "bin/redis-server") as oracle, Cluster(1) as cluster:
         ours, theirs = redis.Redis(port=cluster.nodes[0].resp), redis.Redis(port=oracle.port)

@@ -13,10 +13,10 @@ namespace {
 constexpr std::string_view kBusyKey = "BUSYKEY Target key name already exists.";
 
 // The errors of RESTORE that BUSYKEY comes before.
-enum RestoreError : int64_t { kTtlIsNoInteger, kTtlIsNegative, kBadChecksum, kBadBody };
-constexpr std::array<std::string_view, 4> kRestoreErrors = {kNotInteger, "ERR Invalid TTL value, must be >= 0",
-                                                            "ERR DUMP payload version or checksum are wrong",
-                                                            "ERR Bad data format"};
+enum RestoreError : int64_t { kTtlIsNoInteger, kTtlIsNegative, kBadChecksum, kBadBody, kLargeString };
+constexpr std::array<std::string_view, 5> kRestoreErrors = {
+    kNotInteger, "ERR Invalid TTL value, must be >= 0", "ERR DUMP payload version or checksum are wrong",
+    "ERR Bad data format", "ERR RESTORE takes a string of at most 16 MiB; copy it with GETRANGE and SETRANGE"};
 
 void refuse_restore(Call& call, const api::Restore& restore, RestoreError error) {
   if (restore.replace) return call.reply_error(kRestoreErrors[static_cast<size_t>(error)]);
@@ -108,6 +108,7 @@ void cmd_restore(Call& call, Arguments arguments) {
   if (!ttl || *ttl < 0) return refuse_restore(call, restore, ttl ? kTtlIsNegative : kTtlIsNoInteger);
   const std::optional<std::string_view> body = body_of_dump(arguments[3]);
   if (!body) return refuse_restore(call, restore, kBadChecksum);
+  if (is_large_string(*body)) return refuse_restore(call, restore, kLargeString);
   const std::optional<DumpedValue> value = read_dump_body(*body);
   if (!value) return refuse_restore(call, restore, kBadBody);
   restore.type = value->type;

@@ -18,8 +18,10 @@
 namespace flux::server::resp {
 namespace {
 
-constexpr uint16_t kRdbVersion = 10;     // Redis 7.0
-constexpr uint16_t kRdbVersionMax = 12;  // Redis 7.4, which has added the deadlines of fields
+constexpr uint16_t kRdbVersion = 10;             // Redis 7.0
+constexpr uint16_t kRdbVersionOfDeadlines = 12;  // Redis 7.4, which has added those of fields
+constexpr uint16_t kRdbVersionMax = 14;          // Redis 8.8
+constexpr uint16_t kRdbVersionOfValkey = 80;     // Valkey 9
 
 enum RdbType : uint8_t {
   kRdbString = 0,
@@ -40,8 +42,10 @@ enum RdbType : uint8_t {
   kRdbStream2 = 19,
   kRdbListpackSet = 20,
   kRdbStream3 = 21,
+  kRdbValkeyHashWithDeadlines = 22,
   kRdbHashWithDeadlines = 24,
   kRdbListpackHashWithDeadlines = 25,
+  kRdbStream5 = 27,
 };
 
 uint64_t crc64(std::string_view bytes) {
@@ -98,12 +102,26 @@ bool read_rdb_mortal_hash(RdbDecoder& in, bool is_listpack, std::string& content
   return true;
 }
 
+// Each field is followed by its deadline, or by -1.
+bool read_valkey_mortal_hash(RdbDecoder& in, std::string& contents) {
+  std::string times;
+  Encoder out(contents);
+  for (uint64_t left = in.length(); left > 0; --left) {
+    out.bytes(in.string()), out.bytes(in.string());
+    const uint64_t time = in.u64();
+    Encoder(times).varint(time == UINT64_MAX ? 0 : std::max<uint64_t>(time, 1));
+    if (!in.ok() || contents.size() > api::kAnswerBytesMax) return false;
+  }
+  if (times.find_first_not_of('\0') != std::string::npos) out.bytes(times);
+  return true;
+}
+
 // Returns the oldest RDB version that has the type.
 Result<uint16_t> write_rdb_elements(Encoder& out, api::ValueType type, std::string_view contents) {
   FLUX_TRY(const api::Strings strings, api::read_strings(contents));
   if (type == api::ValueType::kHash && strings.size() % 2 != 0) {
     write_rdb_mortal_hash(out, std::span(strings).first(strings.size() - 1), strings.back());
-    return kRdbVersionMax;
+    return kRdbVersionOfDeadlines;
   }
   const bool has_scores = type == api::ValueType::kSortedSet;
   const bool has_pairs = has_scores || type == api::ValueType::kHash;
@@ -186,6 +204,8 @@ std::optional<api::ValueType> read_rdb_value(RdbDecoder& in, std::string& conten
     case kRdbHashWithDeadlines:
     case kRdbListpackHashWithDeadlines:
       return type_if(read_rdb_mortal_hash(in, type == kRdbListpackHashWithDeadlines, contents), kHash);
+    case kRdbValkeyHashWithDeadlines:
+      return type_if(read_valkey_mortal_hash(in, contents), kHash);
     case kRdbListpackSortedSet:
       return type_if(read_listpack(in.string(), contents), kSortedSet);
     case kRdbListpackSet:
@@ -196,6 +216,8 @@ std::optional<api::ValueType> read_rdb_value(RdbDecoder& in, std::string& conten
       return type_if(read_rdb_stream(in, RdbStreamLayout::kRedis70, contents), kStream);
     case kRdbStream3:
       return type_if(read_rdb_stream(in, RdbStreamLayout::kRedis72, contents), kStream);
+    case kRdbStream5:
+      return type_if(read_rdb_stream(in, RdbStreamLayout::kRedis88, contents), kStream);
     default:
       return std::nullopt;
   }
@@ -245,8 +267,19 @@ std::optional<std::string_view> body_of_dump(std::string_view payload) {
   if (payload.size() < kFooterBytes) return std::nullopt;
   Decoder in(payload);
   const std::string_view body = in.raw(payload.size() - kFooterBytes);
-  if (in.u16() > kRdbVersionMax || in.u64() != crc64(payload.substr(0, body.size() + 2))) return std::nullopt;
+  const uint16_t version = in.u16();
+  if ((version > kRdbVersionMax && version != kRdbVersionOfValkey) ||
+      in.u64() != crc64(payload.substr(0, body.size() + 2)))
+    return std::nullopt;
   return body;
+}
+
+bool is_large_string(std::string_view body) {
+  constexpr uint8_t kCompressed = 0xC3;
+  RdbDecoder in(body);
+  if (in.u8() != kRdbString || in.u8() != kCompressed) return false;
+  const uint64_t compressed_size = in.length(), size = in.length();
+  return compressed_size == in.remaining() && size > api::kValueBytesMax && size <= api::kStringBytesMax;
 }
 
 std::optional<DumpedValue> read_dump_body(std::string_view body) {
@@ -257,7 +290,7 @@ std::optional<DumpedValue> read_dump_body(std::string_view body) {
   value.type = *type;
   if (type == api::ValueType::kString) return value;
   if (value.contents.empty()) return std::nullopt;
-  if (type == api::ValueType::kHash && static_cast<uint8_t>(body.front()) < kRdbHashWithDeadlines) {
+  if (type == api::ValueType::kHash && static_cast<uint8_t>(body.front()) < kRdbValkeyHashWithDeadlines) {
     const auto strings = api::read_strings(value.contents, 2 * api::kFieldsPerCommandMax);
     // With too many fields the command is refused, which gives the better message.
     if (strings.ok() && strings->size() % 2 != 0) return std::nullopt;

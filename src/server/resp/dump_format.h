@@ -31,6 +31,8 @@ struct DumpedValue {
 Result<std::string> write_dump(api::ValueType type, std::string_view contents);
 // Returns the body of a payload, or nothing if its version or checksum is wrong.
 std::optional<std::string_view> body_of_dump(std::string_view payload);
+// Whether the body has a compressed string that is larger than a value may be.
+bool is_large_string(std::string_view body);
 // Returns nothing if the body is malformed, has another type, or is larger than a command may be.
 std::optional<DumpedValue> read_dump_body(std::string_view body);
 

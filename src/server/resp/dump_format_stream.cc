@@ -150,6 +150,11 @@ class RdbStreamReader {
     for (uint64_t left = in_.length(); left > 0; --left) {
       if (!read_group()) return false;
     }
+    if (layout_ == RdbStreamLayout::kRedis88) {
+      in_.length(), in_.length();
+      if (in_.length() != 0) return false;
+      in_.length(), in_.length();
+    }
     contents_.append(consumers_).append(pending_);
     return in_.ok();
   }
@@ -259,13 +264,13 @@ class RdbStreamReader {
       if (!add(pending_, types::StreamPending{name, id, *delivery.consumer, delivery.time, delivery.count}))
         return false;
     }
-    return true;
+    return layout_ != RdbStreamLayout::kRedis88 || in_.length() == 0;
   }
 
   // `deliveries` keeps a pointer to `name`.
   bool read_consumer(std::string_view group, const std::string& name, Deliveries& deliveries) {
     const WallMillis seen(in_.u64());
-    if (layout_ == RdbStreamLayout::kRedis72) in_.u64();
+    if (layout_ >= RdbStreamLayout::kRedis72) in_.u64();
     for (uint64_t left = in_.length(); left > 0; --left) {
       const auto found = deliveries.find(read_raw_id(in_));
       if (found == deliveries.end() || found->second.consumer != nullptr) return false;

@@ -10,6 +10,9 @@
 //   consumer  name | time seen | time active** | count | raw ids of its pending entries
 //
 // * since Redis 7.0; ** since Redis 7.2
+//
+// Redis 8.8 ends a group with its entries that XNACK has released, and a stream with two settings, the producers of
+// IDMP, and two counters. FluxKV has neither, so it takes only a stream without such entries and producers.
 #pragma once
 
 #include <string>
@@ -20,7 +23,7 @@
 
 namespace flux::server::resp {
 
-enum class RdbStreamLayout : uint8_t { kRedis5, kRedis70, kRedis72 };
+enum class RdbStreamLayout : uint8_t { kRedis5, kRedis70, kRedis72, kRedis88 };
 
 // Writes the contents of a stream (types/stream_contents.h) in the layout of Redis 7.0.
 Status write_rdb_stream(Encoder& out, std::string_view contents);
