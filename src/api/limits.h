@@ -51,6 +51,8 @@ inline constexpr size_t kFieldsPerCommandMax = 100'000;
 inline constexpr size_t kCopiedBytesMax = 64_MiB;
 // The strings that one BITOP reads.
 inline constexpr size_t kCombinedBytesMax = 256_MiB;
+// From cluster version 2 on, that limits each source of BITOP, and this all of them.
+inline constexpr size_t kCombinedSourcesBytesMax = 1024_MiB;
 // The answer to a query, such as all fields of a hash. The largest field fits, with its name.
 inline constexpr size_t kAnswerBytesMax = kValueBytesMax + kKeyBytesMax + 1_KiB;
 // The elements that one command stores, removes or sorts.

@@ -96,6 +96,7 @@ Status StateMachine::apply_combine_bits(const api::CombineBits& command, Version
   if (negates && sources.size() != 1) return invalid_argument("BITOP NOT must be called with a single source key.");
   types::Context context = new_context();
   std::string sum;
+  const size_t bytes_max = rules() < kVersion2 ? api::kCombinedBytesMax : api::kCombinedSourcesBytesMax;
   size_t bytes = 0;
   for (size_t i = 0; i < sources.size(); ++i) {
     const std::string key = api::encoded_key(keyspace_, sources[i]);
@@ -103,10 +104,12 @@ Status StateMachine::apply_combine_bits(const api::CombineBits& command, Version
     FLUX_RETURN_IF_ERROR(source.check_string());
     const String string(context, key, source.get());
     bytes += std::max<size_t>(sum.size(), string.size());
-    if (bytes > api::kCombinedBytesMax) {
+    if (string.size() > api::kCombinedBytesMax) {
       return {ErrorCode::kTooLarge,
-              fmt::format("BITOP combines at most {} MiB; name fewer keys", api::kCombinedBytesMax / 1_MiB)};
+              fmt::format("BITOP takes strings of at most {} MiB", api::kCombinedBytesMax / 1_MiB)};
     }
+    if (bytes > bytes_max)
+      return {ErrorCode::kTooLarge, fmt::format("BITOP combines at most {} MiB; name fewer keys", bytes_max / 1_MiB)};
     combine_bits(i > 0 || negates ? command.operation : Operation::kOr, sum, string.read(0, string.size()));
   }
   FLUX_RETURN_IF_ERROR(context.failure);

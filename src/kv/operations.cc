@@ -104,11 +104,15 @@ Status StateMachine::create_collection(std::string_view encoded_key, api::ValueT
 Status StateMachine::copy_collection(std::string_view source_key, const Record& source,
                                      std::string_view destination_key, Version version) {
   FLUX_TRY(CollectionHead head, read_head(source));
+  types::Context context = new_context();
+  // Fields that have expired are not copied. How many bytes they have, only a walk can tell.
+  const bool has_expired = source.first_field_deadline <= now_;
+  if (has_expired) head = {.count = types::Hash(context, source_key, &source).count()};
   FLUX_RETURN_IF_ERROR(check_copy(source.type, head));
   if (source.type == api::ValueType::kHash || !source.is_spread) {
-    types::Context context = new_context();
     FLUX_TRY(const std::string contents,
-             types::contents_of(context, *types::Value::open(source.type, context, source_key, &source), SIZE_MAX / 2));
+             types::contents_of(context, *types::Value::open(source.type, context, source_key, &source),
+                                has_expired ? api::kCopiedBytesMax : SIZE_MAX / 2));
     return create_collection(destination_key, source.type, contents, version, source.deadline);
   }
   // Pages do not know their key, so they are copied as they are.

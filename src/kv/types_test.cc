@@ -304,6 +304,16 @@ TEST_F(TypesTest, a_key_that_leaves_no_room_for_parts_has_its_string_whole) {
   }
 }
 
+TEST_F(TypesTest, fields_that_have_expired_do_not_hinder_a_copy) {
+  for (int i = 0; i < 9; ++i) call({"hsetex", "h", "px", "1000", "fields", "1", to_string(i), std::string(8_MiB, 'v')});
+  call({"hsetex", "h", "fields", "1", "lasting", "v"});
+  EXPECT_EQ(group.run(api::Copy{.source = "h", .destination = "h2"}).code, ErrorCode::kTooLarge);
+  group.now_ms += 2'000;
+  EXPECT_TRUE(group.run(api::Copy{.source = "h", .destination = "h2"}).applied);
+  EXPECT_EQ(call({"httl", "h2", "fields", "2", "lasting", "0"}), (Line{"-1", "-2"}));
+  keeps_parts = true;
+}
+
 TEST_F(TypesTest, a_field_without_a_deadline_ends_later_than_any_other) {
   group.run(api::HashPut{.key = "h", .pairs = "\1f\1v"});
   EXPECT_EQ(number({"hexpire", "h", "100", "gt", "fields", "1", "f"}), 0U);

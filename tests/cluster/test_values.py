@@ -165,3 +165,23 @@ def test_a_command_with_300000_arguments_works_or_is_refused_and_the_connection_
             else:
                 raise AssertionError(start)
         assert client.client_id() == connection and client.dbsize() == 2
+
+
+def test_a_pipeline_of_copies_stops_near_the_memory_limit():
+    with Cluster(1, flags=["--max-memory", "200MiB"]) as cluster:
+        client = connect(cluster.nodes[0])
+        for _ in range(5):
+            client.append("s", b"x" * 10 * MIB)
+        pipeline = client.pipeline(transaction=False)
+        for number in range(15):
+            pipeline.copy("s", f"copy{number}").bitop("NOT", f"not{number}", "s")
+        refused = [reply for reply in pipeline.execute(raise_on_error=False) if "max-memory" in str(reply)]
+        assert 24 <= len(refused) < 30, len(refused)
+
+
+def test_a_month_of_daily_bitmaps_is_combined():
+    with Cluster(1) as cluster:
+        client = connect(cluster.nodes[0])
+        for day in range(31):
+            client.setbit(f"day{day}", 80_000_000 + day, 1)
+        assert client.bitop("OR", "month", *(f"day{day}" for day in range(31))) and client.bitcount("month") == 31

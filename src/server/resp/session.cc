@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "base/probe.h"
 #include "base/text.h"
+#include "server/resp/write_weight.h"
 
 namespace flux::server::resp {
 namespace {
@@ -18,12 +19,6 @@ namespace {
 // The number of requests that one connection may have under way.
 constexpr size_t kPendingMax = 4096;
 constexpr size_t kPendingResume = kPendingMax / 2;
-// The size of the writes that one connection may have under way. Large values in a long pipeline would otherwise fill
-// the queue of their group, and a part of them would be refused.
-constexpr size_t kWriteBytesMax = 8_MiB;
-// A command that writes a whole value again counts as this large. So all that are under way end in time, even if their
-// values are as large as they can be.
-constexpr size_t kUnknownWorkBytes = 32_KiB;
 // A run copies its requests, which pays only for small ones.
 constexpr size_t kRunRequestBytesMax = 4_KiB;
 // Requests of a client that writes before it reads. Beyond this, and beyond the node's budget, the connection is not
@@ -402,7 +397,8 @@ uint64_t Session::open_slot() {
 }
 
 void Session::write(std::span<const api::Command> commands, WriteFormatter format, int64_t extra, bool all_or_nothing) {
-  if (!commands.empty() && api::writes_more(commands.front())) request_bytes_ += kUnknownWorkBytes;
+  if (!commands.empty() && api::writes_more(commands.front()))
+    request_bytes_ += weight_of_work(commands.front(), context_.controls.process);
   const uint64_t number = open_slot();
   Slot& slot = slots_.back();
   slot.write_format = format;
