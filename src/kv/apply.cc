@@ -150,7 +150,7 @@ Status StateMachine::apply_control(const api::Control& command, api::CommandResu
 }
 
 Result<StateMachine::Current> StateMachine::current(std::string_view encoded_key) {
-  FLUX_TRY(std::optional<Record> stored, draft_.find(encoded_key));
+  FLUX_TRY(const std::optional<Record>& stored, draft_.find(encoded_key));
   if (stored && stored->is_spread) FLUX_RETURN_IF_ERROR(read_head(*stored).status());  // the head names its parts
   const bool live = stored.has_value() && !stored->expired_at(now_);
   return Current{.stored = stored, .live = live};

@@ -68,15 +68,17 @@ void Draft::tell_cleared(std::string_view low, std::string_view high) {
 void Draft::store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old,
                   std::string_view edits) {
   tell(encoded_key, &record, old ? &*old : nullptr, edits);
-  const std::optional<WallMillis> due = record.due(), old_due = old ? old->due() : std::nullopt;
-  if (!old || old_due) erasures_.note_created(record.version);
+  const auto is_mortal = [](const Record& each) { return each.deadline || each.first_field_deadline != types::kNever; };
+  const bool was_mortal = old && is_mortal(*old);
+  if (!old || was_mortal) erasures_.note_created(record.version);
   if (old && old->is_spread) release_parts(encoded_key, *old, &record);
-  if (old_due && old_due != due) {
-    batch_.erase(Family::kExpiry, expiry_key(*old_due, encoded_key));
-  }
-  if (due && due != old_due) {
-    batch_.put(Family::kExpiry, expiry_key(*due, encoded_key), {});
-    earliest_deadline_ = std::min(earliest_deadline_, *due);
+  if (was_mortal || is_mortal(record)) {
+    const std::optional<WallMillis> due = record.due(), old_due = old ? old->due() : std::nullopt;
+    if (old_due && old_due != due) batch_.erase(Family::kExpiry, expiry_key(*old_due, encoded_key));
+    if (due && due != old_due) {
+      batch_.put(Family::kExpiry, expiry_key(*due, encoded_key), {});
+      earliest_deadline_ = std::min(earliest_deadline_, *due);
+    }
   }
   record_.clear();
   append_record(record_, record);

@@ -1,5 +1,6 @@
 #include "kv/record_format.h"
 
+#include <array>
 #include <bit>
 
 #include "base/codec.h"
@@ -25,15 +26,16 @@ uint64_t read_u64_ordered(std::string_view eight_bytes) {
 }
 
 void append_record(std::string& out, const Record& record) {
-  Encoder encoder(out);
   const bool has_field_deadlines = record.first_field_deadline != types::kNever;
-  encoder.u8(static_cast<uint8_t>((record.deadline ? kHasDeadline : 0) | static_cast<int>(record.type) << kTypeShift |
-                                  (record.is_spread ? kIsSpread : 0) | (has_field_deadlines ? kHasFieldDeadlines : 0)));
-  encoder.u64(record.version.value());
-  if (record.deadline) encoder.u64(record.deadline->value());
-  if (has_field_deadlines)
-    encoder.u64(record.first_field_deadline.value()), encoder.u64(record.last_field_deadline.value());
-  encoder.raw(record.value);
+  std::array<char, 1 + 4 * sizeof(uint64_t)> header{};  // one append costs less than several
+  header[0] = static_cast<char>((record.deadline ? kHasDeadline : 0) | static_cast<int>(record.type) << kTypeShift |
+                                (record.is_spread ? kIsSpread : 0) | (has_field_deadlines ? kHasFieldDeadlines : 0));
+  size_t size = 1;
+  const auto add = [&](uint64_t number) { put_fixed_at(&header[size], number), size += sizeof(number); };
+  add(record.version.value());
+  if (record.deadline) add(record.deadline->value());
+  if (has_field_deadlines) add(record.first_field_deadline.value()), add(record.last_field_deadline.value());
+  out.append(header.data(), size).append(record.value);
 }
 
 Result<Record> read_record(std::string_view bytes) {
