@@ -40,20 +40,22 @@ def doors(*flags, size=1):
 
 def test_an_error_that_redis_would_not_raise_discards_the_program():
     steps = ["for i = 1, 50 do redis.pcall('incr', 'account' .. i) end", "redis.pcall('move', '{a}l', 1)",
-             "redis.pcall('setrange', '{a}s', 2^25, 'x')", "redis.pcall('setbit', '{a}s', 2^30, 1)",
+             "redis.call('setrange', '{a}s', 2^25, 'x') redis.pcall('get', '{a}s')",
+             "redis.call('setbit', '{a}s', 2^31 + 8, 1) redis.pcall('bitop', 'not', '{a}n', '{a}s')",
              "redis.pcall('hset', '{a}h', string.rep('n', 70000), 1)", "redis.pcall('select', 1)",
              "redis.pcall('flushall')", "redis.pcall('flushdb')", "redis.pcall('keys', '*')",
              "redis.pcall('copy', KEYS[1], '{a}c', 'db', 1)", "redis.pcall('get', '{a}' .. string.rep('k', 70000))",
              "redis.call('set', '{a}s', string.rep('s', 5000)) redis.pcall('lcs', '{a}s', '{a}s')"]
-    transactions = [("SETRANGE", "{a}s", 2**25, "x"), ("SETBIT", "{a}s", 2**30, 1), ("HSET", "{a}h", "n" * 70000, 1)]
+    transactions = [[("SETRANGE", "{a}s", 2**25, "x"), ("GET", "{a}s")], [("HSET", "{a}h", "n" * 70000, 1)],
+                    [("SETBIT", "{a}s", 2**31 + 8, 1), ("BITOP", "NOT", "{a}n", "{a}s")]]
     with doors("--groups", "2") as (_, *servers):
         for client in map(connect, servers):
             for step in steps:
                 error = error_of(client.eval, f"redis.call('incr', KEYS[1]) {step}", 1, "a")
                 assert "nothing was written" in error and client.get("a") is None, (step, error)
-            for command in transactions:
-                error = error_of(pipelined, client, [("INCR", "a"), command], True)
-                assert not error.startswith("no error") and client.get("a") is None, (command[0], error)
+            for commands in transactions:
+                error = error_of(pipelined, client, [("INCR", "a"), *commands], True)
+                assert not error.startswith("no error") and client.get("a") is None, (commands[0][0], error)
             assert client.eval("redis.pcall('nosuch') redis.pcall('get') return redis.call('incr', KEYS[1])", 1, "a")
             client.delete("a")
 

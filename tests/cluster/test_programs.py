@@ -9,6 +9,7 @@ import redis
 
 from cluster import ROOT, Cluster, wait_for
 from gateway import Gateway
+from test_as_of import begin_feed
 
 sys.path.insert(0, str(ROOT / "tests/differential"))
 from resp_differential import Door, RedisServer  # noqa: E402
@@ -158,6 +159,7 @@ def test_limits_of_size_and_memory():
         answers = talk(node.resp, ["MULTI"] + ["INCR n"] * 100_000 + ["EXEC"])
         assert b"at most 65535 commands" in answers and b"-EXECABORT" in answers and client.dbsize() == 0
         assert b"several databases" in talk(node.resp, ["SELECT 1", "MULTI", "SET a 1", "SELECT 0", "SET a 1", "EXEC"])
+        begin_feed(cluster, "default")  # so that each SETBIT writes the whole bitmap
         bits = ["SETBIT bits 80000000 1"] + [f"SETBIT bits {i} 1" for i in range(40)]
         for queued, error in ((bits, b"too often"), (["COMMAND"] * 101, b"without keys"), (["SELECT 9"], b"not exist yet"),
                               (["CLIENT REPLY OFF"], b"not allowed"), (["SETRANGE s 9000000 x"] + ["GET s"] * 4, b"results")):
