@@ -138,10 +138,16 @@ std::string element_json(const ElementEdit& edit) {
   return element.finish();
 }
 
+// The name of an operation's event comes from another node, and goes into JSON as it is.
+std::string_view cause_of(const api::Change& change) {
+  const std::string_view event = api::event_of(change);
+  return is_plain(event) ? event : "unknown";
+}
+
 void add_causes(ObjectWriter& object, const api::Change& change) {
   std::string causes = "[";
   for (const api::Change& step : api::steps_of(change)) {
-    causes.append(causes.size() > 1 ? ",\"" : "\"").append(api::event_of(step)).append("\"");
+    causes.append(causes.size() > 1 ? ",\"" : "\"").append(cause_of(step)).append("\"");
   }
   object.add_json("causes", causes + "]");
 }
@@ -220,7 +226,7 @@ std::string change_json(const api::Change& change, api::KeyspaceRef keyspace, st
   const bool is_read = change.kind == api::ChangeKind::kRead;
   if (!is_range) object.add("id", id_of(change, keyspace));
   object.add("op", op_of(change));
-  if (!is_range && !is_read) object.add("cause", api::event_of(change));
+  if (!is_range && !is_read) object.add("cause", cause_of(change));
   if (!change.steps.empty()) add_causes(object, change);
   object.add("keyspace", name);
   if (!is_range) object.add_bytes("key", api::decoded_key(change.key));
