@@ -18,7 +18,9 @@ TEST(ShardModel, M35_shard_conservation) {
     SCOPED_TRACE(fmt::format("seed {}", seed));
     TemporaryDir dir;
     const auto store = std::move(engine::RocksStore::open(dir.path() + "/db", engine::testing::kSmallRocks)).value();
-    ShardWorld world(seed, store.get(), seed % 2 == 0);
+    api::StateLimits limits;
+    if (seed % 3 != 0) limits.migration_log_records_max = 4;  // a log that overflows lets a copy start over
+    ShardWorld world(seed, store.get(), seed % 2 == 0, limits);
     world.settle();
     for (int round = 0; round < 15; ++round) {
       for (int i = 0; i < 300; ++i) world.step();

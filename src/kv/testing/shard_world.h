@@ -37,9 +37,11 @@ struct Plan {
 class ShardWorld {
  public:
   // `store`: where each group has a second replica; null: there is none. `has_feed`: the groups keep a change feed.
-  explicit ShardWorld(uint64_t seed, engine::RocksStore* store = nullptr, bool has_feed = false) : chance_(seed) {
+  explicit ShardWorld(uint64_t seed, engine::RocksStore* store = nullptr, bool has_feed = false,
+                      api::StateLimits limits = {})
+      : chance_(seed) {
     for (uint64_t id = 1; id <= kGroups; ++id) {
-      groups_.push_back(std::make_unique<ShardGroup>(id, store));
+      groups_.push_back(std::make_unique<ShardGroup>(id, store, limits));
       groups_.back()->now_ms += chance_.below(2000);
       if (has_feed) groups_.back()->shard(BeginFeed{.keyspace = api::kDefaultKeyspaceId, .limits = {}});
       for (uint64_t client = 1; client <= 3; ++client) groups_.back()->run(api::OpenSession{.client = client});
