@@ -170,6 +170,7 @@ def test_a_gateway_disconnects_subscribers_who_may_miss_messages():
         assert [default.readline() for _ in range(7)][-1] == b"secret\r\n"
         node.kill()
         assert default.read() == b""
+        wait_for("the gateway to miss the node", lambda: gateway.probe() != 200)  # or its next 200 may be an old one
         node.start()
         wait_for("the gateway", lambda: node.ready() and gateway.probe() == 200)
         again = subscribed(gateway, channels=["news"])
