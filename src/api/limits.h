@@ -86,8 +86,8 @@ inline constexpr size_t kSessionsMax = 10'000;
 inline constexpr size_t kSessionWindow = 64;
 // A session that is unused for this long, by the log's clock, is removed.
 inline constexpr Millis kSessionIdleMax{3'600'000};
-// Of larger replies a group keeps the newest, within a budget, and none when their shard moves. A retry of another one
-// learns only that the request was applied.
+// A group keeps its newest larger replies within a budget, and drops them when their shard moves. A retry whose reply
+// is gone learns only that the request was applied.
 inline constexpr size_t kSessionReplyBytesMax = 64_KiB;
 inline constexpr size_t kLargeRepliesBytesMax = 32_MiB;
 

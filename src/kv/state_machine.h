@@ -351,7 +351,7 @@ class StateMachine {
   SystemStateMachine* const system_;
   Shards shards_;
   ChangeFeeds feeds_;
-  // Those of the state machine that this one runs ahead of (speculation.h).
+  // The keyspaces with feeds in the state machine that this one runs ahead of (speculation.h).
   std::vector<KeyspaceId> assumed_feeds_;
   const Shards* assumed_shards_ = nullptr;
   WatchedKeys watched_;

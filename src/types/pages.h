@@ -74,7 +74,7 @@ class Pages {
   uint64_t bytes() const { return bytes_; }
   void append_to_head(std::string& head, std::string_view state) const;
 
-  // What a head says of its collection. All 0 for a string, and for a hash without deadlines.
+  // The totals in the head of a collection. They are 0 for a string, and for a hash without deadlines.
   struct Summary {
     uint64_t element_bytes_max = 0;  // no element is larger
     uint64_t parts = 0;

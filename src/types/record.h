@@ -32,7 +32,7 @@ struct Record {
   std::string_view value;
   api::ValueType type = api::ValueType::kString;
   bool is_spread = false;  // the record owns parts
-  // Of a hash: the deadline of the field that expires first, and of the one that expires last.
+  // The earliest and the latest deadline among the fields of a hash. A field without one counts as kNever.
   WallMillis first_field_deadline = kNever;
   WallMillis last_field_deadline = kNever;
 

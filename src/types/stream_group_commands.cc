@@ -104,7 +104,7 @@ struct Acknowledge {
 // XDELEX, and with a group XACKDEL.
 template <bool acknowledges>
 struct DeleteEntries {
-  // What becomes of an entry that groups still need.
+  // The policy for an entry that groups still need: KEEPREF, DELREF or ACKED.
   enum class Needed : uint8_t { kKeepPending = 1, kErasePending = 2, kKeepEntry = 3 };
   friend constexpr Needed last_of(Needed) { return Needed::kKeepEntry; }
   static constexpr int kMissing = -1, kDeleted = 1, kStillNeeded = 2;
