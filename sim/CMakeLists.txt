@@ -1,7 +1,8 @@
 add_library(flux_sim STATIC
   backup_runner.cc
   client.cc cluster.cc disk_damage.cc exactly_once.cc faults.cc faults_disk.cc feed_watcher.cc invariants.cc log_oracle.cc operator.cc
-  promises.cc replay.cc session_client.cc stream.cc tap.cc trial.cc wire_faults.cc workload.cc world.cc)
+  promises.cc replay.cc session_client.cc stream.cc tap.cc transaction_client.cc transaction_workload.cc trial.cc
+  wire_faults.cc workload.cc world.cc)
 target_include_directories(flux_sim PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 flux_build_as(flux_sim hot)
 target_compile_options(flux_sim PRIVATE ${FLUX_NO_COVERAGE})
@@ -34,6 +35,10 @@ if(FLUX_TESTS)
   flux_test(scenario_standby
     SOURCES ledger.cc scenario.cc scenario_failover_test.cc scenario_recovery.cc scenario_regions_test.cc scenario_shards.cc
       scenario_standbys.cc scenario_standbys_test.cc
+    DEPS sim
+    LABEL sim)
+  flux_test(scenario_transactions
+    SOURCES scenario.cc scenario_shards.cc scenario_transactions_test.cc
     DEPS sim
     LABEL sim)
   flux_test(scenario

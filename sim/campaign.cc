@@ -191,6 +191,7 @@ class Campaign {
     sum_.operations.failed += counts.operations.failed;
     sum_.operations.unknown += counts.operations.unknown;
     sum_.operations.retries += counts.operations.retries;
+    sum_.transactions += counts.transactions;
     sum_.role_changes += counts.role_changes;
     sum_.entries += counts.entries;
     undecided_ += counts.undecided ? 1 : 0;
@@ -213,6 +214,7 @@ class Campaign {
     fmt::print("operations: {} ok, {} failed, {} unknown, {} of them sent again; {} entries, {} role changes\n",
                sum_.operations.ok, sum_.operations.failed, sum_.operations.unknown, sum_.operations.retries,
                sum_.entries, sum_.role_changes);
+    fmt::print("transactions: {}\n", history::to_text(sum_.transactions));
     std::string faults;
     for (size_t i = 0; i < kFaultKinds; ++i) {
       faults += fmt::format("{}{} {}", i == 0 ? "" : ", ", to_string(static_cast<FaultKind>(i)), sum_.faults[i]);

@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "feed_watcher.h"
 #include "history/linearizability.h"
+#include "transaction_workload.h"
 
 namespace flux::sim {
 namespace {
@@ -20,6 +21,8 @@ namespace {
 constexpr Micros kSettle = Millis(30'000);
 // The time for the operator to replace all damaged hosts after the faults have ended.
 constexpr Micros kReplace = Millis(90'000);
+// A segment of the log must hold the largest entry, and the effects of a transaction may have several large lists.
+constexpr uint64_t kSegmentBytesForLargeLists = 256 * 1024;
 
 struct Draws {
   Knobs knobs;
@@ -31,6 +34,9 @@ struct Draws {
   uint64_t minority;
   uint64_t feed;
   uint64_t backup;
+  bool watches;  // a client reads the change feed
+  TransactionWorkloadOptions transactions;
+  uint64_t transaction_clients;
 };
 
 Draws draw(uint64_t seed) {
@@ -45,6 +51,14 @@ Draws draw(uint64_t seed) {
   draws.minority = rng.next();
   draws.feed = rng.next();
   draws.backup = rng.next();
+  draws.watches = Rng(draws.feed).chance(0.5);
+  draws.transactions = TransactionWorkloadOptions::draw(rng.fork());
+  draws.transaction_clients = rng.next();
+  // FLUSHALL would erase the keys of the transactions.
+  if (draws.workload.flushes > 0) draws.transactions = {};
+  // FeedWatcher compares values with records, so it only understands strings that are stored in one piece.
+  if (draws.watches) draws.transactions.load.strings_only = true, draws.transactions.load.large_share = 0;
+  if (draws.transactions.load.large_share > 0) draws.knobs.node.wal_segment_bytes = kSegmentBytesForLargeLists;
   if (draws.plan.every[static_cast<size_t>(FaultKind::kClockStep)].count() > 0) {
     draws.workload.wall_error_max = Millis(2 * draws.plan.clock_step_ms_max);
   }
@@ -63,8 +77,9 @@ class Trial {
             [this](NodeId node) { return cluster_.loop(cluster_.host_of(node).value()).clock_now(); }),
         cluster_(narrated(world_), std::move(draws.knobs), invariants_),
         workload_(world_, cluster_, draws.workload, Rng(draws.clients)),
+        transactions_(world_, cluster_, draws.transactions, Rng(draws.transaction_clients)),
         faults_(world_, cluster_, without(draws.plan), Rng(draws.faults)),
-        watches_(Rng(draws.feed).chance(0.5)),
+        watches_(draws.watches),
         watcher_(world_, cluster_, Rng(draws.feed)) {
     world_.set_chop(cluster_.knobs().chop);
     if (Rng rng(draws.backup); rng.chance(0.3)) {
@@ -86,6 +101,7 @@ class Trial {
     if (workload_.in_order() && !create_ordered()) return outcome();
     if (watches_ && !begin_feed()) return outcome();
     workload_.start();
+    transactions_.start();
     faults_.start();
     const MonoTime peace_at = world_.now() + safety;
     if (backup_) backup_->run(peace_at);
@@ -96,6 +112,7 @@ class Trial {
     if (!failed() && watches_) check_feed();
     if (!failed() && backup_) backup_->finish();
     if (!failed()) check_history();
+    if (!failed()) transactions_.check();
     return outcome();
   }
 
@@ -151,10 +168,12 @@ class Trial {
     world_.run(world_.now() + Micros(options_.seconds * 100'000), [this] { return failed(); });
     if (!failed()) end_plans();
     workload_.stop();
+    transactions_.stop();
     if (failed() || !settle(true)) return;
     for (size_t i = 0; i < cluster_.hosts() && !failed(); ++i) {
       if (is_member(i)) audit(i);
     }
+    if (!failed()) read_transaction_keys();
     if (failed() || !settle(true)) return;
     compare_states();
   }
@@ -242,10 +261,12 @@ class Trial {
     return true;
   }
 
+  bool clients_idle() const { return workload_.idle() && transactions_.idle(); }
+
   bool settle(bool all) {
     std::map<GroupId, Cluster::Mark> marks;
     // While some hosts are down, the cluster never comes to rest, because clients keep retrying.
-    const auto settled = [&] { return all ? cluster_.converged() && workload_.idle() : cluster_.goes_on(marks); };
+    const auto settled = [&] { return all ? cluster_.converged() && clients_idle() : cluster_.goes_on(marks); };
     uint64_t asked = 0;
     // Checked rarely, because the check costs more than most events.
     const bool done = world_.run(world_.now() + kSettle, [&] { return failed() || (++asked % 64 == 0 && settled()); });
@@ -259,6 +280,15 @@ class Trial {
     workload_.audit(i, [&](bool all) { done = true, complete = all; });
     world_.run(world_.now() + Millis(15'000), [&] { return done || failed(); });
     if (!failed() && !complete) cluster_.report(fmt::format("n{} does not answer reads in peace", i + 1));
+  }
+
+  void read_transaction_keys() {
+    std::vector<size_t> members;
+    for (size_t i = 0; i < cluster_.hosts(); ++i) {
+      if (is_member(i)) members.push_back(i);
+    }
+    if (!transactions_.read_all(members))
+      cluster_.report("the keys of transactions cannot be read in peace: " + describe());
   }
 
   void compare_states() {
@@ -389,7 +419,7 @@ class Trial {
                                                 : "");
       }
     }
-    if (!workload_.idle()) text += "\n  clients are still waiting";
+    if (!clients_idle()) text += "\n  clients are still waiting";
     return text;
   }
 
@@ -400,6 +430,7 @@ class Trial {
     outcome.events = world_.events();
     outcome.simulated_us = world_.now().since_start().count();
     outcome.operations = workload_.counts();
+    outcome.transactions = transactions_.counts();
     outcome.faults = faults_.counts();
     outcome.role_changes = invariants_.role_changes();
     outcome.entries = invariants_.entries();
@@ -415,6 +446,7 @@ class Trial {
   Invariants invariants_;
   Cluster cluster_;
   Workload workload_;
+  TransactionWorkload transactions_;
   Faults faults_;
   const bool watches_;
   FeedWatcher watcher_;
@@ -436,11 +468,12 @@ std::string describe_seed(uint64_t seed) {
   const Draws draws = draw(seed);
   const node::NodeOptions& node = draws.knobs.node;
   return fmt::format(
-      "{} nodes, {} groups of {}, {} clients, {} sessions (at most {}, window {}), {}, segments of {} KiB, snapshots "
+      "{} nodes, {} groups of {}, {} clients, {} with transactions, {} sessions (at most {}, window {}), {}, segments "
+      "of {} KiB, snapshots "
       "after {} bytes, "
       "election timeout {} ms; faults: {}",
-      draws.knobs.size, node.groups, node.replication, draws.workload.clients, draws.workload.session_clients,
-      node.limits.sessions_max, node.limits.session_window,
+      draws.knobs.size, node.groups, node.replication, draws.workload.clients, draws.transactions.clients,
+      draws.workload.session_clients, node.limits.sessions_max, node.limits.session_window,
       node.read_consistency == api::Consistency::kLease ? fmt::format("leases (drift {} ppm)", node.clock_drift_ppm_max)
                                                         : std::string("linearizable reads"),
       node.wal_segment_bytes / 1024, node.snapshot_log_bytes, node.election_timeout_min.count() / 1000,

@@ -7,6 +7,7 @@
 #include <string>
 
 #include "faults.h"
+#include "history/transaction_load.h"
 #include "workload.h"
 
 namespace flux::sim {
@@ -25,6 +26,7 @@ struct OutcomeCounts {
   uint64_t events = 0;
   int64_t simulated_us = 0;
   WorkloadCounts operations;
+  history::TransactionCounts transactions;
   FaultCounts faults{};
   uint64_t role_changes = 0;
   uint64_t entries = 0;

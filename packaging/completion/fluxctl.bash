@@ -4,7 +4,8 @@
 _fluxctl() {
   # The subcommands of each command, or the choices of its arguments.
   local -A operands=(
-    ['fluxctl']='status transfer-leader health doctor slow node group keyspace config shard plan rebalance balance upgrade clock recover timeline replication placement promote scrub snapshot backup get put del scan watch history stream wal cert bench verify chaos'
+    ['fluxctl']='status transfer-leader health doctor slow txn node group keyspace config shard plan rebalance balance upgrade clock recover timeline replication placement promote scrub snapshot backup get put del scan watch history stream wal cert bench verify chaos'
+    ['fluxctl txn']='list'
     ['fluxctl node']='list add role drain remove replace'
     ['fluxctl node role']='voter standby reader'
     ['fluxctl group']='list add auto remove'
@@ -38,6 +39,8 @@ _fluxctl() {
     ['fluxctl health']=''
     ['fluxctl doctor']=''
     ['fluxctl slow']='--count'
+    ['fluxctl txn']=''
+    ['fluxctl txn list']=''
     ['fluxctl node']=''
     ['fluxctl node list']=''
     ['fluxctl node add']='--cores --role --expect'
@@ -121,7 +124,7 @@ _fluxctl() {
     ['fluxctl cert revoke']='--dir'
     ['fluxctl bench']='--connections --pipeline --multi --wait --threads --requests --key-space --key-size --value-size --seed --seconds --warmup --rate --read-ratio --distribution --command --load --quiet'
     ['fluxctl verify']='--clients --keys --seed --history --seconds --check --wire --quiet'
-    ['fluxctl chaos']='--clients --keys --seed --history --seconds --nodes --groups --engine --faults --tls --keep --quiet'
+    ['fluxctl chaos']='--clients --keys --seed --history --seconds --nodes --groups --engine --faults --transactions --tls --keep --quiet'
   )
   # The flags that take a value: its choices, / for a path, or nothing.
   local -A values=(

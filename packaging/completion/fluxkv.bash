@@ -9,7 +9,7 @@ _fluxkv() {
   )
   local -A flags=(
     ['fluxkv']='--version'
-    ['fluxkv server']='--name --data-dir --listen-peer --listen-resp --listen-http --listen-wire --listen-grpc --advertise-peer --advertise-resp --advertise-http --advertise-wire --advertise-grpc --initial-cluster --join --password-file --insecure --http-hosts --trusted-gateways --groups --replication --shards --engine --fsync --read-consistency --default-consistency --region --zone --clock-drift-ppm --workers --sync-thread --max-memory --max-clients --resp-cluster --notify-keyspace-events --request-timeout --heartbeat-interval --election-timeout --snapshot-log-bytes --log-keep --wal-segment-bytes --rocksdb-cache --move-rate --split-size --split-rate --lost-after --tls-cert --tls-key --tls-client-ca --tls-client-certs --tls-client-users --peer-tls-cert --peer-tls-key --peer-tls-ca --trace-collector --log-level --log-format --config --etcd --etcd-user --etcd-password-file --etcd-ca --etcd-cert --etcd-key'
+    ['fluxkv server']='--name --data-dir --listen-peer --listen-resp --listen-http --listen-wire --listen-grpc --advertise-peer --advertise-resp --advertise-http --advertise-wire --advertise-grpc --initial-cluster --join --password-file --insecure --http-hosts --trusted-gateways --groups --replication --shards --engine --fsync --read-consistency --default-consistency --cross-group --region --zone --clock-drift-ppm --workers --sync-thread --max-memory --max-clients --resp-cluster --notify-keyspace-events --request-timeout --heartbeat-interval --election-timeout --snapshot-log-bytes --log-keep --wal-segment-bytes --rocksdb-cache --move-rate --split-size --split-rate --lost-after --tls-cert --tls-key --tls-client-ca --tls-client-certs --tls-client-users --peer-tls-cert --peer-tls-key --peer-tls-ca --trace-collector --log-level --log-format --config --etcd --etcd-user --etcd-password-file --etcd-ca --etcd-cert --etcd-key'
     ['fluxkv dev']='--nodes --data-dir --groups --engine --resp-port --http-port --peer-port --wire-port --grpc-port --log-level --tls'
     ['fluxkv cdc']='--to --from --stream --keyspace --journal --journal-max --connect --user --password-file --tls-ca --tls-cert --tls-key --log-level --log-format --config'
     ['fluxkv gateway']='--endpoints --listen-http --listen-resp --name --user --password-file --insecure --region --zone --workers --max-clients --timeout --idle-timeout --drain-delay --rate --burst --rate-shared --rate-user --burst-user --cache-bytes --cluster-tls-ca --cluster-tls-cert --cluster-tls-key --upstream --upstream-ca --proto-set --advertise-http --trace-percent --config --tls-cert --tls-key --tls-client-ca --tls-client-certs --trace-collector --log-level --log-format --etcd --etcd-user --etcd-password-file --etcd-ca --etcd-cert --etcd-key'
@@ -49,6 +49,7 @@ _fluxkv() {
     ['fluxkv server --fsync']='always everysec no'
     ['fluxkv server --read-consistency']='linearizable lease'
     ['fluxkv server --default-consistency']=''
+    ['fluxkv server --cross-group']='split atomic ordered'
     ['fluxkv server --region']=''
     ['fluxkv server --zone']=''
     ['fluxkv server --clock-drift-ppm']=''

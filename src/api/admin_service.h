@@ -13,6 +13,7 @@
 #include "api/cluster.h"
 #include "api/keyspace.h"
 #include "api/replication.h"
+#include "api/transactions.h"
 #include "api/upgrade.h"
 #include "api/users.h"
 #include "base/status.h"
@@ -52,6 +53,7 @@ struct GroupStatus {
   std::vector<PeerProgress> peers;    // leader only
   std::string halted;                 // why the replica has stopped; empty if it has not
   GroupReplication replication = {};  // leader only
+  GroupTransactions transactions = {};
 };
 
 struct Check {

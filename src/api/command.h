@@ -12,6 +12,7 @@
 #include <string_view>
 #include <variant>
 
+#include "api/keyspace.h"
 #include "api/query.h"
 #include "base/hlc.h"
 #include "base/status.h"
@@ -251,6 +252,24 @@ struct ShardChange {
   std::string_view bytes;
 };
 
+// A step of a transaction over groups (kv/txn_step.h). Must be the only command of its request.
+struct TxnStep {
+  std::string_view bytes;
+  bool grows = false;  // it is refused above the memory limit
+  static void fields(auto& self, auto& io) { io(self.grows, self.bytes); }
+};
+
+// Sets the keyspace of the commands that follow. A request with this command is a transaction over groups, however many
+// there are. It may stand among the comparisons, and always holds.
+struct UseKeyspace {
+  std::string_view name;  // for the rights of the user
+  KeyspaceRef keyspace;
+  bool is_for_destination = false;  // it holds only for the destination of the next command, which is a Copy
+  static void fields(auto& self, auto& io) {
+    io(self.name, self.keyspace.id, self.keyspace.kind, self.is_for_destination);
+  }
+};
+
 using SharedText = std::shared_ptr<const std::string>;
 
 // A script (api/script_engine.h). The leader runs its request and puts the effects into the log. Not for sessions.
@@ -285,10 +304,10 @@ struct CloseSession {
   uint64_t client = 0;
 };
 
-using Command =
-    std::variant<Put, Delete, Increment, IncrementFloat, Append, SetRange, SetExpiry, Copy, DeleteAll, ExpireDue,
-                 OpenSession, CloseSession, Control, ShardChange, DeleteRange, Compare, Script, KillScript, Effects,
-                 Look, HashPut, HashDelete, HashIncrement, SetBits, CombineBits, Restore, Load, Operation>;
+using Command = std::variant<Put, Delete, Increment, IncrementFloat, Append, SetRange, SetExpiry, Copy, DeleteAll,
+                             ExpireDue, OpenSession, CloseSession, Control, ShardChange, DeleteRange, Compare, Script,
+                             KillScript, Effects, Look, HashPut, HashDelete, HashIncrement, SetBits, CombineBits,
+                             Restore, Load, Operation, TxnStep, UseKeyspace>;
 
 // The result of one command.
 struct CommandResult {

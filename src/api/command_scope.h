@@ -94,8 +94,40 @@ inline CommandScope scope_of(const Command& command) {
           [](const Effects&) { return CommandScope{.kind = Kind::kOneGroup}; },
           [](const Control&) { return CommandScope{.kind = Kind::kOneGroup}; },
           [](const ShardChange&) { return CommandScope{.kind = Kind::kOneGroup}; },
+          [](const TxnStep&) { return CommandScope{.kind = Kind::kOneGroup}; },
+          [](const UseKeyspace&) { return CommandScope{.kind = Kind::kOneGroup}; },
       },
       command);
+}
+
+// Follows the UseKeyspace commands of a request.
+class KeyspaceCursor {
+ public:
+  explicit KeyspaceCursor(KeyspaceRef first) : present_(first) {}
+  // Call it for each command, in order.
+  void advance(const Command& command) {
+    const auto* const use = std::get_if<UseKeyspace>(&command);
+    destination_ = std::holds_alternative<Copy>(command) ? next_destination_.value_or(present_) : present_;
+    next_destination_.reset();
+    if (use != nullptr && use->is_for_destination) next_destination_ = use->keyspace;
+    if (use != nullptr && !use->is_for_destination) present_ = use->keyspace;
+  }
+  KeyspaceRef present() const { return present_; }
+  // The keyspace of the key at this place in the scope of the newest command.
+  KeyspaceRef of_key(size_t place) const { return place == 1 ? destination_ : present_; }
+
+ private:
+  KeyspaceRef present_;
+  KeyspaceRef destination_;
+  std::optional<KeyspaceRef> next_destination_;
+};
+
+// Whether the command works without the old value of its key.
+inline bool ignores_value(const Command& command) {
+  if (const auto* put = std::get_if<Put>(&command)) return !put->return_old;
+  if (const auto* erase = std::get_if<Delete>(&command)) return !erase->return_old;
+  if (const auto* look = std::get_if<Look>(&command)) return look->query.aspect == Aspect::kNothing;
+  return std::holds_alternative<Compare>(command);
 }
 
 // Whether a request is a read that the log orders among writes.

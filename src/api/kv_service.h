@@ -51,14 +51,22 @@ struct Branches {
   bool any() const { return compares > 0; }
 };
 
-// Commands that take effect together or not at all, in order, at one place in the log.
+// How requests for keys of several groups run (docs/design/0033-transactions.md).
+enum class CrossGroup : uint8_t {
+  kDefault = 0,  // the level that the node was started with
+  kSplit = 1,    // MSET, DEL, MGET and their like take effect in each group by itself
+  kAtomic = 2,   // every request is atomic
+  kOrdered = 3,  // and the requests of a connection keep their order over all groups
+};
+constexpr CrossGroup last_of(CrossGroup) { return CrossGroup::kOrdered; }
+
+// Commands that take effect together or not at all, in order, at one version.
 struct WriteRequest {
   std::span<const Command> commands;
   KeyspaceRef keyspace;
   // If true, nothing is changed unless every command's condition holds (MSETNX). If one fails, the status is still OK,
   // and `applied` is false. Such a request can only set and delete keys, without returning values.
   bool all_or_nothing = false;
-  // If set, all keys must belong to one group; otherwise kCrossShard.
   Branches branches;
   SessionRef session;
   // The caller needs no answer later than this. The service has its own time limit, too.
@@ -71,6 +79,7 @@ struct WriteRequest {
   ReplicationMode durability = ReplicationMode::kAsync;
   // The request is small, and the service may keep it until send_runs(), to join it with the next ones of its lane.
   bool may_join_run = false;
+  CrossGroup cross_group = CrossGroup::kDefault;
 };
 
 // When a request reached each stage in this process. Zero: not known, for example because another node did the work.
@@ -156,6 +165,7 @@ struct ReadRequest {
   std::variant<GetRequest, ScanRequest, CountRequest, RandomKeyRequest, FeedRequest, CopiesRequest> what;
   KeyspaceRef keyspace;
   Consistency consistency = Consistency::kDefault;
+  CrossGroup cross_group = CrossGroup::kDefault;
   std::span<const Position> after;  // for kSession: the newest write of each group that the answer must include
   Millis age_max{0};                // for kBounded
   MonoTime deadline = MonoTime::infinite();  // as in WriteRequest
@@ -194,6 +204,8 @@ class KvService {
   virtual ~KvService() = default;
   virtual void write(const WriteRequest& request, WriteDone done) = 0;
   virtual void read(const ReadRequest& request, ReadDone done) = 0;
+  // The level of requests that name none. kDefault: another process decides.
+  virtual CrossGroup cross_group() const { return CrossGroup::kDefault; }
   // Sends the writes that wait for a run. The caller of such a write must call this before it returns to the loop.
   virtual void send_runs() {}
   // The group that serves a key now, so that callers can join reads that would go the same way. nullopt: not known, or

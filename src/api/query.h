@@ -64,14 +64,19 @@ enum class Aspect : uint8_t {
   // More aspects of strings; kWrongType for another type.
   kStringSize = 21,   // Numbers
   kStringRange = 22,  // StringRange -> the bytes
+
+  // A version -> as kNothing. But an absent key that may have been written since is found, with the highest version.
+  kVersionSince = 23,
 };
-constexpr Aspect last_of(Aspect) { return Aspect::kStringRange; }
+constexpr Aspect last_of(Aspect) { return Aspect::kVersionSince; }
 // Whether the keys of a read have one answer together.
 constexpr bool joins_keys(Aspect aspect) { return aspect == Aspect::kOperation || aspect == Aspect::kAwait; }
 // Whether the answer may take much more work than its size.
 constexpr bool looks_at_much(Aspect aspect) { return aspect >= Aspect::kHashScan && aspect <= Aspect::kPiece; }
 // Whether one read may ask for the aspect of each of several keys.
-constexpr bool is_for_many_keys(Aspect aspect) { return aspect <= Aspect::kIfString; }
+constexpr bool is_for_many_keys(Aspect aspect) {
+  return aspect <= Aspect::kIfString || aspect == Aspect::kVersionSince;
+}
 
 struct Query {
   Aspect aspect = Aspect::kString;

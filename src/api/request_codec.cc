@@ -63,6 +63,8 @@ enum class Op : uint8_t {
   kLoad = 35,
   kRun = 36,
   kOperation = 37,
+  kTxnStep = 38,
+  kUseKeyspace = 39,
 };
 
 // The cluster version of each value that a byte can have, so that decoding does not search the table.
@@ -166,6 +168,8 @@ Status check_limits(const Command& command) {
           [](const KillScript&) { return Status(); },
           [](const Effects&) { return Status(); },
           [](const ShardChange&) { return Status(); },  // may be larger than a value: it also has cursors
+          [](const TxnStep&) { return Status(); },
+          [](const UseKeyspace& c) { return check_key(c.name); },
       },
       command);
 }
@@ -266,6 +270,8 @@ void encode_command(Encoder& e, const Command& command) {
                  },
                  [&](const Look& c) { op(Op::kLook), append_fields(e.out(), c); },
                  [&](const Operation& c) { op(Op::kOperation), append_fields(e.out(), c); },
+                 [&](const TxnStep& c) { op(Op::kTxnStep), append_fields(e.out(), c); },
+                 [&](const UseKeyspace& c) { op(Op::kUseKeyspace), append_fields(e.out(), c); },
                  [&](const HashPut& c) { op(Op::kHashPut), append_fields(e.out(), c); },
                  [&](const HashDelete& c) { op(Op::kHashDelete), append_fields(e.out(), c); },
                  [&](const HashIncrement& c) { op(Op::kHashIncrement), append_fields(e.out(), c); },
@@ -418,6 +424,10 @@ Status decode_command(Decoder& d, uint8_t op, Command& command) {
       return decode_fields<Look>(d, command);
     case Op::kOperation:
       return decode_fields<Operation>(d, command);
+    case Op::kTxnStep:
+      return decode_fields<TxnStep>(d, command);
+    case Op::kUseKeyspace:
+      return decode_fields<UseKeyspace>(d, command);
     case Op::kHashPut:
       return decode_fields<HashPut>(d, command);
     case Op::kHashDelete:
@@ -498,8 +508,9 @@ bool fits(const Branches& branches, std::span<const Command> commands) {
   if (!branches.any()) return branches.otherwise == 0;
   if (branches.otherwise > commands.size() || branches.compares > commands.size() - branches.otherwise) return false;
   const auto compares = commands.first(branches.compares);
-  return std::all_of(compares.begin(), compares.end(),
-                     [](const Command& command) { return std::holds_alternative<Compare>(command); });
+  return std::all_of(compares.begin(), compares.end(), [](const Command& command) {
+    return std::holds_alternative<Compare>(command) || std::holds_alternative<UseKeyspace>(command);
+  });
 }
 
 bool is_valid_run(const DecodedRequest& run, uint8_t flags) {
@@ -731,7 +742,9 @@ bool erases_only(std::span<const Command> commands) {
            std::holds_alternative<HashDelete>(command) ||
            std::holds_alternative<OpenSession>(command) ||  // it is small, and deletes may need one
            std::holds_alternative<CloseSession>(command) || std::holds_alternative<Control>(command) ||
-           std::holds_alternative<ShardChange>(command) || is_of_scripts(command);
+           std::holds_alternative<ShardChange>(command) || is_of_scripts(command) ||
+           std::holds_alternative<UseKeyspace>(command) ||
+           (std::holds_alternative<TxnStep>(command) && !std::get<TxnStep>(command).grows);
   });
 }
 
@@ -744,6 +757,7 @@ bool is_for_clients(const Command& command) {
           [](const Load&) { return false; },
           [](const Control&) { return false; },
           [](const ShardChange&) { return false; },
+          [](const TxnStep&) { return false; },
           [](const OpenSession& c) { return c.opened == WallMillis(0); },  // the node that takes the request sets it
           [](const auto&) { return true; },
       },

@@ -99,6 +99,12 @@ Status check_limits(const Command& command);
 // Whether the leader must run an encoded request before it enters the log.
 inline bool has_scripts(std::string_view request) { return request.size() > 4 && (request[4] & 0x80) != 0; }
 
+// Whether an encoded request is a lone TxnStep.
+inline bool is_txn_step(std::string_view request) {
+  constexpr int kOriginFlags = 0x18;
+  return request.size() > 6 && request[6] == 38 && request[5] == 1 && (request[4] & ~kOriginFlags) == 0;
+}
+
 // Checks a request from outside: an error unless `bytes` are exactly one well-formed request within the limits. The
 // value is the result of erases_only().
 Result<bool> check_request(std::string_view bytes);

@@ -11,18 +11,21 @@
 
 namespace flux::api {
 
-// The keys of one group and one keyspace, as a running script sees them: with its own changes, and at one time.
+// The keys of the cluster, as a running script sees them: with its own changes, and at one time.
 class ScriptStore {
  public:
   // Carries out the commands at once. An error ends the script, like abort().
   virtual WriteReply run(std::span<const Command> commands) = 0;
-  // Visits the keys from the encoded key `from` on, until `visit` returns false. The group must have the whole
-  // keyspace. An error ends the script.
+  // Visits the keys from the encoded key `from` on, until `visit` returns false. An error ends the script.
   virtual Status for_each_key(std::string_view from, absl::FunctionRef<bool(std::string_view key)> visit) = 0;
   // Ends the script without effects, also inside pcall. For errors that Redis would not raise: no script expects them.
   virtual void abort(std::string_view why) = 0;
 
   virtual KeyspaceRef keyspace() const = 0;
+  // For UseKeyspace. nullopt: there is none, or the script has to end.
+  virtual std::optional<KeyspaceRef> find_keyspace(std::string_view name) = 0;
+  // If set, math.random begins with it. A script that runs again must then draw the same keys.
+  virtual std::optional<uint64_t> random_seed() const { return std::nullopt; }
   // The time of day. It goes on, unlike the clock by which keys expire.
   virtual WallMillis wall_now() const = 0;
   virtual bool is_out_of_memory() const = 0;

@@ -7,6 +7,7 @@
 #include "base/crc32c.h"
 #include "ctrl/command.h"
 #include "kv/entry_codec.h"
+#include "kv/txn_step.h"
 
 namespace flux::backup {
 namespace {
@@ -23,9 +24,13 @@ bool is_report(const api::Command& command) {
   return decoded.ok() && std::holds_alternative<ctrl::ReportBackup>(decoded->body);
 }
 
-std::optional<api::KeyRange> flushed_by(const api::Command& command) {
-  if (const auto* const range = std::get_if<api::DeleteRange>(&command)) return bounded(range->start, range->end);
-  return std::holds_alternative<api::DeleteAll>(command) ? std::optional(bounded("", "")) : std::nullopt;
+std::vector<api::KeyRange> flushed_by(const api::Command& command) {
+  if (const auto* const range = std::get_if<api::DeleteRange>(&command)) return {bounded(range->start, range->end)};
+  if (std::holds_alternative<api::DeleteAll>(command)) return {bounded("", "")};
+  const auto* const txn = std::get_if<api::TxnStep>(&command);
+  if (txn == nullptr) return {};
+  const Result<kv::Step> step = kv::decode_step(txn->bytes);
+  return step.ok() ? kv::ranges_cleared_by(*step) : std::vector<api::KeyRange>();
 }
 
 }  // namespace
@@ -113,7 +118,7 @@ void ChainWriter::look_at(api::GroupLife life, const api::LoggedEntry& entry) {
     if (!reader.status().ok() || !reader.next(request_).ok()) return void(has_changes_ = true);
     has_changes_ = has_changes_ || !std::ranges::all_of(request_.commands, is_report);
     for (const api::Command& command : request_.commands) {
-      if (std::optional<api::KeyRange> range = flushed_by(command)) flushed.push_back(std::move(*range));
+      for (api::KeyRange& range : flushed_by(command)) flushed.push_back(std::move(range));
     }
   }
   if (life.group == kControlGroup || !next_.progress.is_in_span) return;

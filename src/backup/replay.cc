@@ -47,6 +47,17 @@ Result<std::unique_ptr<Replay>> Replay::run(const Repository& repository, const 
     return status;
   };
   FLUX_TRY(replay->workspace_, Workspace::run(options, bytes, work));
+  const auto has_locks = [](const auto& each) { return !each.second->machine().locks().empty(); };
+  if (!plan.only_group || plan.flushes_through > plan.cut || std::ranges::none_of(replay->groups_, has_locks))
+    return replay;
+  // Other groups have the decisions.
+  replay.reset();
+  ReplayPlan with_all = plan;
+  with_all.only_group.reset();
+  FLUX_TRY(replay, run(repository, inventory, with_all, options));
+  std::erase_if(replay->groups_, [&](const auto& each) {
+    return each.first.group != kControlGroup && each.first.group != plan.only_group;
+  });
   return replay;
 }
 
@@ -67,7 +78,24 @@ Status Replay::replay(const std::vector<Base>& bases, Workspace& workspace) {
     }
     watch_flushes(*group);
   }
-  return apply_links(plan_.cut + 1, plan_.flushes_through, workspace);
+  if (plan_.flushes_through > plan_.cut) return apply_links(plan_.cut + 1, plan_.flushes_through, workspace);
+  return finish_transactions();
+}
+
+Status Replay::finish_transactions() {
+  for (const auto& [life, coordinator] : groups_) {
+    for (const kv::BatchId& id : coordinator->machine().decisions()) {
+      std::string buffer;
+      FLUX_TRY(const kv::Decision decision, coordinator->machine().decision(id, buffer));
+      for (const kv::Share& share : decision.shares) {
+        const auto participant = groups_.find({.group = share.group, .born = share.born});
+        if (participant == groups_.end()) continue;
+        FLUX_RETURN_IF_ERROR(
+            participant->second->machine().finish_outside_log({id, share.lock_version, decision.time, share.effects}));
+      }
+    }
+  }
+  return {};
 }
 
 Status Replay::apply_links(LinkNumber first, LinkNumber last, Workspace& workspace) {

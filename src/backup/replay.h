@@ -49,6 +49,9 @@ class Replay {
   Status apply_links(LinkNumber first, LinkNumber last, Workspace& workspace);
   // Returns the group for a run of this link; null if the run is not needed.
   Result<GroupReplay*> group_for(const Run& run, LinkNumber link, Workspace& workspace);
+  // Applies the Finish of each stored decision, so that every transaction is whole. Other locks mean nothing to a
+  // restore.
+  Status finish_transactions();
   void watch_flushes(GroupReplay& group);
   bool is_wanted(GroupId group) const { return group == kControlGroup || plan_.only_group.value_or(group) == group; }
   GroupReplay& control() const { return *groups_.at({.group = kControlGroup}); }

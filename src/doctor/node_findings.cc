@@ -111,6 +111,22 @@ void find_halted(const std::string& name, const api::NodeReport& report, Finding
                       .command = fmt::format("fluxctl node replace {}", shell_word(name))});
 }
 
+void find_old_locks(const api::NodeReport& report, Findings& findings) {
+  constexpr Millis kLockAgeMax{10'000};
+  const auto oldest = std::ranges::max_element(report.locks, {}, &api::ShownLock::age_ms);
+  if (oldest == report.locks.end() || Millis(oldest->age_ms) < kLockAgeMax) return;
+  findings.push_back(
+      {.kind = "old_lock",
+       .severity = Severity::kCritical,
+       .title = fmt::format("A transaction has locked keys of group {} for {}", oldest->group,
+                            roughly(Millis(oldest->age_ms))),
+       .cause = fmt::format("Only group {} knows whether it has committed. Requests for its keys fail, and "
+                            "the feeds of group {} wait, until that group has a quorum again.",
+                            oldest->coordinator, oldest->group),
+       .command = "fluxctl txn list",
+       .stops_requests = true});
+}
+
 void find_lag(const Facts& facts, const api::NodeAnswer& node, Findings& findings) {
   api::Lag worst;
   for (const api::NodeAnswer& leader : facts.nodes) {
@@ -150,6 +166,7 @@ void find_in_nodes(const Facts& facts, Findings& findings) {
     if (!node.report) continue;
     const api::NodeReport& report = *node.report;
     find_halted(node.name, report, findings);
+    find_old_locks(report, findings);
     find_in_disk(node.name, report, findings);
     find_in_memory(facts, node, report, findings);
     find_in_certificate(facts, node.name, report.certificate_expires, findings);

@@ -89,6 +89,7 @@ void ReadCache::write(const api::WriteRequest& request, api::WriteDone done) {
     const auto* const script = std::get_if<api::Script>(&command);  // it may write keys that it has not declared
     has_range =
         has_range || scope.kind == api::CommandScope::Kind::kRange || (script != nullptr && !script->bytes.empty());
+    has_range = has_range || std::holds_alternative<api::UseKeyspace>(command);
     for (const api::KeyAccess& each : scope.keys()) keys.push_back(api::encoded_key(request.keyspace, each.key));
   }
   next_.write(request, [&store = store_, keys = std::move(keys), has_range,

@@ -87,7 +87,8 @@ bool allowed(const api::SetExpiry& command, std::optional<WallMillis> old, std::
 // Whether an error follows from the command and the state, so that all replicas get it. No read of an engine fails so.
 bool is_error_of_user(ErrorCode code) {
   return code == ErrorCode::kWrongType || code == ErrorCode::kInvalidArgument || code == ErrorCode::kTooLarge ||
-         code == ErrorCode::kNotInteger || code == ErrorCode::kNotFloat || code == ErrorCode::kAlreadyExists;
+         code == ErrorCode::kNotInteger || code == ErrorCode::kNotFloat || code == ErrorCode::kAlreadyExists ||
+         code == ErrorCode::kCrossShard;
 }
 
 }  // namespace
@@ -120,6 +121,8 @@ Status StateMachine::apply_command(const api::Command& command, Version version,
                      [&](const api::Script&) { return refuse_misplaced(result); },
                      [&](const api::KillScript&) { return refuse_misplaced(result); },
                      [&](const api::Effects&) { return refuse_misplaced(result); },
+                     [&](const api::TxnStep&) { return refuse_misplaced(result); },
+                     [&](const api::UseKeyspace&) { return refuse_misplaced(result); },
                      [&](const api::Control& c) { return apply_control(c, result); },
                      [&](const api::ShardChange& c) { return apply_shard_change(c, version, result); },
                      [&](const api::OpenSession& c) {
@@ -294,7 +297,7 @@ Status StateMachine::apply_set_expiry(const api::SetExpiry& command, Version ver
 
 Status StateMachine::apply_copy(const api::Copy& command, Version version, api::CommandResult& result) {
   const std::string source_key = api::encoded_key(keyspace_, command.source);
-  const std::string destination_key = api::encoded_key(keyspace_, command.destination);
+  const std::string destination_key = api::encoded_key(destination_keyspace_.value_or(keyspace_), command.destination);
   FLUX_TRY(const Current source, current(source_key));
   if (!source.live) {
     result.code = ErrorCode::kNotFound;
@@ -349,6 +352,7 @@ Status StateMachine::apply_expire_due(const api::ExpireDue& command, Version ver
     FLUX_PROBE("a key expires after its shard has moved away");
     return {};
   }
+  if (locks_.holder_of(key) != nullptr) return {};
   FLUX_TRY(const Current now, current(key));
   if (now.live && now.stored->first_field_deadline <= now_)
     return erase_expired_fields(key, *now.stored, version, result);

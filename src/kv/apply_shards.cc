@@ -123,6 +123,10 @@ Status StateMachine::apply_shard(const SetVersion& command, Version, api::Comman
 Status StateMachine::apply_shard(const ApplyConfig& command, Version version, api::CommandResult& result) {
   if (command.num <= config_num()) return {};
   if (!settled()) return refuse(result, ErrorCode::kPrecondition, "shards are still being handed over");
+  for (const ShardCut& cut : command.cuts) {
+    if (cut.kind == ShardCut::Kind::kOwn || !is_locked(cut.start, cut.end)) continue;
+    return refuse(result, ErrorCode::kPrecondition, "a transaction has locked keys that are to move");
+  }
   Result<std::vector<ShardInfo>> table = cut_table(shards_.all(), group_, command);
   if (!table.ok()) return refuse(result, table.status().code(), table.status().message());
   for (const ShardCut& cut : command.cuts) {

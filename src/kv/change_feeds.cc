@@ -82,6 +82,21 @@ size_t drop_replaced_values(std::vector<api::Change>& changes) {
   return dropped;
 }
 
+// Calls `put` with the bytes and the last version of each record that the changes fill. A record ends only between two
+// versions. Returns false if one would be too large.
+bool cut_into_records(std::span<const api::Change> changes, absl::FunctionRef<void(std::string&, Version)> put) {
+  std::string record;
+  for (size_t i = 0; i < changes.size(); ++i) {
+    append_fields(record, changes[i]);
+    if (record.size() > kRecordBytesMax) return false;
+    const bool is_last = i + 1 == changes.size();
+    if (!is_last && (record.size() < kRecordBytesTarget || changes[i + 1].version == changes[i].version)) continue;
+    put(record, changes[i].version);
+    record.clear();
+  }
+  return true;
+}
+
 }  // namespace
 
 Status ChangeFeeds::load(engine::Engine& engine) {
@@ -189,7 +204,7 @@ void ChangeFeeds::append(Draft& draft, Feeds::value_type& feed, api::Change chan
     append_fields(to.changes, change);
     // Waiting for twice the size keeps the work linear.
     if (to.changes.size() > std::max(2 * to.joined_bytes, kRecordBytesTarget))
-      join(draft, keyspace, to, change.version);
+      join(draft, keyspace, to, std::max(change.version, commit_end_));
     return;
   }
   const auto fits = [&] {
@@ -313,6 +328,68 @@ void ChangeFeeds::end_entry(Draft& draft, Version last) {
       draft.put_raw(Family::kMeta, head_key(keyspace), write_fields(feed.head));
     }
   }
+}
+
+void ChangeFeeds::begin_commit(Draft& draft, Version place, Version newest, WallMillis clock) {
+  end_entry(draft, place);
+  commit_end_ = newest;
+  clock_ = clock;
+}
+
+Status ChangeFeeds::end_commit(Draft& draft, engine::Engine& engine) {
+  for (auto& [keyspace, feed] : feeds_) {
+    if (!feed.changes.empty()) FLUX_RETURN_IF_ERROR(merge(draft, engine, keyspace, feed));
+  }
+  commit_end_ = {};
+  return {};
+}
+
+// The stored records keep their keys, so the segments keep their borders.
+Status ChangeFeeds::merge(Draft& draft, engine::Engine& engine, KeyspaceId keyspace, Feed& feed) const {
+  const std::string bytes = std::exchange(feed.changes, {});
+  feed.joined_bytes = 0;
+  FLUX_TRY(const std::vector<api::Change> changes, api::read_changes(bytes));
+  std::span<const api::Change> left = changes;
+  bool fits = true;
+  while (fits && !left.empty()) {
+    auto it = engine.iterate(Family::kChanges, record_key(keyspace, left.front().version),
+                             record_key(keyspace, Version(UINT64_MAX)));
+    FLUX_RETURN_IF_ERROR(it->status());
+    if (!it->valid()) break;
+    FLUX_PROBE("the changes of a transaction go between those that a feed has stored");
+    const Version last = version_of(it->key());
+    const std::string old(it->value());
+    FLUX_TRY(const std::vector<api::Change> stored, api::read_changes(old));
+    const auto end = std::ranges::upper_bound(left, last, {}, &api::Change::version);
+    std::vector<api::Change> both;
+    std::ranges::merge(stored, std::span(left.begin(), end), std::back_inserter(both), {}, &api::Change::version,
+                       &api::Change::version);
+    left = {end, left.end()};
+    const auto segment = std::ranges::lower_bound(feed.head.segments, last, {}, &FeedHead::Segment::through);
+    uint64_t& counted = segment != feed.head.segments.end() ? segment->bytes : feed.open_bytes;
+    feed.has_new_head = feed.has_new_head || segment != feed.head.segments.end();
+    counted -= old.size();
+    fits = cut_into_records(both, [&](const std::string& record, Version version) {
+      draft.put_raw(Family::kChanges, record_key(keyspace, version == both.back().version ? last : version), record);
+      counted += record.size();
+    });
+  }
+  fits = fits && cut_into_records(left, [&](std::string& record, Version version) {
+           feed.changes = std::move(record);
+           store(draft, keyspace, feed, version);
+         });
+  if (!fits) begin_anew(draft, keyspace, feed, commit_end_);
+  return {};
+}
+
+Status ChangeFeeds::keep_between(Version after, Version through, std::string& changes) {
+  FLUX_TRY(const std::vector<api::Change> all, api::read_changes(changes));
+  std::string kept;
+  for (const api::Change& change : all) {
+    if (change.version > after && change.version <= through) append_fields(kept, change);
+  }
+  changes = std::move(kept);
+  return {};
 }
 
 void ChangeFeeds::store(Draft& draft, KeyspaceId keyspace, Feed& feed, Version last) {

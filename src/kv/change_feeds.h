@@ -95,6 +95,14 @@ class ChangeFeeds final : public ChangeSink {
   void end_request(Draft& draft, Version version);
   void end_entry(Draft& draft, Version last);
 
+  // The changes between these two calls are those of a transaction over groups. Their versions ascend, but may be
+  // earlier than `place`, the version of the request, and so than stored ones. `newest`: the group's version after
+  // them. REQUIRES: the engine gets the draft's changes between the two calls, before the first of the transaction.
+  void begin_commit(Draft& draft, Version place, Version newest, WallMillis clock);
+  Status end_commit(Draft& draft, engine::Engine& engine);
+
+  // Removes the changes up to `after`, and those later than `through`.
+  static Status keep_between(Version after, Version through, std::string& changes);
   // Appends to `changes` those after the version `after`, record by record, until there are about `bytes_max`. Returns
   // up to which version they are complete; nullopt: as far as the group has come.
   static Result<std::optional<Version>> read(engine::Engine& engine, KeyspaceId keyspace, Version after,
@@ -117,6 +125,8 @@ class ChangeFeeds final : public ChangeSink {
   void append(Draft& draft, Feeds::value_type& feed, api::Change change) const;
   // Drops the values that a later change of the same request replaces, and makes the rest fit a page as append() says.
   static void join(Draft& draft, KeyspaceId keyspace, Feed& feed, Version version);
+  // Stores the changes of a commit among those that are stored already.
+  Status merge(Draft& draft, engine::Engine& engine, KeyspaceId keyspace, Feed& feed) const;
   static void begin_anew(Draft& draft, KeyspaceId keyspace, Feed& feed, Version version);
   // Stores the changes as one record.
   static void store(Draft& draft, KeyspaceId keyspace, Feed& feed, Version last);
@@ -124,6 +134,7 @@ class ChangeFeeds final : public ChangeSink {
   static void cut(Draft& draft, KeyspaceId keyspace, Feed& feed, Version now);
 
   Feeds feeds_;
+  Version commit_end_;  // see begin_commit(); a feed that must begin anew does so after this version
   WallMillis clock_;    // of the current request
   bool joins_ = false;  // older cluster versions store every value of a request
 };

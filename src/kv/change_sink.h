@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string_view>
 
 #include "api/feed.h"
@@ -27,8 +28,8 @@ struct Change {
 struct PartChange {
   std::string_view encoded_key;  // of the collection
   std::string_view part_key;
-  bool is_prefix = false;  // all parts whose keys begin with `part_key` are erased
-  Version version;
+  bool is_prefix = false;                 // all parts whose keys begin with `part_key` are erased
+  std::optional<std::string_view> value;  // none: the part is erased
 };
 
 // Called while a command is applied, before the change is in the draft. May add to the draft, but only to families

@@ -59,6 +59,10 @@ Status StateMachine::apply_shard(const RepairClock& command, Version version, ap
     result.value = "a shard is moving; try again when 'fluxctl plan list' shows no active plan";
     return {};
   }
+  if (!locks_.empty()) {
+    result = {.code = ErrorCode::kPrecondition, .value = "a transaction holds locks; see 'fluxctl txn list'"};
+    return {};
+  }
   result.applied = true;
   FLUX_TRY(const bool is_at_end, repair_keys(repair, version));
   if (is_at_end && repair.has_set_clock()) {

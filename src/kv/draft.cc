@@ -18,6 +18,13 @@ using Found = engine::Batch::Found;
 // Few parts are erased one by one, because many small erased ranges slow down the reads of RocksDB.
 constexpr size_t kFewParts = 1'000;
 
+void Draft::speculate(const engine::Snapshot& snapshot, ChangeSink& sink, GroupId coordinator, Version lock_version) {
+  speculate(&snapshot);
+  sinks_ = {&sink};
+  generations_of_ = lock_version;
+  generation_count_ = coordinator.value() << 32;
+}
+
 Result<std::optional<Record>> Draft::find(std::string_view encoded_key) {
   std::string_view bytes;
   if (!batch_.empty()) {
@@ -61,7 +68,7 @@ void Draft::tell(std::string_view encoded_key, const Record* record, const Recor
 
 void Draft::tell_cleared(std::string_view low, std::string_view high) {
   for (ChangeSink* const sink : sinks_) {
-    if (sink->listens()) sink->on_clear(*this, low, high, version_);
+    if (sink->listens()) sink->on_clear(*this, low, high, place());
   }
 }
 
@@ -230,29 +237,29 @@ Result<std::optional<std::string>> Draft::get_raw(Family family, std::string_vie
 }
 
 std::string Draft::new_generation() {
-  if (std::exchange(generation_version_, version_) != version_) generation_count_ = 0;
+  if (!generations_of_ && std::exchange(generation_version_, version_) != version_) generation_count_ = 0;
   std::string generation;
-  append_u64_ordered(generation, version_.value());
+  append_u64_ordered(generation, generations_of_.value_or(version_).value());
   Encoder(generation).varint(generation_count_++);
   return generation;
 }
 
-void Draft::tell_part(std::string_view encoded_key, std::string_view part_key, bool is_prefix) {
-  const PartChange change{
-      .encoded_key = encoded_key, .part_key = part_key, .is_prefix = is_prefix, .version = version_};
+void Draft::tell_part(std::string_view encoded_key, std::string_view part_key, bool is_prefix,
+                      std::optional<std::string_view> value) {
+  const PartChange change{.encoded_key = encoded_key, .part_key = part_key, .is_prefix = is_prefix, .value = value};
   for (ChangeSink* const sink : sinks_) {
     if (sink->listens()) sink->on_part_change(*this, change);
   }
 }
 
 void Draft::put_part(std::string_view encoded_key, std::string_view part_key, std::string_view value) {
-  tell_part(encoded_key, part_key, false);
+  tell_part(encoded_key, part_key, false, value);
   batch_.put(Family::kParts, part_key, value);
   fresh_parts_.emplace(part_key);
 }
 
 void Draft::put_page(std::string_view encoded_key, std::string_view part_key, std::string_view value) {
-  tell_part(encoded_key, part_key, false);
+  tell_part(encoded_key, part_key, false, value);
   if (may_put_now() && engine_.put_now(Family::kParts, part_key, value, Existed::kUnknown)) return;
   batch_.put_again(Family::kParts, part_key, value);
   if (!fresh_parts_.contains(part_key)) fresh_parts_.emplace(part_key);
@@ -278,6 +285,7 @@ void Draft::erase_part(std::string_view encoded_key, std::string_view part_key) 
 
 void Draft::erase_parts(std::string_view encoded_key, std::string_view prefix, bool were_many) {
   tell_part(encoded_key, prefix, true);
+  if (generations_of_) return;  // no record names them any more, and their group erases them
   if (were_many) return batch_.erase_range(Family::kParts, prefix, api::after_prefix(prefix));
   erase_part_keys(prefix, api::after_prefix(prefix));
 }

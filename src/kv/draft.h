@@ -34,6 +34,9 @@ class Draft final : public types::Store {
   // From now on the draft keeps all changes, and must not be written. With a snapshot, which must outlive it, it no
   // longer uses the engine. It no longer counts keys.
   void speculate(const engine::Snapshot* snapshot) { is_speculative_ = true, snapshot_ = snapshot; }
+  // The same for a transaction over groups. The sink hears of all changes. Its versions may equal those of local
+  // writes, so its generations come from the coordinator's group and lock version.
+  void speculate(const engine::Snapshot& snapshot, ChangeSink& sink, GroupId coordinator, Version lock_version);
 
   // Whether a sink wants to hear of changes.
   bool is_heard() const override {
@@ -41,6 +44,12 @@ class Draft final : public types::Store {
   }
   // Sets the cause and the version that are reported with the changes that follow.
   void set_cause(api::ChangeCause cause, Version version) { cause_ = cause, version_ = version; }
+  // The same for the effect of a transaction, whose version may be earlier than its place in the log.
+  void set_cause(api::ChangeCause cause, Version place, Version version) {
+    cause_ = cause, version_ = version, late_ = {version, place};
+  }
+  // The version of the request that is being applied. Unlike those of changes, it never goes back.
+  Version place() const { return version_ == late_.version ? late_.place : version_; }
   // For ChangeCause::kOperation. The text must stay valid until the change.
   void set_event(std::string_view event) override { event_ = event; }
 
@@ -136,9 +145,14 @@ class Draft final : public types::Store {
   engine::Engine& engine_;
   bool is_speculative_ = false;
   const engine::Snapshot* snapshot_ = nullptr;
-  const std::vector<ChangeSink*> sinks_;
+  std::vector<ChangeSink*> sinks_;
   api::ChangeCause cause_ = api::ChangeCause::kPut;
   Version version_;
+  struct {
+    Version version;
+    Version place;
+  } late_;                                 // of the newest effect of a transaction
+  std::optional<Version> generations_of_;  // set in a transaction over groups
   std::string_view event_;
   engine::Batch batch_;
   Status failure_;
@@ -149,7 +163,8 @@ class Draft final : public types::Store {
   std::string scratch_;
   std::string record_;  // the bytes of the record that is being stored
   void tell(std::string_view encoded_key, const Record* record, const Record* old, std::string_view edits);
-  void tell_part(std::string_view encoded_key, std::string_view part_key, bool is_prefix);
+  void tell_part(std::string_view encoded_key, std::string_view part_key, bool is_prefix,
+                 std::optional<std::string_view> value = {});
   // Erases the parts of `old` that `record`, which may be null, does not take over.
   void release_parts(std::string_view encoded_key, const Record& old, const Record* record);
   void erase_part_keys(std::string_view low, std::string_view high);

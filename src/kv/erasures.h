@@ -1,6 +1,6 @@
 // Remembers which keys a replica has erased lately. WATCH of an absent key must notice that the key came and went.
 //
-// Replicas remember different things, so apply must not depend on this. Only a leader asks, before it proposes.
+// Replicas remember different things, so apply must not depend on this. A leader asks before it proposes.
 // Not thread-safe.
 #pragma once
 
@@ -35,10 +35,14 @@ class Erasures {
   void forget_through(Version version) { forgotten_ = std::max(forgotten_, version); }
   Version newest_created() const { return newest_created_; }
 
+  // No record of the key with a later version has been erased.
+  Version erased_through(std::string_view encoded_key) const {
+    const uint32_t hash = crc32c(encoded_key);
+    return std::max({forgotten_, newer_.written(hash), older_.written(hash)});
+  }
   // False only if no record of the key that was written after `since` has been erased.
   bool may_have_erased(std::string_view encoded_key, Version since) const {
-    const uint32_t hash = crc32c(encoded_key);
-    return forgotten_ > since || newer_.written(hash) > since || older_.written(hash) > since;
+    return erased_through(encoded_key) > since;
   }
 
  private:

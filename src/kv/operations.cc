@@ -33,8 +33,9 @@ Status check_copy(api::ValueType type, const CollectionHead& head) {
 Status StateMachine::admit_unnamed(api::KeyspaceRef keyspace, std::string_view key) {
   if (evaluator_ != nullptr) return evaluator_->admit_unnamed(key);
   const std::string encoded = api::encoded_key(keyspace, key);
-  if (assumed_shards_ != nullptr ? assumed_shards_->serves(encoded) : serves(encoded)) return {};
-  return {ErrorCode::kPrecondition, "CROSSSLOT a pattern names a key of another group; give the keys one {hashtag}"};
+  const bool is_served = assumed_shards_ != nullptr ? assumed_shards_->serves(encoded) : serves(encoded);
+  if (is_served && locks_.holder_of(encoded) == nullptr) return {};
+  return {ErrorCode::kCrossShard, "a pattern names a key of another group"};
 }
 
 Status StateMachine::apply_operation(const api::Operation& operation, Version version, api::CommandResult& result) {

@@ -202,6 +202,8 @@ void StateMachine::read_get(const api::GetRequest& request, api::KeyspaceRef key
     outcome.items.resize(1);
     return read_operation(request.query, keyspace, request.keys, wall, outcome, outcome.items.front());
   }
+  if (request.wanted().aspect == api::Aspect::kVersionSince)
+    return read_versions(request.query.arguments, wall, outcome);
   if (request.wanted().aspect != api::Aspect::kNothing)
     return read_records(0, request.keys.size(), request.query, wall, outcome);
   // The values of one part are dropped before the next part is read.
@@ -209,6 +211,43 @@ void StateMachine::read_get(const api::GetRequest& request, api::KeyspaceRef key
   for (size_t from = 0; from < request.keys.size() && outcome.status.ok(); from += part) {
     read_records(from, std::min(request.keys.size(), from + part), request.wanted(), wall, outcome);
   }
+}
+
+void StateMachine::read_versions(std::string_view since, WallMillis wall, ReadOutcome& outcome) {
+  const Result<Version> version = read_fields<Version>(since, "a version");
+  if (!version.ok()) return void(outcome.status = invalid_argument(version.status().message()));
+  for (size_t i = 0; i < outcome.items.size(); ++i) {
+    const std::string_view key = outcome.lookups[i].key;
+    const Result<std::optional<Record>> record = draft_.find(key);
+    if (!record.ok()) return void(outcome.status = record.status());
+    if (*record && visible(**record, key, wall, outcome)) {
+      outcome.items[i] = item_of(**record);
+    } else if ((*record && (*record)->version > *version) || draft_.erasures().may_have_erased(key, *version)) {
+      outcome.items[i] = {.found = true, .version = Version(UINT64_MAX)};
+    }
+  }
+}
+
+StateMachine::LocksMet StateMachine::locks_met_by(const api::ReadRequest& request, WallMillis wall) {
+  LocksMet met;
+  const auto meet = [&](const HeldLock& lock) { met.oldest = std::min(met.oldest, lock.version); };
+  if (const auto* get = std::get_if<api::GetRequest>(&request.what)) {
+    for (const std::string_view each : get->keys) {
+      const std::string key = api::encoded_key(request.keyspace, each);
+      const HeldLock* const lock = locks_.holder_of(key);
+      if (lock == nullptr) continue;
+      meet(*lock);
+      const Result<std::optional<Record>> record = draft_.find(key);  // the read itself reports an error
+      const std::optional<WallMillis> due = record.ok() && *record ? (*record)->due() : std::nullopt;
+      met.has_due_key = met.has_due_key || (due && *due <= std::max(wall, clock()));
+    }
+  } else if (!std::holds_alternative<api::FeedRequest>(request.what)) {
+    const auto* const scan = std::get_if<api::ScanRequest>(&request.what);
+    const api::KeyRange range =
+        scan != nullptr ? api::within(request.keyspace, scan->start, scan->end) : api::keyspace_range(request.keyspace);
+    locks_.for_each_holder(range.start, range.end, meet);
+  }
+  return met;
 }
 
 void StateMachine::read_records(size_t from, size_t to, const api::Query& query, WallMillis wall,
@@ -374,6 +413,10 @@ void StateMachine::read_feed(const api::FeedRequest& request, api::KeyspaceRef k
     outcome.status = through.status();
     return;
   }
+  // A transaction that holds a lock may still add changes after its lock version.
+  const Version complete = std::min(through->value_or(last_version_), std::max(resolved_version(), head->begin));
+  if (!locks_.empty()) outcome.status = ChangeFeeds::keep_between(request.after, complete, changes);
+  if (!outcome.status.ok()) return;
   // So a read that finds only other keys is answered, too: the reader need not look at them again.
   outcome.count = changes.size();
   if (!request.prefix.empty()) {
@@ -383,7 +426,7 @@ void StateMachine::read_feed(const api::FeedRequest& request, api::KeyspaceRef k
     changes = std::move(wanted);
   }
   api::FeedPage page{.begin = head->begin,
-                     .through = through->value_or(last_version_),
+                     .through = complete,
                      .peers = head->peers,
                      .has_part = has_part_of(keyspace),
                      .served = {},

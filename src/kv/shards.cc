@@ -280,13 +280,13 @@ void Shards::trim_migration_log(Draft& draft, ShardId shard, uint64_t through) {
 }
 
 void Shards::on_change(Draft& draft, const Change& change) {
-  log_change(draft, change.encoded_key, {.key = change.encoded_key}, change.version);
+  log_change(draft, change.encoded_key, {.key = change.encoded_key}, draft.place());
 }
 
 void Shards::on_part_change(Draft& draft, const PartChange& change) {
   using Kind = MigrationLogRecord::Kind;
   log_change(draft, change.encoded_key,
-             {.kind = change.is_prefix ? Kind::kPrefix : Kind::kPart, .key = change.part_key}, change.version);
+             {.kind = change.is_prefix ? Kind::kPrefix : Kind::kPart, .key = change.part_key}, draft.place());
 }
 
 void Shards::log_change(Draft& draft, std::string_view encoded_key, const MigrationLogRecord& record, Version version) {

@@ -35,8 +35,6 @@ Status nothing_written(ErrorCode code, std::string_view why) {
   return {code, fmt::format("{}; nothing was written", why)};
 }
 
-constexpr std::string_view kOtherGroup = "Script attempted to access a non local key in a cluster node";
-
 bool is_blind_write(const api::Command& command) {
   const auto* put = std::get_if<api::Put>(&command);
   return put != nullptr && put->condition == api::Condition::kAlways && !put->return_old &&
@@ -161,7 +159,7 @@ bool Speculation::has_missed_change(const api::DecodedRequest& request) {
   FLUX_CHECK(is_exact_ && base_ != nullptr);
   if (request.session.client != 0 || request.branches.otherwise != 0) return false;
   for (const api::Command& command : std::span(request.commands).first(request.branches.compares)) {
-    const auto& guard = std::get<api::Compare>(command);
+    const auto& guard = std::get<api::Compare>(command);  // check_proposal() has refused UseKeyspace
     if (guard.condition != api::Condition::kIfAbsentSince) continue;
     const std::string key = api::encoded_key(request.keyspace, guard.key);
     const Result<std::optional<Record>> stored = machine_.draft_.find(key);  // it may have expired
@@ -255,7 +253,7 @@ Status Speculation::run_command(const api::Command& command, api::CommandResult&
 
 Status Speculation::admit_unnamed(std::string_view key) {
   const api::Command named = api::declared(key);
-  if (!serves(keyspace(), {&named, 1})) abort(kOtherGroup);
+  if (!serves(keyspace(), {&named, 1})) leave_group();
   FLUX_RETURN_IF_ERROR(failure_);
   machine_.key_of_ = {};
   Status status = guard(key, true);
@@ -340,7 +338,7 @@ api::WriteReply Speculation::run(std::span<const api::Command> commands) {
   for (const api::Command& command : commands) {
     if (const Status status = api::check_limits(command); !status.ok()) abort(status.message());
   }
-  if (failure_.ok() && !serves(keyspace(), commands)) abort(kOtherGroup);
+  if (failure_.ok() && !serves(keyspace(), commands)) leave_group();
   machine_.returned_bytes_ = 0;  // the interpreter limits what a script keeps
   api::WriteReply reply;
   if (failure_.ok()) failure_ = machine_.run_commands(commands, {}, version_, reply);
@@ -350,7 +348,7 @@ api::WriteReply Speculation::run(std::span<const api::Command> commands) {
 
 Status Speculation::for_each_key(std::string_view from, absl::FunctionRef<bool(std::string_view key)> visit) {
   const api::KeyRange all = api::keyspace_range(keyspace());
-  if (!shards_.serves(all.start, all.end)) abort(kOtherGroup);
+  if (!shards_.serves(all.start, all.end)) leave_group();
   has_listed_keys_ = true;
   std::string key;
   Record record;
@@ -366,6 +364,13 @@ Status Speculation::for_each_key(std::string_view from, absl::FunctionRef<bool(s
 
 void Speculation::abort(std::string_view why) {
   if (failure_.ok()) failure_ = nothing_written(ErrorCode::kPrecondition, why);
+}
+
+void Speculation::leave_group() {
+  constexpr std::string_view kWhy = "Script attempted to access a non local key in a cluster node";
+  const bool has_transactions = machine_.cluster_version() >= kVersion2;
+  if (failure_.ok())
+    failure_ = nothing_written(has_transactions ? ErrorCode::kCrossShard : ErrorCode::kPrecondition, kWhy);
 }
 
 bool Speculation::must_stop() {

@@ -59,9 +59,11 @@ class Speculation final : private Evaluator, private api::ScriptStore {
   Status try_out(const api::DecodedRequest& request);
   // Whether a key with the guard kIfAbsentSince may have come and gone.
   bool has_missed_change(const api::DecodedRequest& request);
-  // Runs a request with scripts. After an error it must not enter the log; kCancelled: it had to stop. REQUIRES:
-  // serves(request).
+  // Runs a request with scripts. After an error it must not enter the log. kCancelled: it had to stop. kCrossShard: it
+  // needs another group or keyspace. REQUIRES: serves(request).
   Result<Evaluation> evaluate(const api::DecodedRequest& request, const ScriptEnvironment& environment);
+  // Whether the request that was evaluated last has listed keys.
+  bool has_listed_keys() const { return has_listed_keys_; }
   // Whether the request that was evaluated last has used a key for which `matches` is true.
   bool has_touched(absl::FunctionRef<bool(std::string_view key)> matches) const;
 
@@ -76,6 +78,8 @@ class Speculation final : private Evaluator, private api::ScriptStore {
   Result<Evaluation> make_program(const api::DecodedRequest& request, const api::WriteReply& reply);
   bool serves(api::KeyspaceRef of, std::span<const api::Command> commands);
   Status run_next(const api::DecodedRequest& request, api::WriteReply& reply);
+  // Ends the request, which needs a transaction over groups.
+  void leave_group();
   bool is_too_large() const;
   Status check_limits(const api::CommandResult& newest) const;
 
@@ -84,6 +88,7 @@ class Speculation final : private Evaluator, private api::ScriptStore {
   Status for_each_key(std::string_view from, absl::FunctionRef<bool(std::string_view key)> visit) override;
   void abort(std::string_view why) override;
   api::KeyspaceRef keyspace() const override { return machine_.keyspace_; }
+  std::optional<api::KeyspaceRef> find_keyspace(std::string_view) override { return leave_group(), std::nullopt; }
   WallMillis wall_now() const override { return environment_->wall_now(); }
   bool is_out_of_memory() const override { return environment_->is_out_of_memory; }
   bool must_stop() override;

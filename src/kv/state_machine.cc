@@ -76,6 +76,7 @@ Status StateMachine::load() {
   if (sharded()) {
     FLUX_RETURN_IF_ERROR(shards_.load(engine_));
     FLUX_RETURN_IF_ERROR(feeds_.load(engine_));
+    FLUX_RETURN_IF_ERROR(load_transactions());
   }
   return sessions_.load(engine_);
 }
@@ -84,6 +85,11 @@ Status StateMachine::check_proposal(std::string_view request) {
   FLUX_RETURN_IF_ERROR(api::decode_one_request(request, proposal_));
   for (const api::Command& command : proposal_.commands) {
     if (const auto* change = std::get_if<api::ShardChange>(&command)) FLUX_RETURN_IF_ERROR(check_proposal(*change));
+    if (const auto* step = std::get_if<api::TxnStep>(&command)) {
+      if (!api::is_txn_step(request)) return invalid_argument("a step of a transaction must be alone in its request");
+      FLUX_RETURN_IF_ERROR(check_proposal(*step));
+    }
+    if (std::holds_alternative<api::UseKeyspace>(command)) return invalid_argument("the request needs a coordinator");
     if (const auto* effects = std::get_if<api::Effects>(&command)) FLUX_RETURN_IF_ERROR(reply_of(*effects).status());
     if (const auto* operation = std::get_if<api::Operation>(&command)) {
       FLUX_TRY(const types::Row* const row, types::check(*operation));
@@ -131,6 +137,7 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
   FLUX_RETURN_IF_ERROR(reader.status());
   is_of_version_0_ = reader.is_of_version_0();
   stamp_ = reader.stamp();
+  term_ = entry.term;
   own_clock_ = std::max(own_clock_, wall_of(stamp_));
   api::WriteReply unheard;
   while (!reader.done()) {
@@ -168,6 +175,13 @@ inline Status StateMachine::begin_request() {
   last_version_ = next_version(last_version_, stamp_);
   if (feeds_.listens()) feeds_.begin_request(rules(), clock());
   return {};
+}
+
+Status StateMachine::finish_outside_log(const Finish& step) {
+  FLUX_RETURN_IF_ERROR(begin_request());
+  api::CommandResult unused;
+  FLUX_RETURN_IF_ERROR(apply_finish(step, unused));
+  return write_changes();
 }
 
 inline void StateMachine::end_request() {
@@ -234,9 +248,13 @@ Status StateMachine::run(const api::DecodedRequest& request, Version version, ap
     reply.status = api::loading();
     return diverge();
   }
-  const auto* effects = request.commands.empty() ? nullptr : std::get_if<api::Effects>(&request.commands.back());
-  if (effects != nullptr) return run_effects(request, *effects, version, reply);
-  if (api::is_lone_read(request.commands) && request.session.client == 0 && rules() >= kVersion2) {
+  if (!request.commands.empty()) {
+    const api::Command& last = request.commands.back();
+    if (const auto* effects = std::get_if<api::Effects>(&last)) return run_effects(request, *effects, version, reply);
+    if (const auto* step = std::get_if<api::TxnStep>(&last)) return run_step(*step, version, reply);
+  }
+  if (api::is_lone_read(request.commands) && request.session.client == 0 && rules() >= kVersion2 &&
+      evaluator_ == nullptr) {
     return run_read(request, version, reply);
   }
   reply.status = check_size(request);
@@ -305,7 +323,9 @@ Status StateMachine::run_effects(const api::DecodedRequest& request, const api::
   FLUX_TRY(api::WriteReply told, reply_of(effects));
   bool held = !has_diverged_;
   for (const api::Command& command : commands.first(request.branches.compares)) {
-    const auto& guard = std::get<api::Compare>(command);
+    const auto* const compare = std::get_if<api::Compare>(&command);
+    if (compare == nullptr) continue;
+    const api::Compare& guard = *compare;
     encode_key(guard.key);
     FLUX_TRY(const Current now, current(key_));
     // The commands will run by the earlier clock, and must not find a key that has come and expired since.
@@ -381,12 +401,12 @@ void StateMachine::encode_key(std::string_view key) {
 
 Status StateMachine::admit_key(std::string_view key) {
   encode_key(key);
-  if (shards_.use(key_)) return {};
+  if (shards_.use(key_)) return locks_.empty() || locks_.holder_of(key_) == nullptr ? Status() : refuse_locked();
   return Status(ErrorCode::kWrongShard, fmt::format("group {} does not serve the key's shard", group_));
 }
 
 Status StateMachine::admit_range(std::string_view low, std::string_view high) {
-  if (serves(low, high)) return {};
+  if (serves(low, high)) return is_locked(low, high) ? refuse_locked() : Status();
   return Status(ErrorCode::kWrongShard, fmt::format("group {} does not serve all of the range", group_));
 }
 
@@ -422,6 +442,10 @@ Result<std::vector<Overdue>> StateMachine::due(WallMillis wall, size_t keys_max)
   for (; it->valid(); it->next()) {
     FLUX_TRY(const ExpiryEntry entry, read_expiry_key(it->key()));
     if (entry.deadline <= wall && !serves(entry.encoded_key)) continue;  // the shard's owner expires it
+    if (entry.deadline <= wall && locks_.holder_of(entry.encoded_key) != nullptr) {
+      locked_deadline_ = std::min(locked_deadline_, entry.deadline);
+      continue;
+    }
     if (entry.deadline > wall || found.size() == keys_max) {
       next_deadline_ = entry.deadline;
       break;

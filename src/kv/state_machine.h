@@ -10,6 +10,7 @@
 #include <array>
 #include <functional>
 #include <map>
+#include <set>
 #include <span>
 #include <string>
 #include <string_view>
@@ -23,6 +24,7 @@
 #include "engine/engine.h"
 #include "kv/change_feeds.h"
 #include "kv/draft.h"
+#include "kv/locks.h"
 #include "kv/sessions.h"
 #include "kv/shard_command.h"
 #include "kv/shards.h"
@@ -137,6 +139,27 @@ class StateMachine {
   using FlushHook = std::function<void(std::string_view low, std::string_view high)>;
   void set_flush_hook(FlushHook hook) { flush_hook_ = std::move(hook); }
 
+  // --- Transactions over groups (txn_step.h). ---
+  const Locks& locks() const { return locks_; }
+  const std::set<BatchId>& decisions() const { return decisions_; }
+  // The result points into `buffer`. REQUIRES: the id is among decisions().
+  Result<Decision> decision(const BatchId& id, std::string& buffer);
+  // An error is the engine's.
+  Status answer(const Fetch& step, api::CommandResult& result);
+  // No change with this version or an earlier one is still to come.
+  Version resolved_version() const { return std::min(last_version_, locks_.oldest_version()); }
+  // The Lamport clock of ages. It is no part of the replicated state.
+  void note_age(Age age) { newest_age_ = std::max(newest_age_, age.time); }
+  Age next_age() { return {.time = ++newest_age_, .group = group_}; }
+  // For a restore, which has no log to go on with.
+  Status finish_outside_log(const Finish& step);
+  // What the locks mean for a read.
+  struct LocksMet {
+    Version oldest{UINT64_MAX};  // the version of the oldest lock on its keys
+    bool has_due_key = false;    // the deadline of a locked key has come, so its transaction decides whether it lives
+  };
+  LocksMet locks_met_by(const api::ReadRequest& request, WallMillis wall);
+
   WatchedKeys& watched() { return watched_; }
   // Returns a key's supply for waiters. kWrongShard if it is not served. REQUIRES: !has_unwritten().
   Result<types::Supply> supply(std::string_view encoded_key, const types::Wanted& wanted);
@@ -171,6 +194,7 @@ class StateMachine {
 
  private:
   friend class Speculation;
+  friend class BatchRun;
   using OnRead = absl::FunctionRef<void(std::string_view encoded_key, const Record& record)>;
 
   // state_machine.cc
@@ -288,6 +312,23 @@ class StateMachine {
   Status import_items(const ShardInfo& shard, const ShardChunk& chunk);
   void import_part(const ShardInfo& shard, const ChunkItem& item);
 
+  // apply_transactions.cc: with errors as above.
+  Status load_transactions();
+  Status check_proposal(const api::TxnStep& command) const;
+  Status run_step(const api::TxnStep& command, Version version, api::WriteReply& reply);
+  bool is_locked(std::string_view low, std::string_view high) const;
+  Status refuse_locked();
+  Status check_lock(const Lock& step) const;
+  Status apply_lock(const Lock& step, Version version, api::CommandResult& result);
+  // Returns an encoded Fetched.
+  Result<std::string> fetch(const HeldLock& lock, std::span<const WantedKey> keys, std::span<const WantedSpan> spans);
+  Result<Fetched::Span> fetch_span(const WantedSpan& wanted, size_t& bytes);
+  Status apply_decide(const Decide& step, api::CommandResult& result);
+  Status apply_reply(const Reply& step, api::WriteReply& reply);
+  void forget_decisions(std::span<const BatchId> ids);
+  Status apply_finish(const Finish& step, api::CommandResult& result);
+  Status apply_effect(const Effect& effect, Version place);
+
   // clock_repair.cc
   struct ClockRepair;
   Status apply_shard(const RepairClock& command, Version version, api::CommandResult& result);
@@ -329,6 +370,7 @@ class StateMachine {
   void read_get(const api::GetRequest& request, api::KeyspaceRef keyspace, WallMillis wall, ReadOutcome& outcome);
   // Fills in the items [from, to) of a GetRequest.
   void read_records(size_t from, size_t to, const api::Query& query, WallMillis wall, ReadOutcome& outcome);
+  void read_versions(std::string_view since, WallMillis wall, ReadOutcome& outcome);
   void read_run(const api::GetRequest& run, api::KeyspaceRef keyspace, WallMillis wall, ReadOutcome& outcome);
   void read_operation(const api::Query& query, api::KeyspaceRef keyspace, std::span<const std::string_view> keys,
                       WallMillis wall, ReadOutcome& outcome, api::Item& item);
@@ -357,6 +399,12 @@ class StateMachine {
   WatchedKeys watched_;
   Draft draft_;
   Sessions sessions_;
+  Locks locks_;
+  std::set<BatchId> decisions_;
+  uint64_t newest_age_ = 0;
+  bool has_decided_ = false;                              // the newest Decide has committed its batch
+  WallMillis locked_deadline_ = types::kNever;            // the earliest one that due() has skipped for a lock
+  std::optional<api::KeyspaceRef> destination_keyspace_;  // of the current Copy, if it is another one
   // Requests are decoded, and their keys prefetched, this many at a time. Reused, to save allocations.
   std::array<api::DecodedRequest, kWindow> window_;
   struct EncodedKey {
@@ -389,6 +437,7 @@ class StateMachine {
   EntryId applied_;
   Version last_version_;
   Version stamp_;  // of the current entry
+  Term term_;      // likewise
   // Versions never go back, so after a repair they are ahead of the clock. This is then the newest stamp since.
   static constexpr WallMillis kNoOwnClock{UINT64_MAX};
   WallMillis own_clock_ = kNoOwnClock;

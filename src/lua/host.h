@@ -3,6 +3,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -27,6 +28,8 @@ class Host {
   // Asked after each call(), and after about 1,000 instructions or as much other work. True ends the script, even
   // inside pcall.
   virtual bool must_stop() = 0;
+  // If set, math.random begins with it.
+  virtual std::optional<uint64_t> random_seed() const { return std::nullopt; }
 
  protected:
   ~Host() = default;

@@ -64,7 +64,7 @@ class Interpreter::State {
 
   End run(const Invocation& invocation, Host& host, std::string& reply) {
     const size_t size_before = reply.size();
-    sandbox_.run = {.host = &host};
+    sandbox_.run = {.host = &host, .seeded_random = host.random_seed()};
     const End end = metered([&host] { return host.must_stop(); },
                             [&] {
                               push_result(invocation);

@@ -143,6 +143,10 @@ std::vector<Setting> server_settings() {
        "Consistency of RESP, HTTP and gRPC reads that name none: linearizable, lease, session (RESP only), "
        "bounded=MILLISECONDS or stale; empty: as --read-consistency",
        ""},
+      {"cross-group", "split|atomic|ordered",
+       "Requests for keys of several groups: split lets MSET, DEL and MGET work in each group by itself; ordered also "
+       "keeps the order of a pipeline over all groups",
+       "atomic"},
       {"region", "NAME", "Region of this node; the replicas of a group are spread over regions first", ""},
       {"zone", "NAME", "Zone of this node within its region; replicas are spread over zones next", ""},
       {"clock-drift-ppm", "N", "Lease reads: how much too fast or slow a node's clock may run, in parts per million",
@@ -248,6 +252,10 @@ Result<ServerOptions> server_options(const Settings& settings, const Resources& 
   FLUX_TRY(node.read_consistency, choice<api::Consistency>(settings, "read-consistency",
                                                            {{"linearizable", api::Consistency::kLinearizable},
                                                             {"lease", api::Consistency::kLease}}));
+  FLUX_TRY(node.cross_group, choice<api::CrossGroup>(settings, "cross-group",
+                                                     {{"split", api::CrossGroup::kSplit},
+                                                      {"atomic", api::CrossGroup::kAtomic},
+                                                      {"ordered", api::CrossGroup::kOrdered}}));
   FLUX_TRY(const uint64_t drift, settings.number("clock-drift-ppm", 1, 200'000));
   node.clock_drift_ppm_max = static_cast<uint32_t>(drift);
   FLUX_TRY(options.process.workers, worker_count(settings, resources));

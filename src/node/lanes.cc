@@ -114,7 +114,19 @@ void Lanes::end(uint64_t lane, bool has_succeeded) {
   });
 }
 
+void Lanes::gather(Lane& state) {
+  bool is_before = false;
+  for (auto each = state.held->rbegin(); each != state.held->rend(); ++each) {
+    WriteWaiter::Way& way = each->second.waiter.way;
+    is_before = is_before || way == WriteWaiter::Way::kCoordinated;
+    if (is_before && way == WriteWaiter::Way::kByLevel && host_.may_coordinate(each->second))
+      way = WriteWaiter::Way::kCoordinated;
+  }
+}
+
 void Lanes::release(uint64_t lane) {
+  if (Lane& state = lanes_.at(lane); state.has_coordinated && state.held != nullptr && state.passed == nullptr)
+    gather(state);
   for (bool is_first = true;; is_first = false) {
     Lane& state = lanes_.at(lane);  // sending may have changed the table
     if (state.held == nullptr) break;

@@ -7,6 +7,9 @@
 // A write of several keys is refused if one of them has moved, so a later write of another one may pass it. It then
 // fails rather than overwrite that one.
 //
+// Transactions over groups have an epoch of their own, and all that are under way go to one coordinator. The writes
+// that are held before one of them go there too, so that they can share its batch.
+//
 // Owned by one loop.
 #pragma once
 
@@ -26,6 +29,8 @@ class LaneHost {
   virtual uint64_t epoch_of(const WaitingWrite& write) = 0;
   virtual void send_now(WaitingWrite write) = 0;
   virtual void send_after_pause(WaitingWrite write) = 0;
+  // Whether an encoded write could go to a coordinator.
+  virtual bool may_coordinate(const WaitingWrite& write) = 0;
 
  protected:
   ~LaneHost() = default;
@@ -56,6 +61,15 @@ class Lanes {
   void end_with(uint64_t lane, api::WriteDone& done);
   // `is_refused`: the write was sent, and has certainly not happened.
   void hold(WaitingWrite write, bool is_refused);
+  // The group to which the lane's writes go: its coordinator, or under api::CrossGroup::kOrdered the only one so far.
+  GroupId group_of(uint64_t lane) const { return GroupId(lanes_.at(lane).group); }
+  void set_group(uint64_t lane, GroupId group) { lanes_.at(lane).group = static_cast<uint32_t>(group.value()); }
+  void note_coordinated(uint64_t lane) { lanes_.at(lane).has_coordinated = true; }
+  // Whether a new write for this group might pass one that the lane has sent to another.
+  bool might_pass(uint64_t lane, GroupId group) const {
+    const auto found = lanes_.find(lane);
+    return found != lanes_.end() && (found->second.has_coordinated || group_of(lane) != group);
+  }
   // A write that is under way becomes `parts` writes. Each of them must end.
   void split(uint64_t lane, size_t parts) { lanes_.at(lane).under_way += parts - 1; }
 
@@ -66,7 +80,9 @@ class Lanes {
     uint64_t next_place = 0;
     MonoTime succeeded;
     bool was_refused = false;
-    bool has_wide = false;  // a write of several keys was among its writes
+    bool has_wide = false;         // a write of several keys was among its writes
+    bool has_coordinated = false;  // likewise a transaction over groups
+    uint32_t group = 0;
     // While writes are held: for the hash of each key that was written meanwhile, the newest place of such a write.
     std::unique_ptr<absl::flat_hash_map<size_t, uint64_t>> passed;
     std::unique_ptr<std::multimap<uint64_t, WaitingWrite>> held;  // by place; null if there are none
@@ -76,6 +92,8 @@ class Lanes {
   void watch_wide(const InLane& order, api::KeyspaceRef keyspace, std::span<const api::Command> commands,
                   api::WriteDone& done);
   static bool is_passed(const Lane& state, const WaitingWrite& write);
+  // Lets the writes before the last transaction over groups go to its coordinator.
+  void gather(Lane& state);
   void release(uint64_t lane);
 
   env::Loop& loop_;

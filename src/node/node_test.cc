@@ -83,6 +83,8 @@ class LanesTest : public ::testing::Test, public LaneHost, public Routing {
   void send(GroupId, WaitingRead) override {}
   void reroute(WaitingWrite) override {}
   void reroute(WaitingRead) override {}
+  void read_as_program(WaitingRead) override {}
+  bool may_coordinate(const WaitingWrite&) override { return false; }
   env::Loop& loop() override { return loop_; }
   void retry_waiting() override {}
   void pull_shard(GroupId, const kv::ExportRequest&, ReconcilerHost::Pulled) override {}

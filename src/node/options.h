@@ -31,6 +31,8 @@ struct NodeOptions : StorageOptions, ControlOptions {
 
   // Writes that need memory are refused while the process uses more than this. 0: no limit.
   uint64_t memory_bytes_max = 0;
+  // The level of requests that name none.
+  api::CrossGroup cross_group = api::CrossGroup::kAtomic;
   // The replicas of a worker that has more than this are in low-traffic mode.
   uint32_t idle_groups_min = 32;
   // The size of the chunks in which snapshots are sent.

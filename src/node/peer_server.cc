@@ -219,7 +219,7 @@ Status PeerServer::on_write(const Connection& connection, const net::FrameMessag
                                          trace = api::trace_of(request)](const api::WriteReply& reply) {
                         std::string body;
                         api::encode_results(body, reply);
-                        api::append_lineage(body, reply.position, {});
+                        api::append_lineage(body, reply.position, reply.parts);
                         answer(std::move(body));
                         if (trace) report_trace(loop, began, *trace, reply);
                       };

@@ -229,16 +229,20 @@ api::WriteRequest Router::complete(api::WriteRequest request, std::vector<api::C
 
 void Router::write_complete(const api::WriteRequest& request, api::WriteDone done) {
   const GroupId single = client::single_group(routes(), request);
+  const bool is_ordered = request.cross_group == api::CrossGroup::kOrdered && request.lane != 0;
+  if ((single == kNoGroup || is_ordered) && write_coordinated(request, single, done)) return;
   Replica* const replica = single != kNoGroup ? local_replica(single) : nullptr;
   if (replica != nullptr && !detours_.empty()) note_way(single, true);
   InLane order;
   const bool goes = request.lane == 0 || lanes_.begin(request.lane, epoch_of(single), order);
   if (request.lane != 0) lanes_.end_with(request.lane, done);
+  if (is_ordered) lanes_.set_group(request.lane, single);
   const bool is_split = goes && single == kNoGroup && !routes().empty();
   if (request.lane != 0 && !is_split) lanes_.watch_keys(order, request.keyspace, request.commands, done);
   if (goes && replica != nullptr) return replica->write(request, std::move(done), order);
   WaitingWrite write{.request = {},
                      .waiter = {.done = std::move(done), .deadline = new_deadline(request.deadline), .order = order}};
+  if (request.cross_group == api::CrossGroup::kSplit) write.waiter.way = WriteWaiter::Way::kSplit;
   if (is_split) return scatter(request, std::move(write.waiter));
   if (Status status = api::append_request(write.request, request); !status.ok()) {
     return answer_later(worker_.loop(), std::move(write.waiter.done), {.status = std::move(status)});
@@ -257,8 +261,10 @@ uint64_t Router::epoch_of(GroupId group) const {
 }
 
 uint64_t Router::epoch_of(const WaitingWrite& write) {
+  if (write.waiter.way == WriteWaiter::Way::kCoordinated) return coordinated_epoch();
   const bool is_routed = !write.waiter.bound && api::decode_one_request(write.request, decoded_).ok();
   const GroupId group = is_routed ? client::single_group(routes(), decoded_.view()) : kNoGroup;
+  if (is_routed && group == kNoGroup) return 0;  // it may become a transaction
   return is_routed && decoded_.is_run ? epoch_of_run(group) : epoch_of(group);
 }
 
@@ -273,6 +279,7 @@ void Router::route(WaitingWrite write) {
     if (known != nullptr && known->alive()) return send(group, std::move(write));
     return write.waiter.done({});  // the group is gone, and has nothing that the commands could change
   }
+  if (write.waiter.way == WriteWaiter::Way::kCoordinated) return coordinate(std::move(write));
   if (Status status = api::decode_one_request(write.request, decoded_); !status.ok()) {
     return write.waiter.done({.status = std::move(status)});
   }
@@ -282,6 +289,8 @@ void Router::route(WaitingWrite write) {
   if (single != kNoGroup) return send(single, std::move(write));
   if (routes().empty()) return reroute(std::move(write));
   if (decoded_.is_run) return write.waiter.done({.status = {ErrorCode::kWrongShard, "the keys of a run have parted"}});
+  const bool is_split = write.waiter.way == WriteWaiter::Way::kSplit;
+  if (must_coordinate(request, is_split ? api::CrossGroup::kSplit : level_of({}))) return coordinate(std::move(write));
   scatter(request, std::move(write.waiter));
 }
 
@@ -313,7 +322,11 @@ void Router::scatter(const api::WriteRequest& request, WriteWaiter whole) {
       if (gather->merge.complete()) return gather->done(gather->merge.take());
       if (lane != 0 && *alive) lanes_.end(lane, false);
     };
-    write.waiter = {.done = std::move(done), .deadline = whole.deadline, .bound = bound, .order = whole.order};
+    write.waiter = {.done = std::move(done),
+                    .deadline = whole.deadline,
+                    .way = WriteWaiter::Way::kSplit,
+                    .bound = bound,
+                    .order = whole.order};
     if (whole.order.lane != 0) lanes_.watch_keys(whole.order, request.keyspace, commands, write.waiter.done);
   }
   if (whole.order.lane != 0) lanes_.split(whole.order.lane, writes.size());
@@ -329,7 +342,7 @@ void Router::send(GroupId group, WaitingWrite write, std::optional<bool> erases_
   Worker& owner = workers_.owner(group);
   if (replica != nullptr || &owner == &worker_ || !is_on_this_node(group)) {
     note_way(group, replica != nullptr);
-    const uint64_t epoch = write.waiter.order.epoch;
+    const uint64_t epoch = write.waiter.order.epoch & ~kCoordinatedEpoch;
     if (epoch != 0 && epoch != workers_.epoch()) return reroute(std::move(write));  // it might overtake earlier ones
     if (replica == nullptr) return send_to_leader(group, std::move(write));
     if (!erases_only) erases_only = erases(write.request);
@@ -386,6 +399,11 @@ void Router::read(const api::ReadRequest& request, api::ReadDone done) {
     const GroupId single = client::single_group(map, request.keyspace, *get);
     if (single != kNoGroup) {
       if (Replica* replica = readable_replica(single)) return replica->read(request, std::move(done));
+    } else if (request.cross_group != api::CrossGroup::kDefault && !map.empty() && get->run.empty() &&
+               !api::joins_keys(get->wanted().aspect)) {
+      const MonoTime deadline = new_deadline(request.deadline);
+      if (must_read_atomically(request)) return read_snapshot(WaitingRead(request, std::move(done), deadline));
+      return get_from_many(request, deadline, std::move(done));
     }
   }
   route(WaitingRead(request, std::move(done), new_deadline(request.deadline)));
@@ -417,6 +435,10 @@ void Router::route(WaitingRead read) {
                      return answer_later(worker_.loop(), std::move(read.done),
                                          {ErrorCode::kCrossShard, "the keys of a run have parted"});
                    }
+                   const bool has_transactions = worker_.cluster_state()->version >= kVersion2;
+                   if (has_transactions && get.wanted().aspect == api::Aspect::kOperation)
+                     return read_as_program(std::move(read));
+                   if (must_read_atomically(request)) return read_snapshot(std::move(read));
                    // The request points into the read, so the read must stay until all parts are made.
                    const auto kept = keep();
                    const api::ReadRequest again = kept->view(read_keys_);
@@ -605,6 +627,7 @@ void Router::send_to_peer(GroupId group, WaitingRead read) {
                  if (status.ok()) status = reply.view().status;
                  if (client::worth_another_try(status) || !answer.ok()) return ask_another();
                  if (!is_near) leader_cache_.answered(group, target, true);
+                 if (status.code() == ErrorCode::kCrossShard) return read_as_program(std::move(asked->read));
                  if (!status.ok()) return asked->read.done({.status = status});
                  asked->read.done(reply.view());
                });

@@ -3,7 +3,8 @@
 // the request again by the newest cluster state, until the request's deadline.
 //
 // If one group owns all keys, the request goes to the replica on this worker, to another worker of this node, or to a
-// node that has a replica. Otherwise each group gets its part (client/split.h).
+// node that has a replica. Otherwise it is a transaction over groups (router_transactions.cc), or each group gets its
+// part (client/split.h).
 //
 // Owned by its worker's loop.
 #pragma once
@@ -38,6 +39,7 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   void write(const api::WriteRequest& request, api::WriteDone done) override;
   void read(const api::ReadRequest& request, api::ReadDone done) override;
   void send_runs() override;
+  api::CrossGroup cross_group() const override { return worker_.options().cross_group; }
   std::optional<GroupId> group_for_run(api::KeyspaceRef keyspace, std::string_view key) const override;
 
   // Routing
@@ -45,6 +47,7 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   void send(GroupId group, WaitingRead read) override;
   void reroute(WaitingWrite write) override;
   void reroute(WaitingRead read) override;
+  void read_as_program(WaitingRead read) override;
   env::Loop& loop() override { return worker_.loop(); }
   void retry_waiting() override;
   void pull_shard(GroupId source, const kv::ExportRequest& request, ReconcilerHost::Pulled done) override;
@@ -88,10 +91,32 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   bool join_run(const api::WriteRequest& request, api::WriteDone& done);
   uint64_t epoch_of_run(GroupId group);
   void end_run(WriteRun& run, const api::WriteReply& reply, InLane order, MonoTime deadline);
+  // --- Transactions over groups (router_transactions.cc)
+  // Marks the epochs of transactions, which are never under way together with other writes of their lane.
+  static constexpr uint64_t kCoordinatedEpoch = uint64_t{1} << 63;
+  uint64_t coordinated_epoch() const;
+  api::CrossGroup level_of(api::CrossGroup wanted) const {
+    return wanted == api::CrossGroup::kDefault ? cross_group() : wanted;
+  }
+  bool may_coordinate(const api::WriteRequest& request) const;
+  // Whether a request that no single group can serve must go to a coordinator, and is not split.
+  bool must_coordinate(const api::WriteRequest& request, api::CrossGroup level) const;
+  // Takes `done` if the request goes to a coordinator. `single`: the group that has all its keys, or kNoGroup.
+  bool write_coordinated(const api::WriteRequest& request, GroupId single, api::WriteDone& done);
+  void coordinate(WaitingWrite write);
+  // Whether a read of keys in several groups must see them at one moment.
+  bool must_read_atomically(const api::ReadRequest& request) const;
+  struct SnapshotRead;
+  // Reads the keys, and checks that none has changed meanwhile.
+  void read_snapshot(WaitingRead read);
+  void begin_round(const std::shared_ptr<SnapshotRead>& snapshot);
+  void check_round(const std::shared_ptr<SnapshotRead>& snapshot);
+  void end_round(const std::shared_ptr<SnapshotRead>& snapshot);
   // --- LaneHost
   uint64_t epoch_of(const WaitingWrite& write) override;
   void send_now(WaitingWrite write) override { route(std::move(write)); }
   void send_after_pause(WaitingWrite write) override;
+  bool may_coordinate(const WaitingWrite& write) override;
   // --- Reads
   void route(WaitingRead read);
   // An error if this node cannot serve a read after its positions.

@@ -17,6 +17,8 @@ class Routing {
   // carry out.
   virtual void reroute(WaitingWrite write) = 0;
   virtual void reroute(WaitingRead read) = 0;
+  // See ReplicaHost.
+  virtual void read_as_program(WaitingRead read) = 0;
   virtual env::Loop& loop() = 0;  // thread-safe
   // Sends all waiting requests again. Call it after a change of the cluster state, or of the shards of a group on this
   // worker.

@@ -373,6 +373,18 @@ void Worker::forward_write(const WriteForward& write, PeerReply reply) {
   peers_.call(write.leader, names_lane ? PeerMessage::kWriteInLane : PeerMessage::kWrite, body, std::move(reply));
 }
 
+// Both ways go through the loop, because the caller may be in the middle of an entry.
+void Worker::send_step(GroupId group, std::string request, api::WriteDone done) {
+  WriteWaiter waiter{.deadline = loop_.now() + options().request_timeout, .may_reroute = false, .bound = group};
+  waiter.done = [&loop = loop_, done = std::move(done)](api::WriteReply reply) mutable {
+    if (reply.status.ok() && reply.results.size() != 1) reply.status = {ErrorCode::kUnavailable, "the group is gone"};
+    loop.post([done = std::move(done), reply = std::move(reply)]() mutable { done(std::move(reply)); });
+  };
+  loop_.post([this, alive = alive_, group, write = WaitingWrite{std::move(request), std::move(waiter)}]() mutable {
+    if (*alive) routing_->send(group, std::move(write));
+  });
+}
+
 void Worker::state_changed(Replica& replica) {
   shared_.state_changed(replica);
   if (const auto reconciler = reconcilers_.find(replica.id()); reconciler != reconcilers_.end()) {

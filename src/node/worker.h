@@ -21,6 +21,7 @@
 #include "node/node_registry.h"
 #include "node/options.h"
 #include "node/peer_links.h"
+#include "node/placement.h"
 #include "node/replica/replica.h"
 #include "node/routing.h"
 #include "node/storage/identity.h"
@@ -162,6 +163,9 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   }
   void reroute(WaitingWrite write) override { routing_->reroute(std::move(write)); }
   void reroute(WaitingRead read) override { routing_->reroute(std::move(read)); }
+  void read_as_program(WaitingRead read) override { routing_->read_as_program(std::move(read)); }
+  std::shared_ptr<const Placement> placement() const override { return placement_of(*cluster_state_); }
+  void send_step(GroupId group, std::string request, api::WriteDone done) override;
   void halted(Replica& replica, const Status& why) override;
   Observer* observer() override { return shared_.world.observer; }
 

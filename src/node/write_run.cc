@@ -65,16 +65,19 @@ void WriteRun::answer(api::WriteReply reply) {
   if (reply.status.ok() && reply.results.size() != size()) {
     reply.status = {ErrorCode::kOutcomeUnknown, "the answer of the group lacks the result of the write"};
   }
-  for (size_t i = 0; i < size(); ++i) {
-    if (!dones_[i]) continue;
+  const auto reply_to = [&](size_t i) {
     api::WriteReply own{.status = reply.status, .position = reply.position, .stages = reply.stages};
+    if (!reply.parts.empty()) own.parts = reply.parts;
     if (reply.status.ok()) {
       api::CommandResult& result = reply.results[i];
       own.position.version = reply.position.version - (size() - 1 - i);
       const bool is_refused = result.code == ErrorCode::kUnavailable || result.code == ErrorCode::kWrongShard;
       is_refused ? void(own.status = Status(result.code, result.value)) : own.results.push_back(std::move(result));
     }
-    dones_[i](std::move(own));
+    return own;
+  };
+  for (size_t i = 0; i < size(); ++i) {
+    if (dones_[i]) dones_[i](reply_to(i));
   }
 }
 

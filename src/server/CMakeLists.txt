@@ -14,7 +14,7 @@ flux_library(server
     resp/commands_script.cc resp/commands_transaction.cc resp/commands_wait.cc resp/positions.cc resp/program.cc resp/script_cache.cc resp/script_engine.cc resp/transaction.cc resp/write_weight.cc
     resp/commands_client.cc resp/commands_process.cc resp/controls.cc resp/monitor.cc resp/subcommands.cc
     resp/relay_host.cc resp/relayed_channels.cc resp/session_runs.cc resp/read_run.cc
-    blocking_call.cc http/command_route.cc resp/commands_types.cc resp/session_blocking.cc
+    blocking_call.cc http/command_route.cc resp/commands_types.cc resp/session_blocking.cc resp/databases.cc
     wire/catalog_writes.cc wire/door.cc wire/visible_keys.cc
     element_edits.cc resp/dump_format_rdb.cc resp/dump_format_stream.cc
   DEPS console doctor lua rpc net types acl api env base

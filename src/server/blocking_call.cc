@@ -110,23 +110,6 @@ void BlockingCall::on_nothing() {
   const bool is_first = !std::exchange(has_waited_, true);
   if (is_first && client_.on_wait) client_.on_wait();
   ask(Step::kWait);
-  if (is_first && state_ == State::kAsking && parsed_.keys.size() > parsed_.blocking->wanted.size())
-    check_destination();
-}
-
-// A worker whose keys are in two groups must not look well until its first job comes. The question has no effect: it
-// leaves lines with a ticket that nobody has.
-void BlockingCall::check_destination() {
-  const std::string arguments =
-      write_fields(types::Await{Step::kLeave, {}, std::vector<types::Wanted>(parsed_.keys.size())});
-  kv_->read({.what = api::GetRequest{.keys = parsed_.keys, .query = {api::Aspect::kAwait, arguments}},
-             .keyspace = client_.keyspace,
-             .consistency = api::Consistency::kStale},
-            [self = shared_from_this()](const api::ReadReply& reply) {
-              if (reply.status.code() == ErrorCode::kCrossShard && self->state_ == State::kAsking) {
-                self->end({.status = reply.status});
-              }
-            });
 }
 
 void BlockingCall::run(size_t offered) {

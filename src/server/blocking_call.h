@@ -59,7 +59,6 @@ class BlockingCall final : public std::enable_shared_from_this<BlockingCall> {
   void run(size_t offered);
   void on_result(Outcome outcome);
   void on_nothing();
-  void check_destination();
   void put_back(std::string_view answer);
   void end(const Outcome& outcome);
 

@@ -240,6 +240,11 @@ class Cluster:
         assert (done.returncode == 0) == ok, (arguments, done.returncode, done.stdout, done.stderr)
         return done.stdout if ok else done.stderr
 
+    def metric_sum(self, name):
+        """Returns the sum of a metric without labels over all running nodes."""
+        lines = (line for node in self.running() for line in http("GET", node.http, "/metrics")[1].split("\n"))
+        return sum(float(line.split()[1]) for line in lines if line.startswith(name + " "))
+
     def join(self, name, role=None, flags=()):
         """Adds a node to the running cluster and starts it."""
         node = Node(self, name)

@@ -31,6 +31,12 @@ def test_applications_run_with_four_workers():
         run_all(cluster.nodes)
 
 
+def test_applications_run_on_three_groups():
+    with Cluster(flags=["--groups", "3"]) as cluster, Gateway(cluster) as gateway:
+        run_all([*cluster.nodes[:2], gateway])
+        assert cluster.metric_sum("fluxkv_txn_committed_total") > 0
+
+
 def test_applications_run_through_gateways():
     with Cluster() as cluster, Gateway(cluster) as one, Gateway(cluster) as two:
         run_all([one, two, one])

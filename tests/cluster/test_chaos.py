@@ -16,3 +16,11 @@ def test_chaos_finds_no_wrong_answer():
         print("   " + done.stdout.strip().replace("\n", "\n   "))
         assert done.returncode == 0, done.stderr
         assert "linearizable" in done.stdout
+
+
+def test_chaos_tears_no_transaction():
+    for engine in ("memory", "rocksdb"):
+        done = subprocess.run([BIN / "fluxctl", "chaos", "--transactions", "--seconds", "6", "--engine", engine, "--quiet"],
+                              capture_output=True, text=True, timeout=120)
+        print("   " + done.stdout.strip().replace("\n", "\n   "))
+        assert done.returncode == 0 and "the bank has 5000 of 5000" in done.stdout, done.stderr

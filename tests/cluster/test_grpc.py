@@ -221,10 +221,11 @@ def test_transactions():
                                    op(append=op.Append(key=b"{bank}t", value=b"wo"))])
         assert not failed.held and [r.error for r in failed.results] == ["", "not_integer", ""]
         assert failed.results[2].integer == 3 and one.kv("Get", key=b"{bank}t").value == b"two"
-        # All keys must belong to one group, also without a comparison.
+        # The keys may be in several groups.
         spread = [op(put=op.Put(key=b"k%d" % i, value=b"v")) for i in range(50)]
-        assert refusal(lambda: one.kv("Txn", then=spread))[1:] == ("CROSS_SHARD", "not_done")
-        assert not any(item.found for item in one.kv("BatchGet", keys=[b"k%d" % i for i in range(50)]).items)
+        absent = [kv.Compare(key=b"k%d" % i, condition=kv.Condition(absent=True)) for i in range(50)]
+        assert one.kv("Txn", compare=absent, then=spread).held and not two.kv("Txn", compare=absent, then=spread).held
+        assert len({item.version for item in one.kv("BatchGet", keys=[b"k%d" % i for i in range(50)]).items}) == 1
         for wrong in ({}, {"otherwise": spread[:1]}, {"compare": [kv.Compare(key=b"k")], "then": spread[:1]},
                       {"then": [op()]}):
             assert refusal(lambda fields=wrong: one.kv("Txn", **fields))[0] == grpc.StatusCode.INVALID_ARGUMENT

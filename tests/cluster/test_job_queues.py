@@ -95,6 +95,12 @@ def test_each_job_runs_once_while_the_leader_dies():
         run_jobs(cluster.dir, urls_beside(cluster, leader, 0), [leader.kill])
 
 
+def test_each_job_runs_once_on_three_groups_while_a_node_dies():
+    with Cluster(flags=["--groups", "3"]) as cluster:
+        leader = leader_of(cluster, 1)
+        run_jobs(cluster.dir, urls_beside(cluster, leader, 0), [leader.kill])
+
+
 def test_each_job_runs_once_while_a_shard_moves_in_rocksdb():
     with Cluster(3, "rocksdb", ["--groups", "2"]) as cluster:
         create_keyspace_of_one_shard(cluster)

@@ -27,7 +27,7 @@ def test_keys_move_from_redis():
         old.set("it's a key", b"\0\xff" * 1000, ex=3600)
         old.hset("user:1", mapping={"name": "Ada"})
         old.lpush("jobs", "one")
-        old.move("absent", 1)
+        old.swapdb(1, 2)
         ports = {"-p 6400": f"-p {server.port}", "-p 6379": f"-p {node.resp}", "1 6379": f"1 {node.resp}"}
         assert run_examples(page("guides/moving-from-redis.md"), node, ports) >= 4
         assert new.get("it's a key") == old.get("it's a key") and 3000 < new.ttl("it's a key") <= 3600
@@ -114,19 +114,11 @@ def test_a_cluster_is_deployed():
         assert all(node.name in status for node in cluster.nodes), status
 
 
-def test_only_a_spread_cluster_refuses_transactions():
+def test_only_a_spread_cluster_needs_transactions_over_groups():
     """The warning of the README and of operations/deploy.md."""
-    def transaction(client, tag):
-        pipeline = client.pipeline()
-        for number in range(20):
-            pipeline.set(f"{tag}{number}", 1)
-        try:
-            return all(pipeline.execute())
-        except redis.ResponseError as error:
-            assert "CROSSSLOT" in str(error), error
-            return False
-
     for flags, has_one_group in (([], True), (["--shards", "64"], False)):
         with Cluster(3, flags=["--workers", "4", *flags]) as cluster:
             client = redis.Redis(port=cluster.nodes[0].resp)
-            assert transaction(client, "{tag}") and transaction(client, "key") == has_one_group
+            for tag, coordinated in (("{tag}", 0), ("key", 0 if has_one_group else 1)):
+                assert client.mset({f"{tag}{number}": 1 for number in range(20)})
+                assert cluster.metric_sum("fluxkv_txn_committed_total") == coordinated

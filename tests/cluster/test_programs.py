@@ -89,13 +89,6 @@ def test_watches_and_loaded_scripts_outlive_a_leader_and_a_move():
         leader, stays = cluster.leader(), cluster.follower()
         plain = connect(stays)
         sha = connect(leader).script_load("return redis.call('incr', KEYS[1])")
-        # The slots of a and b are in different halves.
-        assert "CROSSSLOT" in talk(stays.resp, ["MULTI", "SET a 1", "SET b 1", "EXEC"]).decode()
-        assert b"CROSSSLOT" in talk(stays.resp, ["MULTI", "FLUSHDB", 'EVAL "return 1" 0', "EXEC"])
-        assert "different groups" in error_of(plain.eval, "return 1", 2, "a", "b")
-        assert "non local key" in error_of(plain.eval, "redis.call('set', 'b', 1)", 1, "a")
-        assert "non local key" in error_of(plain.eval, "return redis.call('keys', '*')", 1, "a")
-        assert plain.dbsize() == 0
         cluster.ctl("balance", "off")
         watchers = {}
         for key in ("{a}same", "{a}changed", "{b}same", "{b}changed", "{b}expires"):
@@ -158,7 +151,6 @@ def test_limits_of_size_and_memory():
         client = connect(node)
         answers = talk(node.resp, ["MULTI"] + ["INCR n"] * 100_000 + ["EXEC"])
         assert b"at most 65535 commands" in answers and b"-EXECABORT" in answers and client.dbsize() == 0
-        assert b"several databases" in talk(node.resp, ["SELECT 1", "MULTI", "SET a 1", "SELECT 0", "SET a 1", "EXEC"])
         begin_feed(cluster, "default")  # so that each SETBIT writes the whole bitmap
         bits = ["SETBIT bits 80000000 1"] + [f"SETBIT bits {i} 1" for i in range(40)]
         for queued, error in ((bits, b"too often"), (["COMMAND"] * 101, b"without keys"), (["SELECT 9"], b"not exist yet"),

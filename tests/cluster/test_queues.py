@@ -233,8 +233,10 @@ def test_waits_end_without_taking_anything():
 def test_a_client_waits_for_keys_of_several_groups():
     with Cluster(flags=["--groups", "3"]) as cluster, Gateway(cluster) as gateway:
         writer, keys = Client(cluster.nodes[0].resp), [f"queue{i}" for i in range(12)]
-        refusals = [writer(f"BLMOVE {keys[0]} {key} LEFT LEFT 0.001") for key in keys]
-        assert None in refusals and any("CROSSSLOT" in str(each) for each in refusals), refusals
+        for key in keys[1:]:
+            client = waiter(cluster.nodes[1], f"BLMOVE {keys[0]} {key} LEFT LEFT 0")
+            writer("LPUSH", keys[0], "job")
+            assert client.reply() == "job" and writer("EXISTS", keys[0]) == 0 and writer("LPOP", key) == "job"
         command = f"BRPOP {' '.join(keys)} 0"
         for server in (cluster.nodes[1], gateway):
             for key in keys:

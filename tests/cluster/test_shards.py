@@ -421,7 +421,7 @@ def test_what_cannot_be_is_refused_in_words():
         data = plain(cluster.running()[0].resp)
         for words, error in ((("SELECT", "nope"), "there is no keyspace 'nope'"), (("SELECT", "55"), "DB index"),
                              (("FLUX.SCAN", "a", "b"), "needs a range keyspace"),
-                             (("COPY", "a", "b", "DB", "orders"), "within one keyspace")):
+                             (("COPY", "a", "b", "DB", "nope"), "there is no keyspace 'nope'")):
             try:
                 data.execute_command(*words)
                 raise AssertionError(f"{words} is taken")

@@ -72,16 +72,15 @@ def test_a_large_string_reaches_watchers_and_scans_whole_or_by_its_size():
         assert [item["value_bytes"] for item in listed] == [17 * MIB + 1]
 
 
-def test_sort_reads_the_keys_of_its_group_with_the_right_to_all_keys():
+def test_sort_reads_the_keys_of_all_groups_with_the_right_to_all_keys():
     with Cluster(1, flags=["--groups", "2"]) as cluster, Gateway(cluster) as gateway:
         node = cluster.nodes[0]
         admin = Client(node.resp)
         assert admin("RPUSH {t}l", *range(20)) == 20 and admin("SET {t}w7 -1") == "OK"
         assert admin("SORT {t}l BY {t}w* LIMIT 0 1 GET # GET {t}w*") == ["7", "-1"]
-        for call in ["SORT {t}l BY w*"], ["SORT {t}l BY w* STORE {t}out"]:
-            assert "CROSSSLOT" in admin(*call)
-        script = "redis.call('SET', '{t}out', 1) return redis.pcall('SORT', KEYS[1], 'BY', 'w*')"
-        assert "nothing was written" in admin("EVAL", script, 1, "{t}l") and admin("EXISTS {t}out") == 0
+        assert admin("MSET", *(word for i in range(20) for word in (f"w{i}", -i))) == "OK"
+        assert admin("SORT {t}l BY w* LIMIT 0 2") == ["19", "18"] and admin("SORT {t}l BY w* STORE out") == 20
+        assert admin("EVAL", "return redis.call('SORT', KEYS[1], 'BY', 'w*')", 1, "{t}l") == admin("LRANGE out 0 -1")
         slow = "for i = 1, 3e6 do end return redis.call('SORT', KEYS[1], 'GET', '{t}w*', 'STORE', '{t}out')"
         assert admin("EVAL", slow, 1, "{t}l") == 20 and admin("LINDEX {t}out 7") == "-1"
         # A pipeline keeps its order, although a SORT without STORE is a read.

@@ -2,7 +2,7 @@
 """Sends the same bytes to redis-server and to fluxkv. The answers must be the same, except for the differences in
 docs/reference/differences.md.
 
-    resp_differential.py [--seconds S] [--from SEED] [--seed N] [--gateway] [--only KIND] [FILE...]
+    resp_differential.py [--seconds S] [--from SEED] [--seed N] [--gateway] [--groups N] [--only KIND] [FILE...]
 
 Without --seed or files, it runs the cases in tests/fuzz/resp_differential and then new ones until the time is over,
 beginning with SEED or a random one. A case is all input of one connection: commands as clients send them, incompatible
@@ -546,12 +546,14 @@ def main():
     parser.add_argument("--from", type=int, dest="first", metavar="SEED", help="the first new case; default: random")
     parser.add_argument("--seed", type=int, help="run only this case")
     parser.add_argument("--gateway", action="store_true", help="send the cases through a gateway")
+    parser.add_argument("--groups", type=int, default=1, help="spread the keys over so many groups")
     parser.add_argument("--only", choices=(*TYPES, *BUILT_ON_TYPES, "other"),
                         help="make only cases of this kind, and exchange no dumps")
     parser.add_argument("files", nargs="*", type=pathlib.Path, help="stored cases to run")
     options = parser.parse_args()
     problems, cases = [], 0
-    with RedisServer() as theirs, Cluster(1) as cluster, Gateway(cluster) as gateway:
+    flags = ["--groups", str(options.groups)]
+    with RedisServer() as theirs, Cluster(1, flags=flags) as cluster, Gateway(cluster) as gateway:
         ours = gateway if options.gateway else cluster.nodes[0]
         pair = Pair(theirs.port, ours.resp)
         if options.only is None:

@@ -3,6 +3,7 @@
 #include "api/request_codec.h"
 #include "ctrl/apply.h"
 #include "kv/entry_codec.h"
+#include "kv/locks.h"
 #include "kv/shard_command.h"
 #include "node/peer_messages.h"
 #include "node/upkeep/cut_judge.h"
@@ -53,6 +54,42 @@ Samples samples_of_standbys() {
       {"membership/rules", rules},
       {"read/copies", read},
   };
+}
+
+Samples samples_of_transactions() {
+  const kv::BatchId id{GroupId(3), ConfigNum(4), 5, Term(6), 7};
+  const kv::Age age{8, GroupId(9)};
+  const kv::CommitTime time{Version(10), WallMillis(11), true};
+  const api::KeyRange range{"a", "b"};
+  const std::string effect =
+      write_fields(kv::Effect{kv::Effect::Kind::kPutPart, api::ChangeCause::kPut, Version(3), "k", "n", "v", "e"});
+  const kv::Decision decision{time, {{GroupId(12), ConfigNum(13), Version(14), effect}}};
+  const kv::Step steps[] = {kv::Lock{id, age, {{"k", true}}, {range}, true},
+                            kv::Decide{id, decision, {id}},
+                            kv::Reply{"r"},
+                            kv::Finish{id, Version(14), time, effect},
+                            kv::Forget{{id}},
+                            kv::Run{"r"},
+                            kv::Fetch{id, Index(12), {{"k", false}}, {{true, range, 13}}},
+                            kv::Push{id, true}};
+  std::string use;
+  const api::Command command = api::UseKeyspace{"n", {KeyspaceId(3), api::KeyspaceKind::kRange}, true};
+  FLUX_CHECK(api::append_request(use, {.commands = {&command, 1}}).ok());
+  const kv::Fetched fetched{Version(3),
+                            Version(4),
+                            WallMillis(5),
+                            6,
+                            {KeyspaceId(7)},
+                            {{"k", "r", true, Version(8)}},
+                            {{true, range, {{"p", "v", false}}}}};
+  Samples samples = {{"operation/39", use},
+                     {"transaction/decision", write_fields(decision)},
+                     {"transaction/fetched", write_fields(fetched)},
+                     {"transaction/lock", write_fields(kv::HeldLock{id, age, Version(10), {"k"}, {range}})}};
+  for (const kv::Step& step : steps) {
+    samples[fmt::format("operation/38/{}", step.index() + 1)] = kv::encode_step(step).value();
+  }
+  return samples;
 }
 
 }  // namespace
@@ -126,6 +163,7 @@ Samples samples_of_version_2() {
       {"shard/chunk/key_feed", kv::encode(chunk)},
       {"shard/chunk/own_clock", kv::encode(repaired)},
   };
+  samples.merge(samples_of_transactions());
   samples.merge(samples_of_standbys());
   samples.merge(samples_of_types());
   return samples;

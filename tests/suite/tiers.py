@@ -103,6 +103,7 @@ def deep():
                       environment=racing, is_alone=True) for name, pattern in RACES.items()],
             Job("fuzzing", "fuzz.resp_differential", differential, SERVERS, (release,)),
             Job("fuzzing", "fuzz.resp_differential.gateway", [*differential, "--gateway"], SERVERS, (release,)),
+            Job("fuzzing", "fuzz.resp_differential.groups", [*differential, "--groups", "3"], SERVERS, (release,)),
             *test_programs("tsan", tsan, lambda name: name.removeprefix("unit.") in THREADED),
             *test_programs("asan", asan),
             *[Job("fuzzing", f"fuzz.{name}", ["scripts/fuzz", name, str(FUZZ_SECONDS), "1"], TESTS, (asan,))

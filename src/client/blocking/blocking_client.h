@@ -54,7 +54,7 @@ class BlockingClient {
   Result<types::AnswerTree> execute(const std::vector<std::string_view>& words, api::KeyspaceRef keyspace = {});
 
   // Runs the commands together, in order, if all guards hold: see api::unchanged(). The error of one command is its
-  // result, and the others still run. kCrossShard: the keys are in several groups.
+  // result, and the others still run. The keys may be in any groups.
   Result<Transacted> transaction(const std::vector<api::Compare>& guards, const std::vector<api::Command>& commands,
                                  api::KeyspaceRef keyspace = {});
 

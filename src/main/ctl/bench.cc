@@ -431,8 +431,7 @@ void add_bench_command(CLI::App& app, const Common& common, Run& run) {
   };
   number("--connections", options->connections, 1, 100'000, "Connections, over all threads");
   number("--pipeline", options->pipeline, 1, 10'000, "Requests under way per connection");
-  number("--multi", options->multi, 0, 10'000,
-         "Make each request a transaction of this many commands; needs one group");
+  number("--multi", options->multi, 0, 10'000, "Make each request a transaction of this many commands");
   number("--wait", options->wait, 0, 100, "Follow each write with a WAIT for this many replicas");
   number("--threads", options->threads, 1, 256, "Threads of this program");
   number("--requests", options->requests, 0, UINT64_MAX / 2,

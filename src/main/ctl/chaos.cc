@@ -22,6 +22,7 @@
 #include "main/ctl/client.h"
 #include "main/ctl/test_hosts.h"
 #include "main/ctl/verify_load.h"
+#include "main/ctl/verify_transactions.h"
 
 namespace flux::main::ctl {
 namespace {
@@ -30,6 +31,8 @@ constexpr Micros kStartTimeout = Millis(20'000);
 // How often the nemesis checks whether the next fault is due.
 constexpr Micros kLook = Millis(20);
 constexpr int64_t kCertificateDays = 2;
+// With --transactions, unless --groups is given. A new cluster has one group, and no transaction would span groups.
+constexpr uint64_t kGroupsForTransactions = 3;
 
 using SteadyClock = std::chrono::steady_clock;
 
@@ -47,6 +50,7 @@ struct ChaosOptions {
   std::string engine = "memory";
   std::vector<std::string> faults = {kKill, kPause, kReshape};
   std::string history_out;
+  bool transactions = false;
   bool tls = false;
   bool keep = false;
   bool quiet = false;
@@ -383,6 +387,7 @@ Status run_chaos(const Common& common, ChaosOptions options) {
   options.load.timeout = common.timeout();
   options.load.prefix = "chaos:";
   options.load.programs = true;
+  if (options.transactions && options.groups == 0) options.groups = kGroupsForTransactions;
   LocalCluster cluster;
   FLUX_RETURN_IF_ERROR(cluster.start(options));
   if (!options.quiet) {
@@ -397,12 +402,20 @@ Status run_chaos(const Common& common, ChaosOptions options) {
     // No faults at the end: the last reads need a quorum.
     return nemesis.step(passed + 1 > options.seconds);
   };
-  FLUX_TRY(const history::History history, load_for(options.load, options.seconds, options.quiet, step));
-  if (!options.history_out.empty()) FLUX_RETURN_IF_ERROR(write_history(options.history_out, history));
-  if (common.format() == Format::kTable) {
-    fmt::print("{}\n", nemesis.summary());
+  const auto print_faults = [&] {
+    if (common.format() == Format::kTable) fmt::print("{}\n", nemesis.summary());
+  };
+  Status verdict;
+  if (options.transactions) {
+    FLUX_TRY(const TransactionReport report, run_transactions_for(options.load, options.seconds, options.quiet, step));
+    print_faults();
+    verdict = report_verdict(report, common.format());
+  } else {
+    FLUX_TRY(const history::History history, load_for(options.load, options.seconds, options.quiet, step));
+    if (!options.history_out.empty()) FLUX_RETURN_IF_ERROR(write_history(options.history_out, history));
+    print_faults();
+    verdict = report_verdict(history, common.format());
   }
-  Status verdict = report_verdict(history, common.format());
   if (verdict.ok()) return {};
   cluster.keep();
   return verdict.with(fmt::format("seed {}, data and logs in {}", options.load.seed, cluster.dir()));
@@ -418,7 +431,9 @@ void add_chaos_command(CLI::App& app, const Common& common, Run& run) {
       ->check(CLI::Range(1.0, 86400.0))
       ->capture_default_str();
   chaos->add_option("--nodes", options->nodes, "Nodes")->check(CLI::Range(1, 7))->capture_default_str();
-  chaos->add_option("--groups", options->groups, "Number of Raft groups; 0: the default of a new cluster")
+  chaos
+      ->add_option("--groups", options->groups,
+                   "Number of Raft groups; 0: the default of a new cluster, or 3 with --transactions")
       ->check(CLI::Range(0, 100))
       ->capture_default_str();
   chaos->add_option("--engine", options->engine, "Engine of the nodes")
@@ -432,6 +447,10 @@ void add_chaos_command(CLI::App& app, const Common& common, Run& run) {
       ->delimiter(',')
       ->check(CLI::IsMember({kKill, kPause, kCut, kReshape}))
       ->capture_default_str();
+  chaos
+      ->add_flag("--transactions", options->transactions,
+                 "Run transactions over keys of several groups, and check that they are strictly serializable")
+      ->excludes("--history");
   chaos->add_flag("--tls", options->tls, "Use TLS between the nodes, and for the load");
   chaos->add_flag("--keep", options->keep, "Keep the data and logs of the nodes");
   chaos->add_flag("--quiet", options->quiet, "Do not show progress");

@@ -39,6 +39,7 @@ void add_status_commands(CLI::App& app, const Common& common, Run& run);
 void add_health_command(CLI::App& app, const Common& common, Run& run);
 void add_doctor_command(CLI::App& app, const Common& common, Run& run);
 void add_slow_command(CLI::App& app, const Common& common, Run& run);
+void add_txn_commands(CLI::App& app, const Common& common, Run& run);
 void add_cluster_commands(CLI::App& app, const Common& common, Run& run);
 void add_shard_commands(CLI::App& app, const Common& common, Run& run);
 void add_plan_commands(CLI::App& app, const Common& common, Run& run);

@@ -74,6 +74,7 @@ int main_of(int argc, char** argv) {
   add_health_command(app, common, run);
   add_doctor_command(app, common, run);
   add_slow_command(app, common, run);
+  add_txn_commands(app, common, run);
   add_cluster_commands(app, common, run);
   add_shard_commands(app, common, run);
   add_plan_commands(app, common, run);

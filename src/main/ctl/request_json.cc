@@ -117,6 +117,8 @@ class CommandDescriber {
   json::object operator()(const api::Script&) const { return {}; }
   json::object operator()(const api::KillScript&) const { return {}; }
   json::object operator()(const api::Effects&) const { return {}; }
+  json::object operator()(const api::TxnStep&) const { return {}; }
+  json::object operator()(const api::UseKeyspace&) const { return {}; }
 
  private:
   static json::object on_key(std::string_view operation, std::string_view key, const json::object& more = {}) {

@@ -137,12 +137,11 @@ void add_verify_load_options(CLI::App& command, VerifyLoadOptions& load, std::st
                      "Write all operations with their results to this file, one JSON object per line");
 }
 
-Result<history::History> load_for(const VerifyLoadOptions& load, double seconds, bool quiet,
-                                  const std::function<Status()>& meanwhile) {
+Status run_for(const std::function<void(const std::atomic<bool>& stop, VerifyProgress&)>& load, double seconds,
+               bool quiet, const std::function<Status()>& meanwhile) {
   std::atomic<bool> stop = false;
   VerifyProgress progress;
-  Result<history::History> history = Status(ErrorCode::kCancelled, "not run");
-  std::thread runner([&] { history = run_verify_load(load, stop, progress); });
+  std::thread runner([&] { load(stop, progress); });
   Status status;
   const auto begin = std::chrono::steady_clock::now();
   const auto end = begin + std::chrono::duration<double>(seconds);
@@ -159,7 +158,16 @@ Result<history::History> load_for(const VerifyLoadOptions& load, double seconds,
   stop = true;
   runner.join();
   if (!quiet) fmt::print(stderr, "\r{:60}\r", "");
-  FLUX_RETURN_IF_ERROR(status);
+  return status;
+}
+
+Result<history::History> load_for(const VerifyLoadOptions& load, double seconds, bool quiet,
+                                  const std::function<Status()>& meanwhile) {
+  Result<history::History> history = Status(ErrorCode::kCancelled, "not run");
+  const auto run = [&](const std::atomic<bool>& stop, VerifyProgress& progress) {
+    history = run_verify_load(load, stop, progress);
+  };
+  FLUX_RETURN_IF_ERROR(run_for(run, seconds, quiet, meanwhile));
   return history;
 }
 

@@ -49,8 +49,12 @@ struct VerifyProgress {
 Result<history::History> run_verify_load(const VerifyLoadOptions& options, const std::atomic<bool>& stop,
                                          VerifyProgress& progress);
 
-// Runs the load for `seconds`, with a progress line unless `quiet`. Meanwhile calls `meanwhile` repeatedly, which must
-// include a pause; an error from it ends the load.
+// Runs `load` in another thread for `seconds`, with a progress line unless `quiet`; then sets its `stop` and waits for
+// it. Meanwhile calls `meanwhile` repeatedly, which must include a pause; an error from it ends the load.
+Status run_for(const std::function<void(const std::atomic<bool>& stop, VerifyProgress&)>& load, double seconds,
+               bool quiet, const std::function<Status()>& meanwhile);
+
+// run_verify_load() under run_for().
 Result<history::History> load_for(const VerifyLoadOptions& load, double seconds, bool quiet,
                                   const std::function<Status()>& meanwhile);
 

@@ -13,6 +13,7 @@ void Outcomes::add(const api::Origin& origin, Index entry, const api::WriteReply
   results_.clear();
   if (value_bytes <= kReplyBytesMax) {
     api::encode_results(results_, reply);
+    if (!reply.parts.empty()) api::append_lineage(results_, reply.position, reply.parts);
   } else {
     const Status lost(ErrorCode::kOutcomeUnknown,
                       "the request was carried out, but the leader was lost before it sent the large reply");

@@ -59,17 +59,17 @@ void ReadQueue::add_confirmed(Index index, std::vector<WaitingRead> reads) {
   }
 }
 
-void ReadQueue::take_ready(Index applied, std::vector<WaitingRead>& reads) {
+// Flattened, because every read is moved and destroyed here.
+[[gnu::flatten]] void ReadQueue::take_ready(Index applied, std::vector<WaitingRead>& reads) {
   reads.clear();
   if (confirmed_.empty() || confirmed_.begin()->first > applied) return;
   auto& [waiting, taken] = confirmed_.begin()->second;
-  const auto fits = [&] {
-    const WaitingRead& next = waiting[taken];
-    return next.single_key() && reads.front().single_key() && next.keyspace() == reads.front().keyspace();
-  };
+  const api::KeyspaceRef keyspace = waiting[taken].keyspace();
+  const auto fits = [&](const WaitingRead& next) { return next.single_key() && next.keyspace() == keyspace; };
+  const size_t end = fits(waiting[taken]) ? std::min(waiting.size(), taken + kTogetherMax) : taken + 1;
   do {
     reads.push_back(std::move(waiting[taken++]));
-  } while (taken < waiting.size() && reads.size() < kTogetherMax && fits());
+  } while (taken < end && fits(waiting[taken]));
   if (taken == waiting.size()) confirmed_.erase(confirmed_.begin());
 }
 
@@ -126,6 +126,7 @@ std::vector<WaitingRead> ReadQueue::take_all() {
   };
   take(pending_);
   take(watching_);
+  for (Locked& each : take_locked()) all.push_back(std::move(each.read));
   for (auto& [ticket, asked] : std::exchange(asked_, {})) take(asked.reads);
   std::vector<WaitingRead> confirmed = take_confirmed();
   take(confirmed);
@@ -134,7 +135,7 @@ std::vector<WaitingRead> ReadQueue::take_all() {
 }
 
 size_t ReadQueue::count() const {
-  size_t count = new_.size() + pending_.size() + watching_.size() + expiring_.size();
+  size_t count = new_.size() + pending_.size() + watching_.size() + expiring_.size() + locked_.size();
   for (const auto& [index, confirmed] : confirmed_) count += confirmed.reads.size() - confirmed.taken;
   for (const auto& [ticket, asked] : asked_) count += asked.reads.size();
   for (const auto& [fetch, reads] : fetching_) count += reads.size();

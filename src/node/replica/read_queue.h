@@ -7,6 +7,7 @@
 //   pending     could not be confirmed; asked again when the leader may have changed
 //   expiring    found an expired key, whose expiry must be committed first
 //   watching    waits for a short time for the log to be applied, or for copies of it
+//   locked      waits until the transactions that had locked its keys have ended
 //
 // Owned by one worker; not thread-safe.
 #pragma once
@@ -74,6 +75,14 @@ class ReadQueue {
   bool has_watching() const { return !watching_.empty(); }
   std::vector<WaitingRead> take_watching() { return std::exchange(watching_, {}); }
 
+  struct Locked {
+    Version met_at;  // the group's version when the read could first have been served
+    WaitingRead read;
+  };
+  void add_locked(Locked locked) { locked_.push_back(std::move(locked)); }
+  bool has_locked() const { return !locked_.empty(); }
+  std::vector<Locked> take_locked() { return std::exchange(locked_, {}); }
+
   // Takes all reads except those in stage expiring. They leave the queue when the write of the expiry is answered.
   std::vector<WaitingRead> take_all();
 
@@ -95,6 +104,7 @@ class ReadQueue {
   std::map<Index, Confirmed> confirmed_;
   std::vector<WaitingRead> pending_;
   std::vector<WaitingRead> watching_;
+  std::vector<Locked> locked_;
   std::map<uint64_t, WaitingRead> expiring_;
 };
 

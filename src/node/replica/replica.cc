@@ -81,7 +81,7 @@ Replica::Replica(ReplicaHost& host, GroupId id, wal::Wal& wal, std::unique_ptr<e
                     if (*alive) done(reply.status.ok());
                   });
           }),
-      scripts_(host, state_machine_, writes_, [this] { host_.wake(*this); }) {}
+      scripts_(host, state_machine_, writes_, coordinator_, resolver_, [this] { host_.wake(*this); }) {}
 
 Replica::~Replica() {
   *alive_ = false;
@@ -225,6 +225,7 @@ void Replica::expire_requests(MonoTime now) {
                                            : "no leader could be reached in time. " + refusal);
   writes_.extend_deadlines(now + host_.replica_options().request_timeout);
   fail(writes_.take_late_pending(now), unavailable);
+  scripts_.retry_locked();
   if (!has_room_for_next()) {
     fail(writes_.take_late_gathered(now),
          Status(ErrorCode::kOverloaded, "too much was waiting for a quorum, for too long; nothing was done"));
@@ -246,7 +247,8 @@ void Replica::expire_requests(MonoTime now) {
   }
   retry_pending();
   const bool has_changed = requests() != write_load_.requests;
-  if (has_changed || has_room_for_next() || reads_.has_new() || reads_.has_watching()) host_.wake(*this);
+  if (has_changed || has_room_for_next() || reads_.has_new() || reads_.has_watching() || reads_.has_locked())
+    host_.wake(*this);
 }
 
 // --- The steps of a round --------------------------------------------------------------------------------------------
@@ -529,8 +531,8 @@ void Replica::answer_writes(const Entry& entry) {
       continue;
     }
     replies_[i].stages = stages;
-    stamp(replies_[i].position);
-    answers_.push_back({.done = std::move(waiters[i].done), .reply = std::move(replies_[i])});
+    stamp(replies_[i]);
+    answers_.emplace_back(std::move(waiters[i].done), std::move(replies_[i]));
   }
 }
 
@@ -568,7 +570,7 @@ void Replica::answer_forwarded(const Entry& entry) {
       send_elsewhere(std::move(*write));
     } else {
       if (reply.status.ok()) writes_.note_forwarded_served(write->waiter);
-      stamp(reply.position);
+      stamp(reply);
       answers_.push_back({.done = std::move(write->waiter.done), .reply = std::move(reply)});
     }
   }
@@ -579,6 +581,7 @@ void Replica::answer() {
   answer_reads();
   maintain_engine();
   if (leads()) {
+    if (!state_machine_.locks().empty() || !state_machine_.decisions().empty()) resolver_.watch();
     if (Status status = sweeper_.sweep(); !status.ok()) halt(std::move(status));
   }
   const bool shards_changed = state_machine_.take_shards_changed();
@@ -600,6 +603,7 @@ void Replica::on_role_change(const raft::RoleChange& change) {
   // Proposed writes keep waiting, because the log will show their outcome, whichever node leads.
   if (change.role != raft::Role::kLeader) sweeper_.stop();
   scripts_.abandon();
+  stop_transactions();
   state_changed_ = true;
   retry_pending();
 }
@@ -617,6 +621,7 @@ void Replica::halt(Status why) {
 void Replica::fail_all(const Status& why) {
   const Status unknown(ErrorCode::kOutcomeUnknown, "the replica has stopped before the outcome was known");
   scripts_.abandon();
+  stop_transactions();
   std::vector<WriteWaiter> proposed = writes_.take_all_proposed();
   std::vector<WaitingWrite> unproposed = writes_.take_all_unproposed();
   fail(std::move(proposed), unknown);
@@ -633,6 +638,7 @@ void Replica::fail_all(const Status& why) {
 void Replica::retire() {
   if (!running() || std::exchange(retiring_, true)) return;
   scripts_.abandon();
+  stop_transactions();
   for (WaitingWrite& write : writes_.take_all_unproposed()) send_elsewhere(std::move(write));
   for (WaitingRead& read : reads_.take_all()) send_elsewhere(std::move(read));
 }
@@ -727,71 +733,6 @@ void Replica::snapshot_saved(EntryId last, LogLength log) {
   const EntryId id = core_->snapshot_meta(upto).last;
   if (Status status = wal_.compact(id_, id); !status.ok()) return halt(std::move(status));
   step(raft::Compacted{.last = id});
-}
-
-// --- Status and checks -----------------------------------------------------------------------------------------------
-
-bool Replica::leads_with_newest_state() const {
-  // A new leader knows the newest state once it has applied an entry of its own term.
-  return leads() && core_->term_at(core_->applied_index()) == core_->term() && core_->transfer_target() == kNobody;
-}
-
-api::GroupStatus Replica::status() const {
-  api::GroupStatus status;
-  status.id = id_;
-  status.shards = static_cast<uint64_t>(
-      std::count_if(state_machine_.shards().begin(), state_machine_.shards().end(), [](const kv::ShardInfo& shard) {
-        return shard.state == kv::ShardState::kServing || shard.state == kv::ShardState::kGcing;
-      }));
-  if (!install_) status.keys = engine_->count();
-  status.feed_bytes = state_machine_.feeds().bytes();
-  status.feed_begin = state_machine_.feeds().begin();
-  status.snapshot_index = last_snapshot_.index;
-  if (!running() && !ended_) status.halted = halted_.to_string();  // one that is being deleted needs no operator
-  if (core_ == nullptr) return status;
-  const raft::Membership& membership = core_->membership();
-  status.role = membership.is_learner(core_->id()) ? "learner"
-                : membership.contains(core_->id()) ? std::string(raft::to_string(core_->role()))
-                                                   : "removed";
-  status.term = core_->term();
-  status.leader = core_->leader();
-  status.commit_index = core_->commit_index();
-  status.applied_index = core_->applied_index();
-  status.first_index = core_->base_id().index + 1;
-  status.last_index = core_->last_index();
-  status.voters.assign(membership.voters.begin(), membership.voters.end());
-  status.learners.assign(membership.learners.begin(), membership.learners.end());
-  status.joint = membership.joint();
-  status.idle = core_->idles();
-  if (leads()) status.replication = replication();
-  for (const raft::PeerStatus& peer : core_->peers(host_.loop().now())) {
-    status.peers.push_back({.id = peer.id,
-                            .state = std::string(raft::to_string(peer.state)),
-                            .match = peer.match,
-                            .recently_active = peer.recently_active});
-  }
-  return status;
-}
-
-void Replica::check_invariants() const {
-  FLUX_CHECK(slots_.taken() == writes_.count() + reads_.count());
-  writes_.check_invariants();
-  for (size_t i = 1; i < unpersisted_.size(); ++i) {
-    // The reset of the log for a loaded snapshot comes first, although other records may be older.
-    FLUX_CHECK(unpersisted_[i - 1].lsn <= unpersisted_[i].lsn || unpersisted_[i - 1].installed);
-  }
-  if (!running()) {
-    FLUX_CHECK(writes_.count() == 0, "group {}: writes wait in a replica that has stopped", id_);
-    return;
-  }
-  if (retiring_) FLUX_CHECK(writes_.bytes() == 0);
-  const Index applied = state_machine_.applied().index;
-  FLUX_CHECK(last_snapshot_.index <= applied);
-  FLUX_CHECK(core_->applied_index() <= applied);
-  FLUX_CHECK(committed_.empty() || committed_.front().index == applied + 1);
-  // The core learns of an installed snapshot only when the reset of the log is durable.
-  const bool installing = install_ || (!unpersisted_.empty() && unpersisted_.front().installed);
-  if (!installing) FLUX_CHECK(applied <= core_->commit_index());
 }
 
 }  // namespace flux::node

@@ -57,10 +57,8 @@ struct WriteForward {
 };
 
 // The interface of the worker for its replicas.
-class ReplicaHost : public ScriptHost {
+class ReplicaHost : public TxnHost {
  public:
-  // The time of writes: the wall clock, unless it is far ahead of those of most nodes.
-  virtual WallMillis wall_now() = 0;
   virtual Rhythm& write_rhythm() = 0;
   virtual Rhythm& read_rhythm() = 0;
   // Includes the replica in the round at the end of this turn.
@@ -82,6 +80,8 @@ class ReplicaHost : public ScriptHost {
   // Returns a request to the router, because the group does not serve its keys, or not on this node.
   virtual void reroute(WaitingWrite write) = 0;
   virtual void reroute(WaitingRead read) = 0;
+  // Returns a read of named keys to the router, which sends it to the leader as a program that waits for locks.
+  virtual void read_as_program(WaitingRead read) = 0;
   // Why other nodes refuse this one; empty if none does.
   virtual std::string refusal() const = 0;
   // Called when an error has stopped the replica. The rest of the node continues.
@@ -116,7 +116,7 @@ struct ClusterFacts {
   bool syncs_log = true;              // before it acknowledges an entry
 };
 
-class Replica final : public raft::LogReader {
+class Replica final : public raft::LogReader, public TxnReplica {
  public:
   // `system`: the controller's state machine, for group 0 only; null: the group holds shards.
   Replica(ReplicaHost& host, GroupId id, wal::Wal& wal, std::unique_ptr<engine::Engine> engine, Rng rng,
@@ -132,7 +132,9 @@ class Replica final : public raft::LogReader {
   void write(const api::WriteRequest& request, api::WriteDone done, const InLane& order = {});
   // Takes an encoded request that was checked. `erases_only`: the request only frees memory, so it is accepted above
   // the memory limit.
-  void submit(WaitingWrite write, bool erases_only);
+  void submit(WaitingWrite write, bool erases_only) override;
+  // Returns a write to the router. If it may not be routed again, it fails, and its sender retries.
+  void send_elsewhere(WaitingWrite write) override;
   void read(const api::ReadRequest& request, api::ReadDone done);
   void submit(WaitingRead read);
   void receive(raft::Message message);
@@ -176,25 +178,26 @@ class Replica final : public raft::LogReader {
   bool more_to_do() const;
 
   // --- State ---------------------------------------------------------------------------------------------------------
-  GroupId id() const { return id_; }
+  GroupId id() const override { return id_; }
+  Term term() const override { return core_->term(); }
   const raft::Core& core() const { return *core_; }
-  kv::StateMachine& state_machine() { return state_machine_; }
+  kv::StateMachine& state_machine() override { return state_machine_; }
   const kv::StateMachine& state_machine() const { return state_machine_; }
   // The keys that this replica has expired as the leader.
   uint64_t expired_keys() const { return expired_keys_; }
-  engine::Engine& engine() { return *engine_; }
+  engine::Engine& engine() override { return *engine_; }
   const engine::Engine& engine() const { return *engine_; }
   ShardRates& shard_rates() { return shard_rates_; }
   const ShardRates& shard_rates() const { return shard_rates_; }
   // Stops the replica until the process starts again. Its data stays as it is.
-  void halt(Status why);
+  void halt(Status why) override;
   // Why the replica has stopped. OK while it runs.
   const Status& halt_reason() const { return halted_; }
   bool running() const { return halted_.ok(); }
-  bool leads() const { return running() && core_->role() == raft::Role::kLeader; }
+  bool leads() const override { return running() && core_->role() == raft::Role::kLeader; }
   // Whether the replica leads, has applied everything that earlier leaders committed, and does not hand over its
   // leadership.
-  bool leads_with_newest_state() const;
+  bool leads_with_newest_state() const override;
   // Whether the group would not have to wait for this node if it led: its state machine and its disk keep up.
   bool is_fit_to_lead(MonoTime now) const;
   // Whether the state machine can be read now: it has no uncommitted changes, and no snapshot is being installed.
@@ -279,7 +282,6 @@ class Replica final : public raft::LogReader {
   MonoTime timer_at = MonoTime::infinite();
   MonoTime shorten_not_before;            // after a failure to save the state
   uint64_t snapshot_bytes = 0;            // size of the newest snapshot that this process has saved or loaded
-  ConfigNum born;                         // ctrl::Group::born
   std::vector<Index> backups_need_after;  // the log keeps the entries after these, as far as it has them
   ClusterFacts facts;
 
@@ -320,7 +322,8 @@ class Replica final : public raft::LogReader {
   bool holds_writes_back() const;
   // The same for a new write, which must not overtake those that wait already.
   bool must_wait() const {
-    const bool returns_gathered = (writes_.has_gathered() || writes_.has_latched()) && !core_->may_propose().ok();
+    const bool returns_gathered =
+        (writes_.has_gathered() || writes_.has_latched() || coordinator_.count() > 0) && !core_->may_propose().ok();
     return holds_writes_back() || writes_.has_pending() || returns_gathered;
   }
   // Whether the next gathered entry may be given to the core.
@@ -340,6 +343,21 @@ class Replica final : public raft::LogReader {
   void fail(std::vector<WriteWaiter> waiters, const Status& status);
   void fail_unknown(std::vector<WriteWaiter> waiters);
   void on_proposal_result(raft::ProposalResult& result);
+
+  // --- Transactions over groups (replica_transactions.cc)
+  // Takes the write if its step does not enter the log. REQUIRES: the replica may propose.
+  bool take_step(WaitingWrite& write);
+  // Aborts the batches that this replica coordinates. Their requests become pending.
+  void stop_transactions();
+  // Serves a read while there are locks, or lets it wait. See ReadQueue::Locked.
+  void serve_under_locks(WaitingRead read, Version met_at);
+  void read_as_program(WaitingRead read);
+  api::GroupTransactions transactions() const;
+  // The position of a transaction over groups does not stand for all its writes, so it names no configuration.
+  void stamp(api::WriteReply& reply) const {
+    stamp(reply.position);
+    if (!reply.parts.empty()) reply.position.config = {};
+  }
 
   // --- Leadership (replica_leadership.cc)
   // Whether entries have been waiting for this node's disk for a long time.
@@ -394,8 +412,7 @@ class Replica final : public raft::LogReader {
   }
   api::GroupReplication replication() const;
 
-  // Returns the request to the router. If the request may not be routed again, it fails, and its sender retries.
-  void send_elsewhere(WaitingWrite write);
+  // As for a write.
   void send_elsewhere(WaitingRead read);
 
   void take_updates();
@@ -436,7 +453,7 @@ class Replica final : public raft::LogReader {
   bool apart_ = false;
   bool ended_ = false;
 
-  // Invariant: as many slots are taken as requests are in the two queues.
+  // Invariant: as many slots are taken as requests are in the two queues and in the coordinator.
   RequestSlots slots_;
   WriteQueue writes_;
   WorkEstimate work_{state_machine_};
@@ -473,7 +490,10 @@ class Replica final : public raft::LogReader {
   size_t successors_tried_ = 0;
   uint64_t expired_keys_ = 0;
   ExpirySweeper sweeper_;
+  Resolver resolver_{host_, *this};
+  Coordinator coordinator_{host_, *this, resolver_, rng_};
   ScriptStage scripts_;
+  Version read_version_max_{UINT64_MAX};  // while a read is served: the version of the oldest lock on its keys
   bool is_confirming_scripts_ = false;
   uint8_t rounds_announced_ = 0;  // see must_announce_first()
   ShardRates shard_rates_;

@@ -123,6 +123,10 @@ void Replica::answer_reads() {
   if (!waits_.empty()) leads() && !retiring_ && !install_ ? waits_.serve_changed() : waits_.dismiss_all();
   if (reads_.has_watching() && running()) look_at_watching();
   served_bytes_ = 0;
+  if (reads_.has_locked() && running() && !install_) {
+    for (ReadQueue::Locked& each : reads_.take_locked()) serve_under_locks(std::move(each.read), each.met_at);
+  }
+  const bool has_locks = !state_machine_.locks().empty();
   MonoTime until;         // 0: all reads were small so far
   size_t prefetched = 0;  // of the next reads
   while (running() && !install_) {
@@ -130,13 +134,13 @@ void Replica::answer_reads() {
     if (served_bytes_ >= api::kReadBytesMax) return host_.wake(*this);
     reads_.take_ready(state_machine_.applied().index, ready_reads_);
     if (ready_reads_.empty()) return;
-    if (ready_reads_.size() > 1 && serve_together(ready_reads_)) continue;
+    if (ready_reads_.size() > 1 && !has_locks && serve_together(ready_reads_)) continue;
     auto next = ready_reads_.begin();
     if (next->queried_key()) prefetched = prefetched == 0 ? prefetch_queries() : prefetched - 1;
     while (next != ready_reads_.end() && served_bytes_ < api::kReadBytesMax) {
       const bool is_small = next->single_key().has_value();
       if (!is_small && until == MonoTime()) until = host_.loop().precise_now() + kReadsInRoundMax;
-      serve(std::move(*next++));
+      has_locks ? serve_under_locks(std::move(*next++), state_machine_.last_version()) : serve(std::move(*next++));
       if (!is_small && host_.loop().precise_now() >= until) served_bytes_ = api::kReadBytesMax;
     }
     reads_.add_confirmed(state_machine_.applied().index,
@@ -201,6 +205,7 @@ void Replica::serve(WaitingRead read) {
     FLUX_PROBE("a shard moved away before a read of it was served");
     return send_elsewhere(std::move(read));
   }
+  if (outcome_.status.code() == ErrorCode::kCrossShard) return read_as_program(std::move(read));
   if (!outcome_.overdue.empty()) return commit_expiry_then_read(outcome_.overdue, std::move(read));
   if (must_wait_for_feed(read)) {
     read.deadline = std::min(read.deadline, host_.loop().now() + kFeedWait);
@@ -217,6 +222,7 @@ void Replica::serve(WaitingRead read) {
   for (const api::Item& item : outcome_.items) served_bytes_ += kItemCostBytes + item.value.size();
   api::ReadReply reply = reply_now();
   reply.status = outcome_.status;
+  reply.position.version = std::min(reply.position.version, read_version_max_);
   reply.items = outcome_.items;
   reply.count = outcome_.count;
   reply.scan_resume = outcome_.scan_resume;
@@ -229,6 +235,8 @@ void Replica::serve(WaitingRead read) {
 bool Replica::must_wait_for_feed(const WaitingRead& read) {
   const api::FeedRequest* const feed = read.feed();
   if (feed == nullptr || !outcome_.status.ok()) return false;
+  if (state_machine_.locks().oldest_version() < feed->until && state_machine_.last_version() >= feed->until)
+    return true;
   if (state_machine_.last_version() < feed->until) {
     // Entries cannot carry the clock beyond the present.
     if (host_.wall_now() >= wall_of(feed->until)) {

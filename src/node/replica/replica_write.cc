@@ -140,6 +140,7 @@ void Replica::route(WaitingWrite write) {
   if (core_->may_propose().ok() && !wait) {
     const Status allowed = state_machine_.check_proposal(write.request);
     if (allowed.ok()) {
+      if (api::is_txn_step(write.request) && take_step(write)) return;
       const api::DecodedRequest& proposal = state_machine_.proposal();
       write.waiter.work = estimate_work(proposal.keyspace, proposal.commands, proposal.is_run);
       const Status gathered = writes_.gather(write.waiter, [&write](std::string& out) {

@@ -50,7 +50,12 @@ struct WriteWaiter {
   bool may_reroute = true;
   bool posts_answer = false;  // `done` may be called by any worker
   uint8_t runs = 0;           // how often its scripts have begun on this node
-  uint32_t attempts = 0;      // how often the request was routed again
+  enum class Way : uint8_t {
+    kByLevel,      // if its keys are in several groups, the node's api::CrossGroup decides
+    kSplit,        // then it is split if it can be
+    kCoordinated,  // it goes to a coordinator, in a kv::Run
+  } way = Way::kByLevel;
+  uint32_t attempts = 0;  // how often the request was routed again
   // Set if the request has no keys to route by: only this group can carry it out. If the group is gone, there is
   // nothing left to do.
   std::optional<GroupId> bound;

@@ -13,11 +13,6 @@
 namespace flux::node {
 namespace {
 
-// How long one request may hold up the loop, and all requests of an entry.
-constexpr Micros kScriptOnLoopMax = Millis(2);
-constexpr Micros kEntryOnLoopMax = Millis(10);
-// The first run may only seem slow: the script had to be compiled, or the process lost its processor.
-constexpr uint8_t kRunsOnLoop = 2;
 constexpr uint8_t kRunsMax = kRunsOnLoop + 16;
 // If so many calls of a script wait for the thread, the next ones are not tried on the loop.
 constexpr size_t kSlowCallsMax = 4;
@@ -56,13 +51,9 @@ bool for_each_named_key(const api::DecodedRequest& request, absl::FunctionRef<vo
   return has_range;
 }
 
-// Empty for a transaction without scripts.
-std::string text_id_of(const api::DecodedRequest& request) {
-  for (const api::Command& command : request.commands) {
-    const auto* const script = std::get_if<api::Script>(&command);
-    if (script != nullptr) return std::string((script->head != nullptr ? **script->head : script->bytes).substr(0, 32));
-  }
-  return {};
+// Whether the request that was evaluated last may have seen a locked key. REQUIRES: there are locks.
+bool has_met(const kv::Speculation& speculation, absl::FunctionRef<bool(std::string_view key)> is_locked) {
+  return speculation.has_listed_keys() || speculation.has_touched(is_locked);
 }
 
 void decode_checked(std::string_view bytes, api::DecodedRequest& request) {
@@ -78,49 +69,55 @@ void decode_with_head(std::string_view bytes, const api::SharedText& head, api::
 
 }  // namespace
 
-// The entry under construction.
-struct ScriptStage::Batch {
-  const Version stamp;
-  const MonoTime began;
-  kv::Speculation speculation;
-  std::shared_ptr<SlowScript> finished;
-  std::string asked = {};
-  Staged staged = {};
-  std::vector<std::string_view> unfollowed = {};  // requests in the entry; only a later script needs their effects
-  size_t reply_bytes = 0;
+Status script_was_killed() { return {ErrorCode::kPrecondition, "Script killed by user with SCRIPT KILL..."}; }
 
-  bool add(std::string_view bytes, WriteWaiter& waiter, std::string_view logged) {
-    if (staged.entry.size() + logged.size() > api::kEntryBytesMax) return false;
-    asked.append(bytes);
-    staged.entry.append(logged);
-    staged.asked.waiters.push_back(std::move(waiter));
-    return true;
+Status script_took_too_long() {
+  return {ErrorCode::kPrecondition,
+          "the script, or a slow one before it, did not end in time (--request-timeout); nothing was written"};
+}
+
+bool ScriptStage::Batch::add(std::string_view bytes, WriteWaiter& waiter, std::string_view logged) {
+  if (staged.entry.size() + logged.size() > api::kEntryBytesMax) return false;
+  asked.append(bytes);
+  staged.entry.append(logged);
+  staged.asked.waiters.push_back(std::move(waiter));
+  return true;
+}
+
+bool ScriptStage::Batch::add(std::string_view bytes, WriteWaiter& waiter, kv::Evaluation evaluation) {
+  if (!add(bytes, waiter, evaluation.program)) return false;
+  if (!evaluation.reply) return true;
+  for (const api::CommandResult& result : evaluation.reply->results) reply_bytes += result.value.size();
+  staged.asked.replies.emplace_back(staged.asked.waiters.size() - 1, *std::move(evaluation.reply));
+  return true;
+}
+
+bool ScriptStage::Batch::add_unchanged(std::string_view bytes, WriteWaiter& waiter) {
+  unfollowed.push_back(bytes);
+  return add(bytes, waiter, bytes);
+}
+
+bool ScriptStage::Batch::catch_up() {
+  api::DecodedRequest request;
+  for (const std::string_view bytes : std::exchange(unfollowed, {})) {
+    if (!speculation.is_exact()) break;
+    decode_checked(bytes, request);
+    speculation.follow(request);
   }
-  bool add_unchanged(std::string_view bytes, WriteWaiter& waiter) {
-    unfollowed.push_back(bytes);
-    return add(bytes, waiter, bytes);
+  return speculation.is_exact();
+}
+
+bool ScriptStage::Batch::is_full(MonoTime now) const {
+  return staged.entry.size() + reply_bytes >= api::kEntryBytesTarget || now - began >= kEntryOnLoopMax;
+}
+
+std::string ScriptStage::text_id_of(const api::DecodedRequest& request) {
+  for (const api::Command& command : request.commands) {
+    const auto* const script = std::get_if<api::Script>(&command);
+    if (script != nullptr) return std::string((script->head != nullptr ? **script->head : script->bytes).substr(0, 32));
   }
-  bool add(std::string_view bytes, WriteWaiter& waiter, kv::Evaluation evaluation) {
-    if (!add(bytes, waiter, evaluation.program)) return false;
-    if (!evaluation.reply) return true;
-    for (const api::CommandResult& result : evaluation.reply->results) reply_bytes += result.value.size();
-    staged.asked.replies.emplace_back(staged.asked.waiters.size() - 1, *std::move(evaluation.reply));
-    return true;
-  }
-  // Returns whether the speculation has the state that the next request will find.
-  bool catch_up() {
-    api::DecodedRequest request;
-    for (const std::string_view bytes : std::exchange(unfollowed, {})) {
-      if (!speculation.is_exact()) break;
-      decode_checked(bytes, request);
-      speculation.follow(request);
-    }
-    return speculation.is_exact();
-  }
-  bool is_full(MonoTime now) const {
-    return staged.entry.size() + reply_bytes >= api::kEntryBytesTarget || now - began >= kEntryOnLoopMax;
-  }
-};
+  return {};
+}
 
 struct ScriptStage::SlowScript {
   uint64_t number = 0;  // of its waiter
@@ -128,11 +125,17 @@ struct ScriptStage::SlowScript {
   std::atomic<bool> is_killed = false;
   bool is_abandoned = false;                         // only for the loop
   std::optional<Result<kv::Evaluation>> evaluation;  // only for the thread, until that has finished
+  bool has_met_lock = false;                         // likewise
 };
 
-ScriptStage::ScriptStage(ScriptHost& host, kv::StateMachine& state_machine, WriteQueue& writes,
-                         std::function<void()> wake)
-    : host_(host), state_machine_(state_machine), writes_(writes), wake_(std::move(wake)) {}
+ScriptStage::ScriptStage(TxnHost& host, kv::StateMachine& state_machine, WriteQueue& writes, Coordinator& coordinator,
+                         Resolver& resolver, std::function<void()> wake)
+    : host_(host),
+      state_machine_(state_machine),
+      writes_(writes),
+      coordinator_(coordinator),
+      resolver_(resolver),
+      wake_(std::move(wake)) {}
 
 ScriptStage::~ScriptStage() { abandon(); }
 
@@ -147,16 +150,19 @@ ScriptStage::Staged ScriptStage::take_next(Version stamp) {
   kv::begin_entry(batch.asked);
   kv::begin_entry(batch.staged.entry);
   kv::stamp_entry(batch.staged.entry, stamp);
-  std::vector<WaitingWrite> later;
+  locks_.begin_entry();
+  std::vector<WaitingWrite> later, steps;
   bool is_open = true;
   std::string_view unfetched = std::string_view(draft.bytes).substr(kv::kEntryHeaderBytes);
   for_each_request(draft.bytes, draft.waiters, [&](std::string_view bytes, WriteWaiter waiter) {
     if (is_open && bytes.data() == unfetched.data() && draft.waiters.size() > 1) prefetch_keys(unfetched);
+    if (api::is_txn_step(bytes)) return steps.push_back({.request = std::string(bytes), .waiter = std::move(waiter)});
     const bool is_taken = is_open && stage(batch, bytes, waiter);
     if (!is_taken) later.push_back({.request = std::string(bytes), .waiter = std::move(waiter)});
     is_open = is_taken && !batch.is_full(host_.loop().precise_now());
   });
   writes_.gather_first(std::move(later));
+  if (is_locking_ || !steps.empty()) writes_.gather_first(stage_steps(batch, std::move(steps)));
   batch.staged.asked.data = SharedBytes(std::move(batch.asked));
   // If a script may have seen a key expire, the log's clock must get there, too.
   batch.staged.only_reads = batch.staged.asked.replies.size() == batch.staged.asked.waiters.size() &&
@@ -178,12 +184,14 @@ void ScriptStage::prefetch_keys(std::string_view& requests) {
 
 bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
   const bool is_looked_at = api::has_scripts(bytes) || waiter.work.is_staged;
-  if (running_ == nullptr && !is_looked_at) return batch.add_unchanged(bytes, waiter);
+  if (running_ == nullptr && !is_looked_at && !is_locking_) return batch.add_unchanged(bytes, waiter);
   head_ = waiter.script_head;
   decode_with_head(bytes, head_, request_);
   const bool kills = request_.commands.size() == 1 && std::holds_alternative<api::KillScript>(request_.commands[0]);
   const bool is_behind = !kills && latched_lanes_.contains(waiter.order.lane);
   if (running_ != nullptr && (is_behind || is_latched(request_))) return keep_latched(bytes, waiter);
+  if (is_locking_ && !kills && wait_for_locks(Claim::of(request_), bytes, waiter)) return true;
+  if (is_looked_at && needs_coordinator(request_)) return pass_to_coordinator(bytes, waiter);
   if (is_looked_at && !batch.catch_up()) return false;
   // The state machine refuses keys that have moved, and their request is routed again.
   if (!is_looked_at || !batch.speculation.serves(request_)) return batch.add_unchanged(bytes, waiter);
@@ -198,9 +206,10 @@ bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waite
   if (!host_.scripting().make_engine) return refuse(waiter, {ErrorCode::kUnsupported, "this node runs no scripts"});
   if (kills) {
     if (running_ != nullptr) running_->is_killed = true;
+    const bool has_killed = coordinator_.kill_scripts() || running_ != nullptr;
     batch.speculation.follow({});
     return batch.add(bytes, waiter,
-                     kv::Evaluation::without_effects({.results = {{.applied = running_ != nullptr}}}, request_.origin));
+                     kv::Evaluation::without_effects({.results = {{.applied = has_killed}}}, request_.origin));
   }
   if (batch.finished != nullptr && batch.finished->number == waiter.number) return take_finished(batch, bytes, waiter);
   if (waiter.deadline <= batch.began) {
@@ -235,6 +244,15 @@ bool ScriptStage::run_on_loop(Batch& batch, std::string_view bytes, WriteWaiter&
     batch.speculation.give_up();
     return keep_latched(bytes, waiter);
   }
+  const auto is_locked = [&](std::string_view key) {
+    return locks_.holder_of(api::encoded_key(request_.keyspace, key)) != nullptr;
+  };
+  const bool leaves_group = evaluation.status().code() == ErrorCode::kCrossShard;
+  if (leaves_group || (is_locking_ && locks_.has_locks() && has_met(batch.speculation, is_locked))) {
+    if (leaves_group) note_crossing_script();
+    batch.speculation.give_up();
+    return pass_to_coordinator(bytes, waiter);
+  }
   if (evaluation.ok()) return batch.add(bytes, waiter, *std::move(evaluation));
   if (evaluation.status().code() != ErrorCode::kCancelled) return refuse(waiter, evaluation.status());
   ++waiter.runs;
@@ -259,13 +277,18 @@ bool ScriptStage::run_on_thread(Batch& batch, std::string_view bytes, WriteWaite
                          .steps = options.script_steps_max,
                          .is_out_of_memory = host_.admission().over_memory(),
                          .is_killed = &running_->is_killed};
-  auto work = [script = running_, run = limits, copy = std::string(bytes), head = head_,
+  auto locks = std::make_unique<kv::Locks>();
+  for (const auto& [id, lock] : state_machine_.locks().all()) locks->add(lock);
+  auto work = [script = running_, locks = std::move(locks), run = limits, copy = std::string(bytes), head = head_,
                make_engine = host_.scripting().make_engine,
                speculation = std::make_unique<kv::Speculation>(state_machine_, batch.stamp,
                                                                kv::Speculation::View::kSnapshot)]() mutable {
     api::DecodedRequest request;
     decode_with_head(copy, head, request);
     script->evaluation = run.evaluate(*speculation, request, *make_engine());
+    script->has_met_lock = !locks->empty() && has_met(*speculation, [&](std::string_view key) {
+      return locks->holder_of(api::encoded_key(request.keyspace, key)) != nullptr;
+    });
     speculation.reset();
   };
   auto done = [this, script = running_] {
@@ -280,18 +303,20 @@ bool ScriptStage::run_on_thread(Batch& batch, std::string_view bytes, WriteWaite
 
 bool ScriptStage::take_finished(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
   Result<kv::Evaluation>& evaluation = *batch.finished->evaluation;
-  if (batch.finished->is_killed) {
-    return refuse(waiter, {ErrorCode::kPrecondition, "Script killed by user with SCRIPT KILL..."});
+  if (batch.finished->is_killed) return refuse(waiter, script_was_killed());
+  if (batch.finished->has_met_lock || evaluation.status().code() == ErrorCode::kCrossShard) {
+    return pass_to_coordinator(bytes, waiter);
   }
   if (evaluation.status().code() == ErrorCode::kCancelled) {
     log::warn("a script did not end within its request's time -> stopped, without effects");
-    return refuse(waiter, {ErrorCode::kPrecondition,
-                           "the script, or a slow one before it, did not end in time (--request-timeout); nothing was "
-                           "written"});
+    return refuse(waiter, script_took_too_long());
   }
   if (!evaluation.ok()) return refuse(waiter, evaluation.status());
   api::DecodedRequest program;
   decode_checked(evaluation->program, program);
+  if (locks_.has_locks() && (evaluation->lacks_guards || locks_.conflicts_of(Claim::of(program), waiter.number).any)) {
+    return pass_to_coordinator(bytes, waiter);
+  }
   const bool is_guarded = (!evaluation->lacks_guards || batch.finished->latches_all) &&
                           std::max(wall_of(batch.stamp), state_machine_.clock()) < evaluation->valid_until;
   if (is_guarded && batch.speculation.follow(program)) return batch.add(bytes, waiter, *std::move(evaluation));
@@ -337,13 +362,13 @@ void ScriptStage::release_latches() {
   latched_lanes_.clear();
   slow_texts_.clear();
   latches_all_ = false;
+  locks_.forget_claims();
   writes_.gather_latched();
 }
 
 void ScriptStage::abandon() {
   finished_.reset();
-  if (running_ == nullptr) return;
-  running_->is_killed = running_->is_abandoned = true;
+  if (running_ != nullptr) running_->is_killed = running_->is_abandoned = true;
   running_.reset();
   release_latches();
 }

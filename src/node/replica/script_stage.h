@@ -4,6 +4,9 @@
 // over a snapshot. Its keys are latched meanwhile: writes to them wait, with the later writes of
 // their connections. All other requests go on.
 //
+// While transactions over groups hold locks here, every entry passes the stage. Requests for locked keys are latched
+// too, and a script that needs another group goes to the coordinator (script_stage_locks.cc).
+//
 // Owned by one worker; not thread-safe.
 #pragma once
 
@@ -13,38 +16,34 @@
 #include <string>
 
 #include "kv/speculation.h"
-#include "node/replica/admission.h"
-#include "node/replica/options.h"
+#include "node/replica/coordinator.h"
+#include "node/replica/lock_queue.h"
 #include "node/replica/write_queue.h"
 
 namespace flux::node {
 
-// The means of a node to run scripts.
-struct Scripting {
-  // Thread-safe. Null: scripts are refused.
-  std::function<std::unique_ptr<api::ScriptEngine>()> make_engine;
-  env::Executor* thread = nullptr;  // for slow scripts
-};
+// How long one request may hold up the loop, and all requests of an entry.
+inline constexpr Micros kScriptOnLoopMax = Millis(2);
+inline constexpr Micros kEntryOnLoopMax = Millis(10);
+// The first run may only seem slow: the script had to be compiled, or the process lost its processor.
+inline constexpr uint8_t kRunsOnLoop = 2;
 
-class ScriptHost {
- public:
-  virtual ~ScriptHost() = default;
-  virtual env::Loop& loop() = 0;
-  virtual const ReplicaOptions& replica_options() const = 0;
-  virtual Admission& admission() = 0;
-  virtual const Scripting& scripting() const = 0;
-  // The engine of this loop. REQUIRES: scripting() can make one.
-  virtual api::ScriptEngine& script_engine() = 0;
-};
+Status script_was_killed();
+Status script_took_too_long();
 
 class ScriptStage {
  public:
   // `wake` is called when latched writes are gathered again.
-  ScriptStage(ScriptHost& host, kv::StateMachine& state_machine, WriteQueue& writes, std::function<void()> wake);
+  ScriptStage(TxnHost& host, kv::StateMachine& state_machine, WriteQueue& writes, Coordinator& coordinator,
+              Resolver& resolver, std::function<void()> wake);
   ~ScriptStage();
 
   // Whether the next gathered entry must pass take_next(). REQUIRES: there is one.
-  bool wants_next() const { return writes_.next_entry_has_scripts() || running_ != nullptr; }
+  bool wants_next() const { return writes_.next_entry_has_scripts() || running_ != nullptr || is_locking_; }
+  // Call it when the replica begins to lead: its log may have locks that are not applied yet.
+  void expect_locks() { is_locking_ = true; }
+  // Call it at intervals. Requests that wait for locks then wound again, or fail if they are late.
+  void retry_locked();
 
   struct Staged {
     ProposedEntry asked;      // the requests as they came; there may be none
@@ -58,8 +57,26 @@ class ScriptStage {
   void abandon();
 
  private:
-  struct Batch;
   struct SlowScript;
+  // The entry under construction.
+  struct Batch {
+    const Version stamp;
+    const MonoTime began;
+    kv::Speculation speculation;
+    std::shared_ptr<SlowScript> finished;
+    std::string asked = {};
+    Staged staged = {};
+    std::vector<std::string_view> unfollowed = {};  // requests in the entry; only a later script needs their effects
+    size_t reply_bytes = 0;
+
+    // These return false if the entry has no room. `bytes`: the request as it came.
+    bool add(std::string_view bytes, WriteWaiter& waiter, std::string_view logged);
+    bool add(std::string_view bytes, WriteWaiter& waiter, kv::Evaluation evaluation);
+    bool add_unchanged(std::string_view bytes, WriteWaiter& waiter);
+    // Returns whether the speculation has the state that the next request will find.
+    bool catch_up();
+    bool is_full(MonoTime now) const;
+  };
   // Takes some requests from the front, and lets the cache misses of their first declared keys overlap.
   void prefetch_keys(std::string_view& requests);
   // These return false if the request, and all after it, must wait for a later entry. Otherwise they take the waiter.
@@ -71,13 +88,31 @@ class ScriptStage {
   bool keep_latched(std::string_view bytes, WriteWaiter& waiter);
   bool refuse(WriteWaiter& waiter, Status why);
 
+  // Empty for a transaction without scripts.
+  static std::string text_id_of(const api::DecodedRequest& request);
   void latch(const api::DecodedRequest& request);
   bool is_latched(const api::DecodedRequest& request) const;
   void release_latches();
 
-  ScriptHost& host_;
+  // --- script_stage_locks.cc
+  // Stages the steps of transactions behind the other requests of the entry, with those that have waited for them.
+  // Returns all that must wait for a later entry.
+  std::vector<WaitingWrite> stage_steps(Batch& batch, std::vector<WaitingWrite> steps);
+  // With results as stage().
+  bool stage_end(Batch& batch, WaitingWrite& write, const kv::Step& step);
+  bool stage_lock(Batch& batch, WaitingWrite& write);
+  // Returns whether it has taken the waiter, to latch or to refuse it.
+  bool wait_for_locks(const Claim& claim, std::string_view bytes, WriteWaiter& waiter, bool gives_up = false);
+  // Whether the request is known to need a transaction over groups.
+  bool needs_coordinator(const api::DecodedRequest& request);
+  bool pass_to_coordinator(std::string_view bytes, WriteWaiter& waiter);
+  void note_crossing_script();
+
+  TxnHost& host_;
   kv::StateMachine& state_machine_;
   WriteQueue& writes_;
+  Coordinator& coordinator_;
+  Resolver& resolver_;
   const std::function<void()> wake_;
   std::shared_ptr<SlowScript> running_;
   std::shared_ptr<SlowScript> finished_;   // its request is the first gathered one, unless its deadline has passed
@@ -87,6 +122,10 @@ class ScriptStage {
   std::multiset<std::string> slow_texts_;  // of the scripts that wait for the thread
   api::DecodedRequest request_;            // the one that is being staged
   api::SharedText head_;                   // of its script
+  LockQueue locks_{state_machine_};
+  bool is_locking_ = false;  // there may be locks, or requests that wait for them or for the coordinator
+  // Scripts that have needed another group lately, and until when their calls are not tried here.
+  std::map<std::string, MonoTime> crossing_texts_;
 };
 
 }  // namespace flux::node

@@ -26,7 +26,7 @@ ExpectedWork WorkEstimate::of(api::KeyspaceRef keyspace, std::span<const api::Co
   if (api::is_lone_read(commands)) return {};  // the state machine refuses it if there are too many
   keyspace_ = keyspace;
   size_t bytes = 0;
-  bool looks_back = false;
+  bool is_staged = false;
   // A value may be larger than is noted: a small one, or one that this request builds.
   size_t unnoted = kUnnotedBytesMax;
   for (const api::Command& command : commands) {
@@ -36,12 +36,15 @@ ExpectedWork WorkEstimate::of(api::KeyspaceRef keyspace, std::span<const api::Co
       if (api::writes_more(command) || api::returns_value(command)) bytes += unnoted;
     }
     const auto* const guard = std::get_if<api::Compare>(&command);
-    looks_back = looks_back || (guard != nullptr && guard->condition == api::Condition::kIfAbsentSince);
+    is_staged = is_staged || (guard != nullptr && guard->condition == api::Condition::kIfAbsentSince);
+    const auto* const operation = std::get_if<api::Operation>(&command);
+    is_staged = is_staged || (operation != nullptr && operation->has(api::Operation::kReadsAnyKey)) ||
+                std::holds_alternative<api::TxnStep>(command);
     if (bytes > api::kEntryWrittenBytesMax)
-      return {.bytes = api::kEntryWrittenBytesMax, .is_staged = commands.size() > 1};
+      return {.bytes = api::kEntryWrittenBytesMax, .is_staged = is_staged || commands.size() > 1};
   }
   return {.bytes = static_cast<uint32_t>(bytes),
-          .is_staged = looks_back || (commands.size() > 1 && bytes >= kTriedWorkMin)};
+          .is_staged = is_staged || (commands.size() > 1 && bytes >= kTriedWorkMin)};
 }
 
 size_t WorkEstimate::work_of(const api::Command& command, bool is_alone) {

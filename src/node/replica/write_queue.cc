@@ -71,9 +71,9 @@ void WriteQueue::add_latched(WaitingWrite write) {
   latched_.push_back(std::move(write));
 }
 
-void WriteQueue::gather_latched() {
+std::vector<WaitingWrite> WriteQueue::take_latched() {
   latched_bytes_ = 0;
-  gather_first(std::exchange(latched_, {}));
+  return std::exchange(latched_, {});
 }
 
 // --- Proposed, forwarded, pending ------------------------------------------------------------------------------------

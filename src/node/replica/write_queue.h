@@ -1,7 +1,7 @@
 // The writes that wait in a replica, from their arrival until they are answered. Each is in one stage at a time:
 //
 //   gathered    part of an entry that is not proposed yet: the turn goes on, or too much is uncommitted
-//   latched     taken out of that entry until a slow script has ended (script_stage.h)
+//   latched     taken out of that entry until a slow script has ended, or a lock is released (script_stage.h)
 //   proposed    given to the consensus core, which has not said yet whether it appended the entry
 //   appended    in the log of this node, which leads or has led (Waiters)
 //   pending     no leader is known, or the outcome of earlier writes must be known first
@@ -47,7 +47,8 @@ class WriteQueue {
 
   void add_latched(WaitingWrite write);
   bool has_latched() const { return !latched_.empty(); }
-  void gather_latched();
+  std::vector<WaitingWrite> take_latched();
+  void gather_latched() { gather_first(take_latched()); }
 
   // `ticket` is that of the proposal.
   void add_proposed(uint64_t ticket, ProposedEntry entry);

@@ -46,7 +46,9 @@ void MonitorService::Replicas::add(Replica& replica, MonoTime now) {
     }
   }
   if (!replica.leads()) return;
-  report.led.push_back(replica.status().replication);
+  api::GroupStatus status = replica.status();
+  report.led.push_back(std::move(status.replication));
+  std::ranges::move(status.transactions.oldest, std::back_inserter(report.locks));
   for (const raft::PeerStatus& peer : replica.core().peers(now)) {
     const raft::Lag lag = replica.core().lag_behind(peer.match, now);
     const auto micros = static_cast<uint64_t>(lag.age.count());

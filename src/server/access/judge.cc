@@ -52,6 +52,7 @@ acl::CommandId command_of(const api::Query& query) {
     case api::Aspect::kStringRange:
       return id<"getrange">();
     case api::Aspect::kNothing:
+    case api::Aspect::kVersionSince:
       return id<"exists">();
     case api::Aspect::kIfString:
       return id<"mget">();
@@ -140,34 +141,38 @@ Commands commands_like(const api::Query& query) {
 Commands commands_like(const api::Command& command) {
   using Kind = api::Expiry::Kind;
   using enum api::Condition;
-  return std::visit(
-      Overloaded{
-          [](const api::Put& c) -> Commands {
-            if (c.expiry.kind == Kind::kIn && c.condition == kAlways && !c.return_old)
-              return {id<"setex">(), id<"psetex">()};
-            if (c.expiry.kind != Kind::kClear) return {};
-            if (c.return_old) return c.condition == kAlways ? Commands{id<"getset">()} : Commands();
-            if (c.condition == kIfAbsent) return {id<"setnx">(), id<"msetnx">()};
-            return c.condition == kAlways ? Commands{id<"mset">()} : Commands();
-          },
-          [](const api::Delete& c) { return c.return_old ? Commands() : Commands{id<"unlink">()}; },
-          [](const api::Increment& c) -> Commands {
-            if (c.delta == 1 || c.delta == -1) return {id<"decrby">(), c.delta == 1 ? id<"incr">() : id<"decr">()};
-            return {id<"decrby">()};
-          },
-          [](const api::SetExpiry& c) -> Commands {
-            if (c.return_value || c.expiry.kind == Kind::kKeep) return {id<"getex">()};
-            if (c.expiry.kind == Kind::kClear) return {id<"persist">()};
-            return {id<"pexpire">(), id<"expireat">(), id<"pexpireat">()};
-          },
-          [](const api::Copy& c) { return c.remove_source && !c.replace ? Commands{id<"renamenx">()} : Commands(); },
-          [](const api::Compare&) { return Commands{id<"watch">(), id<"msetnx">()}; },
-          [](const api::Look& c) { return commands_like(c.query); },
-          [](const api::HashPut& c) { return c.only_new ? Commands() : Commands{id<"hmset">()}; },
-          [](const api::SetBits&) { return Commands{id<"setbit">()}; },
-          [](const auto&) { return Commands(); },
-      },
-      command);
+  return std::visit(Overloaded{
+                        [](const api::Put& c) -> Commands {
+                          if (c.expiry.kind == Kind::kIn && c.condition == kAlways && !c.return_old)
+                            return {id<"setex">(), id<"psetex">()};
+                          if (c.expiry.kind != Kind::kClear) return {};
+                          if (c.return_old) return c.condition == kAlways ? Commands{id<"getset">()} : Commands();
+                          if (c.condition == kIfAbsent) return {id<"setnx">(), id<"msetnx">()};
+                          return c.condition == kAlways ? Commands{id<"mset">()} : Commands();
+                        },
+                        [](const api::Delete& c) { return c.return_old ? Commands() : Commands{id<"unlink">()}; },
+                        [](const api::Increment& c) -> Commands {
+                          if (c.delta == 1 || c.delta == -1)
+                            return {id<"decrby">(), c.delta == 1 ? id<"incr">() : id<"decr">()};
+                          return {id<"decrby">()};
+                        },
+                        [](const api::SetExpiry& c) -> Commands {
+                          if (c.return_value || c.expiry.kind == Kind::kKeep) return {id<"getex">()};
+                          if (c.expiry.kind == Kind::kClear) return {id<"persist">()};
+                          return {id<"pexpire">(), id<"expireat">(), id<"pexpireat">()};
+                        },
+                        [](const api::Copy& c) -> Commands {
+                          if (!c.remove_source || c.replace) return {};
+                          return c.source == c.destination ? Commands{id<"renamenx">(), id<"move">()}
+                                                           : Commands{id<"renamenx">()};
+                        },
+                        [](const api::Compare&) { return Commands{id<"watch">(), id<"msetnx">()}; },
+                        [](const api::Look& c) { return commands_like(c.query); },
+                        [](const api::HashPut& c) { return c.only_new ? Commands() : Commands{id<"hmset">()}; },
+                        [](const api::SetBits&) { return Commands{id<"setbit">()}; },
+                        [](const auto&) { return Commands(); },
+                    },
+                    command);
 }
 
 // A refusal names the command of `use`.
@@ -239,12 +244,15 @@ Status check_command(Principal& principal, const api::Command& command) {
           [&](const api::CloseSession&) { return principal.check_session(); },
           [&](const api::Script& c) { return check_script(principal, c); },
           [&](const api::KillScript&) { return principal.check({.command = id<"script|kill">()}); },
+          // The door has checked that the name is that of the keyspace.
+          [&](const api::UseKeyspace& c) { return check_keyspace(principal, c.keyspace, c.name); },
           // These are never for clients.
           [&](const api::Load&) { return principal.check({.command = id<"flux.restore">()}); },
           [&](const api::Effects&) { return principal.check({.command = id<"flux.cluster">()}); },
           [&](const api::ExpireDue&) { return principal.check({.command = id<"flux.cluster">()}); },
           [&](const api::Control&) { return principal.check({.command = id<"flux.cluster">()}); },
           [&](const api::ShardChange&) { return principal.check({.command = id<"flux.cluster">()}); },
+          [&](const api::TxnStep&) { return principal.check({.command = id<"flux.cluster">()}); },
       },
       command);
 }

@@ -123,9 +123,40 @@ void MetricsBuilder::histogram_seconds(const std::string& name, const std::strin
   histogram_seconds(name, help, TimeBuckets::of(micros));
 }
 
+static void add_transaction_metrics(MetricsBuilder& builder, const api::NodeStatus& status) {
+  const auto sum = [&](auto value) {
+    uint64_t total = 0;
+    for (const api::GroupStatus& group : status.groups) total += value(group.transactions);
+    return static_cast<double>(total);
+  };
+  using Of = api::GroupTransactions;
+  builder.counter("fluxkv_txn_committed_total", "Requests over groups that this node has coordinated to a commit.",
+                  sum([](const Of& of) { return of.counts.committed; }));
+  builder.counter("fluxkv_txn_failed_total", "Requests over groups that this node has refused, without effects.",
+                  sum([](const Of& of) { return of.counts.failed; }));
+  builder.counter("fluxkv_txn_batches_total", "Batches in which the committed requests have shared their locks.",
+                  sum([](const Of& of) { return of.counts.batches; }));
+  builder.counter("fluxkv_txn_wounds_total", "Batches that gave way to an older request, and began again.",
+                  sum([](const Of& of) { return of.counts.wounds; }));
+  builder.gauge("fluxkv_txn_waiting", "Requests over groups that this node coordinates now.",
+                sum([](const Of& of) { return of.waiting; }));
+  builder.gauge("fluxkv_txn_locks", "Locks of transactions in this node's replicas.",
+                sum([](const Of& of) { return of.locks; }));
+  builder.gauge("fluxkv_txn_decisions", "Commits in this node's replicas that other groups may have yet to finish.",
+                sum([](const Of& of) { return of.decisions; }));
+  uint64_t oldest_ms = 0;
+  for (const api::GroupStatus& group : status.groups) {
+    if (group.role == "leader" && group.transactions.locks > 0)
+      oldest_ms = std::max(oldest_ms, group.transactions.oldest.front().age_ms);
+  }
+  builder.gauge("fluxkv_txn_oldest_lock_seconds", "Age of the oldest lock in the groups that this node leads.",
+                static_cast<double>(oldest_ms) / 1e3);
+}
+
 void add_status_metrics(MetricsBuilder& builder, const api::NodeStatus& status) {
   add_upkeep_metrics(builder, status);
   add_copy_metrics(builder, status);
+  add_transaction_metrics(builder, status);
   builder.gauge("fluxkv_build_info", "Always 1; the labels have the version and the engine.", 1,
                 {{"version", status.version}, {"engine", status.engine}});
   builder.gauge("fluxkv_unsafe_fsync",

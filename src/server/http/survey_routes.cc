@@ -5,6 +5,7 @@
 #include <functional>
 #include <map>
 
+#include "api/key_text.h"
 #include "api/survey.h"
 #include "doctor/diagnosis.h"
 #include "server/gather_facts.h"
@@ -110,6 +111,29 @@ json::object all_slow_json(const api::Survey& survey) {
   return {{"requests", std::move(requests)}};
 }
 
+json::object locks_json(const api::Survey& survey) {
+  std::multimap<uint64_t, json::object, std::greater<>> oldest_first;
+  json::array silent;
+  for (const api::NodeAnswer& node : survey.nodes) {
+    if (!node.answers) silent.emplace_back(node.name);
+    if (!node.report) continue;
+    for (const api::ShownLock& lock : node.report->locks) {
+      const bool has_key = api::keyspace_at(lock.first_key).has_value() && lock.keys > 0;
+      oldest_first.emplace(lock.age_ms,
+                           json::object{{"transaction", lock.id},
+                                        {"group", lock.group.value()},
+                                        {"coordinator", lock.coordinator.value()},
+                                        {"age_ms", lock.age_ms},
+                                        {"keys", lock.keys},
+                                        {"ranges", lock.ranges},
+                                        {"first_key", has_key ? api::key_text(api::decoded_key(lock.first_key)) : ""}});
+    }
+  }
+  json::array locks;
+  for (auto& [age, lock] : oldest_first) locks.push_back(std::move(lock));
+  return {{"locks", std::move(locks)}, {"silent_nodes", std::move(silent)}};
+}
+
 template <auto describe>
 void answer_survey(const api::SurveyRequest& wanted, const LoopServices& services, Respond respond) {
   services.admin->survey(wanted,
@@ -133,6 +157,10 @@ void get_all_slow(const Request&, const LoopServices& services, Respond respond)
   answer_survey<all_slow_json>({.slow_requests = true}, services, std::move(respond));
 }
 
+void get_locks(const Request&, const LoopServices& services, Respond respond) {
+  answer_survey<locks_json>({}, services, std::move(respond));
+}
+
 }  // namespace
 
 void add_survey_operations(Operations& operations) {
@@ -153,6 +181,8 @@ void add_survey_operations(Operations& operations) {
   add("/cluster/load", "The last hour of the load of the shards",
       get_measurements<&api::SurveyRequest::loads_after, load_json>, "info", {kAfter});
   add("/cluster/slow", "The newest slow requests of all nodes", get_all_slow, "slowlog");
+  // It shows keys, as the slow requests do.
+  add("/cluster/locks", "The locks that transactions over groups hold, the oldest first", get_locks, "slowlog");
 }
 
 }  // namespace flux::server::http

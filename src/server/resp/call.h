@@ -26,6 +26,8 @@ class Call {
 
   virtual api::KeyspaceRef keyspace() const = 0;
   virtual std::string_view keyspace_name() const = 0;
+  // Returns another keyspace, for api::UseKeyspace. If the user may not use it, or there is none, replies instead.
+  std::optional<api::KeyspaceRef> other_keyspace(std::string_view database);
   virtual WallMillis wall_now() const = 0;
   // The connection of a plain request; null in a transaction or a script.
   virtual Session* session() = 0;
@@ -34,6 +36,9 @@ class Call {
 
  protected:
   ~Call() = default;
+  virtual bool may_select(std::string_view database) = 0;
+  // kNotFound: there is no such keyspace.
+  virtual Result<api::KeyspaceRef> find_keyspace(std::string_view name) = 0;
 };
 
 }  // namespace flux::server::resp

@@ -75,6 +75,7 @@ struct Command {
   bool runs_script = false;         // its keys are those of declared_keys()
   const types::Row* row = nullptr;  // if src/types declares it
   bool has_movable_keys = false;    // only the parser of its row finds them all
+  bool may_need_preparing = false;  // its script may have to be fetched first, or its database created
 
   bool takes(Arguments arguments) const {
     const auto count = static_cast<int>(arguments.size());
@@ -174,6 +175,7 @@ void cmd_lastsave(Session& session, Arguments arguments);
 void cmd_lcs(Call& call, Arguments arguments);
 void cmd_mget(Call& call, Arguments arguments);
 void cmd_monitor(Session& session, Arguments arguments);
+void cmd_move(Call& call, Arguments arguments);
 void cmd_mset(Call& call, Arguments arguments);
 void cmd_msetnx(Call& call, Arguments arguments);
 void cmd_multi(Session& session, Arguments arguments);

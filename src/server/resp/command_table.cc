@@ -100,6 +100,7 @@ constexpr std::array kCommandTable = std::to_array<Command>({
     {"memory", -2, kRead, false, false, 2, 2, 1, "server", "Estimates the memory that a key takes.", cmd_memory},
     {"mget", -2, kReadValue, true, false, 1, -1, 1, "string", "Returns several values.", cmd_mget},
     {"monitor", 1, kNone, false, true, 0, 0, 0, "server", "Shows the commands that this node receives.", cmd_monitor},
+    {"move", 3, kWrite, true, false, 1, 1, 1, "generic", "Moves a key to another database.", cmd_move},
     {"mset", -3, kWrite, false, false, 1, -1, 2, "string", "Sets several values together.", cmd_mset},
     {"msetnx", -3, kWrite, false, false, 1, -1, 2, "string", "Sets several values if none of the keys exists.",
      cmd_msetnx},
@@ -193,6 +194,11 @@ std::vector<Command> with_rows() {
     all.back().arity = -2;
     all.back().summary = "Has subcommands; ask it for HELP.";
     all.back().handler = cmd_of_subrows;
+  }
+  for (Command& command : all) {
+    const Handler handler = command.handler;
+    command.may_need_preparing =
+        command.runs_script || handler == cmd_select || handler == cmd_move || handler == cmd_copy;
   }
   std::ranges::sort(all, {}, &Command::name);
   FLUX_CHECK(all.size() < kPlaceCount / 3 && std::ranges::adjacent_find(all, {}, &Command::name) == all.end());

@@ -184,6 +184,23 @@ void client_durability(Session& session, Arguments options) {
   session.reply_ok();
 }
 
+void client_cross_group(Session& session, Arguments options) {
+  if (session.context().proxy != nullptr) {
+    return session.reply_error("ERR a gateway has the level of its nodes; set --cross-group there");
+  }
+  constexpr std::string_view kLevels[] = {"default", "split", "atomic", "ordered"};
+  const auto* const level = std::ranges::find(kLevels, lower(shown(options[0])));
+  if (level == std::end(kLevels))
+    return session.reply_error("ERR the level is none of default, split, atomic and ordered");
+  // The requests under way were sent by the old level.
+  session.pause_requests();
+  session.in_turn([&session, chosen = static_cast<api::CrossGroup>(level - kLevels)](uint64_t slot) {
+    session.set_cross_group(chosen);
+    session.resume_requests();
+    session.complete(slot, [](Reply& reply) { reply.ok(); });
+  });
+}
+
 // Answers when the earlier requests of a pipeline have their answers, and before a later one begins.
 void reply_in_turn(Session& session, void (*write)(Session&, Reply&)) {
   session.pause_requests();
@@ -263,6 +280,8 @@ void client_unblock(Session& session, Arguments words) {
 
 constexpr Subcommand kClientSubcommands[] = {
     {"CONSISTENCY <level>", 1, 1, client_consistency, "Sets the consistency of this connection's reads."},
+    {"CROSS-GROUP (DEFAULT|SPLIT|ATOMIC|ORDERED)", 1, 1, client_cross_group,
+     "Sets how this connection's requests for keys of several groups run."},
     {"DURABILITY (ASYNC|SEMI|FULL)", 1, 1, client_durability,
      "Lets the replies to this connection's writes wait for standbys."},
     {"GETNAME", 0, 0, client_getname, "Returns the name of this connection."},

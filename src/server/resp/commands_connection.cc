@@ -7,61 +7,28 @@
 #include <vector>
 
 #include "base/text.h"
+#include "server/resp/databases.h"
 #include "server/resp/session.h"
 #include "server/resp/version.h"
 
 namespace flux::server::resp {
 namespace {
 
-constexpr Micros kCreationTimeout = std::chrono::seconds(5);
-constexpr Micros kCreationPause = std::chrono::milliseconds(20);
-
 // Creates the keyspace of a numbered database and selects it. The later requests of the connection wait for that.
-struct DatabaseCreation {
-  SessionPtr session;
-  uint64_t slot = 0;
-  std::string name;
-  MonoTime until;
-
-  static void attempt(const std::shared_ptr<DatabaseCreation>& creation) {
-    if (creation->select()) return;
-    if (RelayLink* const relay = creation->session->relay()) {
-      return relay->send({.subscriber = 0, .words = {"select", creation->name}},
-                         [creation](const Result<std::string_view>& answer) { go_on(creation, answer.status()); });
-    }
-    creation->session->context().admin.change_cluster(
-        {.request = api::CreateKeyspace{.name = creation->name}, .expected = {}},
-        [creation](const api::ClusterReply& reply) { go_on(creation, reply.status); });
-  }
-  static void go_on(const std::shared_ptr<DatabaseCreation>& creation, const Status& created) {
-    if (creation->select()) return;
-    // Another connection may have created it, and this node may not know of it yet.
-    const ErrorCode code = created.code();
-    const bool again = code == ErrorCode::kOk || code == ErrorCode::kAlreadyExists || code == ErrorCode::kUnavailable;
-    env::Loop& loop = creation->session->context().loop;
-    if (!again || loop.now() >= creation->until) return creation->fail(created);
-    loop.call_after(kCreationPause, [creation] { attempt(creation); });
-  }
-  // Returns false if this node does not know the keyspace.
-  bool select() {
-    const std::optional<api::KeyspaceRef> found = session->context().admin.keyspace(name);
-    if (!found) return false;
-    session->set_keyspace(name, *found);
-    session->resume_requests();
-    session->complete(slot, [](Reply& reply) { reply.ok(); });
-    return true;
-  }
-  void fail(const Status& status) {
-    const Status why = status.ok() ? Status(ErrorCode::kTimeout, "this node does not know it yet") : status;
-    session->unset_keyspace(name);
-    session->resume_requests();
-    session->complete(slot, [&](Reply& reply) {
-      reply.error(Status(
-          why.code(),
-          fmt::format("database {} could not be created, and no database is selected now: {}", name, why.message())));
+void create_and_select(Session& session, const std::string& name) {
+  session.pause_requests();
+  create_database(session, name, [self = SessionPtr(&session), slot = session.open_slot(), name](const Status& status) {
+    const std::optional<api::KeyspaceRef> found = self->context().admin.keyspace(name);
+    found ? self->set_keyspace(name, *found) : self->unset_keyspace(name);
+    self->resume_requests();
+    self->complete(slot, [&](Reply& reply) {
+      if (found) return reply.ok();
+      reply.error(
+          Status(status.code(), fmt::format("database {} could not be created, and no database is selected now: {}",
+                                            name, status.message())));
     });
-  }
-};
+  });
+}
 
 }  // namespace
 
@@ -124,6 +91,7 @@ void cmd_reset(Session& session, Arguments) {
   session.forget_positions();
   session.set_read_level({});
   session.set_durability(ReplicationMode::kAsync);
+  session.set_cross_group(api::CrossGroup::kDefault);
   session.set_forwards(false);
   session.set_keyspace(api::kDefaultKeyspaceName, {});
   session.principal().reset();
@@ -154,12 +122,7 @@ void cmd_select(Session& session, Arguments arguments) {
   const std::string_view name = keyspace_name(arguments[1]);
   const std::optional<api::KeyspaceRef> found = session.context().admin.keyspace(name);
   if (!found && is_numbered_database(arguments[1]) && name != api::kDefaultKeyspaceName) {
-    session.pause_requests();
-    return DatabaseCreation::attempt(
-        std::make_shared<DatabaseCreation>(DatabaseCreation{.session = SessionPtr(&session),
-                                                            .slot = session.open_slot(),
-                                                            .name = std::string(name),
-                                                            .until = session.context().loop.now() + kCreationTimeout}));
+    return create_and_select(session, std::string(name));
   }
   // The default keyspace may be selected even before this node knows of it.
   if (!found && name != api::kDefaultKeyspaceName) return session.reply_error(no_keyspace(name));

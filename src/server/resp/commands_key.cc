@@ -87,6 +87,27 @@ void rename(Call& call, Arguments arguments, bool replace, WriteFormatter format
   call.write(commands, format);
 }
 
+void format_copied(Reply& reply, const api::WriteReply& answer, int64_t) {
+  const api::CommandResult& result = answer.results.back();
+  if (result.code != ErrorCode::kOk && result.code != ErrorCode::kNotFound)
+    return reply.error(Status(result.code, result.value));
+  reply.integer(result.applied ? 1 : 0);
+}
+
+void copy_to(Call& call, std::string_view database, const api::Copy& copy) {
+  const std::string_view name = keyspace_name(database);
+  if (name == call.keyspace_name()) {
+    if (copy.source == copy.destination) return call.reply_error("ERR source and destination objects are the same");
+    const api::Command commands[] = {copy};
+    return call.write(commands, format_copied);
+  }
+  const std::optional<api::KeyspaceRef> other = call.other_keyspace(database);
+  if (!other) return;
+  const api::Command commands[] = {api::UseKeyspace{.name = name, .keyspace = *other, .is_for_destination = true},
+                                   copy};
+  call.write(commands, format_copied);
+}
+
 // Asks for random keys until the user may read one of them.
 struct RandomKeySearch {
   static constexpr int kReadsMax = 100;
@@ -166,30 +187,25 @@ void cmd_renamenx(Call& call, Arguments arguments) {
   });
 }
 
-// COPY source destination [DB 0] [REPLACE]
+// COPY source destination [DB database] [REPLACE]
 void cmd_copy(Call& call, Arguments arguments) {
-  bool replace = false;
+  api::Copy copy{.source = arguments[1], .destination = arguments[2]};
+  std::string_view database = call.keyspace_name();
   for (size_t i = 3; i < arguments.size(); ++i) {
     if (equals_ignoring_case(arguments[i], "replace")) {
-      replace = true;
+      copy.replace = true;
     } else if (equals_ignoring_case(arguments[i], "db") && i + 1 < arguments.size()) {
-      const std::string_view name = keyspace_name(arguments[++i]);
-      if (name == call.keyspace_name()) continue;
-      const bool known = is_numbered_database(name) || call.session() == nullptr ||
-                         call.session()->context().admin.keyspace(name).has_value();
-      return known ? call.refuse("COPY works within one keyspace only") : call.reply_error(no_keyspace(name));
+      database = arguments[++i];
     } else {
       return call.reply_error(kSyntaxError);
     }
   }
-  if (arguments[1] == arguments[2]) {
-    return call.reply_error("ERR source and destination objects are the same");
-  }
-  const api::Command commands[] = {api::Copy{.source = arguments[1], .destination = arguments[2], .replace = replace}};
-  call.write(commands, [](Reply& reply, const api::WriteReply& answer, int64_t) {
-    const api::CommandResult& result = answer.results.front();
-    if (result.code == ErrorCode::kNotFound || !reply_if_failed(reply, answer)) reply.integer(result.applied ? 1 : 0);
-  });
+  copy_to(call, database, copy);
+}
+
+// MOVE key database
+void cmd_move(Call& call, Arguments arguments) {
+  copy_to(call, arguments[2], {.source = arguments[1], .destination = arguments[1], .remove_source = true});
 }
 
 // A user who may read only some keys gets one of those, or null if it is not found soon.

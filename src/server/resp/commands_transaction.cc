@@ -96,7 +96,8 @@ class Execution final : private ProgramCall {
   Status make_program(std::vector<api::Command>& commands) {
     commands.reserve(transaction_->watched().size() + transaction_->queue().size() + 1);
     for (const auto& [key, seen] : transaction_->watched()) {
-      use(api::keyspace_at(key));
+      const api::KeyspaceRef of = api::keyspace_at(key).value_or(api::KeyspaceRef());
+      if (use(of)) commands.push_back(api::UseKeyspace{.name = seen.keyspace_name, .keyspace = of});
       const auto condition = seen.exists ? api::Condition::kIfVersion : api::Condition::kIfAbsentSince;
       commands.push_back(
           api::Compare{.key = api::decoded_key(key), .condition = condition, .if_version = seen.version});
@@ -128,8 +129,8 @@ class Execution final : private ProgramCall {
     return {};
   }
 
-  // A command that lists keys must not see the writes after it, so it runs in the program, as a script. That needs a
-  // keyspace in one group, and through a gateway the right to run scripts.
+  // A command that lists keys must not see the writes after it, so it runs in the program, as a script. Through a
+  // gateway, that needs the right to run scripts.
   void find_listings() {
     const auto& queue = transaction_->queue();
     bool has_listed = false;
@@ -143,9 +144,7 @@ class Execution final : private ProgramCall {
     const access::AccountPtr& account = session_->account();
     const bool may_run =
         context.proxy == nullptr || (account != nullptr && account->user.may({.command = acl::find_command("eval")}));
-    const bool is_in_one_group =
-        (!keyspace_ || keyspace_ == selected_) && context.admin.groups_of(*selected_).size() == 1;
-    if (!may_run || !is_in_one_group || context.admin.cluster_version() < kVersion2) last_write_ = nullptr;
+    if (!may_run || context.admin.cluster_version() < kVersion2) last_write_ = nullptr;
   }
 
   void find_first_key() {
@@ -208,19 +207,29 @@ class Execution final : private ProgramCall {
     return false;
   }
 
-  void use(std::optional<api::KeyspaceRef> used) {
+  // Returns whether the next commands need an api::UseKeyspace.
+  bool use(std::optional<api::KeyspaceRef> used) {
     if (!used) failure_ = invalid_argument("the database does not exist yet; select it before MULTI");
-    if (used && keyspace_ && keyspace_ != used) failure_ = invalid_argument("its keys are in several databases");
-    keyspace_ = used;
+    if (!used) return false;
+    if (!keyspace_) keyspace_ = present_ = *used;
+    if (std::exchange(present_, *used) == *used) return false;
+    if (!session_->has_version_2()) failure_ = invalid_argument("its keys are in several databases");
+    return true;
   }
 
-  void add_step(std::span<const api::Command> commands, const StepFormat& format) override {
-    use(selected_);
+  void add_step(std::span<const api::Command> commands, const StepFormat& step_format) override {
+    StepFormat format = step_format;
+    size_t count = commands.size();
+    if (use(selected_) && failure_.ok()) {
+      const api::Command change = api::UseKeyspace{.name = selected_name_, .keyspace = *selected_};
+      failure_ = api::append_request(encoded_, {.commands = {&change, 1}});
+      ++count, ++format.conditions;
+    }
     if (failure_.ok()) failure_ = api::append_request(encoded_, {.commands = commands});
     if (encoded_.size() > api::kRequestBytesMax) {  // RESTORE unpacks its value
       failure_ = invalid_argument(fmt::format("its commands have more than {} bytes", api::kRequestBytesMax));
     }
-    steps_.back() = {.kind = Step::Kind::kCommands, .commands = commands.size(), .format = format};
+    steps_.back() = {.kind = Step::Kind::kCommands, .commands = count, .format = format};
   }
   void answer(absl::FunctionRef<void(Reply&)> format) override {
     Reply reply(steps_.back().reply, protocol_);
@@ -231,6 +240,8 @@ class Execution final : private ProgramCall {
   std::string_view keyspace_name() const override { return selected_name_; }
   WallMillis wall_now() const override { return session_->wall_now(); }
   Session* connection() override { return &*session_; }
+  bool may_select(std::string_view database) override { return session_->may_select(database); }
+  Result<api::KeyspaceRef> find_keyspace(std::string_view name) override { return session_->find_keyspace(name); }
 
   void finish(uint64_t slot, api::WriteReply done) {
     // A script cannot return as many keys as KEYS can. Nothing has happened so far.
@@ -285,6 +296,7 @@ class Execution final : private ProgramCall {
   std::optional<api::KeyspaceRef> selected_;  // for the step that is being planned; nullopt: it does not exist
   std::string selected_name_;
   std::optional<api::KeyspaceRef> keyspace_;  // of the program; nullopt: there is none
+  api::KeyspaceRef present_;                  // of its newest command
   std::optional<std::string_view> first_key_;
   const Transaction::Queued* last_write_ = nullptr;  // until this is planned, commands that list keys run as scripts
   uint32_t guards_ = 0;
@@ -295,11 +307,55 @@ class Execution final : private ProgramCall {
   Status failure_;
 };
 
+// One WATCH.
+struct Watch {
+  static constexpr size_t kReadsAtOnce = 256;
+
+  SessionPtr session;
+  uint64_t slot = 0;
+  std::vector<std::string> names;
+  size_t keys_per_read = 0;
+  size_t next = 0;
+  size_t unanswered = 0;
+  Status failure = {};
+
+  static void read_next(const std::shared_ptr<Watch>& watch) {
+    for (; watch->next < watch->names.size() && watch->unanswered < kReadsAtOnce; watch->next += watch->keys_per_read) {
+      const std::span<const std::string> part = std::span(watch->names).subspan(watch->next, watch->keys_per_read);
+      const std::vector<std::string_view> keys(part.begin(), part.end());
+      ++watch->unanswered;
+      watch->session->kv().read({.what = api::GetRequest{.keys = keys, .values = false},
+                                 .keyspace = watch->session->keyspace(),
+                                 .consistency = api::Consistency::kLinearizable},
+                                [watch, part](const api::ReadReply& answer) {
+                                  watch->take(part, answer);
+                                  read_next(watch);
+                                });
+    }
+    if (watch->unanswered > 0) return;
+    watch->session->resume_requests();
+    watch->session->complete(watch->slot,
+                             [&](Reply& reply) { watch->failure.ok() ? reply.ok() : reply.error(watch->failure); });
+  }
+
+  void take(std::span<const std::string> part, const api::ReadReply& answer) {
+    --unanswered;
+    Transaction& transaction = session->transaction();
+    if (!answer.status.ok()) transaction.is_dirty = true, failure = answer.status, next = names.size();
+    for (size_t i = 0; answer.status.ok() && i < part.size(); ++i) {
+      const api::Item& item = answer.items[i];
+      transaction.watch(
+          session->keyspace(), part[i],
+          {item.found, item.found ? item.version : answer.position.version, std::string(session->keyspace_name())});
+    }
+  }
+};
+
 // The access rules know the subcommands of Redis 7.0. For any other word they name the command itself.
 bool has_unknown_subcommand(const Command& command, Arguments arguments) {
   if (!command.has_subcommands() || arguments.size() < 2) return false;
-  constexpr std::string_view kNewerOfClient[] = {"consistency", "durability", "no-touch",
-                                                 "position",    "served",     "setinfo"};
+  constexpr std::string_view kNewerOfClient[] = {"consistency", "cross-group", "durability", "no-touch",
+                                                 "position",    "served",      "setinfo"};
   const auto is_named = [&](std::string_view name) { return equals_ignoring_case(arguments[1], name); };
   if (command.handler == cmd_client && std::ranges::any_of(kNewerOfClient, is_named)) return false;
   return acl::has_subcommands(rule_name(command, arguments));
@@ -370,23 +426,18 @@ void cmd_unwatch(Session& session, Arguments) {
 void cmd_watch(Session& session, Arguments arguments) {
   if (session.is_queuing()) return session.reply_error("ERR WATCH inside MULTI is not allowed");
   const Arguments keys = arguments.subspan(1);
+  if (const Status status = check_room_of(session, keys.size(), keys); !status.ok()) {
+    session.transaction().is_dirty = true;
+    return session.reply([&](Reply& reply) { reply.error(status); });
+  }
   session.pause_requests();
-  auto done = [self = SessionPtr(&session), slot = session.open_slot(),
-               names = std::vector<std::string>(keys.begin(), keys.end())](const api::ReadReply& answer) {
-    Transaction& transaction = self->transaction();
-    if (!answer.status.ok()) transaction.is_dirty = true;
-    for (size_t i = 0; answer.status.ok() && i < names.size(); ++i) {
-      const api::Item& item = answer.items[i];
-      transaction.watch(self->keyspace(), names[i], {item.found, item.found ? item.version : answer.position.version});
-    }
-    self->resume_requests();
-    self->complete(slot, [&](Reply& reply) { answer.status.ok() ? reply.ok() : reply.error(answer.status); });
-  };
-  if (Status status = check_room_of(session, keys.size(), keys); !status.ok()) return done({.status = status});
-  session.kv().read({.what = api::GetRequest{.keys = keys, .values = false},
-                     .keyspace = session.keyspace(),
-                     .consistency = api::Consistency::kLinearizable},
-                    std::move(done));
+  // An absent key needs the version of its own group, which a read of several groups does not tell.
+  const bool is_spread = keys.size() > 1 && session.context().admin.groups_of(session.keyspace()).size() > 1;
+  const auto watch = std::make_shared<Watch>(Watch{.session = SessionPtr(&session),
+                                                   .slot = session.open_slot(),
+                                                   .names = {keys.begin(), keys.end()},
+                                                   .keys_per_read = is_spread ? 1 : keys.size()});
+  Watch::read_next(watch);
 }
 
 }  // namespace flux::server::resp

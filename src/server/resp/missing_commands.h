@@ -9,7 +9,7 @@
 namespace flux::server::resp {
 
 inline bool is_missing_command(std::string_view name) {
-  constexpr std::string_view kNames = " migrate move swapdb ";
+  constexpr std::string_view kNames = " migrate swapdb ";
   return name.size() < 32 && name.find(' ') == std::string_view::npos &&
          kNames.find(" " + lower(name) + " ") != std::string_view::npos;
 }

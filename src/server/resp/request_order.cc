@@ -22,7 +22,8 @@ Touch touch_of(const Command& command, Arguments arguments, KeyspaceId keyspace)
   // A call that only reads is sent as a read, although its command may write. It then waits for all earlier writes.
   const bool may_only_read = command.row != nullptr && command.row->reach != nullptr && command.takes(arguments);
   if (may_only_read && !types::parse(*command.row, arguments, {}, 0).writes()) return {.effect = Effect::kRead};
-  if (command.first_key == 0 || command.has_movable_keys ||
+  // MOVE also writes the key in another database.
+  if (command.first_key == 0 || command.has_movable_keys || command.may_need_preparing ||
       (touch.effect != Effect::kReadValue && touch.effect != Effect::kWrite))
     return touch;
   const auto size = static_cast<int>(arguments.size());
@@ -59,6 +60,14 @@ RequestOrder::Way RequestOrder::way_of(const Touch& touch, bool more_follow) con
     }
   }
   return Way::kWait;
+}
+
+RequestOrder::Way RequestOrder::way_over_groups(const Touch& touch, bool more_follow) const {
+  if (!is_read(touch.effect)) return way_of(touch, more_follow);
+  const bool is_alone = reads_ == 0 && writes_ == 0 && reads_in_log_ == 0;
+  const bool fits_log = touch.effect == Effect::kReadValue && touch.key != 0 && reads_ == 0 && wide_writes_ == 0;
+  if (fits_log && (more_follow || !is_alone)) return Way::kInLog;
+  return is_alone ? Way::kDirect : Way::kWait;
 }
 
 void RequestOrder::held_back(const Touch& touch) {

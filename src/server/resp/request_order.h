@@ -29,6 +29,8 @@ class RequestOrder {
   };
   // The next request. `more_follow`: the client has sent others after it.
   Way way_of(const Touch& touch, bool more_follow) const;
+  // The same under api::CrossGroup::kOrdered. Reads outside the log would reach their groups in any order.
+  Way way_over_groups(const Touch& touch, bool more_follow) const;
   // The request has to wait. goes_on() follows when its way is free; `soon`: still in the same turn.
   void held_back(const Touch& touch);
   void goes_on(bool soon) {

@@ -11,6 +11,7 @@
 #include "base/glob.h"
 #include "base/text.h"
 #include "lua/interpreter.h"
+#include "server/resp/databases.h"
 #include "server/resp/missing_commands.h"
 #include "server/resp/program.h"
 #include "server/resp/scan_cursor.h"
@@ -119,6 +120,7 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
   }
 
   bool must_stop() override { return store_.must_stop(); }
+  std::optional<uint64_t> random_seed() const override { return store_.random_seed(); }
 
  private:
   void answer(absl::FunctionRef<void(Reply&)> format) override { format(*reply_); }
@@ -127,8 +129,14 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
     Call::refuse(why);
   }
   api::KeyspaceRef keyspace() const override { return store_.keyspace(); }
-  std::string_view keyspace_name() const override { return request_.keyspace; }
+  std::string_view keyspace_name() const override { return keyspace_name_; }
   WallMillis wall_now() const override { return store_.wall_now(); }
+  bool may_select(std::string_view database) override { return resp::may_select(user_, database); }
+  Result<api::KeyspaceRef> find_keyspace(std::string_view name) override {
+    const std::optional<api::KeyspaceRef> found = store_.find_keyspace(name);
+    if (!found) return Status(ErrorCode::kNotFound, "no such keyspace");
+    return *found;
+  }
 
   void add_step(std::span<const api::Command> commands, const StepFormat& format) override {
     if (!may_use_memory_ && !api::erases_only(commands)) {
@@ -165,8 +173,14 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
   }
 
   void select(std::string_view database) {
-    if (resp::keyspace_name(database) == request_.keyspace) return reply_->ok();
-    refuse("a script works within one keyspace only");
+    const std::string_view name = resp::keyspace_name(database);
+    if (name == keyspace_name_) return reply_->ok();
+    const std::optional<api::KeyspaceRef> other = other_keyspace(database);
+    if (!other) return;
+    const api::Command change = api::UseKeyspace{.name = name, .keyspace = *other};
+    const Status status = store_.run({&change, 1}).status;
+    keyspace_name_ = name;
+    status.ok() ? reply_->ok() : reply_->error(status);
   }
 
   void count_all_keys() {
@@ -268,7 +282,8 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
   api::ScriptStore& store_;
   const bool is_read_only_;
   bool may_use_memory_;
-  Reply* reply_ = nullptr;  // of the current call
+  std::string keyspace_name_{request_.keyspace};  // the selected one
+  Reply* reply_ = nullptr;                        // of the current call
   std::vector<Message> messages_;
   size_t message_bytes_ = 0;
   acl::CommandId rule_{};  // of the current call, if it lists keys

@@ -92,6 +92,7 @@ Session::Session(SessionContext& context, std::unique_ptr<env::Stream> stream, u
   info_.connected = info_.last_request = context_.loop.now();
   stream_->set_handler(this);
   set_read_level({});
+  set_cross_group(api::CrossGroup::kDefault);
   if (principal_.account() != nullptr) return;
   login_timeout_ = context_.loop.call_after(kLoginTimeout, [this] {
     login_timeout_ = {};
@@ -196,11 +197,16 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
       continue;
     }
     command_ = find_command(parser_.arguments().front());
-    if (command_ != nullptr && command_->runs_script && must_fetch_script(parser_.arguments())) continue;
+    if (command_ != nullptr && command_->may_need_preparing &&
+        (command_->runs_script ? must_fetch_script(parser_.arguments()) : must_create_database(parser_.arguments()))) {
+      continue;
+    }
     const bool runs = command_ != nullptr && (!is_queuing() || command_->handler == cmd_exec);
     touch_ = runs ? touch_of(*command_, parser_.arguments(), keyspace_.id) : Touch();
     if (context_.controls.pause.may_be_on() && must_wait_for_pause()) break;
-    const RequestOrder::Way way = order_.way_of(touch_, consumed + size < data.size());
+    const bool is_ordered = cross_group_ == api::CrossGroup::kOrdered, more_follow = consumed + size < data.size();
+    const RequestOrder::Way way =
+        is_ordered ? order_.way_over_groups(touch_, more_follow) : order_.way_of(touch_, more_follow);
     if (way == RequestOrder::Way::kWait) {
       order_.held_back(touch_);
       hold_back(touch_);
@@ -210,8 +216,8 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
     consumed += size;
     request_bytes_ = size;
     const bool is_in_pipeline = consumed < data.size() || !runs_.empty() || has_write_runs_;
-    may_join_run_ = is_in_pipeline && touch_.effect != Effect::kNone && !in_log_ && size <= kRunRequestBytesMax &&
-                    command_->handler.of_call != nullptr;
+    may_join_run_ = is_in_pipeline && !is_ordered && touch_.effect != Effect::kNone && !in_log_ &&
+                    size <= kRunRequestBytesMax && command_->handler.of_call != nullptr;
     if (!may_join_run_ && !runs_.empty()) send_runs();
     dispatch(parser_.arguments());
     arguments_ = {};
@@ -410,7 +416,8 @@ void Session::write(std::span<const api::Command> commands, WriteFormatter forma
               .all_or_nothing = all_or_nothing,
               .lane = lane(),
               .durability = durability_,
-              .may_join_run = may_join_run},
+              .may_join_run = may_join_run,
+              .cross_group = cross_group_},
              [self = SessionPtr(this), number](const api::WriteReply& answer) {
                const Slot& at = self->slots_[number - self->first_slot_];
                const WriteFormatter formatter = at.write_format;
@@ -429,6 +436,7 @@ void Session::write(std::span<const api::Command> commands, WriteFormatter forma
 
 void Session::read(api::ReadRequest request, ReadFormatter format, int64_t extra) {
   request.keyspace = keyspace_;
+  request.cross_group = cross_group_;
   read_level_.set_in(request);
   // A value that is older than its watched version would pass the guard.
   if (transaction_ != nullptr) request.consistency = api::Consistency::kLinearizable;
@@ -606,7 +614,7 @@ bool Session::is_overtaken(uint64_t number) const {
 void Session::read_in_log(uint64_t number, const api::GetRequest& get) {
   slots_[number - first_slot_].sent = ++sends_;
   const api::Command command = api::Look{.key = get.keys.front(), .query = get.wanted()};
-  kv().write({.commands = std::span(&command, 1), .keyspace = keyspace_, .lane = lane()},
+  kv().write({.commands = std::span(&command, 1), .keyspace = keyspace_, .lane = lane(), .cross_group = cross_group_},
              [self = SessionPtr(this), number](api::WriteReply answer) {
                const Slot& at = self->slots_[number - self->first_slot_];
                const ReadFormatter formatter = at.read_format;
@@ -622,7 +630,7 @@ void Session::read_in_log(uint64_t number, const api::GetRequest& get) {
                self->note_end(at, status.code(), answer.stages);
                if (status.ok()) {
                  self->context_.stats.usage.looked_up(answer.results.front().had_value);
-                 self->seen_.note(answer.position);
+                 self->seen_.note(answer.positions());
                  self->last_read_ = {.served = api::Consistency::kLinearizable};
                }
                self->complete(number, [&](Reply& reply) {
@@ -713,6 +721,7 @@ void Session::send_program(api::WriteRequest request, size_t bytes, ProgramDone 
   request_bytes_ = bytes;
   request.lane = lane();
   request.durability = durability_;
+  request.cross_group = cross_group_;
   kv().write(request, [self = SessionPtr(this), number = open_slot(),
                        done = std::move(done)](api::WriteReply answer) mutable {
     self->note_end(self->slots_[number - self->first_slot_], answer.status.code(), answer.stages);
@@ -738,13 +747,13 @@ void Session::run_queued(const Command& queued, Arguments arguments) {
 
 bool Session::must_fetch_script(Arguments arguments) {
   found_script_.reset();
-  if (std::exchange(has_fetched_script_, false) || command_->handler != cmd_evalsha) return false;
+  if (std::exchange(has_prepared_, false) || command_->handler != cmd_evalsha) return false;
   if (loaded_scripts() == nullptr || is_stranger_ || !command_->takes(arguments)) return false;
   found_script_ = resolve_script(*this, *command_, arguments);
   if (arguments[1].size() != kShaDigits || found_script_ != nullptr) return false;
   pause_requests();
   context_.scripts->fetch(loaded_scripts(), lower(arguments[1]), [self = SessionPtr(this)](const Status&) {
-    self->has_fetched_script_ = true;
+    self->has_prepared_ = true;
     self->resume_requests();
     if (!self->closed_) self->go_on();
   });

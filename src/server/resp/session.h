@@ -200,6 +200,12 @@ class Session final : public env::StreamHandler,
   // The consistency of the reads of this connection. kDefault: as the node is set. A session begins at its positions.
   void set_read_level(const ReadLevel& level);
   void set_durability(ReplicationMode durability) { durability_ = durability; }
+  // kDefault: as the node is set.
+  void set_cross_group(api::CrossGroup level) {
+    const bool is_ordered =
+        level == api::CrossGroup::kDefault && context_.kv.cross_group() == api::CrossGroup::kOrdered;
+    cross_group_ = is_ordered ? api::CrossGroup::kOrdered : level;
+  }
   // Of the answers to reads and writes since the session began; of those to writes alone.
   const Positions& seen() const { return seen_; }
   Positions& written() { return written_; }
@@ -236,6 +242,8 @@ class Session final : public env::StreamHandler,
   std::string_view keyspace_name() const override { return info_.keyspace; }
   WallMillis wall_now() const override { return context_.loop.wall_now(); }
   Session* session() override { return this; }
+  bool may_select(std::string_view database) override;
+  Result<api::KeyspaceRef> find_keyspace(std::string_view name) override;
   // Sends commands to the service, in the keyspace of this connection, and answers the current request with the result.
   void write(std::span<const api::Command> commands, WriteFormatter format, int64_t extra = 0,
              bool all_or_nothing = false) override;
@@ -390,6 +398,8 @@ class Session final : public env::StreamHandler,
   void count_error(std::string_view error);
   // Whether the current request must wait until its script is read from the catalog. If so, begins to read it.
   bool must_fetch_script(Arguments arguments);
+  // The same for a numbered database that does not exist yet (databases.cc).
+  bool must_create_database(Arguments arguments);
   // Answers with an error if the user may not do what the current request wants. Returns whether he may.
   bool check_rights(Arguments arguments);
   // Answers with an error if a gateway does not pass the current request on. Returns whether it does.
@@ -450,6 +460,7 @@ class Session final : public env::StreamHandler,
   Served reads_served_ = Served::kByLeader;
   ReadLevel read_level_;  // without positions: those of kSession are seen_
   ReplicationMode durability_ = ReplicationMode::kAsync;
+  api::CrossGroup cross_group_ = api::CrossGroup::kDefault;
   Positions seen_;
   uint64_t seen_since_ = 0;  // reads in earlier slots belong to a session whose positions are gone
   Positions written_;
@@ -485,7 +496,7 @@ class Session final : public env::StreamHandler,
   RequestOrder order_;                        // of the requests in slots_
   size_t write_bytes_ = 0;                    // the size of the writes in slots_
   std::unique_ptr<Transaction> transaction_;  // null: there was no WATCH or MULTI since the last one ended
-  bool has_fetched_script_ = false;           // for the request that waits
+  bool has_prepared_ = false;                 // for the request that waits
   ScriptPtr found_script_;                    // of the current EVALSHA, if it is known already
   bool has_version_2_ = false;
   uint32_t pauses_ = 0;

@@ -7,7 +7,7 @@
 namespace flux::server::resp {
 
 void Transaction::watch(api::KeyspaceRef keyspace, std::string_view key, Seen seen) {
-  if (watched_.emplace(api::encoded_key(keyspace, key), seen).second) other_bytes_ += key.size() + 64;
+  if (watched_.emplace(api::encoded_key(keyspace, key), std::move(seen)).second) other_bytes_ += key.size() + 64;
 }
 
 void Transaction::add(const Command& command, Arguments arguments, ScriptPtr script) {

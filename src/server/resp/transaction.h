@@ -25,6 +25,7 @@ class Transaction {
   struct Seen {
     bool exists = false;
     Version version;  // of the key; if it is absent, of its group
+    std::string keyspace_name = {};
   };
 
   // The first state of a key counts.

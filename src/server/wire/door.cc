@@ -6,6 +6,7 @@
 #include <atomic>
 #include <map>
 
+#include "api/command_scope.h"
 #include "api/feed.h"
 #include "api/key_text.h"
 #include "api/read_codec.h"
@@ -329,10 +330,15 @@ class DoorImpl final : public Door, public net::PeerReceiver {
   void write(PerLoop& here, Call call, std::string_view body, Login* login, std::string_view keyspace, uint64_t lane,
              ReplicationMode durability) {
     Status status = api::decode_one_request(body, here.request);
+    api::KeyspaceCursor keyspaces(here.request.keyspace);
     const auto is_allowed = [&](const api::Command& command) {
+      keyspaces.advance(command);
+      if (const auto* const use = std::get_if<api::UseKeyspace>(&command)) {
+        return here.services.admin != nullptr && here.services.admin->keyspace(use->name) == use->keyspace;
+      }
       const auto* const range = std::get_if<api::DeleteRange>(&command);
       if (range == nullptr) return api::is_for_clients(command);
-      const api::KeyRange all = api::keyspace_range(here.request.keyspace);  // FLUSHDB
+      const api::KeyRange all = api::keyspace_range(keyspaces.present());  // FLUSHDB
       return range->start == all.start && range->end == all.end;
     };
     if (status.ok() && !std::ranges::all_of(here.request.commands, is_allowed)) {
@@ -352,6 +358,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     api::WriteRequest request = here.request.view();
     request.lane = lane;
     request.durability = durability;
+    request.cross_group = here.kv->cross_group();
     here.kv->write(request, [this, &here, call = std::move(call)](const api::WriteReply& reply) {
       answer_write(here, call, reply);
     });

@@ -1,0 +1,320 @@
+// Goal: a transaction over groups is whole, runs once and ends, whatever happens between its steps.
+#include <gtest/gtest.h>
+
+#include "base/crc32c.h"
+#include "kv/txn_step.h"
+#include "lua/interpreter.h"
+#include "scenario_shards.h"
+#include "server/resp/script_engine.h"
+
+namespace flux::sim {
+namespace {
+
+constexpr GroupId kThree{3};
+
+// Node 0 leads group 1, node 1 group 2, and node 2 group 3.
+class Transactions : public ::testing::Test {
+ protected:
+  Transactions() {
+    balance(nodes, "off");
+    a = key_in(kOne, "a"), b = key_in(kTwo, "b"), c = key_in(kThree, "c");
+    for (const GroupId group : {kOne, kTwo, kThree}) nodes.make_leader(group.value() - 1, group);
+    nodes.network().set_tap([this](Passing& passing) { return fate_of(passing); });
+  }
+  ~Transactions() override { nodes.network().set_tap(nullptr); }
+
+  std::string key_in(GroupId group, std::string key) {
+    while (nodes.cluster_state(somebody(nodes))->routes->group_of(key) != group) key += '.';
+    return key;
+  }
+  Fate fate_of(Passing& passing) {
+    GroupId group;
+    if (raft_message(passing, group)) return stalled.contains(group) ? Fate::kDrop : Fate::kPass;
+    if (!is(passing, node::PeerMessage::kWrite)) return Fate::kPass;
+    Decoder decoder(passing.body);
+    decoder.id<GroupId>();
+    decoder.id<Term>();
+    const std::string_view request = decoder.raw(decoder.remaining());
+    const bool is_dropped = api::is_txn_step(request) && drops && drops(kv::step_of(request).value());
+    return is_dropped ? Fate::kDrop : Fate::kPass;
+  }
+  template <typename Kind>
+  void drop() {
+    drops = [](const kv::Step& step) { return std::holds_alternative<Kind>(step); };
+  }
+
+  Pending<api::WriteReply> add(size_t through, std::vector<std::string_view> keys, uint64_t lane = 0) {
+    std::vector<api::Command> commands;
+    for (const std::string_view key : keys) commands.emplace_back(api::Increment{.key = key, .delta = 1});
+    return nodes.begin_request(through, {.commands = commands, .lane = lane});
+  }
+  Pending<api::WriteReply> eval(size_t through, std::string_view text, std::string_view declared) {
+    const std::string bytes = write_fields(server::resp::ScriptRequest{.sha = lua::sha1_hex(text), .text = text});
+    return nodes.begin_write(through, {api::declared(declared), api::Script{.key = declared, .bytes = bytes}});
+  }
+  Status outcome(const Pending<api::WriteReply>& pending) {
+    nodes.until([&] { return pending->has_value(); });
+    return pending->has_value() ? (*pending)->status : Status(ErrorCode::kCancelled, "no answer");
+  }
+  std::string value(std::string_view key) { return nodes.get(somebody(nodes), key).value.value_or("none"); }
+
+  kv::StateMachine& machine(GroupId group) { return nodes.replica(nodes.wait_leader(group), group).state_machine(); }
+  bool has_lock(GroupId group) {
+    const size_t leader = nodes.leader(group);
+    return leader == SIZE_MAX || !nodes.replica(leader, group).state_machine().locks().empty();
+  }
+  // The group that coordinates requests for a and b, and the other one with its key.
+  struct Roles {
+    GroupId coordinator;
+    GroupId other;
+    std::string other_key;
+  };
+  Roles roles() {
+    EXPECT_TRUE(outcome(add(0, {a, b})).ok());
+    const bool is_first = nodes.status(0, kOne).transactions.counts.committed > 0;
+    expect_nothing_left();
+    return is_first ? Roles{kOne, kTwo, b} : Roles{kTwo, kOne, a};
+  }
+  void expect_nothing_left(Micros after = Millis(1'000)) {
+    nodes.pass(after);
+    for (const GroupId group : {kOne, kTwo, kThree}) {
+      EXPECT_TRUE(machine(group).locks().empty() && machine(group).decisions().empty()) << group.value();
+    }
+  }
+
+  Nodes nodes{11, 3, [](size_t i, node::NodeOptions& options) {
+                with(3, 3, 6)(i, options);
+                options.script_steps_on_loop_max = 20;
+                options.script_steps_max = 1'000'000;
+              }};
+  std::string a, b, c;
+  std::set<GroupId> stalled;
+  std::function<bool(const kv::Step&)> drops;
+};
+
+TEST_F(Transactions, have_one_version_and_a_position_in_each_group) {
+  for (size_t through = 0; through < 3; ++through) {
+    const auto pending = add(through, {a, b, c});
+    ASSERT_TRUE(outcome(pending).ok());
+    EXPECT_EQ((*pending)->parts.size(), 3);
+    EXPECT_EQ((*pending)->position.config, ConfigNum());
+    for (const std::string& key : {a, b, c}) {
+      const api::Command unchanged = api::unchanged(key, (*pending)->position.version);
+      EXPECT_TRUE(nodes.write(0, {unchanged}).results.at(0).applied);
+    }
+  }
+  EXPECT_EQ(value(a) + value(b) + value(c), "333");
+  expect_nothing_left();
+}
+
+TEST_F(Transactions, T07_get_between_decide_and_finish_at_every_level) {
+  const Roles role = roles();
+  drop<kv::Finish>();
+  ASSERT_TRUE(outcome(add(2, {a, b})).ok());
+  std::vector<Pending<Seen>> reads;
+  for (size_t through = 0; through < 3; ++through) {
+    EXPECT_EQ(nodes.get(through, role.other_key, api::Consistency::kStale).value, "1");
+    for (const auto level : {api::Consistency::kLinearizable, api::Consistency::kLease, api::Consistency::kBounded}) {
+      reads.push_back(nodes.begin_get(through, role.other_key, level));
+    }
+  }
+  nodes.pass(Millis(500));
+  for (const Pending<Seen>& read : reads) EXPECT_FALSE(read->has_value());
+  drops = nullptr;
+  nodes.make_leader(2, role.coordinator);
+  for (const Pending<Seen>& read : reads) {
+    ASSERT_TRUE(nodes.until([&] { return read->has_value(); }));
+    EXPECT_EQ((*read)->value, "2");
+  }
+}
+
+TEST_F(Transactions, T05_a_decision_stays_until_its_last_finish_and_outlives_its_leader) {
+  const Roles role = roles();
+  drop<kv::Finish>();
+  ASSERT_TRUE(outcome(add(2, {a, b})).ok());
+  nodes.pass(Millis(7'000));
+  EXPECT_EQ(machine(role.coordinator).decisions().size(), 1);
+  EXPECT_TRUE(has_lock(role.other));
+  EXPECT_EQ(outcome(add(2, {role.other_key})).code(), ErrorCode::kTimeout);
+  nodes.crash(role.coordinator.value() - 1);
+  drops = nullptr;
+  expect_nothing_left(Millis(8'000));
+  EXPECT_EQ(value(a) + value(b), "22");
+}
+
+TEST_F(Transactions, a_coordinator_that_crashes_at_any_moment_leaves_one_commit_and_no_lock) {
+  const Roles role = roles();
+  const size_t leader = role.coordinator.value() - 1;
+  int count = 1;
+  for (Micros after(0); after < Millis(20); after += Micros(900)) {
+    nodes.make_leader(leader, role.coordinator);
+    const auto pending = add(2, {a, b});
+    nodes.pass(after);
+    nodes.crash(leader);
+    ASSERT_TRUE(outcome(pending).ok()) << after.count();
+    ++count;
+    ASSERT_EQ(value(a) + " " + value(b), fmt::format("{0} {0}", count)) << after.count();
+    ASSERT_TRUE(nodes.start(leader).ok());
+    expect_nothing_left();
+  }
+}
+
+TEST_F(Transactions, T03_a_leader_is_pushed_for_a_newer_term) {
+  const auto is_aborted = [&](Term term) {
+    const kv::BatchId id{.group = kOne, .born = nodes.replica(0, kOne).born, .term = term, .number = 99};
+    std::optional<bool> answer;
+    nodes.in_turn(0, [&] {
+      nodes.replica(0, kOne).submit(
+          {.request = kv::encode_step(kv::Push{.id = id}).value(),
+           .waiter = {.done = [&](const api::WriteReply& reply) { answer = reply.results.at(0).applied; },
+                      .deadline = MonoTime::infinite()}},
+          true);
+    });
+    nodes.until([&] { return answer.has_value(); });
+    return answer.value_or(false);
+  };
+  const Term term = nodes.status(0, kOne).term;
+  EXPECT_TRUE(is_aborted(term));
+  EXPECT_FALSE(is_aborted(term + 1));
+}
+
+TEST_F(Transactions, T04_wound_after_decide_is_proposed) {
+  const Roles role = roles();
+  const size_t leader = role.coordinator.value() - 1;
+  const auto pending = add(2, {a, b});
+  ASSERT_TRUE(nodes.until([&] { return nodes.status(leader, role.coordinator).transactions.counts.batches == 2; }));
+  stalled = {role.coordinator};
+  // A Lock of age 0 is older than all.
+  const kv::Lock oldest{.id = {.group = kThree, .born = nodes.replica(2, kThree).born, .term = Term(1)},
+                        .keys = {{api::encoded_key({}, role.other_key)}}};
+  const size_t other = role.other.value() - 1;
+  nodes.in_turn(other, [&] {
+    nodes.replica(other, role.other)
+        .submit({.request = kv::encode_step(oldest).value(),
+                 .waiter = {.done = [](const api::WriteReply&) {}, .deadline = MonoTime::infinite()}},
+                true);
+  });
+  nodes.pass(Millis(120));
+  stalled.clear();
+  ASSERT_TRUE(outcome(pending).ok());
+  expect_nothing_left();
+  EXPECT_EQ(value(a) + value(b), "22");
+}
+
+TEST_F(Transactions, T08_T11_nobody_deadlocks_or_starves_with_skewed_clocks) {
+  nodes.set_wall_offset(1, 1'500);
+  nodes.set_wall_offset(2, -30'000);
+  std::vector<std::string> keys;
+  for (int i = 0; i < 6; ++i) keys.push_back(key_in(GroupId(static_cast<uint64_t>(i % 3 + 1)), fmt::format("k{}", i)));
+  Rng rng(5);
+  std::map<std::string, int> expected;
+  nodes.send_all(1'500, 24, [&](size_t number) {
+    const std::string &one = keys[rng.below(keys.size())], &two = keys[rng.below(keys.size())];
+    ++expected[one], ++expected[two];
+    const std::string script = fmt::format("redis.call('incr', '{}') redis.call('incr', '{}')", one, two);
+    const auto pending = number % 4 == 0 ? eval(number % 3, script, one) : add(number % 3, {one, two});
+    return [pending] {
+      EXPECT_TRUE(!pending->has_value() || (*pending)->status.ok()) << (*pending)->status.to_string();
+      return pending->has_value();
+    };
+  });
+  for (const auto& [key, count] : expected) EXPECT_EQ(value(key), std::to_string(count));
+  expect_nothing_left();
+}
+
+TEST_F(Transactions, T10_retries_do_not_starve_a_hand_over) {
+  const uint64_t first = begin_move(nodes, shards_of(nodes, 0, kOne).front(), kThree);
+  std::vector<std::string> keys;
+  for (int i = 0; i < 12; ++i) keys.push_back(fmt::format("k{}", i));
+  std::deque<Pending<api::WriteReply>> open;
+  int count = 0;
+  for (; nodes.plan_state(0, first) != ctrl::PlanState::kDone || !open.empty(); open.pop_front()) {
+    ASSERT_LT(count, 20'000);
+    for (; open.size() < 8 && nodes.plan_state(0, first) != ctrl::PlanState::kDone; ++count) {
+      open.push_back(add(static_cast<size_t>(count % 3), {keys.begin(), keys.end()}));
+    }
+    ASSERT_TRUE(outcome(open.front()).ok());
+  }
+  for (const std::string& key : keys) EXPECT_EQ(value(key), std::to_string(count));
+}
+
+TEST_F(Transactions, a_group_without_a_quorum_delays_only_its_own_requests) {
+  const Roles role = roles();
+  // A key of the third group that leaves the coordinator the same.
+  std::string dead = c;
+  for (int i = 0; crc32c(dead) < std::min(crc32c(a), crc32c(b)); ++i) dead = key_in(kThree, fmt::format("c{}", i));
+  const std::string near = role.coordinator == kOne ? a : b;
+  stalled = {kThree};
+  const std::string spare = [&] {
+    for (int i = 0;; ++i) {
+      std::string key = key_in(role.coordinator, fmt::format("s{}", i));
+      if (crc32c(key) < crc32c(dead)) return key;
+    }
+  }();
+  const auto first = add(0, {a, b}), delayed = add(0, {spare, dead}), healthy = add(0, {a, b});
+  nodes.pass(Millis(600));
+  EXPECT_TRUE(first->has_value() && healthy->has_value() && (*healthy)->status.ok());
+  EXPECT_FALSE(delayed->has_value());
+  EXPECT_EQ(outcome(delayed).code(), ErrorCode::kTimeout);
+  stalled.clear();
+  expect_nothing_left(Millis(3'000));
+  EXPECT_EQ(value(spare) + value(dead) + value(near), "nonenone3");
+}
+
+TEST_F(Transactions, T22_killed_script_leaves_the_others_intact) {
+  const std::string endless = fmt::format("redis.call('incr', '{}') while true do end", b);
+  const auto before = add(0, {a, b}), script = eval(0, endless, a), after = add(0, {a, c});
+  ASSERT_TRUE(outcome(before).ok());
+  for (int i = 0; i < 100 && !script->has_value(); ++i) nodes.write(0, {api::KillScript{}});
+  EXPECT_EQ(outcome(script).code(), ErrorCode::kPrecondition);
+  ASSERT_TRUE(outcome(after).ok());
+  EXPECT_EQ(value(a) + value(b) + value(c), "211");
+  expect_nothing_left();
+}
+
+TEST_F(Transactions, T23_pipeline_behind_a_locked_key) {
+  const Roles role = roles();
+  const std::string free_key = key_in(role.other, "free");
+  drop<kv::Finish>();
+  ASSERT_TRUE(outcome(add(2, {a, b})).ok());
+  const auto locked = add(2, {role.other_key}, 7), behind = add(2, {free_key}, 7);
+  ASSERT_TRUE(outcome(add(2, {free_key}, 8)).ok());
+  nodes.pass(Millis(300));
+  EXPECT_FALSE(locked->has_value() || behind->has_value());
+  drops = nullptr;
+  nodes.make_leader(2, role.coordinator);
+  ASSERT_EQ(outcome(locked).to_string(), "ok");
+  ASSERT_EQ(outcome(behind).to_string(), "ok");
+  EXPECT_LT((*locked)->position.version, (*behind)->position.version);
+}
+
+TEST_F(Transactions, a_pipeline_keeps_its_order_and_shares_batches) {
+  std::vector<Pending<api::WriteReply>> all;
+  for (int i = 0; i < 200; ++i) all.push_back(i % 3 == 0 ? add(2, {a}, 7) : add(2, {a, i % 3 == 1 ? b : c}, 7));
+  for (size_t i = 0; i < all.size(); ++i) {
+    ASSERT_TRUE(outcome(all[i]).ok());
+    EXPECT_EQ((*all[i])->results.front().integer, i + 1);
+  }
+  uint64_t batches = 0;
+  for (const GroupId group : {kOne, kTwo, kThree})
+    batches += nodes.status(group.value() - 1, group).transactions.counts.batches;
+  EXPECT_LT(batches, 20);
+}
+
+TEST_F(Transactions, T24_flush_during_a_move) {
+  std::vector<std::string> keys;
+  for (int i = 0; i < 24; ++i) keys.push_back(fmt::format("k{}", i));
+  const uint64_t plan = begin_move(nodes, shards_of(nodes, 0, kOne).front(), kTwo);
+  for (int round = 0; nodes.plan_state(0, plan) != ctrl::PlanState::kDone; ++round) {
+    ASSERT_LT(round, 2'000);
+    const auto written = add(0, {keys.begin(), keys.end()});
+    const auto flushed = nodes.begin_write(1, {api::DeleteAll{}});
+    ASSERT_TRUE(outcome(written).ok() && outcome(flushed).ok());
+    const auto again = add(2, {keys.begin(), keys.end()});
+    ASSERT_TRUE(outcome(again).ok());
+    for (const api::CommandResult& result : (*again)->results) ASSERT_EQ(result.integer, (*again)->results[0].integer);
+  }
+}
+
+}  // namespace
+}  // namespace flux::sim

@@ -1,0 +1,272 @@
+#include "kv/batch_run.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+
+#include "api/limits.h"
+
+namespace flux::kv {
+namespace {
+
+// The memory of the draft. It keeps each state of a value that grows.
+constexpr size_t kDraftBytesMax = 96_MiB;
+// The bytes that an effect has beside its texts, at most.
+constexpr size_t kEffectOverheadBytes = 24;
+
+Status refused_whole(ErrorCode code, std::string_view why) {
+  return {code, fmt::format("{}; nothing was written", why)};
+}
+
+// The ranges that a command erases. Each is bounded.
+std::vector<api::KeyRange> ranges_of(const api::CommandScope& scope, const BatchSetting& setting) {
+  if (scope.start.empty() && scope.end.empty()) return setting.flushed;
+  const std::optional<api::KeyspaceRef> keyspace =
+      scope.start.empty() ? api::KeyspaceRef() : api::keyspace_at(scope.start);
+  if (!keyspace) return {};
+  return {api::within(*keyspace, scope.start, scope.end)};
+}
+
+}  // namespace
+
+void name_keys(const api::DecodedRequest& request, const BatchSetting& setting, const BatchData& data) {
+  api::KeyspaceCursor keyspaces(request.keyspace);
+  // A script will read the keys that it declares.
+  const bool runs_scripts = std::ranges::any_of(request.commands, [](const api::Command& command) {
+    const auto* const script = std::get_if<api::Script>(&command);
+    return script != nullptr && !script->bytes.empty();
+  });
+  for (const api::Command& command : request.commands) {
+    keyspaces.advance(command);
+    if (std::holds_alternative<api::Script>(command)) continue;  // its key only finds a group
+    const api::CommandScope scope = api::scope_of(command);
+    const bool needs_value =
+        !api::ignores_value(command) || (runs_scripts && std::holds_alternative<api::Compare>(command));
+    for (size_t i = 0; i < scope.keys().size(); ++i) {
+      data.need_key(api::encoded_key(keyspaces.of_key(i), scope.keys()[i].key), needs_value);
+    }
+    if (scope.kind != api::CommandScope::Kind::kRange) continue;
+    for (const api::KeyRange& range : ranges_of(scope, setting)) data.need_lock(range);
+  }
+}
+
+BatchRun::BatchRun(const BatchSetting& setting, const BatchData& data, engine::Engine& engine)
+    : setting_(setting), data_(data), machine_(setting.coordinator, engine), version_(setting.time.last) {
+  set_listens(true);
+  machine_.cluster_version_ = kVersion2;
+  machine_.assumed_feeds_ = setting.feeds;
+  machine_.own_clock_ = setting.time.clock;
+  machine_.evaluator_ = this;
+  machine_.draft_.speculate(data, *this, setting.coordinator, setting.lock_version);
+}
+
+Result<api::WriteReply> BatchRun::run(const api::DecodedRequest& request, const ScriptEnvironment& environment,
+                                      uint64_t seed) {
+  environment_ = &environment;
+  seed_ = seed;
+  failure_ = {};
+  api::WriteReply reply;
+  if (!request.is_run) FLUX_RETURN_IF_ERROR(run_one(request, reply));
+  for (size_t i = 0; request.is_run && i < request.commands.size(); ++i) {
+    api::WriteReply one;
+    FLUX_RETURN_IF_ERROR(run_one({.keyspace = request.keyspace, .commands = {request.commands[i]}}, one));
+    reply.results.push_back(std::move(one.results.front()));
+  }
+  reply.position = {.group = setting_.coordinator, .index = {}, .version = version_};
+  return reply;
+}
+
+Status BatchRun::run_one(const api::DecodedRequest& request, api::WriteReply& reply) {
+  ++version_;
+  stored_.clear();
+  put_parts_.clear();
+  keyspaces_ = api::KeyspaceCursor(request.keyspace);
+  machine_.returned_bytes_ = machine_.written_bytes_ = 0;
+  if (has_missed_change(request)) return reply.results.resize(request.commands.size()), Status();
+  FLUX_RETURN_IF_ERROR(machine_.run(request, version_, reply));
+  return reply.status;
+}
+
+bool BatchRun::has_missed_change(const api::DecodedRequest& request) {
+  if (request.branches.otherwise != 0) return false;
+  api::KeyspaceCursor keyspaces(request.keyspace);
+  for (const api::Command& command : std::span(request.commands).first(request.branches.compares)) {
+    keyspaces.advance(command);
+    const auto* const guard = std::get_if<api::Compare>(&command);
+    if (guard == nullptr || guard->condition != api::Condition::kIfAbsentSince) continue;
+    const std::string key = api::encoded_key(keyspaces.present(), guard->key);
+    const Result<std::optional<Record>> stored = machine_.draft_.find(key);  // it may have expired
+    if (!stored.ok() || (*stored && (*stored)->version > guard->if_version)) return true;
+    const Version erased = std::max(data_.erased_through(key), machine_.draft_.erasures().erased_through(key));
+    if (erased > guard->if_version) return true;
+  }
+  return false;
+}
+
+Status BatchRun::run_command(const api::Command& command, api::CommandResult& result) {
+  keyspaces_.advance(command);
+  if (const auto* script = std::get_if<api::Script>(&command)) {
+    if (script->bytes.empty()) return {};
+    const size_t returned = machine_.returned_bytes_;
+    const api::KeyspaceCursor before = keyspaces_;
+    const Status status = environment_->engine.run(*script, *this, result);
+    machine_.returned_bytes_ = returned;
+    keyspaces_ = before;
+    FLUX_RETURN_IF_ERROR(failure_);
+    return status.ok() ? check_limits(result) : status;
+  }
+  if (std::holds_alternative<api::UseKeyspace>(command)) return result.applied = true, Status();
+  if (must_stop()) return failure_;
+  const api::CommandScope scope = api::scope_of(command);
+  if (scope.kind == api::CommandScope::Kind::kRange) return clear(scope, result);
+  if (scope.kind != api::CommandScope::Kind::kKeys || !api::is_for_clients(command) ||
+      std::holds_alternative<api::OpenSession>(command)) {
+    return invalid_argument("a transaction can only have commands that name their keys");
+  }
+  const size_t misses = data_.miss_count();
+  for (size_t i = 0; i < scope.keys().size(); ++i) {
+    need_key(keyspaces_.of_key(i), scope.keys()[i].key, !api::ignores_value(command));
+  }
+  machine_.keyspace_ = keyspaces_.present();
+  machine_.destination_keyspace_ = keyspaces_.of_key(1);
+  machine_.key_of_ = {};  // a script may use the same memory for another key
+  Status status = machine_.apply_command(command, version_, result);
+  if (data_.miss_count() != misses && !status.ok()) {
+    result = {.code = status.code(), .value = status.message()};  // the run goes on, to find more misses
+    return {};
+  }
+  FLUX_RETURN_IF_ERROR(status);
+  if (result.code == ErrorCode::kTooLarge) return refused_whole(result.code, result.value);
+  return check_limits(result);
+}
+
+bool BatchRun::need_key(api::KeyspaceRef keyspace, std::string_view key, bool needs_value) {
+  const std::string encoded = api::encoded_key(keyspace, key);
+  const auto has_key = [&](const api::KeyRange& range) { return engine::is_within(encoded, range.start, range.end); };
+  return std::ranges::any_of(cleared_, has_key) || data_.need_key(encoded, needs_value);
+}
+
+Status BatchRun::admit_unnamed(std::string_view key) {
+  need_key(keyspace(), key, true);
+  return {};
+}
+
+Status BatchRun::clear(const api::CommandScope& range, api::CommandResult& result) {
+  result.applied = true;
+  for (const api::KeyRange& each : ranges_of(range, setting_)) {
+    if (each.empty()) continue;
+    data_.need_lock(each);
+    machine_.draft_.set_cause(api::ChangeCause::kDeleteRange, version_);
+    machine_.draft_.erasures().note_created(version_);  // it does not know which keys the range has
+    FLUX_RETURN_IF_ERROR(machine_.draft_.erase_data(each.start, each.end).status());
+    add_effect(
+        {.kind = Effect::Kind::kClear, .cause = api::ChangeCause::kDeleteRange, .key = each.start, .name = each.end});
+    if (std::ranges::find(cleared_, each) == cleared_.end()) cleared_.push_back(each);
+  }
+  return check_limits(result);
+}
+
+Status BatchRun::check_limits(const api::CommandResult& newest) const {
+  if (machine_.returned_bytes_ + newest.value.size() > api::kReadBytesMax) {
+    return refused_whole(ErrorCode::kTooLarge, fmt::format("the results have more than {} bytes", api::kReadBytesMax));
+  }
+  if (machine_.written_bytes_ > api::kEntryWrittenBytesMax || machine_.draft_.unwritten_bytes() > kDraftBytesMax) {
+    return refused_whole(ErrorCode::kTooLarge, "the commands change large values too often");
+  }
+  if (effect_bytes_ <= api::kRequestBytesMax) return {};
+  return refused_whole(ErrorCode::kTooLarge,
+                       fmt::format("a transaction over groups may write {} bytes", api::kRequestBytesMax));
+}
+
+// --- Effects ---------------------------------------------------------------------------------------------------------
+
+Effect& BatchRun::add_effect(Effect effect) {
+  effect.version = version_;
+  effect_bytes_ +=
+      kEffectOverheadBytes + effect.key.size() + effect.name.size() + effect.value.size() + effect.edits.size();
+  return effects_.emplace_back(std::move(effect));
+}
+
+// Readers of a feed use only the last value that a request gives to a key, so the earlier ones are dropped. A head
+// that names parts stays, because the next change may have to erase them.
+void BatchRun::on_change(Draft&, const Change& change) {
+  if (const auto earlier = stored_.find(change.encoded_key); earlier != stored_.end()) {
+    std::string& bytes = effects_[earlier->second].value;
+    const size_t dropped = read_record(bytes)->value.size();
+    bytes.resize(bytes.size() - dropped);
+    bytes.shrink_to_fit();
+    effect_bytes_ -= dropped;
+    stored_.erase(earlier);
+  }
+  Effect effect{.cause = change.cause,
+                .key = std::string(change.encoded_key),
+                .name = std::string(change.event),
+                .edits = std::string(change.edits)};
+  if (change.record == nullptr) {
+    effect.kind = change.old->is_spread ? Effect::Kind::kErase : Effect::Kind::kEraseHead;
+  } else {
+    append_record(effect.value, *change.record);
+    if (!change.record->is_spread) stored_.emplace(effect.key, effects_.size());
+  }
+  add_effect(std::move(effect));
+}
+
+// The owner of a key erases the parts of its old value by itself.
+void BatchRun::on_part_change(Draft&, const PartChange& change) {
+  if (change.is_prefix) return;
+  if (const auto earlier = put_parts_.find(change.part_key); earlier != put_parts_.end()) {
+    std::string& bytes = effects_[earlier->second].value;
+    if (!change.value) {
+      put_parts_.erase(earlier);
+    } else {
+      effect_bytes_ += change.value->size() - bytes.size();
+      bytes = *change.value;
+      return;
+    }
+  }
+  if (change.value) put_parts_.emplace(change.part_key, effects_.size());
+  add_effect({.kind = change.value ? Effect::Kind::kPutPart : Effect::Kind::kErasePart,
+              .key = std::string(change.encoded_key),
+              .name = std::string(change.part_key),
+              .value = std::string(change.value.value_or(""))});
+}
+
+// --- The store of a script -------------------------------------------------------------------------------------------
+
+api::WriteReply BatchRun::run(std::span<const api::Command> commands) {
+  for (const api::Command& command : commands) {
+    if (const Status status = api::check_limits(command); !status.ok()) abort(status.message());
+  }
+  machine_.returned_bytes_ = 0;  // the interpreter limits what a script keeps
+  api::WriteReply reply;
+  if (failure_.ok()) failure_ = machine_.run_commands(commands, {}, version_, reply);
+  reply.status = failure_;
+  return reply;
+}
+
+Status BatchRun::for_each_key(std::string_view from, absl::FunctionRef<bool(std::string_view key)> visit) {
+  const api::KeyRange all = api::keyspace_range(keyspace());
+  if (!data_.need_lock(all)) return failure_ = {ErrorCode::kUnavailable, "the keyspace is not locked yet"};
+  const bool is_cleared = std::ranges::find(cleared_, all) != cleared_.end();
+  std::string key;
+  Record record;
+  for (Draft::Walk walk(machine_.draft_, std::max<std::string_view>(from, all.start), all.end, is_cleared);
+       !must_stop();) {
+    const Result<bool> more = walk.next(key, record);
+    if (!more.ok()) failure_ = more.status();
+    if (!more.ok() || !*more) break;
+    if (!record.expired_at(machine_.now_) && !visit(api::decoded_key(key))) break;
+  }
+  return failure_;
+}
+
+void BatchRun::abort(std::string_view why) {
+  if (failure_.ok()) failure_ = refused_whole(ErrorCode::kPrecondition, why);
+}
+
+bool BatchRun::must_stop() {
+  if (failure_.ok() && environment_->must_stop()) failure_ = {ErrorCode::kCancelled, "the script had to stop"};
+  return !failure_.ok();
+}
+
+}  // namespace flux::kv

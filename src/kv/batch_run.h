@@ -1,0 +1,90 @@
+// Runs the requests of a batch, one after another, on what its coordinator has fetched, and records their effects
+// (docs/design/0033-transactions.md). Nothing is written.
+//
+// Not thread-safe. It uses nothing of its replica, so it may run on another thread.
+#pragma once
+
+#include <absl/container/btree_map.h>
+
+#include <functional>
+#include <vector>
+
+#include "api/command_scope.h"
+#include "kv/batch_data.h"
+#include "kv/speculation.h"
+
+namespace flux::kv {
+
+// The state of the cluster that a run depends on, beside the keys.
+struct BatchSetting {
+  GroupId coordinator;
+  Version lock_version;  // in the coordinator's group
+  CommitTime time;       // `last` is the highest version of any Lock
+  std::vector<KeyspaceId> feeds;
+  std::vector<api::KeyRange> flushed;  // what FLUSHALL erases
+  std::function<std::optional<api::KeyspaceRef>(std::string_view name)> find_keyspace;
+};
+
+// Notes the keys and ranges that a request names as misses of `data`.
+void name_keys(const api::DecodedRequest& request, const BatchSetting& setting, const BatchData& data);
+
+class BatchRun final : private Evaluator, private api::ScriptStore, private ChangeSink {
+ public:
+  // `engine` is never used. The other arguments must outlive the run.
+  BatchRun(const BatchSetting& setting, const BatchData& data, engine::Engine& engine);
+
+  // Runs the next request. If the data has new misses afterwards, this and all later results are void. After an error,
+  // the effects of the request must be dropped, and no other may run; kCancelled: it had to stop.
+  Result<api::WriteReply> run(const api::DecodedRequest& request, const ScriptEnvironment& environment, uint64_t seed);
+
+  // Of all requests so far, in order.
+  std::vector<Effect>& effects() { return effects_; }
+  size_t effect_bytes() const { return effect_bytes_; }
+
+ private:
+  Status run_one(const api::DecodedRequest& request, api::WriteReply& reply);
+  bool has_missed_change(const api::DecodedRequest& request);
+  Status clear(const api::CommandScope& range, api::CommandResult& result);
+  bool need_key(api::KeyspaceRef keyspace, std::string_view key, bool needs_value);
+  Status check_limits(const api::CommandResult& newest) const;
+  Effect& add_effect(Effect effect);
+
+  // Evaluator
+  Status run_command(const api::Command& command, api::CommandResult& result) override;
+  Status admit_unnamed(std::string_view key) override;
+
+  // api::ScriptStore
+  api::WriteReply run(std::span<const api::Command> commands) override;
+  Status for_each_key(std::string_view from, absl::FunctionRef<bool(std::string_view key)> visit) override;
+  void abort(std::string_view why) override;
+  api::KeyspaceRef keyspace() const override { return keyspaces_.present(); }
+  std::optional<api::KeyspaceRef> find_keyspace(std::string_view name) override { return setting_.find_keyspace(name); }
+  std::optional<uint64_t> random_seed() const override { return seed_; }
+  WallMillis wall_now() const override { return environment_->wall_now(); }
+  bool is_out_of_memory() const override { return environment_->is_out_of_memory; }
+  bool must_stop() override;
+
+  // ChangeSink
+  void on_change(Draft& draft, const Change& change) override;
+  void on_part_change(Draft& draft, const PartChange& change) override;
+  void on_clear(Draft&, std::string_view, std::string_view, Version) override {}
+
+  const BatchSetting& setting_;
+  const BatchData& data_;
+  StateMachine machine_;
+  Version version_;  // of the newest request
+  std::vector<Effect> effects_;
+  size_t effect_bytes_ = 0;
+  std::vector<api::KeyRange> cleared_;
+
+  // The state of the request that runs.
+  const ScriptEnvironment* environment_ = nullptr;
+  api::KeyspaceCursor keyspaces_{{}};
+  uint64_t seed_ = 0;
+  Status failure_;
+  // The places in effects_ of its newest change of each key, and of each part.
+  absl::btree_map<std::string, size_t, std::less<>> stored_;
+  absl::btree_map<std::string, size_t, std::less<>> put_parts_;
+};
+
+}  // namespace flux::kv

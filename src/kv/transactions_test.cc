@@ -1,0 +1,240 @@
+// Goal: each step of a transaction over groups does the right thing, however late or often it comes.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include "kv/batch_run.h"
+#include "kv/testing/shard_group.h"
+
+namespace flux::kv::testing {
+namespace {
+
+using ::testing::ElementsAre;
+
+class Steps : public ::testing::Test {
+ protected:
+  Steps() {
+    group.did(SetVersion{kVersion2});
+    group.configure(1, {cut(Cut::kOwn, 1), cut(Cut::kOwn, 2)});
+  }
+
+  static BatchId batch(uint64_t number, uint64_t coordinator = 2, uint64_t term = 1) {
+    return {.group = GroupId(coordinator), .term = Term(term), .number = number};
+  }
+  static std::string encoded(std::string_view key) { return api::encoded_key({}, key); }
+  api::CommandResult step(const Step& step) {
+    const std::string bytes = write_fields(step);
+    return group.run(api::TxnStep{.bytes = bytes});
+  }
+  // Returns the lock version.
+  Version lock(const BatchId& id, std::string_view key) {
+    const api::CommandResult result = step(Lock{.id = id, .keys = {{encoded(key)}}});
+    EXPECT_TRUE(result.applied) << result.value;
+    return read_fields<Fetched>(result.value, "").value().lock_version;
+  }
+  static std::string sets(std::string_view key, std::string_view value, Version version) {
+    Effect effect{.version = version, .key = encoded(key)};
+    append_record(effect.value, {.version = version, .value = value});
+    return write_fields(effect);
+  }
+  bool finish(const BatchId& id, Version lock_version, Version last, std::string_view effects = {}) {
+    return step(Finish{id, lock_version, {.last = last, .clock = wall_of(last)}, effects}).applied;
+  }
+  // The keys of the feed's changes after a version, and how far the page goes.
+  std::pair<std::vector<std::string>, Version> feed(Version after = {}) {
+    Rng rng(1);
+    group.machine().read({.what = api::FeedRequest{.group = GroupId(1), .after = after}}, {}, rng, group.outcome);
+    const api::FeedPage page = read_fields<api::FeedPage>(group.outcome.items.at(0).value, "").value();
+    std::vector<std::string> keys;
+    const std::vector<api::Change> changes = api::read_changes(page.changes).value();
+    EXPECT_TRUE(std::ranges::is_sorted(changes, {}, &api::Change::version));
+    for (const api::Change& change : changes) {
+      if (change.version > after) keys.emplace_back(api::decoded_key(change.key));
+    }
+    return {keys, page.through};
+  }
+  api::Item version_since(std::string_view key, Version since) {
+    Rng rng(1);
+    const std::string arguments = write_fields(since);
+    group.machine().read({.what = api::GetRequest{.keys = {&key, 1}, .query = {api::Aspect::kVersionSince, arguments}}},
+                         {}, rng, group.outcome);
+    return group.outcome.items.at(0);
+  }
+
+  ShardGroup group{1};
+};
+
+TEST_F(Steps, a_locked_key_takes_no_write_and_no_other_lock) {
+  lock(batch(1), "a");
+  EXPECT_FALSE(group.set("a", "1"));
+  EXPECT_FALSE(group.ask(api::DeleteRange{}).status.ok());
+  EXPECT_TRUE(group.set("b", "1"));
+  EXPECT_FALSE(step(Lock{.id = batch(2), .keys = {{encoded("b")}, {encoded("a")}}}).applied);
+  EXPECT_FALSE(step(Lock{.id = batch(2), .ranges = {api::keyspace_range({})}}).applied);
+  EXPECT_TRUE(group.set("b", "2"));
+  step(Finish{.id = batch(1)});
+  EXPECT_TRUE(group.set("a", "1"));
+}
+
+TEST_F(Steps, T01_late_lock_then_repeated_finish) {
+  const Version locked = lock(batch(1), "a");
+  const std::string effects = sets("a", "old", locked + 1);
+  EXPECT_TRUE(finish(batch(1), locked, locked + 1, effects));
+  ASSERT_TRUE(group.set("a", "new"));
+  lock(batch(1), "a");
+  EXPECT_FALSE(finish(batch(1), locked, locked + 1, effects));
+  EXPECT_EQ(group.get("a"), "new");
+  EXPECT_TRUE(group.machine().locks().empty());
+}
+
+TEST_F(Steps, T06_a_decide_of_another_term_commits_nothing) {
+  const BatchId id = batch(1, 1, 2);
+  const Version locked = lock(id, "a");
+  const std::string effects = sets("a", "1", locked + 1);
+  EXPECT_FALSE(step(Decide{id, {{.last = locked + 1}, {{GroupId(1), {}, locked, effects}, {GroupId(2)}}}}).applied);
+  EXPECT_TRUE(group.machine().decisions().empty());
+  const std::string reply = write_fields(Step(Reply{}));
+  EXPECT_EQ(group.ask(api::TxnStep{.bytes = reply}).status.code(), ErrorCode::kWrongShard);
+}
+
+TEST_F(Steps, T12_a_second_lock_keeps_the_lock_version_and_tells_the_newer_one) {
+  const Version locked = lock(batch(1), "a");
+  group.set("b", "1");
+  const Version written = group.machine().last_version();
+  const std::string answer = step(Lock{.id = batch(1), .keys = {{encoded("b")}}}).value;
+  const Fetched second = read_fields<Fetched>(answer, "").value();
+  EXPECT_EQ(second.lock_version, locked);
+  EXPECT_GT(second.version, written);
+}
+
+TEST_F(Steps, T13_group_that_was_only_read_raises_its_clock) {
+  group.set("a", "1", {.kind = api::Expiry::Kind::kIn, .millis = 500});
+  const Version last = version_at(WallMillis(group.now_ms + 900));
+  EXPECT_TRUE(finish(batch(1), lock(batch(1), "a"), last));
+  EXPECT_EQ(group.get("a"), "(none)");
+  EXPECT_GT(group.ask(api::Put{.key = "b"}).position.version, last);
+}
+
+TEST_F(Steps, T14_locked_key_reaches_its_deadline) {
+  group.set("a", "1", {.kind = api::Expiry::Kind::kIn, .millis = 10});
+  const WallMillis deadline(group.now_ms + 9);
+  lock(batch(1), "a");
+  group.now_ms += 100;
+  EXPECT_TRUE(group.machine().due(WallMillis(group.now_ms), 10)->empty());
+  EXPECT_FALSE(group.run(api::ExpireDue{.encoded_key = encoded("a"), .deadline = deadline}).applied);
+  const std::string_view key = "a";
+  EXPECT_TRUE(group.machine().locks_met_by({.what = api::GetRequest{.keys = {&key, 1}}}, {}).has_due_key);
+  step(Finish{.id = batch(1)});
+  EXPECT_EQ(group.machine().due(WallMillis(group.now_ms), 10)->size(), 1);
+}
+
+TEST_F(Steps, T15_key_comes_and_goes_between_rounds) {
+  const Version since = group.machine().last_version();
+  EXPECT_FALSE(version_since("a", since).found);
+  group.set("a", "1");
+  group.run(api::Delete{.key = "a"});
+  EXPECT_TRUE(version_since("a", since).found);
+  EXPECT_FALSE(version_since("a", group.machine().last_version()).found);
+}
+
+TEST_F(Steps, T18_generation_equals_no_local_one) {
+  const Version version(1'000);
+  const std::string local = [&] {
+    Draft draft(group.engine());
+    draft.set_cause(api::ChangeCause::kPut, version);
+    return draft.new_generation();
+  }();
+  std::set<std::string> generations = {local};
+  const BatchData data;
+  WatchedKeys sink;
+  for (const uint64_t coordinator : {1U, 2U}) {
+    Draft draft(group.engine());
+    draft.speculate(data, sink, GroupId(coordinator), version);
+    for (int i = 0; i < 2; ++i) {
+      draft.set_cause(api::ChangeCause::kPut, version + 1);
+      EXPECT_TRUE(generations.insert(draft.new_generation()).second);
+    }
+  }
+}
+
+TEST_F(Steps, a_feed_waits_at_a_lock_and_then_has_its_changes_in_their_place) {
+  group.did(BeginFeed{.keyspace = api::kDefaultKeyspaceId});
+  const Version begin = group.machine().last_version();
+  group.set("before", "1");
+  const Version locked = lock(batch(1), "a");
+  lock(batch(1), "b");
+  group.set("between", "1");
+  const Version between = group.machine().last_version();
+  group.set("after", std::string(300'000, 'x'));
+  EXPECT_THAT(feed(begin).first, ElementsAre("before"));
+  EXPECT_EQ(feed(begin).second, locked);
+  ASSERT_TRUE(finish(batch(1), locked, between + 1, sets("a", "1", between - 1) + sets("b", "1", between + 1)));
+  EXPECT_THAT(feed(locked).first, ElementsAre("a", "between", "b", "after"));
+  EXPECT_EQ(feed(locked).second, group.machine().last_version());
+  const uint64_t bytes = group.machine().feeds().bytes();
+  group.reload();
+  EXPECT_EQ(group.machine().feeds().bytes(), bytes);
+  group.expect_log_makes_the_same();
+}
+
+TEST_F(Steps, T19_feed_begins_under_a_lock) {
+  const Version locked = lock(batch(1), "a");
+  group.did(BeginFeed{.keyspace = api::kDefaultKeyspaceId});
+  const Version begin = group.machine().last_version();
+  EXPECT_EQ(feed(begin).second, begin);
+  const Version far = version_at(WallMillis(group.now_ms + 50));
+  ASSERT_TRUE(finish(batch(1), locked, far, sets("a", "1", locked + 1) + sets("a", "2", far)));
+  EXPECT_THAT(feed().first, ElementsAre("a"));
+}
+
+TEST_F(Steps, T20_a_restart_keeps_locks_and_decisions) {
+  lock(batch(1), "a");
+  const BatchId own = batch(2, 1);
+  const Version locked = lock(own, "b");
+  const std::string mine = sets("b", "1", locked + 1), theirs = sets("c", "1", locked + 1);
+  ASSERT_TRUE(step(Decide{own, {{.last = locked + 1}, {{GroupId(1), {}, locked, mine}, {GroupId(2), {}, {}, theirs}}}})
+                  .applied);
+  group.reload();
+  EXPECT_FALSE(group.set("a", "1"));
+  EXPECT_EQ(group.get("b"), "1");
+  std::string buffer;
+  EXPECT_EQ(group.machine().decision(own, buffer)->shares.at(0).effects, theirs);
+  step(Forget{{own}});
+  group.reload();
+  EXPECT_TRUE(group.machine().decisions().empty());
+}
+
+TEST_F(Steps, a_locked_range_is_not_given_away) {
+  lock(batch(1), low_key(1));
+  const ApplyConfig gives_low{ConfigNum(2), {cut(Cut::kGive, 1, 2), cut(Cut::kOwn, 2)}};
+  EXPECT_EQ(group.shard(gives_low).code, ErrorCode::kPrecondition);
+  EXPECT_TRUE(group.configure(2, {cut(Cut::kOwn, 1), cut(Cut::kGive, 2, 2)}));
+  EXPECT_EQ(step(Lock{.id = batch(2), .keys = {{encoded(high_key(1))}}}).code, ErrorCode::kWrongShard);
+}
+
+TEST(BatchData, misses_what_it_has_not_fetched_and_nothing_else) {
+  BatchData data;
+  std::string head, record;
+  types::append_head(head, {.count = 3, .bytes = 1_GiB, .body = "g"});
+  const Record spread{.version = Version(1), .value = head, .is_spread = true};
+  append_record(record, spread);
+  const std::string key = api::encoded_key({}, "k"), prefix = types::parts_prefix(key, spread);
+  ASSERT_TRUE(
+      data.add({.keys = {{key, record}}, .spans = {{true, {prefix + "b", prefix + "d"}, {{prefix + "c", "C"}}}}}).ok());
+  std::string value;
+  EXPECT_TRUE(*data.get(engine::Family::kParts, prefix + "c", value));
+  EXPECT_FALSE(*data.get(engine::Family::kParts, prefix + "b", value));
+  EXPECT_FALSE(*data.get(engine::Family::kParts, types::home_of(key) + "new", value));
+  const auto it = data.iterate(engine::Family::kParts, prefix + "b", prefix + "z");
+  EXPECT_TRUE(it->valid());
+  it->next();
+  EXPECT_EQ(data.miss_count(), 0);
+  EXPECT_FALSE(it->valid() || it->status().ok());
+  EXPECT_FALSE(data.get(engine::Family::kParts, prefix + "a", value).ok());
+  const Misses misses = data.take_misses();
+  ASSERT_EQ(misses.spans.size(), 2);
+  EXPECT_EQ(misses.spans[0].wanted.range.start, prefix + "a");
+  EXPECT_EQ(misses.spans[1].wanted.range.start, prefix + "d");
+}
+
+}  // namespace
+}  // namespace flux::kv::testing

@@ -1,0 +1,450 @@
+#include "node/replica/coordinator.h"
+
+#include <algorithm>
+#include <set>
+
+#include "api/elements.h"
+#include "api/errors.h"
+#include "api/limits.h"
+#include "base/probe.h"
+
+namespace flux::node {
+namespace {
+
+using Phase = TxnBatch::Phase;
+
+constexpr size_t kBatchJobsMax = 1'024;
+constexpr size_t kBatchBytesTarget = 512_KiB;
+constexpr Micros kCoordinatorTick = Millis(20);
+// After this time the next batch no longer waits.
+constexpr Micros kSlowBatchAfter = Millis(100);
+// The pause grows by this with each failure of a batch, up to kSlowBatchAfter.
+constexpr Micros kFailurePause = Millis(10);
+// After so many runs, the requests before the first miss commit without the others.
+constexpr uint32_t kSharedRunsMax = 8;
+// A keyspace that stays unknown for so many attempts is not new, but gone.
+constexpr uint32_t kUnownedAttemptsMax = 8;
+
+// Whether another attempt of the same request may succeed.
+bool is_passing(const Status& why) {
+  const ErrorCode code = why.code();
+  return code != ErrorCode::kTooLarge && code != ErrorCode::kOutOfMemory && code != ErrorCode::kNoSpace &&
+         code != ErrorCode::kCorruption && code != ErrorCode::kIo && code != ErrorCode::kNotFound &&
+         !api::is_loading(why) && !api::is_no_replicas(why);
+}
+
+}  // namespace
+
+MonoTime end_of_patience(const WriteWaiter& waiter, const ReplicaOptions& options) {
+  return waiter.deadline - options.request_timeout / 10;
+}
+
+Status locked_for_too_long() {
+  return {ErrorCode::kTimeout,
+          "a key is locked by a transaction, or its group has no quorum; nothing was written. See 'fluxctl txn list' "
+          "and 'fluxctl status'"};
+}
+
+Coordinator::Coordinator(TxnHost& host, TxnReplica& replica, Resolver& resolver, Rng& rng)
+    : host_(host), replica_(replica), resolver_(resolver), rng_(rng) {}
+
+Coordinator::~Coordinator() {
+  *alive_ = false;
+  kill_scripts();
+}
+
+// --- Requests --------------------------------------------------------------------------------------------------------
+
+void Coordinator::add(WaitingWrite write, std::string request) {
+  auto program = std::make_shared<TxnJob::Program>();
+  program->bytes = std::move(request);
+  program->time = host_.wall_now();
+  program->seed = rng_.next();
+  Status status = api::decode_one_request(program->bytes, program->request);
+  if (status.ok() && !host_.scripting().make_engine)
+    status = {ErrorCode::kUnsupported, "this node runs no transactions"};
+  if (status.ok() && program->request.session.client != 0) status = invalid_argument("the request is in a session");
+  if (bytes_ >= api::kGroupQueuedBytesMax) status = {ErrorCode::kOverloaded, "too many transactions are waiting"};
+  std::string_view outer = write.request;
+  const std::optional<api::Origin> origin = api::take_origin(outer);
+  TxnJob job{.write = std::move(write),
+             .program = std::move(program),
+             .origin = origin,
+             .age = replica_.state_machine().next_age()};
+  ++count_;
+  bytes_ += job.program->bytes.size();
+  if (job.lane() != 0) ++lanes_[job.lane()];
+  if (!status.ok()) return fail(job, status);
+  queue_.push_back(std::move(job));
+  start_soon();
+  if (!std::exchange(is_ticking_, true)) timer_.start(kCoordinatorTick, [this] { tick(); });
+}
+
+WaitingWrite Coordinator::release(TxnJob& job) {
+  --count_;
+  bytes_ -= job.program->bytes.size();
+  if (job.lane() != 0 && --lanes_.at(job.lane()) == 0) lanes_.erase(job.lane());
+  return std::move(job.write);
+}
+
+void Coordinator::fail(TxnJob& job, const Status& why) {
+  ++counts_.failed;
+  WaitingWrite write = release(job);
+  write.waiter.slot.free();
+  if (why.code() == ErrorCode::kWrongShard && write.waiter.may_reroute)
+    return replica_.send_elsewhere(std::move(write));
+  answer_later(host_.loop(), std::move(write.waiter.done), {.status = why});
+}
+
+void Coordinator::put_back(std::vector<TxnJob>& jobs, size_t from) {
+  for (; jobs.size() > from; jobs.pop_back()) queue_.push_front(std::move(jobs.back()));
+  start_soon();
+}
+
+std::vector<WaitingWrite> Coordinator::take_all() {
+  while (!batches_.empty()) {
+    for (TxnJob& job : abort(*batches_.begin()->second)) queue_.push_back(std::move(job));
+  }
+  std::vector<WaitingWrite> all;
+  for (TxnJob& job : std::exchange(queue_, {})) all.push_back(release(job));
+  std::ranges::sort(all, {}, [](const WaitingWrite& write) { return write.waiter.number; });
+  return all;
+}
+
+// --- Locking ---------------------------------------------------------------------------------------------------------
+
+TxnBatch* Coordinator::find(uint64_t number) {
+  const auto found = batches_.find(number);
+  return found != batches_.end() ? found->second.get() : nullptr;
+}
+
+// In another turn, so that the requests of this one share a batch.
+void Coordinator::start_soon() {
+  if (queue_.empty() || std::exchange(is_starting_, true)) return;
+  host_.loop().post([this, alive = alive_] {
+    if (*alive) is_starting_ = false, start_next();
+  });
+}
+
+void Coordinator::start_next() {
+  if (queue_.empty() || !replica_.leads_with_newest_state()) return;
+  std::set<uint64_t> busy_lanes;
+  for (const auto& [number, batch] : batches_) {
+    if (!batch->is_slow && !batch->jobs.empty()) return;
+    for (const TxnJob& job : batch->jobs) busy_lanes.insert(job.lane());
+  }
+  std::vector<TxnJob> jobs, passed;
+  for (size_t bytes = 0; !queue_.empty() && jobs.size() < kBatchJobsMax; queue_.pop_front()) {
+    TxnJob& job = queue_.front();
+    const bool is_behind = job.lane() != 0 && busy_lanes.contains(job.lane());
+    if (!is_behind) bytes += job.program->bytes.size();
+    if (!is_behind && !jobs.empty() && (job.is_alone || jobs.front().is_alone || bytes > kBatchBytesTarget)) break;
+    (is_behind ? passed : jobs).push_back(std::move(job));
+  }
+  for (; !passed.empty(); passed.pop_back()) queue_.push_front(std::move(passed.back()));
+  if (!jobs.empty()) start(std::move(jobs), {});
+}
+
+void Coordinator::start(std::vector<TxnJob> jobs, Attempt attempt) {
+  const kv::StateMachine& machine = replica_.state_machine();
+  const bool has_shards = std::ranges::any_of(machine.shards(), &kv::ShardInfo::served);
+  for (TxnJob& job : std::exchange(jobs, {})) {
+    if (!has_shards) {
+      fail(job, {ErrorCode::kWrongShard, "the group serves no keys"});
+    } else {
+      is_late(job) ? fail(job, locked_for_too_long()) : jobs.push_back(std::move(job));
+    }
+  }
+  if (jobs.empty()) return start_soon();
+  const kv::BatchId id{.group = replica_.id(),
+                       .born = replica_.born,
+                       .recoveries = machine.epoch().recoveries,
+                       .term = replica_.term(),
+                       .number = next_number_++};
+  TxnBatch& batch = *(batches_[id.number] = std::make_unique<TxnBatch>(id, std::move(jobs), host_.placement()));
+  batch.is_slow = attempt.is_slow;
+  batch.is_patient = attempt.is_patient;
+  batch.failures = attempt.failures;
+  ask(batch);
+}
+
+void Coordinator::ask(TxnBatch& batch) {
+  batch.phase = Phase::kLocking;
+  batch.since = host_.loop().now();
+  batch.first_answer_after.reset();
+  Result<std::vector<TxnBatch::Question>> questions = batch.take_questions();
+  if (!questions.ok()) {
+    const bool gives_up = questions.status().code() == ErrorCode::kWrongShard && batch.failures >= kUnownedAttemptsMax;
+    return on_failure(batch, gives_up ? Status(ErrorCode::kNotFound, "the keyspace of the request has been dropped")
+                                      : questions.status());
+  }
+  for (TxnBatch::Question& question : *questions) {
+    host_.send_step(question.group, std::move(question.request),
+                    [this, alive = alive_, number = batch.id().number, group = question.group,
+                     is_lock = question.is_lock](const api::WriteReply& reply) {
+                      if (*alive) on_answer(number, group, is_lock, reply);
+                    });
+  }
+}
+
+void Coordinator::on_answer(uint64_t number, GroupId group, bool is_lock, const api::WriteReply& reply) {
+  TxnBatch* const batch = find(number);
+  if (batch == nullptr || batch->phase != Phase::kLocking) return;
+  if (is_lock && reply.status.ok() && reply.results.front().code == ErrorCode::kTimeout) {
+    FLUX_PROBE("a batch meets a key that stays locked");
+    Result<api::Strings> keys = api::read_strings(reply.results.front().value, SIZE_MAX);
+    if (keys.ok()) std::ranges::sort(*keys);
+    if (keys.ok() && split(*batch, [&](const TxnJob& job) { return batch->needs_one_of(job, *keys); })) return;
+    batch->is_patient = true;
+    return restart(*batch);
+  }
+  if (const Status status = batch->take_answer(group, is_lock, reply); !status.ok()) return on_failure(*batch, status);
+  replica_.state_machine().note_age({.time = batch->newest_age});
+  if (!batch->first_answer_after) batch->first_answer_after = host_.loop().now() - batch->since;
+  if (!batch->is_waiting()) run(*batch);
+}
+
+// --- Running ---------------------------------------------------------------------------------------------------------
+
+void Coordinator::run(TxnBatch& batch) {
+  batch.phase = Phase::kRunning;
+  ++batch.runs;
+  TxnWork& work = *batch.work();
+  work.programs.clear();
+  for (const TxnJob& job : batch.jobs) work.programs.push_back(job.program);
+  const ReplicaOptions& options = host_.replica_options();
+  const TxnWork::Limits limits{.until = host_.loop().precise_now() + kEntryOnLoopMax,
+                               .time_max = kScriptOnLoopMax,
+                               .steps_max = options.script_steps_on_loop_max,
+                               .is_out_of_memory = host_.admission().over_memory()};
+  if (batch.jobs.front().slow_runs >= kRunsOnLoop) return run_on_thread(batch, limits);
+  on_run(batch, work.run(host_.loop(), limits, host_.script_engine(), replica_.engine()));
+}
+
+void Coordinator::run_on_thread(TxnBatch& batch, TxnWork::Limits limits) {
+  FLUX_PROBE("a slow transaction runs on the thread");
+  batch.is_slow = true;
+  start_soon();
+  const ReplicaOptions& options = host_.replica_options();
+  limits.is_on_thread = true;
+  limits.steps_max = options.script_steps_max;
+  const MonoTime until = batch.jobs.front().write.waiter.deadline - options.request_timeout / 5;  // time for the commit
+  const auto ran = std::make_shared<TxnRun>();
+  auto task = [ran, limits, until, work = batch.work(), &loop = host_.loop(), &engine = replica_.engine(),
+               make_engine = host_.scripting().make_engine]() mutable {
+    limits.time_max = until - loop.precise_now();
+    *ran = work->run(loop, limits, *make_engine(), engine);
+  };
+  auto done = [this, alive = alive_, ran, number = batch.id().number] {
+    TxnBatch* const same = *alive ? find(number) : nullptr;
+    if (same == nullptr) return;
+    const bool is_killed = same->work()->is_killed;
+    if (!is_killed && (!ran->has_stopped || ran->has_missed)) return on_run(*same, std::move(*ran));
+    for (TxnJob& job : abort(*same)) fail(job, is_killed ? script_was_killed() : script_took_too_long());
+    start_soon();
+  };
+  host_.scripting().thread->submit(host_.loop(), std::move(task), [] {}, std::move(done));
+}
+
+void Coordinator::on_run(TxnBatch& batch, TxnRun ran) {
+  const bool has_run_often = batch.runs >= kSharedRunsMax;
+  if (ran.has_missed && !(has_run_often && !ran.answers.empty())) {
+    FLUX_PROBE("a batch lacks keys or parts, and runs again");
+    if (has_run_often) batch.is_slow = true, put_back(batch.jobs, 1);
+    return ask(batch);
+  }
+  if (!ran.answers.empty()) return decide(batch, std::move(ran));
+  TxnJob& slow = batch.jobs.front();
+  slow.is_alone = ++slow.slow_runs >= kRunsOnLoop;
+  if (!slow.is_alone || batch.jobs.size() == 1) return run(batch);
+  std::vector<TxnJob> jobs = abort(batch);  // it must not keep the keys of the others
+  put_back(jobs, 0);
+}
+
+// --- Deciding --------------------------------------------------------------------------------------------------------
+
+void Coordinator::decide(TxnBatch& batch, TxnRun ran) {
+  Result<TxnBatch::Commit> commit = batch.make_commit(ran, resolver_.take_finished());
+  put_back(batch.jobs, ran.answers.size());
+  if (!commit.ok()) return on_failure(batch, commit.status());
+  std::vector<TxnJob> committed;
+  for (size_t i = 0; i < batch.jobs.size(); ++i) {
+    const Status& status = ran.answers[i].reply.status;
+    status.ok() ? committed.push_back(std::move(batch.jobs[i])) : fail(batch.jobs[i], status);
+  }
+  batch.jobs = std::move(committed);
+  if (batch.jobs.empty()) return restart(batch);
+  batch.phase = Phase::kDeciding;
+  batch.replies = std::move(commit->replies);
+  // It has no deadline: until its outcome is known, a Push must find the batch.
+  WriteWaiter waiter{.deadline = MonoTime::infinite(), .only_in = batch.id().term, .may_reroute = false};
+  waiter.done = [this, alive = alive_, &loop = host_.loop(), number = batch.id().number](api::WriteReply reply) {
+    loop.post([this, alive, number, reply = std::move(reply)] {
+      if (*alive) on_decided(number, reply);
+    });
+  };
+  replica_.submit({.request = std::move(commit->decide), .waiter = std::move(waiter)}, true);
+}
+
+std::optional<size_t> Coordinator::decided_bytes(const kv::BatchId& id) const {
+  const auto found = batches_.find(id.number);
+  if (found == batches_.end() || found->second->id() != id || found->second->replies.empty()) return std::nullopt;
+  size_t bytes = 0;
+  for (const TxnBatch::Logged& each : found->second->replies) bytes += each.request.size();
+  return bytes;
+}
+
+std::vector<Coordinator::Decided> Coordinator::take_decided(const kv::BatchId& id) {
+  TxnBatch& batch = *find(id.number);
+  std::vector<Decided> decided;
+  for (size_t i = 0; i < batch.jobs.size(); ++i) {
+    decided.push_back({.write = release(batch.jobs[i]), .logged = std::move(batch.replies[i])});
+  }
+  batch.jobs.clear();
+  batch.replies.clear();
+  ++counts_.batches;
+  counts_.committed += decided.size();
+  // Waiting in a queue that moves is no fault.
+  const MonoTime deadline = host_.loop().now() + host_.replica_options().request_timeout;
+  const uint64_t served = decided.front().write.waiter.number;
+  for (TxnJob& job : queue_) {
+    WriteWaiter& waiter = job.write.waiter;
+    if (job.lane() != 0 && waiter.number > served) waiter.deadline = std::max(waiter.deadline, deadline);
+  }
+  start_soon();
+  return decided;
+}
+
+void Coordinator::on_decided(uint64_t number, const api::WriteReply& reply) {
+  TxnBatch* const batch = find(number);
+  if (batch == nullptr) return;
+  // The state has the decision, or the participants learn from the next leader.
+  if (batch->jobs.empty()) return void(batches_.erase(number));
+  on_failure(*batch, reply.status);  // it was not proposed
+}
+
+bool Coordinator::is_aborted(const kv::Push& push) {
+  const kv::BatchId& id = push.id;
+  if (id.born != replica_.born) return id.born < replica_.born;
+  // Only such a leader has applied every Decide that an earlier one could commit.
+  if (!replica_.leads_with_newest_state()) return false;
+  const kv::StateMachine& machine = replica_.state_machine();
+  if (id.term > replica_.term() && id.recoveries >= machine.epoch().recoveries) return false;
+  if (machine.decisions().contains(id)) return false;
+  TxnBatch* const batch = find(id.number);
+  if (batch == nullptr || batch->id() != id || batch->phase == Phase::kPausing) return true;
+  // A batch that has all its locks waits for nobody.
+  if (!push.wounds || batch->phase != Phase::kLocking) return false;
+  FLUX_PROBE("an older request wounds a batch");
+  ++counts_.wounds;
+  restart(*batch);
+  return true;
+}
+
+// --- Other ends of a batch -------------------------------------------------------------------------------------------
+
+// If a Finish is lost, its group asks.
+void Coordinator::unlock(const TxnBatch& batch) {
+  const std::string finish = kv::encode_step(kv::Finish{.id = batch.id()}).value();
+  for (const GroupId group : batch.groups()) host_.send_step(group, finish, [](const api::WriteReply&) {});
+}
+
+std::vector<TxnJob> Coordinator::abort(TxnBatch& batch) {
+  const bool may_commit = batch.phase == Phase::kDeciding && batch.jobs.empty();
+  if (!may_commit && batch.phase != Phase::kPausing) unlock(batch);
+  batch.work()->is_killed = true;
+  std::vector<TxnJob> jobs = std::move(batch.jobs);
+  batches_.erase(batch.id().number);
+  return jobs;
+}
+
+void Coordinator::restart(TxnBatch& batch) {
+  const Attempt attempt{.is_slow = batch.is_slow, .is_patient = batch.is_patient, .failures = batch.failures};
+  std::vector<TxnJob> jobs = abort(batch);
+  // Through the queue, it takes in the requests that have come meanwhile.
+  attempt.is_slow || attempt.failures > 0 ? start(std::move(jobs), attempt) : put_back(jobs, 0);
+}
+
+void Coordinator::on_failure(TxnBatch& batch, const Status& why) {
+  if (is_passing(why)) {
+    unlock(batch);
+    batch.phase = Phase::kPausing;
+    batch.replies.clear();
+    batch.since = host_.loop().now();
+    ++batch.failures;
+    return;
+  }
+  // Only one of the requests may be the cause.
+  std::vector<TxnJob> jobs = abort(batch);
+  if (jobs.size() == 1) return fail(jobs.front(), why), start_soon();
+  for (TxnJob& job : jobs) job.is_alone = true;
+  put_back(jobs, 0);
+}
+
+bool Coordinator::split(TxnBatch& batch, absl::FunctionRef<bool(const TxnJob&)> is_delayed) {
+  std::vector<bool> delays;
+  std::set<uint64_t> delayed_lanes;
+  for (const TxnJob& job : batch.jobs) {
+    delays.push_back(is_delayed(job) || delayed_lanes.contains(job.lane()));
+    if (delays.back() && job.lane() != 0) delayed_lanes.insert(job.lane());
+  }
+  const auto count = static_cast<size_t>(std::count(delays.begin(), delays.end(), true));
+  if (count == 0 || count == delays.size()) return false;
+  FLUX_PROBE("a batch that waits is split");
+  std::vector<TxnJob> jobs = abort(batch), delayed, others;
+  // A lane may be in one batch only, so its delayed jobs take the earlier ones along.
+  for (size_t i = 0; i < jobs.size(); ++i) {
+    (delays[i] || delayed_lanes.contains(jobs[i].lane()) ? delayed : others).push_back(std::move(jobs[i]));
+  }
+  start(std::move(delayed), {.is_slow = true, .is_patient = true});
+  start(std::move(others), {.is_slow = true});
+  return true;
+}
+
+bool Coordinator::kill_scripts() {
+  bool has_killed = false;
+  for (const auto& [number, batch] : batches_) {
+    if (batch->phase == Phase::kRunning) batch->work()->is_killed = has_killed = true;
+  }
+  return has_killed;
+}
+
+// --- Time ------------------------------------------------------------------------------------------------------------
+
+bool Coordinator::is_late(const TxnJob& job) const {
+  return host_.loop().now() >= end_of_patience(job.write.waiter, host_.replica_options());
+}
+
+void Coordinator::tick() {
+  const MonoTime now = host_.loop().now();
+  for (TxnJob& job : std::exchange(queue_, {})) {
+    is_late(job) ? fail(job, locked_for_too_long()) : queue_.push_back(std::move(job));
+  }
+  std::vector<uint64_t> numbers;
+  for (const auto& [number, batch] : batches_) numbers.push_back(number);
+  for (const uint64_t number : numbers) {
+    if (TxnBatch* const batch = find(number)) look_at(*batch, now);
+  }
+  start_soon();
+  is_ticking_ = count_ > 0;
+  if (is_ticking_) timer_.start(kCoordinatorTick, [this] { tick(); });
+}
+
+void Coordinator::look_at(TxnBatch& batch, MonoTime now) {
+  const Micros waited = now - batch.since;
+  const bool has_late_job = std::ranges::any_of(batch.jobs, [this](const TxnJob& job) { return is_late(job); });
+  if (batch.phase == Phase::kPausing) {
+    batch.is_slow = batch.is_slow || batch.failures > 2;
+    if (waited >= std::min(kFailurePause * batch.failures, kSlowBatchAfter)) restart(batch);
+  } else if (batch.phase != Phase::kRunning && has_late_job) {
+    restart(batch);
+  } else if (batch.phase == Phase::kLocking && waited >= kSlowBatchAfter) {
+    batch.is_slow = true;
+    // Where all groups are far away, none is silent.
+    const bool has_silent_group = batch.first_answer_after && waited >= kSlowBatchAfter + 2 * *batch.first_answer_after;
+    if (has_silent_group && !batch.is_patient)
+      split(batch, [&](const TxnJob& job) { return batch.needs_silent_group(job); });
+  }
+}
+
+}  // namespace flux::node

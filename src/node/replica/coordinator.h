@@ -1,0 +1,111 @@
+// Commits the requests over groups that reach a leader (docs/design/0033-transactions.md).
+//
+// All requests that wait form a batch. It locks its keys in their groups, runs, and logs a Decide, after which the next
+// batch begins. The entry of the Decide takes the requests back, so the log answers them like any write. A batch that
+// is wounded or fails gives up its locks, and its requests form a new one. The requests of a lane keep their order.
+//
+// Owned by one worker; not thread-safe.
+#pragma once
+
+#include <absl/container/flat_hash_map.h>
+
+#include <deque>
+#include <map>
+#include <memory>
+#include <vector>
+
+#include "api/transactions.h"
+#include "base/rng.h"
+#include "env/scoped_timer.h"
+#include "node/replica/resolver.h"
+#include "node/replica/txn_batch.h"
+
+namespace flux::node {
+
+// The time at which a request that waits for locks fails. Its sender then still hears that nothing has happened.
+MonoTime end_of_patience(const WriteWaiter& waiter, const ReplicaOptions& options);
+Status locked_for_too_long();
+
+class Coordinator {
+ public:
+  Coordinator(TxnHost& host, TxnReplica& replica, Resolver& resolver, Rng& rng);
+  ~Coordinator();
+
+  // `request`: the one to run. It is that of `write`, unless that is a kv::Run. REQUIRES: the replica leads.
+  void add(WaitingWrite write, std::string request);
+  // Whether a batch of this group will never commit. See kv::Push.
+  bool is_aborted(const kv::Push& push);
+  // Stops the scripts that run on the thread. Returns whether there was one.
+  bool kill_scripts();
+
+  // A request whose batch is decided.
+  struct Decided {
+    WaitingWrite write;
+    TxnBatch::Logged logged;
+  };
+  // The size that the requests of a batch have in its entry. nullopt: the batch is aborted, so its Decide must not be
+  // proposed.
+  std::optional<size_t> decided_bytes(const kv::BatchId& id) const;
+  // REQUIRES: decided_bytes() has a value, and the Decide is proposed at once.
+  std::vector<Decided> take_decided(const kv::BatchId& id);
+
+  // Aborts all batches, and returns the requests. Call it when the replica's role or term has changed.
+  std::vector<WaitingWrite> take_all();
+  // The requests that are here.
+  size_t count() const { return count_; }
+  bool has_lane(uint64_t lane) const { return lanes_.contains(lane); }
+  const api::TxnCounts& counts() const { return counts_; }
+
+ private:
+  // How the next attempt of some jobs begins.
+  struct Attempt {
+    bool is_slow = false;
+    bool is_patient = false;
+    uint32_t failures = 0;
+  };
+  TxnBatch* find(uint64_t number);
+  void start_soon();
+  void start_next();
+  void start(std::vector<TxnJob> jobs, Attempt attempt);
+  void ask(TxnBatch& batch);
+  void on_answer(uint64_t number, GroupId group, bool is_lock, const api::WriteReply& reply);
+  void run(TxnBatch& batch);
+  void run_on_thread(TxnBatch& batch, TxnWork::Limits limits);
+  void on_run(TxnBatch& batch, TxnRun ran);
+  void decide(TxnBatch& batch, TxnRun ran);
+  void on_decided(uint64_t number, const api::WriteReply& reply);
+
+  void unlock(const TxnBatch& batch);
+  // These end a batch, and release its locks.
+  std::vector<TxnJob> abort(TxnBatch& batch);
+  void restart(TxnBatch& batch);
+  void on_failure(TxnBatch& batch, const Status& why);
+  // Lets the jobs that are delayed go on apart from the others. Returns false, and does nothing, if all or none are.
+  bool split(TxnBatch& batch, absl::FunctionRef<bool(const TxnJob&)> is_delayed);
+
+  // Puts the jobs from this place on back to the front of the queue.
+  void put_back(std::vector<TxnJob>& jobs, size_t from);
+  WaitingWrite release(TxnJob& job);
+  void fail(TxnJob& job, const Status& why);
+  bool is_late(const TxnJob& job) const;
+  void tick();
+  void look_at(TxnBatch& batch, MonoTime now);
+
+  TxnHost& host_;
+  TxnReplica& replica_;
+  Resolver& resolver_;
+  Rng& rng_;
+  std::deque<TxnJob> queue_;
+  std::map<uint64_t, std::unique_ptr<TxnBatch>> batches_;  // by number
+  uint64_t next_number_ = 1;
+  size_t count_ = 0;                             // of the jobs in the queue and in batches
+  size_t bytes_ = 0;                             // likewise
+  absl::flat_hash_map<uint64_t, size_t> lanes_;  // to the number of their jobs
+  api::TxnCounts counts_;
+  env::ScopedTimer timer_{host_.loop()};
+  bool is_ticking_ = false;
+  bool is_starting_ = false;
+  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+};
+
+}  // namespace flux::node

@@ -1,0 +1,250 @@
+#include "node/replica/txn_batch.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+
+#include "api/limits.h"
+
+namespace flux::node {
+namespace {
+
+// After so many bytes of effects and replies, later requests wait for the next batch.
+constexpr size_t kBatchResultBytesTarget = 4_MiB;
+// A node whose leader is lost takes the replies of its requests from the log. Reads must not bloat the log.
+constexpr size_t kLoggedReadBytesMax = 16_KiB;
+// Versions that are ahead of the clock by more than this come from a repair.
+constexpr uint64_t kRepairedAheadMinMs = 1'000;
+
+size_t bytes_of(const api::WriteReply& reply) {
+  size_t bytes = reply.results.size();
+  for (const api::CommandResult& result : reply.results) bytes += result.value.size();
+  return bytes;
+}
+
+Status beyond_limit(std::string_view what, size_t bytes) {
+  return {ErrorCode::kTooLarge,
+          fmt::format("a transaction over groups may {} {} bytes; nothing was written", what, bytes)};
+}
+
+Status no_owner() { return {ErrorCode::kWrongShard, "the keyspace of a key is not known"}; }
+
+}  // namespace
+
+TxnRun TxnWork::run(const env::Loop& loop, const Limits& limits, api::ScriptEngine& scripts, engine::Engine& unused) {
+  kv::BatchRun batch(setting, data, unused);
+  TxnRun ran;
+  size_t reply_bytes = 0;
+  for (const std::shared_ptr<const TxnJob::Program>& program : programs) {
+    const MonoTime began = loop.precise_now();
+    const bool is_first = &program == &programs.front();
+    if (!is_first && began >= limits.until) break;
+    uint64_t steps = limits.steps_max;
+    const auto must_stop = [&] { return steps-- == 0 || loop.precise_now() - began >= limits.time_max || is_killed; };
+    // A script that waits for the clock is slow, and so comes to the thread.
+    const auto wall_now = [&] {
+      return program->time +
+             (limits.is_on_thread ? static_cast<uint64_t>((loop.precise_now() - began) / Millis(1)) : 0);
+    };
+    const size_t effects_before = batch.effects().size();
+    Result<api::WriteReply> reply =
+        batch.run(program->request, {scripts, must_stop, wall_now, limits.is_out_of_memory}, program->seed);
+    ran.has_missed = data.miss_count() > 0;
+    if (ran.has_missed) continue;  // only to find more misses
+    ran.has_stopped = reply.status().code() == ErrorCode::kCancelled;
+    reply_bytes += reply.ok() ? bytes_of(*reply) : 0;
+    const bool is_full =
+        reply.status().code() == ErrorCode::kTooLarge || batch.effect_bytes() + reply_bytes > kBatchResultBytesTarget;
+    if (ran.has_stopped || (is_full && !is_first)) break;
+    if (reply.ok()) {
+      ran.answers.push_back({.reply = *std::move(reply), .effects_end = batch.effects().size()});
+      continue;
+    }
+    ran.answers.push_back({.reply = {.status = reply.status()}, .effects_end = effects_before});
+    if (batch.effects().size() > effects_before) break;  // the draft has changes that will not happen
+  }
+  ran.effects = std::move(batch.effects());
+  ran.effects.resize(ran.answers.empty() ? 0 : ran.answers.back().effects_end);
+  return ran;
+}
+
+TxnBatch::TxnBatch(kv::BatchId id, std::vector<TxnJob> first_jobs, std::shared_ptr<const Placement> placement)
+    : jobs(std::move(first_jobs)),
+      id_(id),
+      age_(std::ranges::min_element(jobs, {}, &TxnJob::age)->age),
+      placement_(std::move(placement)) {
+  work_->setting.coordinator = id_.group;
+  work_->setting.flushed = placement_->flushed_ranges();
+  work_->setting.find_keyspace = [placement = placement_](std::string_view name) {
+    return placement->find_keyspace(name);
+  };
+  for (const TxnJob& job : jobs) kv::name_keys(job.program->request, work_->setting, work_->data);
+}
+
+// --- Locks and data --------------------------------------------------------------------------------------------------
+
+bool TxnBatch::has_locked(std::string_view key) const {
+  const auto has_key = [&](const api::KeyRange& range) { return engine::is_within(key, range.start, range.end); };
+  return locked_keys_.contains(key) || std::ranges::any_of(locked_ranges_, has_key);
+}
+
+Result<std::vector<TxnBatch::Question>> TxnBatch::take_questions() {
+  kv::Misses misses = work_->data.take_misses();
+  std::map<GroupId, kv::Lock> locks;
+  std::map<GroupId, kv::Fetch> fetches;
+  if (participants_.empty()) locks[id_.group];  // its Decide needs a lock
+  for (const auto& [key, needs_value] : misses.keys) {
+    const bool is_locked = has_locked(key);
+    const GroupId owner = placement_->owner_of(key);
+    (is_locked ? fetches[owner].keys : locks[owner].keys).push_back({key, needs_value});
+    if (!is_locked) locked_keys_.insert(key), locked_bytes_ += key.size();
+  }
+  for (const api::KeyRange& range : misses.ranges) {
+    const std::vector<Placement::Piece> pieces = placement_->pieces_of(range);
+    if (pieces.empty()) return no_owner();
+    for (const Placement::Piece& piece : pieces) locks[piece.group].ranges.push_back(piece.range);
+    locked_ranges_.push_back(range);
+    work_->data.add_locked(range);
+  }
+  for (kv::Misses::Span& span : misses.spans) {
+    if (span.wanted.is_of_parts) {
+      fetches[placement_->owner_of(span.key)].spans.push_back(std::move(span.wanted));
+      continue;
+    }
+    const std::vector<Placement::Piece> pieces = placement_->pieces_of(span.wanted.range);
+    for (const Placement::Piece& piece : pieces) {
+      fetches[piece.group].spans.push_back({false, piece.range, span.wanted.bytes_max / pieces.size()});
+    }
+  }
+  if (locks.contains(kNoGroup) || fetches.contains(kNoGroup)) return no_owner();
+  if (locked_bytes_ > api::kRequestBytesMax) return beyond_limit("have keys of", api::kRequestBytesMax);
+
+  const bool grows =
+      !std::ranges::all_of(jobs, [](const TxnJob& job) { return api::erases_only(job.program->request.commands); });
+  std::vector<Question> questions;
+  for (auto& [group, fetch] : fetches) {
+    fetch.id = id_;
+    fetch.after = participants_[group].position.index;
+    FLUX_TRY(std::string request, kv::encode_step(std::move(fetch)));
+    questions.push_back({.group = group, .request = std::move(request)});
+  }
+  for (auto& [group, lock] : locks) {
+    lock.id = id_;
+    lock.age = age_;
+    lock.gives_up = jobs.size() > 1 && !is_patient;
+    FLUX_TRY(std::string request, kv::encode_step(std::move(lock), grows));
+    questions.push_back({.group = group, .request = std::move(request), .is_lock = true});
+  }
+  for (const Question& question : questions) ++participants_[question.group].unanswered;
+  return questions;
+}
+
+Status TxnBatch::take_answer(GroupId group, bool is_lock, const api::WriteReply& reply) {
+  FLUX_RETURN_IF_ERROR(reply.status);
+  const api::CommandResult& result = reply.results.front();
+  if (result.code != ErrorCode::kOk) return {result.code, result.value};
+  FLUX_TRY(const kv::Fetched fetched, read_fields<kv::Fetched>(result.value, "the answer to a Lock"));
+  Participant& participant = participants_.at(group);
+  --participant.unanswered;
+  if (participant.lock_version != Version() && participant.lock_version != fetched.lock_version) {
+    return {ErrorCode::kUnavailable, "a lock of the transaction was removed"};
+  }
+  participant.lock_version = fetched.lock_version;
+  newest_age = std::max(newest_age, fetched.newest_age);
+  kv::BatchSetting& setting = work_->setting;
+  if (group == id_.group) setting.lock_version = fetched.lock_version;
+  if (is_lock) {
+    participant.position = reply.position;
+    setting.time.last = std::max(setting.time.last, fetched.version);
+    setting.time.clock = std::max(setting.time.clock, fetched.clock);
+    setting.time.is_repaired = wall_of(setting.time.last) > setting.time.clock + kRepairedAheadMinMs;
+    setting.feeds.insert(setting.feeds.end(), fetched.feeds.begin(), fetched.feeds.end());
+  }
+  FLUX_RETURN_IF_ERROR(work_->data.add(fetched));
+  return work_->data.bytes() <= api::kFetchedBytesMax ? Status() : beyond_limit("read", api::kFetchedBytesMax);
+}
+
+bool TxnBatch::is_waiting() const {
+  return std::ranges::any_of(participants_, [](const auto& each) { return each.second.unanswered > 0; });
+}
+
+std::vector<GroupId> TxnBatch::groups() const {
+  std::vector<GroupId> all;
+  for (const auto& [group, participant] : participants_) all.push_back(group);
+  return all;
+}
+
+kv::Misses TxnBatch::named_by(const TxnJob& job) const {
+  kv::BatchData none;
+  kv::name_keys(job.program->request, work_->setting, none);
+  return none.take_misses();
+}
+
+bool TxnBatch::needs_silent_group(const TxnJob& job) const {
+  const kv::Misses named = named_by(job);
+  return !named.ranges.empty() || std::ranges::any_of(named.keys, [&](const auto& each) {
+    const auto participant = participants_.find(placement_->owner_of(each.first));
+    return participant != participants_.end() && participant->second.unanswered > 0;
+  });
+}
+
+bool TxnBatch::needs_one_of(const TxnJob& job, std::span<const std::string_view> keys) const {
+  const kv::Misses named = named_by(job);
+  return !named.ranges.empty() || std::ranges::any_of(named.keys, [&](const auto& each) {
+    return std::ranges::binary_search(keys, std::string_view(each.first));
+  });
+}
+
+// --- The commit ------------------------------------------------------------------------------------------------------
+
+Result<TxnBatch::Commit> TxnBatch::make_commit(TxnRun& run, std::vector<kv::BatchId> forgotten) const {
+  std::map<GroupId, std::string> effects;
+  for (kv::Effect& effect : run.effects) {
+    if (effect.kind != kv::Effect::Kind::kClear) {
+      append_fields(effects[placement_->owner_of(effect.key)], effect);
+      continue;
+    }
+    for (const Placement::Piece& piece : placement_->pieces_of({effect.key, effect.name})) {
+      effect.key = piece.range.start;
+      effect.name = piece.range.end;
+      append_fields(effects[piece.group], effect);
+    }
+  }
+  kv::Decide decide{.id = id_, .decision = {.time = work_->setting.time}, .forgotten = std::move(forgotten)};
+  std::vector<api::Position> positions;
+  for (const auto& [group, participant] : participants_) {
+    const ConfigNum born = group == id_.group ? id_.born : placement_->born_of(group);
+    decide.decision.shares.push_back({group, born, participant.lock_version, effects[group]});
+    positions.push_back(participant.position);
+  }
+  FLUX_CHECK(effects.size() == participants_.size(), "a batch has changed a key that it has not locked");
+
+  Commit commit;
+  size_t bytes = 0, effects_before = 0;
+  for (size_t i = 0; i < run.answers.size(); ++i) {
+    api::WriteReply& reply = run.answers[i].reply;
+    const bool has_effects = std::exchange(effects_before, run.answers[i].effects_end) != run.answers[i].effects_end;
+    if (!reply.status.ok()) continue;
+    decide.decision.time.last = reply.position.version;
+    const std::optional<api::Origin>& origin = jobs[i].origin;
+    const bool logs_results = origin && (has_effects || bytes_of(reply) <= kLoggedReadBytesMax);
+    Logged& logged = commit.replies.emplace_back();
+    if (!logs_results) logged.reply = {.results = std::exchange(reply.results, {})};
+    std::string results;
+    api::encode_results(results, reply);
+    api::append_lineage(results, reply.position, positions);
+    Result<std::string> request = kv::encode_step(kv::Reply{results});
+    if (!request.ok()) return beyond_limit("write and return", api::kRequestBytesMax);
+    logs_results ? api::append_with_origin(logged.request, *request, *origin)
+                 : void(logged.request = *std::move(request));
+    bytes += logged.request.size();
+  }
+  Result<std::string> request = kv::encode_step(std::move(decide));
+  if (!request.ok() || bytes + request->size() > api::kRequestBytesMax) {
+    return beyond_limit("write and return", api::kRequestBytesMax);
+  }
+  commit.decide = *std::move(request);
+  return commit;
+}
+
+}  // namespace flux::node

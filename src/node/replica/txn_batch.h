@@ -1,0 +1,136 @@
+// One attempt to commit some requests over groups: its locks and data, the runs of its requests, and its Decide
+// (docs/design/0033-transactions.md). It sends nothing; the Coordinator does.
+//
+// Owned by one worker; not thread-safe.
+#pragma once
+
+#include <atomic>
+#include <map>
+#include <memory>
+#include <set>
+#include <vector>
+
+#include "kv/batch_run.h"
+#include "node/replica/txn_host.h"
+
+namespace flux::node {
+
+// A request that a coordinator has taken.
+struct TxnJob {
+  // Immutable, so that another thread may run it.
+  struct Program {
+    std::string bytes;
+    api::DecodedRequest request;  // points into `bytes`
+    // Each run gets the same time and random numbers, because a script may make its keys of them.
+    WallMillis time;
+    uint64_t seed = 0;
+  };
+  WaitingWrite write;  // as it came
+  std::shared_ptr<const Program> program;
+  std::optional<api::Origin> origin;
+  kv::Age age;
+  bool is_alone = false;  // it needs a batch of its own
+  uint8_t slow_runs = 0;  // that had to stop
+
+  uint64_t lane() const { return write.waiter.order.lane; }
+};
+
+// The outcome of one run.
+struct TxnRun {
+  struct Answer {
+    api::WriteReply reply;
+    size_t effects_end = 0;  // the effects up to this place are its own, and those of earlier requests
+  };
+  std::vector<Answer> answers;  // of the first requests, up to the first miss or limit
+  std::vector<kv::Effect> effects;
+  bool has_missed = false;
+  bool has_stopped = false;  // the next request was too slow
+};
+
+// All that a run uses. While another thread runs it, the loop may only set `is_killed`.
+struct TxnWork {
+  struct Limits {
+    MonoTime until = MonoTime::infinite();  // for the whole run
+    Micros time_max;                        // for each request
+    uint64_t steps_max = 0;                 // likewise
+    bool is_on_thread = false;
+    bool is_out_of_memory = false;
+  };
+  TxnRun run(const env::Loop& loop, const Limits& limits, api::ScriptEngine& scripts, engine::Engine& unused);
+
+  std::vector<std::shared_ptr<const TxnJob::Program>> programs;
+  kv::BatchSetting setting;
+  kv::BatchData data;
+  std::atomic<bool> is_killed = false;
+};
+
+class TxnBatch {
+ public:
+  // REQUIRES: there is a job.
+  TxnBatch(kv::BatchId id, std::vector<TxnJob> first_jobs, std::shared_ptr<const Placement> placement);
+
+  const kv::BatchId& id() const { return id_; }
+  const std::shared_ptr<TxnWork>& work() const { return work_; }
+
+  struct Question {
+    GroupId group;
+    std::string request;
+    bool is_lock = false;
+  };
+  // Returns the Locks and Fetches for what the requests name, or have missed since the last call. kWrongShard: the
+  // owner of a key is not known.
+  Result<std::vector<Question>> take_questions();
+  // After an error the batch cannot go on.
+  Status take_answer(GroupId group, bool is_lock, const api::WriteReply& reply);
+  bool is_waiting() const;
+  // The groups that may have a lock of the batch.
+  std::vector<GroupId> groups() const;
+  // Whether a job names a key of a group that has not answered, or one of the sorted `keys`.
+  bool needs_silent_group(const TxnJob& job) const;
+  bool needs_one_of(const TxnJob& job, std::span<const std::string_view> keys) const;
+
+  // A request of the batch, as it follows the Decide in its entry.
+  struct Logged {
+    std::string request;
+    std::optional<api::WriteReply> reply;  // set if the log lacks the results
+  };
+  struct Commit {
+    std::string decide;
+    std::vector<Logged> replies;  // one for each answer that is OK
+  };
+  // kTooLarge if they do not fit an entry. Moves from the answers that are OK.
+  Result<Commit> make_commit(TxnRun& run, std::vector<kv::BatchId> forgotten) const;
+
+  // The state that the Coordinator keeps.
+  enum class Phase : uint8_t { kPausing, kLocking, kRunning, kDeciding };
+  Phase phase = Phase::kLocking;
+  std::vector<TxnJob> jobs;
+  std::vector<Logged> replies;  // kDeciding: one for each job, until the entry takes them
+  MonoTime since;               // of its newest questions, or of its pause
+  std::optional<Micros> first_answer_after;
+  uint64_t newest_age = 0;  // that a participant has told
+  uint32_t runs = 0;
+  uint32_t failures = 0;    // of earlier attempts
+  bool is_slow = false;     // the next batch does not wait for it
+  bool is_patient = false;  // see kv::Lock::gives_up
+
+ private:
+  struct Participant {
+    Version lock_version;
+    api::Position position;  // of its newest Lock
+    size_t unanswered = 0;
+  };
+  kv::Misses named_by(const TxnJob& job) const;
+  bool has_locked(std::string_view key) const;
+
+  const kv::BatchId id_;
+  const kv::Age age_;
+  const std::shared_ptr<const Placement> placement_;
+  const std::shared_ptr<TxnWork> work_ = std::make_shared<TxnWork>();
+  std::map<GroupId, Participant> participants_;
+  std::set<std::string, std::less<>> locked_keys_;
+  size_t locked_bytes_ = 0;
+  std::vector<api::KeyRange> locked_ranges_;
+};
+
+}  // namespace flux::node

@@ -1,0 +1,117 @@
+#include "server/resp/databases.h"
+
+#include <fmt/core.h>
+
+#include <memory>
+
+#include "server/resp/session.h"
+
+namespace flux::server::resp {
+namespace {
+
+constexpr Micros kCreationTimeout = std::chrono::seconds(5);
+constexpr Micros kCreationPause = std::chrono::milliseconds(20);
+
+struct DatabaseCreation {
+  Session& session;
+  std::string name;
+  MonoTime until;
+  absl::AnyInvocable<void(const Status&)> done;
+
+  bool is_known() const { return session.context().admin.keyspace(name).has_value(); }
+
+  static void attempt(const std::shared_ptr<DatabaseCreation>& creation) {
+    if (creation->is_known()) return creation->done({});
+    if (RelayLink* const relay = creation->session.relay()) {
+      return relay->send({.subscriber = 0, .words = {"select", creation->name}},
+                         [creation](const Result<std::string_view>& answer) { go_on(creation, answer.status()); });
+    }
+    creation->session.context().admin.change_cluster(
+        {.request = api::CreateKeyspace{.name = creation->name}, .expected = {}},
+        [creation](const api::ClusterReply& reply) { go_on(creation, reply.status); });
+  }
+  static void go_on(const std::shared_ptr<DatabaseCreation>& creation, const Status& created) {
+    if (creation->is_known()) return creation->done({});
+    // Another connection may have created it, and this node may not know of it yet.
+    const ErrorCode code = created.code();
+    const bool again = code == ErrorCode::kOk || code == ErrorCode::kAlreadyExists || code == ErrorCode::kUnavailable;
+    env::Loop& loop = creation->session.context().loop;
+    if (again && loop.now() < creation->until)
+      return void(loop.call_after(kCreationPause, [creation] { attempt(creation); }));
+    creation->done(created.ok() ? Status(ErrorCode::kTimeout, "this node does not know it yet") : created);
+  }
+};
+
+}  // namespace
+
+void create_database(Session& session, std::string name, absl::AnyInvocable<void(const Status&)> done) {
+  DatabaseCreation::attempt(std::make_shared<DatabaseCreation>(
+      DatabaseCreation{session, std::move(name), session.context().loop.now() + kCreationTimeout, std::move(done)}));
+}
+
+std::optional<std::string_view> database_named_by(const Command& command, Arguments arguments) {
+  if (!command.takes(arguments)) return std::nullopt;
+  if (command.handler == cmd_select) return arguments[1];
+  if (command.handler == cmd_move) return arguments[2];
+  std::optional<std::string_view> named;
+  for (size_t i = 3; command.handler == cmd_copy && i + 1 < arguments.size(); ++i) {
+    if (equals_ignoring_case(arguments[i], "db")) named = arguments[++i];
+  }
+  return named;
+}
+
+bool may_select(const acl::User& user, std::string_view database) {
+  static const acl::CommandId kSelect = acl::find_command("select");
+  return keyspace_name(database) == api::kDefaultKeyspaceName ||
+         user.may({.command = kSelect, .first_argument = database});
+}
+
+std::optional<api::KeyspaceRef> Call::other_keyspace(std::string_view database) {
+  const std::string_view name = resp::keyspace_name(database);
+  if (!may_select(database)) {
+    reply_error("NOPERM this user has no permissions to select the other database");
+    return std::nullopt;
+  }
+  const Result<api::KeyspaceRef> found = find_keyspace(name);
+  if (found.ok()) return *found;
+  if (found.status().code() != ErrorCode::kNotFound) {
+    refuse(found.status().message());
+  } else if (is_numbered_database(database)) {
+    refuse(fmt::format("database {} does not exist yet; select it once", name));
+  } else {
+    reply_error(no_keyspace(name));
+  }
+  return std::nullopt;
+}
+
+bool Session::may_select(std::string_view database) {
+  return account() != nullptr && resp::may_select(account()->user, database);
+}
+
+Result<api::KeyspaceRef> Session::find_keyspace(std::string_view name) {
+  if (owners() != nullptr) return invalid_argument("another database is not allowed in cluster mode");
+  const std::optional<api::KeyspaceRef> found = context_.admin.keyspace(name);
+  if (!found) return Status(ErrorCode::kNotFound, "no such keyspace");
+  if (!has_version_2()) return check_version_reached(kVersion2, context_.admin.cluster_version());
+  return *found;
+}
+
+// A SELECT that is not queued creates its database by itself, and reports a failure.
+bool Session::must_create_database(Arguments arguments) {
+  if (std::exchange(has_prepared_, false) || (command_->handler == cmd_select && !is_queuing())) return false;
+  const std::optional<std::string_view> database = database_named_by(*command_, arguments);
+  if (!database || !is_numbered_database(*database) || owners() != nullptr) return false;
+  const std::string_view name = resp::keyspace_name(*database);
+  if (name == api::kDefaultKeyspaceName || context_.admin.keyspace(name) || !may_select(*database)) return false;
+  pause_requests();
+  create_database(*this, std::string(name), [self = SessionPtr(this)](const Status&) {
+    self->context_.loop.post([self] {
+      self->has_prepared_ = true;
+      self->resume_requests();
+      if (!self->closed_) self->go_on();
+    });
+  });
+  return true;
+}
+
+}  // namespace flux::server::resp

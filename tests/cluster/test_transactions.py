@@ -1,0 +1,180 @@
+"""Goal: with several groups, requests for any keys behave as in one Redis, and stay whole through all that happens."""
+import contextlib
+import json
+import random
+import threading
+
+import redis
+
+from backups import Repository, contents
+from cluster import Cluster, http, wait_for
+from gateway import Gateway
+from test_as_of import as_of, begin_feed
+from test_programs import DIALOGUES, RedisServer, connect, talk
+from test_queues import Client, leader_of
+from test_replicas import fail_over, pair
+
+SPREAD = ["--groups", "3"]
+ACCOUNTS = [f"account{i}" for i in range(12)]
+TRANSFER = "redis.call('decrby', KEYS[1], ARGV[1]) redis.call('incrby', ARGV[2], ARGV[1])"
+
+DATABASES = """
+SET a 1|EXPIREAT a 9999999999|MOVE a 1|MOVE a 1|EXISTS a|SELECT 1|EXPIRETIME a|MOVE a 1|MOVE a 0|MOVE a 99
+RPUSH a x y|COPY a b DB 1|COPY a b DB 1|SET a 2|COPY a b DB 1 REPLACE|MOVE a 1|SELECT 1|MGET a b|SET c 1|SELECT 0|SET c 2|MOVE c 1
+MULTI|SET a 0|SELECT 1|SET a 1|MOVE a 0|MSET b 1 c 2|SELECT 0|MGET a b|EXEC|SELECT 1|MGET a b c
+SELECT 1|WATCH a|SELECT 0|SET a 1|MULTI|INCR a|EXEC|SELECT 1|WATCH a|SET a 5|SELECT 0|MULTI|INCR a|EXEC
+EVAL "redis.call('set', 'a', 0) redis.call('select', 1) redis.call('set', 'a', 1) return redis.call('dbsize')" 0|GET a
+EVAL "for i = 1, 3000 do redis.call('zadd', 'z', i, i) end" 0|MOVE z 1|SELECT 1|ZRANK z 2000|RENAME z y|ZPOPMIN y|ZCARD y
+"""
+
+
+def test_dialogues_over_groups_and_databases_are_those_of_redis():
+    with RedisServer() as peer, Cluster(3, flags=SPREAD) as cluster, Gateway(cluster) as gateway:
+        for line in filter(None, (DIALOGUES + DATABASES).split("\n")):
+            expected = talk(peer.port, line.split("|"))
+            for server in (*cluster.nodes[:2], gateway):
+                assert (got := talk(server.resp, line.split("|"))) == expected, (line, expected, got)
+
+
+def total(values):
+    return sum(int(each or 0) for each in values)
+
+
+@contextlib.contextmanager
+def transfers(*servers, may_fail=False):
+    """Moves money between the accounts. Yields a function that waits for some more transfers."""
+    done, errors, stop = [], [], threading.Event()
+
+    def run(number, server):
+        client, chance = connect(server), random.Random(number)
+        while not stop.is_set():
+            (source, target), amount = chance.sample(ACCOUNTS, 2), chance.randint(1, 99)
+            try:
+                if number % 2:
+                    client.eval(TRANSFER, 1, source, amount, target)
+                else:
+                    client.pipeline().decrby(source, amount).incrby(target, amount).execute()
+                done.append(amount)
+            except redis.RedisError as error:
+                errors.append(error)
+                stop.wait(0.05)
+
+    def advance():
+        goal = len(done) + 40
+        wait_for("more transfers", lambda: len(done) >= goal)
+
+    threads = [threading.Thread(target=run, args=each) for each in enumerate(servers * 2)]
+    for thread in threads:
+        thread.start()
+    try:
+        yield advance
+    finally:
+        stop.set()
+        for thread in threads:
+            thread.join()
+    assert may_fail or not errors, errors[:3]
+
+
+def test_reads_of_the_present_and_of_the_past_see_whole_transfers():
+    with Cluster(3, flags=SPREAD) as cluster, Gateway(cluster) as gateway:
+        begin_feed(cluster, "default", "--old-values")
+        reader = connect(cluster.nodes[2])
+        reader.mset(dict.fromkeys(ACCOUNTS, 0))
+        with transfers(cluster.nodes[0], gateway) as advance:
+            for _ in range(5):
+                advance()
+                assert total(reader.mget(ACCOUNTS)) == 0 and total(connect(gateway).mget(ACCOUNTS)) == 0
+        history = cluster.ctl("-o", "json", "history", ACCOUNTS[0]).splitlines()
+        versions = [int(each["version"]) for each in map(json.loads, history) if each.get("op") == "set"]
+        assert len(versions) > 10
+        for version in versions[1:30]:
+            for at in (version - 1, version):
+                assert total(as_of(reader, key, at) for key in ACCOUNTS) == 0, at
+
+
+def test_B07_each_cut_of_a_backup_has_whole_transfers():
+    with Cluster(3, "rocksdb", SPREAD) as cluster, contextlib.ExitStack() as stack:
+        repositories = [stack.enter_context(Repository()) for _ in range(3)]
+        shards = json.loads(cluster.ctl("-o", "json", "shard", "list"))
+        with transfers(*cluster.nodes) as advance:
+            for repository, shard in zip(repositories, shards):
+                advance()
+                cluster.ctl("shard", "move", str(shard["id"]), str(shard["group"] % 3 + 1))
+                repository.create(cluster)
+        for repository in repositories:
+            with Cluster(1) as restored:
+                repository.restore(restored, "--yes")
+                balances = [value for value, _ in contents(restored).values()]
+                assert len(balances) == len(ACCOUNTS) and total(balances) == 0, balances
+
+
+def test_a_switchover_and_a_failover_keep_transfers_whole():
+    with pair("semi", flags=SPREAD) as (cluster, primary, standby):
+        with transfers(primary, standby) as advance:
+            for target in ("n2", "n1"):
+                advance()
+                cluster.ctl("promote", target, "--yes", "--wait")
+                cluster.ctl("replication", "status", "--wait")
+        with transfers(primary, may_fail=True) as advance:
+            advance()
+            primary.kill()
+        assert fail_over(cluster) == {"no_loss"}
+        with transfers(standby) as advance:
+            advance()
+        assert total(connect(standby).mget(ACCOUNTS)) == 0
+
+
+def test_a_coordinator_without_a_quorum_is_named_and_blocks_only_its_keys():
+    with Cluster(3, flags=[*SPREAD, "--replication", "1", "--request-timeout", "1s"]) as cluster:
+        cluster.ctl("balance", "off")
+        coordinator, other = leader_of(cluster, 1), leader_of(cluster, 2)
+        assert coordinator is not other
+        for group in (1, 2):
+            cluster.ctl("keyspace", "create", str(group), "--shards", "1")
+            shard = next(s for s in json.loads(cluster.ctl("-o", "json", "shard", "list")) if s["keyspace"] == str(group))
+            if shard["group"] != group:
+                cluster.ctl("shard", "move", str(shard["id"]), str(group), "--wait")
+        slow = "redis.call('select', 2) redis.call('set', 'held', 1) while true do end"
+        Client(coordinator.resp, db=1).send("EVAL", slow, 1, "key")
+        wait_for("the lock", lambda: "held" in cluster.ctl("txn", "list"))
+        coordinator.kill()
+        client = Client(other.resp, db=2)
+        assert client("SET free 1") == "OK"
+        for command in ("SET held 2", "GET held"):
+            assert "a key is locked by a transaction" in client(command), command
+        wait_for("the finding", lambda: "old_lock" in json.dumps(findings(other)))
+        assert cluster.metric_sum("fluxkv_txn_oldest_lock_seconds") >= 10
+        coordinator.start()
+        wait_for("the end of the lock", lambda: client("GET held") is None)
+        assert "No group" in cluster.ctl("txn", "list")
+
+
+def findings(node):
+    return json.loads(http("GET", node.http, "/cluster/findings")[1])["findings"]
+
+
+def test_a_transaction_beyond_a_limit_is_refused_whole():
+    with Cluster(1, flags=SPREAD) as cluster:
+        client = Client(cluster.nodes[0].resp)
+        for i in range(30):
+            client("HSET", "large", i, "x" * (1 << 20))
+        replies = [client("COPY", "large", f"copy{i}") for i in range(8)]
+        assert any("nothing was written" in str(each) for each in replies), replies
+        for i, reply in enumerate(replies):
+            assert client(f"HLEN copy{i}") == (30 if reply == 1 else 0)
+        wait_for("the end of all locks", lambda: cluster.metric_sum("fluxkv_txn_locks") == 0)
+
+
+def test_the_levels_of_a_connection():
+    with Cluster(3, flags=SPREAD) as cluster:
+        writer, reader = Client(cluster.nodes[0].resp), connect(cluster.nodes[1])
+        assert "none of" in writer("CLIENT CROSS-GROUP sometimes") and writer("CLIENT CROSS-GROUP split") == "OK"
+        assert writer("MSET", *(word for key in ACCOUNTS for word in (key, 0))) == "OK"
+        assert cluster.metric_sum("fluxkv_txn_committed_total") == 0
+        assert writer("CLIENT CROSS-GROUP ordered") == "OK"
+        for _ in range(30):
+            for key in ACCOUNTS * 5:
+                writer.send("INCR", key)
+            counts = [int(each) for each in reader.mget(ACCOUNTS)]
+            assert counts == sorted(counts, reverse=True) and counts[0] - counts[-1] <= 1, counts
+            assert all(isinstance(writer.reply(), int) for _ in ACCOUNTS * 5)
