@@ -79,6 +79,7 @@ Status script_took_too_long() {
 bool ScriptStage::Batch::add(std::string_view bytes, WriteWaiter& waiter, std::string_view logged) {
   if (staged.entry.size() + logged.size() > api::kEntryBytesMax) return false;
   asked.append(bytes);
+  waiter.bytes = bytes.size();  // the request of a transaction was never gathered
   staged.entry.append(logged);
   staged.asked.waiters.push_back(std::move(waiter));
   return true;
