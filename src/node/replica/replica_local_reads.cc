@@ -60,7 +60,11 @@ bool Replica::may_ignore_other_groups(const WaitingRead& read) const {
 
 // A learner hears of every commit soon (raft::Options::learner_gather). A voter may not before the next heartbeat.
 bool Replica::expects_commit(Index index) {
-  if (index > core_->commit_index() && index <= told_committed_.index) step(raft::Committed{.entry = told_committed_});
+  if (index > core_->commit_index() && index <= told_committed_.index) {
+    // step() would begin another round for the other waiting reads, even if the entry has not arrived.
+    core_->step(clock(host_.loop().now()), raft::Committed{.entry = told_committed_});
+    if (core_->has_update()) host_.wake(*this);
+  }
   if (index <= std::max(core_->commit_index(), told_committed_.index)) return true;
   return core_->leader() != kNobody && core_->membership().is_learner(core_->id()) && !core_->membership().rule.waits();
 }
