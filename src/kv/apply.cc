@@ -313,6 +313,8 @@ Status StateMachine::apply_copy(const api::Copy& command, Version version, api::
   }
   FLUX_TRY(const Current destination, current(destination_key));
   if (destination.live && !command.replace) return {};
+  const bool is_move = command.remove_source && destination_keyspace_.value_or(keyspace_) != keyspace_;
+  if (is_move) draft_.set_cause(api::ChangeCause::kOperation, version), draft_.set_event("gmove_to");
   if (source_record.is_packed_string()) {
     store(destination_key, version, source_record.deadline, value, destination.stored);
   } else if (source_record.is_spread && command.remove_source && home_of(source_key) == home_of(destination_key)) {
@@ -323,6 +325,7 @@ Status StateMachine::apply_copy(const api::Copy& command, Version version, api::
   } else {
     FLUX_RETURN_IF_ERROR(copy_collection(source_key, source_record, destination_key, version));
   }
+  if (is_move) draft_.set_event("gmove_from");
   if (command.remove_source) draft_.erase(source_key, source_record);
   result.applied = true;
   return {};

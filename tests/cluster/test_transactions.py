@@ -36,6 +36,16 @@ def test_dialogues_over_groups_and_databases_are_those_of_redis():
                 assert (got := talk(server.resp, line.split("|"))) == expected, (line, expected, got)
 
 
+def test_move_has_the_events_of_redis():
+    with Cluster(1, flags=[*SPREAD, "--notify-keyspace-events", "Eg"]) as cluster:
+        client, listener = Client(cluster.nodes[0].resp), Client(cluster.nodes[0].resp)
+        assert client("SELECT 1") == client("SELECT 0") == client("SET text 1") == "OK"
+        assert client("RPUSH", "list", *range(5000)) == 5000 and listener("PSUBSCRIBE __keyevent@*")[2] == 1
+        assert client("MOVE text 1") == client("MOVE list 1") == 1
+        assert {tuple(listener.reply()[2:]) for _ in range(4)} == {
+            (f"__keyevent@{event}", key) for event in ("0__:move_from", "1__:move_to") for key in ("text", "list")}
+
+
 def total(values):
     return sum(int(each or 0) for each in values)
 
