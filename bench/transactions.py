@@ -4,13 +4,15 @@ The results are medians of interleaved rounds, with the processor time of all se
 """
 import argparse
 import csv
+import importlib
 import statistics
 import subprocess
-from typing import Callable
+from typing import Any, Callable
 
-import redis
-
-from systems import Flux, cpu_seconds
+# These modules have no type annotations.
+redis = importlib.import_module("redis")
+systems = importlib.import_module("systems")
+Flux, cpu_seconds = systems.Flux, systems.cpu_seconds
 
 TRANSFER = "redis.call('decr', KEYS[1]) return redis.call('incr', KEYS[2])"
 RANDOM_KEY = "k:__rand_int__"
@@ -19,11 +21,11 @@ CLIENTS = 48
 
 # Requests per second, and microseconds of processor time for each.
 Rate = tuple[float, float]
-Load = Callable[[Flux], Rate]
+Load = Callable[[Any], Rate]
 
 
 def multi(commands: int, connections: int, seconds: float) -> Load:
-    def run(system: Flux) -> Rate:
+    def run(system: Any) -> Rate:
         before = cpu_seconds(system.pids())
         result, _ = system.drive(["--read-ratio", "0", "--connections", str(connections), "--multi", str(commands),
                                   "--key-space", str(KEYS), "--seconds", str(seconds), "--warmup", "0"])
@@ -32,7 +34,7 @@ def multi(commands: int, connections: int, seconds: float) -> Load:
 
 
 def command(words: list[str], requests: int, keys: int = KEYS, pipeline: int = 1, clients: int = CLIENTS) -> Load:
-    def run(system: Flux) -> Rate:
+    def run(system: Any) -> Rate:
         before = cpu_seconds(system.pids())
         done = subprocess.run(["redis-benchmark", "-p", str(system.port), "-n", str(requests), "-c", str(clients), "-r",
                                str(keys), "-P", str(pipeline), "--csv", *words],
@@ -42,7 +44,7 @@ def command(words: list[str], requests: int, keys: int = KEYS, pipeline: int = 1
     return run
 
 
-def compare(name: str, rounds: int, load: Load, system: Flux, base: Flux) -> None:
+def compare(name: str, rounds: int, load: Load, system: Any, base: Any) -> None:
     pairs = [(load(system), load(base)) for _ in range(rounds)]
     rate, cost, base_rate, base_cost = (statistics.median(pair[side][field] for pair in pairs)
                                         for side in (0, 1) for field in (0, 1))
@@ -50,7 +52,7 @@ def compare(name: str, rounds: int, load: Load, system: Flux, base: Flux) -> Non
     print(f"{name:44}{rate:9.0f}{base_rate:9.0f}{ratio:7.2f}{cost:8.1f}{base_cost:8.1f}", flush=True)
 
 
-def keys_in_two_groups(system: Flux) -> list[str]:
+def keys_in_two_groups(system: Any) -> list[str]:
     """Only a request over groups counts as a transaction."""
     client = redis.Redis(port=system.port)
     for number in range(100):

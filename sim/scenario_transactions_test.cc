@@ -21,7 +21,7 @@ class Transactions : public ::testing::Test {
     for (const GroupId group : {kOne, kTwo, kThree}) nodes.make_leader(group.value() - 1, group);
     nodes.network().set_tap([this](Passing& passing) { return fate_of(passing); });
   }
-  ~Transactions() override { nodes.network().set_tap(nullptr); }
+  void TearDown() override { nodes.network().set_tap(nullptr); }
 
   std::string key_in(GroupId group, std::string key) {
     while (nodes.cluster_state(somebody(nodes))->routes->group_of(key) != group) key += '.';
@@ -43,7 +43,7 @@ class Transactions : public ::testing::Test {
     drops = [](const kv::Step& step) { return std::holds_alternative<Kind>(step); };
   }
 
-  Pending<api::WriteReply> add(size_t through, std::vector<std::string_view> keys, uint64_t lane = 0) {
+  Pending<api::WriteReply> add(size_t through, const std::vector<std::string_view>& keys, uint64_t lane = 0) {
     std::vector<api::Command> commands;
     for (const std::string_view key : keys) commands.emplace_back(api::Increment{.key = key, .delta = 1});
     return nodes.begin_request(through, {.commands = commands, .lane = lane});

@@ -1,4 +1,4 @@
-// What operators see of transactions over groups. Value types.
+// The counts and locks of transactions over groups, for operators. Value types.
 #pragma once
 
 #include <cstdint>
@@ -9,7 +9,7 @@
 
 namespace flux::api {
 
-// What a replica has done as the coordinator of transactions over groups, since its process began.
+// The work of a replica as the coordinator of transactions over groups, since its process began.
 struct TxnCounts {
   uint64_t committed = 0;  // requests whose Decide it has proposed
   uint64_t failed = 0;     // requests that it has refused, without effects

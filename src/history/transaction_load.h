@@ -37,7 +37,7 @@ struct TransactionCounts {
   uint64_t ok = 0;
   uint64_t failed = 0;
   uint64_t unknown = 0;
-  // Of the requests that succeeded:
+  // The requests that succeeded, by kind.
   uint64_t list_transactions = 0;
   uint64_t large_reads = 0;  // reads of a list above 16 KiB
   uint64_t msets = 0;

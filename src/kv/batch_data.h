@@ -16,7 +16,7 @@
 
 namespace flux::kv {
 
-// What a run needs and lacks. Keys and ranges may have to be locked first.
+// The data that a run needs and lacks. Keys and ranges may have to be locked first.
 struct Misses {
   std::map<std::string, bool, std::less<>> keys;  // to WantedKey::needs_value
   std::vector<api::KeyRange> ranges;              // only to be locked

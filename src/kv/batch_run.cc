@@ -14,10 +14,6 @@ constexpr size_t kDraftBytesMax = 96_MiB;
 // The bytes that an effect has beside its texts, at most.
 constexpr size_t kEffectOverheadBytes = 24;
 
-Status refused_whole(ErrorCode code, std::string_view why) {
-  return {code, fmt::format("{}; nothing was written", why)};
-}
-
 // The ranges that a command erases. Each is bounded.
 std::vector<api::KeyRange> ranges_of(const api::CommandScope& scope, const BatchSetting& setting) {
   if (scope.start.empty() && scope.end.empty()) return setting.flushed;
@@ -136,7 +132,7 @@ Status BatchRun::run_command(const api::Command& command, api::CommandResult& re
     return {};
   }
   FLUX_RETURN_IF_ERROR(status);
-  if (result.code == ErrorCode::kTooLarge) return refused_whole(result.code, result.value);
+  if (result.code == ErrorCode::kTooLarge) return nothing_written(result.code, result.value);
   return check_limits(result);
 }
 
@@ -168,14 +164,15 @@ Status BatchRun::clear(const api::CommandScope& range, api::CommandResult& resul
 
 Status BatchRun::check_limits(const api::CommandResult& newest) const {
   if (machine_.returned_bytes_ + newest.value.size() > api::kReadBytesMax) {
-    return refused_whole(ErrorCode::kTooLarge, fmt::format("the results have more than {} bytes", api::kReadBytesMax));
+    return nothing_written(ErrorCode::kTooLarge,
+                           fmt::format("the results have more than {} bytes", api::kReadBytesMax));
   }
   if (machine_.written_bytes_ > api::kEntryWrittenBytesMax || machine_.draft_.unwritten_bytes() > kDraftBytesMax) {
-    return refused_whole(ErrorCode::kTooLarge, "the commands change large values too often");
+    return nothing_written(ErrorCode::kTooLarge, "the commands change large values too often");
   }
   if (effect_bytes_ <= api::kRequestBytesMax) return {};
-  return refused_whole(ErrorCode::kTooLarge,
-                       fmt::format("a transaction over groups may write {} bytes", api::kRequestBytesMax));
+  return nothing_written(ErrorCode::kTooLarge,
+                         fmt::format("a transaction over groups may write {} bytes", api::kRequestBytesMax));
 }
 
 // --- Effects ---------------------------------------------------------------------------------------------------------
@@ -261,7 +258,7 @@ Status BatchRun::for_each_key(std::string_view from, absl::FunctionRef<bool(std:
 }
 
 void BatchRun::abort(std::string_view why) {
-  if (failure_.ok()) failure_ = refused_whole(ErrorCode::kPrecondition, why);
+  if (failure_.ok()) failure_ = nothing_written(ErrorCode::kPrecondition, why);
 }
 
 bool BatchRun::must_stop() {

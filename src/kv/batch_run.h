@@ -37,7 +37,7 @@ class BatchRun final : private Evaluator, private api::ScriptStore, private Chan
   // the effects of the request must be dropped, and no other may run; kCancelled: it had to stop.
   Result<api::WriteReply> run(const api::DecodedRequest& request, const ScriptEnvironment& environment, uint64_t seed);
 
-  // Of all requests so far, in order.
+  // The effects of all requests so far, in order.
   std::vector<Effect>& effects() { return effects_; }
   size_t effect_bytes() const { return effect_bytes_; }
 

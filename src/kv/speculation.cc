@@ -31,10 +31,6 @@ bool is_predictable(const api::Command& command) {
          api::scope_of(command).kind != api::CommandScope::Kind::kOneGroup;
 }
 
-Status nothing_written(ErrorCode code, std::string_view why) {
-  return {code, fmt::format("{}; nothing was written", why)};
-}
-
 bool is_blind_write(const api::Command& command) {
   const auto* put = std::get_if<api::Put>(&command);
   return put != nullptr && put->condition == api::Condition::kAlways && !put->return_old &&
@@ -49,6 +45,10 @@ Status effects_too_large() {
 }
 
 }  // namespace
+
+Status nothing_written(ErrorCode code, std::string_view why) {
+  return {code, fmt::format("{}; nothing was written", why)};
+}
 
 Evaluation Evaluation::without_effects(api::WriteReply reply, const std::optional<api::Origin>& origin) {
   size_t bytes = reply.results.size();

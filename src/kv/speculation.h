@@ -17,6 +17,9 @@
 
 namespace flux::kv {
 
+// The error of a request that is refused as a whole.
+Status nothing_written(ErrorCode code, std::string_view why);
+
 // The outcome of a request with scripts.
 struct Evaluation {
   std::string program;  // the encoded request that takes its place in the log

@@ -153,7 +153,7 @@ class StateMachine {
   Age next_age() { return {.time = ++newest_age_, .group = group_}; }
   // For a restore, which has no log to go on with.
   Status finish_outside_log(const Finish& step);
-  // What the locks mean for a read.
+  // The locks on the keys of a read.
   struct LocksMet {
     Version oldest{UINT64_MAX};  // the version of the oldest lock on its keys
     bool has_due_key = false;    // the deadline of a locked key has come, so its transaction decides whether it lives

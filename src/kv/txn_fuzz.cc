@@ -30,6 +30,7 @@ void propose(StateMachine& machine, const api::Command& command) {
 }  // namespace
 
 // The input is a series of strings.
+// NOLINTNEXTLINE(readability-identifier-naming): libFuzzer has chosen the name
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const auto engine = engine::make_memory_engine({});
   StateMachine machine(GroupId(1), *engine, api::StateLimits(), nullptr, Sharding::kOn);

@@ -143,7 +143,7 @@ struct CommitTime {
   static void fields(auto& self, auto& io) { io(self.last, self.clock, self.is_repaired); }
 };
 
-// What a commit does in one group.
+// The effects of a commit in one group.
 struct Share {
   GroupId group;
   ConfigNum born;

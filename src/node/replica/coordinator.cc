@@ -440,7 +440,7 @@ void Coordinator::look_at(TxnBatch& batch, MonoTime now) {
     restart(batch);
   } else if (batch.phase == Phase::kLocking && waited >= kSlowBatchAfter) {
     batch.is_slow = true;
-    // Where all groups are far away, none is silent.
+    // A group counts as silent only if it is much slower than the first that answered.
     const bool has_silent_group = batch.first_answer_after && waited >= kSlowBatchAfter + 2 * *batch.first_answer_after;
     if (has_silent_group && !batch.is_patient)
       split(batch, [&](const TxnJob& job) { return batch.needs_silent_group(job); });

@@ -69,13 +69,6 @@ void decode_with_head(std::string_view bytes, const api::SharedText& head, api::
 
 }  // namespace
 
-Status script_was_killed() { return {ErrorCode::kPrecondition, "Script killed by user with SCRIPT KILL..."}; }
-
-Status script_took_too_long() {
-  return {ErrorCode::kPrecondition,
-          "the script, or a slow one before it, did not end in time (--request-timeout); nothing was written"};
-}
-
 bool ScriptStage::Batch::add(std::string_view bytes, WriteWaiter& waiter, std::string_view logged) {
   if (staged.entry.size() + logged.size() > api::kEntryBytesMax) return false;
   asked.append(bytes);

@@ -22,15 +22,6 @@
 
 namespace flux::node {
 
-// How long one request may hold up the loop, and all requests of an entry.
-inline constexpr Micros kScriptOnLoopMax = Millis(2);
-inline constexpr Micros kEntryOnLoopMax = Millis(10);
-// The first run may only seem slow: the script had to be compiled, or the process lost its processor.
-inline constexpr uint8_t kRunsOnLoop = 2;
-
-Status script_was_killed();
-Status script_took_too_long();
-
 class ScriptStage {
  public:
   // `wake` is called when latched writes are gathered again.

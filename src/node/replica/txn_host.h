@@ -1,4 +1,4 @@
-// What the parts that run transactions over groups need of their node and of their replica.
+// The node and the replica, as scripts and transactions over groups see them.
 #pragma once
 
 #include <functional>
@@ -14,6 +14,19 @@
 #include "node/replica/requests.h"
 
 namespace flux::node {
+
+// How long one request may hold up the loop, and all requests of an entry.
+inline constexpr Micros kScriptOnLoopMax = Millis(2);
+inline constexpr Micros kEntryOnLoopMax = Millis(10);
+// The first run may only seem slow: the script had to be compiled, or the process lost its processor.
+inline constexpr uint8_t kRunsOnLoop = 2;
+
+inline Status script_was_killed() { return {ErrorCode::kPrecondition, "Script killed by user with SCRIPT KILL..."}; }
+
+inline Status script_took_too_long() {
+  return {ErrorCode::kPrecondition,
+          "the script, or a slow one before it, did not end in time (--request-timeout); nothing was written"};
+}
 
 // The means of a node to run scripts.
 struct Scripting {
