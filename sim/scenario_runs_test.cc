@@ -201,23 +201,33 @@ TEST_F(LateNode, sends_writes_of_several_keys_again_if_later_ones_have_other_key
   }
 }
 
-TEST_F(LateNode, never_lets_a_flush_erase_a_later_write) {
-  const api::KeyRange range = api::keyspace_range({});
-  const api::Command flush = api::DeleteRange{.start = range.start, .end = range.end};
-  std::vector<api::Command> all;
-  for (const std::string& key : keys) all.emplace_back(api::Increment{.key = key, .delta = 1});
-  std::vector<std::pair<Pending<api::WriteReply>, Answers>> rounds;
-  send_during_move([&] {
-    const auto flushed = nodes.begin_request(late, {.commands = {&flush, 1}, .lane = 1});
-    rounds.emplace_back(flushed, begin_pipeline(nodes, late, all));
-  });
-  size_t failed = 0;
-  for (const auto& [flushed, counted] : rounds) {
-    const bool has_flushed = await(nodes, flushed).status.ok();
-    if (!has_flushed) ++failed;
-    for (const auto& one : counted) ASSERT_TRUE(await(nodes, one).results.at(0).integer == 1 || !has_flushed);
+class LateFlushes : public LateNode {
+ protected:
+  // Returns how many flushes fail.
+  size_t flush_and_write(api::CrossGroup level) {
+    const api::KeyRange range = api::keyspace_range({});
+    const api::Command flush = api::DeleteRange{.start = range.start, .end = range.end};
+    std::vector<api::Command> all;
+    for (const std::string& key : keys) all.emplace_back(api::Increment{.key = key, .delta = 1});
+    std::vector<std::pair<Pending<api::WriteReply>, Answers>> rounds;
+    send_during_move([&] {
+      const auto flushed = nodes.begin_request(late, {.commands = {&flush, 1}, .lane = 1, .cross_group = level});
+      rounds.emplace_back(flushed, begin_pipeline(nodes, late, all));
+    });
+    size_t failed = 0;
+    for (const auto& [flushed, counted] : rounds) {
+      const bool has_flushed = await(nodes, flushed).status.ok();
+      if (!has_flushed) ++failed;
+      for (const auto& one : counted) EXPECT_TRUE(await(nodes, one).results.at(0).integer == 1 || !has_flushed);
+    }
+    return failed;
   }
-  EXPECT_GT(failed, 0U);
+};
+
+TEST_F(LateFlushes, never_lets_a_flush_erase_a_later_write) { EXPECT_GT(flush_and_write(api::CrossGroup::kSplit), 0U); }
+
+TEST_F(LateFlushes, an_atomic_flush_keeps_its_place_and_does_not_fail) {
+  EXPECT_EQ(flush_and_write(api::CrossGroup::kAtomic), 0U);
 }
 
 TEST(ScenarioRhythm, full_entries_of_one_group_do_not_put_off_the_writes_of_another) {

@@ -138,7 +138,7 @@ def test_bad_scripts_write_nothing_and_hold_up_nobody_else():
             assert error in (got := error_of(bad.eval, "redis.call('set', 'k', 1) " + rest, 1, "k")), got
         assert "nonexistent global" in error_of(bad.eval, "os.exit()", 0)
         assert "not allowed" in error_of(bad.eval, "redis.call('shutdown')", 0)
-        assert "one keyspace" in error_of(bad.eval, "redis.call('select', 1) redis.call('set', 'k', 1)", 0)
+        assert "not exist yet" in error_of(bad.eval, "redis.call('select', 1) redis.call('set', 'k', 1)", 0)
         assert "over the limit" in error_of(bad.eval, "redis.call('get', ('k'):rep(70000))", 0)
         assert good.keys() == [b"other"]
         assert bad.evalsha(good.script_load("local n = 0\n" + "n = n + 1 -- a b\n" * 65536 + "return n"), 0) == 65536
@@ -153,7 +153,7 @@ def test_limits_of_size_and_memory():
         assert b"at most 65535 commands" in answers and b"-EXECABORT" in answers and client.dbsize() == 0
         begin_feed(cluster, "default")  # so that each SETBIT writes the whole bitmap
         bits = ["SETBIT bits 80000000 1"] + [f"SETBIT bits {i} 1" for i in range(40)]
-        for queued, error in ((bits, b"too often"), (["COMMAND"] * 101, b"without keys"), (["SELECT 9"], b"not exist yet"),
+        for queued, error in ((bits, b"too often"), (["COMMAND"] * 101, b"without keys"),
                               (["CLIENT REPLY OFF"], b"not allowed"), (["SETRANGE s 9000000 x"] + ["GET s"] * 4, b"results")):
             assert error in talk(node.resp, ["MULTI", "SET a 1", *queued, "EXEC"]) and client.dbsize() == 0, error
         talk(node.resp, ["MULTI"] + ["INCR n"] * 65_535 + ["EXEC"])
