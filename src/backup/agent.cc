@@ -16,6 +16,7 @@ constexpr Micros kWarnEvery = Millis(10'000);
 constexpr Micros kRetryPause = Millis(200);
 // Entries of a cut that are not committed after this time probably never will be.
 constexpr Micros kCommitWaitMax = Millis(1'000);
+constexpr Micros kLastCutWaitMax = Millis(3'000);
 constexpr uint32_t kAbandonedBasesMax = 10;
 
 }  // namespace
@@ -82,7 +83,14 @@ Result<Micros> Agent::work() {
 Status Agent::stop() {
   FLUX_RETURN_IF_ERROR(chain_.retry());
   if (cut_.last.empty()) return {};
-  const Status followed = follow();
+  Status followed = follow();
+  // The node that the agent asked last may be gone, or a group may be electing its leader.
+  for (const MonoTime end = connection_.now() + kLastCutWaitMax;
+       may_pass(followed.code()) && connection_.now() < end;) {
+    connection_.sleep(kRetryPause);
+    FLUX_RETURN_IF_ERROR(chain_.retry());
+    followed = follow();
+  }
   FLUX_RETURN_IF_ERROR(chain_.retry());
   // Also without a new cut, the link says until when nothing has changed.
   FLUX_RETURN_IF_ERROR(chain_.write());

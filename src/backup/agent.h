@@ -33,7 +33,7 @@ class Agent {
   // Does the next bit of work. Returns the pause before the next step. An error is final.
   Result<Micros> step();
   bool is_done() const { return is_done_; }
-  // Stores what has changed since the last cut, if that is possible at once.
+  // Stores what has changed since the last cut, if that is possible within a few seconds.
   Status stop();
 
   // Returns the link and the time of the newest stored cut.
