@@ -264,7 +264,7 @@ uint64_t Router::epoch_of(const WaitingWrite& write) {
   if (write.waiter.way == WriteWaiter::Way::kCoordinated) return coordinated_epoch();
   const bool is_routed = !write.waiter.bound && api::decode_one_request(write.request, decoded_).ok();
   const GroupId group = is_routed ? client::single_group(routes(), decoded_.view()) : kNoGroup;
-  if (is_routed && group == kNoGroup) return 0;  // it may become a transaction
+  if (is_routed && group == kNoGroup && must_coordinate(decoded_.view(), level_of(write.waiter))) return 0;
   return is_routed && decoded_.is_run ? epoch_of_run(group) : epoch_of(group);
 }
 
@@ -289,8 +289,7 @@ void Router::route(WaitingWrite write) {
   if (single != kNoGroup) return send(single, std::move(write));
   if (routes().empty()) return reroute(std::move(write));
   if (decoded_.is_run) return write.waiter.done({.status = {ErrorCode::kWrongShard, "the keys of a run have parted"}});
-  const bool is_split = write.waiter.way == WriteWaiter::Way::kSplit;
-  if (must_coordinate(request, is_split ? api::CrossGroup::kSplit : level_of({}))) return coordinate(std::move(write));
+  if (must_coordinate(request, level_of(write.waiter))) return coordinate(std::move(write));
   scatter(request, std::move(write.waiter));
 }
 

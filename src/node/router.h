@@ -98,6 +98,9 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   api::CrossGroup level_of(api::CrossGroup wanted) const {
     return wanted == api::CrossGroup::kDefault ? cross_group() : wanted;
   }
+  api::CrossGroup level_of(const WriteWaiter& waiter) const {
+    return waiter.way == WriteWaiter::Way::kSplit ? api::CrossGroup::kSplit : cross_group();
+  }
   bool may_coordinate(const api::WriteRequest& request) const;
   // Whether a request that no single group can serve must go to a coordinator, and is not split.
   bool must_coordinate(const api::WriteRequest& request, api::CrossGroup level) const;
