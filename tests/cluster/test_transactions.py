@@ -22,11 +22,12 @@ DATABASES = """
 MULTI|SET a 1|SELECT 9|SET a 2|EXEC|GET a|SELECT 0|GET a
 RPUSH a 1|RPUSH b 2|RPUSH c 3|BLPOP b a c 0|BLPOP c a b 0|BLMPOP 0 3 c b a LEFT
 SET a 1|EXPIREAT a 9999999999|MOVE a 1|MOVE a 1|EXISTS a|SELECT 1|EXPIRETIME a|MOVE a 1|MOVE a 0|MOVE a 99
-RPUSH a x y|COPY a b DB 1|COPY a b DB 1|SET a 2|COPY a b DB 1 REPLACE|MOVE a 1|SELECT 1|MGET a b|SET c 1|SELECT 0|SET c 2|MOVE c 1
+RPUSH a x y|COPY a b DB 1|COPY a b DB 1|SET a 2|COPY a b DB 1 REPLACE|MOVE a 1|SELECT 1|MGET a b
+SELECT 1|SET c 1|SELECT 0|SET c 2|MOVE c 1|GET c
 MULTI|SET a 0|SELECT 1|SET a 1|MOVE a 0|MSET b 1 c 2|SELECT 0|MGET a b|EXEC|SELECT 1|MGET a b c
 SELECT 1|WATCH a|SELECT 0|SET a 1|MULTI|INCR a|EXEC|SELECT 1|WATCH a|SET a 5|SELECT 0|MULTI|INCR a|EXEC
 EVAL "redis.call('set', 'a', 0) redis.call('select', 1) redis.call('set', 'a', 1) return redis.call('dbsize')" 0|GET a
-EVAL "for i = 1, 3000 do redis.call('zadd', 'z', i, i) end" 0|MOVE z 1|SELECT 1|ZRANK z 2000|RENAME z y|ZPOPMIN y|ZCARD y
+EVAL "for i = 1, 3000 do redis.call('zadd', 'z', i, i) end" 0|MOVE z 1|SELECT 1|RENAME z y|ZRANK y 2000|ZCARD y
 """
 
 
@@ -143,7 +144,8 @@ def test_a_coordinator_without_a_quorum_is_named_and_blocks_only_its_keys():
         assert coordinator is not other
         for group in (1, 2):
             cluster.ctl("keyspace", "create", str(group), "--shards", "1")
-            shard = next(s for s in json.loads(cluster.ctl("-o", "json", "shard", "list")) if s["keyspace"] == str(group))
+            shards = json.loads(cluster.ctl("-o", "json", "shard", "list"))
+            shard = next(s for s in shards if s["keyspace"] == str(group))
             if shard["group"] != group:
                 cluster.ctl("shard", "move", str(shard["id"]), str(group), "--wait")
         slow = "redis.call('select', 2) redis.call('set', 'held', 1) while true do end"

@@ -110,7 +110,8 @@ std::vector<KeyEvent> events_of(const api::Change& change) {
     case api::ChangeCause::kOperation:
       if (kLetters.find(change.event.front()) != std::string_view::npos)
         events.push_back({class_of(change.event.front()), name});
-      if (change.kind == api::ChangeKind::kDelete && name != "del") events.push_back({kGeneric, "del"});
+      if (change.kind == api::ChangeKind::kDelete && name != "del" && name != "move_from")
+        events.push_back({kGeneric, "del"});
       break;
     case api::ChangeCause::kHashPut:
     case api::ChangeCause::kHashDelete:
