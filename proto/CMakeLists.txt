@@ -32,7 +32,8 @@ endfunction()
 flux_proto_library(proto_grpc ROOT ${common_protos} FILES
   grpc/health/v1/health.proto grpc/reflection/v1/reflection.proto grpc/reflection/v1alpha/reflection.proto)
 flux_proto_library(proto_fluxkv ROOT ${CMAKE_CURRENT_SOURCE_DIR} FILES
-  fluxkv/v1/common.proto fluxkv/v1/kv.proto fluxkv/v1/cluster.proto fluxkv/v1/migration.proto google/rpc/status.proto)
+  fluxkv/v1/common.proto fluxkv/v1/kv.proto fluxkv/v1/cluster.proto fluxkv/v1/index.proto
+  fluxkv/v1/migration.proto google/rpc/status.proto)
 flux_proto_library(proto_etcd ROOT ${CMAKE_CURRENT_SOURCE_DIR} FILES etcd/etcd.proto)
 if(FLUX_TESTS)
   flux_proto_library(proto_testing ROOT ${common_protos} FILES

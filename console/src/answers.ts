@@ -180,3 +180,16 @@ export type Change = WithBytes<"key" | "value" | "old"> & {
   value_bytes?: number;
   old_bytes?: number;
 };
+
+export interface IndexDefinition {
+  name: string;
+  fields: { name: string; kind: "tag" | "numeric" }[];
+}
+
+export type Match = WithBytes<"key"> & { fields: (WithBytes<"name"> & WithBytes<"value">)[] };
+
+export interface SearchPage {
+  total: number;
+  matches: Match[];
+  cursor?: string;
+}

@@ -9,6 +9,7 @@ import type { Diagnosis, WithBytes } from "./answers";
 import { LOGIN_NEEDED, forgetLogin, get, hasLogin, hasStatus } from "./api";
 import { type Bytes, bytesOf } from "./bytes";
 import { clock } from "./format";
+import { Search } from "./keys/indexes";
 import { Keys } from "./keys/keys";
 import { Tail } from "./keys/tail";
 import { type Loaded, useLoaded } from "./loading";
@@ -22,7 +23,7 @@ import { Operations } from "./views/operations";
 import { Overview, TONE_OF_STATE } from "./views/overview";
 import { Shards } from "./views/shards";
 
-const VIEWS = ["Overview", "Findings", "Shards", "Keys", "Changes", "Operations"];
+const VIEWS = ["Overview", "Findings", "Shards", "Keys", "Search", "Changes", "Operations"];
 
 // With a second for a silent node, the loss of a node shows within three seconds.
 const DIAGNOSIS_EVERY_MS = 1500;
@@ -34,6 +35,7 @@ function View({ route, diagnosis }: { route: Route; diagnosis: Loaded<Diagnosis>
   // A node that has started without a quorum knows none, not even the default one.
   const keyspaces = diagnosis.value?.cluster.keyspaces.length ? diagnosis.value.cluster.keyspaces : undefined;
   if (view === "keys") return <Keys query={query} keyspaces={keyspaces} />;
+  if (view === "search") return <Search query={query} keyspaces={keyspaces} />;
   if (view === "changes") return <Tail query={query} keyspaces={keyspaces} />;
   const isOutdated = diagnosis.value !== undefined && hasStatus(diagnosis.error, 0);
   return (

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "api/cluster.h"
+#include "api/index.h"
 #include "api/keyspace.h"
 #include "api/replication.h"
 #include "api/transactions.h"
@@ -151,6 +152,13 @@ class AdminService {
   virtual void change_cluster(ClusterChange change, ClusterReplyDone done) = 0;
   // Changes users. Answers when this node knows of the change, so the next request here is judged by it.
   virtual void change_users(UserChange change, AdminDone done) = 0;
+  // The indexes of all keyspaces, as this node knows them now. Null unless the service is a node's.
+  virtual std::shared_ptr<const IndexDefinitions> indexes() const { return nullptr; }
+  // Answers when this node knows of the change. This and the next function are kUnsupported unless the service is a
+  // node's.
+  virtual void change_indexes(IndexChange, AdminDone done) { done(Status(ErrorCode::kUnsupported, "ask a node")); }
+  // Answers when this node knows of all changes that the controller had committed before the call.
+  virtual void catch_up(AdminDone done) { done(Status(ErrorCode::kUnsupported, "ask a node")); }
   // `target` kNobody: the follower with the most entries.
   virtual void transfer_leader(GroupId group, NodeId target, AdminDone done) = 0;
   // Asks all nodes for their versions. This and the next function are kUnsupported unless the service is a node's.

@@ -161,8 +161,15 @@ struct CopiesRequest {
   Millis wait{0};  // for enough copies; at most kCopiesWaitMax
 };
 
+// Reads an index of one group. Only inside a cluster. The value of the only item is an index::GroupAnswer. kNotFound:
+// the group is gone.
+struct IndexRequest {
+  GroupId group;
+  std::string_view question;  // an index::GroupQuestion
+};
+
 struct ReadRequest {
-  std::variant<GetRequest, ScanRequest, CountRequest, RandomKeyRequest, FeedRequest, CopiesRequest> what;
+  std::variant<GetRequest, ScanRequest, CountRequest, RandomKeyRequest, FeedRequest, CopiesRequest, IndexRequest> what;
   KeyspaceRef keyspace;
   Consistency consistency = Consistency::kDefault;
   CrossGroup cross_group = CrossGroup::kDefault;

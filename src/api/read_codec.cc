@@ -130,6 +130,11 @@ OwnedRead::OwnedRead(const ReadRequest& request)
                    if (!feed.prefix.empty()) keep(feed.prefix);
                  },
                  [&](const CopiesRequest& copies) { kind_ = Kind::kCopies, copies_ = copies; },
+                 [&](const IndexRequest& index) {
+                   kind_ = Kind::kIndex;
+                   copies_.group = index.group;
+                   keep(index.question);
+                 },
              },
              request.what);
 }
@@ -169,6 +174,9 @@ ReadRequest OwnedRead::view(std::vector<std::string_view>& keys) const {
       break;
     case Kind::kCopies:
       request.what = copies_;
+      break;
+    case Kind::kIndex:
+      request.what = IndexRequest{.group = copies_.group, .question = bytes_};
       break;
   }
   return request;
@@ -242,6 +250,12 @@ Status OwnedRead::encode(const ReadRequest& request, std::string& out) {
             writer(copies.group, copies.copies, copies.durability, wait);
             encoder.varint(0);
           },
+          [&](const IndexRequest& index) {
+            begin(Kind::kIndex);
+            encoder.id(index.group);
+            encoder.varint(0);
+            encoder.bytes(index.question);
+          },
       },
       request.what);
   if (out.size() - start <= kRequestBytesMax) return {};
@@ -252,7 +266,7 @@ Result<OwnedRead> OwnedRead::decode(std::string_view bytes, Sender sender) {
   OwnedRead read;
   Decoder decoder(bytes);
   const uint8_t kind = decoder.u8();
-  if (kind < static_cast<uint8_t>(Kind::kGet) || kind > static_cast<uint8_t>(Kind::kRun)) decoder.fail();
+  if (kind < static_cast<uint8_t>(Kind::kGet) || kind > static_cast<uint8_t>(Kind::kIndex)) decoder.fail();
   read.kind_ = static_cast<Kind>(kind);
   const bool is_run = read.kind_ == Kind::kRun;
   const uint8_t level = decoder.u8();
@@ -283,6 +297,7 @@ Result<OwnedRead> OwnedRead::decode(std::string_view bytes, Sender sender) {
     read.feed_.keys_only = (flags & 4) != 0;
   }
   if (read.kind_ == Kind::kCopies) read.copies_ = read_copies_request(decoder);
+  if (read.kind_ == Kind::kIndex) read.copies_.group = decoder.id<GroupId>();
   const uint64_t count = decoder.count();
   const bool has_keys = read.kind_ == Kind::kGet || read.kind_ == Kind::kLook || read.kind_ == Kind::kQuery || is_run;
   const bool has_prefix = read.kind_ == Kind::kFeed && count == 1;
@@ -302,6 +317,7 @@ Result<OwnedRead> OwnedRead::decode(std::string_view bytes, Sender sender) {
     if (read.aspect_ == Aspect::kString) decoder.fail();
     read.keep(decoder.bytes());
   }
+  if (read.kind_ == Kind::kIndex) sender == Sender::kNode ? read.keep(decoder.bytes()) : decoder.fail();
   FLUX_RETURN_IF_ERROR(decoder.finish("a read"));
   return read;
 }

@@ -26,7 +26,7 @@ class OwnedRead {
 
   // kTooLarge if the read has too many keys or too many bytes. Every door refuses such a read.
   static Status encode(const ReadRequest& request, std::string& out);
-  // Only a node may send a run, because the rights of a client are checked for one query at a time.
+  // Only a node may send a run or a read of an index, because the rights of a client are checked for other requests.
   enum class Sender : uint8_t { kClient, kNode };
   static Result<OwnedRead> decode(std::string_view bytes, Sender sender = Sender::kClient);
 
@@ -59,6 +59,7 @@ class OwnedRead {
   bool awaits() const { return kind_ == Kind::kQuery && aspect_ == Aspect::kAwait; }
   // Null unless the read is one of copies.
   const CopiesRequest* copies() const { return kind_ == Kind::kCopies ? &copies_ : nullptr; }
+  bool is_of_index() const { return kind_ == Kind::kIndex; }
 
   Consistency consistency = Consistency::kDefault;
 
@@ -73,7 +74,8 @@ class OwnedRead {
     kFeed = 6,
     kQuery = 7,
     kCopies = 8,
-    kRun = 9
+    kRun = 9,
+    kIndex = 10
   };
   static Kind kind_of(const GetRequest& get);
   OwnedRead() = default;
@@ -88,7 +90,7 @@ class OwnedRead {
   uint32_t scan_keys_max_ = 0;
   bool scan_values_ = false;
   FeedRequest feed_;
-  CopiesRequest copies_;
+  CopiesRequest copies_;  // kIndex: only its group
   std::vector<Position> after_;
   Millis age_max_{0};
 };

@@ -66,6 +66,9 @@ Status WholeRestore::end(const ctrl::State& source, std::vector<std::string>& no
     const ctrl::Keyspace* const keyspace = source.config().keyspace(id);
     if (keyspace != nullptr) FLUX_RETURN_IF_ERROR(target_->submit(ctrl::SetFeed{keyspace->name, limits}));
   }
+  for (const auto& [id, index] : source.indexes) {
+    FLUX_RETURN_IF_ERROR(target_->submit(ctrl::CreateIndex{source.config().keyspace(index.keyspace.id)->name, index}));
+  }
   FLUX_TRY(const ctrl::State state, target_->state());
   ctrl::EndRestore end{.step = note_.step, .timeline = api::TimelineId(target_->connection().entropy() | 1)};
   for (const auto& [name, user] : source.users.records) end.users[name] = user.rules;

@@ -190,6 +190,7 @@ class FieldReader {
     (get(values), ...);
   }
   bool ok() const { return decoder_.ok(); }
+  void fail() { decoder_.fail(); }
 
  private:
   template <typename Tag, typename Rep>

@@ -73,6 +73,10 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kControllerState, 4, 6, kVersion2},      // with the version, with upkeep, with a topology
     {Numbering::kPeerMessage, 31, 37, kVersion2},        // version, write in a lane, upkeep, reports
     {Numbering::kSealedFile, 2, 2, kVersion2},           // a pinned identity
+    {Numbering::kFamily, 6, 6, kVersion2},               // indexes
+    {Numbering::kShardCommand, 18, 20, kVersion2},       // begin, build and end an index
+    {Numbering::kControllerCommand, 46, 47, kVersion2},  // create and drop an index
+    {Numbering::kControllerState, 7, 7, kVersion2},      // with indexes
 });
 
 // A number without a row has a version above all that this build knows, so no node writes or sends it.

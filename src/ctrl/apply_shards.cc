@@ -202,6 +202,7 @@ Status on(Transition& transition, const DropKeyspace& command) {
   for (const GroupId group : owners) transition.changes(group);
   std::erase_if(transition.state().pins, [&](const auto& pin) { return shards.contains(pin.first); });
   transition.state().feeds.erase(keyspace->id);
+  std::erase_if(transition.state().indexes, [&](const auto& each) { return each.second.keyspace.id == keyspace->id; });
   transition.draft().keyspaces.erase(KeyspaceId(keyspace->id));
   return {};
 }
@@ -218,6 +219,30 @@ Status on(Transition& transition, const SetFeed& command) {
                   api::kFeedAgeMinMs);
   }
   transition.state().feeds[keyspace->id] = *command.limits;
+  return {};
+}
+
+Status on(Transition& transition, const CreateIndex& command) {
+  const Keyspace* keyspace = transition.config().keyspace(command.keyspace);
+  if (!keyspace) return refuse(ErrorCode::kNotFound, "there is no keyspace {}", command.keyspace);
+  api::IndexDefinition index = command.index;
+  index.keyspace = keyspace->ref();
+  FLUX_RETURN_IF_ERROR(index.check());
+  api::IndexDefinitions& indexes = transition.state().indexes;
+  for (const auto& [id, other] : indexes) {
+    if (other == index) return {};
+    if (other.keyspace == index.keyspace && other.name == index.name)
+      return refuse(ErrorCode::kAlreadyExists, "there is an index {} already", index.name);
+  }
+  if (indexes.size() >= api::kIndexesMax)
+    return refuse(ErrorCode::kTooLarge, "a cluster may have {} indexes", api::kIndexesMax);
+  if (index.id == 0 || !indexes.try_emplace(index.id, index).second)
+    return refuse(ErrorCode::kUnavailable, "the id {} of the index is not free; try again", index.id);
+  return {};
+}
+
+Status on(Transition& transition, const DropIndex& command) {
+  transition.state().indexes.erase(command.id);
   return {};
 }
 

@@ -66,7 +66,9 @@ std::string_view name_of(const Command& command) {
                                                                   "set_mode",
                                                                   "set_standby_copies",
                                                                   "prefer_leaders",
-                                                                  "promote"});
+                                                                  "promote",
+                                                                  "create_index",
+                                                                  "drop_index"});
   static_assert(kNames.size() == std::variant_size_v<CommandBody>);
   return kNames.at(command.body.index());
 }

@@ -363,6 +363,19 @@ struct Promote {
   static void fields(auto& self, auto& io) { io(self.nodes); }
 };
 
+// Lets all groups keep an index of a keyspace. Without effect if the index exists with this id.
+struct CreateIndex {
+  std::string keyspace;
+  api::IndexDefinition index;  // its own keyspace does not count
+  static void fields(auto& self, auto& io) { io(self.keyspace, self.index); }
+};
+
+// Without effect if there is no such index.
+struct DropIndex {
+  api::IndexId id = 0;
+  static void fields(auto& self, auto& io) { io(self.id); }
+};
+
 // The order is the format: append new commands at the end, never remove one.
 using CommandBody =
     std::variant<Join, Leave, Move, Split, Merge, CreateKeyspace, DropKeyspace, AddNode, DrainNode, RemoveNode,
@@ -370,7 +383,7 @@ using CommandBody =
                  ReportGroup, AnnounceNode, ReportSilent, SetLimits, SetGroups, ChangeUsers, SetFeed, SetVersion,
                  RenewNode, BeginTimeline, ReportBackup, ForgetBackups, NoteRestore, EndRestore, Recover, SetScrub,
                  RequestScrub, ReportScrub, TrustReplica, ReportRepair, AddNodeAs, SetRole, AnnounceSite, SetMode,
-                 SetStandbyCopies, PreferLeaders, Promote>;
+                 SetStandbyCopies, PreferLeaders, Promote, CreateIndex, DropIndex>;
 
 struct Command {
   // The configuration that the sender has looked at: the command is refused if there is a newer one. 0: any.

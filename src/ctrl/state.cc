@@ -15,10 +15,12 @@ constexpr uint8_t kFormatWithFeeds = 3;    // and perhaps users
 constexpr uint8_t kFormatWithVersion = 4;  // and perhaps users and feeds
 constexpr uint8_t kFormatWithUpkeep = 5;   // and all of the above
 constexpr uint8_t kFormatWithTopology = 6;
-static_assert(has_version(Numbering::kControllerState, kFormatWithTopology));
+constexpr uint8_t kFormatWithIndexes = 7;
+static_assert(has_version(Numbering::kControllerState, kFormatWithIndexes));
 
 // The lowest format that can hold the state, so that nodes of older versions can read it for as long as possible.
 uint8_t format_of(const State& state) {
+  if (!state.indexes.empty()) return kFormatWithIndexes;
   if (state.topology != api::Topology()) return kFormatWithTopology;
   if (state.upkeep != api::Upkeep()) return kFormatWithUpkeep;
   if (state.version > kVersion1) return kFormatWithVersion;
@@ -33,6 +35,7 @@ void state_fields(uint8_t format, auto& state, auto& io) {
   if (format >= kFormatWithVersion) io(state.version);
   if (format >= kFormatWithUpkeep) io(state.upkeep);
   if (format >= kFormatWithTopology) io(state.topology);
+  if (format >= kFormatWithIndexes) io(state.indexes);
 }
 
 Status corrupt(std::string what) { return {ErrorCode::kCorruption, "controller state: " + std::move(what)}; }
@@ -151,6 +154,11 @@ Status check(const State& state) {
   for (const auto& [id, limits] : state.feeds) {
     if (!config.keyspace(id)) return corrupt("the feed of a keyspace that does not exist");
   }
+  for (const auto& [id, index] : state.indexes) {
+    const Keyspace* const keyspace = config.keyspace(index.keyspace.id);
+    if (id != index.id || keyspace == nullptr || keyspace->ref() != index.keyspace || !index.check().ok())
+      return corrupt("an index is malformed");
+  }
   if (state.upkeep.restore.has_value() != (state.upkeep.restore_steps % 2 == 1))
     return corrupt("a restore is miscounted");
   FLUX_RETURN_IF_ERROR(check_topology(config, state.topology));
@@ -193,7 +201,7 @@ std::string encode_state(const State& state) {
 Result<State> decode_state(std::string_view bytes) {
   Decoder decoder(bytes);
   const uint8_t format = decoder.u8();
-  if (decoder.ok() && (format < kFormat || format > kFormatWithTopology)) {
+  if (decoder.ok() && (format < kFormat || format > kFormatWithIndexes)) {
     return Status(ErrorCode::kUnsupported, fmt::format("controller state: format {} is not known", format));
   }
   State state;

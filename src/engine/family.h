@@ -15,11 +15,12 @@ enum class Family : uint8_t {
   kExpiry = 3,   // deadlines, in order
   kChanges = 4,  // changes to users' data, in order: migration logs of shards that move, and change feeds
   kParts = 5,    // the elements of large collections
+  kIndex = 6,    // secondary indexes
 };
 
-inline constexpr size_t kFamilyCount = 6;
-inline constexpr std::array<Family, kFamilyCount> kFamilies = {Family::kData,   Family::kMeta,    Family::kSession,
-                                                               Family::kExpiry, Family::kChanges, Family::kParts};
+inline constexpr size_t kFamilyCount = 7;
+inline constexpr std::array<Family, kFamilyCount> kFamilies = {
+    Family::kData, Family::kMeta, Family::kSession, Family::kExpiry, Family::kChanges, Family::kParts, Family::kIndex};
 
 // Whether a key is in [low, high). An empty `high` means no upper bound.
 constexpr bool is_within(std::string_view key, std::string_view low, std::string_view high) {
@@ -40,6 +41,8 @@ constexpr std::string_view to_string(Family family) {
       return "changes";
     case Family::kParts:
       return "parts";
+    case Family::kIndex:
+      return "index";
   }
   return "unknown";
 }

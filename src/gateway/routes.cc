@@ -12,8 +12,9 @@ namespace {
 namespace http = server::http;
 
 // These paths are the same as on a node.
-constexpr std::string_view kNodePaths[] = {"/kv/{key}",          "/kv",      "/watch",   "/session",
-                                           "/session/{session}", "/command", "/version", "/debug/slow"};
+constexpr std::string_view kNodePaths[] = {
+    "/kv/{key}", "/kv",         "/watch",   "/session",        "/session/{session}", "/command",
+    "/version",  "/debug/slow", "/indexes", "/indexes/{name}", "/search/{name}",     "/verify/{name}"};
 constexpr std::string_view kProbePaths[] = {"/livez", "/readyz", "/metrics"};
 
 // Larger values go to /kv/{key}, where nothing has to be decoded.

@@ -3,10 +3,11 @@ flux_library(kv
     state_machine.cc apply.cc apply_shards.cc apply_strings.cc clock_repair.cc shard_export.cc read.cc
     apply_hashes.cc apply_load.cc bits.cc collection_format.cc operations.cc queries.cc snapshot_store.cc
     apply_transactions.cc batch_data.cc batch_run.cc locks.cc txn_step.cc
-  DEPS types api engine base)
+    apply_indexes.cc index_reads.cc indexes.cc
+  DEPS index types api engine base)
 
 flux_test(kv
-  SOURCES change_feeds_test.cc engines_agree_test.cc erasures_test.cc hash_test.cc load_test.cc numbers_test.cc runs_test.cc shard_export_test.cc shard_model_test.cc shard_move_test.cc shards_test.cc
+  SOURCES change_feeds_test.cc engines_agree_test.cc erasures_test.cc hash_test.cc indexes_test.cc load_test.cc numbers_test.cc runs_test.cc shard_export_test.cc shard_model_test.cc shard_move_test.cc shards_test.cc
     state_machine_test.cc transactions_test.cc types_test.cc versions_test.cc
   DEPS kv env_testing)
 

@@ -34,6 +34,9 @@ Result<ShardCommand> decode_whole(const api::ShardChange& change) {
   const auto* import = std::get_if<Import>(&command);
   if (import == nullptr) return command;
   for (const ChunkItem& item : import->chunk.items) {
+    for (const auto& [id, row] : item.rows) {
+      if (!row.empty()) FLUX_RETURN_IF_ERROR(index::read_row(row).status());
+    }
     if (item.is_part || !item.record) continue;
     FLUX_TRY(const Record record, read_record(*item.record));
     if (!record.is_packed_string()) FLUX_RETURN_IF_ERROR(read_head(record).status());
@@ -124,7 +127,8 @@ Status StateMachine::apply_shard(const ApplyConfig& command, Version version, ap
   if (command.num <= config_num()) return {};
   if (!settled()) return refuse(result, ErrorCode::kPrecondition, "shards are still being handed over");
   for (const ShardCut& cut : command.cuts) {
-    if (cut.kind == ShardCut::Kind::kOwn || !is_locked(cut.start, cut.end)) continue;
+    if (cut.kind == ShardCut::Kind::kOwn) continue;
+    if (!is_locked(cut.start, cut.end) && !is_locked(index::kClaimPrefix, {})) continue;
     return refuse(result, ErrorCode::kPrecondition, "a transaction has locked keys that are to move");
   }
   Result<std::vector<ShardInfo>> table = cut_table(shards_.all(), group_, command);
@@ -284,6 +288,7 @@ Status StateMachine::import_items(const ShardInfo& shard, const ShardChunk& chun
     // A key is kept even after its deadline. Once the shard is served, its expiry enters the feed and erases its parts.
     written_bytes_ += record.value.size();
     draft_.store(item.key, record, old);
+    FLUX_RETURN_IF_ERROR(indexes_.import_rows(draft_, item, record, {shard.start, shard.end}));
   }
   return {};
 }
@@ -380,7 +385,7 @@ Status StateMachine::apply_shard(const EraseSome& command, Version, api::Command
   if (shard == nullptr || shard->state != ShardState::kErasing) return {};
   FLUX_TRY(const bool none_left,
            erase_piece(*shard, std::clamp<size_t>(command.keys_max, 1, api::kEraseKeysMax), result));
-  if (none_left) shards_.remove(draft_, command.shard);
+  if (none_left) forget_unbuilt(*shard), shards_.remove(draft_, command.shard);
   result.applied = true;
   return {};
 }

@@ -119,13 +119,17 @@ Status StateMachine::check_lock(const Lock& step) const {
   bool is_free = true;
   const auto meet = [&](const HeldLock& holder) { is_free = is_free && holder.id == step.id; };
   for (const WantedKey& each : step.keys) {
-    is_served = is_served && serves(each.key);
+    // A shard that has come without its rows may hide a holder.
+    const IndexState* const claimed = index::is_claim(each.key) ? indexes_.index_of_claim(each.key) : nullptr;
+    if (claimed != nullptr && claimed->has_unbuilt_arrivals && !unbuilt_of(*claimed).empty()) is_served = false;
+    is_served = is_served && (index::is_claim(each.key) || serves(each.key));
     if (const HeldLock* const holder = locks_.holder_of(each.key)) meet(*holder);
   }
   for (const api::KeyRange& range : step.ranges) {
     is_served = is_served && serves(range.start, range.end);
     locks_.for_each_holder(range.start, range.end, meet);
   }
+  for (const api::KeyRange& range : step.searched) is_served = is_served && serves(range.start, range.end);
   if (is_served && is_free) return {};
   return {ErrorCode::kWrongShard, fmt::format("group {} cannot lock the keys", group_)};
 }
@@ -157,12 +161,17 @@ Result<std::string> StateMachine::fetch(const HeldLock& lock, std::span<const Wa
                                         std::span<const WantedSpan> spans) {
   Fetched fetched{.lock_version = lock.version, .version = last_version_, .clock = clock(), .newest_age = newest_age_};
   for (const auto& [keyspace, limits] : feeds_.limits()) fetched.feeds.push_back(keyspace);
+  FLUX_RETURN_IF_ERROR(fetch_holders(keys, fetched));
   size_t bytes = 0;
   for (const WantedKey& wanted : keys) {
     if (bytes >= kFetchedBytesTarget) break;
+    if (index::is_claim(wanted.key)) continue;
+    FLUX_TRY(std::vector<std::string> claims, indexes_.claims_of(draft_, wanted.key, clock()));
     FLUX_TRY(const std::optional<Record> record, draft_.find(wanted.key));
     Fetched::Key& found = fetched.keys.emplace_back();
     found.key = wanted.key;
+    found.claims = std::move(claims);
+    for (const std::string& claim : found.claims) bytes += claim.size();
     found.erased = draft_.erasures().erased_through(wanted.key);
     bytes += wanted.key.size();
     if (!record) continue;
@@ -180,6 +189,17 @@ Result<std::string> StateMachine::fetch(const HeldLock& lock, std::span<const Wa
     FLUX_TRY(fetched.spans.emplace_back(), fetch_span(wanted, bytes));
   }
   return write_fields(fetched);
+}
+
+Status StateMachine::fetch_holders(std::span<const WantedKey> keys, Fetched& fetched) const {
+  for (const auto& [id, state] : indexes_.all()) {
+    if (state.definition.has_unique_field()) fetched.unique_indexes.push_back(state.definition);
+  }
+  for (const WantedKey& wanted : keys) {
+    if (!index::is_claim(wanted.key)) continue;
+    FLUX_TRY(fetched.holders[wanted.key], indexes_.holders_of(wanted.key));
+  }
+  return {};
 }
 
 Result<Fetched::Span> StateMachine::fetch_span(const WantedSpan& wanted, size_t& bytes) {
@@ -230,13 +250,14 @@ Status StateMachine::apply_reply(const Reply& step, api::WriteReply& reply) {
     reply.status = Status(ErrorCode::kWrongShard, "the transaction was aborted");
     return {};
   }
-  if (!reader_) return {};
+  if (!reader_ && step.session.client == 0) return {};
   const Index index = reply.position.index;
   FLUX_RETURN_IF_ERROR(api::decode_results(step.bytes, reply));
   reply.position.index = index;
   for (api::Position& part : reply.parts) {
     if (part.group == group_) part.index = index;
   }
+  if (sessions_.may_run(step.session)) sessions_.finish(draft_, step.session, last_version_, reply, rules());
   return {};
 }
 

@@ -64,8 +64,11 @@ class BatchData::Cursor final : public engine::Iterator {
 };
 
 Status BatchData::add(const Fetched& fetched) {
+  for (const api::IndexDefinition& index : fetched.unique_indexes) unique_indexes_.try_emplace(index.id, index);
+  for (const auto& [claim, keys] : fetched.holders) std::ranges::copy(keys, std::back_inserter(holders_[claim]));
   for (const Fetched::Key& each : fetched.keys) {
     const std::string key(each.key);
+    for (const std::string& claim : each.claims) held_claims_.emplace(key, claim), bytes_ += key.size() + claim.size();
     const Known known{.lacks_value = each.lacks_value, .erased = each.erased};
     bytes_ += key.size();
     if (each.record) FLUX_RETURN_IF_ERROR(add_record(key, *each.record, known));
@@ -110,6 +113,13 @@ bool BatchData::need_lock(const api::KeyRange& range) const {
   ++misses_.count;
   if (std::ranges::find(misses_.ranges, range) == misses_.ranges.end()) misses_.ranges.push_back(range);
   return false;
+}
+
+const std::vector<std::string>* BatchData::need_holders(const std::string& claim, api::KeyspaceRef keyspace) const {
+  if (const auto found = holders_.find(claim); found != holders_.end()) return &found->second;
+  ++misses_.count;
+  misses_.claims.emplace(claim, keyspace);
+  return nullptr;
 }
 
 Version BatchData::erased_through(std::string_view key) const {

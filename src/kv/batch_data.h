@@ -18,8 +18,9 @@ namespace flux::kv {
 
 // The data that a run needs and lacks. Keys and ranges may have to be locked first.
 struct Misses {
-  std::map<std::string, bool, std::less<>> keys;  // to WantedKey::needs_value
-  std::vector<api::KeyRange> ranges;              // only to be locked
+  std::map<std::string, bool, std::less<>> keys;   // to WantedKey::needs_value
+  std::vector<api::KeyRange> ranges;               // only to be locked
+  std::map<std::string, api::KeyspaceRef> claims;  // to be locked in all groups of the keyspace
   struct Span {
     std::string key;  // of the collection; empty: the span is one of records
     WantedSpan wanted;
@@ -39,6 +40,14 @@ class BatchData final : public engine::Snapshot {
   bool need_lock(const api::KeyRange& range) const;
   // See Fetched::Key::erased.
   Version erased_through(std::string_view key) const;
+
+  // --- Unique fields ---
+  // Of all groups that have answered.
+  const api::IndexDefinitions& unique_indexes() const { return unique_indexes_; }
+  // Whether a key had the value of a claim when it was locked.
+  bool had_claim(const std::string& key, const std::string& claim) const { return held_claims_.contains({key, claim}); }
+  // The keys that may have had the value when the claim was locked. Null, with a miss, if it is not locked.
+  const std::vector<std::string>* need_holders(const std::string& claim, api::KeyspaceRef keyspace) const;
 
   size_t miss_count() const { return misses_.count; }
   // Each call lets the next misses of the same collections ask for more.
@@ -91,6 +100,9 @@ class BatchData final : public engine::Snapshot {
   absl::btree_map<std::string, Known, std::less<>> keys_;
   Collections collections_;
   Ranges locked_;
+  api::IndexDefinitions unique_indexes_;
+  std::set<std::pair<std::string, std::string>> held_claims_;  // key and claim
+  std::map<std::string, std::vector<std::string>> holders_;
   uint64_t record_bytes_ahead_ = 64_KiB;
   size_t bytes_ = 0;
   mutable Misses misses_;

@@ -5,6 +5,8 @@
 #include <algorithm>
 
 #include "api/limits.h"
+#include "base/probe.h"
+#include "index/terms.h"
 
 namespace flux::kv {
 namespace {
@@ -79,8 +81,10 @@ Status BatchRun::run_one(const api::DecodedRequest& request, api::WriteReply& re
   keyspaces_ = api::KeyspaceCursor(request.keyspace);
   machine_.returned_bytes_ = machine_.written_bytes_ = 0;
   if (has_missed_change(request)) return reply.results.resize(request.commands.size()), Status();
+  const size_t first_effect = effects_.size();
   FLUX_RETURN_IF_ERROR(machine_.run(request, version_, reply));
-  return reply.status;
+  FLUX_RETURN_IF_ERROR(reply.status);
+  return data_.unique_indexes().empty() ? Status() : check_unique(first_effect);
 }
 
 bool BatchRun::has_missed_change(const api::DecodedRequest& request) {
@@ -136,10 +140,11 @@ Status BatchRun::run_command(const api::Command& command, api::CommandResult& re
   return check_limits(result);
 }
 
-bool BatchRun::need_key(api::KeyspaceRef keyspace, std::string_view key, bool needs_value) {
-  const std::string encoded = api::encoded_key(keyspace, key);
-  const auto has_key = [&](const api::KeyRange& range) { return engine::is_within(encoded, range.start, range.end); };
-  return std::ranges::any_of(cleared_, has_key) || data_.need_key(encoded, needs_value);
+bool BatchRun::need_key(const std::string& encoded_key, bool needs_value) {
+  const auto has_key = [&](const api::KeyRange& range) {
+    return engine::is_within(encoded_key, range.start, range.end);
+  };
+  return std::ranges::any_of(cleared_, has_key) || data_.need_key(encoded_key, needs_value);
 }
 
 Status BatchRun::admit_unnamed(std::string_view key) {
@@ -173,6 +178,58 @@ Status BatchRun::check_limits(const api::CommandResult& newest) const {
   if (effect_bytes_ <= api::kRequestBytesMax) return {};
   return nothing_written(ErrorCode::kTooLarge,
                          fmt::format("a transaction over groups may write {} bytes", api::kRequestBytesMax));
+}
+
+// --- Unique fields ---------------------------------------------------------------------------------------------------
+
+Status BatchRun::check_unique(size_t first_effect) {
+  std::set<std::string> keys;
+  for (const Effect& effect : std::span(effects_).subspan(first_effect)) {
+    if (effect.kind == Effect::Kind::kStore) keys.insert(effect.key);
+  }
+  for (const auto& [id, index] : data_.unique_indexes()) {
+    for (const std::string& key : keys) {
+      Status status = index.covers(key) ? check_unique(index, key) : Status();
+      if (!status.ok() && data_.miss_count() == 0) return status;  // otherwise the run goes on, to find more misses
+    }
+  }
+  return {};
+}
+
+// A key that keeps its value needs no lock of the claim: whoever wants the value finds this key, and must lock it.
+Status BatchRun::check_unique(const api::IndexDefinition& index, const std::string& key) {
+  FLUX_TRY(const std::vector<std::string> claims, claims_of(index, key));
+  for (const std::string& claim : claims) {
+    std::set<std::string>& claimants = claimants_[claim];
+    claimants.insert(key);
+    std::set<std::string> others = claimants;
+    if (!data_.had_claim(key, claim)) {
+      const std::vector<std::string>* const holders = data_.need_holders(claim, index.keyspace);
+      if (holders != nullptr) others.insert(holders->begin(), holders->end());
+    }
+    others.erase(key);
+    for (const std::string& other : others) {
+      if (!claimants.contains(other) && !need_key(other, true)) continue;
+      FLUX_TRY(const std::vector<std::string> held, claims_of(index, other));
+      if (std::ranges::find(held, claim) == held.end()) continue;
+      FLUX_PROBE("a unique value is taken");
+      const std::string& field = index.schema[index::place_of(index::term_of(claim))].name;
+      return nothing_written(ErrorCode::kAlreadyExists,
+                             fmt::format("another key has this value of the unique field {} of {}", field, index.name));
+    }
+  }
+  return {};
+}
+
+Result<std::vector<std::string>> BatchRun::claims_of(const api::IndexDefinition& index, const std::string& key) {
+  std::vector<std::string> claims;
+  FLUX_TRY(const std::optional<Record> record, machine_.draft_.find(key));
+  if (!record) return claims;
+  FLUX_TRY(const std::optional<index::Row> row, index::row_of(index, machine_.draft_, key, *record));
+  if (row && row->is_bad && row->terms.size() == index::kTermsPerKeyMax)
+    return nothing_written(ErrorCode::kTooLarge, "a key has too many unique values");
+  if (row) index::append_claims(index, *row, machine_.now_, claims);
+  return claims;
 }
 
 // --- Effects ---------------------------------------------------------------------------------------------------------

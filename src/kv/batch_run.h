@@ -45,7 +45,15 @@ class BatchRun final : private Evaluator, private api::ScriptStore, private Chan
   Status run_one(const api::DecodedRequest& request, api::WriteReply& reply);
   bool has_missed_change(const api::DecodedRequest& request);
   Status clear(const api::CommandScope& range, api::CommandResult& result);
-  bool need_key(api::KeyspaceRef keyspace, std::string_view key, bool needs_value);
+  bool need_key(api::KeyspaceRef keyspace, std::string_view key, bool needs_value) {
+    return need_key(api::encoded_key(keyspace, key), needs_value);
+  }
+  bool need_key(const std::string& encoded_key, bool needs_value);
+  // kAlreadyExists if a key of the effects from this place on has got a unique value that another key has.
+  Status check_unique(size_t first_effect);
+  Status check_unique(const api::IndexDefinition& index, const std::string& key);
+  // The claims of the values that a key has now.
+  Result<std::vector<std::string>> claims_of(const api::IndexDefinition& index, const std::string& key);
   Status check_limits(const api::CommandResult& newest) const;
   Effect& add_effect(Effect effect);
 
@@ -76,6 +84,7 @@ class BatchRun final : private Evaluator, private api::ScriptStore, private Chan
   std::vector<Effect> effects_;
   size_t effect_bytes_ = 0;
   std::vector<api::KeyRange> cleared_;
+  std::map<std::string, std::set<std::string>> claimants_;  // by claim: the keys that the batch has given its value
 
   // The state of the request that runs.
   const ScriptEnvironment* environment_ = nullptr;

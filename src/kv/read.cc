@@ -80,8 +80,43 @@ void StateMachine::read(const api::ReadRequest& request, WallMillis wall, Rng& r
                  [&](const api::RandomKeyRequest&) { read_random(request.keyspace, wall, rng, outcome); },
                  [&](const api::FeedRequest& feed) { read_feed(feed, request.keyspace, outcome); },
                  [&](const api::CopiesRequest&) { outcome.status = invalid_argument("only a leader counts copies"); },
+                 [&](const api::IndexRequest& index) { read_index(index, request.keyspace, wall, outcome); },
              },
              request.what);
+}
+
+Result<std::unique_ptr<IndexRead>> StateMachine::begin_read(const api::IndexRequest& request, api::KeyspaceRef keyspace,
+                                                            WallMillis wall) {
+  FLUX_CHECK(!unwritten_);
+  if (epoch_.is_restoring()) return api::loading();
+  FLUX_TRY(index::GroupQuestion question, read_fields<index::GroupQuestion>(request.question, "a read of an index"));
+  IndexRead::Setting setting{.clock = clock(), .wall = wall, .answer = {.served = served_ranges(keyspace)}};
+  const IndexState* const state = indexes_.find(question.index);
+  if (state == nullptr || state->definition.keyspace != keyspace)
+    return IndexRead::begin(std::move(setting), std::move(question));
+  const auto keys_in = [this](const index::Ranges& ranges) {
+    uint64_t keys = 0;
+    for (const api::KeyRange& each : ranges) keys += engine_.approximate_count(Family::kData, each.start, each.end);
+    return keys;
+  };
+  const index::Ranges unbuilt = unbuilt_of(*state);
+  index::GroupAnswer& answer = setting.answer;
+  answer.is_built = unbuilt.empty();
+  answer.built_percent =
+      answer.is_built ? 100 : 99 - std::min<uint64_t>(99, 100 * keys_in(unbuilt) / (keys_in(answer.served) + 1));
+  setting.index = state->definition;
+  setting.snapshot = engine_.snapshot();
+  return IndexRead::begin(std::move(setting), std::move(question));
+}
+
+void StateMachine::read_index(const api::IndexRequest& request, api::KeyspaceRef keyspace, WallMillis wall,
+                              ReadOutcome& outcome) {
+  const Result<std::unique_ptr<IndexRead>> read = begin_read(request, keyspace, wall);
+  Result<bool> has_ended = read.ok() ? Result<bool>(false) : read.status();
+  while (has_ended.ok() && !*has_ended) has_ended = (*read)->step();
+  if (!has_ended.ok()) return void(outcome.status = has_ended.status());
+  if (const std::optional<Overdue>& overdue = (*read)->overdue()) outcome.overdue.push_back(*overdue);
+  outcome.items.push_back({.found = true, .value = outcome.copies.emplace_back(write_fields((*read)->answer()))});
 }
 
 void StateMachine::prefetch(api::KeyspaceRef keyspace, std::span<const std::string_view> keys) {

@@ -105,11 +105,16 @@ Result<Sessions::Verdict> Sessions::begin(Draft& draft, const api::SessionRef& r
     reply.status = Status(ErrorCode::kSessionExpired, "the session was idle for too long; open a new one");
     return Verdict::kAnswered;
   }
+  return look_up(draft, ref, reply);
+}
+
+Result<Sessions::Verdict> Sessions::look_up(Draft& draft, const api::SessionRef& ref, api::WriteReply& reply) const {
+  const auto it = by_client_.find(ref.client);
   if (it == by_client_.end()) {
     reply.status = Status(ErrorCode::kSessionExpired, "there is no such session; open one first");
     return Verdict::kAnswered;
   }
-  Session& session = it->second;
+  const Session& session = it->second;
   if (ref.sequence <= session.low) {
     FLUX_PROBE("a request is older than the replies that its session keeps");
     reply.status = Status(ErrorCode::kStaleRequest,

@@ -47,6 +47,8 @@ class Sessions {
   // Decides whether to run a request. With kAnswered, `reply` holds the earlier reply, kStaleRequest or
   // kSessionExpired.
   Result<Verdict> begin(Draft& draft, const api::SessionRef& ref, Version now, api::WriteReply& reply);
+  // The same without a change, so a session that was idle for too long still counts.
+  Result<Verdict> look_up(Draft& draft, const api::SessionRef& ref, api::WriteReply& reply) const;
   // False if begin() would certainly answer.
   bool may_run(const api::SessionRef& ref) const {
     const auto found = by_client_.find(ref.client);

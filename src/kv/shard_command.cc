@@ -47,6 +47,11 @@ Result<ShardCommand> decode_shard_command(std::string_view bytes) {
   }
   FLUX_TRY(ShardCommand command, read_fields<ShardCommand>(bytes, "a shard command"));
   if (const auto* import = std::get_if<Import>(&command)) FLUX_RETURN_IF_ERROR(check(import->chunk));
+  if (const auto* begin = std::get_if<BeginIndex>(&command)) {
+    const api::KeyspaceRef keyspace = begin->index.keyspace;
+    if (!begin->index.check().ok() || keyspace.id == KeyspaceId() || keyspace.id > api::kKeyspaceIdMax)
+      return Status(ErrorCode::kCorruption, "the definition of an index is malformed");
+  }
   if (const auto* set = std::get_if<SetVersion>(&command)) FLUX_RETURN_IF_ERROR(check_version_known(set->version));
   return command;
 }
@@ -57,6 +62,8 @@ ClusterVersion version_needed(const ShardCommand& command) {
   if (std::holds_alternative<SetVersion>(command)) return kVersion1;
   const auto* import = std::get_if<Import>(&command);
   if (import != nullptr && (import->chunk.has_key_feed || import->chunk.has_own_clock)) return kVersion2;
+  const auto has_rows = [](const ChunkItem& item) { return !item.rows.empty(); };
+  if (import != nullptr && std::ranges::any_of(import->chunk.items, has_rows)) return kVersion2;
   return version_of(Numbering::kShardCommand, command.index() + 1);
 }
 

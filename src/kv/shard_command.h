@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "api/feed.h"
+#include "api/index.h"
 #include "base/cluster_version.h"
 #include "base/codec.h"
 #include "base/fields.h"
@@ -65,12 +66,17 @@ struct ChunkItem {
   std::optional<std::string> record;  // as in record_format.h; none: the key does not exist
   bool is_part = false;               // the key and the record are those of a part (kv/collection_format.h)
   bool is_prefix = false;             // with is_part: no part exists whose key begins with `key`
+  // From cluster version 2 on: the key's rows in the source's indexes (indexes.h). An empty one: it has none there.
+  std::map<api::IndexId, std::string> rows = {};
   static void fields(auto& self, auto& io) {
-    bool exists = self.record.has_value();
-    io(self.key, flags(exists, self.is_part, self.is_prefix));
-    if (!exists) return;
-    if constexpr (requires { self.record.emplace(); }) self.record.emplace();  // the item is being read
-    io(*self.record);
+    bool exists = self.record.has_value(), has_rows = !self.rows.empty();
+    io(self.key, flags(exists, self.is_part, self.is_prefix, has_rows));
+    if (has_rows) io(self.rows);
+    if constexpr (requires { io.fail(); }) {  // the item is being read
+      if (has_rows && self.rows.empty()) io.fail();
+      if (exists) self.record.emplace();
+    }
+    if (exists) io(*self.record);
   }
   bool operator==(const ChunkItem&) const = default;
 };
@@ -307,10 +313,28 @@ struct Check {
   bool operator==(const Check&) const = default;
 };
 
+// Lets the group keep an index for the keys that change from now on.
+struct BeginIndex {
+  api::IndexDefinition index;
+  static void fields(auto& self, auto& io) { io(self.index); }
+  bool operator==(const BeginIndex&) const = default;
+};
+// Adds the next served keys to an index that may lack them. Not `applied` if there are none.
+struct BuildIndex {
+  api::IndexId id = 0;
+  static void fields(auto& self, auto& io) { io(self.id); }
+  bool operator==(const BuildIndex&) const = default;
+};
+struct EndIndex {
+  api::IndexId id = 0;
+  static void fields(auto& self, auto& io) { io(self.id); }
+  bool operator==(const EndIndex&) const = default;
+};
+
 // Stored in logs: the order never changes, and new commands go to the end.
-using ShardCommand =
-    std::variant<ApplyConfig, BeginMigrationLog, TrimMigrationLog, EndMigrationLog, BeginStaging, EndStaging, Import,
-                 Release, Confirm, EraseSome, BeginFeed, EndFeed, SetVersion, SetKeyFeed, RepairClock, SetEpoch, Check>;
+using ShardCommand = std::variant<ApplyConfig, BeginMigrationLog, TrimMigrationLog, EndMigrationLog, BeginStaging,
+                                  EndStaging, Import, Release, Confirm, EraseSome, BeginFeed, EndFeed, SetVersion,
+                                  SetKeyFeed, RepairClock, SetEpoch, Check, BeginIndex, BuildIndex, EndIndex>;
 
 std::string encode(const ShardCommand& command);
 // kCorruption unless the bytes are the one encoding of a command; kUnsupported for a kind of a newer version.

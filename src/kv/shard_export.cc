@@ -178,6 +178,10 @@ Status StateMachine::export_migration_log(const ShardInfo& shard, size_t bytes_m
       item.is_part = is_part;
       item.is_prefix = change.kind == MigrationLogRecord::Kind::kPrefix;
       if (found) item.record = value.view();
+      if (found) {
+        FLUX_TRY(const size_t row_bytes, indexes_.export_rows(draft_, item));
+        bytes += row_bytes;
+      }
     }
     ++next.log_next;
   }
@@ -196,6 +200,8 @@ Status StateMachine::export_records(const ShardInfo& shard, size_t bytes_max, si
     next.copied_through = it->key();
     chunk.items.push_back(
         {.key = std::string(it->key()), .record = std::string(it->value()), .is_part = next.copies_parts});
+    FLUX_TRY(const size_t row_bytes, indexes_.export_rows(draft_, chunk.items.back()));
+    bytes += row_bytes;
   }
   FLUX_RETURN_IF_ERROR(it->status());
   next.copied_through.clear();

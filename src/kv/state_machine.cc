@@ -39,7 +39,8 @@ StateMachine::StateMachine(GroupId group, engine::Engine& engine, const api::Sta
       engine_(engine),
       system_(system),
       shards_(limits.migration_log_records_max),
-      draft_(engine, {&shards_, &feeds_, &watched_}),
+      indexes_(engine),
+      draft_(engine, {&shards_, &feeds_, &watched_, &indexes_}),
       sessions_(limits) {}
 
 Status StateMachine::load() {
@@ -76,6 +77,7 @@ Status StateMachine::load() {
   if (sharded()) {
     FLUX_RETURN_IF_ERROR(shards_.load(engine_));
     FLUX_RETURN_IF_ERROR(feeds_.load(engine_));
+    FLUX_RETURN_IF_ERROR(indexes_.load());
     FLUX_RETURN_IF_ERROR(load_transactions());
   }
   return sessions_.load(engine_);
@@ -181,10 +183,12 @@ Status StateMachine::finish_outside_log(const Finish& step) {
   FLUX_RETURN_IF_ERROR(begin_request());
   api::CommandResult unused;
   FLUX_RETURN_IF_ERROR(apply_finish(step, unused));
+  indexes_.end_request(draft_);
   return write_changes();
 }
 
 inline void StateMachine::end_request() {
+  if (indexes_.listens()) indexes_.end_request(draft_);
   if (feeds_.listens()) feeds_.end_request(draft_, last_version_);
 }
 
@@ -202,6 +206,8 @@ Status StateMachine::apply_run(const api::DecodedRequest& run, api::WriteReply& 
     const api::CommandScope scope = api::scope_of(run.commands[i]);
     Status refusal = sharded() ? admit_key(scope.keys().front().key) : Status();
     if (refusal.ok() && epoch_.is_restoring()) refusal = api::loading(), has_diverged_ = true;
+    if (refusal.ok() && indexes_.has_unique() && indexes_.needs_claims(keyspace_, run.commands[i]))
+      refusal = refuse_locked();
     if (refusal.ok()) {
       FLUX_RETURN_IF_ERROR(apply_command(run.commands[i], last_version_, reply.results[i]));
     } else {
@@ -380,7 +386,7 @@ Status StateMachine::admit(const api::DecodedRequest& request) {
       return Status(ErrorCode::kInvalidArgument, "a shard change must be the only command of its request");
     }
   }
-  return {};
+  return indexes_.has_unique() && indexes_.needs_claims(request) ? refuse_locked() : Status();
 }
 
 void StateMachine::encode_key(std::string_view key) {

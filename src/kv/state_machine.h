@@ -24,6 +24,8 @@
 #include "engine/engine.h"
 #include "kv/change_feeds.h"
 #include "kv/draft.h"
+#include "kv/index_reads.h"
+#include "kv/indexes.h"
 #include "kv/locks.h"
 #include "kv/sessions.h"
 #include "kv/shard_command.h"
@@ -38,12 +40,6 @@ class String;
 }  // namespace flux::types
 
 namespace flux::kv {
-
-// A key whose deadline has passed.
-struct Overdue {
-  std::string encoded_key;
-  WallMillis deadline;
-};
 
 // The answer to a read. Its views are valid until the next apply(), write_changes(), load() or Engine::maintain().
 struct ReadOutcome {
@@ -139,6 +135,14 @@ class StateMachine {
   using FlushHook = std::function<void(std::string_view low, std::string_view high)>;
   void set_flush_hook(FlushHook hook) { flush_hook_ = std::move(hook); }
 
+  // --- Secondary indexes (indexes.h). ---
+  const Indexes& indexes() const { return indexes_; }
+  // The served keys that may lack their rows.
+  index::Ranges unbuilt_of(const IndexState& index) const;
+  // Arguments and requirement as for read(), which does all steps at once. The result must not outlive the engine.
+  Result<std::unique_ptr<IndexRead>> begin_read(const api::IndexRequest& request, api::KeyspaceRef keyspace,
+                                                WallMillis wall);
+
   // --- Transactions over groups (txn_step.h). ---
   const Locks& locks() const { return locks_; }
   const std::set<BatchId>& decisions() const { return decisions_; }
@@ -146,6 +150,11 @@ class StateMachine {
   Result<Decision> decision(const BatchId& id, std::string& buffer);
   // An error is the engine's.
   Status answer(const Fetch& step, api::CommandResult& result);
+  // Whether a request of a session has been answered, or would be refused; `reply` then has that answer.
+  Result<bool> has_answered(const api::SessionRef& session, api::WriteReply& reply) {
+    FLUX_TRY(const Sessions::Verdict verdict, sessions_.look_up(draft_, session, reply));
+    return verdict == Sessions::Verdict::kAnswered;
+  }
   // No change with this version or an earlier one is still to come.
   Version resolved_version() const { return std::min(last_version_, locks_.oldest_version()); }
   // The Lamport clock of ages. It is no part of the replicated state.
@@ -312,6 +321,14 @@ class StateMachine {
   Status import_items(const ShardInfo& shard, const ShardChunk& chunk);
   void import_part(const ShardInfo& shard, const ChunkItem& item);
 
+  // apply_indexes.cc: with errors as above.
+  index::Ranges served_ranges(api::KeyspaceRef keyspace) const;
+  Status apply_shard(const BeginIndex& command, Version version, api::CommandResult& result);
+  Status apply_shard(const BuildIndex& command, Version version, api::CommandResult& result);
+  Status apply_shard(const EndIndex& command, Version version, api::CommandResult& result);
+  // Call it when the last key of a shard is erased.
+  void forget_unbuilt(const ShardInfo& shard);
+
   // apply_transactions.cc: with errors as above.
   Status load_transactions();
   Status check_proposal(const api::TxnStep& command) const;
@@ -322,6 +339,7 @@ class StateMachine {
   Status apply_lock(const Lock& step, Version version, api::CommandResult& result);
   // Returns an encoded Fetched.
   Result<std::string> fetch(const HeldLock& lock, std::span<const WantedKey> keys, std::span<const WantedSpan> spans);
+  Status fetch_holders(std::span<const WantedKey> keys, Fetched& fetched) const;
   Result<Fetched::Span> fetch_span(const WantedSpan& wanted, size_t& bytes);
   Status apply_decide(const Decide& step, api::CommandResult& result);
   Status apply_reply(const Reply& step, api::WriteReply& reply);
@@ -381,6 +399,7 @@ class StateMachine {
   // Whether the group serves a part of the keyspace, or is about to.
   bool has_part_of(api::KeyspaceRef keyspace) const;
   void read_feed(const api::FeedRequest& request, api::KeyspaceRef keyspace, ReadOutcome& outcome);
+  void read_index(const api::IndexRequest& request, api::KeyspaceRef keyspace, WallMillis wall, ReadOutcome& outcome);
   // Returns the served parts of [low, high), in order.
   std::vector<std::pair<std::string, std::string>> served_parts(std::string_view low, std::string_view high) const;
   Result<uint64_t> count_served(api::KeyspaceRef keyspace) const;
@@ -397,6 +416,7 @@ class StateMachine {
   std::vector<KeyspaceId> assumed_feeds_;
   const Shards* assumed_shards_ = nullptr;
   WatchedKeys watched_;
+  Indexes indexes_;
   Draft draft_;
   Sessions sessions_;
   Locks locks_;

@@ -15,7 +15,9 @@
 #include <vector>
 
 #include "api/feed.h"
+#include "api/index.h"
 #include "api/keyspace.h"
+#include "api/kv_service.h"
 #include "base/fields.h"
 #include "base/hlc.h"
 
@@ -43,7 +45,7 @@ struct Age {
 };
 
 struct WantedKey {
-  std::string key;
+  std::string key;          // or a claim (index/row.h), which any group can lock
   bool needs_value = true;  // false: a large string may be left out
   static void fields(auto& self, auto& io) { io(self.key, self.needs_value); }
 };
@@ -65,7 +67,10 @@ struct Lock {
   std::vector<api::KeyRange> ranges;
   // The leader refuses the Lock if it meets one that is held for long. The result is then a list of the keys it met.
   bool gives_up = false;
-  static void fields(auto& self, auto& io) { io(self.id, self.age, self.keys, self.ranges, self.gives_up); }
+  std::vector<api::KeyRange> searched = {};  // for the holders of claims; the group must serve these
+  static void fields(auto& self, auto& io) {
+    io(self.id, self.age, self.keys, self.ranges, self.gives_up, self.searched);
+  }
 };
 
 // Reads more of what a batch has locked, and answers with Fetched. kUnavailable in the result: the lock is not here.
@@ -83,8 +88,9 @@ struct Fetched {
     std::string_view key;
     std::optional<std::string> record;  // as in record_format.h; none: the key is absent
     bool lacks_value = false;
-    Version erased;  // no record of the key with a later version has been erased
-    static void fields(auto& self, auto& io) { io(self.key, self.record, self.lacks_value, self.erased); }
+    Version erased;                        // no record of the key with a later version has been erased
+    std::vector<std::string> claims = {};  // of its unique values
+    static void fields(auto& self, auto& io) { io(self.key, self.record, self.lacks_value, self.erased, self.claims); }
   };
   struct Item {
     std::string key;
@@ -106,8 +112,11 @@ struct Fetched {
   std::vector<KeyspaceId> feeds;  // the keyspaces that have one
   std::vector<Key> keys;
   std::vector<Span> spans;
+  std::vector<api::IndexDefinition> unique_indexes;
+  std::map<std::string, std::vector<std::string>> holders;  // for each wanted claim, the keys that may have its value
   static void fields(auto& self, auto& io) {
-    io(self.lock_version, self.version, self.clock, self.newest_age, self.feeds, self.keys, self.spans);
+    io(self.lock_version, self.version, self.clock, self.newest_age, self.feeds, self.keys, self.spans,
+       self.unique_indexes, self.holders);
   }
 };
 
@@ -169,8 +178,9 @@ struct Decide {
 
 // Stands for one request of a batch, behind its Decide and in the same entry, and has its origin.
 struct Reply {
-  std::string_view bytes;  // api::encode_results with the lineage, whose parts are the Locks
-  static void fields(auto& self, auto& io) { io(self.bytes); }
+  std::string_view bytes;        // api::encode_results with the lineage, whose parts are the Locks
+  api::SessionRef session = {};  // of the request; it keeps the reply
+  static void fields(auto& self, auto& io) { io(self.bytes, self.session.client, self.session.sequence); }
 };
 
 // Removes a lock. Stores the effects first if it has this lock version: a late copy of a Lock may have locked the keys

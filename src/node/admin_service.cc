@@ -223,6 +223,31 @@ class LoopAdminService final : public api::AdminService {
     });
   }
 
+  std::shared_ptr<const api::IndexDefinitions> indexes() const override { return worker_.cluster_state()->indexes; }
+
+  void change_indexes(api::IndexChange change, api::AdminDone done) override {
+    ctrl::Command command;
+    if (auto* const index = std::get_if<api::IndexDefinition>(&change)) {
+      const ctrl::Keyspace* const keyspace = worker_.cluster_state()->config->keyspace(index->keyspace.id);
+      index->id = static_cast<api::IndexId>(worker_.fork_rng().between(1, UINT32_MAX));
+      command.body = ctrl::CreateIndex{keyspace != nullptr ? keyspace->name : "", std::move(*index)};
+    } else {
+      command.body = ctrl::DropIndex{std::get<api::IndexId>(change)};
+    }
+    on_control_loop([this, command = std::move(command), done = std::move(done)]() mutable {
+      parts_.controller.submit_and_see(command, [this, done = std::move(done)](ctrl::Outcome outcome) mutable {
+        back(std::move(done), std::move(outcome.status));
+      });
+    });
+  }
+
+  void catch_up(api::AdminDone done) override {
+    on_control_loop([this, done = std::move(done)]() mutable {
+      parts_.controller.catch_up(
+          [this, done = std::move(done)](Status status) mutable { back(std::move(done), std::move(status)); });
+    });
+  }
+
   void transfer_leader(GroupId group, NodeId target, api::AdminDone done) override {
     run({.group = group, .target = target}, std::move(done));
   }

@@ -390,7 +390,8 @@ void Router::read(const api::ReadRequest& request, api::ReadDone done) {
   }
   const bool is_for_any = std::holds_alternative<api::ScanRequest>(request.what) ||
                           std::holds_alternative<api::FeedRequest>(request.what) ||
-                          std::holds_alternative<api::CopiesRequest>(request.what);
+                          std::holds_alternative<api::CopiesRequest>(request.what) ||
+                          std::holds_alternative<api::IndexRequest>(request.what);
   if (map.groups().size() == 1 && !is_for_any) {
     if (Replica* replica = readable_replica(map.groups().front())) return replica->read(request, std::move(done));
   }
@@ -426,6 +427,11 @@ void Router::route(WaitingRead read) {
   const api::ReadRequest request = read.view(read_keys_);
   if (is_dropped(request.keyspace)) return read.done({.status = dropped()});
   const auto keep = [&] { return std::make_shared<WaitingRead>(std::move(read)); };
+  const auto send_to_named = [&](GroupId id) {
+    const ctrl::Group* const group = worker_.cluster_state()->config->group(id);
+    if (group != nullptr && group->alive()) return send(id, std::move(read));
+    answer_later(worker_.loop(), std::move(read.done), {ErrorCode::kNotFound, "the group is gone"});
+  };
   std::visit(Overloaded{
                  [&](const api::GetRequest& get) {
                    const GroupId single = client::single_group(map, request.keyspace, get);
@@ -450,11 +456,8 @@ void Router::route(WaitingRead read) {
                  },
                  [&](const api::CountRequest&) { count(request, read.deadline, std::move(read.done)); },
                  [&](const api::RandomKeyRequest&) { random_key(request, 0, read.deadline, std::move(read.done)); },
-                 [&](const api::FeedRequest& feed) {
-                   const ctrl::Group* const group = worker_.cluster_state()->config->group(feed.group);
-                   if (group != nullptr && group->alive()) return send(feed.group, std::move(read));
-                   answer_later(worker_.loop(), std::move(read.done), {ErrorCode::kNotFound, "the group is gone"});
-                 },
+                 [&](const api::FeedRequest& feed) { send_to_named(feed.group); },
+                 [&](const api::IndexRequest& index) { send_to_named(index.group); },
                  [&](const api::CopiesRequest& copies) {
                    const Status status = check_copies(*worker_.cluster_state(), copies.group, request.after);
                    status.ok() ? send(copies.group, std::move(read))

@@ -16,8 +16,9 @@ flux_library(server
     resp/relay_host.cc resp/relayed_channels.cc resp/session_runs.cc resp/read_run.cc
     blocking_call.cc http/command_route.cc resp/commands_types.cc resp/session_blocking.cc resp/databases.cc
     wire/catalog_writes.cc wire/door.cc wire/visible_keys.cc
+    index_calls.cc index_groups.cc grpc/index_methods.cc http/index_routes.cc resp/commands_index.cc
     element_edits.cc resp/dump_format_rdb.cc resp/dump_format_stream.cc
-  DEPS console doctor lua rpc net types acl api env base
+  DEPS console doctor index lua rpc net types acl api env base
   USES proto_fluxkv proto_grpc absl::flat_hash_map absl::strings absl::time Boost::headers Boost::json prometheus-cpp::core
        OpenSSL::Crypto profiler)
 

@@ -1,10 +1,10 @@
 flux_library(types
   SOURCES answer.cc args.cc buckets.cc byte_string.cc call.cc geohash.cc hash.cc hyperloglog.cc keys.cc kinds.cc list.cc
     page.cc pages.cc record.cc set.cc sorted_set.cc stream.cc stream_groups.cc stream_id.cc table.cc tree.cc
-    trigonometry.cc value.cc xxh3.cc
+    json.cc trigonometry.cc value.cc xxh3.cc
     geo_commands.cc hash_commands.cc hyperloglog_commands.cc list_commands.cc set_commands.cc sort_commands.cc
     sorted_set_algebra.cc sorted_set_commands.cc stream_commands.cc stream_group_commands.cc stream_info_commands.cc
-    string_commands.cc
+    json_commands.cc string_commands.cc
   DEPS api base
   USES absl::flat_hash_map absl::flat_hash_set absl::node_hash_map)
 # All processors must compute the same scores.
@@ -13,7 +13,7 @@ target_compile_options(flux_types PRIVATE -ffp-contract=off)
 target_compile_options(flux_types PRIVATE $<$<CXX_COMPILER_ID:GNU>:--param=inline-unit-growth=150;-finline-limit=150>)
 
 flux_test(types
-  SOURCES geohash_test.cc
+  SOURCES geohash_test.cc json_test.cc
   DEPS types)
 
 # The commands change more often than the storage.

@@ -127,6 +127,7 @@ T parse_keys(Args& args) {
 Rows geo_rows();
 Rows hash_rows();
 Rows hyperloglog_rows();
+Rows json_rows();
 Rows list_rows();
 Rows set_rows();
 Rows sort_rows();

@@ -13,6 +13,7 @@ struct Table {
     add("geo", geo_rows());
     add("hash", hash_rows());
     add("hyperloglog", hyperloglog_rows());
+    add("json", json_rows());
     add("list", list_rows());
     add("set", set_rows());
     add("sorted-set", sorted_set_rows());

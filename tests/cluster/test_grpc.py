@@ -34,7 +34,7 @@ def load_messages():
     """Returns the modules that protoc makes of our .proto files, as any user would."""
     folder = tempfile.mkdtemp(prefix="fluxkv-proto-")
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    names = ("common", "kv", "cluster", "migration")
+    names = ("common", "kv", "cluster", "migration", "index")
     subprocess.run(["protoc", "-I", str(ROOT / "proto"), f"--python_out={folder}",
                     *(f"fluxkv/v1/{name}.proto" for name in names)], check=True)
     # google.rpc would hide Python's google package.
@@ -46,7 +46,7 @@ def load_messages():
         importlib.import_module("status_pb2"), importlib.import_module("health_pb2")]
 
 
-common, kv, cluster_pb, migration, rpc_status, health = load_messages()
+common, kv, cluster_pb, migration, index_pb, rpc_status, health = load_messages()
 
 
 class Stub:

@@ -15,9 +15,10 @@ def page(name):
 
 
 def test_the_examples_of_the_guides():
-    for name in ("caches", "change-feeds", "keyspaces", "queues", "transactions"):
+    for name in ("caches", "change-feeds", "indexes", "keyspaces", "queues", "transactions"):
         with Cluster(1) as cluster:
-            assert run_examples(page(f"guides/{name}.md"), cluster.nodes[0], {}) >= 3, name
+            ports = {"localhost:8379": f"127.0.0.1:{cluster.nodes[0].http}"}
+            assert run_examples(page(f"guides/{name}.md"), cluster.nodes[0], ports) >= 3, name
 
 
 def test_keys_move_from_redis():

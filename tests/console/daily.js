@@ -105,6 +105,26 @@ async function tailsChanges(page) {
   await sees(page, "Changes come too fast");
 }
 
+async function searchesAnIndex(page) {
+  await open(page, "search");
+  await sees(page, "This keyspace has no index");
+  redis("eval", "for i = 1, 60 do redis.call('hset', 'pet:' .. i, 'age', i, 'name', '<b>Rex</b>') end", "0");
+  redis("ft.create", "pets & more", "prefix", "1", "pet:", "schema", "age", "numeric");
+  await page.reload();
+  await sees(page, "60 keys in all");
+  await page.getByRole("link", { name: "Next page" }).click();
+  await sees(page, "First page");
+  await page.getByLabel("Query").fill("@age:[7 x]");
+  await press(page, "Search");
+  await sees(page, "offset 8: expected a number");
+  await page.getByLabel("Query").fill("@age:[9 10]");
+  await page.getByLabel("Order").selectOption("age");
+  await press(page, "Search");
+  await sees(page, "2 keys in all");
+  assert.match(await page.locator("tbody").innerText(), /^pet:9\s+age=9, name=<b>Rex<\/b>\s+pet:10/);
+  redis("ft.dropindex", "pets & more", "dd");
+}
+
 async function showsAnyBytesAsText(page) {
   const markup = "<img src=x onerror=alert(1)>";
   const keys = [
@@ -239,6 +259,7 @@ await withPage(async (page) => {
     editsAKeyAndPutsItBack,
     changesOnlyWhatItNames,
     tailsChanges,
+    searchesAnIndex,
     showsAnyBytesAsText,
     pagesThroughLargeThings,
     changesShards,

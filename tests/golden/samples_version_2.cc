@@ -2,7 +2,10 @@
 #include "api/read_codec.h"
 #include "api/request_codec.h"
 #include "ctrl/apply.h"
+#include "index/group_reads.h"
+#include "index/terms.h"
 #include "kv/entry_codec.h"
+#include "kv/indexes.h"
 #include "kv/locks.h"
 #include "kv/shard_command.h"
 #include "node/peer_messages.h"
@@ -56,6 +59,43 @@ Samples samples_of_standbys() {
   };
 }
 
+api::IndexDefinition sample_index() {
+  return {3,     {KeyspaceId(4), api::KeyspaceKind::kRange},
+          "i",   api::IndexSource::kJson,
+          {"p"}, {{"t", "$.t", api::FieldKind::kTag, ",", false, true}, {"n", "$.n", api::FieldKind::kNumeric}}};
+}
+
+Samples samples_of_indexes() {
+  const api::IndexDefinition definition = sample_index();
+  const index::Row row{WallMillis(5),
+                       false,
+                       {{index::tag_term(definition, 0, std::string("A\0\xC3\x84", 4)), WallMillis(6)},
+                        {index::tag_term(definition, 0, std::string(300, 'x')).substr(230)},
+                        {index::number_term(1, -1.5)}}};
+  const index::Condition condition{
+      {{index::Condition::Kind::kTerms, 0, {{"a", "b"}}}, {index::Condition::Kind::kNor, 1}}};
+  const kv::ShardChunk chunk{.items = {{.key = "k", .record = "r", .rows = {{3, "w"}}}}};
+  ctrl::State state;
+  state.indexes = {{3, definition}};
+  return {
+      {"controller/command/46", ctrl::encode_command({{}, ctrl::CreateIndex{"k", definition}})},
+      {"controller/command/47", ctrl::encode_command({{}, ctrl::DropIndex{3}})},
+      {"controller/state/7", ctrl::encode_state(state)},
+      {"index/answer",
+       write_fields(index::GroupAnswer{{{"a", "b"}}, true, 3, 4, 5, {{"k", "r", {{"n", "v"}}}}, {"f"}, "c"})},
+      {"index/question/1",
+       write_fields(index::GroupQuestion{3, index::Lookup{condition, 1, true, "a", 4, true, {{"n", "p"}}}})},
+      {"index/question/2", write_fields(index::GroupQuestion{3, index::ListUnique{"c"}})},
+      {"index/question/3", write_fields(index::GroupQuestion{3, index::Audit{"c"}})},
+      {"index/row", kv::rows_prefix(3) + kv::entries_prefix(3) + write_fields(row)},
+      {"index/state", write_fields(kv::IndexState{definition, {{"a", "b"}}, true})},
+      {"shard/chunk/rows", kv::encode(chunk)},
+      {"shard/command/18", kv::encode(kv::BeginIndex{definition})},
+      {"shard/command/19", kv::encode(kv::BuildIndex{3})},
+      {"shard/command/20", kv::encode(kv::EndIndex{3})},
+  };
+}
+
 Samples samples_of_transactions() {
   const kv::BatchId id{GroupId(3), ConfigNum(4), 5, Term(6), 7};
   const kv::Age age{8, GroupId(9)};
@@ -64,9 +104,9 @@ Samples samples_of_transactions() {
   const std::string effect =
       write_fields(kv::Effect{kv::Effect::Kind::kPutPart, api::ChangeCause::kPut, Version(3), "k", "n", "v", "e"});
   const kv::Decision decision{time, {{GroupId(12), ConfigNum(13), Version(14), effect}}};
-  const kv::Step steps[] = {kv::Lock{id, age, {{"k", true}}, {range}, true},
+  const kv::Step steps[] = {kv::Lock{id, age, {{"k", true}}, {range}, true, {range}},
                             kv::Decide{id, decision, {id}},
-                            kv::Reply{"r"},
+                            kv::Reply{"r", {15, 16}},
                             kv::Finish{id, Version(14), time, effect},
                             kv::Forget{{id}},
                             kv::Run{"r"},
@@ -80,8 +120,10 @@ Samples samples_of_transactions() {
                             WallMillis(5),
                             6,
                             {KeyspaceId(7)},
-                            {{"k", "r", true, Version(8)}},
-                            {{true, range, {{"p", "v", false}}}}};
+                            {{"k", "r", true, Version(8), {"c"}}},
+                            {{true, range, {{"p", "v", false}}}},
+                            {sample_index()},
+                            {{"c", {"k"}}}};
   Samples samples = {{"operation/39", use},
                      {"transaction/decision", write_fields(decision)},
                      {"transaction/fetched", write_fields(fetched)},
@@ -163,6 +205,7 @@ Samples samples_of_version_2() {
       {"shard/chunk/key_feed", kv::encode(chunk)},
       {"shard/chunk/own_clock", kv::encode(repaired)},
   };
+  samples.merge(samples_of_indexes());
   samples.merge(samples_of_transactions());
   samples.merge(samples_of_standbys());
   samples.merge(samples_of_types());

@@ -1,6 +1,6 @@
 flux_library(main_ctl
   SOURCES
-    answers.cc backup.cc bench.cc bench_command.cc cert.cc change.cc chaos.cc client.cc clock.cc cluster.cc data.cc doctor.cc health.cc
+    answers.cc backup.cc bench.cc bench_command.cc cert.cc change.cc chaos.cc client.cc clock.cc cluster.cc data.cc doctor.cc health.cc index.cc
     lost_writes.cc old_directory.cc output.cc placement.cc plan.cc promote.cc recover.cc replication.cc request_json.cc
     scrub.cc shard.cc slow.cc snapshot_diff.cc spellings.cc status.cc
     stream.cc talk.cc test_hosts.cc txn.cc upgrade.cc verify.cc verify_load.cc verify_transactions.cc wal.cc watch.cc

@@ -1,5 +1,6 @@
 #include "main/ctl/answers.h"
 
+#include <absl/strings/escaping.h>
 #include <fmt/core.h>
 
 #include <algorithm>
@@ -31,6 +32,14 @@ const json::array& list(const json::object& object, std::string_view name) {
   static const json::array kEmpty;
   const json::value* value = object.if_contains(name);
   return value != nullptr && value->is_array() ? value->get_array() : kEmpty;
+}
+
+std::string bytes_of(const json::object& object, const std::string& name) {
+  if (const json::value* const plain = object.if_contains(name)) return std::string(plain->as_string());
+  const json::value* const encoded = object.if_contains(name + "_base64");
+  std::string bytes;
+  if (encoded == nullptr || !absl::Base64Unescape(std::string(encoded->as_string()), &bytes)) return {};
+  return bytes;
 }
 
 Result<json::object> parse_object(const std::string& body) {

@@ -17,6 +17,8 @@ std::string text(const json::object& object, std::string_view name);
 uint64_t number(const json::object& object, std::string_view name);
 bool flag(const json::object& object, std::string_view name);
 const json::array& list(const json::object& object, std::string_view name);
+// The bytes under `name`, or those of `name`_base64.
+std::string bytes_of(const json::object& object, const std::string& name);
 
 Result<json::object> parse_object(const std::string& body);
 

@@ -52,6 +52,7 @@ void add_promote_command(CLI::App& app, const Common& common, Run& run);
 void add_scrub_commands(CLI::App& app, const Common& common, Run& run);
 void add_backup_commands(CLI::App& app, const Common& common, Run& run);
 void add_data_commands(CLI::App& app, const Common& common, Run& run);
+void add_index_commands(CLI::App& app, const Common& common, Run& run);
 void add_watch_command(CLI::App& app, const Common& common, Run& run);
 void add_history_command(CLI::App& app, const Common& common, Run& run);
 void add_stream_commands(CLI::App& app, const Common& common, Run& run);

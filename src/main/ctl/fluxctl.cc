@@ -87,6 +87,7 @@ int main_of(int argc, char** argv) {
   add_scrub_commands(app, common, run);
   add_backup_commands(app, common, run);
   add_data_commands(app, common, run);
+  add_index_commands(app, common, run);
   add_watch_command(app, common, run);
   add_history_command(app, common, run);
   add_stream_commands(app, common, run);

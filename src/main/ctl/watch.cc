@@ -22,15 +22,6 @@ constexpr std::chrono::milliseconds kRewatchPause(500);
 using client::WatchRequest;
 using Event = client::WatchEvent;
 
-// The bytes under `name`, or those of `name`_base64.
-std::string bytes_of(const json::object& change, const std::string& name) {
-  if (const json::value* const plain = change.if_contains(name)) return std::string(plain->as_string());
-  const json::value* const encoded = change.if_contains(name + "_base64");
-  std::string bytes;
-  if (encoded == nullptr || !absl::Base64Unescape(std::string(encoded->as_string()), &bytes)) return {};
-  return bytes;
-}
-
 json::object change_in(const Event& event) {
   return json::parse(json::string_view(event.data.data(), event.data.size())).as_object();
 }

@@ -69,6 +69,11 @@ ClusterStatePtr make_cluster_state(const ctrl::State& state, Index at, const Clu
       state.upkeep == *before.upkeep ? before.upkeep : std::make_shared<const api::Upkeep>(state.upkeep);
   cluster_state->topology =
       state.topology == *before.topology ? before.topology : std::make_shared<const api::Topology>(state.topology);
+  cluster_state->indexes =
+      state.indexes == *before.indexes ? before.indexes : std::make_shared<const api::IndexDefinitions>(state.indexes);
+  for (const auto& [id, index] : state.indexes) {
+    if (index.has_unique_field()) cluster_state->with_unique_index.insert(index.keyspace.id);
+  }
   return cluster_state;
 }
 

@@ -33,6 +33,8 @@ struct ClusterState {
   ClusterVersion version = kVersion1;
   std::shared_ptr<const api::Upkeep> upkeep = std::make_shared<const api::Upkeep>();
   std::shared_ptr<const api::Topology> topology = std::make_shared<const api::Topology>();
+  std::shared_ptr<const api::IndexDefinitions> indexes = std::make_shared<const api::IndexDefinitions>();
+  std::set<KeyspaceId> with_unique_index;
 
   // Calls `visit` for each open step of the active plans.
   template <typename Visit>

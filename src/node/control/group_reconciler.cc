@@ -38,14 +38,15 @@ void GroupReconciler::reconcile() {
   }
   // A replica that is being removed must not speak for a new group with the same id.
   if (!is_known || replica_.retiring()) return;
-  if (follow_version() && follow_epoch() && follow_feeds()) follow_configuration();
+  if (follow_version() && follow_epoch() && follow_feeds() && follow_indexes()) follow_configuration();
+  build_indexes();
   mover_.reconcile();
   if (!actions_.may_report()) return;
   members_.reconcile(*known);
   report_load();
 }
 
-// --- Version and feeds -----------------------------------------------------------------------------------------------
+// --- Version, feeds and indexes --------------------------------------------------------------------------------------
 
 bool GroupReconciler::propose(const kv::ShardCommand& command) {
   applying_ = true;
@@ -101,6 +102,32 @@ bool GroupReconciler::follow_feeds() {
     if (!wanted.contains(keyspace)) return propose(kv::EndFeed{.keyspace = keyspace});
   }
   return true;
+}
+
+// As with feeds, a group has its indexes before it applies a later configuration.
+bool GroupReconciler::follow_indexes() {
+  const api::IndexDefinitions& wanted = *host_.cluster_state()->indexes;
+  const kv::Indexes& present = replica_.state_machine().indexes();
+  for (const auto& [id, state] : present.all()) {
+    if (!wanted.contains(id)) return !applying_ && actions_.has_caught_up() && propose(kv::EndIndex{id});
+  }
+  for (const auto& [id, index] : wanted) {
+    if (present.find(id) == nullptr) return !applying_ && actions_.has_caught_up() && propose(kv::BeginIndex{index});
+  }
+  return true;
+}
+
+// One command at a time, so the writes of clients come in between.
+void GroupReconciler::build_indexes() {
+  if (building_ || replica_.is_over_memory()) return;
+  for (const auto& [id, state] : replica_.state_machine().indexes().all()) {
+    if (replica_.state_machine().unbuilt_of(state).empty()) continue;
+    building_ = true;
+    return actions_.propose(kv::BuildIndex{id}, [this](const Status& status, bool) {
+      building_ = false;
+      if (status.ok() && actions_.leads()) build_indexes();
+    });
+  }
 }
 
 // --- Configurations --------------------------------------------------------------------------------------------------

@@ -45,6 +45,9 @@ class GroupReconciler {
   bool may_have_lost_writes(const api::Upkeep& upkeep) const;
   // Begins and ends change feeds as the cluster state says. Returns whether nothing is left to do.
   bool follow_feeds();
+  // The same for indexes.
+  bool follow_indexes();
+  void build_indexes();
   void follow_configuration();
   // REQUIRES: the group has settled this configuration.
   bool have_standbys_settled(ConfigNum num);
@@ -60,6 +63,7 @@ class GroupReconciler {
   MemberChanger members_;
   ShardMover mover_;
   bool applying_ = false;  // a configuration, a version or a change of feeds is being proposed
+  bool building_ = false;  // likewise, the next keys of an index
   Trouble configuring_;    // of the newest configuration that the group has yet to apply
   bool asking_ = false;    // to lead
   ConfigNum settled_num_;

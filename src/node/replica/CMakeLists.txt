@@ -2,7 +2,7 @@ flux_library(node_replica
   SOURCES expiry_sweeper.cc grouping.cc key_feed_keeper.cc outcomes.cc read_ahead.cc read_queue.cc replica.cc replica_leadership.cc replica_local_reads.cc
     replica_read.cc replica_repair.cc replica_write.cc requests.cc script_stage.cc shard_rates.cc
     wait_queue.cc work_estimate.cc write_queue.cc
-    coordinator.cc lock_queue.cc replica_status.cc replica_transactions.cc resolver.cc script_stage_locks.cc txn_batch.cc
+    coordinator.cc lock_queue.cc replica_status.cc replica_searches.cc replica_transactions.cc resolver.cc script_stage_locks.cc txn_batch.cc
   DEPS raft wal engine kv api env base)
 
 flux_test(node_replica

@@ -63,13 +63,14 @@ void Coordinator::add(WaitingWrite write, std::string request) {
   Status status = api::decode_one_request(program->bytes, program->request);
   if (status.ok() && !host_.scripting().make_engine)
     status = {ErrorCode::kUnsupported, "this node runs no transactions"};
-  if (status.ok() && program->request.session.client != 0) status = invalid_argument("the request is in a session");
+  const api::SessionRef session = std::exchange(program->request.session, {});
   if (bytes_ >= api::kGroupQueuedBytesMax) status = {ErrorCode::kOverloaded, "too many transactions are waiting"};
   std::string_view outer = write.request;
   const std::optional<api::Origin> origin = api::take_origin(outer);
   TxnJob job{.write = std::move(write),
              .program = std::move(program),
              .origin = origin,
+             .session = session,
              .age = replica_.state_machine().next_age()};
   ++count_;
   bytes_ += job.program->bytes.size();
@@ -134,11 +135,15 @@ void Coordinator::start_next() {
     for (const TxnJob& job : batch->jobs) busy_lanes.insert(job.lane());
   }
   std::vector<TxnJob> jobs, passed;
+  std::set<std::pair<uint64_t, uint64_t>> in_sessions;
   for (size_t bytes = 0; !queue_.empty() && jobs.size() < kBatchJobsMax; queue_.pop_front()) {
     TxnJob& job = queue_.front();
     const bool is_behind = job.lane() != 0 && busy_lanes.contains(job.lane());
     if (!is_behind) bytes += job.program->bytes.size();
     if (!is_behind && !jobs.empty() && (job.is_alone || jobs.front().is_alone || bytes > kBatchBytesTarget)) break;
+    // A repeated request must find the reply of its first copy.
+    if (!is_behind && job.session.client != 0 && !in_sessions.emplace(job.session.client, job.session.sequence).second)
+      break;
     (is_behind ? passed : jobs).push_back(std::move(job));
   }
   for (; !passed.empty(); passed.pop_back()) queue_.push_front(std::move(passed.back()));
@@ -206,7 +211,30 @@ void Coordinator::on_answer(uint64_t number, GroupId group, bool is_lock, const 
 
 // --- Running ---------------------------------------------------------------------------------------------------------
 
+// The lock of the request's key keeps its other copies out, and its session in this group.
+bool Coordinator::answer_from_session(TxnJob& job) {
+  if (job.session.client == 0) return false;
+  kv::StateMachine& machine = replica_.state_machine();
+  const api::DecodedRequest& request = job.program->request;
+  const api::CommandScope scope = request.commands.empty() ? api::CommandScope() : api::scope_of(request.commands[0]);
+  if (scope.keys().empty()) return fail(job, invalid_argument("a request of a session must begin with its key")), true;
+  if (!machine.serves(api::encoded_key(request.keyspace, scope.keys().front().key)))
+    return fail(job, {ErrorCode::kWrongShard, "the session has moved with its key"}), true;
+  api::WriteReply reply;
+  const Result<bool> is_answered = machine.has_answered(job.session, reply);
+  if (!is_answered.ok()) return fail(job, is_answered.status()), true;
+  if (!*is_answered) return false;
+  WaitingWrite write = release(job);
+  write.waiter.slot.free();
+  answer_later(host_.loop(), std::move(write.waiter.done), std::move(reply));
+  return true;
+}
+
 void Coordinator::run(TxnBatch& batch) {
+  for (TxnJob& job : std::exchange(batch.jobs, {})) {
+    if (!answer_from_session(job)) batch.jobs.push_back(std::move(job));
+  }
+  if (batch.jobs.empty()) return restart(batch);
   batch.phase = Phase::kRunning;
   ++batch.runs;
   TxnWork& work = *batch.work();

@@ -69,6 +69,8 @@ class Coordinator {
   void start(std::vector<TxnJob> jobs, Attempt attempt);
   void ask(TxnBatch& batch);
   void on_answer(uint64_t number, GroupId group, bool is_lock, const api::WriteReply& reply);
+  // Answers a request that its session has answered before, or refuses. Returns whether it did.
+  bool answer_from_session(TxnJob& job);
   void run(TxnBatch& batch);
   void run_on_thread(TxnBatch& batch, TxnWork::Limits limits);
   void on_run(TxnBatch& batch, TxnRun ran);

@@ -21,6 +21,7 @@ Claim claim_of_shard_change(const api::ShardChange& change) {
     for (const kv::ShardCut& cut : config->cuts) {
       if (cut.kind != kv::ShardCut::Kind::kOwn) claim.ranges.push_back({cut.start, cut.end});
     }
+    if (!claim.ranges.empty()) claim.ranges.push_back({std::string(index::kClaimPrefix), {}});
   }
   const auto* const repair = std::get_if<kv::RepairClock>(&*command);
   if (repair != nullptr && repair->raise_to == Version()) claim.ranges.emplace_back();

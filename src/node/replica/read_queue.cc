@@ -118,6 +118,12 @@ WaitingRead ReadQueue::take_expiring(uint64_t ticket) {
   return std::move(node.mapped());
 }
 
+ReadQueue::Searching ReadQueue::take_searching() {
+  Searching search = std::move(searching_.front());
+  searching_.pop_front();
+  return search;
+}
+
 std::vector<WaitingRead> ReadQueue::take_all() {
   std::vector<WaitingRead> all = take_new();
   const auto take = [&all](std::vector<WaitingRead>& more) {
@@ -127,6 +133,7 @@ std::vector<WaitingRead> ReadQueue::take_all() {
   take(pending_);
   take(watching_);
   for (Locked& each : take_locked()) all.push_back(std::move(each.read));
+  while (!searching_.empty()) all.push_back(take_searching().read);
   for (auto& [ticket, asked] : std::exchange(asked_, {})) take(asked.reads);
   std::vector<WaitingRead> confirmed = take_confirmed();
   take(confirmed);
@@ -135,7 +142,8 @@ std::vector<WaitingRead> ReadQueue::take_all() {
 }
 
 size_t ReadQueue::count() const {
-  size_t count = new_.size() + pending_.size() + watching_.size() + expiring_.size() + locked_.size();
+  size_t count =
+      new_.size() + pending_.size() + watching_.size() + expiring_.size() + locked_.size() + searching_.size();
   for (const auto& [index, confirmed] : confirmed_) count += confirmed.reads.size() - confirmed.taken;
   for (const auto& [ticket, asked] : asked_) count += asked.reads.size();
   for (const auto& [fetch, reads] : fetching_) count += reads.size();

@@ -8,16 +8,19 @@
 //   expiring    found an expired key, whose expiry must be committed first
 //   watching    waits for a short time for the log to be applied, or for copies of it
 //   locked      waits until the transactions that had locked its keys have ended
+//   searching   reads an index from a snapshot, a little in each round
 //
 // Owned by one worker; not thread-safe.
 #pragma once
 
 #include <cstdint>
+#include <deque>
 #include <map>
 #include <span>
 #include <utility>
 #include <vector>
 
+#include "kv/index_reads.h"
 #include "node/replica/requests.h"
 
 namespace flux::node {
@@ -83,6 +86,16 @@ class ReadQueue {
   bool has_locked() const { return !locked_.empty(); }
   std::vector<Locked> take_locked() { return std::exchange(locked_, {}); }
 
+  struct Searching {
+    std::unique_ptr<kv::IndexRead> work;
+    api::ReadReply reply;  // as of the snapshot
+    WaitingRead read;
+  };
+  void add_searching(Searching search) { searching_.push_back(std::move(search)); }
+  size_t searching_count() const { return searching_.size(); }
+  // Takes the one that has waited longest. REQUIRES: there is one.
+  Searching take_searching();
+
   // Takes all reads except those in stage expiring. They leave the queue when the write of the expiry is answered.
   std::vector<WaitingRead> take_all();
 
@@ -105,6 +118,7 @@ class ReadQueue {
   std::vector<WaitingRead> pending_;
   std::vector<WaitingRead> watching_;
   std::vector<Locked> locked_;
+  std::deque<Searching> searching_;
   std::map<uint64_t, WaitingRead> expiring_;
 };
 

@@ -187,6 +187,7 @@ class Replica final : public raft::LogReader, public TxnReplica {
   uint64_t expired_keys() const { return expired_keys_; }
   engine::Engine& engine() override { return *engine_; }
   const engine::Engine& engine() const { return *engine_; }
+  bool is_over_memory() const { return host_.admission().over_memory(); }
   ShardRates& shard_rates() { return shard_rates_; }
   const ShardRates& shard_rates() const { return shard_rates_; }
   // Stops the replica until the process starts again. Its data stays as it is.
@@ -393,6 +394,11 @@ class Replica final : public raft::LogReader, public TxnReplica {
   void move_clock(const kv::ShardCommand& command = kv::EndFeed{.keyspace = KeyspaceId()});
   void set_key_feed(const kv::SetKeyFeed& command, absl::AnyInvocable<void()> done);
   void commit_expiry_then_read(const std::vector<kv::Overdue>& overdue, WaitingRead read);
+
+  // --- Reads of indexes (replica_searches.cc)
+  void begin_search(WaitingRead read, WallMillis wall);
+  // Works on a search for a short time. Then answers it, or lets it wait for its next turn.
+  void go_on_searching(ReadQueue::Searching search);
 
   // --- Reads without the leader, and copies (replica_local_reads.cc)
   // Whether this replica has every write of other groups in the read's positions whose key it serves.

@@ -122,6 +122,7 @@ void Replica::retry_read(WaitingRead read, const Status& why) {
 void Replica::answer_reads() {
   if (!waits_.empty()) leads() && !retiring_ && !install_ ? waits_.serve_changed() : waits_.dismiss_all();
   if (reads_.has_watching() && running()) look_at_watching();
+  if (reads_.searching_count() > 0 && running()) go_on_searching(reads_.take_searching());
   served_bytes_ = 0;
   if (reads_.has_locked() && running() && !install_) {
     for (ReadQueue::Locked& each : reads_.take_locked()) serve_under_locks(std::move(each.read), each.met_at);
@@ -200,6 +201,7 @@ void Replica::serve(WaitingRead read) {
     key_feeds_.note_read(read.keyspace().id, host_.loop().now(), host_.admission().memory_bytes_max());
   }
   const WallMillis wall = leads() ? std::min(host_.wall_now(), read.wall_max) : WallMillis(0);
+  if (read.is_of_index()) return begin_search(std::move(read), wall);
   state_machine_.read(read.view(read_keys_), wall, rng_, outcome_);
   if (outcome_.status.code() == ErrorCode::kWrongShard && read.may_reroute) {
     FLUX_PROBE("a shard moved away before a read of it was served");

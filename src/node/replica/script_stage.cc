@@ -145,6 +145,7 @@ ScriptStage::Staged ScriptStage::take_next(Version stamp) {
   kv::begin_entry(batch.staged.entry);
   kv::stamp_entry(batch.staged.entry, stamp);
   locks_.begin_entry();
+  is_locking_ = is_locking_ || state_machine_.indexes().has_unique();
   std::vector<WaitingWrite> later, steps;
   bool is_open = true;
   std::string_view unfetched = std::string_view(draft.bytes).substr(kv::kEntryHeaderBytes);
@@ -184,6 +185,7 @@ bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waite
   const bool kills = request_.commands.size() == 1 && std::holds_alternative<api::KillScript>(request_.commands[0]);
   const bool is_behind = !kills && latched_lanes_.contains(waiter.order.lane);
   if (running_ != nullptr && (is_behind || is_latched(request_))) return keep_latched(bytes, waiter);
+  if (!is_behind && needs_claims(request_)) return pass_to_coordinator(bytes, waiter);
   if (is_locking_ && !kills && wait_for_locks(Claim::of(request_), bytes, waiter)) return true;
   if (is_looked_at && needs_coordinator(request_)) return pass_to_coordinator(bytes, waiter);
   if (is_looked_at && !batch.catch_up()) return false;
@@ -242,7 +244,8 @@ bool ScriptStage::run_on_loop(Batch& batch, std::string_view bytes, WriteWaiter&
     return locks_.holder_of(api::encoded_key(request_.keyspace, key)) != nullptr;
   };
   const bool leaves_group = evaluation.status().code() == ErrorCode::kCrossShard;
-  if (leaves_group || (is_locking_ && locks_.has_locks() && has_met(batch.speculation, is_locked))) {
+  if (leaves_group || (is_locking_ && locks_.has_locks() && has_met(batch.speculation, is_locked)) ||
+      (evaluation.ok() && needs_claims(*evaluation))) {
     if (leaves_group) note_crossing_script();
     batch.speculation.give_up();
     return pass_to_coordinator(bytes, waiter);
@@ -308,7 +311,8 @@ bool ScriptStage::take_finished(Batch& batch, std::string_view bytes, WriteWaite
   if (!evaluation.ok()) return refuse(waiter, evaluation.status());
   api::DecodedRequest program;
   decode_checked(evaluation->program, program);
-  if (locks_.has_locks() && (evaluation->lacks_guards || locks_.conflicts_of(Claim::of(program), waiter.number).any)) {
+  if (needs_claims(program) || (locks_.has_locks() && (evaluation->lacks_guards ||
+                                                       locks_.conflicts_of(Claim::of(program), waiter.number).any))) {
     return pass_to_coordinator(bytes, waiter);
   }
   const bool is_guarded = (!evaluation->lacks_guards || batch.finished->latches_all) &&
@@ -323,6 +327,17 @@ bool ScriptStage::take_finished(Batch& batch, std::string_view bytes, WriteWaite
   latch(program);
   if (evaluation->lacks_guards) running_->latches_all = latches_all_ = true;
   return true;
+}
+
+bool ScriptStage::needs_claims(const api::DecodedRequest& request) const {
+  return state_machine_.indexes().has_unique() && state_machine_.indexes().needs_claims(request);
+}
+
+bool ScriptStage::needs_claims(const kv::Evaluation& evaluation) const {
+  if (!state_machine_.indexes().has_unique()) return false;
+  api::DecodedRequest program;
+  decode_checked(evaluation.program, program);
+  return needs_claims(program);
 }
 
 bool ScriptStage::refuse(WriteWaiter& waiter, Status why) {

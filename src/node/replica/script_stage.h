@@ -30,7 +30,10 @@ class ScriptStage {
   ~ScriptStage();
 
   // Whether the next gathered entry must pass take_next(). REQUIRES: there is one.
-  bool wants_next() const { return writes_.next_entry_has_scripts() || running_ != nullptr || is_locking_; }
+  bool wants_next() const {
+    return writes_.next_entry_has_scripts() || running_ != nullptr || is_locking_ ||
+           state_machine_.indexes().has_unique();
+  }
   // Call it when the replica begins to lead: its log may have locks that are not applied yet.
   void expect_locks() { is_locking_ = true; }
   // Call it at intervals. Requests that wait for locks then wound again, or fail if they are late.
@@ -95,6 +98,9 @@ class ScriptStage {
   // Returns whether it has taken the waiter, to latch or to refuse it.
   bool wait_for_locks(const Claim& claim, std::string_view bytes, WriteWaiter& waiter, bool gives_up = false);
   // Whether the request is known to need a transaction over groups.
+  // See kv::Indexes::needs_claims().
+  bool needs_claims(const api::DecodedRequest& request) const;
+  bool needs_claims(const kv::Evaluation& evaluation) const;
   bool needs_coordinator(const api::DecodedRequest& request);
   bool pass_to_coordinator(std::string_view bytes, WriteWaiter& waiter);
   void note_crossing_script();

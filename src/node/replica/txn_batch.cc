@@ -106,6 +106,18 @@ Result<std::vector<TxnBatch::Question>> TxnBatch::take_questions() {
     locked_ranges_.push_back(range);
     work_->data.add_locked(range);
   }
+  std::set<KeyspaceId> searched;
+  for (const auto& [claim, keyspace] : misses.claims) {
+    const std::vector<Placement::Piece> pieces = placement_->pieces_of(api::keyspace_range(keyspace));
+    if (pieces.empty()) return no_owner();
+    const bool is_first = searched.insert(keyspace.id).second;
+    for (const Placement::Piece& piece : pieces) {
+      kv::Lock& lock = locks[piece.group];
+      if (is_first) lock.searched.push_back(piece.range);
+      if (lock.keys.empty() || lock.keys.back().key != claim) lock.keys.push_back({claim});
+    }
+    locked_bytes_ += claim.size();
+  }
   for (kv::Misses::Span& span : misses.spans) {
     if (span.wanted.is_of_parts) {
       fetches[placement_->owner_of(span.key)].spans.push_back(std::move(span.wanted));
@@ -227,16 +239,17 @@ Result<TxnBatch::Commit> TxnBatch::make_commit(TxnRun& run, std::vector<kv::Batc
     if (!reply.status.ok()) continue;
     decide.decision.time.last = reply.position.version;
     const std::optional<api::Origin>& origin = jobs[i].origin;
-    const bool logs_results = origin && (has_effects || bytes_of(reply) <= kLoggedReadBytesMax);
+    const bool logs_results =
+        jobs[i].session.client != 0 || (origin && (has_effects || bytes_of(reply) <= kLoggedReadBytesMax));
     Logged& logged = commit.replies.emplace_back();
     if (!logs_results) logged.reply = {.results = std::exchange(reply.results, {})};
     std::string results;
     api::encode_results(results, reply);
     api::append_lineage(results, reply.position, positions);
-    Result<std::string> request = kv::encode_step(kv::Reply{results});
+    Result<std::string> request = kv::encode_step(kv::Reply{results, jobs[i].session});
     if (!request.ok()) return beyond_limit("write and return", api::kRequestBytesMax);
-    logs_results ? api::append_with_origin(logged.request, *request, *origin)
-                 : void(logged.request = *std::move(request));
+    logs_results&& origin ? api::append_with_origin(logged.request, *request, *origin)
+                          : void(logged.request = *std::move(request));
     bytes += logged.request.size();
   }
   Result<std::string> request = kv::encode_step(std::move(decide));

@@ -28,6 +28,7 @@ struct TxnJob {
   WaitingWrite write;  // as it came
   std::shared_ptr<const Program> program;
   std::optional<api::Origin> origin;
+  api::SessionRef session;  // the program has none
   kv::Age age;
   bool is_alone = false;  // it needs a batch of its own
   uint8_t slow_runs = 0;  // that had to stop

@@ -311,6 +311,7 @@ Status check_read(Principal& principal, const api::ReadRequest& request, std::st
           [&](const api::CountRequest&) { return principal.check({.command = id<"dbsize">()}); },
           [&](const api::RandomKeyRequest&) { return all(id<"randomkey">(), {}); },
           [&](const api::FeedRequest& feed) { return all(id<"flux.watch">(), feed.prefix); },
+          [&](const api::IndexRequest&) { return principal.check({.command = id<"flux.cluster">()}); },
           // A gateway also asks for the durability of a change of the scripts.
           [&](const api::CopiesRequest&) {
             return check_any(principal, {.command = id<"wait">()},

@@ -96,6 +96,7 @@ class Door final : public rpc::Server {
       add_kv_methods(methods, here);
       add_watch_method(methods, here);
       add_cluster_methods(methods, here);
+      add_index_methods(methods, here);
       add_migration_methods(methods, here);
       add_health_methods(methods, here);
       add_reflection_methods(methods);

@@ -9,6 +9,7 @@ namespace flux::server::grpc {
 void add_kv_methods(rpc::Methods& methods, const LoopServices& services);
 void add_watch_method(rpc::Methods& methods, const LoopServices& services);  // KV/Watch
 void add_cluster_methods(rpc::Methods& methods, const LoopServices& services);
+void add_index_methods(rpc::Methods& methods, const LoopServices& services);
 void add_migration_methods(rpc::Methods& methods, const LoopServices& services);
 // grpc.health.v1: a service is "serving" while the node is ready, see api::AdminService::readiness().
 void add_health_methods(rpc::Methods& methods, const LoopServices& services);

@@ -119,6 +119,12 @@ std::optional<uint64_t> Body::read_number(std::string_view name, Need need, uint
   return std::nullopt;
 }
 
+boost::json::array Body::list(std::string_view name) {
+  const boost::json::value* const value = find(name, Need::kRequired);
+  if (value != nullptr && !value->is_array()) refuse(fmt::format("'{}' must be an array", name));
+  return value != nullptr && value->is_array() ? value->get_array() : boost::json::array();
+}
+
 void Body::refuse(std::string why) {
   if (problem_.ok()) problem_ = Status(ErrorCode::kInvalidArgument, std::move(why));
 }

@@ -46,6 +46,9 @@ class Body {
   }
   void ids(std::string_view name, std::vector<NodeId>& out, Need need = Need::kRequired);
 
+  // A required array of any values.
+  boost::json::array list(std::string_view name);
+
   bool has(std::string_view name) const { return object_.contains(name); }
   // Adds an error that depends on several fields.
   void refuse(std::string why);

@@ -16,6 +16,7 @@
 #include "server/http/console_routes.h"
 #include "server/http/debug_routes.h"
 #include "server/http/field_routes.h"
+#include "server/http/index_routes.h"
 #include "server/http/json.h"
 #include "server/http/kv_routes.h"
 #include "server/http/metrics.h"
@@ -340,6 +341,7 @@ std::vector<Operation> all_operations() {
   add_upkeep_operations(all);
   add_field_operations(all);
   add_command_operation(all);
+  add_index_operations(all);
   add_survey_operations(all);
   add_user_operations(all);
   add_console_operations(all);

@@ -387,6 +387,10 @@ void queue_command(Session& session, Arguments arguments) {
   if (mutes || command.name == "save" || command.name == "shutdown" || command.name == "monitor") {
     status = invalid_argument("Command not allowed inside a transaction");
   }
+  if (command.group == "search") {
+    status = invalid_argument(
+        fmt::format("{} is not allowed inside a transaction", absl::AsciiStrToUpper(std::string(command.name))));
+  }
   if (has_unknown_subcommand(command, arguments)) {
     status = invalid_argument(fmt::format("unknown subcommand '{}'. Try {} HELP.", shown(arguments[1]),
                                           absl::AsciiStrToUpper(std::string(command.name))));

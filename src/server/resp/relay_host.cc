@@ -4,6 +4,7 @@
 #include <map>
 #include <utility>
 
+#include "server/index_calls.h"
 #include "server/resp/key_events.h"
 #include "server/resp/session.h"
 #include "server/resp/subscriptions.h"
@@ -102,6 +103,7 @@ class DoorRelayHost final : public RelayHost {
       if (found == subscribers_.end()) return done(Status(ErrorCode::kNotFound, "there is no such subscriber"));
       return found->second->listen(std::move(done));
     }
+    if (words.size() == 2 && words[0] == kRelayedIndexCall) return serve_index(user, words[1], std::move(done));
     const Command* const command = find_command(words.front());
     if (command == nullptr || !command->takes(words)) return done(not_relayed());
     for (const SubscriptionKind kind : kSubscriptionKinds) {
@@ -133,6 +135,17 @@ class DoorRelayHost final : public RelayHost {
     return [alive = alive_, done = std::move(done)](const Status& status) mutable {
       if (*alive) done(status.ok() ? Result<std::string_view>(std::string_view()) : status);
     };
+  }
+
+  void serve_index(const access::Principal& user, std::string_view bytes, RelayDone done) {
+    Result<IndexCall> call = read_fields<IndexCall>(bytes, "a call about an index");
+    if (!call.ok()) return done(call.status());
+    const std::shared_ptr<SessionContext> context = context_.lock();
+    call_index(context->loop, context->kv, context->admin, user, *std::move(call),
+               [alive = alive_, done = std::move(done)](const Result<IndexAnswer>& answer) mutable {
+                 if (!*alive) return;
+                 answer.ok() ? done(std::string_view(write_fields(*answer))) : done(answer.status());
+               });
   }
 
   void subscribe(const access::Principal& user, const RelayRequest& request, SubscriptionKind kind, RelayDone done) {

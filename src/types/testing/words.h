@@ -171,6 +171,10 @@ inline constexpr std::string_view kSampleCalls[] = {
     "xgroup delconsumer x g d",
     "xgroup destroy x g",
     "xdel x 1-1",
-    "xtrim x minid 9"};
+    "xtrim x minid 9",
+    R"(json.set j $ {"a":[1]} nx)",
+    "json.get j $.a",
+    "json.del j",
+};
 
 }  // namespace flux::types::testing

@@ -1,0 +1,76 @@
+// The definitions of secondary indexes (docs/design/0034-indexes.md). Value types.
+#pragma once
+
+#include <algorithm>
+#include <map>
+#include <string>
+#include <string_view>
+#include <variant>
+#include <vector>
+
+#include "api/keyspace.h"
+#include "base/fields.h"
+#include "base/status.h"
+
+namespace flux::api {
+
+inline constexpr size_t kIndexesMax = 64;
+inline constexpr size_t kIndexFieldsMax = 32;
+inline constexpr size_t kIndexPrefixesMax = 64;
+inline constexpr size_t kIndexNameBytesMax = 255;  // also of a field's name and path, and of a prefix
+
+// Random, so that an index which is created again under its old name is another one. Never 0.
+using IndexId = uint32_t;
+
+// Stored: never change or reuse a number.
+enum class IndexSource : uint8_t { kHash = 1, kJson = 2 };
+constexpr IndexSource last_of(IndexSource) { return IndexSource::kJson; }
+enum class FieldKind : uint8_t { kTag = 1, kNumeric = 2 };
+constexpr FieldKind last_of(FieldKind) { return FieldKind::kNumeric; }
+
+struct IndexField {
+  std::string name;  // in queries
+  std::string path;  // the field of a hash, or a JSON path
+  FieldKind kind = FieldKind::kTag;
+  std::string separator = {};  // of tags: one byte, or none
+  bool is_case_sensitive = false;
+  bool is_unique = false;
+
+  static void fields(auto& self, auto& io) {
+    io(self.name, self.path, self.kind, self.separator, flags(self.is_case_sensitive, self.is_unique));
+  }
+  bool operator==(const IndexField&) const = default;
+};
+
+struct IndexDefinition {
+  IndexId id = 0;
+  KeyspaceRef keyspace = {};
+  std::string name = {};  // unique in its keyspace
+  IndexSource source = IndexSource::kHash;
+  std::vector<std::string> prefixes = {};  // the empty one stands for all keys
+  std::vector<IndexField> schema = {};
+
+  bool has_prefix_of(std::string_view key) const {
+    return std::ranges::any_of(prefixes, [key](const std::string& prefix) { return key.starts_with(prefix); });
+  }
+  bool covers(std::string_view encoded_key) const {
+    return keyspace_at(encoded_key) == keyspace && has_prefix_of(decoded_key(encoded_key));
+  }
+  bool has_unique_field() const { return std::ranges::any_of(schema, &IndexField::is_unique); }
+  // The place of a field in the schema. kInvalidArgument: there is none of this name.
+  Result<size_t> place_of(std::string_view field) const;
+  // kInvalidArgument or kTooLarge unless the names and numbers are within their limits.
+  Status check() const;
+
+  static void fields(auto& self, auto& io) {
+    io(self.id, self.keyspace.id, self.keyspace.kind, self.name, self.source, self.prefixes, self.schema);
+  }
+  bool operator==(const IndexDefinition&) const = default;
+};
+
+using IndexDefinitions = std::map<IndexId, IndexDefinition>;
+
+// Creates an index, whose id the node chooses, or drops the one with this id.
+using IndexChange = std::variant<IndexDefinition, IndexId>;
+
+}  // namespace flux::api

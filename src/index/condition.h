@@ -1,0 +1,45 @@
+// A query as the groups get it: ranges of terms, joined by and, or and not.
+#pragma once
+
+#include <absl/functional/function_ref.h>
+
+#include <optional>
+#include <vector>
+
+#include "index/ranges.h"
+#include "index/row.h"
+
+namespace flux::index {
+
+struct Condition {
+  enum class Kind : uint8_t {
+    kTerms = 1,  // the row has a term in `ranges`
+    kAnd = 2,    // without operands, it holds for all rows
+    kOr = 3,     // without operands, it holds for none
+    kNor = 4,
+  };
+  friend constexpr Kind last_of(Kind) { return Kind::kNor; }
+  struct Node {
+    Kind kind = Kind::kTerms;
+    uint32_t operands = 0;
+    Ranges ranges = {};
+    static void fields(auto& self, auto& io) { io(self.kind, self.operands, self.ranges); }
+  };
+  std::vector<Node> nodes;  // each after its operands
+
+  static Condition all() { return {{{Kind::kAnd}}}; }
+  static Condition none() { return {{{Kind::kOr}}}; }
+  // The other functions require this.
+  bool is_well_formed() const;
+  // Terms whose deadlines have passed do not count.
+  bool holds_for(const Row& row, WallMillis now) const;
+
+  // Returns the number of entries in the ranges, or any number from `enough` on if they are so many.
+  using Count = absl::FunctionRef<uint64_t(const Ranges& ranges, uint64_t enough)>;
+  // Returns ranges with few entries, in which each row that meets the condition has a term. Nothing: there are none.
+  std::optional<Ranges> narrowest_cover(Count count) const;
+
+  static void fields(auto& self, auto& io) { io(self.nodes); }
+};
+
+}  // namespace flux::index

@@ -1,0 +1,60 @@
+// The row of a key has all that an index knows of it. It follows from the key's value alone, and not from the time.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "api/index.h"
+#include "types/store.h"
+
+namespace flux::index {
+
+// A key beyond these limits counts as bad.
+inline constexpr size_t kTermsPerKeyMax = 1'024;
+inline constexpr size_t kDocumentBytesMax = 1_MiB;
+
+struct Row {
+  struct Term {
+    std::string bytes;
+    WallMillis deadline = types::kNever;  // of the hash's field
+    static void fields(auto& self, auto& io) { io(self.bytes, or_none(self.deadline, types::kNever)); }
+    auto operator<=>(const Term&) const = default;
+  };
+  WallMillis deadline = types::kNever;
+  bool is_bad = false;           // a value does not fit its field, so no query finds the key. It has only unique terms
+  std::vector<Term> terms = {};  // ascending
+
+  bool has(std::string_view term) const;
+  static void fields(auto& self, auto& io) { io(or_none(self.deadline, types::kNever), self.is_bad, self.terms); }
+  bool operator==(const Row&) const = default;
+};
+
+// kCorruption unless the bytes are a row within the limits.
+Result<Row> read_row(std::string_view bytes);
+
+// Whether a key with this record can have a row.
+inline bool has_type_of(const api::IndexDefinition& index, const types::Record& record) {
+  return record.type == (index.source == api::IndexSource::kHash ? api::ValueType::kHash : api::ValueType::kString);
+}
+
+// Nothing if the key has another type, or is a string that does not begin like a JSON object or array. Reads only parts
+// from the store; errors are its own. REQUIRES: the index covers the key.
+Result<std::optional<Row>> row_of(const api::IndexDefinition& index, types::Store& store, std::string_view encoded_key,
+                                  const types::Record& record);
+
+// A claim names one value of a unique field. Transactions lock it like a key, in all groups of the keyspace.
+//
+//   claim  FF | the id of the index (4, big endian) | term
+inline constexpr std::string_view kClaimPrefix = "\xFF";
+inline bool is_claim(std::string_view key) { return key.starts_with(kClaimPrefix); }
+inline std::string_view term_of(std::string_view claim) {
+  return claim.substr(std::min(claim.size(), kClaimPrefix.size() + sizeof(api::IndexId)));
+}
+// The id of an index, as it begins claims and keys of the engine.
+std::string id_bytes(api::IndexId id);
+// Appends the claims of the values that the row has at this time.
+void append_claims(const api::IndexDefinition& index, const Row& row, WallMillis now, std::vector<std::string>& claims);
+
+}  // namespace flux::index

@@ -1,0 +1,284 @@
+#include "server/index_calls.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <memory>
+
+#include "acl/commands.h"
+#include "server/find_keyspace.h"
+#include "server/index_groups.h"
+#include "types/json.h"
+
+namespace flux::server {
+namespace {
+
+constexpr Micros kBuildWait = Millis(1'000);
+constexpr Micros kBuildPause = Millis(10);
+// Up to this offset, the groups also return the documents that are skipped. That saves a round.
+constexpr uint64_t kNearOffsetMax = 100;
+constexpr size_t kReturnedPartsMax = 1'024;
+constexpr uint64_t kDeletedOfRequest = 1'000;
+
+Result<index::Lookup> lookup_of(const SearchIndex& search, const api::IndexDefinition& index) {
+  if (search.limit > index::kMatchesMax || search.offset > kSearchOffsetMax) {
+    return invalid_argument(
+        fmt::format("a search may skip {} matches and return {}", kSearchOffsetMax, index::kMatchesMax));
+  }
+  if (search.parts.size() > kReturnedPartsMax || search.filters.size() > api::kIndexFieldsMax) {
+    return invalid_argument(
+        fmt::format("a search may return {} fields, and have {} filters", kReturnedPartsMax, api::kIndexFieldsMax));
+  }
+  index::Lookup lookup{.is_descending = search.is_descending, .after = search.cursor, .parts = search.parts};
+  FLUX_TRY(lookup.condition, index::parse_query(index, search.query, search.parameters));
+  for (const std::string& filter : search.filters) {
+    FLUX_TRY(const index::Condition more, index::parse_query(index, filter, search.parameters));
+    std::ranges::copy(more.nodes, std::back_inserter(lookup.condition.nodes));
+    lookup.condition.nodes.push_back({index::Condition::Kind::kAnd, 2});
+  }
+  if (!search.sort_by.empty()) {
+    FLUX_TRY(const size_t place, index.place_of(search.sort_by));
+    lookup.sort_by = static_cast<uint32_t>(place);
+  }
+  for (index::Part& part : lookup.parts) {
+    if (const Result<size_t> place = index.place_of(part.text); place.ok()) part.text = index.schema[*place].path;
+    if (index.source == api::IndexSource::kJson) FLUX_RETURN_IF_ERROR(types::json::Path::parse(part.text).status());
+  }
+  return lookup;
+}
+
+// One call at a node. Its steps under way keep it alive.
+class IndexJob : public std::enable_shared_from_this<IndexJob> {
+ public:
+  IndexJob(env::Loop& loop, api::KvService& kv, api::AdminService& admin, access::Principal principal, IndexCall call,
+           IndexDone done)
+      : loop_(loop),
+        kv_(kv),
+        admin_(admin),
+        principal_(std::move(principal)),
+        call_(std::move(call)),
+        done_(std::move(done)) {}
+
+  void start() {
+    if (Status status = begin(); !status.ok()) done_(std::move(status));
+  }
+
+ private:
+  using Found = index::GroupAnswer;
+
+  Status begin() {
+    if (admin_.indexes() == nullptr) return {ErrorCode::kUnsupported, "this server has no indexes"};
+    if (call_.keyspace.empty()) call_.keyspace = api::kDefaultKeyspaceName;
+    if (call_.keyspace != api::kDefaultKeyspaceName)
+      FLUX_RETURN_IF_ERROR(
+          principal_.check({.command = acl::find_command("select"), .first_argument = call_.keyspace}));
+    FLUX_RETURN_IF_ERROR(principal_.check({.command = command()}));
+    FLUX_TRY(keyspace_, find_keyspace(admin_, call_.keyspace));
+    if (const auto* const create = std::get_if<CreateIndex>(&call_.what)) return begin_create(*create);
+    // Another node may have answered a change that this one has yet to learn.
+    const bool is_search = std::holds_alternative<SearchIndex>(call_.what) && find_index();
+    if (!is_search && !std::exchange(has_caught_up_, true)) {
+      // Without a controller, what this node knows is the best answer.
+      return admin_.catch_up([self = shared_from_this()](const Status&) { self->start(); }), Status();
+    }
+    if (std::holds_alternative<ListIndexes>(call_.what)) return list(), Status();
+    if (!find_index()) return {ErrorCode::kNotFound, std::string(kUnknownIndex)};
+    FLUX_RETURN_IF_ERROR(check_rights(groups_->index()));
+    if (const auto* const search = std::get_if<SearchIndex>(&call_.what)) {
+      FLUX_TRY(lookup_, lookup_of(*search, groups_->index()));
+      search_from(search->offset);
+    } else if (const auto* const verify = std::get_if<VerifyIndex>(&call_.what)) {
+      groups_->verify(verify->cursor, then(&IndexJob::answer));
+    } else if (const auto* const drop = std::get_if<DropIndex>(&call_.what)) {
+      drop->deletes_keys ? delete_keys() : drop_index({});
+    } else {
+      groups_->look_up({.condition = index::Condition::all(), .takes_unbuilt = true}, then(&IndexJob::answer));
+    }
+    return {};
+  }
+
+  acl::CommandId command() const {
+    constexpr std::string_view kNames[] = {"ft.create", "ft.dropindex", "ft._list",
+                                           "ft.info",   "ft.search",    "ft.search"};
+    static_assert(std::size(kNames) == std::variant_size_v<decltype(call_.what)>);
+    return acl::find_command(kNames[call_.what.index()]);
+  }
+
+  Status check_rights(const api::IndexDefinition& index) {
+    const std::vector<std::string_view> prefixes(index.prefixes.begin(), index.prefixes.end());
+    return principal_.check({.command = command(), .keys = prefixes, .are_prefixes = true});
+  }
+
+  bool find_index() {
+    const std::shared_ptr<const api::IndexDefinitions> indexes = admin_.indexes();
+    for (const auto& [id, index] : *indexes) {
+      if (index.keyspace != keyspace_ || index.name != call_.name) continue;
+      groups_ = std::make_shared<IndexGroups>(loop_, kv_, admin_, index);
+      return true;
+    }
+    return false;
+  }
+
+  // Goes on with `next`, unless the groups fail. If the index was dropped, another one may have its name.
+  IndexGroups::Done then(void (IndexJob::*next)(Found)) {
+    return [self = shared_from_this(), next](Result<Found> found) {
+      if (found.ok()) return ((*self).*next)(*std::move(found));
+      const bool is_creation = std::holds_alternative<CreateIndex>(self->call_.what);
+      found.status().code() == ErrorCode::kNotFound && !is_creation ? self->start() : self->done_(found.status());
+    };
+  }
+
+  void answer(Found found) { done_(IndexAnswer{{groups_->index()}, std::move(found)}); }
+
+  void list() {
+    IndexAnswer all;
+    const std::shared_ptr<const api::IndexDefinitions> indexes = admin_.indexes();
+    for (const auto& each : *indexes) {
+      const api::IndexDefinition& index = each.second;
+      if (index.keyspace == keyspace_ && principal_.passes([&] { return check_rights(index); }))
+        all.indexes.push_back(index);
+    }
+    std::ranges::sort(all.indexes, {}, &api::IndexDefinition::name);
+    done_(std::move(all));
+  }
+
+  // --- Searching ---
+
+  void search_from(uint64_t offset) {
+    const SearchIndex& search = std::get<SearchIndex>(call_.what);
+    offset_ = search.limit == 0 ? 0 : offset;
+    const bool is_near = offset_ <= kNearOffsetMax && offset_ + search.limit <= index::kMatchesMax;
+    lookup_.limit = is_near ? offset_ + search.limit : std::min<uint64_t>(offset_, index::kMatchesMax);
+    lookup_.wants_documents = is_near && search.wants_documents;
+    groups_->look_up(lookup_, then(is_near ? &IndexJob::take_page : &IndexJob::skip_page));
+  }
+
+  void skip_page(Found found) {
+    if (found.matches.size() < lookup_.limit) return found.matches.clear(), answer(std::move(found));
+    lookup_.after = found.matches.back().rank;
+    search_from(offset_ - lookup_.limit);
+  }
+
+  void take_page(Found found) {
+    std::vector<index::Match>& matches = found.matches;
+    if (!matches.empty() && matches.size() == lookup_.limit && found.total > matches.size())
+      found.cursor = matches.back().rank;
+    matches.erase(matches.begin(), matches.begin() + static_cast<ptrdiff_t>(std::min<size_t>(offset_, matches.size())));
+    answer(std::move(found));
+  }
+
+  // --- Creating ---
+
+  Status begin_create(const CreateIndex& create) {
+    api::IndexDefinition index{0, keyspace_, call_.name, create.source, create.prefixes, create.schema};
+    if (index.prefixes.empty()) index.prefixes.emplace_back();
+    FLUX_RETURN_IF_ERROR(index.check());
+    for (const api::IndexField& field : index.schema) {
+      if (index.source != api::IndexSource::kJson) break;
+      if (Status status = types::json::Path::parse(field.path).status(); !status.ok())
+        return std::move(status).with(field.name);
+    }
+    FLUX_RETURN_IF_ERROR(check_rights(index));
+    FLUX_RETURN_IF_ERROR(check_version_reached(kVersion2, admin_.cluster_version()));
+    admin_.change_indexes(std::move(index), [self = shared_from_this()](const Status& status) {
+      if (status.code() == ErrorCode::kAlreadyExists)
+        return self->done_(Status(status.code(), std::string(kIndexExists)));
+      if (!status.ok()) return self->done_(status);
+      if (!self->find_index())
+        return self->done_(Status(ErrorCode::kOutcomeUnknown, "this node does not know the new index"));
+      self->build_until_ = self->loop_.now() + kBuildWait;
+      self->await_build();
+    });
+    return {};
+  }
+
+  void await_build() {
+    groups_->look_up({.condition = index::Condition::none(), .takes_unbuilt = true},
+                     [self = shared_from_this()](Result<Found> found) {
+                       const bool is_unique = self->groups_->index().has_unique_field();
+                       if (!found.ok()) return is_unique ? self->drop_index(found.status()) : self->answer({});
+                       if (found->is_built && is_unique) return self->check_unique({});
+                       if (found->is_built || (!is_unique && self->loop_.now() >= self->build_until_))
+                         return self->answer(*std::move(found));
+                       self->loop_.call_after(kBuildPause, [self] { self->await_build(); });
+                     });
+  }
+
+  void check_unique(const std::string& cursor) {
+    groups_->find_repeated(cursor, [self = shared_from_this()](Result<Found> found) {
+      if (!found.ok()) return self->drop_index(found.status());
+      if (!found->faults.empty()) return self->drop_index({ErrorCode::kPrecondition, found->faults.front()});
+      found->cursor.empty() ? self->answer(*std::move(found)) : self->check_unique(found->cursor);
+    });
+  }
+
+  // --- Dropping ---
+
+  // `why`: the error of a creation that is taken back.
+  void drop_index(Status why) {
+    admin_.change_indexes(groups_->index().id, [self = shared_from_this(), why = std::move(why)](const Status& status) {
+      if (why.ok()) return status.ok() ? self->answer({}) : self->done_(status);
+      if (status.ok()) return self->done_(Status(why.code(), why.message() + "; the index was not created"));
+      self->done_(Status(ErrorCode::kOutcomeUnknown, why.message() + "; the index may still exist, so drop it"));
+    });
+  }
+
+  // A key that is written meanwhile may stay.
+  void delete_keys() {
+    lookup_.condition = index::Condition::all();
+    lookup_.limit = index::kMatchesMax;
+    groups_->look_up(lookup_, then(&IndexJob::delete_page));
+  }
+
+  void delete_page(Found found) {
+    if (found.matches.empty()) return drop_index({});
+    lookup_.after = found.matches.back().rank;
+    doomed_ = std::move(found.matches);
+    delete_some();
+  }
+
+  void delete_some() {
+    if (doomed_.empty()) return delete_keys();
+    std::vector<api::Command> commands;
+    for (size_t bytes = 0; commands.size() < std::min<size_t>(doomed_.size(), kDeletedOfRequest) && bytes < 1_MiB;) {
+      const std::string& key = doomed_[doomed_.size() - 1 - commands.size()].key;
+      commands.emplace_back(api::Delete{.key = key});
+      bytes += key.size();
+    }
+    kv_.write({.commands = commands, .keyspace = keyspace_, .cross_group = api::CrossGroup::kSplit},
+              [self = shared_from_this(), count = commands.size()](const api::WriteReply& reply) {
+                self->doomed_.resize(self->doomed_.size() - count);
+                reply.status.ok() ? self->delete_some() : self->done_(reply.status);
+              });
+  }
+
+  env::Loop& loop_;
+  api::KvService& kv_;
+  api::AdminService& admin_;
+  access::Principal principal_;
+  IndexCall call_;
+  IndexDone done_;
+  api::KeyspaceRef keyspace_;
+  bool has_caught_up_ = false;
+  std::shared_ptr<IndexGroups> groups_;
+  index::Lookup lookup_;
+  uint64_t offset_ = 0;  // the matches after lookup_.after that are still to be skipped
+  MonoTime build_until_;
+  std::vector<index::Match> doomed_;
+};
+
+}  // namespace
+
+void call_index(env::Loop& loop, api::KvService& kv, api::AdminService& admin, const access::Principal& principal,
+                IndexCall call, IndexDone done) {
+  if (principal.caller() == nullptr) {
+    return std::make_shared<IndexJob>(loop, kv, admin, principal, std::move(call), std::move(done))->start();
+  }
+  const std::string bytes = write_fields(call);
+  principal.caller()->services().relay->send(
+      {.words = {kRelayedIndexCall, bytes}}, [done = std::move(done)](const Result<std::string_view>& answer) mutable {
+        done(answer.ok() ? read_fields<IndexAnswer>(*answer, "the answer about an index") : answer.status());
+      });
+}
+
+}  // namespace flux::server

@@ -1,0 +1,180 @@
+#include "server/index_groups.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+
+#include "api/key_text.h"
+#include "api/limits.h"
+#include "base/probe.h"
+#include "index/terms.h"
+
+namespace flux::server {
+namespace {
+
+constexpr Micros kIndexPatience = Millis(5'000);
+constexpr Micros kRoundPauseMax = Millis(100);
+
+struct VerifyCursor {
+  GroupId group;  // kNoGroup: the groups are done
+  std::string place;
+  static void fields(auto& self, auto& io) { io(or_none(self.group, kNoGroup), self.place); }
+};
+
+bool serve_each_key_once(const std::vector<index::GroupAnswer>& answers, api::KeyspaceRef keyspace) {
+  std::vector<api::KeyRange> ranges;
+  for (const index::GroupAnswer& answer : answers) std::ranges::copy(answer.served, std::back_inserter(ranges));
+  std::ranges::sort(ranges, {}, &api::KeyRange::start);
+  api::KeyRange left = api::keyspace_range(keyspace);
+  for (const api::KeyRange& range : ranges) {
+    if (std::exchange(left.start, range.end) != range.start) return false;
+  }
+  return left.start == left.end;
+}
+
+// The cursor of the result is the earliest one.
+index::GroupAnswer merged(std::vector<index::GroupAnswer> answers) {
+  index::GroupAnswer all{.is_built = true};
+  for (index::GroupAnswer& answer : answers) {
+    all.is_built = all.is_built && answer.is_built;
+    all.built_percent += answer.built_percent;
+    all.total += answer.total;
+    all.bad += answer.bad;
+    std::ranges::move(answer.matches, std::back_inserter(all.matches));
+    std::ranges::move(answer.faults, std::back_inserter(all.faults));
+    if (!answer.cursor.empty() && (all.cursor.empty() || answer.cursor < all.cursor)) all.cursor = answer.cursor;
+  }
+  all.built_percent /= std::max<size_t>(answers.size(), 1);
+  std::ranges::sort(all.matches, {}, [](const index::Match& match) { return std::tie(match.rank, match.key); });
+  return all;
+}
+
+}  // namespace
+
+struct IndexGroups::Round {
+  std::string question;
+  Done done;
+  MonoTime began;
+  GroupId only = kNoGroup;  // kNoGroup: all groups are asked
+  bool takes_unbuilt = false;
+  std::vector<index::GroupAnswer> answers = {};
+  size_t unanswered = 0;
+  Status failure = {};
+};
+
+void IndexGroups::ask(const std::shared_ptr<Round>& round) {
+  if (!admin_.indexes()->contains(index_.id)) return round->done(Status(ErrorCode::kNotFound, "the index was dropped"));
+  const std::vector<GroupId> groups =
+      round->only == kNoGroup ? admin_.groups_of(index_.keyspace) : std::vector{round->only};
+  round->answers.clear();
+  round->failure = {};
+  round->unanswered = groups.size();
+  if (groups.empty()) return end_round(round);
+  for (const GroupId group : groups) {
+    kv_.read({.what = api::IndexRequest{group, round->question}, .keyspace = index_.keyspace},
+             [self = shared_from_this(), round](const api::ReadReply& reply) {
+               Result<index::GroupAnswer> answer =
+                   reply.status.ok() ? read_fields<index::GroupAnswer>(reply.items.empty() ? "" : reply.items[0].value,
+                                                                       "the answer about an index")
+                                     : reply.status;
+               // Other groups have the keys of one that is gone.
+               if (answer.status().code() == ErrorCode::kNotFound) answer = index::GroupAnswer{.is_built = true};
+               answer.ok() ? round->answers.push_back(*std::move(answer)) : void(round->failure = answer.status());
+               if (--round->unanswered == 0) self->end_round(round);
+             });
+  }
+}
+
+void IndexGroups::end_round(const std::shared_ptr<Round>& round) {
+  Status obstacle = round->failure;
+  if (!obstacle.ok() && obstacle.code() != ErrorCode::kOverloaded) return round->done(obstacle);
+  if (obstacle.ok() && round->only == kNoGroup && !serve_each_key_once(round->answers, index_.keyspace)) {
+    FLUX_PROBE("a search meets a shard between two groups");
+    obstacle = {ErrorCode::kUnavailable, "a shard is being handed over; see 'fluxctl plan list'"};
+  }
+  index::GroupAnswer all = merged(std::move(round->answers));
+  if (obstacle.ok() && (all.is_built || round->takes_unbuilt)) return round->done(std::move(all));
+  if (obstacle.ok())
+    obstacle = {ErrorCode::kUnavailable, fmt::format("the index is being built; {} % are done", all.built_percent)};
+  const Micros waited = loop_.now() - round->began;
+  if (waited >= kIndexPatience) return round->done(obstacle);
+  loop_.call_after(std::min(waited / 2 + Millis(1), kRoundPauseMax),
+                   [self = shared_from_this(), round] { self->ask(round); });
+}
+
+void IndexGroups::look_up(const index::Lookup& lookup, Done done) {
+  auto cut = [limit = lookup.limit, done = std::move(done)](Result<index::GroupAnswer> all) mutable {
+    if (!all.ok()) return done(std::move(all));
+    all->matches.resize(std::min<size_t>(all->matches.size(), limit));
+    size_t bytes = 0;
+    for (const index::Match& match : all->matches) {
+      bytes += match.key.size() + match.rank.size();
+      for (const index::Part& part : match.parts) bytes += part.name.size() + part.text.size() + 8;
+    }
+    if (bytes <= api::kReadBytesMax) return done(std::move(all));
+    done(Status(ErrorCode::kTooLarge,
+                fmt::format("the matches have more than {} bytes; ask for fewer", api::kReadBytesMax)));
+  };
+  ask(std::make_shared<Round>(Round{.question = write_fields(index::GroupQuestion{index_.id, lookup}),
+                                    .done = std::move(cut),
+                                    .began = loop_.now(),
+                                    .takes_unbuilt = lookup.takes_unbuilt}));
+}
+
+void IndexGroups::list_repeated(const std::string& cursor, Done done) {
+  auto compare = [self = shared_from_this(), done = std::move(done)](Result<index::GroupAnswer> all) mutable {
+    if (!all.ok()) return done(std::move(all));
+    const std::vector<index::Match> values = std::exchange(all->matches, {});
+    for (size_t i = 1; i < values.size() && (all->cursor.empty() || values[i].rank < all->cursor); ++i) {
+      if (values[i].rank != values[i - 1].rank) continue;
+      all->faults.push_back(fmt::format("{} and {} have the same value of the unique field {}",
+                                        api::key_text(values[i - 1].key), api::key_text(values[i].key),
+                                        self->index_.schema.at(index::place_of(values[i].rank)).name));
+    }
+    done(std::move(all));
+  };
+  ask(std::make_shared<Round>(
+      Round{.question = write_fields(index::GroupQuestion{index_.id, index::ListUnique{cursor}}),
+            .done = std::move(compare),
+            .began = loop_.now()}));
+}
+
+// The groups answer at different times, so a value that passes from one key to another may be seen at both. It counts
+// only if it is seen there twice.
+void IndexGroups::find_repeated(const std::string& cursor, Done done) {
+  list_repeated(
+      cursor, [self = shared_from_this(), cursor, done = std::move(done)](Result<index::GroupAnswer> first) mutable {
+        if (!first.ok() || first->faults.empty()) return done(std::move(first));
+        self->list_repeated(cursor, [seen = std::move(first->faults),
+                                     done = std::move(done)](Result<index::GroupAnswer> second) mutable {
+          if (second.ok())
+            std::erase_if(second->faults, [&](const std::string& each) { return std::ranges::count(seen, each) == 0; });
+          done(std::move(second));
+        });
+      });
+}
+
+void IndexGroups::verify(std::string_view cursor, Done done) {
+  const auto group_after = [self = shared_from_this()](GroupId last) {
+    GroupId next = kNoGroup;
+    for (const GroupId each : self->admin_.groups_of(self->index_.keyspace)) {
+      if (each > last && (next == kNoGroup || each < next)) next = each;
+    }
+    return next;
+  };
+  const Result<VerifyCursor> at =
+      cursor.empty() ? VerifyCursor{group_after(kControlGroup), {}} : read_fields<VerifyCursor>(cursor, "a cursor");
+  if (!at.ok()) return done(invalid_argument("the cursor is malformed"));
+  auto go_on = [group_after, group = at->group, done = std::move(done)](Result<index::GroupAnswer> page) mutable {
+    if (page.ok() && (group != kNoGroup || !page->cursor.empty()))
+      page->cursor = write_fields(VerifyCursor{page->cursor.empty() ? group_after(group) : group, page->cursor});
+    done(std::move(page));
+  };
+  if (at->group == kNoGroup) return find_repeated(at->place, std::move(go_on));
+  ask(std::make_shared<Round>(Round{.question = write_fields(index::GroupQuestion{index_.id, index::Audit{at->place}}),
+                                    .done = std::move(go_on),
+                                    .began = loop_.now(),
+                                    .only = at->group}));
+}
+
+}  // namespace flux::server

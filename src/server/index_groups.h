@@ -1,0 +1,44 @@
+// Asks the groups about one index, for a node.
+//
+// Belongs to one loop. Questions under way keep it alive.
+#pragma once
+
+#include <absl/functional/any_invocable.h>
+
+#include <memory>
+#include <vector>
+
+#include "index/group_reads.h"
+#include "server/loop_services.h"
+
+namespace flux::server {
+
+class IndexGroups : public std::enable_shared_from_this<IndexGroups> {
+ public:
+  IndexGroups(env::Loop& loop, api::KvService& kv, api::AdminService& admin, api::IndexDefinition index)
+      : loop_(loop), kv_(kv), admin_(admin), index_(std::move(index)) {}
+
+  const api::IndexDefinition& index() const { return index_; }
+
+  // Errors of all of these: kNotFound if the index was dropped; kUnavailable if it is not built after some seconds.
+  using Done = absl::AnyInvocable<void(Result<index::GroupAnswer>)>;
+  // Merges the answers of groups that together serve each key once.
+  void look_up(const index::Lookup& lookup, Done done);
+  // Returns a fault for each of the next unique values that two keys have.
+  void find_repeated(const std::string& cursor, Done done);
+  // Goes through the groups one by one, and then as find_repeated().
+  void verify(std::string_view cursor, Done done);
+
+ private:
+  struct Round;
+  void ask(const std::shared_ptr<Round>& round);
+  void end_round(const std::shared_ptr<Round>& round);
+  void list_repeated(const std::string& cursor, Done done);
+
+  env::Loop& loop_;
+  api::KvService& kv_;
+  api::AdminService& admin_;
+  const api::IndexDefinition index_;
+};
+
+}  // namespace flux::server

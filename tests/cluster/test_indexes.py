@@ -1,0 +1,329 @@
+"""Goal: secondary indexes find what a scan would find, at every door, and stay true through all that happens."""
+import concurrent.futures
+import contextlib
+import json
+import os
+import random
+import subprocess
+import threading
+import time
+
+import redis
+from redis.commands.search.field import NumericField, TagField
+from redis.commands.search.indexDefinition import IndexDefinition, IndexType
+from redis.commands.search.query import NumericFilter, Query
+
+from backups import Repository
+from cluster import ROOT, Cluster, http, wait_for
+from gateway import Gateway
+from test_grpc import Stub, index_pb
+from test_programs import connect
+
+SPREAD = ["--groups", "3"]
+CITIES = ["Oslo", "New York", "São Paulo"]
+
+
+def run(client, line):
+    return client.execute_command(*line.split())
+
+
+def error_of(client, *words):
+    try:
+        reply = client.execute_command(*words)
+    except redis.ResponseError as error:
+        return str(error)
+    raise AssertionError((words, reply))
+
+
+def found(client, index, query, *options):
+    total, *keys = client.execute_command("FT.SEARCH", index, query, "NOCONTENT", "LIMIT", 0, 10_000, *options)
+    assert total == len(keys)
+    return [key.decode() for key in keys]
+
+
+def add_people(client, count):
+    pipeline = client.pipeline(transaction=False)
+    for number in range(count):
+        fields = {"city": CITIES[number % 3], "age": number % 100, "bio": "x" * (number % 90)}
+        pipeline.hset(f"person:{number:05}", mapping=fields)
+    pipeline.execute()
+
+
+def test_redis_py_searches_at_nodes_and_gateways():
+    with Cluster(3, flags=SPREAD) as cluster, Gateway(cluster) as gateway:
+        writer = connect(gateway)
+        add_people(writer, 12_000)
+        writer.ft("people").create_index([TagField("city"), NumericField("age", sortable=True)],
+                                         definition=IndexDefinition(prefix=["person:"], index_type=IndexType.HASH))
+        writer.hset("person:odd", "age", "old")
+        for people in (connect(server).ft("people") for server in (*cluster.nodes, gateway)):
+            query = Query("@city:{SÃO\\ PAULO | $city}").add_filter(NumericFilter("age", 97, 99, minExclusive=True))
+            query.sort_by("age", asc=False).paging(1, 2).return_fields("age").dialect(2)
+            result = people.search(query, {"city": "oslo"})
+            assert result.total == 160 and [vars(each) for each in result.docs] == [
+                {"id": f"person:{number:05}", "payload": None, "age": "99"} for number in (299, 399)]
+            assert people.search(Query("*").paging(0, 0)).total == 12_000
+            last = people.search(Query("*").paging(11_998, 5))
+            assert [each.id for each in last.docs] == ["person:11998", "person:11999"]
+            assert people.search(Query("*").paging(12_000, 5)).docs == []
+            info = people.info()
+            assert (info["num_docs"], info["hash_indexing_failures"], info["indexing"]) == (12_000, 1, 0)
+        people.dropindex(delete_documents=True)
+        assert writer.keys() == [b"person:odd"] and error_of(writer, "FT.INFO", "people") == "Unknown index name"
+
+
+def test_node_redis_and_redis_om_run_unmodified():
+    with Cluster(3, flags=SPREAD) as cluster, Gateway(cluster) as gateway:
+        ports = [str(gateway.resp), str(cluster.nodes[1].resp)]
+        done = subprocess.run(["node", ROOT / "tests/applications/search.js", *ports],
+                              capture_output=True, text=True, timeout=120)
+        assert done.returncode == 0 and done.stdout.count("ok ") == 4, done.stdout + done.stderr
+
+
+def test_all_kinds_of_writes_keep_an_index():
+    with Cluster(1, flags=SPREAD) as cluster:
+        client, other = connect(cluster.nodes[0]), connect(cluster.nodes[0], db=1)
+        pipeline = client.pipeline(transaction=False)
+        for line in ("FT.CREATE i SCHEMA t TAG", "HSET a t x", "FT.SEARCH i @t:{x} NOCONTENT", "FT.DROPINDEX i",
+                     "FT._LIST"):
+            run(pipeline, line)
+        assert pipeline.execute() == [b"OK", 1, [1, b"a"], b"OK", []]
+        for each in (client, other):
+            run(each, "FT.CREATE i SCHEMA t TAG")
+        client.pipeline().hset("b", "t", "x").hset("c", "t", "x").rename("a", "d").execute()
+        client.eval("redis.call('hset', 'e', 't', 'x') redis.call('hdel', 'b', 't')", 0)
+        client.restore("f", 0, client.dump("c"))
+        client.move("c", 1)
+        assert (found(client, "i", "@t:{x}"), found(other, "i", "@t:{x}")) == (["d", "e", "f"], ["c"])
+        client.pexpire("d", 50)
+        run(client, "HPEXPIRE e 50 FIELDS 1 t")
+        time.sleep(0.06)
+        assert found(client, "i", "*") == ["f"]
+        client.flushdb()
+        assert (found(client, "i", "*"), found(other, "i", "*")) == ([], ["c"])
+        assert "agrees with its 0 keys" in cluster.ctl("index", "verify", "i")
+        cluster.ctl("keyspace", "drop", "1", "--yes")
+        assert run(connect(cluster.nodes[0], db=1), "FT._LIST") == []
+
+
+def test_bad_requests_are_refused_by_name():
+    with Cluster(1) as cluster:
+        client = connect(cluster.nodes[0])
+        run(client, "FT.CREATE i SCHEMA t TAG n NUMERIC")
+        for line, why in (("FT.CREATE i SCHEMA t TAG", "Index already exists"), ("FT.CREATE j SCHEMA t TEXT", "TEXT"),
+                          ("FT.CREATE j SCHEMA t GEO", "GEO"), ("FT.CREATE j SCHEMA t VECTOR FLAT 0", "VECTOR"),
+                          ("FT.CREATE j SCHEMA t", "no kind"), ("FT.CREATE j SCHEMA", "1 to 32 fields"),
+                          ("FT.CREATE j PREFIX 9 a SCHEMA t TAG", "count"),
+                          ("FT.CREATE j FILTER x SCHEMA t TAG", "FILTER"),
+                          ("FT.CREATE j SCHEMA t TAG t TAG", "two fields"),
+                          ("FT.CREATE j SCHEMA t TAG SEPARATOR ab", "separator"),
+                          ("FT.CREATE j ON JSON SCHEMA $..a TAG", "offset 2"), ("FT.AGGREGATE i *", "FT.AGGREGATE"),
+                          ("FT.SEARCH j *", "Unknown index name"), ("FT.SEARCH i hello", "offset 0"),
+                          ("FT.SEARCH i " + "(" * 9999, "nested"), ("FT.SEARCH i * LIMIT 0 10001", "10000"),
+                          ("FT.SEARCH i * LIMIT -1 1", "LIMIT"), ("FT.SEARCH i * SORTBY x", "no field 'x'"),
+                          ("FT.SEARCH i * FILTER n 1 2]|*", "no number"), ("FT.SEARCH i * WITHSCORES", "WITHSCORES"),
+                          ("FT.SEARCH i * DIALECT 3", "DIALECT"), ("FT.DROPINDEX i D", "not supported"),
+                          ("JSON.SET k $ {", "offset 1"), ("JSON.SET k $.a 1", "whole document")):
+            assert why in error_of(client, *line.split()), line
+        assert "not allowed" in error_of(client, "EVAL", "return redis.call('ft.search', 'i', '*')", 0)
+        run(client, "MULTI")
+        assert "FT.SEARCH is not allowed" in error_of(client, "FT.SEARCH", "i", "*")
+        run(client, "DISCARD")
+        assert run(client, "FT._LIST") == [b"i"]
+
+
+def test_a_user_needs_the_prefixes_of_an_index():
+    with Cluster(1) as cluster, Gateway(cluster) as gateway:
+        root = connect(cluster.nodes[0])
+        for line in ("FT.CREATE mine PREFIX 1 shop:a SCHEMA t TAG", "FT.CREATE wide PREFIX 2 shop: bank: SCHEMA t TAG",
+                     "ACL SETUSER clerk on >pw %R~shop:* +@all"):
+            run(root, line)
+        for server in (cluster.nodes[0], gateway):
+            clerk = connect(server, username="clerk", password="pw")
+            assert found(clerk, "mine", "*") == [] and run(clerk, "FT._LIST") == [b"mine"]
+            for line in ("FT.SEARCH wide *", "FT.INFO wide", "FT.DROPINDEX mine",
+                         "FT.CREATE new PREFIX 1 shop: SCHEMA t TAG"):
+                assert "may not use this key" in error_of(clerk, *line.split()), line
+
+
+def test_http_grpc_and_fluxctl_page_with_cursors():
+    with Cluster(3, flags=SPREAD) as cluster, Gateway(cluster) as gateway:
+        add_people(connect(gateway), 3_000)
+        wanted = [f"person:{number:05}" for number in sorted(range(0, 3_000, 3), key=lambda each: -(each % 100))]
+        cluster.ctl("index", "create", "a/b c", "--prefix", "person:", "town=city:tag", "age:numeric")
+        assert "town:tag age:numeric  3000" in cluster.ctl("index", "list")
+        printed = cluster.ctl("index", "query", "a/b c", "--limit", "2500", "--keys-only").split()
+        assert printed == [f"person:{number:05}" for number in range(2_500)]
+
+        keys, page = [], {"cursor": ""}
+        for shard in json.loads(cluster.ctl("-o", "json", "shard", "list"))[:4]:
+            query = f"query=@town:%7Boslo%7D&sort=age&descending=true&limit=251&cursor={page['cursor']}"
+            page = json.loads(http("GET", gateway.http, f"/search/a%2Fb%20c?{query}")[1])
+            keys += [match["key"] for match in page["matches"]]
+            cluster.ctl("shard", "move", str(shard["id"]), str(shard["group"] % 3 + 1), "--wait")
+        assert keys == wanted and "cursor" not in page
+        assert http("GET", gateway.http, "/search/none")[0] == 404
+        assert http("GET", gateway.http, "/search/a%2Fb%20c?query=(")[0] == 400
+        assert http("PUT", gateway.http, "/indexes/x", {"fields": [{"name": "a", "kind": "text"}]})[0] == 400
+
+        def call(name, request, response):
+            return Stub(cluster.nodes[1]).call(f"/fluxkv.v1.Index/{name}", request, response)
+
+        fields = [index_pb.IndexField(name="city", kind="TAG"), index_pb.IndexField(name="age", kind="NUMERIC")]
+        create = index_pb.CreateIndexRequest(index={"name": "g", "fields": fields})
+        assert call("Create", create, index_pb.IndexStatus).index.name == "g"
+        search = index_pb.SearchRequest(name="g", query="@city:{$c}", parameters={"c": b"oslo"}, sort_by="age",
+                                        descending=True, limit=600)
+        first = call("Search", search, index_pb.SearchResponse)
+        search.cursor = first.cursor
+        second = call("Search", search, index_pb.SearchResponse)
+        assert [match.key.decode() for match in (*first.matches, *second.matches)] == wanted and not second.cursor
+        assert call("Describe", index_pb.DescribeIndexRequest(name="g"), index_pb.IndexStatus).keys == 3_000
+        assert call("Verify", index_pb.VerifyIndexRequest(name="g"), index_pb.VerifyIndexResponse).keys > 0
+        call("Drop", index_pb.DropIndexRequest(name="g"), index_pb.IndexDefinition)
+        assert len(call("List", index_pb.ListIndexesRequest(), index_pb.ListIndexesResponse).indexes) == 1
+        assert "agrees with its 3000 keys" in cluster.ctl("index", "verify", "a/b c")
+        assert "would delete 3000 keys" in cluster.ctl("index", "drop", "a/b c", "--delete-keys", ok=False)
+
+
+def test_Q07_two_groups_claim_one_value():
+    with Cluster(3, flags=SPREAD) as cluster, Gateway(cluster) as gateway:
+        client = connect(gateway)
+        run(client, "FT.CREATE users PREFIX 1 user: SCHEMA mail TAG UNIQUE")
+
+        def claim_all(number):
+            own, wins = connect([*cluster.nodes, gateway][number % 4]), 0
+            for value in range(25):
+                key = f"user:{number}:{value}"
+                try:
+                    if number % 2:
+                        own.hset(key, "mail", f"M{value}")
+                    else:
+                        own.eval("redis.call('hset', ARGV[1], 'mail', ARGV[2])", 0, key, f"m{value}")
+                    wins += 1
+                except redis.ResponseError as error:
+                    assert "unique field mail" in str(error), error
+            return wins
+
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
+            assert sum(pool.map(claim_all, range(8))) == 25
+        assert client.dbsize() == 25 and "agrees with its 25 keys" in cluster.ctl("index", "verify", "users")
+
+
+def test_Q08_unlink_and_hset_keep_a_unique_value():
+    with Cluster(1, flags=SPREAD) as cluster:
+        client = connect(cluster.nodes[0])
+        for line in ("HSET u:a m 1", "HSET u:b m 1", "HSET free m 2"):
+            run(client, line)
+        create = "FT.CREATE u PREFIX 1 u: SCHEMA m NUMERIC UNIQUE"
+        assert "u:a and u:b have the same value" in error_of(client, *create.split()) and run(client, "FT._LIST") == []
+        client.hset("u:b", mapping={"m": 2, "bio": "x" * 100})
+        run(client, create)
+        client.pipeline().unlink("u:a").hset("u:a", "m", 1).execute()
+        client.pipeline().hset("u:a", "m", 2).hset("u:b", "m", 1).execute()
+        client.rename("u:b", "u:c")
+        for line in ("HSET u:d m 1.0", "HINCRBY u:a m -1", "COPY u:c u:d", "RENAME free u:d"):
+            assert "nothing was written" in error_of(client, *line.split()), line
+        pipeline = client.pipeline(transaction=False)
+        for number in range(1, 6):
+            pipeline.hset(f"u:{{p}}{number}", "m", number)
+        assert [reply == 1 for reply in pipeline.execute(raise_on_error=False)] == [False, False, True, True, True]
+        client.pexpire("u:c", 1)
+        client.delete("u:a")
+        time.sleep(0.01)
+        client.pipeline().hset("u:x", "m", 1).hset("u:y", "m", 2).execute()
+        assert found(client, "u", "@m:[1 2]") == ["u:x", "u:y"]
+
+
+def test_a_key_with_a_bad_value_keeps_its_unique_values():
+    with Cluster(1) as cluster:
+        client = connect(cluster.nodes[0])
+        run(client, "FT.CREATE u SCHEMA n NUMERIC m TAG UNIQUE")
+        run(client, "HSET a m x n bad")
+        assert found(client, "u", "@m:{x}") == []
+        for line in ("HSET b m x", "HSET b m x n bad"):
+            assert "unique field m" in error_of(client, *line.split()), line
+        assert "too many" in error_of(client, "HSET", "b", "m", ",".join(map(str, range(2_000))))
+        client.hdel("a", "n")
+        assert found(client, "u", "@m:{x}") == ["a"]
+
+
+def test_a_session_writes_a_unique_value_once():
+    with Cluster(3, flags=SPREAD) as cluster:
+        client, stub = connect(cluster.nodes[0]), Stub(cluster.nodes[1])
+        run(client, "FT.CREATE u ON JSON SCHEMA $.m AS m NUMERIC UNIQUE")
+        session = stub.kv("OpenSession").id
+        for _ in range(2):
+            stub.kv("Put", key=b"a", value=b'{"m": 1}', session={"id": session, "sequence": 1})
+            assert client.get("a") in (b'{"m": 1}', b'{"m": 2}')
+            client.set("a", '{"m": 2}')
+        stub.kv("Put", key=b"a", value=b'{"m": 1}', session={"id": session, "sequence": 1})
+        assert client.get("a") == b'{"m": 2}'
+
+
+ACCOUNTS = 200
+
+
+def keep_bank(servers, number, stop, done):
+    """Moves money and unique names between accounts, and counts them through the index."""
+    chance = random.Random(number)
+    swap = ("local a, b = redis.call('hget', KEYS[1], 'name'), redis.call('hget', KEYS[2], 'name') "
+            "redis.call('hset', KEYS[1], 'name', b) redis.call('hset', KEYS[2], 'name', a)")
+    while not stop.is_set():
+        client = redis.Redis(port=chance.choice(servers).resp, socket_timeout=10)
+        with contextlib.suppress(redis.RedisError):
+            for _ in range(20):
+                source, target = (f"account:{each}" for each in chance.sample(range(ACCOUNTS), 2))
+                client.pipeline().hincrby(source, "balance", -7).hincrby(target, "balance", 7).execute()
+                client.eval(swap, 2, source, target)
+                done.append(run(client, "FT.SEARCH bank @balance:[-inf,inf] LIMIT 0 0")[0])
+        stop.wait(0.02)
+
+
+def check_bank(cluster):
+    client = connect(cluster.nodes[0])
+    assert f"agrees with its {ACCOUNTS} keys" in cluster.ctl("index", "verify", "bank")
+    rows = run(client, f"FT.SEARCH bank * RETURN 1 balance LIMIT 0 {ACCOUNTS}")[2::2]
+    assert len(rows) == ACCOUNTS and sum(int(row[1]) for row in rows) == 0
+
+
+def harm(cluster, chance):
+    victim, fault = chance.choice(cluster.nodes), chance.choice(["kill", "pause", "move", "move"])
+    if fault == "move":
+        shard = chance.choice(json.loads(cluster.ctl("-o", "json", "shard", "list")))
+        with contextlib.suppress(AssertionError):  # another move of it may be under way
+            cluster.ctl("shard", "move", str(shard["id"]), str(shard["group"] % 3 + 1))
+    else:
+        victim.kill() if fault == "kill" else victim.pause()
+    time.sleep(chance.uniform(0.2, 1))
+    if fault != "move":
+        victim.start() if fault == "kill" else victim.resume()
+    cluster.wait_ready()
+
+
+def test_a_bank_and_its_index_stay_true_through_faults_and_in_a_backup():
+    seconds = float(os.environ.get("FLUX_BANK_SECONDS", 4))
+    for engine in ("memory", "rocksdb"):
+        with Cluster(3, engine, SPREAD) as cluster, Repository() as repository:
+            client, chance, stop, done = connect(cluster.nodes[0]), random.Random(engine), threading.Event(), []
+            for number in range(ACCOUNTS):
+                client.hset(f"account:{number}", mapping={"balance": 0, "name": number, "note": "x" * (number % 100)})
+            run(client, "FT.CREATE bank PREFIX 1 account: SCHEMA balance NUMERIC name TAG UNIQUE")
+            with concurrent.futures.ThreadPoolExecutor(4) as pool:
+                keepers = [pool.submit(keep_bank, cluster.nodes, number, stop, done) for number in range(4)]
+                try:
+                    for half in range(2):
+                        until, before = time.monotonic() + seconds / 2, len(done)
+                        while time.monotonic() < until:
+                            harm(cluster, chance)
+                        wait_for("more transfers", lambda: len(done) > before + 20)
+                        if half == 0:
+                            repository.create(cluster)
+                finally:
+                    stop.set()
+            assert not any(keeper.exception() for keeper in keepers) and set(done) == {ACCOUNTS}
+            print(f"   {engine}: {len(done)} transfers")
+            check_bank(cluster)
+            with Cluster(1) as restored:
+                repository.restore(restored, "--yes")
+                check_bank(restored)
