@@ -230,7 +230,8 @@ api::WriteRequest Router::complete(api::WriteRequest request, std::vector<api::C
 void Router::write_complete(const api::WriteRequest& request, api::WriteDone done) {
   const GroupId single = client::single_group(routes(), request);
   const bool is_ordered = request.cross_group == api::CrossGroup::kOrdered && request.lane != 0;
-  if ((single == kNoGroup || is_ordered) && write_coordinated(request, single, done)) return;
+  const bool may_pass = is_ordered || (request.lane != 0 && declares_no_key(request));
+  if ((single == kNoGroup || may_pass) && write_coordinated(request, single, done)) return;
   Replica* const replica = single != kNoGroup ? local_replica(single) : nullptr;
   if (replica != nullptr && !detours_.empty()) note_way(single, true);
   InLane order;

@@ -94,6 +94,9 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   // --- Transactions over groups (router_transactions.cc)
   // Marks the epochs of transactions, which are never under way together with other writes of their lane.
   static constexpr uint64_t kCoordinatedEpoch = uint64_t{1} << 63;
+  static bool declares_no_key(const api::WriteRequest& request) {
+    return !request.commands.empty() && std::holds_alternative<api::Script>(request.commands.front());
+  }
   uint64_t coordinated_epoch() const;
   api::CrossGroup level_of(api::CrossGroup wanted) const {
     return wanted == api::CrossGroup::kDefault ? cross_group() : wanted;

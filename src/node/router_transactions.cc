@@ -73,8 +73,11 @@ bool Router::must_coordinate(const api::WriteRequest& request, api::CrossGroup l
 }
 
 bool Router::write_coordinated(const api::WriteRequest& request, GroupId single, api::WriteDone& done) {
-  const bool keeps_order = request.cross_group == api::CrossGroup::kOrdered && request.lane != 0 &&
-                           lanes_.might_pass(request.lane, single) && may_coordinate(request);
+  // A script without keys may use any, so it must not pass a write of its connection in any group.
+  const bool is_wide = declares_no_key(request) && routes().groups().size() > 1 &&
+                       level_of(request.cross_group) != api::CrossGroup::kSplit;
+  const bool keeps_order = (is_wide || request.cross_group == api::CrossGroup::kOrdered) && request.lane != 0 &&
+                           lanes_.might_pass(request.lane, is_wide ? kNoGroup : single) && may_coordinate(request);
   if (!keeps_order && (single != kNoGroup || !must_coordinate(request, level_of(request.cross_group)))) return false;
   WaitingWrite write{.waiter = {.deadline = new_deadline(request.deadline), .way = WriteWaiter::Way::kCoordinated}};
   if (Status status = api::append_request(write.request, request); !status.ok()) {
