@@ -84,6 +84,8 @@ std::vector<Command> one_of_each() {
       {.body = SetStandbyCopies{2}},
       {.body = PreferLeaders{{"e", "w"}}},
       {.body = Promote{{NodeId(7), NodeId(8)}}},
+      {.body = CreateIndex{"k", {.id = 3, .name = "i", .prefixes = {"p"}, .schema = {{"t", "t"}}}}},
+      {.body = DropIndex{3}},
   };
 }
 
@@ -134,6 +136,8 @@ TEST(Codec, golden_commands) {
       "01002b02",
       "01002c0201650177",
       "01002d020708",
+      "01002e016b0301010169010101700101740174010000",
+      "01002f03",
   };
   const std::vector<Command> commands = one_of_each();
   ASSERT_EQ(commands.size(), std::variant_size_v<CommandBody>);
