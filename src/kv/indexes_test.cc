@@ -24,7 +24,7 @@ class IndexTest : public ::testing::Test {
     a.configure(1, {cut(Cut::kOwn, 1), cut(Cut::kOwn, 2)});
     b.configure(1, {});
   }
-  ~IndexTest() override {
+  void TearDown() override {
     for (ShardGroup* const group : {&a, &b}) group->expect_replicas_agree(), group->expect_log_makes_the_same();
   }
 
