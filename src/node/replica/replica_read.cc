@@ -34,7 +34,8 @@ void Replica::read(const api::ReadRequest& request, api::ReadDone done) {
   submit(WaitingRead(request, std::move(done), std::min(request.deadline, limit)));
 }
 
-void Replica::submit(WaitingRead read) {
+// Flattened, because every read passes here.
+[[gnu::flatten]] void Replica::submit(WaitingRead read) {
   const auto refuse = [&](ErrorCode code, std::string why) {
     answer_later(host_.loop(), std::move(read.done), Status(code, std::move(why)));
   };
