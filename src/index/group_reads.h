@@ -1,4 +1,4 @@
-// What api::IndexRequest asks a group about one index, and its answer (docs/formats/indexes.md).
+// The question of an api::IndexRequest to a group, and the group's answer (docs/formats/indexes.md).
 #pragma once
 
 #include <optional>

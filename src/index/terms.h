@@ -14,13 +14,13 @@
 
 namespace flux::index {
 
-// Of a longer tag, a term has the beginning and a digest.
+// The term of a longer tag has only its beginning and a digest.
 inline constexpr size_t kTagBytesMax = 256;
 inline constexpr size_t kTagPrefixBytesMax = kTagBytesMax - 16;
 inline constexpr size_t kTermBytesMax = 1 + 2 * kTagBytesMax + 2;
 
 std::string tag_term(const api::IndexDefinition& index, size_t place, std::string_view tag);
-// What the terms of all tags with this prefix begin with. REQUIRES: it has at most kTagPrefixBytesMax.
+// Returns the beginning of the terms of all tags with this prefix. REQUIRES: it has at most kTagPrefixBytesMax.
 std::string tag_prefix(const api::IndexDefinition& index, size_t place, std::string_view prefix);
 std::string number_term(size_t place, double number);
 inline size_t place_of(std::string_view term) { return static_cast<unsigned char>(term.front()); }

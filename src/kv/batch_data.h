@@ -42,7 +42,7 @@ class BatchData final : public engine::Snapshot {
   Version erased_through(std::string_view key) const;
 
   // --- Unique fields ---
-  // Of all groups that have answered.
+  // The indexes with unique fields that any group has reported.
   const api::IndexDefinitions& unique_indexes() const { return unique_indexes_; }
   // Whether a key had the value of a claim when it was locked.
   bool had_claim(const std::string& key, const std::string& claim) const { return held_claims_.contains({key, claim}); }

@@ -154,7 +154,7 @@ class LookupRead final : public IndexRead {
     return add_bytes(2 * size);
   }
 
-  // Of several values, the one that sorts first counts.
+  // A key with several values is ranked by the one that sorts first.
   std::string sort_value_of(const index::Row& row) const {
     const index::Row::Term* chosen = nullptr;
     for (const index::Row::Term& term : row.terms) {

@@ -89,7 +89,7 @@ class Indexes final : public ChangeSink {
   engine::Engine& engine_;
   std::map<api::IndexId, IndexState> states_;
   bool has_unique_ = false;
-  // Of the request that is being applied.
+  // The keys and ranges that the current request has changed and erased.
   std::set<std::string, std::less<>> changed_;
   std::vector<api::KeyRange> cleared_;
 };

@@ -1,4 +1,4 @@
-// What clients can do with secondary indexes, at any door (docs/guides/indexes.md). A node asks all groups and merges
+// The calls of clients about secondary indexes, at any door (docs/guides/indexes.md). A node asks all groups and merges
 // their answers. A gateway relays the call to a node.
 #pragma once
 
@@ -70,7 +70,7 @@ struct IndexCall {
 
 struct IndexAnswer {
   std::vector<api::IndexDefinition> indexes = {};  // the one of the call, or the list
-  // Of all groups together, without the served ranges. A search has a cursor if there may be more matches.
+  // The merged answer of all groups, without their ranges. A search has a cursor if there may be more matches.
   index::GroupAnswer found = {};
   static void fields(auto& self, auto& io) { io(self.indexes, self.found); }
 };
