@@ -1,4 +1,4 @@
-# What keeps builds short: less code is optimized, and the headers of other libraries are precompiled.
+# What keeps builds short: less code is optimized, little is prepared for exceptions, and common headers are precompiled.
 
 # Where tests spend most of their time. With sanitizers only these libraries are optimized: for the others that
 # would take longer than the tests gain.
@@ -7,13 +7,20 @@ if(NOT FLUX_SANITIZE STREQUAL "thread")
   list(APPEND FLUX_HOT ctrl history node_control)
 endif()
 
+# Our functions return a Status, and the code that would clean up after an exception takes a third of the build. So only
+# these targets have it: they call libraries that throw.
+set(FLUX_THROWING flux_base flux_client_blocking flux_env_posix flux_lua flux_main flux_main_ctl fluxkv
+  main_test main_ctl_test settings_fuzz)
+
 # The kinds of targets that get precompiled headers. clang-tidy reads the commands of the plain Clang build.
 if(FLUX_SANITIZE)
-  set(FLUX_PRECOMPILED hot cold)
+  set(FLUX_PRECOMPILED hot cold throwing)
   # ccache can keep a precompiled header only if it holds no time.
   add_compile_options("SHELL:-Xclang -fno-pch-timestamp")
+elseif(FLUX_SERVER AND CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
+  set(FLUX_PRECOMPILED hot)
 endif()
-if(FLUX_TESTS AND (FLUX_SANITIZE OR CMAKE_CXX_COMPILER_ID STREQUAL "GNU"))
+if(FLUX_TESTS AND FLUX_PRECOMPILED)
   list(APPEND FLUX_PRECOMPILED test)
 endif()
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
@@ -22,39 +29,67 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
 endif()
 
 set(common_headers
-  <algorithm> <array> <atomic> <bit> <charconv> <chrono> <cmath> <condition_variable> <deque> <functional> <map> <memory>
-  <mutex> <optional> <set> <span> <string> <thread> <unordered_map> <variant> <vector>
-  <absl/container/btree_map.h> <absl/container/flat_hash_map.h> <absl/functional/any_invocable.h> <fmt/format.h>)
+  <algorithm> <array> <atomic> <bit> <charconv> <chrono> <cmath> <condition_variable> <deque> <functional> <list> <map>
+  <memory> <mutex> <optional> <set> <span> <sstream> <string> <thread> <unordered_map> <variant> <vector>
+  <absl/container/btree_map.h> <absl/container/flat_hash_map.h> <absl/functional/any_invocable.h> <absl/strings/str_cat.h>
+  <fmt/format.h>
+  # The containers and variants that our headers instantiate cost more than all of the above. A change of one of these
+  # headers rebuilds most of the tree anyway.
+  <base/fields.h> <base/log.h> <base/text.h> <env/fs.h> <env/net.h> <env/scoped_timer.h> <api/admin_service.h>
+  <api/command_scope.h> <api/feed_stream.h> <api/kv_service.h> <api/read_codec.h> <api/request_codec.h> <api/upkeep.h>)
+if(FLUX_SANITIZE)
+  # These builds are seldom incremental.
+  list(APPEND common_headers <client/client.h> <ctrl/state.h> <ctrl/command.h> <kv/state_machine.h> <net/peer_link.h>
+    <node/replica/replica.h>)
+endif()
 foreach(kind IN LISTS FLUX_PRECOMPILED)
   file(CONFIGURE OUTPUT ${CMAKE_BINARY_DIR}/empty.cc CONTENT "")
   add_library(headers_${kind} OBJECT EXCLUDE_FROM_ALL ${CMAKE_BINARY_DIR}/empty.cc)
   target_precompile_headers(headers_${kind} PRIVATE ${common_headers})
+  target_include_directories(headers_${kind} PRIVATE ${PROJECT_SOURCE_DIR}/src)
   target_link_libraries(headers_${kind} PRIVATE fmt::fmt)
   if(NOT kind STREQUAL "hot")
     target_compile_options(headers_${kind} PRIVATE -O0 -U_FORTIFY_SOURCE)
+  endif()
+  if(NOT kind STREQUAL "throwing")
+    target_compile_options(headers_${kind} PRIVATE -fno-exceptions)
   endif()
 endforeach()
 if(TARGET headers_test)
   target_precompile_headers(headers_test PRIVATE <gmock/gmock.h> <gtest/gtest.h>)
   target_link_libraries(headers_test PRIVATE GTest::gmock)
-  # ccache needs this to see GCC's precompiled header.
-  target_compile_options(GTest::gmock INTERFACE $<$<CXX_COMPILER_ID:GNU>:-fpch-preprocess>)
 endif()
 
 # flux_build_as(TARGET hot|cold|test): tests are never optimized, and cold code not with sanitizers.
 function(flux_build_as target kind)
-  if(kind IN_LIST FLUX_PRECOMPILED)
-    target_precompile_headers(${target} REUSE_FROM headers_${kind})
+  if(kind STREQUAL "cold" AND NOT FLUX_SANITIZE)
+    set(kind hot)
+  endif()
+  if(kind STREQUAL "hot")
+    set_property(GLOBAL APPEND PROPERTY FLUX_HOT_TARGETS ${target})
+  else()
+    target_compile_options(${target} PRIVATE -O0 -U_FORTIFY_SOURCE)
+    set_property(GLOBAL APPEND PROPERTY FLUX_COLD_TARGETS ${target})
   endif()
   if(kind STREQUAL "test" AND FLUX_SANITIZE MATCHES "address")
     # The same checks as calls, which are less code.
     target_compile_options(${target} PRIVATE -fsanitize-address-outline-instrumentation)
   endif()
-  if(kind STREQUAL "test" OR (kind STREQUAL "cold" AND FLUX_SANITIZE))
-    target_compile_options(${target} PRIVATE -O0 -U_FORTIFY_SOURCE)
-    set_property(GLOBAL APPEND PROPERTY FLUX_COLD_TARGETS ${target})
+
+  # The callbacks of a program that links the client may throw.
+  string(REGEX REPLACE "^flux_" "" name ${target})
+  if(target IN_LIST FLUX_THROWING OR (name IN_LIST FLUX_CLIENT_LIBRARIES AND NOT FLUX_SANITIZE))
+    if(kind STREQUAL "hot")
+      return()
+    endif()
+    set(kind throwing)
   else()
-    set_property(GLOBAL APPEND PROPERTY FLUX_HOT_TARGETS ${target})
+    target_compile_options(${target} PRIVATE -fno-exceptions)
+  endif()
+  if(kind IN_LIST FLUX_PRECOMPILED)
+    target_precompile_headers(${target} REUSE_FROM headers_${kind})
+    # ccache needs this to see GCC's precompiled header.
+    target_compile_options(${target} PRIVATE $<$<CXX_COMPILER_ID:GNU>:-fpch-preprocess>)
   endif()
 endfunction()
 

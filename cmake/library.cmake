@@ -40,8 +40,8 @@ function(flux_library name)
   else()
     flux_build_as(${target} cold)
   endif()
-  # It only reads settings and starts the others. -O1 takes a third less time to compile.
-  if(name STREQUAL "main" AND CMAKE_BUILD_TYPE STREQUAL "Release")
+  # They only read settings and call the others. -O1 takes a third less time to compile.
+  if(name MATCHES "^main" AND CMAKE_BUILD_TYPE STREQUAL "Release")
     target_compile_options(${target} PRIVATE -O1)
   endif()
   # The libraries are linked the same way in every build, so one without sanitizers is enough.

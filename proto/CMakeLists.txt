@@ -22,7 +22,7 @@ function(flux_proto_library target)
   flux_protos(${target} ${ARGN})
   target_include_directories(${target} SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR})
   target_link_libraries(${target} PUBLIC protobuf::libprotobuf)
-  target_compile_options(${target} PRIVATE -w)  # generated code
+  target_compile_options(${target} PRIVATE -w -fno-exceptions)  # generated code
   if(FLUX_SANITIZE)
     target_compile_options(${target} PRIVATE -O0)
   endif()

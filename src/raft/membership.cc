@@ -188,10 +188,11 @@ Membership Membership::left_joint() const {
 }
 
 Status Membership::validate() const {
-  if (members().size() > kMembersMax) return refuse(ErrorCode::kInvalidArgument, "too many members");
-  for (const NodeId node : members()) {
-    if (node == kNobody) return refuse(ErrorCode::kInvalidArgument, "node 0 cannot be a member");
+  // The sum is quicker to get, and never less.
+  if (voters.size() + outgoing.size() + learners.size() > kMembersMax && members().size() > kMembersMax) {
+    return refuse(ErrorCode::kInvalidArgument, "too many members");
   }
+  if (contains(kNobody)) return refuse(ErrorCode::kInvalidArgument, "node 0 cannot be a member");
   if (voters.empty() && (!outgoing.empty() || !learners.empty())) {
     return refuse(ErrorCode::kInvalidArgument, "the membership has no voters");
   }

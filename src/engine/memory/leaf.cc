@@ -21,7 +21,7 @@ constexpr uint32_t kArenaSlackBytes = 2048;
 
 void* allocate(size_t bytes) {
   void* const memory = std::malloc(bytes);
-  if (memory == nullptr) throw std::bad_alloc();
+  FLUX_CHECK(memory != nullptr, "no memory for {} bytes", bytes);
   return memory;
 }
 

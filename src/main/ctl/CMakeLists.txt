@@ -7,6 +7,11 @@ flux_library(main_ctl
   DEPS main backup cdc client_blocking history node_replica node_storage raft kv types engine wal api env_posix env base
   USES CLI11::CLI11 Boost::json)
 
+# The load driver must outrun the servers that it measures.
+if(CMAKE_BUILD_TYPE STREQUAL "Release")
+  set_source_files_properties(bench.cc PROPERTIES COMPILE_OPTIONS -O2)
+endif()
+
 add_executable(fluxctl fluxctl.cc)
 target_link_libraries(fluxctl PRIVATE flux_main_ctl)
 
