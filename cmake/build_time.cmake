@@ -11,6 +11,10 @@ endif()
 # these targets have it: they call libraries that throw.
 set(FLUX_THROWING flux_base flux_client_blocking flux_env_posix flux_lua flux_main flux_main_ctl fluxkv
   main_test main_ctl_test settings_fuzz)
+if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
+  # Boost.Beast 1.81 has a `throw` that never runs. Only Clang tolerates it.
+  list(APPEND FLUX_THROWING flux_backup flux_gateway flux_server flux_upstream gateway_test server_test upstream_test)
+endif()
 
 # The kinds of targets that get precompiled headers. clang-tidy reads the commands of the plain Clang build.
 if(FLUX_SANITIZE)
@@ -88,6 +92,7 @@ function(flux_build_as target kind)
   endif()
   if(kind IN_LIST FLUX_PRECOMPILED)
     target_precompile_headers(${target} REUSE_FROM headers_${kind})
+    target_link_libraries(${target} PRIVATE fmt::fmt)
     # ccache needs this to see GCC's precompiled header.
     target_compile_options(${target} PRIVATE $<$<CXX_COMPILER_ID:GNU>:-fpch-preprocess>)
   endif()

@@ -29,7 +29,10 @@ class Transactions : public ::testing::Test {
   }
   Fate fate_of(Passing& passing) {
     GroupId group;
-    if (raft_message(passing, group)) return stalled.contains(group) ? Fate::kDrop : Fate::kPass;
+    if (const std::optional<raft::Message> message = raft_message(passing, group)) {
+      const bool is_held = only_elects == group && std::holds_alternative<raft::Append>(message->body);
+      return is_held || stalled.contains(group) ? Fate::kDrop : Fate::kPass;
+    }
     if (!is(passing, node::PeerMessage::kWrite)) return Fate::kPass;
     Decoder decoder(passing.body);
     decoder.id<GroupId>();
@@ -51,6 +54,17 @@ class Transactions : public ::testing::Test {
   Pending<api::WriteReply> eval(size_t through, std::string_view text, std::string_view declared) {
     const std::string bytes = write_fields(server::resp::ScriptRequest{.sha = lua::sha1_hex(text), .text = text});
     return nodes.begin_write(through, {api::declared(declared), api::Script{.key = declared, .bytes = bytes}});
+  }
+  Pending<api::WriteReply> submit(size_t node, GroupId group, const kv::Step& step) {
+    const auto pending = std::make_shared<std::optional<api::WriteReply>>();
+    nodes.in_turn(node, [&] {
+      nodes.replica(node, group)
+          .submit({.request = kv::encode_step(step).value(),
+                   .waiter = {.done = [pending](const api::WriteReply& reply) { *pending = reply; },
+                              .deadline = MonoTime::infinite()}},
+                  true);
+    });
+    return pending;
   }
   Status outcome(const Pending<api::WriteReply>& pending) {
     nodes.until([&] { return pending->has_value(); });
@@ -89,6 +103,7 @@ class Transactions : public ::testing::Test {
               }};
   std::string a, b, c;
   std::set<GroupId> stalled;
+  std::optional<GroupId> only_elects;
   std::function<bool(const kv::Step&)> drops;
 };
 
@@ -159,19 +174,112 @@ TEST_F(Transactions, a_coordinator_that_crashes_at_any_moment_leaves_one_commit_
   }
 }
 
+TEST_F(Transactions, T02_push_before_the_leader_has_applied_its_term) {
+  const Roles role = roles();
+  const size_t leader = role.coordinator.value() - 1;
+  drop<kv::Finish>();
+  const auto pending = add(leader, {a, b});
+  ASSERT_TRUE(outcome(pending).ok());
+  // The others have the Decide, but do not learn that it is committed.
+  stalled = {role.coordinator};
+  nodes.crash(leader);
+  nodes.pass(Millis(50));
+  only_elects = role.coordinator;
+  stalled.clear();
+  drops = nullptr;
+  nodes.pass(Millis(6'000));
+  EXPECT_TRUE(has_lock(role.other));
+  only_elects.reset();
+  expect_nothing_left(Millis(8'000));
+  EXPECT_EQ(value(a) + value(b), "22");
+}
+
+TEST_F(Transactions, T09_retry_waits_behind_its_aborted_attempt) {
+  const Roles role = roles();
+  const size_t leader = role.coordinator.value() - 1;
+  std::string late = c;
+  for (int i = 0; crc32c(late) < std::min(crc32c(a), crc32c(b)); ++i) late = key_in(kThree, fmt::format("c{}", i));
+  stalled = {kThree};
+  const auto pending = add(leader, {a, b, late});
+  ASSERT_TRUE(nodes.until([&] { return has_lock(role.other); }));
+  // The abort does not reach the other group, so the retry meets the lock of its own first attempt.
+  drops = [is_first = true](const kv::Step& step) mutable {
+    const auto* const finish = std::get_if<kv::Finish>(&step);
+    return finish != nullptr && finish->lock_version == Version() && std::exchange(is_first, false);
+  };
+  const kv::Push wound{.id = machine(role.other).locks().all().begin()->first, .wounds = true};
+  submit(leader, role.coordinator, wound);
+  nodes.pass(Millis(50));
+  stalled.clear();
+  ASSERT_EQ(outcome(pending).to_string(), "ok");
+  EXPECT_EQ(nodes.status(leader, role.coordinator).transactions.counts.wounds, 1);
+  expect_nothing_left(Millis(6'000));
+  EXPECT_EQ(value(a) + value(b) + value(late), "221");
+}
+
+TEST_F(Transactions, T25_finish_meets_a_full_disk) {
+  const Roles role = roles();
+  drop<kv::Finish>();
+  ASSERT_TRUE(outcome(add(2, {a, b})).ok());
+  for (size_t i = 0; i < 3; ++i) nodes.fs(i).report_free_bytes(0);
+  nodes.pass(Millis(2'000));
+  drops = nullptr;
+  nodes.pass(Millis(8'000));
+  EXPECT_TRUE(has_lock(role.other));
+  for (size_t i = 0; i < 3; ++i) nodes.fs(i).report_free_bytes(uint64_t{1} << 40);
+  expect_nothing_left(Millis(8'000));
+  EXPECT_EQ(value(a) + value(b), "22");
+}
+
+TEST_F(Transactions, writes_that_wait_for_a_lock_leave_room_for_its_finish) {
+  const Roles role = roles();
+  drop<kv::Finish>();
+  ASSERT_TRUE(outcome(add(2, {a, b})).ok());
+  const size_t other = role.other.value() - 1;
+  const std::string large(4_MiB, 'v');
+  Pending<api::WriteReply> last;
+  for (size_t bytes = 0; bytes <= api::kGroupQueuedBytesMax; bytes += large.size())
+    last = nodes.begin_write(other, {api::Put{.key = role.other_key, .value = large}});
+  ASSERT_EQ(outcome(last).code(), ErrorCode::kOverloaded);
+  const kv::Push question{.id = {.group = role.other, .born = nodes.replica(other, role.other).born}};
+  EXPECT_EQ(outcome(submit(other, role.other, question)).to_string(), "ok");
+}
+
+TEST_F(Transactions, a_request_does_not_pass_a_slow_batch_of_its_connection) {
+  const std::string other_a = key_in(kOne, "other");
+  stalled = {kThree};
+  std::string near = a;
+  for (int i = 0; crc32c(near) > crc32c(c); ++i) near = key_in(kOne, fmt::format("a{}", i));
+  const auto slow = add(0, {near, c}, 7);
+  nodes.pass(Millis(150));
+  const auto behind = add(0, {other_a, b}, 7);
+  nodes.pass(Millis(150));
+  EXPECT_FALSE(behind->has_value());
+  stalled.clear();
+  ASSERT_TRUE(outcome(slow).ok() && outcome(behind).ok());
+  EXPECT_LT((*slow)->position.version, (*behind)->position.version);
+}
+
+TEST_F(Transactions, a_script_that_may_use_any_key_keeps_its_place_in_a_pipeline) {
+  const std::string text = fmt::format("redis.call('append', '{}', 's')", b);
+  const std::string bytes = write_fields(server::resp::ScriptRequest{.sha = lua::sha1_hex(text), .text = text});
+  const api::Command write = api::Append{.key = b, .value = "w"};
+  const api::Command script[] = {api::declared(a), api::Script{.key = a, .bytes = bytes}};
+  stalled = {kTwo};
+  nodes.begin_request(2, {.commands = {&write, 1}, .lane = 7});
+  nodes.begin_request(2, {.commands = script, .branches = {.compares = 1}, .lane = 7});
+  const auto last = nodes.begin_request(2, {.commands = {&write, 1}, .lane = 7});
+  nodes.pass(Millis(50));
+  stalled.clear();
+  ASSERT_TRUE(outcome(last).ok());
+  EXPECT_EQ(value(b), "wsw");
+}
+
 TEST_F(Transactions, T03_a_leader_is_pushed_for_a_newer_term) {
   const auto is_aborted = [&](Term term) {
     const kv::BatchId id{.group = kOne, .born = nodes.replica(0, kOne).born, .term = term, .number = 99};
-    std::optional<bool> answer;
-    nodes.in_turn(0, [&] {
-      nodes.replica(0, kOne).submit(
-          {.request = kv::encode_step(kv::Push{.id = id}).value(),
-           .waiter = {.done = [&](const api::WriteReply& reply) { answer = reply.results.at(0).applied; },
-                      .deadline = MonoTime::infinite()}},
-          true);
-    });
-    nodes.until([&] { return answer.has_value(); });
-    return answer.value_or(false);
+    const auto answer = submit(0, kOne, kv::Push{.id = id});
+    return outcome(answer).ok() && (*answer)->results.at(0).applied;
   };
   const Term term = nodes.status(0, kOne).term;
   EXPECT_TRUE(is_aborted(term));
@@ -187,13 +295,7 @@ TEST_F(Transactions, T04_wound_after_decide_is_proposed) {
   // A Lock of age 0 is older than all.
   const kv::Lock oldest{.id = {.group = kThree, .born = nodes.replica(2, kThree).born, .term = Term(1)},
                         .keys = {{api::encoded_key({}, role.other_key)}}};
-  const size_t other = role.other.value() - 1;
-  nodes.in_turn(other, [&] {
-    nodes.replica(other, role.other)
-        .submit({.request = kv::encode_step(oldest).value(),
-                 .waiter = {.done = [](const api::WriteReply&) {}, .deadline = MonoTime::infinite()}},
-                true);
-  });
+  submit(role.other.value() - 1, role.other, oldest);
   nodes.pass(Millis(120));
   stalled.clear();
   ASSERT_TRUE(outcome(pending).ok());

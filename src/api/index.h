@@ -49,6 +49,8 @@ struct IndexDefinition {
   IndexSource source = IndexSource::kHash;
   std::vector<std::string> prefixes = {};  // the empty one stands for all keys
   std::vector<IndexField> schema = {};
+  // At the controller: nobody has yet compared the values that its unique fields had before.
+  bool is_unchecked = false;
 
   bool has_prefix_of(std::string_view key) const {
     return std::ranges::any_of(prefixes, [key](const std::string& prefix) { return key.starts_with(prefix); });
@@ -63,14 +65,18 @@ struct IndexDefinition {
   Status check() const;
 
   static void fields(auto& self, auto& io) {
-    io(self.id, self.keyspace.id, self.keyspace.kind, self.name, self.source, self.prefixes, self.schema);
+    io(self.id, self.keyspace.id, self.keyspace.kind, self.name, self.source, self.prefixes, self.schema,
+       self.is_unchecked);
   }
   bool operator==(const IndexDefinition&) const = default;
 };
 
 using IndexDefinitions = std::map<IndexId, IndexDefinition>;
 
-// Creates an index, whose id the node chooses, or drops the one with this id.
-using IndexChange = std::variant<IndexDefinition, IndexId>;
+struct CheckedIndex {
+  IndexId id = 0;
+};
+// Creates an index, whose id the node chooses, drops the one with this id, or clears its `is_unchecked`.
+using IndexChange = std::variant<IndexDefinition, IndexId, CheckedIndex>;
 
 }  // namespace flux::api

@@ -42,6 +42,8 @@ class ScriptEngine {
   virtual ~ScriptEngine() = default;
   // An error fails the script's whole request, without effects.
   virtual Status run(const Script& script, ScriptStore& store, CommandResult& result) = 0;
+  // False if its text shows that the script uses only the keys that it declares.
+  virtual bool may_use_other_keys(const Script& script) = 0;
 };
 
 }  // namespace flux::api

@@ -75,7 +75,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kSealedFile, 2, 2, kVersion2},           // a pinned identity
     {Numbering::kFamily, 6, 6, kVersion2},               // indexes
     {Numbering::kShardCommand, 18, 20, kVersion2},       // begin, build and end an index
-    {Numbering::kControllerCommand, 46, 47, kVersion2},  // create and drop an index
+    {Numbering::kControllerCommand, 46, 48, kVersion2},  // create, drop and confirm an index
     {Numbering::kControllerState, 7, 7, kVersion2},      // with indexes
 });
 

@@ -18,6 +18,9 @@ constexpr unsigned kConnectSeconds = 10;
 // FLUSHDB of a large keyspace is one statement. A server that has vanished is noticed earlier.
 constexpr unsigned kAnswerSeconds = 24 * 3600;
 
+// MySQL 8 says so when wait_timeout has passed. The headers of MariaDB have another error by this number.
+constexpr unsigned kInteractionTimeout = 4031;
+
 // `version` is assigned last: MySQL uses the new value of a column in the assignments after it.
 // `kv_value` comes after `updated_at` for the same reason.
 //
@@ -130,6 +133,7 @@ Status MysqlDatabase::error(unsigned code, const char* message) const {
     case CR_SERVER_LOST:
     case ER_SERVER_SHUTDOWN:
     case ER_CONNECTION_KILLED:
+    case kInteractionTimeout:
     case ER_OPTION_PREVENTS_STATEMENT:  // the server is read-only for a while
       return {ErrorCode::kUnavailable, text};
     default:
@@ -196,6 +200,20 @@ Status MysqlDatabase::connect() {
     log::warn("{}: max_allowed_packet is {} -> larger changes will not fit; set it to 64M", target_.shown(),
               packet_max_);
   }
+  return {};
+}
+
+// A consumer that freezes or loses its network in a transaction would keep its rows locked for eight hours, against the
+// one that takes over. MySQL has no timeout for transactions alone.
+Status MysqlDatabase::begin() {
+  FLUX_RETURN_IF_ERROR(run("SET wait_timeout=10", {}).status());
+  return run("START TRANSACTION", {}).status();
+}
+
+Status MysqlDatabase::end(std::string_view how) {
+  FLUX_RETURN_IF_ERROR(run(how, {}).status());
+  // The transaction has ended. If this fails, the next statement finds the connection lost.
+  [[maybe_unused]] const Result<uint64_t> restored = run("SET wait_timeout=DEFAULT", {});
   return {};
 }
 

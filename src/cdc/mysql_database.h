@@ -25,7 +25,8 @@ class MysqlDatabase final : public SqlDatabase {
 
   const SqlDialect& dialect() const override;
   Status connect() override;
-  Status begin() override { return run("START TRANSACTION", {}).status(); }
+  Status begin() override;
+  Status end(std::string_view how) override;
   Result<uint64_t> run(std::string_view sql, std::span<const SqlValue> values) override;
   Result<std::optional<std::vector<std::string>>> first_row(std::string_view sql,
                                                             std::span<const SqlValue> values) override;

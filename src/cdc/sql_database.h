@@ -49,6 +49,8 @@ class SqlDatabase {
   virtual Status connect() = 0;
   // Begins a transaction.
   virtual Status begin() = 0;
+  // `how`: COMMIT or ROLLBACK.
+  virtual Status end(std::string_view how) { return run(how, {}).status(); }
   // Runs a statement whose parameters are written as `?`, and returns how many rows it has found or added. The
   // statement is prepared once for each text.
   virtual Result<uint64_t> run(std::string_view sql, std::span<const SqlValue> values) = 0;

@@ -64,14 +64,14 @@ Status SqlSink::write(std::span<const std::string_view> lines) {
   Status status = database_->begin();
   if (status.ok()) status = add(lines);
   if (status.ok()) status = save_place(before);
-  if (status.ok()) status = run("COMMIT", {});
+  if (status.ok()) status = database_->end("COMMIT");
   if (status.ok()) {
     saved_ = place_;
     return {};
   }
   place_ = before;
   // After a lost connection this fails, and there is nothing to undo.
-  [[maybe_unused]] const Status undone = run("ROLLBACK", {});
+  [[maybe_unused]] const Status undone = database_->end("ROLLBACK");
   return status;
 }
 

@@ -83,14 +83,20 @@ void Client::write(const api::WriteRequest& request, IdentityPtr login, MonoTime
   if (status.ok())
     status = api::append_request(write.bytes, needs_version_1 ? api::for_version_1(request, memory) : request);
   std::string context = context_of(request.keyspace, request.trace ? &*request.trace : nullptr);
-  begin({.what = std::move(write), .login = std::move(login), .context = std::move(context)}, std::move(status),
-        deadline);
+  begin({.what = std::move(write),
+         .login = std::move(login),
+         .context = std::move(context),
+         .cross_group = request.cross_group},
+        std::move(status), deadline);
 }
 
 void Client::read(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done) {
   Read read{.read = api::OwnedRead(request), .bytes = {}, .done = std::move(done)};
   Status status = api::OwnedRead::encode(request, read.bytes);
-  begin({.what = std::move(read), .login = std::move(login), .context = context_of(request.keyspace, request.trace)},
+  begin({.what = std::move(read),
+         .login = std::move(login),
+         .context = context_of(request.keyspace, request.trace),
+         .cross_group = request.cross_group},
         std::move(status), new_deadline());
 }
 
@@ -199,12 +205,13 @@ void Client::attempt_once(uint64_t number) {
     lane->waiting.erase(number);
     if (lane->out++ == 0) lane->node = *node, lane->connection = connections_.at(*node);
   }
-  const uint64_t in_lane =
-      lane != nullptr && nodes_.at(*node)->peer_versions().max >= kVersion2 ? std::get<Write>(open.what).lane : 0;
+  const bool has_version_2 = nodes_.at(*node)->peer_versions().max >= kVersion2;
+  const uint64_t in_lane = lane != nullptr && has_version_2 ? std::get<Write>(open.what).lane : 0;
+  const api::CrossGroup level = has_version_2 ? open.cross_group : api::CrossGroup::kDefault;
   if (open.login == nullptr)
-    return call(*node, writes ? kWrite : kRead, {}, open.bytes(), std::move(done), in_lane, durability);
+    return call(*node, writes ? kWrite : kRead, {}, open.bytes(), std::move(done), in_lane, durability, level);
   call(*node, open.special.value_or(writes ? kWriteAs : kReadAs), open.context, body, std::move(done), in_lane,
-       durability);
+       durability, level);
 }
 
 void Client::attempt_after_login(uint64_t number, const std::string& node) {
@@ -219,14 +226,17 @@ void Client::attempt_after_login(uint64_t number, const std::string& node) {
 }
 
 void Client::call(const std::string& node, net::WireMessage type, std::string_view context, std::string_view body,
-                  net::CallDone done, uint64_t lane, ReplicationMode durability) {
+                  net::CallDone done, uint64_t lane, ReplicationMode durability, api::CrossGroup level) {
   using enum net::WireMessage;
   net::PeerLink& link = *nodes_.at(node);
   const bool is_durable = durability != ReplicationMode::kAsync;
-  if (context.empty() && lane == 0 && !is_durable) return link.call(static_cast<uint8_t>(type), body, std::move(done));
+  const bool has_level = level != api::CrossGroup::kDefault;
+  if (context.empty() && lane == 0 && !is_durable && !has_level)
+    return link.call(static_cast<uint8_t>(type), body, std::move(done));
   // Each wrapper is followed by the type of the next. The first type goes into the frame.
   std::string whole;
   Encoder encoder(whole);
+  if (has_level) encoder.u8(static_cast<uint8_t>(kAtLevel)), encoder.u8(static_cast<uint8_t>(level));
   if (is_durable) encoder.u8(static_cast<uint8_t>(kDurable)), encoder.u8(static_cast<uint8_t>(durability));
   if (lane != 0) encoder.u8(static_cast<uint8_t>(kInLane)), encoder.varint(lane);
   if (!context.empty()) encoder.u8(static_cast<uint8_t>(kWithContext)), encoder.bytes(context);

@@ -155,6 +155,7 @@ class Client final : public api::KvService {
     IdentityPtr login;                             // may be null
     std::string context;                           // an encoded net::WireContext, or empty
     std::optional<net::WireMessage> special = {};  // a call of cluster version 2, in place of kWriteAs or kReadAs
+    api::CrossGroup cross_group = api::CrossGroup::kDefault;
     env::TimerId deadline = {};
     env::TimerId retry = {};
     uint32_t attempts = 0;
@@ -193,7 +194,8 @@ class Client final : public api::KvService {
   void advance(uint64_t lane);
   void attempt_after_login(uint64_t number, const std::string& node);
   void call(const std::string& node, net::WireMessage type, std::string_view context, std::string_view body,
-            net::CallDone done, uint64_t lane = 0, ReplicationMode durability = ReplicationMode::kAsync);
+            net::CallDone done, uint64_t lane = 0, ReplicationMode durability = ReplicationMode::kAsync,
+            api::CrossGroup level = api::CrossGroup::kDefault);
   void attempt_waiting();
   void on_answer(uint64_t number, GroupId group, const std::string& node, Result<std::string_view> answer);
   void try_again(uint64_t number, Open& open, Status why);

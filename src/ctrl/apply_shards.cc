@@ -246,6 +246,13 @@ Status on(Transition& transition, const DropIndex& command) {
   return {};
 }
 
+Status on(Transition& transition, const ConfirmIndex& command) {
+  const auto found = transition.state().indexes.find(command.id);
+  if (found == transition.state().indexes.end()) return refuse(ErrorCode::kNotFound, "the index was dropped");
+  found->second.is_unchecked = false;
+  return {};
+}
+
 Status on(Transition& transition, const SetReplication& command) {
   const Keyspace* keyspace = transition.config().keyspace(command.keyspace);
   if (!keyspace) return refuse(ErrorCode::kNotFound, "there is no keyspace {}", command.keyspace);

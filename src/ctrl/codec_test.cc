@@ -86,6 +86,7 @@ std::vector<Command> one_of_each() {
       {.body = Promote{{NodeId(7), NodeId(8)}}},
       {.body = CreateIndex{"k", {.id = 3, .name = "i", .prefixes = {"p"}, .schema = {{"t", "t"}}}}},
       {.body = DropIndex{3}},
+      {.body = ConfirmIndex{3}},
   };
 }
 
@@ -138,6 +139,7 @@ TEST(Codec, golden_commands) {
       "01002d020708",
       "01002e016b0301010169010101700101740174010000",
       "01002f03",
+      "01003003",
   };
   const std::vector<Command> commands = one_of_each();
   ASSERT_EQ(commands.size(), std::variant_size_v<CommandBody>);

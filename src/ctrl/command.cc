@@ -68,7 +68,8 @@ std::string_view name_of(const Command& command) {
                                                                   "prefer_leaders",
                                                                   "promote",
                                                                   "create_index",
-                                                                  "drop_index"});
+                                                                  "drop_index",
+                                                                  "confirm_index"});
   static_assert(kNames.size() == std::variant_size_v<CommandBody>);
   return kNames.at(command.body.index());
 }

@@ -376,6 +376,12 @@ struct DropIndex {
   static void fields(auto& self, auto& io) { io(self.id); }
 };
 
+// The unique fields of an index have no repeated value.
+struct ConfirmIndex {
+  api::IndexId id = 0;
+  static void fields(auto& self, auto& io) { io(self.id); }
+};
+
 // The order is the format: append new commands at the end, never remove one.
 using CommandBody =
     std::variant<Join, Leave, Move, Split, Merge, CreateKeyspace, DropKeyspace, AddNode, DrainNode, RemoveNode,
@@ -383,7 +389,7 @@ using CommandBody =
                  ReportGroup, AnnounceNode, ReportSilent, SetLimits, SetGroups, ChangeUsers, SetFeed, SetVersion,
                  RenewNode, BeginTimeline, ReportBackup, ForgetBackups, NoteRestore, EndRestore, Recover, SetScrub,
                  RequestScrub, ReportScrub, TrustReplica, ReportRepair, AddNodeAs, SetRole, AnnounceSite, SetMode,
-                 SetStandbyCopies, PreferLeaders, Promote, CreateIndex, DropIndex>;
+                 SetStandbyCopies, PreferLeaders, Promote, CreateIndex, DropIndex, ConfirmIndex>;
 
 struct Command {
   // The configuration that the sender has looked at: the command is refused if there is a newer one. 0: any.

@@ -139,6 +139,7 @@ Status on(Transition& transition, const DropKeyspace& command);
 Status on(Transition& transition, const SetFeed& command);
 Status on(Transition& transition, const CreateIndex& command);
 Status on(Transition& transition, const DropIndex& command);
+Status on(Transition& transition, const ConfirmIndex& command);
 Status on(Transition& transition, const SetReplication& command);
 Status on(Transition& transition, const AddNode& command);
 Status on(Transition& transition, const AnnounceNode& command);

@@ -6,6 +6,7 @@
 #include <variant>
 #include <vector>
 
+#include "api/limits.h"
 #include "index/condition.h"
 
 namespace flux::index {
@@ -37,9 +38,11 @@ struct Lookup {
   bool wants_documents = false;
   std::vector<Part> parts = {};  // empty: the whole document
   bool takes_unbuilt = false;    // also counts while the index is being built
+  // Ranks by encoded key, and ends at the limit without a count. REQUIRES: the condition has no cover.
+  bool only_lists = false;
   static void fields(auto& self, auto& io) {
     io(self.condition, self.sort_by, self.after, self.limit, self.parts,
-       flags(self.is_descending, self.wants_documents, self.takes_unbuilt));
+       flags(self.is_descending, self.wants_documents, self.takes_unbuilt, self.only_lists));
   }
 };
 
@@ -56,6 +59,11 @@ struct Audit {
   static void fields(auto& self, auto& io) { io(self.cursor); }
 };
 
+inline Status too_many_matches() {
+  return {ErrorCode::kTooLarge,
+          "the matches have more than " + std::to_string(api::kReadBytesMax) + " bytes; ask for fewer"};
+}
+
 struct GroupQuestion {
   api::IndexId index = 0;
   std::variant<Lookup, ListUnique, Audit> what;
@@ -69,8 +77,8 @@ struct GroupAnswer {
   uint64_t total = 0;          // of the matches; Audit: of the keys that the index should have
   uint64_t bad = 0;            // see Row::is_bad; counted only if the condition has no cover
   std::vector<Match> matches = {};
-  std::vector<std::string> faults = {};
-  std::string cursor = {};  // empty: nothing is left
+  std::vector<std::string> faults = {};  // unless is_built: why building has stopped, if it has
+  std::string cursor = {};               // empty: nothing is left
   static void fields(auto& self, auto& io) {
     io(self.served, self.is_built, self.built_percent, self.total, self.bad, self.matches, self.faults, self.cursor);
   }

@@ -85,6 +85,7 @@ TEST(Terms, have_the_order_of_their_values) {
   EXPECT_NE(tag_term(kPeople, 0, std::string(999, 'a')), tag_term(kPeople, 0, std::string(998, 'a') + "b"));
   EXPECT_LE(tag_term(kPeople, 0, std::string(kTagBytesMax, '\0')).size(), kTermBytesMax);
   EXPECT_EQ(fold_case("ÅSE ŁÓDŹ Ÿ ΆΣΟΣ ЁЖ × ß"), "åse łódź ÿ άσοσ ёж × ß");
+  EXPECT_EQ(fold_case("VIỆT ƠƯ İ ӘӨ ẞ Ἀ Ⱥ 漢 \xE1\xBA"), "việt ơư i әө ß ἀ ⱥ 漢 \xE1\xBA");
   EXPECT_NE(tag_term(kPeople, 2, "a"), tag_term(kPeople, 2, "A"));
 }
 

@@ -21,12 +21,15 @@ class RowMaker {
   Status add_hash(const types::Hash& hash) {
     for (size_t place = 0; place < index_.schema.size(); ++place) {
       FLUX_TRY(const std::optional<types::Hash::Field> field, hash.find(index_.schema[place].path));
-      if (field) add_text(place, field->value, field->deadline);
+      if (!field) continue;
+      read_bytes_ += field->value.size();
+      add_text(place, field->value, field->deadline);
     }
     return {};
   }
 
   void add_json(std::string_view text) {
+    read_bytes_ += text.size() * (1 + index_.schema.size());
     const Result<std::string_view> document = json::check(text);
     if (!document.ok()) return spoil();
     for (size_t place = 0; place < index_.schema.size(); ++place) {
@@ -39,7 +42,11 @@ class RowMaker {
     }
   }
 
-  void spoil() { row_.is_bad = true; }
+  void leave_unread(bool is_unique) {
+    spoil();
+    row_.lacks_unique_terms = row_.lacks_unique_terms || is_unique;
+  }
+  size_t read_bytes() const { return read_bytes_; }
 
   Row finish() && {
     tidy();
@@ -47,6 +54,8 @@ class RowMaker {
   }
 
  private:
+  void spoil() { row_.is_bad = true; }
+
   void add_scalar(size_t place, std::string_view value) {
     if (value == "null") return;
     const bool is_tag = value.front() == '"' || value == "true" || value == "false";
@@ -56,7 +65,7 @@ class RowMaker {
 
   void add_text(size_t place, std::string_view text, WallMillis deadline) {
     const api::IndexField& field = index_.schema[place];
-    if (text.size() > kDocumentBytesMax) return spoil();
+    if (text.size() > kDocumentBytesMax) return leave_unread(field.is_unique);
     if (field.kind == api::FieldKind::kNumeric) {
       const std::optional<double> number = parse_number(text);
       return number ? add_term(number_term(place, *number), deadline) : spoil();
@@ -80,11 +89,13 @@ class RowMaker {
     if (!row_.is_bad) return;
     // The removal of another field may mend the key, and nothing checks a removal. So the key keeps its unique values.
     std::erase_if(row_.terms, [&](const Row::Term& term) { return !index_.schema[place_of(term.bytes)].is_unique; });
+    if (row_.terms.size() > kTermsPerKeyMax) row_.lacks_unique_terms = true;
     row_.terms.resize(std::min(row_.terms.size(), kTermsPerKeyMax));
   }
 
   const api::IndexDefinition& index_;
   Row row_;
+  size_t read_bytes_ = 0;
 };
 
 }  // namespace
@@ -104,7 +115,7 @@ Result<Row> read_row(std::string_view bytes) {
 }
 
 Result<std::optional<Row>> row_of(const api::IndexDefinition& index, types::Store& store, std::string_view encoded_key,
-                                  const types::Record& record) {
+                                  const types::Record& record, size_t* read_bytes) {
   if (!has_type_of(index, record)) return std::optional<Row>();
   RowMaker maker(index, record);
   types::Context context{.store = store, .now = {}};  // no field has expired at this time
@@ -115,9 +126,10 @@ Result<std::optional<Row>> row_of(const api::IndexDefinition& index, types::Stor
     const std::string beginning = string.read(0, 64);
     const bool is_document = trim(beginning).starts_with('{') || trim(beginning).starts_with('[');
     if (!is_document && context.ok()) return std::optional<Row>();
-    string.size() > kDocumentBytesMax ? maker.spoil() : maker.add_json(string.whole());
+    string.size() > kDocumentBytesMax ? maker.leave_unread(index.has_unique_field()) : maker.add_json(string.whole());
   }
   FLUX_RETURN_IF_ERROR(context.failure);
+  if (read_bytes != nullptr) *read_bytes += maker.read_bytes();
   return std::optional(std::move(maker).finish());
 }
 

@@ -25,10 +25,13 @@ struct Row {
   WallMillis deadline = types::kNever;
   bool is_bad = false;           // a value does not fit its field, so no query finds the key. It has only unique terms
   std::vector<Term> terms = {};  // ascending
+  bool lacks_unique_terms = false;  // a value was too large to read, or they were too many. Not stored
 
   bool has(std::string_view term) const;
   static void fields(auto& self, auto& io) { io(or_none(self.deadline, types::kNever), self.is_bad, self.terms); }
-  bool operator==(const Row&) const = default;
+  bool operator==(const Row& other) const {
+    return deadline == other.deadline && is_bad == other.is_bad && terms == other.terms;
+  }
 };
 
 // kCorruption unless the bytes are a row within the limits.
@@ -41,8 +44,9 @@ inline bool has_type_of(const api::IndexDefinition& index, const types::Record& 
 
 // Nothing if the key has another type, or is a string that does not begin like a JSON object or array. Reads only parts
 // from the store; errors are its own. REQUIRES: the index covers the key.
+// Adds the bytes that it has scanned to `read_bytes`; all engines count the same.
 Result<std::optional<Row>> row_of(const api::IndexDefinition& index, types::Store& store, std::string_view encoded_key,
-                                  const types::Record& record);
+                                  const types::Record& record, size_t* read_bytes = nullptr);
 
 // A claim names one value of a unique field. Transactions lock it like a key, in all groups of the keyspace.
 //

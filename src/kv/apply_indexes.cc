@@ -39,6 +39,7 @@ Status StateMachine::apply_shard(const BeginIndex& command, Version, api::Comman
 Status StateMachine::apply_shard(const BuildIndex& command, Version, api::CommandResult& result) {
   const IndexState* const state = indexes_.find(command.id);
   if (state == nullptr) return {};
+  read_bytes_ += indexes_.take_read_bytes();
   index::Ranges built;
   size_t keys = 0, bytes = 0;
   const auto is_enough = [&] { return keys >= kBuiltKeysMax || bytes + draft_.unwritten_bytes() >= kBuiltBytesTarget; };
@@ -48,12 +49,13 @@ Status StateMachine::apply_shard(const BuildIndex& command, Version, api::Comman
     for (Draft::Walk walk(draft_, range.start, range.end); !is_enough(); ++keys) {
       FLUX_TRY(const bool more, walk.next(key, record));
       if (!more) break;
-      bytes += record.value.size();
       if (state->definition.covers(key)) FLUX_RETURN_IF_ERROR(indexes_.refresh(draft_, state->definition, key));
+      bytes += std::max(record.value.size(), indexes_.take_read_bytes());
     }
     built.push_back({range.start, is_enough() ? key + '\0' : range.end});
     if (is_enough()) break;
   }
+  read_bytes_ += bytes;
   result.applied = !built.empty();
   if (result.applied) {
     indexes_.put(draft_, {state->definition, index::subtract(state->unbuilt, built), state->has_unbuilt_arrivals});

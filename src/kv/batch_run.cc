@@ -25,6 +25,8 @@ std::vector<api::KeyRange> ranges_of(const api::CommandScope& scope, const Batch
   return {api::within(*keyspace, scope.start, scope.end)};
 }
 
+Status needs_spoiled_key() { return {ErrorCode::kCancelled, "a failed request has changed a key of this one"}; }
+
 }  // namespace
 
 void name_keys(const api::DecodedRequest& request, const BatchSetting& setting, const BatchData& data) {
@@ -63,6 +65,31 @@ Result<api::WriteReply> BatchRun::run(const api::DecodedRequest& request, const 
   environment_ = &environment;
   seed_ = seed;
   failure_ = {};
+  new_claimants_.clear();
+  const size_t first_effect = effects_.size(), bytes_before = effect_bytes_;
+  Result<api::WriteReply> reply = has_spoiled_range_ ? needs_spoiled_key() : run_whole(request);
+  if (!failure_.ok()) reply = failure_;
+  if (reply.ok() || data_.miss_count() > 0) return reply;
+  drop_effects(first_effect);
+  effect_bytes_ = bytes_before;
+  return reply;
+}
+
+void BatchRun::drop_effects(size_t first) {
+  for (; effects_.size() > first; effects_.pop_back()) {
+    has_spoiled_range_ = has_spoiled_range_ || effects_.back().kind == Effect::Kind::kClear;
+    spoiled_.insert(std::move(effects_.back().key));
+  }
+  for (const auto& [claim, key] : new_claimants_) claimants_[claim].erase(key);
+}
+
+bool BatchRun::is_spoiled(const std::string& encoded_key) {
+  if (!spoiled_.contains(encoded_key)) return false;
+  if (failure_.ok()) failure_ = needs_spoiled_key();
+  return true;
+}
+
+Result<api::WriteReply> BatchRun::run_whole(const api::DecodedRequest& request) {
   api::WriteReply reply;
   if (!request.is_run) FLUX_RETURN_IF_ERROR(run_one(request, reply));
   for (size_t i = 0; request.is_run && i < request.commands.size(); ++i) {
@@ -80,6 +107,14 @@ Status BatchRun::run_one(const api::DecodedRequest& request, api::WriteReply& re
   put_parts_.clear();
   keyspaces_ = api::KeyspaceCursor(request.keyspace);
   machine_.returned_bytes_ = machine_.written_bytes_ = 0;
+  for (api::KeyspaceCursor keyspaces = keyspaces_; const api::Command& command : request.commands) {
+    if (spoiled_.empty()) break;
+    keyspaces.advance(command);
+    const api::CommandScope scope = api::scope_of(command);
+    for (size_t i = 0; i < scope.keys().size(); ++i) {
+      if (is_spoiled(api::encoded_key(keyspaces.of_key(i), scope.keys()[i].key))) return failure_;
+    }
+  }
   if (has_missed_change(request)) return reply.results.resize(request.commands.size()), Status();
   const size_t first_effect = effects_.size();
   FLUX_RETURN_IF_ERROR(machine_.run(request, version_, reply));
@@ -144,7 +179,8 @@ bool BatchRun::need_key(const std::string& encoded_key, bool needs_value) {
   const auto has_key = [&](const api::KeyRange& range) {
     return engine::is_within(encoded_key, range.start, range.end);
   };
-  return std::ranges::any_of(cleared_, has_key) || data_.need_key(encoded_key, needs_value);
+  return !is_spoiled(encoded_key) &&
+         (std::ranges::any_of(cleared_, has_key) || data_.need_key(encoded_key, needs_value));
 }
 
 Status BatchRun::admit_unnamed(std::string_view key) {
@@ -154,6 +190,7 @@ Status BatchRun::admit_unnamed(std::string_view key) {
 
 Status BatchRun::clear(const api::CommandScope& range, api::CommandResult& result) {
   result.applied = true;
+  if (!spoiled_.empty()) return failure_ = needs_spoiled_key();
   for (const api::KeyRange& each : ranges_of(range, setting_)) {
     if (each.empty()) continue;
     data_.need_lock(each);
@@ -201,7 +238,7 @@ Status BatchRun::check_unique(const api::IndexDefinition& index, const std::stri
   FLUX_TRY(const std::vector<std::string> claims, claims_of(index, key));
   for (const std::string& claim : claims) {
     std::set<std::string>& claimants = claimants_[claim];
-    claimants.insert(key);
+    if (claimants.insert(key).second) new_claimants_.emplace_back(claim, key);
     std::set<std::string> others = claimants;
     if (!data_.had_claim(key, claim)) {
       const std::vector<std::string>* const holders = data_.need_holders(claim, index.keyspace);
@@ -209,6 +246,7 @@ Status BatchRun::check_unique(const api::IndexDefinition& index, const std::stri
     }
     others.erase(key);
     for (const std::string& other : others) {
+      if (is_spoiled(other)) return failure_;
       if (!claimants.contains(other) && !need_key(other, true)) continue;
       FLUX_TRY(const std::vector<std::string> held, claims_of(index, other));
       if (std::ranges::find(held, claim) == held.end()) continue;
@@ -226,8 +264,8 @@ Result<std::vector<std::string>> BatchRun::claims_of(const api::IndexDefinition&
   FLUX_TRY(const std::optional<Record> record, machine_.draft_.find(key));
   if (!record) return claims;
   FLUX_TRY(const std::optional<index::Row> row, index::row_of(index, machine_.draft_, key, *record));
-  if (row && row->is_bad && row->terms.size() == index::kTermsPerKeyMax)
-    return nothing_written(ErrorCode::kTooLarge, "a key has too many unique values");
+  if (row && row->lacks_unique_terms)
+    return nothing_written(ErrorCode::kTooLarge, "a key has too many unique values, or one in more than 1 MiB");
   if (row) index::append_claims(index, *row, machine_.now_, claims);
   return claims;
 }
@@ -300,6 +338,7 @@ api::WriteReply BatchRun::run(std::span<const api::Command> commands) {
 
 Status BatchRun::for_each_key(std::string_view from, absl::FunctionRef<bool(std::string_view key)> visit) {
   const api::KeyRange all = api::keyspace_range(keyspace());
+  if (!spoiled_.empty()) return failure_ = needs_spoiled_key();
   if (!data_.need_lock(all)) return failure_ = {ErrorCode::kUnavailable, "the keyspace is not locked yet"};
   const bool is_cleared = std::ranges::find(cleared_, all) != cleared_.end();
   std::string key;

@@ -33,8 +33,8 @@ class BatchRun final : private Evaluator, private api::ScriptStore, private Chan
   // `engine` is never used. The other arguments must outlive the run.
   BatchRun(const BatchSetting& setting, const BatchData& data, engine::Engine& engine);
 
-  // Runs the next request. If the data has new misses afterwards, this and all later results are void. After an error,
-  // the effects of the request must be dropped, and no other may run; kCancelled: it had to stop.
+  // Runs the next request. If the data has new misses afterwards, this and all later results are void. A request that
+  // fails has no effects. kCancelled: it had to stop, or it needs a key that a failed one has changed.
   Result<api::WriteReply> run(const api::DecodedRequest& request, const ScriptEnvironment& environment, uint64_t seed);
 
   // The effects of all requests so far, in order.
@@ -42,6 +42,11 @@ class BatchRun final : private Evaluator, private api::ScriptStore, private Chan
   size_t effect_bytes() const { return effect_bytes_; }
 
  private:
+  Result<api::WriteReply> run_whole(const api::DecodedRequest& request);
+  // The draft cannot take changes back, so their keys are of no more use in this run.
+  void drop_effects(size_t first);
+  // Ends the request if the key is among those.
+  bool is_spoiled(const std::string& encoded_key);
   Status run_one(const api::DecodedRequest& request, api::WriteReply& reply);
   bool has_missed_change(const api::DecodedRequest& request);
   Status clear(const api::CommandScope& range, api::CommandResult& result);
@@ -85,12 +90,15 @@ class BatchRun final : private Evaluator, private api::ScriptStore, private Chan
   size_t effect_bytes_ = 0;
   std::vector<api::KeyRange> cleared_;
   std::map<std::string, std::set<std::string>> claimants_;  // by claim: the keys that the batch has given its value
+  std::set<std::string> spoiled_;                           // see drop_effects()
+  bool has_spoiled_range_ = false;
 
   // The state of the request that runs.
   const ScriptEnvironment* environment_ = nullptr;
   api::KeyspaceCursor keyspaces_{{}};
   uint64_t seed_ = 0;
   Status failure_;
+  std::vector<std::pair<std::string, std::string>> new_claimants_;  // claim and key
   // The places in effects_ of its newest change of each key, and of each part.
   absl::btree_map<std::string, size_t, std::less<>> stored_;
   absl::btree_map<std::string, size_t, std::less<>> put_parts_;

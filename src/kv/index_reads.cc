@@ -39,9 +39,11 @@ class RangeWalk {
   // Moves on to a record, or only towards it. Returns false at the end.
   Result<bool> step() {
     if (place_ == ranges_.size()) return false;
-    is_at_record_
-        ? at_->next()
-        : void(at_ = snapshot_.iterate(family_, prefix_ + ranges_[place_].start, prefix_ + ranges_.back().end));
+    if (is_at_record_) {
+      at_->next();
+    } else {
+      at_ = snapshot_.iterate(family_, prefix_ + ranges_[place_].start, prefix_ + ranges_.back().end);
+    }
     FLUX_RETURN_IF_ERROR(at_->status());
     while (place_ < ranges_.size() && (!at_->valid() || ranges_[place_].end <= rest())) ++place_;
     is_at_record_ = place_ < ranges_.size() && ranges_[place_].start <= rest();
@@ -102,7 +104,7 @@ class LookupRead final : public IndexRead {
     });
     has_cover_ = cover.has_value();
     walk_.emplace(snapshot, Family::kIndex, has_cover_ ? entries_prefix(id) : rows_prefix(id),
-                  std::move(cover).value_or(setting_.answer.served));
+                  std::move(cover).value_or(from_on(setting_.answer.served, lookup_.only_lists ? lookup_.after : "")));
   }
 
   Result<bool> advance() override {
@@ -110,7 +112,11 @@ class LookupRead final : public IndexRead {
       if (!walk_->is_at_record()) work_ += kWorkOfSeek;
       FLUX_TRY(const bool more, walk_->step());
       if (walk_->is_at_record()) FLUX_RETURN_IF_ERROR(has_cover_ ? visit_entry() : visit_row());
-      if (!more) walk_.reset();
+      if (!more || (lookup_.only_lists && first_.size() == lookup_.limit)) walk_.reset();
+      return true;
+    }
+    if (!unread_parts_.empty()) {
+      FLUX_RETURN_IF_ERROR(read_json_part());
       return true;
     }
     if (first_.empty()) return false;
@@ -146,7 +152,8 @@ class LookupRead final : public IndexRead {
     if (!lookup_.condition.holds_for(row, setting_.clock)) return {};
     ++setting_.answer.total;
     if (lookup_.limit == 0) return {};
-    std::string rank = sort_value_of(row).append(api::decoded_key(encoded_key));
+    std::string rank =
+        lookup_.only_lists ? std::string(encoded_key) : sort_value_of(row).append(api::decoded_key(encoded_key));
     if (rank <= lookup_.after || (first_.size() == lookup_.limit && rank > first_.rbegin()->first)) return {};
     if (first_.size() == lookup_.limit) bytes_ -= 2 * first_.extract(std::prev(first_.end())).key().size();
     const size_t size = rank.size();
@@ -169,9 +176,7 @@ class LookupRead final : public IndexRead {
 
   Status add_bytes(size_t bytes) {
     work_ += bytes / kBytesOfWork;
-    if ((bytes_ += bytes) <= api::kReadBytesMax) return {};
-    return {ErrorCode::kTooLarge,
-            fmt::format("the matches have more than {} bytes; ask for fewer", api::kReadBytesMax)};
+    return (bytes_ += bytes) <= api::kReadBytesMax ? Status() : index::too_many_matches();
   }
 
   Status read_document(std::string_view encoded_key, std::vector<index::Part>& parts) {
@@ -209,20 +214,31 @@ class LookupRead final : public IndexRead {
 
   Status read_json(std::string_view text, AddPart add) {
     if (lookup_.parts.empty()) return add("$", text), Status();
-    FLUX_TRY(const std::string_view document, types::json::check(text));
-    for (const index::Part& part : lookup_.parts) {
-      FLUX_TRY(const types::json::Path path, types::json::Path::parse(part.text));
-      const std::vector<std::string_view> values = types::json::select(document, path);
-      work_ += text.size() / kBytesOfWork;
-      if (!values.empty() && !add(part.name, types::json::text_of(values.front()))) break;
-    }
+    FLUX_TRY(document_, types::json::check(text));
+    work_ += text.size() / kBytesOfWork;
+    unread_parts_ = lookup_.parts;
     return {};
+  }
+
+  // One at a time, because each path scans the document.
+  Status read_json_part() {
+    const index::Part& part = unread_parts_.front();
+    unread_parts_ = unread_parts_.subspan(1);
+    FLUX_TRY(const types::json::Path path, types::json::Path::parse(part.text));
+    const std::vector<std::string_view> values = types::json::select(document_, path);
+    work_ += document_.size() / kBytesOfWork;
+    if (values.empty()) return {};
+    std::vector<index::Part>& parts = setting_.answer.matches.back().parts;
+    parts.push_back({part.name, types::json::text_of(values.front())});
+    return add_bytes(part.name.size() + parts.back().text.size() + 8);
   }
 
   const index::Lookup lookup_;
   bool has_cover_ = false;
-  std::optional<RangeWalk> walk_;             // none: all matches are known
-  std::map<std::string, std::string> first_;  // encoded keys, by rank
+  std::optional<RangeWalk> walk_;              // none: all matches are known
+  std::map<std::string, std::string> first_;   // encoded keys, by rank
+  std::string document_;                       // the JSON of the last match
+  std::span<const index::Part> unread_parts_;  // of that one
   size_t bytes_ = 0;
 };
 
@@ -283,9 +299,15 @@ class AuditRead final : public IndexRead {
   Result<bool> advance() override {
     FLUX_TRY(const bool more, walk_->next());
     std::string& cursor = setting_.answer.cursor;
-    if (!more) return cursor = pass_ == 'k' ? "r" : pass_ == 'r' ? "e" : "", false;
-    if (++seen_ > kAuditedOfPage || setting_.answer.faults.size() >= kFaultsOfPage)
-      return cursor = pass_ + std::string(walk_->rest()), false;
+    if (!more) {
+      if (pass_ == 'k') cursor = "r";
+      if (pass_ == 'r') cursor = "e";
+      return false;
+    }
+    if (++seen_ > kAuditedOfPage || setting_.answer.faults.size() >= kFaultsOfPage) {
+      cursor = pass_ + std::string(walk_->rest());
+      return false;
+    }
     FLUX_RETURN_IF_ERROR(pass_ == 'k' ? check_key() : pass_ == 'r' ? check_row() : check_entry());
     return true;
   }
@@ -299,9 +321,10 @@ class AuditRead final : public IndexRead {
     const std::string_view key = walk_->rest();
     if (!setting_.index.covers(key)) return {};
     FLUX_TRY(const Record record, read_record(walk_->value()));
-    work_ += record.value.size() / kBytesOfWork;
     SnapshotStore store(*setting_.snapshot);
-    FLUX_TRY(const std::optional<index::Row> wanted, index::row_of(setting_.index, store, key, record));
+    size_t read_bytes = record.value.size();
+    FLUX_TRY(const std::optional<index::Row> wanted, index::row_of(setting_.index, store, key, record, &read_bytes));
+    work_ += read_bytes / kBytesOfWork;
     FLUX_TRY(const std::optional<index::Row> stored, row_at(key));
     if (wanted) ++setting_.answer.total;
     if (wanted != stored) note(key, stored ? "the row differs from the value" : "the key has no row");

@@ -32,7 +32,7 @@ class IndexRead {
 
   // Works for a fraction of a millisecond. Returns whether the read has ended: with an answer, or with an overdue key.
   Result<bool> step();
-  const index::GroupAnswer& answer() const { return setting_.answer; }
+  index::GroupAnswer& answer() { return setting_.answer; }
   // See ReadOutcome::overdue.
   const std::optional<Overdue>& overdue() const { return overdue_; }
 

@@ -60,6 +60,7 @@ Result<IndexEntry> read_index_entry(std::string_view key, std::string_view value
 Status Indexes::load() {
   states_.clear();
   changed_.clear();
+  costly_.clear();
   cleared_.clear();
   const auto it = engine_.iterate(Family::kMeta, kIndexPrefix, api::after_prefix(kIndexPrefix));
   for (; it->valid(); it->next()) {
@@ -118,12 +119,29 @@ void Indexes::end_request(Draft& draft) {
   cleared_.clear();
 }
 
+void Indexes::catch_up(Draft& draft) {
+  for (const auto& [key, is_behind] : std::exchange(costly_, {})) {
+    if (is_behind) changed_.insert(key);
+  }
+  end_request(draft);
+  costly_.clear();
+}
+
 Status Indexes::update_rows(Draft& draft) {
+  constexpr size_t kCostlyBytesMin = 16_KiB;
   for (const auto& [id, state] : states_) {
     if (!cleared_.empty()) FLUX_RETURN_IF_ERROR(erase_cleared(draft, state.definition));
-    for (const std::string& key : changed_) {
+  }
+  for (const std::string& key : changed_) {
+    if (const auto costly = costly_.find(key); costly != costly_.end()) {
+      costly->second = true;
+      continue;
+    }
+    const size_t before = read_bytes_;
+    for (const auto& [id, state] : states_) {
       if (state.definition.covers(key)) FLUX_RETURN_IF_ERROR(refresh(draft, state.definition, key));
     }
+    if (read_bytes_ - before >= kCostlyBytesMin) costly_.emplace(key, false);
   }
   return {};
 }
@@ -131,7 +149,7 @@ Status Indexes::update_rows(Draft& draft) {
 Status Indexes::refresh(Draft& draft, const api::IndexDefinition& index, std::string_view encoded_key) {
   FLUX_TRY(const std::optional<Record> record, draft.find(encoded_key));
   if (!record) return set_row(draft, index.id, encoded_key, std::nullopt);
-  FLUX_TRY(const std::optional<index::Row> row, index::row_of(index, draft, encoded_key, *record));
+  FLUX_TRY(const std::optional<index::Row> row, index::row_of(index, draft, encoded_key, *record, &read_bytes_));
   return set_row(draft, index.id, encoded_key, row);
 }
 

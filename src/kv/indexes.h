@@ -37,6 +37,12 @@ struct IndexEntry {
 // Takes a record of the family kIndex. kCorruption unless it is an entry.
 Result<IndexEntry> read_index_entry(std::string_view key, std::string_view value);
 
+inline bool may_read_rows(const api::DecodedRequest& request) {
+  return std::ranges::any_of(request.commands, [](const api::Command& each) {
+    return std::holds_alternative<api::TxnStep>(each) || std::holds_alternative<api::ShardChange>(each);
+  });
+}
+
 class Indexes final : public ChangeSink {
  public:
   explicit Indexes(engine::Engine& engine) : engine_(engine) {}
@@ -55,6 +61,12 @@ class Indexes final : public ChangeSink {
   Status refresh(Draft& draft, const api::IndexDefinition& index, std::string_view encoded_key);
   // Call it after each request while listens(). REQUIRES: the engine has the rows of all earlier requests.
   void end_request(Draft& draft);
+  // A row that is costly to make is made only once more in its entry, by catch_up(). Call that at the end of the entry,
+  // and before a request that reads rows.
+  bool may_be_behind() const { return !costly_.empty(); }
+  void catch_up(Draft& draft);
+  // The bytes that were scanned for rows since the last call.
+  size_t take_read_bytes() { return std::exchange(read_bytes_, 0); }
 
   // --- Moves. The parts of a value come later than its head, so the row of a spread value travels with the head. ---
   // Sets the rows of an item that has a record. Returns their size.
@@ -92,6 +104,8 @@ class Indexes final : public ChangeSink {
   // The keys and ranges that the current request has changed and erased.
   std::set<std::string, std::less<>> changed_;
   std::vector<api::KeyRange> cleared_;
+  std::map<std::string, bool> costly_;  // keys of the current entry, and whether their rows are behind
+  size_t read_bytes_ = 0;
 };
 
 }  // namespace flux::kv

@@ -190,6 +190,50 @@ TEST_F(IndexTest, Q06_equal_sort_values_over_pages) {
   }
 }
 
+TEST_F(IndexTest, a_key_with_several_values_is_ranked_by_the_one_that_sorts_first) {
+  build(a);
+  hset(a, "middle", {"t", "m"});
+  hset(a, "outer", {"t", "a,z"});
+  for (const bool is_descending : {false, true}) {
+    const index::Lookup all{
+        .condition = index::Condition::all(), .sort_by = 0, .is_descending = is_descending, .limit = 2};
+    EXPECT_THAT(keys_of(ask(a, all)), ElementsAre("outer", "middle"));
+  }
+}
+
+TEST_F(IndexTest, a_costly_row_is_made_twice_in_an_entry_and_counts_as_work) {
+  build(a);
+  const std::string large(200_KiB, 'x');
+  hset(a, "k", {"t", large});
+  const api::Command increment = api::HashIncrement{.key = "k", .name = "n", .delta = "1"};
+  a.apply_all(std::vector(100, api::WriteRequest{.commands = {&increment, 1}}));
+  EXPECT_THAT(a.machine().work_bytes(), ::testing::AllOf(::testing::Gt(large.size()), ::testing::Lt(3 * large.size())));
+  EXPECT_THAT(found(a, "@n:[100 100]"), ElementsAre("k"));
+  EXPECT_THAT(faults(a), IsEmpty());
+}
+
+TEST_F(IndexTest, one_command_builds_few_costly_rows) {
+  for (int i = 0; i < 12; ++i) hset(a, std::to_string(i), {"t", std::string(200_KiB, 'x')});
+  a.did(BeginIndex{definition});
+  a.did(BuildIndex{definition.id});
+  EXPECT_FALSE(ask(a, lookup("*")).is_built);
+}
+
+TEST_F(IndexTest, many_paths_in_a_large_document_take_several_steps) {
+  definition.source = api::IndexSource::kJson;
+  build(a);
+  a.set("k", R"({"n": 1, "text": ")" + std::string(100_KiB, 'x') + R"("})");
+  index::Lookup all = lookup("*");
+  all.wants_documents = true;
+  all.parts.assign(20, {"n", "$.n"});
+  const std::string question = write_fields(index::GroupQuestion{definition.id, all});
+  const std::unique_ptr<IndexRead> read = a.machine().begin_read({GroupId(1), question}, {}, {}).value();
+  int steps = 1;
+  while (!read->step().value()) ++steps;
+  EXPECT_GE(steps, 20);
+  EXPECT_EQ(read->answer().matches.at(0).parts, std::vector(20, index::Part{"n", "1"}));
+}
+
 TEST_F(IndexTest, Q09_rows_that_a_move_lacks_are_built_before_a_search) {
   build(b);
   hset(a, high_key(1), {"t", "red", "text", long_text});

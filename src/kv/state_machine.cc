@@ -152,6 +152,7 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
     const auto requests = std::span(window_).first(count);
     prefetch(requests);
     for (size_t i = 0; i < count; ++i) {
+      if (indexes_.may_be_behind() && may_read_rows(requests[i])) indexes_.catch_up(draft_);
       FLUX_RETURN_IF_ERROR(begin_request());
       api::WriteReply& reply = replies != nullptr ? replies->emplace_back() : unheard;
       unheard.results.clear();
@@ -162,6 +163,8 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
       end_request();
     }
   }
+  if (indexes_.may_be_behind()) indexes_.catch_up(draft_);
+  read_bytes_ += indexes_.take_read_bytes();
   if (feeds_.listens()) {
     FLUX_RETURN_IF_ERROR(write_draft());
     feeds_.end_entry(draft_, last_version_);
@@ -183,7 +186,7 @@ Status StateMachine::finish_outside_log(const Finish& step) {
   FLUX_RETURN_IF_ERROR(begin_request());
   api::CommandResult unused;
   FLUX_RETURN_IF_ERROR(apply_finish(step, unused));
-  indexes_.end_request(draft_);
+  indexes_.catch_up(draft_);
   return write_changes();
 }
 

@@ -124,6 +124,7 @@ TEST_F(Steps, T14_locked_key_reaches_its_deadline) {
   const std::string_view key = "a";
   EXPECT_TRUE(group.machine().locks_met_by({.what = api::GetRequest{.keys = {&key, 1}}}, {}).has_due_key);
   step(Finish{.id = batch(1)});
+  EXPECT_LE(group.machine().next_deadline(), WallMillis(group.now_ms));
   EXPECT_EQ(group.machine().due(WallMillis(group.now_ms), 10)->size(), 1);
 }
 
@@ -134,6 +135,16 @@ TEST_F(Steps, T15_key_comes_and_goes_between_rounds) {
   group.run(api::Delete{.key = "a"});
   EXPECT_TRUE(version_since("a", since).found);
   EXPECT_FALSE(version_since("a", group.machine().last_version()).found);
+}
+
+TEST_F(Steps, T16_key_changes_below_the_groups_clock) {
+  group.set("a", "1");
+  const Version locked = lock(batch(1), "a");
+  group.set("b", "1");
+  const Version since = group.machine().last_version(), first = version_since("a", since).version;
+  ASSERT_TRUE(finish(batch(1), locked, locked + 1, sets("a", "2", locked + 1)));
+  EXPECT_LE(version_since("a", since).version, since);
+  EXPECT_NE(version_since("a", since).version, first);
 }
 
 TEST_F(Steps, T18_generation_equals_no_local_one) {

@@ -28,6 +28,12 @@ Result<Step> step_of(std::string_view request) {
   return decode_step(std::get<api::TxnStep>(decoded.commands.front()).bytes);
 }
 
+bool serves_held_locks(std::string_view request) {
+  if (!api::is_txn_step(request)) return false;
+  const Result<Step> step = step_of(request);
+  return step.ok() && !std::holds_alternative<Lock>(*step) && !std::holds_alternative<Run>(*step);
+}
+
 Result<std::vector<Effect>> read_effects(std::string_view bytes) {
   std::vector<Effect> effects;
   Decoder decoder(bytes);

@@ -221,6 +221,9 @@ Result<std::string> encode_step(const Step& step, bool grows = false);
 Result<Step> decode_step(std::string_view bytes);
 // Decodes a request for which api::is_txn_step() is true.
 Result<Step> step_of(std::string_view request);
+// Whether the request is a step that locks are waiting for. Queues keep room for those: the writes that fill them may
+// wait for these locks.
+bool serves_held_locks(std::string_view request);
 // kCorruption unless all effects and their records can be read, and their versions ascend.
 Result<std::vector<Effect>> read_effects(std::string_view bytes);
 // The ranges that a step erases in the group that logs it.

@@ -1,11 +1,11 @@
 flux_library(lua
   SOURCES interpreter.cc lib_base.cc lib_cjson.cc lib_cmsgpack.cc lib_numbers.cc lib_redis.cc lib_string.cc
-          lib_struct.cc lib_table.cc meter.cc pattern.cc replies.cc sandbox.cc script_text.cc
+          lib_struct.cc lib_table.cc meter.cc pattern.cc replies.cc sandbox.cc script_calls.cc script_text.cc
   DEPS base
   USES PkgConfig::LUA OpenSSL::Crypto)
 
 flux_test(lua
-  SOURCES interpreter_test.cc
+  SOURCES interpreter_test.cc script_calls_test.cc
   DEPS lua)
 
 flux_fuzz(lua_script script_fuzz.cc DEPS lua)

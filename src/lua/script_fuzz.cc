@@ -1,10 +1,13 @@
 // Any bytes as a script, and as input of the libraries: each run ends, and the interpreter still works afterwards.
+#include "lua/script_calls.h"
 #include "lua/testing/fake_host.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace flux::lua;
   static Interpreter interpreter;
   const std::string_view input(reinterpret_cast<const char*>(data), size);
+  find_calls(input);
+  find_selections(input);
   constexpr std::string_view kUseLibraries = R"(
     local input = redis.call('get')
     local head, tail = input:match('([^\n]*)\n?(.*)')

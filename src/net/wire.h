@@ -32,6 +32,7 @@ enum class WireMessage : uint8_t {
   kRelayAs = 76,      // the number of a login (varint), then a request of server/relay.h -> RelayAnswer
   kDurable = 77,      // a ReplicationMode (1), then the type (1) and the body of a write -> its answer
   kTopology = 78,     // nothing -> the fields of an api::Topology
+  kAtLevel = 79,      // an api::CrossGroup (1), then the type (1) and the body of a write or a read -> its answer
 };
 
 // The circumstances of a call that a gateway passes on. Each part may be empty.

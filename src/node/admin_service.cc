@@ -231,6 +231,8 @@ class LoopAdminService final : public api::AdminService {
       const ctrl::Keyspace* const keyspace = worker_.cluster_state()->config->keyspace(index->keyspace.id);
       index->id = static_cast<api::IndexId>(worker_.fork_rng().between(1, UINT32_MAX));
       command.body = ctrl::CreateIndex{keyspace != nullptr ? keyspace->name : "", std::move(*index)};
+    } else if (const auto* const checked = std::get_if<api::CheckedIndex>(&change)) {
+      command.body = ctrl::ConfirmIndex{checked->id};
     } else {
       command.body = ctrl::DropIndex{std::get<api::IndexId>(change)};
     }

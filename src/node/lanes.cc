@@ -33,6 +33,7 @@ bool Lanes::begin(uint64_t lane, uint64_t epoch, InLane& order, size_t places) {
   order = {.lane = lane, .place = state.next_place, .epoch = state.under_way == 0 ? 0 : epoch, .home = &home_};
   state.next_place += places;
   if (goes) state.epoch = epoch;
+  if (!state.has_coordinated) state.group = 0;
   ++state.under_way;
   return goes;
 }
@@ -40,6 +41,14 @@ bool Lanes::begin(uint64_t lane, uint64_t epoch, InLane& order, size_t places) {
 void Lanes::end_with(uint64_t lane, api::WriteDone& done) {
   done = [this, alive = alive_, lane, done = std::move(done)](api::WriteReply&& reply) mutable {
     if (*alive) end(lane, reply.status.ok());
+    done(std::move(reply));
+  };
+}
+
+void Lanes::make_barrier(uint64_t lane, api::WriteDone& done) {
+  ++barriers_[lane];
+  done = [this, alive = alive_, lane, done = std::move(done)](api::WriteReply&& reply) mutable {
+    if (*alive && --barriers_.at(lane) == 0) barriers_.erase(lane);
     done(std::move(reply));
   };
 }

@@ -61,7 +61,7 @@ class Lanes {
   void end_with(uint64_t lane, api::WriteDone& done);
   // `is_refused`: the write was sent, and has certainly not happened.
   void hold(WaitingWrite write, bool is_refused);
-  // The group to which the lane's writes go: its coordinator, or under api::CrossGroup::kOrdered the only one so far.
+  // The group to which the lane's writes go: its coordinator, or the only one so far. begin() forgets the latter.
   GroupId group_of(uint64_t lane) const { return GroupId(lanes_.at(lane).group); }
   void set_group(uint64_t lane, GroupId group) { lanes_.at(lane).group = static_cast<uint32_t>(group.value()); }
   void note_coordinated(uint64_t lane) { lanes_.at(lane).has_coordinated = true; }
@@ -70,6 +70,9 @@ class Lanes {
     const auto found = lanes_.find(lane);
     return found != lanes_.end() && (found->second.has_coordinated || group_of(lane) != group);
   }
+  // Call it after end_with(). Until `done` is called, the later writes of the lane must follow this one in all groups.
+  void make_barrier(uint64_t lane, api::WriteDone& done);
+  bool has_barrier(uint64_t lane) const { return !barriers_.empty() && barriers_.contains(lane); }
   // A write that is under way becomes `parts` writes. Each of them must end.
   void split(uint64_t lane, size_t parts) { lanes_.at(lane).under_way += parts - 1; }
 
@@ -100,7 +103,8 @@ class Lanes {
   LaneHost& host_;
   Routing& home_;
   const Micros patience_;
-  absl::flat_hash_map<uint64_t, Lane> lanes_;  // Invariant: each has a write that is under way or held
+  absl::flat_hash_map<uint64_t, Lane> lanes_;       // Invariant: each has a write that is under way or held
+  absl::flat_hash_map<uint64_t, size_t> barriers_;  // of each lane that has any
   size_t held_bytes_ = 0;
   size_t wide_lanes_ = 0;  // with has_wide
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);

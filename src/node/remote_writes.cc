@@ -24,7 +24,7 @@ RemoteWrites::~RemoteWrites() {
 }
 
 void RemoteWrites::submit(WaitingWrite write) {
-  if (unsent_.size() + sent_.size() >= api::kGroupRequestsMax || bytes_ >= api::kGroupQueuedBytesMax) {
+  if (!has_room_for(write.request, unsent_.size() + sent_.size(), bytes_)) {
     return answer_later(worker_.loop(), std::move(write.waiter.done),
                         {.status = Status(ErrorCode::kOverloaded, "too many requests are waiting for a group")});
   }

@@ -229,15 +229,16 @@ api::WriteRequest Router::complete(api::WriteRequest request, std::vector<api::C
 
 void Router::write_complete(const api::WriteRequest& request, api::WriteDone done) {
   const GroupId single = client::single_group(routes(), request);
-  const bool is_ordered = request.cross_group == api::CrossGroup::kOrdered && request.lane != 0;
-  const bool may_pass = is_ordered || (request.lane != 0 && declares_no_key(request));
-  if ((single == kNoGroup || may_pass) && write_coordinated(request, single, done)) return;
+  const Ordering ordering = ordering_of(request);
+  const bool is_ordered = ordering != Ordering::kNone;
+  if ((single == kNoGroup || is_ordered) && write_coordinated(request, single, ordering, done)) return;
   Replica* const replica = single != kNoGroup ? local_replica(single) : nullptr;
   if (replica != nullptr && !detours_.empty()) note_way(single, true);
   InLane order;
   const bool goes = request.lane == 0 || lanes_.begin(request.lane, epoch_of(single), order);
   if (request.lane != 0) lanes_.end_with(request.lane, done);
   if (is_ordered) lanes_.set_group(request.lane, single);
+  if (ordering == Ordering::kFollowsAndPrecedes) lanes_.make_barrier(request.lane, done);
   const bool is_split = goes && single == kNoGroup && !routes().empty();
   if (request.lane != 0 && !is_split) lanes_.watch_keys(order, request.keyspace, request.commands, done);
   if (goes && replica != nullptr) return replica->write(request, std::move(done), order);

@@ -94,9 +94,21 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   // --- Transactions over groups (router_transactions.cc)
   // Marks the epochs of transactions, which are never under way together with other writes of their lane.
   static constexpr uint64_t kCoordinatedEpoch = uint64_t{1} << 63;
-  static bool declares_no_key(const api::WriteRequest& request) {
-    return !request.commands.empty() && std::holds_alternative<api::Script>(request.commands.front());
+  // How a write relates to those of its lane in other groups.
+  enum class Ordering : uint8_t {
+    kNone,
+    kFollows,             // it follows the earlier ones
+    kFollowsAndPrecedes,  // and the later ones follow it
+  };
+  Ordering ordering_of(const api::WriteRequest& request) {
+    if (request.lane == 0) return Ordering::kNone;
+    if (routes().groups().size() > 1 && is_open_ended(request)) return Ordering::kFollowsAndPrecedes;
+    const bool follows = request.cross_group == api::CrossGroup::kOrdered || lanes_.has_barrier(request.lane);
+    return follows ? Ordering::kFollows : Ordering::kNone;
   }
+  // Whether its leader may find that the request needs other groups: for undeclared keys of a script, or a unique
+  // value.
+  bool is_open_ended(const api::WriteRequest& request);
   uint64_t coordinated_epoch() const;
   api::CrossGroup level_of(api::CrossGroup wanted) const {
     return wanted == api::CrossGroup::kDefault ? cross_group() : wanted;
@@ -108,7 +120,7 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   // Whether a request that no single group can serve must go to a coordinator, and is not split.
   bool must_coordinate(const api::WriteRequest& request, api::CrossGroup level) const;
   // Takes `done` if the request goes to a coordinator. `single`: the group that has all its keys, or kNoGroup.
-  bool write_coordinated(const api::WriteRequest& request, GroupId single, api::WriteDone& done);
+  bool write_coordinated(const api::WriteRequest& request, GroupId single, Ordering ordering, api::WriteDone& done);
   void coordinate(WaitingWrite write);
   // Whether a read of keys in several groups must see them at one moment.
   bool must_read_atomically(const api::ReadRequest& request) const;

@@ -21,6 +21,7 @@ std::optional<GroupId> Router::group_for_run(api::KeyspaceRef keyspace, std::str
 
 bool Router::join_run(const api::WriteRequest& request, api::WriteDone& done) {
   if (!WriteRun::takes(request) || worker_.cluster_state()->version < kVersion2) return false;
+  if (lanes_.has_barrier(request.lane)) return false;
   // One value that is taken would fail the whole run.
   const std::set<KeyspaceId>& guarded = worker_.cluster_state()->with_unique_index;
   if (!guarded.empty() && guarded.contains(request.keyspace.id)) return false;

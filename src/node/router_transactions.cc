@@ -72,12 +72,27 @@ bool Router::must_coordinate(const api::WriteRequest& request, api::CrossGroup l
   return parts->size() > 1 && (level != api::CrossGroup::kSplit || is_of(api::Script()));
 }
 
-bool Router::write_coordinated(const api::WriteRequest& request, GroupId single, api::WriteDone& done) {
-  // A script without keys may use any, so it must not pass a write of its connection in any group.
-  const bool is_wide = declares_no_key(request) && routes().groups().size() > 1 &&
-                       level_of(request.cross_group) != api::CrossGroup::kSplit;
-  const bool keeps_order = (is_wide || request.cross_group == api::CrossGroup::kOrdered) && request.lane != 0 &&
-                           lanes_.might_pass(request.lane, is_wide ? kNoGroup : single) && may_coordinate(request);
+bool Router::is_open_ended(const api::WriteRequest& request) {
+  const ClusterState& known = *worker_.cluster_state();
+  const auto is_guarded = [&](const api::KeyAccess& access) {
+    return std::ranges::any_of(*known.indexes, [&](const auto& each) {
+      const api::IndexDefinition& index = each.second;
+      return index.keyspace == request.keyspace && index.has_unique_field() && index.has_prefix_of(access.key);
+    });
+  };
+  const auto is_open = [&](const api::Command& command) {
+    if (const auto* const script = std::get_if<api::Script>(&command)) return worker_.may_use_other_keys(*script);
+    if (known.with_unique_index.empty()) return false;
+    const api::CommandScope scope = api::scope_of(command);
+    return std::ranges::any_of(scope.keys(), is_guarded);
+  };
+  return std::ranges::any_of(request.commands, is_open) && level_of(request.cross_group) != api::CrossGroup::kSplit;
+}
+
+bool Router::write_coordinated(const api::WriteRequest& request, GroupId single, Ordering ordering,
+                               api::WriteDone& done) {
+  const bool keeps_order =
+      ordering != Ordering::kNone && lanes_.might_pass(request.lane, single) && may_coordinate(request);
   if (!keeps_order && (single != kNoGroup || !must_coordinate(request, level_of(request.cross_group)))) return false;
   WaitingWrite write{.waiter = {.deadline = new_deadline(request.deadline), .way = WriteWaiter::Way::kCoordinated}};
   if (Status status = api::append_request(write.request, request); !status.ok()) {
@@ -86,6 +101,7 @@ bool Router::write_coordinated(const api::WriteRequest& request, GroupId single,
   }
   const bool goes = request.lane == 0 || lanes_.begin(request.lane, coordinated_epoch(), write.waiter.order);
   if (request.lane != 0) lanes_.end_with(request.lane, done), lanes_.note_coordinated(request.lane);
+  if (ordering == Ordering::kFollowsAndPrecedes) lanes_.make_barrier(request.lane, done);
   write.waiter.done = std::move(done);
   goes ? coordinate(std::move(write)) : lanes_.hold(std::move(write), false);
   return true;

@@ -140,6 +140,10 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
     return shared_.known_peers.fence() != cluster_state_->upkeep->recovery || shared_.known_peers.is_superseded();
   }
   std::string refusal() const override { return shared_.registry.refusal(); }
+  // See api::ScriptEngine.
+  bool may_use_other_keys(const api::Script& script) {
+    return scripting().make_engine && script_engine().may_use_other_keys(script);
+  }
 
  private:
   // --- ReplicaHost

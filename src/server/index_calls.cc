@@ -88,11 +88,13 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
       FLUX_TRY(lookup_, lookup_of(*search, groups_->index()));
       search_from(search->offset);
     } else if (const auto* const verify = std::get_if<VerifyIndex>(&call_.what)) {
+      const std::string_view all_keys;  // its cursor may name any of them
+      FLUX_RETURN_IF_ERROR(principal_.check({.command = command(), .keys = {&all_keys, 1}, .are_prefixes = true}));
       groups_->verify(verify->cursor, then(&IndexJob::answer));
     } else if (const auto* const drop = std::get_if<DropIndex>(&call_.what)) {
       drop->deletes_keys ? delete_keys() : drop_index({});
     } else {
-      groups_->look_up({.condition = index::Condition::all(), .takes_unbuilt = true}, then(&IndexJob::answer));
+      groups_->look_up({.condition = index::Condition::all(), .takes_unbuilt = true}, then(&IndexJob::describe));
     }
     return {};
   }
@@ -129,6 +131,14 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
   }
 
   void answer(Found found) { done_(IndexAnswer{{groups_->index()}, std::move(found)}); }
+
+  void describe(Found found) {
+    if (groups_->index().is_unchecked) {
+      found.is_built = false;
+      found.built_percent = std::min<uint64_t>(found.built_percent, 99);
+    }
+    answer(std::move(found));
+  }
 
   void list() {
     IndexAnswer all;
@@ -172,6 +182,7 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
   Status begin_create(const CreateIndex& create) {
     api::IndexDefinition index{0, keyspace_, call_.name, create.source, create.prefixes, create.schema};
     if (index.prefixes.empty()) index.prefixes.emplace_back();
+    index.is_unchecked = index.has_unique_field();
     FLUX_RETURN_IF_ERROR(index.check());
     for (const api::IndexField& field : index.schema) {
       if (index.source != api::IndexSource::kJson) break;
@@ -181,8 +192,7 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
     FLUX_RETURN_IF_ERROR(check_rights(index));
     FLUX_RETURN_IF_ERROR(check_version_reached(kVersion2, admin_.cluster_version()));
     admin_.change_indexes(std::move(index), [self = shared_from_this()](const Status& status) {
-      if (status.code() == ErrorCode::kAlreadyExists)
-        return self->done_(Status(status.code(), std::string(kIndexExists)));
+      if (status.code() == ErrorCode::kAlreadyExists) return self->join_creation();
       if (!status.ok()) return self->done_(status);
       if (!self->find_index())
         return self->done_(Status(ErrorCode::kOutcomeUnknown, "this node does not know the new index"));
@@ -192,25 +202,49 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
     return {};
   }
 
+  // The node that has begun a unique index may have died before it had compared the values.
+  void join_creation() {
+    has_joined_ = find_index() && groups_->index().is_unchecked &&
+                  principal_.passes([&] { return check_rights(groups_->index()); });
+    has_joined_ ? await_build() : done_(already_exists());
+  }
+  static Status already_exists() { return {ErrorCode::kAlreadyExists, std::string(kIndexExists)}; }
+
   void await_build() {
     groups_->look_up({.condition = index::Condition::none(), .takes_unbuilt = true},
-                     [self = shared_from_this()](Result<Found> found) {
-                       const bool is_unique = self->groups_->index().has_unique_field();
-                       if (!found.ok()) return is_unique ? self->drop_index(found.status()) : self->answer({});
-                       if (found->is_built && is_unique) return self->check_unique({});
-                       if (found->is_built || (!is_unique && self->loop_.now() >= self->build_until_))
-                         return self->answer(*std::move(found));
-                       self->loop_.call_after(kBuildPause, [self] { self->await_build(); });
-                     });
+                     [self = shared_from_this()](Result<Found> found) { self->on_progress(std::move(found)); });
+  }
+
+  void on_progress(Result<Found> found) {
+    if (!groups_->index().has_unique_field()) {
+      if (!found.ok()) return answer({});
+      if (found->is_built || loop_.now() >= build_until_) return answer(*std::move(found));
+    } else {
+      if (!found.ok()) return give_up(found.status());
+      if (found->is_built) return check_unique({});
+      if (!found->faults.empty()) return give_up({ErrorCode::kOutOfMemory, found->faults.front()});
+    }
+    loop_.call_after(kBuildPause, [self = shared_from_this()] { self->await_build(); });
   }
 
   void check_unique(const std::string& cursor) {
     groups_->find_repeated(cursor, [self = shared_from_this()](Result<Found> found) {
-      if (!found.ok()) return self->drop_index(found.status());
+      if (!found.ok()) return self->give_up(found.status());
       if (!found->faults.empty()) return self->drop_index({ErrorCode::kPrecondition, found->faults.front()});
-      found->cursor.empty() ? self->answer(*std::move(found)) : self->check_unique(found->cursor);
+      found->cursor.empty() ? self->confirm(*std::move(found)) : self->check_unique(found->cursor);
     });
   }
+
+  void confirm(Found found) {
+    admin_.change_indexes(api::CheckedIndex{groups_->index().id},
+                          [self = shared_from_this(), found = std::move(found)](const Status& status) {
+                            if (!status.ok()) return self->done_(status);
+                            self->has_joined_ ? self->done_(already_exists()) : self->answer(found);
+                          });
+  }
+
+  // The call that has begun the index may yet succeed.
+  void give_up(Status why) { has_joined_ ? done_(std::move(why)) : drop_index(std::move(why)); }
 
   // --- Dropping ---
 
@@ -227,6 +261,7 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
   void delete_keys() {
     lookup_.condition = index::Condition::all();
     lookup_.limit = index::kMatchesMax;
+    lookup_.only_lists = true;
     groups_->look_up(lookup_, then(&IndexJob::delete_page));
   }
 
@@ -260,6 +295,7 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
   IndexDone done_;
   api::KeyspaceRef keyspace_;
   bool has_caught_up_ = false;
+  bool has_joined_ = false;  // the creation of an index that another call has begun
   std::shared_ptr<IndexGroups> groups_;
   index::Lookup lookup_;
   uint64_t offset_ = 0;  // the matches after lookup_.after that are still to be skipped

@@ -32,6 +32,11 @@ bool serve_each_key_once(const std::vector<index::GroupAnswer>& answers, api::Ke
   return left.start == left.end;
 }
 
+// An empty cursor stands for the end.
+std::string earlier(const std::string& one, const std::string& other) {
+  return one.empty() || other.empty() ? one + other : std::min(one, other);
+}
+
 // The cursor of the result is the earliest one.
 index::GroupAnswer merged(std::vector<index::GroupAnswer> answers) {
   index::GroupAnswer all{.is_built = true};
@@ -42,7 +47,7 @@ index::GroupAnswer merged(std::vector<index::GroupAnswer> answers) {
     all.bad += answer.bad;
     std::ranges::move(answer.matches, std::back_inserter(all.matches));
     std::ranges::move(answer.faults, std::back_inserter(all.faults));
-    if (!answer.cursor.empty() && (all.cursor.empty() || answer.cursor < all.cursor)) all.cursor = answer.cursor;
+    all.cursor = earlier(all.cursor, answer.cursor);
   }
   all.built_percent /= std::max<size_t>(answers.size(), 1);
   std::ranges::sort(all.matches, {}, [](const index::Match& match) { return std::tie(match.rank, match.key); });
@@ -94,8 +99,10 @@ void IndexGroups::end_round(const std::shared_ptr<Round>& round) {
   }
   index::GroupAnswer all = merged(std::move(round->answers));
   if (obstacle.ok() && (all.is_built || round->takes_unbuilt)) return round->done(std::move(all));
-  if (obstacle.ok())
-    obstacle = {ErrorCode::kUnavailable, fmt::format("the index is being built; {} % are done", all.built_percent)};
+  if (obstacle.ok()) {
+    const std::string why = all.faults.empty() ? "" : ", and " + all.faults.front();
+    obstacle = {ErrorCode::kTimeout, fmt::format("the index is being built; {} % are done{}", all.built_percent, why)};
+  }
   const Micros waited = loop_.now() - round->began;
   if (waited >= kIndexPatience) return round->done(obstacle);
   loop_.call_after(std::min(waited / 2 + Millis(1), kRoundPauseMax),
@@ -111,9 +118,8 @@ void IndexGroups::look_up(const index::Lookup& lookup, Done done) {
       bytes += match.key.size() + match.rank.size();
       for (const index::Part& part : match.parts) bytes += part.name.size() + part.text.size() + 8;
     }
-    if (bytes <= api::kReadBytesMax) return done(std::move(all));
-    done(Status(ErrorCode::kTooLarge,
-                fmt::format("the matches have more than {} bytes; ask for fewer", api::kReadBytesMax)));
+    if (bytes > api::kReadBytesMax) return done(index::too_many_matches());
+    done(std::move(all));
   };
   ask(std::make_shared<Round>(Round{.question = write_fields(index::GroupQuestion{index_.id, lookup}),
                                     .done = std::move(cut),
@@ -121,37 +127,34 @@ void IndexGroups::look_up(const index::Lookup& lookup, Done done) {
                                     .takes_unbuilt = lookup.takes_unbuilt}));
 }
 
-void IndexGroups::list_repeated(const std::string& cursor, Done done) {
-  auto compare = [self = shared_from_this(), done = std::move(done)](Result<index::GroupAnswer> all) mutable {
+void IndexGroups::find_repeated(const std::string& cursor, Done done) {
+  list_repeated(cursor, std::nullopt, std::move(done));
+}
+
+// The groups answer at different times, so a value that passes from one key to another may be seen at both. A value is
+// suspected as long as every pass sees it twice, and counts when two passes in a row see it at the same keys.
+void IndexGroups::list_repeated(const std::string& cursor, std::optional<Suspects> before, Done done) {
+  auto compare = [self = shared_from_this(), cursor, before = std::move(before),
+                  done = std::move(done)](Result<index::GroupAnswer> all) mutable {
     if (!all.ok()) return done(std::move(all));
+    if (before) all->cursor = earlier(all->cursor, before->end);
     const std::vector<index::Match> values = std::exchange(all->matches, {});
-    for (size_t i = 1; i < values.size() && (all->cursor.empty() || values[i].rank < all->cursor); ++i) {
-      if (values[i].rank != values[i - 1].rank) continue;
-      all->faults.push_back(fmt::format("{} and {} have the same value of the unique field {}",
-                                        api::key_text(values[i - 1].key), api::key_text(values[i].key),
-                                        self->index_.schema.at(index::place_of(values[i].rank)).name));
+    Suspects now{.end = all->cursor};
+    for (size_t i = 1; i < values.size() && (now.end.empty() || values[i].rank < now.end); ++i) {
+      const std::string& term = values[i].rank;
+      if (term != values[i - 1].rank || (before && !before->faults.contains(term))) continue;
+      const auto [fault, is_new] = now.faults.try_emplace(
+          term, fmt::format("{} and {} have the same value of the unique field {}", api::key_text(values[i - 1].key),
+                            api::key_text(values[i].key), self->index_.schema.at(index::place_of(term)).name));
+      if (is_new && before && before->faults.at(term) == fault->second) all->faults.push_back(fault->second);
     }
-    done(std::move(all));
+    if (now.faults.empty() || !all->faults.empty()) return done(std::move(all));
+    self->list_repeated(cursor, std::move(now), std::move(done));
   };
   ask(std::make_shared<Round>(
       Round{.question = write_fields(index::GroupQuestion{index_.id, index::ListUnique{cursor}}),
             .done = std::move(compare),
             .began = loop_.now()}));
-}
-
-// The groups answer at different times, so a value that passes from one key to another may be seen at both. It counts
-// only if it is seen there twice.
-void IndexGroups::find_repeated(const std::string& cursor, Done done) {
-  list_repeated(
-      cursor, [self = shared_from_this(), cursor, done = std::move(done)](Result<index::GroupAnswer> first) mutable {
-        if (!first.ok() || first->faults.empty()) return done(std::move(first));
-        self->list_repeated(cursor, [seen = std::move(first->faults),
-                                     done = std::move(done)](Result<index::GroupAnswer> second) mutable {
-          if (second.ok())
-            std::erase_if(second->faults, [&](const std::string& each) { return std::ranges::count(seen, each) == 0; });
-          done(std::move(second));
-        });
-      });
 }
 
 void IndexGroups::verify(std::string_view cursor, Done done) {

@@ -5,7 +5,9 @@
 
 #include <absl/functional/any_invocable.h>
 
+#include <map>
 #include <memory>
+#include <optional>
 #include <vector>
 
 #include "index/group_reads.h"
@@ -33,7 +35,12 @@ class IndexGroups : public std::enable_shared_from_this<IndexGroups> {
   struct Round;
   void ask(const std::shared_ptr<Round>& round);
   void end_round(const std::shared_ptr<Round>& round);
-  void list_repeated(const std::string& cursor, Done done);
+  // The values before the cursor `end` that several keys seemed to have.
+  struct Suspects {
+    std::map<std::string, std::string> faults = {};  // by term
+    std::string end;
+  };
+  void list_repeated(const std::string& cursor, std::optional<Suspects> before, Done done);
 
   env::Loop& loop_;
   api::KvService& kv_;

@@ -359,7 +359,14 @@ def test_another_consumer_takes_over():
             wait_for_state(cluster, archive)
             with Consumer(cluster, *sinks) as second:
                 wait_for("the second one that waits", lambda: "another consumer delivers" in second.text())
-                first.process.send_signal(signal.SIGSTOP)
+                with server.connect("archive") as obstacle, obstacle.cursor() as cursor:
+                    # The first one freezes inside a transaction, with locks on rows.
+                    cursor.execute("BEGIN")
+                    cursor.execute("SELECT * FROM kv_streams FOR UPDATE")
+                    client.set("k", "frozen")
+                    wait_for("its transaction", lambda: server.run(
+                        "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'UPDATE kv_streams%'"))
+                    first.process.send_signal(signal.SIGSTOP)
                 for number in range(2, 500):
                     client.set("k", number)
                 wait_for_state(cluster, archive)

@@ -18,6 +18,7 @@ from cluster import ROOT, Cluster, http, wait_for
 from gateway import Gateway
 from test_grpc import Stub, index_pb
 from test_programs import connect
+from test_queues import Client
 
 SPREAD = ["--groups", "3"]
 CITIES = ["Oslo", "New York", "São Paulo"]
@@ -135,6 +136,7 @@ def test_bad_requests_are_refused_by_name():
 def test_a_user_needs_the_prefixes_of_an_index():
     with Cluster(1) as cluster, Gateway(cluster) as gateway:
         root = connect(cluster.nodes[0])
+        (secret := cluster.dir / "password").write_text("pw")
         for line in ("FT.CREATE mine PREFIX 1 shop:a SCHEMA t TAG", "FT.CREATE wide PREFIX 2 shop: bank: SCHEMA t TAG",
                      "ACL SETUSER clerk on >pw %R~shop:* +@all"):
             run(root, line)
@@ -144,6 +146,8 @@ def test_a_user_needs_the_prefixes_of_an_index():
             for line in ("FT.SEARCH wide *", "FT.INFO wide", "FT.DROPINDEX mine",
                          "FT.CREATE new PREFIX 1 shop: SCHEMA t TAG"):
                 assert "may not use this key" in error_of(clerk, *line.split()), line
+        assert "may not use this key" in cluster.ctl("--user", "clerk", "--password-file", str(secret), "index", "verify",
+                                                     "mine", ok=False)
 
 
 def test_http_grpc_and_fluxctl_page_with_cursors():
@@ -184,6 +188,69 @@ def test_http_grpc_and_fluxctl_page_with_cursors():
         assert len(call("List", index_pb.ListIndexesRequest(), index_pb.ListIndexesResponse).indexes) == 1
         assert "agrees with its 3000 keys" in cluster.ctl("index", "verify", "a/b c")
         assert "would delete 3000 keys" in cluster.ctl("index", "drop", "a/b c", "--delete-keys", ok=False)
+
+
+def test_far_pages_and_repeated_values_among_many():
+    with Cluster(1, flags=SPREAD) as cluster:
+        client = connect(cluster.nodes[0])
+        fill = "for i = 1, ARGV[2] do redis.call('hset', ARGV[1] .. i, 'n', ARGV[3] + i) end"
+        for part in range(5):
+            client.eval(fill, 0, f"k{part}:", 2_500, 10_000 + 2_500 * part)
+        run(client, "FT.CREATE all SCHEMA n NUMERIC")
+        assert run(client, "FT.SEARCH all * NOCONTENT SORTBY n LIMIT 12000 2") == [12_500, b"k4:2001", b"k4:2002"]
+        for tag in "abc":  # the first page of one group ends long before those of the others
+            client.eval(fill, 0, f"k{{{tag}}}", 2_500, 0)
+            client.hset(f"k{{{tag}}}again", "n", 2_400)
+            assert "have the same value" in error_of(client, *"FT.CREATE u SCHEMA n NUMERIC UNIQUE".split())
+            client.delete(*client.keys("k{*"))
+        run(client, "FT.DROPINDEX all DD")
+        assert client.dbsize() == 0
+
+
+def test_refused_values_share_the_commits_of_their_pipeline():
+    with Cluster(1, flags=SPREAD) as cluster:
+        client, chance = connect(cluster.nodes[0]), random.Random(1)
+        run(client, "FT.CREATE u SCHEMA m TAG UNIQUE")
+        pipeline = client.pipeline(transaction=False)
+        for number in range(4_000):
+            pipeline.hset(f"k{number}", "m", number // 2)
+        assert [reply == 1 for reply in pipeline.execute(False)] == [True, False] * 2_000
+        assert cluster.metric_sum("fluxkv_txn_batches_total") < 100
+        values, expected = {}, []
+        for _ in range(600):
+            key, value = f"h{chance.randrange(12)}", f"v{chance.randrange(16)}"
+            expected.append(values.get(key) == value or value not in values.values())
+            values |= {key: value} if expected[-1] else {}
+            pipeline.hset(key, "m", value)
+        assert [isinstance(reply, int) for reply in pipeline.execute(False)] == expected
+        assert {key: client.hget(key, "m").decode() for key in values} == values
+
+
+def test_a_unique_index_whose_node_died_is_checked_by_the_next_attempt():
+    create = "FT.CREATE u SCHEMA n NUMERIC UNIQUE"
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+        client, creator = connect(node), Client(node.resp)
+        for part in range(10):
+            client.eval("for i = 1, 10000 do redis.call('hset', ARGV[1] + i, 'n', ARGV[1] + i) end", 0, part * 10_000)
+        client.hset("again", "n", 100_000)
+        creator.send(*create.split())
+        wait_for("the index", lambda: run(client, "FT._LIST"))
+        node.kill()
+        node.start()
+        cluster.wait_ready()
+        wait_for("the rows", lambda: "99 %" in cluster.ctl("index", "list"))
+        assert "have the same value" in error_of(client, *create.split()) and run(client, "FT._LIST") == []
+
+
+def test_a_unique_index_is_not_created_without_memory():
+    with Cluster(1) as cluster:
+        client = connect(cluster.nodes[0])
+        add_people(client, 3_000)
+        client.config_set("maxmemory", 1)
+        wait_for("the limit", lambda: isinstance(client.pipeline(False).set("k", 1).execute(False)[0], Exception))
+        assert "--max-memory" in error_of(client, *"FT.CREATE u SCHEMA n NUMERIC UNIQUE".split())
+        assert run(client, "FT._LIST") == []
 
 
 def test_Q07_two_groups_claim_one_value():
@@ -228,6 +295,12 @@ def test_Q08_unlink_and_hset_keep_a_unique_value():
         for number in range(1, 6):
             pipeline.hset(f"u:{{p}}{number}", "m", number)
         assert [reply == 1 for reply in pipeline.execute(raise_on_error=False)] == [False, False, True, True, True]
+        refused, counted = client.pipeline(False).hset("u:e", mapping={"m": 1, "n": 5}).hincrby("u:e", "n").execute(False)
+        assert isinstance(refused, redis.ResponseError) and counted == 1
+        for number in range(10, 40):
+            pipeline.hset(f"u:{number}", "m", number).hset(f"u:late{number}", "m", number)
+            pipeline.delete(f"u:{number}").hset(f"u:next{number}", "m", number)
+            assert [reply == 1 for reply in pipeline.execute(raise_on_error=False)] == [True, False, True, True]
         client.pexpire("u:c", 1)
         client.delete("u:a")
         time.sleep(0.01)
@@ -244,11 +317,13 @@ def test_a_key_with_a_bad_value_keeps_its_unique_values():
         for line in ("HSET b m x", "HSET b m x n bad"):
             assert "unique field m" in error_of(client, *line.split()), line
         assert "too many" in error_of(client, "HSET", "b", "m", ",".join(map(str, range(2_000))))
+        run(client, "FT.CREATE j ON JSON SCHEMA $.m AS m TAG UNIQUE")
+        assert "1 MiB" in error_of(client, "SET", "b", json.dumps({"m": "x", "text": "x" * (1 << 20)}))
         client.hdel("a", "n")
         assert found(client, "u", "@m:{x}") == ["a"]
 
 
-def test_a_session_writes_a_unique_value_once():
+def test_T21_a_session_writes_a_unique_value_once_though_its_key_moves():
     with Cluster(3, flags=SPREAD) as cluster:
         client, stub = connect(cluster.nodes[0]), Stub(cluster.nodes[1])
         run(client, "FT.CREATE u ON JSON SCHEMA $.m AS m NUMERIC UNIQUE")
@@ -257,6 +332,9 @@ def test_a_session_writes_a_unique_value_once():
             stub.kv("Put", key=b"a", value=b'{"m": 1}', session={"id": session, "sequence": 1})
             assert client.get("a") in (b'{"m": 1}', b'{"m": 2}')
             client.set("a", '{"m": 2}')
+        for shard in json.loads(cluster.ctl("-o", "json", "shard", "list")):
+            if shard["slots"][0] <= redis.cluster.key_slot(b"a") <= shard["slots"][1]:
+                cluster.ctl("shard", "move", str(shard["id"]), str(shard["group"] % 3 + 1), "--wait")
         stub.kv("Put", key=b"a", value=b'{"m": 1}', session={"id": session, "sequence": 1})
         assert client.get("a") == b'{"m": 2}'
 

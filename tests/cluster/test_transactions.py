@@ -19,6 +19,7 @@ ACCOUNTS = [f"account{i}" for i in range(12)]
 TRANSFER = "redis.call('decrby', KEYS[1], ARGV[1]) redis.call('incrby', ARGV[2], ARGV[1])"
 
 DATABASES = """
+WATCH a|SET a 1|DEL a|MULTI|SET b 1|SET c 1|SET d 1|SET e 1|EXEC|MGET b c d e
 MULTI|SET a 1|SELECT 9|SET a 2|EXEC|GET a|SELECT 0|GET a
 RPUSH a 1|RPUSH b 2|RPUSH c 3|BLPOP b a c 0|BLPOP c a b 0|BLMPOP 0 3 c b a LEFT
 SET a 1|EXPIREAT a 9999999999|MOVE a 1|MOVE a 1|EXISTS a|SELECT 1|EXPIRETIME a|MOVE a 1|MOVE a 0|MOVE a 99
@@ -37,6 +38,52 @@ def test_dialogues_over_groups_and_databases_are_those_of_redis():
             expected = talk(peer.port, line.split("|"))
             for server in (*cluster.nodes[:2], gateway):
                 assert (got := talk(server.resp, line.split("|"))) == expected, (line, expected, got)
+
+
+def test_a_script_creates_the_databases_that_it_selects():
+    script = "redis.call('select', {}) return redis.call('incr', 'a')"
+    with Cluster(2, flags=SPREAD) as cluster, Gateway(cluster) as gateway:
+        first, second, through = (connect(each) for each in (*cluster.nodes, gateway))
+        assert first.eval(script.format(3), 0) == through.eval(script.format("'4'"), 0) == 1
+        assert first.pipeline().eval(script.format(5), 0).execute() == [1]
+        assert second.evalsha(first.script_load(script.format(6)), 0) == 1
+        assert len(json.loads(cluster.ctl("-o", "json", "keyspace", "list"))) == 5
+        assert first.eval(script.format("ARGV[1]"), 0, 15) == 1
+
+
+def test_scripts_keep_their_place_in_a_pipeline_for_keys_that_they_do_not_declare():
+    scripts = ["return redis.call('append', ARGV[1], ARGV[2])",
+               "local call = redis.call call('append', KEYS[1], ARGV[2]) return call('append', ARGV[1], ARGV[2])",
+               "local key = KEYS[1] return redis.call('append', key, ARGV[2])"]
+
+    def run(client, seed):
+        chance, pipeline = random.Random(seed), client.pipeline(transaction=False)
+        pipeline.delete(*ACCOUNTS)
+        for step in range(chance.choice([3, 40])):
+            declared, other = chance.sample(ACCOUNTS, 2)
+            if chance.random() < 0.3:
+                pipeline.eval(chance.choice(scripts), 1, declared, other, f"{step},")
+            pipeline.append(other, f"{step};")
+        return pipeline.mget(ACCOUNTS).execute()[1:]
+
+    with RedisServer() as peer, Cluster(3, flags=SPREAD) as cluster, Gateway(cluster) as gateway:
+        clients, reference = [connect(each) for each in (*cluster.nodes, gateway)], redis.Redis(port=peer.port)
+        for seed in range(120):
+            assert run(clients[seed % 4], seed) == run(reference, seed), seed
+        before, pipeline = cluster.metric_sum("fluxkv_txn_committed_total"), clients[0].pipeline(transaction=False)
+        for key in ACCOUNTS:
+            pipeline.eval(scripts[2], 1, key, "", "x")
+        pipeline.execute()
+        assert cluster.metric_sum("fluxkv_txn_committed_total") == before
+
+
+def test_the_listings_of_a_transaction_follow_the_writes_of_its_pipeline():
+    with Cluster(1, flags=SPREAD) as cluster:
+        client = Client(cluster.nodes[0].resp)
+        for number in range(1, 30):
+            lines = [f"SET k{number} 1", "MULTI", *["GET a"] * (number % 2), "DBSIZE", "EXEC"]
+            client.connection.send_packed_command(["".join(f"{line}\r\n" for line in lines).encode()])
+            assert [client.reply() for _ in lines][-1][-1] == number
 
 
 def test_move_has_the_events_of_redis():
@@ -179,16 +226,22 @@ def test_a_transaction_beyond_a_limit_is_refused_whole():
         wait_for("the end of all locks", lambda: cluster.metric_sum("fluxkv_txn_locks") == 0)
 
 
+def check_levels(cluster, server):
+    writer, reader = Client(server.resp), connect(cluster.nodes[1])
+    before = cluster.metric_sum("fluxkv_txn_committed_total")
+    assert "none of" in writer("CLIENT CROSS-GROUP sometimes") and writer("CLIENT CROSS-GROUP split") == "OK"
+    assert writer("MSET", *(word for key in ACCOUNTS for word in (key, 0))) == "OK"
+    assert cluster.metric_sum("fluxkv_txn_committed_total") == before
+    assert writer("CLIENT CROSS-GROUP ordered") == "OK"
+    for _ in range(30):
+        for key in ACCOUNTS * 5:
+            writer.send("INCR", key)
+        counts = [int(each) for each in reader.mget(ACCOUNTS)]
+        assert counts == sorted(counts, reverse=True) and counts[0] - counts[-1] <= 1, counts
+        assert all(isinstance(writer.reply(), int) for _ in ACCOUNTS * 5)
+
+
 def test_the_levels_of_a_connection():
-    with Cluster(3, flags=SPREAD) as cluster:
-        writer, reader = Client(cluster.nodes[0].resp), connect(cluster.nodes[1])
-        assert "none of" in writer("CLIENT CROSS-GROUP sometimes") and writer("CLIENT CROSS-GROUP split") == "OK"
-        assert writer("MSET", *(word for key in ACCOUNTS for word in (key, 0))) == "OK"
-        assert cluster.metric_sum("fluxkv_txn_committed_total") == 0
-        assert writer("CLIENT CROSS-GROUP ordered") == "OK"
-        for _ in range(30):
-            for key in ACCOUNTS * 5:
-                writer.send("INCR", key)
-            counts = [int(each) for each in reader.mget(ACCOUNTS)]
-            assert counts == sorted(counts, reverse=True) and counts[0] - counts[-1] <= 1, counts
-            assert all(isinstance(writer.reply(), int) for _ in ACCOUNTS * 5)
+    with Cluster(3, flags=SPREAD) as cluster, Gateway(cluster) as gateway:
+        check_levels(cluster, cluster.nodes[0])
+        check_levels(cluster, gateway)

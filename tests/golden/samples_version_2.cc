@@ -80,6 +80,7 @@ Samples samples_of_indexes() {
   return {
       {"controller/command/46", ctrl::encode_command({{}, ctrl::CreateIndex{"k", definition}})},
       {"controller/command/47", ctrl::encode_command({{}, ctrl::DropIndex{3}})},
+      {"controller/command/48", ctrl::encode_command({{}, ctrl::ConfirmIndex{3}})},
       {"controller/state/7", ctrl::encode_state(state)},
       {"index/answer",
        write_fields(index::GroupAnswer{{{"a", "b"}}, true, 3, 4, 5, {{"k", "r", {{"n", "v"}}}}, {"f"}, "c"})},

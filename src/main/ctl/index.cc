@@ -184,7 +184,7 @@ void add_index_commands(CLI::App& app, const Common& common, Run& run) {
       command->add_option("name", given->name, "The name of the index")
           ->required()
           ->check(CLI::Validator([](const std::string& text) { return text.empty() ? "it is empty" : ""; }, ""));
-    command->add_option("--keyspace", given->keyspace, "The keyspace")->capture_default_str();
+    command->add_option("-k,--keyspace", given->keyspace, "The keyspace")->capture_default_str();
     return command;
   };
   CLI::App* const create = add("create", "Create an index, and wait until it is built", create_index);

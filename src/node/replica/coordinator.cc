@@ -33,6 +33,13 @@ bool is_passing(const Status& why) {
          !api::is_loading(why) && !api::is_no_replicas(why);
 }
 
+Status why_late(const TxnJob& job) {
+  if (!job.has_run_late) return locked_for_too_long();
+  return {ErrorCode::kTimeout,
+          "the transaction did not get all its keys and elements from the groups in time (--request-timeout); nothing "
+          "was written"};
+}
+
 }  // namespace
 
 MonoTime end_of_patience(const WriteWaiter& waiter, const ReplicaOptions& options) {
@@ -50,7 +57,7 @@ Coordinator::Coordinator(TxnHost& host, TxnReplica& replica, Resolver& resolver,
 
 Coordinator::~Coordinator() {
   *alive_ = false;
-  kill_scripts();
+  for (const auto& [number, batch] : batches_) batch->work()->is_killed = true;
 }
 
 // --- Requests --------------------------------------------------------------------------------------------------------
@@ -157,7 +164,7 @@ void Coordinator::start(std::vector<TxnJob> jobs, Attempt attempt) {
     if (!has_shards) {
       fail(job, {ErrorCode::kWrongShard, "the group serves no keys"});
     } else {
-      is_late(job) ? fail(job, locked_for_too_long()) : jobs.push_back(std::move(job));
+      is_late(job) ? fail(job, why_late(job)) : jobs.push_back(std::move(job));
     }
   }
   if (jobs.empty()) return start_soon();
@@ -297,8 +304,8 @@ void Coordinator::decide(TxnBatch& batch, TxnRun ran) {
   if (!commit.ok()) return on_failure(batch, commit.status());
   std::vector<TxnJob> committed;
   for (size_t i = 0; i < batch.jobs.size(); ++i) {
-    const Status& status = ran.answers[i].reply.status;
-    status.ok() ? committed.push_back(std::move(batch.jobs[i])) : fail(batch.jobs[i], status);
+    const TxnRun::Answer& answer = ran.answers[i];
+    answer.awaits_commit() ? committed.push_back(std::move(batch.jobs[i])) : fail(batch.jobs[i], answer.reply.status);
   }
   batch.jobs = std::move(committed);
   if (batch.jobs.empty()) return restart(batch);
@@ -331,7 +338,7 @@ std::vector<Coordinator::Decided> Coordinator::take_decided(const kv::BatchId& i
   batch.jobs.clear();
   batch.replies.clear();
   ++counts_.batches;
-  counts_.committed += decided.size();
+  for (const Decided& each : decided) ++(each.logged.has_failed ? counts_.failed : counts_.committed);
   // Waiting in a queue that moves is no fault.
   const MonoTime deadline = host_.loop().now() + host_.replica_options().request_timeout;
   const uint64_t served = decided.front().write.waiter.number;
@@ -430,9 +437,14 @@ bool Coordinator::split(TxnBatch& batch, absl::FunctionRef<bool(const TxnJob&)> 
 }
 
 bool Coordinator::kill_scripts() {
+  const auto is_lua = [](const api::Command& command) {
+    const auto* const script = std::get_if<api::Script>(&command);
+    return script != nullptr && !script->bytes.empty();
+  };
   bool has_killed = false;
   for (const auto& [number, batch] : batches_) {
-    if (batch->phase == Phase::kRunning) batch->work()->is_killed = has_killed = true;
+    if (batch->phase == Phase::kRunning && std::ranges::any_of(batch->jobs.front().program->request.commands, is_lua))
+      batch->work()->is_killed = has_killed = true;
   }
   return has_killed;
 }
@@ -446,7 +458,7 @@ bool Coordinator::is_late(const TxnJob& job) const {
 void Coordinator::tick() {
   const MonoTime now = host_.loop().now();
   for (TxnJob& job : std::exchange(queue_, {})) {
-    is_late(job) ? fail(job, locked_for_too_long()) : queue_.push_back(std::move(job));
+    is_late(job) ? fail(job, why_late(job)) : queue_.push_back(std::move(job));
   }
   std::vector<uint64_t> numbers;
   for (const auto& [number, batch] : batches_) numbers.push_back(number);
@@ -465,6 +477,7 @@ void Coordinator::look_at(TxnBatch& batch, MonoTime now) {
     batch.is_slow = batch.is_slow || batch.failures > 2;
     if (waited >= std::min(kFailurePause * batch.failures, kSlowBatchAfter)) restart(batch);
   } else if (batch.phase != Phase::kRunning && has_late_job) {
+    batch.jobs.front().has_run_late = batch.runs > 1;
     restart(batch);
   } else if (batch.phase == Phase::kLocking && waited >= kSlowBatchAfter) {
     batch.is_slow = true;

@@ -18,15 +18,15 @@
 namespace flux::node {
 
 // The encoded keys and ranges that a request needs free.
-struct Claim {
+struct Footprint {
   std::vector<std::string> keys;
   std::vector<api::KeyRange> ranges;
   std::optional<kv::BatchId> batch;  // of a Lock
   std::optional<kv::Age> age;        // none: the request gets one when it begins to wait
   bool is_only_against_locks = false;
 
-  static Claim of(const api::DecodedRequest& request);
-  static Claim of(const kv::Lock& step);
+  static Footprint of(const api::DecodedRequest& request);
+  static Footprint of(const kv::Lock& step);
 };
 
 class LockQueue {
@@ -49,12 +49,13 @@ class LockQueue {
     bool any = false;
   };
   // `number` is that of the request's waiter.
-  Conflicts conflicts_of(const Claim& claim, uint64_t number) const;
+  Conflicts conflicts_of(const Footprint& footprint, uint64_t number) const;
   // Makes younger requests wait for this one. Returns since when it has waited.
-  MonoTime add_waiter(const Claim& claim, uint64_t number, MonoTime now);
-  // Ends all claims, and puts the oldest writes first. Plain writes keep their order. All of them keep their ages.
+  MonoTime add_waiter(const Footprint& footprint, uint64_t number, MonoTime now);
+  // Forgets all footprints, and puts the oldest writes first. Plain writes keep their order. All of them keep their
+  // ages.
   void take_waiters(std::vector<WaitingWrite>& writes);
-  void forget_claims();
+  void forget_footprints();
   // Call it when a request waits no more, or none does.
   void forget_age(uint64_t number) { arrivals_.erase(number); }
   void forget_ages() { arrivals_.clear(); }

@@ -304,7 +304,7 @@ class Replica final : public raft::LogReader, public TxnReplica {
 
   // --- Writes (replica_write.cc)
   // Whether a new write may enter. A leader without space for its log also begins to hand over its leadership here.
-  Status admit(bool erases_only);
+  Status admit(bool erases_only, std::string_view request = {});
   // Whether this replica, if it leads, has space for new entries.
   Status check_space() const;
   RequestSlots::Slot take_slot();

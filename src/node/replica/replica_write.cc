@@ -34,12 +34,13 @@ const api::SharedText* separable_head(std::span<const api::Command> commands) {
 
 }  // namespace
 
-Status Replica::admit(bool erases_only) {
+Status Replica::admit(bool erases_only, std::string_view request) {
   if (!running()) return Status(ErrorCode::kUnavailable, "this replica has stopped: " + halted_.message());
   if (retiring_) return Status(ErrorCode::kUnavailable, "this node's replica of the group is being removed");
-  if (slots_.taken() >= api::kGroupRequestsMax) return Status(ErrorCode::kOverloaded, "too many requests are waiting");
-  if (writes_.bytes() >= api::kGroupQueuedBytesMax) {
-    return Status(ErrorCode::kOverloaded, "too many bytes are waiting to be written");
+  if (!has_room_for(request, slots_.taken(), writes_.bytes())) [[unlikely]] {
+    const bool has_many = slots_.taken() >= api::kGroupRequestsMax;
+    return {ErrorCode::kOverloaded,
+            has_many ? "too many requests are waiting" : "too many bytes are waiting to be written"};
   }
   if (core_->lacks_standbys(host_.loop().now())) return standbys_are_silent();
   // Commands to the controller are few and small. An operator needs them most while disks or memory are full.
@@ -122,7 +123,7 @@ inline Status Replica::gather(const api::WriteRequest& request, WriteWaiter& wai
 
 void Replica::submit(WaitingWrite write, bool erases_only) {
   if (running() && retiring_) return send_elsewhere(std::move(write));
-  if (Status status = admit(erases_only); !status.ok()) return refuse(std::move(write.waiter), status);
+  if (Status status = admit(erases_only, write.request); !status.ok()) return refuse(std::move(write.waiter), status);
   begin(write.waiter);
   route(std::move(write));
 }

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "api/kv_service.h"
+#include "api/limits.h"
 #include "api/read_codec.h"
 #include "base/check.h"
 #include "base/log_entry.h"
@@ -16,6 +17,7 @@
 #include "base/types.h"
 #include "env/loop.h"
 #include "kv/entry_codec.h"
+#include "kv/txn_step.h"
 #include "node/replica/request_slots.h"
 
 namespace flux::node {
@@ -192,5 +194,12 @@ class Waiters {
   // No waiter has an earlier deadline. Most are gone long before theirs, so they are rarely looked at.
   MonoTime earliest_deadline_ = MonoTime::infinite();
 };
+
+// Whether a queue of so many requests and bytes takes another one. `request` may be empty if it is no step.
+inline bool has_room_for(std::string_view request, size_t requests, size_t bytes) {
+  if (requests < api::kGroupRequestsMax && bytes < api::kGroupQueuedBytesMax) return true;
+  return requests < 2 * api::kGroupRequestsMax && bytes < 2 * api::kGroupQueuedBytesMax &&
+         kv::serves_held_locks(request);
+}
 
 }  // namespace flux::node

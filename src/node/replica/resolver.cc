@@ -85,10 +85,9 @@ void Resolver::tick() {
   is_ticking_ = false;
   if (!replica_.leads()) return stop();
   const kv::StateMachine& machine = replica_.state_machine();
-  const MonoTime now = host_.loop().now();
-  std::erase_if(seen_, [&](const auto& each) { return machine.locks().find(each.first) == nullptr; });
+  std::erase_if(seen_, [&](const auto& each) { return machine.locks().find(each) == nullptr; });
   for (const auto& [id, lock] : machine.locks().all()) {
-    if (!seen_.try_emplace(id, now).second) push(id, false);
+    if (!seen_.insert(id).second) push(id, false);
   }
   std::vector<kv::BatchId> unfinished;
   for (auto& [id, state] : finishing_) {

@@ -44,7 +44,7 @@ class Resolver {
   TxnHost& host_;
   TxnReplica& replica_;
   std::map<kv::BatchId, Finishing> finishing_;
-  std::map<kv::BatchId, MonoTime> seen_;  // when tick() first saw each lock
+  std::set<kv::BatchId> seen_;  // the locks that the last tick() saw
   std::set<kv::BatchId> pushing_;
   env::ScopedTimer timer_{host_.loop()};
   bool is_ticking_ = false;

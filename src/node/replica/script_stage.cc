@@ -186,7 +186,7 @@ bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waite
   const bool is_behind = !kills && latched_lanes_.contains(waiter.order.lane);
   if (running_ != nullptr && (is_behind || is_latched(request_))) return keep_latched(bytes, waiter);
   if (!is_behind && needs_claims(request_)) return pass_to_coordinator(bytes, waiter);
-  if (is_locking_ && !kills && wait_for_locks(Claim::of(request_), bytes, waiter)) return true;
+  if (is_locking_ && !kills && wait_for_locks(Footprint::of(request_), bytes, waiter)) return true;
   if (is_looked_at && needs_coordinator(request_)) return pass_to_coordinator(bytes, waiter);
   if (is_looked_at && !batch.catch_up()) return false;
   // The state machine refuses keys that have moved, and their request is routed again.
@@ -311,8 +311,9 @@ bool ScriptStage::take_finished(Batch& batch, std::string_view bytes, WriteWaite
   if (!evaluation.ok()) return refuse(waiter, evaluation.status());
   api::DecodedRequest program;
   decode_checked(evaluation->program, program);
-  if (needs_claims(program) || (locks_.has_locks() && (evaluation->lacks_guards ||
-                                                       locks_.conflicts_of(Claim::of(program), waiter.number).any))) {
+  if (needs_claims(program) ||
+      (locks_.has_locks() &&
+       (evaluation->lacks_guards || locks_.conflicts_of(Footprint::of(program), waiter.number).any))) {
     return pass_to_coordinator(bytes, waiter);
   }
   const bool is_guarded = (!evaluation->lacks_guards || batch.finished->latches_all) &&
@@ -371,7 +372,7 @@ void ScriptStage::release_latches() {
   latched_lanes_.clear();
   slow_texts_.clear();
   latches_all_ = false;
-  locks_.forget_claims();
+  locks_.forget_footprints();
   writes_.gather_latched();
 }
 

@@ -96,7 +96,7 @@ class ScriptStage {
   bool stage_end(Batch& batch, WaitingWrite& write, const kv::Step& step);
   bool stage_lock(Batch& batch, WaitingWrite& write);
   // Returns whether it has taken the waiter, to latch or to refuse it.
-  bool wait_for_locks(const Claim& claim, std::string_view bytes, WriteWaiter& waiter, bool gives_up = false);
+  bool wait_for_locks(const Footprint& footprint, std::string_view bytes, WriteWaiter& waiter, bool gives_up = false);
   // Whether the request is known to need a transaction over groups.
   // See kv::Indexes::needs_claims().
   bool needs_claims(const api::DecodedRequest& request) const;

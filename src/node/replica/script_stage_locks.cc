@@ -76,23 +76,24 @@ bool ScriptStage::stage_end(Batch& batch, WaitingWrite& write, const kv::Step& s
 bool ScriptStage::stage_lock(Batch& batch, WaitingWrite& write) {
   const kv::Lock lock = std::get<kv::Lock>(kv::step_of(write.request).value());
   if (locks_.is_released(lock.id)) return refuse(write.waiter, {ErrorCode::kCancelled, "the batch was aborted"});
-  const Claim claim = Claim::of(lock);
+  const Footprint footprint = Footprint::of(lock);
   const auto has_latch = [this](const std::string& key) { return latches_all_ || latches_.contains(key); };
-  if (running_ != nullptr && (!claim.ranges.empty() || std::ranges::any_of(claim.keys, has_latch))) {
+  if (running_ != nullptr && (!footprint.ranges.empty() || std::ranges::any_of(footprint.keys, has_latch))) {
     writes_.add_latched(std::move(write));
     return true;
   }
-  if (wait_for_locks(claim, write.request, write.waiter, lock.gives_up)) return true;
+  if (wait_for_locks(footprint, write.request, write.waiter, lock.gives_up)) return true;
   batch.speculation.give_up();
   if (!batch.add(write.request, write.waiter, write.request)) return false;
   locks_.grant(lock);
   return true;
 }
 
-bool ScriptStage::wait_for_locks(const Claim& claim, std::string_view bytes, WriteWaiter& waiter, bool gives_up) {
+bool ScriptStage::wait_for_locks(const Footprint& footprint, std::string_view bytes, WriteWaiter& waiter,
+                                 bool gives_up) {
   const uint64_t lane = waiter.order.lane;
   const bool is_behind = lane != 0 && (latched_lanes_.contains(lane) || coordinator_.has_lane(lane));
-  const LockQueue::Conflicts conflicts = locks_.conflicts_of(claim, waiter.number);
+  const LockQueue::Conflicts conflicts = locks_.conflicts_of(footprint, waiter.number);
   if (!conflicts.any && !is_behind) return false;
   const MonoTime now = host_.loop().now();
   if (now >= end_of_patience(waiter, host_.replica_options())) {
@@ -101,15 +102,15 @@ bool ScriptStage::wait_for_locks(const Claim& claim, std::string_view bytes, Wri
   }
   FLUX_PROBE("a request waits for a lock");
   for (const kv::BatchId& holder : conflicts.to_wound) resolver_.push(holder, true);
-  if (gives_up && now - locks_.add_waiter({.age = claim.age}, waiter.number, now) >= kLockGivesUpAfter) {
+  if (gives_up && now - locks_.add_waiter({.age = footprint.age}, waiter.number, now) >= kLockGivesUpAfter) {
     locks_.forget_age(waiter.number);
     waiter.slot.free();
     answer_later(host_.loop(), std::move(waiter.done),
                  {.results = {{.code = ErrorCode::kTimeout, .value = api::write_strings(conflicts.keys)}}});
     return true;
   }
-  // A write that only follows its connection claims nothing yet: one lock must not spread to the keys of others.
-  conflicts.any ? locks_.add_waiter(claim, waiter.number, now) : locks_.add_waiter({}, waiter.number, now);
+  // A write that only follows its connection has no footprint yet: one lock must not spread to the keys of others.
+  conflicts.any ? locks_.add_waiter(footprint, waiter.number, now) : locks_.add_waiter({}, waiter.number, now);
   if (lane != 0) latched_lanes_.insert(lane);
   writes_.add_latched({.request = std::string(bytes), .waiter = std::move(waiter)});
   return true;

@@ -46,7 +46,6 @@ TxnRun TxnWork::run(const env::Loop& loop, const Limits& limits, api::ScriptEngi
       return program->time +
              (limits.is_on_thread ? static_cast<uint64_t>((loop.precise_now() - began) / Millis(1)) : 0);
     };
-    const size_t effects_before = batch.effects().size();
     Result<api::WriteReply> reply =
         batch.run(program->request, {scripts, must_stop, wall_now, limits.is_out_of_memory}, program->seed);
     ran.has_missed = data.miss_count() > 0;
@@ -56,12 +55,8 @@ TxnRun TxnWork::run(const env::Loop& loop, const Limits& limits, api::ScriptEngi
     const bool is_full =
         reply.status().code() == ErrorCode::kTooLarge || batch.effect_bytes() + reply_bytes > kBatchResultBytesTarget;
     if (ran.has_stopped || (is_full && !is_first)) break;
-    if (reply.ok()) {
-      ran.answers.push_back({.reply = *std::move(reply), .effects_end = batch.effects().size()});
-      continue;
-    }
-    ran.answers.push_back({.reply = {.status = reply.status()}, .effects_end = effects_before});
-    if (batch.effects().size() > effects_before) break;  // the draft has changes that will not happen
+    ran.answers.push_back({.reply = reply.ok() ? *std::move(reply) : api::WriteReply{.status = reply.status()},
+                           .effects_end = batch.effects().size()});
   }
   ran.effects = std::move(batch.effects());
   ran.effects.resize(ran.answers.empty() ? 0 : ran.answers.back().effects_end);
@@ -236,20 +231,25 @@ Result<TxnBatch::Commit> TxnBatch::make_commit(TxnRun& run, std::vector<kv::Batc
   for (size_t i = 0; i < run.answers.size(); ++i) {
     api::WriteReply& reply = run.answers[i].reply;
     const bool has_effects = std::exchange(effects_before, run.answers[i].effects_end) != run.answers[i].effects_end;
-    if (!reply.status.ok()) continue;
-    decide.decision.time.last = reply.position.version;
+    if (!run.answers[i].awaits_commit()) continue;
+    if (reply.status.ok()) decide.decision.time.last = reply.position.version;
+    const api::SessionRef session = reply.status.ok() ? jobs[i].session : api::SessionRef();
     const std::optional<api::Origin>& origin = jobs[i].origin;
-    const bool logs_results =
-        jobs[i].session.client != 0 || (origin && (has_effects || bytes_of(reply) <= kLoggedReadBytesMax));
+    const bool logs_results = session.client != 0 || !reply.status.ok() ||
+                              (origin && (has_effects || bytes_of(reply) <= kLoggedReadBytesMax));
     Logged& logged = commit.replies.emplace_back();
+    logged.has_failed = !reply.status.ok();
     if (!logs_results) logged.reply = {.results = std::exchange(reply.results, {})};
     std::string results;
     api::encode_results(results, reply);
     api::append_lineage(results, reply.position, positions);
-    Result<std::string> request = kv::encode_step(kv::Reply{results, jobs[i].session});
+    Result<std::string> request = kv::encode_step(kv::Reply{results, session});
     if (!request.ok()) return beyond_limit("write and return", api::kRequestBytesMax);
-    logs_results&& origin ? api::append_with_origin(logged.request, *request, *origin)
-                          : void(logged.request = *std::move(request));
+    if (logs_results && origin) {
+      api::append_with_origin(logged.request, *request, *origin);
+    } else {
+      logged.request = *std::move(request);
+    }
     bytes += logged.request.size();
   }
   Result<std::string> request = kv::encode_step(std::move(decide));

@@ -30,8 +30,9 @@ struct TxnJob {
   std::optional<api::Origin> origin;
   api::SessionRef session;  // the program has none
   kv::Age age;
-  bool is_alone = false;  // it needs a batch of its own
-  uint8_t slow_runs = 0;  // that had to stop
+  bool is_alone = false;      // it needs a batch of its own
+  bool has_run_late = false;  // its time ended while it collected keys and parts
+  uint8_t slow_runs = 0;      // that had to stop
 
   uint64_t lane() const { return write.waiter.order.lane; }
 };
@@ -41,6 +42,9 @@ struct TxnRun {
   struct Answer {
     api::WriteReply reply;
     size_t effects_end = 0;  // the effects up to this place are its own, and those of earlier requests
+
+    // An error may come from the effects of earlier requests, which may yet be lost.
+    bool awaits_commit() const { return reply.status.ok() || effects_end > 0; }
   };
   std::vector<Answer> answers;  // of the first requests, up to the first miss or limit
   std::vector<kv::Effect> effects;
@@ -94,6 +98,7 @@ class TxnBatch {
   struct Logged {
     std::string request;
     std::optional<api::WriteReply> reply;  // set if the log lacks the results
+    bool has_failed = false;
   };
   struct Commit {
     std::string decide;

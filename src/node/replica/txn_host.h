@@ -25,7 +25,8 @@ inline Status script_was_killed() { return {ErrorCode::kPrecondition, "Script ki
 
 inline Status script_took_too_long() {
   return {ErrorCode::kPrecondition,
-          "the script, or a slow one before it, did not end in time (--request-timeout); nothing was written"};
+          "the script or transaction, or a slow one before it, did not end in time (--request-timeout); nothing was "
+          "written"};
 }
 
 // The means of a node to run scripts.

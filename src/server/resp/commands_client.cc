@@ -185,9 +185,6 @@ void client_durability(Session& session, Arguments options) {
 }
 
 void client_cross_group(Session& session, Arguments options) {
-  if (session.context().proxy != nullptr) {
-    return session.reply_error("ERR a gateway has the level of its nodes; set --cross-group there");
-  }
   constexpr std::string_view kLevels[] = {"default", "split", "atomic", "ordered"};
   const auto* const level = std::ranges::find(kLevels, lower(shown(options[0])));
   if (level == std::end(kLevels))

@@ -3,6 +3,7 @@
 
 #include "base/text.h"
 #include "lua/interpreter.h"
+#include "lua/script_calls.h"
 #include "server/resp/script_engine.h"
 #include "server/resp/session.h"
 #include "server/resp/subcommands.h"
@@ -216,7 +217,31 @@ void cmd_eval(Session& session, Arguments arguments) {
       });
 }
 
-// Session::must_fetch_script() has brought the text into memory, if the cluster has it.
+bool Session::must_prepare_script(Arguments arguments) {
+  found_script_.reset();
+  if (std::exchange(has_prepared_, false) || is_stranger_ || !command_->takes(arguments)) return false;
+  std::vector<std::string> lacking;
+  if (command_->handler != cmd_evalsha) {
+    if (arguments[1].size() <= kScriptBytesMax) lacking = lacking_databases(lua::find_selections(arguments[1]));
+  } else if (found_script_ = resolve_script(*this, *command_, arguments); found_script_ != nullptr) {
+    lacking = lacking_databases(found_script_->selections);
+  } else if (loaded_scripts() != nullptr && arguments[1].size() == kShaDigits) {
+    pause_requests();
+    const std::string sha = lower(arguments[1]);
+    context_.scripts->fetch(loaded_scripts(), sha, [self = SessionPtr(this), sha](const Status&) {
+      const ScriptPtr script = self->context_.scripts->find(sha);
+      self->create_databases(script != nullptr ? self->lacking_databases(script->selections)
+                                               : std::vector<std::string>());
+    });
+    return true;
+  }
+  if (lacking.empty()) return false;
+  pause_requests();
+  create_databases(std::move(lacking));
+  return true;
+}
+
+// Session::must_prepare_script() has brought the text into memory, if the cluster has it.
 void cmd_evalsha(Session& session, Arguments arguments) { cmd_eval(session, arguments); }
 
 void cmd_script(Session& session, Arguments arguments) { run_subcommand(session, arguments, kScriptSubcommands); }

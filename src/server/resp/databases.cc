@@ -2,6 +2,7 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
 #include <memory>
 
 #include "server/resp/session.h"
@@ -96,22 +97,45 @@ Result<api::KeyspaceRef> Session::find_keyspace(std::string_view name) {
   return *found;
 }
 
+bool Session::lacks_database(std::string_view database) {
+  if (!is_numbered_database(database) || owners() != nullptr) return false;
+  const std::string_view name = resp::keyspace_name(database);
+  return name != api::kDefaultKeyspaceName && !context_.admin.keyspace(name) && may_select(database);
+}
+
 // A SELECT that is not queued creates its database by itself, and reports a failure.
 bool Session::must_create_database(Arguments arguments) {
   if (std::exchange(has_prepared_, false) || (command_->handler == cmd_select && !is_queuing())) return false;
   const std::optional<std::string_view> database = database_named_by(*command_, arguments);
-  if (!database || !is_numbered_database(*database) || owners() != nullptr) return false;
-  const std::string_view name = resp::keyspace_name(*database);
-  if (name == api::kDefaultKeyspaceName || context_.admin.keyspace(name) || !may_select(*database)) return false;
+  if (!database || !lacks_database(*database)) return false;
   pause_requests();
-  create_database(*this, std::string(name), [self = SessionPtr(this)](const Status&) {
-    self->context_.loop.post([self] {
+  create_databases({std::string(*database)});
+  return true;
+}
+
+std::vector<std::string> Session::lacking_databases(std::span<const std::string_view> selections) {
+  std::vector<std::string> lacking;
+  for (int number = 1; !selections.empty() && is_numbered_database(std::to_string(number)); ++number) {
+    std::string database = std::to_string(number);
+    const auto may_be_it = [&](std::string_view each) { return each.empty() || each == database; };
+    if (std::ranges::any_of(selections, may_be_it) && lacks_database(database)) lacking.push_back(std::move(database));
+  }
+  return lacking;
+}
+
+void Session::create_databases(std::vector<std::string> databases) {
+  if (databases.empty()) {
+    return context_.loop.post([self = SessionPtr(this)] {
       self->has_prepared_ = true;
       self->resume_requests();
       if (!self->closed_) self->go_on();
     });
+  }
+  std::string name(resp::keyspace_name(databases.back()));
+  databases.pop_back();
+  create_database(*this, std::move(name), [self = SessionPtr(this), databases](const Status& status) {
+    self->create_databases(status.ok() ? databases : std::vector<std::string>());
   });
-  return true;
 }
 
 }  // namespace flux::server::resp

@@ -52,7 +52,7 @@ RequestOrder::Way RequestOrder::way_of(const Touch& touch, bool more_follow) con
       if (writes_ == 0 && !writes_follow_reads_) return Way::kWait;  // after that, reads need the log no longer
       return touch.key != 0 && wide_writes_ == 0 ? Way::kInLog : Way::kWait;
     case Effect::kWrite: {
-      if (reads_ != 0) return Way::kWait;
+      if (reads_ != 0 || (touch.reads_afterwards && writes_ + reads_in_log_ != 0)) return Way::kWait;
       if (reads_in_log_ == 0) return Way::kDirect;
       const auto use = keys_in_log_.find(touch.key);
       const bool read_before = touch.key == 0 || (use != keys_in_log_.end() && use->second.reads != 0);

@@ -14,8 +14,9 @@ namespace flux::server::resp {
 // What a request does to data, as far as the order of effects depends on it.
 struct Touch {
   Effect effect = Effect::kNone;
-  uint64_t key = 0;    // the hash of its key; 0 if it has none or several
-  bool walks = false;  // it reads many keys, which it does not name
+  uint64_t key = 0;               // the hash of its key; 0 if it has none or several
+  bool walks = false;             // it reads many keys, which it does not name
+  bool reads_afterwards = false;  // an EXEC with a command such as DBSIZE or PUBLISH, which runs after its commit
 };
 Touch touch_of(const Command& command, Arguments arguments, KeyspaceId keyspace);
 

@@ -9,6 +9,7 @@
 #include "api/system_keys.h"
 #include "base/codec.h"
 #include "base/text.h"
+#include "lua/script_calls.h"
 
 namespace flux::server::resp {
 namespace {
@@ -63,6 +64,7 @@ ScriptText::ScriptText(std::string_view digest, std::string_view source) {
   sha = decoder.bytes();
   text = decoder.bytes();
   names_publish = text.find("ublish") != std::string_view::npos || text.find("UBLISH") != std::string_view::npos;
+  selections = lua::find_selections(text);
 }
 
 size_t ScriptCache::capacity() const {

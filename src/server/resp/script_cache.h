@@ -35,6 +35,7 @@ struct ScriptText {
   std::string_view sha;  // lower case
   std::string_view text;
   bool names_publish = false;
+  std::vector<std::string_view> selections;  // lua::find_selections()
 };
 using ScriptPtr = std::shared_ptr<const ScriptText>;
 

@@ -1,5 +1,6 @@
 #include "server/resp/script_engine.h"
 
+#include <absl/container/flat_hash_map.h>
 #include <fmt/core.h>
 
 #include <algorithm>
@@ -11,6 +12,7 @@
 #include "base/glob.h"
 #include "base/text.h"
 #include "lua/interpreter.h"
+#include "lua/script_calls.h"
 #include "server/resp/databases.h"
 #include "server/resp/missing_commands.h"
 #include "server/resp/program.h"
@@ -299,6 +301,20 @@ std::string refusal_by_flags(const Result<lua::Shebang>& shebang, bool is_read_o
   return "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'";
 }
 
+bool has_only_declared_keys(const lua::VisibleCall& call) {
+  const Command* const command = find_command(call.command);
+  if (command == nullptr || command->names_channels()) return true;
+  if (command->has_movable_keys || command->may_need_preparing) return false;
+  if (command->first_key == 0) return command->effect == Effect::kNone;
+  const auto count = static_cast<int>(call.is_declared.size());
+  // The last argument may stand for any number of them.
+  const int last = command->last_key < 0 ? count : command->last_key;
+  for (int at = command->first_key; at <= last; at += command->key_step) {
+    if (at > count || !call.is_declared[static_cast<size_t>(at - 1)]) return false;
+  }
+  return count >= command->first_key;
+}
+
 class LuaEngine final : public api::ScriptEngine {
  public:
   explicit LuaEngine(access::Access* access) : access_(access) {}
@@ -331,9 +347,24 @@ class LuaEngine final : public api::ScriptEngine {
     return {};
   }
 
+  bool may_use_other_keys(const api::Script& script) override {
+    Decoder decoder(script.head != nullptr ? std::string_view(**script.head) : script.bytes);
+    const std::string_view sha = decoder.bytes(), text = decoder.bytes();
+    if (sha.size() != kShaDigits || text.size() > kScriptBytesMax) return false;  // it does not run
+    if (const auto known = uses_other_keys_.find(absl::string_view(sha.data(), sha.size()));
+        known != uses_other_keys_.end())
+      return known->second;
+    if (uses_other_keys_.size() == kVerdictsMax) uses_other_keys_.clear();
+    const std::optional<std::vector<lua::VisibleCall>> calls = lua::find_calls(text);
+    return uses_other_keys_[std::string(sha)] = !calls || !std::ranges::all_of(*calls, has_only_declared_keys);
+  }
+
  private:
+  static constexpr size_t kVerdictsMax = 4'096;
+
   access::Access* const access_;
   lua::Interpreter interpreter_;
+  absl::flat_hash_map<std::string, bool> uses_other_keys_;  // by the SHA-1 of the script
 };
 
 }  // namespace

@@ -198,11 +198,14 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
     }
     command_ = find_command(parser_.arguments().front());
     if (command_ != nullptr && command_->may_need_preparing &&
-        (command_->runs_script ? must_fetch_script(parser_.arguments()) : must_create_database(parser_.arguments()))) {
+        (command_->runs_script ? must_prepare_script(parser_.arguments())
+                               : must_create_database(parser_.arguments()))) {
       continue;
     }
     const bool runs = command_ != nullptr && (!is_queuing() || command_->handler == cmd_exec);
     touch_ = runs ? touch_of(*command_, parser_.arguments(), keyspace_.id) : Touch();
+    if (transaction_ != nullptr && runs && is_queuing())
+      touch_.reads_afterwards = transaction_->has_read_of_connection();
     if (context_.controls.pause.may_be_on() && must_wait_for_pause()) break;
     const bool is_ordered = cross_group_ == api::CrossGroup::kOrdered, more_follow = consumed + size < data.size();
     const RequestOrder::Way way =
@@ -743,21 +746,6 @@ void Session::run_queued(const Command& queued, Arguments arguments) {
   is_in_exec_ = true;
   queued.handler.of_session(*this, arguments);
   is_in_exec_ = false;
-}
-
-bool Session::must_fetch_script(Arguments arguments) {
-  found_script_.reset();
-  if (std::exchange(has_prepared_, false) || command_->handler != cmd_evalsha) return false;
-  if (loaded_scripts() == nullptr || is_stranger_ || !command_->takes(arguments)) return false;
-  found_script_ = resolve_script(*this, *command_, arguments);
-  if (arguments[1].size() != kShaDigits || found_script_ != nullptr) return false;
-  pause_requests();
-  context_.scripts->fetch(loaded_scripts(), lower(arguments[1]), [self = SessionPtr(this)](const Status&) {
-    self->has_prepared_ = true;
-    self->resume_requests();
-    if (!self->closed_) self->go_on();
-  });
-  return true;
 }
 
 void Session::close_soon() {

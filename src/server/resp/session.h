@@ -396,10 +396,16 @@ class Session final : public env::StreamHandler,
   bool must_wait_for_pause();
   void show_to_monitors(Arguments arguments);
   void count_error(std::string_view error);
-  // Whether the current request must wait until its script is read from the catalog. If so, begins to read it.
-  bool must_fetch_script(Arguments arguments);
+  // Whether the current request must wait until its script is read from the catalog, or the databases that it selects
+  // are created. If so, begins that.
+  bool must_prepare_script(Arguments arguments);
   // The same for a numbered database that does not exist yet (databases.cc).
   bool must_create_database(Arguments arguments);
+  bool lacks_database(std::string_view database);
+  // Of those that lua::find_selections() has found.
+  std::vector<std::string> lacking_databases(std::span<const std::string_view> selections);
+  // Then the paused request runs again, as a prepared one.
+  void create_databases(std::vector<std::string> databases);
   // Answers with an error if the user may not do what the current request wants. Returns whether he may.
   bool check_rights(Arguments arguments);
   // Answers with an error if a gateway does not pass the current request on. Returns whether it does.

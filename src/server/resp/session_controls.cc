@@ -14,8 +14,8 @@ bool Session::must_wait_for_pause() {
   // An operator can always log in and end the pause.
   constexpr Handler kNeverPaused[] = {cmd_auth, cmd_hello, cmd_client};
   if (command_ == nullptr || std::ranges::count(kNeverPaused, command_->handler) != 0) return false;
-  const bool writes =
-      command_->effect == Effect::kWrite || command_->handler == cmd_publish || command_->handler == cmd_spublish;
+  constexpr Handler kLikeWrites[] = {cmd_publish, cmd_spublish, cmd_ft_create, cmd_ft_drop, cmd_ft_dropindex};
+  const bool writes = command_->effect == Effect::kWrite || std::ranges::count(kLikeWrites, command_->handler) != 0;
   const Micros left = context_.controls.pause.time_left(writes, context_.loop.now());
   if (left <= Micros(0)) return false;
   context_.loop.cancel(pause_timer_);

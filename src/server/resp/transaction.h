@@ -2,6 +2,7 @@
 // as the guards of one program, so a transaction outlives changes of the leader and moves of shards.
 #pragma once
 
+#include <algorithm>
 #include <map>
 #include <optional>
 #include <string>
@@ -34,6 +35,12 @@ class Transaction {
 
   void add(const Command& command, Arguments arguments, ScriptPtr script);
   const std::vector<Queued>& queue() const { return queue_; }
+  bool has_read_of_connection() const {
+    return std::ranges::any_of(queue_, [](const Queued& each) {
+      return each.command->effect == Effect::kRead && each.command->handler.of_call == nullptr &&
+             !each.command->runs_script;
+    });
+  }
   // Valid until the next call of any member.
   Arguments arguments_of(const Queued& queued);
 

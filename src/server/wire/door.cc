@@ -36,6 +36,7 @@ struct Call {
   uint64_t id;
   bool takes_lineage;  // a client of version 1 refuses an answer with more bytes
   RequestTimer timer = {};
+  api::CrossGroup cross_group = api::CrossGroup::kDefault;
 };
 
 Status no_such_login() { return {ErrorCode::kUnauthenticated, "there is no such login on this connection"}; }
@@ -142,6 +143,10 @@ class DoorImpl final : public Door, public net::PeerReceiver {
               .takes_lineage = connection->peer().versions.max >= kVersion2};
     Decoder body(message.body);
     auto type = static_cast<net::WireMessage>(message.type);
+    if (type == net::WireMessage::kAtLevel) {
+      FLUX_TRY(call.cross_group, read_fields<api::CrossGroup>(body.raw(1), "the level of a call"));
+      type = static_cast<net::WireMessage>(body.u8());
+    }
     auto durability = ReplicationMode::kAsync;
     if (type == net::WireMessage::kDurable) {
       FLUX_TRY(durability, read_fields<ReplicationMode>(body.raw(1), "the durability of a call"));
@@ -201,6 +206,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
       case kWithContext:
       case kInLane:
       case kDurable:
+      case kAtLevel:
         break;
     }
     return Status(
@@ -358,7 +364,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     api::WriteRequest request = here.request.view();
     request.lane = lane;
     request.durability = durability;
-    request.cross_group = here.kv->cross_group();
+    request.cross_group = call.cross_group != api::CrossGroup::kDefault ? call.cross_group : here.kv->cross_group();
     here.kv->write(request, [this, &here, call = std::move(call)](const api::WriteReply& reply) {
       answer_write(here, call, reply);
     });
@@ -396,7 +402,8 @@ class DoorImpl final : public Door, public net::PeerReceiver {
   void read(PerLoop& here, Call call, std::string_view body, Login* login, std::string_view keyspace) {
     const Result<api::OwnedRead> asked = api::OwnedRead::decode(body);
     if (!asked.ok()) return answer_read(here, call, {.status = as_argument(asked.status())});
-    const api::ReadRequest request = asked->view(here.keys);
+    api::ReadRequest request = asked->view(here.keys);
+    request.cross_group = call.cross_group;
     const auto passes = [&](auto check) {
       return login != nullptr && login->principal.passes([&] { return judge(here, login, check, request, keyspace); });
     };
