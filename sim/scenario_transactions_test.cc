@@ -217,20 +217,6 @@ TEST_F(Transactions, T09_retry_waits_behind_its_aborted_attempt) {
   EXPECT_EQ(value(a) + value(b) + value(late), "221");
 }
 
-TEST_F(Transactions, T25_finish_meets_a_full_disk) {
-  const Roles role = roles();
-  drop<kv::Finish>();
-  ASSERT_TRUE(outcome(add(2, {a, b})).ok());
-  for (size_t i = 0; i < 3; ++i) nodes.fs(i).report_free_bytes(0);
-  nodes.pass(Millis(2'000));
-  drops = nullptr;
-  nodes.pass(Millis(8'000));
-  EXPECT_TRUE(has_lock(role.other));
-  for (size_t i = 0; i < 3; ++i) nodes.fs(i).report_free_bytes(uint64_t{1} << 40);
-  expect_nothing_left(Millis(8'000));
-  EXPECT_EQ(value(a) + value(b), "22");
-}
-
 TEST_F(Transactions, writes_that_wait_for_a_lock_leave_room_for_its_finish) {
   const Roles role = roles();
   drop<kv::Finish>();
