@@ -146,8 +146,8 @@ def test_a_user_needs_the_prefixes_of_an_index():
             for line in ("FT.SEARCH wide *", "FT.INFO wide", "FT.DROPINDEX mine",
                          "FT.CREATE new PREFIX 1 shop: SCHEMA t TAG"):
                 assert "may not use this key" in error_of(clerk, *line.split()), line
-        assert "may not use this key" in cluster.ctl("--user", "clerk", "--password-file", str(secret), "index", "verify",
-                                                     "mine", ok=False)
+        login = "--user", "clerk", "--password-file", str(secret)
+        assert "may not use this key" in cluster.ctl(*login, "index", "verify", "mine", ok=False)
 
 
 def test_http_grpc_and_fluxctl_page_with_cursors():
@@ -295,7 +295,7 @@ def test_Q08_unlink_and_hset_keep_a_unique_value():
         for number in range(1, 6):
             pipeline.hset(f"u:{{p}}{number}", "m", number)
         assert [reply == 1 for reply in pipeline.execute(raise_on_error=False)] == [False, False, True, True, True]
-        refused, counted = client.pipeline(False).hset("u:e", mapping={"m": 1, "n": 5}).hincrby("u:e", "n").execute(False)
+        refused, counted = pipeline.hset("u:e", mapping={"m": 1, "n": 5}).hincrby("u:e", "n").execute(False)
         assert isinstance(refused, redis.ResponseError) and counted == 1
         for number in range(10, 40):
             pipeline.hset(f"u:{number}", "m", number).hset(f"u:late{number}", "m", number)
