@@ -1,4 +1,4 @@
-// Where exceptions are off (cmake/build_time.cmake), Boost calls this instead of throwing. Only a bug comes here.
+// Boost calls this function in place of a throw where exceptions are off (cmake/build_time.cmake).
 #include <boost/assert/source_location.hpp>
 #include <exception>
 

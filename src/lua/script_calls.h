@@ -1,4 +1,4 @@
-// What the text of a script shows of its calls of commands, without running it.
+// These functions find the calls of commands in the text of a script, without running it.
 #pragma once
 
 #include <optional>

@@ -402,7 +402,7 @@ class Session final : public env::StreamHandler,
   // The same for a numbered database that does not exist yet (databases.cc).
   bool must_create_database(Arguments arguments);
   bool lacks_database(std::string_view database);
-  // Of those that lua::find_selections() has found.
+  // Returns the missing databases among the results of lua::find_selections().
   std::vector<std::string> lacking_databases(std::span<const std::string_view> selections);
   // Then the paused request runs again, as a prepared one.
   void create_databases(std::vector<std::string> databases);
