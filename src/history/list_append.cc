@@ -45,6 +45,7 @@ class ListChecker {
       add_dependencies(key);
     }
     add_real_time();
+    add_connection_order();
     explain(graph_.find_cycle());
     return verdict_;
   }
@@ -71,7 +72,7 @@ class ListChecker {
   };
   // Why one transaction precedes another.
   struct Reason {
-    enum class Type : uint8_t { kRealTime, kWriteWrite, kWriteRead, kReadWrite } type = Type::kRealTime;
+    enum class Type : uint8_t { kRealTime, kConnection, kWriteWrite, kWriteRead, kReadWrite } type = Type::kRealTime;
     uint64_t element = 0;  // appended by the first transaction for kWriteRead, otherwise by the second
   };
 
@@ -271,10 +272,20 @@ class ListChecker {
     }
   }
 
+  void add_connection_order() {
+    absl::flat_hash_map<uint64_t, Node> by_number;
+    for (Node each = 0; each < history_.size(); ++each) by_number.emplace(history_[each].number, each);
+    for (Node each = 0; each < history_.size(); ++each) {
+      const uint64_t follows = history_[each].follows;
+      if (follows != 0 && took_effect_[each]) add_edge(by_number.at(follows), each, {Reason::Type::kConnection});
+    }
+  }
+
   std::string reason_text(const PrecedenceGraph::Edge& edge) const {
     const auto [type, element] = reasons_[edge.label];
     const uint64_t to = history_[edge.to].number;
     if (type == Reason::Type::kRealTime) return fmt::format("real time: it returned before #{} was called", to);
+    if (type == Reason::Type::kConnection) return fmt::format("connection: it was sent before #{}", to);
     const std::string_view key = keys_[appends_.at(element).key].name;
     if (type == Reason::Type::kWriteRead) return fmt::format("write-read: #{} read its {} in {}", to, element, key);
     if (type == Reason::Type::kWriteWrite) {

@@ -33,9 +33,10 @@ struct ListTransaction {
   std::vector<ListStep> steps;
   Outcome outcome = Outcome::kUnknown;
   // A transaction precedes another in real time only if it returned strictly before the other was called. So the
-  // requests of a pipeline, which are called at the same time, have no order.
+  // requests of a pipeline, which are called at the same time, have no order but that of `follows`.
   int64_t called_us = 0;
   int64_t returned_us = 0;  // meaningless for kUnknown
+  uint64_t follows = 0;     // the number of an acknowledged transaction that its connection orders before it; 0: none
 };
 
 enum class Anomaly : uint8_t {
@@ -55,7 +56,7 @@ struct ListVerdict {
 };
 
 // Returns the first anomaly that it finds. All keys are empty before the history begins. The order of `history` does
-// not matter. REQUIRES: no two steps append the same number.
+// not matter. REQUIRES: no two steps append the same number, and `follows` names a transaction of the history.
 ListVerdict check_list_appends(const std::vector<ListTransaction>& history);
 
 // One line for people, with long lists shortened: #17 client 3 1.204512..1.205001 MULTI: append a 5, read b [2 4]

@@ -65,6 +65,14 @@ TEST(ListAppend, reads_that_are_no_prefix_of_each_other) {
             Anomaly::kDiverged);
 }
 
+TEST(ListAppend, an_ordered_pipeline_that_is_seen_reversed) {
+  Transactions history = {anytime({appends("a", 1)}), anytime({appends("b", 2)}, Outcome::kUnknown),
+                          anytime({reads("a", {}), reads("b", {2})})};
+  EXPECT_EQ(anomaly_in(history), Anomaly::kNone);
+  history[1].follows = 1;
+  EXPECT_THAT(verdict_on(history).explanation, HasSubstr("connection: it was sent before #2"));
+}
+
 TEST(ListAppend, a_transaction_that_disagrees_with_itself) {
   EXPECT_EQ(anomaly_in({anytime({appends("a", 1), reads("a", {})})}), Anomaly::kInternal);
   EXPECT_EQ(anomaly_in({anytime({reads("a", {1}), appends("a", 1)})}), Anomaly::kInternal);

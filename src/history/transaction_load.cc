@@ -100,10 +100,14 @@ TransactionLoad::Pipeline TransactionLoad::draw(uint64_t client, int64_t now_us)
   if (unread_) {
     pipeline = draw_final_reads(client, now_us);
   } else {
-    const size_t size = rng_.chance(0.25) ? rng_.between(1, options_.pipeline_max) : 1;
+    const bool is_ordered = client <= options_.ordered_clients;
+    const size_t size = rng_.chance(is_ordered ? 0.5 : 0.25) ? rng_.between(1, options_.pipeline_max) : 1;
     // Nothing may follow a WATCH, because another EXEC would end it.
     while (pipeline.size() < size && (pipeline.empty() || pipeline.back().type != Type::kWatch)) {
       pipeline.push_back(draw_request(client, now_us));
+    }
+    if (is_ordered && pipeline.size() > 1) {
+      add_command(*pipeline.insert(pipeline.begin(), {.type = Type::kOrder}), {"CLIENT", "CROSS-GROUP", "ORDERED"});
     }
   }
   for (Request& request : pipeline) request.client = client;
@@ -287,6 +291,11 @@ Outcome TransactionLoad::outcome_of(const Request& request) {
 
 std::optional<LoadRequest> TransactionLoad::finish(const Request& request, int64_t now_us) {
   const Outcome outcome = outcome_of(request);
+  if (request.type == Type::kOrder) {
+    if (outcome == Outcome::kOk) last_in_order_.try_emplace(request.client);
+    if (outcome != Outcome::kOk) last_in_order_.erase(request.client);
+    return std::nullopt;
+  }
   if (request.type == Type::kWatch && request.is_answered()) return second_round(request, outcome);
   // A transfer ends with UNWATCH if its first round has failed.
   const bool ok = outcome == Outcome::kOk && request.type != Type::kUnwatch;
@@ -359,6 +368,10 @@ void TransactionLoad::finish_lists(const Request& request, Outcome outcome, int6
   }
   transaction.outcome = outcome;
   transaction.returned_us = now_us;
+  if (const auto last = last_in_order_.find(request.client); last != last_in_order_.end()) {
+    transaction.follows = last->second;
+    if (outcome == Outcome::kOk) last->second = transaction.number;
+  }
   if (outcome != Outcome::kFailed) return;
   for (const ListStep& step : steps) {
     const auto list = std::ranges::find(lists_, step.key, &List::key);

@@ -10,6 +10,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -25,7 +26,8 @@ struct TransactionLoadOptions {
   std::string prefix;  // the beginning of all keys; nothing else may use it
   size_t lists = 6;    // in use at a time
   size_t pipeline_max = 4;
-  bool strings_only = false;  // false: half of the lists are Redis lists
+  uint64_t ordered_clients = 0;  // the clients up to this number ask that their pipelines keep their order over groups
+  bool strings_only = false;     // false: half of the lists are Redis lists
   // The elements of a large list are padded, so that the store keeps the list in parts.
   double large_share = 0;  // of the lists
   size_t large_lists_max = SIZE_MAX;
@@ -63,6 +65,7 @@ class TransactionLoad {
 
     enum class Type : uint8_t {
       kSetUp,  // creates the accounts and the token
+      kOrder,  // begins a pipeline of an ordered client
       kLists,
       kWriteCopies,
       kReadCopies,
@@ -158,7 +161,8 @@ class TransactionLoad {
   size_t large_lists_ = 0;
   uint64_t elements_ = 0;
   std::vector<ListTransaction> history_;
-  std::vector<Copy> copies_;  // by value
+  std::map<uint64_t, uint64_t> last_in_order_;  // by ordered client: the number of its newest acknowledged transaction
+  std::vector<Copy> copies_;                    // by value
   SetUp set_up_ = SetUp::kDue;
   uint64_t token_generation_ = 0;
   size_t token_at_ = 0;  // as last seen

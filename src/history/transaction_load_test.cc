@@ -85,7 +85,7 @@ class ToyStore {
 
 // One request of ten loses its replies.
 TransactionLoad load_against(Flaw flaw) {
-  TransactionLoad load({.prefix = "t:", .large_share = 0.1}, Rng(1));
+  TransactionLoad load({.prefix = "t:", .ordered_clients = 1, .large_share = 0.1}, Rng(1));
   ToyStore store(flaw);
   Rng rng(2);
   for (int64_t round = 0; !load.has_final_reads(); ++round) {
@@ -119,6 +119,19 @@ TEST(TransactionLoad, each_flaw_of_a_store_is_found) {
   EXPECT_THAT(load_against(Flaw::kRenameCopies).check(), HasSubstr("exactly one token"));
   EXPECT_THAT(load_against(Flaw::kNullExec).check(), HasSubstr("without WATCH was answered with null"));
   EXPECT_THAT(load_against(Flaw::kRefusesAfterRun).check(), HasSubstr("whose transaction was refused"));
+}
+
+TEST(TransactionLoad, a_reversed_pipeline_is_a_violation_only_for_an_ordered_client) {
+  for (const uint64_t client : {1u, 2u}) {
+    TransactionLoad load({.lists = 2, .ordered_clients = 1}, Rng(1));
+    ToyStore store(Flaw::kNone);
+    for (int64_t round = 0; round < 200; ++round) {
+      TransactionLoad::Pipeline pipeline = load.draw(client, 2 * round);
+      for (auto each = pipeline.rbegin(); each != pipeline.rend(); ++each) store.answer(*each);
+      for (const TransactionLoad::Request& request : pipeline) load.finish(request, 2 * round + 1);
+    }
+    EXPECT_EQ(load.check().find("connection: it was sent before") != std::string::npos, client == 1) << load.check();
+  }
 }
 
 TEST(TransactionLoad, crossslot_is_a_violation) {

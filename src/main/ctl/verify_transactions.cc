@@ -31,7 +31,11 @@ class SharedLoad {
  public:
   SharedLoad(const VerifyLoadOptions& options, VerifyProgress& progress)
       : progress_(progress),
-        load_({.prefix = options.prefix, .lists = options.keys, .large_share = kLargeListShare}, Rng(options.seed)) {}
+        load_({.prefix = options.prefix,
+               .lists = options.keys,
+               .ordered_clients = options.clients / 4,
+               .large_share = kLargeListShare},
+              Rng(options.seed)) {}
 
   TransactionLoad::Pipeline draw(uint64_t client) {
     const std::lock_guard lock(mutex_);
