@@ -18,10 +18,9 @@ flux::Status hello(const flux::env::Address& node) {
   // Sent again until it is answered, and counted once, whichever node dies meanwhile.
   FLUX_TRY(const int64_t runs, client->increment("hello:runs"));
   // Both writes or none: only the first run finds the key absent.
-  FLUX_TRY(const auto first,
-           client->transaction({{.key = "{hello}:first", .condition = flux::api::Condition::kIfAbsent}},
-                               {flux::api::Put{.key = "{hello}:first", .value = "done"},
-                                flux::api::Increment{.key = "{hello}:firsts", .delta = 1}}));
+  FLUX_TRY(const auto first, client->transaction({{.key = "hello:first", .condition = flux::api::Condition::kIfAbsent}},
+                                                 {flux::api::Put{.key = "hello:first", .value = "done"},
+                                                  flux::api::Increment{.key = "hello:firsts", .delta = 1}}));
   fmt::print("hello {}, run {}{}\n", name.text, runs, first.held ? ", the first" : "");
   return {};
 }

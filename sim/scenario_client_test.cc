@@ -55,6 +55,16 @@ class Program {
     nodes_.until([&] { return pending->has_value(); });
     return pending->value_or(api::WriteReply{.status = Status(ErrorCode::kCancelled, "no answer")});
   }
+  // The first command is the guard.
+  api::WriteReply transact(const std::vector<api::Command>& commands) {
+    std::optional<api::WriteReply> answer;
+    loop_.post([&] {
+      sessions_.write({.commands = commands, .branches = {.compares = 1}},
+                      [&](api::WriteReply reply) { answer = std::move(reply); });
+    });
+    nodes_.until([&] { return answer.has_value(); });
+    return answer.value_or(api::WriteReply{.status = Status(ErrorCode::kCancelled, "no answer")});
+  }
   Pending<Seen> begin_get(const std::string& key) {
     auto pending = std::make_shared<std::optional<Seen>>();
     loop_.post([this, key, pending] {
@@ -258,6 +268,22 @@ TEST(ScenarioClient, the_largest_key_and_value_pass_and_one_byte_more_is_refused
   EXPECT_EQ(program.write(api::Put{.key = key, .value = value + "v"}).status.code(), ErrorCode::kTooLarge);
   EXPECT_EQ(program.write(api::Put{.key = key + "k", .value = value}).status.code(), ErrorCode::kTooLarge);
   EXPECT_TRUE(program.get(key).value == value) << "not printed: it is long";
+}
+
+TEST(ScenarioClient, a_transaction_has_keys_of_any_groups) {
+  Nodes nodes(307, 3, with(3, 3, 6));
+  Program program(nodes, {0});
+  program.wait_map();
+  const std::vector<std::string> keys = {"a", "b", "c", "d", "e", "f", "g", "h"};
+  std::vector<api::Command> commands = {api::Compare{.key = keys.back(), .condition = api::Condition::kIfAbsent}};
+  for (const std::string& key : keys) commands.emplace_back(api::Increment{.key = key, .delta = 1});
+  for (const bool holds : {true, false}) {
+    const api::WriteReply reply = program.transact(commands);
+    ASSERT_EQ(reply.status.to_string(), "ok");
+    EXPECT_EQ(reply.results.front().applied, holds);
+    EXPECT_EQ(reply.parts.size(), 3u);
+    for (const std::string& key : keys) EXPECT_EQ(program.get(key).value, "1");
+  }
 }
 
 TEST(ScenarioClient, nobody_there_is_a_definite_error_and_not_for_ever) {

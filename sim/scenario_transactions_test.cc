@@ -15,7 +15,13 @@ constexpr GroupId kThree{3};
 // Node 0 leads group 1, node 1 group 2, and node 2 group 3.
 class Transactions : public ::testing::Test {
  protected:
-  Transactions() {
+  explicit Transactions(const Nodes::Adjust& adjust = [](size_t, node::NodeOptions&) {})
+      : nodes(11, 3, [adjust](size_t i, node::NodeOptions& options) {
+          with(3, 3, 6)(i, options);
+          options.script_steps_on_loop_max = 20;
+          options.script_steps_max = 1'000'000;
+          adjust(i, options);
+        }) {
     balance(nodes, "off");
     a = key_in(kOne, "a"), b = key_in(kTwo, "b"), c = key_in(kThree, "c");
     for (const GroupId group : {kOne, kTwo, kThree}) nodes.make_leader(group.value() - 1, group);
@@ -96,11 +102,7 @@ class Transactions : public ::testing::Test {
     }
   }
 
-  Nodes nodes{11, 3, [](size_t i, node::NodeOptions& options) {
-                with(3, 3, 6)(i, options);
-                options.script_steps_on_loop_max = 20;
-                options.script_steps_max = 1'000'000;
-              }};
+  Nodes nodes;
   std::string a, b, c;
   std::set<GroupId> stalled;
   std::optional<GroupId> only_elects;
@@ -215,6 +217,73 @@ TEST_F(Transactions, T09_retry_waits_behind_its_aborted_attempt) {
   EXPECT_EQ(nodes.status(leader, role.coordinator).transactions.counts.wounds, 1);
   expect_nothing_left(Millis(6'000));
   EXPECT_EQ(value(a) + value(b) + value(late), "221");
+}
+
+TEST_F(Transactions, T17_read_of_two_keys_may_not_pass_a_newer_lock) {
+  const Roles role = roles();
+  const std::string second_key = key_in(role.other, "second");
+  std::string far = c;
+  for (int i = 0; crc32c(far) > crc32c(second_key); ++i) far = key_in(kThree, fmt::format("c{}", i));
+  drop<kv::Finish>();
+  ASSERT_TRUE(outcome(add(2, {a, b})).ok());
+  std::optional<bool> sees_second;
+  nodes.in_turn(2, [&] {
+    const std::string_view keys[] = {role.other_key, second_key};
+    nodes.node(2).kv(0).read({.what = api::GetRequest{.keys = keys}}, [&](const api::ReadReply& reply) {
+      ASSERT_EQ(reply.status.to_string(), "ok");
+      EXPECT_EQ(reply.items[0].value, "2");
+      sees_second = reply.items[1].found;
+    });
+  });
+  nodes.pass(Millis(50));
+  // If this one commits before the first key is free, that key may depend on it.
+  const auto second = add(2, {far, second_key});
+  nodes.pass(Millis(100));
+  const bool has_committed = second->has_value();
+  drops = [](const kv::Step& step) {
+    const auto* const finish = std::get_if<kv::Finish>(&step);
+    return finish != nullptr && finish->id.group == kThree;
+  };
+  nodes.make_leader(2, role.coordinator);
+  nodes.pass(Millis(300));
+  drops = nullptr;
+  nodes.make_leader(0, kThree);
+  ASSERT_TRUE(nodes.until([&] { return sees_second.has_value(); }));
+  EXPECT_TRUE(*sees_second || !has_committed);
+  EXPECT_TRUE(outcome(second).ok());
+}
+
+class TransactionsOnSmallDisks : public Transactions {
+ protected:
+  TransactionsOnSmallDisks()
+      : Transactions([](size_t, node::NodeOptions& options) {
+          options.wal_prefill = true;
+          options.wal_segment_bytes = 128_KiB;
+          options.wal_spare_segments = 1;
+          options.wal_segments_max = 4;
+          options.snapshot_log_bytes = 100'000;
+        }) {}
+};
+
+TEST_F(TransactionsOnSmallDisks, T25_finish_meets_a_full_disk) {
+  const Roles role = roles();
+  const std::string filler = key_in(kThree, "filler"), large(2'000, 'f');
+  drop<kv::Finish>();
+  ASSERT_TRUE(outcome(add(2, {a, b})).ok());
+  for (size_t i = 0; i < 3; ++i) nodes.fs(i).set_free_bytes(0);
+  const auto is_full = [&](size_t i) { return nodes.node(i).stats().log_full ? 1 : 0; };
+  for (int writes = 0; is_full(0) + is_full(1) + is_full(2) < 2; ++writes) {
+    ASSERT_LT(writes, 2'000);
+    nodes.begin_write(2, {api::Put{.key = filler, .value = large}});
+    nodes.pass(Millis(5));
+  }
+  drops = nullptr;
+  nodes.pass(Millis(8'000));
+  EXPECT_TRUE(has_lock(role.other));
+  EXPECT_FALSE(nodes.get(2, role.other_key).status.ok());
+  for (size_t i = 0; i < 3; ++i) nodes.fs(i).set_free_bytes(std::nullopt);
+  expect_nothing_left(Millis(15'000));
+  EXPECT_EQ(value(a) + value(b), "22");
 }
 
 TEST_F(Transactions, writes_that_wait_for_a_lock_leave_room_for_its_finish) {
