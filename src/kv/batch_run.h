@@ -40,6 +40,8 @@ class BatchRun final : private Evaluator, private api::ScriptStore, private Chan
   // The effects of all requests so far, in order.
   std::vector<Effect>& effects() { return effects_; }
   size_t effect_bytes() const { return effect_bytes_; }
+  // Whether a script has asked for a keyspace that the setting lacks.
+  bool has_missed_keyspace() const { return has_missed_keyspace_; }
 
  private:
   Result<api::WriteReply> run_whole(const api::DecodedRequest& request);
@@ -71,7 +73,11 @@ class BatchRun final : private Evaluator, private api::ScriptStore, private Chan
   Status for_each_key(std::string_view from, absl::FunctionRef<bool(std::string_view key)> visit) override;
   void abort(std::string_view why) override;
   api::KeyspaceRef keyspace() const override { return keyspaces_.present(); }
-  std::optional<api::KeyspaceRef> find_keyspace(std::string_view name) override { return setting_.find_keyspace(name); }
+  std::optional<api::KeyspaceRef> find_keyspace(std::string_view name) override {
+    const std::optional<api::KeyspaceRef> found = setting_.find_keyspace(name);
+    has_missed_keyspace_ |= !found;
+    return found;
+  }
   std::optional<uint64_t> random_seed() const override { return seed_; }
   WallMillis wall_now() const override { return environment_->wall_now(); }
   bool is_out_of_memory() const override { return environment_->is_out_of_memory; }
@@ -88,6 +94,7 @@ class BatchRun final : private Evaluator, private api::ScriptStore, private Chan
   Version version_;  // of the newest request
   std::vector<Effect> effects_;
   size_t effect_bytes_ = 0;
+  bool has_missed_keyspace_ = false;
   std::vector<api::KeyRange> cleared_;
   std::map<std::string, std::set<std::string>> claimants_;  // by claim: the keys that the batch has given its value
   std::set<std::string> spoiled_;                           // see drop_effects()

@@ -151,6 +151,17 @@ class KeyVariables {
   std::set<std::string_view> others_;
 };
 
+// Spares most scripts the cost of their tokens.
+bool may_name_database(std::string_view text) {
+  for (size_t at = 0; at < text.size(); ++at) {
+    if (text[at] != '\'' && text[at] != '"' && text[at] != '[') continue;
+    for (const std::string_view command : {"select", "move", "copy"}) {
+      if (lower(text.substr(at + 1, command.size())) == command) return true;
+    }
+  }
+  return false;
+}
+
 }  // namespace
 
 std::optional<std::vector<VisibleCall>> find_calls(std::string_view text) {
@@ -177,15 +188,24 @@ std::optional<std::vector<VisibleCall>> find_calls(std::string_view text) {
 }
 
 std::vector<std::string_view> find_selections(std::string_view text) {
-  if (text.find("elect") == std::string_view::npos && text.find("ELECT") == std::string_view::npos) return {};
+  if (!may_name_database(text)) return {};
   const Tokens tokens(text);
   std::vector<std::string_view> selections;
-  for (size_t at = 0; at < tokens.size(); ++at) {
-    if (tokens[at].kind != Tokens::Kind::kString || lower(tokens[at].text) != "select") continue;
-    if (!tokens.is(at + 1, ",")) continue;
-    const Tokens::Token argument = tokens[at + 2];
-    const bool is_literal = argument.kind == Tokens::Kind::kString || argument.text.find_first_of("0123456789") == 0;
-    selections.push_back(is_literal && tokens.is(at + 3, ")") ? argument.text : std::string_view());
+  for (size_t at = 1; at < tokens.size(); ++at) {
+    const size_t close = tokens[at - 1].closed_at;
+    if (tokens[at].kind != Tokens::Kind::kString || close == 0) continue;
+    const std::string command = lower(tokens[at].text);
+    size_t number = 0;  // of the argument behind the comma
+    for (size_t comma = at; comma < close; comma = tokens.after(comma)) {
+      if (!tokens.is(comma, ",")) continue;
+      ++number;
+      const bool is_database = (command == "select" && number == 1) || (command == "move" && number == 2) ||
+                               (command == "copy" && number > 3 && lower(tokens[comma - 1].text) == "db");
+      if (!is_database) continue;
+      const Tokens::Token argument = tokens[comma + 1];
+      const bool is_literal = argument.kind == Tokens::Kind::kString || argument.text.find_first_of("0123456789") == 0;
+      selections.push_back(is_literal && (comma + 2 == close || tokens.is(comma + 2, ",")) ? argument.text : "");
+    }
   }
   return selections;
 }

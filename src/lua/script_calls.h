@@ -19,7 +19,7 @@ struct VisibleCall {
 // `text`. Takes linear time, and any text. It assumes that the script does not change KEYS.
 std::optional<std::vector<VisibleCall>> find_calls(std::string_view text);
 
-// For each string "select" in the text, the number or string that follows it as an argument. Empty if that is computed.
+// For each call of SELECT, MOVE or COPY with DB, the number or string that names the database. Empty if it is computed.
 std::vector<std::string_view> find_selections(std::string_view text);
 
 }  // namespace flux::lua

@@ -48,6 +48,10 @@ TEST(ScriptCalls, are_found_with_their_declared_keys) {
 TEST(ScriptCalls, show_which_databases_are_selected) {
   EXPECT_THAT(find_selections("f('select', 3) f('SELECT', '4') f('select', n) f('select', 1 + n) select('#', 1)"),
               testing::ElementsAre("3", "4", "", ""));
+  EXPECT_THAT(find_selections("f('move', g(1, 2), 5) f('COPY', a, 'db', 'DB', 6, 'replace') f('move', a, n)"),
+              testing::ElementsAre("5", "6", ""));
+  EXPECT_THAT(find_selections("f('copy', a, 'db', 'replace') f('hset', a, 'db', 1, 'move', 2) f('select', 1"),
+              testing::IsEmpty());
 }
 
 }  // namespace

@@ -239,6 +239,7 @@ def test_a_unique_index_whose_node_died_is_checked_by_the_next_attempt():
         node.kill()
         node.start()
         cluster.wait_ready()
+        client = connect(node)
         wait_for("the rows", lambda: "99 %" in cluster.ctl("index", "list"))
         assert "have the same value" in error_of(client, *create.split()) and run(client, "FT._LIST") == []
 

@@ -138,7 +138,7 @@ def test_bad_scripts_write_nothing_and_hold_up_nobody_else():
             assert error in (got := error_of(bad.eval, "redis.call('set', 'k', 1) " + rest, 1, "k")), got
         assert "nonexistent global" in error_of(bad.eval, "os.exit()", 0)
         assert "not allowed" in error_of(bad.eval, "redis.call('shutdown')", 0)
-        assert "not exist yet" in error_of(bad.eval, "redis.call('select', 1) redis.call('set', 'k', 1)", 0)
+        assert "out of range" in error_of(bad.eval, "redis.call('select', 99) redis.call('set', 'k', 1)", 0)
         assert "over the limit" in error_of(bad.eval, "redis.call('get', ('k'):rep(70000))", 0)
         assert good.keys() == [b"other"]
         assert bad.evalsha(good.script_load("local n = 0\n" + "n = n + 1 -- a b\n" * 65536 + "return n"), 0) == 65536

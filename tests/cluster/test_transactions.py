@@ -10,7 +10,7 @@ from backups import Repository, contents
 from cluster import Cluster, http, wait_for
 from gateway import Gateway
 from test_as_of import as_of, begin_feed
-from test_programs import DIALOGUES, RedisServer, connect, talk
+from test_programs import DIALOGUES, RedisServer, connect, error_of, talk
 from test_queues import Client, leader_of
 from test_replicas import fail_over, pair
 
@@ -46,8 +46,12 @@ def test_a_script_creates_the_databases_that_it_selects():
         first, second, through = (connect(each) for each in (*cluster.nodes, gateway))
         assert first.eval(script.format(3), 0) == through.eval(script.format("'4'"), 0) == 1
         assert first.pipeline().eval(script.format(5), 0).execute() == [1]
-        assert second.evalsha(first.script_load(script.format(6)), 0) == 1
-        assert len(json.loads(cluster.ctl("-o", "json", "keyspace", "list"))) == 5
+        for database in range(6, 15):  # the node that runs the script may hear of the database later
+            assert (second, first)[database % 2].evalsha(first.script_load(script.format(database)), 0) == 1
+        assert len(json.loads(cluster.ctl("-o", "json", "keyspace", "list"))) == 13
+        assert "nosuch" in error_of(first.eval, script.format("'nosuch'"), 0)
+        first.set("b", 1)
+        assert first.eval("return redis.call('copy', 'b', 'b', 'db', 1) + redis.call('move', 'b', 2)", 0) == 2
         assert first.eval(script.format("ARGV[1]"), 0, 15) == 1
 
 

@@ -251,7 +251,8 @@ void Coordinator::run(TxnBatch& batch) {
   const TxnWork::Limits limits{.until = host_.loop().precise_now() + kEntryOnLoopMax,
                                .time_max = kScriptOnLoopMax,
                                .steps_max = options.script_steps_on_loop_max,
-                               .is_out_of_memory = host_.admission().over_memory()};
+                               .is_out_of_memory = host_.admission().over_memory(),
+                               .waits_for_keyspaces = batch.failures < kUnownedAttemptsMax};
   if (batch.jobs.front().slow_runs >= kRunsOnLoop) return run_on_thread(batch, limits);
   on_run(batch, work.run(host_.loop(), limits, host_.script_engine(), replica_.engine()));
 }
@@ -289,6 +290,11 @@ void Coordinator::on_run(TxnBatch& batch, TxnRun ran) {
     return ask(batch);
   }
   if (!ran.answers.empty()) return decide(batch, std::move(ran));
+  if (ran.lacks_keyspace) {  // the node of its client may have a newer configuration
+    batch.is_slow = true;
+    put_back(batch.jobs, 1);
+    return on_failure(batch, {ErrorCode::kWrongShard, "a keyspace is not known"});
+  }
   TxnJob& slow = batch.jobs.front();
   slow.is_alone = ++slow.slow_runs >= kRunsOnLoop;
   if (!slow.is_alone || batch.jobs.size() == 1) return run(batch);

@@ -50,6 +50,8 @@ TxnRun TxnWork::run(const env::Loop& loop, const Limits& limits, api::ScriptEngi
         batch.run(program->request, {scripts, must_stop, wall_now, limits.is_out_of_memory}, program->seed);
     ran.has_missed = data.miss_count() > 0;
     if (ran.has_missed) continue;  // only to find more misses
+    ran.lacks_keyspace = limits.waits_for_keyspaces && batch.has_missed_keyspace();
+    if (ran.lacks_keyspace) break;
     ran.has_stopped = reply.status().code() == ErrorCode::kCancelled;
     reply_bytes += reply.ok() ? bytes_of(*reply) : 0;
     const bool is_full =

@@ -49,7 +49,8 @@ struct TxnRun {
   std::vector<Answer> answers;  // of the first requests, up to the first miss or limit
   std::vector<kv::Effect> effects;
   bool has_missed = false;
-  bool has_stopped = false;  // the next request was too slow
+  bool has_stopped = false;     // the next request was too slow
+  bool lacks_keyspace = false;  // the next request needs one that this node may not know of yet
 };
 
 // All that a run uses. While another thread runs it, the loop may only set `is_killed`.
@@ -60,6 +61,7 @@ struct TxnWork {
     uint64_t steps_max = 0;                 // likewise
     bool is_on_thread = false;
     bool is_out_of_memory = false;
+    bool waits_for_keyspaces = false;
   };
   TxnRun run(const env::Loop& loop, const Limits& limits, api::ScriptEngine& scripts, engine::Engine& unused);
 
