@@ -253,6 +253,38 @@ TEST_F(Transactions, T17_read_of_two_keys_may_not_pass_a_newer_lock) {
   EXPECT_TRUE(outcome(second).ok());
 }
 
+TEST_F(Transactions, a_scan_does_not_pass_a_newer_lock_of_a_key_that_is_due) {
+  const Roles role = roles();
+  std::string saved = key_in(role.other, "saved"), far = c;
+  for (int i = 0; crc32c(far) > crc32c(saved); ++i) far = key_in(kThree, fmt::format("c{}", i));
+  ASSERT_TRUE(nodes.put(2, saved, "1", {.kind = api::Expiry::Kind::kIn, .millis = 400}).ok());
+  drop<kv::Finish>();
+  ASSERT_TRUE(outcome(add(2, {a, b})).ok());
+  std::optional<bool> sees_saved;
+  const std::string start = api::encoded_key({}, std::min(saved, role.other_key, [](const auto& x, const auto& y) {
+                                               return api::encoded_key({}, x) < api::encoded_key({}, y);
+                                             }));
+  nodes.in_turn(2, [&] {
+    nodes.node(2).kv(0).read({.what = api::ScanRequest{.start = start}}, [&](const api::ReadReply& reply) {
+      sees_saved = std::ranges::count(reply.items, saved, &api::Item::key) == 1;
+    });
+  });
+  nodes.pass(Millis(50));
+  ASSERT_TRUE(outcome(nodes.begin_write(2, {api::Put{.key = far}, api::SetExpiry{.key = saved}})).ok());
+  nodes.pass(Millis(400));
+  ASSERT_FALSE(sees_saved.has_value());
+  drops = [](const kv::Step& step) {
+    const auto* const finish = std::get_if<kv::Finish>(&step);
+    return finish != nullptr && finish->id.group == kThree;
+  };
+  nodes.make_leader(2, role.coordinator);
+  nodes.pass(Millis(300));
+  drops = nullptr;
+  nodes.make_leader(0, kThree);
+  ASSERT_TRUE(nodes.until([&] { return sees_saved.has_value(); }));
+  EXPECT_TRUE(*sees_saved);
+}
+
 class TransactionsOnSmallDisks : public Transactions {
  protected:
   TransactionsOnSmallDisks()

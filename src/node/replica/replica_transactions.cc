@@ -5,6 +5,24 @@
 #include "node/replica/replica.h"
 
 namespace flux::node {
+namespace {
+
+// Whether a transaction may have prolonged the life of a key that a search or a scan would take for expired.
+bool has_due_locked_key(kv::StateMachine& machine, api::KeyspaceRef keyspace, WallMillis wall) {
+  const api::KeyRange range = api::keyspace_range(keyspace);
+  bool has_range = false;
+  std::vector<std::string_view> keys;
+  machine.locks().for_each_holder(range.start, range.end, [&](const kv::HeldLock& lock) {
+    has_range = has_range || !lock.ranges.empty();
+    for (const std::string& key : lock.keys) {
+      if (engine::is_within(key, range.start, range.end)) keys.push_back(api::decoded_key(key));
+    }
+  });
+  return has_range ||
+         machine.locks_met_by({.what = api::GetRequest{.keys = keys}, .keyspace = keyspace}, wall).has_due_key;
+}
+
+}  // namespace
 
 bool Replica::take_step(WaitingWrite& write) {
   const kv::Step step = kv::step_of(write.request).value();  // check_proposal() has decoded it
@@ -43,6 +61,8 @@ void Replica::serve_under_locks(WaitingRead read, Version met_at) {
     const bool is_joint =
         get != nullptr && get->keys.size() > 1 && get->run.empty() && get->query.aspect != api::Aspect::kVersionSince;
     if (!read.awaits() && (is_joint || met.has_due_key)) return read_as_program(std::move(read));
+    if (get == nullptr && met.oldest > met_at && has_due_locked_key(state_machine_, request.keyspace, host_.wall_now()))
+      met_at = state_machine_.last_version();
     if (met.oldest <= met_at && read.deadline <= host_.loop().now() + host_.replica_options().request_timeout / 10) {
       read.slot.free();
       return read.done({.status = locked_for_too_long()});
