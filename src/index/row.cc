@@ -31,7 +31,7 @@ class RowMaker {
   void add_json(std::string_view text) {
     read_bytes_ += text.size() * (1 + index_.schema.size());
     const Result<std::string_view> document = json::check(text);
-    if (!document.ok()) return spoil();
+    if (!document.ok()) return leave_unread(index_.has_unique_field() && json::is_too_deep(text));
     for (size_t place = 0; place < index_.schema.size(); ++place) {
       const Result<json::Path> path = json::Path::parse(index_.schema[place].path);
       if (!path.ok()) continue;

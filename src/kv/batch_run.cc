@@ -265,7 +265,8 @@ Result<std::vector<std::string>> BatchRun::claims_of(const api::IndexDefinition&
   if (!record) return claims;
   FLUX_TRY(const std::optional<index::Row> row, index::row_of(index, machine_.draft_, key, *record));
   if (row && row->lacks_unique_terms)
-    return nothing_written(ErrorCode::kTooLarge, "a key has too many unique values, or one in more than 1 MiB");
+    return nothing_written(ErrorCode::kTooLarge,
+                           "a key has too many unique values, or one in more than 1 MiB or 128 levels");
   if (row) index::append_claims(index, *row, machine_.now_, claims);
   return claims;
 }

@@ -16,6 +16,7 @@ constexpr std::string_view kSpaces = " \t\r\n";
 struct Scanner {
   std::string_view text;
   size_t at = 0;
+  bool is_too_deep = false;
 
   using Visit = absl::FunctionRef<void(std::string_view quoted_name, std::string_view value)>;
 
@@ -75,7 +76,10 @@ struct Scanner {
   bool take_value(size_t depth) {
     if (at == text.size()) return false;
     if (text[at] == '"') return take_string();
-    if (text[at] == '{' || text[at] == '[') return depth < kDepthMax && take_children(depth, [](auto, auto) {});
+    if (text[at] == '{' || text[at] == '[') {
+      is_too_deep = depth >= kDepthMax;
+      return !is_too_deep && take_children(depth, [](auto, auto) {});
+    }
     return take("true") || take("false") || take("null") || take_number();
   }
 };
@@ -141,6 +145,12 @@ Result<std::string_view> check(std::string_view text) {
   if (has_value) scanner.skip_spaces();
   if (has_value && scanner.at == text.size()) return text.substr(begin, end - begin);
   return invalid_argument(fmt::format("the JSON is malformed or deeper than {} at offset {}", kDepthMax, scanner.at));
+}
+
+bool is_too_deep(std::string_view text) {
+  Scanner scanner{text};
+  scanner.skip_spaces();
+  return !scanner.take_value(0) && scanner.is_too_deep;
 }
 
 Result<Path> Path::parse(std::string_view text) {

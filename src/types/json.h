@@ -16,6 +16,8 @@ inline constexpr size_t kDepthMax = 128;
 
 // Returns the text without the spaces around its value. kInvalidArgument, with a position: it is no JSON, or too deep.
 Result<std::string_view> check(std::string_view text);
+// Whether the first fault that check() meets is the depth.
+bool is_too_deep(std::string_view text);
 
 // `$`, `$.a.b`, `$["a"]`, `$.a[0]`, `$.a[*]` or `$.a.*`. The older form begins with `.` or a name.
 struct Path {
