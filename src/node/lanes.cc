@@ -136,6 +136,7 @@ void Lanes::gather(Lane& state) {
 void Lanes::release(uint64_t lane) {
   if (Lane& state = lanes_.at(lane); state.has_coordinated && state.held != nullptr && state.passed == nullptr)
     gather(state);
+  GroupId group = kNoGroup;
   for (bool is_first = true;; is_first = false) {
     Lane& state = lanes_.at(lane);  // sending may have changed the table
     if (state.held == nullptr) break;
@@ -143,9 +144,13 @@ void Lanes::release(uint64_t lane) {
     const bool pauses = is_first && std::exchange(state.was_refused, false);
     const uint64_t epoch = pauses ? 0 : host_.epoch_of(state.held->begin()->second);
     if (!is_first && !state.takes(epoch)) break;
+    // Its group was not known when the write came, or has changed since.
+    const GroupId next = state.has_ordered ? host_.destination_of(state.held->begin()->second) : kNoGroup;
+    if (std::exchange(group, next) != next && !is_first) break;
     WaitingWrite write = std::move(state.held->extract(state.held->begin()).mapped());
     const bool must_fail = is_passed(state, write);
     if (state.held->empty()) state.held.reset(), state.passed.reset();
+    if (state.held == nullptr && state.has_ordered && !state.has_coordinated) set_group(lane, group);
     held_bytes_ -= write.request.size();
     state.epoch = epoch;
     ++state.under_way;

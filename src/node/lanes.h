@@ -27,6 +27,8 @@ class LaneHost {
  public:
   // The present epoch for an encoded write; 0 if it must be alone.
   virtual uint64_t epoch_of(const WaitingWrite& write) = 0;
+  // The group that an encoded write would go to now; kNoGroup for several, or for a coordinator.
+  virtual GroupId destination_of(const WaitingWrite& write) = 0;
   virtual void send_now(WaitingWrite write) = 0;
   virtual void send_after_pause(WaitingWrite write) = 0;
   // Whether an encoded write could go to a coordinator.
@@ -64,6 +66,8 @@ class Lanes {
   // The group to which the lane's writes go: its coordinator, or the only one so far. begin() forgets the latter.
   GroupId group_of(uint64_t lane) const { return GroupId(lanes_.at(lane).group); }
   void set_group(uint64_t lane, GroupId group) { lanes_.at(lane).group = static_cast<uint32_t>(group.value()); }
+  // The new write must not pass those of the lane in other groups. So held writes go on for one group at a time.
+  void note_ordered(uint64_t lane, GroupId group) { set_group(lane, group), lanes_.at(lane).has_ordered = true; }
   void note_coordinated(uint64_t lane) { lanes_.at(lane).has_coordinated = true; }
   // Whether a new write for this group might pass one that the lane has sent to another.
   bool might_pass(uint64_t lane, GroupId group) const {
@@ -85,6 +89,7 @@ class Lanes {
     bool was_refused = false;
     bool has_wide = false;         // a write of several keys was among its writes
     bool has_coordinated = false;  // likewise a transaction over groups
+    bool has_ordered = false;      // see note_ordered()
     uint32_t group = 0;
     // While writes are held: for the hash of each key that was written meanwhile, the newest place of such a write.
     std::unique_ptr<absl::flat_hash_map<size_t, uint64_t>> passed;

@@ -76,8 +76,12 @@ TEST(PeerMessages, a_join_is_answered_with_whom_the_others_have_met) {
 // Plays the router, and answers each write that the lanes send.
 class LanesTest : public ::testing::Test, public LaneHost, public Routing {
  protected:
-  uint64_t epoch_of(const WaitingWrite&) override { return 0; }
-  void send_now(WaitingWrite write) override { answer_later(loop_, std::move(write.waiter.done), {}); }
+  uint64_t epoch_of(const WaitingWrite&) override { return 1; }
+  GroupId destination_of(const WaitingWrite& write) override { return GroupId(write.request.front() == 'a' ? 1 : 2); }
+  void send_now(WaitingWrite write) override {
+    events_ += write.request.front();
+    answer_later(loop_, std::move(write.waiter.done), {});
+  }
   void send_after_pause(WaitingWrite write) override { send_now(std::move(write)); }
   void send(GroupId, WaitingWrite) override {}
   void send(GroupId, WaitingRead) override {}
@@ -92,6 +96,7 @@ class LanesTest : public ::testing::Test, public LaneHost, public Routing {
 
   env::testing::FakeLoop loop_;
   Lanes lanes_{loop_, *this, *this, Millis(1'000)};
+  std::string events_;
 };
 
 TEST_F(LanesTest, a_write_that_has_gone_on_leaves_its_room_to_others) {
@@ -105,6 +110,22 @@ TEST_F(LanesTest, a_write_that_has_gone_on_leaves_its_room_to_others) {
     loop_.settle();
     ASSERT_EQ(outcome, ErrorCode::kOk) << "after " << held << " bytes";
   }
+}
+
+TEST_F(LanesTest, ordered_writes_that_were_held_go_on_for_one_group_at_a_time) {
+  InLane first;
+  ASSERT_TRUE(lanes_.begin(1, 0, first));
+  for (const char* const request : {"a", "a", "b", "a"}) {
+    WaitingWrite write{.request = request, .waiter = {.done = [this](const api::WriteReply&) { events_ += '.'; }}};
+    write.waiter.deadline = MonoTime::infinite();
+    ASSERT_FALSE(lanes_.begin(1, 0, write.waiter.order));
+    lanes_.end_with(1, write.waiter.done);
+    lanes_.note_ordered(1, kNoGroup);
+    lanes_.hold(std::move(write), false);
+  }
+  lanes_.end(1, true);
+  loop_.settle();
+  EXPECT_EQ(events_, "aa..b.a.");
 }
 
 JoinTicket ticket_for(uint64_t node, std::initializer_list<uint64_t> met) {

@@ -237,7 +237,7 @@ void Router::write_complete(const api::WriteRequest& request, api::WriteDone don
   InLane order;
   const bool goes = request.lane == 0 || lanes_.begin(request.lane, epoch_of(single), order);
   if (request.lane != 0) lanes_.end_with(request.lane, done);
-  if (is_ordered) lanes_.set_group(request.lane, single);
+  if (is_ordered) lanes_.note_ordered(request.lane, single);
   if (ordering == Ordering::kFollowsAndPrecedes) lanes_.make_barrier(request.lane, done);
   const bool is_split = goes && single == kNoGroup && !routes().empty();
   if (request.lane != 0 && !is_split) lanes_.watch_keys(order, request.keyspace, request.commands, done);
@@ -268,6 +268,13 @@ uint64_t Router::epoch_of(const WaitingWrite& write) {
   const GroupId group = is_routed ? client::single_group(routes(), decoded_.view()) : kNoGroup;
   if (is_routed && group == kNoGroup && must_coordinate(decoded_.view(), level_of(write.waiter))) return 0;
   return is_routed && decoded_.is_run ? epoch_of_run(group) : epoch_of(group);
+}
+
+GroupId Router::destination_of(const WaitingWrite& write) {
+  if (write.waiter.bound) return *write.waiter.bound;
+  const bool is_routed =
+      write.waiter.way != WriteWaiter::Way::kCoordinated && api::decode_one_request(write.request, decoded_).ok();
+  return is_routed ? client::single_group(routes(), decoded_.view()) : kNoGroup;
 }
 
 void Router::note_way(GroupId group, bool is_local) {

@@ -102,7 +102,7 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   };
   Ordering ordering_of(const api::WriteRequest& request) {
     if (request.lane == 0) return Ordering::kNone;
-    if (routes().groups().size() > 1 && is_open_ended(request)) return Ordering::kFollowsAndPrecedes;
+    if (routes().groups().size() != 1 && is_open_ended(request)) return Ordering::kFollowsAndPrecedes;
     const bool follows = request.cross_group == api::CrossGroup::kOrdered || lanes_.has_barrier(request.lane);
     return follows ? Ordering::kFollows : Ordering::kNone;
   }
@@ -132,6 +132,7 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   void end_round(const std::shared_ptr<SnapshotRead>& snapshot);
   // --- LaneHost
   uint64_t epoch_of(const WaitingWrite& write) override;
+  GroupId destination_of(const WaitingWrite& write) override;
   void send_now(WaitingWrite write) override { route(std::move(write)); }
   void send_after_pause(WaitingWrite write) override;
   bool may_coordinate(const WaitingWrite& write) override;
