@@ -45,6 +45,17 @@ bool Operator::can_lose(size_t victim, bool known_to_all) {
       std::vector<NodeId> soon = group.voters;
       soon.insert(soon.end(), group.learners.begin(), group.learners.end());
       if (!has_quorum(group.voters) || !has_quorum(soon)) return false;
+      // The controller does not know of the damage, so a later plan may put the victim in the place of an intact voter.
+      const auto is_damaged = [&](NodeId member) {
+        const std::optional<size_t> host = cluster_.host_of(member);
+        return host && cluster_.damaged(*host);
+      };
+      if (group.id != kControlGroup && std::ranges::any_of(group.voters, is_damaged) &&
+          std::ranges::count(group.voters, newest.node) == 0) {
+        std::vector<NodeId> later = group.voters;
+        *std::ranges::find_if_not(later, is_damaged) = newest.node;
+        if (!has_quorum(later)) return false;
+      }
       // No planned change may remove a voter that the group would then need.
       const node::ClusterState::Found leaves = cluster_.cluster_state(i)->open_step([&](const ctrl::Step& step) {
         const auto* change = std::get_if<ctrl::ChangeReplica>(&step.task);
