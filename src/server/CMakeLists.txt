@@ -10,15 +10,15 @@ flux_library(server
     resp/cluster_map.cc resp/command_table.cc resp/commands_access.cc resp/commands_cluster.cc resp/commands_connection.cc resp/commands_key.cc resp/commands_pubsub.cc resp/commands_scan.cc
     resp/commands_server.cc resp/commands_slowlog.cc resp/commands_string.cc resp/door.cc resp/expiry_arguments.cc resp/key_events.cc resp/parser.cc
     resp/pubsub.cc resp/reply.cc resp/request_order.cc resp/scan_cursor.cc resp/session.cc resp/session_controls.cc resp/subscriptions.cc
-    resp/commands_bits.cc resp/commands_hash.cc resp/commands_lcs.cc resp/commands_object.cc resp/dump_format.cc resp/formatters.cc
+    resp/commands_bits.cc resp/commands_hash.cc resp/commands_lcs.cc resp/commands_object.cc resp/formatters.cc
     resp/commands_script.cc resp/commands_transaction.cc resp/commands_wait.cc resp/positions.cc resp/program.cc resp/script_cache.cc resp/script_engine.cc resp/transaction.cc resp/write_weight.cc
     resp/commands_client.cc resp/commands_process.cc resp/controls.cc resp/monitor.cc resp/subcommands.cc
     resp/relay_host.cc resp/relayed_channels.cc resp/session_runs.cc resp/read_run.cc
     blocking_call.cc http/command_route.cc resp/commands_types.cc resp/session_blocking.cc resp/databases.cc
     wire/catalog_writes.cc wire/door.cc wire/visible_keys.cc
     index_calls.cc index_groups.cc grpc/index_methods.cc http/index_routes.cc resp/commands_index.cc
-    element_edits.cc resp/dump_format_rdb.cc resp/dump_format_stream.cc
-  DEPS console doctor index lua rpc net types acl api env base
+    element_edits.cc
+  DEPS console doctor index lua rdb rpc net types acl api env base
   USES proto_fluxkv proto_grpc absl::flat_hash_map absl::strings absl::time Boost::headers Boost::json prometheus-cpp::core
        OpenSSL::Crypto profiler)
 
@@ -34,7 +34,7 @@ flux_test(server
   SOURCES
     access/access_test.cc change_json_test.cc open_feed_test.cc read_as_of_test.cc
     http/browser_test.cc http/cluster_routes_test.cc http/http_test.cc http/users_test.cc
-    resp/cluster_map_test.cc resp/cluster_test.cc resp/dump_format_test.cc resp/parser_test.cc
+    resp/cluster_map_test.cc resp/cluster_test.cc resp/parser_test.cc
     resp/positions_test.cc resp/pubsub_test.cc resp/resp_test.cc resp/runs_test.cc resp/scan_test.cc resp/users_test.cc
     wire/users_test.cc wire/wire_test.cc
   DEPS server env_testing)

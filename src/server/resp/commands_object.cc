@@ -4,7 +4,7 @@
 #include <array>
 
 #include "base/text.h"
-#include "server/resp/dump_format.h"
+#include "rdb/dump.h"
 #include "server/resp/formatters.h"
 
 namespace flux::server::resp {
@@ -94,7 +94,7 @@ void cmd_dump(Call& call, Arguments arguments) {
   query_key(call, arguments[1], {api::Aspect::kContents}, [](Reply& reply, const api::ReadReply& answer, int64_t) {
     const api::Item& item = answer.items.front();
     if (!item.found) return reply.null();
-    const Result<std::string> payload = write_dump(item.type, item.value);
+    const Result<std::string> payload = rdb::write_dump(item.type, item.value);
     payload.ok() ? reply.bulk(*payload) : reply.error(payload.status());
   });
 }
@@ -106,10 +106,10 @@ void cmd_restore(Call& call, Arguments arguments) {
   if (!error.empty()) return call.reply_error(error);
   const std::optional<int64_t> ttl = parse_integer(arguments[2]);
   if (!ttl || *ttl < 0) return refuse_restore(call, restore, ttl ? kTtlIsNegative : kTtlIsNoInteger);
-  const std::optional<std::string_view> body = body_of_dump(arguments[3]);
+  const std::optional<std::string_view> body = rdb::body_of_dump(arguments[3]);
   if (!body) return refuse_restore(call, restore, kBadChecksum);
-  if (is_large_string(*body)) return refuse_restore(call, restore, kLargeString);
-  const std::optional<DumpedValue> value = read_dump_body(*body);
+  if (rdb::is_large_string(*body)) return refuse_restore(call, restore, kLargeString);
+  const std::optional<rdb::DumpedValue> value = rdb::read_dump_body(*body);
   if (!value) return refuse_restore(call, restore, kBadBody);
   restore.type = value->type;
   restore.contents = value->contents;

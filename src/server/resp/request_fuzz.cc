@@ -8,7 +8,6 @@
 
 #include "base/check.h"
 #include "base/glob.h"
-#include "server/resp/dump_format.h"
 #include "server/resp/parser.h"
 
 namespace {
@@ -33,21 +32,10 @@ void again_in_pieces(std::string_view request, size_t cut, const std::vector<std
   FLUX_CHECK(arguments_of(parser) == arguments);
 }
 
-// A value that can be restored is dumped as the same value.
-void restore_and_dump(std::string_view bytes) {
-  using namespace flux::server::resp;
-  static_cast<void>(body_of_dump(bytes));
-  const std::optional<DumpedValue> value = read_dump_body(bytes);
-  if (!value || value->contents.size() > 100'000) return;
-  const std::string payload = write_dump(value->type, value->contents).value();
-  FLUX_CHECK(read_dump_body(body_of_dump(payload).value()) == value);
-}
-
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   std::string_view rest(reinterpret_cast<const char*>(data), size);
-  restore_and_dump(rest);
   Parser parser(kLimits);
   size_t consumed = 0;
   size_t cut = size;  // any value that depends on the input

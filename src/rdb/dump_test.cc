@@ -1,12 +1,12 @@
 // Goal: the encodings of Redis are read, and a damaged payload is refused.
-#include "server/resp/dump_format.h"
+#include "rdb/dump.h"
 
 #include <gtest/gtest.h>
 
 #include "api/elements.h"
 #include "types/stream_contents.h"
 
-namespace flux::server::resp {
+namespace flux::rdb {
 namespace {
 
 using namespace std::string_view_literals;
@@ -97,4 +97,4 @@ TEST(DumpFormat, every_changed_byte_is_noticed) {
 }
 
 }  // namespace
-}  // namespace flux::server::resp
+}  // namespace flux::rdb

@@ -1,9 +1,15 @@
-#include "server/resp/dump_format_rdb.h"
+#include "rdb/encoding.h"
+
+#include <isa-l/crc64.h>
 
 #include <algorithm>
 #include <optional>
 
-namespace flux::server::resp {
+extern "C" {
+#include <lzf.h>
+}
+
+namespace flux::rdb {
 namespace {
 
 constexpr uint8_t kPackEnd = 0xFF;
@@ -22,26 +28,11 @@ int64_t read_signed(Decoder& in, unsigned bytes) {
 
 std::string read_integer_text(Decoder& in, unsigned bytes) { return std::to_string(read_signed(in, bytes)); }
 
-// LZF has runs of literal bytes, and references to earlier output, which may overlap their own.
-std::optional<std::string> expand_lzf(std::string_view compressed, uint64_t size) {
-  if (size > api::kAnswerBytesMax) return std::nullopt;
-  std::string out;
-  Decoder in(compressed);
-  while (in.remaining() > 0 && out.size() < size) {
-    const size_t control = in.u8();
-    size_t length = control >> 5;
-    if (length == 0) {
-      out.append(in.raw(control + 1));
-      continue;
-    }
-    if (length == 7) length += in.u8();
-    const size_t distance = ((control & 0x1F) << 8 | in.u8()) + 1;
-    if (distance > out.size()) return std::nullopt;
-    for (size_t i = 0; i < length + 2; ++i) out.push_back(out[out.size() - distance]);
-  }
-  if (!in.done() || out.size() != size) return std::nullopt;
-  return out;
-}
+constexpr uint8_t kCompressed = 0xC3;
+// Three bytes of LZF stand for at most 264.
+constexpr uint64_t kExpansionFactorMax = 88;
+
+bool is_integer_string(uint8_t first_byte) { return first_byte >= 0xC0 && first_byte <= 0xC2; }
 
 std::string read_listpack_entry(Decoder& in) {
   const unsigned first = in.u8();
@@ -55,7 +46,9 @@ std::string read_listpack_entry(Decoder& in) {
 }
 
 // The bytes that follow a listpack's entry of this size.
-unsigned listpack_trailer_bytes(size_t size) { return size <= 127 ? 1 : size < 16'383 ? 2 : size < 2'097'151 ? 3 : 4; }
+unsigned listpack_trailer_bytes(size_t size) {
+  return size <= 127 ? 1 : size < 16'383 ? 2 : size < 2'097'151 ? 3 : size < 268'435'455 ? 4 : 5;
+}
 
 std::string read_ziplist_entry(Decoder& in) {
   const unsigned first = in.u8();
@@ -77,7 +70,12 @@ bool ends_pack(Decoder& in, uint16_t stated_count, size_t count) {
 
 }  // namespace
 
-void write_rdb_length(Encoder& out, uint64_t length) {
+// ISA-L inverts the value at both ends, and Redis does not.
+uint64_t crc64(std::string_view bytes, uint64_t crc) {
+  return ~crc64_jones_refl(~crc, reinterpret_cast<const unsigned char*>(bytes.data()), bytes.size());
+}
+
+void write_length(Encoder& out, uint64_t length) {
   if (length < 1 << 6) return out.u8(static_cast<uint8_t>(length));
   if (length < 1 << 14) return out.u16(__builtin_bswap16(static_cast<uint16_t>(length | 0x4000)));
   out.u8(length <= UINT32_MAX ? 0x80 : 0x81);
@@ -85,12 +83,12 @@ void write_rdb_length(Encoder& out, uint64_t length) {
   out.u64(__builtin_bswap64(length));
 }
 
-void write_rdb_string(Encoder& out, std::string_view text) {
-  write_rdb_length(out, text.size());
+void write_string(Encoder& out, std::string_view text) {
+  write_length(out, text.size());
   out.raw(text);
 }
 
-uint64_t RdbDecoder::length_after(uint64_t first_byte) {
+uint64_t Input::length_after(uint64_t first_byte) {
   if (first_byte < 0x40) return first_byte;
   if (first_byte < 0x80) return (first_byte & 0x3F) << 8 | u8();
   if (first_byte == 0x80) return __builtin_bswap32(u32());
@@ -98,17 +96,47 @@ uint64_t RdbDecoder::length_after(uint64_t first_byte) {
   return __builtin_bswap64(u64());
 }
 
-std::string RdbDecoder::string() {
+std::string_view Input::string(std::string& buffer) {
   const uint8_t first = u8();
-  if (first >= 0xC0 && first <= 0xC2) return read_integer_text(*this, 1U << (first - 0xC0));
-  if (first != 0xC3) return std::string(raw(length_after(first)));
+  if (is_integer_string(first)) return buffer = read_integer_text(*this, 1U << (first - 0xC0));
+  if (first != kCompressed) return raw(length_after(first));
   const uint64_t compressed_size = length();
   const uint64_t size = length();
-  if (size > expansion_left_) return fail(), std::string();
+  const std::string_view compressed = raw(compressed_size);
+  const uint64_t size_max = std::min({expansion_left_, kExpansionFactorMax * compressed.size(), uint64_t{UINT32_MAX}});
+  if (size == 0 || size > size_max || compressed.size() > UINT32_MAX) return fail(), std::string_view();
   expansion_left_ -= size;
-  std::optional<std::string> text = expand_lzf(raw(compressed_size), size);
-  if (!text) fail();
-  return std::move(text).value_or("");
+  buffer.resize(size);
+  const unsigned expanded = lzf_decompress(compressed.data(), static_cast<unsigned>(compressed.size()), buffer.data(),
+                                           static_cast<unsigned>(size));
+  if (expanded != size) return fail(), std::string_view();
+  return buffer;
+}
+
+void Input::skip_string() {
+  const uint8_t first = u8();
+  const uint64_t size = is_integer_string(first) ? 1U << (first - 0xC0)
+                        : first == kCompressed   ? length()
+                                                 : length_after(first);
+  if (first == kCompressed) length();
+  raw(size);
+}
+
+void Input::skip_module_fields() {
+  for (uint64_t kind = length(); kind != 0; kind = length()) {
+    if (kind == 1 || kind == 2) length();
+    if (kind == 3 || kind == 4) raw(kind == 3 ? sizeof(float) : sizeof(double));
+    if (kind == 5) skip_string();
+    if (kind > 5) fail();
+  }
+}
+
+// Nine letters of six bits each come before a version of ten bits.
+std::string module_type_name(uint64_t id) {
+  constexpr std::string_view kLetters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+  std::string name;
+  for (int shift = 58; shift >= 10; shift -= 6) name += kLetters[id >> shift & 63];
+  return name;
 }
 
 bool read_listpack(std::string_view listpack, std::string& strings) {
@@ -119,7 +147,6 @@ bool read_listpack(std::string_view listpack, std::string& strings) {
   for (; in.remaining() > 1; ++count) {
     const size_t left = in.remaining();
     Encoder(strings).bytes(read_listpack_entry(in));
-    if (strings.size() > api::kAnswerBytesMax) return false;
     in.raw(listpack_trailer_bytes(left - in.remaining()));
   }
   return ends_pack(in, stated_count, count);
@@ -135,7 +162,6 @@ bool read_ziplist(std::string_view ziplist, std::string& strings) {
     const uint32_t first = in.u8();
     if (first == kPackEnd || (first == 0xFE ? in.u32() : first) != previous_size) return false;
     Encoder(strings).bytes(read_ziplist_entry(in));
-    if (strings.size() > api::kAnswerBytesMax) return false;
     previous_size = left - in.remaining();
   }
   return ends_pack(in, stated_count, count);
@@ -149,10 +175,28 @@ bool read_intset(std::string_view intset, std::string& strings) {
   for (std::optional<int64_t> previous; in.remaining() > 0;) {
     const int64_t number = read_signed(in, width);
     Encoder(strings).bytes(std::to_string(number));
-    if ((previous && number <= *previous) || strings.size() > api::kAnswerBytesMax) return false;
+    if (previous && number <= *previous) return false;
     previous = number;
   }
   return true;
+}
+
+bool read_zipmap(std::string_view zipmap, std::string& strings) {
+  Decoder in(zipmap);
+  const auto read_size = [&in] {
+    const uint32_t first = in.u8();
+    if (first == kPackEnd) in.fail();
+    return first == 0xFE ? in.u32() : first;
+  };
+  in.u8();  // the count is right only for small maps
+  while (in.remaining() > 1) {
+    Encoder(strings).bytes(in.raw(read_size()));
+    const uint32_t size = read_size();
+    const uint8_t free_bytes = in.u8();
+    Encoder(strings).bytes(in.raw(size));
+    in.raw(free_bytes);
+  }
+  return in.u8() == kPackEnd && in.done();
 }
 
 void ListpackWriter::add_string(std::string_view text) {
@@ -205,4 +249,4 @@ std::string ListpackWriter::finish() const {
   return listpack;
 }
 
-}  // namespace flux::server::resp
+}  // namespace flux::rdb

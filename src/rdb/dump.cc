@@ -1,0 +1,79 @@
+#include "rdb/dump.h"
+
+#include <absl/container/flat_hash_set.h>
+
+#include "api/limits.h"
+#include "rdb/value_reader.h"
+#include "rdb/value_writer.h"
+
+namespace flux::rdb {
+namespace {
+
+// Deleted entries of a stream add no contents, so the limit on contents alone does not bound the work.
+constexpr uint64_t kDumpExpansionMax = 4 * api::kAnswerBytesMax;
+
+bool repeats_member(const DumpedValue& value) {
+  const bool has_scores = value.type == api::ValueType::kSortedSet;
+  if (!has_scores && value.type != api::ValueType::kSet) return false;
+  absl::flat_hash_set<std::string_view> members;
+  for (Decoder in(value.contents); in.remaining() > 0;) {
+    if (!members.insert(in.bytes()).second) return true;
+    if (has_scores) in.bytes();
+  }
+  return false;
+}
+
+}  // namespace
+
+Result<std::string> write_dump(api::ValueType type, std::string_view contents) {
+  std::string payload;
+  const auto one_piece = [&](PieceVisitor visit) { return visit({.type = type, .contents = contents}), Status(); };
+  FLUX_RETURN_IF_ERROR(write_value({payload, [] {}}, std::nullopt, {type, one_piece}, Dialect::kRedis));
+  append_dump_footer(payload, payload.front() == kHashWithDeadlines ? kVersionOfRedis74 : kVersionOfRedis70);
+  return payload;
+}
+
+void append_dump_footer(std::string& body, uint16_t version) {
+  Encoder(body).u16(version);
+  Encoder(body).u64(crc64(body));
+}
+
+std::optional<std::string_view> body_of_dump(std::string_view payload) {
+  constexpr size_t kFooterBytes = 10;
+  if (payload.size() < kFooterBytes) return std::nullopt;
+  Decoder in(payload);
+  const std::string_view body = in.raw(payload.size() - kFooterBytes);
+  const uint16_t version = in.u16();
+  if (version > kRedisVersionMax && version != kVersionOfValkey9) return std::nullopt;
+  return in.u64() == crc64(payload.substr(0, body.size() + 2)) ? std::optional(body) : std::nullopt;
+}
+
+// No release of Redis has written the only type of Valkey.
+Family family_of_body(std::string_view body) {
+  return body.starts_with(char{kValkeyHashWithDeadlines}) ? Family::kValkey : Family::kRedis;
+}
+
+bool is_large_string(std::string_view body) {
+  constexpr uint8_t kCompressedString = 0xC3;
+  Input in(body);
+  if (in.u8() != kString || in.u8() != kCompressedString) return false;
+  const uint64_t compressed_size = in.length(), size = in.length();
+  return compressed_size == in.remaining() && size > api::kValueBytesMax && size <= api::kStringBytesMax;
+}
+
+std::optional<DumpedValue> read_dump_body(std::string_view body) {
+  std::optional<DumpedValue> value;
+  const auto take = [&](const Piece& piece) {
+    if (!piece.is_last || piece.contents.size() > api::kAnswerBytesMax) return false;
+    value = {.type = piece.type, .contents = std::string(piece.contents)};
+    return true;
+  };
+  PieceMaker pieces({.bytes = api::kAnswerBytesMax}, take);
+  Input in(body, kDumpExpansionMax);
+  const uint8_t type = in.u8();
+  const Loss loss = read_value(in, type, family_of_body(body), pieces);
+  if (!in.done() || !loss.what.empty() || !value || repeats_member(*value)) return std::nullopt;
+  return value;
+}
+
+}  // namespace flux::rdb

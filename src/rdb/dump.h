@@ -1,0 +1,35 @@
+// The payload of DUMP and RESTORE: one value as in a file.
+//
+//   payload  body | RDB version (2) | CRC-64 of all before (8)
+//   body     type (1) | value
+#pragma once
+
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "api/query.h"
+#include "rdb/format.h"
+
+namespace flux::rdb {
+
+struct DumpedValue {
+  api::ValueType type = api::ValueType::kString;
+  std::string contents;  // as in api::Aspect::kContents
+  bool operator==(const DumpedValue&) const = default;
+};
+
+// The payload has the oldest version of Redis that has the value.
+Result<std::string> write_dump(api::ValueType type, std::string_view contents);
+// Makes a body a payload.
+void append_dump_footer(std::string& body, uint16_t version = kVersionOfRedis70);
+// Returns the body of a payload, or nothing if its version or checksum is wrong.
+std::optional<std::string_view> body_of_dump(std::string_view payload);
+// The family that a body is of, as far as that matters.
+Family family_of_body(std::string_view body);
+// Whether the body has a compressed string that is larger than a value may be.
+bool is_large_string(std::string_view body);
+// Returns nothing if the body is malformed, has a part that would be lost, or is larger than a command may be.
+std::optional<DumpedValue> read_dump_body(std::string_view body);
+
+}  // namespace flux::rdb

@@ -1,0 +1,63 @@
+#include "rdb/pieces.h"
+
+#include <algorithm>
+
+#include "api/elements.h"
+#include "base/codec.h"
+
+namespace flux::rdb {
+
+void PieceMaker::add(std::string_view element) {
+  element_bytes_max_ = std::max(element_bytes_max_, element.size());
+  make_room(element.size());
+  Encoder(contents_).bytes(element);
+}
+
+void PieceMaker::add(std::string_view name, std::string_view value, uint64_t deadline) {
+  const bool is_field = type_ == api::ValueType::kHash;
+  element_bytes_max_ = std::max(element_bytes_max_, is_field ? value.size() : name.size());
+  make_room(name.size() + value.size());
+  Encoder(contents_).bytes(name);
+  Encoder(contents_).bytes(value);
+  if (!is_field) return;
+  name_bytes_max_ = std::max(name_bytes_max_, name.size());
+  Encoder(deadlines_).varint(deadline);
+}
+
+void PieceMaker::finish() {
+  if (elements_ > 0) pass(true);
+}
+
+void PieceMaker::pass_string(std::string_view text) {
+  element_bytes_max_ = text.size();
+  do {
+    const std::string_view piece = text.substr(0, limits_.bytes);
+    text.remove_prefix(piece.size());
+    is_stopped_ = !visit_({.type = api::ValueType::kString, .contents = piece, .is_last = text.empty()});
+  } while (!text.empty() && !is_stopped_);
+}
+
+void PieceMaker::make_room(size_t bytes) {
+  if (elements_ > 0 && (elements_ >= limits_.elements || contents_.size() + bytes > limits_.bytes)) pass(false);
+  ++elements_;
+}
+
+void PieceMaker::pass(bool is_last) {
+  if (deadlines_.find_first_not_of('\0') != std::string::npos) Encoder(contents_).bytes(deadlines_);
+  is_stopped_ = is_stopped_ || !visit_({.type = type_, .contents = contents_, .is_last = is_last});
+  contents_.clear();
+  deadlines_.clear();
+  elements_ = 0;
+}
+
+Status for_each_field(std::string_view contents, FieldVisitor visit) {
+  FLUX_TRY(const api::Strings strings, api::read_strings(contents));
+  const bool has_deadlines = strings.size() % 2 != 0;
+  Decoder deadlines(has_deadlines ? strings.back() : std::string_view());
+  for (size_t i = 0; i + 1 < strings.size(); i += 2) {
+    visit(strings[i], strings[i + 1], has_deadlines ? deadlines.varint() : 0);
+  }
+  return deadlines.finish("the deadlines of a hash");
+}
+
+}  // namespace flux::rdb

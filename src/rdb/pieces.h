@@ -1,0 +1,66 @@
+// A value as pieces of its contents (types/value.h).
+#pragma once
+
+#include <absl/functional/function_ref.h>
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "api/query.h"
+
+namespace flux::rdb {
+
+struct Piece {
+  api::ValueType type = api::ValueType::kString;
+  std::string_view contents;  // valid only during the call
+  bool is_last = true;
+};
+// Returns whether to go on.
+using PieceVisitor = absl::FunctionRef<bool(const Piece&)>;
+
+// A piece ends before it would exceed one of these. It has at least one element.
+struct PieceLimits {
+  size_t bytes = SIZE_MAX;
+  size_t elements = SIZE_MAX;
+};
+
+// Collects the elements of one value, and passes them on.
+class PieceMaker {
+ public:
+  PieceMaker(PieceLimits limits, PieceVisitor visit) : limits_(limits), visit_(visit) {}
+
+  void begin(api::ValueType type) { type_ = type; }
+  void add(std::string_view element);
+  // A member with its score, or a field. A deadline of 0 is none.
+  void add(std::string_view name, std::string_view value, uint64_t deadline = 0);
+  // Passes on the last piece of a collection, unless it has no element.
+  void finish();
+  // Passes on all pieces of a string.
+  void pass_string(std::string_view text);
+
+  bool is_stopped() const { return is_stopped_; }
+  // The bytes of the largest element or value, and of the longest name of a field.
+  size_t element_bytes_max() const { return element_bytes_max_; }
+  size_t name_bytes_max() const { return name_bytes_max_; }
+
+ private:
+  void make_room(size_t bytes);
+  void pass(bool is_last);
+
+  const PieceLimits limits_;
+  const PieceVisitor visit_;
+  api::ValueType type_ = api::ValueType::kString;
+  std::string contents_;
+  std::string deadlines_;
+  size_t elements_ = 0;
+  size_t element_bytes_max_ = 0;
+  size_t name_bytes_max_ = 0;
+  bool is_stopped_ = false;
+};
+
+// Calls `visit` with each field in a piece of a hash. A deadline of 0 is none.
+using FieldVisitor = absl::FunctionRef<void(std::string_view name, std::string_view value, uint64_t deadline)>;
+Status for_each_field(std::string_view contents, FieldVisitor visit);
+
+}  // namespace flux::rdb

@@ -1,0 +1,24 @@
+// Reads a value of any RDB version.
+#pragma once
+
+#include <string>
+
+#include "rdb/encoding.h"
+#include "rdb/format.h"
+#include "rdb/pieces.h"
+
+namespace flux::rdb {
+
+// The part of a value that FluxKV has no place for.
+struct Loss {
+  std::string what;       // such as "an array"; empty: nothing is lost
+  bool is_whole = false;  // false: the pieces have the value without that part
+};
+
+bool is_known_type(uint8_t type, Family family);
+
+// Passes the value to `pieces`. An empty collection has no piece. `in` fails if the value is malformed, or if the
+// visitor stops. The time that it takes is bounded by the bytes that `in` may expand to, and those that are passed.
+Loss read_value(Input& in, uint8_t type, Family family, PieceMaker& pieces);
+
+}  // namespace flux::rdb
