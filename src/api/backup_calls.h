@@ -115,8 +115,8 @@ struct GetState {
   static void fields(auto&, auto&) {}
 };
 
-// Proposes an encoded ctrl::NoteRestore, EndRestore, SetFeed or CreateIndex. The node sets the time. Answers when all
-// groups know whether to refuse clients.
+// Proposes an encoded ctrl::NoteRestore, EndRestore, NoteImport, EndImport, SetFeed or CreateIndex. The node sets the
+// time. Answers when all groups know whether to refuse clients.
 struct SubmitCommand {
   std::string command;
   static void fields(auto& self, auto& io) { io(self.command); }
@@ -133,10 +133,11 @@ struct MakeKeyspace {
 };
 
 // Carries out an encoded request of Load commands, and returns LoadCounts. While a restore is cancelled, it may be a
-// DeleteRange instead.
+// DeleteRange instead. An import may also open sessions, and send the commands of clients in them.
 struct LoadKeys {
   std::string_view request;
-  static void fields(auto& self, auto& io) { io(self.request); }
+  uint32_t import = 0;  // OpenImport::id. kPrecondition if the keyspace has another import, or none
+  static void fields(auto& self, auto& io) { io(self.request, self.import); }
 };
 constexpr Load::Outcome last_of(Load::Outcome) { return Load::Outcome::kNotRestoring; }
 using LoadCounts = std::map<Load::Outcome, uint64_t>;

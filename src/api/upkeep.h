@@ -1,4 +1,4 @@
-// The controller's records of backups, restores, recoveries and scrubs (docs/design/0023-backup.md). Value types.
+// The controller's records of backups, restores, recoveries, scrubs and imports. Value types.
 #pragma once
 
 #include <algorithm>
@@ -93,6 +93,17 @@ struct OpenRestore {
   bool operator==(const OpenRestore&) const = default;
 };
 
+// An import from Redis into a keyspace (docs/design/0035-imports.md).
+struct OpenImport {
+  uint32_t id = 0;          // the upper half of the client numbers of its sessions
+  std::string source;       // for people
+  bool is_loading = false;  // false: the keyspace may still have keys of its clients
+  uint64_t loaded = 0;      // so many keys of the files are loaded
+  static void fields(auto& self, auto& io) { io(self.id, self.source, self.is_loading, self.loaded); }
+  bool operator==(const OpenImport&) const = default;
+};
+constexpr uint32_t import_of_client(uint64_t client) { return static_cast<uint32_t>(client >> 32); }
+
 // The newest comparison of the replicas of a group.
 struct ScrubRecord {
   WallMillis time;                    // 0: the group was never compared
@@ -125,11 +136,13 @@ struct Upkeep {
   std::map<RepositoryId, BackupReport> backups;
   uint64_t scrub_every_ms = 24 * 3'600'000;  // 0: only on request
   std::map<GroupId, ScrubRecord> scrubs;
+  uint64_t import_steps = 0;  // how often the keyspaces or ids of `imports` have changed
+  std::map<KeyspaceId, OpenImport> imports;
 
   TimelineId timeline() const { return timelines.empty() ? TimelineId() : timelines.back().id; }
   static void fields(auto& self, auto& io) {
     io(self.timelines, fixed(self.recovery), self.recoveries, self.restore_steps, self.restore, self.backups,
-       self.scrub_every_ms, self.scrubs);
+       self.scrub_every_ms, self.scrubs, self.import_steps, self.imports);
   }
   bool operator==(const Upkeep&) const = default;
 };

@@ -73,7 +73,7 @@ Status Target::add_scripts(const std::map<std::string, std::string>& scripts) co
 }
 
 Result<api::LoadCounts> Target::write(std::string_view request) const {
-  FLUX_TRY(const std::string bytes, call(api::LoadKeys{request}));
+  FLUX_TRY(const std::string bytes, call(api::LoadKeys{request, import_}));
   return read_fields<api::LoadCounts>(bytes, "the answer of a node");
 }
 

@@ -1,5 +1,5 @@
-// The cluster into which a backup is restored. Calls are tried again for a minute while it is unavailable. Thread-safe
-// if the connection is.
+// The cluster into which keys are restored or imported. Calls are tried again for a minute while it is unavailable.
+// Thread-safe if the connection is.
 #pragma once
 
 #include "api/backup_calls.h"
@@ -10,7 +10,8 @@ namespace flux::backup {
 
 class Target {
  public:
-  explicit Target(Connection& connection) : connection_(connection) {}
+  // `import`: the id of the import on whose behalf it writes; 0 for a restore.
+  explicit Target(Connection& connection, uint32_t import = 0) : connection_(connection), import_(import) {}
 
   Connection& connection() const { return connection_; }
   // `patience`: for how long to try.
@@ -28,6 +29,7 @@ class Target {
   Result<std::string> call(const api::RestoreCall& request, Micros patience = kPatience) const;
 
   Connection& connection_;
+  const uint32_t import_;
 };
 
 }  // namespace flux::backup

@@ -77,6 +77,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kShardCommand, 18, 20, kVersion2},       // begin, build and end an index
     {Numbering::kControllerCommand, 46, 48, kVersion2},  // create, drop and confirm an index
     {Numbering::kControllerState, 7, 7, kVersion2},      // with indexes
+    {Numbering::kControllerCommand, 49, 50, kVersion2},  // note and end an import
 });
 
 // A number without a row has a version above all that this build knows, so no node writes or sends it.

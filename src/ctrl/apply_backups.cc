@@ -50,6 +50,7 @@ Status on(Transition& transition, const NoteRestore& command) {
   if (command.step != (upkeep.restore_steps | 1)) return refuse(ErrorCode::kPrecondition, "the restore has ended");
   if (upkeep.restore && next.cut == 0) return upkeep.restore->cut = 0, Status();
   if (!upkeep.restore) {
+    if (!upkeep.imports.empty()) return refuse(ErrorCode::kPrecondition, "an import from Redis is under way");
     // A destination ignores a key whose version is lower than that of its copy, and a restore brings old versions.
     for (const auto& [id, plan] : transition.state().plans) {
       const auto moves = [&](const Step& step) {

@@ -63,5 +63,26 @@ TEST_F(Backups, no_restore_begins_while_a_shard_is_copied) {
   controller.ok(NoteRestore{1, {kHere, 3}});
 }
 
+TEST_F(Backups, a_keyspace_has_one_import_and_late_notes_close_nothing) {
+  controller.ok(testing::join({1}));
+  controller.run();
+  controller.ok(testing::hash_keyspace("default", 1));
+  controller.run();
+  const std::set<KeyspaceId> keyspaces = {api::kDefaultKeyspaceId};
+  const NoteImport begin{0, keyspaces, {7, "a"}}, progress{0, keyspaces, {7, "a", true, 5}};
+  for (const NoteImport& note : {begin, progress, begin}) controller.ok(note);
+  EXPECT_EQ(upkeep().imports.at(api::kDefaultKeyspaceId), progress.import) << "progress never goes back";
+  EXPECT_EQ(controller.refused(NoteImport{1, keyspaces, {8, "b"}}), ErrorCode::kPrecondition);
+  EXPECT_EQ(controller.refused(NoteRestore{1, {kHere, 3}}), ErrorCode::kPrecondition);
+
+  controller.ok(NoteImport{1, keyspaces, {8, "b"}, 7});
+  EXPECT_EQ(controller.refused(progress), ErrorCode::kPrecondition);
+  controller.ok(EndImport{7});
+  EXPECT_TRUE(upkeep().imports.at(api::kDefaultKeyspaceId).is_loading) << "the keys are still those of an import";
+  controller.ok(EndImport{8});
+  for (const NoteImport& late : {begin, progress}) EXPECT_EQ(controller.refused(late), ErrorCode::kPrecondition);
+  EXPECT_EQ(std::pair(upkeep().import_steps, upkeep().imports.size()), (std::pair<uint64_t, size_t>(3, 0)));
+}
+
 }  // namespace
 }  // namespace flux::ctrl

@@ -87,6 +87,8 @@ std::vector<Command> one_of_each() {
       {.body = CreateIndex{"k", {.id = 3, .name = "i", .prefixes = {"p"}, .schema = {{"t", "t"}}}}},
       {.body = DropIndex{3}},
       {.body = ConfirmIndex{3}},
+      {.body = NoteImport{1, {KeyspaceId(2)}, {3, "s", true, 4}, 5}},
+      {.body = EndImport{3, {KeyspaceId(2)}}},
   };
 }
 
@@ -140,6 +142,8 @@ TEST(Codec, golden_commands) {
       "01002e016b030101016901010170010174017401000000",
       "01002f03",
       "01003003",
+      "010031010102030173010405",
+      "010032030102",
   };
   const std::vector<Command> commands = one_of_each();
   ASSERT_EQ(commands.size(), std::variant_size_v<CommandBody>);

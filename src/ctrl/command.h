@@ -382,6 +382,22 @@ struct ConfirmIndex {
   static void fields(auto& self, auto& io) { io(self.id); }
 };
 
+// Begins an import in these keyspaces, or notes its progress.
+struct NoteImport {
+  uint64_t seen = 0;  // api::Upkeep::import_steps, so that a late copy of the command closes nothing
+  std::set<KeyspaceId> keyspaces;
+  api::OpenImport import;
+  uint32_t replaces = 0;  // the id of an import whose keyspaces it takes over
+  static void fields(auto& self, auto& io) { io(self.seen, self.keyspaces, self.import, self.replaces); }
+};
+
+// Opens the keyspaces of an import to their clients. Without effect if there is no such import.
+struct EndImport {
+  uint32_t id = 0;
+  std::set<KeyspaceId> keyspaces = {};  // empty: all
+  static void fields(auto& self, auto& io) { io(self.id, self.keyspaces); }
+};
+
 // The order is the format: append new commands at the end, never remove one.
 using CommandBody =
     std::variant<Join, Leave, Move, Split, Merge, CreateKeyspace, DropKeyspace, AddNode, DrainNode, RemoveNode,
@@ -389,7 +405,7 @@ using CommandBody =
                  ReportGroup, AnnounceNode, ReportSilent, SetLimits, SetGroups, ChangeUsers, SetFeed, SetVersion,
                  RenewNode, BeginTimeline, ReportBackup, ForgetBackups, NoteRestore, EndRestore, Recover, SetScrub,
                  RequestScrub, ReportScrub, TrustReplica, ReportRepair, AddNodeAs, SetRole, AnnounceSite, SetMode,
-                 SetStandbyCopies, PreferLeaders, Promote, CreateIndex, DropIndex, ConfirmIndex>;
+                 SetStandbyCopies, PreferLeaders, Promote, CreateIndex, DropIndex, ConfirmIndex, NoteImport, EndImport>;
 
 struct Command {
   // The configuration that the sender has looked at: the command is refused if there is a newer one. 0: any.

@@ -163,6 +163,8 @@ Status on(Transition& transition, const ReportBackup& command);
 Status on(Transition& transition, const ForgetBackups& command);
 Status on(Transition& transition, const NoteRestore& command);
 Status on(Transition& transition, const EndRestore& command);
+Status on(Transition& transition, const NoteImport& command);
+Status on(Transition& transition, const EndImport& command);
 Status on(Transition& transition, const Recover& command);
 Status on(Transition& transition, const SetScrub& command);
 Status on(Transition& transition, const RequestScrub& command);

@@ -3,7 +3,7 @@ flux_library(kv
     state_machine.cc apply.cc apply_shards.cc apply_strings.cc clock_repair.cc shard_export.cc read.cc
     apply_hashes.cc apply_load.cc bits.cc collection_format.cc operations.cc queries.cc snapshot_store.cc
     apply_transactions.cc batch_data.cc batch_run.cc locks.cc txn_step.cc
-    apply_indexes.cc index_reads.cc indexes.cc
+    apply_importing.cc apply_indexes.cc index_reads.cc indexes.cc
   DEPS index types api engine base)
 
 flux_test(kv

@@ -94,6 +94,10 @@ bool is_error_of_user(ErrorCode code) {
 }  // namespace
 
 Status StateMachine::apply_command(const api::Command& command, Version version, api::CommandResult& result) {
+  if (epoch_.is_importing(keyspace_.id) && now_ != WallMillis()) [[unlikely]] {
+    if (api::scope_of(command).kind == api::CommandScope::Kind::kKeys)
+      return apply_without_expiry(command, version, result);
+  }
   draft_.set_cause(cause_of(command), version);
   Status status =
       std::visit(Overloaded{
@@ -355,7 +359,7 @@ Status StateMachine::apply_expire_due(const api::ExpireDue& command, Version ver
     FLUX_PROBE("a key expires after its shard has moved away");
     return {};
   }
-  if (locks_.holder_of(key) != nullptr) return {};
+  if (locks_.holder_of(key) != nullptr || is_of_import(key)) return {};
   FLUX_TRY(const Current now, current(key));
   if (now.live && now.stored->first_field_deadline <= now_)
     return erase_expired_fields(key, *now.stored, version, result);

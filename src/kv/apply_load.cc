@@ -47,6 +47,7 @@ Status StateMachine::apply_shard(const SetEpoch& command, Version, api::CommandR
   if (command.recoveries > epoch_.recoveries) {
     for (const auto& [keyspace, limits] : feeds_.limits()) feeds_.end(draft_, keyspace);
   }
+  if (!epoch_.imports.empty()) next_deadline_ = WallMillis(0);  // due() has skipped their keys
   epoch_ = command;
   draft_.put_raw(engine::Family::kMeta, kEpochKey, write_fields(epoch_));
   result.applied = true;

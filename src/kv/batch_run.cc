@@ -55,13 +55,15 @@ BatchRun::BatchRun(const BatchSetting& setting, const BatchData& data, engine::E
   set_listens(true);
   machine_.cluster_version_ = kVersion2;
   machine_.assumed_feeds_ = setting.feeds;
+  machine_.epoch_.imports = setting.imports;
   machine_.own_clock_ = setting.time.clock;
   machine_.evaluator_ = this;
   machine_.draft_.speculate(data, *this, setting.coordinator, setting.lock_version);
 }
 
 Result<api::WriteReply> BatchRun::run(const api::DecodedRequest& request, const ScriptEnvironment& environment,
-                                      uint64_t seed) {
+                                      uint64_t seed, uint64_t client) {
+  client_ = client;
   environment_ = &environment;
   seed_ = seed;
   failure_ = {};
@@ -153,6 +155,7 @@ Status BatchRun::run_command(const api::Command& command, api::CommandResult& re
   if (std::holds_alternative<api::UseKeyspace>(command)) return result.applied = true, Status();
   if (must_stop()) return failure_;
   const api::CommandScope scope = api::scope_of(command);
+  if (!setting_.imports.empty()) FLUX_RETURN_IF_ERROR(machine_.check_imports(command, keyspaces_, client_));
   if (scope.kind == api::CommandScope::Kind::kRange) return clear(scope, result);
   if (scope.kind != api::CommandScope::Kind::kKeys || !api::is_for_clients(command) ||
       std::holds_alternative<api::OpenSession>(command)) {

@@ -21,7 +21,8 @@ struct BatchSetting {
   Version lock_version;  // in the coordinator's group
   CommitTime time;       // `last` is the highest version of any Lock
   std::vector<KeyspaceId> feeds;
-  std::vector<api::KeyRange> flushed;  // what FLUSHALL erases
+  std::vector<api::KeyRange> flushed;      // what FLUSHALL erases
+  std::map<KeyspaceId, uint32_t> imports;  // as in SetEpoch
   std::function<std::optional<api::KeyspaceRef>(std::string_view name)> find_keyspace;
 };
 
@@ -35,7 +36,9 @@ class BatchRun final : private Evaluator, private api::ScriptStore, private Chan
 
   // Runs the next request. If the data has new misses afterwards, this and all later results are void. A request that
   // fails has no effects. kCancelled: it had to stop, or it needs a key that a failed one has changed.
-  Result<api::WriteReply> run(const api::DecodedRequest& request, const ScriptEnvironment& environment, uint64_t seed);
+  // `client`: that of the session which the request was sent in.
+  Result<api::WriteReply> run(const api::DecodedRequest& request, const ScriptEnvironment& environment, uint64_t seed,
+                              uint64_t client = 0);
 
   // The effects of all requests so far, in order.
   std::vector<Effect>& effects() { return effects_; }
@@ -104,6 +107,7 @@ class BatchRun final : private Evaluator, private api::ScriptStore, private Chan
   const ScriptEnvironment* environment_ = nullptr;
   api::KeyspaceCursor keyspaces_{{}};
   uint64_t seed_ = 0;
+  uint64_t client_ = 0;
   Status failure_;
   std::vector<std::pair<std::string, std::string>> new_claimants_;  // claim and key
   // The places in effects_ of its newest change of each key, and of each part.

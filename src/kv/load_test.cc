@@ -65,6 +65,26 @@ TEST_F(LoadTest, old_versions_come_only_while_clients_are_refused) {
   EXPECT_LT(group.machine().clock(), WallMillis(kStart + 1'000)) << "a version from the future expires no key";
 }
 
+TEST_F(LoadTest, only_the_import_writes_and_nothing_expires_until_it_ends) {
+  constexpr uint64_t kClient = uint64_t{7} << 32 | 1, kOtherClient = uint64_t{8} << 32 | 1;
+  const auto due_keys = [&] { return group.machine().due(WallMillis(group.now_ms), 10).value().size(); };
+  const WallMillis past(kStart - 1);
+  EXPECT_TRUE(group.did(SetEpoch{.import_steps = 1, .imports = {{api::kDefaultKeyspaceId, 7}}}));
+  group.reload();
+  for (const uint64_t client : {kClient, kOtherClient}) group.run(api::OpenSession{client, WallMillis(kStart)});
+  EXPECT_EQ(load({.deadline = past, .contents = "a"}), kStored);
+  EXPECT_EQ(group.ask(api::Delete{.key = key}).status.code(), ErrorCode::kPrecondition);
+  EXPECT_EQ(group.ask(api::Delete{.key = key}, kOtherClient, 1).status.code(), ErrorCode::kPrecondition);
+  EXPECT_EQ(group.ask(api::DeleteAll{}).status.code(), ErrorCode::kPrecondition);
+  for (int copy = 0; copy < 2; ++copy) EXPECT_TRUE(group.ask(api::Append{key, "b"}, kClient, 1).status.ok());
+  EXPECT_FALSE(group.run(api::ExpireDue{api::encoded_key({}, key), past}).applied);
+  EXPECT_EQ(std::pair(group.get(key), due_keys()), std::pair(std::string("ab"), size_t{0}));
+
+  EXPECT_TRUE(group.did(SetEpoch{.import_steps = 2}));
+  EXPECT_EQ(std::pair(group.get(key), due_keys()), std::pair(std::string("(none)"), size_t{1}));
+  EXPECT_TRUE(group.set(key, "mine"));
+}
+
 TEST_F(LoadTest, collection_appears_with_its_last_piece) {
   EXPECT_EQ(piece(7, 0, false), kStaged);
   EXPECT_EQ(piece(7, 2, true), kBroken);

@@ -69,6 +69,9 @@ void StateMachine::read(const api::ReadRequest& request, WallMillis wall, Rng& r
     outcome.status = api::loading();
     return;
   }
+  read_clock_ = clock();
+  if (epoch_.is_importing(request.keyspace.id)) [[unlikely]]
+    read_clock_ = wall = WallMillis();
   std::visit(Overloaded{
                  [&](const api::GetRequest& get) { read_get(get, request.keyspace, wall, outcome); },
                  [&](const api::ScanRequest& scan) { read_scan(scan, request.keyspace, wall, outcome); },
@@ -89,6 +92,8 @@ Result<std::unique_ptr<IndexRead>> StateMachine::begin_read(const api::IndexRequ
                                                             WallMillis wall) {
   FLUX_CHECK(!unwritten_);
   if (epoch_.is_restoring()) return api::loading();
+  if (epoch_.is_importing(keyspace.id))
+    return Status(ErrorCode::kPrecondition, "the indexes of the keyspace answer when its import has ended");
   FLUX_TRY(index::GroupQuestion question, read_fields<index::GroupQuestion>(request.question, "a read of an index"));
   IndexRead::Setting setting{.clock = clock(), .wall = wall, .answer = {.served = served_ranges(keyspace)}};
   const IndexState* const state = indexes_.find(question.index);
@@ -161,9 +166,9 @@ bool StateMachine::visible(const Record& record, std::string_view encoded_key, W
                            ReadOutcome& outcome) const {
   const std::optional<WallMillis> due = record.due();
   if (!due) return true;
-  if (record.expired_at(clock())) return false;
+  if (record.expired_at(read_clock_)) return false;
   // If fields have expired by the log's clock, the sweeper is at work, and keeps that clock at the present.
-  if (record.expired_at(wall) || (*due > clock() && *due <= wall)) {
+  if (record.expired_at(wall) || (*due > read_clock_ && *due <= wall)) {
     outcome.overdue.push_back({.encoded_key = std::string(encoded_key), .deadline = *due});
   }
   return true;
@@ -303,7 +308,7 @@ void StateMachine::read_operation(const api::Query& query, api::KeyspaceRef keys
                                   api::Item& item) {
   const auto note_overdue = [&](std::string_view key, const Record& record) { visible(record, key, wall, outcome); };
   outcome.status =
-      ask_operation(query.arguments, keyspace, keys, clock(), note_overdue, outcome.copies.emplace_back(), item);
+      ask_operation(query.arguments, keyspace, keys, read_clock_, note_overdue, outcome.copies.emplace_back(), item);
 }
 
 void StateMachine::read_run(const api::GetRequest& run, api::KeyspaceRef keyspace, WallMillis wall,
@@ -343,7 +348,7 @@ void StateMachine::read_item(size_t place, const api::Query& query, WallMillis w
   std::string unused;
   std::string& buffer =
       api::is_for_many_keys(query.aspect) && !record->is_spread ? unused : outcome.copies.emplace_back();
-  const Result<std::string_view> answer = answer_query(draft_, lookup.key, *record, query, clock(), buffer);
+  const Result<std::string_view> answer = answer_query(draft_, lookup.key, *record, query, read_clock_, buffer);
   answer.ok() ? void(item.value = *answer) : void(outcome.status = answer.status());
 }
 

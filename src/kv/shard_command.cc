@@ -38,6 +38,12 @@ std::string_view to_string(ShardState state) {
   return "unknown";
 }
 
+SetEpoch SetEpoch::of(const api::Upkeep& upkeep) {
+  SetEpoch epoch{upkeep.recoveries, upkeep.restore_steps, upkeep.import_steps};
+  for (const auto& [keyspace, import] : upkeep.imports) epoch.imports[keyspace] = import.id;
+  return epoch;
+}
+
 std::string encode(const ShardCommand& command) { return write_fields(command); }
 
 Result<ShardCommand> decode_shard_command(std::string_view bytes) {

@@ -14,6 +14,7 @@
 
 #include "api/feed.h"
 #include "api/index.h"
+#include "api/upkeep.h"
 #include "base/cluster_version.h"
 #include "base/codec.h"
 #include "base/fields.h"
@@ -297,13 +298,18 @@ struct RepairClock {
   bool operator==(const RepairClock&) const = default;
 };
 
-// Tells a group how many recoveries and steps of whole restores the controller has counted (api::Upkeep). Without
-// effect unless it is newer. A recovery ends the feeds. During a restore the group refuses the requests of clients.
+// Tells a group how many recoveries, and steps of whole restores and imports, the controller has counted (api::Upkeep).
+// Without effect unless it is newer. A recovery ends the feeds. During a restore the group refuses the requests of
+// clients. In a keyspace with an import it refuses their writes, and nothing expires.
 struct SetEpoch {
   uint64_t recoveries = 0;
   uint64_t restore_steps = 0;
+  uint64_t import_steps = 0;
+  std::map<KeyspaceId, uint32_t> imports = {};  // their ids
+  static SetEpoch of(const api::Upkeep& upkeep);
   bool is_restoring() const { return restore_steps % 2 == 1; }
-  static void fields(auto& self, auto& io) { io(self.recoveries, self.restore_steps); }
+  bool is_importing(KeyspaceId keyspace) const { return !imports.empty() && imports.contains(keyspace); }
+  static void fields(auto& self, auto& io) { io(self.recoveries, self.restore_steps, self.import_steps, self.imports); }
   auto operator<=>(const SetEpoch&) const = default;
 };
 

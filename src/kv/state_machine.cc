@@ -209,6 +209,10 @@ Status StateMachine::apply_run(const api::DecodedRequest& run, api::WriteReply& 
     const api::CommandScope scope = api::scope_of(run.commands[i]);
     Status refusal = sharded() ? admit_key(scope.keys().front().key) : Status();
     if (refusal.ok() && epoch_.is_restoring()) refusal = api::loading(), has_diverged_ = true;
+    if (refusal.ok() && !epoch_.imports.empty()) [[unlikely]] {
+      refusal = check_imports(run.commands[i], api::KeyspaceCursor(keyspace_), 0);
+      has_diverged_ = has_diverged_ || !refusal.ok();
+    }
     if (refusal.ok() && indexes_.has_unique() && indexes_.needs_claims(keyspace_, run.commands[i]))
       refusal = refuse_locked();
     if (refusal.ok()) {
@@ -256,6 +260,11 @@ Status StateMachine::run(const api::DecodedRequest& request, Version version, ap
   if (epoch_.is_restoring() && !std::ranges::all_of(request.commands, may_run_during_restore)) [[unlikely]] {
     reply.status = api::loading();
     return diverge();
+  }
+  // An evaluator either checks each command, or makes a program that comes here.
+  if (!epoch_.imports.empty() && evaluator_ == nullptr) [[unlikely]] {
+    reply.status = check_imports(request);
+    if (!reply.status.ok()) return diverge();
   }
   if (!request.commands.empty()) {
     const api::Command& last = request.commands.back();
@@ -451,6 +460,7 @@ Result<std::vector<Overdue>> StateMachine::due(WallMillis wall, size_t keys_max)
   for (; it->valid(); it->next()) {
     FLUX_TRY(const ExpiryEntry entry, read_expiry_key(it->key()));
     if (entry.deadline <= wall && !serves(entry.encoded_key)) continue;  // the shard's owner expires it
+    if (entry.deadline <= wall && is_of_import(entry.encoded_key)) continue;
     if (entry.deadline <= wall && locks_.holder_of(entry.encoded_key) != nullptr) {
       locked_deadline_ = std::min(locked_deadline_, entry.deadline);
       continue;

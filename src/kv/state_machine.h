@@ -17,6 +17,7 @@
 #include <utility>
 #include <vector>
 
+#include "api/command_scope.h"
 #include "api/kv_service.h"
 #include "api/request_codec.h"
 #include "base/log_entry.h"
@@ -281,7 +282,10 @@ class StateMachine {
   // operations.cc: with errors as above.
   // For the values of the current request.
   types::Context new_context() {
-    return {.store = draft_, .now = now_, .packed_string_bytes_max = packed_string_bytes_max(keyspace_.id)};
+    return {.store = draft_,
+            .now = now_,
+            .packed_string_bytes_max = packed_string_bytes_max(keyspace_.id),
+            .stopped_at = stopped_at_};
   }
   Status admit_unnamed(api::KeyspaceRef keyspace, std::string_view key);
   Status apply_operation(const api::Operation& operation, Version version, api::CommandResult& result);
@@ -383,6 +387,14 @@ class StateMachine {
   std::optional<api::Load::Outcome> obstacle_to(const api::Load& command, const Current& now) const;
   void raise_version_to(Version version);
 
+  // apply_importing.cc
+  // kPrecondition if the command changes a keyspace with an import, and `client` has no session of that import.
+  Status check_imports(const api::Command& command, api::KeyspaceCursor keyspaces, uint64_t client) const;
+  Status check_imports(const api::DecodedRequest& request) const;
+  bool is_of_import(std::string_view encoded_key) const;
+  // As apply_command(), with a clock by which nothing has expired.
+  Status apply_without_expiry(const api::Command& command, Version version, api::CommandResult& result);
+
   // read.cc
   Status apply_look(const api::Look& look, api::CommandResult& result);
   void read_get(const api::GetRequest& request, api::KeyspaceRef keyspace, WallMillis wall, ReadOutcome& outcome);
@@ -437,6 +449,8 @@ class StateMachine {
   size_t next_key_ = 0;        // the one that is probably needed next
   api::KeyspaceRef keyspace_;  // of the current request
   WallMillis now_;             // the clock of the current request, which decides expiry
+  WallMillis stopped_at_;      // the time of day while an import keeps now_ at 0
+  WallMillis read_clock_;      // decides expiry in the current read
   std::string_view key_of_;    // the key that key_ encodes
   std::string key_;            // the encoded key of the current command
   // Values that the commands of the current entry have returned and written.

@@ -18,6 +18,12 @@ constexpr int kSnapshotRoundsMax = 2;
 
 // The key with the smallest hash, so that requests for the same keys meet at one coordinator, and share its batches.
 GroupId choose_coordinator(const client::RoutingMap& routes, const api::DecodedRequest& request) {
+  // The reply of a session stays with its first key.
+  if (request.session.client != 0) {
+    const api::CommandScope first = api::scope_of(request.commands.front());
+    const GroupId owner = first.keys().empty() ? kNoGroup : routes.group_of(request.keyspace, first.keys().front().key);
+    if (owner != kNoGroup) return owner;
+  }
   api::KeyspaceCursor keyspaces(request.keyspace);
   std::pair<uint32_t, GroupId> chosen{UINT32_MAX, routes.groups().front()};
   for (const api::Command& command : request.commands) {
@@ -52,8 +58,15 @@ bool Router::may_coordinate(const api::WriteRequest& request) const {
     return api::is_for_clients(command) && !std::holds_alternative<api::OpenSession>(command) &&
            api::scope_of(command).kind != api::CommandScope::Kind::kEveryGroup;
   };
+  // The sessions of clients stay within a slot.
+  const auto is_of_import = [&] {
+    const auto& imports = worker_.cluster_state()->upkeep->imports;
+    const auto found = imports.find(request.keyspace.id);
+    return found != imports.end() && found->second.id == api::import_of_client(request.session.client);
+  };
   return !routes().empty() && worker_.cluster_state()->version >= kVersion2 && !worker_.is_closed() &&
-         request.session.client == 0 && !request.commands.empty() && std::ranges::all_of(request.commands, is_on_data);
+         (request.session.client == 0 || is_of_import()) && !request.commands.empty() &&
+         std::ranges::all_of(request.commands, is_on_data);
 }
 
 bool Router::may_coordinate(const WaitingWrite& write) {

@@ -63,6 +63,8 @@ class Keys {
   void erase(size_t place, std::string_view event = "del", char of_class = 'g');
 
   WallMillis now() const { return context_.now; }
+  // For times that are stored, and decide no expiry.
+  WallMillis time_of_day() const { return std::max(context_.now, context_.stopped_at); }
   bool ok() const { return context_.ok(); }
   // See Context::take().
   template <typename T>

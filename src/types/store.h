@@ -55,6 +55,7 @@ struct Context {
   size_t work_bytes = 0;  // that were stored
   // A string that is changed in place is spread above this size, and packed otherwise.
   size_t packed_string_bytes_max = kPackedStringBytesMax;
+  WallMillis stopped_at = {};  // the time of day, if `now` is 0 so that nothing expires
 
   bool ok() const { return failure.ok(); }
   void fail(Status why) {

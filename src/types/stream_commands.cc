@@ -89,7 +89,7 @@ struct StreamAdd {
     const StreamId last = stream.counters().last_id;
     const std::optional<StreamId> next = last.next();
     if (!next) return keys.fail("The stream has exhausted the last possible ID, unable to add more items");
-    StreamId id{millis.value_or(keys.now().value()), sequence.value_or(0)};
+    StreamId id{millis.value_or(keys.time_of_day().value()), sequence.value_or(0)};
     if (!millis) id = std::max(id, *next);
     if (millis == next->millis && !sequence) id = *next;
     if (id <= last) return keys.fail("The ID specified in XADD is equal or smaller than the target stream top item");
@@ -311,7 +311,7 @@ struct StreamRead {
     if (after[place]) return read_history(keys, stream, *after[place], answer);
     const uint64_t found = answer_some(stream, unread, answer, [&](StreamId id) {
       stream.deliver(*state, id);
-      if (needs_ack) stream.groups().put(StreamPending{group, id, consumer, keys.now()});
+      if (needs_ack) stream.groups().put(StreamPending{group, id, consumer, keys.time_of_day()});
     });
     stream.groups().put(*state);
     return found;
@@ -325,7 +325,7 @@ struct StreamRead {
       const Span entry = stream.span_of(pending.id, pending.id);
       if (entry.count == 0) answer.array(2), answer.string(pending.id.text()), answer.null_array();
       const auto again = [&](StreamId) {
-        delivered.push_back({group, pending.id, consumer, keys.now(), pending.deliveries + 1});
+        delivered.push_back({group, pending.id, consumer, keys.time_of_day(), pending.deliveries + 1});
       };
       if (entry.count > 0 && answer_some(stream, entry, answer, again) == 0) return false;
       return ++found, true;

@@ -234,11 +234,11 @@ struct Claim {
         continue;
       }
       const std::optional<StreamPending> old = stream.groups().find_pending(by.group, id);
-      if (old ? idle_time(old->delivered, keys.now()) < by.idle_min : !forces) continue;
+      if (old ? idle_time(old->delivered, keys.time_of_day()) < by.idle_min : !forces) continue;
       const uint64_t count =
           deliveries >= 0 ? static_cast<uint64_t>(*deliveries) : (old ? old->deliveries : 1) + (by.just_ids ? 0 : 1);
       if (claimed++ == 0) see_consumer(keys, stream, by.group, by.consumer);
-      by.take(stream, {by.group, id, {}, delivery_time(keys.now()), count}, entry, answer);
+      by.take(stream, {by.group, id, {}, delivery_time(keys.time_of_day()), count}, entry, answer);
     }
     answer.close(opened, claimed);
     if (has_changed || claimed > 0) keys.save(stream, "xclaim", api::kSilentEvent);
@@ -277,9 +277,9 @@ struct AutoClaim {
         return next = each.id, false;
       const Span entry = stream.span_of(each.id, each.id);
       if (entry.count == 0) return deleted.push_back(each.id), true;
-      if (idle_time(each.delivered, keys.now()) < by.idle_min) return true;
-      claimed.emplace_back(StreamPending{by.group, each.id, {}, keys.now(), each.deliveries + (by.just_ids ? 0 : 1)},
-                           entry);
+      if (idle_time(each.delivered, keys.time_of_day()) < by.idle_min) return true;
+      claimed.emplace_back(
+          StreamPending{by.group, each.id, {}, keys.time_of_day(), each.deliveries + (by.just_ids ? 0 : 1)}, entry);
       return true;
     });
     if (!claimed.empty()) see_consumer(keys, stream, by.group, by.consumer);

@@ -80,7 +80,7 @@ inline std::optional<StreamGroup> need_group_of_key(Keys& keys, std::string_view
 
 // Notes that a consumer was seen now, and saves the stream if the consumer is new.
 inline void see_consumer(Keys& keys, Stream& stream, std::string_view group, std::string_view name) {
-  if (stream.groups().put(StreamConsumer{group, name, keys.now()})) keys.save(stream, "xgroup-createconsumer");
+  if (stream.groups().put(StreamConsumer{group, name, keys.time_of_day()})) keys.save(stream, "xgroup-createconsumer");
 }
 
 }  // namespace flux::types

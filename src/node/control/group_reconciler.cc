@@ -73,7 +73,7 @@ bool GroupReconciler::may_have_lost_writes(const api::Upkeep& upkeep) const {
 
 bool GroupReconciler::follow_epoch() {
   const api::Upkeep& upkeep = *host_.cluster_state()->upkeep;
-  const kv::SetEpoch wanted{.recoveries = upkeep.recoveries, .restore_steps = upkeep.restore_steps};
+  const kv::SetEpoch wanted = kv::SetEpoch::of(upkeep);
   if (replica_.state_machine().epoch() >= wanted) return true;
   // A copy may have writes that this group has lost. Without the migration log, it starts over.
   for (const kv::ShardInfo& shard : replica_.state_machine().shards()) {

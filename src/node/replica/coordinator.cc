@@ -71,6 +71,7 @@ void Coordinator::add(WaitingWrite write, std::string request) {
   if (status.ok() && !host_.scripting().make_engine)
     status = {ErrorCode::kUnsupported, "this node runs no transactions"};
   const api::SessionRef session = std::exchange(program->request.session, {});
+  program->client = session.client;
   if (bytes_ >= api::kGroupQueuedBytesMax) status = {ErrorCode::kOverloaded, "too many transactions are waiting"};
   std::string_view outer = write.request;
   const std::optional<api::Origin> origin = api::take_origin(outer);
@@ -174,6 +175,7 @@ void Coordinator::start(std::vector<TxnJob> jobs, Attempt attempt) {
                        .term = replica_.term(),
                        .number = next_number_++};
   TxnBatch& batch = *(batches_[id.number] = std::make_unique<TxnBatch>(id, std::move(jobs), host_.placement()));
+  batch.work()->setting.imports = replica_.state_machine().epoch().imports;
   batch.is_slow = attempt.is_slow;
   batch.is_patient = attempt.is_patient;
   batch.failures = attempt.failures;

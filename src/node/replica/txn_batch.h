@@ -24,6 +24,7 @@ struct TxnJob {
     // Each run gets the same time and random numbers, because a script may make its keys of them.
     WallMillis time;
     uint64_t seed = 0;
+    uint64_t client = 0;  // of its session
   };
   WaitingWrite write;  // as it came
   std::shared_ptr<const Program> program;

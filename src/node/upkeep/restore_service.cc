@@ -1,12 +1,15 @@
-// Answers the calls of `fluxkv restore` (api/backup_calls.h).
+// Answers the calls of `fluxkv restore` and `fluxctl import` (api/backup_calls.h).
 #include <fmt/core.h>
 
 #include <algorithm>
 
 #include "api/backup_calls.h"
+#include "api/command_scope.h"
+#include "api/key_text.h"
 #include "api/system_keys.h"
 #include "node/control/cluster_view.h"
 #include "node/upkeep/parts.h"
+#include "types/answer.h"
 
 namespace flux::node {
 namespace {
@@ -22,10 +25,52 @@ Status first_error(const api::WriteReply& reply) {
 // The right to restore is not the right to change the cluster in other ways.
 bool is_of_restore(const ctrl::CommandBody& body) {
   return std::holds_alternative<ctrl::NoteRestore>(body) || std::holds_alternative<ctrl::EndRestore>(body) ||
-         std::holds_alternative<ctrl::SetFeed>(body) || std::holds_alternative<ctrl::CreateIndex>(body);
+         std::holds_alternative<ctrl::SetFeed>(body) || std::holds_alternative<ctrl::CreateIndex>(body) ||
+         std::holds_alternative<ctrl::NoteImport>(body) || std::holds_alternative<ctrl::EndImport>(body);
 }
 
 Status no_command_of_restore() { return invalid_argument("this is no command of a restore"); }
+
+// Other commands than Load may only be sent in a session, which the groups then check.
+bool is_for_import(const api::Command& command, api::SessionRef session) {
+  if (std::holds_alternative<api::Load>(command) || std::holds_alternative<api::OpenSession>(command)) return true;
+  if (session.client == 0 || std::holds_alternative<api::Script>(command)) return false;
+  return std::holds_alternative<api::DeleteRange>(command) || std::holds_alternative<api::UseKeyspace>(command) ||
+         (api::is_for_clients(command) && api::scope_of(command).kind == api::CommandScope::Kind::kKeys);
+}
+
+// The source has run each command, so an error of one means that the copy differs. It is kDataLoss, because the other
+// commands have run. Any other error is that of the whole request.
+Result<std::string> outcome_of_import(std::string_view request, const api::WriteReply& reply) {
+  api::DecodedRequest decoded;
+  FLUX_RETURN_IF_ERROR(api::decode_one_request(request, decoded));
+  const std::vector<api::Command>& commands = decoded.commands;
+  // A request of a session is never split. If its place is known, only its large reply is lost.
+  const bool was_applied = reply.status.code() == ErrorCode::kOutcomeUnknown && decoded.session.client != 0 &&
+                           reply.position.version != Version();
+  if (!was_applied) FLUX_RETURN_IF_ERROR(reply.status);
+  api::LoadCounts counts;
+  for (size_t i = 0; i < std::min(commands.size(), reply.results.size()); ++i) {
+    const api::CommandResult& result = reply.results[i];
+    std::optional<std::string_view> error;
+    if (result.code != ErrorCode::kOk) {
+      error = result.value;
+    } else if (std::holds_alternative<api::Load>(commands[i])) {
+      ++counts[static_cast<api::Load::Outcome>(result.integer)];
+    } else if (Decoder answer(result.value); std::holds_alternative<api::Operation>(commands[i]) && result.had_value) {
+      const types::AnswerToken first = types::read_token(answer);
+      if (first.kind == types::AnswerKind::kError) error = first.text;
+    }
+    if (!error) continue;
+    if (std::holds_alternative<api::Load>(commands[i]) && result.code == ErrorCode::kOverloaded) {
+      return Status(result.code, result.value);
+    }
+    const api::CommandScope scope = api::scope_of(commands[i]);
+    const std::string_view key = scope.keys().empty() ? "" : scope.keys().front().key;
+    return Status(ErrorCode::kDataLoss, fmt::format("key {}: {}", api::key_text(key), *error));
+  }
+  return write_fields(counts);
+}
 
 // The node may lag behind the controller.
 Status not_yet_known(std::string_view what) {
@@ -57,7 +102,9 @@ class RestoreService final : public UpkeepService {
     if (!command.ok() || !is_of_restore(command->body)) return done(no_command_of_restore());
     if (auto* const end = std::get_if<ctrl::EndRestore>(&command->body)) end->time = parts_.home().wall_now();
     const auto* const note = std::get_if<ctrl::NoteRestore>(&command->body);
-    const bool is_progress = note != nullptr && note->restore.is_loading;
+    const auto* const import = std::get_if<ctrl::NoteImport>(&command->body);
+    const bool is_progress =
+        (note != nullptr && note->restore.is_loading) || (import != nullptr && import->import.is_loading);
     parts_.controller.submit_and_see(
         *command, [this, is_progress, done = std::move(done)](const ctrl::Outcome& out) mutable {
           out.status.ok() && !is_progress ? tell_groups(std::move(done)) : answer_with(done, out.status);
@@ -67,7 +114,7 @@ class RestoreService final : public UpkeepService {
   // Their reconcilers do the same, but nobody would know when.
   void tell_groups(api::CallDone done) {
     const ctrl::State& state = parts_.controller.state();
-    const std::string epoch = kv::encode(kv::SetEpoch{state.upkeep.recoveries, state.upkeep.restore_steps});
+    const std::string epoch = kv::encode(kv::SetEpoch::of(state.upkeep));
     struct Waiting {
       size_t groups;
       api::CallDone done;
@@ -107,6 +154,7 @@ class RestoreService final : public UpkeepService {
     if (Status status = api::decode_one_request(call.request, decoded_); !status.ok()) {
       return done(invalid_argument(status.message()));
     }
+    if (call.import != 0) return write_for_import(call, std::move(done));
     const std::optional<api::OpenRestore>& open = parts_.controller.state().upkeep.restore;
     const bool is_cancelled = open && open->cut == 0;
     for (const api::Command& command : decoded_.commands) {
@@ -129,6 +177,32 @@ class RestoreService final : public UpkeepService {
       }
       done(write_fields(counts));
     });
+  }
+
+  // REQUIRES: decoded_ has the request.
+  void write_for_import(const api::LoadKeys& call, api::CallDone done) {
+    if (!is_importing(decoded_.keyspace, call.import)) {
+      // The refusal ends the import, so it needs the newest state.
+      return parts_.controller.catch_up([this, keyspace = decoded_.keyspace, id = call.import,
+                                         done = std::move(done)](const Status& caught_up) mutable {
+        if (!caught_up.ok() || is_importing(keyspace, id)) return done(not_yet_known("there is no such import"));
+        done(Status(ErrorCode::kPrecondition, "the import was ended or cancelled by another program"));
+      });
+    }
+    for (api::Command& command : decoded_.commands) {
+      if (auto* const open = std::get_if<api::OpenSession>(&command)) open->opened = parts_.home().wall_now();
+      if (!is_for_import(command, decoded_.session)) return done(no_command_of_restore());
+    }
+    // The bytes keep the keys for a message.
+    parts_.router.write_complete(
+        decoded_.view(), [request = std::string(call.request), done = std::move(done)](
+                             const api::WriteReply& reply) mutable { done(outcome_of_import(request, reply)); });
+  }
+
+  bool is_importing(api::KeyspaceRef keyspace, uint32_t id) const {
+    const auto& imports = parts_.home().cluster_state()->upkeep->imports;
+    const auto found = imports.find(keyspace.id);
+    return found != imports.end() && found->second.id == id;
   }
 
   void answer(const api::LoadScripts& call, api::CallDone done) {

@@ -32,6 +32,8 @@ void add_upkeep_metrics(MetricsBuilder& builder, const api::NodeStatus& status) 
                   oldest_continuous ? 1 : 0);
   }
   builder.gauge("fluxkv_restoring", "1 while a whole restore keeps clients out.", upkeep.restore ? 1 : 0);
+  builder.gauge("fluxkv_importing_keyspaces", "Keyspaces that take only the writes of an import from Redis.",
+                static_cast<double>(upkeep.imports.size()));
   const auto label = [](GroupId group) { return Labels{{"group", fmt::format("{}", group)}}; };
   for (const auto& [group, record] : upkeep.scrubs) {
     builder.gauge("fluxkv_group_diverged", "1 if replicas of the group differ and are not repaired yet.",
