@@ -25,15 +25,31 @@ Status check_restoring(const api::LoadCounts& counts) {
 
 Status Loader::add(api::KeyspaceRef keyspace, const engine::Snapshot& snapshot, std::string_view encoded_key,
                    const kv::Record& record) {
-  if (keyspace != keyspace_) FLUX_RETURN_IF_ERROR(send_gathered());
-  keyspace_ = keyspace;
+  FLUX_RETURN_IF_ERROR(use_keyspace(keyspace));
   const api::Load load{.key = api::decoded_key(encoded_key),
                        .mode = mode_,
                        .type = record.type,
                        .version = mode_ == api::Load::Mode::kExact ? record.version : Version(),
                        .deadline = record.deadline,
                        .contents = record.packed_string()};
-  return record.is_packed_string() ? gather(load, encoded_key) : add_collection(load, snapshot, encoded_key, record);
+  if (record.is_packed_string()) return gather(load, encoded_key);
+  return add_pieces(load, encoded_key, [&](PieceVisitor take) {
+    return kv::export_pieces(snapshot, encoded_key, record, kPieceBytes, [&](std::string_view contents, bool is_last) {
+      return take(record.type, contents, is_last);
+    });
+  });
+}
+
+Status Loader::add(api::KeyspaceRef keyspace, std::string_view key, std::optional<WallMillis> deadline,
+                   std::string_view place, Pieces pieces) {
+  FLUX_RETURN_IF_ERROR(use_keyspace(keyspace));
+  return add_pieces({.key = key, .mode = mode_, .deadline = deadline}, place, pieces);
+}
+
+Status Loader::use_keyspace(api::KeyspaceRef keyspace) {
+  if (keyspace != keyspace_) FLUX_RETURN_IF_ERROR(send_gathered());
+  keyspace_ = keyspace;
+  return {};
 }
 
 Status Loader::gather(api::Load load, std::string_view encoded_key) {
@@ -50,13 +66,13 @@ Status Loader::gather(api::Load load, std::string_view encoded_key) {
   return {};
 }
 
-Status Loader::add_collection(api::Load load, const engine::Snapshot& snapshot, std::string_view encoded_key,
-                              const kv::Record& record) {
+Status Loader::add_pieces(api::Load load, std::string_view encoded_key, Pieces pieces) {
   using enum api::Load::Outcome;
   for (int broken = 0; broken < kBrokenMax; ++broken) {
     Result<api::Load::Outcome> outcome = kStaged;
     std::optional<Status> gathered;
-    const auto send = [&](std::string_view contents, bool is_last) {
+    const auto send = [&](api::ValueType type, std::string_view contents, bool is_last) {
+      load.type = type;
       load.is_last = is_last;
       load.contents = contents;
       if (load.piece == 0 && is_last) return gathered = gather(load, encoded_key), false;
@@ -66,7 +82,7 @@ Status Loader::add_collection(api::Load load, const engine::Snapshot& snapshot, 
       return outcome.ok() && *outcome == kStaged;
     };
     load.piece = 0;
-    FLUX_RETURN_IF_ERROR(kv::export_pieces(snapshot, encoded_key, record, kPieceBytes, send));
+    FLUX_RETURN_IF_ERROR(pieces(send));
     if (gathered) return *gathered;
     if (!outcome.ok()) return outcome.status();
     if (*outcome == kBroken) continue;
@@ -85,7 +101,7 @@ Result<api::Load::Outcome> Loader::send_piece(const api::Load& load) {
   FLUX_RETURN_IF_ERROR(api::append_request(request, {.commands = {&command, 1}, .keyspace = keyspace_}));
   FLUX_TRY(const api::LoadCounts counts, target_.write(request));
   FLUX_RETURN_IF_ERROR(check_restoring(counts));
-  meter_.add(request.size());
+  on_sent_(request.size());
   if (counts.size() != 1) return Status(ErrorCode::kCorruption, "a node has answered a piece without its outcome");
   return counts.begin()->first;
 }
@@ -96,7 +112,7 @@ Status Loader::send_gathered() {
   FLUX_RETURN_IF_ERROR(api::append_request(request, {.commands = gathered_, .keyspace = keyspace_}));
   gathered_.clear();
   bytes_.clear();
-  meter_.add(request.size());
+  on_sent_(request.size());
   if (under_way_.size() == kBatchesUnderWayMax) FLUX_RETURN_IF_ERROR(await_oldest());
   const std::launch launch = target_.connection().is_thread_safe() ? std::launch::async : std::launch::deferred;
   under_way_.push_back(

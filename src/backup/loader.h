@@ -1,10 +1,10 @@
-// Sends the keys of a backup to a cluster, in batches of which several are under way at once. Not thread-safe.
+// Sends keys to a cluster, in batches of which several are under way at once. Not thread-safe.
 #pragma once
 
 #include <deque>
+#include <functional>
 #include <future>
 
-#include "backup/meter.h"
 #include "backup/target.h"
 #include "kv/record_format.h"
 
@@ -12,11 +12,19 @@ namespace flux::backup {
 
 class Loader {
  public:
-  Loader(const Target& target, api::Load::Mode mode, Meter& meter) : target_(target), mode_(mode), meter_(meter) {}
+  // `on_sent` gets the size of each request.
+  Loader(const Target& target, api::Load::Mode mode, std::function<void(size_t bytes)> on_sent)
+      : target_(target), mode_(mode), on_sent_(std::move(on_sent)) {}
 
   // The key and its record are those of `snapshot`, and need to be valid only during the call.
   Status add(api::KeyspaceRef keyspace, const engine::Snapshot& snapshot, std::string_view encoded_key,
              const kv::Record& record);
+  // Passes the value of a key to `take`, piece by piece, until that returns false. It may be called again.
+  using PieceVisitor = absl::FunctionRef<bool(api::ValueType type, std::string_view contents, bool is_last)>;
+  using Pieces = absl::FunctionRef<Status(PieceVisitor take)>;
+  // Adds a key from elsewhere. `place` is what loaded_through() will return for it.
+  Status add(api::KeyspaceRef keyspace, std::string_view key, std::optional<WallMillis> deadline,
+             std::string_view place, Pieces pieces);
   // Waits until the cluster has all keys so far.
   Status drain();
 
@@ -31,8 +39,8 @@ class Loader {
   };
 
   Status gather(api::Load load, std::string_view encoded_key);
-  Status add_collection(api::Load load, const engine::Snapshot& snapshot, std::string_view encoded_key,
-                        const kv::Record& record);
+  Status use_keyspace(api::KeyspaceRef keyspace);
+  Status add_pieces(api::Load load, std::string_view encoded_key, Pieces pieces);
   // Sends one piece, and waits for its outcome.
   Result<api::Load::Outcome> send_piece(const api::Load& load);
   Status send_gathered();
@@ -40,7 +48,7 @@ class Loader {
 
   const Target& target_;
   const api::Load::Mode mode_;
-  Meter& meter_;
+  const std::function<void(size_t)> on_sent_;
   api::KeyspaceRef keyspace_;
   std::vector<api::Command> gathered_;
   std::string bytes_;  // of their keys and values. Invariant: it is not reallocated while gathered_ points into it

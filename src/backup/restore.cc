@@ -6,6 +6,7 @@
 
 #include "api/key_text.h"
 #include "backup/loader.h"
+#include "backup/meter.h"
 #include "backup/whole_restore.h"
 
 namespace flux::backup {
@@ -131,7 +132,11 @@ class Restoration {
     }
     using enum api::Load::Mode;
     Meter meter("loading keys", options_.prefix.empty() && !plan_.goes_on ? bytes : 0);
-    Loader loader(target_, whole_ ? kExact : options_.replaces ? kReplace : kKeep, meter);
+    Loader loader(target_,
+                  whole_              ? kExact
+                  : options_.replaces ? kReplace
+                                      : kKeep,
+                  [&meter](size_t sent) { meter.add(sent); });
     KeyRanges sent;
     for (const auto& [slice, transfer] : work) {
       // Batches overtake each other, and these may have the same keys.

@@ -29,8 +29,9 @@ def test_keys_move_from_redis():
         old.hset("user:1", mapping={"name": "Ada"})
         old.lpush("jobs", "one")
         old.swapdb(1, 2)
-        ports = {"-p 6400": f"-p {server.port}", "-p 6379": f"-p {node.resp}", "1 6379": f"1 {node.resp}"}
-        assert run_examples(page("guides/moving-from-redis.md"), node, ports) >= 4
+        old.config_set("repl-diskless-sync-delay", 0)
+        ports = {"-p 6400": f"-p {server.port}", "-p 6379": f"-p {node.resp}", ":6400": f":{server.port}"}
+        assert run_examples(page("guides/moving-from-redis.md"), node, ports, cluster.dir) >= 10
         assert new.get("it's a key") == old.get("it's a key") and 3000 < new.ttl("it's a key") <= 3600
         assert old.dbsize() == 3 and new.lrange("jobs", 0, -1) == [b"one"]
 

@@ -4,8 +4,19 @@ flux_library(main_ctl
     lost_writes.cc old_directory.cc output.cc placement.cc plan.cc promote.cc recover.cc replication.cc request_json.cc
     scrub.cc shard.cc slow.cc snapshot_diff.cc spellings.cc status.cc
     stream.cc talk.cc test_hosts.cc txn.cc upgrade.cc verify.cc verify_load.cc verify_transactions.cc wal.cc watch.cc
-  DEPS main backup cdc client_blocking history node_replica node_storage raft kv types engine wal api env_posix env base
+    transfer/commands.cc transfer/comparison.cc transfer/cut_over.cc transfer/databases.cc transfer/destination.cc transfer/digest.cc
+    transfer/export.cc transfer/file_import.cc transfer/follower.cc transfer/libraries.cc transfer/live_import.cc transfer/mapped_file.cc
+    transfer/replication_link.cc transfer/snapshot.cc transfer/source.cc transfer/spool.cc transfer/translator.cc transfer/work_dir.cc
+  DEPS main server rdb backup cdc client_blocking history node_replica node_storage raft kv types engine wal api env_posix env base
   USES CLI11::CLI11 Boost::json)
+
+# The import is a unit of its own.
+set_target_properties(flux_main_ctl PROPERTIES UNITY_BUILD_MODE GROUP)
+get_target_property(sources flux_main_ctl SOURCES)
+foreach(source IN LISTS sources)
+  string(REGEX MATCH "^transfer" part ${source})
+  set_source_files_properties(${source} PROPERTIES UNITY_GROUP ctl_${part})
+endforeach()
 
 # The load driver must outrun the servers that it measures.
 if(CMAKE_BUILD_TYPE STREQUAL "Release")

@@ -26,11 +26,18 @@ Result<std::unique_ptr<RespClient>> RespClient::connect(env::Network& network, c
 }
 
 Result<RespValue> RespClient::call(const std::vector<std::string>& arguments) {
+  send({arguments.begin(), arguments.end()});
+  return receive();
+}
+
+void RespClient::send(const std::vector<std::string_view>& arguments) {
   std::string request;
-  append_request(request, std::vector<std::string_view>(arguments.begin(), arguments.end()));
+  append_request(request, arguments);
   socket_->write(request);
-  buffer_.erase(0, at_);
-  at_ = 0;
+}
+
+Result<RespValue> RespClient::receive() {
+  if (2 * at_ >= buffer_.size()) buffer_.erase(0, std::exchange(at_, 0));
   return read_value(0);
 }
 

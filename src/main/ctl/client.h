@@ -31,9 +31,13 @@ class RespClient {
                                                      const Login& login = {});
   // An error reply is returned as kError, not as a Status.
   Result<RespValue> call(const std::vector<std::string>& arguments);
+  // For a server that is greeted in another way.
+  explicit RespClient(std::unique_ptr<Socket> socket) : socket_(std::move(socket)) {}
+  // For a pipeline: receive() sends the requests so far, and returns the next answer.
+  void send(const std::vector<std::string_view>& arguments);
+  Result<RespValue> receive();
 
  private:
-  explicit RespClient(std::unique_ptr<Socket> socket) : socket_(std::move(socket)) {}
   Result<RespValue> read_value(int depth);
   Result<std::string> read_line();
   Status fill();

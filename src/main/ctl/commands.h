@@ -51,6 +51,7 @@ void add_placement_commands(CLI::App& app, const Common& common, Run& run);
 void add_promote_command(CLI::App& app, const Common& common, Run& run);
 void add_scrub_commands(CLI::App& app, const Common& common, Run& run);
 void add_backup_commands(CLI::App& app, const Common& common, Run& run);
+void add_transfer_commands(CLI::App& app, const Common& common, Run& run);
 void add_data_commands(CLI::App& app, const Common& common, Run& run);
 void add_index_commands(CLI::App& app, const Common& common, Run& run);
 void add_watch_command(CLI::App& app, const Common& common, Run& run);

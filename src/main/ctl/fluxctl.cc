@@ -86,6 +86,7 @@ int main_of(int argc, char** argv) {
   add_promote_command(app, common, run);
   add_scrub_commands(app, common, run);
   add_backup_commands(app, common, run);
+  add_transfer_commands(app, common, run);
   add_data_commands(app, common, run);
   add_index_commands(app, common, run);
   add_watch_command(app, common, run);

@@ -1,0 +1,185 @@
+#include "main/ctl/transfer/comparison.h"
+
+#include <fmt/format.h>
+#include <algorithm>
+
+#include "api/key_text.h"
+#include "base/log.h"
+#include "base/text.h"
+#include "main/backup.h"
+#include "main/ctl/transfer/digest.h"
+#include "main/ctl/transfer/source.h"
+
+namespace flux::main::transfer {
+namespace {
+
+using Kind = ctl::RespValue::Kind;
+
+constexpr size_t kComparedAtOnce = 1'000;
+constexpr int64_t kComparedAtOnceBytes = 16_MiB;
+// DUMP of a larger value would hold up the source. Such values are compared by type and length.
+constexpr int64_t kDumpedBytesMax = 4_MiB;
+constexpr size_t kSuspectsMax = 200'000;
+constexpr std::string_view kLengthCommands[] = {"STRLEN", "LLEN", "SCARD", "ZCARD", "HLEN", "XLEN"};
+
+struct Seen {
+  bool exists = false;
+  bool is_foreign = false;  // FluxKV has no place for it
+  uint64_t digest = 0;
+  int64_t deadline = -1;
+  bool operator==(const Seen&) const = default;
+};
+
+Result<Seen> receive_lengths(ctl::RespClient& server) {
+  Seen seen{.is_foreign = true};
+  for (size_t type = 0; type < std::size(kLengthCommands); ++type) {
+    FLUX_TRY(const ctl::RespValue length, server.receive());
+    if (length.kind == Kind::kError && !length.text.starts_with("WRONGTYPE"))
+      return error_of(kLengthCommands[type], length.text);
+    if (length.kind == Kind::kInteger) seen = {.digest = static_cast<uint64_t>(length.integer) * 8 + type};
+  }
+  return seen;
+}
+
+// nullopt: the value is too large for DUMP.
+Result<std::optional<Seen>> receive_dump(ctl::RespClient& server) {
+  FLUX_TRY(const ctl::RespValue dump, server.receive());
+  if (dump.kind == Kind::kError && dump.text.find("MiB") != std::string::npos) return std::optional<Seen>();
+  if (dump.kind == Kind::kError) return error_of("DUMP", dump.text);
+  const std::optional<uint64_t> digest = dump.kind == Kind::kBulk ? digest_of(dump.text) : 0;
+  return std::optional(Seen{.is_foreign = !digest, .digest = digest.value_or(0)});
+}
+
+// Sets `is_large` for the values that turn out to be so. `expiry`: the command that asks for the deadline.
+Result<std::vector<Seen>> look_at(ctl::RespClient& server, std::span<const std::string> keys,
+                                  std::vector<bool>& is_large, std::string_view expiry) {
+  for (size_t i = 0; i < keys.size(); ++i) {
+    if (!is_large[i]) server.send({"DUMP", keys[i]});
+    for (size_t type = 0; is_large[i] && type < std::size(kLengthCommands); ++type)
+      server.send({kLengthCommands[type], keys[i]});
+    server.send({expiry, keys[i]});
+  }
+  std::vector<Seen> all(keys.size());
+  for (size_t i = 0; i < keys.size(); ++i) {
+    if (is_large[i]) {
+      FLUX_TRY(all[i], receive_lengths(server));
+    } else {
+      FLUX_TRY(const std::optional<Seen> seen, receive_dump(server));
+      is_large[i] = !seen;
+      all[i] = seen.value_or(Seen());
+    }
+    FLUX_TRY(const ctl::RespValue deadline, server.receive());
+    if (deadline.kind == Kind::kError) return error_of(expiry, deadline.text);
+    all[i].exists = deadline.integer != -2;
+    all[i].deadline = deadline.integer;
+  }
+  return all;
+}
+
+Result<int64_t> read_clock(ctl::RespClient& server) {
+  FLUX_TRY(const ctl::RespValue time, ask(server, {"TIME"}));
+  if (time.items.size() != 2) return Status(ErrorCode::kUnsupported, "the source does not tell its time");
+  return parse_integer(time.items[0].text).value_or(0) * 1'000 + parse_integer(time.items[1].text).value_or(0) / 1'000;
+}
+
+}  // namespace
+
+Result<uint64_t> Comparison::compare_all() {
+  has_deadlines_ = ask(master_, {"PEXPIRETIME", ""}).status().message().find("unknown command") == std::string::npos;
+  FLUX_TRY(const auto counts, read_key_counts(master_));
+  uint64_t compared = 0;
+  auto next_word = std::chrono::steady_clock::now() + Millis(2'000);
+  for (const auto& [database, count] : counts) {
+    if (!databases_.keyspace_of(database)) continue;
+    FLUX_RETURN_IF_ERROR(select(database));
+    uint64_t done = 0;
+    for (std::string cursor; cursor != "0";) {
+      FLUX_TRY(const ctl::RespValue page,
+               ask(master_, {"SCAN", cursor.empty() ? "0" : cursor, "COUNT", std::to_string(kComparedAtOnce)}));
+      if (page.items.size() != 2) return Status(ErrorCode::kUnsupported, "the source answers SCAN in an unknown way");
+      cursor = page.items[0].text;
+      std::vector<std::string> keys;
+      for (const ctl::RespValue& key : page.items[1].items) keys.push_back(key.text);
+      FLUX_RETURN_IF_ERROR(compare(database, keys));
+      if (suspect_count() > kSuspectsMax) return check_equal();
+      done += keys.size();
+      if (std::chrono::steady_clock::now() < next_word) continue;
+      next_word += Millis(2'000);
+      log::info("comparing database {}: {} of {}", database, done, counted(count, "key"));
+    }
+    compared += done;
+  }
+  return compared;
+}
+
+Status Comparison::compare_suspects() {
+  for (const auto& [database, keys] : std::exchange(suspects_, {})) {
+    FLUX_RETURN_IF_ERROR(select(database));
+    FLUX_RETURN_IF_ERROR(compare(database, keys));
+  }
+  return {};
+}
+
+size_t Comparison::suspect_count() const {
+  size_t count = 0;
+  for (const auto& [database, keys] : suspects_) count += keys.size();
+  return count;
+}
+
+Status Comparison::check_equal() const {
+  if (suspects_.empty()) return {};
+  const auto& [database, keys] = *suspects_.begin();
+  return {ErrorCode::kDataLoss, fmt::format("the copy differs from the source in {}, such as {} of database {}",
+                                            counted(suspect_count(), "key"), api::key_text(keys.front()), database)};
+}
+
+// The keyspace exists once the cluster has applied the first write to the database.
+Status Comparison::select(uint64_t database) {
+  FLUX_TRY(const uint64_t offset, read_offset(master_));
+  FLUX_RETURN_IF_ERROR(await_(offset));
+  FLUX_RETURN_IF_ERROR(ask(master_, {"SELECT", std::to_string(database)}).status());
+  return ask(node_, {"SELECT", *databases_.keyspace_of(database)}).status();
+}
+
+Status Comparison::compare(uint64_t database, const std::vector<std::string>& keys) {
+  for (size_t from = 0; from < keys.size();) {
+    const std::span<const std::string> rest =
+        std::span(keys).subspan(from, std::min(keys.size() - from, 2 * kComparedAtOnce));
+    for (const std::string& key : rest) master_.send({"MEMORY", "USAGE", key});
+    std::vector<bool> is_large;
+    int64_t bytes = 0;
+    for (size_t i = 0; i < rest.size(); ++i) {
+      FLUX_TRY(const ctl::RespValue size, master_.receive());
+      if (bytes > kComparedAtOnceBytes) continue;
+      is_large.push_back(size.integer > kDumpedBytesMax);
+      if (!is_large.back()) bytes += size.integer;
+    }
+    FLUX_RETURN_IF_ERROR(compare_some(database, rest.first(is_large.size()), is_large));
+    from += is_large.size();
+  }
+  return {};
+}
+
+Status Comparison::compare_some(uint64_t database, std::span<const std::string> keys,
+                                const std::vector<bool>& is_large) {
+  std::vector<bool> is_large_here = is_large;
+  FLUX_TRY(std::vector<Seen> theirs, look_at(master_, keys, is_large_here, has_deadlines_ ? "PEXPIRETIME" : "PTTL"));
+  FLUX_TRY(const int64_t now, read_clock(master_));
+  FLUX_TRY(const uint64_t offset, read_offset(master_));
+  FLUX_RETURN_IF_ERROR(await_(offset));
+  FLUX_TRY(std::vector<Seen> ours, look_at(node_, keys, is_large_here, "PEXPIRETIME"));
+  for (size_t i = 0; i < keys.size(); ++i) {
+    if (is_large_here[i] != is_large[i]) {
+      FLUX_RETURN_IF_ERROR(compare_some(database, keys.subspan(i, 1), {true}));
+      continue;
+    }
+    // A source that is paused hides an expired key, and does not delete it.
+    const bool is_gone = !theirs[i].exists && (!ours[i].exists || (ours[i].deadline >= 0 && ours[i].deadline <= now));
+    if (!has_deadlines_ && ours[i].deadline >= 0 && theirs[i].deadline >= 0) theirs[i].deadline = ours[i].deadline;
+    const bool is_skipped = skips_unsupported_ && theirs[i].is_foreign;
+    if (!is_gone && !is_skipped && ours[i] != theirs[i]) suspects_[database].push_back(keys[i]);
+  }
+  return {};
+}
+
+}  // namespace flux::main::transfer

@@ -1,0 +1,207 @@
+#include "main/ctl/transfer/cut_over.h"
+
+#include <fmt/format.h>
+
+#include "base/log.h"
+#include "main/backup.h"
+#include "main/ctl/transfer/comparison.h"
+
+namespace flux::main::transfer {
+namespace {
+
+// If the program dies, the source goes on after this time.
+constexpr Millis kPauseMax{5'000};
+// So many keys can be compared in a small part of a second.
+constexpr size_t kSuspectsInPauseMax = 2'000;
+constexpr int kRoundsMax = 10;
+constexpr Millis kCatchUpMax{30'000};
+
+// A master refuses writes while it has fewer replicas than this setting says. It works in a cluster too.
+constexpr const char* kReplicasWanted = "min-replicas-to-write";
+constexpr const char* kReplicaLagMax = "min-replicas-max-lag";
+constexpr const char* kTooManyReplicas = "1000";
+
+class CutOver {
+ public:
+  explicit CutOver(const CutOverSetting& setting)
+      : setting_(setting), connection_(setting.destination.target().connection()) {}
+
+  Result<std::string> run() {
+    FLUX_RETURN_IF_ERROR(connect());
+    uint64_t keys = 0;
+    for (Side& side : sides_) {
+      FLUX_TRY(const uint64_t compared, side.comparison->compare_all());
+      keys += compared;
+    }
+    FLUX_RETURN_IF_ERROR(narrow_suspects());
+    const MonoTime began = connection_.now();
+    const Status closed = close_source();
+    if (!closed.ok()) reopen_source();
+    const Status opened = closed.ok() ? setting_.destination.end() : Status();
+    const auto stopped_ms = (connection_.now() - began) / Millis(1);
+    for (Side& side : sides_) {
+      if (side.is_paused) std::ignore = ask(*side.master, {"CLIENT", "UNPAUSE"});
+    }
+    FLUX_RETURN_IF_ERROR(closed);
+    // The keyspaces may be open, so the source stays closed.
+    if (!opened.ok())
+      return Status(opened.code(),
+                    opened.message() + "; the source refuses writes, so cut over again when the cluster answers");
+    std::string text = fmt::format("Cut over: FluxKV has the data of the source, and takes writes. Compared {}.",
+                                   counted(keys, "key"));
+    if (setting_.leaves_source) return text;
+    return text +
+           fmt::format("\nWrites were stopped for {} ms. The source refuses them now; CONFIG SET {} 0 undoes that.",
+                       stopped_ms, kReplicasWanted);
+  }
+
+ private:
+  struct Side {
+    const Follower& follower;
+    uint64_t copies;  // of the follower at the beginning
+    std::unique_ptr<ctl::RespClient> master;
+    std::unique_ptr<Comparison> comparison = {};
+    bool is_paused = false;
+    std::vector<std::pair<std::string, std::string>> old_settings = {};
+  };
+
+  Status connect() {
+    FLUX_TRY(node_, connect_to_node(setting_.common));
+    std::ignore = ask(*node_, {"CLIENT", "CONSISTENCY", "linearizable"});
+    sides_.reserve(setting_.followers.size());
+    for (const auto& follower : setting_.followers) {
+      FLUX_TRY(const env::Address address, setting_.source.locate(follower->master()));
+      FLUX_TRY(auto master, setting_.source.connect(address));
+      FLUX_TRY(auto facts, read_info(*master, "replication"));
+      if (facts["role"] != "master" && !setting_.leaves_source) {
+        return {ErrorCode::kPrecondition,
+                "the source is a replica, so it cannot stop the writers; stop them, and add --leave-source"};
+      }
+      const Follower::State state = follower->state();
+      has_skipped_ = has_skipped_ || state.has_skipped;
+      Side& side = sides_.emplace_back(Side{*follower, state.copies, std::move(master)});
+      const auto wait = [this, &side](uint64_t offset) { return await(side, offset); };
+      side.comparison =
+          std::make_unique<Comparison>(*side.master, *node_, setting_.destination.databases(), wait, state.has_skipped);
+    }
+    return setting_.copy_libraries(*sides_.front().master, *node_);
+  }
+
+  Status await(const Side& side, uint64_t offset) {
+    const MonoTime until = connection_.now() + patience_;
+    for (;; connection_.sleep(Micros(500))) {
+      const Follower::State state = side.follower.state();
+      FLUX_RETURN_IF_ERROR(state.failure);
+      if (state.copies != side.copies) return {ErrorCode::kUnavailable, "the copy has begun anew"};
+      if (state.applied >= offset) return {};
+      if (connection_.now() >= until) return {ErrorCode::kTimeout, "the cluster does not catch up with the source"};
+    }
+  }
+
+  Status catch_up() {
+    for (Side& side : sides_) {
+      FLUX_TRY(const uint64_t offset, read_offset(*side.master));
+      FLUX_RETURN_IF_ERROR(await(side, offset));
+    }
+    return {};
+  }
+
+  Status narrow_suspects() {
+    for (int round = 0; round < kRoundsMax; ++round) {
+      size_t suspects = 0;
+      for (Side& side : sides_) {
+        FLUX_RETURN_IF_ERROR(side.comparison->compare_suspects());
+        suspects += side.comparison->suspect_count();
+      }
+      if (suspects <= kSuspectsInPauseMax) return catch_up();
+    }
+    for (Side& side : sides_) {
+      if (Status equal = side.comparison->check_equal(); !equal.ok())
+        return {equal.code(), equal.message() + ", or so many change all the time"};
+    }
+    return {};
+  }
+
+  // Writers wait during the pause, so they notice nothing if the copy turns out to differ.
+  Status close_source() {
+    patience_ = kPauseMax / 2;
+    for (Side& side : sides_) {
+      if (setting_.leaves_source) break;
+      side.is_paused = ask(*side.master, {"CLIENT", "PAUSE", std::to_string(kPauseMax.count()), "WRITE"}).ok();
+      // Redis has this pause since version 6.2.
+      if (!side.is_paused) FLUX_RETURN_IF_ERROR(refuse_writes(side));
+    }
+    FLUX_RETURN_IF_ERROR(catch_up());
+    for (Side& side : sides_) {
+      FLUX_RETURN_IF_ERROR(side.comparison->compare_suspects());
+      FLUX_RETURN_IF_ERROR(side.comparison->check_equal());
+    }
+    FLUX_RETURN_IF_ERROR(compare_counts());
+    for (Side& side : sides_) {
+      if (side.is_paused) FLUX_RETURN_IF_ERROR(refuse_writes(side));
+    }
+    FLUX_RETURN_IF_ERROR(setting_.copy_libraries(*sides_.front().master, *node_));
+    // The pause may have run out, or a slot may have moved.
+    FLUX_RETURN_IF_ERROR(setting_.source.locate(sides_.front().follower.master()).status());
+    return catch_up();
+  }
+
+  Status refuse_writes(Side& side) {
+    for (const std::string name : {kReplicaLagMax, kReplicasWanted}) {
+      Result<ctl::RespValue> old = ask(*side.master, {"CONFIG", "GET", name});
+      if (old.ok() && old->items.size() != 2)
+        old = Status(ErrorCode::kUnsupported, "the source has no setting " + name);
+      if (old.ok() && name == kReplicaLagMax && old->items[1].text != "0") continue;  // 0 turns the other one off
+      if (old.ok()) side.old_settings.emplace_back(name, old->items[1].text);
+      const Status set =
+          old.ok() ? ask(*side.master, {"CONFIG", "SET", name, kTooManyReplicas}).status() : old.status();
+      if (!set.ok()) return {set.code(), set.message() + "; stop the writers yourself, and add --leave-source"};
+    }
+    return {};
+  }
+
+  void reopen_source() {
+    for (Side& side : sides_) {
+      for (const auto& [name, value] : side.old_settings) {
+        const Status set = ask(*side.master, {"CONFIG", "SET", name, value}).status();
+        if (!set.ok())
+          log::error("{} -> the source may refuse writes until CONFIG SET {} {}", set.message(), name, value);
+      }
+    }
+  }
+
+  // Finds keys that only the cluster has. A source that is not paused expires keys meanwhile, so it gets several tries.
+  Status compare_counts() {
+    Status equal;
+    for (int round = 0; round < kRoundsMax; ++round) {
+      std::map<uint64_t, uint64_t> theirs;
+      for (Side& side : sides_) {
+        FLUX_TRY(const auto counts, read_key_counts(*side.master));
+        for (const auto& [database, count] : counts) theirs[database] += count;
+      }
+      FLUX_RETURN_IF_ERROR(catch_up());
+      equal = {};
+      for (const auto& [database, keyspace] : setting_.destination.keyspaces()) {
+        FLUX_TRY(const uint64_t ours, setting_.destination.target().count(keyspace));
+        if (ours == theirs[database] || (has_skipped_ && ours < theirs[database])) continue;
+        equal = {ErrorCode::kDataLoss, fmt::format("database {} has {}, and its copy has {}", database,
+                                                   counted(theirs[database], "key"), ours)};
+      }
+      if (equal.ok()) break;
+    }
+    return equal;
+  }
+
+  const CutOverSetting& setting_;
+  backup::Connection& connection_;
+  std::unique_ptr<ctl::RespClient> node_;
+  std::vector<Side> sides_;
+  Millis patience_ = kCatchUpMax;
+  bool has_skipped_ = false;
+};
+
+}  // namespace
+
+Result<std::string> cut_over(const CutOverSetting& setting) { return CutOver(setting).run(); }
+
+}  // namespace flux::main::transfer

@@ -1,0 +1,64 @@
+// The keyspaces that one import fills. They take no other writes until it ends. Thread-safe.
+#pragma once
+
+#include <map>
+#include <mutex>
+#include <set>
+#include <string>
+
+#include "backup/target.h"
+#include "main/ctl/commands.h"
+#include "main/ctl/transfer/databases.h"
+
+namespace flux::main::transfer {
+
+std::unique_ptr<backup::Connection> connect_to_cluster(const ctl::Common& common);
+// Connects to the RESP port of any node.
+Result<std::unique_ptr<ctl::RespClient>> connect_to_node(const ctl::Common& common);
+
+class Destination {
+ public:
+  // `source` names the import for people. The other arguments must outlive the destination.
+  Destination(backup::Connection& connection, const DatabaseMap& databases, uint32_t id, std::string source)
+      : target_(connection, id), databases_(databases), id_(id), source_(std::move(source)) {}
+
+  const backup::Target& target() const { return target_; }
+  const DatabaseMap& databases() const { return databases_; }
+
+  // Takes over the keyspaces of an earlier run of this import. Returns its progress; nullopt: it has none.
+  Result<std::optional<uint64_t>> resume();
+  // kPrecondition if the keyspace of one of the databases has keys or another import. Changes nothing.
+  Status check(const std::set<uint64_t>& databases);
+  // Checks that, creates the keyspaces that are missing, and closes them to other writers.
+  Status open(const std::set<uint64_t>& databases);
+  // Opens it if need be. REQUIRES: the database is not left out.
+  Result<api::KeyspaceRef> keyspace_of(uint64_t database);
+  // The open ones, by database.
+  std::map<uint64_t, api::KeyspaceRef> keyspaces() const;
+
+  Status note_loaded(uint64_t keys);
+  // Opens the keyspaces to their clients.
+  Status end() { return target_.submit(ctrl::EndImport{.id = id_}); }
+
+  // Returns the client number of a new session of this import. REQUIRES: a keyspace is open.
+  Result<uint64_t> open_session();
+  // Writes in a session.
+  Status write(api::KeyspaceRef keyspace, std::vector<api::Command> commands, api::SessionRef session) const;
+
+  // Takes over another import, deletes the keys that it has loaded, and ends it.
+  Status cancel(uint32_t other);
+
+ private:
+  // REQUIRES: the mutex is held.
+  Status check_locked(const std::set<uint64_t>& databases);
+  Status note(const std::set<KeyspaceId>& keyspaces, bool is_loading, uint64_t loaded, uint32_t replaces = 0);
+
+  const backup::Target target_;
+  const DatabaseMap& databases_;
+  const uint32_t id_;
+  const std::string source_;
+  mutable std::mutex mutex_;
+  std::map<uint64_t, api::KeyspaceRef> open_;  // guarded by mutex_
+};
+
+}  // namespace flux::main::transfer

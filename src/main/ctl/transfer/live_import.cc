@@ -1,0 +1,238 @@
+// The command `fluxctl import --follow`.
+#include <fmt/format.h>
+#include <algorithm>
+
+#include "base/entropy.h"
+#include "base/log.h"
+#include "main/backup.h"
+#include "main/ctl/transfer/commands.h"
+#include "main/ctl/transfer/cut_over.h"
+#include "main/ctl/transfer/work_dir.h"
+#include "main/password.h"
+
+namespace flux::main::transfer {
+namespace {
+
+constexpr Micros kLookEvery = Millis(20);
+constexpr Micros kShowEvery = Millis(2'000);
+// A cut-over begins when the copy is no further behind.
+constexpr Micros kCaughtUpLag = Millis(500);
+
+class LiveImport {
+ public:
+  LiveImport(const ctl::Common& common, const ImportOptions& options, Source source, DatabaseMap databases,
+             WorkDir& dir)
+      : common_(common),
+        options_(options),
+        source_(std::move(source)),
+        databases_(std::move(databases)),
+        dir_(dir),
+        connection_(connect_to_cluster(common)) {}
+
+  Status run() {
+    Result<std::vector<Master>> masters = source_.discover();
+    if (!masters.ok()) return Status(masters.status()).with("the source " + source_.address().to_string());
+    masters_ = *std::move(masters);
+    if (options_.is_dry_run) return try_out();
+    FLUX_RETURN_IF_ERROR(begin());
+    for (size_t i = 0; i < masters_.size(); ++i) {
+      FLUX_TRY(std::string path, dir_.of_master(i));
+      followers_.push_back(
+          std::make_unique<Follower>(source_, masters_[i], *destination_, std::move(path), options_.skips_unsupported));
+    }
+    const Status ended = follow();
+    followers_.clear();
+    if (ended.ok()) return dir_.remove(), Status();
+    if (dir_.cut_over_request()) dir_.answer_request(ended, {});
+    // A first refusal leaves the cluster as it was.
+    if (!has_keys() && destination_->end().ok()) return dir_.remove(), ended;
+    return {ended.code(),
+            ended.message() +
+                "\nThe keyspaces take no writes until the same command has cut over, or 'fluxctl import --cancel'."};
+  }
+
+ private:
+  Status try_out() {
+    const std::string path = options_.work_dir + "/dry-run.rdb";
+    Survey all;
+    for (const Master& master : masters_) {
+      FLUX_TRY(const auto link, ReplicationLink::open(source_, master.address, {}, {}));
+      const Status received = link->receive_snapshot(path);
+      const Result<Snapshot> snapshot =
+          received.ok() ? Snapshot::read(path, databases_, connection_->wall_now()) : received;
+      std::remove(path.c_str());
+      FLUX_RETURN_IF_ERROR(snapshot.status());
+      all.add(snapshot->survey());
+    }
+    all.show(databases_);
+    say("Nothing was written.");
+    return {};
+  }
+
+  Status begin() {
+    const std::string name = source_.address().to_string() + databases_.text();
+    // A cluster is the same through any of its nodes.
+    std::string identity = masters_.front().slots.empty() ? name : "cluster" + databases_.text();
+    for (const Master& master : masters_) {
+      for (const auto& [first, last] : master.slots) identity += fmt::format(" {}-{}", first, last);
+      identity += ';';
+    }
+    if (const std::optional<WorkDir::Earlier> earlier = dir_.earlier()) {
+      destination_.emplace(*connection_, databases_, earlier->id, name);
+      FLUX_TRY(const std::optional<uint64_t> is_open, destination_->resume());
+      if (is_open && earlier->source != identity) {
+        return {ErrorCode::kPrecondition, fmt::format("{} has an import from another source, or from other masters; go "
+                                                      "on with that one, or run 'fluxctl import --cancel'",
+                                                      options_.work_dir)};
+      }
+      if (is_open) {
+        say(earlier->is_intact ? "The import has begun earlier, and goes on."
+                               : "The machine has restarted, so the import copies all keys anew.");
+        return earlier->is_intact ? Status() : dir_.begin(earlier->id, identity);
+      }
+    }
+    return begin_first_run(name, identity);
+  }
+
+  Status begin_first_run(const std::string& name, const std::string& identity) {
+    std::set<uint64_t> wanted;
+    for (const Master& master : masters_) {
+      FLUX_TRY(const auto server, source_.connect(master.address));
+      FLUX_TRY(const auto counts, read_key_counts(*server));
+      for (const auto& [database, count] : counts) {
+        if (databases_.keyspace_of(database)) wanted.insert(database);
+      }
+      FLUX_TRY(libraries_, list_libraries(*server));
+    }
+    for (const auto& [database, keyspace] : databases_.chosen()) wanted.insert(database);
+    if (wanted.empty()) wanted.insert(0);
+    const auto id = static_cast<uint32_t>(random_id());
+    destination_.emplace(*connection_, databases_, id, name);
+    FLUX_RETURN_IF_ERROR(destination_->resume().status());
+    if (!libraries_.empty()) {
+      FLUX_TRY(const auto node, connect_to_node(common_));
+      FLUX_RETURN_IF_ERROR(check_libraries_fit(*node, libraries_));
+    }
+    FLUX_RETURN_IF_ERROR(destination_->check(wanted));
+    FLUX_RETURN_IF_ERROR(dir_.begin(id, identity));
+    return destination_->open(wanted);
+  }
+
+  bool has_keys() const {
+    return std::ranges::any_of(destination_->keyspaces(), [&](const auto& each) {
+      const Result<uint64_t> keys = destination_->target().count(each.second);
+      return !keys.ok() || *keys != 0;
+    });
+  }
+
+  Status follow() {
+    for (MonoTime next_word;; connection_->sleep(kLookEvery)) {
+      const Follower::State all = state();
+      FLUX_RETURN_IF_ERROR(all.failure);
+      const bool is_following = all.phase == Follower::State::Phase::kFollows;
+      const bool has_caught_up = is_following && all.is_linked && all.lag <= kCaughtUpLag;
+      if (has_caught_up && !std::exchange(has_caught_up_, true)) {
+        say(options_.cuts_over ? "The copy has caught up."
+                               : "The copy has caught up, and follows. 'fluxctl import --cut-over' ends the import.");
+      }
+      if (connection_->now() >= next_word ||
+          (is_following && all.function_changes != function_changes_ && !lacks_libraries_)) {
+        next_word = connection_->now() + kShowEvery;
+        show(all);
+        if (is_following && all.function_changes != function_changes_) follow_libraries(all.function_changes);
+      }
+      const std::optional<bool> request = has_caught_up ? dir_.cut_over_request() : std::nullopt;
+      if (!request && !(has_caught_up && options_.cuts_over)) continue;
+      const auto copy = [this](ctl::RespClient& master, ctl::RespClient& node) { return copy_libraries(master, node); };
+      const Result<std::string> text =
+          cut_over({common_, source_, *destination_, followers_, copy, request.value_or(options_.leaves_source)});
+      if (request) dir_.answer_request(text.status(), text.ok() ? *text : "");
+      if (text.ok()) return say(*text), Status();
+      if (!request) return Status(text.status()).with("no cut-over");
+      log::warn("{} -> no cut-over; following on", text.status().message());
+    }
+  }
+
+  // The state of the follower that is furthest behind, with the bytes of all.
+  Follower::State state() const {
+    Follower::State all{.phase = Follower::State::Phase::kFollows, .is_linked = true};
+    for (const auto& follower : followers_) {
+      const Follower::State each = follower->state();
+      if (!each.failure.ok()) return each;
+      all.phase = std::min(all.phase, each.phase);
+      all.received += each.received - std::min(each.applied, each.received);
+      all.lag = std::max(all.lag, each.lag);
+      all.is_linked = all.is_linked && each.is_linked;
+      all.function_changes += each.function_changes;
+    }
+    return all;
+  }
+
+  void show(const Follower::State& all) {
+    if (all.phase == Follower::State::Phase::kLoads) return;  // the snapshot shows its own progress
+    const std::string line = all.phase == Follower::State::Phase::kWaits
+                                 ? "waiting for the snapshot of the source"
+                                 : fmt::format("lag {} ms, {} to apply{}", all.lag / Millis(1),
+                                               human_bytes(static_cast<double>(all.received)),
+                                               all.is_linked ? "" : "; the source is not connected");
+    if (std::exchange(shown_, line) != line) log::info("{}", line);
+  }
+
+  // The cut-over copies the libraries once more, so a failure here can wait.
+  void follow_libraries(uint64_t changes) {
+    const Status copied = [&]() -> Status {
+      FLUX_TRY(const env::Address address, source_.locate(masters_.front()));
+      FLUX_TRY(const auto master, source_.connect(address));
+      FLUX_TRY(const auto node, connect_to_node(common_));
+      return copy_libraries(*master, *node);
+    }();
+    if (copied.ok()) function_changes_ = changes;
+    if (!copied.ok() && !lacks_libraries_) log::warn("{} -> the functions will be copied later", copied.message());
+    lacks_libraries_ = !copied.ok();
+  }
+
+  Status copy_libraries(ctl::RespClient& master, ctl::RespClient& node) {
+    FLUX_TRY(Libraries now, list_libraries(master));
+    if (now.empty() && libraries_.empty()) return {};
+    FLUX_RETURN_IF_ERROR(set_libraries(node, now, libraries_));
+    libraries_ = std::move(now);
+    return {};
+  }
+
+  const ctl::Common& common_;
+  const ImportOptions& options_;
+  Source source_;
+  const DatabaseMap databases_;
+  WorkDir& dir_;
+  const std::unique_ptr<backup::Connection> connection_;
+  std::vector<Master> masters_;
+  std::optional<Destination> destination_;
+  std::vector<std::unique_ptr<Follower>> followers_;
+  Libraries libraries_;  // that the source had last
+  uint64_t function_changes_ = 0;
+  bool lacks_libraries_ = false;
+  bool has_caught_up_ = false;
+  std::string shown_;
+};
+
+}  // namespace
+
+Status import_live(const ctl::Common& common, const ImportOptions& options) {
+  FLUX_TRY(std::string password,
+           read_password(options.source_password_file, "FLUXCTL_SOURCE_PASSWORD", "--source-password-file"));
+  FLUX_TRY(Source source, Source::parse(options.source, std::move(password), options.source_tls));
+  const bool url_decides = options.databases.empty() && !source.database().empty();
+  FLUX_TRY(DatabaseMap databases, DatabaseMap::parse(url_decides ? std::vector{source.database()} : options.databases));
+  if (url_decides) say(fmt::format("The URL names database {}, so only that one is copied.", source.database()));
+  const Result<std::unique_ptr<WorkDir>> dir = WorkDir::lock(options.work_dir);
+  if (dir.status().code() == ErrorCode::kAlreadyExists && options.cuts_over) {
+    return {ErrorCode::kAlreadyExists,
+            fmt::format("an import runs in {}; --cut-over without --follow ends it", options.work_dir)};
+  }
+  FLUX_RETURN_IF_ERROR(dir.status());
+  Status ended = LiveImport(common, options, std::move(source), std::move(databases), **dir).run();
+  if (!(*dir)->earlier()) (*dir)->remove();
+  return ended;
+}
+
+}  // namespace flux::main::transfer

@@ -1,0 +1,51 @@
+// One connection to a master, as its replica (PSYNC). Calls end with kCancelled soon after a stop. Not thread-safe.
+#pragma once
+
+#include <stop_token>
+#include <string>
+
+#include "main/ctl/transfer/source.h"
+#include "main/ctl/transfer/spool.h"
+
+namespace flux::main::transfer {
+
+// A place in the history of a master.
+struct StreamPlace {
+  std::string history;  // the replication id; empty: none
+  uint64_t offset = 0;  // the bytes before it
+};
+
+class ReplicationLink {
+ public:
+  // Asks for the stream from this place on.
+  static Result<std::unique_ptr<ReplicationLink>> open(const Source& source, const env::Address& master,
+                                                       const StreamPlace& wanted, std::stop_token stop);
+
+  // Whether the master begins with a snapshot, because it does not have the place.
+  bool has_snapshot() const { return has_snapshot_; }
+  // Where its stream begins. After a failover the same bytes have a new id.
+  const StreamPlace& place() const { return place_; }
+
+  // REQUIRES: has_snapshot().
+  Status receive_snapshot(const std::string& path);
+  // Appends the stream to the spool until an error, and acknowledges it each second. `stop` replaces the earlier one.
+  Status receive_stream(Spool& spool, std::stop_token stop);
+
+ private:
+  ReplicationLink(std::unique_ptr<client::Socket> socket, std::stop_token stop)
+      : socket_(std::move(socket)), stop_(std::move(stop)) {}
+  Status ask_for_stream(const StreamPlace& wanted);
+  void send(const std::vector<std::string>& words);
+  Result<std::string> read_line();
+  // Adds to the buffer what arrives within a second.
+  Status fill();
+
+  const std::unique_ptr<client::Socket> socket_;
+  std::stop_token stop_;
+  std::string buffer_;
+  int silent_seconds_ = 0;
+  bool has_snapshot_ = false;
+  StreamPlace place_;
+};
+
+}  // namespace flux::main::transfer

@@ -1,0 +1,165 @@
+#include "main/ctl/transfer/snapshot.h"
+
+#include <fmt/format.h>
+
+#include "api/key_text.h"
+#include "backup/loader.h"
+#include "backup/meter.h"
+#include "main/backup.h"
+
+namespace flux::main::transfer {
+namespace {
+
+constexpr size_t kExamplesMax = 3;
+constexpr size_t kExampleBytesMax = 60;
+// One piece must not hold the loop of a node for long.
+constexpr rdb::PieceLimits kPieceLimits{.bytes = 1_MiB, .elements = 4'000};
+
+Result<rdb::Loss> skip_value(rdb::FileReader& reader) {
+  return reader.read_value(kPieceLimits, [](const rdb::Piece&) { return true; });
+}
+
+Status pass_value(rdb::FileReader& reader, backup::Loader::PieceVisitor take) {
+  const auto pass = [&](const rdb::Piece& piece) {
+    return take(piece.type, piece.contents, piece.is_last) || piece.is_last;
+  };
+  const Status read = reader.read_value(kPieceLimits, pass).status();
+  return read.code() == ErrorCode::kCancelled ? skip_value(reader).status() : read;
+}
+
+}  // namespace
+
+void Survey::add(const Survey& other) {
+  for (const auto& [database, count] : other.keys) keys[database] += count;
+  expired += other.expired;
+  left_out += other.left_out;
+  for (const auto& [what, lost] : other.losses) {
+    losses[what].keys += lost.keys;
+    if (losses[what].examples.empty()) losses[what].examples = lost.examples;
+  }
+  notes.insert(other.notes.begin(), other.notes.end());
+  libraries.insert(other.libraries.begin(), other.libraries.end());
+}
+
+uint64_t Survey::key_count() const {
+  uint64_t all = 0;
+  for (const auto& [database, count] : keys) all += count;
+  return all;
+}
+
+std::set<uint64_t> Survey::databases() const {
+  std::set<uint64_t> all;
+  for (const auto& [database, count] : keys) all.insert(database);
+  return all;
+}
+
+std::string Survey::losses_text() const {
+  std::string text;
+  for (const auto& [what, lost] : losses) {
+    text += fmt::format("\n  {}: {} ({}{})", what, counted(lost.keys, "key"), fmt::join(lost.examples, ", "),
+                        lost.keys > lost.examples.size() ? ", ..." : "");
+  }
+  return text;
+}
+
+Status Survey::check_whole() const {
+  if (losses.empty()) return {};
+  return {ErrorCode::kUnsupported,
+          fmt::format("FluxKV has no place for:{}\nAdd --skip-unsupported to import the rest.", losses_text())};
+}
+
+void Survey::show(const DatabaseMap& map) const {
+  Rows rows = {{"DATABASE", "KEYSPACE", "KEYS"}};
+  for (const auto& [database, count] : keys)
+    rows.push_back({std::to_string(database), *map.keyspace_of(database), std::to_string(count)});
+  ctl::print_table(rows);
+  for (const auto& [name, code] : libraries)
+    say(fmt::format("The library {} comes with its functions.", api::key_text(name)));
+  show_rest();
+}
+
+void Survey::show_rest() const {
+  if (expired > 0) say(fmt::format("Left out: {} whose time is over.", counted(expired, "key")));
+  if (left_out > 0) say(fmt::format("Left out: {} of other databases.", counted(left_out, "key")));
+  if (!losses.empty()) say("Left out, or without the named part, because FluxKV has no place for it:" + losses_text());
+  for (const std::string& note : notes) say(note);
+}
+
+Result<Snapshot> Snapshot::read(std::string path, const DatabaseMap& databases, WallMillis now) {
+  Snapshot snapshot(std::move(path), databases, now);
+  FLUX_TRY(snapshot.file_, MappedFile::open(snapshot.path_));
+  if (Status status = snapshot.look_at_all(); !status.ok()) return std::move(status).with(snapshot.path_);
+  return snapshot;
+}
+
+Status Snapshot::look_at_all() {
+  backup::Meter meter("checking " + path_, file_->bytes().size());
+  size_t offset = 0;
+  FLUX_TRY(rdb::FileReader reader, rdb::FileReader::open(file_->bytes(), [&](size_t bytes) {
+             file_->note_read(bytes);
+             meter.set(offset, file_->bytes().size());
+           }));
+  for (;; offset = reader.offset()) {
+    FLUX_TRY(const rdb::Item item, reader.next());
+    if (item.kind == rdb::Item::Kind::kEnd) break;
+    if (item.kind == rdb::Item::Kind::kKey) FLUX_RETURN_IF_ERROR(look_at_key(reader, item));
+    if (item.kind == rdb::Item::Kind::kLibrary) survey_.libraries[library_name(item.text)] = item.text;
+    if (item.kind != rdb::Item::Kind::kModuleData) continue;
+    survey_.notes.insert(fmt::format(
+        "The data of the module type {} that is in no key, such as indexes of searches, stays behind.", item.text));
+  }
+  if (reader.is_aof_base()) {
+    survey_.notes.insert(path_ + " is the base of an append-only file. The writes in the files beside it stay behind.");
+  }
+  checksum_ = reader.checksum();
+  return {};
+}
+
+Status Snapshot::look_at_key(rdb::FileReader& reader, const rdb::Item& key) {
+  bool has_piece = false;
+  FLUX_TRY(const rdb::Loss loss, reader.read_value(kPieceLimits, [&](const rdb::Piece&) { return has_piece = true; }));
+  comes_.push_back(false);
+  if (!survey_.keys.contains(key.database) && !databases_->keyspace_of(key.database))
+    return ++survey_.left_out, Status();
+  if (key.deadline && *key.deadline <= now_) return ++survey_.expired, Status();
+  if (!loss.what.empty()) {
+    Survey::Lost& lost = survey_.losses[loss.what];
+    if (lost.keys++ < kExamplesMax) lost.examples.push_back(api::key_text(key.text.substr(0, kExampleBytesMax)));
+  }
+  // Redis, too, skips a collection without elements.
+  comes_.back() = has_piece && !loss.is_whole;
+  if (comes_.back()) ++survey_.keys[key.database];
+  return {};
+}
+
+Result<uint64_t> Snapshot::load(Destination& destination, uint64_t skipped,
+                                absl::FunctionRef<Status(uint64_t)> note) const {
+  backup::Meter meter("loading " + path_, file_->bytes().size());
+  size_t offset = 0;
+  FLUX_TRY(rdb::FileReader reader,
+           rdb::FileReader::open(file_->bytes(), [&](size_t bytes) { file_->note_read(bytes); }));
+  const auto show_progress = [&](size_t) { meter.set(reader.offset(), file_->bytes().size()); };
+  backup::Loader loader(destination.target(), api::Load::Mode::kKeep, show_progress);
+  std::map<uint64_t, api::KeyspaceRef> keyspaces;
+  for (const auto& [database, count] : survey_.keys) {
+    FLUX_TRY(keyspaces[database], destination.keyspace_of(database));
+  }
+  const auto pieces = [&](backup::Loader::PieceVisitor take) { return pass_value(reader, take); };
+  for (uint64_t next = 0; next < comes_.size();) {
+    FLUX_TRY(const rdb::Item item, reader.next());
+    if (item.kind == rdb::Item::Kind::kEnd) return Status(ErrorCode::kCorruption, path_ + " has changed meanwhile");
+    if (item.kind != rdb::Item::Kind::kKey) continue;
+    const bool comes = comes_[next] && next >= skipped;
+    ++next;
+    const std::string_view place(reinterpret_cast<const char*>(&next), sizeof(next));
+    FLUX_RETURN_IF_ERROR(comes ? loader.add(keyspaces[item.database], item.text, item.deadline, place, pieces)
+                               : skip_value(reader).status());
+    if (reader.offset() < offset + 256_KiB) continue;
+    offset = reader.offset();
+    FLUX_RETURN_IF_ERROR(note(std::max(skipped, Decoder(loader.loaded_through()).u64())));
+  }
+  FLUX_RETURN_IF_ERROR(loader.drain());
+  return loader.count(api::Load::Outcome::kKept);
+}
+
+}  // namespace flux::main::transfer

@@ -1,0 +1,134 @@
+#include "main/ctl/transfer/translator.h"
+
+#include <fmt/core.h>
+#include <algorithm>
+
+#include "api/command_scope.h"
+#include "api/key_text.h"
+#include "api/request_codec.h"
+#include "base/text.h"
+#include "server/resp/databases.h"
+
+namespace flux::main::transfer {
+namespace {
+
+namespace resp = server::resp;
+
+// These change no key. A transaction need not stay whole, because the cut-over waits for its end.
+constexpr std::string_view kWithoutEffect[] = {"ping",    "replconf", "multi",  "exec",
+                                               "publish", "spublish", "script", "pfcount"};
+// Redis sends the keys of a slot to another master with these.
+constexpr std::string_view kOfMovingSlots[] = {"restore-asking", "trimslots", "cluster"};
+
+Status cannot_follow(resp::Arguments words, std::string_view why) {
+  const std::string key = words.size() > 1 ? " " + api::key_text(resp::shown(words[1])) : "";
+  return {ErrorCode::kUnsupported,
+          fmt::format("the source has run {}{}: {}", api::key_text(resp::shown(words[0])), key, why)};
+}
+
+// A master sends the exact result of a trim with `~`, and keeps the LIMIT, which its replicas ignore.
+std::vector<std::string_view> without_limit(resp::Arguments words) {
+  std::vector<std::string_view> kept(words.begin(), words.end());
+  // The options end at the id, which is the first word with a digit that follows no option.
+  for (size_t i = 2; i + 1 < kept.size();) {
+    const std::string option = lower(kept[i]);
+    if (option == "limit") {
+      kept.erase(kept.begin() + static_cast<ptrdiff_t>(i), kept.begin() + static_cast<ptrdiff_t>(i + 2));
+    } else if (option == "maxlen" || option == "minid") {
+      i += kept[i + 1] == "=" || kept[i + 1] == "~" ? 3U : 2U;
+    } else {
+      i = option.find_first_of("0123456789") == std::string::npos ? i + 1 : kept.size();
+    }
+  }
+  return kept;
+}
+
+// Before version 7, Redis sends times to live as they were given.
+void make_absolute(api::Command& command, WallMillis now) {
+  std::visit(
+      [now](auto& each) {
+        if constexpr (requires { each.expiry; }) {
+          if (each.expiry.kind != api::Expiry::Kind::kIn) return;
+          each.expiry = {api::Expiry::Kind::kAt,
+                         static_cast<int64_t>(now.value()) + std::min(each.expiry.millis, INT64_MAX / 2)};
+        }
+      },
+      command);
+}
+
+}  // namespace
+
+Result<Translated> Translator::translate(uint64_t database, resp::Arguments words) {
+  using enum Translated::Kind;
+  const std::string name = lower(words.front());
+  if (std::ranges::count(kWithoutEffect, name) != 0) return Translated();
+  if (std::ranges::count(kOfMovingSlots, name) != 0 && !master_.slots.empty()) return slots_have_moved();
+  if (name == "select" && words.size() == 2) {
+    return Translated{.kind = kSelect, .database = static_cast<uint64_t>(parse_integer(words[1]).value_or(0))};
+  }
+  if (name == "function") return Translated{.kind = kFunction};
+  if (name == "flushall") return Translated{.kind = kFlushAll};
+  if (name == "swapdb")
+    return Status(ErrorCode::kDataLoss, cannot_follow(words, "FluxKV cannot swap databases").message());
+  database_ = database;
+  const resp::Command* const command = resp::find_command(name);
+  if (const auto other = command != nullptr ? resp::database_named_by(*command, words) : std::nullopt) {
+    const auto number = static_cast<uint64_t>(parse_integer(*other).value_or(0));
+    if (number != database) return translate_to_other_database(words, number);
+  }
+  if (!destination_.databases().keyspace_of(database)) return Translated();
+  if (name == "flushdb") return Translated{.kind = kFlush};
+  return name == "xadd" || name == "xtrim" ? translate_write(without_limit(words)) : translate_write(words);
+}
+
+Result<Translated> Translator::translate_to_other_database(resp::Arguments words, uint64_t other) {
+  const bool has_source = destination_.databases().keyspace_of(database_).has_value();
+  if (!destination_.databases().keyspace_of(other)) {
+    const std::string_view erase[] = {"del", words[1]};
+    return has_source && lower(words[0]) == "move" ? translate_write(erase) : Translated();
+  }
+  if (!has_source) return cannot_follow(words, "the key comes from a database that is left out");
+  FLUX_TRY(other_keyspace_, destination_.keyspace_of(other));
+  FLUX_TRY(Translated write, translate_write(words));
+  write.kind = Translated::Kind::kWideWrite;
+  return write;
+}
+
+Result<Translated> Translator::translate_write(resp::Arguments words) {
+  const resp::Command* const command = resp::find_command(words.front());
+  if (command != nullptr && command->runs_script) {
+    return cannot_follow(words, "it sends scripts and not their effects, as Redis does before version 5");
+  }
+  if (command == nullptr || command->handler.of_call == nullptr || !command->takes(words)) {
+    return cannot_follow(words, "FluxKV does not have this command");
+  }
+  keyspace_name_ = resp::keyspace_name(std::to_string(database_));
+  result_ = {};
+  failure_ = {};
+  plan(*command, words);
+  if (failure_.code() == ErrorCode::kDataLoss) return failure_;
+  if (!failure_.ok()) return cannot_follow(words, failure_.message());
+  return std::move(result_);
+}
+
+void Translator::add_step(std::span<const api::Command> commands, const resp::StepFormat&) {
+  std::vector<api::Command> writes(commands.begin(), commands.end());
+  for (api::Command& command : writes) {
+    // RESTORE reads its key only to choose among its errors.
+    if (std::holds_alternative<api::Look>(command)) failure_ = invalid_argument("FluxKV does not take this value");
+    make_absolute(command, wall_now());
+    const api::CommandScope scope = api::scope_of(command);
+    if (!scope.keys().empty() && !master_.has_key(scope.keys().front().key)) failure_ = slots_have_moved();
+  }
+  result_ = {.kind = Translated::Kind::kWrite, .database = database_};
+  if (failure_.ok()) failure_ = api::append_request(result_.request, {.commands = writes});
+}
+
+void Translator::answer(absl::FunctionRef<void(resp::Reply&)> write) {
+  std::string text;
+  resp::Reply reply(text, 2);
+  write(reply);
+  if (text.starts_with('-')) failure_ = invalid_argument(api::key_text(text.substr(1, text.size() - 3)));
+}
+
+}  // namespace flux::main::transfer

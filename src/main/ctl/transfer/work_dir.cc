@@ -1,0 +1,114 @@
+#include "main/ctl/transfer/work_dir.h"
+
+#include <fmt/core.h>
+#include <sys/stat.h>
+#include <filesystem>
+#include <fstream>
+#include <thread>
+
+#include "base/fields.h"
+#include "main/backup.h"
+#include "main/ctl/transfer/mapped_file.h"
+
+namespace flux::main::transfer {
+namespace {
+
+constexpr uint64_t kNoteBytesMax = 1_MiB;
+
+struct ImportNote {
+  uint32_t id = 0;
+  std::string source;
+  std::string boot;
+  static void fields(auto& self, auto& io) { io(self.id, self.source, self.boot); }
+};
+
+std::string boot_of_machine() {
+  std::string id;
+  std::ifstream("/proc/sys/kernel/random/boot_id") >> id;
+  return id;
+}
+
+}  // namespace
+
+Result<std::unique_ptr<WorkDir>> WorkDir::lock(const std::string& path) {
+  ::umask(S_IRWXG | S_IRWXO);  // the files have the data
+  std::unique_ptr<WorkDir> dir(new WorkDir(path));
+  FLUX_RETURN_IF_ERROR(dir->fs_.create_dirs(path));
+  Result<std::unique_ptr<env::DirLock>> lock = dir->fs_.lock_dir(path);
+  if (lock.status().code() == ErrorCode::kPrecondition) {
+    return Status(ErrorCode::kAlreadyExists,
+                  fmt::format("another import runs in {}; give this one its own --work-dir", path));
+  }
+  FLUX_TRY(dir->lock_, std::move(lock));
+  // Nobody waits for the answer to an old request.
+  std::ignore = dir->fs_.remove(path + "/cut-over");
+  return dir;
+}
+
+std::optional<WorkDir::Earlier> WorkDir::earlier() {
+  const Result<std::string> bytes = env::read_file(fs_, path_ + "/import", kNoteBytesMax);
+  const Result<ImportNote> note =
+      bytes.ok() ? read_fields<ImportNote>(*bytes, "the note of an import") : bytes.status();
+  if (!note.ok()) return std::nullopt;
+  return Earlier{note->id, note->source, !note->boot.empty() && note->boot == boot_of_machine()};
+}
+
+Status WorkDir::begin(uint32_t id, const std::string& source) {
+  remove_masters();
+  return env::write_file_atomically(fs_, path_, "import", write_fields(ImportNote{id, source, boot_of_machine()}));
+}
+
+Result<std::string> WorkDir::of_master(size_t number) {
+  std::string path = fmt::format("{}/master-{}", path_, number);
+  FLUX_RETURN_IF_ERROR(fs_.create_dirs(path));
+  return path;
+}
+
+void WorkDir::remove_masters() {
+  std::error_code error;
+  for (size_t number = 0; std::filesystem::remove_all(fmt::format("{}/master-{}", path_, number), error) > 0 && !error;)
+    ++number;
+}
+
+void WorkDir::remove() {
+  remove_masters();
+  std::ignore = fs_.remove(path_ + "/import");
+  lock_.reset();
+  std::error_code error;
+  std::filesystem::remove(path_, error);
+}
+
+std::optional<bool> WorkDir::cut_over_request() {
+  const Result<std::string> request = env::read_file(fs_, path_ + "/cut-over", kNoteBytesMax);
+  return request.ok() ? std::optional(!request->empty()) : std::nullopt;
+}
+
+void WorkDir::answer_request(const Status& status, const std::string& text) {
+  std::ignore = fs_.remove(path_ + "/cut-over");
+  std::ignore = env::write_file_atomically(fs_, path_, "outcome", status.ok() ? '+' + text : '-' + status.message());
+}
+
+Status ask_for_cut_over(const std::string& path, bool leaves_source) {
+  env::PosixFs fs;
+  const auto has_import = [&] { return fs.lock_dir(path).status().code() == ErrorCode::kPrecondition; };
+  if (!has_import()) {
+    return {ErrorCode::kNotFound, fmt::format("no import runs in {}; name its --work-dir, or add --follow", path)};
+  }
+  std::ignore = fs.remove(path + "/outcome");
+  FLUX_RETURN_IF_ERROR(env::write_file_atomically(fs, path, "cut-over", leaves_source ? "leave" : ""));
+  say("The import will cut over when it has caught up and compared the data.");
+  for (bool is_running = true;; is_running = has_import()) {
+    const Result<std::string> outcome = env::read_file(fs, path + "/outcome", kNoteBytesMax);
+    if (outcome.ok() && !outcome->empty()) {
+      std::ignore = fs.remove(path + "/outcome");
+      if (outcome->front() == '-') return {ErrorCode::kPrecondition, outcome->substr(1)};
+      std::error_code error;
+      std::filesystem::remove(path, error);
+      return say(outcome->substr(1)), Status();
+    }
+    if (!is_running) return {ErrorCode::kUnavailable, "the import has ended without an answer; see its output"};
+    std::this_thread::sleep_for(Millis(20));
+  }
+}
+
+}  // namespace flux::main::transfer

@@ -1,0 +1,57 @@
+// The directory of an import that follows a source.
+//
+//   import             the id of the import, its source, and the boot of the machine
+//   master-N/
+//     snapshot.rdb     until it is loaded
+//     stream           what the master has sent since, with holes where that is applied
+//     history          the id of that stream
+//     journal          how far it is applied (follower.h)
+//   cut-over, outcome  a request of another process, and the answer
+//
+// Nothing is synced. The files survive the end of the process, and are not trusted after a restart of the machine.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "env/posix/posix_fs.h"
+
+namespace flux::main::transfer {
+
+class WorkDir {
+ public:
+  // kAlreadyExists: another process has the directory.
+  static Result<std::unique_ptr<WorkDir>> lock(const std::string& path);
+
+  // The import that was begun here.
+  struct Earlier {
+    uint32_t id = 0;
+    std::string source;
+    bool is_intact = false;  // the machine has not restarted since
+  };
+  std::optional<Earlier> earlier();
+  // Deletes the files of the masters.
+  Status begin(uint32_t id, const std::string& source);
+  // Returns the directory of a master, which exists then.
+  Result<std::string> of_master(size_t number);
+  // Deletes the files of the import, and the directory if it is empty then.
+  void remove();
+
+  // Whether the request for a cut-over says --leave-source. nullopt: there is no request.
+  std::optional<bool> cut_over_request();
+  void answer_request(const Status& status, const std::string& text);
+
+ private:
+  explicit WorkDir(std::string path) : path_(std::move(path)) {}
+  void remove_masters();
+
+  const std::string path_;
+  env::PosixFs fs_;
+  std::unique_ptr<env::DirLock> lock_;
+};
+
+// Asks the process that has the directory to cut over, and prints its answer.
+Status ask_for_cut_over(const std::string& path, bool leaves_source);
+
+}  // namespace flux::main::transfer

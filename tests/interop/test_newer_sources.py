@@ -1,0 +1,61 @@
+"""Goal: the data of Redis 8.8 and Valkey 9.1 comes in from a file and from a running server, and goes out to them."""
+import random
+
+from cluster import Cluster
+from conda_forge import install
+from test_newer_commands import NewerMaker
+from transfers import Follow, Source, check_commands_are_followed, check_round_trip, random_commands, raw_client
+
+
+def redis_8():
+    return install("redis-server", "8.8") / "bin/redis-server"
+
+
+def valkey_9():
+    return install("valkey-server", "9.1") / "bin/valkey-server"
+
+
+def cases_with(*makers):
+    yield from map(random_commands, range(150))
+    for seed in range(150):
+        items = NewerMaker(random.Random(seed)).case(makers[seed % len(makers)])
+        yield [item["command"] for item in items if "command" in item]
+
+
+def test_all_types_come_from_redis_8_and_go_back():
+    with Cluster() as cluster:
+        check_round_trip(cluster, redis_8(), "redis")
+
+
+def test_all_types_come_from_valkey_9_and_go_back():
+    with Cluster() as cluster:
+        check_round_trip(cluster, valkey_9(), "valkey")
+
+
+def test_the_commands_of_redis_8_are_followed():
+    with Cluster(1) as cluster:
+        check_commands_are_followed(cluster, redis_8(), cases_with(
+            NewerMaker.of_fields, NewerMaker.of_redis_strings, NewerMaker.of_deletions))
+
+
+def test_the_commands_of_valkey_9_are_followed():
+    with Cluster(1) as cluster:
+        check_commands_are_followed(cluster, valkey_9(),
+                                    cases_with(NewerMaker.of_fields, NewerMaker.of_valkey_strings))
+
+
+def test_what_only_redis_8_has_is_named_and_left_out():
+    with Source(program=redis_8()) as source, Cluster(1) as cluster:
+        source.run("ARSET array 5 hello 12 1.5 a-longer-element", "ARINSERT ring a b", "VADD vectors VALUES 2 1 2 e",
+                   "XADD once IDMP producer id * f v", "XADD released 1-1 f v", "XGROUP CREATE released g 0",
+                   "XREADGROUP GROUP g c STREAMS released >", "XNACK released g FAIL IDS 1 1-1", "SET k v")
+        refusal = cluster.ctl("import", source.save(), ok=False)
+        for words in ("an array: 2 keys", "vectorset: 1 key", "IDMP: 1 key", "XNACK has released: 1 key"):
+            assert words in refusal, refusal
+        with Follow(cluster, source.address, "--skip-unsupported") as follow:
+            follow.wait_caught_up()
+            source.run("ARSET array 9 more", "SET k2 v")
+            follow.cut_over()
+        ours = raw_client(cluster.nodes[0].resp)
+        assert sorted(ours.keys()) == [b"k", b"k2", b"once", b"released"]
+        assert ours.execute_command("XAUTOCLAIM", "released", "g", "ada", 0, 0, "JUSTID")[1] == [b"1-1"]
