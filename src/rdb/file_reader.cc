@@ -167,11 +167,14 @@ Status FileReader::read_end() {
   const uint64_t stored = version_ >= kVersionOfChecksums ? in.u64() : 0;
   if (!in.ok()) return {ErrorCode::kCorruption, "it is truncated: it ends within its checksum"};
   if (stored != 0 && stored != crc_) return {ErrorCode::kCorruption, "it is damaged: its checksum is wrong"};
-  if (in.remaining() == 0) return {};
-  if (const char next = static_cast<char>(in.u8()); next == '*' || next == '#') {
+  // A master ends a snapshot with 40 random digits, which `redis-cli --rdb` leaves in a pipe.
+  const std::string_view rest = bytes_.substr(bytes_.size() - in.remaining());
+  if (rest.empty() || (rest.size() == 40 && rest.find_first_not_of("0123456789abcdef") == std::string_view::npos))
+    return {};
+  if (rest.front() == '*' || rest.front() == '#') {
     return invalid_argument(fmt::format("it is an append-only file (AOF) that begins with a snapshot; {}", kMakeRdb));
   }
-  return {ErrorCode::kCorruption, fmt::format("it is damaged: {} bytes follow its end", in.remaining() + 1)};
+  return {ErrorCode::kCorruption, fmt::format("it is damaged: {} bytes follow its end", rest.size())};
 }
 
 void FileReader::advance_checksum(size_t end) {

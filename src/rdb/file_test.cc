@@ -72,6 +72,11 @@ TEST(RdbFile, old_forms_are_read) {
               ElementsAre("0 h 2000", "\1k\1v.", "end"));
 }
 
+TEST(RdbFile, flaws_that_redis_tolerates_do_no_harm) {
+  EXPECT_THAT(story_of(file_of("") + std::string(40, 'c')), ElementsAre("end"));
+  EXPECT_EQ(story_of(file_of("\x0F\1x\0\2\5\0\0"s)).back(), "end") << "a stream that counts two entries, and has none";
+}
+
 TEST(RdbFile, a_deadline_belongs_to_one_key_and_hints_are_skipped) {
   EXPECT_THAT(story_of(file_of("\xF4\1\2\3\xFB\1\1\xFC\5\0\0\0\0\0\0\0\xF8\1\xF9\1\0\1k\1v\0\xC0\7\0"s)),
               ElementsAre("0 k 5", "v.", "0 7 0", ".", "end"));
@@ -103,6 +108,7 @@ TEST(RdbFile, other_files_are_named) {
       {"\x1F\x8B\x08", "gzip"},
       {"*2\r\n$6\r\nSELECT", "AOF"},
       {file_of("") + "*1\r\n", "AOF"},
+      {file_of("") + "more", "4 bytes follow"},
       {"hello, world", "no RDB file"},
       {"REDIS0015\xFF", "REDIS0015"},
       {file_of("\x16\1k\0"s), "unknown type 22"},

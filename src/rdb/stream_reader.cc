@@ -112,7 +112,8 @@ class StreamReader {
   }
 
   bool read_counters() {
-    if (in_.length() != entries_) return false;
+    // Early versions of Redis 5 have miscounted the entries of a trimmed stream.
+    if (in_.length() != entries_ && type_ != kStream1) return false;
     types::StreamCounters counters{.last_id = read_id(in_), .added = entries_};
     if (type_ >= kStream2) {
       read_id(in_);  // the first id follows from the entries

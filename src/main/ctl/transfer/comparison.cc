@@ -129,7 +129,8 @@ size_t Comparison::suspect_count() const {
 Status Comparison::check_equal() const {
   if (suspects_.empty()) return {};
   const auto& [database, keys] = *suspects_.begin();
-  return {ErrorCode::kDataLoss, fmt::format("the copy differs from the source in {}, such as {} of database {}",
+  return {ErrorCode::kDataLoss, fmt::format("the copy differs from the source in {}, such as {} of database {}; write "
+                                            "such keys anew at the source, or cancel the import and begin anew",
                                             counted(suspect_count(), "key"), api::key_text(keys.front()), database)};
 }
 

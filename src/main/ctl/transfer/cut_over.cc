@@ -117,7 +117,7 @@ class CutOver {
     }
     for (Side& side : sides_) {
       if (Status equal = side.comparison->check_equal(); !equal.ok())
-        return {equal.code(), equal.message() + ", or so many change all the time"};
+        return {equal.code(), "too many keys change all the time, or " + equal.message()};
     }
     return {};
   }
