@@ -6,6 +6,7 @@
 #include <unordered_map>
 #include <utility>
 
+#include "lua/lib_register.h"
 #include "lua/libraries.h"
 #include "lua/replies.h"
 #include "lua/sandbox.h"
@@ -17,12 +18,14 @@ constexpr size_t kCachedScriptsMax = 1024;
 constexpr size_t kCachedTextBytesMax = 2_MiB;
 // If the memory has grown by this much since the last full collection between two runs, the next one follows.
 constexpr size_t kGarbageBytesMax = 8_MiB;
+constexpr size_t kLoadErrorBytesMax = 1_KiB;
 
 int refuse_unknown_global(lua_State* vm) {
   fail(vm, fmt::format("Script attempted to access nonexistent global variable '{}'", to_text(vm, 2)));
 }
 
-// The error handler of scripts. Returns the text of the error reply. Its upvalue points to the script's digest.
+// The error handler of scripts. Returns the text of the error reply. Its upvalue points to the script's digest,
+// or to the function's name.
 int describe_error(lua_State* vm) {
   std::string text = "ERR ";
   if (lua_istable(vm, 1)) {
@@ -62,6 +65,20 @@ class Interpreter::State {
                : Status(ErrorCode::kTooLarge, "Error compiling script (new function): not enough memory");
   }
 
+  Result<std::vector<Function>> load_library(std::string_view code, std::function<bool()> must_stop) {
+    sandbox_.run = {};
+    Registration registration;
+    Status status;
+    const End end = metered(std::move(must_stop), [&] { status = run_top_level(sha1_hex(code), code, registration); });
+    if (end == End::kStopped)
+      return Status(ErrorCode::kTimeout, "Error registering functions: ERR FUNCTION LOAD timeout");
+    if (end == End::kTooLarge)
+      return Status(ErrorCode::kTooLarge, "Error registering functions: ERR not enough memory");
+    FLUX_RETURN_IF_ERROR(status);
+    if (registration.functions.empty()) return invalid_argument("No functions registered");
+    return std::move(registration.functions);
+  }
+
   End run(const Invocation& invocation, Host& host, std::string& reply) {
     const size_t size_before = reply.size();
     sandbox_.run = {.host = &host, .seeded_random = host.random_seed()};
@@ -79,6 +96,7 @@ class Interpreter::State {
     std::string sha;
     int function;  // in the registry
     size_t text_bytes;
+    bool is_library;
   };
 
   static void* allocate(void* meter, void* block, size_t old_size, size_t new_size) {
@@ -130,9 +148,7 @@ class Interpreter::State {
     lua_setfield(vm_, -2, "__metatable");
     lua_settop(vm_, globals);
 
-    lua_pushcfunction(vm_, refuse_unknown_global);
-    wrap_in_table(vm_, "__index");
-    lua_setmetatable(vm_, globals);
+    refuse_unknown_fields();
     lua_pushvalue(vm_, globals);
     freeze(vm_);
     lua_pushvalue(vm_, -1);
@@ -140,24 +156,71 @@ class Interpreter::State {
     environment_ = luaL_ref(vm_, LUA_REGISTRYINDEX);
     globals_ = luaL_ref(vm_, LUA_REGISTRYINDEX);
 
-    lua_pushlightuserdata(vm_, &running_sha_);
+    lua_pushlightuserdata(vm_, &running_name_);
     lua_pushcclosure(vm_, describe_error, 1);
     error_handler_ = luaL_ref(vm_, LUA_REGISTRYINDEX);
+    open_library_environment();
     clean_up();
   }
 
-  // Pushes the compiled script, and makes it the first of the cache.
-  Status push_script(std::string_view sha, std::string_view text) {
+  // For the table on top of the stack.
+  void refuse_unknown_fields() {
+    lua_pushcfunction(vm_, refuse_unknown_global);
+    wrap_in_table(vm_, "__index");
+    lua_setmetatable(vm_, -2);
+  }
+
+  // A function keeps the environment of the top level that made it. So that is an empty table, whose metatable leads
+  // first to the globals of the top level, and then to those of scripts.
+  void open_library_environment() {
+    open_registration(vm_);
+    refuse_unknown_fields();
+    freeze(vm_);
+    wrap_in_table(vm_, "redis");
+    refuse_unknown_fields();
+    top_level_globals_ = luaL_ref(vm_, LUA_REGISTRYINDEX);
+
+    lua_newtable(vm_);
+    lua_newtable(vm_);
+    lua_pushvalue(vm_, -1);
+    library_metatable_ = luaL_ref(vm_, LUA_REGISTRYINDEX);
+    lua_setmetatable(vm_, -2);
+    freeze(vm_);
+    library_environment_ = luaL_ref(vm_, LUA_REGISTRYINDEX);
+    lua_pushboolean(vm_, 0);
+    callback_ = luaL_ref(vm_, LUA_REGISTRYINDEX);
+  }
+
+  void show_to_libraries(int globals) {
+    push_registered(library_metatable_);
+    push_registered(globals);
+    lua_setfield(vm_, -2, "__index");
+    lua_pop(vm_, 1);
+  }
+
+  Status compile_script(std::string_view text) {
+    FLUX_TRY(const Shebang shebang, read_shebang(text));
+    if (compile(vm_, text.substr(shebang.is_present ? text.find('\n') : 0), "@user_script")) return {};
+    return invalid_argument(fmt::format("Error compiling script (new function): {}", to_text(vm_, -1)));
+  }
+
+  Status compile_library(std::string_view code) {
+    FLUX_RETURN_IF_ERROR(read_library_name(code).status());
+    if (compile(vm_, code.substr(code.find('\n')), "@user_function")) return {};
+    return invalid_argument(
+        fmt::format("Error compiling function: {}", to_text(vm_, -1).substr(0, kLoadErrorBytesMax)));
+  }
+
+  // Pushes the compiled script or library, and makes it the first of the cache.
+  Status push_script(std::string_view sha, std::string_view text, bool is_library = false) {
     if (const auto found = by_sha_.find(sha); found != by_sha_.end()) {
+      if (found->second->is_library != is_library) return invalid_argument("A library is no script, nor the reverse");
       scripts_.splice(scripts_.begin(), scripts_, found->second);
     } else {
       if (sha1_hex(text) != sha) return invalid_argument("The text of the script does not have this SHA1 digest");
-      FLUX_TRY(const Shebang shebang, read_shebang(text));
-      if (!compile(vm_, text.substr(shebang.is_present ? text.find('\n') : 0), "@user_script")) {
-        return invalid_argument(fmt::format("Error compiling script (new function): {}", to_text(vm_, -1)));
-      }
+      FLUX_RETURN_IF_ERROR(is_library ? compile_library(text) : compile_script(text));
       const int function = luaL_ref(vm_, LUA_REGISTRYINDEX);
-      scripts_.push_front({std::string(sha), function, text.size()});
+      scripts_.push_front({std::string(sha), function, text.size(), is_library});
       by_sha_.emplace(scripts_.front().sha, scripts_.begin());
       text_bytes_ += text.size();
     }
@@ -165,33 +228,69 @@ class Interpreter::State {
     return {};
   }
 
-  void set_words(const char* name, Words words) {
-    push_registered(globals_);
+  Status run_top_level(std::string_view sha, std::string_view code, Registration& registration) {
+    FLUX_RETURN_IF_ERROR(push_script(sha, code, true));
+    push_registered(library_environment_);
+    lua_setfenv(vm_, -2);
+    show_to_libraries(top_level_globals_);
+    sandbox_.run.registration = &registration;
+    const int status = lua_pcall(vm_, 0, 0, 0);
+    sandbox_.run.registration = nullptr;
+    sandbox_.check();
+    if (status == 0) return {};
+    const bool has_code = lua_istable(vm_, -1);
+    if (has_code) push_field(vm_, lua_gettop(vm_), "err");
+    return invalid_argument(fmt::format("Error registering functions: {}{}", has_code ? "" : "ERR ",
+                                        to_text(vm_, -1).substr(0, kLoadErrorBytesMax)));
+  }
+
+  void push_words(Words words) {
     lua_createtable(vm_, static_cast<int>(words.size()), 0);
     for (int index = 0; const std::string_view word : words) {
       sandbox_.spend_bytes(word.size());
       push(vm_, word);
       lua_rawseti(vm_, -2, ++index);
     }
+  }
+
+  // Sets a global of scripts; null removes it.
+  void set_words(const char* name, const Words* words) {
+    push_registered(globals_);
+    words != nullptr ? push_words(*words) : lua_pushnil(vm_);
     lua_setfield(vm_, -2, name);
     lua_pop(vm_, 1);
   }
 
-  // Runs the script, and pushes its result or its error.
+  // Pushes the callback of a function, and its two arguments.
+  Status push_function(const Invocation& invocation) {
+    Registration registration{.wanted = invocation.function, .callback_slot = callback_};
+    FLUX_RETURN_IF_ERROR(run_top_level(invocation.sha, invocation.text, registration));
+    show_to_libraries(globals_);
+    push_registered(callback_);
+    if (!lua_isfunction(vm_, -1)) return invalid_argument("Function not found");
+    push_words(invocation.keys);
+    push_words(invocation.arguments);
+    return {};
+  }
+
+  // Runs the script or function, and pushes its result or its error.
   void push_result(const Invocation& invocation) {
-    running_sha_ = invocation.sha;
+    const bool is_function = !invocation.function.empty();
+    running_name_ = is_function ? invocation.function : invocation.sha;
     push_registered(error_handler_);
-    if (const Status status = push_script(invocation.sha, invocation.text); !status.ok()) {
-      push(vm_, "ERR " + status.message());
+    const int handler = lua_gettop(vm_);
+    const Status pushed = is_function ? push_function(invocation) : push_script(invocation.sha, invocation.text);
+    if (!pushed.ok()) {
+      push(vm_, "ERR " + pushed.message());
       return wrap_in_table(vm_, "err");
     }
-    set_words("KEYS", invocation.keys);
-    set_words("ARGV", invocation.arguments);
-    const int status = lua_pcall(vm_, 0, 1, -2);
+    set_words("KEYS", is_function ? nullptr : &invocation.keys);
+    set_words("ARGV", is_function ? nullptr : &invocation.arguments);
+    const int status = lua_pcall(vm_, is_function ? 2 : 0, 1, handler);
     sandbox_.check();
     if (status == 0) return;
     if (status != LUA_ERRRUN)
-      push(vm_, fmt::format("ERR Error running script {}, {}", invocation.sha, to_text(vm_, -1)));
+      push(vm_, fmt::format("ERR Error running script {}, {}", running_name_, to_text(vm_, -1)));
     wrap_in_table(vm_, "err");
   }
 
@@ -202,6 +301,8 @@ class Interpreter::State {
       lua_pushboolean(vm_, 0);
       lua_setfield(vm_, -2, name);
     }
+    lua_pushboolean(vm_, 0);
+    lua_rawseti(vm_, LUA_REGISTRYINDEX, callback_);
     // With setfenv, a script can replace the environments of the thread and of its own function.
     push_registered(environment_);
     lua_replace(vm_, LUA_GLOBALSINDEX);
@@ -230,7 +331,11 @@ class Interpreter::State {
   int globals_ = LUA_NOREF;
   int environment_ = LUA_NOREF;  // the read-only proxy of the globals
   int error_handler_ = LUA_NOREF;
-  std::string_view running_sha_;
+  int top_level_globals_ = LUA_NOREF;
+  int library_environment_ = LUA_NOREF;
+  int library_metatable_ = LUA_NOREF;  // of the table behind library_environment_
+  int callback_ = LUA_NOREF;           // of the function that is called; false between calls
+  std::string_view running_name_;
 
   std::list<Script> scripts_;  // the most recently used first
   std::unordered_map<std::string_view, std::list<Script>::iterator> by_sha_;
@@ -243,6 +348,10 @@ Interpreter::~Interpreter() = default;
 
 Status Interpreter::check(std::string_view text, std::function<bool()> must_stop) {
   return state_->check(text, std::move(must_stop));
+}
+
+Result<std::vector<Function>> Interpreter::load_library(std::string_view code, std::function<bool()> must_stop) {
+  return state_->load_library(code, std::move(must_stop));
 }
 
 End Interpreter::run(const Invocation& invocation, Host& host, std::string& reply) {

@@ -152,5 +152,49 @@ TEST_F(LuaTest, the_cache_keeps_recent_scripts) {
   EXPECT_FALSE(is_cached("return 1"));
 }
 
+constexpr std::string_view kCounting = R"(#!lua name=counting
+  local calls = 0
+  redis.register_function('count', function(keys, args) calls = calls + 1 return {calls, keys[1], args[1]} end)
+  redis.register_function{function_name = 'spoil', description = 'd', flags = {'allow-oom', 'no-writes'},
+                          callback = function() calls = 7 setfenv(0, {}) while true do end end})";
+
+TEST_F(LuaTest, a_library_tells_its_functions) {
+  const std::vector<Function> functions = interpreter_.load_library(kCounting, {}).value();
+  ASSERT_EQ(functions.size(), 2U);
+  EXPECT_EQ(functions[0].name, "count");
+  EXPECT_EQ(functions[0].description, std::nullopt);
+  EXPECT_EQ(functions[1].description, "d");
+  EXPECT_THAT(functions[1].flags, ::testing::ElementsAre("no-writes", "allow-oom"));
+  EXPECT_EQ(interpreter_.load_library("#!lua name=a\nwhile true do end", [] { return true; }).status().code(),
+            ErrorCode::kTimeout);
+}
+
+TEST_F(LuaTest, a_function_sees_nothing_of_earlier_calls) {
+  const std::string first = host_.call_function(interpreter_, kCounting, "count");
+  EXPECT_EQ(first, "*3\r\n:1\r\n$3\r\nkey\r\n$8\r\nargument\r\n");
+  FakeHost impatient;
+  impatient.questions = 20;
+  EXPECT_EQ(impatient.call_function(interpreter_, kCounting, "spoil"), "stopped");
+  EXPECT_EQ(host_.call_function(interpreter_, kCounting, "absent"), "-ERR Function not found\r\n");
+  EXPECT_EQ(run("return KEYS[1]"), "$3\r\nkey\r\n");
+  EXPECT_EQ(host_.call_function(interpreter_, kCounting, "count"), first);
+}
+
+TEST_F(LuaTest, a_function_cannot_change_the_globals) {
+  for (const char* body : {"x = 1", "getfenv().x = 1", "rawset(getfenv(), 'x', 1)", "setmetatable(getfenv(), {})",
+                           "getmetatable(getfenv()).__index = {}", "early.log = 1", "rawset(early, 'log', 1)"}) {
+    const std::string code =
+        fmt::format("#!lua name=a\nlocal early = redis redis.register_function('f', function() {} end)", body);
+    EXPECT_THAT(host_.call_function(interpreter_, code, "f"), HasSubstr("readonly table")) << body;
+  }
+}
+
+TEST_F(LuaTest, a_compiled_library_is_no_script) {
+  ASSERT_TRUE(interpreter_.load_library(kCounting, {}).ok());
+  EXPECT_THAT(run(kCounting), HasSubstr("is no script"));
+  ASSERT_EQ(run("return 1"), ":1\r\n");
+  EXPECT_THAT(host_.call_function(interpreter_, "return 1", "f"), HasSubstr("is no script"));
+}
+
 }  // namespace
 }  // namespace flux::lua

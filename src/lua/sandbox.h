@@ -27,6 +27,8 @@ struct JsonSettings {
   int decode_invalid_numbers = 1;
 };
 
+struct Registration;
+
 // Everything that a script can set. Each run begins with the defaults.
 struct RunState {
   Host* host = nullptr;
@@ -34,6 +36,7 @@ struct RunState {
   int log_lines = 0;
   std::optional<uint64_t> seeded_random;
   JsonSettings json;
+  Registration* registration = nullptr;  // set while the top level of a library runs
 };
 
 struct Sandbox : Meter {

@@ -1,4 +1,5 @@
-// Any bytes as a script, and as input of the libraries: each run ends, and the interpreter still works afterwards.
+// Any bytes as a script, as a library of functions, and as input of the built-in libraries: each run ends, and the
+// interpreter still works afterwards.
 #include "lua/script_calls.h"
 #include "lua/testing/fake_host.h"
 
@@ -21,6 +22,14 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     host.questions = static_cast<int64_t>(size % 200);
     host.answer = fmt::format("${}\r\n{}\r\n", size, input);
     host.run(interpreter, text, size % 2 == 0 ? 2 : 3);
+  }
+  for (const std::string& code : {std::string(input), "#!lua name=fuzz\n" + std::string(input)}) {
+    const auto functions =
+        interpreter.load_library(code, [questions = size % 200]() mutable { return questions-- == 0; });
+    if (!functions.ok()) continue;
+    FakeHost host;
+    host.questions = 400;
+    host.call_function(interpreter, code, functions->back().name);
   }
   FLUX_CHECK(FakeHost().run(interpreter, "return redis.call('echo', cjson.encode(KEYS):upper())") ==
              "$7\r\n[\"KEY\"]\r\n");
