@@ -30,6 +30,9 @@ OWN = [
     ("json.get", ["read", "string", "slow"], 1),
     ("json.set", ["write", "string", "slow"], 2),
     ("msetex", ["write", "string", "slow"], 2),
+    ("sentinel", ["slow"], 0),
+    *[(f"sentinel|{name}", ["slow", "connection"], 0)
+      for name in ("get-master-addr-by-name", "help", "master", "masters", "replicas", "sentinels", "slaves")],
     ("waitaof", ["slow", "connection"], 0),
     ("xackdel", ["write", "stream", "fast"], 2),
     ("xdelex", ["write", "stream", "fast"], 2),

@@ -153,7 +153,14 @@ struct CountKeys {
   static void fields(auto& self, auto& io) { io(self.keyspace.id, self.keyspace.kind); }
 };
 
+// Replaces the libraries of functions.
+struct LoadLibraries {
+  std::string stored;  // the value of kLibrariesKey (api/functions.h)
+  static void fields(auto& self, auto& io) { io(self.stored); }
+};
+
 // The order is the format.
-using RestoreCall = std::variant<GetState, SubmitCommand, MakeKeyspace, LoadKeys, LoadScripts, CountKeys>;
+using RestoreCall =
+    std::variant<GetState, SubmitCommand, MakeKeyspace, LoadKeys, LoadScripts, CountKeys, LoadLibraries>;
 
 }  // namespace flux::api

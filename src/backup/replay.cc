@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "api/functions.h"
 #include "api/system_keys.h"
 #include "kv/collection_format.h"
 
@@ -158,6 +159,15 @@ Result<std::map<std::string, std::string>> Replay::scripts() const {
   }
   FLUX_RETURN_IF_ERROR(it->status());
   return scripts;
+}
+
+Result<std::string> Replay::libraries() const {
+  const api::KeyRange range = api::keyspace_range(api::kLibrariesKeyspace);
+  const auto it = control().engine().iterate(engine::Family::kData, range.start, range.end);
+  FLUX_RETURN_IF_ERROR(it->status());
+  if (!it->valid()) return std::string();
+  FLUX_TRY(const kv::Record record, kv::read_record(it->value()));
+  return std::string(record.packed_string());
 }
 
 std::vector<Slice> Replay::slices() const {

@@ -34,6 +34,8 @@ class Replay {
   const ctrl::State& state() const { return control().state(); }
   // By their SHA-1s.
   Result<std::map<std::string, std::string>> scripts() const;
+  // The value of api::kLibrariesKey; empty if that is absent.
+  Result<std::string> libraries() const;
 
   // Returns each range once, in order: from the group that serves it, or else from the one that has frozen it for a
   // move. After a torn recovery several groups may have it; then the newest complete copy counts.

@@ -174,6 +174,8 @@ class Restoration {
     FLUX_TRY(const auto scripts, replay_.scripts());
     FLUX_RETURN_IF_ERROR(target_.add_scripts(scripts));
     result_.scripts = scripts.size();
+    FLUX_TRY(std::string libraries, replay_.libraries());
+    if (!libraries.empty()) FLUX_RETURN_IF_ERROR(target_.set_libraries(std::move(libraries)));
     result_.users = replay_.state().users.records.size();
     return whole_->end(replay_.state(), result_.notes);
   }

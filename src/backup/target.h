@@ -20,6 +20,8 @@ class Target {
   // Returns the keyspace of this name, which is made like `model` if there is none.
   Result<ctrl::Keyspace> find_or_make(const std::string& name, const ctrl::Keyspace& model, uint32_t replication) const;
   Status add_scripts(const std::map<std::string, std::string>& scripts) const;
+  // `stored`: see api::LoadLibraries.
+  Status set_libraries(std::string stored) const { return call(api::LoadLibraries{std::move(stored)}).status(); }
   // `request`: see api::LoadKeys.
   Result<api::LoadCounts> write(std::string_view request) const;
 

@@ -156,7 +156,9 @@ GroupId Client::group_of(const api::ReadRequest& request) const {
 }
 
 GroupId Client::group_of(const Open& open) {
-  if (routes_.empty() || open.special == net::WireMessage::kCatalogAs) return kNoGroup;
+  const bool is_for_catalog =
+      open.special == net::WireMessage::kCatalogAs || open.special == net::WireMessage::kScriptsAs;
+  if (routes_.empty() || is_for_catalog) return kNoGroup;
   if (const auto* read = std::get_if<Read>(&open.what)) return group_of(read->read.view(keys_));
   FLUX_CHECK(api::decode_one_request(open.bytes(), decoded_).ok());
   return group_of(decoded_.view());
@@ -199,6 +201,9 @@ void Client::attempt_once(uint64_t number) {
     if (!login) return attempt_after_login(number, std::string(*node));
     Encoder(body).varint(*login);
     body += open.bytes();
+  } else if (open.special) {
+    Encoder(body).varint(net::kNewestLogin);
+    body += open.bytes();
   }
   open.is_out = true;
   if (lane != nullptr) {
@@ -208,7 +213,7 @@ void Client::attempt_once(uint64_t number) {
   const bool has_version_2 = nodes_.at(*node)->peer_versions().max >= kVersion2;
   const uint64_t in_lane = lane != nullptr && has_version_2 ? std::get<Write>(open.what).lane : 0;
   const api::CrossGroup level = has_version_2 ? open.cross_group : api::CrossGroup::kDefault;
-  if (open.login == nullptr)
+  if (open.login == nullptr && !open.special)
     return call(*node, writes ? kWrite : kRead, {}, open.bytes(), std::move(done), in_lane, durability, level);
   call(*node, open.special.value_or(writes ? kWriteAs : kReadAs), open.context, body, std::move(done), in_lane,
        durability, level);

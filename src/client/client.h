@@ -80,11 +80,11 @@ class Client final : public api::KvService {
   // in all of its requests, because nodes take a request without one for that of the newest login.
   void write(const api::WriteRequest& request, IdentityPtr login, MonoTime deadline, api::WriteDone done);
   void read(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done);
-  // Reads scripts that the cluster has loaded; the keys are their SHA-1s. REQUIRES: `login` is set.
+  // Reads scripts that the cluster has loaded; the keys are their SHA-1s. Also reads api::kLibrariesKey.
   void read_scripts(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done);
   // Reads one key for the status alone, which needs no rights. REQUIRES: `login` is set.
   void probe(const api::ReadRequest& request, IdentityPtr login, api::ReadDone done);
-  // Writes to the catalog, as docs/protocols/wire.md allows it. REQUIRES: `login` is set.
+  // Writes to the catalog, as docs/protocols/wire.md allows it.
   void write_catalog(const api::WriteRequest& request, IdentityPtr login, api::WriteDone done);
   // Whether all nodes that are connected have cluster version 2. Older ones make the calls above kUnsupported.
   bool nodes_have_version_2() const;

@@ -155,7 +155,8 @@ Status GatewayProcess::open_doors() {
                                             .waiting_bytes = &waiting_bytes_,
                                             .settings = {shown("port", std::to_string(options_.listen_resp->port)),
                                                          shown("maxclients", std::to_string(connections_max)),
-                                                         shown("save", ""), shown("appendonly", "yes")}}));
+                                                         shown("save", ""), shown("appendonly", "yes")},
+                                            .sentinel = {.name = options_.sentinel_name}}));
   return {};
 }
 

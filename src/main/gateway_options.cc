@@ -7,6 +7,7 @@
 #include "main/password.h"
 #include "main/server_options.h"
 #include "main/tracing.h"
+#include "server/resp/sentinel.h"
 
 namespace flux::main {
 namespace {
@@ -76,6 +77,7 @@ std::vector<Setting> gateway_settings() {
        "127.0.0.1:7370,127.0.0.1:7378"},
       {"listen-http", "HOST:PORT", "Where HTTP clients connect", "127.0.0.1:8080"},
       {"listen-resp", "HOST:PORT", "Where Redis clients connect; empty: disabled", ""},
+      {"sentinel-name", "NAME", "The name by which clients of Redis Sentinel ask for their master", "mymaster"},
       {"name", "NAME", "Name of this gateway in logs and traces", "gateway", true},
       {"user", "NAME", "The gateway's own user, if the cluster needs a login; it needs no rights", "default", true},
       {"password-file", "FILE", "File with the password of --user", ""},
@@ -144,6 +146,10 @@ Result<GatewayOptions> gateway_options(const Settings& settings, const Resources
   FLUX_TRY(const uint64_t trace_percent, settings.number("trace-percent", 0, 100));
   if (options.traces) gateway.trace_percent = trace_percent;
   FLUX_TRY(options.listen_http, listen_address(settings, "listen-http"));
+  options.sentinel_name = settings.get("sentinel-name");
+  if (const Status name = server::resp::check_sentinel_name(options.sentinel_name); !name.ok()) {
+    return name.with("--sentinel-name");
+  }
   if (!settings.get("listen-resp").empty()) {
     FLUX_TRY(options.listen_resp, listen_address(settings, "listen-resp"));
   }

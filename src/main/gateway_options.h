@@ -17,6 +17,7 @@ struct GatewayOptions {
   gateway::Options gateway;
   env::Address listen_http;
   std::optional<env::Address> listen_resp;
+  std::string sentinel_name;
   size_t workers = 1;
   size_t connections_max = 0;  // of each door
   Micros idle_timeout{0};

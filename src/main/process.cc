@@ -107,6 +107,13 @@ void add_door_metrics(std::vector<prometheus::MetricFamily>& families, const std
   for (prometheus::MetricFamily& family : builder.take()) families.push_back(std::move(family));
 }
 
+// Clients must not be sent away during an election, also if that takes a second round.
+server::resp::SentinelOptions sentinel_options(const ProcessOptions& options) {
+  server::resp::SentinelOptions sentinel{.name = options.sentinel_name, .node = options.node.name};
+  sentinel.down_after = std::max<Micros>(sentinel.down_after, 3 * options.node.election_timeout_max);
+  return sentinel;
+}
+
 // Null if the node has an identity already, or founds a cluster.
 Result<std::optional<node::JoinTicket>> ask_for_ticket(env::Fs& fs, env::Network& network,
                                                        const ProcessOptions& options) {
@@ -244,7 +251,9 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                     .save = [this](size_t loop, api::AdminDone done) { node_->save_snapshots(loop, std::move(done)); },
                     .shut_down = [] { ::kill(::getpid(), SIGTERM); },
                     .check_memory = [this] { return node_->check_memory(); },
-                    .memory_bytes_max = [this] { return node_->memory_bytes_max(); }}}));
+                    .memory_bytes_max = [this] { return node_->memory_bytes_max(); },
+                    .script_thread = script_executor_.get()},
+                .sentinel = sentinel_options(options)}));
   FLUX_TRY(http_, server::http::Door::open(
                       certificates_->door_network("http", {"http/1.1", "http/1.0"}), times_.for_door("http", services),
                       {.listen = options.listen_http,
@@ -259,20 +268,22 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                        .host_names = options.http_hosts}));
   if (options.listen_wire) {
     const node::Identity& identity = node_->identity();
-    FLUX_TRY(wire_, server::wire::Door::open(
-                        certificates_->door_network("wire"), times_.for_door("wire", services), node_->cluster_map(),
-                        {.listen = *options.listen_wire,
-                         .connections_max = connections_max,
-                         .waiting_bytes = &waiting_bytes_,
-                         .self = {.cluster = identity.cluster,
-                                  .node = identity.node,
-                                  .name = identity.name,
-                                  .peer_address = {},
-                                  .starts = {}},
-                         .gateways = options.gateways,
-                         .scripts = {.load = std::bind_front(&server::resp::Door::load_script, resp_.get()),
-                                     .flush = std::bind_front(&server::resp::Door::flush_scripts, resp_.get())},
-                         .make_relay_host = [this](env::Loop& loop) { return resp_->make_relay_host(loop); }}));
+    FLUX_TRY(wire_,
+             server::wire::Door::open(
+                 certificates_->door_network("wire"), times_.for_door("wire", services), node_->cluster_map(),
+                 {.listen = *options.listen_wire,
+                  .connections_max = connections_max,
+                  .waiting_bytes = &waiting_bytes_,
+                  .self = {.cluster = identity.cluster,
+                           .node = identity.node,
+                           .name = identity.name,
+                           .peer_address = {},
+                           .starts = {}},
+                  .gateways = options.gateways,
+                  .scripts = {.load = std::bind_front(&server::resp::Door::load_script, resp_.get()),
+                              .flush = std::bind_front(&server::resp::Door::flush_scripts, resp_.get()),
+                              .change_libraries = std::bind_front(&server::resp::Door::change_libraries, resp_.get())},
+                  .make_relay_host = [this](env::Loop& loop) { return resp_->make_relay_host(loop); }}));
   }
   if (!options.listen_grpc) return {};
   // This door opens last, so that its default port never takes one that the operator has chosen for another door.

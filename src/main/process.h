@@ -42,6 +42,7 @@ struct ProcessOptions {
   bool resp_cluster = false;                     // redirect RESP clients to leaders, as Redis Cluster does
   server::resp::EventClasses event_classes = 0;  // the events of keys that are published
   server::ReadLevel default_level;               // see server::LoopServices
+  std::string sentinel_name{server::resp::kDefaultSentinelName};
   bool sync_inline = false;
   std::vector<std::string> http_hosts;  // see server::http::DoorOptions::host_names
   TlsOptions tls;

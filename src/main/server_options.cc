@@ -160,6 +160,7 @@ std::vector<Setting> server_settings() {
       {"resp-cluster", "yes|no",
        "Act as a node of Redis Cluster: redirect clients to the leader of a key's group (MOVED) instead of forwarding",
        "no"},
+      {"sentinel-name", "NAME", "The name by which clients of Redis Sentinel ask for their master", "mymaster"},
       {"notify-keyspace-events", "LETTERS",
        "Events of keys that RESP clients can subscribe to, with Redis's letters, such as AKE; empty: none", ""},
       {"request-timeout", "TIME", "How long a request waits for a leader or an answer", "5s"},
@@ -275,6 +276,10 @@ Result<ServerOptions> server_options(const Settings& settings, const Resources& 
   FLUX_TRY(node.site, site_of(settings));
   FLUX_TRY(options.process.resp_cluster, settings.boolean("resp-cluster"));
   node.spreads_keys = options.process.resp_cluster;
+  options.process.sentinel_name = settings.get("sentinel-name");
+  if (const Status name = server::resp::check_sentinel_name(options.process.sentinel_name); !name.ok()) {
+    return name.with("--sentinel-name");
+  }
   const Result<server::resp::EventClasses> events =
       server::resp::parse_event_classes(settings.get("notify-keyspace-events"));
   if (!events.ok()) return events.status().with("--notify-keyspace-events");

@@ -26,14 +26,17 @@ enum class WireMessage : uint8_t {
   kRules = 70,        // the number of a login (varint) -> LoginAnswer, as the user is now
   kWithContext = 71,  // a WireContext with its length, then the type (1) and the body of another call -> its answer
   kInLane = 72,       // a lane (varint; api::WriteRequest), then the type (1) and the body of a write -> its answer
-  kScriptsAs = 73,    // as kReadAs, for a read of loaded scripts by their SHA-1s
-  kCatalogAs = 74,    // as kWriteAs, for a change of the loaded scripts or of a counter of requests
+  kScriptsAs = 73,    // as kReadAs, for a read of loaded scripts by their SHA-1s, or of the libraries
+  kCatalogAs = 74,    // as kWriteAs, for a change of the loaded scripts, the libraries or a counter of requests
   kProbeAs = 75,      // as kReadAs, for one key; needs no rights, and only tells whether the key's group answers
   kRelayAs = 76,      // the number of a login (varint), then a request of server/relay.h -> RelayAnswer
   kDurable = 77,      // a ReplicationMode (1), then the type (1) and the body of a write -> its answer
   kTopology = 78,     // nothing -> the fields of an api::Topology
   kAtLevel = 79,      // an api::CrossGroup (1), then the type (1) and the body of a write or a read -> its answer
 };
+
+// As the number of a login: that of the requests which name none.
+inline constexpr uint64_t kNewestLogin = UINT64_MAX;
 
 // The circumstances of a call that a gateway passes on. Each part may be empty.
 struct WireContext {

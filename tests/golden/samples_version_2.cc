@@ -1,4 +1,5 @@
 #include "api/backup_calls.h"
+#include "api/functions.h"
 #include "api/read_codec.h"
 #include "api/request_codec.h"
 #include "ctrl/apply.h"
@@ -12,6 +13,7 @@
 #include "node/upkeep/cut_judge.h"
 #include "raft/membership.h"
 #include "samples.h"
+#include "server/script_call.h"
 
 namespace flux::golden {
 
@@ -182,6 +184,11 @@ Samples samples_of_version_2() {
        write_fields(std::vector<api::RestoreCall>{
            api::GetState{}, api::SubmitCommand{"c"}, api::MakeKeyspace{"k", api::KeyspaceKind::kRange, 3, 4, {"m"}},
            api::LoadKeys{"r"}, api::LoadScripts{{{"s", "t"}}}, api::CountKeys{}})},
+      {"call/restore/libraries", write_fields(api::RestoreCall(api::LoadLibraries{"l"}))},
+      {"functions/call",
+       write_fields(server::ScriptCall{"k", {"a"}, {"b"}, true, false, true, true, {"f", false, true}})},
+      {"functions/change", write_fields(api::LibraryChange{api::LibraryChange::Kind::kRestoreReplace, "p"})},
+      {"functions/libraries", write_fields(api::Libraries{{"l", {"c", {{"f", "d", {"no-writes"}}, {"g", {}, {}}}}}})},
       {"controller/upkeep/state", ctrl::encode_state(upkept)},
       {"operation/35", load},
       {"operation/36", std::move(writes).finish()},

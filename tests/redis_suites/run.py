@@ -21,7 +21,7 @@ from cluster import ROOT, Cluster, free_ports, wait_for  # noqa: E402
 
 SUITES = ["type/string", "type/hash", "type/incr", "type/list", "type/list-2", "type/list-3", "type/set", "type/zset",
           "type/stream", "type/stream-cgroups", "expire", "keyspace", "scan", "protocol", "multi", "bitops", "bitfield",
-          "dump", "scripting", "sort", "geo", "hyperloglog"]
+          "dump", "scripting", "functions", "sort", "geo", "hyperloglog"]
 TUNING = "(hash-max-|list-|set-max-|zset-max-|stream-node-max-|lua-time-limit)"
 # Changes to a temporary copy of the suites, for both servers.
 EDITS = [

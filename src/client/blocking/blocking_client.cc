@@ -65,6 +65,35 @@ std::unique_ptr<api::OwnedReadReply> BlockingClient::read(const api::ReadRequest
   return answer.get_future().get();
 }
 
+Result<api::Libraries> BlockingClient::libraries() {
+  const std::string_view keys[] = {api::kLibrariesKey};
+  const api::ReadRequest request{.what = api::GetRequest{.keys = keys},
+                                 .keyspace = api::kLibrariesKeyspace,
+                                 .consistency = api::Consistency::kLinearizable};
+  std::promise<Result<api::Libraries>> answer;
+  loop_.post([this, &request, &answer] {
+    client_->read_scripts(request, nullptr, [&answer](const api::ReadReply& reply) {
+      if (!reply.status.ok()) return answer.set_value(reply.status);
+      if (!reply.items.front().found) return answer.set_value(api::Libraries());
+      answer.set_value(read_fields<api::Libraries>(reply.items.front().value, "the libraries of functions"));
+    });
+  });
+  return answer.get_future().get();
+}
+
+Result<std::string> BlockingClient::change_libraries(const api::LibraryChange& change) {
+  const std::string bytes = write_fields(change);
+  const api::Command put = api::Put{.key = api::kLibrariesKey, .value = bytes};
+  std::promise<api::WriteReply> answer;
+  loop_.post([this, &put, &answer] {
+    client_->write_catalog({.commands = {&put, 1}}, nullptr,
+                           [&answer](api::WriteReply reply) { answer.set_value(std::move(reply)); });
+  });
+  api::WriteReply reply = answer.get_future().get();
+  FLUX_RETURN_IF_ERROR(reply.status);
+  return std::move(reply.results.front().value);
+}
+
 std::optional<api::KeyspaceRef> BlockingClient::keyspace(std::string_view name) {
   std::promise<std::optional<api::KeyspaceRef>> answer;
   loop_.post([this, name, &answer] { answer.set_value(client_->keyspace(name)); });

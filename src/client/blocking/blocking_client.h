@@ -12,6 +12,7 @@
 #include <string_view>
 #include <thread>
 
+#include "api/functions.h"
 #include "client/blocking/client_network.h"
 #include "client/blocking/watch.h"
 #include "client/client.h"
@@ -63,6 +64,12 @@ class BlockingClient {
   // keyspace. kInvalidArgument: the place is in the future. Needs the right to `flux.watch` for the prefix.
   Result<std::unique_ptr<Watch>> watch(std::string_view keyspace = api::kDefaultKeyspaceName,
                                        WatchOptions options = {});
+
+  // The libraries of functions, with their code: FUNCTION LIST WITHCODE.
+  Result<api::Libraries> libraries();
+  // FUNCTION LOAD, DELETE, FLUSH or RESTORE, with its rights. Returns the name of the library after a LOAD. After
+  // kOutcomeUnknown, kLoadReplace and kFlush can simply be repeated.
+  Result<std::string> change_libraries(const api::LibraryChange& change);
 
   // Any other requests. A request that names a session is sent as it is.
   api::WriteReply write(const api::WriteRequest& request);

@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "api/backup_calls.h"
+#include "api/functions.h"
 #include "api/system_keys.h"
 #include "node/control/cluster_view.h"
 #include "node/upkeep/parts.h"
@@ -140,10 +141,22 @@ class RestoreService final : public UpkeepService {
       commands.push_back(api::Increment{.key = api::kScriptBytesKey,
                                         .delta = static_cast<int64_t>(text.size() + api::kScriptOverheadBytes)});
     }
-    parts_.home()
-        .find(kControlGroup)
-        ->write({.commands = commands},
-                [done = std::move(done)](const auto& reply) mutable { answer_with(done, first_error(reply)); });
+    write_catalog({.commands = commands}, std::move(done));
+  }
+
+  void answer(const api::LoadLibraries& call, api::CallDone done) {
+    if (!parts_.controller.state().upkeep.restore) return done(not_yet_known("no whole restore is under way"));
+    if (call.stored.size() > api::kLibrariesBytesMax || !read_fields<api::Libraries>(call.stored, "libraries").ok()) {
+      return done(invalid_argument("the libraries of functions are malformed"));
+    }
+    const api::Command put = api::Put{.key = api::kLibrariesKey, .value = call.stored};
+    write_catalog({.commands = {&put, 1}, .keyspace = api::kLibrariesKeyspace}, std::move(done));
+  }
+
+  void write_catalog(const api::WriteRequest& request, api::CallDone done) {
+    parts_.home().find(kControlGroup)->write(request, [done = std::move(done)](const auto& reply) mutable {
+      answer_with(done, first_error(reply));
+    });
   }
 
   void answer(const api::CountKeys& call, api::CallDone done) {

@@ -6,7 +6,9 @@
 
 #include "acl/commands.h"
 #include "api/command_scope.h"
+#include "api/functions.h"
 #include "base/overloaded.h"
+#include "server/script_call.h"
 #include "types/table.h"
 
 namespace flux::server::access {
@@ -94,12 +96,26 @@ bool reads_any_key(const api::Query& query) {
   return operation.ok() && operation->has(api::Operation::kReadsAnyKey);
 }
 
+// nullopt: the bytes are malformed, and the leader will refuse them.
+std::optional<ScriptCall> call_of(const api::Script& script) {
+  Decoder decoder(script.bytes);
+  FieldReader reader(decoder);
+  std::string_view sha, text;
+  ScriptCall call;
+  if (script.head == nullptr) reader(sha, text);
+  reader(call);
+  return reader.ok() ? std::optional(std::move(call)) : std::nullopt;
+}
+
 // The leader judges each command that the script calls, by the rules of its user.
 Status check_script(Principal& principal, const api::Script& script) {
   const AccountPtr account = principal.account();
   if (account != nullptr && script.bytes.empty()) return {};
   if (account != nullptr && script.user != principal.name()) {
     return {ErrorCode::kPermissionDenied, "a script runs with the rights of the user who sends it"};
+  }
+  if (const std::optional<ScriptCall> call = call_of(script); call && call->is_function) {
+    return principal.check({.command = call->is_read_only ? id<"fcall_ro">() : id<"fcall">()});
   }
   for (const acl::CommandId way : {id<"evalsha">(), id<"eval_ro">(), id<"evalsha_ro">()}) {
     if (account != nullptr && account->user.may({.command = way})) return {};
@@ -243,7 +259,9 @@ Status check_command(Principal& principal, const api::Command& command) {
           [&](const api::OpenSession&) { return principal.check_session(); },
           [&](const api::CloseSession&) { return principal.check_session(); },
           [&](const api::Script& c) { return check_script(principal, c); },
-          [&](const api::KillScript&) { return principal.check({.command = id<"script|kill">()}); },
+          [&](const api::KillScript&) {
+            return check_any(principal, {.command = id<"script|kill">()}, {id<"function|kill">()});
+          },
           // The door has checked that the name is that of the keyspace.
           [&](const api::UseKeyspace& c) { return check_keyspace(principal, c.keyspace, c.name); },
           // These are never for clients.
@@ -287,6 +305,11 @@ Status check_listing(Principal& principal, const api::ReadRequest& request, std:
 Status check_script_read(Principal& principal, const api::ReadRequest& request, std::string_view) {
   const auto* const get = std::get_if<api::GetRequest>(&request.what);
   if (get == nullptr) return invalid_argument("scripts are read by their SHA-1");
+  if (request.keyspace == api::kLibrariesKeyspace) {
+    return check_any(principal, {.command = id<"function|list">()},
+                     {id<"fcall">(), id<"fcall_ro">(), id<"function|dump">(), id<"function|stats">()});
+  }
+  if (!request.keyspace.is_default()) return invalid_argument("scripts have no keyspace");
   if (!get->values) return principal.check({.command = id<"script|exists">()});
   return check_any(principal, {.command = id<"evalsha">()}, {id<"evalsha_ro">()});
 }

@@ -57,6 +57,7 @@ void cmd_memory(Call& call, Arguments arguments);
 void cmd_object(Call& call, Arguments arguments);
 void cmd_pubsub(Session& session, Arguments arguments);
 void cmd_script(Session& session, Arguments arguments);
+void cmd_sentinel(Session& session, Arguments arguments);
 void cmd_slowlog(Session& session, Arguments arguments);
 void cmd_of_subrows(Call& call, Arguments arguments);
 
@@ -86,7 +87,7 @@ struct Command {
     return handler == cmd_acl || handler == cmd_client || handler == cmd_cluster || handler == cmd_command ||
            handler == cmd_config || handler == cmd_function || handler == cmd_latency || handler == cmd_pubsub ||
            handler == cmd_script || handler == cmd_slowlog || handler == cmd_memory || handler == cmd_object ||
-           handler == cmd_of_subrows;
+           handler == cmd_sentinel || handler == cmd_of_subrows;
   }
   // Whether its arguments are channels, or their patterns. Shard channels stand where other commands have keys, so that
   // clients find their slots.
@@ -139,6 +140,7 @@ void cmd_exists(Call& call, Arguments arguments);
 void cmd_expire(Call& call, Arguments arguments);
 void cmd_expireat(Call& call, Arguments arguments);
 void cmd_expiretime(Call& call, Arguments arguments);
+void cmd_fcall(Session& session, Arguments arguments);
 void cmd_flushall(Call& call, Arguments arguments);
 void cmd_flushdb(Call& call, Arguments arguments);
 void cmd_flux_forward(Session& session, Arguments arguments);

@@ -96,13 +96,6 @@ void script_flush(Session& session, Arguments options) {
   });
 }
 
-void script_kill(Session& session, Arguments) {
-  const api::Command kill = api::KillScript{};
-  session.write({&kill, 1}, [](Reply& reply, const api::WriteReply& answer, int64_t) {
-    answer.results.front().applied ? reply.ok() : reply.error("NOTBUSY No scripts in execution right now.");
-  });
-}
-
 constexpr size_t kCallBytesUsual = 127;
 
 // A script runs at the leader, but PUBLISH counts the subscribers at its client's node. So these travel with it.
@@ -115,14 +108,28 @@ bool may_publish(const ScriptText& script, Arguments arguments) {
   return script.names_publish || std::ranges::any_of(arguments, is_command);
 }
 
+// REQUIRES: the library has the function.
+CalledFunction called_function(const ScriptText& library, std::string_view name) {
+  const api::Function& function = library.functions.at(lower(name));
+  const auto has = [&](std::string_view flag) { return std::ranges::count(function.flags, flag) != 0; };
+  return {.name = function.name, .no_writes = has("no-writes"), .allow_oom = has("allow-oom")};
+}
+
 constexpr Subcommand kScriptSubcommands[] = {
     {"EXISTS <sha1> ...", 1, kManyArguments, script_exists, "Says which of the scripts the cluster knows."},
     {"FLUSH [ASYNC|SYNC]", 0, kManyArguments, script_flush, "Forgets all scripts."},
-    {"KILL", 0, 0, script_kill, "Ends slow scripts. They write nothing."},
+    {"KILL", 0, 0, kill_scripts, "Ends slow scripts. They write nothing."},
     {"LOAD <script>", 1, 1, script_load, "Stores a script, and returns its SHA1 digest."},
 };
 
 }  // namespace
+
+void kill_scripts(Session& session, Arguments) {
+  const api::Command kill = api::KillScript{};
+  session.write({&kill, 1}, [](Reply& reply, const api::WriteReply& answer, int64_t) {
+    answer.results.front().applied ? reply.ok() : reply.error("NOTBUSY No scripts in execution right now.");
+  });
+}
 
 void load_script(SessionContext& context, std::string_view text, ScriptCache::Done done) {
   if (text.size() > kScriptBytesMax) return done({ErrorCode::kTooLarge, "the script is too long"});
@@ -159,6 +166,11 @@ ScriptPtr resolve_script(Session& session, const Command& command, Arguments arg
 
 ScriptPlan::ScriptPlan(Session& session, const Command& command, Arguments arguments, const ScriptText* script,
                        std::string_view keyspace, std::string_view other_key) {
+  const bool is_function = command.handler == cmd_fcall;
+  if (is_function && (script == nullptr || !parse_integer(arguments[2]))) {
+    error = script == nullptr ? "ERR Function not found" : "ERR Bad number of keys provided";
+    return;
+  }
   const Result<Arguments> keys = declared_keys(arguments);
   if (!keys.ok()) {
     error = "ERR " + keys.status().message();
@@ -175,7 +187,9 @@ ScriptPlan::ScriptPlan(Session& session, const Command& command, Arguments argum
                                   .arguments = {others.begin(), others.end()},
                                   .is_resp3 = session.protocol() == 3,
                                   .is_read_only = command.name.ends_with("_ro"),
-                                  .may_publish = true});
+                                  .may_publish = true,
+                                  .is_function = is_function,
+                                  .function = is_function ? called_function(*script, arguments[1]) : CalledFunction()});
   if (may_publish(*script, others) && session.has_version_2()) {
     const std::vector<Audience> audiences =
         session.context().pubsub.audiences(arguments.subspan(3), kAudiencesBytesMax);
@@ -202,7 +216,11 @@ std::string_view finish_script(Session& session, const api::CommandResult& resul
 void cmd_eval(Session& session, Arguments arguments) {
   ScriptPtr script = session.take_found_script();
   if (script == nullptr) script = resolve_script(session, session.command(), arguments);
-  const ScriptPlan plan(session, session.command(), arguments, script.get(), session.keyspace_name(), "");
+  run_script(session, arguments, script.get());
+}
+
+void run_script(Session& session, Arguments arguments, const ScriptText* script) {
+  const ScriptPlan plan(session, session.command(), arguments, script, session.keyspace_name(), "");
   if (!plan.error.empty()) return session.reply_error(plan.error);
   const auto keys = static_cast<uint32_t>(plan.commands.size() - 1);
   const bool pauses = plan.must_pause_requests();
@@ -219,6 +237,7 @@ void cmd_eval(Session& session, Arguments arguments) {
 
 bool Session::must_prepare_script(Arguments arguments) {
   found_script_.reset();
+  if (command_->handler == cmd_fcall) return must_prepare_function(arguments);
   if (std::exchange(has_prepared_, false) || is_stranger_ || !command_->takes(arguments)) return false;
   std::vector<std::string> lacking;
   if (command_->handler != cmd_evalsha) {

@@ -466,17 +466,6 @@ void command_getkeys(Session& session, Arguments request) {
   });
 }
 
-// There are no functions, but test suites begin by deleting them.
-void function_flush(Session& session, Arguments options) {
-  if (options.empty() || equals_ignoring_case(options[0], "async") || equals_ignoring_case(options[0], "sync"))
-    return session.reply_ok();
-  session.reply_error("ERR FUNCTION FLUSH only supports SYNC|ASYNC option");
-}
-
-void function_list(Session& session, Arguments) {
-  session.reply([](Reply& reply) { reply.array(0); });
-}
-
 constexpr Subcommand kCommandSubcommands[] = {
     {"COUNT", 0, 0, command_count, "Returns the number of commands."},
     {"DOCS [<name> ...]", 0, kManyArguments, command_docs, "Returns the summaries of commands."},
@@ -489,11 +478,6 @@ constexpr Subcommand kConfigSubcommands[] = {
     {"GET <pattern> ...", 1, kManyArguments, config_get, "Returns the settings of this node that match."},
     {"RESETSTAT", 0, 0, config_resetstat, "Empties the section errorstats of INFO."},
     {"SET <name> <value> ...", 2, kManyArguments, config_set, "Changes settings of this node."},
-};
-
-constexpr Subcommand kFunctionSubcommands[] = {
-    {"FLUSH [ASYNC|SYNC]", 0, 1, function_flush, "Has no effect: FluxKV has no functions. Use EVAL."},
-    {"LIST", 0, 3, function_list, "Returns an empty list."},
 };
 
 void reply_from_status(Session& session, void (*write)(Reply&, const api::NodeStatus&)) {
@@ -509,7 +493,6 @@ void cmd_command(Session& session, Arguments arguments) {
   arguments.size() == 1 ? command_info(session, {}) : run_subcommand(session, arguments, kCommandSubcommands);
 }
 
-void cmd_function(Session& session, Arguments arguments) { run_subcommand(session, arguments, kFunctionSubcommands); }
 void cmd_config(Session& session, Arguments arguments) { run_subcommand(session, arguments, kConfigSubcommands); }
 
 void cmd_info(Session& session, Arguments arguments) {

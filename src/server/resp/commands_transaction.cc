@@ -395,8 +395,13 @@ void queue_command(Session& session, Arguments arguments) {
     status = invalid_argument(fmt::format("unknown subcommand '{}'. Try {} HELP.", shown(arguments[1]),
                                           absl::AsciiStrToUpper(std::string(command.name))));
   }
+  if (status.ok() && !transaction.is_aborted) {
+    const Result<ScriptPtr> script = command.handler == cmd_fcall ? resolve_function(session, arguments)
+                                                                  : resolve_script(session, command, arguments);
+    status = script.status();
+    if (status.ok()) transaction.add(command, arguments, *script);
+  }
   if (!status.ok()) transaction.is_aborted = true;
-  if (!transaction.is_aborted) transaction.add(command, arguments, resolve_script(session, command, arguments));
   session.reply([&](Reply& reply) { status.ok() ? reply.encoded("+QUEUED\r\n") : reply.error(status); });
 }
 

@@ -8,6 +8,7 @@
 #include <string>
 
 #include "api/admin_service.h"
+#include "env/loop.h"
 #include "server/resp/monitor.h"
 
 namespace flux::server::resp {
@@ -22,6 +23,8 @@ struct ProcessControl {
   std::function<Status()> check_memory = {};
   // Returns --max-memory. Any thread.
   std::function<uint64_t()> memory_bytes_max = {};
+  // Runs the libraries that are being loaded.
+  env::Executor* script_thread = nullptr;
 };
 
 // CLIENT PAUSE.
@@ -67,7 +70,8 @@ struct Controls {
   std::atomic<bool> is_saving = false;
   std::atomic<bool> has_save_failed = false;
   std::atomic<uint64_t> last_save_millis;
-  std::atomic<uint64_t> first_latency_id = 0;  // LATENCY RESET hides the slow requests before this one
+  std::atomic<uint64_t> first_latency_id = 0;    // LATENCY RESET hides the slow requests before this one
+  std::atomic<size_t> library_change_bytes = 0;  // of the changes that are under way (function_changes.h)
 };
 
 }  // namespace flux::server::resp

@@ -4,6 +4,7 @@
 #include <map>
 #include <mutex>
 
+#include "server/resp/function_changes.h"
 #include "server/resp/relay_host.h"
 
 namespace flux::server::resp {
@@ -27,6 +28,7 @@ class DoorImpl final : public Door, public DoorView {
     pubsub_ = std::make_unique<PubSub>(loops);
     key_events_ = std::make_unique<KeyEvents>(services.front(), *pubsub_, options_.owners);
     key_events_->set_classes(options_.event_classes);
+    sentinel_ = make_sentinel(services.front());
     for (size_t i = 0; i < services.size(); ++i) {
       const LoopServices& each = services[i];
       PerLoop& per_loop = *per_loop_.emplace(each.loop, std::make_unique<PerLoop>()).first->second;
@@ -52,6 +54,7 @@ class DoorImpl final : public Door, public DoorView {
           .catalog = each.proxy == nullptr ? each.catalog : nullptr,  // see Session::loaded_scripts()
           .scripts = &scripts_,
           .default_level = each.default_level,
+          .sentinel = sentinel_.get(),
       });
       if (options_.broadcast) {
         per_loop.context->broadcast = [this, i](std::string_view message) { options_.broadcast(i, message); };
@@ -67,7 +70,10 @@ class DoorImpl final : public Door, public DoorView {
   }
 
   env::Address local() const override { return local_; }
-  void stop_accepting() override { listener_.reset(); }
+  void stop_accepting() override {
+    listener_.reset();
+    sentinel_->stop();
+  }
   void finish(env::Task done) override {
     ++connections_;  // so that none is the last one before all loops have been told
     on_last_closed_ = std::move(done);
@@ -101,6 +107,9 @@ class DoorImpl final : public Door, public DoorView {
   }
   void flush_scripts(env::Loop& loop, api::AdminDone done) override {
     resp::flush_scripts(*per_loop_.at(&loop)->context, std::move(done));
+  }
+  void change_libraries(env::Loop& loop, api::LibraryChange change, api::CallDone done) override {
+    resp::change_libraries(*per_loop_.at(&loop)->context, std::move(change), std::move(done));
   }
   EventClasses event_classes() const override { return key_events_->classes(); }
   void set_event_classes(EventClasses classes) override { key_events_->set_classes(classes); }
@@ -142,6 +151,20 @@ class DoorImpl final : public Door, public DoorView {
     };
     if (per_loop_.size() == 1) return step();
     (visited ? home : *next->first).post(std::move(step));
+  }
+
+  // `first`: the services of loop 0.
+  std::shared_ptr<Sentinel> make_sentinel(const LoopServices& first) {
+    const auto publish = [this](std::string channel, std::string payload) {
+      pubsub_->publish(
+          0, std::make_shared<const Message>(Message{.channel = std::move(channel), .payload = std::move(payload)}));
+    };
+    const auto disconnect = [this, &loop = *first.loop] {
+      pubsub_->when_delivered(
+          0, [this, &loop] { visit_sessions(loop, [](Session& session) { session.finish_and_close(); }, [] {}); });
+    };
+    return std::make_shared<Sentinel>(*first.loop, *first.admin, options_.sentinel,
+                                      Sentinel::Clients{publish, disconnect});
   }
 
   void accept(PerLoop& per_loop, std::unique_ptr<env::Stream> stream) {
@@ -186,6 +209,7 @@ class DoorImpl final : public Door, public DoorView {
   std::unique_ptr<PubSub> pubsub_;
   PerLoops per_loop_;                      // does not change after open()
   std::unique_ptr<KeyEvents> key_events_;  // ends before the sessions that wait for it
+  std::shared_ptr<Sentinel> sentinel_;
   std::atomic<size_t> connections_max_;
   std::atomic<size_t> connections_ = 0;
   std::atomic<uint64_t> next_id_ = 1;

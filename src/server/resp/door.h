@@ -9,6 +9,7 @@
 #include "env/net.h"
 #include "server/loop_services.h"
 #include "server/resp/key_events.h"
+#include "server/resp/sentinel.h"
 #include "server/resp/session.h"
 
 namespace flux::server::resp {
@@ -27,6 +28,7 @@ struct DoorOptions {
   // `services`. Null: there are no other nodes.
   std::function<void(size_t loop, std::string_view message)> broadcast = {};
   ProcessControl process = {};
+  SentinelOptions sentinel = {};
 };
 
 class Door {
@@ -35,7 +37,7 @@ class Door {
                                             DoorOptions options);
   virtual ~Door() = default;
   virtual env::Address local() const = 0;
-  // Accepts no more connections. Open ones go on.
+  // Accepts no more connections. Open ones go on, but clients of Sentinel are told to leave.
   virtual void stop_accepting() = 0;
   // Answers the requests that have begun, then closes all connections. `done` runs on one of the loops when none is
   // left. Call it once, after stop_accepting().
@@ -52,6 +54,8 @@ class Door {
   // SCRIPT LOAD and SCRIPT FLUSH for the client of a gateway. Call them on `loop`.
   virtual void load_script(env::Loop& loop, std::string_view text, api::AdminDone done) = 0;
   virtual void flush_scripts(env::Loop& loop, api::AdminDone done) = 0;
+  // See function_changes.h. Call it on `loop`.
+  virtual void change_libraries(env::Loop& loop, api::LibraryChange change, api::CallDone done) = 0;
   // The events of keys that are published: notify-keyspace-events. Any thread.
   virtual EventClasses event_classes() const = 0;
   virtual void set_event_classes(EventClasses classes) = 0;

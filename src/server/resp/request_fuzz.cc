@@ -1,5 +1,5 @@
 // Feeds any bytes to the RESP parser. Parsing ends, consumes as many bytes as it reports, and finds the same requests
-// however the bytes arrive. The same bytes go to the parser of RESTORE.
+// however the bytes arrive. The same bytes go to the parsers of RESTORE and FUNCTION.
 #include <cstddef>
 #include <cstdint>
 #include <string>
@@ -9,6 +9,8 @@
 #include "base/check.h"
 #include "base/glob.h"
 #include "server/resp/dump_format.h"
+#include "server/resp/function_dump.h"
+#include "server/resp/function_set.h"
 #include "server/resp/parser.h"
 
 namespace {
@@ -43,11 +45,24 @@ void restore_and_dump(std::string_view bytes) {
   FLUX_CHECK(read_dump_body(body_of_dump(payload).value()) == value);
 }
 
+// Libraries that can be read are written as the same libraries.
+void read_and_write_libraries(std::string_view bytes) {
+  using namespace flux::server::resp;
+  if (const flux::Result<std::vector<std::string>> codes = read_function_dump_body(bytes); codes.ok()) {
+    const std::vector<std::string_view> views(codes->begin(), codes->end());
+    FLUX_CHECK(read_function_dump(write_function_dump(views)).value() == *codes);
+  }
+  if (const flux::Result<FunctionSet> set = FunctionSet::decode(bytes, {}); set.ok()) {
+    FLUX_CHECK(FunctionSet::decode(set->encode(), {}).value().includes(*set));
+  }
+}
+
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   std::string_view rest(reinterpret_cast<const char*>(data), size);
   restore_and_dump(rest);
+  read_and_write_libraries(rest);
   Parser parser(kLimits);
   size_t consumed = 0;
   size_t cut = size;  // any value that depends on the input

@@ -10,11 +10,13 @@
 #include <atomic>
 #include <deque>
 #include <functional>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <string>
 #include <vector>
 
+#include "api/functions.h"
 #include "api/kv_service.h"
 
 namespace flux::server::resp {
@@ -35,7 +37,8 @@ struct ScriptText {
   std::string_view sha;  // lower case
   std::string_view text;
   bool names_publish = false;
-  std::vector<std::string_view> selections;  // lua::find_selections()
+  std::vector<std::string_view> selections;        // lua::find_selections()
+  std::map<std::string, api::Function> functions;  // of a library, by their names in lower case
 };
 using ScriptPtr = std::shared_ptr<const ScriptText>;
 

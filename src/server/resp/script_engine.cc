@@ -54,6 +54,7 @@ Result<AskedScript> read_script(const api::Script& encoded) {
   reader(static_cast<ScriptCall&>(script));
   if (decoder.remaining() != 0) reader(script.audiences);
   FLUX_RETURN_IF_ERROR(decoder.finish("a script"));
+  if (script.is_function && script.function.name.empty()) return invalid_argument("the function has no name");
   if (std::ranges::any_of(script.audiences, [](const Audience& each) {
         return each.kind == static_cast<uint8_t>(SubscriptionKind::kPattern) && each.name.size() > kPatternBytesMax;
       })) {
@@ -292,6 +293,12 @@ class ScriptCalls final : public lua::Host, private ProgramCall {
   uint64_t draws_ = 0;
 };
 
+Result<lua::Shebang> flags_of(const AskedScript& script) {
+  if (!script.is_function) return lua::read_shebang(script.text);
+  return lua::Shebang{
+      .is_present = true, .no_writes = script.function.no_writes, .allow_oom = script.function.allow_oom};
+}
+
 // The error with which the flags of a script forbid this call of it; empty if they allow it.
 std::string refusal_by_flags(const Result<lua::Shebang>& shebang, bool is_read_only, bool is_out_of_memory) {
   if (!shebang.ok()) return "ERR " + shebang.status().message();
@@ -325,7 +332,7 @@ class LuaEngine final : public api::ScriptEngine {
     const access::AccountPtr account =
         access_ != nullptr ? access_->table()->find(script.user) : access::open_account();
     if (account == nullptr) return {ErrorCode::kPermissionDenied, "the leader does not know the user of the script"};
-    const Result<lua::Shebang> shebang = lua::read_shebang(request->text);
+    const Result<lua::Shebang> shebang = flags_of(*request);
     const int protocol = request->is_resp3 ? 3 : 2;
     std::string reply;
     if (const std::string error = refusal_by_flags(shebang, request->is_read_only, store.is_out_of_memory());
@@ -335,8 +342,9 @@ class LuaEngine final : public api::ScriptEngine {
       return {};
     }
     ScriptCalls calls(*request, *shebang, account->user, store);
-    const lua::End end =
-        interpreter_.run({request->sha, request->text, request->keys, request->arguments, protocol}, calls, reply);
+    const lua::End end = interpreter_.run(
+        {request->sha, request->text, request->keys, request->arguments, protocol, request->function.name}, calls,
+        reply);
     if (end == lua::End::kStopped) return {ErrorCode::kCancelled, "the script had to stop"};
     if (end == lua::End::kTooLarge) {
       return {ErrorCode::kTooLarge,

@@ -1,4 +1,5 @@
-// Runs the scripts of EVAL at the leader of their group: Lua, with the door's handlers behind redis.call.
+// Runs the scripts of EVAL and the functions of FCALL at the leader of their group: Lua, with the door's handlers
+// behind redis.call.
 #pragma once
 
 #include <memory>
@@ -9,31 +10,11 @@
 #include "base/fields.h"
 #include "server/access/access.h"
 #include "server/resp/pubsub.h"
+#include "server/script_call.h"
 
 namespace flux::server::resp {
 
-// One call of a script.
-struct ScriptCall {
-  std::string_view keyspace;  // its name
-  std::vector<std::string_view> keys;
-  std::vector<std::string_view> arguments;
-  bool is_resp3 = false;
-  bool is_read_only = false;
-  bool may_publish = false;  // false only from the gateways of cluster version 1
-  static void fields(auto& self, auto& io) {
-    io(self.keyspace, self.keys, self.arguments, flags(self.is_resp3, self.is_read_only, self.may_publish));
-  }
-};
-
-// The bytes of an api::Script. From cluster version 2 on, a vector of Audience may follow: what PUBLISH counts.
-struct ScriptRequest {
-  std::string_view sha;
-  std::string_view text;
-  ScriptCall call = {};
-  static void fields(auto& self, auto& io) { io(self.sha, self.text, self.call); }
-};
-
-// The value of its result.
+// The value of the result of a script.
 struct ScriptReply {
   std::string_view resp;
   std::vector<Message> messages;  // the door publishes them, now that the script is committed

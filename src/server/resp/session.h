@@ -34,6 +34,7 @@
 #include "server/resp/backlog.h"
 #include "server/resp/call.h"
 #include "server/resp/controls.h"
+#include "server/resp/function_cache.h"
 #include "server/resp/parser.h"
 #include "server/resp/positions.h"
 #include "server/resp/pubsub.h"
@@ -51,6 +52,7 @@ class BlockingCall;
 namespace flux::server::resp {
 
 class KeyEvents;
+class Sentinel;
 
 // A longer name of a client is cut.
 inline constexpr size_t kClientNameBytesMax = 256;
@@ -155,6 +157,8 @@ struct SessionContext {
   ScriptCache* scripts = nullptr;            // of all loops
   const ReadLevel* default_level = nullptr;  // see LoopServices
   RelayedChannels::Open relayed = {};        // in a gateway
+  Sentinel* sentinel = nullptr;              // of all loops
+  FunctionCache functions = {};
 };
 
 // Passes a message to the subscribers of all nodes, and returns the number of those on this one. Not in a gateway.
@@ -292,6 +296,8 @@ class Session final : public env::StreamHandler,
   // --- For transactions and scripts ---------------------------------------------------------------------------------
   // The script of the current EVALSHA; null if it was not looked for, or not found.
   ScriptPtr take_found_script() { return std::move(found_script_); }
+  // The libraries for the current FCALL, or why they could not be read.
+  Result<FunctionSetPtr> take_found_functions() { return std::exchange(found_functions_, FunctionSetPtr()); }
   // Begins one if there is none.
   Transaction& transaction();
   bool is_queuing() const { return transaction_ != nullptr && transaction_->is_queuing; }
@@ -399,6 +405,7 @@ class Session final : public env::StreamHandler,
   // Whether the current request must wait until its script is read from the catalog, or the databases that it selects
   // are created. If so, begins that.
   bool must_prepare_script(Arguments arguments);
+  bool must_prepare_function(Arguments arguments);
   // The same for a numbered database that does not exist yet (databases.cc).
   bool must_create_database(Arguments arguments);
   bool lacks_database(std::string_view database);
@@ -504,6 +511,7 @@ class Session final : public env::StreamHandler,
   std::unique_ptr<Transaction> transaction_;  // null: there was no WATCH or MULTI since the last one ended
   bool has_prepared_ = false;                 // for the request that waits
   ScriptPtr found_script_;                    // of the current EVALSHA, if it is known already
+  Result<FunctionSetPtr> found_functions_ = FunctionSetPtr();
   bool has_version_2_ = false;
   uint32_t pauses_ = 0;
   bool held_back_ = false;  // input waits for answers, or for the client to read

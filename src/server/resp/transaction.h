@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "server/resp/command.h"
+#include "server/resp/function_set.h"
 #include "server/resp/script_cache.h"
 
 namespace flux::server::resp {
@@ -52,6 +53,13 @@ class Transaction {
   bool is_aborted = false;  // a command was refused since then: EXEC answers EXECABORT
   bool is_dirty = false;    // a WATCH has failed: EXEC answers as if its key had changed
 
+  // The libraries as the first queued commands will leave them (commands_function.cc).
+  struct FunctionDraft {
+    size_t commands_seen = 0;
+    FunctionSetPtr functions;  // null: these commands change none
+  };
+  FunctionDraft function_draft;
+
  private:
   std::map<std::string, Seen> watched_;
   std::vector<Queued> queue_;
@@ -73,7 +81,15 @@ void queue_command(Session& session, Arguments arguments);
 // The script of an EVAL or EVALSHA; null if it is not known, or too long. A new text is remembered and stored.
 ScriptPtr resolve_script(Session& session, const Command& command, Arguments arguments);
 
-// The commands that run a script. They point into this object, the arguments, the script and the session's account.
+// The library of the current FCALL; null if there is no such function. An error: the catalog could not be read.
+Result<ScriptPtr> resolve_function(Session& session, Arguments arguments);
+// Runs the current request, which is no part of a transaction, and answers it. `script` is as for ScriptPlan.
+void run_script(Session& session, Arguments arguments, const ScriptText* script);
+// SCRIPT KILL and FUNCTION KILL.
+void kill_scripts(Session& session, Arguments);
+
+// The commands that run a script or a function. They point into this object, the arguments, the script and the
+// session's account.
 struct ScriptPlan {
   // `keyspace`: its name. The script runs in the group of its first key; without one, in that of `other_key`.
   ScriptPlan(Session& session, const Command& command, Arguments arguments, const ScriptText* script,

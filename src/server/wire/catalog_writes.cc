@@ -30,6 +30,29 @@ void count_requests(api::KvService& catalog, access::Principal& principal, const
   catalog.write({.commands = commands, .keyspace = kRateKeyspace}, std::move(done));
 }
 
+acl::CommandId command_of_change(const api::LibraryChange& change) {
+  if (change.loads()) return acl::find_command("function|load");
+  if (change.restores()) return acl::find_command("function|restore");
+  return acl::find_command(change.kind == api::LibraryChange::Kind::kDelete ? "function|delete" : "function|flush");
+}
+
+void change_libraries(env::Loop& loop, const ScriptControl& scripts, access::Principal& principal,
+                      std::string_view bytes, api::WriteDone done) {
+  Result<api::LibraryChange> change = read_fields<api::LibraryChange>(bytes, "a change of libraries");
+  if (!change.ok()) return done({.status = invalid_argument(change.status().message())});
+  if (Status status = principal.check({.command = command_of_change(*change)}); !status.ok()) {
+    return done({.status = std::move(status)});
+  }
+  if (!scripts.change_libraries) return done({.status = {ErrorCode::kUnsupported, "this node has no libraries"}});
+  scripts.change_libraries(loop, *std::move(change),
+                           [done = std::move(done)](const Result<std::string>& loaded) mutable {
+                             api::WriteReply reply{.status = loaded.status()};
+                             if (loaded.ok())
+                               reply.results.push_back({.applied = true, .had_value = true, .value = *loaded});
+                             done(std::move(reply));
+                           });
+}
+
 }  // namespace
 
 void write_catalog(const LoopServices& services, const ScriptControl& scripts, access::Principal& principal,
@@ -43,6 +66,9 @@ void write_catalog(const LoopServices& services, const ScriptControl& scripts, a
     return count_requests(*services.catalog, principal, *increment, std::move(done));
   }
   const auto* const load = std::get_if<api::Put>(&first);
+  if (load != nullptr && load->key == api::kLibrariesKey) {
+    return change_libraries(*services.loop, scripts, principal, load->value, std::move(done));
+  }
   if (load == nullptr && !std::holds_alternative<api::DeleteAll>(first)) return done({.status = not_for_the_catalog()});
   const acl::CommandId command = acl::find_command(load != nullptr ? "script|load" : "script|flush");
   if (Status status = principal.check({.command = command}); !status.ok()) return done({.status = std::move(status)});

@@ -1,10 +1,11 @@
-// The changes that gateways make to the catalog, the keys of group 0: scripts, and the counters of --rate-shared. The
-// request only says what is wanted; no command of a client reaches the catalog as it is.
+// The changes that gateways make to the catalog, the keys of group 0: scripts, libraries, and the counters of
+// --rate-shared. The request only says what is wanted; no command of a client reaches the catalog as it is.
 #pragma once
 
 #include <functional>
 #include <string_view>
 
+#include "api/functions.h"
 #include "server/access/principal.h"
 #include "server/loop_services.h"
 
@@ -14,6 +15,7 @@ namespace flux::server::wire {
 struct ScriptControl {
   std::function<void(env::Loop& loop, std::string_view text, api::AdminDone done)> load;
   std::function<void(env::Loop& loop, api::AdminDone done)> flush;
+  std::function<void(env::Loop& loop, api::LibraryChange change, api::CallDone done)> change_libraries = {};
 };
 
 // Judges a request and carries it out. `done` may run inside the call. docs/protocols/wire.md lists the requests.

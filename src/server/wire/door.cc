@@ -168,7 +168,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     const bool names_login = type == kWriteAs || type == kReadAs || type == kScriptsAs || type == kCatalogAs ||
                              type == kProbeAs || type == kRelayAs || type == kRules;
     const uint64_t number = names_login ? body.varint() : 0;
-    Login* const login = names_login ? logins.find(number) : logins.newest();
+    Login* const login = names_login && number != net::kNewestLogin ? logins.find(number) : logins.newest();
     const std::string_view rest = body.raw(body.remaining());
     switch (type) {
       case kWrite:
@@ -452,7 +452,6 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (!asked.ok()) return answer_read(here, call, {.status = as_argument(asked.status())});
     const api::ReadRequest request = asked->view(here.keys);
     Status status = judge(here, login, access::check_script_read, request, {});
-    if (status.ok() && !request.keyspace.is_default()) status = invalid_argument("scripts have no keyspace");
     if (status.ok() && here.services.catalog == nullptr) status = {ErrorCode::kUnsupported, "this node has no scripts"};
     if (!status.ok()) return answer_read(here, call, {.status = std::move(status)});
     here.services.catalog->read(request, [this, &here, call = std::move(call)](const api::ReadReply& reply) {

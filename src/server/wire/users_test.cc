@@ -8,6 +8,7 @@
 #include "net/testing/frames.h"
 #include "net/wire.h"
 #include "server/access/edit.h"
+#include "server/script_call.h"
 #include "server/testing/fake_keys.h"
 #include "server/testing/fake_users.h"
 #include "server/wire/door.h"
@@ -35,7 +36,9 @@ class WireUsersTest : public ::testing::Test {
             {.listen = {"h", 1},
              .self = {.cluster = net::ClusterId(7), .node = NodeId(1), .name = "n", .peer_address = {}, .starts = {}},
              .scripts = {.load = [](env::Loop&, std::string_view, api::AdminDone done) { done({}); },
-                         .flush = [](env::Loop&, api::AdminDone done) { done({}); }}})
+                         .flush = [](env::Loop&, api::AdminDone done) { done({}); },
+                         .change_libraries = [](env::Loop&, const api::LibraryChange&,
+                                                api::CallDone done) { done(std::string()); }}})
             .value();
     wire = network.dial();
     wire->give(
@@ -183,6 +186,62 @@ TEST_F(WireUsersTest, each_change_of_the_catalog_needs_its_own_right) {
       EXPECT_EQ(reply.status.code(), asked == granted ? ErrorCode::kOk : ErrorCode::kPermissionDenied)
           << "right " << granted << ", change " << asked;
     }
+  }
+}
+
+TEST_F(WireUsersTest, each_change_of_libraries_needs_its_own_right) {
+  const std::string rights[] = {"load", "load", "delete", "flush", "restore", "restore", "restore"};  // by kind
+  for (const std::string granted : {"load", "delete", "flush", "restore", "list"}) {
+    set("eve", {"on", ">secret", "+script", "+function|" + granted});
+    EXPECT_EQ(log_in("eve", "secret").code, 0);
+    for (uint8_t kind = 0; kind <= std::size(rights) + 1; ++kind) {
+      const std::string change = write_fields(api::LibraryChange{static_cast<api::LibraryChange::Kind>(kind), "a"});
+      const api::Command command = api::Put{.key = api::kLibrariesKey, .value = change};
+      std::string body;
+      Encoder(body).varint(net::kNewestLogin);
+      ASSERT_TRUE(api::append_request(body, {.commands = {&command, 1}}).ok());
+      api::WriteReply reply;
+      ASSERT_TRUE(api::decode_results(ask(WireMessage::kCatalogAs, body), reply).ok());
+      const ErrorCode expected = kind == 0 || kind > std::size(rights) ? ErrorCode::kInvalidArgument
+                                 : rights[kind - 1] == granted         ? ErrorCode::kOk
+                                                                       : ErrorCode::kPermissionDenied;
+      EXPECT_EQ(reply.status.code(), expected) << granted << ", kind " << int{kind};
+    }
+  }
+}
+
+TEST_F(WireUsersTest, scripts_and_functions_have_rights_of_their_own) {
+  const auto call = [&](bool is_function, bool is_read_only) {
+    const std::string bytes = write_fields(
+        ScriptRequest{.sha = "s",
+                      .text = "t",
+                      .call = {.is_read_only = is_read_only, .is_function = is_function, .function = {"f"}}});
+    const api::Command command = api::Script{.key = "", .user = "eve", .bytes = bytes};
+    std::string body;
+    EXPECT_TRUE(api::append_request(body, {.commands = {&command, 1}}).ok());
+    api::WriteReply reply;
+    EXPECT_TRUE(api::decode_results(ask(WireMessage::kWrite, body), reply).ok());
+    return reply.status.code() != ErrorCode::kPermissionDenied;
+  };
+  const auto read = [&](api::KeyspaceRef keyspace) {
+    std::string body, request;
+    Encoder(body).varint(net::kNewestLogin);
+    const api::GetRequest get{.keys = {&api::kLibrariesKey, 1}};
+    EXPECT_TRUE(api::OwnedRead::encode({.what = get, .keyspace = keyspace}, request).ok());
+    api::OwnedReadReply reply;
+    EXPECT_TRUE(reply.decode(ask(WireMessage::kScriptsAs, body + request)).ok());
+    return reply.view().status.ok();
+  };
+  for (const std::string granted : {"evalsha", "fcall", "fcall_ro", "function|list", "get"}) {
+    SCOPED_TRACE(granted);
+    set("eve", {"on", ">secret", "~*", "+" + granted});
+    EXPECT_EQ(log_in("eve", "secret").code, 0);
+    EXPECT_EQ(call(false, false), granted == "evalsha");
+    EXPECT_EQ(call(true, false), granted == "fcall");
+    EXPECT_EQ(call(true, true), granted == "fcall_ro");
+    EXPECT_EQ(read({}), granted == "evalsha");
+    EXPECT_EQ(read(api::kLibrariesKeyspace), granted.starts_with('f'));
+    EXPECT_FALSE(read({.id = KeyspaceId(2)}));
   }
 }
 

@@ -1,0 +1,282 @@
+// FUNCTION, and the search for the library of an FCALL. The call then runs like that of a script (commands_script.cc).
+#include <fmt/core.h>
+
+#include "base/glob.h"
+#include "base/text.h"
+#include "server/resp/function_changes.h"
+#include "server/resp/function_dump.h"
+#include "server/resp/session.h"
+#include "server/resp/subcommands.h"
+
+namespace flux::server::resp {
+namespace {
+
+// How long the loop runs the libraries that a MULTI loads, to find the function of an FCALL behind them.
+constexpr Micros kQueuedLoadTimeMax = Millis(50);
+
+CatalogPtr catalog_of(Session& session) { return {session.principal().caller(), session.loaded_scripts()}; }
+
+// --- Changes ---------------------------------------------------------------------------------------------------------
+
+// Redis has another error for these than for the other subcommands.
+bool has_too_many_options(Arguments arguments) {
+  return (arguments.size() > 3 && equals_ignoring_case(arguments[1], "flush")) ||
+         (arguments.size() > 4 && equals_ignoring_case(arguments[1], "restore"));
+}
+
+// These functions get the words after the name of the subcommand. REQUIRES: they are as many as its row allows.
+Result<api::LibraryChange> parse_function_load(Arguments words) {
+  for (const std::string_view option : words.first(words.size() - 1)) {
+    if (equals_ignoring_case(option, "replace")) continue;
+    return invalid_argument(fmt::format("Unknown option given: {}", shown(option)));
+  }
+  using enum api::LibraryChange::Kind;
+  return api::LibraryChange{words.size() > 1 ? kLoadReplace : kLoad, std::string(words.back())};
+}
+
+Result<api::LibraryChange> parse_function_delete(Arguments words) {
+  return api::LibraryChange{api::LibraryChange::Kind::kDelete, std::string(words.front())};
+}
+
+Result<api::LibraryChange> parse_function_flush(Arguments words) {
+  if (!words.empty() && !equals_ignoring_case(words[0], "async") && !equals_ignoring_case(words[0], "sync")) {
+    return invalid_argument("FUNCTION FLUSH only supports SYNC|ASYNC option");
+  }
+  return api::LibraryChange{api::LibraryChange::Kind::kFlush};
+}
+
+Result<api::LibraryChange> parse_function_restore(Arguments words) {
+  using enum api::LibraryChange::Kind;
+  constexpr std::pair<std::string_view, api::LibraryChange::Kind> kPolicies[] = {
+      {"append", kRestoreAppend}, {"replace", kRestoreReplace}, {"flush", kRestoreFlush}};
+  for (const auto& [name, kind] : kPolicies) {
+    if (words.size() == 1 || equals_ignoring_case(words[1], name))
+      return api::LibraryChange{kind, std::string(words[0])};
+  }
+  return invalid_argument("Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.");
+}
+
+// The change that a queued FUNCTION will make; an error if it makes none.
+Result<api::LibraryChange> parse_queued_change(Arguments arguments) {
+  const Arguments words = arguments.subspan(2);
+  const auto is = [&](std::string_view name) { return equals_ignoring_case(arguments[1], name); };
+  if (is("load") && !words.empty()) return parse_function_load(words);
+  if (is("delete") && words.size() == 1) return parse_function_delete(words);
+  if (is("flush") && words.size() <= 1) return parse_function_flush(words);
+  if (is("restore") && !words.empty() && words.size() <= 2) return parse_function_restore(words);
+  return invalid_argument("no change");
+}
+
+void pass_change_to_node(Session& session, const api::LibraryChange& change, api::CallDone done) {
+  const std::string bytes = write_fields(change);
+  const api::Command put = api::Put{.key = api::kLibrariesKey, .value = bytes};
+  const bool flushes = change.kind == api::LibraryChange::Kind::kFlush;
+  session.loaded_scripts()->write(
+      {.commands = {&put, 1}}, [flushes, done = std::move(done)](api::WriteReply reply) mutable {
+        // Nodes of cluster version 1 have no libraries, and test suites begin by deleting them all.
+        if (flushes && reply.status.code() == ErrorCode::kUnsupported) return done(std::string());
+        reply.status.ok() ? done(std::move(reply.results.front().value)) : done(reply.status);
+      });
+}
+
+void make_library_change(const SessionPtr& session, uint64_t slot, api::LibraryChange change) {
+  api::CallDone done = [session, slot](const Result<std::string>& loaded) {
+    session->after_catalog_write(loaded.status(), [session, slot, loaded](const Status& status) {
+      session->resume_requests();
+      session->complete(slot, [&](Reply& reply) {
+        if (!status.ok()) return reply.error(status);
+        loaded->empty() ? reply.ok() : reply.bulk(*loaded);
+      });
+    });
+  };
+  if (session->context().proxy != nullptr) return pass_change_to_node(*session, change, std::move(done));
+  change_libraries(session->context(), std::move(change), std::move(done));
+}
+
+// EXEC begins all its commands of the connection at once, so each subcommand waits for the replies before its own.
+template <Result<api::LibraryChange> (*parse)(Arguments)>
+void function_change(Session& session, Arguments words) {
+  Result<api::LibraryChange> change = parse(words);
+  if (!change.ok()) return session.reply_error("ERR " + change.status().message());
+  session.pause_requests();
+  session.in_turn([&session, change = *std::move(change)](uint64_t slot) mutable {
+    make_library_change(SessionPtr(&session), slot, std::move(change));
+  });
+}
+
+// --- Questions -------------------------------------------------------------------------------------------------------
+
+void answer_from_libraries(Session& session, std::function<void(Reply&, const FunctionSet&)> write) {
+  session.pause_requests();
+  session.in_turn([&session, write = std::move(write)](uint64_t slot) {
+    session.context().functions.read(
+        session.context().loop, catalog_of(session),
+        [self = SessionPtr(&session), slot, write](const Result<FunctionCache::Copy>& copy) {
+          self->resume_requests();
+          self->complete(
+              slot, [&](Reply& reply) { copy.ok() ? write(reply, *copy->functions) : reply.error(copy.status()); });
+        });
+  });
+}
+
+void describe_function(Reply& reply, const api::Function& function) {
+  reply.map(3);
+  reply.bulk("name");
+  reply.bulk(function.name);
+  reply.bulk("description");
+  function.description ? reply.bulk(*function.description) : reply.null();
+  reply.bulk("flags");
+  reply.set(function.flags.size());
+  for (const std::string& flag : function.flags) reply.simple(flag);
+}
+
+void describe_library(Reply& reply, std::string_view name, const ScriptText& library, bool with_code) {
+  reply.map(with_code ? 4 : 3);
+  reply.bulk("library_name");
+  reply.bulk(name);
+  reply.bulk("engine");
+  reply.bulk("LUA");
+  reply.bulk("functions");
+  reply.array(library.functions.size());
+  for (const auto& [lower_name, function] : library.functions) describe_function(reply, function);
+  if (!with_code) return;
+  reply.bulk("library_code");
+  reply.bulk(library.text);
+}
+
+void function_list(Session& session, Arguments words) {
+  bool with_code = false;
+  std::optional<std::string> pattern;
+  for (size_t i = 0; i < words.size(); ++i) {
+    if (!with_code && equals_ignoring_case(words[i], "withcode")) {
+      with_code = true;
+    } else if (pattern || !equals_ignoring_case(words[i], "libraryname")) {
+      return session.reply_error(fmt::format("ERR Unknown argument {}", shown(words[i])));
+    } else if (++i == words.size()) {
+      return session.reply_error("ERR library name argument was not given");
+    } else if (words[i].size() > kPatternBytesMax) {
+      return session.reply_error(fmt::format("ERR the pattern is longer than {} bytes", kPatternBytesMax));
+    } else {
+      pattern = lower(words[i]);
+    }
+  }
+  answer_from_libraries(session, [with_code, pattern](Reply& reply, const FunctionSet& set) {
+    LibrariesByName wanted = set.libraries();
+    std::erase_if(wanted, [&](const auto& each) { return pattern && !glob_match(*pattern, lower(each.first)); });
+    reply.array(wanted.size());
+    for (const auto& [name, library] : wanted) describe_library(reply, name, *library, with_code);
+  });
+}
+
+void function_dump(Session& session, Arguments) {
+  answer_from_libraries(session, [](Reply& reply, const FunctionSet& set) {
+    std::vector<std::string_view> codes;
+    for (const auto& [name, library] : set.libraries()) codes.push_back(library->text);
+    reply.bulk(write_function_dump(codes));
+  });
+}
+
+void function_stats(Session& session, Arguments) {
+  answer_from_libraries(session, [](Reply& reply, const FunctionSet& set) {
+    reply.map(2);
+    reply.bulk("running_script");
+    reply.null();  // functions run at the leaders of their groups, and hold up no other client
+    reply.bulk("engines");
+    reply.map(1);
+    reply.bulk("LUA");
+    reply.map(2);
+    reply.bulk("libraries_count");
+    reply.integer(std::ssize(set.libraries()));
+    reply.bulk("functions_count");
+    reply.integer(static_cast<int64_t>(set.function_count()));
+  });
+}
+
+constexpr Subcommand kFunctionSubcommands[] = {
+    {"DELETE <library>", 1, 1, function_change<parse_function_delete>, "Deletes a library."},
+    {"DUMP", 0, 0, function_dump, "Returns all libraries in the form for FUNCTION RESTORE."},
+    {"FLUSH [ASYNC|SYNC]", 0, 1, function_change<parse_function_flush>, "Deletes all libraries."},
+    {"KILL", 0, 0, kill_scripts, "Ends slow functions and scripts. They write nothing."},
+    {"LIST [LIBRARYNAME <pattern>] [WITHCODE]", 0, kManyArguments, function_list, "Describes the libraries."},
+    {"LOAD [REPLACE] <code>", 1, kManyArguments, function_change<parse_function_load>,
+     "Stores a library for the whole cluster, and returns its name."},
+    {"RESTORE <payload> [APPEND|REPLACE|FLUSH]", 1, 2, function_change<parse_function_restore>,
+     "Loads the libraries of a FUNCTION DUMP."},
+    {"STATS", 0, 0, function_stats, "Counts the libraries and their functions."},
+};
+
+// --- FCALL -----------------------------------------------------------------------------------------------------------
+
+// The changes of a MULTI are made after its commit, but an FCALL behind them must see them. So this function works out
+// their result in advance.
+Result<FunctionSetPtr> with_queued_changes(Session& session, const FunctionSetPtr& stored) {
+  Transaction& transaction = session.transaction();
+  Transaction::FunctionDraft& draft = transaction.function_draft;
+  env::Loop& loop = session.context().loop;
+  const LoadLimit is_late = [&loop, until = loop.precise_now() + kQueuedLoadTimeMax] {
+    return loop.precise_now() > until;
+  };
+  for (; draft.commands_seen < transaction.queue().size() && !transaction.is_aborted; ++draft.commands_seen) {
+    const Transaction::Queued& queued = transaction.queue()[draft.commands_seen];
+    if (queued.command->handler != cmd_function) continue;
+    const Result<api::LibraryChange> change = parse_queued_change(transaction.arguments_of(queued));
+    if (!change.ok() || !session.has_version_2()) continue;
+    const Result<LibrariesByName> added = new_libraries_of(*change, [&] { return is_late; });
+    if (is_late()) return invalid_argument("the libraries of this transaction load too slowly; load them before MULTI");
+    if (!added.ok()) continue;
+    Result<FunctionSet> next = (draft.functions != nullptr ? draft.functions : stored)->after(*change, *added);
+    if (next.ok()) draft.functions = std::make_shared<const FunctionSet>(*std::move(next));
+  }
+  return draft.functions != nullptr ? draft.functions : stored;
+}
+
+}  // namespace
+
+bool Session::must_prepare_function(Arguments arguments) {
+  if (std::exchange(has_prepared_, false) || is_stranger_ || !command_->takes(arguments)) return false;
+  const CatalogPtr catalog = catalog_of(*this);
+  const FunctionSetPtr leased = context_.functions.leased(context_.loop, catalog);
+  const ScriptPtr library = leased != nullptr ? leased->library_of(arguments[1]) : nullptr;
+  if (library == nullptr) {
+    pause_requests();
+    context_.functions.read(
+        context_.loop, catalog,
+        [self = SessionPtr(this), name = std::string(arguments[1])](const Result<FunctionCache::Copy>& copy) {
+          self->found_functions_ = copy.ok() ? Result<FunctionSetPtr>(copy->functions) : copy.status();
+          const ScriptPtr found = copy.ok() ? copy->functions->library_of(name) : nullptr;
+          self->create_databases(found != nullptr ? self->lacking_databases(found->selections)
+                                                  : std::vector<std::string>());
+        });
+    return true;
+  }
+  found_functions_ = leased;
+  std::vector<std::string> lacking = lacking_databases(library->selections);
+  if (lacking.empty()) return false;
+  pause_requests();
+  create_databases(std::move(lacking));
+  return true;
+}
+
+Result<ScriptPtr> resolve_function(Session& session, Arguments arguments) {
+  FLUX_TRY(FunctionSetPtr functions, session.take_found_functions());
+  if (functions == nullptr) return Status(ErrorCode::kUnavailable, "the functions are not known yet");
+  if (session.is_queuing()) {
+    FLUX_TRY(functions, with_queued_changes(session, functions));
+  }
+  return functions->library_of(arguments[1]);
+}
+
+// FCALL function numkeys [key ...] [arg ...]
+void cmd_fcall(Session& session, Arguments arguments) {
+  const Result<ScriptPtr> library = resolve_function(session, arguments);
+  if (!library.ok()) return session.reply([&](Reply& reply) { reply.error(library.status()); });
+  run_script(session, arguments, library->get());
+}
+
+void cmd_function(Session& session, Arguments arguments) {
+  if (!has_too_many_options(arguments)) return run_subcommand(session, arguments, kFunctionSubcommands);
+  session.reply_error(
+      fmt::format("ERR unknown subcommand or wrong number of arguments for '{}'. Try FUNCTION HELP.", arguments[1]));
+}
+
+}  // namespace flux::server::resp

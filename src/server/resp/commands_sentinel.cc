@@ -1,0 +1,122 @@
+// SENTINEL: the questions that clients of Redis Sentinel ask to find their master (sentinel.h).
+#include <fmt/core.h>
+
+#include "server/resp/cluster_map.h"
+#include "server/resp/sentinel.h"
+#include "server/resp/session.h"
+#include "server/resp/subcommands.h"
+
+namespace flux::server::resp {
+namespace {
+
+constexpr std::string_view kNoSuchMaster = "ERR No such master with that name";
+
+using SentinelFields = std::vector<std::pair<std::string_view, std::string>>;
+
+void write_sentinel_fields(Reply& reply, const SentinelFields& fields) {
+  reply.map(fields.size());
+  for (const auto& [name, value] : fields) {
+    reply.bulk(name);
+    reply.bulk(value);
+  }
+}
+
+SentinelFields fields_of_node(std::string name, const SentinelView::Node& node, std::string flags) {
+  return {{"name", std::move(name)},
+          {"ip", node.address.host},
+          {"port", std::to_string(node.address.port)},
+          {"runid", member_name(node.id)},
+          {"flags", std::move(flags)}};
+}
+
+// REQUIRES: `view.self` is set.
+void write_master(Reply& reply, const std::string& name, const SentinelView& view) {
+  SentinelFields fields = fields_of_node(name, *view.self, view.is_up ? "master" : "master,s_down");
+  fields.insert(fields.end(), {{"role-reported", "master"},
+                               {"config-epoch", "0"},
+                               {"num-slaves", "0"},
+                               {"num-other-sentinels", std::to_string(view.others.size())},
+                               {"quorum", "1"}});
+  write_sentinel_fields(reply, fields);
+}
+
+// Answers the current request as `write` does. Its view always has `self`. Later requests wait.
+void answer_as_sentinel(Session& session, void (*write)(Reply&, const std::string& name, const SentinelView&)) {
+  Sentinel& sentinel = *session.context().sentinel;
+  session.pause_requests();
+  sentinel.ask(session.context().loop, [self = SessionPtr(&session), slot = session.open_slot(), write,
+                                        name = sentinel.name()](SentinelView view) {
+    // Without an advertised address, the best one is that which has worked for this client.
+    const Result<env::Address> reached = env::Address::parse(self->info().local_address);
+    if (!view.self && reached.ok()) view.self = {.id = kNobody, .address = *reached};
+    self->resume_requests();
+    self->complete(slot, [&](Reply& reply) { view.self ? write(reply, name, view) : reply.error(reached.status()); });
+  });
+}
+
+bool is_our_master(Session& session, std::string_view name) { return name == session.context().sentinel->name(); }
+
+void sentinel_master_address(Session& session, Arguments words) {
+  if (!is_our_master(session, words[0])) return session.reply([](Reply& reply) { reply.null_array(); });
+  answer_as_sentinel(session, [](Reply& reply, const std::string&, const SentinelView& view) {
+    if (!view.is_up) return reply.null_array();
+    reply.array(2);
+    reply.bulk(view.self->address.host);
+    reply.bulk(std::to_string(view.self->address.port));
+  });
+}
+
+// node-redis asks the next sentinel only after an error. After the flag s_down it would ask this one for ever.
+void sentinel_master(Session& session, Arguments words) {
+  if (!is_our_master(session, words[0])) return session.reply_error(kNoSuchMaster);
+  answer_as_sentinel(session, [](Reply& reply, const std::string& name, const SentinelView& view) {
+    view.is_up ? write_master(reply, name, view) : reply.error("CLUSTERDOWN this node is not ready; ask another one");
+  });
+}
+
+// redis-py gives up after an error, and asks the next sentinel after the flag s_down.
+void sentinel_masters(Session& session, Arguments) {
+  answer_as_sentinel(session, [](Reply& reply, const std::string& name, const SentinelView& view) {
+    reply.array(1);
+    write_master(reply, name, view);
+  });
+}
+
+void sentinel_replicas(Session& session, Arguments words) {
+  if (!is_our_master(session, words[0])) return session.reply_error(kNoSuchMaster);
+  session.reply([](Reply& reply) { reply.array(0); });
+}
+
+void sentinel_sentinels(Session& session, Arguments words) {
+  if (!is_our_master(session, words[0])) return session.reply_error(kNoSuchMaster);
+  answer_as_sentinel(session, [](Reply& reply, const std::string&, const SentinelView& view) {
+    reply.array(view.others.size());
+    for (const SentinelView::Node& node : view.others) {
+      const std::string_view flags = node.is_silent ? "sentinel,s_down" : "sentinel";
+      write_sentinel_fields(reply, fields_of_node(member_name(node.id), node, std::string(flags)));
+    }
+  });
+}
+
+constexpr Subcommand kSentinelSubcommands[] = {
+    {"GET-MASTER-ADDR-BY-NAME <name>", 1, 1, sentinel_master_address,
+     "Returns the address of this node, if it is ready."},
+    {"MASTER <name>", 1, 1, sentinel_master, "Describes this node, if it is ready."},
+    {"MASTERS", 0, 0, sentinel_masters, "Describes this node, in a list."},
+    {"REPLICAS <name>", 1, 1, sentinel_replicas, "Returns an empty list: every node takes writes."},
+    {"SENTINELS <name>", 1, 1, sentinel_sentinels, "Describes the other nodes."},
+    {"SLAVES <name>", 1, 1, sentinel_replicas, "The old name of REPLICAS."},
+};
+
+}  // namespace
+
+void cmd_sentinel(Session& session, Arguments arguments) {
+  // A client of Sentinel does not follow redirections.
+  const bool redirects = session.context().owners != nullptr;
+  if (session.context().sentinel == nullptr || (redirects && !equals_ignoring_case(arguments[1], "help"))) {
+    return session.reply_error("ERR SENTINEL is not allowed in cluster mode");
+  }
+  run_subcommand(session, arguments, kSentinelSubcommands);
+}
+
+}  // namespace flux::server::resp
