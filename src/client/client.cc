@@ -156,7 +156,9 @@ GroupId Client::group_of(const api::ReadRequest& request) const {
 }
 
 GroupId Client::group_of(const Open& open) {
-  if (routes_.empty() || open.special == net::WireMessage::kCatalogAs) return kNoGroup;
+  const bool is_for_catalog =
+      open.special == net::WireMessage::kCatalogAs || open.special == net::WireMessage::kScriptsAs;
+  if (routes_.empty() || is_for_catalog) return kNoGroup;
   if (const auto* read = std::get_if<Read>(&open.what)) return group_of(read->read.view(keys_));
   FLUX_CHECK(api::decode_one_request(open.bytes(), decoded_).ok());
   return group_of(decoded_.view());

@@ -452,7 +452,6 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (!asked.ok()) return answer_read(here, call, {.status = as_argument(asked.status())});
     const api::ReadRequest request = asked->view(here.keys);
     Status status = judge(here, login, access::check_script_read, request, {});
-    if (status.ok() && !request.keyspace.is_default()) status = invalid_argument("scripts have no keyspace");
     if (status.ok() && here.services.catalog == nullptr) status = {ErrorCode::kUnsupported, "this node has no scripts"};
     if (!status.ok()) return answer_read(here, call, {.status = std::move(status)});
     here.services.catalog->read(request, [this, &here, call = std::move(call)](const api::ReadReply& reply) {
