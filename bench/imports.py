@@ -107,8 +107,8 @@ def measure_cut_over(arguments: argparse.Namespace) -> None:
             source.run(f"DEBUG POPULATE {keys} key 128")
             is_done = threading.Event()
             stops: list[float] = []
-            load = subprocess.Popen(["redis-benchmark", "-p", str(source.port), "-t", "set", "-r", str(keys), "-d", "128",
-                                     "-c", "8", "-l"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            load = subprocess.Popen(f"redis-benchmark -p {source.port} -t set -r {keys} -d 128 -c 8 -l".split(),
+                                    stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
             probe = threading.Thread(target=longest_stop, args=[(source.port, port), is_done, stops])
             try:
                 with transfers.Follow(cluster, source.address) as follow:

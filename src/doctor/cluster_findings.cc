@@ -238,6 +238,18 @@ void find_open_upgrade(const Facts& facts, Findings& findings) {
        .command = old.empty() ? "fluxctl upgrade finalize" : "fluxctl upgrade status"});
 }
 
+void find_open_imports(const Facts& facts, Findings& findings) {
+  for (const api::KeyspaceView& keyspace : facts.cluster.keyspaces) {
+    if (!facts.upkeep.imports.contains(keyspace.id)) continue;
+    findings.push_back({.kind = "open_import",
+                        .severity = Severity::kNotice,
+                        .title = fmt::format("Keyspace {} is being imported", keyspace.name),
+                        .cause = "It takes no other writes until the import ends. If that has stopped, run its command "
+                                 "again, or 'fluxctl import --cancel'.",
+                        .command = "fluxctl import --status"});
+  }
+}
+
 }  // namespace
 
 void find_stopped_groups(const Facts& facts, Findings& findings) {
@@ -254,6 +266,7 @@ void find_in_upkeep(const Facts& facts, Findings& findings) {
   find_old_backup(facts, findings);
   find_slow_streams(facts, findings);
   find_open_upgrade(facts, findings);
+  find_open_imports(facts, findings);
 }
 
 }  // namespace flux::doctor

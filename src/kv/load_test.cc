@@ -75,7 +75,8 @@ TEST_F(LoadTest, only_the_import_writes_and_nothing_expires_until_it_ends) {
   EXPECT_EQ(load({.deadline = past, .contents = "a"}), kStored);
   EXPECT_EQ(group.ask(api::Delete{.key = key}).status.code(), ErrorCode::kPrecondition);
   EXPECT_EQ(group.ask(api::Delete{.key = key}, kOtherClient, 1).status.code(), ErrorCode::kPrecondition);
-  EXPECT_EQ(group.ask(api::DeleteAll{}).status.code(), ErrorCode::kPrecondition);
+  const std::string start = api::encoded_key({}, key);
+  EXPECT_EQ(group.ask(api::DeleteRange{start, start + 'x'}).status.code(), ErrorCode::kPrecondition);
   for (int copy = 0; copy < 2; ++copy) EXPECT_TRUE(group.ask(api::Append{key, "b"}, kClient, 1).status.ok());
   EXPECT_FALSE(group.run(api::ExpireDue{api::encoded_key({}, key), past}).applied);
   EXPECT_EQ(std::pair(group.get(key), due_keys()), std::pair(std::string("ab"), size_t{0}));

@@ -50,6 +50,12 @@ void PieceMaker::pass(bool is_last) {
   elements_ = 0;
 }
 
+Status for_each_contents(const Value& value, absl::FunctionRef<Status(std::string_view)> visit) {
+  Status status;
+  FLUX_RETURN_IF_ERROR(value.for_each_piece([&](const Piece& piece) { return (status = visit(piece.contents)).ok(); }));
+  return status;
+}
+
 Status for_each_field(std::string_view contents, FieldVisitor visit) {
   FLUX_TRY(const api::Strings strings, api::read_strings(contents));
   const bool has_deadlines = strings.size() % 2 != 0;

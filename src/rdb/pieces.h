@@ -59,6 +59,28 @@ class PieceMaker {
   bool is_stopped_ = false;
 };
 
+// The part of a value that FluxKV has no place for.
+struct Loss {
+  std::string what;       // such as "an array"; empty: nothing is lost
+  bool is_whole = false;  // false: the pieces have the value without that part
+};
+
+// A value that is to be written.
+struct Value {
+  api::ValueType type = api::ValueType::kString;
+  // Passes on all pieces. It is called twice, because RDB has the size of a value before its elements.
+  absl::FunctionRef<Status(PieceVisitor)> for_each_piece;
+};
+
+struct Output {
+  std::string& bytes;
+  // Is called after each piece, and may take the bytes away.
+  absl::FunctionRef<void()> drain;
+};
+
+// Calls `visit` with the contents of each piece, until one fails.
+Status for_each_contents(const Value& value, absl::FunctionRef<Status(std::string_view)> visit);
+
 // Calls `visit` with each field in a piece of a hash. A deadline of 0 is none.
 using FieldVisitor = absl::FunctionRef<void(std::string_view name, std::string_view value, uint64_t deadline)>;
 Status for_each_field(std::string_view contents, FieldVisitor visit);

@@ -15,8 +15,9 @@
 // producers of IDMP, and two counters. FluxKV has neither.
 #pragma once
 
-#include "rdb/value_reader.h"
-#include "rdb/value_writer.h"
+#include "rdb/encoding.h"
+#include "rdb/format.h"
+#include "rdb/pieces.h"
 
 namespace flux::rdb {
 

@@ -9,12 +9,6 @@
 
 namespace flux::rdb {
 
-// The part of a value that FluxKV has no place for.
-struct Loss {
-  std::string what;       // such as "an array"; empty: nothing is lost
-  bool is_whole = false;  // false: the pieces have the value without that part
-};
-
 bool is_known_type(uint8_t type, Family family);
 
 // Passes the value to `pieces`. An empty collection has no piece. `in` fails if the value is malformed, or if the

@@ -66,12 +66,6 @@ Status write_elements(Encoder& out, Type type, std::string_view contents) {
 
 }  // namespace
 
-Status for_each_contents(const Value& value, absl::FunctionRef<Status(std::string_view)> visit) {
-  Status status;
-  FLUX_RETURN_IF_ERROR(value.for_each_piece([&](const Piece& piece) { return (status = visit(piece.contents)).ok(); }));
-  return status;
-}
-
 Status write_value(const Output& out, std::optional<std::string_view> key, const Value& value, Dialect dialect) {
   Encoder encoder(out.bytes);
   const auto begin = [&](Type type) {

@@ -15,23 +15,8 @@ enum class Dialect : uint8_t {
   kValkey,  // Valkey 9 and later
 };
 
-struct Value {
-  api::ValueType type = api::ValueType::kString;
-  // Passes on all pieces. It is called twice, because RDB has the size of a value before its elements.
-  absl::FunctionRef<Status(PieceVisitor)> for_each_piece;
-};
-
-struct Output {
-  std::string& bytes;
-  // Is called after each piece, and may take the bytes away.
-  absl::FunctionRef<void()> drain;
-};
-
 // Appends the type, the key if there is one, and the value. kUnsupported, with nothing appended: the value needs
 // another dialect.
 Status write_value(const Output& out, std::optional<std::string_view> key, const Value& value, Dialect dialect);
-
-// Calls `visit` with the contents of each piece, until one fails.
-Status for_each_contents(const Value& value, absl::FunctionRef<Status(std::string_view)> visit);
 
 }  // namespace flux::rdb

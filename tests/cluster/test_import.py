@@ -8,7 +8,7 @@ import threading
 
 import redis
 
-from cluster import BIN, Cluster, wait_for
+from cluster import BIN, Cluster, http, wait_for
 from transfers import LIBRARY, Source, assert_same, check_round_trip, contents, fill, raw_client
 
 
@@ -106,6 +106,7 @@ def test_a_killed_import_goes_on_and_a_cancelled_one_leaves_nothing():
         second.kill()
         second.communicate()
         assert file in cluster.ctl("import", "--status")
+        assert "open_import" in http("GET", cluster.nodes[0].http, "/cluster/findings")[1]
         source.run("SET another file")
         (cluster.dir / "first.rdb").write_bytes(source.file.read_bytes())
         assert "has an import from" in cluster.ctl("import", source.save(), ok=False)

@@ -210,18 +210,20 @@ def test_bullmq_moves_in_under_load_without_losing_a_job():
             wait_for("jobs on Redis", lambda: before.supply() >= 50, 60)
             with Follow(cluster, source.address) as follow:
                 follow.wait_for("the copy", lambda: before.supply() >= 300 and "has caught up" in follow.output())
+                before.processes[1].send_signal(signal.SIGSTOP)
                 before.processes[0].stdin.write(b"".join(b"%d\n" % number for number in range(before.sent, 2000)))
                 wait_for("a backlog", lambda: int(source.run("GET bull:jobs:id")) > before.sent + 200)
                 follow.cut_over()
             accepted = int(source.run("GET bull:jobs:id"))
         began, done_before = time.monotonic(), len(before.finished())
         ours = raw_client(cluster.nodes[0].resp)
-        # The worker was stopped with a job in hand. BullMQ runs that again when its lock ends, so the test ends it.
-        locks = ours.keys("bull:jobs:*:lock")
-        for job in ours.lrange("bull:jobs:active", 0, -1):
-            ours.pipeline().lrem("bull:jobs:active", 1, job).rpush("bull:jobs:wait", job).delete(*locks).execute()
+        # The worker may have a job in hand. BullMQ would run that again after half a minute, when its lock ends.
+        in_hand = ours.lrange("bull:jobs:active", 0, -1)
+        for job in in_hand:
+            ours.lmove("bull:jobs:active", "bull:jobs:wait")
+            ours.delete(b"bull:jobs:%s:lock" % job)
         with Application("bullmq", cluster.dir, new, new) as after:
             wait_for("all jobs", lambda: len(set(after.finished())) >= accepted, 60)
-        assert set(after.finished()) == set(range(accepted)) and len(after.finished()) <= accepted + len(locks)
+        assert set(after.finished()) == set(range(accepted)) and len(after.finished()) <= accepted + len(in_hand)
         assert done_before < accepted
         print(f"   {accepted} jobs; {accepted - done_before} ran on FluxKV, in {time.monotonic() - began:.1f} s")

@@ -73,6 +73,7 @@ void WorkDir::remove_masters() {
 void WorkDir::remove() {
   remove_masters();
   std::ignore = fs_.remove(path_ + "/import");
+  std::ignore = fs_.remove(path_ + "/LOCK");
   lock_.reset();
   std::error_code error;
   std::filesystem::remove(path_, error);
@@ -90,7 +91,11 @@ void WorkDir::answer_request(const Status& status, const std::string& text) {
 
 Status ask_for_cut_over(const std::string& path, bool leaves_source) {
   env::PosixFs fs;
-  const auto has_import = [&] { return fs.lock_dir(path).status().code() == ErrorCode::kPrecondition; };
+  const auto has_import = [&] {
+    std::error_code error;
+    return std::filesystem::exists(path + "/LOCK", error) &&
+           fs.lock_dir(path).status().code() == ErrorCode::kPrecondition;
+  };
   if (!has_import()) {
     return {ErrorCode::kNotFound, fmt::format("no import runs in {}; name its --work-dir, or add --follow", path)};
   }
