@@ -21,7 +21,7 @@ Usage: ./x COMMAND [ARGUMENTS]
   sim --planted [NAME...]     apply known bugs to a copy of the tree, and count the seeds until each is found
   bench [NAME]                measure against redis-server and etcd; NAME: a load, bars, curves, failover, million, moves,
                               scaling, scan, groups, tls, doors, feeds, sinks, gateway, programs, transactions, backup,
-                              indexes, replicas, console, peers, types
+                              indexes, replicas, console, peers, types, eviction
   fuzz [TARGET] [SECONDS] [SEED]  run one libFuzzer target, resp_differential (compares answers with redis-server), or
                               "all" (default), 30 seconds each; with new inputs every time, or with those of SEED
   fmt [--check]               format the sources, or list those that are not formatted
@@ -121,7 +121,7 @@ case "$command" in
     build release fluxkv fluxctl grpc_load http_echo slow_sync rocks_scan read_history
     case "${1:-}" in
       types) shift; exec /usr/bin/python3 bench/data_types.py "$@" ;;
-      bars|curves|failover|million|moves|scaling|scan|groups|tls|doors|feeds|sinks|gateway|programs|transactions|indexes|backup|replicas|console|peers) script=$1; shift; exec /usr/bin/python3 "bench/$script.py" "$@" ;;
+      bars|curves|failover|million|moves|scaling|scan|groups|tls|doors|feeds|sinks|gateway|programs|transactions|indexes|backup|replicas|console|peers|eviction) script=$1; shift; exec /usr/bin/python3 "bench/$script.py" "$@" ;;
       *) exec /usr/bin/python3 bench/bench.py "$@" ;;
     esac ;;
   fuzz)

@@ -57,7 +57,7 @@ groups:
           summary: "A sync takes over 100 ms on {{ $labels.instance }}. Check its disk."
 
       - alert: FluxKVMemoryNearLimit
-        expr: fluxkv_memory_used_bytes / (fluxkv_memory_max_bytes > 0) > 0.9
+        expr: fluxkv_memory_used_bytes / (fluxkv_memory_max_bytes > 0) > 0.9 unless fluxkv_memory_can_evict == 1
         for: 5m
         labels: {severity: warning}
         annotations:

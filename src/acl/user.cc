@@ -116,6 +116,18 @@ Grants::Grants(const Rules& rules) {
         (commands()[i].categories & write) != 0 &&
         std::any_of(selectors_.begin(), selectors_.end(), [&](const Compiled& each) { return each.commands[i]; });
   }
+  const uint32_t read = find_category("read");
+  for (size_t i = 0; i < commands().size(); ++i) {
+    if ((commands()[i].categories & read) == 0) continue;
+    for (Compiled& each : selectors_) each.has_read_command = each.has_read_command || each.commands[i];
+  }
+}
+
+bool Grants::allow_reading(std::string_view key) const {
+  const auto matches = [key](const Keys& each) { return (each.access & kReads) != 0 && each.match(key); };
+  return std::ranges::any_of(selectors_, [&](const Compiled& each) {
+    return each.has_read_command && (each.all_keys || std::ranges::any_of(each.keys, matches));
+  });
 }
 
 void Grants::check(const Use& use, Decision& decision) const {

@@ -65,6 +65,8 @@ class Grants {
   bool allow_everything() const { return everything_; }
   // Whether some command of @write is allowed.
   bool allow_a_write() const { return a_write_; }
+  // Whether some command of @read is allowed for the key.
+  bool allow_reading(std::string_view key) const;
 
  private:
   struct Keys {
@@ -90,6 +92,7 @@ class Grants {
     size_t first_denied_channel(const Use& use) const;
 
     std::bitset<kCommandsMax> commands;
+    bool has_read_command = false;
     std::vector<std::pair<CommandId, std::string>> first_arguments;  // allowed although the command is not
     bool all_keys;
     std::vector<Keys> keys;
@@ -121,6 +124,11 @@ class User {
   bool may_write() const {
     return own_->allow_a_write() ||
            std::any_of(roles_.begin(), roles_.end(), [](const auto& role) { return role->allow_a_write(); });
+  }
+  // For what tells only the name of a key: whether the user may read it with some command of @read.
+  bool may_read(std::string_view key) const {
+    return own_->allow_everything() || own_->allow_reading(key) ||
+           std::ranges::any_of(roles_, [key](const auto& role) { return role->allow_reading(key); });
   }
   // Whether every check succeeds.
   bool may_everything() const { return own_->allow_everything(); }

@@ -55,6 +55,7 @@ struct GroupStatus {
   std::string halted;                 // why the replica has stopped; empty if it has not
   GroupReplication replication = {};  // leader only
   GroupTransactions transactions = {};
+  uint64_t evicted_keys = 0;  // by this replica while it led
 };
 
 struct Check {
@@ -85,6 +86,7 @@ struct NodeStatus {
   std::shared_ptr<const Upkeep> upkeep;        // likewise; null unless the status is a node's
   WallMillis now;
   std::shared_ptr<const Topology> topology = {};  // as `upkeep`
+  bool can_evict = false;                         // the node has keys that a policy evicts
 };
 
 struct ReplicationStatus {
@@ -130,6 +132,8 @@ class AdminService {
   virtual std::vector<GroupId> groups_of(KeyspaceRef keyspace) const = 0;
   // Whether its groups keep a change feed, or are about to.
   virtual bool has_feed(KeyspaceRef keyspace) const = 0;
+  // As this node knows it now. kNoEviction unless the service is a node's.
+  virtual EvictionPolicy eviction_of(KeyspaceRef) const { return EvictionPolicy::kNoEviction; }
   // All nodes understand the requests of this version.
   virtual ClusterVersion cluster_version() const { return kVersion1; }
   // See Topology::is_in_use().

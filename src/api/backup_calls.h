@@ -115,8 +115,8 @@ struct GetState {
   static void fields(auto&, auto&) {}
 };
 
-// Proposes an encoded ctrl::NoteRestore, EndRestore, SetFeed or CreateIndex. The node sets the time. Answers when all
-// groups know whether to refuse clients.
+// Proposes an encoded ctrl::NoteRestore, EndRestore, SetFeed, SetEviction or CreateIndex. The node sets the time.
+// Answers when all groups know whether to refuse clients.
 struct SubmitCommand {
   std::string command;
   static void fields(auto& self, auto& io) { io(self.command); }

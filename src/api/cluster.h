@@ -10,6 +10,7 @@
 #include <variant>
 #include <vector>
 
+#include "api/eviction.h"
 #include "api/feed.h"
 #include "api/topology.h"
 #include "base/status.h"
@@ -110,6 +111,7 @@ struct KeyspaceView {
   uint32_t replication = 1;
   uint64_t shards = 0;
   std::optional<FeedLimits> feed;  // none: the keyspace has no change feed
+  EvictionPolicy eviction = EvictionPolicy::kNoEviction;
 };
 
 struct StepView {
@@ -221,6 +223,11 @@ struct SetFeed {
   std::string keyspace;
   std::optional<FeedLimits> limits;  // none: no feed
 };
+// Sets which keys the keyspace gives up when memory is short. kUnsupported at a node with the RocksDB engine.
+struct SetEviction {
+  std::string keyspace;
+  EvictionPolicy policy = EvictionPolicy::kNoEviction;
+};
 // Plans moves that spread shards evenly over groups, and membership changes that spread replicas evenly over nodes.
 struct Rebalance {};
 struct SetBalance {
@@ -285,7 +292,7 @@ using ClusterRequest =
     std::variant<AddNode, DrainNode, RemoveNode, ReplaceNode, AddGroup, RemoveGroup, MoveShard, SplitShard, MergeShards,
                  CreateKeyspace, DropKeyspace, SetReplication, SetFeed, Rebalance, SetBalance, SetGroups, SetLimits,
                  ControlPlan, ForgetBackups, SetScrub, RequestScrub, TrustReplica, SetRole, SetMode, SetStandbyCopies,
-                 PreferLeaders, Promote>;
+                 PreferLeaders, Promote, SetEviction>;
 
 struct ClusterChange {
   ClusterRequest request;

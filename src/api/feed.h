@@ -66,6 +66,8 @@ constexpr ChangeCause last_of(ChangeCause) { return ChangeCause::kOperation; }
 inline constexpr char kSilentEvent = '-';
 // The event of the fields of a hash whose deadlines have passed.
 inline constexpr std::string_view kFieldsExpiredEvent = "hhexpired";
+// The event of a key that a policy has evicted (api/eviction.h).
+inline constexpr std::string_view kEvictedEvent = "eevicted";
 
 // Views point into the page that the change is from.
 struct Change {

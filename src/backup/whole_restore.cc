@@ -66,6 +66,9 @@ Status WholeRestore::end(const ctrl::State& source, std::vector<std::string>& no
     const ctrl::Keyspace* const keyspace = source.config().keyspace(id);
     if (keyspace != nullptr) FLUX_RETURN_IF_ERROR(target_->submit(ctrl::SetFeed{keyspace->name, limits}));
   }
+  for (const auto& [id, policy] : source.eviction) {
+    FLUX_RETURN_IF_ERROR(target_->submit(ctrl::SetEviction{source.config().keyspace(id)->name, policy}));
+  }
   for (const auto& [id, index] : source.indexes) {
     FLUX_RETURN_IF_ERROR(target_->submit(ctrl::CreateIndex{source.config().keyspace(index.keyspace.id)->name, index}));
   }

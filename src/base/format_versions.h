@@ -77,6 +77,10 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kShardCommand, 18, 20, kVersion2},       // begin, build and end an index
     {Numbering::kControllerCommand, 46, 48, kVersion2},  // create, drop and confirm an index
     {Numbering::kControllerState, 7, 7, kVersion2},      // with indexes
+    {Numbering::kShardCommand, 21, 21, kVersion2},       // evict
+    {Numbering::kControllerCommand, 49, 49, kVersion2},  // set eviction
+    {Numbering::kControllerState, 8, 8, kVersion2},      // with policies of eviction
+    {Numbering::kPeerMessage, 38, 38, kVersion2},        // eviction
 });
 
 // A number without a row has a version above all that this build knows, so no node writes or sends it.

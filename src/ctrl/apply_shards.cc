@@ -202,6 +202,7 @@ Status on(Transition& transition, const DropKeyspace& command) {
   for (const GroupId group : owners) transition.changes(group);
   std::erase_if(transition.state().pins, [&](const auto& pin) { return shards.contains(pin.first); });
   transition.state().feeds.erase(keyspace->id);
+  transition.state().eviction.erase(keyspace->id);
   std::erase_if(transition.state().indexes, [&](const auto& each) { return each.second.keyspace.id == keyspace->id; });
   transition.draft().keyspaces.erase(KeyspaceId(keyspace->id));
   return {};
@@ -219,6 +220,15 @@ Status on(Transition& transition, const SetFeed& command) {
                   api::kFeedAgeMinMs);
   }
   transition.state().feeds[keyspace->id] = *command.limits;
+  return {};
+}
+
+Status on(Transition& transition, const SetEviction& command) {
+  const Keyspace* keyspace = transition.config().keyspace(command.keyspace);
+  if (!keyspace) return refuse(ErrorCode::kNotFound, "there is no keyspace {}", command.keyspace);
+  api::EvictionPolicies& policies = transition.state().eviction;
+  policies.erase(keyspace->id);
+  if (command.policy != api::EvictionPolicy::kNoEviction) policies.emplace(keyspace->id, command.policy);
   return {};
 }
 

@@ -87,6 +87,7 @@ std::vector<Command> one_of_each() {
       {.body = CreateIndex{"k", {.id = 3, .name = "i", .prefixes = {"p"}, .schema = {{"t", "t"}}}}},
       {.body = DropIndex{3}},
       {.body = ConfirmIndex{3}},
+      {.body = SetEviction{"k", api::EvictionPolicy::kAllKeysLfu}},
   };
 }
 
@@ -140,6 +141,7 @@ TEST(Codec, golden_commands) {
       "01002e016b030101016901010170010174017401000000",
       "01002f03",
       "01003003",
+      "010031016b03",
   };
   const std::vector<Command> commands = one_of_each();
   ASSERT_EQ(commands.size(), std::variant_size_v<CommandBody>);

@@ -69,7 +69,8 @@ std::string_view name_of(const Command& command) {
                                                                   "promote",
                                                                   "create_index",
                                                                   "drop_index",
-                                                                  "confirm_index"});
+                                                                  "confirm_index",
+                                                                  "set_eviction"});
   static_assert(kNames.size() == std::variant_size_v<CommandBody>);
   return kNames.at(command.body.index());
 }

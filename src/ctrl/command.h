@@ -382,6 +382,13 @@ struct ConfirmIndex {
   static void fields(auto& self, auto& io) { io(self.id); }
 };
 
+// See api::SetEviction.
+struct SetEviction {
+  std::string keyspace;
+  api::EvictionPolicy policy = api::EvictionPolicy::kNoEviction;
+  static void fields(auto& self, auto& io) { io(self.keyspace, self.policy); }
+};
+
 // The order is the format: append new commands at the end, never remove one.
 using CommandBody =
     std::variant<Join, Leave, Move, Split, Merge, CreateKeyspace, DropKeyspace, AddNode, DrainNode, RemoveNode,
@@ -389,7 +396,7 @@ using CommandBody =
                  ReportGroup, AnnounceNode, ReportSilent, SetLimits, SetGroups, ChangeUsers, SetFeed, SetVersion,
                  RenewNode, BeginTimeline, ReportBackup, ForgetBackups, NoteRestore, EndRestore, Recover, SetScrub,
                  RequestScrub, ReportScrub, TrustReplica, ReportRepair, AddNodeAs, SetRole, AnnounceSite, SetMode,
-                 SetStandbyCopies, PreferLeaders, Promote, CreateIndex, DropIndex, ConfirmIndex>;
+                 SetStandbyCopies, PreferLeaders, Promote, CreateIndex, DropIndex, ConfirmIndex, SetEviction>;
 
 struct Command {
   // The configuration that the sender has looked at: the command is refused if there is a newer one. 0: any.

@@ -16,10 +16,12 @@ constexpr uint8_t kFormatWithVersion = 4;  // and perhaps users and feeds
 constexpr uint8_t kFormatWithUpkeep = 5;   // and all of the above
 constexpr uint8_t kFormatWithTopology = 6;
 constexpr uint8_t kFormatWithIndexes = 7;
-static_assert(has_version(Numbering::kControllerState, kFormatWithIndexes));
+constexpr uint8_t kFormatWithEviction = 8;
+static_assert(has_version(Numbering::kControllerState, kFormatWithEviction));
 
 // The lowest format that can hold the state, so that nodes of older versions can read it for as long as possible.
 uint8_t format_of(const State& state) {
+  if (!state.eviction.empty()) return kFormatWithEviction;
   if (!state.indexes.empty()) return kFormatWithIndexes;
   if (state.topology != api::Topology()) return kFormatWithTopology;
   if (state.upkeep != api::Upkeep()) return kFormatWithUpkeep;
@@ -36,6 +38,7 @@ void state_fields(uint8_t format, auto& state, auto& io) {
   if (format >= kFormatWithUpkeep) io(state.upkeep);
   if (format >= kFormatWithTopology) io(state.topology);
   if (format >= kFormatWithIndexes) io(state.indexes);
+  if (format >= kFormatWithEviction) io(state.eviction);
 }
 
 Status corrupt(std::string what) { return {ErrorCode::kCorruption, "controller state: " + std::move(what)}; }
@@ -154,6 +157,10 @@ Status check(const State& state) {
   for (const auto& [id, limits] : state.feeds) {
     if (!config.keyspace(id)) return corrupt("the feed of a keyspace that does not exist");
   }
+  for (const auto& [id, policy] : state.eviction) {
+    if (!config.keyspace(id) || policy == api::EvictionPolicy::kNoEviction)
+      return corrupt("a policy of eviction is malformed");
+  }
   for (const auto& [id, index] : state.indexes) {
     const Keyspace* const keyspace = config.keyspace(index.keyspace.id);
     if (id != index.id || keyspace == nullptr || keyspace->ref() != index.keyspace || !index.check().ok())
@@ -201,7 +208,7 @@ std::string encode_state(const State& state) {
 Result<State> decode_state(std::string_view bytes) {
   Decoder decoder(bytes);
   const uint8_t format = decoder.u8();
-  if (decoder.ok() && (format < kFormat || format > kFormatWithIndexes)) {
+  if (decoder.ok() && (format < kFormat || format > kFormatWithEviction)) {
     return Status(ErrorCode::kUnsupported, fmt::format("controller state: format {} is not known", format));
   }
   State state;

@@ -10,6 +10,7 @@
 #include <string>
 #include <string_view>
 
+#include "api/eviction.h"
 #include "api/feed.h"
 #include "api/index.h"
 #include "api/topology.h"
@@ -70,13 +71,14 @@ struct State {
   std::set<NodeId> silent;  // not heard from for a while: they get nothing new, but keep what they have
   std::set<NodeId> lost;    // the silent nodes whose replicas move to other nodes, as they were silent for too long
   PlanLimits limits;
-  // These six are stored apart from the other fields: see encode_state().
+  // These seven are stored apart from the other fields: see encode_state().
   api::Users users;
   std::map<KeyspaceId, api::FeedLimits> feeds;  // the keyspaces whose groups keep a change feed
   ClusterVersion version = kVersion1;
   api::Upkeep upkeep;
   api::Topology topology;
   api::IndexDefinitions indexes;
+  api::EvictionPolicies eviction;
 
   const Config& config() const { return history.newest(); }
   const Plan* plan(PlanId id) const;

@@ -137,6 +137,7 @@ Status on(Transition& transition, const Merge& command);
 Status on(Transition& transition, const CreateKeyspace& command);
 Status on(Transition& transition, const DropKeyspace& command);
 Status on(Transition& transition, const SetFeed& command);
+Status on(Transition& transition, const SetEviction& command);
 Status on(Transition& transition, const CreateIndex& command);
 Status on(Transition& transition, const DropIndex& command);
 Status on(Transition& transition, const ConfirmIndex& command);

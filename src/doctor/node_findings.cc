@@ -53,7 +53,11 @@ void find_in_disk(const std::string& name, const api::NodeReport& report, Findin
 void find_in_memory(const Facts& facts, const api::NodeAnswer& node, const api::NodeReport& report,
                     Findings& findings) {
   const bool is_nearly_full = report.memory_max_bytes != 0 && report.memory_bytes > report.memory_max_bytes / 10 * 9;
-  if (!report.is_over_memory && !is_nearly_full) return;
+  // A cache is meant to be nearly full.
+  const bool evicts = std::ranges::any_of(facts.cluster.keyspaces, [](const api::KeyspaceView& keyspace) {
+    return keyspace.eviction != api::EvictionPolicy::kNoEviction;
+  });
+  if (!report.is_over_memory && (!is_nearly_full || evicts)) return;
   std::string address = "HOST:PORT";
   for (const api::NodeView& known : facts.cluster.nodes) {
     const std::string_view resp = known.record.address(api::protocol::kResp);

@@ -157,6 +157,9 @@ class Engine {
   virtual uint64_t approximate_bytes(Family family, std::string_view low, std::string_view high) const = 0;
   // The memory that this group uses. RocksDB: 0, because its caches are shared; see RocksStore::memory_used().
   virtual uint64_t memory_used() const = 0;
+  // The memory that the present records need, in O(1). Unlike memory_used() it leaves out what only snapshots keep, and
+  // falls at once when a record is erased. It is the same for the same records. RocksDB: 0.
+  virtual uint64_t data_bytes() const { return 0; }
   // A hash that is the same for the same contents in every engine. Reads all data.
   Result<uint64_t> state_hash();
 

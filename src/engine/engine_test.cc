@@ -25,6 +25,24 @@ TEST_P(EngineTest, what_is_put_is_found) {
   EXPECT_EQ(engine->count(), 1u);
 }
 
+TEST(MemoryEngine, the_bytes_of_data_depend_only_on_the_present_records) {
+  Engines engines(Kind::kMemory);
+  const std::unique_ptr<Engine> changed = engines.make(), plain = engines.make(2);
+  const auto put = [](Engine& engine, int number, size_t bytes) {
+    engine.put_now(Family::kData, "key" + std::to_string(number), std::string(bytes, 'v'), Existed::kUnknown);
+  };
+  for (int i = 10'000; i < 20'000; ++i) put(*changed, i, 700);
+  const std::unique_ptr<Snapshot> snapshot = changed->snapshot();
+  for (int i = 10'000; i < 15'000; ++i) put(*changed, i, 50), put(*plain, i, 50);
+  Batch batch;
+  batch.erase(Family::kData, "key15000");
+  batch.erase_range(Family::kData, "key15001", "l");
+  ASSERT_TRUE(changed->write(std::move(batch)).ok());
+  EXPECT_EQ(changed->data_bytes(), plain->data_bytes());
+  const auto memory = static_cast<double>(plain->memory_used());
+  EXPECT_NEAR(static_cast<double>(plain->data_bytes()), memory, memory / 4);
+}
+
 TEST_P(EngineTest, a_range_is_walked_backwards_and_counted) {
   put("of another family", "", Family::kChanges);
   for (const char* key : {"", "a", "b", "\xFF\xFF\xFF"}) put(key, key, Family::kParts);

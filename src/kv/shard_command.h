@@ -331,10 +331,24 @@ struct EndIndex {
   bool operator==(const EndIndex&) const = default;
 };
 
+// Erases keys to free memory. It leaves a key that has another version by now, is locked, or is not served. The
+// result's integer is the number of keys erased.
+struct Evict {
+  struct Victim {
+    std::string encoded_key;
+    Version version;
+    static void fields(auto& self, auto& io) { io(self.encoded_key, fixed(self.version)); }
+    bool operator==(const Victim&) const = default;
+  };
+  std::vector<Victim> victims;
+  static void fields(auto& self, auto& io) { io(self.victims); }
+  bool operator==(const Evict&) const = default;
+};
+
 // Stored in logs: the order never changes, and new commands go to the end.
 using ShardCommand = std::variant<ApplyConfig, BeginMigrationLog, TrimMigrationLog, EndMigrationLog, BeginStaging,
                                   EndStaging, Import, Release, Confirm, EraseSome, BeginFeed, EndFeed, SetVersion,
-                                  SetKeyFeed, RepairClock, SetEpoch, Check, BeginIndex, BuildIndex, EndIndex>;
+                                  SetKeyFeed, RepairClock, SetEpoch, Check, BeginIndex, BuildIndex, EndIndex, Evict>;
 
 std::string encode(const ShardCommand& command);
 // kCorruption unless the bytes are the one encoding of a command; kUnsupported for a kind of a newer version.

@@ -329,6 +329,9 @@ class StateMachine {
   // Call it when the last key of a shard is erased.
   void forget_unbuilt(const ShardInfo& shard);
 
+  // apply_eviction.cc: with errors as above.
+  Status apply_shard(const Evict& command, Version version, api::CommandResult& result);
+
   // apply_transactions.cc: with errors as above.
   Status load_transactions();
   Status check_proposal(const api::TxnStep& command) const;

@@ -62,7 +62,7 @@ TEST_F(Versions, a_request_above_the_version_is_not_proposed) {
 }
 
 TEST_F(Versions, key_feeds_and_repaired_clocks_need_version_2) {
-  const ShardCommand commands[] = {SetKeyFeed{}, RepairClock{}, Import{.chunk = {.has_key_feed = true}},
+  const ShardCommand commands[] = {SetKeyFeed{}, RepairClock{}, Evict{}, Import{.chunk = {.has_key_feed = true}},
                                    Import{.chunk = {.has_own_clock = true}}};
   for (const bool has_version_2 : {false, true}) {
     if (has_version_2) group.shard(SetVersion{kVersion2});

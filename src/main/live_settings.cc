@@ -7,6 +7,7 @@
 
 #include "base/log.h"
 #include "base/values.h"
+#include "server/resp/eviction_setting.h"
 
 namespace flux::main {
 namespace {
@@ -126,7 +127,7 @@ std::vector<LiveSetting> visible_settings(const ProcessOptions& options, node::N
       log_level(),
       max_clients(clients_fit, door),
       max_memory(node),
-      fixed("maxmemory-policy", "noeviction"),
+      fixed(std::string(server::resp::kEvictionSetting), ""),  // the door has a value for each keyspace
       key_events(door),
       fixed("port", std::to_string(options.listen_resp.port)),
       fixed("save", ""),

@@ -51,6 +51,7 @@ Result<std::vector<node::Founder>> founders(const Settings& settings) {
 // The system ends a process that exceeds its limit. A quarter is left for the allocator's waste, for buffers of
 // clients, and for the writes that a follower must apply anyway.
 void fit_memory_limit(const Settings& settings, uint64_t limit, node::NodeOptions& node) {
+  node.system_memory_bytes_max = limit;
   if (!settings.given("max-memory")) node.memory_bytes_max = limit / 4 * 3;
   if (!settings.given("rocksdb-cache")) node.rocksdb_cache_bytes = std::min(node.rocksdb_cache_bytes, limit / 8);
   node.rocksdb_write_buffer_bytes = std::min(node.rocksdb_write_buffer_bytes, limit / 16);

@@ -104,6 +104,11 @@ class LoopAdminService final : public api::AdminService {
   bool has_feed(api::KeyspaceRef keyspace) const override {
     return worker_.cluster_state()->feeds.contains(keyspace.id);
   }
+  api::EvictionPolicy eviction_of(api::KeyspaceRef keyspace) const override {
+    const api::EvictionPolicies& policies = worker_.cluster_state()->eviction;
+    const auto found = policies.find(keyspace.id);
+    return found == policies.end() ? api::EvictionPolicy::kNoEviction : found->second;
+  }
 
   void status(api::StatusDone done) override {
     auto status = std::make_shared<api::NodeStatus>(describe());
@@ -186,6 +191,12 @@ class LoopAdminService final : public api::AdminService {
   }
 
   void change_cluster(api::ClusterChange change, api::ClusterReplyDone done) override {
+    const auto* const eviction = std::get_if<api::SetEviction>(&change.request);
+    if (eviction != nullptr && eviction->policy != api::EvictionPolicy::kNoEviction && !has_memory_engine()) {
+      const Status refusal(ErrorCode::kUnsupported,
+                           "eviction needs --engine memory; RocksDB keeps keys on disk, so give them a time to live");
+      return back(std::move(done), api::ClusterReply{.status = refusal});
+    }
     on_control_loop([this, change = std::move(change), done = std::move(done)]() mutable {
       const Result<ctrl::Command> command = to_command(change, *parts_.controller.cluster_state());
       if (!command.ok()) return back(std::move(done), api::ClusterReply{.status = command.status()});
@@ -291,6 +302,8 @@ class LoopAdminService final : public api::AdminService {
   }
 
  private:
+  bool has_memory_engine() const { return shared_.options.engine == EngineKind::kMemory; }
+
   // Runs on the loop of the group's worker.
   static void repair_clock_on(Worker& worker, GroupId group, Version raise_to, api::RepairDone done) {
     Replica* const replica = group == kControlGroup ? nullptr : worker.find(group);
@@ -327,6 +340,9 @@ class LoopAdminService final : public api::AdminService {
     if (!shared_.options.exposure.ok()) status.warnings.push_back("unsafe: " + shared_.options.exposure.message());
     if (shared_.admission.log_full()) status.warnings.emplace_back("no space left on the disk of the log");
     if (shared_.admission.over_memory()) status.warnings.emplace_back("memory is above max-memory: writes are refused");
+    if (!worker_.cluster_state()->eviction.empty() && !has_memory_engine()) {
+      status.warnings.emplace_back("a keyspace has a policy of eviction, but a leader with RocksDB evicts nothing");
+    }
     warn_of_few_copies(*worker_.cluster_state()->config, *worker_.cluster_state()->topology, status.warnings);
     if (worker_.cluster_state()->upkeep->recoveries > 0 || has_topology()) {
       warn_of_missing_copies(*worker_.cluster_state()->config, status.warnings);
@@ -341,6 +357,7 @@ class LoopAdminService final : public api::AdminService {
     status.memory_used_bytes = shared_.admission.memory_used();
     status.memory_peak_bytes = std::max(parts_.memory_peak_bytes.load(), status.memory_used_bytes);
     status.memory_max_bytes = shared_.admission.memory_bytes_max();
+    status.can_evict = shared_.admission.can_evict();
     status.uptime_seconds = static_cast<uint64_t>((loop_.now() - parts_.started).count() / 1'000'000);
     status.process_id = static_cast<uint64_t>(::getpid());
     status.draining = parts_.draining;

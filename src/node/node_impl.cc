@@ -94,7 +94,7 @@ Status NodeImpl::start(const JoinTicket* ticket) {
 }
 
 Status NodeImpl::open_storage() {
-  admission_ = std::make_unique<Admission>(options_.memory_bytes_max);
+  admission_ = std::make_unique<Admission>(options_.memory_bytes_max, options_.system_memory_bytes_max);
   const wal::Options wal_options{.store_id = wal::StoreId(identity_.store),
                                  .segment_bytes = options_.wal_segment_bytes,
                                  .spare_segments = options_.wal_spare_segments,
@@ -160,6 +160,7 @@ Status NodeImpl::start_workers(ReplicaList replicas) {
       .wal = *wal_,
       .persister = *persister_,
       .admission = *admission_,
+      .pressure = pressure_,
       .clock = clock_,
       .registry = registry_,
       .snapshots = *snapshots_,

@@ -70,6 +70,7 @@ class NodeImpl final : public Node {
   NodeOptions options_;
   const MonoTime started_;
   std::atomic<bool> draining_ = false;
+  MemoryPressure pressure_;
   std::atomic<uint64_t> memory_peak_bytes_ = 0;  // the most that World::memory_used has returned
 
   // Storage

@@ -31,6 +31,8 @@ struct NodeOptions : StorageOptions, ControlOptions {
 
   // Writes that need memory are refused while the process uses more than this. 0: no limit.
   uint64_t memory_bytes_max = 0;
+  // The memory limit of the container or unit in which the process runs. 0: none.
+  uint64_t system_memory_bytes_max = 0;
   // The level of requests that name none.
   api::CrossGroup cross_group = api::CrossGroup::kAtomic;
   // The replicas of a worker that has more than this are in low-traffic mode.

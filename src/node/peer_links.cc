@@ -45,8 +45,8 @@ void PeerLinks::call(NodeId peer, PeerMessage type, std::string_view body, net::
   if (links == nullptr) return done(Status(ErrorCode::kUnavailable, fmt::format("node {} is not known", peer)));
   const bool is_bulk = type == PeerMessage::kSnapshotOpen || type == PeerMessage::kSnapshotChunk ||
                        type == PeerMessage::kShardPull || type == PeerMessage::kBackupData;
-  const bool carries_data =
-      type == PeerMessage::kWrite || type == PeerMessage::kWriteInLane || type == PeerMessage::kRoutedRead;
+  const bool carries_data = type == PeerMessage::kWrite || type == PeerMessage::kWriteInLane ||
+                            type == PeerMessage::kRoutedRead || type == PeerMessage::kEviction;
   net::PeerLink* link = carries_data ? links->entries.get() : links->messages.get();
   if (is_bulk) {
     if (!links->bulk) links->bulk = make_link(peer, links->messages->address(), net::Channel::kBulk);

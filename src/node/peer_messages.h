@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -41,6 +42,7 @@ enum class PeerMessage : uint8_t {
   kScrub = net::kFirstUserType + 19,         // call: node/upkeep/scrub_messages.h -> status, its answer
   kReplication = net::kFirstUserType + 20,   // call: node/upkeep/replication_service.cc -> status, its answer
   kReport = net::kFirstUserType + 21,        // call: api::SurveyRequest -> status, api::NodeReport
+  kEviction = net::kFirstUserType + 22,      // call: EvictionReport -> status
 };
 
 // The bodies below are written and read by their fields (base/fields.h).
@@ -77,6 +79,14 @@ struct OutcomesReply {
   static void fields(auto& self, auto& io) {
     io(self.leader, self.term, self.applied.index, self.applied.term, self.forgotten_through, self.outcomes);
   }
+};
+
+// Tells the leader of a group what it needs to evict keys for the sender.
+struct EvictionReport {
+  GroupId group;
+  std::optional<uint64_t> data_bytes_max;  // see Evictor::shrink_to(); none: the sender has room
+  std::vector<uint64_t> reads;             // see Evictor::take_reads()
+  static void fields(auto& self, auto& io) { io(self.group, self.data_bytes_max, self.reads); }
 };
 
 // Asks a node for its versions. Unless `pin` is 0, it first writes its identity with at least that pin.

@@ -156,6 +156,8 @@ Status PeerServer::on_peer_message(const Connection& connection, const net::Fram
       return on_leave(connection, message);
     case PeerMessage::kLoadReport:
       return on_load_report(connection, message);
+    case PeerMessage::kEviction:
+      return on_eviction(connection, message);
     case PeerMessage::kClock: {
       std::string body;
       Encoder(body).u64(connection->loop().wall_now().value());
@@ -357,6 +359,17 @@ Status PeerServer::on_load_report(const Connection& connection, const net::Frame
   const Answer answer(connection, message.request_id);
   workers_.on_owner(kControlGroup, connection->loop(), [this, answer, report = std::move(report)] {
     controller_.on_load(report);
+    answer.status({});
+  });
+  return {};
+}
+
+Status PeerServer::on_eviction(const Connection& connection, const net::FrameMessage& message) {
+  FLUX_TRY(EvictionReport report, read_fields<EvictionReport>(message.body, "a report for eviction"));
+  const GroupId group = report.group;
+  const Answer answer(connection, message.request_id);
+  workers_.on_owner(group, connection->loop(), [this, answer, report = std::move(report)] {
+    workers_.owner(report.group).on_eviction_report(report);
     answer.status({});
   });
   return {};

@@ -40,6 +40,7 @@ Worker::Worker(NodeShared& shared, env::Loop& loop, uint64_t number)
       rng_(shared.world.entropy + number * 0x9E3779B9),
       checks_(std::make_unique<scrub::Checks>(*this, parts_for_scrubs(shared))),
       repairs_(std::make_unique<scrub::Repairs>(*this, parts_for_scrubs(shared))),
+      number_(number),
       is_first_(number == 0),
       peers_(loop, shared.world.network, shared.identity, shared.options, shared.known_peers, shared.pin,
              shared.registry, rng_,
@@ -516,6 +517,7 @@ void Worker::on_tick() {
       if (Replica* replica = find(pinning); replica != nullptr) shorten_log(*replica, log);
     }
   }
+  pace_eviction(ticks_ % 4 == 0);
   tick_timer_ = loop_.call_after(kTick, [this] { on_tick(); });
 }
 

@@ -18,6 +18,7 @@
 #include "node/cluster_clock.h"
 #include "node/control/group_reconciler.h"
 #include "node/control/reconciler_host.h"
+#include "node/memory_pressure.h"
 #include "node/node_registry.h"
 #include "node/options.h"
 #include "node/peer_links.h"
@@ -46,6 +47,7 @@ struct NodeShared {
   wal::Wal& wal;
   Persister& persister;
   Admission& admission;
+  MemoryPressure& pressure;
   ClusterClock& clock;
   NodeRegistry& registry;
   SnapshotStore& snapshots;
@@ -101,6 +103,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
 
   // --- Peers
   void on_raft(GroupId group, raft::Message message);
+  void on_eviction_report(const EvictionReport& report);
   // Sends a request to another node; see PeerLinks::call.
   void call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done) {
     peers_.call(peer, type, body, std::move(done));
@@ -225,6 +228,11 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   void ask_clock(NodeId peer);
   void compare_clocks();
 
+  // worker_eviction.cc
+  // `measures_process`: Admission::memory_used() is fresh.
+  void pace_eviction(bool measures_process);
+  void report_to_leader(Replica& replica, double part_to_evict);
+
   // worker_snapshots.cc
   void maybe_snapshot(Replica& replica);
   // How much the log may grow before a state of this size is saved again, if that is more than usual.
@@ -262,7 +270,8 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   std::unique_ptr<scrub::Checks> checks_;
   std::unique_ptr<scrub::Repairs> repairs_;
   MonoTime copies_from_;
-  bool keeps_log_ = false;  // a replica keeps entries for a backup, or for silent followers
+  bool is_evicting_ = false;  // a keyspace has a policy, and the engine can follow it
+  bool keeps_log_ = false;    // a replica keeps entries for a backup, or for silent followers
   raft::Distances distances_;
   bool low_traffic_ = false;  // the worker has many replicas, which therefore send fewer messages
 
@@ -273,6 +282,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   std::vector<Replica*> holding_requests_;  // may have requests that wait; checked at every tick
   bool turn_requested_ = false;             // a task was posted only to get another turn
 
+  const uint64_t number_;
   const bool is_first_;          // the first worker does what one of them must do
   bool clock_is_ahead_ = false;  // and that was logged
   env::TimerId tick_timer_;

@@ -15,6 +15,7 @@ flux_library(server
     resp/commands_client.cc resp/commands_process.cc resp/controls.cc resp/monitor.cc resp/subcommands.cc
     resp/relay_host.cc resp/relayed_channels.cc resp/session_runs.cc resp/read_run.cc
     blocking_call.cc http/command_route.cc resp/commands_types.cc resp/session_blocking.cc resp/databases.cc
+    resp/commands_tracking.cc resp/eviction_setting.cc resp/own_writes.cc resp/session_tracking.cc resp/tracked_keyspace.cc resp/tracking.cc
     wire/catalog_writes.cc wire/door.cc wire/visible_keys.cc
     index_calls.cc index_groups.cc grpc/index_methods.cc http/index_routes.cc resp/commands_index.cc
     element_edits.cc resp/dump_format_rdb.cc resp/dump_format_stream.cc

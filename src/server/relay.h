@@ -19,8 +19,9 @@ namespace access {
 class Principal;
 }
 
-// A command of Redis: PUBLISH, SELECT, CONFIG, a kind of SUBSCRIBE or UNSUBSCRIBE. Without words it waits for messages,
-// and its answer has them in RESP2. It fails once the subscriber has no subscription left, or has lost a message.
+// A command of Redis: PUBLISH, SELECT, CONFIG, INFO, a kind of SUBSCRIBE or UNSUBSCRIBE. Without words it waits for
+// messages, and its answer has them in RESP2. It fails once the subscriber has no subscription left, or has lost a
+// message.
 struct RelayRequest {
   uint64_t subscriber = 0;  // chosen by the gateway; exists from its first subscription to its last
   std::vector<std::string_view> words;

@@ -70,6 +70,9 @@ tests:
       - {series: 'fluxkv_memory_max_bytes{instance="good"}', values: 100x20}
       - {series: 'fluxkv_memory_used_bytes{instance="unlimited"}', values: 95x20}
       - {series: 'fluxkv_memory_max_bytes{instance="unlimited"}', values: 0x20}
+      - {series: 'fluxkv_memory_used_bytes{instance="cache"}', values: 95x20}
+      - {series: 'fluxkv_memory_max_bytes{instance="cache"}', values: 100x20}
+      - {series: 'fluxkv_memory_can_evict{instance="cache"}', values: 1x20}
       - {series: 'fluxkv_unsafe_fsync{instance="bad"}', values: 1x20}
       - {series: 'fluxkv_unsafe_fsync{instance="good"}', values: 0x20}
       - {series: 'fluxkv_tls_certificate_expires_seconds{instance="bad"}', values: 1123200x20}   # day 13

@@ -97,6 +97,17 @@ Samples samples_of_indexes() {
   };
 }
 
+Samples samples_of_eviction() {
+  ctrl::State state;
+  state.eviction = {{KeyspaceId(2), api::EvictionPolicy::kVolatileTtl}};
+  return {
+      {"controller/command/49", ctrl::encode_command({{}, ctrl::SetEviction{"k", api::EvictionPolicy::kAllKeysLru}})},
+      {"controller/state/8", ctrl::encode_state(state)},
+      {"peer/eviction", write_fields(node::EvictionReport{GroupId(3), 4, {5, 6}})},
+      {"shard/command/21", kv::encode(kv::Evict{{{"k", Version(7)}}})},
+  };
+}
+
 Samples samples_of_transactions() {
   const kv::BatchId id{GroupId(3), ConfigNum(4), 5, Term(6), 7};
   const kv::Age age{8, GroupId(9)};
@@ -206,6 +217,7 @@ Samples samples_of_version_2() {
       {"shard/chunk/key_feed", kv::encode(chunk)},
       {"shard/chunk/own_clock", kv::encode(repaired)},
   };
+  samples.merge(samples_of_eviction());
   samples.merge(samples_of_indexes());
   samples.merge(samples_of_transactions());
   samples.merge(samples_of_standbys());

@@ -31,6 +31,9 @@ class Leaf final : public CowNode {
   bool empty() const { return count_ == 0; }
   // Bytes of keys and values.
   size_t content_bytes() const { return content_bytes_; }
+  // The memory that the records need: their contents, their heads and slots, and the room that an arena usually has
+  // left. A split does not change the sum.
+  uint64_t data_bytes() const { return content_bytes_ + (arena_used_ - arena_garbage_) / 4 + uint64_t{count_} * 12; }
 
   bool find(uint64_t hash, std::string_view key, std::string_view& value) const;
   // Load into the processor's cache what find() reads first: the home slot, and then the record that it refers to.

@@ -235,6 +235,11 @@ class MemoryEngine final : public Engine {
     return range_size(*table(family).root(), low, high).bytes;
   }
   uint64_t memory_used() const override { return meter_->bytes(); }
+  uint64_t data_bytes() const override {
+    uint64_t bytes = 0;
+    for (const Table& each : tables_) bytes += each.data_bytes();
+    return bytes;
+  }
 
   Status flush() override { return {}; }
   Result<bool> get_durable(Family, std::string_view, std::string&) const override { return false; }

@@ -123,12 +123,15 @@ bool Table::put(std::string_view key, std::string_view value) {
   const uint64_t hash = hash_bytes(seed_, key);
   for (;;) {
     const size_t i = changed.leaf_of(key);
-    const Leaf::Put put = changed.mutate(i).put(hash, key, value);
+    Leaf& leaf = changed.mutate(i);
+    const uint64_t before = leaf.data_bytes();
+    const Leaf::Put put = leaf.put(hash, key, value);
     if (put == Leaf::Put::kFull) {
       make_room(changed, i, key);
       continue;
     }
     root_.mutate().count += put == Leaf::Put::kInserted;
+    data_bytes_ += leaf.data_bytes() - before;
     return put == Leaf::Put::kReplaced;
   }
 }
@@ -144,6 +147,7 @@ void Table::make_room(Bucket& bucket, size_t i, std::string_view key) {
 
 void Table::append(std::string_view low, Leaf* leaf) {
   root_.mutate().count += leaf->count();
+  data_bytes_ += leaf->data_bytes();
   Cow<Bucket>& bucket = bucket_place(bucket_number(low));
   if (bucket) {
     bucket.mutate().insert_after(bucket->size() - 1, std::string(low), leaf);
@@ -173,7 +177,9 @@ bool Table::erase(std::string_view key) {
   Bucket& bucket = bucket_place(number).mutate();
   const size_t i = bucket.leaf_of(key);
   Leaf& leaf = bucket.mutate(i);
+  data_bytes_ -= leaf.data_bytes();
   FLUX_CHECK(leaf.erase(hash_bytes(seed_, key), key));
+  data_bytes_ += leaf.data_bytes();
   root_.mutate().count -= 1;
   if (leaf.empty()) drop_leaf(number, bucket, i);
   return true;
@@ -198,6 +204,7 @@ void Table::erase_from_bucket(uint32_t number, std::string_view low, std::string
     if (apart(bucket, i, low, high)) continue;
     if (covered(bucket, i, number, low, high)) {
       root_.mutate().count -= bucket.leaf(i)->count();
+      data_bytes_ -= bucket.leaf(i)->data_bytes();
       drop_leaf(number, bucket, i);
       continue;
     }
@@ -207,7 +214,9 @@ void Table::erase_from_bucket(uint32_t number, std::string_view low, std::string
     }
     if (keys.empty()) continue;
     Leaf& leaf = bucket.mutate(i);
+    data_bytes_ -= leaf.data_bytes();
     for (const std::string& key : keys) leaf.erase(hash_bytes(seed_, key), key);
+    data_bytes_ += leaf.data_bytes();
     root_.mutate().count -= keys.size();
     if (leaf.empty()) drop_leaf(number, bucket, i);
   }

@@ -110,6 +110,8 @@ class Table {
 
   const Cow<Root>& root() const { return root_; }
   uint64_t count() const { return root_->count; }
+  // The sum of Leaf::data_bytes().
+  uint64_t data_bytes() const { return data_bytes_; }
 
   // Both return whether the key existed before.
   bool put(std::string_view key, std::string_view value);
@@ -130,6 +132,7 @@ class Table {
   uint64_t seed_;
   MemoryMeter* meter_;
   Cow<Root> root_;
+  uint64_t data_bytes_ = 0;
 };
 
 // Fills an empty table with records in the order of their keys. Each leaf gets only the memory that it needs.

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <map>
 
+#include "api/eviction.h"
 #include "base/values.h"
 #include "env/endpoints.h"
 #include "main/ctl/change.h"
@@ -454,6 +455,19 @@ Status set_replication(const Common& common, const KeyspaceArguments& given) {
                        fmt::format("{} has {} copies already.", given.name, given.replication));
 }
 
+Status print_eviction(const Common& common, const std::string& name) {
+  FLUX_TRY(const json::object view, cluster_view(common));
+  for (const json::value& each : list(view, "keyspaces")) {
+    const json::object& keyspace = each.as_object();
+    if (text(keyspace, "name") != name) continue;
+    const std::string policy = keyspace.contains("eviction") ? text(keyspace, "eviction") : "noeviction";
+    const json::object object{{"keyspace", name}, {"policy", policy}};
+    fmt::print("{}\n", common.format() == Format::kJson ? json::serialize(object) : policy);
+    return {};
+  }
+  return {ErrorCode::kNotFound, fmt::format("there is no keyspace {}", name)};
+}
+
 void add_keyspace_commands(CLI::App& app, const Common& common, Run& run) {
   auto given = std::make_shared<KeyspaceArguments>();
   CLI::App* keyspace = app.add_subcommand("keyspace", "Show, create and drop keyspaces");
@@ -482,6 +496,20 @@ void add_keyspace_commands(CLI::App& app, const Common& common, Run& run) {
   replication->add_option("name", given->name)->required();
   replication->add_option("copies", given->replication, "Number of copies")->required();
   add_change_flags(*replication, given->options, {.wait = true});
+
+  auto policy = std::make_shared<std::string>();
+  CLI::App* eviction =
+      add_command(*keyspace, run, "eviction", "Show or set which keys a keyspace gives up when memory is short",
+                  [&common, given, policy] {
+                    if (policy->empty()) return print_eviction(common, given->name);
+                    return change(common, "keyspace/eviction", {{"keyspace", given->name}, {"policy", *policy}},
+                                  given->options, fmt::format("{} has the policy {}.", given->name, *policy));
+                  });
+  eviction->add_option("name", given->name)->required();
+  const std::vector<std::string> policies(api::kEvictionPolicyNames.begin(), api::kEvictionPolicyNames.end());
+  eviction->add_option("policy", *policy, "The new policy, as in Redis's maxmemory-policy")
+      ->transform(CLI::IsMember(policies, CLI::ignore_case));
+  add_change_flags(*eviction, given->options, {});
 
   struct Feed {
     std::string keeps;

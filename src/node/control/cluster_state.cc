@@ -64,6 +64,7 @@ ClusterStatePtr make_cluster_state(const ctrl::State& state, Index at, const Clu
   cluster_state->users =
       state.users.revision == before.users->revision ? before.users : std::make_shared<const api::Users>(state.users);
   cluster_state->feeds = state.feeds;
+  cluster_state->eviction = state.eviction;
   cluster_state->version = state.version;
   cluster_state->upkeep =
       state.upkeep == *before.upkeep ? before.upkeep : std::make_shared<const api::Upkeep>(state.upkeep);

@@ -35,6 +35,7 @@ struct ClusterState {
   std::shared_ptr<const api::Topology> topology = std::make_shared<const api::Topology>();
   std::shared_ptr<const api::IndexDefinitions> indexes = std::make_shared<const api::IndexDefinitions>();
   std::set<KeyspaceId> with_unique_index;
+  api::EvictionPolicies eviction;
 
   // Calls `visit` for each open step of the active plans.
   template <typename Visit>

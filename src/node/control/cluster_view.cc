@@ -178,6 +178,9 @@ Result<ctrl::Command> to_command(const api::ClusterChange& change, const Cluster
           [](const api::SetFeed& c) -> Body {
             return ctrl::CommandBody(ctrl::SetFeed{.keyspace = c.keyspace, .limits = c.limits});
           },
+          [](const api::SetEviction& c) -> Body {
+            return ctrl::CommandBody(ctrl::SetEviction{.keyspace = c.keyspace, .policy = c.policy});
+          },
           [](const api::Rebalance&) -> Body { return ctrl::CommandBody(ctrl::Rebalance{}); },
           [](const api::SetBalance& c) -> Body {
             FLUX_TRY(const ctrl::BalanceMode mode, parse(kModes, "mode of balance", c.mode));
@@ -275,6 +278,8 @@ api::ClusterView describe(const ctrl::Config& config, const ClusterState& cluste
                               .feed = {}});
     const auto feed = cluster_state.feeds.find(id);
     if (feed != cluster_state.feeds.end()) view.keyspaces.back().feed = feed->second;
+    const auto policy = cluster_state.eviction.find(id);
+    if (policy != cluster_state.eviction.end()) view.keyspaces.back().eviction = policy->second;
     for (size_t at = 0; at < keyspace.shards.size(); ++at) {
       const ctrl::Shard& shard = keyspace.shards[at];
       view.shards.push_back({.id = shard.id,

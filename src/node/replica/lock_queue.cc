@@ -17,6 +17,11 @@ Footprint footprint_of_shard_change(const api::ShardChange& change) {
   if (is_import) return footprint;  // it is large
   const Result<kv::ShardCommand> command = kv::decode_shard_command(change.bytes);
   if (!command.ok()) return footprint;
+  // A slow script relies on its latches, so an eviction waits for them like any other deletion.
+  if (const auto* const evict = std::get_if<kv::Evict>(&*command)) {
+    footprint = {};
+    for (const kv::Evict::Victim& victim : evict->victims) footprint.keys.push_back(victim.encoded_key);
+  }
   if (const auto* const config = std::get_if<kv::ApplyConfig>(&*command)) {
     for (const kv::ShardCut& cut : config->cuts) {
       if (cut.kind != kv::ShardCut::Kind::kOwn) footprint.ranges.push_back({cut.start, cut.end});

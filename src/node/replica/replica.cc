@@ -583,6 +583,9 @@ void Replica::answer() {
   if (leads()) {
     if (!state_machine_.locks().empty() || !state_machine_.decisions().empty()) resolver_.watch();
     if (Status status = sweeper_.sweep(); !status.ok()) halt(std::move(status));
+    if (evictor_.has_work() && is_readable()) {
+      if (Status status = evictor_.evict(host_.wall_now()); !status.ok()) halt(std::move(status));
+    }
   }
   const bool shards_changed = state_machine_.take_shards_changed();
   if (std::exchange(state_changed_, false) || shards_changed || (system_ != nullptr && system_->changed())) {

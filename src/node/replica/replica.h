@@ -22,6 +22,7 @@
 #include "env/loop.h"
 #include "kv/state_machine.h"
 #include "node/replica/admission.h"
+#include "node/replica/evictor.h"
 #include "node/replica/expiry_sweeper.h"
 #include "node/replica/key_feed_keeper.h"
 #include "node/replica/observer.h"
@@ -209,6 +210,17 @@ class Replica final : public raft::LogReader, public TxnReplica {
   // Stops the process if the replica's state contradicts itself. O(requests). Call it between two rounds.
   void check_invariants() const;
 
+  // --- Eviction (replica_eviction.cc) --------------------------------------------------------------------------------
+  Evictor& evictor() { return evictor_; }
+  // Call it at intervals while a keyspace has a policy, and once afterwards.
+  void refresh_eviction(const api::EvictionPolicies& policies);
+  struct Sizes {
+    uint64_t data_bytes = 0;  // engine::Engine::data_bytes()
+    uint64_t evictable_bytes = 0;
+  };
+  // As of the last refresh_eviction() at which the replica could be read.
+  const Sizes& sizes() const { return sizes_; }
+
   // --- Removal -------------------------------------------------------------------------------------------------------
   // From now on the replica takes no requests. Those that were not proposed go back to the router. The others still get
   // their answer.
@@ -360,6 +372,11 @@ class Replica final : public raft::LogReader, public TxnReplica {
     if (!reply.parts.empty()) reply.position.config = {};
   }
 
+  // --- Eviction (replica_eviction.cc)
+  void propose_eviction(const kv::ShardCommand& command, absl::AnyInvocable<void(uint64_t erased)> done);
+  // Counts the keys that the read in outcome_ has found.
+  void note_uses(const api::ReadRequest& read);
+
   // --- Leadership (replica_leadership.cc)
   // Whether entries have been waiting for this node's disk for a long time.
   bool is_log_stuck(MonoTime now) const;
@@ -506,6 +523,8 @@ class Replica final : public raft::LogReader, public TxnReplica {
   WaitQueue waits_{host_.loop(), state_machine_, host_.replica_options().election_timeout_max,
                    [this] { host_.wake(*this); }};
   KeyFeedKeeper key_feeds_{state_machine_.feeds(), std::bind_front(&Replica::set_key_feed, this)};
+  Evictor evictor_{state_machine_, rng_, std::bind_front(&Replica::propose_eviction, this)};
+  Sizes sizes_;
 
   // The core's updates of this round, and the unfinished work of earlier ones.
   std::vector<raft::Update> updates_;

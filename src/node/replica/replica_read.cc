@@ -172,6 +172,7 @@ bool Replica::serve_together(std::span<WaitingRead> reads) {
   state_machine_.read(all, leads() ? host_.wall_now() : WallMillis(0), rng_, outcome_);
   if (!outcome_.status.ok() || !outcome_.overdue.empty()) return false;
   if (by_lease && leads() && !core_->lease_valid(host_.loop().precise_now())) return false;
+  if (evictor_.counts_uses()) note_uses(all);
   api::ReadReply reply = reply_now();
   for (size_t i = 0; i < reads.size(); ++i) {
     reply.items = std::span(outcome_.items).subspan(i, 1);
@@ -222,6 +223,7 @@ void Replica::serve(WaitingRead read) {
     reads_.add_new(std::move(read));
     return host_.wake(*this);
   }
+  if (evictor_.counts_uses()) note_uses(read.view(read_keys_));
   for (const api::Item& item : outcome_.items) served_bytes_ += kItemCostBytes + item.value.size();
   api::ReadReply reply = reply_now();
   reply.status = outcome_.status;

@@ -21,6 +21,7 @@ api::GroupStatus Replica::status() const {
   status.feed_bytes = state_machine_.feeds().bytes();
   status.feed_begin = state_machine_.feeds().begin();
   status.snapshot_index = last_snapshot_.index;
+  status.evicted_keys = evictor_.evicted_keys();
   if (!running() && !ended_) status.halted = halted_.to_string();  // one that is being deleted needs no operator
   if (core_ == nullptr) return status;
   const raft::Membership& membership = core_->membership();

@@ -75,6 +75,7 @@ void Replica::refuse(WriteWaiter waiter, const Status& why) {
 ExpectedWork Replica::estimate_work(api::KeyspaceRef keyspace, std::span<const api::Command> commands, bool is_run) {
   if (!writes_.has_gathered() && !writes_.has_proposed()) work_.forget();
   if (install_) return {};
+  if (evictor_.counts_uses()) evictor_.note_request(keyspace.id, commands, host_.wall_now());
   ExpectedWork work = work_.of(keyspace, commands);
   if (is_run) work = {};  // its size bounds what it copies
   if (ahead_.is_needed()) work_.add_reads(commands.size(), work);

@@ -22,7 +22,8 @@ Status first_error(const api::WriteReply& reply) {
 // The right to restore is not the right to change the cluster in other ways.
 bool is_of_restore(const ctrl::CommandBody& body) {
   return std::holds_alternative<ctrl::NoteRestore>(body) || std::holds_alternative<ctrl::EndRestore>(body) ||
-         std::holds_alternative<ctrl::SetFeed>(body) || std::holds_alternative<ctrl::CreateIndex>(body);
+         std::holds_alternative<ctrl::SetFeed>(body) || std::holds_alternative<ctrl::CreateIndex>(body) ||
+         std::holds_alternative<ctrl::SetEviction>(body);
 }
 
 Status no_command_of_restore() { return invalid_argument("this is no command of a restore"); }

@@ -53,7 +53,7 @@ Result<Finding> Checks::ask(const Replica& replica, Index index) {
 // The memory engine copies each leaf that changes while a state is kept, and a full node refuses writes.
 void Checks::drop_unwanted() {
   const Admission& admission = parts_.admission;
-  const uint64_t limit = admission.memory_bytes_max();
+  const uint64_t limit = admission.refusal_bytes();
   const bool is_tight =
       parts_.options.engine == EngineKind::kMemory && limit != 0 && admission.memory_used() > limit - limit / 20;
   for (auto next = checks_.begin(); next != checks_.end();) {

@@ -127,6 +127,16 @@ api::ClusterRequest set_feed(Body& body) {
   return request;
 }
 
+api::ClusterRequest set_eviction(Body& body) {
+  api::SetEviction request;
+  body.text("keyspace", request.keyspace);
+  std::string name;
+  body.text("policy", name);
+  const Result<api::EvictionPolicy> policy = api::parse_eviction_policy(name);
+  policy.ok() ? void(request.policy = *policy) : body.refuse("\"policy\": " + policy.status().message());
+  return request;
+}
+
 api::ClusterRequest rebalance(Body&) { return api::Rebalance{}; }
 
 api::ClusterRequest set_balance(Body& body) {
@@ -248,6 +258,7 @@ constexpr std::array kChanges = std::to_array<Change>({
     {"keyspace/drop", drop_keyspace},
     {"keyspace/replication", set_replication},
     {"keyspace/feed", set_feed},
+    {"keyspace/eviction", set_eviction},
     {"rebalance", rebalance},
     {"balance", set_balance},
     {"plan/limits", set_limits},

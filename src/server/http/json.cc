@@ -60,6 +60,7 @@ json::object to_json(const api::KeyspaceView& keyspace) {
                    {"age_max_ms", keyspace.feed->age_max_ms},
                    {"old_values", keyspace.feed->old_values}};
   }
+  if (keyspace.eviction != api::EvictionPolicy::kNoEviction) out["eviction"] = to_string(keyspace.eviction);
   return out;
 }
 

@@ -172,6 +172,12 @@ void add_status_metrics(MetricsBuilder& builder, const api::NodeStatus& status) 
                 static_cast<double>(status.memory_used_bytes));
   builder.gauge("fluxkv_memory_max_bytes", "Memory above which writes are refused; 0 means no limit.",
                 static_cast<double>(status.memory_max_bytes));
+  builder.gauge("fluxkv_memory_can_evict", "1 if the node has keys that a policy evicts when memory is short.",
+                status.can_evict ? 1 : 0);
+  uint64_t evicted_keys = 0;
+  for (const api::GroupStatus& group : status.groups) evicted_keys += group.evicted_keys;
+  builder.counter("fluxkv_evicted_keys_total", "Keys that this node has evicted as the leader of their groups.",
+                  static_cast<double>(evicted_keys));
   const auto per_group = [&](const std::string& name, const std::string& help, auto value) {
     for (const api::GroupStatus& group : status.groups) {
       builder.gauge(name, help, static_cast<double>(value(group)), {{"group", fmt::format("{}", group.id)}});

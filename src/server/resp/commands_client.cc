@@ -228,28 +228,6 @@ void client_ignored_switch(Session& session, Arguments options) {
   is_valid ? session.reply_ok() : session.reply_error(kSyntaxError);
 }
 
-void client_tracking(Session& session, Arguments options) {
-  if (!equals_ignoring_case(options[0], "on")) return client_ignored_switch(session, options);
-  session.reply_error("ERR FluxKV does not track keys; turn the client's cache off");
-}
-
-void client_trackinginfo(Session& session, Arguments) {
-  session.reply([](Reply& reply) {
-    reply.map(3);
-    reply.bulk("flags");
-    reply.set(1);
-    reply.bulk("off");
-    reply.bulk("redirect");
-    reply.integer(-1);
-    reply.bulk("prefixes");
-    reply.array(0);
-  });
-}
-
-void client_getredir(Session& session, Arguments) {
-  session.reply([](Reply& reply) { reply.integer(-1); });
-}
-
 void client_unblock(Session& session, Arguments words) {
   const bool with_error = words.size() == 2 && equals_ignoring_case(words[1], "error");
   if (words.size() == 2 && !with_error && !equals_ignoring_case(words[1], "timeout")) {
@@ -276,28 +254,30 @@ void client_unblock(Session& session, Arguments words) {
 }
 
 constexpr Subcommand kClientSubcommands[] = {
+    {"CACHING (YES|NO)", 1, 1, client_caching, "Decides whether the next command is tracked, under OPTIN or OPTOUT."},
     {"CONSISTENCY <level>", 1, 1, client_consistency, "Sets the consistency of this connection's reads."},
     {"CROSS-GROUP (DEFAULT|SPLIT|ATOMIC|ORDERED)", 1, 1, client_cross_group,
      "Sets how this connection's requests for keys of several groups run."},
     {"DURABILITY (ASYNC|SEMI|FULL)", 1, 1, client_durability,
      "Lets the replies to this connection's writes wait for standbys."},
     {"GETNAME", 0, 0, client_getname, "Returns the name of this connection."},
-    {"GETREDIR", 0, 0, client_getredir, "Returns -1: tracking is always off."},
+    {"GETREDIR", 0, 0, client_getredir, "Returns the connection that gets the invalidations; 0: this one; -1: none."},
     {"ID", 0, 0, client_id, "Returns the number of this connection."},
     {"INFO", 0, 0, client_info, "Describes this connection."},
     {"KILL <ip:port> | (ID|ADDR|LADDR|TYPE|USER|SKIPME) <value> ...", 1, kManyArguments, client_kill,
      "Closes the connections to this node that match all filters."},
     {"LIST [TYPE <type> | ID <id> ...]", 0, kManyArguments, client_list, "Describes the connections to this node."},
     {"NO-EVICT (ON|OFF)", 1, 1, client_ignored_switch, "Has no effect."},
-    {"NO-TOUCH (ON|OFF)", 1, 1, client_ignored_switch, "Has no effect: keys have no time of last use."},
+    {"NO-TOUCH (ON|OFF)", 1, 1, client_ignored_switch, "Has no effect: every read counts as a use."},
     {"PAUSE <milliseconds> [WRITE|ALL]", 1, 2, client_pause, "Lets the RESP requests to this node wait."},
     {"POSITION", 0, 0, client_position, "Returns what this connection has written and read, for CONSISTENCY session=."},
     {"REPLY (ON|OFF|SKIP)", 1, 1, client_reply, "Turns replies on or off, or drops the next one."},
     {"SERVED", 0, 0, client_served, "Returns the consistency and the age of the last read."},
     {"SETINFO (LIB-NAME|LIB-VER) <value>", 2, 2, client_setinfo, "Names the library of this client."},
     {"SETNAME <name>", 1, 1, client_setname, "Names this connection."},
-    {"TRACKING OFF", 1, kManyArguments, client_tracking, "Has no effect: tracking is always off."},
-    {"TRACKINGINFO", 0, 0, client_trackinginfo, "Shows that tracking is off."},
+    {"TRACKING (ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN] [OPTOUT] [NOLOOP]", 1, kManyArguments,
+     client_tracking, "Tells this connection which keys to drop from its own cache."},
+    {"TRACKINGINFO", 0, 0, client_trackinginfo, "Shows the options of tracking."},
     {"UNBLOCK <id> [TIMEOUT|ERROR]", 1, 2, client_unblock, "Ends the wait of a blocked connection of this node."},
     {"UNPAUSE", 0, 0, client_unpause, "Ends a pause."},
 };

@@ -34,20 +34,18 @@ void create_and_select(Session& session, const std::string& name) {
 
 std::string client_line(const ClientInfo& client, MonoTime now) {
   const auto seconds = [&](MonoTime since) { return (now - since).count() / 1'000'000; };
+  const char* const state = client.is_monitor ? "O" : client.is_blocked ? "b" : client.is_subscriber() ? "P" : "";
+  const std::string flags = state + client.tracking_flags;
   return fmt::format(
       "id={} addr={} laddr={} fd=0 name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} multi={} qbuf=0 "
       "qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl={} oll={} omem=0 tot-mem={} events=r cmd={} user={} "
-      "redir=-1 resp={} lib-name={} lib-ver={}",
+      "redir={} resp={} lib-name={} lib-ver={}",
       client.id, client.address, client.local_address, client.name, seconds(client.connected),
-      seconds(client.last_request),
-      client.is_monitor        ? 'O'
-      : client.is_blocked      ? 'b'
-      : client.is_subscriber() ? 'P'
-                               : 'N',
+      seconds(client.last_request), flags.empty() ? "N" : flags,
       client.keyspace == api::kDefaultKeyspaceName ? "0" : client.keyspace, client.subscriptions[0],
       client.subscriptions[1], client.subscriptions[2], client.queued, client.unsent_bytes, client.pending,
-      client.unsent_bytes, client.last_command.empty() ? "NULL" : client.last_command, client.user, client.protocol,
-      client.library_name, client.library_version);
+      client.unsent_bytes, client.last_command.empty() ? "NULL" : client.last_command, client.user, client.redirect,
+      client.protocol, client.library_name, client.library_version);
 }
 
 void cmd_ping(Call& call, Arguments arguments) {
@@ -84,6 +82,7 @@ void cmd_quit(Session& session, Arguments) {
 void cmd_reset(Session& session, Arguments) {
   session.end_transaction();
   session.unsubscribe_all();
+  session.end_tracking();
   session.unmute();
   session.info().name.clear();
   session.set_protocol(2);

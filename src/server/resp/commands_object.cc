@@ -138,7 +138,8 @@ void cmd_object(Call& call, Arguments arguments) {
   help_or_refuse(
       call, arguments, is_known,
       {"OBJECT <subcommand> <key>. Subcommands are:", "ENCODING: the name that Redis has for the form of the value.",
-       "FREQ: an error, because FluxKV does not count accesses.", "IDLETIME: the seconds since the key was written.",
+       "FREQ: an error, because FluxKV does not show how often a key is used.",
+       "IDLETIME: the seconds since the key was written.",
        "REFCOUNT: the number of references that Redis would have."});
 }
 

@@ -11,6 +11,7 @@
 #include "base/text.h"
 #include "base/values.h"
 #include "server/resp/cluster_map.h"
+#include "server/resp/eviction_setting.h"
 #include "server/resp/key_events.h"
 #include "server/resp/session.h"
 #include "server/resp/subcommands.h"
@@ -117,6 +118,7 @@ struct Info {
   SessionContext& context;
   const api::NodeStatus& status;
   const api::ExpiryCounts& expiries;
+  std::string_view eviction_policy;  // of the selected keyspace
   std::string text;
 
   template <typename Value>
@@ -173,7 +175,7 @@ void info_memory(Info& info) {
   info.line("number_of_cached_scripts", info.context.scripts != nullptr ? info.context.scripts->size() : 0);
   info.line("maxmemory", info.status.memory_max_bytes);
   info.line("maxmemory_human", human_bytes(info.status.memory_max_bytes));
-  info.line("maxmemory_policy", "noeviction");
+  info.line("maxmemory_policy", info.eviction_policy);
 }
 
 void info_persistence(Info& info) {
@@ -199,7 +201,9 @@ void info_stats(Info& info) {
   info.line("total_net_input_bytes", stats.usage.input_bytes);
   info.line("total_net_output_bytes", stats.usage.output_bytes);
   info.line("expired_keys", info.expiries.expired);
-  info.line("evicted_keys", 0);
+  uint64_t evicted = 0;
+  for (const api::GroupStatus& group : info.status.groups) evicted += group.evicted_keys;
+  info.line("evicted_keys", evicted);
   info.line("keyspace_hits", stats.usage.hits);
   info.line("keyspace_misses", stats.usage.misses);
   info.line("pubsub_channels", stats.pubsub.channels);
@@ -358,19 +362,41 @@ void relay_config(Session& session, std::vector<std::string_view> words,
                         });
 }
 
+// Adds the setting of events if a gateway must ask a node for it, and answers. REQUIRES: requests are paused.
+void finish_config_get(const SessionPtr& session, uint64_t slot, SettingValues found,
+                       std::optional<std::string> events_name) {
+  if (!events_name || session->closed()) {
+    session->resume_requests();
+    return session->complete(slot, [&](Reply& reply) { write_settings(reply, found); });
+  }
+  session->relay()->send({.subscriber = 0, .words = {"config", "get", kEventsSetting}},
+                         [session, slot, found = std::move(found),
+                          name = std::move(*events_name)](const Result<std::string_view>& letters) mutable {
+                           if (letters.ok()) found.emplace_back(name, *letters);
+                           finish_config_get(session, slot, std::move(found), std::nullopt);
+                         });
+}
+
 void config_get(Session& session, Arguments patterns) {
   SettingValues found;
+  const bool is_gateway = session.relay() != nullptr;
+  bool has_policy = is_gateway;
   for (const Setting& setting : session.context().settings) {
+    has_policy = has_policy || setting.name == kEvictionSetting;
+    if (setting.name == kEvictionSetting) continue;
     if (auto name = wanted_as(patterns, setting.name)) found.emplace_back(std::move(*name), setting.get());
   }
-  auto relayed = session.relay() != nullptr ? wanted_as(patterns, kEventsSetting) : std::nullopt;
-  if (!relayed) return session.reply([&](Reply& reply) { write_settings(reply, found); });
-  relay_config(session, {"config", "get", kEventsSetting},
-               [found = std::move(found), name = std::move(*relayed)](Reply& reply,
-                                                                      const Result<std::string_view>& letters) mutable {
-                 if (letters.ok()) found.emplace_back(name, *letters);
-                 write_settings(reply, found);
-               });
+  std::optional<std::string> events_name = is_gateway ? wanted_as(patterns, kEventsSetting) : std::nullopt;
+  std::optional<std::string> policy_name = has_policy ? wanted_as(patterns, kEvictionSetting) : std::nullopt;
+  session.pause_requests();
+  const uint64_t slot = session.open_slot();
+  if (!policy_name) return finish_config_get(&session, slot, std::move(found), std::move(events_name));
+  get_eviction_policy(session, "config",
+                      [self = SessionPtr(&session), slot, found = std::move(found), name = std::move(*policy_name),
+                       events_name = std::move(events_name)](const Result<std::string_view>& policy) mutable {
+                        if (policy.ok()) found.emplace_back(name, *policy);
+                        finish_config_get(self, slot, std::move(found), std::move(events_name));
+                      });
 }
 
 std::string set_failed(std::string_view name, std::string_view why) {
@@ -394,7 +420,15 @@ void config_set(Session& session, Arguments pairs) {
   }
   // All names and values are checked before anything changes.
   std::vector<std::function<void()>> changes;
+  std::optional<api::EvictionPolicy> policy;
   for (size_t i = 0; i < pairs.size(); i += 2) {
+    if (equals_ignoring_case(pairs[i], kEvictionSetting)) {
+      const Result<api::EvictionPolicy> named = api::parse_eviction_policy(shown(pairs[i + 1]));
+      if (!named.ok()) return session.reply_error(set_failed(kEvictionSetting, named.status().message()));
+      if (std::exchange(policy, *named))
+        return session.reply_error(set_failed(kEvictionSetting, "duplicate parameter"));
+      continue;
+    }
     const auto& all = session.context().settings;
     const auto it = std::find_if(all.begin(), all.end(),
                                  [&](const Setting& setting) { return equals_ignoring_case(setting.name, pairs[i]); });
@@ -416,8 +450,19 @@ void config_set(Session& session, Arguments pairs) {
     }
     changes.push_back(std::move(change).value());
   }
-  for (const std::function<void()>& change : changes) change();
-  session.reply([](Reply& reply) { reply.ok(); });
+  // Only the policy can still fail, so it goes first.
+  session.pause_requests();
+  auto finish = [self = SessionPtr(&session), slot = session.open_slot(), changes](const Status& status) {
+    for (const std::function<void()>& change : changes) {
+      if (status.ok()) change();
+    }
+    self->resume_requests();
+    self->complete(slot, [&](Reply& reply) {
+      if (status.code() == ErrorCode::kUnsupported) return reply.error(set_failed(kEvictionSetting, status.message()));
+      status.ok() ? reply.ok() : reply.error(status);
+    });
+  };
+  policy ? set_eviction_policy(session, *policy, std::move(finish)) : finish({});
 }
 
 void flush(Call& call, Arguments arguments, const api::Command& command) {
@@ -496,6 +541,19 @@ constexpr Subcommand kFunctionSubcommands[] = {
     {"LIST", 0, 3, function_list, "Returns an empty list."},
 };
 
+void answer_info(const SessionPtr& self, uint64_t slot, const std::vector<std::string>& wanted, std::string policy) {
+  auto answer = [self, slot, wanted, policy = std::move(policy)](api::ExpiryCounts counts) {
+    self->context().admin.status([=, expiries = std::move(counts)](const api::NodeStatus& status) {
+      const std::string text = info_text(
+          {.context = self->context(), .status = status, .expiries = expiries, .eviction_policy = policy, .text = {}},
+          wanted);
+      self->complete(slot, [&](Reply& reply) { reply.verbatim(text); });
+    });
+  };
+  const bool needs_expiries = is_section_wanted(wanted, "stats") || is_section_wanted(wanted, "keyspace");
+  needs_expiries ? self->context().admin.count_expiries(std::move(answer)) : answer({});
+}
+
 void reply_from_status(Session& session, void (*write)(Reply&, const api::NodeStatus&)) {
   session.context().admin.status(
       [self = SessionPtr(&session), slot = session.open_slot(), write](const api::NodeStatus& status) {
@@ -515,15 +573,12 @@ void cmd_config(Session& session, Arguments arguments) { run_subcommand(session,
 void cmd_info(Session& session, Arguments arguments) {
   std::vector<std::string> wanted;
   for (const std::string_view name : arguments.subspan(1)) wanted.push_back(lower(name));
-  auto answer = [self = SessionPtr(&session), slot = session.open_slot(), wanted](api::ExpiryCounts counts) {
-    self->context().admin.status([self, slot, wanted, expiries = std::move(counts)](const api::NodeStatus& status) {
-      const std::string text =
-          info_text({.context = self->context(), .status = status, .expiries = expiries, .text = {}}, wanted);
-      self->complete(slot, [&](Reply& reply) { reply.verbatim(text); });
-    });
+  auto go_on = [self = SessionPtr(&session), slot = session.open_slot(),
+                wanted](const Result<std::string_view>& policy) {
+    answer_info(self, slot, wanted, policy.ok() ? std::string(*policy) : "unknown");
   };
-  const bool needs_expiries = is_section_wanted(wanted, "stats") || is_section_wanted(wanted, "keyspace");
-  needs_expiries ? session.context().admin.count_expiries(std::move(answer)) : answer({});
+  is_section_wanted(wanted, "memory") ? get_eviction_policy(session, "info", std::move(go_on))
+                                      : go_on(std::string_view());
 }
 
 // FLUSHALL [ASYNC|SYNC]

@@ -247,6 +247,7 @@ class Execution final : private ProgramCall {
     // A script cannot return as many keys as KEYS can. Nothing has happened so far.
     if (done.status.code() == ErrorCode::kTooLarge && listings_ == Listings::kInProgram) {
       run(std::make_unique<Execution>(*session_, std::move(transaction_), Listings::kAfterCommit));
+      session_->join_replies(slot);
       session_->resume_requests();
       return session_->complete(slot, [](Reply&) {});
     }
@@ -263,6 +264,7 @@ class Execution final : private ProgramCall {
     } else {
       reply.array(steps_.size());
       write_elements(results.subspan(guards_), first);
+      if (pauses_) session_->join_replies(slot);
     }
     if (pauses_) session_->resume_requests();
     session_->complete(slot, [&](Reply& out) { out.encoded(first); });

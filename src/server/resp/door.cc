@@ -31,6 +31,8 @@ class DoorImpl final : public Door, public DoorView {
       const LoopServices& each = services[i];
       PerLoop& per_loop = *per_loop_.emplace(each.loop, std::make_unique<PerLoop>()).first->second;
       per_loop.stats.usage.set_times(each.times);
+      per_loop.tracked_keyspaces.emplace(*each.loop,
+                                         [this, count = loops.size()] { return tracked_bytes_max() / count; });
       per_loop.context = std::make_shared<SessionContext>(SessionContext{
           .loop = *each.loop,
           .kv = *each.kv,
@@ -47,6 +49,7 @@ class DoorImpl final : public Door, public DoorView {
           .pubsub = *pubsub_,
           .loop_number = i,
           .key_events = *key_events_,
+          .tracked_keyspaces = &*per_loop.tracked_keyspaces,
           .proxy = each.proxy,
           .feeds = each.feeds,
           .catalog = each.proxy == nullptr ? each.catalog : nullptr,  // see Session::loaded_scripts()
@@ -124,10 +127,23 @@ class DoorImpl final : public Door, public DoorView {
   void visit_sessions(env::Loop& home, Visit visit, env::Task done) override {
     visit_from(per_loop_.begin(), home, std::move(visit), std::move(done));
   }
+  Session* find_session(env::Loop& loop, uint64_t id) override {
+    const auto& sessions = per_loop_.at(&loop)->sessions;
+    const auto found = sessions.find(id);
+    return found == sessions.end() ? nullptr : found->second.get();
+  }
 
  private:
+  // The memory for the keys that clients track.
+  size_t tracked_bytes_max() const {
+    constexpr size_t kBytesMax = 128_MiB;
+    const uint64_t limit = options_.process.memory_bytes_max ? options_.process.memory_bytes_max() : 0;
+    return limit == 0 ? kBytesMax : std::clamp<size_t>(limit / 16, 1_MiB, kBytesMax);
+  }
+
   struct PerLoop {
     LoopStats stats;
+    std::optional<TrackedKeyspaces> tracked_keyspaces;
     std::shared_ptr<SessionContext> context;
     std::map<uint64_t, SessionPtr> sessions;
   };

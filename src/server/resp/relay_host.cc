@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "server/index_calls.h"
+#include "server/resp/eviction_setting.h"
 #include "server/resp/key_events.h"
 #include "server/resp/session.h"
 #include "server/resp/subscriptions.h"
@@ -116,6 +117,10 @@ class DoorRelayHost final : public RelayHost {
       if (command->name == subscribe_command(kind)) return subscribe(user, request, kind, std::move(done));
     }
     if (command->handler == cmd_select && is_numbered_database(words[1])) return create(words[1], std::move(done));
+    if (command->handler == cmd_info && words.size() == 2)
+      return done(eviction_policy_name(context_.lock()->admin, words[1]));
+    if (command->handler == cmd_config && words.size() > 3 && words[2] == kEvictionSetting)
+      return configure_eviction(words.subspan(1), std::move(done));
     if (command->handler == cmd_config) return configure(words.subspan(1), std::move(done));
     const bool is_sharded = command->handler == cmd_spublish;
     if ((!is_sharded && command->handler != cmd_publish) || words[1].size() > kChannelBytesMax) {
@@ -187,6 +192,16 @@ class DoorRelayHost final : public RelayHost {
     context->key_events.set_classes(*classes);
     if (context->broadcast) context->broadcast(std::string(kEventsChanged) + event_letters(*classes));
     done(std::string_view());
+  }
+
+  // The last word names the keyspace.
+  void configure_eviction(Arguments words, RelayDone done) {
+    api::AdminService& admin = context_.lock()->admin;
+    if (words.size() == 3 && words[0] == "get") return done(eviction_policy_name(admin, words[2]));
+    if (words.size() != 4 || words[0] != "set") return done(not_relayed());
+    const Result<api::EvictionPolicy> policy = api::parse_eviction_policy(words[2]);
+    if (!policy.ok()) return done(policy.status());
+    set_eviction_policy(admin, words[3], *policy, later(std::move(done)));
   }
 
   void create(std::string_view database, RelayDone done) {

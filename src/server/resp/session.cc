@@ -105,6 +105,7 @@ Session::~Session() { detach(); }
 void Session::detach() {
   closed_ ? hang_up() : abandon_blocked();
   monitor_.reset();
+  tracking_.reset();
   turns_.clear();
   for (env::TimerId* const timer : {&login_timeout_, &pause_timer_, &stall_timer_}) {
     if (*timer != env::TimerId()) context_.loop.cancel(std::exchange(*timer, {}));
@@ -251,6 +252,8 @@ void Session::dispatch(Arguments arguments) {
   context_.stats.usage.called(command_);
   if (context_.controls.monitors.any()) show_to_monitors(arguments);
   if (is_queuing() && !controls_transaction(*command_)) return queue_command(*this, arguments);
+  if (tracking_ != nullptr) [[unlikely]]
+    return run_tracked(arguments);
   const Handler& handler = command_->handler;
   handler.of_call != nullptr ? handler.of_call(*this, arguments) : handler.of_session(*this, arguments);
 }
@@ -427,6 +430,7 @@ void Session::write(std::span<const api::Command> commands, WriteFormatter forma
                const int64_t given = at.extra;
                self->note_end(at, answer.status.code(), answer.stages);
                if (answer.status.ok()) self->note_written(answer);
+               if (self->tracking_ != nullptr) self->tracking_->own_writes().on_answer(number, answer);
                if (answer.status.ok() && at.touch.key != 0) {
                  self->order_.written(at.touch, answer.position.version);
                }
@@ -441,8 +445,9 @@ void Session::read(api::ReadRequest request, ReadFormatter format, int64_t extra
   request.keyspace = keyspace_;
   request.cross_group = cross_group_;
   read_level_.set_in(request);
-  // A value that is older than its watched version would pass the guard.
-  if (transaction_ != nullptr) request.consistency = api::Consistency::kLinearizable;
+  // A value that is older than its watched version would pass the guard. One that is older than its invalidation would
+  // stay in the client's cache.
+  if (transaction_ != nullptr || tracking_ != nullptr) request.consistency = api::Consistency::kLinearizable;
   const std::optional<GroupId> group = may_join_run_ ? group_for_run(request) : std::nullopt;
   std::string bytes;
   if (const Status status = group ? Status() : api::OwnedRead::encode(request, bytes); !status.ok()) {
@@ -662,6 +667,8 @@ void Session::finish(uint64_t number) {
     ++first_slot_;
   }
   if (closed_) return;
+  if (tracking_ != nullptr) [[unlikely]]
+    tracking_->send_due();
   count_waiting();
   stream_->wrote();
   if (closing_ && slots_.empty()) return stream_->close_after_flush();
@@ -725,10 +732,12 @@ void Session::send_program(api::WriteRequest request, size_t bytes, ProgramDone 
   request.lane = lane();
   request.durability = durability_;
   request.cross_group = cross_group_;
+  if (tracking_ != nullptr) tracking_->own_writes().on_program(first_slot_ + slots_.size(), request.commands);
   kv().write(request, [self = SessionPtr(this), number = open_slot(),
                        done = std::move(done)](api::WriteReply answer) mutable {
     self->note_end(self->slots_[number - self->first_slot_], answer.status.code(), answer.stages);
     if (answer.status.ok()) self->note_written(answer);
+    if (self->tracking_ != nullptr) self->tracking_->own_writes().on_answer(number, answer);
     if (self->unread_bytes() > (self->waiting_bytes_.is_budget_exceeded() ? kUnsentBytesMax : kUnreadResultsBytesMax)) {
       log::warn("{} does not read the replies of its scripts or transactions -> closed", self->info_.address);
       self->on_closed(*self->stream_, {});
@@ -771,6 +780,11 @@ ClientInfo Session::describe() const {
   info.user = principal_.name();
   info.is_monitor = monitor_ != nullptr;
   info.is_blocked = is_blocked();
+  if (tracking_ != nullptr) {
+    info.tracking_flags = tracking_->is_redirect_broken() ? "tR" : "t";
+    if (tracking_->options().mode == TrackingOptions::Mode::kBroadcast) info.tracking_flags += 'B';
+    info.redirect = tracking_->redirect_id();
+  }
   if (is_queuing()) info.queued = std::ssize(transaction_->queue());
   info.pending = slots_.size();
   info.unsent_bytes = stream_ ? stream_->unsent_bytes() : 0;

@@ -41,6 +41,7 @@
 #include "server/resp/relayed_channels.h"
 #include "server/resp/request_order.h"
 #include "server/resp/subscriptions.h"
+#include "server/resp/tracking.h"
 #include "server/resp/transaction.h"
 #include "server/resp/usage.h"
 
@@ -74,7 +75,9 @@ struct ClientInfo {
   int protocol = 2;
   bool is_monitor = false;
   bool is_blocked = false;
-  int64_t queued = -1;  // commands since MULTI; -1: there was none
+  std::string tracking_flags;  // as in CLIENT LIST
+  int64_t redirect = -1;       // as CLIENT GETREDIR says
+  int64_t queued = -1;         // commands since MULTI; -1: there was none
   size_t pending = 0;
   size_t unsent_bytes = 0;
   std::array<size_t, kSubscriptionKinds.size()> subscriptions = {};  // by SubscriptionKind
@@ -127,6 +130,8 @@ class DoorView {
   // Calls `visit` for each session on the session's own loop, one loop after the other. Then `done` runs on `home`.
   using Visit = std::function<void(Session&)>;
   virtual void visit_sessions(env::Loop& home, Visit visit, env::Task done) = 0;
+  // Call it on `loop`. Null unless that loop has a session with this id.
+  virtual Session* find_session(env::Loop& /*loop*/, uint64_t /*id*/) { return nullptr; }
 };
 
 // Shared by the sessions of one loop.
@@ -147,6 +152,7 @@ struct SessionContext {
   PubSub& pubsub;
   size_t loop_number = 0;  // the place of `loop` in `pubsub`
   KeyEvents& key_events;
+  TrackedKeyspaces* tracked_keyspaces = nullptr;  // null only without `feeds`
   // Passes an encoded message to the other nodes. Null: there are none.
   std::function<void(std::string_view message)> broadcast = {};
   Proxy* proxy = nullptr;                    // see LoopServices
@@ -190,6 +196,7 @@ class Session final : public env::StreamHandler,
     info_.keyspace = name;
     keyspace_ = keyspace;
     unselected_.clear();
+    if (tracking_ != nullptr) tracking_->on_selected();
   }
   // Refuses commands on data until set_keyspace(), because SELECT of this database failed: the client may have sent
   // them already, and they must not reach the keyspace before.
@@ -321,6 +328,23 @@ class Session final : public env::StreamHandler,
   void begin_monitor();
   void on_pause_ended();
 
+  // --- For client-side caching (session_tracking.cc) -----------------------------------------------------------------
+  // Null while tracking is off.
+  Tracking* tracking() { return tracking_.get(); }
+  Tracking& begin_tracking();
+  void end_tracking();
+  // For the user of this connection. May be null.
+  api::FeedService* feeds() {
+    return principal_.caller() != nullptr ? principal_.caller()->services().feeds : context_.feeds;
+  }
+  uint64_t first_open_slot() const { return first_slot_; }
+  // Whether the whole reply that begins in this slot has left.
+  bool has_replied(uint64_t slot) const { return slot < first_slot_ && !is_inside_reply(); }
+  // Marks the slots after `first` as the rest of its reply, as those of an EXEC are.
+  void join_replies(uint64_t first);
+  // Like push(), as soon as no reply is half written.
+  void push_between_replies(absl::FunctionRef<void(Reply&)> write);
+
   // --- For subscribers ---------------------------------------------------------------------------------------------
   Subscriptions& subscriptions();
   bool is_subscriber() const { return subscriptions_ != nullptr && subscriptions_->any(); }
@@ -360,8 +384,9 @@ class Session final : public env::StreamHandler,
     Touch touch;
     bool in_log = false;  // a read that runs in the log
     bool is_muted = false;
-    size_t write_bytes = 0;  // the size of the request, if it is a write
-    int protocol = 2;        // at the time of the request: a later HELLO in the pipeline does not change it
+    bool continues_reply = false;  // of the slot before
+    size_t write_bytes = 0;        // the size of the request, if it is a write
+    int protocol = 2;              // at the time of the request: a later HELLO in the pipeline does not change it
     WriteFormatter write_format = nullptr;
     ReadFormatter read_format = nullptr;
     int64_t extra = 0;
@@ -389,6 +414,9 @@ class Session final : public env::StreamHandler,
   // Decides whether more input is read while requests are held back.
   void read_ahead();
   void dispatch(Arguments arguments);
+  // Runs the handler of the current request while tracking is on.
+  void run_tracked(Arguments arguments);
+  bool is_inside_reply() const { return !slots_.empty() && slots_.front().continues_reply; }
   // Answers with an error if the current request may not run. Returns whether it may.
   bool admit(Arguments arguments);
   void refuse_arity();
@@ -511,6 +539,7 @@ class Session final : public env::StreamHandler,
   Touch next_;                                    // if held back: what the request that waits does
   std::unique_ptr<Subscriptions> subscriptions_;  // null: the client has never subscribed
   std::unique_ptr<Monitor> monitor_;
+  std::unique_ptr<Tracking> tracking_;
   std::shared_ptr<BlockingCall> blocked_;
   uint64_t muted_requests_ = 0;
   env::TimerId pause_timer_;

@@ -418,7 +418,10 @@ class DoorImpl final : public Door, public net::PeerReceiver {
           [this, &here, call = std::move(call)](const api::ReadReply& reply) { answer_read(here, call, reply); });
     }
     if (const auto* feed = std::get_if<api::FeedRequest>(&request.what); feed != nullptr && feed->keys_only) {
-      return answer_read(here, call, {.status = invalid_argument("only nodes read the key feed")});
+      // A node of an older release could not decode the request.
+      const api::AdminService* const admin = here.services.admin;
+      const Status usable = check_version_reached(kVersion2, admin != nullptr ? admin->cluster_version() : kVersion1);
+      if (!usable.ok()) return answer_read(here, call, {.status = usable});
     }
     if (begins_feed(here, request)) {
       return begin_feed(here.services, request.keyspace,
@@ -501,7 +504,8 @@ class DoorImpl final : public Door, public net::PeerReceiver {
   static bool begins_feed(const PerLoop& here, const api::ReadRequest& request) {
     const auto* feed = std::get_if<api::FeedRequest>(&request.what);
     const api::AdminService* const admin = here.services.admin;
-    return feed != nullptr && feed->ranges && admin != nullptr && !admin->has_feed(request.keyspace);
+    return feed != nullptr && feed->ranges && !feed->keys_only && admin != nullptr &&
+           !admin->has_feed(request.keyspace);
   }
 
   void pass_on(PerLoop& here, Call call, const api::ReadRequest& request) {

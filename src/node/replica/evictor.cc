@@ -1,0 +1,119 @@
+#include "node/replica/evictor.h"
+
+#include <algorithm>
+
+#include "api/command_scope.h"
+
+namespace flux::node {
+namespace {
+
+bool depends_on_uses(api::EvictionPolicy policy) { return api::is_lru(policy) || api::is_lfu(policy); }
+
+// `bytes` * `part` / `whole`, rounded up.
+uint64_t part_of(uint64_t bytes, uint64_t part, uint64_t whole) {
+  if (part == 0 || whole == 0) return 0;
+  return static_cast<uint64_t>(static_cast<double>(bytes) * static_cast<double>(part) / static_cast<double>(whole)) + 1;
+}
+
+}  // namespace
+
+Result<uint64_t> Evictor::refresh(const api::EvictionPolicies& policies, bool leads) {
+  std::map<KeyspaceId, api::KeyspaceRef> served;
+  for (const kv::ShardInfo& shard : state_machine_.shards()) {
+    const std::optional<api::KeyspaceRef> keyspace = api::keyspace_at(shard.start);
+    if (shard.served() && keyspace && policies.contains(keyspace->id)) served.emplace(keyspace->id, *keyspace);
+  }
+  std::erase_if(caches_, [&](const auto& each) {
+    return !served.contains(each.first) || policies.at(each.first) != each.second.search.policy();
+  });
+  FLUX_TRY(auto counts, state_machine_.counts());
+  uint64_t evictable_keys = 0, keys_with_uses = 0;
+  counts_uses_ = false;
+  for (const auto& [id, keyspace] : served) {
+    const api::EvictionPolicy policy = policies.at(id);
+    Cache& cache = caches_.try_emplace(id, Cache{{state_machine_, uses_, rng_, keyspace, policy}}).first->second;
+    FLUX_TRY(const bool has_any, api::is_volatile(policy) ? cache.search.has_volatile_keys() : Result<bool>(true));
+    cache.keys = has_any ? counts[id] : 0;
+    evictable_keys += cache.keys;
+    if (depends_on_uses(policy)) counts_uses_ = true, keys_with_uses += cache.keys;
+  }
+  leads_ = leads;
+  leads && counts_uses_ ? uses_.reserve(keys_with_uses) : uses_.clear();
+  if (!leads) debt_ = 0;
+  const engine::Engine& engine = state_machine_.engine();
+  return part_of(engine.data_bytes(), evictable_keys, engine.count());
+}
+
+// --- Uses of keys ----------------------------------------------------------------------------------------------------
+
+api::EvictionPolicy Evictor::policy_of(KeyspaceId keyspace) const {
+  const auto found = caches_.find(keyspace);
+  return found == caches_.end() ? api::EvictionPolicy::kNoEviction : found->second.search.policy();
+}
+
+void Evictor::note_use(KeyHash key, WallMillis now) {
+  if (leads_) return uses_.note(key, now, rng_);
+  if (++read_count_ <= kReadsKeptMax) return reads_.push_back(key);
+  if (const uint64_t place = rng_.below(read_count_); place < kReadsKeptMax) reads_[place] = key;
+}
+
+void Evictor::note_read(KeyspaceId keyspace, std::span<const std::string_view> keys, std::span<const api::Item> items,
+                        WallMillis now) {
+  if (!depends_on_uses(policy_of(keyspace))) return;
+  for (size_t i = 0; i < keys.size(); ++i) {
+    // An operation has one item for all its keys.
+    if (items.size() != keys.size() || items[i].found) note_use(hash_of_key(keyspace, keys[i]), now);
+  }
+}
+
+void Evictor::note_request(KeyspaceId keyspace, std::span<const api::Command> commands, WallMillis now) {
+  const api::EvictionPolicy policy = policy_of(keyspace);
+  if (!depends_on_uses(policy)) return;
+  for (const api::Command& command : commands) {
+    // The version of a key has the time of its last write, so the most frequent write needs no entry.
+    if (api::is_lru(policy) && std::holds_alternative<api::Put>(command)) continue;
+    const api::CommandScope scope = api::scope_of(command);
+    for (const api::KeyAccess& each : scope.keys()) note_use(hash_of_key(keyspace, each.key), now);
+  }
+}
+
+void Evictor::note_reads(std::span<const KeyHash> keys, WallMillis now) {
+  for (const KeyHash key : keys) uses_.note(key, now, rng_);
+}
+
+// --- Eviction --------------------------------------------------------------------------------------------------------
+
+void Evictor::shrink_to(uint64_t bytes) {
+  const uint64_t present = state_machine_.engine().data_bytes();
+  const uint64_t expected = present - std::min(present, proposed_bytes_);
+  if (leads_) debt_ = std::max(debt_, expected - std::min(expected, bytes));
+}
+
+Status Evictor::evict(WallMillis now) {
+  uint64_t keys = 0;
+  for (const auto& [id, cache] : caches_) keys += cache.keys;
+  // A large debt takes several commands, and each of them is spread over the keyspaces by their sizes.
+  const engine::Engine& engine = state_machine_.engine();
+  const uint64_t bytes = std::min(debt_, part_of(engine.data_bytes(), Victims::kKeysMax, engine.count()));
+  Victims victims;
+  for (auto& [id, cache] : caches_) {
+    if (cache.keys == 0 || victims.is_full()) continue;
+    const size_t before = victims.command.victims.size();
+    FLUX_RETURN_IF_ERROR(cache.search.find(part_of(bytes, cache.keys, keys), cache.keys, now, victims));
+    for (const kv::Evict::Victim& victim : std::span(victims.command.victims).subspan(before)) {
+      uses_.forget(hash_of_key(id, api::decoded_key(victim.encoded_key)));
+    }
+  }
+  // If nothing was found, the nodes ask again.
+  debt_ -= victims.bytes == 0 ? debt_ : std::min(debt_, victims.bytes);
+  if (victims.bytes == 0) return {};
+  proposed_bytes_ = victims.bytes;
+  propose_(std::move(victims.command), [this](uint64_t erased) {
+    proposed_bytes_ = 0;
+    evicted_keys_ += erased;
+    if (erased == 0) debt_ = 0;  // the command may have been refused, and would be again
+  });
+  return {};
+}
+
+}  // namespace flux::node

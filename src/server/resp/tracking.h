@@ -1,0 +1,129 @@
+// The state of a connection with CLIENT TRACKING: tells the client which keys it must drop from its cache
+// (docs/design/0036-caches.md).
+//
+// An invalidation never overtakes the reply to a tracked read that was sent before it. Otherwise the client would drop
+// the key first, and then cache the old value for good. Requests are named by the numbers of their slots.
+//
+// Owned by the connection.
+#pragma once
+
+#include <absl/functional/any_invocable.h>
+
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "server/resp/command.h"
+#include "server/resp/own_writes.h"
+#include "server/resp/tracked_keyspace.h"
+
+namespace flux::server::resp {
+
+class Session;
+class Transaction;
+struct SessionContext;
+
+struct TrackingOptions {
+  enum class Mode : uint8_t {
+    kReads,      // the keys that the connection reads
+    kOptIn,      // those that it reads after CLIENT CACHING YES
+    kOptOut,     // those that it reads, unless after CLIENT CACHING NO
+    kBroadcast,  // all keys that begin with one of `prefixes`
+  };
+  // The connection that gets the invalidations instead.
+  struct Redirect {
+    uint64_t id = 0;
+    SessionContext* context = nullptr;  // of its loop
+  };
+  Mode mode = Mode::kReads;
+  Prefixes prefixes;                // not empty with kBroadcast, otherwise empty
+  bool skips_own_writes = false;    // NOLOOP
+  std::optional<Redirect> redirect;
+};
+
+// One message to a client.
+struct Invalidation {
+  std::vector<std::string> keys;  // none: all keys
+};
+
+class Tracking final : private KeyTracker {
+ public:
+  // REQUIRES: the session has a feed service and TrackedKeyspaces, and the cluster has version 2.
+  explicit Tracking(Session& session) : session_(session) {}
+  ~Tracking();
+  Tracking(const Tracking&) = delete;
+  Tracking& operator=(const Tracking&) = delete;
+
+  // Takes over the options; kBroadcast must not come or go after the first call. `started` runs in a later turn, once the
+  // client will hear of all later changes in the selected keyspace, or with the reason why it will not.
+  using Started = absl::AnyInvocable<void(const Status&)>;
+  void start(TrackingOptions options, Started started);
+  // Answers a start() that still waits. In a transaction, the next CLIENT TRACKING does not wait for it.
+  void end_start() { on_started({}); }
+  const TrackingOptions& options() const { return options_; }
+  // Whether CLIENT CACHING has made an exception for the next request.
+  bool has_exception() const { return has_exception_; }
+  void make_exception() { has_exception_ = true; }
+  bool is_redirect_broken() const { return is_redirect_broken_; }
+  // 0: there is no redirection.
+  int64_t redirect_id() const { return options_.redirect ? static_cast<int64_t>(options_.redirect->id) : 0; }
+
+  // --- Calls of the session
+  // In the turn in which it sends a request to the store.
+  void on_request(uint64_t slot, const Command& command, Arguments arguments);
+  // The same for an EXEC, before it runs.
+  void on_exec(uint64_t slot, Transaction& transaction);
+  // After each request, unless it is queued or is a CLIENT command.
+  void end_exception() { has_exception_ = false; }
+  // After the session has selected a keyspace.
+  void on_selected();
+  OwnWrites& own_writes() { return own_writes_; }
+  // After replies have left.
+  void send_due();
+
+  // Tells the client to drop all keys, behind the reply with this number.
+  void invalidate_all(uint64_t slot) { add(slot, {}); }
+
+ private:
+  struct Membership {
+    std::shared_ptr<TrackedKeyspace> keyspace;
+    TrackedKeyspace::MemberId id = 0;
+  };
+
+  // KeyTracker
+  const Prefixes& prefixes() const override { return options_.prefixes; }
+  bool on_changes(KeyspaceId keyspace, std::span<const Change> changes) override;
+  void on_all_changed() override { add(last_read_, {}); }
+  void on_started(const Status& status) override;
+
+  // Joins the keyspace if that is necessary.
+  const Membership& membership_of(api::KeyspaceRef keyspace);
+  void note_command(uint64_t slot, api::KeyspaceRef keyspace, const Command& command, Arguments arguments);
+  void note_write(uint64_t slot, api::KeyspaceRef keyspace, std::string_view key);
+  bool has_prefix_of(std::string_view key) const;
+  // Sends the message behind the reply with this number.
+  void add(uint64_t slot, Invalidation message);
+  void send(Invalidation message);
+  void on_redirect_broken(uint64_t id);
+
+  Session& session_;
+  TrackingOptions options_;
+  Started started_;
+  bool has_exception_ = false;
+  bool is_redirect_broken_ = false;
+  std::map<KeyspaceId, Membership> memberships_;
+  OwnWrites own_writes_;
+  uint64_t last_read_ = 0;                        // the newest tracked read
+  std::multimap<uint64_t, Invalidation> waiting_;  // by the reply that they follow
+  size_t waiting_bytes_ = 0;
+};
+
+// --- commands_tracking.cc: subcommands of CLIENT ---------------------------------------------------------------------
+void client_caching(Session& session, Arguments options);
+void client_getredir(Session& session, Arguments options);
+void client_tracking(Session& session, Arguments options);
+void client_trackinginfo(Session& session, Arguments options);
+
+}  // namespace flux::server::resp

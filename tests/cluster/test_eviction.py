@@ -1,0 +1,269 @@
+"""Goal: a full cache takes every write, loses the keys that its policy names, and loses nothing else."""
+import json
+import threading
+
+import redis
+
+from backups import Repository, contents
+from cluster import Cluster, wait_for
+from gateway import Gateway
+from test_as_of import begin_feed
+from test_redis import Raw, RedisServer, refused
+from upgrade.fixtures import open_fixture
+
+MIB = 2**20
+VALUE = b"v" * 10_000
+LIMIT = ["--max-memory", "64MiB"]
+TWICE_THE_LIMIT = 13_000  # values
+
+
+def connect(server, db=0, **options):
+    return redis.Redis(port=server.resp, db=db, socket_timeout=20, **options)
+
+
+def names(prefix, count):
+    return [f"{prefix}:{number:06}" for number in range(count)]
+
+
+def fill(client, keys, between=lambda: None, **options):
+    """A write that is refused raises an error."""
+    for first in range(0, len(keys), 100):
+        pipeline = client.pipeline(transaction=False)
+        for key in keys[first:first + 100]:
+            pipeline.set(key, VALUE, **options)
+        pipeline.execute()
+        between()
+
+
+def kept(client, keys):
+    return client.exists(*keys) / len(keys)
+
+
+def policy_of(client):
+    return client.config_get("maxmemory-policy").get("maxmemory-policy")
+
+
+def set_policy(cluster, keyspace, policy):
+    cluster.ctl("keyspace", "eviction", keyspace, policy)
+    for node in cluster.running():
+        wait_for("the policy", lambda n=node: cluster.ctl("keyspace", "eviction", keyspace, through=[n]) == policy + "\n")
+
+
+def shrink(client, keys_max):
+    """Lowers the limit of the client's node in small steps, until its keyspace has no more keys than this."""
+    limit = client.info("memory")["used_memory"] * 2
+
+    def has_shrunk():
+        nonlocal limit
+        if client.dbsize() <= keys_max:
+            return True
+        limit -= limit // 100
+        client.config_set("maxmemory", limit)
+    wait_for("eviction", has_shrunk)
+    client.config_set("maxmemory", 0)
+
+
+def test_the_policy_is_set_as_in_redis():
+    with RedisServer() as server, Cluster(1, flags=["--workers", "2"]) as cluster, Gateway(cluster) as gateway:
+        node = cluster.nodes[0]
+        policies = ["volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl", "allkeys-lru", "ALLKEYS-LFU",
+                    "allkeys-random", "noeviction"]
+        for ours in Raw(node.resp), Raw(gateway.resp):
+            theirs = Raw(server.port)
+            for policy in policies:
+                for line in f"CONFIG SET maxmemory-policy {policy}", "CONFIG GET maxmemory-pol*":
+                    assert ours.send(line) == theirs.send(line), line
+                assert f"maxmemory_policy:{policy.lower()}\r\n".encode() in ours.send("INFO memory")
+
+        client = connect(node)
+        refused(client, "one of the following", "CONFIG", "SET", "maxmemory", "1gb", "maxmemory-policy", "lru")
+        assert client.config_get("maxmemory") == {"maxmemory": "0"}
+        client.execute_command("CONFIG", "SET", "maxmemory", "1gb", "maxmemory-policy", "volatile-ttl")
+        assert client.config_get("maxmemory*") == {"maxmemory": str(2**30), "maxmemory-policy": "volatile-ttl"}
+
+        connect(gateway, db=1).config_set("maxmemory-policy", "allkeys-lru")
+        assert cluster.ctl("keyspace", "eviction", "1") == "allkeys-lru\n" and policy_of(client) == "volatile-ttl"
+        assert "no keyspace" in cluster.ctl("keyspace", "eviction", "other", "allkeys-lru", ok=False)
+        client.execute_command("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all", "-@admin")
+        for server_of_app in node, gateway:
+            app = connect(server_of_app, username="app", password="secret")
+            refused(app, "permission", "CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+            assert app.info("memory")["maxmemory_policy"] == "volatile-ttl"
+
+        with Repository() as repository, Cluster(1) as restored:
+            repository.create(cluster)
+            repository.restore(restored, "--yes")
+            assert restored.ctl("keyspace", "eviction", "1") == "allkeys-lru\n"
+        node.kill()
+        node.start()
+        cluster.wait_ready()
+        assert policy_of(connect(node, db=1)) == "allkeys-lru"
+        cluster.ctl("keyspace", "drop", "1", "--yes")
+        assert policy_of(connect(node, db=1)) == "noeviction"
+
+
+def test_rocksdb_and_cluster_version_1_refuse_a_policy():
+    with Cluster(1, "rocksdb") as cluster:
+        client = connect(cluster.nodes[0])
+        refused(client, "needs --engine memory", "CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+        assert "needs --engine memory" in cluster.ctl("keyspace", "eviction", "default", "volatile-lru", ok=False)
+        assert client.config_set("maxmemory-policy", "noeviction")
+    cluster, _ = open_fixture("1053ce1/memory-log")
+    with cluster:
+        cluster.start()
+        client = cluster.client()
+        refused(client, "needs cluster version 2", "CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+        refused(client, "needs cluster version 2", "CLIENT", "TRACKING", "ON")
+        assert client.config_set("maxmemory-policy", "noeviction")
+
+
+def test_each_policy_evicts_its_own_keys():
+    with Cluster(1) as cluster:
+        client = connect(cluster.nodes[0])
+        lasting, first, second = names("lasting", 500), names("first", 1000), names("second", 2000)
+
+        def survivors(policy, use=lambda: None):
+            client.flushdb()
+            client.config_set("maxmemory-policy", policy)
+            wait_for("the counting of uses", lambda: client.set("any", 1, ex=999) and cluster.metric_sum("fluxkv_memory_can_evict"))
+            fill(client, lasting)
+            fill(client, first, ex=2000)
+            use()
+            fill(client, second, ex=1000)
+            if policy.endswith("lru"):
+                use()
+            shrink(client, 2700)
+            return [kept(client, keys) for keys in (lasting, first, second)]
+
+        def read_first():
+            for _ in range(3):
+                client.mget(first)
+
+        of_lasting, of_first, of_second = survivors("volatile-ttl")
+        assert of_lasting == 1 and of_first == 1 and of_second < 0.7, (of_lasting, of_first, of_second)
+        for policy in "volatile-lru", "volatile-lfu":
+            of_lasting, of_first, of_second = survivors(policy, read_first)
+            assert of_lasting == 1 and of_first > 0.9 and of_second < 0.7, (policy, of_lasting, of_first, of_second)
+        of_lasting, of_first, of_second = survivors("allkeys-lfu", read_first)
+        assert of_lasting < 0.5 and of_first > 0.9, (of_lasting, of_first, of_second)
+        assert all(0.2 < part < 0.95 for part in survivors("allkeys-random"))
+        assert survivors("volatile-random")[0] == 1
+
+        # With no key left that has a deadline, the node is full like any other.
+        client.config_set("maxmemory", 1)
+        wait_for("the end of the volatile keys", lambda: client.dbsize() == len(lasting))
+        wait_for("the end of eviction", lambda: cluster.metric_sum("fluxkv_memory_can_evict") == 0)
+        client.config_set("maxmemory", client.info("memory")["used_memory"] * 2 // 3)
+        refused(client, "OOM", "SET", "more", "1")
+
+
+def test_the_fullest_voter_sets_the_pace_and_its_reads_count():
+    with Cluster(flags=["--groups", "1"]) as cluster:
+        set_policy(cluster, "default", "allkeys-lru")
+        leader, follower = cluster.leader(), cluster.follower()
+        writer, reader, sessions = connect(leader), connect(follower), connect(leader, db=1)
+        reader.config_set("maxmemory", 64 * MIB)
+        fill(sessions, names("session", 200))
+        read, scripted, unused = names("read", 100), names("scripted", 100), names("unused", 100)
+        fill(writer, read + scripted + unused)
+
+        def use():
+            reader.mget(read)
+            reader.eval("for _, key in ipairs(KEYS) do redis.call('strlen', key) end", len(scripted), *scripted)
+        fill(writer, names("cold", TWICE_THE_LIMIT), between=use)
+        wait_for("room at the follower", lambda: reader.info("memory")["used_memory"] < 64 * MIB)
+        assert min(kept(writer, read), kept(writer, scripted)) > 0.9 and kept(writer, unused) < 0.2
+        assert sessions.dbsize() == 200 and writer.dbsize() > 1500
+        written = TWICE_THE_LIMIT + 300
+        wait_for("the count", lambda: cluster.metric_sum("fluxkv_evicted_keys_total") == written - writer.dbsize() ==
+                 sum(connect(node).info("stats")["evicted_keys"] for node in cluster.nodes))
+
+
+def test_a_cache_goes_on_through_moves_elections_and_snapshots():
+    with Cluster(flags=[*LIMIT, "--groups", "2", "--workers", "2", "--snapshot-log-bytes", "8MiB"]) as cluster:
+        cluster.ctl("balance", "off")
+        set_policy(cluster, "default", "allkeys-lru")
+        away = cluster.leader()
+        stays = next(node for node in cluster.nodes if node is not away)
+        client, keys = connect(stays), names("key", TWICE_THE_LIMIT)
+        fill(client, keys[:6000])
+        assert away.terminate() == 0
+        shard = json.loads(cluster.ctl("-o", "json", "shard", "list"))[0]
+        cluster.ctl("shard", "move", str(shard["id"]), str(3 - shard["group"]))
+        fill(client, keys[6000:10_000])
+        away.start()
+        fill(client, keys[10_000:])
+        cluster.wait_ready()
+
+        def is_settled():
+            groups = [[(group["applied_index"], group["keys"]) for group in node.status()["groups"] if group["id"] != 0]
+                      for node in cluster.nodes]
+            has_room = all(connect(node).info("memory")["used_memory"] < 64 * MIB for node in cluster.nodes)
+            return has_room and groups[0] == groups[1] == groups[2] and client.dbsize() < 6000
+        wait_for("equal replicas within their limit", is_settled)
+        assert client.dbsize() > 1500 and kept(client, keys[-500:]) > 0.9 and kept(client, keys[:500]) < 0.2
+
+
+def test_feeds_events_and_indexes_learn_of_evictions():
+    with Cluster(1) as cluster:
+        client = connect(cluster.nodes[0], decode_responses=True)
+        client.config_set("notify-keyspace-events", "EA")
+        client.execute_command("FT.CREATE", "by_n", "ON", "HASH", "PREFIX", 1, "doc:", "SCHEMA", "n", "NUMERIC")
+        documents = names("doc", 50)
+        for key in documents:
+            client.hset(key, mapping={"n": 1, **{f"field{i}": "x" * 100 for i in range(200)}})
+        client.rpush("list", *range(5000))
+        begin_feed(cluster, "default")
+        events = client.pubsub()
+        events.psubscribe("__keyevent@0__:*")
+        assert events.get_message(timeout=10)["type"] == "psubscribe"
+        client.execute_command("CONFIG", "SET", "maxmemory-policy", "allkeys-random", "maxmemory", 1)
+        heard = [events.get_message(timeout=10) for _ in range(51)]
+        assert sorted((each["channel"], each["data"]) for each in heard) == [
+            ("__keyevent@0__:evicted", key) for key in documents + ["list"]]
+        client.config_set("maxmemory", 0)
+        assert client.dbsize() == 0 and client.execute_command("FT.SEARCH", "by_n", "@n:[1 1]") == [0]
+        last = json.loads(cluster.ctl("-o", "json", "history", "list").splitlines()[-1])
+        assert (last["op"], last["cause"]) == ("del", "evicted"), last
+
+
+def test_scripts_transactions_and_backups_stay_whole_while_keys_are_evicted():
+    """The script is slow, so it runs beside the log. Its counter would skip a number if it outlived an eviction."""
+    slow = """local n = tonumber(redis.call('get', KEYS[1]) or 0)
+              for i = 1, 2000000 do end
+              redis.call('append', KEYS[2], 'x') redis.call('set', KEYS[1], n + 1)
+              return n + 1"""
+    with Cluster(1, flags=[*LIMIT, "--groups", "2"]) as cluster, Repository() as repository:
+        node = cluster.nodes[0]
+        set_policy(cluster, "default", "allkeys-random")
+        client, done, failures = connect(node), threading.Event(), []
+
+        def work():
+            try:
+                other, last = connect(node), 0
+                while not done.is_set():
+                    count = other.eval(slow, 2, "{a}count", "{a}text")
+                    assert count in (1, last + 1), (last, count)
+                    last = count
+                    both = other.pipeline().set("a", count).set("b", count).mget("a", "b").execute()[-1]
+                    assert both == [b"%d" % count] * 2, both
+            except Exception as error:
+                failures.append(error)
+        worker = threading.Thread(target=work)
+        worker.start()
+        try:
+            with repository.agent(cluster):
+                fill(client, names("key", TWICE_THE_LIMIT))
+        finally:
+            done.set()
+            worker.join()
+        assert not failures, failures
+        wait_for("eviction", lambda: client.dbsize() < 6000)
+        cluster.ctl("keyspace", "eviction", "default", "noeviction")
+        wait_for("the end of eviction", lambda: cluster.metric_sum("fluxkv_memory_can_evict") == 0)
+        client.config_set("maxmemory", 0)
+        repository.create(cluster)
+        repository.backup("verify")
+        with Cluster(1) as restored:
+            repository.restore(restored, "--yes")
+            assert contents(restored) == contents(cluster)
