@@ -1,12 +1,13 @@
 """Compares the hit rate of a full cache with that of redis-server, and floods the cache with writes.
 
-The values of all keys have five times the memory of a node. A client reads keys by a Zipf law, through all three nodes in
-turn, and writes those that it misses. Redis then gets the same requests, with the memory for as many keys as FluxKV has
-kept. The requests come at a fixed rate, because Redis measures the time since a use in whole seconds. The first half of
-them warms the cache up.
+The values of all keys have five times the memory of a node. A client reads keys by a Zipf law, through all three nodes
+in turn, and writes those that it misses. Redis then gets the same requests, with the memory for as many keys as FluxKV
+has kept. The requests come at a fixed rate, because Redis measures the time since a use in whole seconds. The first
+half of them warms the cache up.
 """
 import argparse
 import collections
+import importlib
 import itertools
 import os
 import random
@@ -14,16 +15,21 @@ import socket
 import statistics
 import sys
 import time
+from typing import NamedTuple
 
-import redis
-
-from systems import Flux, Redis
+# These have no type annotations.
+redis = importlib.import_module("redis")
+systems = importlib.import_module("systems")
 
 BATCH = 200
 ZIPF_EXPONENT = 0.99
 POINTS_BEHIND_MAX = 3
 
-Outcome = collections.namedtuple("Outcome", "hit_percent keys refused")
+
+class Outcome(NamedTuple):
+    hit_percent: float
+    keys: int
+    refused: int
 
 
 class Client:
@@ -95,13 +101,13 @@ def limit_to_keys(port: int, keys: int, value: bytes, policy: str) -> None:
 
 def flood(options: argparse.Namespace) -> bool:
     """Writes new keys as fast as three nodes take them. Returns whether none was refused."""
-    with Flux(3, ["--max-memory", f"{options.memory_mib}MiB"]) as flux:
+    with systems.Flux(3, ["--max-memory", f"{options.memory_mib}MiB"]) as flux:
         leader = redis.Redis(port=flux.port)
         leader.config_set("maxmemory-policy", "allkeys-lru")
         result, _ = flux.drive(["--connections", "64", "--pipeline", "16", "--read-ratio", "0", "--key-space",
                                 "100000000", "--seconds", "20"])
         nodes = [client.info("everything") for client in flux.clients()]
-    refused = sum(node.get("errorstat_OOM", {"count": 0})["count"] for node in nodes)
+    refused: int = sum(node.get("errorstat_OOM", {"count": 0})["count"] for node in nodes)
     print(f"flood: {result['ops_per_second']:.0f} writes a second, {refused} refused, "
           f"{sum(node['evicted_keys'] for node in nodes)} keys evicted, "
           f"{max(node['used_memory_peak'] for node in nodes) / 2**20:.0f} MiB at most")
@@ -111,11 +117,11 @@ def flood(options: argparse.Namespace) -> bool:
 def compare(policy: str, batches: list[list[int]], options: argparse.Namespace) -> bool:
     """Returns whether FluxKV has refused nothing, and its hit rate is close to that of Redis."""
     value = os.urandom(options.value_bytes)
-    with Flux(3, ["--max-memory", f"{options.memory_mib}MiB"]) as flux:
+    with systems.Flux(3, ["--max-memory", f"{options.memory_mib}MiB"]) as flux:
         redis.Redis(port=flux.port).config_set("maxmemory-policy", policy)
         ours = use_as_cache(flux.resp_ports, batches, value, options.rate)
         used = max(client.info("memory")["used_memory"] for client in flux.clients())
-    with Redis(["--appendonly", "no"]) as server:
+    with systems.Redis(["--appendonly", "no"]) as server:
         limit_to_keys(server.port, ours.keys, value, policy)
         theirs = use_as_cache([server.port], batches, value, options.rate)
     print(f"{policy}: fluxkv {ours.hit_percent:.1f} % hits with {ours.keys} keys in {used / 2**20:.0f} MiB, "

@@ -2,10 +2,14 @@
 
 #include <algorithm>
 
+#include "base/types.h"
+
 namespace flux::node {
 namespace {
 
 constexpr size_t kProcessMeasurementsKept = 10;
+// The default keyspace has a leaf for each slot. Those with few keys have much more memory than their records need.
+constexpr uint64_t kSmallLeavesBytes = 8_MiB;
 
 }  // namespace
 
@@ -41,7 +45,8 @@ double MemoryPressure::part_to_evict(uint64_t memory_bytes_max) const {
   if (memory_bytes_max == 0 || all.evictable_bytes == 0) return 0;
   // The buffers of clients, or of a replica that catches up, may shrink a cache but must not empty it.
   const uint64_t other = other_bytes_.empty() ? 0 : std::min(std::ranges::min(other_bytes_), memory_bytes_max / 2);
-  const uint64_t room = memory_bytes_max - memory_bytes_max / 10 - other;
+  const uint64_t room =
+      memory_bytes_max - memory_bytes_max / 10 - other - std::min(kSmallLeavesBytes, memory_bytes_max / 16);
   const uint64_t excess = all.data_bytes - std::min(all.data_bytes, room);
   return std::min(1.0, static_cast<double>(excess) / static_cast<double>(all.evictable_bytes));
 }

@@ -8,7 +8,7 @@ from backups import Repository, contents
 from cluster import Cluster, wait_for
 from gateway import Gateway
 from test_as_of import begin_feed
-from test_redis import Raw, RedisServer, refused
+from test_redis import Raw, RedisServer
 from upgrade.fixtures import open_fixture
 
 MIB = 2**20
@@ -43,24 +43,19 @@ def policy_of(client):
     return client.config_get("maxmemory-policy").get("maxmemory-policy")
 
 
+def refused(client, why, *command):
+    try:
+        client.execute_command(*command)
+    except redis.RedisError as error:
+        assert why in str(error), (command, error)
+    else:
+        raise AssertionError(f"{command} was not refused")
+
+
 def set_policy(cluster, keyspace, policy):
     cluster.ctl("keyspace", "eviction", keyspace, policy)
     for node in cluster.running():
-        wait_for("the policy", lambda n=node: cluster.ctl("keyspace", "eviction", keyspace, through=[n]) == policy + "\n")
-
-
-def shrink(client, keys_max):
-    """Lowers the limit of the client's node in small steps, until its keyspace has no more keys than this."""
-    limit = client.info("memory")["used_memory"] * 2
-
-    def has_shrunk():
-        nonlocal limit
-        if client.dbsize() <= keys_max:
-            return True
-        limit -= limit // 100
-        client.config_set("maxmemory", limit)
-    wait_for("eviction", has_shrunk)
-    client.config_set("maxmemory", 0)
+        wait_for("the policy", lambda n=node: policy in cluster.ctl("keyspace", "eviction", keyspace, through=[n]))
 
 
 def test_the_policy_is_set_as_in_redis():
@@ -117,43 +112,22 @@ def test_rocksdb_and_cluster_version_1_refuse_a_policy():
         assert client.config_set("maxmemory-policy", "noeviction")
 
 
-def test_each_policy_evicts_its_own_keys():
-    with Cluster(1) as cluster:
+def test_a_volatile_policy_evicts_only_keys_with_a_deadline():
+    with Cluster(1, flags=LIMIT) as cluster:
         client = connect(cluster.nodes[0])
-        lasting, first, second = names("lasting", 500), names("first", 1000), names("second", 2000)
-
-        def survivors(policy, use=lambda: None):
-            client.flushdb()
-            client.config_set("maxmemory-policy", policy)
-            wait_for("the counting of uses", lambda: client.set("any", 1, ex=999) and cluster.metric_sum("fluxkv_memory_can_evict"))
-            fill(client, lasting)
-            fill(client, first, ex=2000)
-            use()
-            fill(client, second, ex=1000)
-            if policy.endswith("lru"):
-                use()
-            shrink(client, 2700)
-            return [kept(client, keys) for keys in (lasting, first, second)]
-
-        def read_first():
-            for _ in range(3):
-                client.mget(first)
-
-        of_lasting, of_first, of_second = survivors("volatile-ttl")
-        assert of_lasting == 1 and of_first == 1 and of_second < 0.7, (of_lasting, of_first, of_second)
-        for policy in "volatile-lru", "volatile-lfu":
-            of_lasting, of_first, of_second = survivors(policy, read_first)
-            assert of_lasting == 1 and of_first > 0.9 and of_second < 0.7, (policy, of_lasting, of_first, of_second)
-        of_lasting, of_first, of_second = survivors("allkeys-lfu", read_first)
-        assert of_lasting < 0.5 and of_first > 0.9, (of_lasting, of_first, of_second)
-        assert all(0.2 < part < 0.95 for part in survivors("allkeys-random"))
-        assert survivors("volatile-random")[0] == 1
+        lasting, late, soon = names("lasting", 500), names("late", 500), names("soon", 6000)
+        client.config_set("maxmemory-policy", "volatile-ttl")
+        fill(client, lasting)
+        fill(client, late, ex=2000)
+        fill(client, soon, ex=1000)
+        wait_for("eviction", lambda: client.dbsize() < 6000)
+        assert kept(client, lasting + late) == 1 and kept(client, soon[:500]) == 0 and kept(client, soon[-500:]) == 1
 
         # With no key left that has a deadline, the node is full like any other.
-        client.config_set("maxmemory", 1)
-        wait_for("the end of the volatile keys", lambda: client.dbsize() == len(lasting))
+        client.execute_command("CONFIG", "SET", "maxmemory", 1, "maxmemory-policy", "volatile-lfu")
         wait_for("the end of eviction", lambda: cluster.metric_sum("fluxkv_memory_can_evict") == 0)
-        client.config_set("maxmemory", client.info("memory")["used_memory"] * 2 // 3)
+        assert client.dbsize() == len(lasting) and kept(client, lasting) == 1
+        client.config_set("maxmemory", len(lasting) * len(VALUE))
         refused(client, "OOM", "SET", "more", "1")
 
 

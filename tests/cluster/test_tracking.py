@@ -40,7 +40,7 @@ class Client:
         if kind == "_" or (kind in "$*" and rest == "-1"):
             return None
         if kind in "$=":
-            return self.file.read(int(rest) + 2)[:-2].decode()
+            return self.file.read(int(rest) + 2)[len("txt:") if kind == "=" else 0:-2].decode()
         if kind in "*~%>":
             items = [self.read() for _ in range(int(rest) * (2 if kind == "%" else 1))]
             assert not any(isinstance(item, Push) for item in items), f"a push inside a reply: {items}"
@@ -75,7 +75,8 @@ class Client:
         self.socket.close()
 
 
-# Lines of the tracking client, and with ">" of another one. At "?" the invalidations so far are compared.
+# Lines of the tracking client, and with ">" of another one. At "?" the invalidations so far are compared, and at "!"
+# the next one.
 DIALOGS = {
     "": """GET a | MGET b c | HGET h f | LRANGE l 0 -1 | EXISTS e | > MSET a 1 b 1 x 1 | > HSET h f 1 | > RPUSH l 1 | ?
            > SET a 2 | > SET c 1 | > SET e 1 | ? | GET a | > DEL a | ? | GET b | > RENAME b d | ?
@@ -83,21 +84,24 @@ DIALOGS = {
            MULTI | GET m | SET n 1 | GET n | GET o | SET o 1 | EXEC | ? | > MSET m 1 n 2 o 2 | ?
            EVAL_RO "return redis.call('get', KEYS[1])" 1 s | EVAL "return redis.call('get', KEYS[1])" 1 t | ?
            > MSET s 1 t 1 | ? | GET s | > EVAL "redis.call('set', 's', 2)" 0 | ?
-           XREAD STREAMS stream 0 | > XADD stream 1-1 f v | ? | GET a | > FLUSHALL | ?""",
+           XREAD STREAMS stream 0 | > XADD stream 1-1 f v | ? | GET a | > FLUSHALL | !""",
     "NOLOOP": "GET a | GET b | SET a 1 | > SET b 1 | ? | GET b | MULTI | SET b 2 | GET c | EXEC | ? | > SET c 1 | ?",
     "OPTIN": """GET a | CLIENT CACHING YES | CLIENT TRACKINGINFO | GET b | GET c | > MSET a 1 b 1 c 1 | ?
                 CLIENT CACHING YES | MULTI | GET a | GET b | EXEC | GET c | > MSET a 2 b 2 c 2 | ?
                 MULTI | GET a | CLIENT CACHING YES | GET b | EXEC | GET c | > MSET a 3 b 3 c 3 | ?
                 CLIENT CACHING NO | CLIENT CACHING MAYBE | CLIENT TRACKING ON OPTOUT | CLIENT TRACKING ON BCAST""",
-    "OPTOUT": "GET a | CLIENT CACHING NO | CLIENT TRACKINGINFO | GET b | GET c | > MSET a 1 b 1 c 1 | ? | CLIENT CACHING YES",
+    "OPTOUT": """GET a | CLIENT CACHING NO | CLIENT TRACKINGINFO | GET b | GET c | > MSET a 1 b 1 c 1 | ?
+                 CLIENT CACHING YES""",
     "BCAST": "CLIENT TRACKINGINFO | > MSET a 1 b 1 | ? | SET c 1 | ? | > SET a 2 | ? | CLIENT TRACKING ON",
-    "BCAST PREFIX a: PREFIX mark NOLOOP": """> MSET a:1 1 a 1 b:1 1 | SET a:2 1 | ? | CLIENT TRACKING ON BCAST PREFIX a:b
-        CLIENT TRACKING ON BCAST PREFIX b: | CLIENT TRACKINGINFO | > MSET a:1 2 b:1 2 c:1 2 | ?""",
+    "BCAST PREFIX a: PREFIX mark NOLOOP": """> MSET a:1 1 a 1 b:1 1 | SET a:2 1 | ?
+        CLIENT TRACKING ON BCAST PREFIX a:b | CLIENT TRACKING ON BCAST PREFIX b: | CLIENT TRACKINGINFO
+        > MSET a:1 2 b:1 2 c:1 2 | ?""",
 }
-OPTIONS = """CLIENT GETREDIR | CLIENT TRACKINGINFO | CLIENT CACHING YES | CLIENT TRACKING MAYBE | CLIENT TRACKING ON FAST
-    CLIENT TRACKING ON PREFIX a | CLIENT TRACKING ON BCAST OPTIN | CLIENT TRACKING ON OPTIN OPTOUT | CLIENT TRACKING ON REDIRECT
-    CLIENT TRACKING ON REDIRECT x | CLIENT TRACKING ON REDIRECT 999999 | CLIENT TRACKING ON BCAST PREFIX a PREFIX ab
-    CLIENT TRACKINGINFO | CLIENT TRACKING ON | CLIENT GETREDIR | CLIENT CACHING YES | CLIENT TRACKING ON NOLOOP | CLIENT TRACKINGINFO
+OPTIONS = """CLIENT GETREDIR | CLIENT TRACKINGINFO | CLIENT CACHING YES | CLIENT TRACKING MAYBE
+    CLIENT TRACKING ON FAST | CLIENT TRACKING ON PREFIX a | CLIENT TRACKING ON BCAST OPTIN
+    CLIENT TRACKING ON OPTIN OPTOUT | CLIENT TRACKING ON REDIRECT | CLIENT TRACKING ON REDIRECT x
+    CLIENT TRACKING ON REDIRECT 999999 | CLIENT TRACKING ON BCAST PREFIX a PREFIX ab | CLIENT TRACKINGINFO
+    CLIENT TRACKING ON | CLIENT GETREDIR | CLIENT CACHING YES | CLIENT TRACKING ON NOLOOP | CLIENT TRACKINGINFO
     CLIENT TRACKING OFF | CLIENT TRACKINGINFO | MULTI | CLIENT TRACKING ON | CLIENT TRACKING OFF | EXEC
     CLIENT TRACKING ON OPTIN | RESET | CLIENT GETREDIR"""
 
@@ -111,6 +115,8 @@ def transcript(port, other_port, options, dialog):
             client.ask(*(["CLIENT CACHING YES"] if options == "OPTIN" else []), "EXISTS marker")
             other.ask("INCR marker")
             seen.append(client.invalidated_before("marker"))
+        elif line == "!":
+            seen.append(client.invalidation())
         else:
             reply = other.ask(line[2:]) if line.startswith(">") else client.ask(line)
             seen.append((line, reply.split()[0] if isinstance(reply, Error) else reply))
@@ -132,11 +138,12 @@ def test_own_writes_expiry_eviction_and_a_full_table_invalidate():
         port = cluster.nodes[0].resp
         client, other = Client(port, "CLIENT TRACKING ON"), Client(port)
         assert " flags=t " in client.ask("CLIENT INFO")
-        # No round trip can lie between a write's reply and its invalidation.
+        # The reply to a write and its invalidation arrive together.
         for write in "SET k 1", "EVAL \"redis.call('del', KEYS[1])\" 1 k", "FLUSHDB":
             client.ask("GET k")
-            client.ask(write)
-            assert client.file.peek(1).startswith(b">") and client.invalidation() == (["k"], ALL)[write == "FLUSHDB"]
+            client.send(write)
+            assert b"invalidate" in client.file.peek() and not isinstance(client.read(), Push)
+            assert client.invalidation() == (ALL if write == "FLUSHDB" else ["k"])
             client.ask("CLIENT TRACKING OFF", "CLIENT TRACKING ON")
             client.pushes.clear()
 
@@ -180,14 +187,15 @@ def test_invalidations_are_redirected_and_name_only_readable_keys():
             listener = Client(port, protocol=2)
             number = listener.ask("CLIENT ID")
             listener.ask("SUBSCRIBE __redis__:invalidate")
-            client = Client(port, f"CLIENT TRACKING ON REDIRECT {number}", "GET k")
+            key = f"{port}:{number}"
+            client = Client(port, f"CLIENT TRACKING ON REDIRECT {number}", f"GET {key}")
             assert client.ask("CLIENT GETREDIR") == number and f" redir={number} " in client.ask("CLIENT INFO")
-            other.ask("INCR k")
-            assert listener.read() == ["message", "__redis__:invalidate", ["k"]]
+            other.ask(f"INCR {key}")
+            assert listener.read() == ["message", "__redis__:invalidate", [key]]
             listener.close()
             wait_for("the end of the listener", lambda c=client, n=number: not c.ask(f"CLIENT LIST ID {n}"))
-            client.ask("GET k")
-            other.ask("INCR k")
+            client.ask(f"GET {key}")
+            other.ask(f"INCR {key}")
             assert client.read() == ["tracking-redir-broken", number]
             assert "broken_redirect" in client.ask("CLIENT TRACKINGINFO")[1]
             client.close()
@@ -203,6 +211,9 @@ def test_invalidations_are_redirected_and_name_only_readable_keys():
         # A gateway reads the feed as its client, who would learn all names by it.
         assert Client(gateway.resp, "AUTH shop secret").ask("CLIENT TRACKING ON").startswith("NOPERM")
         assert cluster.ctl("keyspace", "list").split()[-1] == "off", "tracking needs no change feed"
+        # Clients that track do not keep a node or a gateway from stopping.
+        staying = [Client(server.resp, "CLIENT TRACKING ON", "GET k") for server in (node, gateway)]
+        assert node.terminate() == 0 and staying[0].file.read() == b""
 
 
 class Cache(threading.Thread):

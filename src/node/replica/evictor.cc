@@ -7,6 +7,10 @@
 namespace flux::node {
 namespace {
 
+// The entries of the engine that the search for one command looks at. The keyspaces share them by their sizes, and
+// get a quarter more in equal parts.
+constexpr size_t kSearchStepsMax = 56'000;
+
 bool depends_on_uses(api::EvictionPolicy policy) { return api::is_lru(policy) || api::is_lfu(policy); }
 
 // `bytes` * `part` / `whole`, rounded up.
@@ -38,10 +42,19 @@ Result<uint64_t> Evictor::refresh(const api::EvictionPolicies& policies, bool le
     if (depends_on_uses(policy)) counts_uses_ = true, keys_with_uses += cache.keys;
   }
   leads_ = leads;
-  leads && counts_uses_ ? uses_.reserve(keys_with_uses) : uses_.clear();
+  uses_.set_keeps_frequent(
+      std::ranges::any_of(caches_, [](const auto& each) { return api::is_lfu(each.second.search.policy()); }));
+  leads&& counts_uses_ ? uses_.reserve(keys_with_uses) : uses_.clear();
   if (!leads) debt_ = 0;
   const engine::Engine& engine = state_machine_.engine();
   return part_of(engine.data_bytes(), evictable_keys, engine.count());
+}
+
+void Evictor::stop() {
+  caches_.clear();
+  uses_.clear();
+  counts_uses_ = false;
+  debt_ = 0;
 }
 
 // --- Uses of keys ----------------------------------------------------------------------------------------------------
@@ -99,7 +112,8 @@ Status Evictor::evict(WallMillis now) {
   for (auto& [id, cache] : caches_) {
     if (cache.keys == 0 || victims.is_full()) continue;
     const size_t before = victims.command.victims.size();
-    FLUX_RETURN_IF_ERROR(cache.search.find(part_of(bytes, cache.keys, keys), cache.keys, now, victims));
+    const size_t steps = part_of(kSearchStepsMax, cache.keys, keys) + kSearchStepsMax / 4 / caches_.size();
+    FLUX_RETURN_IF_ERROR(cache.search.find(part_of(bytes, cache.keys, keys), cache.keys, steps, now, victims));
     for (const kv::Evict::Victim& victim : std::span(victims.command.victims).subspan(before)) {
       uses_.forget(hash_of_key(id, api::decoded_key(victim.encoded_key)));
     }

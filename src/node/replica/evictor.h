@@ -32,6 +32,8 @@ class Evictor {
   // Takes over the policies and the role, and returns the estimated bytes of the keys that may be evicted. Call it at
   // intervals. This and evict() REQUIRE that the state machine can be read, and their errors are those of the engine.
   Result<uint64_t> refresh(const api::EvictionPolicies& policies, bool leads);
+  // Ends all eviction until the next refresh().
+  void stop();
 
   // --- Uses of keys
   // False spares the next two calls.

@@ -84,7 +84,7 @@ TEST_F(Eviction, lfu_keeps_what_was_read_often_until_that_is_long_ago) {
   read("often", 500, 3);
   read("once", 1'500);
   shrink_to_keys(kAllKeysLfu, 1'500);
-  EXPECT_GT(kept("often", 500), 450);  // the table is full, so it has forgotten some
+  EXPECT_GT(kept("often", 500), 490);
 
   group.now_ms += 600'000;
   read("once", 1'500);
@@ -150,7 +150,8 @@ TEST_F(Eviction, a_key_that_was_written_or_locked_since_its_choice_stays) {
   ASSERT_TRUE(evictor.evict(now()).ok());
   ASSERT_EQ(std::get<kv::Evict>(proposed).victims.size(), 3);
   group.set("key0", "new");
-  const kv::Step lock = kv::Lock{.id = {GroupId(2), Term(1), 1}, .keys = {{api::encoded_key({}, "key1")}}};
+  const kv::Step lock =
+      kv::Lock{.id = {.group = GroupId(2), .term = Term(1), .number = 1}, .keys = {{api::encoded_key({}, "key1")}}};
   const std::string bytes = write_fields(lock);
   ASSERT_TRUE(group.run(api::TxnStep{.bytes = bytes}).applied);
   commit();

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <bit>
+#include <utility>
 
 #include "base/text.h"
 
@@ -53,8 +54,11 @@ void KeyUses::note(KeyHash key, WallMillis now, Rng& rng) {
   if (entry != entries.end()) {
     frequency = use_of(*entry, now).frequency;
   } else {
-    const auto age = [time](const Entry& each) { return each.tag == 0 ? UINT32_MAX : time - each.time; };
-    entry = std::ranges::max_element(entries, {}, age);
+    const auto worthlessness = [&](const Entry& each) {
+      if (each.tag == 0) return std::pair(1, UINT32_MAX);
+      return std::pair(keeps_frequent_ ? -use_of(each, now).frequency : 0, time - each.time);
+    };
+    entry = std::ranges::max_element(entries, {}, worthlessness);
   }
   // The second use always counts, because it tells the most.
   if (frequency < 2 || (frequency < UINT8_MAX && rng.below((frequency - 1U) * kUsesPerStep) == 0)) ++frequency;

@@ -1,5 +1,5 @@
 // When and how often the keys of a group were used, for the policies of eviction. It is a hint of the leader, and no
-// part of the replicated state: a full table forgets the oldest uses, and a key without an entry counts as last used
+// part of the replicated state: a full table forgets some uses, and a key without an entry counts as last used
 // when it was written.
 //
 // Owned by one worker; not thread-safe.
@@ -31,6 +31,8 @@ class KeyUses {
 
   // Lets the table grow to an entry of 8 bytes for each of so many keys, but to no more than 64 MiB.
   void reserve(uint64_t keys);
+  // Lets a full table forget the rarest uses first, instead of the oldest.
+  void set_keeps_frequent(bool keeps) { keeps_frequent_ = keeps; }
   // Frees the memory.
   void clear() { sets_ = std::vector<Set>(); }
 
@@ -41,7 +43,7 @@ class KeyUses {
 
  private:
   struct Entry {
-    uint32_t time = 0;  // in units of kTimeUnitMs; it wraps after two years
+    uint32_t time = 0;      // in units of kTimeUnitMs; it wraps after two years
     uint32_t tag : 24 = 0;  // the high bits of the hash; 0: the entry is free
     uint32_t frequency : 8 = 0;
   };
@@ -54,6 +56,7 @@ class KeyUses {
   size_t set_of(KeyHash key) const { return key & (sets_.size() - 1); }
 
   std::vector<Set> sets_;  // none, or a power of two
+  bool keeps_frequent_ = false;
 };
 
 }  // namespace flux::node

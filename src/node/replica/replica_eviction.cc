@@ -6,7 +6,10 @@
 namespace flux::node {
 
 void Replica::refresh_eviction(const api::EvictionPolicies& policies) {
-  if (!running() || policies.empty()) sizes_.evictable_bytes = 0;
+  if (!running() || policies.empty()) {
+    sizes_.evictable_bytes = 0;
+    return evictor_.stop();
+  }
   if (!is_readable()) return;
   const Result<uint64_t> evictable = evictor_.refresh(policies, leads());
   if (!evictable.ok()) return halt(evictable.status());

@@ -11,8 +11,7 @@ constexpr uint64_t kSeenPerVictim = 8;
 // A stretch has at least so many keys, so that there is a choice even if little is needed.
 constexpr size_t kStretchKeysMin = 64;
 constexpr size_t kStretchKeyBytesMax = 8_MiB;
-// The entries of the engine that one call looks at.
-constexpr size_t kSearchStepsMax = 100'000;
+// The entries of the engine that a probe looks at.
 constexpr size_t kProbeStepsMax = 2'000;
 constexpr size_t kScoresKept = 255;
 
@@ -96,7 +95,7 @@ VictimSearch::Score VictimSearch::usual_score() const {
   return *middle;
 }
 
-Status VictimSearch::find(uint64_t bytes, uint64_t keys, WallMillis now, Victims& victims) {
+Status VictimSearch::find(uint64_t bytes, uint64_t keys, size_t steps, WallMillis now, Victims& victims) {
   struct Seen {
     Score score;
     size_t key_begin;  // in `names`
@@ -117,13 +116,13 @@ Status VictimSearch::find(uint64_t bytes, uint64_t keys, WallMillis now, Victims
   };
   const auto see = [&](std::string_view key, const kv::Record& record) {
     if (has_enough() || (!stretch.empty() && key == key_of(stretch.front()))) return false;
-    stretch.push_back({score_of(key, record, now), names.size(), key.size(), record.version, data_bytes_of(key, record)});
+    stretch.push_back(
+        {score_of(key, record, now), names.size(), key.size(), record.version, data_bytes_of(key, record)});
     seen_bytes += stretch.back().bytes;
     names.append(key);
     remember(stretch.back().score, keys);
     return true;
   };
-  size_t steps = kSearchStepsMax;
   const bool begins_round = hand_.empty();
   FLUX_RETURN_IF_ERROR(walk(hand_, steps, see));
   if (hand_.empty() && !begins_round) FLUX_RETURN_IF_ERROR(walk(hand_, steps, see));

@@ -20,7 +20,7 @@ namespace flux::node {
 
 // The keys of one kv::Evict.
 struct Victims {
-  static constexpr size_t kKeysMax = 12'000;
+  static constexpr size_t kKeysMax = 8'000;
 
   kv::Evict command;
   uint64_t bytes = 0;      // by which engine::Engine::data_bytes() will fall, approximately
@@ -41,8 +41,9 @@ class VictimSearch {
   // Whether the keyspace has keys with a deadline. Call it at intervals: each call does a small part of the work, so
   // the answer may be late.
   Result<bool> has_volatile_keys();
-  // Adds keys of about `bytes`, or fewer if they take long to find. `keys`: how many the keyspace has here.
-  Status find(uint64_t bytes, uint64_t keys, WallMillis now, Victims& victims);
+  // Adds keys of about `bytes`, or fewer if that would take more than `steps` entries of the engine. `keys`: how many
+  // the keyspace has here.
+  Status find(uint64_t bytes, uint64_t keys, size_t steps, WallMillis now, Victims& victims);
 
  private:
   // The policy evicts keys with a high score first.
@@ -62,9 +63,9 @@ class VictimSearch {
   Rng& rng_;
   const api::KeyspaceRef keyspace_;
   const api::EvictionPolicy policy_;
-  std::string hand_;           // where find() goes on
-  std::vector<Score> scores_;  // a sample of those that the hand has seen in about one round
-  std::string probe_;          // where has_volatile_keys() goes on
+  std::string hand_;              // where find() goes on
+  std::vector<Score> scores_;     // a sample of those that the hand has seen in about one round
+  std::string probe_;             // where has_volatile_keys() goes on
   bool has_probe_found_ = false;  // in this round
   bool has_volatile_keys_ = false;
 };

@@ -52,8 +52,9 @@ Status add_prefix(std::string_view prefix, Prefixes& prefixes) {
   size_t bytes = prefix.size();
   for (const std::string& other : prefixes) {
     if (other.starts_with(prefix) || prefix.starts_with(other)) {
-      return invalid_argument(fmt::format("Prefix '{}' overlaps with '{}': no prefix of a connection may begin with another",
-                                          shown(prefix), shown(other)));
+      return invalid_argument(
+          fmt::format("Prefix '{}' overlaps with '{}': no prefix of a connection may begin with another", shown(prefix),
+                      shown(other)));
     }
     bytes += other.size();
   }
@@ -114,11 +115,11 @@ void turn_tracking_on(Session& session, TrackingOptions options, std::optional<i
   session.context().door.visit_sessions(
       session.context().loop,
       [target](Session& each) {
-        if (each.info().id == target->id) target->context = &each.context();
+        if (each.info().id == target->id) target->loop = &each.context().loop;
       },
       [self, slot, target, is_in_exec, options = std::move(options)]() mutable {
         options.redirect = *target;
-        if (target->context != nullptr) return start_tracking(self, slot, std::move(options), is_in_exec);
+        if (target->loop != nullptr) return start_tracking(self, slot, std::move(options), is_in_exec);
         self->resume_requests();
         self->complete(slot, [](Reply& reply) {
           reply.error("ERR no connection with that ID is here; REDIRECT needs both at the same node or gateway");

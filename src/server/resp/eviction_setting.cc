@@ -23,8 +23,9 @@ void set_eviction_policy(api::AdminService& admin, std::string_view keyspace, ap
                          api::AdminDone done) {
   // Start-up scripts set what is set already.
   if (policy == api::EvictionPolicy::kNoEviction && admin.cluster_version() < kVersion2) return done({});
-  admin.change_cluster({.request = api::SetEviction{.keyspace = std::string(keyspace), .policy = policy}, .expected = {}},
-                       [done = std::move(done)](const api::ClusterReply& reply) mutable { done(reply.status); });
+  admin.change_cluster(
+      {.request = api::SetEviction{.keyspace = std::string(keyspace), .policy = policy}, .expected = {}},
+      [done = std::move(done)](const api::ClusterReply& reply) mutable { done(reply.status); });
 }
 
 void set_eviction_policy(Session& session, api::EvictionPolicy policy, api::AdminDone done) {

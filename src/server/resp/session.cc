@@ -668,7 +668,7 @@ void Session::finish(uint64_t number) {
   }
   if (closed_) return;
   if (tracking_ != nullptr) [[unlikely]]
-    tracking_->send_due();
+    tracking_->send_due(first_slot_);
   count_waiting();
   stream_->wrote();
   if (closing_ && slots_.empty()) return stream_->close_after_flush();

@@ -172,6 +172,7 @@ void publish_for(Session& session, Message message);
 class Session final : public env::StreamHandler,
                       public Call,
                       public SubscriberConnection,
+                      private TrackingConnection,
                       public boost::intrusive_ref_counter<Session, boost::thread_unsafe_counter> {
  public:
   Session(SessionContext& context, std::unique_ptr<env::Stream> stream, uint64_t id, std::function<void()> on_closed);
@@ -337,13 +338,8 @@ class Session final : public env::StreamHandler,
   api::FeedService* feeds() {
     return principal_.caller() != nullptr ? principal_.caller()->services().feeds : context_.feeds;
   }
-  uint64_t first_open_slot() const { return first_slot_; }
-  // Whether the whole reply that begins in this slot has left.
-  bool has_replied(uint64_t slot) const { return slot < first_slot_ && !is_inside_reply(); }
   // Marks the slots after `first` as the rest of its reply, as those of an EXEC are.
   void join_replies(uint64_t first);
-  // Like push(), as soon as no reply is half written.
-  void push_between_replies(absl::FunctionRef<void(Reply&)> write);
 
   // --- For subscribers ---------------------------------------------------------------------------------------------
   Subscriptions& subscriptions();
@@ -417,6 +413,17 @@ class Session final : public env::StreamHandler,
   // Runs the handler of the current request while tracking is on.
   void run_tracked(Arguments arguments);
   bool is_inside_reply() const { return !slots_.empty() && slots_.front().continues_reply; }
+  // Like push(), as soon as no reply is half written.
+  void push_between_replies(absl::FunctionRef<void(Reply&)> write);
+  // Writes the message to this connection, if it has a way to take it.
+  void receive_invalidation(Invalidation message, bool is_redirected);
+  void on_redirect_broken(uint64_t id);
+  // TrackingConnection
+  std::optional<api::KeyspaceRef> keyspace_of_database(std::string_view database) override;
+  std::shared_ptr<TrackedKeyspace> open_tracked(api::KeyspaceRef keyspace) override;
+  bool may_read(std::string_view key) override { return account() != nullptr && account()->user.may_read(key); }
+  bool has_replied(uint64_t slot) const override { return slot < first_slot_ && !is_inside_reply(); }
+  void send_invalidation(Invalidation message) override;
   // Answers with an error if the current request may not run. Returns whether it may.
   bool admit(Arguments arguments);
   void refuse_arity();

@@ -3,7 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "server/resp/session.h"
+#include "api/limits.h"
+#include "server/resp/transaction.h"
 
 namespace flux::server::resp {
 namespace {
@@ -13,36 +14,10 @@ using TrackingMode = TrackingOptions::Mode;
 // If more waits for a slow reply, the client is told to drop all keys instead.
 constexpr size_t kWaitingInvalidationsBytesMax = 1_MiB;
 
-constexpr std::string_view kInvalidationChannel = "__redis__:invalidate";
-
 size_t bytes_of(const Invalidation& message) {
   size_t bytes = 2 * sizeof(Invalidation);
   for (const std::string& key : message.keys) bytes += sizeof(key) + key.size();
   return bytes;
-}
-
-bool may_read(Session& session, std::string_view key) {
-  const access::AccountPtr& account = session.account();
-  return account != nullptr && account->user.may_read(key);
-}
-
-// Writes the message to a connection, if that has a way to take it.
-void deliver_invalidation(Session& to, Invalidation message, bool is_redirected) {
-  if (to.is_closing() || (to.protocol() == 2 && !(is_redirected && to.is_subscriber()))) return;
-  const ByteBudget* const budget = to.context().waiting_bytes;
-  const bool is_tight = budget != nullptr && budget->is_exceeded();
-  if (to.unread_bytes() > (is_tight ? kUnreadBytesForLong : kUnreadBytesMax)) {
-    return to.disconnect("it does not read its invalidations fast enough");
-  }
-  // The connection may have another user than the one who has read the key.
-  if (!std::ranges::all_of(message.keys, [&](const std::string& key) { return may_read(to, key); })) message = {};
-  to.push_between_replies([&](Reply& reply) {
-    reply.push(reply.protocol() == 2 ? 3 : 2);
-    if (reply.protocol() == 2) reply.bulk("message");
-    reply.bulk(reply.protocol() == 2 ? kInvalidationChannel : "invalidate");
-    message.keys.empty() ? reply.null() : reply.array(message.keys.size());
-    for (const std::string& key : message.keys) reply.bulk(key);
-  });
 }
 
 }  // namespace
@@ -56,40 +31,39 @@ void Tracking::start(TrackingOptions options, Started started) {
   options_ = std::move(options);
   is_redirect_broken_ = false;
   started_ = std::move(started);
-  const Membership& membership = membership_of(session_.keyspace());
+  const Membership& membership = membership_of(connection_.keyspace());
   membership.keyspace->await_start(membership.id);
 }
 
 void Tracking::on_started(const Status& status) {
   if (started_ == nullptr) return;
-  session_.context().loop.post([started = std::exchange(started_, nullptr), status]() mutable { started(status); });
+  loop_.post([started = std::exchange(started_, nullptr), status]() mutable { started(status); });
 }
 
 const Tracking::Membership& Tracking::membership_of(api::KeyspaceRef keyspace) {
   Membership& membership = memberships_[keyspace.id];
   if (membership.keyspace != nullptr) return membership;
-  membership.keyspace =
-      session_.context().tracked_keyspaces->open(*session_.feeds(), session_.principal().caller(), keyspace);
+  membership.keyspace = connection_.open_tracked(keyspace);
   membership.id = membership.keyspace->join(*this);
   return membership;
 }
 
 void Tracking::on_selected() {
-  if (options_.mode == TrackingMode::kBroadcast) membership_of(session_.keyspace());
+  if (options_.mode == TrackingMode::kBroadcast) membership_of(connection_.keyspace());
 }
 
 // --- The requests of the connection ----------------------------------------------------------------------------------
 
 void Tracking::on_request(uint64_t slot, const Command& command, Arguments arguments) {
-  note_command(slot, session_.keyspace(), command, arguments);
+  note_command(slot, connection_.keyspace(), command, arguments);
 }
 
 void Tracking::on_exec(uint64_t slot, Transaction& transaction) {
-  api::KeyspaceRef keyspace = session_.keyspace();
+  api::KeyspaceRef keyspace = connection_.keyspace();
   for (const Transaction::Queued& queued : transaction.queue()) {
     const Arguments arguments = transaction.arguments_of(queued);
     const Handler handler = queued.command->handler;
-    if (handler == cmd_select) keyspace = session_.context().admin.keyspace(keyspace_name(arguments[1])).value_or(keyspace);
+    if (handler == cmd_select) keyspace = connection_.keyspace_of_database(arguments[1]).value_or(keyspace);
     if (handler == cmd_client && arguments.size() == 3 && equals_ignoring_case(arguments[1], "caching")) {
       const std::string_view exception = options_.mode == TrackingMode::kOptIn ? "yes" : "no";
       has_exception_ = has_exception_ || equals_ignoring_case(arguments[2], exception);
@@ -125,7 +99,7 @@ void Tracking::note_command(uint64_t slot, api::KeyspaceRef keyspace, const Comm
 void Tracking::note_write(uint64_t slot, api::KeyspaceRef keyspace, std::string_view key) {
   const auto found = memberships_.find(keyspace.id);
   const bool was_read = found != memberships_.end() && found->second.keyspace->forget(found->second.id, key);
-  if (was_read || (has_prefix_of(key) && may_read(session_, key))) add(slot, {{std::string(key)}});
+  if (was_read || (has_prefix_of(key) && connection_.may_read(key))) add(slot, {{std::string(key)}});
 }
 
 bool Tracking::has_prefix_of(std::string_view key) const {
@@ -139,7 +113,7 @@ bool Tracking::on_changes(KeyspaceId keyspace, std::span<const Change> changes) 
   Invalidation message;
   for (const Change& change : changes) {
     const bool is_told = !message.keys.empty() && message.keys.back() == change.key;
-    if (is_told || (options_.mode == TrackingMode::kBroadcast && !may_read(session_, change.key))) continue;
+    if (is_told || (options_.mode == TrackingMode::kBroadcast && !connection_.may_read(change.key))) continue;
     if (own_writes_.is_foreign(keyspace, change.key, change.version)) message.keys.emplace_back(change.key);
   }
   if (message.keys.empty()) return false;
@@ -148,7 +122,7 @@ bool Tracking::on_changes(KeyspaceId keyspace, std::span<const Change> changes) 
 }
 
 void Tracking::add(uint64_t slot, Invalidation message) {
-  if (session_.has_replied(slot)) return send(std::move(message));
+  if (connection_.has_replied(slot)) return connection_.send_invalidation(std::move(message));
   waiting_bytes_ += bytes_of(message);
   waiting_.emplace(slot, std::move(message));
   if (waiting_bytes_ <= kWaitingInvalidationsBytesMax) return;
@@ -159,39 +133,13 @@ void Tracking::add(uint64_t slot, Invalidation message) {
   waiting_bytes_ = waiting_.size() * bytes_of({});
 }
 
-void Tracking::send_due() {
-  for (std::string& key : own_writes_.end_before(session_.first_open_slot())) add(last_read_, {{std::move(key)}});
-  while (!waiting_.empty() && session_.has_replied(waiting_.begin()->first)) {
+void Tracking::send_due(uint64_t first_open_slot) {
+  for (std::string& key : own_writes_.end_before(first_open_slot)) add(last_read_, {{std::move(key)}});
+  while (!waiting_.empty() && connection_.has_replied(waiting_.begin()->first)) {
     Invalidation message = std::move(waiting_.extract(waiting_.begin()).mapped());
     waiting_bytes_ -= bytes_of(message);
-    send(std::move(message));
+    connection_.send_invalidation(std::move(message));
   }
-}
-
-void Tracking::send(Invalidation message) {
-  if (!options_.redirect) return deliver_invalidation(session_, std::move(message), false);
-  if (is_redirect_broken_) return;
-  auto deliver = [&home = session_.context(), from = session_.info().id, to = *options_.redirect,
-                  message = std::move(message)]() mutable {
-    Session* const target = to.context->door.find_session(to.context->loop, to.id);
-    if (target != nullptr) return deliver_invalidation(*target, std::move(message), true);
-    home.loop.post([&home, from, gone = to.id] {
-      Session* const source = home.door.find_session(home.loop, from);
-      if (source != nullptr && source->tracking() != nullptr) source->tracking()->on_redirect_broken(gone);
-    });
-  };
-  env::Loop& loop = options_.redirect->context->loop;
-  &loop == &session_.context().loop ? deliver() : loop.post(std::move(deliver));
-}
-
-void Tracking::on_redirect_broken(uint64_t id) {
-  if (!options_.redirect || options_.redirect->id != id || std::exchange(is_redirect_broken_, true)) return;
-  if (session_.protocol() == 2 || session_.is_closing()) return;
-  session_.push_between_replies([id](Reply& reply) {
-    reply.push(2);
-    reply.bulk("tracking-redir-broken");
-    reply.integer(static_cast<int64_t>(id));
-  });
 }
 
 }  // namespace flux::server::resp

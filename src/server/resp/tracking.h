@@ -21,9 +21,7 @@
 
 namespace flux::server::resp {
 
-class Session;
 class Transaction;
-struct SessionContext;
 
 struct TrackingOptions {
   enum class Mode : uint8_t {
@@ -35,11 +33,11 @@ struct TrackingOptions {
   // The connection that gets the invalidations instead.
   struct Redirect {
     uint64_t id = 0;
-    SessionContext* context = nullptr;  // of its loop
+    env::Loop* loop = nullptr;
   };
   Mode mode = Mode::kReads;
-  Prefixes prefixes;                // not empty with kBroadcast, otherwise empty
-  bool skips_own_writes = false;    // NOLOOP
+  Prefixes prefixes;              // not empty with kBroadcast, otherwise empty
+  bool skips_own_writes = false;  // NOLOOP
   std::optional<Redirect> redirect;
 };
 
@@ -48,16 +46,34 @@ struct Invalidation {
   std::vector<std::string> keys;  // none: all keys
 };
 
+// A connection, as far as its Tracking needs it.
+class TrackingConnection {
+ public:
+  // The selected one.
+  virtual api::KeyspaceRef keyspace() const = 0;
+  // The keyspace that SELECT would choose; nullopt if there is none.
+  virtual std::optional<api::KeyspaceRef> keyspace_of_database(std::string_view database) = 0;
+  virtual std::shared_ptr<TrackedKeyspace> open_tracked(api::KeyspaceRef keyspace) = 0;
+  virtual bool may_read(std::string_view key) = 0;
+  // Whether the whole reply that begins in this slot has left.
+  virtual bool has_replied(uint64_t slot) const = 0;
+  // Sends the message now, to the client or as TrackingOptions::redirect says.
+  virtual void send_invalidation(Invalidation message) = 0;
+
+ protected:
+  ~TrackingConnection() = default;
+};
+
 class Tracking final : private KeyTracker {
  public:
-  // REQUIRES: the session has a feed service and TrackedKeyspaces, and the cluster has version 2.
-  explicit Tracking(Session& session) : session_(session) {}
+  // REQUIRES: the cluster has version 2.
+  Tracking(TrackingConnection& connection, env::Loop& loop) : connection_(connection), loop_(loop) {}
   ~Tracking();
   Tracking(const Tracking&) = delete;
   Tracking& operator=(const Tracking&) = delete;
 
-  // Takes over the options; kBroadcast must not come or go after the first call. `started` runs in a later turn, once the
-  // client will hear of all later changes in the selected keyspace, or with the reason why it will not.
+  // Takes over the options; kBroadcast must not come or go after the first call. `started` runs in a later turn, once
+  // the client will hear of all later changes in the selected keyspace, or with the reason why it will not.
   using Started = absl::AnyInvocable<void(const Status&)>;
   void start(TrackingOptions options, Started started);
   // Answers a start() that still waits. In a transaction, the next CLIENT TRACKING does not wait for it.
@@ -67,6 +83,7 @@ class Tracking final : private KeyTracker {
   bool has_exception() const { return has_exception_; }
   void make_exception() { has_exception_ = true; }
   bool is_redirect_broken() const { return is_redirect_broken_; }
+  void set_redirect_broken() { is_redirect_broken_ = true; }
   // 0: there is no redirection.
   int64_t redirect_id() const { return options_.redirect ? static_cast<int64_t>(options_.redirect->id) : 0; }
 
@@ -80,8 +97,8 @@ class Tracking final : private KeyTracker {
   // After the session has selected a keyspace.
   void on_selected();
   OwnWrites& own_writes() { return own_writes_; }
-  // After replies have left.
-  void send_due();
+  // After the replies before this slot have left.
+  void send_due(uint64_t first_open_slot);
 
   // Tells the client to drop all keys, behind the reply with this number.
   void invalidate_all(uint64_t slot) { add(slot, {}); }
@@ -105,17 +122,16 @@ class Tracking final : private KeyTracker {
   bool has_prefix_of(std::string_view key) const;
   // Sends the message behind the reply with this number.
   void add(uint64_t slot, Invalidation message);
-  void send(Invalidation message);
-  void on_redirect_broken(uint64_t id);
 
-  Session& session_;
+  TrackingConnection& connection_;
+  env::Loop& loop_;
   TrackingOptions options_;
   Started started_;
   bool has_exception_ = false;
   bool is_redirect_broken_ = false;
   std::map<KeyspaceId, Membership> memberships_;
   OwnWrites own_writes_;
-  uint64_t last_read_ = 0;                        // the newest tracked read
+  uint64_t last_read_ = 0;                         // the newest tracked read
   std::multimap<uint64_t, Invalidation> waiting_;  // by the reply that they follow
   size_t waiting_bytes_ = 0;
 };
