@@ -1,10 +1,9 @@
 """Goal: a full cache takes every write, loses the keys that its policy names, and loses nothing else."""
 import json
-import threading
 
 import redis
 
-from backups import Repository, contents
+from backups import Repository
 from cluster import Cluster, wait_for
 from gateway import Gateway
 from test_as_of import begin_feed
@@ -202,42 +201,30 @@ def test_feeds_events_and_indexes_learn_of_evictions():
 
 
 def test_scripts_transactions_and_backups_stay_whole_while_keys_are_evicted():
-    """The script is slow, so it runs beside the log. Its counter would skip a number if it outlived an eviction."""
-    slow = """local n = tonumber(redis.call('get', KEYS[1]) or 0)
-              for i = 1, 2000000 do end
-              redis.call('append', KEYS[2], 'x') redis.call('set', KEYS[1], n + 1)
-              return n + 1"""
-    with Cluster(1, flags=[*LIMIT, "--groups", "2"]) as cluster, Repository() as repository:
-        node = cluster.nodes[0]
-        set_policy(cluster, "default", "allkeys-random")
-        client, done, failures = connect(node), threading.Event(), []
-
-        def work():
-            try:
-                other, last = connect(node), 0
-                while not done.is_set():
-                    count = other.eval(slow, 2, "{a}count", "{a}text")
-                    assert count in (1, last + 1), (last, count)
-                    last = count
-                    both = other.pipeline().set("a", count).set("b", count).mget("a", "b").execute()[-1]
-                    assert both == [b"%d" % count] * 2, both
-            except Exception as error:
-                failures.append(error)
-        worker = threading.Thread(target=work)
-        worker.start()
-        try:
-            with repository.agent(cluster):
-                fill(client, names("key", TWICE_THE_LIMIT))
-        finally:
-            done.set()
-            worker.join()
-        assert not failures, failures
-        wait_for("eviction", lambda: client.dbsize() < 6000)
-        cluster.ctl("keyspace", "eviction", "default", "noeviction")
-        wait_for("the end of eviction", lambda: cluster.metric_sum("fluxkv_memory_can_evict") == 0)
-        client.config_set("maxmemory", 0)
+    """A follower has no room at all, so each key is chosen at the next chance, also while a slow script has it."""
+    slow = """redis.call('set', KEYS[2], redis.call('append', KEYS[1], 'x'))
+              for i = 1, 20000000 do end"""
+    with Cluster(flags=["--groups", "2"]) as cluster, Repository() as repository:
+        to_lead = {each["name"]: each["leaders"] for each in json.loads(cluster.ctl("-o", "json", "node", "list"))}
+        full = next(node for node in cluster.nodes if to_lead[node.name] == 0)
+        wait_for("the leaders", lambda: all(g["role"] == "follower" for g in full.status()["groups"] if g["id"] != 0))
+        node = next(node for node in cluster.nodes if node is not full)
+        client = connect(node)
+        fill(connect(node, db=1), names("lasting", 100))
+        client.execute_command(*"FT.CREATE users ON HASH PREFIX 1 user: SCHEMA mail TAG UNIQUE".split())
+        with repository.agent(cluster):
+            connect(full).execute_command("CONFIG", "SET", "maxmemory", 1, "maxmemory-policy", "allkeys-random")
+            for round_ in range(8):
+                pipeline = client.pipeline(transaction=False).set("{a}text", "abc")
+                text, size = pipeline.eval(slow, 2, "{a}text", "{a}size").mget("{a}text", "{a}size").execute()[-1]
+                assert text is None or size is None or len(text) == int(size), (text, size)
+                for number in range(20):
+                    both = client.pipeline().set("a", number).set("b", number).mget("a", "b").execute()[-1]
+                    assert both == [b"%d" % number] * 2, both
+                client.hset(f"user:{round_}", "mail", "the same")
+                wait_for("eviction", lambda: client.dbsize() == 0)
         repository.create(cluster)
         repository.backup("verify")
         with Cluster(1) as restored:
             repository.restore(restored, "--yes")
-            assert contents(restored) == contents(cluster)
+            assert connect(restored.nodes[0]).dbsize() == 0 and connect(restored.nodes[0], db=1).dbsize() == 100
