@@ -70,6 +70,7 @@ std::string_view name_of(const Command& command) {
                                                                   "create_index",
                                                                   "drop_index",
                                                                   "confirm_index",
+                                                                  "set_eviction",
                                                                   "note_import",
                                                                   "end_import"});
   static_assert(kNames.size() == std::variant_size_v<CommandBody>);

@@ -382,6 +382,13 @@ struct ConfirmIndex {
   static void fields(auto& self, auto& io) { io(self.id); }
 };
 
+// See api::SetEviction.
+struct SetEviction {
+  std::string keyspace;
+  api::EvictionPolicy policy = api::EvictionPolicy::kNoEviction;
+  static void fields(auto& self, auto& io) { io(self.keyspace, self.policy); }
+};
+
 // Begins an import in these keyspaces, or notes its progress.
 struct NoteImport {
   uint64_t seen = 0;  // api::Upkeep::import_steps, so that a late copy of the command closes nothing
@@ -405,7 +412,8 @@ using CommandBody =
                  ReportGroup, AnnounceNode, ReportSilent, SetLimits, SetGroups, ChangeUsers, SetFeed, SetVersion,
                  RenewNode, BeginTimeline, ReportBackup, ForgetBackups, NoteRestore, EndRestore, Recover, SetScrub,
                  RequestScrub, ReportScrub, TrustReplica, ReportRepair, AddNodeAs, SetRole, AnnounceSite, SetMode,
-                 SetStandbyCopies, PreferLeaders, Promote, CreateIndex, DropIndex, ConfirmIndex, NoteImport, EndImport>;
+                 SetStandbyCopies, PreferLeaders, Promote, CreateIndex, DropIndex, ConfirmIndex, SetEviction,
+                 NoteImport, EndImport>;
 
 struct Command {
   // The configuration that the sender has looked at: the command is refused if there is a newer one. 0: any.

@@ -78,6 +78,8 @@ TEST_F(LoadTest, only_the_import_writes_and_nothing_expires_until_it_ends) {
   const std::string start = api::encoded_key({}, key);
   EXPECT_EQ(group.ask(api::DeleteRange{start, start + 'x'}).status.code(), ErrorCode::kPrecondition);
   for (int copy = 0; copy < 2; ++copy) EXPECT_TRUE(group.ask(api::Append{key, "b"}, kClient, 1).status.ok());
+  const Version version = group.ask(api::SetRange{key, 1, "b"}, kClient, 2).position.version;
+  EXPECT_FALSE(group.did(Evict{{{start, version}}}));
   EXPECT_FALSE(group.run(api::ExpireDue{api::encoded_key({}, key), past}).applied);
   EXPECT_EQ(std::pair(group.get(key), due_keys()), std::pair(std::string("ab"), size_t{0}));
 

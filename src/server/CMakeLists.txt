@@ -17,6 +17,7 @@ flux_library(server
     blocking_call.cc http/command_route.cc resp/commands_types.cc resp/session_blocking.cc resp/databases.cc
     resp/commands_function.cc resp/function_cache.cc resp/function_changes.cc resp/function_dump.cc resp/function_set.cc
     resp/commands_sentinel.cc resp/sentinel.cc
+    resp/commands_tracking.cc resp/eviction_setting.cc resp/own_writes.cc resp/session_tracking.cc resp/tracked_keyspace.cc resp/tracking.cc
     wire/catalog_writes.cc wire/door.cc wire/visible_keys.cc
     index_calls.cc index_groups.cc grpc/index_methods.cc http/index_routes.cc resp/commands_index.cc
     element_edits.cc

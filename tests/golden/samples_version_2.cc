@@ -83,8 +83,8 @@ Samples samples_of_indexes() {
       {"controller/command/46", ctrl::encode_command({{}, ctrl::CreateIndex{"k", definition}})},
       {"controller/command/47", ctrl::encode_command({{}, ctrl::DropIndex{3}})},
       {"controller/command/48", ctrl::encode_command({{}, ctrl::ConfirmIndex{3}})},
-      {"controller/command/49", ctrl::encode_command({{}, ctrl::NoteImport{1, {KeyspaceId(2)}, {3, "s", true, 4}, 5}})},
-      {"controller/command/50", ctrl::encode_command({{}, ctrl::EndImport{3, {KeyspaceId(2)}}})},
+      {"controller/command/50", ctrl::encode_command({{}, ctrl::NoteImport{1, {KeyspaceId(2)}, {3, "s", true, 4}, 5}})},
+      {"controller/command/51", ctrl::encode_command({{}, ctrl::EndImport{3, {KeyspaceId(2)}}})},
       {"controller/state/7", ctrl::encode_state(state)},
       {"index/answer",
        write_fields(index::GroupAnswer{{{"a", "b"}}, true, 3, 4, 5, {{"k", "r", {{"n", "v"}}}}, {"f"}, "c"})},
@@ -98,6 +98,17 @@ Samples samples_of_indexes() {
       {"shard/command/18", kv::encode(kv::BeginIndex{definition})},
       {"shard/command/19", kv::encode(kv::BuildIndex{3})},
       {"shard/command/20", kv::encode(kv::EndIndex{3})},
+  };
+}
+
+Samples samples_of_eviction() {
+  ctrl::State state;
+  state.eviction = {{KeyspaceId(2), api::EvictionPolicy::kVolatileTtl}};
+  return {
+      {"controller/command/49", ctrl::encode_command({{}, ctrl::SetEviction{"k", api::EvictionPolicy::kAllKeysLru}})},
+      {"controller/state/8", ctrl::encode_state(state)},
+      {"peer/eviction", write_fields(node::EvictionReport{GroupId(3), 4, {5, 6}})},
+      {"shard/command/21", kv::encode(kv::Evict{{{"k", Version(7)}}})},
   };
 }
 
@@ -215,6 +226,7 @@ Samples samples_of_version_2() {
       {"shard/chunk/key_feed", kv::encode(chunk)},
       {"shard/chunk/own_clock", kv::encode(repaired)},
   };
+  samples.merge(samples_of_eviction());
   samples.merge(samples_of_indexes());
   samples.merge(samples_of_transactions());
   samples.merge(samples_of_standbys());
