@@ -93,7 +93,7 @@ TEST(ScenarioOrder, a_write_behind_a_slow_script_holds_back_its_lane_and_no_othe
   const size_t leader = nodes.wait_leader();
   constexpr std::string_view kSlow = "for i = 1, 500000 do end return redis.call('set', 'data', 0)";
   const std::string sha = lua::sha1_hex(kSlow);
-  const std::string bytes = write_fields(server::resp::ScriptRequest{.sha = sha, .text = kSlow});
+  const std::string bytes = write_fields(server::ScriptRequest{.sha = sha, .text = kSlow});
   for (const size_t through : {leader, (leader + 1) % 3}) {
     const auto slow = nodes.begin_write(leader, {api::declared("data"), api::Script{.key = "data", .bytes = bytes}});
     const auto put = [&](std::string_view key, uint64_t lane) {

@@ -292,7 +292,7 @@ TEST(ScenarioRuns, a_script_in_the_same_entry_sees_them) {
   const size_t leader = nodes.wait_leader();
   constexpr std::string_view kText = "return redis.call('incrby', 'k', redis.call('get', 'k'))";
   const std::string sha = lua::sha1_hex(kText);
-  const std::string bytes = write_fields(server::resp::ScriptRequest{.sha = sha, .text = kText});
+  const std::string bytes = write_fields(server::ScriptRequest{.sha = sha, .text = kText});
   const api::Command add = api::Increment{.key = "k", .delta = 1};
   const Answers answers =
       begin_pipeline(nodes, leader, {add, add, add, api::Script{.key = "k", .bytes = bytes}, add, add});

@@ -19,14 +19,14 @@ class Scripts : public ::testing::Test {
 
   Pending<api::WriteReply> eval(size_t through, std::string_view text, std::string_view declared = "k") {
     const std::string sha = lua::sha1_hex(text);
-    const std::string bytes = write_fields(server::resp::ScriptRequest{.sha = sha, .text = text});
+    const std::string bytes = write_fields(server::ScriptRequest{.sha = sha, .text = text});
     return nodes.begin_write(through, {api::Compare{.key = declared, .condition = api::Condition::kAlways},
                                        api::Script{.key = declared, .bytes = bytes}});
   }
   // The text is shared, as a door sends it.
   Pending<api::WriteReply> eval_shared(size_t through, std::string_view text) {
     const server::resp::ScriptText script(lua::sha1_hex(text), text);
-    const std::string bytes = write_fields(server::resp::ScriptCall{});
+    const std::string bytes = write_fields(server::ScriptCall{});
     return nodes.begin_write(through,
                              {api::declared("k"), api::Script{.key = "k", .bytes = bytes, .head = &script.head}});
   }
@@ -280,7 +280,7 @@ TEST(ScriptsOfAMovedShard, take_their_shared_text_to_a_group_of_another_node) {
   ASSERT_FALSE(nodes.has_replica(former, to));
   constexpr std::string_view kText = "for i = 1, 50000 do end return redis.call('incr', 'k')";
   const server::resp::ScriptText script(lua::sha1_hex(kText), kText);
-  const std::string bytes = write_fields(server::resp::ScriptCall{});
+  const std::string bytes = write_fields(server::ScriptCall{});
   std::vector<Pending<api::WriteReply>> calls(50);
   for (Pending<api::WriteReply>& call : calls) {
     call =

@@ -58,7 +58,7 @@ class Transactions : public ::testing::Test {
     return nodes.begin_request(through, {.commands = commands, .lane = lane});
   }
   Pending<api::WriteReply> eval(size_t through, std::string_view text, std::string_view declared) {
-    const std::string bytes = write_fields(server::resp::ScriptRequest{.sha = lua::sha1_hex(text), .text = text});
+    const std::string bytes = write_fields(server::ScriptRequest{.sha = lua::sha1_hex(text), .text = text});
     return nodes.begin_write(through, {api::declared(declared), api::Script{.key = declared, .bytes = bytes}});
   }
   Pending<api::WriteReply> submit(size_t node, GroupId group, const kv::Step& step) {
@@ -349,7 +349,7 @@ TEST_F(Transactions, a_request_does_not_pass_a_slow_batch_of_its_connection) {
 
 TEST_F(Transactions, a_script_that_may_use_any_key_keeps_its_place_in_a_pipeline) {
   const std::string text = fmt::format("redis.call('append', '{}', 's')", b);
-  const std::string bytes = write_fields(server::resp::ScriptRequest{.sha = lua::sha1_hex(text), .text = text});
+  const std::string bytes = write_fields(server::ScriptRequest{.sha = lua::sha1_hex(text), .text = text});
   const api::Command write = api::Append{.key = b, .value = "w"};
   const api::Command script[] = {api::declared(a), api::Script{.key = a, .bytes = bytes}};
   stalled = {kTwo};

@@ -3,12 +3,13 @@ import contextlib
 import random
 import re
 import signal
+import subprocess
 import threading
 import time
 
 import redis
 
-from cluster import Cluster, free_ports, wait_for
+from cluster import BIN, Cluster, free_ports, wait_for
 from test_import import refusal_of
 from test_job_queues import Application
 from test_queues import create_keyspace_of_one_shard, move_shard
@@ -140,6 +141,54 @@ def test_a_copy_that_differs_is_not_cut_over_and_an_unknown_command_stops_it():
             follow.start().wait_caught_up()
             follow.cut_over("--leave-source")
         assert raw_client(cluster.nodes[0].resp, db=1).dbsize() == 3 and source.run("SET k v")
+
+
+def test_commands_beyond_the_limits_of_a_request_are_divided():
+    with Source() as source, Cluster(1) as cluster, Follow(cluster, source.address) as follow:
+        follow.wait_caught_up()
+        source.client.mset({number: number for number in range(70_000)})
+        source.client.delete(*range(3, 70_000))
+        source.client.hset("hash", mapping={number: 1 for number in range(110_000)})
+        source.client.hdel("hash", *range(3, 110_000))
+        source.client.zadd("zset", {number: number for number in range(9000)}, nx=True)
+        source.client.lpush("list", *range(9000))
+        source.client.set("string", random.Random(1).randbytes(20 << 20), ex=1000)
+        follow.cut_over()
+        assert_same(contents(source.port), contents(cluster.nodes[0].resp))
+
+
+def test_the_copy_outlives_a_failover_and_a_source_that_comes_back_empty():
+    with Source() as old, Source() as new, Cluster(1) as cluster:
+        old.run("MSET a 1 b 2 c 3")
+        new.run(f"REPLICAOF 127.0.0.1 {old.port}")
+        with Follow(cluster, old.address) as follow:
+            follow.wait_caught_up()
+            follow.wait_applied(old)
+            wait_for("the replica", lambda: new.answers() and new.run("GET mark"))
+        new.run("REPLICAOF NO ONE", "INCR a")
+        with Follow(cluster, new.address) as follow:
+            follow.wait_applied(new)
+            new.process.kill()
+            new.process.wait()
+            new.file.unlink()
+            new.__enter__()
+            assert follow.process.wait(30) == 1 and "the copy is kept" in follow.output()
+        cluster.ctl("import", "--finish", "--yes")
+        assert raw_client(cluster.nodes[0].resp).incr("a") == 3
+
+
+def test_a_request_for_a_cut_over_ends_with_its_process():
+    with Source() as source, Cluster(1) as cluster, Follow(cluster, source.address) as follow:
+        follow.wait_caught_up()
+        follow.process.send_signal(signal.SIGSTOP)
+        command = [BIN / "fluxctl", "import", "--cut-over", *follow.dir]
+        with subprocess.Popen(command, stdout=subprocess.PIPE) as asker:
+            asker.stdout.readline()
+            asker.kill()
+        follow.process.send_signal(signal.SIGCONT)
+        for _ in range(20):
+            follow.wait_applied(source)
+        follow.cut_over()
 
 
 def test_a_source_with_a_password_and_tls():

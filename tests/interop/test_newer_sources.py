@@ -55,8 +55,8 @@ def test_what_only_redis_8_has_is_named_and_left_out():
             assert words in refusal, refusal
         with Follow(cluster, source.address, "--skip-unsupported") as follow:
             follow.wait_caught_up()
-            source.run("ARSET array 9 more", "SET k2 v")
-            follow.cut_over()
+            source.run("ARSET array 9 more", "XADD k2 IDMPAUTO producer * f v")
+            assert "left out" in follow.cut_over()
         ours = raw_client(cluster.nodes[0].resp)
         assert sorted(ours.keys()) == [b"k", b"k2", b"once", b"released"]
         assert ours.execute_command("XAUTOCLAIM", "released", "g", "ada", 0, 0, "JUSTID")[1] == [b"1-1"]

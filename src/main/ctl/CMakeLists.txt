@@ -6,7 +6,7 @@ flux_library(main_ctl
     stream.cc talk.cc test_hosts.cc txn.cc upgrade.cc verify.cc verify_load.cc verify_transactions.cc wal.cc watch.cc
     transfer/commands.cc transfer/comparison.cc transfer/cut_over.cc transfer/databases.cc transfer/destination.cc transfer/digest.cc
     transfer/export.cc transfer/file_import.cc transfer/follower.cc transfer/libraries.cc transfer/live_import.cc transfer/mapped_file.cc
-    transfer/replication_link.cc transfer/snapshot.cc transfer/source.cc transfer/spool.cc transfer/translator.cc transfer/work_dir.cc
+    transfer/lanes.cc transfer/replication_link.cc transfer/rewriting.cc transfer/snapshot.cc transfer/source.cc transfer/spool.cc transfer/translator.cc transfer/work_dir.cc
   DEPS main server rdb backup cdc client_blocking history node_replica node_storage raft kv types engine wal api env_posix env base
   USES CLI11::CLI11 Boost::json)
 

@@ -69,7 +69,7 @@ Result<std::string> outcome_of_import(std::string_view request, const api::Write
     }
     const api::CommandScope scope = api::scope_of(commands[i]);
     const std::string_view key = scope.keys().empty() ? "" : scope.keys().front().key;
-    return Status(ErrorCode::kDataLoss, fmt::format("key {}: {}", api::key_text(key), *error));
+    return Status(ErrorCode::kDataLoss, fmt::format("key {}: {}", api::key_text(key.substr(0, 128)), *error));
   }
   return write_fields(counts);
 }

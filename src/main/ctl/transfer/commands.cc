@@ -17,6 +17,7 @@ namespace {
 struct ImportFlags : ImportOptions {
   bool shows_status = false;
   bool cancels = false;
+  bool finishes = false;
   bool yes = false;
 };
 
@@ -35,32 +36,37 @@ Status show_imports(const ctl::Common& common) {
   return {};
 }
 
-Status cancel_imports(const ctl::Common& common, const ImportFlags& flags) {
+// --cancel and --finish.
+Status end_import(const ctl::Common& common, const ImportFlags& flags) {
   FLUX_TRY(const DatabaseMap databases, DatabaseMap::parse(flags.databases));
   const auto connection = connect_to_cluster(common);
-  FLUX_TRY(const ctrl::State state, backup::Target(*connection).state(common.timeout()));
+  const backup::Target target(*connection);
+  FLUX_TRY(const ctrl::State state, target.state(common.timeout()));
   std::set<uint32_t> ids;
   for (const auto& [id, import] : state.upkeep.imports) {
     if (flags.databases.empty() || databases.database_of(state.config().keyspace(id)->name)) ids.insert(import.id);
   }
   if (ids.empty()) return {ErrorCode::kNotFound, "no such import is open"};
+  if (ids.size() > 1)
+    return invalid_argument("several imports are open; name a keyspace of one, as in --db 0=KEYSPACE");
   for (const auto& [id, import] : state.upkeep.imports) {
-    if (!ids.contains(import.id)) continue;
-    say(fmt::format("Cancelling deletes the keys that keyspace {} has from {}.", state.config().keyspace(id)->name,
-                    api::key_text(import.source)));
+    if (import.id != *ids.begin()) continue;
+    const std::string keys = fmt::format("the keys that keyspace {} has from {}", state.config().keyspace(id)->name,
+                                         api::key_text(import.source));
+    say(flags.cancels ? "Cancelling deletes " + keys + "."
+                      : "Finishing keeps " + keys + ", which may be incomplete or old.");
   }
   if (!flags.yes) return {ErrorCode::kPrecondition, "nothing was changed; add --yes to do it"};
-  for (const uint32_t id : ids) {
-    FLUX_RETURN_IF_ERROR(
-        Destination(*connection, databases, static_cast<uint32_t>(random_id()), "a cancelled import").cancel(id));
-  }
-  say("The import is cancelled.");
+  Destination successor(*connection, databases, static_cast<uint32_t>(random_id()), "a cancelled import");
+  FLUX_RETURN_IF_ERROR(flags.cancels ? successor.cancel(*ids.begin())
+                                     : target.submit(ctrl::EndImport{.id = *ids.begin()}));
+  say(flags.cancels ? "The import is cancelled." : "The keyspaces take writes.");
   return {};
 }
 
 Status run_import(const ctl::Common& common, const ImportFlags& flags) {
   if (flags.shows_status) return show_imports(common);
-  if (flags.cancels) return cancel_imports(common, flags);
+  if (flags.cancels || flags.finishes) return end_import(common, flags);
   if (!flags.source.empty()) return import_live(common, flags);
   if (flags.cuts_over) return ask_for_cut_over(flags.work_dir, flags.leaves_source);
   if (flags.files.empty()) return invalid_argument("name an RDB file, or a running server with --follow");
@@ -120,11 +126,14 @@ void add_import_command(CLI::App& app, const ctl::Common& common, ctl::Run& run)
   CLI::Option* const status =
       command.add_flag("--status", flags->shows_status, "List the keyspaces whose import has not ended")
           ->excludes(files, follow, cut_over);
-  command
-      .add_flag("--cancel", flags->cancels,
-                "Delete the keys of the imports that have not ended, and open their keyspaces")
-      ->excludes(files, follow, cut_over, dry_run, status);
-  command.add_flag("--yes", flags->yes, "Confirm --cancel");
+  CLI::Option* const work_dir = command.get_option("--work-dir");
+  CLI::Option* const cancel = command
+                                  .add_flag("--cancel", flags->cancels,
+                                            "Delete the keys of an import that has not ended, and open its keyspaces")
+                                  ->excludes(files, follow, cut_over, dry_run, status, work_dir);
+  command.add_flag("--finish", flags->finishes, "Open the keyspaces of an import as they are, without a comparison")
+      ->excludes(files, follow, cut_over, dry_run, status, work_dir, cancel);
+  command.add_flag("--yes", flags->yes, "Confirm --cancel or --finish");
   command.callback([&common, &run, flags] {
     run = [&common, flags] { return begin_long_work("import"), run_import(common, *flags); };
   });

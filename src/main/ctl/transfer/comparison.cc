@@ -105,19 +105,31 @@ Result<uint64_t> Comparison::compare_all() {
       done += keys.size();
       if (std::chrono::steady_clock::now() < next_word) continue;
       next_word += Millis(2'000);
-      log::info("comparing database {}: {} of {}", database, done, counted(count, "key"));
+      log::info("comparing database {}: {} of {}", database, std::min(done, count), counted(count, "key"));
     }
     compared += done;
   }
   return compared;
 }
 
-Status Comparison::compare_suspects() {
-  for (const auto& [database, keys] : std::exchange(suspects_, {})) {
+Status Comparison::compare_suspects(int64_t dumped_bytes_max) {
+  earlier_ = std::exchange(suspects_, {});
+  dumped_bytes_left_ = dumped_bytes_max;
+  for (const auto& [database, suspects] : earlier_) {
+    std::vector<std::string> keys;
+    keys.reserve(suspects.size());
+    for (const auto& [key, suspect] : suspects) keys.push_back(key);
     FLUX_RETURN_IF_ERROR(select(database));
     FLUX_RETURN_IF_ERROR(compare(database, keys));
   }
   return {};
+}
+
+const Comparison::Suspect* Comparison::earlier_suspect(uint64_t database, const std::string& key) const {
+  const auto suspects = earlier_.find(database);
+  if (suspects == earlier_.end()) return nullptr;
+  const auto found = suspects->second.find(key);
+  return found != suspects->second.end() ? &found->second : nullptr;
 }
 
 size_t Comparison::suspect_count() const {
@@ -129,9 +141,10 @@ size_t Comparison::suspect_count() const {
 Status Comparison::check_equal() const {
   if (suspects_.empty()) return {};
   const auto& [database, keys] = *suspects_.begin();
-  return {ErrorCode::kDataLoss, fmt::format("the copy differs from the source in {}, such as {} of database {}; write "
-                                            "such keys anew at the source, or cancel the import and begin anew",
-                                            counted(suspect_count(), "key"), api::key_text(keys.front()), database)};
+  return {ErrorCode::kDataLoss,
+          fmt::format("the copy differs from the source in {}, such as {} of database {}; write "
+                      "such keys anew at the source, or cancel the import and begin anew",
+                      counted(suspect_count(), "key"), api::key_text(keys.begin()->first.substr(0, 128)), database)};
 }
 
 // The keyspace exists once the cluster has applied the first write to the database.
@@ -152,8 +165,10 @@ Status Comparison::compare(uint64_t database, const std::vector<std::string>& ke
     for (size_t i = 0; i < rest.size(); ++i) {
       FLUX_TRY(const ctl::RespValue size, master_.receive());
       if (bytes > kComparedAtOnceBytes) continue;
-      is_large.push_back(size.integer > kDumpedBytesMax);
-      if (!is_large.back()) bytes += size.integer;
+      const Suspect* const suspect = earlier_suspect(database, rest[i]);
+      const bool is_changing = suspect != nullptr && suspect->is_changing;
+      is_large.push_back(size.integer > kDumpedBytesMax || (is_changing && size.integer > dumped_bytes_left_));
+      if (!is_large.back()) bytes += size.integer, dumped_bytes_left_ -= size.integer;
     }
     FLUX_RETURN_IF_ERROR(compare_some(database, rest.first(is_large.size()), is_large));
     from += is_large.size();
@@ -178,7 +193,9 @@ Status Comparison::compare_some(uint64_t database, std::span<const std::string> 
     const bool is_gone = !theirs[i].exists && (!ours[i].exists || (ours[i].deadline >= 0 && ours[i].deadline <= now));
     if (!has_deadlines_ && ours[i].deadline >= 0 && theirs[i].deadline >= 0) theirs[i].deadline = ours[i].deadline;
     const bool is_skipped = skips_unsupported_ && theirs[i].is_foreign;
-    if (!is_gone && !is_skipped && ours[i] != theirs[i]) suspects_[database].push_back(keys[i]);
+    if (is_gone || is_skipped || ours[i] == theirs[i]) continue;
+    const Suspect* const earlier = earlier_suspect(database, keys[i]);
+    suspects_[database][keys[i]] = {theirs[i].digest, earlier == nullptr || earlier->digest != theirs[i].digest};
   }
   return {};
 }

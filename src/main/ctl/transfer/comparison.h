@@ -30,12 +30,21 @@ class Comparison {
 
   // Returns the number of keys.
   Result<uint64_t> compare_all();
-  Status compare_suspects();
+  // Compares the suspects again. After `dumped_bytes_max`, those that keep changing at the source are compared by
+  // length.
+  Status compare_suspects(int64_t dumped_bytes_max = INT64_MAX);
   size_t suspect_count() const;
   // kDataLoss names some suspects, if there are any.
   Status check_equal() const;
 
  private:
+  struct Suspect {
+    uint64_t digest = 0;      // at the source
+    bool is_changing = true;  // that digest is another one than in the round before
+  };
+  using Suspects = std::map<uint64_t, std::map<std::string, Suspect>>;  // by database and key
+
+  const Suspect* earlier_suspect(uint64_t database, const std::string& key) const;
   Status select(uint64_t database);
   Status compare(uint64_t database, const std::vector<std::string>& keys);
   Status compare_some(uint64_t database, std::span<const std::string> keys, const std::vector<bool>& is_large);
@@ -45,8 +54,10 @@ class Comparison {
   const DatabaseMap& databases_;
   const Await await_;
   const bool skips_unsupported_;
-  bool has_deadlines_ = true;                              // the master has PEXPIRETIME
-  std::map<uint64_t, std::vector<std::string>> suspects_;  // by database
+  bool has_deadlines_ = true;  // the master has PEXPIRETIME
+  Suspects suspects_;
+  Suspects earlier_;  // of the round before
+  int64_t dumped_bytes_left_ = INT64_MAX;
 };
 
 }  // namespace flux::main::transfer

@@ -13,6 +13,7 @@ namespace {
 constexpr Millis kPauseMax{5'000};
 // So many keys can be compared in a small part of a second.
 constexpr size_t kSuspectsInPauseMax = 2'000;
+constexpr int64_t kDumpedInPauseBytesMax = 2_MiB;
 constexpr int kRoundsMax = 10;
 constexpr Millis kCatchUpMax{30'000};
 
@@ -34,8 +35,13 @@ class CutOver {
       keys += compared;
     }
     FLUX_RETURN_IF_ERROR(narrow_suspects());
+    if (!setting_.is_still_wanted()) return Status(ErrorCode::kCancelled, "the request was withdrawn");
     const MonoTime began = connection_.now();
-    const Status closed = close_source();
+    Status closed = close_source();
+    if (!closed.ok() && !setting_.leaves_source && connection_.now() >= began + kPauseMax) {
+      closed = {ErrorCode::kTimeout,
+                "the pause of the source has run out before the last comparison had ended; try again"};
+    }
     if (!closed.ok()) reopen_source();
     const Status opened = closed.ok() ? setting_.destination.end() : Status();
     const auto stopped_ms = (connection_.now() - began) / Millis(1);
@@ -49,10 +55,12 @@ class CutOver {
                     opened.message() + "; the source refuses writes, so cut over again when the cluster answers");
     std::string text = fmt::format("Cut over: FluxKV has the data of the source, and takes writes. Compared {}.",
                                    counted(keys, "key"));
+    if (has_skipped_) text += "\nIt lacks what --skip-unsupported has left out, which the log of the import names.";
     if (setting_.leaves_source) return text;
+    const std::string& old_count = sides_.front().old_settings.back().second;
     return text +
-           fmt::format("\nWrites were stopped for {} ms. The source refuses them now; CONFIG SET {} 0 undoes that.",
-                       stopped_ms, kReplicasWanted);
+           fmt::format("\nWrites were stopped for {} ms. The source refuses them now; CONFIG SET {} {} undoes that.",
+                       stopped_ms, kReplicasWanted, old_count == kTooManyReplicas ? "0" : old_count);
   }
 
  private:
@@ -76,6 +84,10 @@ class CutOver {
       if (facts["role"] != "master" && !setting_.leaves_source) {
         return {ErrorCode::kPrecondition,
                 "the source is a replica, so it cannot stop the writers; stop them, and add --leave-source"};
+      }
+      if (facts["role"] != "master" && facts["master_link_status"] != "up") {
+        return {ErrorCode::kPrecondition,
+                "the source is a replica without a link to its master, so it may lack writes"};
       }
       const Follower::State state = follower->state();
       has_skipped_ = has_skipped_ || state.has_skipped;
@@ -133,7 +145,7 @@ class CutOver {
     }
     FLUX_RETURN_IF_ERROR(catch_up());
     for (Side& side : sides_) {
-      FLUX_RETURN_IF_ERROR(side.comparison->compare_suspects());
+      FLUX_RETURN_IF_ERROR(side.comparison->compare_suspects(kDumpedInPauseBytesMax / std::ssize(sides_)));
       FLUX_RETURN_IF_ERROR(side.comparison->check_equal());
     }
     FLUX_RETURN_IF_ERROR(compare_counts());

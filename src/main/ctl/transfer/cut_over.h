@@ -16,6 +16,7 @@ struct CutOverSetting {
   const std::vector<std::unique_ptr<Follower>>& followers;
   // Gives the cluster the libraries that the source has now.
   absl::FunctionRef<Status(ctl::RespClient& master, ctl::RespClient& node)> copy_libraries;
+  absl::FunctionRef<bool()> is_still_wanted;
   bool leaves_source = false;
 };
 

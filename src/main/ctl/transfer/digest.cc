@@ -78,7 +78,7 @@ std::optional<uint64_t> digest_of(std::string_view payload) {
   rdb::Input in(*body);
   const uint8_t type = in.u8();
   const rdb::Loss loss = rdb::read_value(in, type, rdb::family_of_body(*body), pieces);
-  return in.done() && loss.what.empty() ? std::optional(digest.sum()) : std::nullopt;
+  return in.done() && !loss.is_whole ? std::optional(digest.sum()) : std::nullopt;
 }
 
 }  // namespace flux::main::transfer

@@ -166,6 +166,7 @@ class Export {
 Status export_file(const ctl::Common& common, const ExportOptions& options) {
   std::error_code error;
   const std::filesystem::file_status present = std::filesystem::status(options.file, error);
+  if (options.file == "-") return invalid_argument("name a file; an export cannot go to standard output");
   if (exists(present) && !is_regular_file(present)) return invalid_argument(options.file + " is no regular file");
   if (exists(present) && !options.replaces && !std::filesystem::is_empty(options.file, error)) {
     return {ErrorCode::kAlreadyExists, options.file + " exists; add --replace to replace it"};

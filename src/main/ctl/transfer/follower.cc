@@ -8,13 +8,18 @@
 #include "api/slot.h"
 #include "base/log.h"
 #include "base/text.h"
+#include "main/backup.h"
+#include "main/ctl/transfer/lanes.h"
+#include "main/ctl/transfer/rewriting.h"
 #include "server/resp/parser.h"
 
 namespace flux::main::transfer {
 namespace {
 
 constexpr size_t kStepBytes = 256_KiB;
-constexpr size_t kStepWritesMax = 512;
+constexpr size_t kStepWritesMax = 2'048;
+constexpr size_t kRequestWritesMax = 512;
+constexpr Micros kRoutesKeptFor = Millis(5'000);
 constexpr size_t kJournalBytes = 128;
 constexpr Micros kRetryPause = Millis(500);
 // Groups forget a session after an hour without a request.
@@ -66,14 +71,17 @@ void Follower::run(const std::stop_token& stop) {
     update([](State& state) { state.phase = State::Phase::kWaits, ++state.copies; });
     const bool is_forgotten = status.code() == ErrorCode::kStaleRequest || status.code() == ErrorCode::kSessionExpired;
     if (is_forgotten) log::warn("{}: {} -> copying it anew", master_.address.to_string(), status.message());
-    // After a write that has failed, or a snapshot that is refused, the next run must not go on either.
-    const bool is_spoiled = status.code() == ErrorCode::kDataLoss || journal_.stage == Journal::Stage::kHasSnapshot;
+    // The next run would fail at the same write or snapshot.
+    const bool is_spoiled = status.code() == ErrorCode::kDataLoss || status.code() == ErrorCode::kUnsupported ||
+                            status.code() == ErrorCode::kTooLarge || journal_.stage == Journal::Stage::kHasSnapshot;
     if (!is_forgotten && !is_spoiled) break;
-    journal_ = {};
+    journal_ = {.earlier_keys = journal_.earlier_keys};
     session_ = {};
     if (Status saved = save_journal(); is_forgotten) status = std::move(saved);
   }
-  update([&](State& state) { state.failure = std::move(status).with(master_.address.to_string()); });
+  const bool is_of_cluster = status.code() == ErrorCode::kOutOfMemory || status.code() == ErrorCode::kNoSpace;
+  const std::string who = is_of_cluster ? "the cluster" : "following " + master_.address.to_string();
+  update([&](State& state) { state.failure = std::move(status).with(who); });
 }
 
 Status Follower::copy() {
@@ -111,7 +119,10 @@ Result<std::unique_ptr<ReplicationLink>> Follower::fetch_snapshot() {
   FLUX_RETURN_IF_ERROR(link->receive_snapshot(dir_ + "/snapshot.rdb"));
   std::ignore = fs_.remove(dir_ + "/stream");
   FLUX_RETURN_IF_ERROR(env::write_file_atomically(fs_, dir_, "history", link->place().history));
-  journal_ = {.stage = Journal::Stage::kHasSnapshot, .start = link->place().offset, .applied = link->place().offset};
+  journal_ = {.stage = Journal::Stage::kHasSnapshot,
+              .start = link->place().offset,
+              .applied = link->place().offset,
+              .earlier_keys = journal_.earlier_keys};
   FLUX_RETURN_IF_ERROR(save_journal());
   return link;
 }
@@ -149,6 +160,7 @@ Status Follower::load_snapshot() {
   if (!skips_unsupported_) FLUX_RETURN_IF_ERROR(snapshot.survey().check_whole());
   FLUX_RETURN_IF_ERROR(destination_.open(snapshot.survey().databases()));
   if (journal_.stage == Journal::Stage::kHasSnapshot) {
+    FLUX_RETURN_IF_ERROR(check_not_emptied(snapshot.survey()));
     FLUX_RETURN_IF_ERROR(clear(std::nullopt));
     journal_.stage = Journal::Stage::kCleared;
     FLUX_RETURN_IF_ERROR(save_journal());
@@ -161,9 +173,26 @@ Status Follower::load_snapshot() {
   FLUX_RETURN_IF_ERROR(snapshot.load(destination_, journal_.loaded, note).status());
   snapshot.survey().show_rest();
   journal_.stage = Journal::Stage::kLoaded;
+  journal_.earlier_keys = snapshot.survey().key_count();
   journal_.has_skipped = !snapshot.survey().losses.empty();
   FLUX_RETURN_IF_ERROR(save_journal());
   return fs_.remove(path);
+}
+
+// A source without persistence comes back empty after a crash, and the copy is then all that is left.
+Status Follower::check_not_emptied(const Survey& survey) {
+  uint64_t copied = 0;
+  for (const auto& [database, keyspace] : destination_.keyspaces()) {
+    FLUX_TRY(const uint64_t keys, destination_.target().count(keyspace));
+    copied += keys;
+  }
+  if (!master_.slots.empty()) copied = std::min(copied, journal_.earlier_keys);
+  if (2 * survey.key_count() >= copied) return {};
+  return {ErrorCode::kPrecondition,
+          fmt::format(
+              "the source has come back with {}, and its copy has {}, so the copy is kept; 'fluxctl import --finish' "
+              "opens it as it is",
+              counted(survey.key_count(), "key"), copied)};
 }
 
 // Deletes the keys of this master. Doing it twice does no harm, so the journal does not name the requests.
@@ -196,11 +225,30 @@ Status Follower::apply_stream() {
   update([](State& state) { state.phase = State::Phase::kFollows, ++state.function_changes; });
   while (true) {
     FLUX_RETURN_IF_ERROR(check_link());
+    FLUX_RETURN_IF_ERROR(refresh_routes());
     FLUX_TRY(const Step step, read_step());
     if (step.end > journal_.applied) FLUX_RETURN_IF_ERROR(apply(step));
     spool_->release(journal_.applied);
     update([&](State& state) { state.applied = journal_.applied, state.has_skipped = journal_.has_skipped; });
   }
+}
+
+Status Follower::refresh_routes() {
+  const MonoTime now = destination_.target().connection().now();
+  const bool is_under_way = journal_.step_end > journal_.applied;
+  if (is_under_way && routes_.keyspaces.empty()) {
+    FLUX_TRY(const std::string bytes, env::read_file(fs_, dir_ + "/routes", api::kPeerFrameBytesMax));
+    FLUX_TRY(const ctrl::State state, ctrl::decode_state(bytes));
+    routes_ = state.config();
+  }
+  if (is_under_way || now < routes_due_) return {};
+  FLUX_TRY(const ctrl::State state, destination_.target().state());
+  if (state.config().num != routes_.num) {
+    FLUX_RETURN_IF_ERROR(env::write_file_atomically(fs_, dir_, "routes", ctrl::encode_state(state)));
+    routes_ = state.config();
+  }
+  routes_due_ = now + kRoutesKeptFor;
+  return {};
 }
 
 // A step that is under way is read as it was before.
@@ -223,13 +271,24 @@ Result<Follower::Step> Follower::read_step() {
   const bool needs_more = lacks_command && bytes.size() == bytes_max;
   read_bytes_ = needs_more ? 2 * read_bytes_ : lacks_command ? read_bytes_ : kStepBytes;
   seen_ = lacks_command && !needs_more ? journal_.applied + bytes.size() : journal_.applied;
+  FLUX_RETURN_IF_ERROR(sort_into_lanes(step.writes, routes_, destination_.databases()));
   return step;
 }
 
 Result<bool> Follower::add_to(Step& step, server::resp::Arguments words) {
   using enum Translated::Kind;
   const bool has_wide_write = !step.writes.empty() && step.writes.back().kind == kWideWrite;
-  if (step.writes.size() == kStepWritesMax || step.flush != kNothing || has_wide_write) return false;
+  if (step.writes.size() >= kStepWritesMax || step.flush != kNothing || has_wide_write) return false;
+  // Only a command of one part can be for the next step.
+  for (const Words& part : rewrite(words, skips_unsupported_)) {
+    FLUX_TRY(const bool is_added, add_part_to(step, part));
+    if (!is_added) return false;
+  }
+  return true;
+}
+
+Result<bool> Follower::add_part_to(Step& step, server::resp::Arguments words) {
+  using enum Translated::Kind;
   Result<Translated> command = translator_.translate(step.database, words);
   if (command.status().code() == ErrorCode::kUnsupported) {
     if (!skips_unsupported_)
@@ -247,22 +306,18 @@ Result<bool> Follower::add_to(Step& step, server::resp::Arguments words) {
   if (command->kind == kSelect) step.database = command->database;
   if (command->kind == kFunction) update([](State& state) { ++state.function_changes; });
   if (command->kind == kFlush || command->kind == kFlushAll) step.flush = command->kind;
-  if (command->kind == kWrite || command->kind == kWideWrite) {
-    const auto place = std::ranges::upper_bound(step.writes, command->database, {}, &Translated::database);
-    step.writes.insert(place, *std::move(command));
-  }
+  if (command->kind == kWrite || command->kind == kWideWrite) step.writes.push_back(*std::move(command));
   return true;
 }
 
 Status Follower::apply(const Step& step) {
   if (step.flush == Translated::Kind::kFlush) FLUX_RETURN_IF_ERROR(clear(step.database));
   if (step.flush == Translated::Kind::kFlushAll) FLUX_RETURN_IF_ERROR(clear(std::nullopt));
-  for (size_t writes_max = kStepWritesMax; journal_.done < step.writes.size();) {
+  for (size_t writes_max = kRequestWritesMax; journal_.done < step.writes.size();) {
     const std::span<const Translated> rest = std::span(step.writes).subspan(journal_.done);
     if (journal_.sending == 0) {
       FLUX_TRY(journal_.session, next_in_session());
-      const auto others = std::ranges::upper_bound(rest, rest.front().database, {}, &Translated::database);
-      journal_.sending = std::min(writes_max, static_cast<size_t>(others - rest.begin()));
+      journal_.sending = std::min(writes_max, first_lane_of(rest));
       journal_.step_end = step.end;
       FLUX_RETURN_IF_ERROR(save_journal());
     }

@@ -51,13 +51,14 @@ class Follower {
     uint64_t done = 0;     // of its writes
     uint64_t sending = 0;  // writes of the request that may have arrived
     api::SessionRef session;
+    uint64_t earlier_keys = 0;  // of the snapshot that was loaded last
     static void fields(auto& self, auto& io) {
       io(from_zero(self.stage), self.start, self.loaded, self.has_skipped, self.applied, self.database, self.step_end,
-         self.done, self.sending, self.session.client, self.session.sequence);
+         self.done, self.sending, self.session.client, self.session.sequence, self.earlier_keys);
     }
   };
   struct Step {
-    std::vector<Translated> writes;                       // those of a database lie together, in their order
+    std::vector<Translated> writes;                       // sorted into lanes
     Translated::Kind flush = Translated::Kind::kNothing;  // then there is no write
     uint64_t end = 0;
     uint64_t database = 0;  // that is selected at the end
@@ -71,9 +72,12 @@ class Follower {
 
   Result<std::unique_ptr<ReplicationLink>> fetch_snapshot();
   Status load_snapshot();
+  Status check_not_emptied(const Survey& survey);
+  Status refresh_routes();
   Result<Step> read_step();
   // Returns false if the command belongs to the next step.
   Result<bool> add_to(Step& step, server::resp::Arguments words);
+  Result<bool> add_part_to(Step& step, server::resp::Arguments words);
   Status apply(const Step& step);
   Status send(std::span<const Translated> writes);
   Status clear(std::optional<uint64_t> database);
@@ -96,8 +100,10 @@ class Follower {
   std::unique_ptr<env::File> journal_file_;
   api::SessionRef session_;  // the newest request of this process
   MonoTime session_opened_;
-  size_t read_bytes_;  // of the spool for the next step
-  uint64_t seen_ = 0;  // the spool has no whole command up to here
+  size_t read_bytes_;    // of the spool for the next step
+  uint64_t seen_ = 0;    // the spool has no whole command up to here
+  ctrl::Config routes_;  // a file has them too, so that a step is sorted alike after a crash
+  MonoTime routes_due_;
   std::set<std::string> skipped_commands_;
 
   mutable std::mutex mutex_;

@@ -17,6 +17,8 @@ constexpr Micros kLookEvery = Millis(20);
 constexpr Micros kShowEvery = Millis(2'000);
 // A cut-over begins when the copy is no further behind.
 constexpr Micros kCaughtUpLag = Millis(500);
+// A request for a cut-over is refused if the source has been away for so long.
+constexpr Micros kUnlinkedMax = Millis(5'000);
 
 class LiveImport {
  public:
@@ -31,7 +33,7 @@ class LiveImport {
 
   Status run() {
     Result<std::vector<Master>> masters = source_.discover();
-    if (!masters.ok()) return Status(masters.status()).with("the source " + source_.address().to_string());
+    if (!masters.ok()) return Status(masters.status()).with("the source");
     masters_ = *std::move(masters);
     if (options_.is_dry_run) return try_out();
     FLUX_RETURN_IF_ERROR(begin());
@@ -44,6 +46,8 @@ class LiveImport {
     followers_.clear();
     if (ended.ok()) return dir_.remove(), Status();
     if (dir_.cut_over_request()) dir_.answer_request(ended, {});
+    const Result<std::optional<uint64_t>> is_open = destination_->resume();
+    if (is_open.ok() && !*is_open) return dir_.remove(), ended;
     // A first refusal leaves the cluster as it was.
     if (!has_keys() && destination_->end().ok()) return dir_.remove(), ended;
     return {ended.code(),
@@ -80,7 +84,11 @@ class LiveImport {
     if (const std::optional<WorkDir::Earlier> earlier = dir_.earlier()) {
       destination_.emplace(*connection_, databases_, earlier->id, name);
       FLUX_TRY(const std::optional<uint64_t> is_open, destination_->resume());
-      if (is_open && earlier->source != identity) {
+      const bool has_failed_over =
+          is_open && earlier->source != identity && earlier->is_intact &&
+          earlier->source.substr(earlier->source.find_first_of(" ;")) == databases_.text() + ';' && continues_history();
+      if (has_failed_over) FLUX_RETURN_IF_ERROR(dir_.change_source(earlier->id, identity));
+      if (is_open && earlier->source != identity && !has_failed_over) {
         return {ErrorCode::kPrecondition, fmt::format("{} has an import from another source, or from other masters; go "
                                                       "on with that one, or run 'fluxctl import --cancel'",
                                                       options_.work_dir)};
@@ -92,6 +100,15 @@ class LiveImport {
       }
     }
     return begin_first_run(name, identity);
+  }
+
+  // Whether a single server has the stream that the import has followed at another address.
+  bool continues_history() {
+    const auto server = source_.connect(masters_.front().address);
+    auto facts = server.ok() ? read_info(**server, "replication") : server.status();
+    const std::string history = dir_.history();
+    return facts.ok() && masters_.front().slots.empty() && !history.empty() &&
+           ((*facts)["master_replid"] == history || (*facts)["master_replid2"] == history);
   }
 
   Status begin_first_run(const std::string& name, const std::string& identity) {
@@ -126,7 +143,7 @@ class LiveImport {
   }
 
   Status follow() {
-    for (MonoTime next_word;; connection_->sleep(kLookEvery)) {
+    for (MonoTime linked_at = connection_->now(), next_word = linked_at + kShowEvery;; connection_->sleep(kLookEvery)) {
       const Follower::State all = state();
       FLUX_RETURN_IF_ERROR(all.failure);
       const bool is_following = all.phase == Follower::State::Phase::kFollows;
@@ -141,11 +158,19 @@ class LiveImport {
         show(all);
         if (is_following && all.function_changes != function_changes_) follow_libraries(all.function_changes);
       }
+      if (all.is_linked || !is_following) linked_at = connection_->now();
+      if (connection_->now() > linked_at + kUnlinkedMax && dir_.cut_over_request()) {
+        dir_.answer_request(
+            {ErrorCode::kUnavailable,
+             "the source is not connected; if it is gone for good, 'fluxctl import --finish' opens the copy as it is"},
+            {});
+      }
       const std::optional<bool> request = has_caught_up ? dir_.cut_over_request() : std::nullopt;
       if (!request && !(has_caught_up && options_.cuts_over)) continue;
       const auto copy = [this](ctl::RespClient& master, ctl::RespClient& node) { return copy_libraries(master, node); };
-      const Result<std::string> text =
-          cut_over({common_, source_, *destination_, followers_, copy, request.value_or(options_.leaves_source)});
+      const auto is_wanted = [&] { return options_.cuts_over || dir_.cut_over_request().has_value(); };
+      const Result<std::string> text = cut_over(
+          {common_, source_, *destination_, followers_, copy, is_wanted, request.value_or(options_.leaves_source)});
       if (request) dir_.answer_request(text.status(), text.ok() ? *text : "");
       if (text.ok()) return say(*text), Status();
       if (!request) return Status(text.status()).with("no cut-over");

@@ -26,23 +26,6 @@ Status cannot_follow(resp::Arguments words, std::string_view why) {
           fmt::format("the source has run {}{}: {}", api::key_text(resp::shown(words[0])), key, why)};
 }
 
-// A master sends the exact result of a trim with `~`, and keeps the LIMIT, which its replicas ignore.
-std::vector<std::string_view> without_limit(resp::Arguments words) {
-  std::vector<std::string_view> kept(words.begin(), words.end());
-  // The options end at the id, which is the first word with a digit that follows no option.
-  for (size_t i = 2; i + 1 < kept.size();) {
-    const std::string option = lower(kept[i]);
-    if (option == "limit") {
-      kept.erase(kept.begin() + static_cast<ptrdiff_t>(i), kept.begin() + static_cast<ptrdiff_t>(i + 2));
-    } else if (option == "maxlen" || option == "minid") {
-      i += kept[i + 1] == "=" || kept[i + 1] == "~" ? 3U : 2U;
-    } else {
-      i = option.find_first_of("0123456789") == std::string::npos ? i + 1 : kept.size();
-    }
-  }
-  return kept;
-}
-
 // Before version 7, Redis sends times to live as they were given.
 void make_absolute(api::Command& command, WallMillis now) {
   std::visit(
@@ -78,7 +61,7 @@ Result<Translated> Translator::translate(uint64_t database, resp::Arguments word
   }
   if (!destination_.databases().keyspace_of(database)) return Translated();
   if (name == "flushdb") return Translated{.kind = kFlush};
-  return name == "xadd" || name == "xtrim" ? translate_write(without_limit(words)) : translate_write(words);
+  return translate_write(words);
 }
 
 Result<Translated> Translator::translate_to_other_database(resp::Arguments words, uint64_t other) {
@@ -102,12 +85,16 @@ Result<Translated> Translator::translate_write(resp::Arguments words) {
   if (command == nullptr || command->handler.of_call == nullptr || !command->takes(words)) {
     return cannot_follow(words, "FluxKV does not have this command");
   }
+  if (std::ranges::any_of(words, [](std::string_view word) { return word.size() > api::kValueBytesMax; })) {
+    return cannot_follow(words, "an argument has more than 16 MiB");
+  }
   keyspace_name_ = resp::keyspace_name(std::to_string(database_));
   result_ = {};
   failure_ = {};
   plan(*command, words);
   if (failure_.code() == ErrorCode::kDataLoss) return failure_;
-  if (!failure_.ok()) return cannot_follow(words, failure_.message());
+  if (!failure_.ok())
+    return cannot_follow(words, "FluxKV lacks one of its options, or it is beyond a limit: " + failure_.message());
   return std::move(result_);
 }
 

@@ -22,6 +22,7 @@ struct Translated {
   Kind kind = Kind::kNothing;
   uint64_t database = 0;
   std::string request = {};  // encoded, for both kinds of writes
+  GroupId lane = {};         // see sort_into_lanes()
 };
 
 class Translator final : private server::resp::ProgramCall {

@@ -2,6 +2,8 @@
 
 #include <fmt/core.h>
 #include <sys/stat.h>
+#include <unistd.h>
+#include <csignal>
 #include <filesystem>
 #include <fstream>
 #include <thread>
@@ -20,6 +22,12 @@ struct ImportNote {
   std::string source;
   std::string boot;
   static void fields(auto& self, auto& io) { io(self.id, self.source, self.boot); }
+};
+
+struct CutOverRequest {
+  uint32_t process = 0;  // whose end withdraws the request
+  bool leaves_source = false;
+  static void fields(auto& self, auto& io) { io(self.process, self.leaves_source); }
 };
 
 std::string boot_of_machine() {
@@ -55,6 +63,15 @@ std::optional<WorkDir::Earlier> WorkDir::earlier() {
 
 Status WorkDir::begin(uint32_t id, const std::string& source) {
   remove_masters();
+  return change_source(id, source);
+}
+
+std::string WorkDir::history() {
+  const Result<std::string> id = env::read_file(fs_, path_ + "/master-0/history", kNoteBytesMax);
+  return id.ok() ? *id : std::string();
+}
+
+Status WorkDir::change_source(uint32_t id, const std::string& source) {
   return env::write_file_atomically(fs_, path_, "import", write_fields(ImportNote{id, source, boot_of_machine()}));
 }
 
@@ -74,6 +91,7 @@ void WorkDir::remove() {
   remove_masters();
   std::ignore = fs_.remove(path_ + "/import");
   std::ignore = fs_.remove(path_ + "/LOCK");
+  std::ignore = fs_.remove(path_ + "/cut-over");
   lock_.reset();
   std::error_code error;
   std::filesystem::remove(path_, error);
@@ -81,7 +99,10 @@ void WorkDir::remove() {
 
 std::optional<bool> WorkDir::cut_over_request() {
   const Result<std::string> request = env::read_file(fs_, path_ + "/cut-over", kNoteBytesMax);
-  return request.ok() ? std::optional(!request->empty()) : std::nullopt;
+  const Result<CutOverRequest> read =
+      request.ok() ? read_fields<CutOverRequest>(*request, "a request") : request.status();
+  if (!read.ok() || (::kill(static_cast<pid_t>(read->process), 0) != 0 && errno == ESRCH)) return std::nullopt;
+  return read->leaves_source;
 }
 
 void WorkDir::answer_request(const Status& status, const std::string& text) {
@@ -100,7 +121,8 @@ Status ask_for_cut_over(const std::string& path, bool leaves_source) {
     return {ErrorCode::kNotFound, fmt::format("no import runs in {}; name its --work-dir, or add --follow", path)};
   }
   std::ignore = fs.remove(path + "/outcome");
-  FLUX_RETURN_IF_ERROR(env::write_file_atomically(fs, path, "cut-over", leaves_source ? "leave" : ""));
+  FLUX_RETURN_IF_ERROR(env::write_file_atomically(
+      fs, path, "cut-over", write_fields(CutOverRequest{static_cast<uint32_t>(::getpid()), leaves_source})));
   say("The import will cut over when it has caught up and compared the data.");
   for (bool is_running = true;; is_running = has_import()) {
     const Result<std::string> outcome = env::read_file(fs, path + "/outcome", kNoteBytesMax);

@@ -5,6 +5,7 @@
 //     snapshot.rdb     until it is loaded
 //     stream           what the master has sent since, with holes where that is applied
 //     history          the id of that stream
+//     routes           the shards of the cluster
 //     journal          how far it is applied (follower.h)
 //   cut-over, outcome  a request of another process, and the answer
 //
@@ -33,12 +34,16 @@ class WorkDir {
   std::optional<Earlier> earlier();
   // Deletes the files of the masters.
   Status begin(uint32_t id, const std::string& source);
+  // Keeps them.
+  Status change_source(uint32_t id, const std::string& source);
+  // The id of the stream of the first master; empty: none.
+  std::string history();
   // Returns the directory of a master, which exists then.
   Result<std::string> of_master(size_t number);
   // Deletes the files of the import, and the directory if it is empty then.
   void remove();
 
-  // Whether the request for a cut-over says --leave-source. nullopt: there is no request.
+  // Whether the request for a cut-over says --leave-source. nullopt: no process waits for one.
   std::optional<bool> cut_over_request();
   void answer_request(const Status& status, const std::string& text);
 

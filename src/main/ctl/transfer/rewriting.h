@@ -1,0 +1,17 @@
+// Brings the commands of a master into forms that FluxKV takes, with the same effect.
+#pragma once
+
+#include <string_view>
+#include <vector>
+
+#include "server/resp/command.h"
+
+namespace flux::main::transfer {
+
+using Words = std::vector<std::string_view>;
+
+// Returns commands that are within the limits of a request, as far as a command can be divided. They point into `words`.
+// `drops_producers`: XADD loses the options of IDMP. REQUIRES: there is a word.
+std::vector<Words> rewrite(server::resp::Arguments words, bool drops_producers);
+
+}  // namespace flux::main::transfer
