@@ -9,10 +9,10 @@ _fluxkv() {
   )
   local -A flags=(
     ['fluxkv']='--version'
-    ['fluxkv server']='--name --data-dir --listen-peer --listen-resp --listen-http --listen-wire --listen-grpc --advertise-peer --advertise-resp --advertise-http --advertise-wire --advertise-grpc --initial-cluster --join --password-file --insecure --http-hosts --trusted-gateways --groups --replication --shards --engine --fsync --read-consistency --default-consistency --cross-group --region --zone --clock-drift-ppm --workers --sync-thread --max-memory --max-clients --resp-cluster --notify-keyspace-events --request-timeout --heartbeat-interval --election-timeout --snapshot-log-bytes --log-keep --wal-segment-bytes --rocksdb-cache --move-rate --split-size --split-rate --lost-after --tls-cert --tls-key --tls-client-ca --tls-client-certs --tls-client-users --peer-tls-cert --peer-tls-key --peer-tls-ca --trace-collector --log-level --log-format --config --etcd --etcd-user --etcd-password-file --etcd-ca --etcd-cert --etcd-key'
+    ['fluxkv server']='--name --data-dir --listen-peer --listen-resp --listen-http --listen-wire --listen-grpc --advertise-peer --advertise-resp --advertise-http --advertise-wire --advertise-grpc --initial-cluster --join --password-file --insecure --http-hosts --trusted-gateways --groups --replication --shards --engine --fsync --read-consistency --default-consistency --cross-group --region --zone --clock-drift-ppm --workers --sync-thread --max-memory --max-clients --resp-cluster --sentinel-name --notify-keyspace-events --request-timeout --heartbeat-interval --election-timeout --snapshot-log-bytes --log-keep --wal-segment-bytes --rocksdb-cache --move-rate --split-size --split-rate --lost-after --tls-cert --tls-key --tls-client-ca --tls-client-certs --tls-client-users --peer-tls-cert --peer-tls-key --peer-tls-ca --trace-collector --log-level --log-format --config --etcd --etcd-user --etcd-password-file --etcd-ca --etcd-cert --etcd-key'
     ['fluxkv dev']='--nodes --data-dir --groups --engine --resp-port --http-port --peer-port --wire-port --grpc-port --log-level --tls'
     ['fluxkv cdc']='--to --from --stream --keyspace --journal --journal-max --connect --user --password-file --tls-ca --tls-cert --tls-key --log-level --log-format --config'
-    ['fluxkv gateway']='--endpoints --listen-http --listen-resp --name --user --password-file --insecure --region --zone --workers --max-clients --timeout --idle-timeout --drain-delay --rate --burst --rate-shared --rate-user --burst-user --cache-bytes --cluster-tls-ca --cluster-tls-cert --cluster-tls-key --upstream --upstream-ca --proto-set --advertise-http --trace-percent --config --tls-cert --tls-key --tls-client-ca --tls-client-certs --trace-collector --log-level --log-format --etcd --etcd-user --etcd-password-file --etcd-ca --etcd-cert --etcd-key'
+    ['fluxkv gateway']='--endpoints --listen-http --listen-resp --sentinel-name --name --user --password-file --insecure --region --zone --workers --max-clients --timeout --idle-timeout --drain-delay --rate --burst --rate-shared --rate-user --burst-user --cache-bytes --cluster-tls-ca --cluster-tls-cert --cluster-tls-key --upstream --upstream-ca --proto-set --advertise-http --trace-percent --config --tls-cert --tls-key --tls-client-ca --tls-client-certs --trace-collector --log-level --log-format --etcd --etcd-user --etcd-password-file --etcd-ca --etcd-cert --etcd-key'
     ['fluxkv backup']=''
     ['fluxkv backup init']='--key-file --no-encryption --log-level --log-format --config'
     ['fluxkv backup create']='--key-file --connect --user --password-file --tls-ca --tls-cert --tls-key --no-encryption --init --log-level --log-format --config'
@@ -58,6 +58,7 @@ _fluxkv() {
     ['fluxkv server --max-memory']=''
     ['fluxkv server --max-clients']=''
     ['fluxkv server --resp-cluster']='yes no'
+    ['fluxkv server --sentinel-name']=''
     ['fluxkv server --notify-keyspace-events']=''
     ['fluxkv server --request-timeout']=''
     ['fluxkv server --heartbeat-interval']=''
@@ -116,6 +117,7 @@ _fluxkv() {
     ['fluxkv gateway --endpoints']=''
     ['fluxkv gateway --listen-http']=''
     ['fluxkv gateway --listen-resp']=''
+    ['fluxkv gateway --sentinel-name']=''
     ['fluxkv gateway --name']=''
     ['fluxkv gateway --user']=''
     ['fluxkv gateway --password-file']='/'
