@@ -31,6 +31,7 @@ TEST(MemoryEngine, the_bytes_of_data_depend_only_on_the_present_records) {
   const auto put = [](Engine& engine, int number, size_t bytes) {
     engine.put_now(Family::kData, "key" + std::to_string(number), std::string(bytes, 'v'), Existed::kUnknown);
   };
+  EXPECT_EQ(changed->data_bytes(), 0);  // this one counts each change, and the other one all at the end
   for (int i = 10'000; i < 20'000; ++i) put(*changed, i, 700);
   const std::unique_ptr<Snapshot> snapshot = changed->snapshot();
   for (int i = 10'000; i < 15'000; ++i) put(*changed, i, 50), put(*plain, i, 50);

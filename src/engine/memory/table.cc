@@ -1,6 +1,7 @@
 #include "engine/memory/table.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "base/check.h"
 #include "engine/family.h"
@@ -116,6 +117,24 @@ RangeSize range_size(const Root& root, std::string_view low, std::string_view hi
   return size;
 }
 
+uint64_t Table::data_bytes() const {
+  if (std::exchange(counts_bytes_, true)) return data_bytes_;
+  data_bytes_ = 0;
+  for_each_bucket(*root_, {}, {}, [this](uint32_t number) {
+    const Bucket& bucket = *root_->bucket(number);
+    for (size_t i = 0; i < bucket.size(); ++i) data_bytes_ += bucket.leaf(i)->data_bytes();
+  });
+  return data_bytes_;
+}
+
+[[gnu::noinline]] Leaf::Put Table::put_and_count(Leaf& leaf, uint64_t hash, std::string_view key,
+                                                 std::string_view value) {
+  data_bytes_ -= leaf.data_bytes();
+  const Leaf::Put put = leaf.put(hash, key, value);
+  data_bytes_ += leaf.data_bytes();
+  return put;
+}
+
 bool Table::put(std::string_view key, std::string_view value) {
   Cow<Bucket>& bucket = bucket_place(bucket_number(key));
   if (!bucket) bucket = Cow<Bucket>(new Bucket(*meter_, new Leaf(*meter_)));
@@ -124,15 +143,14 @@ bool Table::put(std::string_view key, std::string_view value) {
   for (;;) {
     const size_t i = changed.leaf_of(key);
     Leaf& leaf = changed.mutate(i);
-    const uint64_t before = leaf.data_bytes();
-    const Leaf::Put put = leaf.put(hash, key, value);
+    const Leaf::Put put = counts_bytes_ ? put_and_count(leaf, hash, key, value) : leaf.put(hash, key, value);
     if (put == Leaf::Put::kFull) {
       make_room(changed, i, key);
       continue;
     }
-    root_.mutate().count += put == Leaf::Put::kInserted;
-    data_bytes_ += leaf.data_bytes() - before;
-    return put == Leaf::Put::kReplaced;
+    if (put == Leaf::Put::kReplaced) return true;
+    root_.mutate().count += 1;
+    return false;
   }
 }
 

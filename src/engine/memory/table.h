@@ -110,8 +110,8 @@ class Table {
 
   const Cow<Root>& root() const { return root_; }
   uint64_t count() const { return root_->count; }
-  // The sum of Leaf::data_bytes().
-  uint64_t data_bytes() const { return data_bytes_; }
+  // The sum of Leaf::data_bytes(). The first call visits all leaves, so that put() need not count before anybody asks.
+  uint64_t data_bytes() const;
 
   // Both return whether the key existed before.
   bool put(std::string_view key, std::string_view value);
@@ -127,12 +127,14 @@ class Table {
   void append(std::string_view low, Leaf* leaf);
   void erase_from_bucket(uint32_t number, std::string_view low, std::string_view high);
   void drop_leaf(uint32_t number, Bucket& bucket, size_t i);
+  Leaf::Put put_and_count(Leaf& leaf, uint64_t hash, std::string_view key, std::string_view value);
   void make_room(Bucket& bucket, size_t i, std::string_view key);
 
   uint64_t seed_;
   MemoryMeter* meter_;
   Cow<Root> root_;
-  uint64_t data_bytes_ = 0;
+  mutable bool counts_bytes_ = false;
+  mutable uint64_t data_bytes_ = 0;  // valid if counts_bytes_
 };
 
 // Fills an empty table with records in the order of their keys. Each leaf gets only the memory that it needs.
