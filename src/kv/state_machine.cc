@@ -29,6 +29,7 @@ bool may_run_during_restore(const api::Command& command) {
 }
 
 constexpr std::string_view kTooMuch = "too many large values are read or written at once; try again";
+constexpr size_t kImportResultBytesMax = 64;
 
 }  // namespace
 
@@ -297,13 +298,15 @@ Status StateMachine::run_commands(std::span<const api::Command> commands, api::B
   if (commands.size() > 1) reply.results.reserve(commands.size());
   bool held = true;  // all comparisons of a transaction
   size_t skipped_until = 0;
+  bool has_stopped = false;
   const size_t otherwise = commands.size() - branches.otherwise;
   for (size_t i = 0; i < commands.size(); ++i) {
     const api::Command& command = commands[i];
     api::CommandResult& result = reply.results.emplace_back();
     const bool runs = i < branches.compares || (held == (i < otherwise) && i >= skipped_until);
     if (!runs) continue;
-    if (evaluator_ == nullptr && is_too_much(command)) {
+    if (evaluator_ == nullptr && (has_stopped || is_too_much(command))) {
+      has_stopped = epoch_.is_importing(keyspace_.id);  // an import sends the rest again, in its order
       result.code = ErrorCode::kOverloaded;
       result.value = kTooMuch;
       has_diverged_ = true;
@@ -311,6 +314,11 @@ Status StateMachine::run_commands(std::span<const api::Command> commands, api::B
     }
     FLUX_RETURN_IF_ERROR(evaluator_ == nullptr ? apply_command(command, version, result)
                                                : evaluator_->run_command(command, result));
+    // An import does not look at what its commands pop, and a backlog of them must not reach the limit.
+    if (result.value.size() > kImportResultBytesMax && result.applied && epoch_.is_importing(keyspace_.id) &&
+        evaluator_ == nullptr) [[unlikely]] {
+      result = {.applied = true};
+    }
     returned_bytes_ += result.value.size();
     if (result.applied) continue;
     if (i < branches.compares) held = false;

@@ -6,6 +6,7 @@
 #include <charconv>
 
 #include "api/limits.h"
+#include "base/text.h"
 
 namespace flux::rdb {
 namespace {
@@ -120,8 +121,10 @@ Result<std::optional<Item>> FileReader::read_item(Input& in, Item& key) {
       in.u8();
       break;
     case kProperty: {
-      const bool is_about_aof = in.string(buffer_) == "aof-base";
-      is_aof_base_ = (in.string(buffer_) == "1" && is_about_aof) || is_aof_base_;
+      const std::string name(in.string(buffer_));
+      const int64_t number = parse_integer(in.string(buffer_)).value_or(0);
+      if (name == "aof-base") is_aof_base_ = number == 1;
+      if (name == "repl-stream-db") database_of_stream_ = static_cast<uint64_t>(std::max<int64_t>(number, 0));
       break;
     }
     case kKeyMetadata:

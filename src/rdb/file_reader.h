@@ -44,6 +44,8 @@ class FileReader {
   uint64_t checksum() const { return crc_; }
   // Whether the file is the base of an append-only file, so that later writes are in other files.
   bool is_aof_base() const { return is_aof_base_; }
+  // The database that is selected where the stream of replication goes on. A replica does not select it again.
+  uint64_t database_of_stream() const { return database_of_stream_; }
 
  private:
   FileReader(std::string_view bytes, Family family, uint16_t version, OnRead on_read);
@@ -66,6 +68,7 @@ class FileReader {
   size_t summed_ = 0;  // the bytes that crc_ covers
   uint64_t crc_ = 0;
   bool is_aof_base_ = false;
+  uint64_t database_of_stream_ = 0;
   std::string buffer_;
 };
 

@@ -78,7 +78,7 @@ TEST(RdbFile, flaws_that_redis_tolerates_do_no_harm) {
 }
 
 TEST(RdbFile, a_deadline_belongs_to_one_key_and_hints_are_skipped) {
-  EXPECT_THAT(story_of(file_of("\xF4\1\2\3\xFB\1\1\xFC\5\0\0\0\0\0\0\0\xF8\1\xF9\1\0\1k\1v\0\xC0\7\0"s)),
+  EXPECT_THAT(story_of(file_of("\xF4\1\2\3\xFB\1\1\xFC\5\0\0\0\0\0\0\0\xF8\x41\1\xF9\1\0\1k\1v\0\xC0\7\0"s)),
               ElementsAre("0 k 5", "v.", "0 7 0", ".", "end"));
 }
 

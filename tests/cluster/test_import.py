@@ -5,6 +5,7 @@ import random
 import signal
 import subprocess
 import threading
+import time
 
 import redis
 
@@ -77,10 +78,10 @@ def test_databases_and_keyspaces_are_chosen():
             assert back.run("DBSIZE") == 0 and contents(back.port, 7) == {b"k": (b"v", -1)}
 
 
-def stopped_import(cluster, file):
+def stopped_import(cluster, *files):
     """Returns an import that has loaded a part of its keys, and is stopped by a signal."""
     node = cluster.nodes[0]
-    process = subprocess.Popen([BIN / "fluxctl", "--endpoints", f"127.0.0.1:{node.http}", "import", file],
+    process = subprocess.Popen([BIN / "fluxctl", "--endpoints", f"127.0.0.1:{node.http}", "import", *files],
                                stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
     client = raw_client(node.resp)
     wait_for("the first keys", lambda: client.dbsize() > 0)
@@ -115,6 +116,21 @@ def test_a_killed_import_goes_on_and_a_cancelled_one_leaves_nothing():
         assert ours.dbsize() == 200_008 and ours.set("k", "v")
         for number in range(8):
             assert ours.lrange(f"list{number}", 0, -1) == source.client.lrange(f"list{number}", 0, -1)
+
+
+def test_an_import_of_several_files_goes_on_in_the_right_one():
+    with Source("--enable-debug-command", "yes") as source, Cluster(1) as cluster:
+        files = []
+        for number, keys in enumerate((600_000, 1000)):
+            source.run("FLUSHALL", f"DEBUG POPULATE {keys} file{number}", "SAVE")
+            files.append(str(source.file.rename(cluster.dir / f"{number}.rdb")))
+        process, ours = stopped_import(cluster, *files), raw_client(cluster.nodes[0].resp)
+        time.sleep(1)  # the import notes its progress once a second
+        process.send_signal(signal.SIGCONT)
+        wait_for("more of it", lambda: ours.dbsize() > 100_000)
+        process.kill()
+        process.communicate()
+        assert "goes on" in cluster.ctl("import", *files) and ours.dbsize() == 601_000
 
 
 def test_an_export_has_each_transaction_whole():

@@ -135,6 +135,10 @@ def test_a_copy_that_differs_is_not_cut_over_and_an_unknown_command_stops_it():
             assert "differs from the source in 1 key, such as key:0" in cluster.ctl(
                 "import", "--cut-over", *follow.dir, ok=False)
             source.run("SET key:0 v")
+            for hidden, words in (("'APPEND', 'key:1', 'x'", "such as key:1"), ("'DEL', 'key:1'", "its copy has 2")):
+                source.client.eval(f"redis.set_repl(redis.REPL_NONE) redis.call({hidden})", 0)
+                assert words in cluster.ctl("import", "--cut-over", *follow.dir, ok=False)
+            source.run("SET key:1 v")
             follow.wait_applied(source)
             source.run("SWAPDB 0 1")
             assert follow.process.wait(20) == 1 and "SWAPDB" in follow.output()
@@ -175,6 +179,52 @@ def test_the_copy_outlives_a_failover_and_a_source_that_comes_back_empty():
             assert follow.process.wait(30) == 1 and "the copy is kept" in follow.output()
         cluster.ctl("import", "--finish", "--yes")
         assert raw_client(cluster.nodes[0].resp).incr("a") == 3
+
+
+def test_a_backlog_of_pops_and_a_sort_by_other_keys_are_followed():
+    for flags in ([], ["--groups", "3"]):
+        with Source() as source, Cluster(1, flags=flags) as cluster, Follow(cluster, source.address) as follow:
+            for _ in range(6):
+                source.client.rpush("jobs", *["j" * 50_000] * 100)
+            source.client.mset({number: "v" * 1_000_000 for number in range(3)})
+            follow.wait_applied(source)
+            follow.process.send_signal(signal.SIGSTOP)
+            source.run(*["LPOP jobs"] * 590, *(f"PEXPIRE {number % 3} {10**6 + number}" for number in range(400)),
+                       "SET 0 new")
+            source.run("RPUSH ids a b c", "SET wa 3", "SET wb 1", "SET wc 2", "SORT ids BY w* STORE sorted", "SET wa 0")
+            follow.process.send_signal(signal.SIGCONT)
+            follow.cut_over()
+            assert_same(contents(source.port), contents(cluster.nodes[0].resp))
+
+
+def test_a_replica_is_followed_in_its_database():
+    with Source() as master, Source() as replica, Cluster(1) as cluster:
+        replica.run(f"REPLICAOF 127.0.0.1 {master.port}")
+        wait_for("the replica", lambda: b"link_status:up" in replica.run("INFO replication"))
+        master.run("SELECT 3", "SET k 1", "WAIT 1 10000")
+        with Follow(cluster, replica.address) as follow:
+            follow.wait_caught_up()
+            master.run("INCR k", "WAIT 1 10000")
+            assert "--leave-source" in cluster.ctl("import", "--cut-over", *follow.dir, ok=False)
+            follow.cut_over("--leave-source")
+        assert contents(cluster.nodes[0].resp, 3) == {b"k": (b"2", -1)}
+
+
+def test_chosen_databases_are_followed_and_copied_anew_after_a_restart_of_the_machine():
+    with Source("--enable-debug-command", "yes") as source, Cluster(1) as cluster:
+        source.run("DEBUG SET-ACTIVE-EXPIRE 0", "SET overdue v PX 1", "MSET a 1 b 2", "COPY a a DB 1")
+        with Follow(cluster, source.address, "--db", "0,1=shop") as follow:
+            follow.wait_caught_up()
+            follow.kill()
+            note = cluster.dir / "work/import"
+            note.write_bytes(note.read_bytes()[:-1] + b"!")  # the id of the boot
+            follow.start().wait_caught_up()
+            source.run("MOVE b 2", "SELECT 1", "FLUSHDB", "SELECT 0")
+            follow.wait_applied(source)
+            ours = raw_client(cluster.nodes[0].resp)
+            assert sorted(ours.keys()) == [b"a", b"mark", b"overdue"] and source.count("sync_full") == 2
+            follow.cut_over()
+        assert raw_client(cluster.nodes[0].resp, db="shop").dbsize() == 0
 
 
 def test_a_request_for_a_cut_over_ends_with_its_process():
@@ -245,6 +295,9 @@ def test_a_cluster_is_followed_through_a_failover():
             spare.run("CLUSTER FAILOVER")
             wait_for("the failover", lambda: b"role:slave" in second.run("INFO replication"))
             wait_for("its news", lambda: any(each[2][1] == spare.port for each in first.run("CLUSTER SLOTS")))
+            first.run("CLUSTER SETSLOT 7 MIGRATING " + spare.run("CLUSTER MYID").decode())
+            assert "slots" in cluster.ctl("import", "--cut-over", *follow.dir, ok=False)
+            assert first.run("CLUSTER SETSLOT 7 STABLE", "CONFIG GET min-replicas-to-write")[1] == b"0"
             count_all()
             follow.cut_over()
         wanted = contents(first.port) | contents(spare.port)

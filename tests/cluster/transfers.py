@@ -199,11 +199,12 @@ class Follow:
     def wait_caught_up(self):
         self.wait_for("a copy that has caught up", lambda: "has caught up" in self.output())
 
-    def wait_applied(self, source, **options):
-        """Waits until the cluster has all that the source has run."""
-        mark = str(random.random()).encode()
-        source.client.set("mark", mark)
-        self.wait_for("the mark", lambda: raw_client(self.cluster.running()[0].resp, **options).get("mark") == mark)
+    def wait_applied(self, source):
+        """Waits until the cluster has all that the source has run. The first mark may pass writes to other groups."""
+        ours = raw_client(self.cluster.running()[0].resp)
+        for mark in (random.randbytes(8), random.randbytes(8)):
+            source.client.set("mark", mark)
+            self.wait_for("the mark", lambda wanted=mark: ours.get("mark") == wanted)
 
     def cut_over(self, *flags):
         text = self.cluster.ctl("import", "--cut-over", *self.dir, *flags, seconds=120)

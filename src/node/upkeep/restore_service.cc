@@ -47,9 +47,9 @@ Result<std::string> outcome_of_import(std::string_view request, const api::Write
   api::DecodedRequest decoded;
   FLUX_RETURN_IF_ERROR(api::decode_one_request(request, decoded));
   const std::vector<api::Command>& commands = decoded.commands;
-  // A request of a session is never split. If its place is known, only its large reply is lost.
+  // A session drops a large reply when its shard moves. Then no repetition can learn more.
   const bool was_applied = reply.status.code() == ErrorCode::kOutcomeUnknown && decoded.session.client != 0 &&
-                           reply.position.version != Version();
+                           reply.status.message().starts_with("the request was applied");
   if (!was_applied) FLUX_RETURN_IF_ERROR(reply.status);
   api::LoadCounts counts;
   for (size_t i = 0; i < std::min(commands.size(), reply.results.size()); ++i) {
@@ -64,8 +64,9 @@ Result<std::string> outcome_of_import(std::string_view request, const api::Write
       if (first.kind == types::AnswerKind::kError) error = first.text;
     }
     if (!error) continue;
-    if (std::holds_alternative<api::Load>(commands[i]) && result.code == ErrorCode::kOverloaded) {
-      return Status(result.code, result.value);
+    if (result.code == ErrorCode::kOverloaded) {
+      if (decoded.session.client == 0) return Status(result.code, result.value);
+      return write_fields(api::LoadCounts{{api::Load::Outcome::kBroken, commands.size() - i}});
     }
     const api::CommandScope scope = api::scope_of(commands[i]);
     const std::string_view key = scope.keys().empty() ? "" : scope.keys().front().key;

@@ -67,6 +67,8 @@ class CutOver {
   struct Side {
     const Follower& follower;
     uint64_t copies;  // of the follower at the beginning
+    env::Address address;
+    std::string role;
     std::unique_ptr<ctl::RespClient> master;
     std::unique_ptr<Comparison> comparison = {};
     bool is_paused = false;
@@ -90,8 +92,7 @@ class CutOver {
                 "the source is a replica without a link to its master, so it may lack writes"};
       }
       const Follower::State state = follower->state();
-      has_skipped_ = has_skipped_ || state.has_skipped;
-      Side& side = sides_.emplace_back(Side{*follower, state.copies, std::move(master)});
+      Side& side = sides_.emplace_back(Side{*follower, state.copies, address, facts["role"], std::move(master)});
       const auto wait = [this, &side](uint64_t offset) { return await(side, offset); };
       side.comparison =
           std::make_unique<Comparison>(*side.master, *node_, setting_.destination.databases(), wait, state.has_skipped);
@@ -105,6 +106,7 @@ class CutOver {
       const Follower::State state = side.follower.state();
       FLUX_RETURN_IF_ERROR(state.failure);
       if (state.copies != side.copies) return {ErrorCode::kUnavailable, "the copy has begun anew"};
+      has_skipped_ = has_skipped_ || state.has_skipped;
       if (state.applied >= offset) return {};
       if (connection_.now() >= until) return {ErrorCode::kTimeout, "the cluster does not catch up with the source"};
     }
@@ -153,9 +155,23 @@ class CutOver {
       if (side.is_paused) FLUX_RETURN_IF_ERROR(refuse_writes(side));
     }
     FLUX_RETURN_IF_ERROR(setting_.copy_libraries(*sides_.front().master, *node_));
-    // The pause may have run out, or a slot may have moved.
-    FLUX_RETURN_IF_ERROR(setting_.source.locate(sides_.front().follower.master()).status());
+    for (Side& side : sides_) FLUX_RETURN_IF_ERROR(check_unchanged(side));
+    // The pause may have run out.
     return catch_up();
+  }
+
+  // Another server would take writes that this one knows nothing of.
+  Status check_unchanged(Side& side) {
+    FLUX_TRY(const env::Address address, setting_.source.locate(side.follower.master()));
+    FLUX_TRY(auto facts, read_info(*side.master, "replication"));
+    if (address != side.address || facts["role"] != side.role) {
+      return {ErrorCode::kUnavailable, "the source has failed over meanwhile; try again"};
+    }
+    if (side.follower.master().slots.empty()) return {};
+    FLUX_TRY(const ctl::RespValue nodes, ask(*side.master, {"CLUSTER", "NODES"}));
+    const bool is_migrating =
+        nodes.text.find("->-") != std::string::npos || nodes.text.find("-<-") != std::string::npos;
+    return is_migrating ? slots_have_moved() : Status();
   }
 
   Status refuse_writes(Side& side) {

@@ -134,6 +134,11 @@ Status Destination::note_loaded(uint64_t keys) {
   return note(ids, true, keys);
 }
 
+Status Destination::end() {
+  FLUX_RETURN_IF_ERROR(note_loaded(0));
+  return target_.submit(ctrl::EndImport{.id = id_});
+}
+
 Result<uint64_t> Destination::open_session() {
   const uint64_t client = uint64_t{id_} << 32 | static_cast<uint32_t>(system_entropy());
   const api::Command open = api::OpenSession{.client = client};
@@ -143,15 +148,16 @@ Result<uint64_t> Destination::open_session() {
   return client;
 }
 
-Status Destination::write(api::KeyspaceRef keyspace, std::vector<api::Command> commands,
-                          api::SessionRef session) const {
+Result<uint64_t> Destination::write(api::KeyspaceRef keyspace, std::vector<api::Command> commands,
+                                    api::SessionRef session) const {
   // The group of the first key remembers the request.
   if (const api::CommandScope first = api::scope_of(commands.front()); first.keys().empty()) {
     commands.insert(commands.begin(), api::declared(""));
   }
   std::string request;
   FLUX_RETURN_IF_ERROR(api::append_request(request, {.commands = commands, .keyspace = keyspace, .session = session}));
-  return target_.write(request).status();
+  FLUX_TRY(api::LoadCounts counts, target_.write(request));
+  return counts[api::Load::Outcome::kBroken];
 }
 
 Status Destination::cancel(uint32_t other) {
@@ -168,9 +174,9 @@ Status Destination::cancel(uint32_t other) {
     const api::KeyspaceRef keyspace = open_[0] = state.config().keyspace(id)->ref();
     FLUX_TRY(const uint64_t client, open_session());
     const api::KeyRange all = api::keyspace_range(keyspace);
-    FLUX_RETURN_IF_ERROR(write(keyspace, {api::DeleteRange{.start = all.start, .end = all.end}}, {client, 1}));
+    FLUX_RETURN_IF_ERROR(write(keyspace, {api::DeleteRange{.start = all.start, .end = all.end}}, {client, 1}).status());
   }
-  return end();
+  return target_.submit(ctrl::EndImport{.id = id_});
 }
 
 }  // namespace flux::main::transfer

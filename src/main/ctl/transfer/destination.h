@@ -37,13 +37,14 @@ class Destination {
   std::map<uint64_t, api::KeyspaceRef> keyspaces() const;
 
   Status note_loaded(uint64_t keys);
-  // Opens the keyspaces to their clients.
-  Status end() { return target_.submit(ctrl::EndImport{.id = id_}); }
+  // Opens the keyspaces to their clients. kPrecondition: another program has ended or cancelled the import.
+  Status end();
 
   // Returns the client number of a new session of this import. REQUIRES: a keyspace is open.
   Result<uint64_t> open_session();
-  // Writes in a session.
-  Status write(api::KeyspaceRef keyspace, std::vector<api::Command> commands, api::SessionRef session) const;
+  // Writes in a session. Returns the number of commands at the end that have not run, because the others were much
+  // work.
+  Result<uint64_t> write(api::KeyspaceRef keyspace, std::vector<api::Command> commands, api::SessionRef session) const;
 
   // Takes over another import, deletes the keys that it has loaded, and ends it.
   Status cancel(uint32_t other);

@@ -173,6 +173,7 @@ Status Follower::load_snapshot() {
   FLUX_RETURN_IF_ERROR(snapshot.load(destination_, journal_.loaded, note).status());
   snapshot.survey().show_rest();
   journal_.stage = Journal::Stage::kLoaded;
+  journal_.database = snapshot.database_of_stream();
   journal_.earlier_keys = snapshot.survey().key_count();
   journal_.has_skipped = !snapshot.survey().losses.empty();
   FLUX_RETURN_IF_ERROR(save_journal());
@@ -213,8 +214,9 @@ Status Follower::clear(std::optional<uint64_t> database) {
     for (const api::KeyRange& range : ranges) commands.emplace_back(api::DeleteRange{range.start, range.end});
     FLUX_TRY(const api::SessionRef session, next_in_session());
     // Only the same request is safe while an earlier try may still arrive.
-    FLUX_RETURN_IF_ERROR(persist(
-        "the cluster", stop_, [&, &keyspace = keyspace] { return destination_.write(keyspace, commands, session); }));
+    FLUX_RETURN_IF_ERROR(persist("the cluster", stop_, [&, &keyspace = keyspace] {
+      return destination_.write(keyspace, commands, session).status();
+    }));
   }
   return {};
 }
@@ -322,11 +324,11 @@ Status Follower::apply(const Step& step) {
       FLUX_RETURN_IF_ERROR(save_journal());
     }
     if (journal_.sending > rest.size()) return begin_anew("the journal does not fit the stream");
-    const Status sent = send(rest.first(journal_.sending));
-    const bool is_too_large = sent.code() == ErrorCode::kTooLarge && journal_.sending > 1;
-    if (!sent.ok() && !is_too_large) return sent;
+    const Result<size_t> sent = send(rest.first(journal_.sending));
+    const bool is_too_large = sent.status().code() == ErrorCode::kTooLarge && journal_.sending > 1;
+    if (!sent.ok() && !is_too_large) return sent.status();
     if (is_too_large) writes_max = journal_.sending / 2;
-    if (sent.ok()) journal_.done += journal_.sending;
+    if (sent.ok()) journal_.done += *sent;
     journal_.sending = 0;
   }
   journal_.applied = step.end;
@@ -335,11 +337,18 @@ Status Follower::apply(const Step& step) {
   return save_journal();
 }
 
-Status Follower::send(std::span<const Translated> writes) {
+Result<size_t> Follower::send(std::span<const Translated> writes) {
   std::vector<api::Command> commands;
-  for (const Translated& write : writes) FLUX_RETURN_IF_ERROR(api::decode_commands(write.request, commands));
+  std::vector<size_t> ends;  // of the writes, among the commands
+  for (const Translated& write : writes) {
+    FLUX_RETURN_IF_ERROR(api::decode_commands(write.request, commands));
+    ends.push_back(commands.size());
+  }
   FLUX_TRY(const api::KeyspaceRef keyspace, destination_.keyspace_of(writes.front().database));
-  return destination_.write(keyspace, std::move(commands), journal_.session);
+  FLUX_TRY(const uint64_t left, destination_.write(keyspace, std::move(commands), journal_.session));
+  // A write of several commands only sets and deletes, so the request never stops within one.
+  return static_cast<size_t>(std::ranges::upper_bound(ends, ends.back() - std::min<size_t>(left, ends.back())) -
+                             ends.begin());
 }
 
 Result<api::SessionRef> Follower::next_in_session() {

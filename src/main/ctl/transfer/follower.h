@@ -79,7 +79,8 @@ class Follower {
   Result<bool> add_to(Step& step, server::resp::Arguments words);
   Result<bool> add_part_to(Step& step, server::resp::Arguments words);
   Status apply(const Step& step);
-  Status send(std::span<const Translated> writes);
+  // Returns the number of writes that have run.
+  Result<size_t> send(std::span<const Translated> writes);
   Status clear(std::optional<uint64_t> database);
   Result<api::SessionRef> next_in_session();
 

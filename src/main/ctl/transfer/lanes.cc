@@ -34,14 +34,16 @@ Status sort_into_lanes(std::vector<Translated>& writes, const ctrl::Config& conf
   std::vector<std::optional<KeyInDatabase>> lone_keys;
   std::set<KeyInDatabase> shared;
   for (const Translated& write : writes) {
-    FLUX_TRY(const std::vector<KeyInDatabase> keys, config.groups.size() > 1 ? keys_of(write) : std::vector<KeyInDatabase>());
+    FLUX_TRY(const std::vector<KeyInDatabase> keys,
+             config.groups.size() > 1 ? keys_of(write) : std::vector<KeyInDatabase>());
     lone_keys.push_back(keys.size() == 1 ? std::optional(keys.front()) : std::nullopt);
     if (keys.size() > 1) shared.insert(keys.begin(), keys.end());
   }
   std::map<std::pair<uint64_t, GroupId>, std::vector<Translated*>> lanes;
   for (size_t i = 0; i < writes.size(); ++i) {
     const bool is_alone = lone_keys[i] && !shared.contains(*lone_keys[i]);
-    const ctrl::Keyspace* const keyspace = is_alone ? config.keyspace(*databases.keyspace_of(writes[i].database)) : nullptr;
+    const ctrl::Keyspace* const keyspace =
+        is_alone ? config.keyspace(*databases.keyspace_of(writes[i].database)) : nullptr;
     writes[i].lane = keyspace != nullptr ? group_of(*keyspace, lone_keys[i]->second) : kNoGroup;
     lanes[{writes[i].database, writes[i].lane}].push_back(&writes[i]);
   }
@@ -54,7 +56,9 @@ Status sort_into_lanes(std::vector<Translated>& writes, const ctrl::Config& conf
 }
 
 size_t first_lane_of(std::span<const Translated> writes) {
-  const auto is_other = [&](const Translated& each) { return each.database != writes.front().database || each.lane != writes.front().lane; };
+  const auto is_other = [&](const Translated& each) {
+    return each.database != writes.front().database || each.lane != writes.front().lane;
+  };
   return static_cast<size_t>(std::ranges::find_if(writes, is_other) - writes.begin());
 }
 

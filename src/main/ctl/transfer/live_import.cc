@@ -123,7 +123,9 @@ class LiveImport {
     }
     for (const auto& [database, keyspace] : databases_.chosen()) wanted.insert(database);
     if (wanted.empty()) wanted.insert(0);
-    const auto id = static_cast<uint32_t>(random_id());
+    // An earlier run may have closed the keyspaces, and no more.
+    const std::optional<WorkDir::Earlier> earlier = dir_.earlier();
+    const uint32_t id = earlier ? earlier->id : static_cast<uint32_t>(random_id());
     destination_.emplace(*connection_, databases_, id, name);
     FLUX_RETURN_IF_ERROR(destination_->resume().status());
     if (!libraries_.empty()) {

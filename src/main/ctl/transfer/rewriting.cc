@@ -19,13 +19,14 @@ struct Variadic {
   size_t first;  // the place of its first item
   size_t width;  // the words of an item
 };
-constexpr Variadic kVariadics[] = {{"del", 1, 1},  {"unlink", 1, 1}, {"mset", 1, 2},  {"hset", 2, 2},  {"hmset", 2, 2},
-                                   {"hdel", 2, 1}, {"sadd", 2, 1},   {"srem", 2, 1},  {"zadd", 2, 2},  {"zrem", 2, 1},
-                                   {"lpush", 2, 1}, {"rpush", 2, 1}, {"pfadd", 2, 1}};
+constexpr Variadic kVariadics[] = {{"del", 1, 1},   {"unlink", 1, 1}, {"mset", 1, 2}, {"hset", 2, 2}, {"hmset", 2, 2},
+                                   {"hdel", 2, 1},  {"sadd", 2, 1},   {"srem", 2, 1}, {"zadd", 2, 2}, {"zrem", 2, 1},
+                                   {"lpush", 2, 1}, {"rpush", 2, 1},  {"pfadd", 2, 1}};
 constexpr std::string_view kOptionsOfZadd[] = {"nx", "xx", "gt", "lt", "ch", "incr"};
 
 std::vector<Words> divide_items(Arguments words, Variadic shape) {
-  while (shape.name == "zadd" && shape.first < words.size() && std::ranges::count(kOptionsOfZadd, lower(words[shape.first])) != 0) {
+  while (shape.name == "zadd" && shape.first < words.size() &&
+         std::ranges::count(kOptionsOfZadd, lower(words[shape.first])) != 0) {
     ++shape.first;
   }
   const Arguments head = words.first(std::min(shape.first, words.size()));
@@ -81,7 +82,8 @@ Words without_idle_options(Arguments words, bool drops_producers) {
 std::vector<Words> rewrite(Arguments words, bool drops_producers) {
   const std::string name = lower(words.front());
   if (name == "xadd" || name == "xtrim") return {without_idle_options(words, drops_producers)};
-  if ((name == "set" || name == "append") && words.size() > 2 && words[2].size() > api::kValueBytesMax) return divide_string(words);
+  if ((name == "set" || name == "append") && words.size() > 2 && words[2].size() > api::kValueBytesMax)
+    return divide_string(words);
   const Variadic* const shape = std::ranges::find(kVariadics, name, &Variadic::name);
   if (shape != std::end(kVariadics)) return divide_items(words, *shape);
   return {Words(words.begin(), words.end())};

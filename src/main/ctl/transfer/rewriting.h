@@ -10,8 +10,8 @@ namespace flux::main::transfer {
 
 using Words = std::vector<std::string_view>;
 
-// Returns commands that are within the limits of a request, as far as a command can be divided. They point into `words`.
-// `drops_producers`: XADD loses the options of IDMP. REQUIRES: there is a word.
+// Returns commands that are within the limits of a request, as far as a command can be divided. They point into
+// `words`. `drops_producers`: XADD loses the options of IDMP. REQUIRES: there is a word.
 std::vector<Words> rewrite(server::resp::Arguments words, bool drops_producers);
 
 }  // namespace flux::main::transfer

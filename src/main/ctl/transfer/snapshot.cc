@@ -112,6 +112,7 @@ Status Snapshot::look_at_all() {
     survey_.notes.insert(path_ + " is the base of an append-only file. The writes in the files beside it stay behind.");
   }
   checksum_ = reader.checksum();
+  database_of_stream_ = reader.database_of_stream();
   return {};
 }
 

@@ -46,6 +46,7 @@ class Snapshot {
 
   const Survey& survey() const { return survey_; }
   uint64_t checksum() const { return checksum_; }
+  uint64_t database_of_stream() const { return database_of_stream_; }
   // The keys of the file, whether they come or not.
   uint64_t size() const { return comes_.size(); }
 
@@ -66,6 +67,7 @@ class Snapshot {
   std::shared_ptr<MappedFile> file_;  // the server may replace the file under its name meanwhile
   Survey survey_;
   uint64_t checksum_ = 0;
+  uint64_t database_of_stream_ = 0;
   std::vector<bool> comes_;  // for each key
 };
 

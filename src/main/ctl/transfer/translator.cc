@@ -92,7 +92,7 @@ Result<Translated> Translator::translate_write(resp::Arguments words) {
   result_ = {};
   failure_ = {};
   plan(*command, words);
-  if (failure_.code() == ErrorCode::kDataLoss) return failure_;
+  if (failure_.code() == ErrorCode::kDataLoss || backup::may_pass(failure_.code())) return failure_;
   if (!failure_.ok())
     return cannot_follow(words, "FluxKV lacks one of its options, or it is beyond a limit: " + failure_.message());
   return std::move(result_);
@@ -108,6 +108,14 @@ void Translator::add_step(std::span<const api::Command> commands, const resp::St
     if (!scope.keys().empty() && !master_.has_key(scope.keys().front().key)) failure_ = slots_have_moved();
   }
   result_ = {.kind = Translated::Kind::kWrite, .database = database_};
+  const auto* const operation = std::get_if<api::Operation>(&writes.front());
+  if (operation != nullptr && operation->has(api::Operation::kReadsAnyKey)) {
+    // The other keys may be in any group, and this command makes the request a transaction over groups.
+    const Result<api::KeyspaceRef> own = destination_.keyspace_of(database_);
+    if (!own.ok()) failure_ = own.status();
+    if (own.ok()) writes.insert(writes.begin(), api::UseKeyspace{.name = keyspace_name_, .keyspace = *own});
+    result_.kind = Translated::Kind::kWideWrite;
+  }
   if (failure_.ok()) failure_ = api::append_request(result_.request, {.commands = writes});
 }
 

@@ -14,7 +14,7 @@ struct Translated {
     kNothing,
     kSelect,     // of `database`
     kWrite,      // to one keyspace
-    kWideWrite,  // to two keyspaces
+    kWideWrite,  // to two keyspaces, or after reads of keys that it does not name
     kFlush,      // of the selected database
     kFlushAll,
     kFunction,  // the libraries have changed
