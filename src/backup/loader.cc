@@ -13,6 +13,7 @@ namespace {
 constexpr size_t kBatchBytes = 256_KiB;
 constexpr size_t kBatchKeysMax = 4'000;
 constexpr size_t kBatchesUnderWayMax = 4;
+constexpr size_t kPiecesUnderWayMax = 2;
 constexpr size_t kPieceBytes = 80_KiB;  // at most 10,000 fields
 constexpr int kBrokenMax = 10;
 
@@ -82,7 +83,9 @@ Status Loader::add_pieces(api::Load load, std::string_view encoded_key, Pieces p
       return outcome.ok() && *outcome == kStaged;
     };
     load.piece = 0;
-    FLUX_RETURN_IF_ERROR(pieces(send));
+    const Status passed = pieces(send);
+    pieces_.clear();
+    FLUX_RETURN_IF_ERROR(passed);
     if (gathered) return *gathered;
     if (!outcome.ok()) return outcome.status();
     if (*outcome == kBroken) continue;
@@ -99,9 +102,34 @@ Result<api::Load::Outcome> Loader::send_piece(const api::Load& load) {
   const api::Command command = load;
   std::string request;
   FLUX_RETURN_IF_ERROR(api::append_request(request, {.commands = {&command, 1}, .keyspace = keyspace_}));
-  FLUX_TRY(const api::LoadCounts counts, target_.write(request));
-  FLUX_RETURN_IF_ERROR(check_restoring(counts));
   on_sent_(request.size());
+  const auto bytes = std::make_shared<const std::string>(std::move(request));
+  pieces_.push_back({bytes, !pieces_.empty(), write_later(bytes)});
+  Result<api::Load::Outcome> outcome = api::Load::Outcome::kStaged;
+  size_t left_max = load.is_last ? 0 : kPiecesUnderWayMax - 1;
+  while (outcome.ok() && *outcome == api::Load::Outcome::kStaged && pieces_.size() > left_max) {
+    bool was_early = false;
+    outcome = await_oldest_piece(was_early);
+    if (was_early) left_max = 0;  // so are all pieces after it
+  }
+  return outcome;
+}
+
+std::future<Result<api::LoadCounts>> Loader::write_later(std::shared_ptr<const std::string> request) const {
+  const std::launch launch = target_.connection().is_thread_safe() ? std::launch::async : std::launch::deferred;
+  return std::async(launch, [this, bytes = std::move(request)] { return target_.write(*bytes); });
+}
+
+Result<api::Load::Outcome> Loader::await_oldest_piece(bool& was_early) {
+  SentPiece piece = std::move(pieces_.front());
+  pieces_.pop_front();
+  FLUX_TRY(api::LoadCounts counts, piece.answer.get());
+  // A piece that comes too early changes nothing. Its turn has come now.
+  was_early = piece.may_overtake && counts.contains(api::Load::Outcome::kBroken);
+  if (was_early) {
+    FLUX_TRY(counts, target_.write(*piece.request));
+  }
+  FLUX_RETURN_IF_ERROR(check_restoring(counts));
   if (counts.size() != 1) return Status(ErrorCode::kCorruption, "a node has answered a piece without its outcome");
   return counts.begin()->first;
 }
@@ -114,9 +142,7 @@ Status Loader::send_gathered() {
   bytes_.clear();
   on_sent_(request.size());
   if (under_way_.size() == kBatchesUnderWayMax) FLUX_RETURN_IF_ERROR(await_oldest());
-  const std::launch launch = target_.connection().is_thread_safe() ? std::launch::async : std::launch::deferred;
-  under_way_.push_back(
-      {last_key_, std::async(launch, [this, request = std::move(request)] { return target_.write(request); })});
+  under_way_.push_back({last_key_, write_later(std::make_shared<const std::string>(std::move(request)))});
   return {};
 }
 

@@ -38,11 +38,19 @@ class Loader {
     std::future<Result<api::LoadCounts>> answer;
   };
 
+  struct SentPiece {
+    std::shared_ptr<const std::string> request;
+    bool may_overtake = false;
+    std::future<Result<api::LoadCounts>> answer;
+  };
+
   Status gather(api::Load load, std::string_view encoded_key);
   Status use_keyspace(api::KeyspaceRef keyspace);
   Status add_pieces(api::Load load, std::string_view encoded_key, Pieces pieces);
-  // Sends one piece, and waits for its outcome.
+  // Sends one piece. Returns kStaged, or the outcome of the piece that has ended the value; after the last piece, that.
   Result<api::Load::Outcome> send_piece(const api::Load& load);
+  Result<api::Load::Outcome> await_oldest_piece(bool& was_early);
+  std::future<Result<api::LoadCounts>> write_later(std::shared_ptr<const std::string> request) const;
   Status send_gathered();
   Status await_oldest();
 
@@ -54,6 +62,7 @@ class Loader {
   std::string bytes_;  // of their keys and values. Invariant: it is not reallocated while gathered_ points into it
   std::string last_key_;
   std::deque<Batch> under_way_;
+  std::deque<SentPiece> pieces_;  // of the current value
   std::string loaded_through_;
   api::LoadCounts counts_;
 };
