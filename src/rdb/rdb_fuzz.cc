@@ -39,6 +39,7 @@ void read_file(std::string_view bytes) {
 }  // namespace
 }  // namespace flux::rdb
 
+// NOLINTNEXTLINE(readability-identifier-naming): libFuzzer names it
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string_view bytes(reinterpret_cast<const char*>(data), size);
   flux::rdb::restore_and_dump(bytes);

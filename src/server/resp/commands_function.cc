@@ -213,7 +213,7 @@ Result<FunctionSetPtr> with_queued_changes(Session& session, const FunctionSetPt
   Transaction& transaction = session.transaction();
   Transaction::FunctionDraft& draft = transaction.function_draft;
   env::Loop& loop = session.context().loop;
-  const LoadLimit is_late = [&loop, until = loop.precise_now() + kQueuedLoadTimeMax] {
+  LoadLimit is_late = [&loop, until = loop.precise_now() + kQueuedLoadTimeMax] {
     return loop.precise_now() > until;
   };
   for (; draft.commands_seen < transaction.queue().size() && !transaction.is_aborted; ++draft.commands_seen) {

@@ -65,7 +65,7 @@ Result<FunctionSet> FunctionSet::decode(std::string_view stored, const FunctionS
   for (auto& [name, library] : libraries) {
     const auto known = earlier.libraries_.find(name);
     const bool is_known = known != earlier.libraries_.end() && known->second->text == library.code;
-    set.libraries_[name] = is_known ? known->second : make_library_text(library.code, std::move(library.functions));
+    set.libraries_[name] = is_known ? known->second : make_library_text(library.code, library.functions);
   }
   FLUX_RETURN_IF_ERROR(set.index_functions());
   return set;
