@@ -213,9 +213,7 @@ Result<FunctionSetPtr> with_queued_changes(Session& session, const FunctionSetPt
   Transaction& transaction = session.transaction();
   Transaction::FunctionDraft& draft = transaction.function_draft;
   env::Loop& loop = session.context().loop;
-  LoadLimit is_late = [&loop, until = loop.precise_now() + kQueuedLoadTimeMax] {
-    return loop.precise_now() > until;
-  };
+  LoadLimit is_late = [&loop, until = loop.precise_now() + kQueuedLoadTimeMax] { return loop.precise_now() > until; };
   for (; draft.commands_seen < transaction.queue().size() && !transaction.is_aborted; ++draft.commands_seen) {
     const Transaction::Queued& queued = transaction.queue()[draft.commands_seen];
     if (queued.command->handler != cmd_function) continue;
