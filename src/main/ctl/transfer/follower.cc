@@ -214,9 +214,8 @@ Status Follower::clear(std::optional<uint64_t> database) {
     for (const api::KeyRange& range : ranges) commands.emplace_back(api::DeleteRange{range.start, range.end});
     FLUX_TRY(const api::SessionRef session, next_in_session());
     // Only the same request is safe while an earlier try may still arrive.
-    FLUX_RETURN_IF_ERROR(persist("the cluster", stop_, [&, &keyspace = keyspace] {
-      return destination_.write(keyspace, commands, session).status();
-    }));
+    FLUX_RETURN_IF_ERROR(
+        persist("the cluster", stop_, [&] { return destination_.write(keyspace, commands, session).status(); }));
   }
   return {};
 }
