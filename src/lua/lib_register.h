@@ -1,4 +1,4 @@
-// What the top level of a library sees: redis.register_function, and little else.
+// The API of the top level of a library: redis.register_function, and little else.
 #pragma once
 
 #include <set>

@@ -37,7 +37,7 @@ class NodeCounter {
 
  private:
   uint64_t nodes_ = 0;
-  // Of the last node.
+  // The size of the last node.
   size_t entries_ = 0;
   size_t bytes_ = 0;
 };

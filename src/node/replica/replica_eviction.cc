@@ -1,4 +1,4 @@
-// What a replica does for its Evictor.
+// The calls that connect a replica with its Evictor.
 #include <utility>
 
 #include "node/replica/replica.h"

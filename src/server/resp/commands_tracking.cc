@@ -10,7 +10,7 @@ namespace {
 
 using AskedMode = TrackingOptions::Mode;
 
-// Of one connection.
+// The limit holds for each connection.
 constexpr size_t kPrefixesMax = 1'024;
 constexpr size_t kPrefixBytesMax = 64_KiB;
 

@@ -7,7 +7,7 @@
 namespace flux::server::resp {
 namespace {
 
-// Of the writes under way, and of the changes that are remembered.
+// The limit holds for the writes under way, and for the changes that are remembered.
 constexpr size_t kOwnKeysMax = 4'096;
 constexpr size_t kUndecidedBytesMax = 256_KiB;
 constexpr size_t kUndecidedChangeBytes = 64;

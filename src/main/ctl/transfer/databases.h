@@ -1,4 +1,4 @@
-// Which databases of Redis are which keyspaces.
+// The mapping from the databases of Redis to keyspaces.
 #pragma once
 
 #include <map>

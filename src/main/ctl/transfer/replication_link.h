@@ -23,7 +23,7 @@ class ReplicationLink {
 
   // Whether the master begins with a snapshot, because it does not have the place.
   bool has_snapshot() const { return has_snapshot_; }
-  // Where its stream begins. After a failover the same bytes have a new id.
+  // The place at which the stream begins. After a failover the same bytes have a new id.
   const StreamPlace& place() const { return place_; }
 
   // REQUIRES: has_snapshot().

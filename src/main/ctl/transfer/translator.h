@@ -47,7 +47,7 @@ class Translator final : private server::resp::ProgramCall {
 
   Destination& destination_;
   const Master& master_;
-  // Of the current command.
+  // The state of the current command.
   uint64_t database_ = 0;
   std::string keyspace_name_;  // as the source would have it
   api::KeyspaceRef other_keyspace_;
