@@ -15,7 +15,7 @@ flux_library(node
 target_compile_definitions(flux_node PRIVATE FLUX_VERSION="${PROJECT_VERSION}")
 
 flux_test(node
-  SOURCES cluster_clock_test.cc node_test.cc
+  SOURCES cluster_clock_test.cc memory_pressure_test.cc node_test.cc
     upkeep/cut_judge_test.cc
   DEPS node env_testing)
 

@@ -39,7 +39,7 @@ flux_test(server
     http/browser_test.cc http/cluster_routes_test.cc http/http_test.cc http/users_test.cc
     resp/cluster_map_test.cc resp/cluster_test.cc resp/parser_test.cc
     resp/positions_test.cc resp/pubsub_test.cc resp/resp_test.cc resp/runs_test.cc resp/scan_test.cc resp/users_test.cc
-    wire/users_test.cc wire/wire_test.cc
+    resp/tracking_test.cc wire/users_test.cc wire/wire_test.cc
   DEPS server env_testing)
 
 flux_fuzz(change change_fuzz.cc DEPS server)

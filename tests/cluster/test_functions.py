@@ -107,6 +107,8 @@ DIALOGUES = [
      ["MULTI"], ["FCALL", "f", "0"], ["FUNCTION", "DELETE", "lib"], ["FCALL", "f", "0"], ["DISCARD"],
      ["WATCH", "k"], ["DEL", "k"], ["MULTI"], FLUSH, ["EXEC"], ["FCALL", "f", "0"],
      ["MULTI"], ["FUNCTION", "x"], ["FCALL", "f", "0"], ["EXEC"]],
+    [load(library("return 1")), ["MULTI"], ["FCALL", "f", "0"], ["FUNCTION", "DELETE", "lib"], ["FCALL", "f", "0"],
+     load(library("return 2")), ["FCALL", "f", "0"], FLUSH, ["FCALL", "f", "0"], ["EXEC"]],
 ]
 
 
@@ -162,6 +164,16 @@ def test_a_change_holds_everywhere_once_it_is_answered():
                 assert change.result() == b"lib" and {client("FCALL", "f", 0) for client in clients} == {number}
         clients[0]("FUNCTION", "DELETE", "lib")
         assert all("Function not found" in error_of(client, "FCALL", "f", 0) for client in clients)
+
+
+def test_a_repeated_change_waits_like_the_first_one():
+    with Cluster(1) as cluster, Gateway(cluster) as gateway, concurrent.futures.ThreadPoolExecutor(2) as threads:
+        caller, changers = connect(gateway), [connect(cluster.nodes[0]) for _ in range(2)]
+        caller(*load(library("return 1")))
+        assert caller("FCALL", "f", 0) == 1
+        changes = [threads.submit(each, "FUNCTION", "LOAD", "REPLACE", library("return 2")) for each in changers]
+        for change in concurrent.futures.as_completed(changes):
+            assert change.result() == b"lib" and caller("FCALL", "f", 0) == 2
 
 
 TRANSFER = library("redis.call('decr', keys[1]) redis.call('publish', 'moved', 1) return redis.call('incr', args[1])")

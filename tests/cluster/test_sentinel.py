@@ -139,6 +139,19 @@ def test_a_node_that_cannot_serve_sends_its_clients_away():
         assert others[0].terminate() == 0 and last_messages(unconcerned) == {}, "no client of Sentinel has asked it"
 
 
+def test_a_dead_node_is_no_successor():
+    with Cluster() as cluster:
+        wait_until_all_are_known(cluster)
+        node, dead, alive = cluster.nodes
+        dead.kill()
+        client = connect(node)
+        wait_for("the silence", lambda: [
+            each["port"] for each in client.sentinel_sentinels("mymaster") if each["is_sdown"]] == [dead.resp])
+        wait_for("the master", lambda: ask(node, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"))
+        listener = listen(node)
+        assert node.terminate() == 0 and last_messages(listener)["+switch-master"].endswith(f" {alive.resp}")
+
+
 def test_gateways_name_themselves():
     with Cluster(1) as cluster, Gateway(cluster, "--sentinel-name", "shop") as spare:
         with Gateway(cluster, "--sentinel-name", "shop") as first:

@@ -179,6 +179,18 @@ def test_own_writes_expiry_eviction_and_a_full_table_invalidate():
         assert client.invalidated_before("marker") == keys
 
 
+def test_tracking_follows_select():
+    with Cluster(1, flags=["--workers", "1", "--groups", "1"]) as cluster:
+        port = cluster.nodes[0].resp
+        # The writer keeps the feed of database 1 open, so nobody is told to drop all keys when that begins.
+        writer = Client(port, "SELECT 1", "CLIENT TRACKING ON")
+        in_multi = Client(port, "CLIENT TRACKING ON", "MULTI", "SELECT 1", "GET k", "EXEC")
+        broadcast = Client(port, "CLIENT TRACKING ON BCAST", "SELECT 1")
+        writer.ask("SET k 1")
+        assert in_multi.invalidation() == ["k"]
+        assert broadcast.invalidation() == ["k"]
+
+
 def test_invalidations_are_redirected_and_name_only_readable_keys():
     with Cluster(1, flags=["--workers", "3", "--groups", "1"]) as cluster, Gateway(cluster) as gateway:
         node = cluster.nodes[0]

@@ -109,6 +109,18 @@ TEST_F(Eviction, volatile_policies_leave_keys_without_a_deadline) {
   EXPECT_EQ(refresh(kVolatileRandom), 0);
 }
 
+TEST_F(Eviction, a_volatile_policy_leaves_the_keys_of_other_keyspaces) {
+  const api::Command put = api::Put{.key = "lock", .value = "v", .expiry = {api::Expiry::Kind::kIn, 500'000}};
+  ASSERT_TRUE(group.apply({.commands = std::span(&put, 1), .keyspace = {.id = KeyspaceId(2)}}).status.ok());
+  write("cached", 3, 1'000'000);
+  refresh(kVolatileTtl);
+  evictor.shrink_to(0);
+  ASSERT_TRUE(evictor.evict(now()).ok());
+  for (const kv::Evict::Victim& victim : std::get<kv::Evict>(proposed).victims) {
+    EXPECT_NE(api::decoded_key(victim.encoded_key), "lock");
+  }
+}
+
 TEST_F(Eviction, busy_neighbours_do_not_lose_keys_for_lack_of_a_choice) {
   write("{a}", 1'000);
   write("{b}", 4'000);

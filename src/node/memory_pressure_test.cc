@@ -1,0 +1,23 @@
+// Goal: memory that a process needs beside its data shrinks a cache only if the need lasts, and never empties it.
+#include "node/memory_pressure.h"
+
+#include <gtest/gtest.h>
+
+#include "base/types.h"
+
+namespace flux::node {
+namespace {
+
+TEST(MemoryPressureTest, only_lasting_buffers_shrink_a_cache) {
+  MemoryPressure pressure;
+  pressure.set_load(0, {.data_bytes = 800_MiB, .engine_bytes = 800_MiB, .evictable_bytes = 800_MiB});
+  pressure.note_process(810_MiB);
+  pressure.note_process(2'000_MiB);
+  EXPECT_EQ(pressure.part_to_evict(1'000_MiB), 0.0);
+
+  for (int i = 0; i < 10; ++i) pressure.note_process(2'000_MiB);
+  EXPECT_NEAR(pressure.part_to_evict(1'000_MiB), 0.5, 0.05);
+}
+
+}  // namespace
+}  // namespace flux::node
