@@ -19,6 +19,7 @@ std::string write_strings(std::span<const std::string_view> strings) {
 
 Result<Strings> read_strings(std::string_view bytes, size_t strings_max) {
   Strings strings;
+  strings.reserve(std::min<size_t>(bytes.size() / 2, 32));
   Decoder decoder(bytes);
   while (decoder.remaining() > 0) {
     if (strings.size() == strings_max) {

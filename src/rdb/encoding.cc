@@ -3,6 +3,8 @@
 #include <isa-l/crc64.h>
 
 #include <algorithm>
+#include <array>
+#include <charconv>
 #include <optional>
 
 extern "C" {
@@ -26,7 +28,10 @@ int64_t read_signed(Decoder& in, unsigned bytes) {
   return sign_extended(number, 8 * bytes);
 }
 
-std::string read_integer_text(Decoder& in, unsigned bytes) { return std::to_string(read_signed(in, bytes)); }
+using Digits = std::array<char, 20>;
+std::string_view decimal(int64_t number, Digits& digits) {
+  return {digits.data(), std::to_chars(digits.data(), digits.data() + digits.size(), number).ptr};
+}
 
 constexpr uint8_t kCompressed = 0xC3;
 // Three bytes of LZF stand for at most 264.
@@ -34,15 +39,15 @@ constexpr uint64_t kExpansionFactorMax = 88;
 
 bool is_integer_string(uint8_t first_byte) { return first_byte >= 0xC0 && first_byte <= 0xC2; }
 
-std::string read_listpack_entry(Decoder& in) {
+std::string_view read_listpack_entry(Decoder& in, Digits& digits) {
   const unsigned first = in.u8();
-  if (first < 0x80) return std::to_string(first);
-  if (first < 0xC0) return std::string(in.raw(first & 0x3F));
-  if (first < 0xE0) return std::to_string(sign_extended((first & 0x1F) << 8 | in.u8(), 13));
-  if (first < 0xF0) return std::string(in.raw((first & 0x0F) << 8 | in.u8()));
-  if (first == 0xF0) return std::string(in.raw(in.u32()));
+  if (first < 0x80) return decimal(first, digits);
+  if (first < 0xC0) return in.raw(first & 0x3F);
+  if (first < 0xE0) return decimal(sign_extended((first & 0x1F) << 8 | in.u8(), 13), digits);
+  if (first < 0xF0) return in.raw((first & 0x0F) << 8 | in.u8());
+  if (first == 0xF0) return in.raw(in.u32());
   if (first > 0xF4) in.fail();
-  return read_integer_text(in, first < 0xF4 ? first - 0xF1 + 2 : 8);
+  return decimal(read_signed(in, first < 0xF4 ? first - 0xF1 + 2 : 8), digits);
 }
 
 // The bytes that follow a listpack's entry of this size.
@@ -50,18 +55,18 @@ unsigned listpack_trailer_bytes(size_t size) {
   return size <= 127 ? 1 : size < 16'383 ? 2 : size < 2'097'151 ? 3 : size < 268'435'455 ? 4 : 5;
 }
 
-std::string read_ziplist_entry(Decoder& in) {
+std::string_view read_ziplist_entry(Decoder& in, Digits& digits) {
   const unsigned first = in.u8();
-  if (first < 0x40) return std::string(in.raw(first));
-  if (first < 0x80) return std::string(in.raw((first & 0x3F) << 8 | in.u8()));
-  if (first == 0x80) return std::string(in.raw(__builtin_bswap32(in.u32())));
-  if (first >= 0xF1 && first <= 0xFD) return std::to_string(first - 0xF1);
-  if (first == 0xFE) return read_integer_text(in, 1);
-  if (first == 0xC0) return read_integer_text(in, 2);
-  if (first == 0xF0) return read_integer_text(in, 3);
-  if (first == 0xD0) return read_integer_text(in, 4);
+  if (first < 0x40) return in.raw(first);
+  if (first < 0x80) return in.raw((first & 0x3F) << 8 | in.u8());
+  if (first == 0x80) return in.raw(__builtin_bswap32(in.u32()));
+  if (first >= 0xF1 && first <= 0xFD) return decimal(first - 0xF1, digits);
+  if (first == 0xFE) return decimal(read_signed(in, 1), digits);
+  if (first == 0xC0) return decimal(read_signed(in, 2), digits);
+  if (first == 0xF0) return decimal(read_signed(in, 3), digits);
+  if (first == 0xD0) return decimal(read_signed(in, 4), digits);
   if (first != 0xE0) in.fail();
-  return read_integer_text(in, 8);
+  return decimal(read_signed(in, 8), digits);
 }
 
 bool ends_pack(Decoder& in, uint16_t stated_count, size_t count) {
@@ -98,7 +103,7 @@ uint64_t Input::length_after(uint64_t first_byte) {
 
 std::string_view Input::string(std::string& buffer) {
   const uint8_t first = u8();
-  if (is_integer_string(first)) return buffer = read_integer_text(*this, 1U << (first - 0xC0));
+  if (is_integer_string(first)) return buffer = std::to_string(read_signed(*this, 1U << (first - 0xC0)));
   if (first != kCompressed) return raw(length_after(first));
   const uint64_t compressed_size = length();
   const uint64_t size = length();
@@ -144,9 +149,9 @@ bool read_listpack(std::string_view listpack, std::string& strings) {
   if (in.u32() != listpack.size()) return false;
   const uint16_t stated_count = in.u16();
   size_t count = 0;
-  for (; in.remaining() > 1; ++count) {
+  for (Digits digits; in.remaining() > 1; ++count) {
     const size_t left = in.remaining();
-    Encoder(strings).bytes(read_listpack_entry(in));
+    Encoder(strings).bytes(read_listpack_entry(in, digits));
     in.raw(listpack_trailer_bytes(left - in.remaining()));
   }
   return ends_pack(in, stated_count, count);
@@ -157,11 +162,12 @@ bool read_ziplist(std::string_view ziplist, std::string& strings) {
   if (in.u32() != ziplist.size() || in.u32() >= ziplist.size()) return false;
   const uint16_t stated_count = in.u16();
   size_t count = 0;
+  Digits digits;
   for (size_t previous_size = 0; in.remaining() > 1; ++count) {
     const size_t left = in.remaining();
     const uint32_t first = in.u8();
     if (first == kPackEnd || (first == 0xFE ? in.u32() : first) != previous_size) return false;
-    Encoder(strings).bytes(read_ziplist_entry(in));
+    Encoder(strings).bytes(read_ziplist_entry(in, digits));
     previous_size = left - in.remaining();
   }
   return ends_pack(in, stated_count, count);

@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <charconv>
 
-#include "api/limits.h"
 #include "base/text.h"
 
 namespace flux::rdb {
@@ -14,8 +13,6 @@ namespace {
 constexpr size_t kHeaderBytes = 9;
 constexpr size_t kChecksumBytes = 8;
 constexpr size_t kChecksumStepBytes = 1_MiB;
-// A collection's parts have its key and a few bytes more.
-constexpr size_t kCollectionKeyBytesMax = api::kKeyBytesMax - 1_KiB;
 
 constexpr std::string_view kMakeRdb = "let the server write an RDB file with SAVE, or use --follow";
 
@@ -43,16 +40,6 @@ Status not_rdb(std::string_view bytes) {
     return invalid_argument("it is truncated: it ends within its header");
   }
   return invalid_argument("it is no RDB file: it begins neither with REDIS nor with VALKEY and a version");
-}
-
-// Returns the limit of FluxKV that a key exceeds, or nothing.
-std::string_view excess_of(size_t key_bytes, uint8_t type, const PieceMaker& pieces) {
-  if (key_bytes > api::kKeyBytesMax) return "a key of more than 64 KiB";
-  if (type == kString) return pieces.element_bytes_max() > api::kStringBytesMax ? "a string of more than 512 MiB" : "";
-  if (key_bytes > kCollectionKeyBytesMax) return "a collection whose key has more than 63 KiB";
-  if (key_bytes + pieces.name_bytes_max() > api::kKeyBytesMax)
-    return "a hash whose key and field name have more than 64 KiB";
-  return pieces.element_bytes_max() > api::kValueBytesMax ? "a collection with an element of more than 16 MiB" : "";
 }
 
 }  // namespace

@@ -10,18 +10,18 @@ namespace flux::rdb {
 void PieceMaker::add(std::string_view element) {
   element_bytes_max_ = std::max(element_bytes_max_, element.size());
   make_room(element.size());
-  Encoder(contents_).bytes(element);
+  if (limits_.has_contents) Encoder(contents_).bytes(element);
 }
 
 void PieceMaker::add(std::string_view name, std::string_view value, uint64_t deadline) {
   const bool is_field = type_ == api::ValueType::kHash;
   element_bytes_max_ = std::max(element_bytes_max_, is_field ? value.size() : name.size());
   make_room(name.size() + value.size());
+  if (is_field) name_bytes_max_ = std::max(name_bytes_max_, name.size());
+  if (!limits_.has_contents) return;
   Encoder(contents_).bytes(name);
   Encoder(contents_).bytes(value);
-  if (!is_field) return;
-  name_bytes_max_ = std::max(name_bytes_max_, name.size());
-  Encoder(deadlines_).varint(deadline);
+  if (is_field) Encoder(deadlines_).varint(deadline);
 }
 
 void PieceMaker::finish() {
@@ -38,7 +38,11 @@ void PieceMaker::pass_string(std::string_view text) {
 }
 
 void PieceMaker::make_room(size_t bytes) {
-  if (elements_ > 0 && (elements_ >= limits_.elements || contents_.size() + bytes > limits_.bytes)) pass(false);
+  constexpr size_t kUsualBytes = 500;
+  const bool is_full = elements_ >= limits_.elements || contents_.size() + dropped_bytes_ + bytes > limits_.bytes;
+  if (elements_ > 0 && is_full) pass(false);
+  if (elements_ == 0 && limits_.has_contents) contents_.reserve(kUsualBytes);
+  if (!limits_.has_contents) dropped_bytes_ += bytes;
   ++elements_;
 }
 
@@ -47,7 +51,7 @@ void PieceMaker::pass(bool is_last) {
   is_stopped_ = is_stopped_ || !visit_({.type = type_, .contents = contents_, .is_last = is_last});
   contents_.clear();
   deadlines_.clear();
-  elements_ = 0;
+  elements_ = dropped_bytes_ = 0;
 }
 
 Status for_each_contents(const Value& value, absl::FunctionRef<Status(std::string_view)> visit) {

@@ -23,6 +23,7 @@ using PieceVisitor = absl::FunctionRef<bool(const Piece&)>;
 struct PieceLimits {
   size_t bytes = SIZE_MAX;
   size_t elements = SIZE_MAX;
+  bool has_contents = true;  // false: the pieces of a collection are empty, which is enough to check it
 };
 
 // Collects the elements of one value, and passes them on.
@@ -54,6 +55,7 @@ class PieceMaker {
   std::string contents_;
   std::string deadlines_;
   size_t elements_ = 0;
+  size_t dropped_bytes_ = 0;  // that contents_ would have
   size_t element_bytes_max_ = 0;
   size_t name_bytes_max_ = 0;
   bool is_stopped_ = false;

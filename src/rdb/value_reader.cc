@@ -3,6 +3,7 @@
 #include <bit>
 #include <cmath>
 
+#include "api/limits.h"
 #include "base/text.h"
 #include "rdb/stream.h"
 #include "types/answer.h"
@@ -10,6 +11,9 @@
 
 namespace flux::rdb {
 namespace {
+
+// A collection's parts have its key and a few bytes more.
+constexpr size_t kCollectionKeyBytesMax = api::kKeyBytesMax - 1_KiB;
 
 using PackReader = bool (*)(std::string_view pack, std::string& strings);
 
@@ -141,7 +145,9 @@ class ValueReader {
   // The result points into value_.
   Decoder unpack(PackReader read_strings) {
     value_.clear();
-    if (!read_strings(in_.string(name_), value_)) in_.fail();
+    const std::string_view pack = in_.string(name_);
+    value_.reserve(pack.size() + pack.size() / 4);
+    if (!read_strings(pack, value_)) in_.fail();
     return Decoder(value_);
   }
 
@@ -209,6 +215,15 @@ Loss read_value(Input& in, uint8_t type, Family family, PieceMaker& pieces) {
   if (in.ok()) pieces.finish();
   if (pieces.is_stopped()) in.fail();
   return loss;
+}
+
+std::string_view excess_of(size_t key_bytes, uint8_t type, const PieceMaker& pieces) {
+  if (key_bytes > api::kKeyBytesMax) return "a key of more than 64 KiB";
+  if (type == kString) return pieces.element_bytes_max() > api::kStringBytesMax ? "a string of more than 512 MiB" : "";
+  if (key_bytes > kCollectionKeyBytesMax) return "a collection whose key has more than 63 KiB";
+  if (key_bytes + pieces.name_bytes_max() > api::kKeyBytesMax)
+    return "a hash whose key and field name have more than 64 KiB";
+  return pieces.element_bytes_max() > api::kValueBytesMax ? "a collection with an element of more than 16 MiB" : "";
 }
 
 }  // namespace flux::rdb
