@@ -136,10 +136,11 @@ struct MakeKeyspace {
 // DeleteRange instead. An import may also open sessions, and send the commands of clients in them.
 struct LoadKeys {
   std::string_view request;
-  uint32_t import = 0;  // OpenImport::id. kPrecondition if the keyspace has another import, or none
-  static void fields(auto& self, auto& io) { io(self.request, self.import); }
+  uint32_t import = 0;        // OpenImport::id. kPrecondition if the keyspace has another import, or none
+  uint64_t import_steps = 0;  // the node gives it to each Load of an import; see Load::Mode::kImport
+  static void fields(auto& self, auto& io) { io(self.request, self.import, self.import_steps); }
 };
-constexpr Load::Outcome last_of(Load::Outcome) { return Load::Outcome::kNotRestoring; }
+constexpr Load::Outcome last_of(Load::Outcome) { return Load::Outcome::kFenced; }
 using LoadCounts = std::map<Load::Outcome, uint64_t>;
 
 // Adds scripts to the catalog, by their SHA-1s.

@@ -187,8 +187,9 @@ struct Load {
     kKeep = 1,     // a key that exists stays
     kReplace = 2,  // a key that exists is replaced
     kExact = 3,    // as kKeep, but the key gets `version`. Only during a whole restore
+    kImport = 4,   // as kKeep, but `version` is the Upkeep::import_steps that the sender has seen
   };
-  friend constexpr Mode last_of(Mode) { return Mode::kExact; }
+  friend constexpr Mode last_of(Mode) { return Mode::kImport; }
   enum class Outcome : uint8_t {
     kStored = 1,
     kKept = 2,
@@ -196,6 +197,7 @@ struct Load {
     kStaged = 4,        // the next piece may come
     kBroken = 5,        // the earlier pieces are gone; begin again with piece 0
     kNotRestoring = 6,  // see kExact
+    kFenced = 7,        // kImport, and the group knows of a later step
   };
 
   std::string_view key;

@@ -29,7 +29,8 @@ Status status_of(int http_status, const std::string& body, const std::string& no
   };
   const std::string name = text("/error/code"), message = text("/error/message");
   if (message.starts_with("there is nothing at")) {
-    return {ErrorCode::kUnsupported, fmt::format("{} is a gateway, or a node of an older release", node)};
+    return {ErrorCode::kUnsupported,
+            fmt::format("{} is a gateway, or a node of an older release; name the HTTP port of a current node", node)};
   }
   if (message.starts_with("log in first")) {
     return {ErrorCode::kUnauthenticated, "the cluster has users; log in with --password-file, and perhaps --user"};

@@ -2,6 +2,8 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
+
 #include "api/key_text.h"
 #include "api/request_codec.h"
 #include "kv/snapshot_store.h"
@@ -12,10 +14,15 @@ namespace {
 // Small enough that the requests of clients wait only milliseconds behind a batch.
 constexpr size_t kBatchBytes = 256_KiB;
 constexpr size_t kBatchKeysMax = 4'000;
-constexpr size_t kBatchesUnderWayMax = 4;
-constexpr size_t kPiecesUnderWayMax = 2;
+constexpr size_t kBatchesUnderWayMax = 8;
+constexpr size_t kUnderWayBytes = 24_MiB;
 constexpr size_t kPieceBytes = 80_KiB;  // at most 10,000 fields
 constexpr int kBrokenMax = 10;
+
+// A small piece has as many elements as a node should apply at once. Large ones mostly wait for the disks.
+size_t pieces_under_way_max(size_t bytes) {
+  return bytes < 512_KiB ? 2 : std::max<size_t>(2, kUnderWayBytes / std::max<size_t>(bytes, 1_MiB));
+}
 
 Status check_restoring(const api::LoadCounts& counts) {
   if (!counts.contains(api::Load::Outcome::kNotRestoring)) return {};
@@ -106,7 +113,7 @@ Result<api::Load::Outcome> Loader::send_piece(const api::Load& load) {
   const auto bytes = std::make_shared<const std::string>(std::move(request));
   pieces_.push_back({bytes, !pieces_.empty(), write_later(bytes)});
   Result<api::Load::Outcome> outcome = api::Load::Outcome::kStaged;
-  size_t left_max = load.is_last ? 0 : kPiecesUnderWayMax - 1;
+  size_t left_max = load.is_last ? 0 : pieces_under_way_max(bytes->size()) - 1;
   while (outcome.ok() && *outcome == api::Load::Outcome::kStaged && pieces_.size() > left_max) {
     bool was_early = false;
     outcome = await_oldest_piece(was_early);
@@ -141,7 +148,8 @@ Status Loader::send_gathered() {
   gathered_.clear();
   bytes_.clear();
   on_sent_(request.size());
-  if (under_way_.size() == kBatchesUnderWayMax) FLUX_RETURN_IF_ERROR(await_oldest());
+  const size_t batches_max = std::clamp<size_t>(kUnderWayBytes / request.size(), 2, kBatchesUnderWayMax);
+  while (under_way_.size() >= batches_max) FLUX_RETURN_IF_ERROR(await_oldest());
   under_way_.push_back({last_key_, write_later(std::make_shared<const std::string>(std::move(request)))});
   return {};
 }

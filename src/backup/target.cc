@@ -6,7 +6,9 @@ namespace flux::backup {
 
 Result<std::string> Target::call(const api::RestoreCall& request, Micros patience) const {
   constexpr Micros kWarnAfter = Millis(2'000);
-  const std::string bytes = write_fields(request);
+  std::string bytes;
+  if (const auto* const keys = std::get_if<api::LoadKeys>(&request)) bytes.reserve(keys->request.size() + 32);
+  append_fields(bytes, request);
   const MonoTime began = connection_.now();
   bool has_warned = false;
   for (Micros pause = Millis(10);; pause = std::min<Micros>(2 * pause, Millis(500))) {
@@ -23,6 +25,9 @@ Result<ctrl::State> Target::state(Micros patience) const {
   for (const MonoTime until = connection_.now() + patience;; connection_.sleep(Millis(100))) {
     FLUX_TRY(const std::string bytes, call(api::GetState{}, patience));
     FLUX_TRY(ctrl::State state, ctrl::decode_state(bytes));
+    for (const auto& [keyspace, open] : state.upkeep.imports) {
+      if (open.id == import_) import_steps_ = state.upkeep.import_steps;
+    }
     if (!state.config().keyspaces.empty()) return state;
     if (connection_.now() >= until) return Status(ErrorCode::kUnavailable, "the cluster is being set up");
   }
@@ -73,8 +78,13 @@ Status Target::add_scripts(const std::map<std::string, std::string>& scripts) co
 }
 
 Result<api::LoadCounts> Target::write(std::string_view request) const {
-  FLUX_TRY(const std::string bytes, call(api::LoadKeys{request, import_}));
-  return read_fields<api::LoadCounts>(bytes, "the answer of a node");
+  for (const MonoTime until = connection_.now() + kPatience; connection_.now() < until;) {
+    FLUX_TRY(const std::string bytes, call(api::LoadKeys{request, import_, import_steps_}));
+    FLUX_TRY(api::LoadCounts counts, read_fields<api::LoadCounts>(bytes, "the answer of a node"));
+    if (!counts.contains(api::Load::Outcome::kFenced)) return counts;
+    FLUX_RETURN_IF_ERROR(state().status());
+  }
+  return Status(ErrorCode::kUnavailable, "the groups take the keys for those of an earlier import");
 }
 
 }  // namespace flux::backup

@@ -2,6 +2,8 @@
 // Thread-safe if the connection is.
 #pragma once
 
+#include <atomic>
+
 #include "api/backup_calls.h"
 #include "backup/connection.h"
 #include "ctrl/command.h"
@@ -23,7 +25,7 @@ class Target {
   Status add_scripts(const std::map<std::string, std::string>& scripts) const;
   // `stored`: see api::LoadLibraries.
   Status set_libraries(std::string stored) const { return call(api::LoadLibraries{std::move(stored)}).status(); }
-  // `request`: see api::LoadKeys.
+  // `request`: see api::LoadKeys. An import sends its loads again if another import, or another thread, has fenced.
   Result<api::LoadCounts> write(std::string_view request) const;
 
  private:
@@ -32,6 +34,7 @@ class Target {
 
   Connection& connection_;
   const uint32_t import_;
+  mutable std::atomic<uint64_t> import_steps_ = 0;  // of a state in which the import was open
 };
 
 }  // namespace flux::backup

@@ -39,7 +39,7 @@ Status on(Transition& transition, const NoteImport& command) {
   for (const KeyspaceId id : command.keyspaces) FLUX_RETURN_IF_ERROR(check_may_import(transition.state(), id, command));
   for (const KeyspaceId id : command.keyspaces) {
     api::OpenImport& open = upkeep.imports[id];
-    if (open.id != command.import.id) ++upkeep.import_steps;
+    if (open.id != command.import.id || command.fences) ++upkeep.import_steps;
     open = {.id = command.import.id,
             .source = command.import.source,
             .is_loading = open.is_loading || command.import.is_loading,

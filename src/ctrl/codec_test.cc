@@ -144,7 +144,7 @@ TEST(Codec, golden_commands) {
       "01002f03",
       "01003003",
       "010031016b03",
-      "010032010102030173010405",
+      "01003201010203017301040500",
       "010033030102",
   };
   const std::vector<Command> commands = one_of_each();

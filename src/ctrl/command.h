@@ -395,7 +395,8 @@ struct NoteImport {
   std::set<KeyspaceId> keyspaces;
   api::OpenImport import;
   uint32_t replaces = 0;  // the id of an import whose keyspaces it takes over
-  static void fields(auto& self, auto& io) { io(self.seen, self.keyspaces, self.import, self.replaces); }
+  bool fences = false;    // counts as a step, so that groups refuse the loads that were sent earlier
+  static void fields(auto& self, auto& io) { io(self.seen, self.keyspaces, self.import, self.replaces, self.fences); }
 };
 
 // Opens the keyspaces of an import to their clients. Without effect if there is no such import.

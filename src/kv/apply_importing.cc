@@ -5,7 +5,8 @@
 namespace flux::kv {
 
 Status StateMachine::check_imports(const api::Command& command, api::KeyspaceCursor keyspaces, uint64_t client) const {
-  if (std::holds_alternative<api::Load>(command)) return {};
+  const auto* const load = std::get_if<api::Load>(&command);
+  if (load != nullptr && load->mode == api::Load::Mode::kImport) return {};
   const auto is_closed = [&](KeyspaceId keyspace) {
     const auto found = epoch_.imports.find(keyspace);
     return found != epoch_.imports.end() && found->second != api::import_of_client(client);

@@ -58,6 +58,9 @@ Status StateMachine::apply_load(const api::Load& command, Version version, api::
   using enum api::Load::Outcome;
   const bool is_exact = command.mode == api::Load::Mode::kExact;
   if (is_exact && !epoch_.is_restoring()) return tell(result, kNotRestoring);
+  if (command.mode == api::Load::Mode::kImport && command.version.value() < epoch_.import_steps) {
+    return tell(result, kFenced);
+  }
   if (is_exact && (command.version == Version() || command.version > kLoadedVersionMax)) {
     return invalid_argument("the version of a loaded key is out of range");
   }

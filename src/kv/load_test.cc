@@ -72,7 +72,10 @@ TEST_F(LoadTest, only_the_import_writes_and_nothing_expires_until_it_ends) {
   EXPECT_TRUE(group.did(SetEpoch{.import_steps = 1, .imports = {{api::kDefaultKeyspaceId, 7}}}));
   group.reload();
   for (const uint64_t client : {kClient, kOtherClient}) group.run(api::OpenSession{client, WallMillis(kStart)});
-  EXPECT_EQ(load({.deadline = past, .contents = "a"}), kStored);
+  const api::Load imported{.mode = Mode::kImport, .version = Version(1), .deadline = past, .contents = "a"};
+  EXPECT_EQ(group.ask(api::Load{.key = key}).status.code(), ErrorCode::kPrecondition) << "that of a restore";
+  EXPECT_EQ(load({.mode = Mode::kImport, .contents = "of an earlier import"}), kFenced);
+  EXPECT_EQ(load(imported), kStored);
   EXPECT_EQ(group.ask(api::Delete{.key = key}).status.code(), ErrorCode::kPrecondition);
   EXPECT_EQ(group.ask(api::Delete{.key = key}, kOtherClient, 1).status.code(), ErrorCode::kPrecondition);
   const std::string start = api::encoded_key({}, key);
@@ -85,6 +88,7 @@ TEST_F(LoadTest, only_the_import_writes_and_nothing_expires_until_it_ends) {
 
   EXPECT_TRUE(group.did(SetEpoch{.import_steps = 2}));
   EXPECT_EQ(std::pair(group.get(key), due_keys()), std::pair(std::string("(none)"), size_t{1}));
+  EXPECT_EQ(load(imported), kFenced);
   EXPECT_TRUE(group.set(key, "mine"));
 }
 

@@ -28,6 +28,19 @@ bool may_run_during_restore(const api::Command& command) {
   return std::holds_alternative<api::Load>(command) || api::scope_of(command).kind != api::CommandScope::Kind::kKeys;
 }
 
+// A request may load thousands of keys, and only its first ones are in the window.
+[[gnu::noinline]] void prefetch_loads(engine::Engine& engine, api::KeyspaceRef keyspace,
+                                      std::span<const api::Command> next) {
+  std::array<std::string, StateMachine::kWindow> bytes;
+  std::array<std::string_view, StateMachine::kWindow> keys;
+  size_t count = 0;
+  for (; count < std::min(next.size(), keys.size()) && std::holds_alternative<api::Load>(next[count]); ++count) {
+    api::append_encoded_key(bytes[count], keyspace, std::get<api::Load>(next[count]).key);
+    keys[count] = bytes[count];
+  }
+  engine.prefetch(Family::kData, std::span(keys).first(count));
+}
+
 constexpr std::string_view kTooMuch = "too many large values are read or written at once; try again";
 constexpr size_t kImportResultBytesMax = 64;
 
@@ -305,6 +318,9 @@ Status StateMachine::run_commands(std::span<const api::Command> commands, api::B
     api::CommandResult& result = reply.results.emplace_back();
     const bool runs = i < branches.compares || (held == (i < otherwise) && i >= skipped_until);
     if (!runs) continue;
+    if (std::holds_alternative<api::Load>(command) && i > kWindow && i % kWindow == 0) [[unlikely]] {
+      prefetch_loads(engine_, keyspace_, commands.subspan(i));
+    }
     if (evaluator_ == nullptr && (has_stopped || is_too_much(command))) {
       has_stopped = epoch_.is_importing(keyspace_.id);  // an import sends the rest again, in its order
       result.code = ErrorCode::kOverloaded;

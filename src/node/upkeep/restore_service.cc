@@ -10,6 +10,7 @@
 #include "api/system_keys.h"
 #include "node/control/cluster_view.h"
 #include "node/upkeep/parts.h"
+#include "node/upkeep/piece_order.h"
 #include "types/answer.h"
 
 namespace flux::node {
@@ -82,15 +83,20 @@ Status not_yet_known(std::string_view what) {
 
 class RestoreService final : public UpkeepService {
  public:
-  explicit RestoreService(const UpkeepParts& parts) : parts_(parts) {}
+  explicit RestoreService(const UpkeepParts& parts) : parts_(parts), piece_order_(parts.home().loop()) {}
 
   void on_call(std::string request, api::CallDone done) override {
-    const Result<api::RestoreCall> call = read_fields<api::RestoreCall>(request, "the call of a restore");
+    auto bytes = std::make_unique<const std::string>(std::move(request));
+    const Result<api::RestoreCall> call = read_fields<api::RestoreCall>(*bytes, "the call of a restore");
     if (!call.ok()) return done(invalid_argument(call.status().message()));
     if (parts_.home().is_recovering()) return done(parts_.home().why_closed());
     const Status version = check_version_reached(kVersion2, parts_.controller.state().version);
     if (!version.ok() && !std::holds_alternative<api::GetState>(*call)) return done(version);
-    std::visit([&](const auto& each) { answer(each, std::move(done)); }, *call);
+    // The call points into its bytes, so they stay until it is answered.
+    api::CallDone keeping = [bytes = std::move(bytes), done = std::move(done)](Result<std::string> result) mutable {
+      done(std::move(result));
+    };
+    std::visit([&](const auto& each) { answer(each, std::move(keeping)); }, *call);
   }
 
  private:
@@ -106,8 +112,8 @@ class RestoreService final : public UpkeepService {
     if (auto* const end = std::get_if<ctrl::EndRestore>(&command->body)) end->time = parts_.home().wall_now();
     const auto* const note = std::get_if<ctrl::NoteRestore>(&command->body);
     const auto* const import = std::get_if<ctrl::NoteImport>(&command->body);
-    const bool is_progress =
-        (note != nullptr && note->restore.is_loading) || (import != nullptr && import->import.is_loading);
+    const bool is_progress = (note != nullptr && note->restore.is_loading) ||
+                             (import != nullptr && import->import.is_loading && !import->fences);
     parts_.controller.submit_and_see(
         *command, [this, is_progress, done = std::move(done)](const ctrl::Outcome& out) mutable {
           out.status.ok() && !is_progress ? tell_groups(std::move(done)) : answer_with(done, out.status);
@@ -157,6 +163,16 @@ class RestoreService final : public UpkeepService {
     if (Status status = api::decode_one_request(call.request, decoded_); !status.ok()) {
       return done(invalid_argument(status.message()));
     }
+    const auto* const piece = decoded_.commands.size() == 1 ? std::get_if<api::Load>(&decoded_.commands[0]) : nullptr;
+    if (piece == nullptr || (piece->piece == 0 && piece->is_last)) return write(call, std::move(done));
+    piece_order_.add(piece->attempt, piece->piece, [this, call, done = std::move(done)]() mutable {
+      const Status decoded = api::decode_one_request(call.request, decoded_);
+      decoded.ok() ? write(call, std::move(done)) : done(decoded);
+    });
+  }
+
+  // REQUIRES: decoded_ has the request.
+  void write(const api::LoadKeys& call, api::CallDone done) {
     if (call.import != 0) return write_for_import(call, std::move(done));
     const std::optional<api::OpenRestore>& open = parts_.controller.state().upkeep.restore;
     const bool is_cancelled = open && open->cut == 0;
@@ -194,12 +210,16 @@ class RestoreService final : public UpkeepService {
     }
     for (api::Command& command : decoded_.commands) {
       if (auto* const open = std::get_if<api::OpenSession>(&command)) open->opened = parts_.home().wall_now();
+      if (auto* const load = std::get_if<api::Load>(&command)) {
+        load->mode = api::Load::Mode::kImport;
+        load->version = Version(call.import_steps);
+      }
       if (!is_for_import(command, decoded_.session)) return done(no_command_of_restore());
     }
-    // The bytes keep the keys for a message.
     parts_.router.write_complete(
-        decoded_.view(), [request = std::string(call.request), done = std::move(done)](
-                             const api::WriteReply& reply) mutable { done(outcome_of_import(request, reply)); });
+        decoded_.view(), [request = call.request, done = std::move(done)](const api::WriteReply& reply) mutable {
+          done(outcome_of_import(request, reply));
+        });
   }
 
   bool is_importing(api::KeyspaceRef keyspace, uint32_t id) const {
@@ -244,6 +264,7 @@ class RestoreService final : public UpkeepService {
   }
 
   const UpkeepParts parts_;
+  PieceOrder piece_order_;
   api::DecodedRequest decoded_;  // reused, to save allocations
 };
 
