@@ -165,3 +165,30 @@ def test_a_string_beyond_the_size_of_a_value_goes_in_and_out():
         cluster.ctl("export", str(cluster.dir / "out.rdb"))
         with Source(file=cluster.dir / "out.rdb") as back:
             assert_same(contents(source.port), contents(back.port))
+
+
+def test_results_are_json_on_request_and_an_export_deletes_what_a_killed_one_has_left():
+    with Source() as source, Cluster(1) as cluster:
+        def result_of(*arguments):
+            return json.loads(subprocess.run([*fluxctl, *arguments], stdout=subprocess.PIPE, check=True).stdout)
+
+        fluxctl = [BIN / "fluxctl", "--endpoints", f"127.0.0.1:{cluster.nodes[0].http}", "-o", "json"]
+        source.run("MSET a 1 b 2")
+        file = source.save()
+        assert result_of("import", "--dry-run", file)["databases"] == [
+            {"database": 0, "keyspace": "default", "keys": 2}]
+        result = result_of("import", file, file)
+        assert (result["event"], result["keys"]) == ("imported", 2) and "2 keys that an earlier" in result["message"]
+
+        (cluster.dir / "fluxkv-export-monday").mkdir()
+        cluster.nodes[0].pause()
+        with subprocess.Popen([*fluxctl, "export", cluster.dir / "never.rdb"]) as stopped:
+            try:
+                (mark,) = wait_for("its directory", lambda: list(cluster.dir.glob("*/scratch-of-export")))
+                stopped.send_signal(signal.SIGSTOP)
+                cluster.nodes[0].resume()
+                assert result_of("export", cluster.dir / "first.rdb")["keys"] == 2 and mark.exists()
+            finally:
+                stopped.kill()
+        result_of("export", cluster.dir / "second.rdb")
+        assert [each.name for each in cluster.dir.glob("fluxkv-export-*")] == ["fluxkv-export-monday"]

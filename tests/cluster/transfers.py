@@ -37,7 +37,8 @@ class Source:
         if file:
             shutil.copy(file, self.file)
         self.command = [program, "--port", str(self.port), "--bind", "127.0.0.1", "--save", "", "--dir", self.dir,
-                        "--repl-diskless-sync-delay", "0", "--cluster-port", str(self.bus), *flags,
+                        "--repl-diskless-sync-delay", "0", *flags,
+                        *(["--cluster-port", str(self.bus)] if "--cluster-enabled" in flags else []),
                         *(["--requirepass", password] if password else [])]
         self.client = raw_client(self.port, password=password)
         self.address = f"127.0.0.1:{self.port}"
@@ -162,12 +163,12 @@ def check_round_trip(cluster, program="redis-server", export_for=None):
 
 
 class Follow:
-    """A context manager: `fluxctl import --follow`."""
+    """A context manager: `fluxctl import --follow`. `port`: it reaches the cluster there."""
 
-    def __init__(self, cluster, url, *flags, environment=None):
+    def __init__(self, cluster, url, *flags, environment=None, port=None):
         self.cluster, self.log = cluster, cluster.dir / "import.log"
         self.dir = ["--work-dir", str(cluster.dir / "work")]
-        endpoints = ",".join(f"127.0.0.1:{node.http}" for node in cluster.nodes)
+        endpoints = ",".join(f"127.0.0.1:{port or node.http}" for node in cluster.nodes)
         self.command = [BIN / "fluxctl", "--endpoints", endpoints, "import", "--follow", url, *self.dir, *flags]
         self.environment = {**os.environ, **(environment or {})}
 

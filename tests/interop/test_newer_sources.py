@@ -60,3 +60,13 @@ def test_what_only_redis_8_has_is_named_and_left_out():
         ours = raw_client(cluster.nodes[0].resp)
         assert sorted(ours.keys()) == [b"k", b"k2", b"once", b"released"]
         assert ours.execute_command("XAUTOCLAIM", "released", "g", "ada", 0, 0, "JUSTID")[1] == [b"1-1"]
+
+
+def test_a_capped_queue_of_redis_6_is_cut_over():
+    program = install("redis-server", "6.2") / "bin/redis-server"
+    with Source(program=program) as source, Cluster(1) as cluster, Follow(cluster, source.address) as follow:
+        follow.wait_caught_up()
+        source.run("XADD s 1 a b", "XGROUP CREATE s g 0", "XREADGROUP GROUP g ada STREAMS s >", "XADD s MAXLEN 1 2 a b",
+                   "XREADGROUP GROUP g ada STREAMS s >", "XAUTOCLAIM s g eve 0 0")
+        follow.cut_over()
+        assert raw_client(cluster.nodes[0].resp).xpending("s", "g") == [1, b"2-0", b"2-0", [[b"eve", b"1"]]]

@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "main/backup.h"
 #include "main/ctl/transfer/destination.h"
+#include "main/ctl/transfer/events.h"
 #include "main/ctl/transfer/work_dir.h"
 
 namespace flux::main::transfer {
@@ -53,14 +54,16 @@ Status end_import(const ctl::Common& common, const ImportFlags& flags) {
     if (import.id != *ids.begin()) continue;
     const std::string keys = fmt::format("the keys that keyspace {} has from {}", state.config().keyspace(id)->name,
                                          api::key_text(import.source));
-    say(flags.cancels ? "Cancelling deletes " + keys + "."
-                      : "Finishing keeps " + keys + ", which may be incomplete or old.");
+    tell(common, "note",
+         flags.cancels ? "Cancelling deletes " + keys + "."
+                       : "Finishing keeps " + keys + ", which may be incomplete or old.");
   }
   if (!flags.yes) return {ErrorCode::kPrecondition, "nothing was changed; add --yes to do it"};
   Destination successor(*connection, databases, static_cast<uint32_t>(random_id()), "a cancelled import");
   FLUX_RETURN_IF_ERROR(flags.cancels ? successor.cancel(*ids.begin())
                                      : target.submit(ctrl::EndImport{.id = *ids.begin()}));
-  say(flags.cancels ? "The import is cancelled." : "The keyspaces take writes.");
+  flags.cancels ? tell(common, "cancelled", "The import is cancelled.")
+                : tell(common, "finished", "The keyspaces take writes.");
   return {};
 }
 
@@ -68,7 +71,7 @@ Status run_import(const ctl::Common& common, const ImportFlags& flags) {
   if (flags.shows_status) return show_imports(common);
   if (flags.cancels || flags.finishes) return end_import(common, flags);
   if (!flags.source.empty()) return import_live(common, flags);
-  if (flags.cuts_over) return ask_for_cut_over(flags.work_dir, flags.leaves_source);
+  if (flags.cuts_over) return ask_for_cut_over(common, flags.work_dir, flags.leaves_source);
   if (flags.files.empty()) return invalid_argument("name an RDB file, or a running server with --follow");
   if (flags.files.front().find("://") != std::string::npos)
     return invalid_argument("name a running server with --follow");

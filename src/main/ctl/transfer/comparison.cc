@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "api/key_text.h"
+#include "api/limits.h"
 #include "base/log.h"
 #include "base/text.h"
 #include "main/backup.h"
@@ -42,11 +43,11 @@ Result<Seen> receive_lengths(ctl::RespClient& server) {
 }
 
 // nullopt: the value is too large for DUMP.
-Result<std::optional<Seen>> receive_dump(ctl::RespClient& server) {
+Result<std::optional<Seen>> receive_dump(ctl::RespClient& server, std::string_view key) {
   FLUX_TRY(const ctl::RespValue dump, server.receive());
   if (dump.kind == Kind::kError && dump.text.find("MiB") != std::string::npos) return std::optional<Seen>();
   if (dump.kind == Kind::kError) return error_of("DUMP", dump.text);
-  const std::optional<uint64_t> digest = dump.kind == Kind::kBulk ? digest_of(dump.text) : 0;
+  const std::optional<uint64_t> digest = dump.kind == Kind::kBulk ? digest_of(key, dump.text) : 0;
   return std::optional(Seen{.is_foreign = !digest, .digest = digest.value_or(0)});
 }
 
@@ -64,7 +65,7 @@ Result<std::vector<Seen>> look_at(ctl::RespClient& server, std::span<const std::
     if (is_large[i]) {
       FLUX_TRY(all[i], receive_lengths(server));
     } else {
-      FLUX_TRY(const std::optional<Seen> seen, receive_dump(server));
+      FLUX_TRY(const std::optional<Seen> seen, receive_dump(server, keys[i]));
       is_large[i] = !seen;
       all[i] = seen.value_or(Seen());
     }
@@ -99,7 +100,9 @@ Result<uint64_t> Comparison::compare_all() {
       if (page.items.size() != 2) return Status(ErrorCode::kUnsupported, "the source answers SCAN in an unknown way");
       cursor = page.items[0].text;
       std::vector<std::string> keys;
-      for (const ctl::RespValue& key : page.items[1].items) keys.push_back(key.text);
+      for (const ctl::RespValue& key : page.items[1].items) {
+        if (!skips_unsupported_ || key.text.size() <= api::kKeyBytesMax) keys.push_back(key.text);
+      }
       FLUX_RETURN_IF_ERROR(compare(database, keys));
       if (suspect_count() > kSuspectsMax) return check_equal();
       done += keys.size();
@@ -195,6 +198,12 @@ Status Comparison::compare_some(uint64_t database, std::span<const std::string> 
     const bool is_skipped = skips_unsupported_ && theirs[i].is_foreign;
     if (is_gone || is_skipped || ours[i] == theirs[i]) continue;
     const Suspect* const earlier = earlier_suspect(database, keys[i]);
+    // Without a dump, nothing shows whether an element is beyond the limit.
+    if (skips_unsupported_ && is_large[i] && !ours[i].exists && earlier == nullptr) {
+      log::warn("the copy lacks the large key {} -> taking it for one that --skip-unsupported has left out",
+                api::key_text(keys[i].substr(0, 128)));
+      continue;
+    }
     suspects_[database][keys[i]] = {theirs[i].digest, earlier == nullptr || earlier->digest != theirs[i].digest};
   }
   return {};

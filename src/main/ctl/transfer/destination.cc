@@ -89,13 +89,13 @@ Status Destination::open(const std::set<uint64_t>& databases) {
     ids.insert(keyspace.id);
   }
   if (ids.empty()) return {};
-  FLUX_RETURN_IF_ERROR(note(ids, false, 0));
+  FLUX_RETURN_IF_ERROR(note({.keyspaces = ids}));
   // Only now is the answer final.
   if (Status empty = check_locked(databases); !empty.ok()) {
     FLUX_RETURN_IF_ERROR(target_.submit(ctrl::EndImport{.id = id_, .keyspaces = ids}));
     return empty;
   }
-  FLUX_RETURN_IF_ERROR(note(ids, true, 0));
+  FLUX_RETURN_IF_ERROR(note({.keyspaces = ids, .import = {.is_loading = true}}));
   open_.merge(added);
   return {};
 }
@@ -114,14 +114,16 @@ std::map<uint64_t, api::KeyspaceRef> Destination::keyspaces() const {
   return open_;
 }
 
-Status Destination::note(const std::set<KeyspaceId>& keyspaces, bool is_loading, uint64_t loaded, uint32_t replaces) {
-  ctrl::NoteImport command{.keyspaces = keyspaces,
-                           .import = {.id = id_,
-                                      .source = source_.substr(0, ctrl::kReasonBytesMax),
-                                      .is_loading = is_loading,
-                                      .loaded = loaded},
-                           .replaces = replaces};
-  if (!is_loading) {
+std::set<KeyspaceId> Destination::open_ids() const {
+  std::set<KeyspaceId> ids;
+  for (const auto& [database, keyspace] : keyspaces()) ids.insert(keyspace.id);
+  return ids;
+}
+
+Status Destination::note(ctrl::NoteImport command) {
+  command.import.id = id_;
+  command.import.source = source_.substr(0, ctrl::kReasonBytesMax);
+  if (!command.import.is_loading) {
     FLUX_TRY(const ctrl::State state, target_.state());
     command.seen = state.upkeep.import_steps;
   }
@@ -129,10 +131,10 @@ Status Destination::note(const std::set<KeyspaceId>& keyspaces, bool is_loading,
 }
 
 Status Destination::note_loaded(uint64_t keys) {
-  std::set<KeyspaceId> ids;
-  for (const auto& [database, keyspace] : keyspaces()) ids.insert(keyspace.id);
-  return note(ids, true, keys);
+  return note({.keyspaces = open_ids(), .import = {.is_loading = true, .loaded = keys}});
 }
+
+Status Destination::fence() { return note({.keyspaces = open_ids(), .import = {.is_loading = true}, .fences = true}); }
 
 Status Destination::end() {
   FLUX_RETURN_IF_ERROR(note_loaded(0));
@@ -167,7 +169,7 @@ Status Destination::cancel(uint32_t other) {
     if (import.id == other) ids.insert(id);
   }
   // From here on the other import cannot write, so it never skips keys that are deleted below.
-  FLUX_RETURN_IF_ERROR(note(ids, false, 0, other));
+  FLUX_RETURN_IF_ERROR(note({.keyspaces = ids, .replaces = other}));
   FLUX_TRY(state, target_.state());
   for (const auto& [id, import] : state.upkeep.imports) {
     if (import.id != id_ || !import.is_loading) continue;

@@ -37,6 +37,8 @@ class Destination {
   std::map<uint64_t, api::KeyspaceRef> keyspaces() const;
 
   Status note_loaded(uint64_t keys);
+  // Makes the groups refuse the loads that were sent so far. A late copy of one could bring a deleted key back.
+  Status fence();
   // Opens the keyspaces to their clients. kPrecondition: another program has ended or cancelled the import.
   Status end();
 
@@ -52,7 +54,9 @@ class Destination {
  private:
   // REQUIRES: the mutex is held.
   Status check_locked(const std::set<uint64_t>& databases);
-  Status note(const std::set<KeyspaceId>& keyspaces, bool is_loading, uint64_t loaded, uint32_t replaces = 0);
+  std::set<KeyspaceId> open_ids() const;
+  // Adds the id and the source of this import to the command.
+  Status note(ctrl::NoteImport command);
 
   const backup::Target target_;
   const DatabaseMap& databases_;

@@ -1,5 +1,8 @@
 #include "main/ctl/transfer/digest.h"
 
+#include <algorithm>
+#include <vector>
+
 #include "base/overloaded.h"
 #include "rdb/dump.h"
 #include "rdb/value_reader.h"
@@ -50,26 +53,29 @@ class Digest {
   void add_record(std::string_view bytes) {
     const Result<types::StreamRecord> record = read_fields<types::StreamRecord>(bytes, "a record of a stream");
     if (!record.ok()) return;
-    std::visit(
-        Overloaded{
-            [&](const types::StreamEntry&) { add(0, bytes); },
-            [&](const types::StreamCounters& each) { add(1, each.last_id.key()); },
-            [&](const types::StreamGroup& each) { add(2, each.name, each.last_delivered.key()); },
-            [&](const types::StreamConsumer&) {},
-            [&](const types::StreamPending& each) { add(3, each.group, each.id.key() + std::string(each.consumer)); },
-        },
-        *record);
+    std::visit(Overloaded{
+                   [&](const types::StreamEntry& each) { entries_.push_back(each.id), add(0, bytes); },
+                   [&](const types::StreamCounters& each) { add(1, each.last_id.key()); },
+                   [&](const types::StreamGroup& each) { add(2, each.name, each.last_delivered.key()); },
+                   [&](const types::StreamConsumer&) {},
+                   [&](const types::StreamPending& each) {
+                     if (std::ranges::binary_search(entries_, each.id))
+                       add(3, each.group, each.id.key() + std::string(each.consumer));
+                   },
+               },
+               *record);
   }
 
   api::ValueType type_ = api::ValueType::kString;
   uint64_t count_ = 0;
   uint64_t sum_ = 0;
+  std::vector<types::StreamId> entries_;  // in their order
   std::string buffer_;
 };
 
 }  // namespace
 
-std::optional<uint64_t> digest_of(std::string_view payload) {
+std::optional<uint64_t> digest_of(std::string_view key, std::string_view payload) {
   const std::optional<std::string_view> body = rdb::body_of_dump(payload);
   if (!body) return std::nullopt;
   Digest digest;
@@ -78,7 +84,8 @@ std::optional<uint64_t> digest_of(std::string_view payload) {
   rdb::Input in(*body);
   const uint8_t type = in.u8();
   const rdb::Loss loss = rdb::read_value(in, type, rdb::family_of_body(*body), pieces);
-  return in.done() && !loss.is_whole ? std::optional(digest.sum()) : std::nullopt;
+  const bool has_place = !loss.is_whole && rdb::excess_of(key.size(), type, pieces).empty();
+  return in.done() && has_place ? std::optional(digest.sum()) : std::nullopt;
 }
 
 }  // namespace flux::main::transfer

@@ -8,8 +8,8 @@
 namespace flux::main::transfer {
 
 // Takes the payload of DUMP. Leaves out what a replica of Redis may have differently too: the count that a HyperLogLog
-// caches, and the consumers, times and counts of deliveries of a stream. nullopt: FluxKV has no place for the value, or
-// it is malformed.
-std::optional<uint64_t> digest_of(std::string_view payload);
+// caches, the consumers, times and counts of deliveries of a stream, and pending ids without an entry, which XCLAIM
+// drops only since Redis 7. nullopt: FluxKV has no place for the value, or it is malformed.
+std::optional<uint64_t> digest_of(std::string_view key, std::string_view payload);
 
 }  // namespace flux::main::transfer

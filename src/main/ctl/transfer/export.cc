@@ -14,6 +14,7 @@
 #include "main/backup.h"
 #include "main/ctl/transfer/commands.h"
 #include "main/ctl/transfer/destination.h"
+#include "main/ctl/transfer/events.h"
 #include "main/ctl/transfer/libraries.h"
 #include "main/ctl/transfer/mapped_file.h"
 #include "main/scratch_guard.h"
@@ -24,6 +25,19 @@ namespace {
 
 constexpr size_t kExportedPieceBytes = 256_KiB;
 constexpr uint64_t kUsualDatabases = 16;
+constexpr std::string_view kScratchPrefix = "fluxkv-export-";
+// Marks a scratch directory whose export has taken the lock, and tells it from a directory of the user.
+constexpr const char* kScratchMark = "scratch-of-export";
+
+// An export that was killed has left a copy of the data.
+void remove_abandoned_scratch(env::Fs& fs, const std::string& parent) {
+  std::error_code error;
+  for (std::filesystem::directory_iterator it(parent, error); it != end(it); it.increment(error)) {
+    const std::filesystem::path& dir = it->path();
+    if (!dir.filename().string().starts_with(kScratchPrefix) || !exists(dir / kScratchMark, error)) continue;
+    if (const auto lock = fs.lock_dir(dir); lock.ok()) remove_all(dir, error);
+  }
+}
 
 // The databases of the keyspaces that are exported.
 Result<std::map<KeyspaceId, uint64_t>> choose_keyspaces(const backup::Target& target, const DatabaseMap& databases,
@@ -124,11 +138,12 @@ class Export {
     FLUX_RETURN_IF_ERROR(file->sync());
     FLUX_RETURN_IF_ERROR(fs_.rename(partial, options_.file));
     FLUX_RETURN_IF_ERROR(fs_.sync_dir(std::filesystem::absolute(options_.file).parent_path()));
-    say(fmt::format("Exported {} as of {}: {}, in {}.", counted(keys, "key"), date_time_text(cut.time),
-                    human_bytes(static_cast<double>(bytes_)),
-                    human_duration(std::chrono::duration<double>(connection_->now() - began).count())));
+    std::string text = fmt::format("Exported {} as of {}: {}, in {}.", counted(keys, "key"), date_time_text(cut.time),
+                                   human_bytes(static_cast<double>(bytes_)),
+                                   human_duration(std::chrono::duration<double>(connection_->now() - began).count()));
     if (database_max_ >= kUsualDatabases)
-      say(fmt::format("The server needs the setting 'databases {}'.", database_max_ + 1));
+      text += fmt::format("\nThe server needs the setting 'databases {}'.", database_max_ + 1);
+    tell(common_, "exported", text, {{"keys", keys}, {"bytes", bytes_}, {"as_of_ms", cut.time.value()}});
     return {};
   }
 
@@ -175,9 +190,14 @@ Status export_file(const ctl::Common& common, const ExportOptions& options) {
   const ScratchGuard guard(guarded);
   const std::string parent =
       options.scratch.empty() ? std::filesystem::absolute(options.file, error).parent_path().string() : options.scratch;
-  std::string dir = parent + "/fluxkv-export-XXXXXX";
+  env::PosixFs fs;
+  remove_abandoned_scratch(fs, parent);
+  std::string dir = fmt::format("{}/{}XXXXXX", parent, kScratchPrefix);
   if (::mkdtemp(dir.data()) == nullptr) return file_error(parent);
   guarded.on_directory(dir);
+  // On a file system without locks, the directory gets no mark.
+  const auto lock = fs.lock_dir(dir);
+  if (lock.ok()) std::ignore = env::write_file_atomically(fs, dir, kScratchMark, {});
   // In the scratch directory it is deleted with the rest, but a rename needs the same file system.
   const std::string partial = options.scratch.empty() ? dir + "/dump.rdb" : options.file + ".partial";
   Status status = Export(common, options).run(dir, partial);

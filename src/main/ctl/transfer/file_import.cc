@@ -16,12 +16,11 @@ uint32_t id_of(const std::vector<Snapshot>& snapshots, const DatabaseMap& databa
   return static_cast<uint32_t>(fnv1a(all) >> 32) | 1;
 }
 
-// Returns the number of keys that the cluster had already.
-Result<uint64_t> load_files(const std::vector<Snapshot>& snapshots, Destination& destination, uint64_t loaded) {
+Status load_files(const std::vector<Snapshot>& snapshots, Destination& destination, uint64_t loaded) {
   constexpr Micros kNoteEvery = Millis(1'000);
   backup::Connection& connection = destination.target().connection();
   MonoTime next_note = connection.now() + kNoteEvery;
-  uint64_t before = 0, present = 0;
+  uint64_t before = 0;
   for (const Snapshot& snapshot : snapshots) {
     const auto note = [&](uint64_t done) {
       if (connection.now() < next_note) return Status();
@@ -29,12 +28,11 @@ Result<uint64_t> load_files(const std::vector<Snapshot>& snapshots, Destination&
       return destination.note_loaded(before + done);
     };
     if (loaded < before + snapshot.size()) {
-      FLUX_TRY(const uint64_t kept, snapshot.load(destination, loaded - std::min(loaded, before), note));
-      present += kept;
+      FLUX_RETURN_IF_ERROR(snapshot.load(destination, loaded - std::min(loaded, before), note));
     }
     before += snapshot.size();
   }
-  return present;
+  return {};
 }
 
 }  // namespace
@@ -49,13 +47,15 @@ Status import_files(const ctl::Common& common, const ImportOptions& options) {
     FLUX_TRY(Snapshot snapshot, Snapshot::read(path, databases, connection->wall_now()));
     all.add(snapshots.emplace_back(std::move(snapshot)).survey());
   }
-  if (options.is_dry_run) return all.show(databases), say("Nothing was written."), Status();
+  if (options.is_dry_run) return all.show_dry_run(common, databases), Status();
   if (!options.skips_unsupported) FLUX_RETURN_IF_ERROR(all.check_whole());
 
   Destination destination(*connection, databases, id_of(snapshots, databases),
                           fmt::format("{}", fmt::join(options.files, " ")));
   FLUX_TRY(const std::optional<uint64_t> loaded, destination.resume());
-  if (loaded) say(fmt::format("The import has begun earlier, and goes on after {}.", counted(*loaded, "key")));
+  if (loaded)
+    tell(common, "resumed",
+         fmt::format("The import has begun earlier, and goes on after {}.", counted(*loaded, "key")));
   if (!all.libraries.empty()) {
     FLUX_RETURN_IF_ERROR(destination.check(all.databases()));
     FLUX_TRY(const auto node, connect_to_node(common));
@@ -63,22 +63,31 @@ Status import_files(const ctl::Common& common, const ImportOptions& options) {
     FLUX_RETURN_IF_ERROR(set_libraries(*node, all.libraries));
   }
   FLUX_RETURN_IF_ERROR(destination.open(all.databases()));
-  const Result<uint64_t> present = load_files(snapshots, destination, loaded.value_or(0));
-  if (!present.ok()) {
+  const Status sent = load_files(snapshots, destination, loaded.value_or(0));
+  if (!sent.ok()) {
     return {
-        present.status().code(),
-        present.status().message() +
+        sent.code(),
+        sent.message() +
             ". The keyspaces take no writes until the same command has come to its end, or 'fluxctl import --cancel'"};
+  }
+  // A request that is sent again finds its own keys, too, so only the cluster can count.
+  uint64_t keys = 0;
+  for (const auto& [database, keyspace] : destination.keyspaces()) {
+    FLUX_TRY(const uint64_t count, destination.target().count(keyspace));
+    keys += count;
   }
   FLUX_RETURN_IF_ERROR(destination.end());
 
-  const uint64_t repeated = loaded ? 0 : *present;
-  say(fmt::format("Imported {} into {}, in {}.", counted(all.key_count() - repeated, "key"),
-                  counted(all.keys.size(), "keyspace"),
-                  human_duration(std::chrono::duration<double>(connection->now() - began).count())));
-  if (!all.libraries.empty()) say(fmt::format("Libraries of functions: {}.", all.libraries.size()));
-  if (repeated > 0) say(fmt::format("Left out: {} that an earlier file has, too.", counted(repeated, "key")));
-  all.show_rest();
+  std::string text =
+      fmt::format("Imported {} into {}, in {}.", counted(keys, "key"), counted(all.keys.size(), "keyspace"),
+                  human_duration(std::chrono::duration<double>(connection->now() - began).count()));
+  if (!all.libraries.empty()) text += fmt::format("\nLibraries of functions: {}.", all.libraries.size());
+  if (keys < all.key_count()) {
+    text += fmt::format("\nLeft out: {} that an earlier file has, too.", counted(all.key_count() - keys, "key"));
+  }
+  boost::json::object facts = all.facts(databases);
+  facts["keys"] = keys;
+  tell(common, "imported", text + all.rest_text(), facts);
   return {};
 }
 

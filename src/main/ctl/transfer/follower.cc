@@ -38,11 +38,33 @@ Status persist(const std::string& who, const std::stop_token& stop, absl::Functi
   }
 }
 
+// The keys that the cluster has in the slots of a master.
+Result<uint64_t> count_in_slots(const ctl::Common& common, const Destination& destination, const Master& master) {
+  constexpr int kAskedAtOnce = 256;
+  FLUX_TRY(const auto node, connect_to_node(common));
+  uint64_t keys = 0;
+  for (const auto& [database, keyspace] : destination.keyspaces()) {
+    FLUX_RETURN_IF_ERROR(ask(*node, {"SELECT", *destination.databases().keyspace_of(database)}).status());
+    for (const auto& [first, last] : master.slots) {
+      for (int sent = first, next = first; next <= last; ++next) {
+        for (; sent <= last && sent < next + kAskedAtOnce; ++sent) {
+          node->send({"CLUSTER", "COUNTKEYSINSLOT", std::to_string(sent)});
+        }
+        FLUX_TRY(const ctl::RespValue count, node->receive());
+        if (count.kind == ctl::RespValue::Kind::kError) return error_of("CLUSTER COUNTKEYSINSLOT", count.text);
+        keys += static_cast<uint64_t>(count.integer);
+      }
+    }
+  }
+  return keys;
+}
+
 }  // namespace
 
-Follower::Follower(const Source& source, Master master, Destination& destination, std::string dir,
-                   bool skips_unsupported)
-    : source_(source),
+Follower::Follower(const ctl::Common& common, const Source& source, Master master, Destination& destination,
+                   std::string dir, bool skips_unsupported)
+    : common_(common),
+      source_(source),
       master_(std::move(master)),
       destination_(destination),
       dir_(std::move(dir)),
@@ -75,7 +97,7 @@ void Follower::run(const std::stop_token& stop) {
     const bool is_spoiled = status.code() == ErrorCode::kDataLoss || status.code() == ErrorCode::kUnsupported ||
                             status.code() == ErrorCode::kTooLarge || journal_.stage == Journal::Stage::kHasSnapshot;
     if (!is_forgotten && !is_spoiled) break;
-    journal_ = {.earlier_keys = journal_.earlier_keys};
+    journal_ = {};
     session_ = {};
     if (Status saved = save_journal(); is_forgotten) status = std::move(saved);
   }
@@ -119,10 +141,7 @@ Result<std::unique_ptr<ReplicationLink>> Follower::fetch_snapshot() {
   FLUX_RETURN_IF_ERROR(link->receive_snapshot(dir_ + "/snapshot.rdb"));
   std::ignore = fs_.remove(dir_ + "/stream");
   FLUX_RETURN_IF_ERROR(env::write_file_atomically(fs_, dir_, "history", link->place().history));
-  journal_ = {.stage = Journal::Stage::kHasSnapshot,
-              .start = link->place().offset,
-              .applied = link->place().offset,
-              .earlier_keys = journal_.earlier_keys};
+  journal_ = {.stage = Journal::Stage::kHasSnapshot, .start = link->place().offset, .applied = link->place().offset};
   FLUX_RETURN_IF_ERROR(save_journal());
   return link;
 }
@@ -161,6 +180,7 @@ Status Follower::load_snapshot() {
   FLUX_RETURN_IF_ERROR(destination_.open(snapshot.survey().databases()));
   if (journal_.stage == Journal::Stage::kHasSnapshot) {
     FLUX_RETURN_IF_ERROR(check_not_emptied(snapshot.survey()));
+    FLUX_RETURN_IF_ERROR(destination_.fence());
     FLUX_RETURN_IF_ERROR(clear(std::nullopt));
     journal_.stage = Journal::Stage::kCleared;
     FLUX_RETURN_IF_ERROR(save_journal());
@@ -170,11 +190,13 @@ Status Follower::load_snapshot() {
     FLUX_RETURN_IF_ERROR(save_journal());
     return check_link();
   };
-  FLUX_RETURN_IF_ERROR(snapshot.load(destination_, journal_.loaded, note).status());
-  snapshot.survey().show_rest();
+  FLUX_RETURN_IF_ERROR(snapshot.load(destination_, journal_.loaded, note));
+  FLUX_RETURN_IF_ERROR(destination_.fence());
+  if (const std::string rest = snapshot.survey().rest_text(); !rest.empty()) {
+    tell(common_, "left_out", rest.substr(1), snapshot.survey().facts(destination_.databases()));
+  }
   journal_.stage = Journal::Stage::kLoaded;
   journal_.database = snapshot.database_of_stream();
-  journal_.earlier_keys = snapshot.survey().key_count();
   journal_.has_skipped = !snapshot.survey().losses.empty();
   FLUX_RETURN_IF_ERROR(save_journal());
   return fs_.remove(path);
@@ -187,7 +209,9 @@ Status Follower::check_not_emptied(const Survey& survey) {
     FLUX_TRY(const uint64_t keys, destination_.target().count(keyspace));
     copied += keys;
   }
-  if (!master_.slots.empty()) copied = std::min(copied, journal_.earlier_keys);
+  if (!master_.slots.empty() && 2 * survey.key_count() < copied) {
+    FLUX_TRY(copied, count_in_slots(common_, destination_, master_));
+  }
   if (2 * survey.key_count() >= copied) return {};
   return {ErrorCode::kPrecondition,
           fmt::format(
@@ -223,7 +247,11 @@ Status Follower::clear(std::optional<uint64_t> database) {
 // --- The stream ------------------------------------------------------------------------------------------------------
 
 Status Follower::apply_stream() {
-  update([](State& state) { state.phase = State::Phase::kFollows, ++state.function_changes; });
+  update([&](State& state) {
+    state.phase = State::Phase::kFollows;
+    state.has_skipped = journal_.has_skipped;
+    ++state.function_changes;
+  });
   while (true) {
     FLUX_RETURN_IF_ERROR(check_link());
     FLUX_RETURN_IF_ERROR(refresh_routes());

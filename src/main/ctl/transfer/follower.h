@@ -30,7 +30,8 @@ class Follower {
   };
 
   // Starts a thread. The references must outlive the follower.
-  Follower(const Source& source, Master master, Destination& destination, std::string dir, bool skips_unsupported);
+  Follower(const ctl::Common& common, const Source& source, Master master, Destination& destination, std::string dir,
+           bool skips_unsupported);
 
   const Master& master() const { return master_; }
   // Thread-safe.
@@ -51,10 +52,9 @@ class Follower {
     uint64_t done = 0;     // of its writes
     uint64_t sending = 0;  // writes of the request that may have arrived
     api::SessionRef session;
-    uint64_t earlier_keys = 0;  // of the snapshot that was loaded last
     static void fields(auto& self, auto& io) {
       io(from_zero(self.stage), self.start, self.loaded, self.has_skipped, self.applied, self.database, self.step_end,
-         self.done, self.sending, self.session.client, self.session.sequence, self.earlier_keys);
+         self.done, self.sending, self.session.client, self.session.sequence);
     }
   };
   struct Step {
@@ -89,6 +89,7 @@ class Follower {
   Status check_link() const;
   void update(absl::FunctionRef<void(State&)> change);
 
+  const ctl::Common& common_;
   const Source& source_;
   const Master master_;
   Destination& destination_;

@@ -39,8 +39,8 @@ class LiveImport {
     FLUX_RETURN_IF_ERROR(begin());
     for (size_t i = 0; i < masters_.size(); ++i) {
       FLUX_TRY(std::string path, dir_.of_master(i));
-      followers_.push_back(
-          std::make_unique<Follower>(source_, masters_[i], *destination_, std::move(path), options_.skips_unsupported));
+      followers_.push_back(std::make_unique<Follower>(common_, source_, masters_[i], *destination_, std::move(path),
+                                                      options_.skips_unsupported));
     }
     const Status ended = follow();
     followers_.clear();
@@ -68,8 +68,7 @@ class LiveImport {
       FLUX_RETURN_IF_ERROR(snapshot.status());
       all.add(snapshot->survey());
     }
-    all.show(databases_);
-    say("Nothing was written.");
+    all.show_dry_run(common_, databases_);
     return {};
   }
 
@@ -94,8 +93,9 @@ class LiveImport {
                                                       options_.work_dir)};
       }
       if (is_open) {
-        say(earlier->is_intact ? "The import has begun earlier, and goes on."
-                               : "The machine has restarted, so the import copies all keys anew.");
+        tell(common_, "resumed",
+             earlier->is_intact ? "The import has begun earlier, and goes on."
+                                : "The machine has restarted, so the import copies all keys anew.");
         return earlier->is_intact ? Status() : dir_.begin(earlier->id, identity);
       }
     }
@@ -151,8 +151,9 @@ class LiveImport {
       const bool is_following = all.phase == Follower::State::Phase::kFollows;
       const bool has_caught_up = is_following && all.is_linked && all.lag <= kCaughtUpLag;
       if (has_caught_up && !std::exchange(has_caught_up_, true)) {
-        say(options_.cuts_over ? "The copy has caught up."
-                               : "The copy has caught up, and follows. 'fluxctl import --cut-over' ends the import.");
+        tell(common_, "caught_up",
+             options_.cuts_over ? "The copy has caught up."
+                                : "The copy has caught up, and follows. 'fluxctl import --cut-over' ends the import.");
       }
       if (connection_->now() >= next_word ||
           (is_following && all.function_changes != function_changes_ && !lacks_libraries_)) {
@@ -174,7 +175,7 @@ class LiveImport {
       const Result<std::string> text = cut_over(
           {common_, source_, *destination_, followers_, copy, is_wanted, request.value_or(options_.leaves_source)});
       if (request) dir_.answer_request(text.status(), text.ok() ? *text : "");
-      if (text.ok()) return say(*text), Status();
+      if (text.ok()) return tell(common_, "cut_over", *text), Status();
       if (!request) return Status(text.status()).with("no cut-over");
       log::warn("{} -> no cut-over; following on", text.status().message());
     }
@@ -250,7 +251,8 @@ Status import_live(const ctl::Common& common, const ImportOptions& options) {
   FLUX_TRY(Source source, Source::parse(options.source, std::move(password), options.source_tls));
   const bool url_decides = options.databases.empty() && !source.database().empty();
   FLUX_TRY(DatabaseMap databases, DatabaseMap::parse(url_decides ? std::vector{source.database()} : options.databases));
-  if (url_decides) say(fmt::format("The URL names database {}, so only that one is copied.", source.database()));
+  if (url_decides)
+    tell(common, "note", fmt::format("The URL names database {}, so only that one is copied.", source.database()));
   const Result<std::unique_ptr<WorkDir>> dir = WorkDir::lock(options.work_dir);
   if (dir.status().code() == ErrorCode::kAlreadyExists && options.cuts_over) {
     return {ErrorCode::kAlreadyExists,

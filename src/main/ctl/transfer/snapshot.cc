@@ -14,9 +14,10 @@ constexpr size_t kExamplesMax = 3;
 constexpr size_t kExampleBytesMax = 60;
 // One piece must not hold the loop of a node for long.
 constexpr rdb::PieceLimits kPieceLimits{.bytes = 1_MiB, .elements = 4'000};
+constexpr rdb::PieceLimits kCheckLimits{.bytes = 1_MiB, .has_contents = false};
 
 Result<rdb::Loss> skip_value(rdb::FileReader& reader) {
-  return reader.read_value(kPieceLimits, [](const rdb::Piece&) { return true; });
+  return reader.read_value(kCheckLimits, [](const rdb::Piece&) { return true; });
 }
 
 Status pass_value(rdb::FileReader& reader, backup::Loader::PieceVisitor take) {
@@ -68,21 +69,42 @@ Status Survey::check_whole() const {
           fmt::format("FluxKV has no place for:{}\nAdd --skip-unsupported to import the rest.", losses_text())};
 }
 
-void Survey::show(const DatabaseMap& map) const {
+std::string Survey::rest_text() const {
+  std::string text;
+  if (expired > 0) text += fmt::format("\nLeft out: {} whose time is over.", counted(expired, "key"));
+  if (left_out > 0) text += fmt::format("\nLeft out: {} of other databases.", counted(left_out, "key"));
+  if (!losses.empty())
+    text += "\nLeft out, or without the named part, because FluxKV has no place for it:" + losses_text();
+  for (const std::string& note : notes) text += '\n' + note;
+  return text;
+}
+
+boost::json::object Survey::facts(const DatabaseMap& map) const {
+  boost::json::array coming, unsupported;
+  for (const auto& [database, count] : keys) {
+    coming.push_back({{"database", database}, {"keyspace", *map.keyspace_of(database)}, {"keys", count}});
+  }
+  for (const auto& [what, lost] : losses) {
+    const boost::json::array examples(lost.examples.begin(), lost.examples.end());
+    unsupported.push_back({{"what", what}, {"keys", lost.keys}, {"examples", examples}});
+  }
+  return {{"keys", key_count()},
+          {"databases", coming},
+          {"libraries", libraries.size()},
+          {"expired", expired},
+          {"of_other_databases", left_out},
+          {"unsupported", unsupported}};
+}
+
+void Survey::show_dry_run(const ctl::Common& common, const DatabaseMap& map) const {
   Rows rows = {{"DATABASE", "KEYSPACE", "KEYS"}};
   for (const auto& [database, count] : keys)
     rows.push_back({std::to_string(database), *map.keyspace_of(database), std::to_string(count)});
-  ctl::print_table(rows);
+  if (common.format() != ctl::Format::kJson) ctl::print_table(rows);
+  std::string text;
   for (const auto& [name, code] : libraries)
-    say(fmt::format("The library {} comes with its functions.", api::key_text(name)));
-  show_rest();
-}
-
-void Survey::show_rest() const {
-  if (expired > 0) say(fmt::format("Left out: {} whose time is over.", counted(expired, "key")));
-  if (left_out > 0) say(fmt::format("Left out: {} of other databases.", counted(left_out, "key")));
-  if (!losses.empty()) say("Left out, or without the named part, because FluxKV has no place for it:" + losses_text());
-  for (const std::string& note : notes) say(note);
+    text += fmt::format("\nThe library {} comes with its functions.", api::key_text(name));
+  tell(common, "dry_run", (text + rest_text() + "\nNothing was written.").substr(1), facts(map));
 }
 
 Result<Snapshot> Snapshot::read(std::string path, const DatabaseMap& databases, WallMillis now) {
@@ -118,7 +140,7 @@ Status Snapshot::look_at_all() {
 
 Status Snapshot::look_at_key(rdb::FileReader& reader, const rdb::Item& key) {
   bool has_piece = false;
-  FLUX_TRY(const rdb::Loss loss, reader.read_value(kPieceLimits, [&](const rdb::Piece&) { return has_piece = true; }));
+  FLUX_TRY(const rdb::Loss loss, reader.read_value(kCheckLimits, [&](const rdb::Piece&) { return has_piece = true; }));
   comes_.push_back(false);
   if (!survey_.keys.contains(key.database) && !databases_->keyspace_of(key.database))
     return ++survey_.left_out, Status();
@@ -133,8 +155,7 @@ Status Snapshot::look_at_key(rdb::FileReader& reader, const rdb::Item& key) {
   return {};
 }
 
-Result<uint64_t> Snapshot::load(Destination& destination, uint64_t skipped,
-                                absl::FunctionRef<Status(uint64_t)> note) const {
+Status Snapshot::load(Destination& destination, uint64_t skipped, absl::FunctionRef<Status(uint64_t)> note) const {
   backup::Meter meter("loading " + path_, file_->bytes().size());
   size_t offset = 0;
   FLUX_TRY(rdb::FileReader reader,
@@ -159,8 +180,7 @@ Result<uint64_t> Snapshot::load(Destination& destination, uint64_t skipped,
     offset = reader.offset();
     FLUX_RETURN_IF_ERROR(note(std::max(skipped, Decoder(loader.loaded_through()).u64())));
   }
-  FLUX_RETURN_IF_ERROR(loader.drain());
-  return loader.count(api::Load::Outcome::kKept);
+  return loader.drain();
 }
 
 }  // namespace flux::main::transfer

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "main/ctl/transfer/destination.h"
+#include "main/ctl/transfer/events.h"
 #include "main/ctl/transfer/libraries.h"
 #include "main/ctl/transfer/mapped_file.h"
 #include "rdb/file_reader.h"
@@ -33,10 +34,10 @@ struct Survey {
   std::string losses_text() const;
   // kUnsupported, with that text, if there are losses.
   Status check_whole() const;
-  // Prints what would come, and what would not.
-  void show(const DatabaseMap& map) const;
-  // Prints what has not come.
-  void show_rest() const;
+  // The keys and parts that do not come. Each line begins with a line end.
+  std::string rest_text() const;
+  boost::json::object facts(const DatabaseMap& map) const;
+  void show_dry_run(const ctl::Common& common, const DatabaseMap& map) const;
 };
 
 class Snapshot {
@@ -51,9 +52,8 @@ class Snapshot {
   uint64_t size() const { return comes_.size(); }
 
   // Loads the keys after the first `skipped`. `note` learns now and then how many are done, and its error ends the
-  // load. Returns the number of keys that the cluster had already.
-  Result<uint64_t> load(Destination& destination, uint64_t skipped,
-                        absl::FunctionRef<Status(uint64_t done)> note) const;
+  // load.
+  Status load(Destination& destination, uint64_t skipped, absl::FunctionRef<Status(uint64_t done)> note) const;
 
  private:
   Snapshot(std::string path, const DatabaseMap& databases, WallMillis now)

@@ -9,7 +9,7 @@
 #include <thread>
 
 #include "base/fields.h"
-#include "main/backup.h"
+#include "main/ctl/transfer/events.h"
 #include "main/ctl/transfer/mapped_file.h"
 
 namespace flux::main::transfer {
@@ -110,7 +110,7 @@ void WorkDir::answer_request(const Status& status, const std::string& text) {
   std::ignore = env::write_file_atomically(fs_, path_, "outcome", status.ok() ? '+' + text : '-' + status.message());
 }
 
-Status ask_for_cut_over(const std::string& path, bool leaves_source) {
+Status ask_for_cut_over(const ctl::Common& common, const std::string& path, bool leaves_source) {
   env::PosixFs fs;
   const auto has_import = [&] {
     std::error_code error;
@@ -123,7 +123,7 @@ Status ask_for_cut_over(const std::string& path, bool leaves_source) {
   std::ignore = fs.remove(path + "/outcome");
   FLUX_RETURN_IF_ERROR(env::write_file_atomically(
       fs, path, "cut-over", write_fields(CutOverRequest{static_cast<uint32_t>(::getpid()), leaves_source})));
-  say("The import will cut over when it has caught up and compared the data.");
+  tell(common, "note", "The import will cut over when it has caught up and compared the data.");
   for (bool is_running = true;; is_running = has_import()) {
     const Result<std::string> outcome = env::read_file(fs, path + "/outcome", kNoteBytesMax);
     if (outcome.ok() && !outcome->empty()) {
@@ -131,7 +131,7 @@ Status ask_for_cut_over(const std::string& path, bool leaves_source) {
       if (outcome->front() == '-') return {ErrorCode::kPrecondition, outcome->substr(1)};
       std::error_code error;
       std::filesystem::remove(path, error);
-      return say(outcome->substr(1)), Status();
+      return tell(common, "cut_over", outcome->substr(1)), Status();
     }
     if (!is_running) return {ErrorCode::kUnavailable, "the import has ended without an answer; see its output"};
     std::this_thread::sleep_for(Millis(20));

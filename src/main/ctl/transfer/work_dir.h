@@ -17,6 +17,7 @@
 #include <string>
 
 #include "env/posix/posix_fs.h"
+#include "main/ctl/commands.h"
 
 namespace flux::main::transfer {
 
@@ -57,6 +58,6 @@ class WorkDir {
 };
 
 // Asks the process that has the directory to cut over, and prints its answer.
-Status ask_for_cut_over(const std::string& path, bool leaves_source);
+Status ask_for_cut_over(const ctl::Common& common, const std::string& path, bool leaves_source);
 
 }  // namespace flux::main::transfer
