@@ -67,8 +67,11 @@ enum class Aspect : uint8_t {
 
   // A version -> as kNothing. But an absent key that may have been written since is found, with the highest version.
   kVersionSince = 23,
+  // Numbers: the milliseconds since the key was used, and its frequency under an LFU policy. Only a leader that evicts
+  // by uses has them; otherwise as kNothing.
+  kUse = 24,
 };
-constexpr Aspect last_of(Aspect) { return Aspect::kVersionSince; }
+constexpr Aspect last_of(Aspect) { return Aspect::kUse; }
 // Whether the keys of a read have one answer together.
 constexpr bool joins_keys(Aspect aspect) { return aspect == Aspect::kOperation || aspect == Aspect::kAwait; }
 // Whether the answer may take much more work than its size.

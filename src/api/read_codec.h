@@ -57,6 +57,7 @@ class OwnedRead {
   void stop_waiting_for_changes() { feed_.wait = false, feed_.until = {}; }
   // Whether the read has Aspect::kAwait.
   bool awaits() const { return kind_ == Kind::kQuery && aspect_ == Aspect::kAwait; }
+  bool asks_for_use() const { return kind_ == Kind::kQuery && aspect_ == Aspect::kUse; }
   // Null unless the read is one of copies.
   const CopiesRequest* copies() const { return kind_ == Kind::kCopies ? &copies_ : nullptr; }
   bool is_of_index() const { return kind_ == Kind::kIndex; }

@@ -193,6 +193,7 @@ Result<std::string> ask(types::Context& context, std::string_view encoded_key, c
 
 Result<std::string_view> answer_query(Draft& draft, std::string_view encoded_key, const Record& record,
                                       const api::Query& query, WallMillis clock, std::string& buffer) {
+  if (query.aspect == Aspect::kUse) return std::string_view();
   if (query.aspect == Aspect::kNothing || (query.aspect == Aspect::kIfString && !record.is_string()))
     return std::string_view();
   if (record.is_string() && query.aspect <= Aspect::kContents)

@@ -48,7 +48,7 @@ double MemoryPressure::part_to_evict(uint64_t memory_bytes_max) const {
   const uint64_t room =
       memory_bytes_max - memory_bytes_max / 10 - other - std::min(kSmallLeavesBytes, memory_bytes_max / 16);
   const uint64_t excess = all.data_bytes - std::min(all.data_bytes, room);
-  return std::min(1.0, static_cast<double>(excess) / static_cast<double>(all.evictable_bytes));
+  return static_cast<double>(excess) / static_cast<double>(all.evictable_bytes);
 }
 
 }  // namespace flux::node

@@ -28,7 +28,8 @@ class MemoryPressure {
   void note_process(uint64_t bytes);
 
   bool has_evictable_data() const;
-  // The part of its evictable data that each replica must lose under this limit, from 0 to 1. Limit 0: there is none.
+  // The part of its evictable data that each replica must lose under this limit. Limit 0: there is none. The part may
+  // be above 1, because evictable bytes are estimated from numbers of keys, and a cache may have the largest values.
   double part_to_evict(uint64_t memory_bytes_max) const;
 
  private:

@@ -19,5 +19,11 @@ TEST(MemoryPressureTest, only_lasting_buffers_shrink_a_cache) {
   EXPECT_NEAR(pressure.part_to_evict(1'000_MiB), 0.5, 0.05);
 }
 
+TEST(MemoryPressureTest, a_cache_loses_the_whole_excess_even_if_its_size_is_underestimated) {
+  MemoryPressure pressure;
+  pressure.set_load(0, {.data_bytes = 1'000_MiB, .engine_bytes = 1'000_MiB, .evictable_bytes = 1_MiB});
+  EXPECT_GE(pressure.part_to_evict(1'000_MiB), 100.0);
+}
+
 }  // namespace
 }  // namespace flux::node

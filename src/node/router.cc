@@ -394,6 +394,9 @@ void Router::read(const api::ReadRequest& request, api::ReadDone done) {
       return answer_later(worker_.loop(), std::move(done), std::move(status));
   }
   const auto* const get = std::get_if<api::GetRequest>(&request.what);
+  if (get != nullptr && get->query.aspect == api::Aspect::kUse) {
+    return route(WaitingRead(request, std::move(done), new_deadline(request.deadline)));
+  }
   if (get != nullptr && get->query.aspect == api::Aspect::kAwait) {
     return route(WaitingRead(request, std::move(done), new_deadline(request.deadline) + api::kAwaitMax));
   }
@@ -573,8 +576,9 @@ void Router::random_key(api::ReadRequest request, size_t tried, MonoTime deadlin
 void Router::send(GroupId group, WaitingRead read) {
   if (Replica* replica = readable_replica(group); replica != nullptr) {
     // A follower learns only from the leader's next message what is committed. Whoever watches a feed would notice.
-    const bool wants_leader =
-        read.copies() != nullptr || read.awaits() || (read.feed() != nullptr && read.attempts == 0);
+    const bool wants_leader = read.copies() != nullptr || read.awaits() ||
+                              (read.feed() != nullptr && read.attempts == 0) ||
+                              (read.asks_for_use() && replica->evictor().counts_uses());
     const NodeId leader = replica->core().leader();
     if (!wants_leader || leader == self_ || leader == kNobody) return replica->submit(std::move(read));
     leader_cache_.answered(group, leader, true);
@@ -593,7 +597,7 @@ void Router::send(GroupId group, WaitingRead read) {
 void Router::send_to_peer(GroupId group, WaitingRead read) {
   const api::ReadRequest request = read.view(read_keys_);
   const ClusterState& known = *worker_.cluster_state();
-  NodeId near = read.attempts > 0 || read.awaits() || !client::is_weak(request)
+  NodeId near = read.attempts > 0 || read.awaits() || read.asks_for_use() || !client::is_weak(request)
                     ? kNobody
                     : client::nearest_replica(known.config->group(group), *known.topology, worker_.options().site,
                                               self_, self_.value());

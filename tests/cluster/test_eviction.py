@@ -228,3 +228,29 @@ def test_scripts_transactions_and_backups_stay_whole_while_keys_are_evicted():
         with Cluster(1) as restored:
             repository.restore(restored, "--yes")
             assert connect(restored.nodes[0]).dbsize() == 0 and connect(restored.nodes[0], db=1).dbsize() == 100
+
+
+def test_every_node_shows_how_often_and_when_a_key_was_used():
+    with Cluster(flags=["--groups", "2"]) as cluster, Gateway(cluster) as gateway:
+        clients = [connect(server) for server in (*cluster.nodes, gateway)]
+        clients[0].mset({"hot": 1, "cold": 1})
+        refused(clients[0], "LFU", "OBJECT", "FREQ", "hot")
+        set_policy(cluster, "default", "allkeys-lfu")
+        wait_for("old keys", lambda: clients[0].object("idletime", "cold") >= 2)
+        for client in clients:
+            wait_for("uses", lambda c=client: c.get("hot") and c.object("freq", "hot") >= 2)
+            pipeline = client.pipeline(transaction=False).object("freq", "cold").object("freq", "absent")
+            cold, absent, hot_idle, cold_idle = pipeline.object("idletime", "hot").object("idletime", "cold").execute()
+            assert (cold, absent) == (0, None) and hot_idle < cold_idle
+
+
+def test_large_values_are_evicted_beside_many_small_keys_with_earlier_deadlines():
+    with Cluster(1, flags=["--max-memory", "128MiB", "--groups", "1"]) as cluster:
+        sessions, cache = connect(cluster.nodes[0]), connect(cluster.nodes[0], db=1)
+        for number in range(20):
+            sessions.eval("for i = 1, 10000 do redis.call('SET', ARGV[1] .. ':' .. i, 1, 'EX', 1000) end", 0, number)
+        cache.config_set("maxmemory-policy", "volatile-ttl")
+        for key in names("page", 200):
+            cache.set(key, bytes(MIB), ex=2000)
+        wait_for("the limit", lambda: cache.dbsize() < 128, 5)
+        assert sessions.dbsize() == 200_000 and cache.exists("page:000199") and not cache.exists("page:000000")

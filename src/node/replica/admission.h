@@ -28,10 +28,10 @@ class Admission {
   bool log_full() const { return log_full_; }
   bool can_evict() const { return can_evict_; }
   // Writes are refused above this; 0: never. Eviction keeps the data below the limit, but a snapshot may copy all of it
-  // for a moment, and that must not stop the writes of a cache.
+  // for a moment, and large requests have several copies. Neither must stop the writes of a cache.
   uint64_t refusal_bytes() const {
     const uint64_t max = memory_bytes_max_;
-    return can_evict_ ? std::max(max, std::min(2 * max, system_bytes_max_ / 10 * 9)) : max;
+    return can_evict_ ? std::max(max, std::min(2 * max + kBufferBytes, system_bytes_max_ / 10 * 9)) : max;
   }
   bool over_memory() const {
     const uint64_t max = memory_bytes_max_;
@@ -53,6 +53,8 @@ class Admission {
   }
 
  private:
+  static constexpr uint64_t kBufferBytes = uint64_t{256} << 20;
+
   const uint64_t system_bytes_max_;
   std::atomic<uint64_t> memory_bytes_max_;
   std::atomic<uint64_t> memory_used_ = 0;

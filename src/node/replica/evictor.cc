@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "api/command_scope.h"
+#include "api/elements.h"
 
 namespace flux::node {
 namespace {
@@ -46,7 +47,7 @@ Result<uint64_t> Evictor::refresh(const api::EvictionPolicies& policies, bool le
   uses_.set_keeps_frequent(
       std::ranges::any_of(caches_, [](const auto& each) { return api::is_lfu(each.second.search.policy()); }));
   (leads && counts_uses_) ? uses_.reserve(keys_with_uses) : uses_.clear();
-  if (!leads) debt_ = 0;
+  if (!leads) set_debt(0);
   const engine::Engine& engine = state_machine_.engine();
   return part_of(engine.data_bytes(), evictable_keys, engine.count());
 }
@@ -55,7 +56,7 @@ void Evictor::stop() {
   caches_.clear();
   uses_.clear();
   counts_uses_ = false;
-  debt_ = 0;
+  set_debt(0);
 }
 
 // --- Uses of keys ----------------------------------------------------------------------------------------------------
@@ -95,12 +96,28 @@ void Evictor::note_reads(std::span<const KeyHash> keys, WallMillis now) {
   for (const KeyHash key : keys) uses_.note(key, now, rng_);
 }
 
+std::string_view Evictor::tell_use(KeyspaceId keyspace, std::string_view key, WallMillis now) {
+  const api::EvictionPolicy policy = policy_of(keyspace);
+  if (!depends_on_uses(policy)) return {};
+  const KeyUses::Use use = uses_.find(hash_of_key(keyspace, key), now).value_or(KeyUses::Use{.idle_ms = INT64_MAX});
+  api::Numbers numbers = {static_cast<int64_t>(use.idle_ms)};
+  if (api::is_lfu(policy)) numbers.emplace_back(use.frequency);
+  return told_use_ = write_fields(numbers);
+}
+
 // --- Eviction --------------------------------------------------------------------------------------------------------
 
 void Evictor::shrink_to(uint64_t bytes) {
   const uint64_t present = state_machine_.engine().data_bytes();
   const uint64_t expected = present - std::min(present, proposed_bytes_);
-  if (leads_) debt_ = std::max(debt_, expected - std::min(expected, bytes));
+  if (leads_) set_debt(std::max(debt_, expected - std::min(expected, bytes)));
+}
+
+void Evictor::set_debt(uint64_t bytes) {
+  debt_ = bytes;
+  // The limit of a node is a ninth above the size at which eviction begins.
+  is_behind_ = debt_ > 0 && debt_ > state_machine_.engine().data_bytes() / 10;
+  if (!is_behind_) allowance_ = 0;
 }
 
 Status Evictor::evict(WallMillis now) {
@@ -119,14 +136,15 @@ Status Evictor::evict(WallMillis now) {
       uses_.forget(hash_of_key(id, api::decoded_key(victim.encoded_key)));
     }
   }
+  if (victims.bytes == 0 && victims.may_find_more) return {};
   // If nothing was found, the nodes ask again.
-  debt_ -= victims.bytes == 0 ? debt_ : std::min(debt_, victims.bytes);
+  set_debt(victims.bytes == 0 ? 0 : debt_ - std::min(debt_, victims.bytes));
   if (victims.bytes == 0) return {};
   proposed_bytes_ = victims.bytes;
   propose_(std::move(victims.command), [this](uint64_t erased) {
-    proposed_bytes_ = 0;
+    allowance_ = std::min<int64_t>(allowance_, 0) + static_cast<int64_t>(std::exchange(proposed_bytes_, 0) / 2);
     evicted_keys_ += erased;
-    if (erased == 0) debt_ = 0;  // the command may have been refused, and would be again
+    if (erased == 0) set_debt(0);  // the command may have been refused, and would be again
   });
   return {};
 }

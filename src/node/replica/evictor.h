@@ -46,15 +46,24 @@ class Evictor {
   // The reads of a follower since the last call, which the leader passes to note_reads().
   std::vector<KeyHash> take_reads() { return read_count_ = 0, std::exchange(reads_, {}); }
   void note_reads(std::span<const KeyHash> keys, WallMillis now);
+  // The answer to api::Aspect::kUse, which is valid until the next call.
+  std::string_view tell_use(KeyspaceId keyspace, std::string_view key, WallMillis now);
 
   // --- Eviction
   // Asks the leader to bring the group's engine::Engine::data_bytes() down to `bytes` once. Later writes do not count.
   void shrink_to(uint64_t bytes);
   bool has_work() const { return debt_ > 0 && proposed_bytes_ == 0; }
-  // Proposes the next keys. REQUIRES: has_work().
+  // Proposes the next keys, or does a part of the search for them. REQUIRES: has_work().
   Status evict(WallMillis now);
   // The keys that this replica has evicted as the leader.
   uint64_t evicted_keys() const { return evicted_keys_; }
+
+  // --- Backpressure. Large values can come faster than small keys go.
+  // Whether the debt is so large that evictions and other writes must take turns.
+  bool is_behind() const { return is_behind_; }
+  // While the evictor is behind, other writes may have half as many bytes as it evicts.
+  bool has_allowance() const { return allowance_ > 0; }
+  void note_proposed(size_t bytes) { allowance_ -= static_cast<int64_t>(bytes); }
 
  private:
   struct Cache {
@@ -64,6 +73,7 @@ class Evictor {
   // kNoEviction unless the group serves a part of the keyspace.
   api::EvictionPolicy policy_of(KeyspaceId keyspace) const;
   void note_use(KeyHash key, WallMillis now);
+  void set_debt(uint64_t bytes);
 
   kv::StateMachine& state_machine_;
   Rng& rng_;
@@ -72,11 +82,14 @@ class Evictor {
   bool counts_uses_ = false;
   KeyUses uses_;                        // empty unless the replica leads
   std::map<KeyspaceId, Cache> caches_;  // the served keyspaces that have a policy
+  std::string told_use_;
   std::vector<KeyHash> reads_;
   uint64_t read_count_ = 0;      // of which reads_ is a sample
   uint64_t debt_ = 0;            // bytes that are still to be proposed
   uint64_t proposed_bytes_ = 0;  // of the command under way
   uint64_t evicted_keys_ = 0;
+  bool is_behind_ = false;
+  int64_t allowance_ = 0;
 };
 
 }  // namespace flux::node

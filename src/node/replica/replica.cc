@@ -261,7 +261,7 @@ bool Replica::has_room_for_next() const {
   // Scripts read the state that their entry will find.
   const bool has_room = scripts_.wants_next() ? is_readable() && core_->applied_index() == core_->last_index()
                                               : core_->has_room_for(writes_.next_entry_bytes());
-  return (has_room && !engine_wait_) || !core_->may_propose().ok();
+  return (has_room && !engine_wait_ && !(evictor_.is_behind() && waits_for_eviction())) || !core_->may_propose().ok();
 }
 
 bool Replica::may_propose_next() const {
@@ -311,6 +311,7 @@ void Replica::step_inputs() {
   const MonoTime now = clock(is_timed ? host_.loop().precise_now() : host_.loop().now());
   if (writes_.has_latched() && !core_->may_propose().ok()) scripts_.abandon();
   while (may_propose_next()) {
+    if (evictor_.is_behind() && !is_eviction_next()) evictor_.note_proposed(writes_.next_entry_bytes());
     const Version stamp = version_at(host_.wall_now());
     if (scripts_.wants_next() && core_->may_propose().ok()) {
       stage_scripts(now, stamp);
@@ -583,9 +584,7 @@ void Replica::answer() {
   if (leads()) {
     if (!state_machine_.locks().empty() || !state_machine_.decisions().empty()) resolver_.watch();
     if (Status status = sweeper_.sweep(); !status.ok()) halt(std::move(status));
-    if (evictor_.has_work() && is_readable()) {
-      if (Status status = evictor_.evict(host_.wall_now()); !status.ok()) halt(std::move(status));
-    }
+    if (evictor_.has_work() && is_readable()) evict();
   }
   const bool shards_changed = state_machine_.take_shards_changed();
   if (std::exchange(state_changed_, false) || shards_changed || (system_ != nullptr && system_->changed())) {

@@ -373,8 +373,12 @@ class Replica final : public raft::LogReader, public TxnReplica {
   }
 
   // --- Eviction (replica_eviction.cc)
+  void evict();
+  // Whether the next entry must wait until more keys are evicted. These two REQUIRE that there is one.
+  bool waits_for_eviction() const;
+  bool is_eviction_next() const { return writes_.next_write_number() == eviction_number_; }
   void propose_eviction(const kv::ShardCommand& command, absl::AnyInvocable<void(uint64_t erased)> done);
-  // Counts the keys that the read in outcome_ has found.
+  // Counts the keys that the read in outcome_ has found, or answers its api::Aspect::kUse.
   void note_uses(const api::ReadRequest& read);
 
   // --- Leadership (replica_leadership.cc)
@@ -524,6 +528,7 @@ class Replica final : public raft::LogReader, public TxnReplica {
                    [this] { host_.wake(*this); }};
   KeyFeedKeeper key_feeds_{state_machine_.feeds(), std::bind_front(&Replica::set_key_feed, this)};
   Evictor evictor_{state_machine_, rng_, std::bind_front(&Replica::propose_eviction, this)};
+  uint64_t eviction_number_ = UINT64_MAX;  // of its newest write
   Sizes sizes_;
 
   // The core's updates of this round, and the unfinished work of earlier ones.

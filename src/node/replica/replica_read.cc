@@ -195,6 +195,8 @@ void Replica::serve_await(WaitingRead read) {
 
 void Replica::serve(WaitingRead read) {
   if (read.awaits()) return serve_await(std::move(read));
+  if (read.asks_for_use() && evictor_.counts_uses() && !leads() && core_->leader() != kNobody)
+    return send_elsewhere(std::move(read));
   if (const api::FeedRequest* const feed = read.feed(); feed != nullptr && feed->keys_only) {
     if (!leads()) {
       read.slot.free();

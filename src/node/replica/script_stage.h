@@ -47,6 +47,7 @@ class ScriptStage {
   // Takes the next gathered entry, or a first part of it. REQUIRES: the state machine has applied the whole log, and
   // the result is proposed at once.
   Staged take_next(Version stamp);
+  bool has_finished_script() const { return finished_ != nullptr; }
   // Stops the slow script, and gathers its request and the latched ones again. Call it when the replica cannot propose.
   void abandon();
 

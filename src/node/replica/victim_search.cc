@@ -68,7 +68,18 @@ Result<bool> VictimSearch::has_volatile_keys() {
     return false;
   }));
   if (probe_.empty()) has_volatile_keys_ = std::exchange(has_probe_found_, false);
-  return has_volatile_keys_;
+  return has_volatile_keys_ || probe_.empty() ? Result<bool>(has_volatile_keys_) : begins_with_volatile_keys();
+}
+
+Result<bool> VictimSearch::begins_with_volatile_keys() {
+  const api::KeyRange range = api::keyspace_range(keyspace_);
+  const auto entries = state_machine_.engine().iterate(engine::Family::kData, range.start, range.end);
+  for (size_t steps = kProbeStepsMax; entries->valid() && steps > 0; entries->next(), --steps) {
+    FLUX_TRY(const kv::Record record, kv::read_record(entries->value()));
+    if (record.deadline && state_machine_.serves(entries->key())) return true;
+  }
+  FLUX_RETURN_IF_ERROR(entries->status());
+  return false;
 }
 
 VictimSearch::Score VictimSearch::score_of(std::string_view encoded_key, const kv::Record& record, WallMillis now) {
@@ -125,7 +136,10 @@ Status VictimSearch::find(uint64_t bytes, uint64_t keys, size_t steps, WallMilli
   };
   const bool begins_round = hand_.empty();
   FLUX_RETURN_IF_ERROR(walk(hand_, steps, see));
+  if (hand_.empty()) ++ends_without_key_;
   if (hand_.empty() && !begins_round) FLUX_RETURN_IF_ERROR(walk(hand_, steps, see));
+  if (!stretch.empty()) ends_without_key_ = 0;
+  victims.may_find_more = victims.may_find_more || (steps == 0 && stretch.empty() && ends_without_key_ < 2);
   if (is_sorted && !stretch.empty()) hand_.clear();
 
   // Neighbours may be alike, as in a busy part of a range keyspace. So a stretch does not lose keys that are better

@@ -23,8 +23,9 @@ struct Victims {
   static constexpr size_t kKeysMax = 8'000;
 
   kv::Evict command;
-  uint64_t bytes = 0;      // by which engine::Engine::data_bytes() will fall, approximately
-  uint64_t key_bytes = 0;  // of their names
+  uint64_t bytes = 0;          // by which engine::Engine::data_bytes() will fall, approximately
+  uint64_t key_bytes = 0;      // of their names
+  bool may_find_more = false;  // a search has run out of steps before it has gone round
 
   // More keys would hold up the loop, or make the entry large.
   bool is_full() const { return command.victims.size() >= kKeysMax || key_bytes >= 1_MiB || bytes >= 64_MiB; }
@@ -53,6 +54,8 @@ class VictimSearch {
   // Calls `visit` for the keys from `place` on that may be evicted, until it returns false for a key that it does not
   // take, or until `steps` has run down. Moves `place` there; it is empty after the last key.
   Status walk(std::string& place, size_t& steps, Visit visit);
+  // Looks only at the first keys. The index of deadlines may begin with millions of other keyspaces.
+  Result<bool> begins_with_volatile_keys();
   Score score_of(std::string_view encoded_key, const kv::Record& record, WallMillis now);
   void remember(Score score, uint64_t keys);
   // The median of the whole keyspace, approximately.
@@ -63,10 +66,11 @@ class VictimSearch {
   Rng& rng_;
   const api::KeyspaceRef keyspace_;
   const api::EvictionPolicy policy_;
-  std::string hand_;              // where find() goes on
-  std::vector<Score> scores_;     // a sample of those that the hand has seen in about one round
-  std::string probe_;             // where has_volatile_keys() goes on
-  bool has_probe_found_ = false;  // in this round
+  std::string hand_;               // where find() goes on
+  uint64_t ends_without_key_ = 0;  // that the hand has passed since its last key; two enclose a whole round
+  std::vector<Score> scores_;      // a sample of those that the hand has seen in about one round
+  std::string probe_;              // where has_volatile_keys() goes on
+  bool has_probe_found_ = false;   // in this round
   bool has_volatile_keys_ = false;
 };
 

@@ -66,6 +66,13 @@ void WriteQueue::gather_first(std::vector<WaitingWrite> writes) {
   std::move(others.begin(), others.end(), std::back_inserter(gathered_));
 }
 
+void WriteQueue::gather_alone_first(WaitingWrite write) {
+  std::vector<WaitingWrite> one;
+  one.push_back(std::move(write));
+  gather_first(std::move(one));
+  gathered_.front().work_bytes = api::kEntryWorkTarget + 1;
+}
+
 void WriteQueue::add_latched(WaitingWrite write) {
   latched_bytes_ += write.request.size();
   latched_.push_back(std::move(write));

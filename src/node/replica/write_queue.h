@@ -37,6 +37,7 @@ class WriteQueue {
   // The size of the oldest entry, in bytes and in writes. REQUIRES: has_gathered().
   size_t next_entry_bytes() const { return gathered_.front().bytes.size(); }
   size_t next_entry_writes() const { return gathered_.front().waiters.size(); }
+  uint64_t next_write_number() const { return gathered_.front().waiters.front().number; }
   bool is_next_entry_full() const {
     return next_entry_bytes() >= api::kEntryBytesTarget || (gathered_.size() > 1 && gathered_.front().work_bytes > 0);
   }
@@ -44,6 +45,8 @@ class WriteQueue {
   EntryDraft take_gathered();
   // Gathers writes again, before all others.
   void gather_first(std::vector<WaitingWrite> writes);
+  // Gathers a write before all others, in an entry that no other one joins.
+  void gather_alone_first(WaitingWrite write);
 
   void add_latched(WaitingWrite write);
   bool has_latched() const { return !latched_.empty(); }

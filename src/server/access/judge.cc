@@ -60,6 +60,8 @@ acl::CommandId command_of(const api::Query& query) {
       return id<"mget">();
     case api::Aspect::kContents:
       return id<"dump">();
+    case api::Aspect::kUse:
+      return id<"object|idletime">();
     case api::Aspect::kEncoding:
       return id<"object|encoding">();
     case api::Aspect::kMemory:
@@ -142,6 +144,8 @@ Commands commands_like(const api::Query& query) {
       return {id<"substr">()};
     case api::Aspect::kBitFields:
       return {id<"getbit">(), id<"bitfield">()};
+    case api::Aspect::kUse:
+      return {id<"object|freq">()};
     case api::Aspect::kHashGet:
       return {id<"hget">()};
     case api::Aspect::kHashValueSize:

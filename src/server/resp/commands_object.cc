@@ -52,11 +52,17 @@ std::string_view read_restore_options(Arguments words, api::Restore& restore) {
   return {};
 }
 
-// Reads are not recorded, so the time counts from the last write.
+// A number of api::Aspect::kUse, if the group has counted it.
+std::optional<int64_t> number_of_use(const api::Item& item, size_t place) {
+  const Result<api::Numbers> numbers = read_fields<api::Numbers>(item.value, "the use of a key");
+  return numbers.ok() && place < numbers->size() ? (*numbers)[place] : std::nullopt;
+}
+
 void format_idle_time(Reply& reply, const api::ReadReply& answer, int64_t) {
   const api::Item& item = answer.items.front();
   const WallMillis written = std::min(wall_of(item.version), answer.clock);
-  item.found ? reply.integer(static_cast<int64_t>((answer.clock.value() - written.value()) / 1000)) : reply.null();
+  const auto unwritten_ms = static_cast<int64_t>(answer.clock.value() - written.value());
+  item.found ? reply.integer(std::min(unwritten_ms, number_of_use(item, 0).value_or(INT64_MAX)) / 1000) : reply.null();
 }
 
 // Gives the numbers of Redis, which shares the integers below 10,000 between keys.
@@ -68,6 +74,7 @@ void format_references(Reply& reply, const api::ReadReply& answer, int64_t) {
 
 void format_frequency(Reply& reply, const api::ReadReply& answer, int64_t) {
   if (!answer.items.front().found) return reply.null();
+  if (const std::optional<int64_t> frequency = number_of_use(answer.items.front(), 1)) return reply.integer(*frequency);
   reply.error(
       "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching "
       "between policies at runtime LRU and LFU data will take some time to adjust.");
@@ -129,17 +136,21 @@ void cmd_object(Call& call, Arguments arguments) {
     ReadFormatter format;
   };
   static constexpr Question kQuestions[] = {{"encoding", api::Aspect::kEncoding, format_get},
-                                            {"freq", api::Aspect::kNothing, format_frequency},
-                                            {"idletime", api::Aspect::kNothing, format_idle_time},
+                                            {"freq", api::Aspect::kUse, format_frequency},
+                                            {"idletime", api::Aspect::kUse, format_idle_time},
                                             {"refcount", api::Aspect::kIfString, format_references}};
   const Question* const found = std::ranges::find(kQuestions, lower(arguments[1]), &Question::name);
   const bool is_known = found != std::end(kQuestions);
-  if (is_known && arguments.size() == 3) return query_key(call, arguments[2], {found->aspect}, found->format);
+  if (is_known && arguments.size() == 3) {
+    const bool is_too_new =
+        found->aspect == api::Aspect::kUse && (call.connection() == nullptr || !call.connection()->has_version_2());
+    return query_key(call, arguments[2], {is_too_new ? api::Aspect::kNothing : found->aspect}, found->format);
+  }
   help_or_refuse(
       call, arguments, is_known,
       {"OBJECT <subcommand> <key>. Subcommands are:", "ENCODING: the name that Redis has for the form of the value.",
-       "FREQ: an error, because FluxKV does not show how often a key is used.",
-       "IDLETIME: the seconds since the key was written.",
+       "FREQ: under an LFU policy, a number that grows with the logarithm of the uses of the key.",
+       "IDLETIME: the seconds since the key was written; under an LRU or LFU policy, since it was used.",
        "REFCOUNT: the number of references that Redis would have."});
 }
 

@@ -21,7 +21,7 @@ bool concerns_only_some(const api::ReadReply& failed) {
 
 std::optional<GroupId> Session::group_for_run(const api::ReadRequest& request) {
   const auto* const get = std::get_if<api::GetRequest>(&request.what);
-  if (get == nullptr || get->keys.size() != 1) return std::nullopt;
+  if (get == nullptr || get->keys.size() != 1 || get->query.aspect == api::Aspect::kUse) return std::nullopt;
   if (get->wanted().aspect != api::Aspect::kString && !has_version_2()) return std::nullopt;
   return kv().group_for_run(request.keyspace, get->keys.front());
 }
