@@ -176,6 +176,41 @@ def test_a_repeated_change_waits_like_the_first_one():
             assert change.result() == b"lib" and caller("FCALL", "f", 0) == 2
 
 
+def test_a_new_library_waits_for_the_deletion_of_its_namesake():
+    with Cluster(1) as cluster, Gateway(cluster) as gateway, concurrent.futures.ThreadPoolExecutor(1) as threads:
+        caller, deleter, loader = connect(gateway), connect(cluster.nodes[0]), connect(cluster.nodes[0])
+        caller(*load(library("return 1")))
+        assert caller("FCALL", "f", 0) == 1
+        threads.submit(deleter, *FLUSH)
+        wait_for("the deletion", lambda: loader(*LIST) == [])
+        loader(*load(library("return 2")))
+        assert caller("FCALL", "f", 0) == 2
+
+
+def test_a_transaction_changes_its_libraries_even_if_its_client_is_gone():
+    with Cluster(1) as cluster, Gateway(cluster) as gateway:
+        for number, server in enumerate((cluster.nodes[0], gateway)):
+            admin, doomed = connect(server), redis.Connection(port=server.resp)
+            doomed.send_command("CLIENT", "ID")
+            client = doomed.read_response()
+            loads = [["FUNCTION", "LOAD", "REPLACE", library(f"return {each}")] for each in (7, 8, 9, number)]
+            doomed.send_packed_command(doomed.pack_commands([["MULTI"], *loads, ["SET", number, 1], ["EXEC"]]))
+            wait_for("the commit", lambda: admin("GET", number))
+            admin("CLIENT", "KILL", "ID", client)
+            wait_for("the last library", lambda: admin(*LIST) and admin("FCALL", "f", 0) == number)
+
+
+def test_a_pause_of_writes_holds_up_changes_of_libraries_and_no_read_only_call():
+    with Cluster(1) as cluster:
+        admin, paused = connect(cluster.nodes[0]), redis.Connection(port=cluster.nodes[0].resp)
+        admin(*load(library("return 1", flags="'no-writes'")))
+        admin("CLIENT", "PAUSE", 100_000, "WRITE")
+        paused.send_command(*FLUSH)
+        assert not paused.can_read(0.5) and admin("FCALL_RO", "f", 0) == 1
+        admin("CLIENT", "UNPAUSE")
+        assert paused.read_response() == b"OK"
+
+
 TRANSFER = library("redis.call('decr', keys[1]) redis.call('publish', 'moved', 1) return redis.call('incr', args[1])")
 SIZE_OF_DATABASE_3 = library("redis.call('select', 3) return redis.call('dbsize')", "db", "size")
 

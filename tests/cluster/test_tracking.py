@@ -179,6 +179,21 @@ def test_own_writes_expiry_eviction_and_a_full_table_invalidate():
         assert client.invalidated_before("marker") == keys
 
 
+def test_refused_blocking_and_moving_commands_leave_no_old_copy():
+    with Cluster(1, flags=["--workers", "1"]) as cluster:
+        port = cluster.nodes[0].resp
+        writer = Client(port, "RPUSH jobs a", "SELECT 1", "CLIENT TRACKING ON", "SELECT 0")
+        client = Client(port, "CLIENT TRACKING ON OPTOUT")
+        client.ask("CLIENT CACHING NO", "GET", "GET k")
+        writer.ask("SET k 1")
+        assert client.invalidation() == ["k"]
+        client.ask("LLEN jobs", "BLPOP jobs 0", "PING")
+        assert client.pushes == [["invalidate", ["jobs"]]]
+        client.ask("SELECT 1", "GET k", "SELECT 0", "MOVE k 1")
+        client.ask("PING")
+        assert client.pushes[1:] == [["invalidate", ["k"]]]
+
+
 def test_tracking_follows_select():
     with Cluster(1, flags=["--workers", "1", "--groups", "1"]) as cluster:
         port = cluster.nodes[0].resp

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -103,6 +104,8 @@ const Command* find_command(std::string_view name);
 acl::CommandId rule_name(const Command& command, Arguments arguments);
 // The keys of the request, for access rules. REQUIRES: as above.
 acl::Use use_of(const Command& command, Arguments arguments);
+// The database that a SELECT, a MOVE or a COPY names.
+std::optional<std::string_view> database_named_by(const Command& command, Arguments arguments);
 
 // The keys of an EVAL, which follow their number.
 Result<Arguments> declared_keys(Arguments arguments);

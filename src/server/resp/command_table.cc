@@ -262,6 +262,17 @@ acl::CommandId rule_name(const Command& command, Arguments arguments) {
   return kNames[static_cast<size_t>(&command - command_table().data())];
 }
 
+std::optional<std::string_view> database_named_by(const Command& command, Arguments arguments) {
+  if (!command.takes(arguments)) return std::nullopt;
+  if (command.handler == cmd_select) return arguments[1];
+  if (command.handler == cmd_move) return arguments[2];
+  std::optional<std::string_view> named;
+  for (size_t i = 3; command.handler == cmd_copy && i + 1 < arguments.size(); ++i) {
+    if (equals_ignoring_case(arguments[i], "db")) named = arguments[++i];
+  }
+  return named;
+}
+
 acl::Use use_of(const Command& command, Arguments arguments) {
   acl::Use use{.command = rule_name(command, arguments)};
   if (arguments.size() > 1) use.first_argument = arguments[1];

@@ -79,29 +79,11 @@ void pass_change_to_node(Session& session, const api::LibraryChange& change, api
       });
 }
 
-void make_library_change(const SessionPtr& session, uint64_t slot, api::LibraryChange change) {
-  api::CallDone done = [session, slot](const Result<std::string>& loaded) {
-    session->after_catalog_write(loaded.status(), [session, slot, loaded](const Status& status) {
-      session->resume_requests();
-      session->complete(slot, [&](Reply& reply) {
-        if (!status.ok()) return reply.error(status);
-        loaded->empty() ? reply.ok() : reply.bulk(*loaded);
-      });
-    });
-  };
-  if (session->context().proxy != nullptr) return pass_change_to_node(*session, change, std::move(done));
-  change_libraries(session->context(), std::move(change), std::move(done));
-}
-
-// EXEC begins all its commands of the connection at once, so each subcommand waits for the replies before its own.
 template <Result<api::LibraryChange> (*parse)(Arguments)>
 void function_change(Session& session, Arguments words) {
   Result<api::LibraryChange> change = parse(words);
   if (!change.ok()) return session.reply_error("ERR " + change.status().message());
-  session.pause_requests();
-  session.in_turn([&session, change = *std::move(change)](uint64_t slot) mutable {
-    make_library_change(SessionPtr(&session), slot, std::move(change));
-  });
+  session.change_library(*std::move(change));
 }
 
 // --- Questions -------------------------------------------------------------------------------------------------------
@@ -229,6 +211,43 @@ Result<FunctionSetPtr> with_queued_changes(Session& session, const FunctionSetPt
 }
 
 }  // namespace
+
+bool Session::changes_libraries(const Command& command, Arguments arguments) {
+  return command.handler == cmd_function && command.takes(arguments) && parse_queued_change(arguments).ok();
+}
+
+// EXEC begins all its commands of the connection at once, so each subcommand waits for the replies before its own.
+void Session::change_library(api::LibraryChange change) {
+  library_changes_.push_back(std::move(change));
+  if (closed_) return finish_library_changes();
+  pause_requests();
+  in_turn([this](uint64_t slot) { make_library_change(slot); });
+}
+
+void Session::make_library_change(uint64_t slot) {
+  api::LibraryChange change = std::move(library_changes_.front());
+  library_changes_.pop_front();
+  is_changing_library_ = true;
+  api::CallDone done = [self = SessionPtr(this), slot](const Result<std::string>& loaded) {
+    self->is_changing_library_ = false;
+    if (self->closed_) return self->finish_library_changes();
+    self->after_catalog_write(loaded.status(), [self, slot, loaded](const Status& status) {
+      self->resume_requests();
+      self->complete(slot, [&](Reply& reply) {
+        if (!status.ok()) return reply.error(status);
+        loaded->empty() ? reply.ok() : reply.bulk(*loaded);
+      });
+    });
+  };
+  if (context_.proxy != nullptr) return pass_change_to_node(*this, change, std::move(done));
+  change_libraries(context_, std::move(change), std::move(done));
+}
+
+// The next change begins in a later turn, because it may fail inside its call, and a transaction may have thousands.
+void Session::finish_library_changes() {
+  if (library_changes_.empty() || std::exchange(is_changing_library_, true)) return;
+  context_.loop.post([self = SessionPtr(this)] { self->make_library_change(0); });
+}
 
 bool Session::must_prepare_function(Arguments arguments) {
   if (std::exchange(has_prepared_, false) || is_stranger_ || !command_->takes(arguments)) return false;

@@ -50,17 +50,6 @@ void create_database(Session& session, std::string name, absl::AnyInvocable<void
       DatabaseCreation{session, std::move(name), session.context().loop.now() + kCreationTimeout, std::move(done)}));
 }
 
-std::optional<std::string_view> database_named_by(const Command& command, Arguments arguments) {
-  if (!command.takes(arguments)) return std::nullopt;
-  if (command.handler == cmd_select) return arguments[1];
-  if (command.handler == cmd_move) return arguments[2];
-  std::optional<std::string_view> named;
-  for (size_t i = 3; command.handler == cmd_copy && i + 1 < arguments.size(); ++i) {
-    if (equals_ignoring_case(arguments[i], "db")) named = arguments[++i];
-  }
-  return named;
-}
-
 bool may_select(const acl::User& user, std::string_view database) {
   static const acl::CommandId kSelect = acl::find_command("select");
   return keyspace_name(database) == api::kDefaultKeyspaceName ||

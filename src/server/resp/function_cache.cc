@@ -50,6 +50,7 @@ Status FunctionCache::take(env::Loop& loop, const api::Item& item) {
     FLUX_TRY(FunctionSet functions, FunctionSet::decode(item.value, *copy_.functions));
     copy.functions = std::make_shared<const FunctionSet>(std::move(functions));
     copy.version = item.version;
+    if (item.version == written_.first) copy.settled_at = written_.second;
   }
   copy_ = std::move(copy);
   return {};

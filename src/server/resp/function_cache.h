@@ -29,7 +29,7 @@ class FunctionCache {
   struct Copy {
     FunctionSetPtr functions = std::make_shared<const FunctionSet>();
     Version version = {};      // of api::kLibrariesKey; 0 if that is absent
-    MonoTime settled_at = {};  // from then on, no loop of the cluster uses an older copy
+    MonoTime settled_at = {};  // from then on, no loop of the cluster runs code that this copy lacks
   };
   using Done = absl::AnyInvocable<void(Result<Copy>)>;
 
@@ -38,6 +38,8 @@ class FunctionCache {
   // Answers with a copy that has all changes that were committed before the call; without a catalog, inside the call.
   // Callers share their reads. Each connection must wait for its answer before it asks again.
   void read(env::Loop& loop, CatalogPtr catalog, Done done);
+  // Notes Copy::settled_at of a version that this loop has written, so that the next change need not wait longer.
+  void note_written(Version version, MonoTime settled_at) { written_ = {version, settled_at}; }
 
  private:
   struct Reader {
@@ -51,6 +53,7 @@ class FunctionCache {
   void end_round(env::Loop& loop, const Status& status);
 
   Copy copy_;
+  std::pair<Version, MonoTime> written_;
   MonoTime leased_until_;
   std::vector<Reader> asking_;   // of the read that is under way; the first one's user reads
   std::vector<Reader> waiting_;  // for the next read

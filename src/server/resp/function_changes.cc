@@ -75,20 +75,23 @@ class LibraryChanger : public std::enable_shared_from_this<LibraryChanger> {
     }
     const api::Command commands[] = {api::unchanged(api::kLibrariesKey, copy.version),
                                      api::Put{.key = api::kLibrariesKey, .value = value}};
-    context_.catalog->write(
-        {.commands = commands, .keyspace = api::kLibrariesKeyspace, .branches = {.compares = 1}},
-        [self = shared_from_this(), only_adds](const api::WriteReply& reply) { self->on_written(reply, only_adds); });
+    context_.catalog->write({.commands = commands, .keyspace = api::kLibrariesKeyspace, .branches = {.compares = 1}},
+                            [self = shared_from_this(), only_adds, settled_at = copy.settled_at](
+                                const api::WriteReply& reply) { self->on_written(reply, only_adds, settled_at); });
     return {};
   }
 
-  // A door that misses a function reads the catalog, so new functions need no wait.
-  void on_written(const api::WriteReply& reply, bool only_adds) {
+  // A door that misses a function reads the catalog, so a new function waits only for an earlier change, which
+  // may have deleted one of the same name.
+  void on_written(const api::WriteReply& reply, bool only_adds, MonoTime settled_at) {
     if (!reply.status.ok()) return end(reply.status);
     if (!reply.results.front().applied) return attempt();
     if (const api::CommandResult& put = reply.results.back(); put.code != ErrorCode::kOk) {
       return end({put.code, put.value});
     }
-    only_adds ? end({}) : end_at(context_.loop.precise_now() + kFunctionLeaseWait);
+    if (!only_adds) settled_at = context_.loop.precise_now() + kFunctionLeaseWait;
+    context_.functions.note_written(reply.position.version, settled_at);
+    end_at(settled_at);
   }
 
   void end_at(MonoTime when) {

@@ -247,6 +247,7 @@ void Session::dispatch(Arguments arguments) {
     if (is_queuing()) transaction_->is_aborted = true;
     // As in Redis, an EXEC ends its transaction even if it is refused.
     if (command_ != nullptr && command_->handler == cmd_exec) transaction_.reset();
+    if (tracking_ != nullptr && !is_queuing()) tracking_->end_exception();
     return;
   }
   context_.stats.usage.called(command_);
@@ -747,8 +748,9 @@ void Session::send_program(api::WriteRequest request, size_t bytes, ProgramDone 
 }
 
 void Session::run_queued(const Command& queued, Arguments arguments) {
-  // The messages of a committed transaction are published even if its client is gone.
-  if (closed_ && queued.handler != cmd_publish && queued.handler != cmd_spublish) return;
+  // A committed transaction publishes its messages and changes its libraries even if its client is gone.
+  const bool publishes = queued.handler == cmd_publish || queued.handler == cmd_spublish;
+  if (closed_ && !publishes && !changes_libraries(queued, arguments)) return;
   command_ = &queued;
   touch_ = touch_of(queued, arguments, keyspace_.id);
   request_bytes_ = 0;
@@ -769,31 +771,10 @@ void Session::on_closed(env::Stream&, const Status&) {
   closed_ = true;
   unsubscribe_all();
   detach();
+  finish_library_changes();
   count_waiting();
   stream_.reset();
   on_closed_();
-}
-
-ClientInfo Session::describe() const {
-  ClientInfo info = info_;
-  info.protocol = protocol_;
-  info.user = principal_.name();
-  info.is_monitor = monitor_ != nullptr;
-  info.is_blocked = is_blocked();
-  if (tracking_ != nullptr) {
-    info.tracking_flags = tracking_->is_redirect_broken() ? "tR" : "t";
-    if (tracking_->options().mode == TrackingOptions::Mode::kBroadcast) info.tracking_flags += 'B';
-    info.redirect = tracking_->redirect_id();
-  }
-  if (is_queuing()) info.queued = std::ssize(transaction_->queue());
-  info.pending = slots_.size();
-  info.unsent_bytes = stream_ ? stream_->unsent_bytes() : 0;
-  if (subscriptions_ != nullptr) {
-    for (const SubscriptionKind kind : kSubscriptionKinds) {
-      info.subscriptions[static_cast<size_t>(kind)] = subscriptions_->count(kind);
-    }
-  }
-  return info;
 }
 
 }  // namespace flux::server::resp

@@ -17,6 +17,7 @@
 #include <boost/smart_ptr/intrusive_ref_counter.hpp>
 #include <deque>
 #include <functional>
+#include <list>
 #include <memory>
 #include <optional>
 #include <set>
@@ -282,6 +283,8 @@ class Session final : public env::StreamHandler,
   // Opens a slot, and calls `task` with it once all earlier requests are answered; never, if the connection closes
   // before.
   void in_turn(absl::AnyInvocable<void(uint64_t slot)> task);
+  // Makes the change in its turn, or when the connection has closed (commands_function.cc).
+  void change_library(api::LibraryChange change);
   // While requests are paused, nothing is read, and a client that leaves is not noticed. With this, input is read on.
   void watch_for_hangup(bool on);
   bool has_input_ended() const { return has_input_ended_; }
@@ -437,6 +440,10 @@ class Session final : public env::StreamHandler,
   bool must_wait_for_pause();
   void show_to_monitors(Arguments arguments);
   void count_error(std::string_view error);
+  static bool changes_libraries(const Command& command, Arguments arguments);
+  void make_library_change(uint64_t slot);
+  // REQUIRES: the connection has closed.
+  void finish_library_changes();
   // Whether the current request must wait until its script is read from the catalog, or the databases that it selects
   // are created. If so, begins that.
   bool must_prepare_script(Arguments arguments);
@@ -562,6 +569,8 @@ class Session final : public env::StreamHandler,
   bool has_input_ended_ = false;
   std::map<uint64_t, env::TimerId> sleeps_;                       // by slot
   std::map<uint64_t, absl::AnyInvocable<void(uint64_t)>> turns_;  // by slot
+  std::list<api::LibraryChange> library_changes_;                 // that have not begun
+  bool is_changing_library_ = false;
   bool is_in_exec_ = false;
   bool watches_for_hangup_ = false;
   bool has_written_catalog_ = false;

@@ -13,7 +13,10 @@ void Session::block(const types::Row& row, Arguments arguments) {
   pause_requests();
   in_turn([this, call = std::move(call), &blocking = *command_](uint64_t slot) mutable {
     const auto check_rights = [this, &blocking] { return principal_.check(use_of(blocking, blocked_->words())); };
-    const auto done = [self = SessionPtr(this), slot](const BlockingCall::Outcome& outcome) {
+    const auto done = [self = SessionPtr(this), slot, &blocking](const BlockingCall::Outcome& outcome) {
+      if (self->tracking_ != nullptr && !outcome.answer.empty()) {
+        self->tracking_->on_unblocked(slot, blocking, self->blocked_->words());
+      }
       if (std::exchange(self->blocked_, nullptr)->has_waited()) ++self->context_.stats.waits_ended;
       if (outcome.position.index != Index()) self->note_written({.position = outcome.position});
       if (outcome.is_client_gone) self->closing_ = true;

@@ -10,12 +10,37 @@ namespace flux::server::resp {
 
 // --- Operators -------------------------------------------------------------------------------------------------------
 
+ClientInfo Session::describe() const {
+  ClientInfo info = info_;
+  info.protocol = protocol_;
+  info.user = principal_.name();
+  info.is_monitor = monitor_ != nullptr;
+  info.is_blocked = is_blocked();
+  if (tracking_ != nullptr) {
+    info.tracking_flags = tracking_->is_redirect_broken() ? "tR" : "t";
+    if (tracking_->options().mode == TrackingOptions::Mode::kBroadcast) info.tracking_flags += 'B';
+    info.redirect = tracking_->redirect_id();
+  }
+  if (is_queuing()) info.queued = std::ssize(transaction_->queue());
+  info.pending = slots_.size();
+  info.unsent_bytes = stream_ ? stream_->unsent_bytes() : 0;
+  if (subscriptions_ != nullptr) {
+    for (const SubscriptionKind kind : kSubscriptionKinds) {
+      info.subscriptions[static_cast<size_t>(kind)] = subscriptions_->count(kind);
+    }
+  }
+  return info;
+}
+
 bool Session::must_wait_for_pause() {
   // An operator can always log in and end the pause.
   constexpr Handler kNeverPaused[] = {cmd_auth, cmd_hello, cmd_client};
   if (command_ == nullptr || std::ranges::count(kNeverPaused, command_->handler) != 0) return false;
   constexpr Handler kLikeWrites[] = {cmd_publish, cmd_spublish, cmd_ft_create, cmd_ft_drop, cmd_ft_dropindex};
-  const bool writes = command_->effect == Effect::kWrite || std::ranges::count(kLikeWrites, command_->handler) != 0;
+  const bool is_read_only_script = command_->runs_script && command_->name.ends_with("_ro");
+  const bool writes = (command_->effect == Effect::kWrite && !is_read_only_script) ||
+                      std::ranges::count(kLikeWrites, command_->handler) != 0 ||
+                      changes_libraries(*command_, parser_.arguments());
   const Micros left = context_.controls.pause.time_left(writes, context_.loop.now());
   if (left <= Micros(0)) return false;
   context_.loop.cancel(pause_timer_);

@@ -26,8 +26,8 @@ void Session::run_tracked(Arguments arguments) {
   const Handler& handler = command.handler;
   handler.of_call != nullptr ? handler.of_call(*this, arguments) : handler.of_session(*this, arguments);
   if (tracking_ == nullptr) return;
-  // The store never answers inside a call, so a request that has its reply has failed. A blocking one is left to the
-  // feed: invalidations must not wait for it.
+  // The store never answers inside a call, so a request that has its reply has failed. A blocking one counts when
+  // it ends: invalidations must not wait for it.
   const bool is_under_way =
       slot >= first_slot_ && slot - first_slot_ < slots_.size() && !slots_[slot - first_slot_].done;
   if (is_under_way && !is_exec && blocked_ == nullptr && !turns_.contains(slot))

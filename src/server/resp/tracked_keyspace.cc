@@ -104,8 +104,8 @@ void TrackedKeyspace::invalidate_all(Whom whom) {
   table_bytes_ = 0;
   for (auto& [id, member] : members_) {
     // A client with prefixes may fill its cache through other connections.
-    const bool is_exposed = std::exchange(member.has_read, false) || !member.tracker->prefixes().empty();
-    if ((is_exposed || whom == Whom::kAll) && !member.awaits_start) member.tracker->on_all_changed();
+    const bool is_meant = whom == Whom::kAll || (whom == Whom::kExposed && !member.tracker->prefixes().empty());
+    if (std::exchange(member.has_read, false) || (is_meant && !member.awaits_start)) member.tracker->on_all_changed();
   }
 }
 
@@ -132,12 +132,14 @@ void TrackedKeyspace::read_on() {
 void TrackedKeyspace::take(const api::FeedBatch& batch) {
   if (!batch.status.ok()) {
     has_started_ = false;
-    invalidate_all(Whom::kExposed);
+    const bool was_dropped = std::exchange(is_dropped_, batch.status.code() == ErrorCode::kNotFound);
+    invalidate_all(was_dropped ? Whom::kReaders : Whom::kExposed);
     answer_waiting(batch.status);
     return stream_.reset();
   }
   if (!has_started_ || batch.resolved > resolved_) advanced_at_ = loop_.now();
   resolved_ = batch.resolved;
+  is_dropped_ = false;
   if (!std::exchange(has_started_, true) || batch.has_gap) {
     invalidate_all(Whom::kExposed);
     answer_waiting({});
@@ -163,7 +165,7 @@ void TrackedKeyspace::on_timer() {
     read_on();
   }
   if (loop_.now() - advanced_at_ < kSilenceMax) return;
-  invalidate_all(Whom::kExposed);
+  invalidate_all(is_dropped_ ? Whom::kReaders : Whom::kExposed);
   answer_waiting({ErrorCode::kUnavailable, "the changes of keys cannot be read now; try again"});
 }
 

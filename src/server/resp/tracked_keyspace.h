@@ -83,8 +83,8 @@ class TrackedKeyspace {
   void take(const api::FeedBatch& batch);
   void on_timer();
   void answer_waiting(const Status& status);
-  // Tells the members that may have cached something, or all of them, that all keys may have changed.
-  enum class Whom : uint8_t { kExposed, kAll };
+  // Tells the members that have read something, also those with prefixes, or all, that all keys may have changed.
+  enum class Whom : uint8_t { kReaders, kExposed, kAll };
   void invalidate_all(Whom whom);
   // Tells the members that have registered the key.
   void invalidate(Table::iterator entry, Version version);
@@ -98,6 +98,7 @@ class TrackedKeyspace {
   const std::function<size_t()> bytes_max_;
   std::unique_ptr<api::FeedStream> stream_;  // null after an error, until the timer opens another one
   bool has_started_ = false;                 // stream_ knows its place
+  bool is_dropped_ = false;                  // the keyspace is gone, and the members have heard of it
   Version resolved_;
   MonoTime advanced_at_;
   env::TimerId timer_;

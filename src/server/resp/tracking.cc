@@ -72,6 +72,12 @@ void Tracking::on_exec(uint64_t slot, Transaction& transaction) {
   }
 }
 
+void Tracking::on_unblocked(uint64_t slot, const Command& command, Arguments arguments) {
+  if (command.effect != Effect::kWrite || options_.skips_own_writes) return;
+  const acl::Use use = use_of(command, arguments);
+  for (size_t i = 0; i < use.keys.size(); i += use.key_step) note_write(slot, connection_.keyspace(), use.keys[i]);
+}
+
 // Only the leader knows what a script does, so it counts as a write and then a read of all keys that it declares.
 void Tracking::note_command(uint64_t slot, api::KeyspaceRef keyspace, const Command& command, Arguments arguments) {
   if (command.effect == Effect::kNone || command.names_channels() || command.handler == cmd_watch) return;
@@ -86,6 +92,10 @@ void Tracking::note_command(uint64_t slot, api::KeyspaceRef keyspace, const Comm
   for (size_t i = 0; writes && i < use.keys.size(); i += use.key_step) {
     if (!command.runs_script) own_writes_.add(slot, keyspace.id, use.keys[i]);
     if (command.runs_script || !options_.skips_own_writes) note_write(slot, keyspace, use.keys[i]);
+  }
+  if (const auto database = writes ? database_named_by(command, arguments) : std::nullopt) {
+    const std::optional<api::KeyspaceRef> other = connection_.keyspace_of_database(*database);
+    if (other && *other != keyspace && !options_.skips_own_writes) note_write(slot, *other, use.keys.back());
   }
   if (!reads || use.keys.empty()) return;
   last_read_ = slot;

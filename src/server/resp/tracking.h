@@ -92,6 +92,8 @@ class Tracking final : private KeyTracker {
   void on_request(uint64_t slot, const Command& command, Arguments arguments);
   // The same for an EXEC, before it runs.
   void on_exec(uint64_t slot, Transaction& transaction);
+  // Before the reply to a blocking command that has found something.
+  void on_unblocked(uint64_t slot, const Command& command, Arguments arguments);
   // After each request, unless it is queued or is a CLIENT command.
   void end_exception() { has_exception_ = false; }
   // After the session has selected a keyspace.

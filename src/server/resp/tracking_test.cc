@@ -16,10 +16,18 @@ using SentInvalidations = std::vector<std::vector<std::string>>;
 class TrackingClient final : public TrackingConnection, public api::FeedService {
  public:
   TrackingClient() {
-    tracking_.start({.skips_own_writes = true}, [](const Status&) {});
+    start({.skips_own_writes = true});
     give({});
   }
 
+  void start(TrackingOptions options) {
+    tracking_.start(std::move(options), [](const Status&) {});
+  }
+  // Lets the feed fail, and waits until the next one is open.
+  void fail_feed(ErrorCode code) {
+    give({.status = Status(code, "")});
+    loop_.advance(Millis(500));
+  }
   void request(const std::vector<std::string_view>& words) {
     tracking_.on_request(requests_++, *find_command(words.front()), words);
   }
@@ -67,6 +75,24 @@ TEST(TrackingTest, a_gap_in_the_feed_invalidates_everything) {
   tracked.request({"get", "k"});
   tracked.send_next_reply();
   tracked.give({.has_gap = true});
+  EXPECT_EQ(tracked.take_sent(), kOneForAllKeys);
+}
+
+TEST(TrackingTest, a_second_start_hides_no_invalidation) {
+  TrackingClient tracked;
+  tracked.fail_feed(ErrorCode::kUnavailable);
+  tracked.request({"get", "k"});
+  tracked.send_next_reply();
+  tracked.start({});
+  tracked.give({});
+  EXPECT_EQ(tracked.take_sent(), kOneForAllKeys);
+}
+
+TEST(TrackingTest, a_dropped_keyspace_invalidates_everything_once) {
+  TrackingClient tracked;
+  tracked.start({.prefixes = {""}});
+  tracked.send_next_reply();
+  for (int i = 0; i < 20; ++i) tracked.fail_feed(ErrorCode::kNotFound);
   EXPECT_EQ(tracked.take_sent(), kOneForAllKeys);
 }
 
