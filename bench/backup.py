@@ -18,6 +18,8 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
+from timing import timed
+
 # These modules have no type annotations.
 redis = importlib.import_module("redis")
 systems = importlib.import_module("systems")
@@ -28,15 +30,6 @@ BIN, Cluster, Repository, endpoints = systems.BIN, systems.Cluster, backups.Repo
 
 FLAGS = ["--groups", "2"]
 PARTS = ("writers", "base", "restore", "minio")
-
-
-def timed(*command: object, **options: Any) -> tuple[float, float, float]:
-    """Returns the seconds, the CPU seconds and the peak of memory in MiB that a command needs."""
-    began = time.monotonic()
-    process = subprocess.Popen(list(map(str, command)), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, **options)
-    _, status, usage = os.wait4(process.pid, 0)
-    assert status == 0, command
-    return time.monotonic() - began, usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024
 
 
 def show(what: str, ratios: Sequence[float], goal: str, more: str = "") -> None:

@@ -6,7 +6,6 @@ figure is the median of --rounds rounds, in which the two follow each other.
 import argparse
 import contextlib
 import importlib
-import os
 import pathlib
 import random
 import statistics
@@ -14,7 +13,8 @@ import subprocess
 import threading
 import time
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any
+
+from timing import timed
 
 # These modules have no type annotations.
 redis = importlib.import_module("redis")
@@ -24,15 +24,6 @@ BIN, Cluster, Source = systems.BIN, systems.Cluster, transfers.Source
 
 PARTS = ("strings", "collections", "large", "cut-over")
 Command = Sequence[bytes]
-
-
-def timed(*command: object, **options: Any) -> tuple[float, float, float]:
-    """Returns the seconds, the CPU seconds and the peak of memory in MiB that a command needs."""
-    began = time.monotonic()
-    process = subprocess.Popen(list(map(str, command)), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, **options)
-    _, status, usage = os.wait4(process.pid, 0)
-    assert status == 0, command
-    return time.monotonic() - began, usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024
 
 
 def strings(keys: int) -> Iterator[Command]:
