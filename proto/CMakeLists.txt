@@ -38,4 +38,5 @@ flux_proto_library(proto_etcd ROOT ${CMAKE_CURRENT_SOURCE_DIR} FILES etcd/etcd.p
 if(FLUX_TESTS)
   flux_proto_library(proto_testing ROOT ${common_protos} FILES
     grpc/testing/empty.proto grpc/testing/messages.proto grpc/testing/test.proto)
+  target_compile_options(proto_testing PRIVATE -O0 -U_FORTIFY_SOURCE)
 endif()
