@@ -35,7 +35,8 @@ void explain(const backup::RestorePlan& plan) {
   if (plan.goes_on) return say("The whole restore of this cut has begun, and goes on.");
   if (options.is_whole) {
     return say(
-        "A whole restore brings keyspaces, keys, scripts, functions and users. Until it ends, clients get LOADING.");
+        "A whole restore brings keyspaces, keys, indexes, scripts, functions and users. Until it ends, clients get "
+        "LOADING.");
   }
   const char* const when = !options.until_flush     ? ""
                            : plan.replay.undoes_all ? ", as they were just before a flush deleted them"

@@ -65,7 +65,7 @@ void add_dev_flags(CLI::App& command, DevOptions& options) {
   command.add_option("--nodes", options.nodes, "Number of nodes")->check(CLI::Range(1, 9))->capture_default_str();
   command.add_option("--data-dir", options.data_dir, "Directory for the data of all nodes; it stays when they stop")
       ->capture_default_str();
-  command.add_option("--groups", options.groups, "Number of Raft groups; 0: enough to keep all nodes busy")
+  command.add_option("--groups", options.groups, "Number of Raft groups; 0: one")
       ->check(CLI::Range(0, 1000))
       ->capture_default_str();
   command.add_option("--engine", options.engine, "memory or rocksdb")->capture_default_str();

@@ -156,7 +156,9 @@ std::vector<Setting> server_settings() {
        "Number of threads that serve connections and groups; auto: one for each processor that it may use", "1"},
       {"sync-thread", "yes|no", "Sync the log on a thread of its own, so that reads never wait for the disk", "yes"},
       {"max-memory", "SIZE",
-       "Refuse writes above this much memory; 0: no limit. If not set, 3/4 of the memory limit of its cgroup", "0"},
+       "Evict keys of caches, or refuse writes, above this much memory; 0: no limit. If not set, 3/4 of the memory "
+       "limit of its cgroup",
+       "0"},
       {"max-clients", "N", "Limit of open connections at each of the RESP, wire and gRPC ports", "10000"},
       {"resp-cluster", "yes|no",
        "Act as a node of Redis Cluster: redirect clients to the leader of a key's group (MOVED) instead of forwarding",
