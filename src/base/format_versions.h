@@ -64,7 +64,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
 
     {Numbering::kOperation, 34, 37, kVersion2},          // a guard on the past of an absent key, load, run, operation
     {Numbering::kOperation, 38, 39, kVersion2},          // a step of a transaction, use a keyspace
-    {Numbering::kReadAspect, 23, 23, kVersion2},         // version since
+    {Numbering::kReadAspect, 23, 24, kVersion2},         // version since, use
     {Numbering::kReadAspect, 18, 22, kVersion2},         // operation, await, piece, size and range of a string
     {Numbering::kValueType, 2, 5, kVersion2},            // list, set, sorted set, stream
     {Numbering::kEntryFormat, 0, 0, kVersion2},          // marks an entry that version 0 wrote
