@@ -1,4 +1,4 @@
-// What imports and exports print on standard output.
+// Prints the events of imports and exports on standard output.
 #pragma once
 
 #include <boost/json.hpp>
