@@ -6,6 +6,9 @@ root=$PWD
 # Sanitizers need the symbolizer from here, to print function names.
 export PATH="$PATH:/usr/lib/llvm-19/bin"
 
+# Compilers and linters spend much time in malloc. With jemalloc and huge pages, Clang takes a seventh less.
+with_jemalloc=(env LD_PRELOAD=libjemalloc.so.2 "MALLOC_CONF=thp:always,dirty_decay_ms:-1")
+
 usage() {
   cat <<'TEXT'
 Usage: ./x COMMAND [ARGUMENTS]
@@ -49,7 +52,7 @@ build() {
   local preset=$1; shift
   configure "$preset"
   # One target per argument; without arguments all targets.
-  if [ $# -eq 0 ]; then cmake --build --preset "$preset"; else cmake --build --preset "$preset" --target "$@"; fi
+  "${with_jemalloc[@]}" cmake --build --preset "$preset" ${1:+--target "$@"}
 }
 fuzz_targets() {
   configure asan
@@ -143,7 +146,7 @@ case "$command" in
   lint)
     build clang generated_sources
     scripts/install-node-packages console
-    exec /usr/bin/python3 scripts/lint.py ;;
+    exec "${with_jemalloc[@]}" /usr/bin/python3 scripts/lint.py ;;
   house) /usr/bin/python3 tests/house_test.py && /usr/bin/python3 sim/planted.py --check && exec /usr/bin/python3 tests/names_test.py ;;
   install) exec scripts/install-packages ;;
   help|-h|--help) usage ;;

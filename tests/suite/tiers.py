@@ -14,7 +14,8 @@ SHARDS = 4  # of a test program that simulates clusters
 # Tests that keep all threads of a node busy. A data race ends the server with code 66, and so fails the test.
 RACES = {"client": "", "kills": "", "resp_door": "", "shards": "", "gateway": "[.](large|limits|each_request|sigterm)"}
 # Recording where each block was allocated takes a sixth of the time. A test that is run by hand shows the whole stacks.
-SHORT_STACKS = {"ASAN_OPTIONS": "malloc_context_size=2"}
+# Memory that goes back to the system every five seconds is soon needed again.
+FAST_ASAN = {"ASAN_OPTIONS": "malloc_context_size=2:allocator_release_to_os_interval_ms=60000"}
 THREADED = ("env_posix", "wal", "engine", "net")
 
 
@@ -40,7 +41,7 @@ def test_programs(preset, built, is_wanted=lambda name: True):
         shards = SHARDS if kind == "sim" else 1
         jobs += [Job(f"test programs, {preset}", f"{preset}.{name}" + (f".{shard + 1}" if shards > 1 else ""),
                      [program], TESTS, (built,),
-                     {"GTEST_TOTAL_SHARDS": str(shards), "GTEST_SHARD_INDEX": str(shard), **SHORT_STACKS},
+                     {"GTEST_TOTAL_SHARDS": str(shards), "GTEST_SHARD_INDEX": str(shard), **FAST_ASAN},
                      seconds_max=timeouts[name]) for shard in range(shards)]
     return jobs
 
