@@ -4,9 +4,11 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <set>
 
 #include "api/errors.h"
 #include "base/log.h"
+#include "base/progress.h"
 #include "kv/collection_format.h"
 #include "kv/record_format.h"
 #include "node/control/cluster_view.h"
@@ -47,6 +49,27 @@ void warn_of_missing_copies(const ctrl::Config& config, std::vector<std::string>
                       shard.group, voters, keyspace.replication, keyspace.name));
     }
   }
+}
+
+// Nothing evicts the changes of a feed, so a node whose feeds fill its memory refuses writes, even as a cache.
+void warn_of_large_feeds(const ClusterState& state, NodeId node, uint64_t memory_bytes_max,
+                         std::vector<std::string>& warnings) {
+  double bytes = 0;
+  for (const auto& [id, limits] : state.feeds) {
+    const ctrl::Keyspace* const keyspace = state.config->keyspace(id);
+    if (keyspace == nullptr) continue;
+    std::set<GroupId> groups;
+    for (const ctrl::Shard& shard : keyspace->shards) {
+      const ctrl::Group& group = *state.config->group(shard.group);
+      if (group.voters.contains(node) || group.learners.contains(node)) groups.insert(group.id);
+    }
+    bytes += static_cast<double>(limits.bytes_max) * static_cast<double>(groups.size());
+  }
+  if (bytes <= static_cast<double>(memory_bytes_max) / 2) return;
+  warnings.push_back(
+      fmt::format("change feeds may grow to {} on this node, and --max-memory is {}, so writes may be refused; run "
+                  "'fluxctl keyspace feed NAME on --bytes SIZE' with a smaller size",
+                  human_bytes(bytes), human_bytes(static_cast<double>(memory_bytes_max))));
 }
 
 // Of the groups that the node leads, the first one with a problem stands for all.
@@ -357,6 +380,8 @@ class LoopAdminService final : public api::AdminService {
     status.memory_used_bytes = shared_.admission.memory_used();
     status.memory_peak_bytes = std::max(parts_.memory_peak_bytes.load(), status.memory_used_bytes);
     status.memory_max_bytes = shared_.admission.memory_bytes_max();
+    if (status.memory_max_bytes != 0 && has_memory_engine())
+      warn_of_large_feeds(*worker_.cluster_state(), status.node_id, status.memory_max_bytes, status.warnings);
     status.can_evict = shared_.admission.can_evict();
     status.uptime_seconds = static_cast<uint64_t>((loop_.now() - parts_.started).count() / 1'000'000);
     status.process_id = static_cast<uint64_t>(::getpid());

@@ -232,6 +232,10 @@ def test_a_feed_leaves_the_memory_to_the_data():
         for _ in range(250):
             client.set("large", b"x" * 1_000_000)  # refused above --max-memory
         watcher.stop()
+        assert "change feeds" not in cluster.ctl("status")
+        for size, warns in ("76MiB", True), ("75MiB", False):
+            cluster.ctl("keyspace", "feed", "default", "on", "--bytes", size)
+            wait_for("the warning", lambda w=warns: w == ("change feeds may grow to" in cluster.ctl("status")))
 
 
 def state_after(changes):
