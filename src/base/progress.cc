@@ -38,7 +38,8 @@ void Rate::add(double seconds, uint64_t count) {
 double Rate::per_second() const {
   if (samples_.size() < 2) return 0;
   const double seconds = samples_.back().first - samples_.front().first;
-  return seconds <= 0 ? 0 : static_cast<double>(samples_.back().second - samples_.front().second) / seconds;
+  // The first moments of a task are mostly its preparation.
+  return seconds < 1 ? 0 : static_cast<double>(samples_.back().second - samples_.front().second) / seconds;
 }
 
 uint64_t percent(uint64_t done, uint64_t total) {

@@ -22,7 +22,7 @@ class Rate {
  public:
   // `seconds` must never decrease. If the count does, the rate begins anew.
   void add(double seconds, uint64_t count);
-  // 0: not known, or the count does not grow.
+  // 0: the samples span less than a second, or the count does not grow.
   double per_second() const;
 
  private:

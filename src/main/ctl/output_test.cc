@@ -35,6 +35,8 @@ TEST(Rate, is_of_the_last_ten_seconds) {
   EXPECT_EQ(rate.per_second(), 0);
   rate.add(100, 0);
   EXPECT_EQ(rate.per_second(), 0);
+  rate.add(100.5, 1);
+  EXPECT_EQ(rate.per_second(), 0);
   rate.add(101, 50);
   EXPECT_EQ(rate.per_second(), 50);
   for (int second = 2; second <= 30; ++second) rate.add(100 + second, 50 + 10 * static_cast<uint64_t>(second - 1));
