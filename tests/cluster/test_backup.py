@@ -107,9 +107,11 @@ def test_a_time_a_keyspace_and_a_prefix():
         client, times = client_of(cluster), []
         with repository.agent(cluster):
             for value in range(3):
-                client.mset({"user:1": value, "other": value})
+                values = {"user:1": value, "other": value}
+                client.mset(values)
                 written = now()
-                wait_for("a cut", lambda: repository.list()["spans"][0]["newest_cut"] > written)
+                # The cut of that write may be older than `written`, and only a change brings another one.
+                wait_for("a cut", lambda: client.mset(values) and repository.list()["spans"][0]["newest_cut"] > written)
                 times.append(now())
         repository.restore(cluster, "--at", times[0], "-k", "default", "--as", "past", "--prefix", "user:", "--yes")
         assert contents(cluster, "past") == {b"user:1": (b"0", -1)}
