@@ -68,7 +68,7 @@ void warn_of_large_feeds(const ClusterState& state, NodeId node, uint64_t memory
   if (bytes <= static_cast<double>(memory_bytes_max) / 2) return;
   warnings.push_back(
       fmt::format("change feeds may grow to {} on this node, and --max-memory is {}, so writes may be refused; run "
-                  "'fluxctl keyspace feed NAME on --bytes SIZE' with a smaller size",
+                  "'fluxctl keyspace feed NAME on --bytes SIZE' with a smaller size, and repeat its other flags",
                   human_bytes(bytes), human_bytes(static_cast<double>(memory_bytes_max))));
 }
 
