@@ -86,6 +86,31 @@ TEST(DumpFormat, the_ids_of_a_stream_must_ascend_to_its_last_id) {
   EXPECT_FALSE(dumped_and_read(stream({7, 0}, {6, 0})));
 }
 
+// The body of a stream without entries, whose groups all have the same consumers.
+std::string body_with_groups(std::string_view groups, std::string_view consumers) {
+  std::string body = char{kStream1} + std::string(4, '\0') + static_cast<char>(groups.size());
+  for (const char group : groups) {
+    body += {1, group, 0, 0, 0, static_cast<char>(consumers.size())};
+    for (const char consumer : consumers) body += std::string{1, consumer} + std::string(9, '\0');
+  }
+  return body;
+}
+
+TEST(DumpFormat, groups_and_consumers_come_in_the_order_of_their_names) {
+  const std::string sorted = contents_of_records({
+      types::StreamCounters(),
+      types::StreamGroup{"g", {}, 0},
+      types::StreamGroup{"h", {}, 0},
+      types::StreamConsumer{"g", "c", {}},
+      types::StreamConsumer{"g", "d", {}},
+      types::StreamConsumer{"h", "c", {}},
+      types::StreamConsumer{"h", "d", {}},
+  });
+  EXPECT_EQ(read_dump_body(body_with_groups("hg", "dc")), DumpedValue(api::ValueType::kStream, sorted));
+  EXPECT_FALSE(read_dump_body(body_with_groups("gg", "c"))) << "a group twice";
+  EXPECT_FALSE(read_dump_body(body_with_groups("g", "cc"))) << "a consumer twice";
+}
+
 TEST(DumpFormat, every_changed_byte_is_noticed) {
   const std::string payload = write_dump(api::ValueType::kString, "value").value();
   EXPECT_EQ(body_of_dump(payload), "\0\5value"sv);

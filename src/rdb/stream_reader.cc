@@ -1,6 +1,6 @@
 #include <algorithm>
 #include <deque>
-#include <set>
+#include <map>
 #include <span>
 #include <vector>
 
@@ -30,7 +30,7 @@ class StreamReader {
       if (!read_group()) return false;
     }
     if (type_ >= kStream4) skip_producers();
-    return add_members_of_groups();
+    return add_groups();
   }
 
   Loss loss() const {
@@ -39,21 +39,17 @@ class StreamReader {
   }
 
  private:
-  static constexpr size_t kNoConsumer = SIZE_MAX;
   struct Delivery {
     types::StreamId id;
     WallMillis time;
     uint64_t count = 0;
-    size_t consumer = kNoConsumer;  // its place in the group
-  };
-  struct Consumer {
-    std::string name;
-    WallMillis seen;
+    const std::string* consumer = nullptr;  // its name in the group
   };
   struct Group {
-    std::string name;
-    std::deque<Delivery> deliveries = {};  // sorted by id
-    std::vector<Consumer> consumers = {};
+    types::StreamId last_delivered;
+    std::optional<uint64_t> entries_read;
+    std::deque<Delivery> deliveries;              // sorted by id
+    std::map<std::string, WallMillis> consumers;  // when each was seen
   };
 
   static uint64_t number(Decoder& strings) {
@@ -131,31 +127,35 @@ class StreamReader {
   }
 
   bool read_group() {
-    Group& group = groups_.emplace_back(Group{.name = std::string(in_.string(buffer_))});
-    types::StreamGroup head{.name = group.name, .last_delivered = read_id(in_)};
-    const uint64_t entries_read = type_ == kStream1 ? entries_through(head.last_delivered) : in_.length();
-    if (entries_read != kEntriesReadUnknown) head.entries_read = entries_read;
-    if (!group_names_.insert(group.name).second || !add(head)) return false;
+    const auto [place, is_new] = groups_.try_emplace(std::string(in_.string(buffer_)));
+    if (!is_new) return false;
+    Group& group = place->second;
+    group.last_delivered = read_id(in_);
+    const uint64_t entries_read = type_ == kStream1 ? entries_through(group.last_delivered) : in_.length();
+    if (entries_read != kEntriesReadUnknown) group.entries_read = entries_read;
     for (uint64_t left = in_.length(); left > 0 && in_.ok(); --left) {
       group.deliveries.push_back({.id = read_raw_id(in_), .time = WallMillis(in_.u64()), .count = in_.length()});
     }
     std::ranges::sort(group.deliveries, {}, &Delivery::id);
-    std::set<std::string> names;
     for (uint64_t left = in_.length(); left > 0; --left) {
-      const auto [name, is_new] = names.emplace(in_.string(buffer_));
-      group.consumers.push_back({.name = *name, .seen = WallMillis(in_.u64())});
-      if (type_ >= kStream3) in_.u64();
-      if (!is_new || !read_ids_of(group.consumers.size() - 1, in_.length(), group)) return false;
+      if (!read_consumer(group)) return false;
     }
-    return type_ < kStream5 || read_released(group);
+    return type_ < kStream5 ? in_.ok() : read_released(group);
   }
 
-  bool read_ids_of(size_t consumer, uint64_t count, Group& group) {
+  bool read_consumer(Group& group) {
+    const auto [place, is_new] = group.consumers.try_emplace(std::string(in_.string(buffer_)));
+    place->second = WallMillis(in_.u64());
+    if (type_ >= kStream3) in_.u64();
+    return is_new && read_ids_of(place->first, in_.length(), group);
+  }
+
+  bool read_ids_of(const std::string& consumer, uint64_t count, Group& group) {
     for (; count > 0; --count) {
       const types::StreamId id = read_raw_id(in_);
       const auto found = std::ranges::lower_bound(group.deliveries, id, {}, &Delivery::id);
-      if (found == group.deliveries.end() || found->id != id || found->consumer != kNoConsumer) return false;
-      found->consumer = consumer;
+      if (found == group.deliveries.end() || found->id != id || found->consumer != nullptr) return false;
+      found->consumer = &consumer;
     }
     return in_.ok();
   }
@@ -163,12 +163,9 @@ class StreamReader {
   // Released entries stay pending, with a consumer without a name. So they can be claimed.
   bool read_released(Group& group) {
     const uint64_t count = in_.length();
-    if (count == 0) return true;
+    if (count == 0) return in_.ok();
     has_released_ = true;
-    const auto place =
-        static_cast<size_t>(std::ranges::find(group.consumers, "", &Consumer::name) - group.consumers.begin());
-    if (place == group.consumers.size()) group.consumers.emplace_back();
-    return read_ids_of(place, count, group);
+    return read_ids_of(group.consumers.try_emplace("").first->first, count, group);
   }
 
   void skip_producers() {
@@ -184,17 +181,20 @@ class StreamReader {
     in_.length(), in_.length();
   }
 
-  bool add_members_of_groups() {
-    for (const Group& group : groups_) {
-      for (const Consumer& each : group.consumers) {
-        if (!add(types::StreamConsumer{.group = group.name, .name = each.name, .seen = each.seen})) return false;
+  // Groups and consumers come in the order of their names, so that equal streams have equal contents.
+  bool add_groups() {
+    for (const auto& [name, group] : groups_) {
+      if (!add(types::StreamGroup{name, group.last_delivered, group.entries_read})) return false;
+    }
+    for (const auto& [name, group] : groups_) {
+      for (const auto& [consumer, seen] : group.consumers) {
+        if (!add(types::StreamConsumer{.group = name, .name = consumer, .seen = seen})) return false;
       }
     }
-    for (const Group& group : groups_) {
+    for (const auto& [name, group] : groups_) {
       for (const Delivery& each : group.deliveries) {
-        if (each.consumer == kNoConsumer) return false;
-        const std::string& consumer = group.consumers[each.consumer].name;
-        if (!add(types::StreamPending{group.name, each.id, consumer, each.time, each.count})) return false;
+        if (each.consumer == nullptr) return false;
+        if (!add(types::StreamPending{name, each.id, *each.consumer, each.time, each.count})) return false;
       }
     }
     return in_.ok();
@@ -204,8 +204,7 @@ class StreamReader {
   const uint8_t type_;
   PieceMaker& pieces_;
   std::string buffer_;
-  std::vector<Group> groups_;
-  std::set<std::string> group_names_;
+  std::map<std::string, Group> groups_;
   types::StreamId first_entry_;
   types::StreamId last_entry_;
   types::StreamId last_id_;
