@@ -121,6 +121,51 @@ TEST_F(Eviction, a_volatile_policy_leaves_the_keys_of_other_keyspaces) {
   }
 }
 
+TEST_F(Eviction, a_volatile_search_passes_the_deadlines_of_other_keyspaces_and_ends_after_a_round) {
+  // More than the search for one command looks at.
+  for (int batch = 0; batch < 75; ++batch) {
+    std::vector<std::string> keys(1'000);
+    std::vector<api::Command> puts;
+    for (std::string& key : keys) {
+      key = fmt::format("{}:{}", batch, puts.size());
+      puts.emplace_back(api::Put{.key = key, .expiry = {api::Expiry::Kind::kIn, 500'000}});
+    }
+    ASSERT_TRUE(group.apply({.commands = puts, .keyspace = {.id = KeyspaceId(2)}}).status.ok());
+  }
+  write("cached", 3, 1'000'000);
+  EXPECT_GT(refresh(kVolatileTtl), 0);
+  evictor.shrink_to(0);
+  for (int step = 0; step < 20 && evictor.has_work(); ++step) {
+    ASSERT_TRUE(evictor.evict(now()).ok());
+    if (on_committed != nullptr) commit();
+  }
+  EXPECT_EQ(kept("cached", 3), 0);
+  EXPECT_FALSE(evictor.has_work());
+}
+
+TEST_F(Eviction, an_evictor_that_is_behind_allows_half_as_many_bytes_as_it_evicts) {
+  write("key", 1'000);
+  refresh(kAllKeysRandom);
+  const uint64_t bytes = group.engine().data_bytes();
+  evictor.shrink_to(bytes / 100 * 95);
+  EXPECT_FALSE(evictor.is_behind());
+  evictor.shrink_to(bytes / 100 * 95 - bytes / 4);
+  ASSERT_TRUE(evictor.evict(now()).ok());
+  evictor.shrink_to(0);
+  EXPECT_TRUE(evictor.is_behind());
+  EXPECT_FALSE(evictor.has_allowance());
+
+  commit();
+  const uint64_t evicted = bytes - group.engine().data_bytes();
+  evictor.note_proposed(evicted / 4);
+  EXPECT_TRUE(evictor.has_allowance());
+  evictor.note_proposed(evicted / 4 * 3);
+  EXPECT_FALSE(evictor.has_allowance());
+
+  refresh(kAllKeysRandom, false);
+  EXPECT_FALSE(evictor.is_behind()) << "a follower holds no writes back";
+}
+
 TEST_F(Eviction, busy_neighbours_do_not_lose_keys_for_lack_of_a_choice) {
   write("{a}", 1'000);
   write("{b}", 4'000);

@@ -67,6 +67,18 @@ TEST_F(WriteQueueTest, an_entry_that_is_full_is_followed_by_another) {
   EXPECT_FALSE(queue_.has_gathered());
 }
 
+TEST_F(WriteQueueTest, a_write_that_passes_the_others_has_an_entry_of_its_own) {
+  queue_.gather_alone_first(numbered(1));
+  gather("later");
+  queue_.gather_alone_first(numbered(2));
+  check();
+  EXPECT_EQ(queue_.next_write_number(), 2u);
+  for (const std::string_view requests : {"r", "r", "later"}) {
+    ASSERT_TRUE(queue_.has_gathered());
+    EXPECT_EQ(queue_.take_gathered().bytes.substr(kv::kEntryHeaderBytes), requests);
+  }
+}
+
 TEST_F(WriteQueueTest, a_request_that_does_not_fit_behind_the_others_begins_an_entry) {
   gather("a");
   gather(std::string(api::kEntryBytesMax - kv::kEntryHeaderBytes, 'b'));
