@@ -215,7 +215,8 @@ TEST_F(Layers, the_file_of_an_interrupted_layer_is_not_overwritten) {
   ASSERT_TRUE(write_round(*engine, 1, 100).ok());
   ASSERT_TRUE(seal_and_flush(*engine).ok());
   for (const auto& file : std::filesystem::directory_iterator(db)) {
-    if (file.path().extension() == ".sst") std::filesystem::create_hard_link(file.path(), db + "/layer.part");
+    const bool is_layer = file.path().extension() == ".sst" && file.file_size() > 10_KiB;
+    if (is_layer) std::filesystem::create_hard_link(file.path(), db + "/layer.part");
   }
   ASSERT_TRUE(std::filesystem::exists(db + "/layer.part"));
   ASSERT_TRUE(write_round(*engine, 2, 100).ok());
@@ -272,6 +273,22 @@ TEST_F(Layers, erased_data_leaves_the_disk_without_further_writes) {
   ASSERT_TRUE(engine->write(std::move(batch)).ok());
   EXPECT_EQ(engine->approximate_bytes(Family::kData, "1", "9"), 0U);
   EXPECT_TRUE(comes_true([&] { return engine->maintain(), store->stats().sst_bytes < 100_KiB; }));
+}
+
+TEST_F(Layers, a_compaction_keeps_the_first_layer_while_a_snapshot_is_open) {
+  const std::unique_ptr<Engine> engine = engine_of(*store);
+  Rng rng(1);
+  Batch batch;
+  for (int i = 0; i < 100; ++i) batch.put(Family::kData, fmt::format("kept{}", i), noise(rng, 400));
+  for (int i = 0; i < 5'000; ++i) batch.erase(Family::kData, fmt::format("gone{}", i));
+  ASSERT_TRUE(engine->write(std::move(batch)).ok());
+  const uint64_t hash = *engine->state_hash();
+  ASSERT_TRUE(seal_and_flush(*engine).ok());
+  const std::unique_ptr<Snapshot> snapshot = engine->snapshot();
+  // A walk over so many deleted keys asks for their compaction.
+  const uint64_t bytes = store->stats().sst_bytes;
+  ASSERT_TRUE(comes_true([&] { return engine->iterate(Family::kData, {}, {}), store->stats().sst_bytes < bytes; }));
+  EXPECT_EQ(*engine->state_hash(), hash);
 }
 
 class Fetches : public Layers {

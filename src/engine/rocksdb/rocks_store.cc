@@ -62,7 +62,7 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
     }
     db_.reset(db);
     compactor_ = std::make_unique<Compactor>(*db_);
-    return {};
+    return options_.is_read_only ? Status() : leave_sequence_zero();
   }
 
   Result<std::unique_ptr<Engine>> engine(GroupId group) override {
@@ -157,6 +157,14 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
   }
 
  private:
+  // Before version 9.10, a compaction drops all its keys while a snapshot with the sequence number 0 is open. Ingested
+  // files may leave the number there. Any write raises it, even the deletion of a key that never exists.
+  Status leave_sequence_zero() {
+    if (db_->GetLatestSequenceNumber() != 0) return {};
+    rocksdb::WriteOptions options;
+    options.disableWAL = true;
+    return from_rocks(db_->Delete(options, ""), "open");
+  }
   bool is_empty(GroupId group) const {
     const std::string end = group_end(group);
     const rocksdb::Slice bound(end);
