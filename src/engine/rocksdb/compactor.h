@@ -14,6 +14,9 @@
 
 namespace flux::engine {
 
+// So many deleted keys are worth a compaction.
+inline constexpr uint64_t kErasedKeysMany = 1'000;
+
 class Compactor {
  public:
   // `db` must outlive the compactor.

@@ -1,6 +1,5 @@
 #include "engine/rocksdb/rocks_group.h"
 
-#include <rocksdb/perf_context.h>
 #include <rocksdb/sst_file_writer.h>
 #include <rocksdb/write_batch.h>
 
@@ -9,6 +8,7 @@
 
 #include "base/text.h"
 #include "engine/rocksdb/layer_file.h"
+#include "engine/rocksdb/rocks_iterator.h"
 #include "engine/rocksdb/rocks_slice.h"
 #include "engine/rocksdb/rocks_status.h"
 #include "engine/snapshot_file.h"
@@ -21,9 +21,6 @@ constexpr size_t kLoadBatchBytes = 1_MiB;
 // time, while the first level has this many.
 constexpr int64_t kFirstLevelFilesMax = 12;
 constexpr std::chrono::seconds kCompactionWaitMax{5};
-
-// Counts for this thread.
-uint64_t deleted_keys_skipped() { return rocksdb::get_perf_context()->internal_delete_skipped_count; }
 
 class RocksPin final : public PinnedValue::Pin {
  public:
@@ -38,56 +35,6 @@ rocksdb::PinnableSlice& pinned(PinnedValue& value) {
   return slice;
 }
 
-enum class Direction : uint8_t { kForward, kBackward };
-
-class RocksIterator final : public Iterator {
- public:
-  RocksIterator(rocksdb::DB& db, GroupId group, Family family, std::string_view low, std::string_view high,
-                const rocksdb::Snapshot* snapshot, Direction direction, Compactor* compactor)
-      : compactor_(compactor),
-        is_backward_(direction == Direction::kBackward),
-        start_(RocksKey(group).of(family, low)),
-        start_slice_(start_),
-        end_(RocksKey(group).end_of(family, high)),
-        end_slice_(end_) {
-    rocksdb::ReadOptions options;
-    options.snapshot = snapshot;
-    options.fill_cache = compactor != nullptr;
-    options.iterate_upper_bound = &end_slice_;
-    if (is_backward_) options.iterate_lower_bound = &start_slice_;
-    it_.reset(db.NewIterator(options));
-    const uint64_t before = deleted_keys_skipped();
-    is_backward_ ? it_->SeekToLast() : it_->Seek(start_slice_);
-    skipped_ = deleted_keys_skipped() - before;
-  }
-  ~RocksIterator() override {
-    if (compactor_ == nullptr || skipped_ < std::max(kErasedKeysMany, steps_)) return;
-    const std::string reached = it_->Valid() ? it_->key().ToString() : is_backward_ ? start_ : end_;
-    is_backward_ ? compactor_->ask(reached, end_) : compactor_->ask(start_, reached);
-  }
-  bool valid() const override { return it_->Valid(); }
-  void next() override {
-    const uint64_t before = deleted_keys_skipped();
-    is_backward_ ? it_->Prev() : it_->Next();
-    skipped_ += deleted_keys_skipped() - before;
-    ++steps_;
-  }
-  std::string_view key() const override { return view(it_->key()).substr(kKeyPrefixBytes); }
-  std::string_view value() const override { return view(it_->value()); }
-  Status status() const override { return from_rocks(it_->status(), "iteration"); }
-
- private:
-  Compactor* const compactor_;  // null: the iteration copies the group
-  uint64_t skipped_ = 0;        // deleted keys
-  uint64_t steps_ = 0;
-  const bool is_backward_;
-  const std::string start_;
-  const rocksdb::Slice start_slice_;  // of start_
-  const std::string end_;
-  const rocksdb::Slice end_slice_;  // of end_
-  std::unique_ptr<rocksdb::Iterator> it_;
-};
-
 class RocksSnapshot final : public Snapshot {
  public:
   RocksSnapshot(rocksdb::DB& db, GroupId group, Compactor* compactor)
@@ -95,11 +42,11 @@ class RocksSnapshot final : public Snapshot {
   ~RocksSnapshot() override { db_.ReleaseSnapshot(snapshot_); }
 
   std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) const override {
-    return std::make_unique<RocksIterator>(db_, group_, family, low, high, snapshot_, Direction::kForward, compactor_);
+    return open(family, low, high, Direction::kForward);
   }
   std::unique_ptr<Iterator> iterate_backward(Family family, std::string_view low,
                                              std::string_view high) const override {
-    return std::make_unique<RocksIterator>(db_, group_, family, low, high, snapshot_, Direction::kBackward, compactor_);
+    return open(family, low, high, Direction::kBackward);
   }
   Result<bool> get(Family family, std::string_view key, std::string& value) const override {
     rocksdb::ReadOptions options;
@@ -111,9 +58,15 @@ class RocksSnapshot final : public Snapshot {
   }
 
  private:
+  std::unique_ptr<Iterator> open(Family family, std::string_view low, std::string_view high,
+                                 Direction direction) const {
+    return iterate_rocks(db_, *snapshot_, std::string(RocksKey(group_).of(family, low)),
+                         std::string(RocksKey(group_).end_of(family, high)), direction, compactor_);
+  }
+
   rocksdb::DB& db_;
   const GroupId group_;
-  Compactor* const compactor_;  // see RocksIterator
+  Compactor* const compactor_;  // see iterate_rocks()
   const rocksdb::Snapshot* const snapshot_;
 };
 

@@ -16,7 +16,6 @@ namespace flux::engine {
 inline uint64_t table_file_bytes_min(const rocksdb::Options& options) { return options.write_buffer_size / 32; }
 // Erasing so much of a range is worth a compaction.
 inline constexpr uint64_t kErasedBytesMany = 1_MiB;
-inline constexpr uint64_t kErasedKeysMany = 1'000;
 
 // The functions that Engine has, too, follow its contract. One thread at a time may change the group, and any thread
 // may read it.

@@ -17,6 +17,7 @@
 #include "base/log.h"
 #include "engine/rocksdb/layer_file.h"
 #include "engine/rocksdb/rocks_engine.h"
+#include "engine/rocksdb/rocks_iterator.h"
 #include "engine/rocksdb/rocks_slice.h"
 #include "engine/rocksdb/rocks_status.h"
 
@@ -49,7 +50,8 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
       : options_(options), cache_(std::move(cache)), budget_(cache_) {}
 
   Status open_db(const std::string& dir, rocksdb::Options options) {
-    env_ = rocksdb::NewCompositeEnv(std::make_shared<LayerFileKeeper>(options.env->GetFileSystem(), dir));
+    env_ =
+        rocksdb::NewCompositeEnv(watching_tables(std::make_shared<LayerFileKeeper>(options.env->GetFileSystem(), dir)));
     options.env = env_.get();
     rocksdb::DB* db = nullptr;
     if (options_.is_read_only) {

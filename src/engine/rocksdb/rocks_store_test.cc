@@ -191,7 +191,7 @@ TEST_F(RocksStoreTest, F30_rot_is_an_error) {
   const std::string copy = engines.dir() + "/rotten";
   std::filesystem::copy(engines.dir() + "/db", copy, std::filesystem::copy_options::recursive);
   for (const auto& file : std::filesystem::directory_iterator(copy)) {
-    if (file.path().extension() != ".sst") continue;
+    if (file.path().extension() != ".sst" || file.file_size() < 4_KiB) continue;
     std::fstream stream(file.path(), std::ios::in | std::ios::out | std::ios::binary);
     stream.seekp(2000);
     stream.write("\x55\x55\x55\x55", 4);
