@@ -12,9 +12,20 @@
 namespace flux::engine {
 namespace {
 
-// Both count for this thread.
-thread_local uint64_t tables_entered = 0;
+// These count for this thread.
 uint64_t deleted_keys_skipped() { return rocksdb::get_perf_context()->internal_delete_skipped_count; }
+uint64_t records_passed() {
+  const rocksdb::PerfContext& counts = *rocksdb::get_perf_context();
+  return counts.internal_delete_skipped_count + counts.internal_key_skipped_count +
+         counts.internal_recent_skipped_count;
+}
+thread_local uint64_t tables_entered = 0;
+thread_local uint64_t records_before_last_table = 0;
+
+void note_table() {
+  ++tables_entered;
+  records_before_last_table = records_passed();
+}
 
 // An iterator's table filter does not learn of a table that cannot be opened.
 class TableWatch final : public rocksdb::FileSystemWrapper {
@@ -25,7 +36,7 @@ class TableWatch final : public rocksdb::FileSystemWrapper {
   rocksdb::IOStatus NewRandomAccessFile(const std::string& path, const rocksdb::FileOptions& options,
                                         std::unique_ptr<rocksdb::FSRandomAccessFile>* file,
                                         rocksdb::IODebugContext* debug) override {
-    ++tables_entered;
+    note_table();
     return FileSystemWrapper::NewRandomAccessFile(path, options, file, debug);
   }
 };
@@ -45,13 +56,14 @@ class RocksIterator final : public Iterator {
     options.fill_cache = compactor != nullptr;
     options.iterate_lower_bound = &start_slice_;
     options.iterate_upper_bound = &end_slice_;
-    options.table_filter = [](const rocksdb::TableProperties&) { return ++tables_entered, true; };
+    options.table_filter = [](const rocksdb::TableProperties&) { return note_table(), true; };
     it_.reset(db.NewIterator(options));
-    const uint64_t before = deleted_keys_skipped();
+    const uint64_t deleted = deleted_keys_skipped(), records = records_passed();
     begin(is_backward_);
-    skipped_ = deleted_keys_skipped() - before;
-    // Every seek enters tables, but deleted keys are what leads it on into another one.
-    if (skipped_ > 0) check_step();
+    skipped_ = deleted_keys_skipped() - deleted;
+    // RocksDB reports errors in the tables in which a seek begins.
+    has_entered_ = records_before_last_table > records;
+    if (has_entered_) check_step();
   }
   ~RocksIterator() override {
     if (compactor_ == nullptr || skipped_ < std::max(kErasedKeysMany, steps_)) return;
@@ -103,10 +115,10 @@ class RocksIterator final : public Iterator {
   const std::string end_;
   const rocksdb::Slice end_slice_;  // of end_
   std::unique_ptr<rocksdb::Iterator> it_;
-  std::string passed_;       // the key before the last step; empty before the first one
-  bool has_entered_ = true;  // the last step or seek has entered a table
-  bool has_ended_ = false;   // although check_step() may have left it_ at a key
-  Status failure_;           // of check_step()
+  std::string passed_;        // the key before the last step; empty before the first one
+  bool has_entered_ = false;  // the last step or seek has entered a table
+  bool has_ended_ = false;    // although check_step() may have left it_ at a key
+  Status failure_;            // of check_step()
 };
 
 }  // namespace

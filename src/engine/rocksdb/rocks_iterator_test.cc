@@ -49,11 +49,11 @@ class TableFiles : public ::testing::Test {
   }
 
   // Returns the number of keys.
-  Result<int> walk(bool is_backward, std::string_view low = {}) const {
+  Result<int> walk(bool is_backward, std::string_view low = {}, std::string_view high = {}) const {
     FLUX_TRY(const auto store, RocksStore::open(path, {.is_read_only = true}));
     FLUX_TRY(const auto engine, store->engine(GroupId(1)));
     const auto it =
-        is_backward ? engine->iterate_backward(Family::kData, low, {}) : engine->iterate(Family::kData, low, {});
+        is_backward ? engine->iterate_backward(Family::kData, low, high) : engine->iterate(Family::kData, low, high);
     int keys = 0;
     for (; it->valid(); it->next()) ++keys;
     FLUX_RETURN_IF_ERROR(it->status());
@@ -84,6 +84,7 @@ TEST_F(TableFiles, F30_damage_at_either_end_of_a_file_is_an_error) {
       EXPECT_EQ(walk(false).status().code(), ErrorCode::kCorruption);
       EXPECT_EQ(walk(true).status().code(), ErrorCode::kCorruption);
       EXPECT_EQ(walk(false, key_of(number - 1, kKeysInFile - 1)).status().code(), ErrorCode::kCorruption);
+      EXPECT_EQ(walk(true, {}, key_of(number + 1, 1)).status().code(), ErrorCode::kCorruption);
       flip(file, offset);
     }
   }
