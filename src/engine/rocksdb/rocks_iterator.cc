@@ -61,7 +61,7 @@ class RocksIterator final : public Iterator {
     const uint64_t deleted = deleted_keys_skipped(), records = records_passed();
     begin(is_backward_);
     skipped_ = deleted_keys_skipped() - deleted;
-    // RocksDB reports errors in the tables in which a seek begins.
+    // RocksDB reports errors in the tables in which a seek begins. A table after a passed record is not among them.
     has_entered_ = records_before_last_table > records;
     if (has_entered_) check_step();
   }
@@ -92,10 +92,12 @@ class RocksIterator final : public Iterator {
   // Empty at an end. No key of a group is.
   std::string_view place() const { return it_->Valid() ? view(it_->key()) : std::string_view(); }
 
-  // The way back must lead to passed_. It comes to a damaged block from its other side, where RocksDB reports it.
+  // Looks for a damaged block between passed_ and the key that is reached: by a seek, and on the way back to passed_.
   void check_step() {
     if (!it_->status().ok()) return;
     const std::string reached(place());
+    if (!is_backward_ && !passed_.empty()) it_->Seek(passed_ + '\0');
+    if (!it_->status().ok()) return;
     has_ended_ = reached.empty();
     has_ended_ ? begin(!is_backward_) : seek(reached);
     if (!has_ended_ && it_->Valid()) step(!is_backward_);

@@ -1,7 +1,7 @@
 // Iteration over a group's records in RocksDB.
 //
 // RocksDB before 8.7 ignores an error that it meets on its way from one table file into the next, and goes on without
-// the rest of that level. So this iterator checks each step that enters a table, by taking it backwards.
+// the rest of that level. So this iterator checks each step that enters a table (docs/design/0029-layers.md).
 #pragma once
 
 #include <rocksdb/db.h>

@@ -10,13 +10,14 @@
 namespace flux::engine::testing {
 namespace {
 
-// The keys of group 1, in files of one level. The second half of each file is deleted keys.
+// The keys of group 1, in files of one level.
 class TableFiles : public ::testing::Test {
  protected:
   static constexpr int kFiles = 30;  // more than RocksDB opens at its start
   static constexpr int kKeysInFile = 200;
 
-  void SetUp() override {
+  // Each file has keys from `live_begin` up to `live_end`, and deleted ones around them. An upper level has `newer`.
+  void make_files(int live_begin, int live_end, const std::vector<std::string>& newer = {}) {
     rocksdb::Options options;
     options.create_if_missing = true;
     rocksdb::DB* opened = nullptr;
@@ -28,7 +29,7 @@ class TableFiles : public ::testing::Test {
       ASSERT_TRUE(file.Open(path + "/part").ok());
       for (int i = 0; i < kKeysInFile; ++i) {
         const rocksdb::Slice key(encoded.of(Family::kData, key_of(number, i)));
-        ASSERT_TRUE((i < kKeysInFile / 2 ? file.Put(key, std::string(200, 'v')) : file.Delete(key)).ok());
+        ASSERT_TRUE((i >= live_begin && i < live_end ? file.Put(key, std::string(200, 'v')) : file.Delete(key)).ok());
       }
       ASSERT_TRUE(file.Finish().ok() && db->IngestExternalFile({path + "/part"}, {}).ok());
     }
@@ -36,6 +37,8 @@ class TableFiles : public ::testing::Test {
     db->GetLiveFilesMetaData(&tables);
     std::ranges::sort(tables, {}, &rocksdb::LiveFileMetaData::smallestkey);
     for (const rocksdb::LiveFileMetaData& table : tables) files.push_back(path + table.name);
+    for (const std::string& key : newer) ASSERT_TRUE(db->Put({}, encoded.of(Family::kData, key), "newer").ok());
+    ASSERT_TRUE(db->Flush({}).ok());
   }
 
   static std::string key_of(int file, int place) { return fmt::format("k{:02}:{:03}", file, place); }
@@ -66,6 +69,7 @@ class TableFiles : public ::testing::Test {
 };
 
 TEST_F(TableFiles, whole_files_give_each_key_once) {
+  make_files(0, kKeysInFile / 2, {key_of(1, 0)});
   for (const bool is_backward : {false, true}) {
     EXPECT_EQ(walk(is_backward).value(), kFiles * kKeysInFile / 2);
     EXPECT_EQ(walk(is_backward, key_of(kFiles - 2, kKeysInFile - 1)).value(), kKeysInFile / 2);
@@ -74,6 +78,7 @@ TEST_F(TableFiles, whole_files_give_each_key_once) {
 }
 
 TEST_F(TableFiles, F30_damage_at_either_end_of_a_file_is_an_error) {
+  make_files(0, kKeysInFile / 2);
   for (const int number : {1, kFiles - 2, kFiles - 1}) {
     const std::string& file = files.at(static_cast<size_t>(number));
     const auto size = static_cast<std::streamoff>(std::filesystem::file_size(file));
@@ -88,6 +93,14 @@ TEST_F(TableFiles, F30_damage_at_either_end_of_a_file_is_an_error) {
       flip(file, offset);
     }
   }
+}
+
+TEST_F(TableFiles, a_file_that_does_not_open_is_noticed_between_newer_keys) {
+  constexpr int kDamaged = kFiles - 5;
+  make_files(1, kKeysInFile, {key_of(kDamaged - 1, kKeysInFile - 1), key_of(kDamaged + 1, 1)});
+  flip(files.at(kDamaged), -1);
+  EXPECT_EQ(walk(false).status().code(), ErrorCode::kCorruption);
+  EXPECT_EQ(walk(true).status().code(), ErrorCode::kCorruption);
 }
 
 }  // namespace

@@ -5,6 +5,7 @@
 #include <rocksdb/filter_policy.h>
 #include <rocksdb/options.h>
 #include <rocksdb/rate_limiter.h>
+#include <rocksdb/snapshot.h>
 #include <rocksdb/table.h>
 #include <rocksdb/write_buffer_manager.h>
 
@@ -168,13 +169,10 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
     return from_rocks(db_->Delete(options, ""), "open");
   }
   bool is_empty(GroupId group) const {
-    const std::string end = group_end(group);
-    const rocksdb::Slice bound(end);
-    rocksdb::ReadOptions options;
-    options.iterate_upper_bound = &bound;
-    const std::unique_ptr<rocksdb::Iterator> it(db_->NewIterator(options));
-    it->Seek(group_prefix(group));
-    return !it->Valid() && it->status().ok();
+    rocksdb::ManagedSnapshot now(db_.get());
+    const auto it =
+        iterate_rocks(*db_, *now.snapshot(), group_prefix(group), group_end(group), Direction::kForward, nullptr);
+    return !it->valid() && it->status().ok();
   }
   uint64_t property(const std::string& name) const {
     uint64_t value = 0;
