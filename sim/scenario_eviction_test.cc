@@ -28,7 +28,7 @@ class EvictionScenario : public ::testing::Test {
 
   uint64_t data_bytes() { return nodes.replica(leader).engine().data_bytes(); }
 
-  // Sends 60 requests, four at a time, which must all succeed within the limit of memory.
+  // Sends 60 requests, four at a time, which must all succeed while the data stays below twice the limit.
   void flood(const std::function<Pending<api::WriteReply>(size_t number)>& begin) {
     uint64_t peak = 0;
     nodes.watch([&] { peak = std::max(peak, data_bytes()); });

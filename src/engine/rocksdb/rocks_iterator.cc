@@ -61,7 +61,7 @@ class RocksIterator final : public Iterator {
     const uint64_t deleted = deleted_keys_skipped(), records = records_passed();
     begin(is_backward_);
     skipped_ = deleted_keys_skipped() - deleted;
-    // RocksDB reports errors in the tables in which a seek begins. A table after a passed record is not among them.
+    // RocksDB reports errors where a seek begins. A seek that passes a record and then enters a table has taken a step.
     has_entered_ = records_before_last_table > records;
     if (has_entered_) check_step();
   }

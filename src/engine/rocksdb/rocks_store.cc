@@ -65,7 +65,7 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
     }
     db_.reset(db);
     compactor_ = std::make_unique<Compactor>(*db_);
-    return options_.is_read_only ? Status() : leave_sequence_zero();
+    return options_.is_read_only ? Status() : raise_sequence_above_zero();
   }
 
   Result<std::unique_ptr<Engine>> engine(GroupId group) override {
@@ -162,7 +162,7 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
  private:
   // Before version 9.10, a compaction drops all its keys while a snapshot with the sequence number 0 is open. Ingested
   // files may leave the number there. Any write raises it, even the deletion of a key that never exists.
-  Status leave_sequence_zero() {
+  Status raise_sequence_above_zero() {
     if (db_->GetLatestSequenceNumber() != 0) return {};
     rocksdb::WriteOptions options;
     options.disableWAL = true;
