@@ -1,5 +1,7 @@
 #include "engine/rocksdb/compactor.h"
 
+#include <rocksdb/version.h>
+
 #include <algorithm>
 #include <chrono>
 #include <utility>
@@ -12,6 +14,18 @@ namespace {
 constexpr size_t kRangesWaitingMax = 1024;
 // Each compaction flushes the memtables. The pause after it is at least this, and four times as long as it took.
 constexpr std::chrono::milliseconds kCompactionPause{200};
+
+// If a read still used the old files when a compaction ended, RocksDB keeps them until its next job. Allowing deletions
+// anew makes it look for them.
+void delete_unused_files(rocksdb::DB& db) {
+  if (!db.DisableFileDeletions().ok()) return;
+#if ROCKSDB_MAJOR < 9
+  // After a failed write of its manifest, RocksDB forbids deletions itself: the manifest may name either set of files.
+  db.EnableFileDeletions(/*force=*/false).PermitUncheckedError();
+#else
+  db.EnableFileDeletions().PermitUncheckedError();
+#endif
+}
 
 }  // namespace
 
@@ -59,9 +73,7 @@ void Compactor::run() {
     changed_.wait_for(lock, std::max<Clock::duration>(kCompactionPause, 4 * (Clock::now() - began)),
                       [this] { return stops_; });
     lock.unlock();
-    // If a read still used the old files when the compaction ended, RocksDB keeps them until its next job. Allowing
-    // deletions anew makes it look for them.
-    if (db_.DisableFileDeletions().ok()) db_.EnableFileDeletions().PermitUncheckedError();
+    delete_unused_files(db_);
     lock.lock();
   }
 }
