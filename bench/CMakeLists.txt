@@ -7,7 +7,7 @@ add_executable(http_echo EXCLUDE_FROM_ALL http_echo.cc)
 target_link_libraries(http_echo PRIVATE Boost::json fmt::fmt)
 
 add_executable(rocks_scan EXCLUDE_FROM_ALL rocks_scan.cc)
-target_link_libraries(rocks_scan PRIVATE RocksDB::rocksdb-shared fmt::fmt)
+target_link_libraries(rocks_scan PRIVATE FluxKV::rocksdb fmt::fmt)
 
 add_executable(read_history EXCLUDE_FROM_ALL read_history.cc)
 target_link_libraries(read_history PRIVATE flux_client_blocking)

@@ -16,7 +16,7 @@ if(NOT FLUX_SERVER)
 endif()
 
 find_package(Boost 1.81 CONFIG REQUIRED COMPONENTS url)
-find_package(RocksDB REQUIRED)
+include(cmake/rocksdb.cmake)
 find_package(CLI11 REQUIRED)
 find_package(yaml-cpp REQUIRED)
 find_package(prometheus-cpp REQUIRED)

@@ -4,7 +4,7 @@ flux_library(engine
           rocksdb/compactor.cc rocksdb/erased_ranges.cc rocksdb/fetcher.cc rocksdb/layer.cc rocksdb/layer_budget.cc rocksdb/rocks_engine.cc
           rocksdb/rocks_group.cc rocksdb/rocks_iterator.cc rocksdb/rocks_readers.cc rocksdb/rocks_store.cc rocksdb/rocks_writer.cc
   DEPS env
-  USES absl::flat_hash_map RocksDB::rocksdb-shared)
+  USES absl::flat_hash_map FluxKV::rocksdb)
 if(FLUX_SANITIZE STREQUAL "thread")
   # An object file, so that the linker puts it into every program that uses the engine.
   add_library(flux_engine_tsan OBJECT rocksdb/tsan_suppressions.cc)

@@ -4,6 +4,9 @@
 // Thread-safe.
 #pragma once
 
+#if __has_include(<rocksdb/advanced_cache.h>)  // since version 8
+#include <rocksdb/advanced_cache.h>
+#endif
 #include <rocksdb/cache.h>
 
 #include <array>
