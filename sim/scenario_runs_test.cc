@@ -320,7 +320,7 @@ TEST(ScenarioRuns, are_served_during_each_step_of_an_upgrade) {
   nodes.make_leader(late);
   hide_cluster_state(nodes, late);
   nodes.in_turn(controller, [&] { nodes.node(controller).admin(0).finalize_upgrade([](const Status&) {}); });
-  nodes.until([&] { return nodes.cluster_state(controller)->version == kVersion2; });
+  nodes.until([&] { return nodes.cluster_state(controller)->version == kNewestVersion; });
   const api::Command add = api::Increment{.key = "n", .delta = 1};
   Answers answers;
   for (size_t i = 0; i < 40; ++i, nodes.pass(Micros(500))) {

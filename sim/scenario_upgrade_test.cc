@@ -23,7 +23,7 @@ class UpgradedNodes {
     nodes.pass(Millis(3'000));
   }
   void upgrade_all() {
-    for (size_t i = 0; i < 3; ++i) restart(i, kVersion2);
+    for (size_t i = 0; i < 3; ++i) restart(i, kNewestVersion);
   }
   Pending<Status> begin_finalize(size_t i) {
     auto answer = std::make_shared<std::optional<Status>>();
@@ -56,7 +56,7 @@ class UpgradedNodes {
     size_t count = 0;
     for (size_t i = 0; i < 3; ++i) {
       for (GroupId group; nodes.up(i) && group <= GroupId(2); ++group) {
-        count += nodes.replica(i, group).state_machine().cluster_version() == kVersion2 ? 1U : 0U;
+        count += nodes.replica(i, group).state_machine().cluster_version() == kNewestVersion ? 1U : 0U;
       }
     }
     return count;
@@ -104,7 +104,7 @@ TEST(Upgrade, nothing_is_pinned_while_a_node_is_old_down_or_stopped) {
   EXPECT_THAT(cluster.finalize(0), ::testing::HasSubstr("node 3 ('n3') supports only cluster version 1"));
   cluster.nodes.kill(2);
   EXPECT_THAT(cluster.finalize(0), ::testing::HasSubstr("node 3 ('n3') does not answer"));
-  cluster.restart(2, kVersion2);
+  cluster.restart(2, kNewestVersion);
   EXPECT_EQ(cluster.state(0), "ready");
   cluster.nodes.in_turn(2, [&] { cluster.nodes.replica(2).halt({ErrorCode::kCorruption, "bad bytes"}); });
   EXPECT_THAT(cluster.finalize(0),
@@ -144,7 +144,7 @@ TEST(Upgrade, a_node_that_misses_its_pin_holds_the_version_back_and_cannot_retur
   cluster.restart(2, kVersion1);
   EXPECT_THAT(cluster.nodes.put(2, "k", "v").message(), ::testing::HasSubstr("start 'n3' with the newer release"));
   EXPECT_THAT(cluster.finalize(0), ::testing::HasSubstr("supports at most version 1"));
-  cluster.restart(2, kVersion2);
+  cluster.restart(2, kNewestVersion);
   EXPECT_EQ(cluster.pins(), "222");
   EXPECT_EQ(cluster.raised_replicas(), 0U);
   EXPECT_EQ(cluster.finalize(2), "ok");
@@ -208,7 +208,7 @@ TEST(Upgrade, a_pin_follows_the_cluster_version_once_the_disk_has_space) {
 TEST(Upgrade, a_pin_ends_the_connections_of_an_old_node) {
   UpgradedNodes cluster({2});
   cluster.nodes.pass(Millis(3'000));
-  cluster.nodes.network().set_tap([](Passing& passing) { return ask_to_pin(passing, kVersion2); });
+  cluster.nodes.network().set_tap([](Passing& passing) { return ask_to_pin(passing, kNewestVersion); });
   for (size_t i = 0; i < 2; ++i) EXPECT_EQ(cluster.state(i), "mixed");
   ASSERT_EQ(cluster.pins(), "221");
   cluster.nodes.pass(Millis(5'000));
@@ -238,12 +238,12 @@ TEST(Upgrade, a_power_cut_at_any_moment_leaves_no_version_without_all_pins) {
     UpgradedNodes cluster({0}, seed);
     Nodes& nodes = cluster.nodes;
     ASSERT_TRUE(nodes.put(0, "k", "v").ok());
-    cluster.restart(0, kVersion2);
+    cluster.restart(0, kNewestVersion);
     nodes.watch([&] { ASSERT_TRUE(cluster.raised_replicas() == 0 || cluster.pins() == "222") << "seed " << seed; });
     cluster.begin_finalize(0);
     nodes.pass(Micros(static_cast<int64_t>(seed * seed * 20)));
     nodes.crash(seed % 3, env::testing::CrashPolicy::random(seed));
-    cluster.restart(seed % 3, kVersion2);
+    cluster.restart(seed % 3, kNewestVersion);
     ASSERT_EQ(cluster.finalize(1), "ok") << "seed " << seed;
     nodes.until([&] { return cluster.raised_replicas() == 9; });
     EXPECT_EQ(nodes.get(2, "k").value, "v");
@@ -258,7 +258,7 @@ TEST(Upgrade, a_migrated_node_is_kept_apart_from_data_of_version_1) {
   migrated.version_0_logs[kControlGroup] = {};
   cluster.nodes.kill(2);
   ASSERT_TRUE(node::save_identity(cluster.nodes.fs(2), {.data_dir = "/data"}, migrated).ok());
-  cluster.restart(2, kVersion2);
+  cluster.restart(2, kNewestVersion);
   EXPECT_THAT(cluster.nodes.put(2, "k", "v").message(), ::testing::HasSubstr("has created the cluster again"));
   EXPECT_TRUE(cluster.nodes.put(0, "k", "v").ok());
   EXPECT_EQ(cluster.nodes.status(2).keys, 0U);

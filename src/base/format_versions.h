@@ -25,6 +25,8 @@ enum class Numbering : uint8_t {
   kSnapshotFile,
   kLogFile,     // docs/formats/wal.md
   kSealedFile,  // docs/formats/identity.md
+  kTxnStep,     // docs/formats/transactions.md
+  kTxnEffect,
 };
 
 struct FormatVersion {
@@ -82,6 +84,12 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kControllerState, 8, 8, kVersion2},      // with policies of eviction
     {Numbering::kPeerMessage, 38, 38, kVersion2},        // eviction
     {Numbering::kControllerCommand, 50, 51, kVersion2},  // note and end an import
+    {Numbering::kTxnStep, 1, 8, kVersion2},
+    {Numbering::kTxnEffect, 1, 6, kVersion2},
+
+    {Numbering::kSealedFile, 3, 3, kVersion3},  // a pinned identity
+    {Numbering::kTxnStep, 9, 9, kVersion3},     // prepare
+    {Numbering::kTxnEffect, 7, 7, kVersion3},   // stands for prepared effects
 });
 
 // A number without a row has a version above all that this build knows, so no node writes or sends it.
