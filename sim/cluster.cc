@@ -45,6 +45,7 @@ Knobs Knobs::draw(Rng rng) {
   if (rng.chance(0.1)) node.snapshot_log_bytes = rng.between(200, 2'000);
   node.shard_chunk_bytes = rng.chance(0.5) ? rng.between(100, 6'000) : rng.between(60, 300);
   if (rng.chance(0.2)) node.move_bytes_per_second = rng.between(4'000, 40'000);
+  if (rng.chance(0.4)) node.prepare_bytes = rng.between(1, 200);
   node.check_invariants = true;
   node.script_steps_on_loop_max = 10;
   knobs.drift_ppm_max = node.clock_drift_ppm_max;

@@ -18,6 +18,8 @@ inline constexpr size_t kStringBytesMax = 512_MiB;
 // One request: all its commands, keys and values, as encoded in the log.
 inline constexpr size_t kRequestBytesMax = 24_MiB;
 static_assert(kRequestBytesMax > kValueBytesMax + kKeyBytesMax + 1_KiB, "the largest single write must fit a request");
+// A step of a transaction over groups may wrap a whole request.
+inline constexpr size_t kTxnStepBytesMax = kRequestBytesMax + 1_KiB;
 
 // One log entry collects requests up to this size. A larger request gets its own entry.
 inline constexpr size_t kEntryBytesTarget = 512_KiB;

@@ -668,7 +668,8 @@ Status append_request(std::string& out, const WriteRequest& request) {
     }
     if (!status.ok()) break;
     encode_command(encoder, command);
-    if (out.size() - start > kRequestBytesMax) {
+    if (const size_t bytes = out.size() - start;
+        bytes > kRequestBytesMax && (bytes > kTxnStepBytesMax || !std::holds_alternative<TxnStep>(command))) {
       status = Status(ErrorCode::kTooLarge, fmt::format("the request is over the limit of {} bytes", kRequestBytesMax));
       break;
     }

@@ -5,9 +5,11 @@
 
 #include "api/command_scope.h"
 #include "api/errors.h"
+#include "base/format_versions.h"
 #include "base/overloaded.h"
 #include "base/probe.h"
 #include "kv/collection_format.h"
+#include "kv/prepared_effects.h"
 #include "kv/state_machine.h"
 
 namespace flux::kv {
@@ -40,10 +42,31 @@ bool append_for_fetch(std::string& out, Record record, bool needs_value) {
   return is_left_out;
 }
 
-Status check_effects(std::string_view bytes, const CommitTime& time) {
+Status check_effects(std::string_view bytes, const CommitTime& time, ClusterVersion present) {
   FLUX_TRY(const std::vector<Effect> effects, read_effects(bytes));
+  if (!effects.empty()) {
+    const Effect::Kind newest = std::ranges::max_element(effects, {}, &Effect::kind)->kind;
+    FLUX_RETURN_IF_ERROR(check_version_reached(version_of(Numbering::kTxnEffect, newest), present));
+  }
   if (time.last <= kCommitVersionMax && (effects.empty() || effects.back().version <= time.last)) return {};
   return {ErrorCode::kCorruption, "the versions of a transaction are out of range"};
+}
+
+Status check_prepared(std::string_view bytes) {
+  FLUX_TRY(const std::vector<Effect> effects, read_effects(bytes));
+  const auto is_of_one_key = [](const Effect& effect) {
+    return effect.kind != Effect::Kind::kClear && effect.kind != Effect::Kind::kPrepared;
+  };
+  if (std::ranges::all_of(effects, is_of_one_key)) return {};
+  return {ErrorCode::kCorruption, "an effect of a transaction cannot be prepared"};
+}
+
+Status apply_prepare(const Prepare& step, const Locks& locks, Draft& draft, api::CommandResult& result) {
+  const HeldLock* const lock = locks.find(step.id);
+  if (lock != nullptr && lock->version == step.lock_version) {
+    FLUX_TRY(result.applied, PreparedEffects(draft, step.id).store(step.number, step.effects));
+  }
+  return result.applied ? Status() : refuse_step(result, {ErrorCode::kUnavailable, "the batch has lost its lock here"});
 }
 
 }  // namespace
@@ -69,14 +92,17 @@ Status StateMachine::load_transactions() {
 Status StateMachine::check_proposal(const api::TxnStep& command) const {
   if (!sharded()) return invalid_argument("this group takes part in no transaction");
   FLUX_TRY(const Step step, decode_step(command.bytes));
+  const ClusterVersion present = cluster_version();
+  FLUX_RETURN_IF_ERROR(check_version_reached(version_of(Numbering::kTxnStep, step.index() + 1), present));
   return std::visit(Overloaded{
-                        [](const Decide& decide) {
+                        [&](const Decide& decide) {
                           for (const Share& share : decide.decision.shares) {
-                            FLUX_RETURN_IF_ERROR(check_effects(share.effects, decide.decision.time));
+                            FLUX_RETURN_IF_ERROR(check_effects(share.effects, decide.decision.time, present));
                           }
                           return Status();
                         },
-                        [](const Finish& finish) { return check_effects(finish.effects, finish.time); },
+                        [&](const Finish& finish) { return check_effects(finish.effects, finish.time, present); },
+                        [](const Prepare& prepare) { return check_prepared(prepare.effects); },
                         [](const Reply&) { return invalid_argument("only the coordinator logs a reply"); },
                         [](const auto&) { return Status(); },
                     },
@@ -90,6 +116,7 @@ Status StateMachine::run_step(const api::TxnStep& command, Version version, api:
   return std::visit(
       Overloaded{
           [&](const Lock& lock) { return apply_lock(lock, version, result); },
+          [&](const Prepare& prepare) { return apply_prepare(prepare, locks_, draft_, result); },
           [&](const Decide& decide) { return apply_decide(decide, result); },
           [&](const Finish& finish) { return apply_finish(finish, result); },
           [&](const Forget& forget) { return forget_decisions(forget.ids), Status(); },
@@ -283,7 +310,11 @@ Status StateMachine::apply_finish(const Finish& step, api::CommandResult& result
   locks_.remove(step.id);
   draft_.erase_raw(Family::kMeta, meta_key(kLockPrefix, step.id));
   next_deadline_ = std::min(next_deadline_, std::exchange(locked_deadline_, types::kNever));
-  if (!result.applied) return {};
+  PreparedEffects prepared(draft_, step.id);
+  if (!result.applied) return prepared.drop_all();
+  FLUX_TRY(const std::vector<Effect> effects, read_effects(step.effects));
+  FLUX_TRY(result.applied, prepared.has_all(effects));
+  if (!result.applied) return prepared.drop_all();
 
   const Version place = last_version_;
   // Later writes must have later versions, and must not find a key that the transaction has seen expired.
@@ -291,13 +322,12 @@ Status StateMachine::apply_finish(const Finish& step, api::CommandResult& result
   last_version_ = std::max(last_version_, step.time.last);
   if (step.time.is_repaired) note_versions_ahead();
 
-  FLUX_TRY(const std::vector<Effect> effects, read_effects(step.effects));
   const bool is_fed = feeds_.listens() && !effects.empty();
   if (is_fed) {
     feeds_.begin_commit(draft_, place, last_version_, step.time.clock);
     FLUX_RETURN_IF_ERROR(write_draft());
   }
-  for (const Effect& effect : effects) FLUX_RETURN_IF_ERROR(apply_effect(effect, place));
+  FLUX_RETURN_IF_ERROR(prepared.take_all(effects, [&](const Effect& effect) { return apply_effect(effect, place); }));
   return is_fed ? feeds_.end_commit(draft_, engine_) : Status();
 }
 

@@ -215,9 +215,9 @@ Status BatchRun::check_limits(const api::CommandResult& newest) const {
   if (machine_.written_bytes_ > api::kEntryWrittenBytesMax || machine_.draft_.unwritten_bytes() > kDraftBytesMax) {
     return nothing_written(ErrorCode::kTooLarge, "the commands change large values too often");
   }
-  if (effect_bytes_ <= api::kRequestBytesMax) return {};
+  if (effect_bytes_ <= api::kEntryWrittenBytesMax) return {};
   return nothing_written(ErrorCode::kTooLarge,
-                         fmt::format("a transaction over groups may write {} bytes", api::kRequestBytesMax));
+                         fmt::format("a transaction over groups may write {} bytes", api::kEntryWrittenBytesMax));
 }
 
 // --- Unique fields ---------------------------------------------------------------------------------------------------

@@ -18,6 +18,7 @@ namespace flux::kv {
 // In the family kMeta, each followed by the fields of a BatchId.
 inline constexpr std::string_view kLockPrefix = "lock/";          // a HeldLock
 inline constexpr std::string_view kDecisionPrefix = "decision/";  // a Decision without the group's own share
+inline constexpr std::string_view kPreparedPrefix = "prepared/";  // and by the number of a Prepare: its effects
 
 // All that one batch has locked.
 struct HeldLock {

@@ -35,7 +35,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const auto engine = engine::make_memory_engine({});
   StateMachine machine(GroupId(1), *engine, api::StateLimits(), nullptr, Sharding::kOn);
   FLUX_CHECK(machine.load().ok());
-  propose(machine, api::ShardChange{encode(ShardCommand(SetVersion{kVersion2}))});
+  propose(machine, api::ShardChange{encode(ShardCommand(SetVersion{kNewestVersion}))});
   propose(machine, api::ShardChange{encode(ShardCommand(ApplyConfig{ConfigNum(1), {{.shard = ShardId(1)}}}))});
   BatchData fetched;
   for (Decoder decoder({reinterpret_cast<const char*>(data), size}); decoder.remaining() > 0;) {

@@ -1,9 +1,9 @@
 // The steps of a transaction over groups, which api::TxnStep carries (docs/formats/transactions.md).
 //
-//   coordinator  Run ...... runs the requests ...... Decide, Reply ...................... Forget
-//   participant       Lock, Fetch                                   Finish
+//   coordinator  Run ........... runs the requests ......... Decide, Reply ...... Forget
+//   participant      Lock, Fetch                   (Prepare)               Finish
 //
-// Lock, Decide, Reply, Finish and Forget enter a log. A leader takes or answers Run, Fetch and Push without its log.
+// A leader takes or answers Run, Fetch and Push without its log. The other steps enter a log.
 // Views point into the bytes from which a step was decoded. All keys are encoded.
 #pragma once
 
@@ -129,9 +129,10 @@ struct Effect {
     kEraseHead = 3,  // the key is erased, and another one has taken over its parts
     kPutPart = 4,
     kErasePart = 5,
-    kClear = 6,  // all keys from `key` up to `name` are erased
+    kClear = 6,     // all keys from `key` up to `name` are erased
+    kPrepared = 7,  // stands for the effects of the batch's next Prepare in this group
   };
-  friend constexpr Kind last_of(Kind) { return Kind::kClear; }
+  friend constexpr Kind last_of(Kind) { return Kind::kPrepared; }
   Kind kind = Kind::kStore;
   api::ChangeCause cause = api::ChangeCause::kPut;
   Version version;
@@ -212,8 +213,18 @@ struct Push {
   static void fields(auto& self, auto& io) { io(self.id, self.wounds); }
 };
 
+// Stores some effects with a lock, ahead of a Decide that would be too large with them. They take effect only with the
+// Finish. kUnavailable in the result: the group lacks that lock, or the Prepare before this one.
+struct Prepare {
+  BatchId id;
+  Version lock_version;
+  uint64_t number = 0;       // from 0, in each group
+  std::string_view effects;  // none is kClear or kPrepared
+  static void fields(auto& self, auto& io) { io(self.id, self.lock_version, self.number, self.effects); }
+};
+
 // Stored in logs: the order never changes, and new steps go to the end.
-using Step = std::variant<Lock, Decide, Reply, Finish, Forget, Run, Fetch, Push>;
+using Step = std::variant<Lock, Decide, Reply, Finish, Forget, Run, Fetch, Push, Prepare>;
 
 // Returns a request with the step as its only command. kTooLarge beyond the limit of a request.
 Result<std::string> encode_step(const Step& step, bool grows = false);

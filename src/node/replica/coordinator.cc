@@ -307,7 +307,9 @@ void Coordinator::on_run(TxnBatch& batch, TxnRun ran) {
 // --- Deciding --------------------------------------------------------------------------------------------------------
 
 void Coordinator::decide(TxnBatch& batch, TxnRun ran) {
-  Result<TxnBatch::Commit> commit = batch.make_commit(ran, resolver_.take_finished());
+  const bool has_prepare = replica_.state_machine().cluster_version() >= kVersion3;
+  Result<TxnBatch::Commit> commit =
+      batch.make_commit(ran, resolver_.take_finished(), has_prepare ? host_.replica_options().prepare_bytes : 0);
   put_back(batch.jobs, ran.answers.size());
   if (!commit.ok()) return on_failure(batch, commit.status());
   std::vector<TxnJob> committed;
@@ -317,8 +319,38 @@ void Coordinator::decide(TxnBatch& batch, TxnRun ran) {
   }
   batch.jobs = std::move(committed);
   if (batch.jobs.empty()) return restart(batch);
+  if (commit->prepares.empty()) return propose(batch, *std::move(commit));
+  FLUX_PROBE("a large transaction sends its effects ahead");
+  batch.phase = Phase::kPreparing;
+  batch.since = host_.loop().now();
+  batch.unproposed = *std::move(commit);
+  for (auto& [group, requests] : batch.unproposed.prepares) send_prepare(batch, group, std::move(requests.front()));
+}
+
+void Coordinator::send_prepare(const TxnBatch& batch, GroupId group, std::string request) {
+  host_.send_step(group, std::move(request),
+                  [this, alive = alive_, number = batch.id().number, group](const api::WriteReply& reply) {
+                    if (*alive) on_prepared(number, group, reply);
+                  });
+}
+
+void Coordinator::on_prepared(uint64_t number, GroupId group, const api::WriteReply& reply) {
+  TxnBatch* const batch = find(number);
+  if (batch == nullptr || batch->phase != Phase::kPreparing) return;
+  if (!reply.status.ok()) return on_failure(*batch, reply.status);
+  const api::CommandResult& result = reply.results.front();
+  if (!result.applied) return on_failure(*batch, {result.code, result.value});
+  auto& prepares = batch->unproposed.prepares;
+  std::deque<std::string>& requests = prepares.at(group);
+  requests.pop_front();
+  if (!requests.empty()) return send_prepare(*batch, group, std::move(requests.front()));
+  prepares.erase(group);
+  if (prepares.empty()) propose(*batch, std::move(batch->unproposed));
+}
+
+void Coordinator::propose(TxnBatch& batch, TxnBatch::Commit commit) {
   batch.phase = Phase::kDeciding;
-  batch.replies = std::move(commit->replies);
+  batch.replies = std::move(commit.replies);
   // It has no deadline: until its outcome is known, a Push must find the batch.
   WriteWaiter waiter{.deadline = MonoTime::infinite(), .only_in = batch.id().term, .may_reroute = false};
   waiter.done = [this, alive = alive_, &loop = host_.loop(), number = batch.id().number](api::WriteReply reply) {
@@ -326,7 +358,7 @@ void Coordinator::decide(TxnBatch& batch, TxnRun ran) {
       if (*alive) on_decided(number, reply);
     });
   };
-  replica_.submit({.request = std::move(commit->decide), .waiter = std::move(waiter)}, true);
+  replica_.submit({.request = std::move(commit.decide), .waiter = std::move(waiter)}, true);
 }
 
 std::optional<size_t> Coordinator::decided_bytes(const kv::BatchId& id) const {
@@ -485,8 +517,10 @@ void Coordinator::look_at(TxnBatch& batch, MonoTime now) {
     batch.is_slow = batch.is_slow || batch.failures > 2;
     if (waited >= std::min(kFailurePause * batch.failures, kSlowBatchAfter)) restart(batch);
   } else if (batch.phase != Phase::kRunning && has_late_job) {
-    batch.jobs.front().has_run_late = batch.runs > 1;
+    batch.jobs.front().has_run_late = batch.runs > 1 || batch.phase == Phase::kPreparing;
     restart(batch);
+  } else if (batch.phase == Phase::kPreparing && waited >= kSlowBatchAfter) {
+    batch.is_slow = true;
   } else if (batch.phase == Phase::kLocking && waited >= kSlowBatchAfter) {
     batch.is_slow = true;
     // A group counts as silent only if it is much slower than the first that answered.

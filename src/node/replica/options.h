@@ -41,6 +41,8 @@ struct ReplicaOptions {
 
   // A round applies no more entries once they have written and returned this many bytes.
   size_t apply_bytes_max = 8_MiB;
+  // A larger transaction over groups sends its effects ahead of its Decide, in pieces of this size.
+  size_t prepare_bytes = 4_MiB;
 
   // Scripts are limited by time. Where no time passes while they run, as in the simulator, these count their steps.
   uint64_t script_steps_on_loop_max = UINT64_MAX;

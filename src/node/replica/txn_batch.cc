@@ -15,6 +15,10 @@ constexpr size_t kBatchResultBytesTarget = 4_MiB;
 constexpr size_t kLoggedReadBytesMax = 16_KiB;
 // Versions that are ahead of the clock by more than this come from a repair.
 constexpr uint64_t kRepairedAheadMinMs = 1'000;
+// The keys of one Lock or Fetch. The run misses further ones again.
+constexpr size_t kAskedBytesMax = 16_MiB;
+// The keys of the largest request with the prefixes of their keyspaces, and as much again for claims.
+constexpr size_t kLockedBytesMax = 2 * api::kRequestBytesMax;
 
 size_t bytes_of(const api::WriteReply& reply) {
   size_t bytes = reply.results.size();
@@ -59,6 +63,7 @@ TxnRun TxnWork::run(const env::Loop& loop, const Limits& limits, api::ScriptEngi
     if (ran.has_stopped || (is_full && !is_first)) break;
     ran.answers.push_back({.reply = reply.ok() ? *std::move(reply) : api::WriteReply{.status = reply.status()},
                            .effects_end = batch.effects().size()});
+    ran.effect_bytes = batch.effect_bytes();
   }
   ran.effects = std::move(batch.effects());
   ran.effects.resize(ran.answers.empty() ? 0 : ran.answers.back().effects_end);
@@ -90,9 +95,11 @@ Result<std::vector<TxnBatch::Question>> TxnBatch::take_questions() {
   std::map<GroupId, kv::Lock> locks;
   std::map<GroupId, kv::Fetch> fetches;
   if (participants_.empty()) locks[id_.group];  // its Decide needs a lock
+  std::map<GroupId, size_t> asked_bytes;
   for (const auto& [key, needs_value] : misses.keys) {
     const bool is_locked = has_locked(key);
     const GroupId owner = placement_->owner_of(key);
+    if ((asked_bytes[owner] += key.size()) > kAskedBytesMax) continue;
     (is_locked ? fetches[owner].keys : locks[owner].keys).push_back({key, needs_value});
     if (!is_locked) locked_keys_.insert(key), locked_bytes_ += key.size();
   }
@@ -126,7 +133,7 @@ Result<std::vector<TxnBatch::Question>> TxnBatch::take_questions() {
     }
   }
   if (locks.contains(kNoGroup) || fetches.contains(kNoGroup)) return no_owner();
-  if (locked_bytes_ > api::kRequestBytesMax) return beyond_limit("have keys of", api::kRequestBytesMax);
+  if (locked_bytes_ > kLockedBytesMax) return beyond_limit("have keys of", kLockedBytesMax);
 
   const bool grows =
       !std::ranges::all_of(jobs, [](const TxnJob& job) { return api::erases_only(job.program->request.commands); });
@@ -206,60 +213,86 @@ bool TxnBatch::needs_one_of(const TxnJob& job, std::span<const std::string_view>
 
 // --- The commit ------------------------------------------------------------------------------------------------------
 
-Result<TxnBatch::Commit> TxnBatch::make_commit(TxnRun& run, std::vector<kv::BatchId> forgotten) const {
-  std::map<GroupId, std::string> effects;
-  for (kv::Effect& effect : run.effects) {
+Result<TxnBatch::Commit> TxnBatch::make_commit(TxnRun& run, std::vector<kv::BatchId> forgotten,
+                                               size_t prepare_bytes) const {
+  kv::Decide decide{.id = id_, .decision = {.time = work_->setting.time}, .forgotten = std::move(forgotten)};
+  Commit commit;
+  FLUX_TRY(commit.replies, make_replies(run, decide.decision.time));
+  size_t reply_bytes = 0;
+  for (const Logged& logged : commit.replies) reply_bytes += logged.request.size();
+
+  const bool is_large = run.effect_bytes + reply_bytes > prepare_bytes;
+  std::map<GroupId, kv::ShareWriter> shares = make_shares(run.effects, is_large ? prepare_bytes : 0);
+  for (const auto& [group, participant] : participants_) {
+    kv::ShareWriter& writer = shares.at(group);
+    const ConfigNum born = group == id_.group ? id_.born : placement_->born_of(group);
+    decide.decision.shares.push_back({group, born, participant.lock_version, writer.share()});
+    for (uint64_t number = 0; const std::string& piece : writer.take_pieces()) {
+      FLUX_TRY(std::string request, kv::encode_step(kv::Prepare{id_, participant.lock_version, number++, piece}));
+      commit.prepares[group].push_back(std::move(request));
+    }
+  }
+  Result<std::string> request = kv::encode_step(std::move(decide));
+  if (!request.ok() || reply_bytes + request->size() > api::kRequestBytesMax) {
+    return beyond_limit(prepare_bytes == 0 ? "until 'fluxctl upgrade finalize' write and return" : "return",
+                        api::kRequestBytesMax);
+  }
+  commit.decide = *std::move(request);
+  return commit;
+}
+
+std::map<GroupId, kv::ShareWriter> TxnBatch::make_shares(std::vector<kv::Effect>& effects, size_t prepare_bytes) const {
+  std::map<GroupId, kv::ShareWriter> shares;
+  for (const auto& [group, participant] : participants_) shares.emplace(group, prepare_bytes);
+  const auto add = [&](GroupId group, const kv::Effect& effect) {
+    const auto share = shares.find(group);
+    FLUX_CHECK(share != shares.end(), "a batch has changed a key that it has not locked");
+    share->second.add(effect);
+  };
+  for (kv::Effect& effect : effects) {
     if (effect.kind != kv::Effect::Kind::kClear) {
-      append_fields(effects[placement_->owner_of(effect.key)], effect);
+      add(placement_->owner_of(effect.key), effect);
       continue;
     }
     for (const Placement::Piece& piece : placement_->pieces_of({effect.key, effect.name})) {
       effect.key = piece.range.start;
       effect.name = piece.range.end;
-      append_fields(effects[piece.group], effect);
+      add(piece.group, effect);
     }
   }
-  kv::Decide decide{.id = id_, .decision = {.time = work_->setting.time}, .forgotten = std::move(forgotten)};
-  std::vector<api::Position> positions;
-  for (const auto& [group, participant] : participants_) {
-    const ConfigNum born = group == id_.group ? id_.born : placement_->born_of(group);
-    decide.decision.shares.push_back({group, born, participant.lock_version, effects[group]});
-    positions.push_back(participant.position);
-  }
-  FLUX_CHECK(effects.size() == participants_.size(), "a batch has changed a key that it has not locked");
+  return shares;
+}
 
-  Commit commit;
-  size_t bytes = 0, effects_before = 0;
+// Also advances `time` to the last request that has succeeded.
+Result<std::vector<TxnBatch::Logged>> TxnBatch::make_replies(TxnRun& run, kv::CommitTime& time) const {
+  std::vector<api::Position> positions;
+  for (const auto& [group, participant] : participants_) positions.push_back(participant.position);
+  std::vector<Logged> replies;
+  size_t effects_before = 0;
   for (size_t i = 0; i < run.answers.size(); ++i) {
     api::WriteReply& reply = run.answers[i].reply;
     const bool has_effects = std::exchange(effects_before, run.answers[i].effects_end) != run.answers[i].effects_end;
     if (!run.answers[i].awaits_commit()) continue;
-    if (reply.status.ok()) decide.decision.time.last = reply.position.version;
+    if (reply.status.ok()) time.last = reply.position.version;
     const api::SessionRef session = reply.status.ok() ? jobs[i].session : api::SessionRef();
     const std::optional<api::Origin>& origin = jobs[i].origin;
     const bool logs_results = session.client != 0 || !reply.status.ok() ||
                               (origin && (has_effects || bytes_of(reply) <= kLoggedReadBytesMax));
-    Logged& logged = commit.replies.emplace_back();
+    Logged& logged = replies.emplace_back();
     logged.has_failed = !reply.status.ok();
     if (!logs_results) logged.reply = {.results = std::exchange(reply.results, {})};
     std::string results;
     api::encode_results(results, reply);
     api::append_lineage(results, reply.position, positions);
     Result<std::string> request = kv::encode_step(kv::Reply{results, session});
-    if (!request.ok()) return beyond_limit("write and return", api::kRequestBytesMax);
+    if (!request.ok()) return beyond_limit("return", api::kRequestBytesMax);
     if (logs_results && origin) {
       api::append_with_origin(logged.request, *request, *origin);
     } else {
       logged.request = *std::move(request);
     }
-    bytes += logged.request.size();
   }
-  Result<std::string> request = kv::encode_step(std::move(decide));
-  if (!request.ok() || bytes + request->size() > api::kRequestBytesMax) {
-    return beyond_limit("write and return", api::kRequestBytesMax);
-  }
-  commit.decide = *std::move(request);
-  return commit;
+  return replies;
 }
 
 }  // namespace flux::node

@@ -5,12 +5,14 @@
 #pragma once
 
 #include <atomic>
+#include <deque>
 #include <map>
 #include <memory>
 #include <set>
 #include <vector>
 
 #include "kv/batch_run.h"
+#include "kv/prepared_effects.h"
 #include "node/replica/txn_host.h"
 
 namespace flux::node {
@@ -49,6 +51,7 @@ struct TxnRun {
   };
   std::vector<Answer> answers;  // of the first requests, up to the first miss or limit
   std::vector<kv::Effect> effects;
+  size_t effect_bytes = 0;
   bool has_missed = false;
   bool has_stopped = false;     // the next request was too slow
   bool lacks_keyspace = false;  // the next request needs one that this node may not know of yet
@@ -104,16 +107,19 @@ class TxnBatch {
     bool has_failed = false;
   };
   struct Commit {
+    std::map<GroupId, std::deque<std::string>> prepares;  // each group must apply them in order, before the Decide
     std::string decide;
     std::vector<Logged> replies;  // one for each answer that is OK
   };
-  // kTooLarge if they do not fit an entry. Moves from the answers that are OK.
-  Result<Commit> make_commit(TxnRun& run, std::vector<kv::BatchId> forgotten) const;
+  // A commit of more than `prepare_bytes` has Prepares of that size; 0: none has. kTooLarge if the Decide and the
+  // replies do not fit an entry. Moves from the answers that are OK.
+  Result<Commit> make_commit(TxnRun& run, std::vector<kv::BatchId> forgotten, size_t prepare_bytes) const;
 
   // The state that the Coordinator keeps.
-  enum class Phase : uint8_t { kPausing, kLocking, kRunning, kDeciding };
+  enum class Phase : uint8_t { kPausing, kLocking, kRunning, kPreparing, kDeciding };
   Phase phase = Phase::kLocking;
   std::vector<TxnJob> jobs;
+  Commit unproposed;            // kPreparing: with the Prepares that are not answered yet
   std::vector<Logged> replies;  // kDeciding: one for each job, until the entry takes them
   MonoTime since;               // of its newest questions, or of its pause
   std::optional<Micros> first_answer_after;
@@ -131,6 +137,8 @@ class TxnBatch {
   };
   kv::Misses named_by(const TxnJob& job) const;
   bool has_locked(std::string_view key) const;
+  Result<std::vector<Logged>> make_replies(TxnRun& run, kv::CommitTime& time) const;
+  std::map<GroupId, kv::ShareWriter> make_shares(std::vector<kv::Effect>& effects, size_t prepare_bytes) const;
 
   const kv::BatchId id_;
   const kv::Age age_;
