@@ -176,6 +176,42 @@ TEST_F(Transactions, a_coordinator_that_crashes_at_any_moment_leaves_one_commit_
   }
 }
 
+class PreparedTransactions : public Transactions {
+ protected:
+  PreparedTransactions() : Transactions([](size_t, node::NodeOptions& options) { options.prepare_bytes = 1; }) {}
+};
+
+TEST_F(PreparedTransactions, are_not_decided_before_every_group_has_its_effects) {
+  const Roles role = roles();
+  drop<kv::Prepare>();
+  const auto pending = add(2, {a, b});
+  nodes.pass(Millis(500));
+  EXPECT_TRUE(machine(role.coordinator).decisions().empty() && !pending->has_value());
+  EXPECT_EQ(outcome(pending).code(), ErrorCode::kTimeout);
+  drops = nullptr;
+  expect_nothing_left();
+  EXPECT_EQ(value(a) + value(b), "11");
+}
+
+TEST_F(PreparedTransactions, are_whole_whenever_either_leader_crashes) {
+  const Roles role = roles();
+  const std::string second = key_in(role.other, "second");
+  int count = 0;
+  for (Micros after(0); after < Millis(40); after += Micros(1'300)) {
+    const GroupId group = count % 2 == 0 ? role.coordinator : role.other;
+    const size_t leader = group.value() - 1;
+    nodes.make_leader(leader, group);
+    const auto pending = add(2, {a, b, second});
+    nodes.pass(after);
+    nodes.crash(leader);
+    ASSERT_TRUE(outcome(pending).ok()) << after.count();
+    ++count;
+    ASSERT_EQ(value(a) + " " + value(b) + " " + value(second), fmt::format("{0} {0} {1}", count + 1, count));
+    ASSERT_TRUE(nodes.start(leader).ok());
+    expect_nothing_left();
+  }
+}
+
 TEST_F(Transactions, T02_push_before_the_leader_has_applied_its_term) {
   const Roles role = roles();
   const size_t leader = role.coordinator.value() - 1;

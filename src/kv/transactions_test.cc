@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "kv/batch_run.h"
+#include "kv/prepared_effects.h"
 #include "kv/testing/shard_group.h"
 
 namespace flux::kv::testing {
@@ -84,6 +85,76 @@ TEST_F(Steps, T01_late_lock_then_repeated_finish) {
   EXPECT_FALSE(finish(batch(1), locked, locked + 1, effects));
   EXPECT_EQ(group.get("a"), "new");
   EXPECT_TRUE(group.machine().locks().empty());
+}
+
+class PreparedSteps : public Steps {
+ protected:
+  PreparedSteps() {
+    group.did(SetVersion{kVersion3});
+    locked = lock(batch(1), "a");
+    lock(batch(1), "b");
+    for (const char* const key : {"a", "b"}) writer.add(read_effects(sets(key, "new", locked + 5)).value().front());
+    pieces = writer.take_pieces();
+  }
+  bool prepare(uint64_t number) { return step(Prepare{batch(1), locked, number, pieces.at(number)}).applied; }
+  bool commit() { return finish(batch(1), locked, locked + 5, writer.share()); }
+  bool has_pieces() {
+    return group.engine().iterate(engine::Family::kMeta, kPreparedPrefix, api::after_prefix(kPreparedPrefix))->valid();
+  }
+
+  Version locked;
+  ShareWriter writer{1};
+  std::vector<std::string> pieces;
+};
+
+TEST_F(PreparedSteps, take_effect_with_the_finish_and_only_once) {
+  EXPECT_FALSE(prepare(1)) << "out of order";
+  EXPECT_TRUE(prepare(0) && prepare(1) && prepare(0));
+  EXPECT_TRUE(has_pieces());
+  EXPECT_EQ(group.get("a"), "(none)");
+  EXPECT_TRUE(commit());
+  EXPECT_EQ(group.get("a") + group.get("b"), "newnew");
+  EXPECT_FALSE(prepare(0)) << "late";
+  lock(batch(1), "a");
+  EXPECT_FALSE(prepare(0)) << "behind a late Lock";
+  EXPECT_FALSE(has_pieces());
+}
+
+TEST_F(PreparedSteps, vanish_with_an_abort) {
+  EXPECT_TRUE(prepare(0) && prepare(1));
+  step(Finish{.id = batch(1)});
+  EXPECT_FALSE(has_pieces());
+  EXPECT_EQ(group.get("a"), "(none)");
+}
+
+TEST_F(PreparedSteps, do_nothing_if_a_recovery_has_lost_one) {
+  EXPECT_TRUE(prepare(0));
+  EXPECT_FALSE(commit());
+  EXPECT_EQ(group.get("a"), "(none)");
+  EXPECT_TRUE(!has_pieces() && group.machine().locks().empty());
+}
+
+TEST_F(Steps, a_group_of_version_2_proposes_nothing_of_a_prepare) {
+  const auto code_of = [&](const Step& step) { return group.machine().check_proposal(*encode_step(step)).code(); };
+  const std::string marker = write_fields(Effect{.kind = Effect::Kind::kPrepared});
+  EXPECT_EQ(code_of(Prepare{}), ErrorCode::kPrecondition);
+  EXPECT_EQ(code_of(Finish{.effects = marker}), ErrorCode::kPrecondition);
+  group.did(SetVersion{kVersion3});
+  EXPECT_EQ(code_of(Prepare{}), ErrorCode::kOk);
+  EXPECT_EQ(code_of(Finish{.effects = marker}), ErrorCode::kOk);
+  EXPECT_EQ(code_of(Prepare{.effects = marker}), ErrorCode::kCorruption);
+}
+
+TEST(ShareWriter, keeps_a_flush_in_the_share_at_its_place) {
+  ShareWriter writer(1_KiB);
+  for (const Effect::Kind kind :
+       {Effect::Kind::kErase, Effect::Kind::kErase, Effect::Kind::kClear, Effect::Kind::kErase})
+    writer.add({.kind = kind});
+  std::vector<Effect::Kind> kinds;
+  for (const std::vector<Effect> share = *read_effects(writer.share()); const Effect& each : share)
+    kinds.push_back(each.kind);
+  EXPECT_THAT(kinds, ElementsAre(Effect::Kind::kPrepared, Effect::Kind::kClear, Effect::Kind::kPrepared));
+  EXPECT_EQ(read_effects(writer.take_pieces().at(0))->size(), 2);
 }
 
 TEST_F(Steps, T06_a_decide_of_another_term_commits_nothing) {

@@ -234,8 +234,8 @@ Result<TxnBatch::Commit> TxnBatch::make_commit(TxnRun& run, std::vector<kv::Batc
   }
   Result<std::string> request = kv::encode_step(std::move(decide));
   if (!request.ok() || reply_bytes + request->size() > api::kRequestBytesMax) {
-    return beyond_limit(prepare_bytes == 0 ? "until 'fluxctl upgrade finalize' write and return" : "return",
-                        api::kRequestBytesMax);
+    if (prepare_bytes != 0) return beyond_limit("return", api::kRequestBytesMax);
+    return beyond_limit("write and return", api::kRequestBytesMax).with("until 'fluxctl upgrade finalize'");
   }
   commit.decide = *std::move(request);
   return commit;
