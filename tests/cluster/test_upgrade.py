@@ -86,10 +86,10 @@ def test_a_directory_that_cannot_be_understood_stays_as_it_is():
         def files():
             return {path: path.stat().st_mtime_ns for path in node.data.rglob("*") if path.name != "LOCK"}
         identity = (node.data / "identity").read_bytes()
-        later = b"FLUXIDEN" + struct.pack("<I", 3) + b"any layout"
+        later = b"FLUXIDEN" + struct.pack("<I", 4) + b"any layout"
         (node.data / "identity").write_bytes(later + checksum(later))
         before = files()
-        assert re.search("has cluster version 3.*cluster versions 0 to 2", failed_start(node))
+        assert re.search("has cluster version 4.*cluster versions 0 to 3", failed_start(node))
         assert files() == before
         (node.data / "identity").write_bytes(identity)
 
@@ -131,24 +131,25 @@ def test_finalize_needs_yes_and_every_node():
         assert [pin_of(node) for node in cluster.nodes] == [1, 1, 1] and first.status()["cluster_version"] == 1
         cluster.start()
         cluster.finalize()
-        assert [pin_of(node) for node in cluster.nodes] == [2, 2, 2] and not reminds_of_finalize(first)
-        assert "\nfluxkv_cluster_version 2\n" in http("GET", first.http, "/metrics")[1]
+        assert [pin_of(node) for node in cluster.nodes] == [3, 3, 3] and not reminds_of_finalize(first)
+        assert "\nfluxkv_cluster_version 3\n" in http("GET", first.http, "/metrics")[1]
         model.compare(cluster)
 
 
 def test_greetings_and_programs_name_their_versions():
     for program in ("fluxkv", "fluxctl"):
         line = subprocess.check_output([BIN / program, "--version"], text=True)
-        assert re.fullmatch(program + r" 0\.2\.0 \(commit [0-9a-f]{7,}(-dirty)?, cluster versions 1 to 2\)\n", line)
+        assert re.fullmatch(program + r" 0\.3\.0 \(commit [0-9a-f]{7,}(-dirty)?, cluster versions 1 to 3\)\n", line)
     with Cluster(1) as cluster:
         node = cluster.nodes[0]
         assert json.loads(cluster.ctl("-o", "json", "upgrade", "status"))["state"] == "finalized"
         for port, versions, is_accepted, ending in [
                 (node.peer, [], False, b"supports at most version 1; start 'n9' with the newer release"),
-                (node.peer, [3, 4], False, b"supports at most version 2; start 'n1' with the newer release"),
-                (node.peer, [1, 3], True, b"\2\2\0"),
-                (node.wire, [], True, b"\1\2\0"),
-                (node.wire, [3, 4], False, b"supports cluster versions 1 to 2; upgrade the node")]:
+                (node.peer, [4, 5], False, b"supports at most version 3; start 'n1' with the newer release"),
+                (node.peer, [1, 2], False, b"supports at most version 2; start 'n9' with the newer release"),
+                (node.peer, [1, 4], True, b"\3\3\0"),
+                (node.wire, [], True, b"\1\3\0"),
+                (node.wire, [4, 5], False, b"supports cluster versions 1 to 3; upgrade the node")]:
             accepted, answer = greet(port, versions)
             assert accepted == is_accepted and answer.endswith(ending), (versions, answer)
 
