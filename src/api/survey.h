@@ -98,11 +98,12 @@ struct NodeReport {
   std::vector<LoadSample> loads;          // likewise
   std::vector<SentSlowRequest> slow;      // newest first
   std::vector<ShownLock> locks;           // the oldest ones of each group that the node leads
+  bool has_old_rocksdb = false;           // since cluster version 3
   static void fields(auto& self, auto& io) {
     io(self.release, self.version_max, self.uptime_seconds, self.memory_bytes, self.memory_max_bytes,
        self.disk_free_bytes, self.usual_sync_p99_us, self.certificate_expires, self.http_address,
-       flags(self.has_client_tls, self.is_log_full, self.is_over_memory, self.skips_syncs), self.exposure, self.closed,
-       self.halted, self.led, self.lags, self.samples, self.loads, self.slow, self.locks);
+       flags(self.has_client_tls, self.is_log_full, self.is_over_memory, self.skips_syncs, self.has_old_rocksdb),
+       self.exposure, self.closed, self.halted, self.led, self.lags, self.samples, self.loads, self.slow, self.locks);
   }
 };
 

@@ -95,6 +95,14 @@ void find_in_settings(const std::string& name, const api::NodeReport& report, Fi
                         .cause = fmt::format("The node says: {}.", report.exposure),
                         .command = "fluxkv server --config FILE --password-file PASSWORD-FILE"});
   }
+  if (report.has_old_rocksdb) {
+    findings.push_back({.kind = "old_rocksdb",
+                        .severity = Severity::kWarning,
+                        .title = fmt::format("{} stores its data in a RocksDB with known bugs", name),
+                        .cause = "Versions before 9.10 can lose data or hang after a disk error. Build FluxKV where a "
+                                 "later one can be had, and restart the node with that build.",
+                        .command = "./x package"});
+  }
   if (!report.skips_syncs) return;
   findings.push_back({.kind = "unsafe_sync",
                       .severity = Severity::kWarning,

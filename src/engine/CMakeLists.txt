@@ -1,8 +1,9 @@
 flux_library(engine
   SOURCES batch.cc engine.cc snapshot_format.cc snapshot_file.cc
           memory/leaf.cc memory/table.cc memory/table_iterator.cc memory/memory_engine.cc
-          rocksdb/compactor.cc rocksdb/erased_ranges.cc rocksdb/fetcher.cc rocksdb/layer.cc rocksdb/layer_budget.cc rocksdb/rocks_engine.cc
-          rocksdb/rocks_group.cc rocksdb/rocks_iterator.cc rocksdb/rocks_readers.cc rocksdb/rocks_store.cc rocksdb/rocks_writer.cc
+          rocksdb/compactor.cc rocksdb/downgrade.cc rocksdb/erased_ranges.cc rocksdb/fetcher.cc rocksdb/layer.cc
+          rocksdb/layer_budget.cc rocksdb/old_rocks.cc rocksdb/rocks_engine.cc rocksdb/rocks_group.cc rocksdb/rocks_iterator.cc
+          rocksdb/rocks_options.cc rocksdb/rocks_readers.cc rocksdb/rocks_store.cc rocksdb/rocks_writer.cc
   DEPS env
   USES absl::flat_hash_map FluxKV::rocksdb)
 if(FLUX_SANITIZE STREQUAL "thread")
@@ -14,7 +15,8 @@ endif()
 
 flux_test(engine
   SOURCES batch_test.cc engine_test.cc engine_model_test.cc snapshot_file_test.cc memory/leaf_test.cc
-          rocksdb/erased_ranges_test.cc rocksdb/layers_test.cc rocksdb/rocks_iterator_test.cc rocksdb/rocks_store_test.cc
+          rocksdb/disk_faults_test.cc rocksdb/downgrade_test.cc rocksdb/erased_ranges_test.cc rocksdb/layers_test.cc
+          rocksdb/rocks_iterator_test.cc rocksdb/rocks_store_test.cc
   DEPS engine env_testing)
 
 flux_fuzz(snapshot snapshot_fuzz.cc DEPS engine env_testing)

@@ -59,6 +59,8 @@ Result<CommandLine> parse_command_line(std::vector<std::string> arguments) {
   add_flags(*gateway, gateway_settings(), values);
   gateway->preparse_callback([&](size_t) { line.settings = Settings(gateway_settings()); });
   const std::vector<CLI::App*> backups = add_backup_commands(app, line.backup);
+  CLI::App* downgrade = app.add_subcommand("downgrade", "Let an older release open the data of a stopped node");
+  downgrade->add_option("--data-dir", line.downgraded_dir, "The node's data directory")->type_name("DIR")->required();
   accept_help_and_version_as_words(arguments);
   std::reverse(arguments.begin(), arguments.end());  // CLI11 takes arguments from the end
   try {
@@ -76,6 +78,7 @@ Result<CommandLine> parse_command_line(std::vector<std::string> arguments) {
                  : gateway->parsed() ? CommandLine::Command::kGateway
                                      : CommandLine::Command::kServer;
   if (std::ranges::any_of(backups, &CLI::App::parsed)) line.command = CommandLine::Command::kBackup;
+  if (downgrade->parsed()) line.command = CommandLine::Command::kDowngrade;
   const CLI::App* const chosen = gateway->parsed() ? gateway : server;
   for (const Setting& setting : line.settings.known()) {
     if (chosen->count("--" + setting.name) != 0) line.settings.set_flag(setting.name, values[setting.name]);

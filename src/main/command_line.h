@@ -19,13 +19,15 @@ struct CommandLine {
     kCdc,
     kGateway,
     kBackup,  // also `fluxkv restore`
-    kPrint,   // print `text`, which is the help or the version
+    kDowngrade,
+    kPrint,  // print `text`, which is the help or the version
   };
   Command command = Command::kServer;
   Settings settings{server_settings()};  // kServer, kGateway: with the given flags
   DevOptions dev;                        // kDev
   CdcOptions cdc;                        // kCdc
   BackupFlags backup;                    // kBackup
+  std::string downgraded_dir;            // kDowngrade
   std::string text;                      // kPrint
 };
 

@@ -1,11 +1,14 @@
 // fluxkv: the server.
 #include <fmt/core.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include <cstdio>
 #include <cstdlib>
 
 #include "base/log.h"
 #include "discovery/services.h"
+#include "env/posix/posix_fs.h"
 #include "main/backup.h"
 #include "main/command_line.h"
 #include "main/etcd_agent.h"
@@ -13,6 +16,7 @@
 #include "main/gateway.h"
 #include "main/service_manager.h"
 #include "main/signals.h"
+#include "node/storage/engines.h"
 
 extern char** environ;
 
@@ -93,6 +97,19 @@ int run_server(Settings& settings) {
   return kExitOk;
 }
 
+Status run_downgrade(const std::string& data_dir) {
+  struct stat directory = {};
+  if (::stat(data_dir.c_str(), &directory) == 0 && ::geteuid() == 0 && directory.st_uid != 0) {
+    return invalid_argument(
+        fmt::format("run this as the owner of {}: the node must be able to use the new files", data_dir));
+  }
+  log::configure(log::Level::kInfo, log::Format::kText, "downgrade");
+  env::PosixFs fs;
+  FLUX_RETURN_IF_ERROR(node::downgrade_directory(fs, data_dir));
+  fmt::print("The release from before the upgrade can now open {}. Start it next.\n", data_dir);
+  return {};
+}
+
 int main_of(int argc, char** argv) {
   Result<CommandLine> line = parse_command_line({argv + 1, argv + argc});
   if (!line.ok()) {
@@ -109,6 +126,8 @@ int main_of(int argc, char** argv) {
       return exit_tool_with(run_cdc(line->cdc));
     case CommandLine::Command::kBackup:
       return exit_tool_with(run_backup(line->backup));
+    case CommandLine::Command::kDowngrade:
+      return exit_tool_with(run_downgrade(line->downgraded_dir));
     case CommandLine::Command::kGateway: {
       const Result<GatewayOptions> options = read_options(line->settings, gateway_options);
       if (!options.ok()) return fail(kExitUsage, options.status());

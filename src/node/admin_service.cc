@@ -12,6 +12,7 @@
 #include "kv/collection_format.h"
 #include "kv/record_format.h"
 #include "node/control/cluster_view.h"
+#include "node/storage/engines.h"
 #include "node/upkeep/monitor_service.h"
 #include "node/upkeep/replication_service.h"
 #include "node/version.h"
@@ -361,6 +362,7 @@ class LoopAdminService final : public api::AdminService {
           fmt::format("unsafe: --fsync {} may lose acknowledged writes in a power cut", status.fsync));
     }
     if (!shared_.options.exposure.ok()) status.warnings.push_back("unsafe: " + shared_.options.exposure.message());
+    if (const auto warning = engine_warning(identity.engine)) status.warnings.push_back("unsafe: " + *warning);
     if (shared_.admission.log_full()) status.warnings.emplace_back("no space left on the disk of the log");
     if (shared_.admission.over_memory()) status.warnings.emplace_back("memory is above max-memory: writes are refused");
     if (!worker_.cluster_state()->eviction.empty() && !has_memory_engine()) {

@@ -87,6 +87,7 @@ Status NodeImpl::start(const JoinTicket* ticket) {
             identity_.name, identity_.cluster.value(), identity_.boot, to_string(options_.engine),
             to_string(options_.fsync), workers_.size());
   if (!options_.exposure.ok()) log::warn("unsafe: {}", options_.exposure.message());
+  if (const auto warning = engine_warning(options_.engine)) log::warn("unsafe: {}", *warning);
   if (options_.fsync != FsyncMode::kAlways) {
     log::warn("--fsync {} is unsafe: a power cut may lose writes that were acknowledged", to_string(options_.fsync));
   }
@@ -337,7 +338,9 @@ Status NodeImpl::close() {
   persister_->stop();
   stop_services();
   FLUX_RETURN_IF_ERROR(engines_->flush());
-  return wal_->close();
+  FLUX_RETURN_IF_ERROR(wal_->close());
+  if (pin_->range().min < kVersion3) engines_->close_for_downgrade(options_.data_dir);
+  return {};
 }
 
 }  // namespace flux::node

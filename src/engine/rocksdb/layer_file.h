@@ -10,7 +10,7 @@ namespace flux::engine {
 
 inline std::string layer_file_path(const std::string& dir) { return dir + "/layer.part"; }
 
-// If RocksDB 7.8 cannot sync its manifest during an ingestion, it deletes the new table, although the manifest may name
+// If RocksDB cannot sync its manifest during an ingestion, it deletes the new table, although the manifest may name
 // it. The database would not open again. This file system leaves the table to RocksDB's later search for unused files.
 class LayerFileKeeper final : public rocksdb::FileSystemWrapper {
  public:

@@ -70,7 +70,7 @@ class RocksSnapshot final : public Snapshot {
   const rocksdb::Snapshot* const snapshot_;
 };
 
-// RocksDB 7.8 does not recover safely from its own lack of space, unless it is opened again.
+// After its own lack of space, RocksDB is safe only when it is opened again: its manifest may have either state.
 Status as_final(const Status& status) {
   return status.code() == ErrorCode::kNoSpace ? Status(ErrorCode::kIo, status.message()) : status;
 }
@@ -261,7 +261,7 @@ Status RocksGroup::ingest(const std::string& path) {
     if (parse_integer(files).value_or(0) < kFirstLevelFilesMax || std::chrono::steady_clock::now() >= until) break;
     std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }
-  // An ingestion aborts the process if RocksDB has stopped after an error. A write reports that error.
+  // An ingestion may abort the process if RocksDB has stopped after an error. A write reports that error.
   rocksdb::WriteBatch nothing;
   FLUX_RETURN_IF_ERROR(write_rocks(nothing));
   rocksdb::IngestExternalFileOptions how;

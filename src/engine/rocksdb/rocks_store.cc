@@ -1,49 +1,23 @@
 #include "engine/rocksdb/rocks_store.h"
 
-#include <rocksdb/cache.h>
 #include <rocksdb/db.h>
-#include <rocksdb/filter_policy.h>
-#include <rocksdb/options.h>
-#include <rocksdb/rate_limiter.h>
 #include <rocksdb/snapshot.h>
-#include <rocksdb/table.h>
 #include <rocksdb/write_buffer_manager.h>
 
-#include <array>
 #include <condition_variable>
-#include <cstdio>
 #include <mutex>
 #include <set>
 
-#include "base/log.h"
 #include "engine/rocksdb/layer_file.h"
+#include "engine/rocksdb/old_rocks.h"
 #include "engine/rocksdb/rocks_engine.h"
 #include "engine/rocksdb/rocks_iterator.h"
+#include "engine/rocksdb/rocks_options.h"
 #include "engine/rocksdb/rocks_slice.h"
 #include "engine/rocksdb/rocks_status.h"
 
 namespace flux::engine {
 namespace {
-
-// Passes RocksDB's messages to the log of the process. With its own log file, RocksDB aborts when the disk is full.
-class RocksLogger final : public rocksdb::Logger {
- public:
-  void Logv(const char* format, va_list arguments) override { Logv(rocksdb::INFO_LEVEL, format, arguments); }
-  void Logv(rocksdb::InfoLogLevel severity, const char* format, va_list arguments) override {
-    // RocksDB gives this warning for every file that it ingests.
-    const bool is_usual = std::string_view(format).find("opened without unique ID") != std::string_view::npos;
-    const bool is_trouble = severity >= rocksdb::WARN_LEVEL && severity <= rocksdb::FATAL_LEVEL && !is_usual;
-    const log::Level level = is_trouble ? log::Level::kWarn : log::Level::kDebug;
-    if (!log::enabled(level)) return;
-    std::array<char, 4_KiB> line{};
-    std::vsnprintf(line.data(), line.size(), format, arguments);
-    log::write(level, fmt::format("RocksDB: {}", line.data()));
-  }
-};
-
-uint64_t memtables_bytes(const RocksOptions& options, uint64_t cache_bytes) {
-  return std::min(options.write_buffers_bytes, std::max(cache_bytes / 4, 1_MiB));
-}
 
 class RocksStoreImpl final : public RocksStore, public RocksHost {
  public:
@@ -51,21 +25,15 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
       : options_(options), cache_(std::move(cache)), budget_(cache_) {}
 
   Status open_db(const std::string& dir, rocksdb::Options options) {
-    env_ =
-        rocksdb::NewCompositeEnv(watching_tables(std::make_shared<LayerFileKeeper>(options.env->GetFileSystem(), dir)));
+    const auto disk = std::make_shared<LayerFileKeeper>(options.env->GetFileSystem(), dir);
+    env_ = rocksdb::NewCompositeEnv(kIsOldRocks ? watching_tables(disk) : disk);
     options.env = env_.get();
-    rocksdb::DB* db = nullptr;
-    if (options_.is_read_only) {
-      FLUX_RETURN_IF_ERROR(from_rocks(rocksdb::DB::OpenForReadOnly(options, dir, &db), "open " + dir));
-    } else {
-      // RocksDB would warn of a missing directory before it creates one.
-      FLUX_RETURN_IF_ERROR(from_rocks(options.env->CreateDirIfMissing(dir), "create " + dir));
-      options.env->DeleteFile(layer_file_path(dir)).PermitUncheckedError();  // a crash may have left it
-      FLUX_RETURN_IF_ERROR(from_rocks(rocksdb::DB::Open(options, dir, &db), "open " + dir));
-    }
-    db_.reset(db);
+    const RocksAccess access = options_.is_read_only ? RocksAccess::kRead : RocksAccess::kWrite;
+    // A crash may have left this file.
+    if (access == RocksAccess::kWrite) options.env->DeleteFile(layer_file_path(dir)).PermitUncheckedError();
+    FLUX_TRY(db_, open_rocks(options, dir, access));
     compactor_ = std::make_unique<Compactor>(*db_);
-    return options_.is_read_only ? Status() : raise_sequence_above_zero();
+    return kIsOldRocks && access == RocksAccess::kWrite ? raise_sequence_above_zero(*db_) : Status();
   }
 
   Result<std::unique_ptr<Engine>> engine(GroupId group) override {
@@ -160,14 +128,6 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
   }
 
  private:
-  // Before version 9.10, a compaction drops all its keys while a snapshot with the sequence number 0 is open. Ingested
-  // files may leave the number there. Any write raises it, even the deletion of a key that never exists.
-  Status raise_sequence_above_zero() {
-    if (db_->GetLatestSequenceNumber() != 0) return {};
-    rocksdb::WriteOptions options;
-    options.disableWAL = true;
-    return from_rocks(db_->Delete(options, ""), "open");
-  }
   bool is_empty(GroupId group) const {
     rocksdb::ManagedSnapshot now(db_.get());
     const auto it =
@@ -196,40 +156,14 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
   uint64_t flushes_done_ = 0;
 };
 
-rocksdb::Options options_for(const RocksOptions& options, const std::shared_ptr<rocksdb::Cache>& cache) {
-  rocksdb::BlockBasedTableOptions table;
-  table.block_cache = cache;
-  table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(10));
-  // Indexes and filters count against the cache. In partitions, a miss loads a few KiB of them, and not megabytes.
-  table.cache_index_and_filter_blocks = true;
-  table.pin_l0_filter_and_index_blocks_in_cache = true;
-  table.index_type = rocksdb::BlockBasedTableOptions::kTwoLevelIndexSearch;
-  table.partition_filters = true;
-  table.block_size = 4_KiB;  // a miss decompresses a whole block
-  table.format_version = 5;
-
-  rocksdb::Options out;
-  out.create_if_missing = !options.is_read_only;
-  if (options.env != nullptr) out.env = options.env;
-  out.info_log = std::make_shared<RocksLogger>();
-  out.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
-  out.write_buffer_manager =
-      std::make_shared<rocksdb::WriteBufferManager>(memtables_bytes(options, options.block_cache_bytes), cache);
-  out.write_buffer_size = std::min(options.write_buffer_bytes, options.block_cache_bytes / 8);
-  out.max_write_buffer_number = 4;
-  out.max_background_jobs = options.background_threads;
-  out.max_open_files = 1024;
-  out.level_compaction_dynamic_level_bytes = true;
-  out.max_bytes_for_level_base = std::clamp(options.block_cache_bytes, 8_MiB, 1_GiB);  // four layers
-  out.bytes_per_sync = 1_MiB;
-  out.compression = rocksdb::kLZ4Compression;
-  if (options.background_bytes_per_second > 0) {
-    out.rate_limiter.reset(rocksdb::NewGenericRateLimiter(static_cast<int64_t>(options.background_bytes_per_second)));
-  }
-  return out;
-}
-
 }  // namespace
+
+std::optional<std::string> RocksStore::library_warning() {
+  if (!kIsOldRocks) return std::nullopt;
+  return fmt::format(
+      "this build has RocksDB {}.{}, which can lose data after a disk error; use a build with 9.10 or later",
+      ROCKSDB_MAJOR, ROCKSDB_MINOR);
+}
 
 Result<std::unique_ptr<RocksStore>> RocksStore::open(const std::string& dir, const RocksOptions& options) {
   const std::shared_ptr<rocksdb::Cache> cache = rocksdb::NewLRUCache(options.block_cache_bytes);

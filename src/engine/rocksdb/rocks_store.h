@@ -9,6 +9,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -51,6 +52,8 @@ class RocksStore {
   // The parent of `dir` must exist. Errors: kCorruption, kIo, kNoSpace.
   static Result<std::unique_ptr<RocksStore>> open(const std::string& dir, const RocksOptions& options);
   virtual ~RocksStore() = default;
+  // A sentence for operators, if this build has a RocksDB with known bugs.
+  static std::optional<std::string> library_warning();
 
   // Returns the engine of a group, with its stored data. If a crash interrupted the group's last load(), the engine is
   // empty.

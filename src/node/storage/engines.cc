@@ -2,14 +2,25 @@
 
 #include <utility>
 
+#include "base/log.h"
 #include "engine/memory/memory_engine.h"
+#include "engine/rocksdb/downgrade.h"
+#include "node/storage/identity.h"
 
 namespace flux::node {
+namespace {
+
+// Rewriting so much takes some seconds, which service managers grant a process that stops.
+constexpr uint64_t kDowngradeAtStopBytesMax = 512_MiB;
+
+std::string store_dir(const std::string& data_dir) { return data_dir + "/rocksdb"; }
+
+}  // namespace
 
 Result<std::unique_ptr<Engines>> Engines::open(const StorageOptions& options, uint64_t entropy) {
   std::unique_ptr<Engines> engines(new Engines(entropy));
   if (options.engine == EngineKind::kRocksDb) {
-    FLUX_TRY(engines->rocks_, engine::RocksStore::open(options.data_dir + "/rocksdb",
+    FLUX_TRY(engines->rocks_, engine::RocksStore::open(store_dir(options.data_dir),
                                                        {.block_cache_bytes = options.rocksdb_cache_bytes,
                                                         .write_buffers_bytes = options.rocksdb_write_buffer_bytes,
                                                         .hash_seed = entropy}));
@@ -25,5 +36,32 @@ Result<std::unique_ptr<engine::Engine>> Engines::make(GroupId group) {
 Status Engines::remove(GroupId group) { return rocks_ ? rocks_->remove(group) : Status(); }
 
 Status Engines::flush() { return rocks_ ? rocks_->flush() : Status(); }
+
+void Engines::close_for_downgrade(const std::string& data_dir) {
+  if (!rocks_) return;
+  rocks_.reset();
+  const Status status = engine::downgrade_store(store_dir(data_dir), {}, kDowngradeAtStopBytesMax);
+  if (status.ok()) return;
+  log::warn("{} -> before an older release starts on this directory, run: fluxkv downgrade --data-dir {}",
+            status.message(), data_dir);
+}
+
+std::optional<std::string> engine_warning(EngineKind kind) {
+  return kind == EngineKind::kRocksDb ? engine::RocksStore::library_warning() : std::nullopt;
+}
+
+Status downgrade_directory(env::Fs& fs, const std::string& data_dir) {
+  FLUX_TRY(const bool has_node, has_identity(fs, data_dir));
+  if (!has_node) return invalid_argument(fmt::format("{} is not the data directory of a node", data_dir));
+  FLUX_TRY(const std::unique_ptr<env::DirLock> lock, fs.lock_dir(data_dir));
+  FLUX_TRY(const Identity identity, load_identity(fs, data_dir));
+  if (identity.pinned >= kVersion3) {
+    return {ErrorCode::kPrecondition,
+            fmt::format("{} is pinned to cluster version {}, so no older release can open it; nothing was changed",
+                        data_dir, identity.pinned)};
+  }
+  if (identity.engine != EngineKind::kRocksDb) return {};
+  return engine::downgrade_store(store_dir(data_dir), {}, UINT64_MAX);
+}
 
 }  // namespace flux::node

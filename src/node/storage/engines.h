@@ -2,9 +2,12 @@
 #pragma once
 
 #include <memory>
+#include <optional>
+#include <string>
 
 #include "engine/engine.h"
 #include "engine/rocksdb/rocks_store.h"
+#include "env/fs.h"
 #include "node/storage/options.h"
 
 namespace flux::node {
@@ -23,6 +26,9 @@ class Engines {
   }
   // Makes all writes and removals durable. Slow; thread-safe.
   Status flush();
+  // Closes the store so that release 0.2.0 can open it, unless that takes long; then it logs a warning.
+  // REQUIRES: all engines are destroyed, and flush() has succeeded.
+  void close_for_downgrade(const std::string& data_dir);
 
  private:
   explicit Engines(uint64_t entropy) : entropy_(entropy) {}
@@ -30,5 +36,12 @@ class Engines {
   const uint64_t entropy_;
   std::unique_ptr<engine::RocksStore> rocks_;  // null: engines are in memory
 };
+
+// A sentence for operators, if the node's engine has known bugs in this build.
+std::optional<std::string> engine_warning(EngineKind kind);
+
+// Lets release 0.2.0 open the directory of a stopped node, however long that takes. kPrecondition: the node runs, or
+// the upgrade is finalized.
+Status downgrade_directory(env::Fs& fs, const std::string& data_dir);
 
 }  // namespace flux::node

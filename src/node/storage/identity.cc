@@ -118,6 +118,13 @@ Result<Identity> decode_identity(std::string_view bytes) {
   return identity;
 }
 
+Result<Identity> load_identity(env::Fs& fs, const std::string& data_dir) {
+  FLUX_TRY(const std::string bytes, env::read_file(fs, data_dir + "/identity", kIdentityBytesMax));
+  Result<Identity> stored = decode_identity(bytes);
+  if (!stored.ok()) return stored.status().with(data_dir);
+  return stored;
+}
+
 Status save_identity(env::Fs& fs, const StorageOptions& options, const Identity& identity) {
   return env::write_file_atomically(fs, options.data_dir, "identity", encode_identity(identity));
 }
@@ -129,10 +136,7 @@ Result<Identity> open_identity(env::Fs& fs, const StorageOptions& options, const
   FLUX_TRY(const bool exists, fs.exists(path));
   Identity identity;
   if (exists) {
-    FLUX_TRY(const std::string bytes, env::read_file(fs, path, kIdentityBytesMax));
-    Result<Identity> stored = decode_identity(bytes);
-    if (!stored.ok()) return stored.status().with(options.data_dir);
-    identity = std::move(stored).value();
+    FLUX_TRY(identity, load_identity(fs, options.data_dir));
     if (identity.name != options.name) {
       return Status(ErrorCode::kInvalidArgument,
                     fmt::format("{} belongs to node '{}', this one is called '{}'; use --name {} or another --data-dir",

@@ -69,6 +69,7 @@ struct Identity {
 
 std::string encode_identity(const Identity& identity);
 Result<Identity> decode_identity(std::string_view bytes);
+Result<Identity> load_identity(env::Fs& fs, const std::string& data_dir);
 
 // The newest start of a peer that this node has met.
 struct MetPeer {

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "node/storage/engines.h"
 #include "node/version.h"
 
 namespace flux::node {
@@ -136,6 +137,8 @@ void MonitorService::complete(const api::SurveyRequest& request, api::NodeReport
   report.is_log_full = shared.admission.log_full();
   report.is_over_memory = shared.admission.over_memory();
   report.skips_syncs = shared.options.fsync != FsyncMode::kAlways;
+  // A node of version 2 would refuse the whole report.
+  report.has_old_rocksdb = engine_warning(shared.identity.engine) && shared.pin.newest_in_common() >= kVersion3;
   if (!shared.options.exposure.ok()) report.exposure = shared.options.exposure.message();
   if (parts_.home().is_closed()) report.closed = parts_.home().why_closed().message();
   if (request.samples_after) report.samples = measurements_after(samples_, *request.samples_after);

@@ -1,0 +1,165 @@
+// Goal: whichever write or sync of whichever file fails, the store opens again with all that it has called durable.
+#include <gmock/gmock.h>
+
+#include <atomic>
+#include <set>
+#include <thread>
+
+#include "base/rng.h"
+#include "engine/testing/engine_fixture.h"
+#include "engine/testing/watched_disk.h"
+
+namespace flux::engine::testing {
+namespace {
+
+// The life of a store, in which the disk fails.
+class FaultyLife {
+ public:
+  // Decides about a step of WatchedDisk.
+  using Fails = std::function<bool(const std::string& step)>;
+
+  FaultyLife() { states_.push_back(*model_->state_hash()); }
+
+  void fail(Fails fails, const rocksdb::Status& error) {
+    disk_.set_hook(
+        [this, error, fails = std::move(fails)] { return fails(disk_.next_step()) ? error : rocksdb::Status::OK(); });
+  }
+  Status open() {
+    close();
+    FLUX_TRY(store_, RocksStore::open(db_, {.block_cache_bytes = 4_MiB, .env = &disk_}));
+    FLUX_TRY(engine_, store_->engine(GroupId(1)));
+    return {};
+  }
+  void close() { engine_.reset(), store_.reset(); }
+  // Few keys go through the memtable, and many become a table.
+  Status write(int keys) {
+    return change([&](Batch& batch) {
+      Rng rng(states_.size());
+      for (int i = 0; i < keys; ++i) {
+        std::string value;
+        while (value.size() < 400) value += std::to_string(rng.next());
+        batch.put(Family::kData, fmt::format("k{}", i), value);
+      }
+    });
+  }
+  // RocksDB compacts in the background afterwards.
+  Status clear() {
+    EXPECT_TRUE(model_->clear().ok());
+    states_.push_back(*model_->state_hash());
+    FLUX_RETURN_IF_ERROR(engine_->clear());
+    return make_durable();
+  }
+  Status erase_all() {
+    return change([](Batch& batch) { batch.erase_range(Family::kData, "", ""); });
+  }
+  uint64_t table_bytes() const { return store_->stats().sst_bytes; }
+
+  void expect_whole_after_restart() {
+    close();
+    disk_.set_hook(nullptr);
+    const Status opened = open();
+    ASSERT_TRUE(opened.ok()) << opened.to_string();
+    const Result<uint64_t> found = engine_->state_hash();
+    ASSERT_TRUE(found.ok()) << found.status().to_string();
+    EXPECT_THAT(std::span(states_).subspan(durable_), ::testing::Contains(*found));
+    EXPECT_TRUE(write(100).ok());
+  }
+
+ private:
+  Status change(const std::function<void(Batch&)>& fill) {
+    Batch batch, same;
+    fill(batch), fill(same);
+    EXPECT_TRUE(model_->write(std::move(same)).ok());
+    states_.push_back(*model_->state_hash());
+    FLUX_RETURN_IF_ERROR(engine_->write(std::move(batch)));
+    return make_durable();
+  }
+  Status make_durable() {
+    FLUX_RETURN_IF_ERROR(seal_and_flush(*engine_));
+    durable_ = states_.size() - 1;
+    return {};
+  }
+
+  TemporaryDir dir_;
+  const std::string db_ = dir_.path() + "/db";
+  WatchedDisk disk_;
+  const std::unique_ptr<Engine> model_ = make_memory_engine({});
+  std::vector<uint64_t> states_;  // the hash after each change
+  size_t durable_ = 0;
+  std::unique_ptr<RocksStore> store_;
+  std::unique_ptr<Engine> engine_;
+};
+
+bool happens_soon(const std::function<bool()>& condition) {
+  for (int i = 0; i < 30'000 && !condition(); ++i) std::this_thread::sleep_for(std::chrono::milliseconds(2));
+  return condition();
+}
+
+// "sync MANIFEST-000005" becomes "sync MANIFEST-".
+std::string kind_of(std::string step) {
+  std::erase_if(step, [](char each) { return each >= '0' && each <= '9'; });
+  return step;
+}
+
+enum class Fault : uint8_t { kOneError, kBrokenDisk, kNoSpaceOnce };
+class DiskFaults : public ::testing::TestWithParam<Fault> {};
+
+TEST_P(DiskFaults, at_any_step_lose_nothing_that_was_durable) {
+  std::set<std::string> failed;
+  int step = 0;
+  for (std::atomic<bool> has_failed = true; has_failed.exchange(false);) {
+    SCOPED_TRACE(fmt::format("step {}", ++step));
+    FaultyLife life;
+    life.fail(
+        [&, left = step](const std::string& name) mutable {
+          if (--left == 0) failed.insert(kind_of(name)), has_failed = true;
+          return left == 0 || (left < 0 && GetParam() == Fault::kBrokenDisk);
+        },
+        GetParam() == Fault::kNoSpaceOnce ? rocksdb::Status::NoSpace() : rocksdb::Status::IOError());
+    // Each kind of save, an opening with data, and a compaction.
+    const bool has_ended = life.open().ok() && life.write(5).ok() && life.write(100).ok() && life.open().ok() &&
+                           life.write(100).ok() && life.clear().ok();
+    if (has_ended) {
+      EXPECT_TRUE(happens_soon([&] { return has_failed || life.table_bytes() < 10_KiB; }));
+    }
+    life.expect_whole_after_restart();
+  }
+  EXPECT_THAT(failed, ::testing::IsSupersetOf({"write MANIFEST-", "sync MANIFEST-", "write .sst", "sync .sst",
+                                               "write layer.part", "sync layer.part", "link .sst", "write .dbtmp",
+                                               "sync .dbtmp", "rename CURRENT", "write OPTIONS-.dbtmp",
+                                               "sync OPTIONS-.dbtmp", "create .log", "sync directory"}));
+}
+
+INSTANTIATE_TEST_SUITE_P(All, DiskFaults, ::testing::Values(Fault::kOneError, Fault::kBrokenDisk, Fault::kNoSpaceOnce));
+
+TEST(FailedManifest, keeps_its_tables_when_the_compactor_looks_for_unused_ones) {
+  // The first sync is that of the erased range, and the later ones are those of its compaction.
+  for (int sync = 1; sync <= 2; ++sync) {
+    FaultyLife life;
+    ASSERT_TRUE(life.open().ok() && life.write(5'000).ok());
+    std::atomic<int> left = sync;
+    life.fail([&](const std::string& step) { return step.starts_with("sync MANIFEST") && --left == 0; },
+              rocksdb::Status::IOError());
+    static_cast<void>(life.erase_all().ok());
+    ASSERT_TRUE(happens_soon([&] { return left <= 0; }));
+    // The compactor looks after its pause, and when it ends.
+    life.expect_whole_after_restart();
+  }
+}
+
+TEST(MissingCurrentFile, is_an_error_and_no_table_is_deleted) {
+  Engines engines(Kind::kRocks);
+  Batch batch;
+  batch.put(Family::kData, "key", "value");
+  ASSERT_TRUE(engines.make()->write(std::move(batch)).ok());
+  ASSERT_TRUE(engines.store().flush().ok());
+  const std::string copy = engines.dir() + "/copy";
+  std::filesystem::copy(engines.dir() + "/db", copy);
+  std::filesystem::rename(copy + "/CURRENT", engines.dir() + "/CURRENT");
+  EXPECT_EQ(RocksStore::open(copy, {}).status().code(), ErrorCode::kCorruption);
+  std::filesystem::rename(engines.dir() + "/CURRENT", copy + "/CURRENT");
+  EXPECT_EQ(RocksStore::open(copy, {}).value()->engine(GroupId(1)).value()->count(), 1U);
+}
+
+}  // namespace
+}  // namespace flux::engine::testing

@@ -1,0 +1,141 @@
+#include "engine/rocksdb/downgrade.h"
+
+#include <rocksdb/listener.h>
+#include <rocksdb/version.h>
+
+#include <algorithm>
+#include <atomic>
+#include <vector>
+
+#include "base/log.h"
+#include "engine/rocksdb/rocks_options.h"
+#include "engine/rocksdb/rocks_status.h"
+
+namespace flux::engine {
+
+#if ROCKSDB_MAJOR < 8
+Status downgrade_store(const std::string&, const RocksOptions&, uint64_t) { return {}; }
+#else
+namespace {
+
+using Table = rocksdb::LiveFileMetaData;
+
+// The compaction of a range may leave new bounds beside it. After so many, the whole store is compacted.
+constexpr int kPartialCompactionsMax = 16;
+
+// The bound of a table is a key, a byte for its type, and seven for its sequence number. Where a compaction has cut an
+// erased range, the type is one that 7.8 does not know.
+bool has_new_bound(const Table& table) {
+  constexpr size_t kTrailerBytes = 8;
+  constexpr uint8_t kLastOldType = 0x16;
+  const auto is_new = [](const std::string& bound) {
+    return static_cast<uint8_t>(bound[bound.size() - kTrailerBytes]) > kLastOldType;
+  };
+  return is_new(table.smallest) || is_new(table.largest);
+}
+
+// 7.8 orders the tables of level 0 by their sequence numbers, and later versions by their epochs.
+bool has_one_order(std::vector<Table> first_level) {
+  std::ranges::sort(first_level, {}, &Table::epoch_number);
+  const auto disagree = [](const Table& older, const Table& newer) {
+    return older.largest_seqno >= newer.smallest_seqno;
+  };
+  return std::ranges::adjacent_find(first_level, disagree) == first_level.end();
+}
+
+class DowngradeProgress final : public rocksdb::EventListener {
+ public:
+  void OnTableFileCreated(const rocksdb::TableFileCreationInfo& table) override {
+    if (table.status.ok()) log::info("RocksDB: {} MiB are rewritten", (bytes_ += table.file_size) / 1_MiB);
+  }
+
+ private:
+  std::atomic<uint64_t> bytes_ = 0;
+};
+
+class Downgrade {
+ public:
+  Downgrade(rocksdb::DB& db, uint64_t bytes_max) : db_(db), bytes_left_(bytes_max) {}
+
+  Status run() {
+    for (int compactions = 0;; ++compactions) {
+      tables_.clear();
+      db_.GetLiveFilesMetaData(&tables_);
+      const auto refused = std::ranges::find_if(tables_, has_new_bound);
+      if (refused == tables_.end() && has_one_order(tables_of_level(0))) return {};
+      if (compactions > kPartialCompactionsMax) return {ErrorCode::kIo, "RocksDB: compactions leave new bounds"};
+      if (compactions == kPartialCompactionsMax) {
+        FLUX_RETURN_IF_ERROR(compact(std::ranges::min(tables_, {}, &Table::smallestkey).smallestkey,
+                                     std::ranges::max(tables_, {}, &Table::largestkey).largestkey));
+      } else {
+        FLUX_RETURN_IF_ERROR(refused != tables_.end() ? compact(refused->smallestkey, refused->largestkey)
+                                                      : empty_first_level());
+      }
+    }
+  }
+
+ private:
+  std::vector<Table> tables_of_level(int level) const {
+    std::vector<Table> found;
+    std::ranges::copy_if(tables_, std::back_inserter(found), [&](const Table& each) { return each.level == level; });
+    return found;
+  }
+
+  Status spend(uint64_t bytes) {
+    if (bytes > bytes_left_) return {ErrorCode::kTooLarge, fmt::format("{} MiB must be rewritten", bytes / 1_MiB)};
+    bytes_left_ -= bytes;
+    log::info("RocksDB: compacting about {} MiB, so that older releases can open the data", bytes / 1_MiB);
+    return {};
+  }
+
+  // The last level keeps no erased ranges.
+  Status compact(const std::string& first, const std::string& last) {
+    uint64_t bytes = 0;
+    for (const Table& each : tables_) bytes += each.smallestkey <= last && first <= each.largestkey ? each.size : 0;
+    FLUX_RETURN_IF_ERROR(spend(bytes));
+    rocksdb::CompactRangeOptions options;
+    options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForceOptimized;
+    const rocksdb::Slice begin(first), end(last);
+    return from_rocks(db_.CompactRange(options, &begin, &end), "compact");
+  }
+
+  Status empty_first_level() {
+    const rocksdb::Options settings = db_.GetOptions();
+    int next = settings.num_levels - 1;
+    for (const Table& each : tables_) next = each.level > 0 ? std::min(next, each.level) : next;
+    uint64_t bytes = 0;
+    std::vector<std::string> names;
+    for (const Table& each : tables_) {
+      if (each.level <= next) bytes += each.size;
+      if (each.level == 0) names.push_back(each.name);
+    }
+    FLUX_RETURN_IF_ERROR(spend(bytes));
+    rocksdb::CompactionOptions options;
+    options.compression = settings.compression;
+    options.output_file_size_limit = settings.target_file_size_base;
+    return from_rocks(db_.CompactFiles(options, names, next), "compact");
+  }
+
+  rocksdb::DB& db_;
+  uint64_t bytes_left_;
+  std::vector<Table> tables_;
+};
+
+}  // namespace
+
+Status downgrade_store(const std::string& dir, const RocksOptions& options, uint64_t bytes_max) {
+  rocksdb::Options settings = options_for(options, rocksdb::NewLRUCache(options.block_cache_bytes));
+  settings.create_if_missing = false;
+  settings.disable_auto_compactions = true;
+  settings.listeners.push_back(std::make_shared<DowngradeProgress>());
+  // A manifest keeps the bounds of deleted tables, and each opening begins a new one.
+  for (int opening = 0; opening < 2; ++opening) {
+    FLUX_TRY(const std::unique_ptr<rocksdb::DB> db, open_rocks(settings, dir, RocksAccess::kWrite));
+    FLUX_RETURN_IF_ERROR(Downgrade(*db, opening == 0 ? bytes_max : 0).run());
+    FLUX_RETURN_IF_ERROR(from_rocks(db->Close(), "close " + dir));
+  }
+  return {};
+}
+#endif
+
+}  // namespace flux::engine

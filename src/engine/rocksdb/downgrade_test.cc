@@ -1,0 +1,102 @@
+// Goal: after a downgrade, the system's RocksDB reads all keys. On Debian 12 that is 7.8, as in release 0.2.0.
+#include "engine/rocksdb/downgrade.h"
+
+#include <rocksdb/sst_file_writer.h>
+#include <rocksdb/version.h>
+
+#include <cstdio>
+#include <map>
+
+#include "base/rng.h"
+#include "engine/rocksdb/rocks_options.h"
+#include "engine/testing/engine_fixture.h"
+
+namespace flux::engine::testing {
+namespace {
+
+class StoreDowngrade : public ::testing::Test {
+ protected:
+  // Small tables in many levels, with erased ranges that compactions cut.
+  void fill(uint64_t seed) {
+    std::filesystem::remove_all(path);
+    expected.clear();
+    rocksdb::Options options = options_for({}, rocksdb::NewLRUCache(1_MiB));
+    options.target_file_size_base = 8_KiB;
+    options.max_bytes_for_level_base = 32_KiB;
+    options.max_bytes_for_level_multiplier = 3;
+    const std::unique_ptr<rocksdb::DB> db = open_rocks(options, path, RocksAccess::kWrite).value();
+    Rng rng(seed);
+    const auto key_of = [](uint64_t number) { return fmt::format("k{:05}", number); };
+    const rocksdb::Snapshot* const snapshot = db->GetSnapshot();  // as during a move
+    for (int round = 0; round < 40; ++round) {
+      rocksdb::WriteBatch batch;
+      const uint64_t first = rng.below(10'000);
+      const std::string low = key_of(first), high = key_of(first + rng.between(1, 3'000));
+      ASSERT_TRUE(batch.DeleteRange(low, high).ok());
+      expected.erase(expected.lower_bound(low), expected.lower_bound(high));
+      for (int i = 0; i < 300; ++i) {
+        const std::string key = key_of(rng.below(10'000));
+        ASSERT_TRUE(batch.Put(key, expected[key] = fmt::format("{}{}", rng.next(), rng.next())).ok());
+      }
+      ASSERT_TRUE(db->Write({}, &batch).ok() && db->Flush({}).ok());
+    }
+    db->ReleaseSnapshot(snapshot);
+  }
+
+  static std::string output_of(const std::string& command) {
+    FILE* const pipe = ::popen((command + " 2>&1").c_str(), "r");  // NOLINT(bugprone-command-processor)
+    std::string output;
+    for (int byte = 0; (byte = std::fgetc(pipe)) != EOF;) output += static_cast<char>(byte);
+    ::pclose(pipe);
+    return output;
+  }
+  bool system_reads_all() const {
+    std::string lines;
+    for (const auto& [key, value] : expected) lines += fmt::format("{} ==> {}\n", key, value);
+    return output_of(fmt::format("ldb --db='{}' --try_load_options=false dump", path)).starts_with(lines + "Keys in");
+  }
+
+  TemporaryDir dir;
+  const std::string path = dir.path() + "/db";
+  std::map<std::string, std::string> expected;
+};
+
+TEST_F(StoreDowngrade, lets_the_old_library_read_what_it_refused) {
+  const bool must_refuse = ROCKSDB_MAJOR > 7 && output_of("ldb --version").find(" 7.") != std::string::npos;
+  int refused = 0;
+  for (uint64_t seed = 1; seed <= 6; ++seed) {
+    fill(seed);
+    refused += system_reads_all() ? 0 : 1;
+    // Without the right to rewrite anything, it may succeed only if nothing is in the way.
+    const Status cheap = downgrade_store(path, {}, 0);
+    EXPECT_TRUE(cheap.ok() ? system_reads_all() : cheap.code() == ErrorCode::kTooLarge) << seed;
+    const Status status = downgrade_store(path, {}, UINT64_MAX);
+    ASSERT_TRUE(status.ok()) << status.to_string();
+    EXPECT_TRUE(system_reads_all()) << seed;
+    EXPECT_TRUE(downgrade_store(path, {}, 0).ok()) << "nothing is left to do";
+  }
+  EXPECT_EQ(refused > 0, must_refuse);
+}
+
+#if ROCKSDB_MAJOR > 7
+TEST_F(StoreDowngrade, empties_a_first_level_whose_order_is_in_doubt) {
+  const rocksdb::Options options = options_for({}, rocksdb::NewLRUCache(1_MiB));
+  std::unique_ptr<rocksdb::DB> db = open_rocks(options, path, RocksAccess::kWrite).value();
+  ASSERT_TRUE(db->Put({}, "m", "old").ok() && db->Flush({}).ok());
+  // The table of "m" has a sequence number between those of "a" and "z".
+  rocksdb::SstFileWriter file({}, options);
+  ASSERT_TRUE(file.Open(path + "/part").ok() && file.Put("m", "new").ok() && file.Finish().ok());
+  ASSERT_TRUE(db->Put({}, "a", "1").ok() && db->IngestExternalFile({path + "/part"}, {}).ok());
+  ASSERT_TRUE(db->Put({}, "z", "2").ok() && db->Flush({}).ok());
+  db.reset();
+  expected = {{"a", "1"}, {"m", "new"}, {"z", "2"}};
+  EXPECT_EQ(downgrade_store(path, {}, 0).code(), ErrorCode::kTooLarge);
+  EXPECT_TRUE(downgrade_store(path, {}, UINT64_MAX).ok());
+  EXPECT_TRUE(system_reads_all());
+}
+
+TEST_F(StoreDowngrade, creates_no_store) { EXPECT_FALSE(downgrade_store(path, {}, UINT64_MAX).ok()); }
+#endif
+
+}  // namespace
+}  // namespace flux::engine::testing

@@ -1,0 +1,101 @@
+#include "engine/rocksdb/rocks_options.h"
+
+#include <rocksdb/filter_policy.h>
+#include <rocksdb/rate_limiter.h>
+#include <rocksdb/table.h>
+#include <rocksdb/version.h>
+#include <rocksdb/write_buffer_manager.h>
+
+#include <algorithm>
+#include <array>
+#include <cstdio>
+
+#include "base/log.h"
+#include "engine/rocksdb/rocks_status.h"
+
+namespace flux::engine {
+namespace {
+
+// Passes RocksDB's messages to the log of the process. With its own log file, RocksDB aborts when the disk is full.
+class RocksLogger final : public rocksdb::Logger {
+ public:
+  void Logv(const char* format, va_list arguments) override { Logv(rocksdb::INFO_LEVEL, format, arguments); }
+  void Logv(rocksdb::InfoLogLevel severity, const char* format, va_list arguments) override {
+    // RocksDB gives this warning for every file that it ingests.
+    const bool is_usual = std::string_view(format).find("opened without unique ID") != std::string_view::npos;
+    const bool is_trouble = severity >= rocksdb::WARN_LEVEL && severity <= rocksdb::FATAL_LEVEL && !is_usual;
+    const log::Level level = is_trouble ? log::Level::kWarn : log::Level::kDebug;
+    if (!log::enabled(level)) return;
+    std::array<char, 4_KiB> line{};
+    std::vsnprintf(line.data(), line.size(), format, arguments);
+    log::write(level, fmt::format("RocksDB: {}", line.data()));
+  }
+};
+
+// Without the file CURRENT, RocksDB creates an empty database, and then deletes all tables as unused.
+Status prepare_directory(rocksdb::Env& env, const std::string& dir) {
+  // RocksDB would warn of a missing directory before it creates one.
+  FLUX_RETURN_IF_ERROR(from_rocks(env.CreateDirIfMissing(dir), "create " + dir));
+  std::vector<std::string> names;
+  FLUX_RETURN_IF_ERROR(from_rocks(env.GetChildren(dir, &names), "list " + dir));
+  const auto is_table = [](const std::string& name) { return name.ends_with(".sst"); };
+  if (std::ranges::count(names, "CURRENT") > 0 || std::ranges::none_of(names, is_table)) return {};
+  return {ErrorCode::kCorruption,
+          fmt::format("RocksDB: {} has tables, but its file CURRENT is missing. Restore that file, or replace the node",
+                      dir)};
+}
+
+}  // namespace
+
+uint64_t memtables_bytes(const RocksOptions& options, uint64_t cache_bytes) {
+  return std::min(options.write_buffers_bytes, std::max(cache_bytes / 4, 1_MiB));
+}
+
+rocksdb::Options options_for(const RocksOptions& options, const std::shared_ptr<rocksdb::Cache>& cache) {
+  rocksdb::BlockBasedTableOptions table;
+  table.block_cache = cache;
+  table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(10));
+  // Indexes and filters count against the cache. In partitions, a miss loads a few KiB of them, and not megabytes.
+  table.cache_index_and_filter_blocks = true;
+  table.pin_l0_filter_and_index_blocks_in_cache = true;
+  table.index_type = rocksdb::BlockBasedTableOptions::kTwoLevelIndexSearch;
+  table.partition_filters = true;
+  table.block_size = 4_KiB;  // a miss decompresses a whole block
+  table.format_version = 5;  // the newest that RocksDB 7.8 reads
+
+  rocksdb::Options out;
+  out.create_if_missing = !options.is_read_only;
+  if (options.env != nullptr) out.env = options.env;
+  out.info_log = std::make_shared<RocksLogger>();
+  out.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
+  out.write_buffer_manager =
+      std::make_shared<rocksdb::WriteBufferManager>(memtables_bytes(options, options.block_cache_bytes), cache);
+  out.write_buffer_size = std::min(options.write_buffer_bytes, options.block_cache_bytes / 8);
+  out.max_write_buffer_number = 4;
+  out.max_background_jobs = options.background_threads;
+  out.max_open_files = 1024;
+  out.level_compaction_dynamic_level_bytes = true;
+  out.max_bytes_for_level_base = std::clamp(options.block_cache_bytes, 8_MiB, 1_GiB);  // four layers
+  out.bytes_per_sync = 1_MiB;
+  out.compression = rocksdb::kLZ4Compression;
+  if (options.background_bytes_per_second > 0) {
+    out.rate_limiter.reset(rocksdb::NewGenericRateLimiter(static_cast<int64_t>(options.background_bytes_per_second)));
+  }
+  return out;
+}
+
+Result<std::unique_ptr<rocksdb::DB>> open_rocks(const rocksdb::Options& options, const std::string& dir,
+                                                RocksAccess access) {
+  if (access == RocksAccess::kWrite) FLUX_RETURN_IF_ERROR(prepare_directory(*options.env, dir));
+#if ROCKSDB_MAJOR < 10
+  rocksdb::DB* db = nullptr;
+#else
+  std::unique_ptr<rocksdb::DB> db;
+#endif
+  const rocksdb::Status status = access == RocksAccess::kRead ? rocksdb::DB::OpenForReadOnly(options, dir, &db)
+                                                              : rocksdb::DB::Open(options, dir, &db);
+  FLUX_RETURN_IF_ERROR(from_rocks(status, "open " + dir));
+  return std::unique_ptr<rocksdb::DB>(std::move(db));  // NOLINT(performance-move-const-arg): see the two types
+}
+
+}  // namespace flux::engine
