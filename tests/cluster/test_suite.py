@@ -3,6 +3,7 @@ import contextlib
 import io
 import os
 import pathlib
+import re
 import signal
 import subprocess
 import sys
@@ -10,7 +11,8 @@ import tempfile
 from unittest import mock
 
 from cluster import ROOT, free_ports, wait_for
-from suite import scheduler
+from project_files import NAMES
+from suite import scheduler, tiers
 from suite.report import Report
 from suite.scheduler import BUILDS, Job, Lane, Outcome, run_all
 
@@ -189,6 +191,74 @@ runpy.run_module("suite", run_name="__main__")
             done = subprocess.run([sys.executable, "-c", script, "quick", folder, program], cwd=ROOT / "tests",
                                   capture_output=True, text=True, timeout=120)
         assert (done.returncode, done.stdout.splitlines()[-1:]) == (code, [last_line]), done.stderr
+
+
+def declarations(function):
+    """Returns the name and the other arguments of each call of a CMake function."""
+    texts = [(ROOT / name).read_text() for name in NAMES if name.endswith("CMakeLists.txt")]
+    return re.findall(rf"\b{function}\((\w+)([^)]*)\)", "".join(texts))
+
+
+PROGRAMS = [f"{'sim' if 'LABEL sim' in rest else 'unit'}.{name}" for name, rest in declarations("flux_test")]
+LINKS = [f"link.{name}" for name, _ in declarations("flux_library")]
+FUZZERS = [f"{name}_fuzz" for name, _ in declarations("flux_fuzz")]
+
+
+def jobs_of(*names):
+    """Reads the sources instead of the build directories, in which another job may be building."""
+    def declared_tests(preset):
+        return dict.fromkeys(PROGRAMS + (LINKS if preset == "release" else []), 60)
+
+    with mock.patch.multiple(tiers, declared_tests=declared_tests, declared_fuzzers=lambda: FUZZERS):
+        return [job for name in names for job in tiers.jobs(name)]
+
+
+SLICES = [f"slice-{number}" for number in tiers.SLICES]
+
+
+def test_the_standard_tier_and_the_slices_leave_nothing_out():
+    assert len(PROGRAMS) > 30 and len(LINKS) > 30 and len(FUZZERS) > 20
+    jobs = jobs_of("standard", *SLICES)
+    commands = [job.command for job in jobs]
+    for preset, tests in (("release", PROGRAMS + LINKS), ("asan", PROGRAMS),
+                          ("tsan", [f"unit.{name}" for name in tiers.THREADED])):
+        for test in tests:
+            shards = [job.environment for job in jobs if job.command == [f"build/{preset}/bin/{tiers.target_of(test)}"]]
+            assert shards, f"no job runs {test} with the preset {preset}"
+            assert [int(each["GTEST_SHARD_INDEX"]) for each in shards] == [*range(int(shards[0]["GTEST_TOTAL_SHARDS"]))]
+    runner = [sys.executable, "tests/cluster/run.py"]
+    assert [*runner, "--alone"] in commands
+    for name in NAMES:
+        if found := re.fullmatch(r"tests/cluster/test_(\w+)\.py", name):
+            assert [*runner, f"--file={found[1]}", "--shared"] in commands, name
+        if found := re.fullmatch(r"tests/installation/test_(\w+)\.py", name):
+            assert [*runner, "--folder=tests/installation", f"--file={found[1]}"] in commands, name
+    assert sorted(each[1] for each in commands if each[0] == "scripts/fuzz") == sorted(FUZZERS)
+    assert sum("tests/differential/resp_differential.py" in each for each in commands) == 3
+    assert [seed for each in commands if each[:2] == ["build/release/bin/fluxsim", "--from"]
+            for seed in range(int(each[2]), int(each[2]) + int(each[4]))] == [*range(1, 2001)]
+    assert {f"unit.{name}" for name in tiers.CORE} <= set(PROGRAMS)
+
+
+def test_each_slice_builds_what_it_runs_and_deep_is_all_of_them():
+    for name in SLICES:
+        jobs = jobs_of(name)
+        for job in jobs:
+            assert set(job.after) <= set(jobs) and (job.after or job.lane == BUILDS), job.name
+            if found := re.fullmatch(r"build/(\w+)/bin/(\w+)", job.command[0]):
+                (built,) = job.after
+                assert built.command[2] == found[1] and found[2] in built.command[3:], job.name
+    names = [job.name for job in jobs_of("deep")]
+    assert names == [job.name for job in jobs_of(*SLICES)]
+    assert len(set(names)) == len(names), "two jobs would write the same log"
+
+
+def test_bad_arguments_are_refused_with_the_list_of_slices():
+    for arguments in (["--slice"], ["--slice", "0"], ["--slice", str(len(SLICES) + 1)], ["--slice", "11"],
+                      ["--slice", "one"], ["--slice", "1", "2"], ["--quick", "--deep"], ["--fast"], [""]):
+        done = subprocess.run([ROOT / "test", *arguments], capture_output=True, text=True, timeout=60)
+        assert (done.returncode, done.stdout) == (2, "") and done.stderr.startswith("test: "), arguments
+        assert re.findall(r"^ +(\d+)  ", done.stderr, re.M) == list(tiers.SLICES)
 
 
 def test_shared_and_alone_divide_the_cluster_tests():

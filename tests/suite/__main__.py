@@ -1,4 +1,4 @@
-"""Runs one tier: quick, standard or deep."""
+"""Runs one tier: quick, standard, deep or slice-N."""
 import shutil
 import signal
 import subprocess
@@ -12,7 +12,7 @@ from .scheduler import run_all
 
 
 def main(tier):
-    jobs = {"quick": tiers.quick, "standard": tiers.standard, "deep": tiers.deep}[tier]()
+    jobs = tiers.jobs(tier)
     logs = ROOT / "build/logs" / tier
     shutil.rmtree(logs, ignore_errors=True)
     logs.mkdir(parents=True)

@@ -1,4 +1,4 @@
-"""The jobs of each tier, the longest first."""
+"""The jobs of each tier and slice, the longest first."""
 import json
 import subprocess
 import sys
@@ -8,7 +8,7 @@ from project_files import ROOT
 from .scheduler import BATCH, BUILDS, INSTALLATIONS, SERVERS, TESTS, Job
 
 PYTHON = sys.executable
-SEEDS_FIRST_TIER, SEEDS_ALL, SEEDS_A_JOB = 300, 2000, 100
+SEEDS_FIRST_TIER, SEEDS_ALL, SEEDS_A_JOB = 1000, 2000, 100
 FUZZ_SECONDS = 5
 SHARDS = 4  # of a test program that simulates clusters
 # Tests that keep all threads of a node busy. A data race ends the server with code 66, and so fails the test.
@@ -17,6 +17,9 @@ RACES = {"client": "", "kills": "", "resp_door": "", "shards": "", "gateway": "[
 # Memory that goes back to the system every five seconds is soon needed again.
 FAST_ASAN = {"ASAN_OPTIONS": "malloc_context_size=2:allocator_release_to_os_interval_ms=60000"}
 THREADED = ("env_posix", "wal", "engine", "net")
+# The unit tests that need no door and no tool, which are half of a build.
+CORE = ("api", "base", "client", "client_blocking", "ctrl", "engine", "env_posix", "env_testing", "history", "index",
+        "kv", "net", "node", "node_control", "node_replica", "node_storage", "raft", "tls", "types", "wal")
 
 
 def build(preset, *targets):
@@ -29,21 +32,39 @@ def configured(preset, *command):
     return subprocess.run(command, cwd=ROOT / "build" / preset, capture_output=True, text=True, check=True).stdout
 
 
-def test_programs(preset, built, is_wanted=lambda name: True):
-    """Returns jobs for the tests that CMake declares: unit.NAME, link.NAME and sim.NAME."""
+def declared_tests(preset):
+    """Returns the time limits of the tests that CMake declares, by their names: unit.NAME, link.NAME and sim.NAME."""
     declared = json.loads(configured(preset, "ctest", "--show-only=json-v1"))["tests"]
-    timeouts = {test["name"]: next((each["value"] for each in test["properties"] if each["name"] == "TIMEOUT"), 60)
-                for test in declared}
-    jobs = []
+    return {test["name"]: next((each["value"] for each in test["properties"] if each["name"] == "TIMEOUT"), 60)
+            for test in declared}
+
+
+def declared_fuzzers():
+    return subprocess.run(["./x", "fuzz", "--list"], cwd=ROOT, capture_output=True, text=True,
+                          check=True).stdout.split()
+
+
+def target_of(test):
+    kind, library = test.split(".")
+    return f"{library}_link_test" if kind == "link" else f"{library}_test"
+
+
+def test_programs(preset, built, is_wanted=lambda name: True):
+    timeouts = declared_tests(preset)
+    found = []
     for name in sorted(filter(is_wanted, timeouts), key=lambda name: -timeouts[name]):
-        kind, library = name.split(".")
-        program = f"build/{preset}/bin/{library}{'_link' if kind == 'link' else ''}_test"
-        shards = SHARDS if kind == "sim" else 1
-        jobs += [Job(f"test programs, {preset}", f"{preset}.{name}" + (f".{shard + 1}" if shards > 1 else ""),
-                     [program], TESTS, (built,),
-                     {"GTEST_TOTAL_SHARDS": str(shards), "GTEST_SHARD_INDEX": str(shard), **FAST_ASAN},
-                     seconds_max=timeouts[name]) for shard in range(shards)]
-    return jobs
+        shards = SHARDS if name.startswith("sim.") else 1
+        found += [Job(f"test programs, {preset}", f"{preset}.{name}" + (f".{shard + 1}" if shards > 1 else ""),
+                      [f"build/{preset}/bin/{target_of(name)}"], TESTS, (built,),
+                      {"GTEST_TOTAL_SHARDS": str(shards), "GTEST_SHARD_INDEX": str(shard), **FAST_ASAN},
+                      seconds_max=timeouts[name]) for shard in range(shards)]
+    return found
+
+
+def built_and_run(preset, is_wanted):
+    """Returns a build of only the wanted test programs, and their jobs."""
+    built = build(preset, *map(target_of, filter(is_wanted, declared_tests(preset))))
+    return [built, *test_programs(preset, built, is_wanted)]
 
 
 def cluster(name, built, *arguments, stage="clusters", **options):
@@ -80,33 +101,72 @@ def standard():
             *[cluster(f"cluster.{name}", programs, f"--file={name}", "--shared")
               for name in test_files("tests/cluster")],
             cluster("cluster.alone", programs, "--alone", is_alone=True),
-            *[Job("installation", f"installation.{name}",
-                  [PYTHON, "tests/cluster/run.py", "--folder=tests/installation", f"--file={name}"], INSTALLATIONS,
-                  (programs,)) for name in test_files("tests/installation")],
             *test_programs("release", tests),
             Job("budgets", "instructions", [PYTHON, "tests/instructions.py"], TESTS, (tests,)),
             *seeds(1, SEEDS_FIRST_TIER, tests)]
 
 
-def deep():
+def seeds_and_installation():
     release = build("release", "fluxsim", "fluxkv", "fluxctl")
-    tsan = build("tsan", "fluxkv", "hello_fluxkv", "watch_fluxkv", *[f"{name}_test" for name in THREADED])
-    asan = build("asan", "unit_tests", "fuzz_targets")
-    # fluxctl has one thread, so the release build serves.
-    fluxctl = Job("build tsan", "build.tsan.fluxctl", ["ln", "-sf", "../../release/bin/fluxctl", "build/tsan/bin/"],
-                  BUILDS, (release, tsan))
-    racing = {"TSAN_OPTIONS": "halt_on_error=1", "FLUX_BIN": str(ROOT / "build/tsan/bin"),
-              "FLUX_TEST_FLAGS": "--workers 3 --groups 3 --election-timeout 1500ms"}
-    fuzzers = subprocess.run(["./x", "fuzz", "--list"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
     differential = [PYTHON, "tests/differential/resp_differential.py", "--seconds", str(FUZZ_SECONDS), "--from", "1"]
-    return [release, tsan, fluxctl, asan,
-            *[cluster(f"tsan.cluster.{name}", fluxctl, f"--file={name}", pattern, stage="clusters, tsan",
-                      environment=racing, is_alone=True) for name, pattern in RACES.items()],
+    return [release,
+            *[Job("installation", f"installation.{name}",
+                  [PYTHON, "tests/cluster/run.py", "--folder=tests/installation", f"--file={name}"], INSTALLATIONS,
+                  (release,)) for name in test_files("tests/installation")],
             Job("fuzzing", "fuzz.resp_differential", differential, SERVERS, (release,)),
             Job("fuzzing", "fuzz.resp_differential.gateway", [*differential, "--gateway"], SERVERS, (release,)),
             Job("fuzzing", "fuzz.resp_differential.groups", [*differential, "--groups", "3"], SERVERS, (release,)),
-            *test_programs("tsan", tsan, lambda name: name.removeprefix("unit.") in THREADED),
-            *test_programs("asan", asan),
-            *[Job("fuzzing", f"fuzz.{name}", ["scripts/fuzz", name, str(FUZZ_SECONDS), "1"], TESTS, (asan,))
-              for name in fuzzers.split()],
             *seeds(SEEDS_FIRST_TIER + 1, SEEDS_ALL, release)]
+
+
+def tsan():
+    release = build("release", "fluxctl")
+    programs = build("tsan", "fluxkv", "hello_fluxkv", "watch_fluxkv")
+    # fluxctl has one thread, so the release build serves.
+    fluxctl = Job("build tsan", "build.tsan.fluxctl", ["ln", "-sf", "../../release/bin/fluxctl", "build/tsan/bin/"],
+                  BUILDS, (release, programs))
+    racing = {"TSAN_OPTIONS": "halt_on_error=1", "FLUX_BIN": str(ROOT / "build/tsan/bin"),
+              "FLUX_TEST_FLAGS": "--workers 3 --groups 3 --election-timeout 1500ms"}
+    return [release, programs, fluxctl,
+            *[cluster(f"tsan.cluster.{name}", fluxctl, f"--file={name}", pattern, stage="clusters, tsan",
+                      environment=racing, is_alone=True) for name, pattern in RACES.items()],
+            *built_and_run("tsan", lambda name: name.removeprefix("unit.") in THREADED)]
+
+
+def is_core(test):
+    return test.removeprefix("unit.") in CORE
+
+
+def is_simulated(test):
+    return test.startswith("sim.")
+
+
+def asan_of_core():
+    return built_and_run("asan", is_core)
+
+
+def asan_of_doors_and_tools():
+    fuzzers = build("asan", "fuzz_targets")
+    return [*built_and_run("asan", lambda name: not is_core(name) and not is_simulated(name)), fuzzers,
+            *[Job("fuzzing", f"fuzz.{name}", ["scripts/fuzz", name, str(FUZZ_SECONDS), "1"], TESTS, (fuzzers,))
+              for name in declared_fuzzers()]]
+
+
+def asan_of_simulated_clusters():
+    return built_and_run("asan", is_simulated)
+
+
+# The usage text of ./test lists them, too.
+SLICES = {"1": seeds_and_installation, "2": tsan, "3": asan_of_core, "4": asan_of_doors_and_tools,
+          "5": asan_of_simulated_clusters}
+
+
+def deep():
+    """Slices with the same preset share its directory, so each library is built once."""
+    return [job for jobs_of in SLICES.values() for job in jobs_of()]
+
+
+def jobs(tier):
+    """`tier` is quick, standard, deep or slice-N."""
+    named = {"quick": quick, "standard": standard, "deep": deep}
+    return (named.get(tier) or SLICES[tier.removeprefix("slice-")])()
