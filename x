@@ -14,6 +14,7 @@ usage() {
 Usage: ./x COMMAND [ARGUMENTS]
 
   build [PRESET] [TARGET...]  build with a preset: release (default), dev, clang, asan, tsan
+  programs [TARGET...]        build fluxkv and fluxctl in build/release, for use: warnings are no errors
   configure [PRESET]          only prepare build/PRESET, with its compile_commands.json
   test [PRESET] [PATTERN]     build a preset (default dev) and run its unit tests that match a pattern
   cluster [PATTERN]           run the multi-process tests on the release build
@@ -34,16 +35,25 @@ Usage: ./x COMMAND [ARGUMENTS]
   reference [--check]         write the generated pages, man pages and shell completion, or list those that are stale
   package                     make the Debian packages and the tarball, in build/package
   install                     install all Debian packages that these commands need
+
+Warnings are errors, except in a build/release that ./run, programs or package has set up. FLUX_WERROR=ON or OFF in the
+environment changes that for the build directory; ./test sets ON.
 TEXT
 }
 
+# werror_of PRESET: prints ON if warnings are errors in that build directory, OFF if not, and nothing for a new one.
+werror_of() { [ ! -f "build/$1/CMakeCache.txt" ] || sed -n 's/^FLUX_WERROR:BOOL=//p' "build/$1/CMakeCache.txt"; }
+# A change of FLUX_WERROR compiles everything again, so a directory keeps its value unless the environment has one.
 # ./run needs no packages for tests, so a build directory may be older than they are.
 configure() {
-  local output
-  if [ -f "build/$1/build.ninja" ] && ! grep -qs '^GTest_DIR:.*NOTFOUND' "build/$1/CMakeCache.txt"; then
+  local output current wanted
+  current=$(werror_of "$1")
+  wanted=${FLUX_WERROR:-${current:-ON}}
+  if [ -f "build/$1/build.ninja" ] && [ "$wanted" = "$current" ] &&
+    ! grep -qs '^GTest_DIR:.*NOTFOUND' "build/$1/CMakeCache.txt"; then
     output=$(ninja -C "build/$1" build.ninja 2>&1) && return
   else
-    output=$(cmake --preset "$1" 2>&1) && return
+    output=$(cmake --preset "$1" -DFLUX_WERROR="$wanted" 2>&1) && return
   fi
   echo "$output" >&2
   exit 1
@@ -53,6 +63,16 @@ build() {
   configure "$preset"
   # One target per argument; without arguments all targets.
   "${with_jemalloc[@]}" cmake --build --preset "$preset" ${1:+--target "$@"}
+}
+# programs [TARGET...]: no warning stops this build. It uses what a stricter one has left, until that meets a warning.
+programs() {
+  local log=build/release/programs.log
+  if [ "$(werror_of release)" = ON ]; then
+    if build release fluxkv fluxctl "$@" | tee "$log"; then return; fi
+    grep -qF '[-Werror' "$log" || exit 1
+    echo "Building again, with warnings that are no errors"
+  fi
+  FLUX_WERROR=OFF build release fluxkv fluxctl "$@"
 }
 fuzz_targets() {
   configure asan
@@ -82,6 +102,7 @@ shift || true
 case "$command" in
   configure) configure "${1:-release}" ;;
   build) preset=${1:-release}; shift || true; build "$preset" "$@" ;;
+  programs) programs "$@" ;;
   test)
     preset=${1:-dev}
     scripts/install-packages @build @test
@@ -102,7 +123,7 @@ case "$command" in
     PYTHONPATH=scripts exec /usr/bin/python3 -m reference "$@" ;;
   package)
     scripts/install-packages @build @package
-    build release fluxkv fluxctl
+    programs
     exec scripts/package build/release build/package ;;
   upgrade)
     cd "$OLDPWD"  # --bin may be a relative path

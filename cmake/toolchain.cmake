@@ -1,4 +1,4 @@
-# Compiler settings that hold for every target: warnings as errors, hardening, ccache, mold, sanitizers.
+# Compiler settings that hold for every target: warnings, hardening, ccache, mold, sanitizers.
 
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
@@ -21,8 +21,11 @@ endif()
 
 add_compile_options(
   -Wall -Wextra -Wshadow -Wconversion -Wsign-conversion -Wold-style-cast -Wnon-virtual-dtor -Woverloaded-virtual
-  -Wundef -Wimplicit-fallthrough -Wswitch-enum -Wno-switch-enum -Werror
-  -fno-omit-frame-pointer -fstack-protector-strong -fPIE)
+  -Wundef -Wimplicit-fallthrough -Wswitch-enum -Wno-switch-enum)
+if(FLUX_WERROR)
+  add_compile_options(-Werror)
+endif()
+add_compile_options(-fno-omit-frame-pointer -fstack-protector-strong -fPIE)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   # GCC 12 reports false positives of these from inside the standard library at -O2.
   add_compile_options(-Wno-restrict -Wno-stringop-overflow -Wno-array-bounds -Wno-stringop-overread
