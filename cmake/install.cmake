@@ -66,7 +66,8 @@ flux_unit(fluxkv-backup "FluxKV backup agent" "network-online.target fluxkv.serv
 set(CMAKE_INSTALL_DEFAULT_COMPONENT_NAME programs)
 install(TARGETS fluxkv fluxctl)
 install(FILES packaging/systemd/fluxkv.sysusers DESTINATION lib/sysusers.d RENAME fluxkv.conf)
-install(DIRECTORY packaging/config proto DESTINATION ${CMAKE_INSTALL_DATADIR}/fluxkv PATTERN CMakeLists.txt EXCLUDE)
+install(DIRECTORY packaging/config proto DESTINATION ${CMAKE_INSTALL_DATADIR}/fluxkv
+  PATTERN CMakeLists.txt EXCLUDE PATTERN testing EXCLUDE)
 install(DIRECTORY packaging/man/ DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
 install(DIRECTORY docs DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(FILES README.md LICENSE DESTINATION ${CMAKE_INSTALL_DOCDIR})

@@ -1,14 +1,14 @@
-# The messages of the gRPC services as C++, and those of health checks and reflection (from Debian's grpc-proto).
-set(common_protos /usr/share/grpc-proto)
+# The messages of the gRPC services as C++, and those of health checks and reflection. All definitions are in this
+# folder, because few systems have a package with those of gRPC: Debian 13 has none.
 
 function(flux_protos target)
-  cmake_parse_arguments(ARG "" "ROOT" "FILES" ${ARGN})
+  cmake_parse_arguments(ARG "" "" "FILES" ${ARGN})
   foreach(file ${ARG_FILES})
     string(REGEX REPLACE "\\.proto$" ".pb" stem ${file})
     add_custom_command(
       OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/${stem}.cc ${CMAKE_CURRENT_BINARY_DIR}/${stem}.h
-      COMMAND protobuf::protoc -I ${ARG_ROOT} --cpp_out ${CMAKE_CURRENT_BINARY_DIR} ${file}
-      DEPENDS ${ARG_ROOT}/${file} VERBATIM)
+      COMMAND protobuf::protoc -I ${CMAKE_CURRENT_SOURCE_DIR} --cpp_out ${CMAKE_CURRENT_BINARY_DIR} ${file}
+      DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/${file} VERBATIM)
     list(APPEND sources ${CMAKE_CURRENT_BINARY_DIR}/${stem}.cc)
   endforeach()
   target_sources(${target} PRIVATE ${sources})
@@ -29,14 +29,13 @@ function(flux_proto_library target)
   set_target_properties(${target} PROPERTIES UNITY_BUILD OFF)
 endfunction()
 
-flux_proto_library(proto_grpc ROOT ${common_protos} FILES
+flux_proto_library(proto_grpc FILES
   grpc/health/v1/health.proto grpc/reflection/v1/reflection.proto grpc/reflection/v1alpha/reflection.proto)
-flux_proto_library(proto_fluxkv ROOT ${CMAKE_CURRENT_SOURCE_DIR} FILES
+flux_proto_library(proto_fluxkv FILES
   fluxkv/v1/common.proto fluxkv/v1/kv.proto fluxkv/v1/cluster.proto fluxkv/v1/index.proto
   fluxkv/v1/migration.proto google/rpc/status.proto)
-flux_proto_library(proto_etcd ROOT ${CMAKE_CURRENT_SOURCE_DIR} FILES etcd/etcd.proto)
+flux_proto_library(proto_etcd FILES etcd/etcd.proto)
 if(FLUX_TESTS)
-  flux_proto_library(proto_testing ROOT ${common_protos} FILES
-    grpc/testing/empty.proto grpc/testing/messages.proto grpc/testing/test.proto)
+  flux_proto_library(proto_testing FILES grpc/testing/empty.proto grpc/testing/messages.proto)
   target_compile_options(proto_testing PRIVATE -O0 -U_FORTIFY_SOURCE)
 endif()

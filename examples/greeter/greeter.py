@@ -1,6 +1,6 @@
 #!/usr/bin/python3
-"""A gRPC service in Python that the gateway can find and call. Needs Debian's python3-grpcio, python3-protobuf,
-protobuf-compiler and grpc-proto."""
+"""A gRPC service in Python that the gateway can find and call. Needs Debian's python3-grpcio, python3-protobuf
+and protobuf-compiler."""
 import argparse
 import base64
 import concurrent.futures
@@ -26,8 +26,9 @@ def load_proto(path):
         return importlib.import_module(f"{path.stem}_pb2")
 
 
-messages = load_proto(pathlib.Path(__file__).resolve().with_name("greeter.proto"))
-reflection = load_proto(pathlib.Path("/usr/share/grpc-proto/grpc/reflection/v1alpha/reflection.proto"))
+HERE = pathlib.Path(__file__).resolve().parent
+messages = load_proto(HERE / "greeter.proto")
+reflection = load_proto(HERE.parents[1] / "proto/grpc/reflection/v1alpha/reflection.proto")
 
 
 def greeter_service(address):

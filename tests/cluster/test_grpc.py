@@ -39,7 +39,7 @@ def load_messages():
                     *(f"fluxkv/v1/{name}.proto" for name in names)], check=True)
     # google.rpc would hide Python's google package.
     subprocess.run(["protoc", "-I", str(ROOT / "proto/google/rpc"), f"--python_out={folder}", "status.proto"], check=True)
-    subprocess.run(["protoc", "-I", "/usr/share/grpc-proto/grpc/health/v1", f"--python_out={folder}", "health.proto"],
+    subprocess.run(["protoc", "-I", str(ROOT / "proto/grpc/health/v1"), f"--python_out={folder}", "health.proto"],
                    check=True)
     sys.path.insert(0, folder)
     return [importlib.import_module(f"fluxkv.v1.{name}_pb2") for name in names] + [

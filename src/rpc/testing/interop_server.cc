@@ -1,4 +1,4 @@
-// The test service that the interoperability clients of the gRPC project call (grpc/testing/test.proto). Prints its
+// The test service that the interoperability clients of the gRPC project call (grpc.testing.TestService). Prints its
 // port, and runs until it is killed.
 #include <fmt/core.h>
 #include <grpc/testing/empty.pb.h>
