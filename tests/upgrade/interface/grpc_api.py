@@ -4,12 +4,14 @@ import subprocess
 import grpc
 from google.protobuf import descriptor_pb2, message_factory
 
+from cluster import ROOT
+
 PACKAGE = "grpc.reflection.v1alpha"
 Field = descriptor_pb2.FieldDescriptorProto
 
 
 def gather(port):
-    compiled = subprocess.check_output(["protoc", "-I/usr/share/grpc-proto", "--descriptor_set_out=/dev/stdout",
+    compiled = subprocess.check_output(["protoc", f"-I{ROOT}/proto", "--descriptor_set_out=/dev/stdout",
                                         "grpc/reflection/v1alpha/reflection.proto"])
     messages = message_factory.GetMessages(descriptor_pb2.FileDescriptorSet.FromString(compiled).file)
     request, response = (messages[f"{PACKAGE}.ServerReflection{name}"] for name in ("Request", "Response"))
