@@ -1,4 +1,5 @@
-# What FluxKV stands on, all from Debian 12. Each is used by the libraries that name it, through an imported target.
+# What FluxKV stands on, all from Debian. Versions are the oldest that work.
+# Each is used by the libraries that name it, through an imported target.
 
 # The client library needs only these. FluxKVConfig.cmake finds them for programs that use an installed one.
 find_package(PkgConfig REQUIRED)
@@ -29,7 +30,7 @@ pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 pkg_check_modules(LZF REQUIRED IMPORTED_TARGET liblzf)
 pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc)
 pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2)
-pkg_check_modules(LUA REQUIRED IMPORTED_TARGET lua5.1-c++)
+include(cmake/lua.cmake)
 pkg_check_modules(MARIADB REQUIRED IMPORTED_TARGET libmariadb)
 pkg_check_modules(RABBITMQ REQUIRED IMPORTED_TARGET librabbitmq)
 

@@ -2,7 +2,7 @@ flux_library(lua
   SOURCES interpreter.cc lib_base.cc lib_cjson.cc lib_cmsgpack.cc lib_numbers.cc lib_redis.cc lib_register.cc
           lib_string.cc lib_struct.cc lib_table.cc meter.cc pattern.cc replies.cc sandbox.cc script_calls.cc script_text.cc
   DEPS base
-  USES PkgConfig::LUA OpenSSL::Crypto)
+  USES FluxKV::lua OpenSSL::Crypto)
 
 flux_test(lua
   SOURCES interpreter_test.cc script_calls_test.cc
