@@ -1,12 +1,14 @@
 # The image with fluxkv and fluxctl. Build it from the root of the checkout:
 #   docker build -f deploy/Dockerfile -t fluxkv .
+# --build-arg DEBIAN=13 chooses another release. The package needs the libraries of the release that has built it.
+ARG DEBIAN=12
 
-FROM debian:12-slim AS build
+FROM debian:${DEBIAN}-slim AS build
 WORKDIR /src
 COPY . .
 RUN ./x package
 
-FROM debian:12-slim
+FROM debian:${DEBIAN}-slim
 COPY --from=build /src/build/package/fluxkv_*.deb /tmp/
 # The user exists before the package is installed, so volumes keep their owner from one image to the next.
 # A new volume takes its owner from the directory at which it is mounted.
