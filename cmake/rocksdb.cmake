@@ -11,7 +11,7 @@ if(archive AND RocksDB_VERSION VERSION_LESS 9.10 AND NOT FLUX_SYSTEM_ROCKSDB)
   set(symbols ${PROJECT_SOURCE_DIR}/src/engine/rocksdb/newer_runtime.cc)
   set(compression snappy z bz2 lz4 zstd)
   try_compile(FLUX_ROCKSDB_IS_STATIC SOURCES ${symbols} SOURCE_FROM_CONTENT main.cc "int main() {}" NO_CACHE
-    LINK_LIBRARIES -Wl,--whole-archive ${archive} -Wl,--no-whole-archive ${compression})
+    LINK_LIBRARIES -Wl,--whole-archive ${archive} -Wl,--no-whole-archive ${compression} gflags)  # for its tools
 endif()
 
 if(FLUX_ROCKSDB_IS_STATIC)
