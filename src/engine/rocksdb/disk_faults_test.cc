@@ -6,6 +6,7 @@
 #include <thread>
 
 #include "base/rng.h"
+#include "engine/rocksdb/old_rocks.h"
 #include "engine/testing/engine_fixture.h"
 #include "engine/testing/watched_disk.h"
 
@@ -105,6 +106,7 @@ enum class Fault : uint8_t { kOneError, kBrokenDisk, kNoSpaceOnce };
 class DiskFaults : public ::testing::TestWithParam<Fault> {};
 
 TEST_P(DiskFaults, at_any_step_lose_nothing_that_was_durable) {
+  if (kIsOldRocks) GTEST_SKIP() << "it aborts if a compaction cannot create its file";
   std::set<std::string> failed;
   int step = 0;
   for (std::atomic<bool> has_failed = true; has_failed.exchange(false);) {
