@@ -94,9 +94,9 @@ TEST(Golden, the_controller_replays_the_logs_of_version_0) {
   }
 }
 
-TEST(Golden, the_controller_replays_the_logs_of_version_1) {
+void expect_controller_replays(ClusterVersion version) {
   ctrl::State state;
-  for (const auto& [word, bytes] : lines_of(kVersion1, "controller")) {
+  for (const auto& [word, bytes] : lines_of(version, "controller")) {
     if (word == "state") {
       ASSERT_EQ(hex(ctrl::encode_state(std::exchange(state, {}))), hex(bytes));
       continue;
@@ -105,10 +105,14 @@ TEST(Golden, the_controller_replays_the_logs_of_version_1) {
   }
 }
 
-// A checksum of all keys, deadlines and parts, as they are stored.
-std::string digest_of(engine::Engine& engine) {
+TEST(Golden, the_controller_replays_the_logs_of_version_1) { expect_controller_replays(kVersion1); }
+
+TEST(Golden, the_controller_replays_the_logs_of_version_2) { expect_controller_replays(kVersion2); }
+
+// A checksum of these families, as they are stored.
+std::string digest_of(engine::Engine& engine, std::initializer_list<engine::Family> families) {
   std::string all;
-  for (const engine::Family family : {engine::Family::kData, engine::Family::kExpiry, engine::Family::kParts}) {
+  for (const engine::Family family : families) {
     for (auto it = engine.iterate(family, {}, {}); it->valid(); it->next()) {
       Encoder(all).bytes(it->key());
       Encoder(all).bytes(it->value());
@@ -117,19 +121,28 @@ std::string digest_of(engine::Engine& engine) {
   return fmt::format("{:08x}", crc32c(all));
 }
 
-TEST(Golden, a_group_replays_the_logs_of_each_release) {
-  for (const ClusterVersion version : {kVersion0, kVersion1}) {
-    const auto engine = engine::make_memory_engine({});
-    kv::StateMachine machine(GroupId(1), *engine);
-    ASSERT_TRUE(machine.load().ok());
-    for (const auto& [digest, bytes] : lines_of(version, "entries")) {
-      Entry entry{machine.applied().index + 1, Term(1), EntryType::kCommand, SharedBytes(bytes)};
-      if (version == kVersion0) kv::mark_version_0(entry);
-      ASSERT_TRUE(machine.apply(entry, nullptr).ok());
-      ASSERT_TRUE(machine.write_changes().ok());
-      ASSERT_EQ(digest_of(*engine), digest) << "version " << version.value() << ", line " << entry.index.value();
-    }
+void expect_group_replays(ClusterVersion version, kv::Sharding sharding,
+                          std::initializer_list<engine::Family> families) {
+  const auto engine = engine::make_memory_engine({});
+  kv::StateMachine machine(GroupId(1), *engine, {}, nullptr, sharding);
+  ASSERT_TRUE(machine.load().ok());
+  for (const auto& [digest, bytes] : lines_of(version, "entries")) {
+    Entry entry{machine.applied().index + 1, Term(1), EntryType::kCommand, SharedBytes(bytes)};
+    if (version == kVersion0) kv::mark_version_0(entry);
+    ASSERT_TRUE(machine.apply(entry, nullptr).ok());
+    ASSERT_TRUE(machine.write_changes().ok());
+    ASSERT_EQ(digest_of(*engine, families), digest)
+        << "version " << version.value() << ", line " << entry.index.value();
   }
+}
+
+TEST(Golden, a_group_replays_the_logs_of_each_release) {
+  using enum engine::Family;
+  for (const ClusterVersion version : {kVersion0, kVersion1}) {
+    expect_group_replays(version, kv::Sharding::kOff, {kData, kExpiry, kParts});
+  }
+  // A scrub compares all of these between replicas, which may run different releases.
+  expect_group_replays(kVersion2, kv::Sharding::kOn, {kData, kMeta, kSession, kExpiry, kChanges, kParts, kIndex});
 }
 
 TEST(Golden, B04_a_backup_of_each_release_replays_to_its_hash) {
