@@ -32,18 +32,25 @@ def open_fixture(fixture, release=CURRENT):
     manifest = json.loads(subprocess.check_output(["tar", "-xOf", path_of(fixture), "--occurrence", MANIFEST]))
     cluster = MixedCluster(release, manifest["nodes"], manifest["engine"], manifest["flags"])
     cluster.fix_peer_addresses(manifest["peer_host"])
+    if manifest.get("standby"):
+        cluster.add_standby()
     subprocess.run(["tar", "-xmf", path_of(fixture), "--no-same-owner", "-C", cluster.dir], check=True)
     return cluster, Model(**manifest["model"])
 
 
 def store(fixture, cluster, model):
-    """Packs the directories of a stopped cluster. Zeros become holes, so that unpacking writes little."""
-    manifest = {"nodes": len(cluster.nodes), "engine": cluster.engine, "flags": cluster.flags,
-                "peer_host": cluster.nodes[0].peer_host, "model": dataclasses.asdict(model)}
-    folders = sorted(path.name for path in cluster.dir.iterdir() if path.is_dir())
+    """Packs the directories of a stopped cluster."""
+    manifest = {"nodes": len(cluster.voters()), "standby": bool(cluster.standby), "engine": cluster.engine,
+                "flags": cluster.flags, "peer_host": cluster.nodes[0].peer_host, "model": dataclasses.asdict(model)}
+    pack(path_of(fixture), cluster.dir, manifest)
+
+
+def pack(archive, source, manifest):
+    """Packs the folders in `source`, behind the manifest. Zeros become holes, so that unpacking writes little."""
+    folders = sorted(path.name for path in source.iterdir() if path.is_dir())
     with tempfile.TemporaryDirectory() as copy:
-        subprocess.run(["cp", "-r", "--sparse=always", *folders, copy], cwd=cluster.dir, check=True)
+        subprocess.run(["cp", "-r", "--sparse=always", *folders, copy], cwd=source, check=True)
         pathlib.Path(copy, MANIFEST).write_text(json.dumps(manifest, indent=1))
-        subprocess.run(["tar", "-cJf", path_of(fixture), "--sparse", "--sort=name", "--mtime=@0", "--owner=0",
+        subprocess.run(["tar", "-cJf", archive, "--sparse", "--sort=name", "--mtime=@0", "--owner=0",
                         "--group=0", "--numeric-owner", "--exclude=LOG", "--exclude=LOG.old.*", MANIFEST, *folders],
                        cwd=copy, check=True)

@@ -6,7 +6,7 @@ import threading
 
 from cluster import wait_for
 
-from .model import NO_DEADLINE
+from .values import NO_DEADLINE
 
 
 class Counter:

@@ -5,7 +5,7 @@ import socket
 
 import redis
 
-from cluster import Cluster, free_ports, http, wait_for
+from cluster import Cluster, Node, free_ports, http, wait_for
 
 # Node N of a fixture listens for peers at this port plus N, below the range of free_ports().
 LOCK_PORT = 11380
@@ -17,6 +17,7 @@ class MixedCluster(Cluster):
     def __init__(self, release, size, engine="memory", flags=()):
         super().__init__(size, engine, flags)
         self.lock = None
+        self.standby = None
         self.use(release)
 
     def __enter__(self):
@@ -40,6 +41,19 @@ class MixedCluster(Cluster):
         for node in [only] if only else self.nodes:
             node.bin = release.bin
             node.grpc = None if release.is_version_0 else node.grpc or free_ports(1)[0]
+
+    def add_standby(self):
+        """Appends a node that is no founder, and returns it. See standbys.join() for its first start."""
+        node = self.standby = Node(self, "standby")
+        node.founds = False
+        self.nodes.append(node)
+        self.use(self.release, only=node)
+        if self.lock:
+            node.peer_host, node.peer = self.nodes[0].peer_host, LOCK_PORT + len(self.nodes)
+        return node
+
+    def voters(self):
+        return [node for node in self.nodes if node is not self.standby]
 
     def fix_peer_addresses(self, host):
         """Gives the nodes fixed peer ports on a loopback address. Waits while another test uses the address."""

@@ -7,33 +7,8 @@ import redis
 
 from cluster import http, wait_for
 
-NO_DEADLINE = -1
-FAR_MS = 7_258_118_400_000  # the year 2200; every earlier deadline passes within seconds of its write
-VERIFY_PREFIX = b"fluxctl-verify:"
-
-
-def raw(text):
-    """The model holds bytes as Latin-1 text, so that it can be stored as JSON."""
-    return text.encode("latin-1")
-
-
-def text_of(value):
-    if isinstance(value, dict):
-        return {text_of(name): text_of(each) for name, each in value.items()}
-    return None if value is None else value.decode("latin-1")
-
-
-def read_keys(client):
-    """Returns [value, deadline] by key, for all keys of a keyspace except those of `fluxctl verify`."""
-    keys = sorted({key for key in client.scan_iter(count=1000) if not key.startswith(VERIFY_PREFIX)})
-    pipeline = client.pipeline(transaction=False)
-    for key in keys:
-        pipeline.type(key)
-    for key, kind in zip(keys, pipeline.execute()):
-        pipeline.execute_command("HGETALL" if kind == b"hash" else "GET", key)
-        pipeline.execute_command("PEXPIRETIME", key)
-    answers = pipeline.execute()
-    return {text_of(key): [text_of(value), deadline] for key, value, deadline in zip(keys, answers[::2], answers[1::2])}
+from . import functions, indexes
+from .values import FAR_MS, VERIFY_PREFIX, read_keys, text_of
 
 
 def read_layout(view):
@@ -42,6 +17,11 @@ def read_layout(view):
     for each in view["keyspaces"]:
         feed = [each["feed"][name] for name in ("bytes_max", "age_max_ms", "old_values")] if each.get("feed") else None
         layout[f"keyspace {each['name']}"] = [each["id"], each["kind"], each["replication"], feed]
+        if "eviction" in each:
+            layout[f"eviction {each['name']}"] = each["eviction"]
+    for each in view["nodes"]:
+        if each.get("role", "voter") != "voter":
+            layout[f"node {each['name']}"] = [each["role"], view["mode"]]
     for each in view["shards"]:
         layout[f"shard {each['id']}"] = {name: each[name] for name in ("keyspace", "start", "end", "group", "pinned")}
     return layout
@@ -69,6 +49,10 @@ class Model:
     scripts: dict = dataclasses.field(default_factory=dict)  # SHA-1: result
     events: list = dataclasses.field(default_factory=list)   # [key, value or None]: the changes of keyspace `events`
     versions: list = dataclasses.field(default_factory=list)  # of the first events, as the release reported them
+    cluster_version: int = 1  # as of the first write; it decides which kinds of data there are. Version 0 counts as 1
+    libraries: dict = dataclasses.field(default_factory=dict)  # name: code; see functions.py
+    indexes: dict = dataclasses.field(default_factory=dict)    # name: definition; see indexes.py
+    locked: list = dataclasses.field(default_factory=list)     # the keys of the transactions in flight at the stop
 
     def count(self):
         return sum(len(self.alive(keyspace)) for keyspace in self.keys)
@@ -83,19 +67,26 @@ class Model:
         wait_for("passing of the near deadlines", lambda: time.time() * 1000 > last + 1)
         for node in nodes or cluster.running():
             assert_same(f"layout at {node.name}", read_layout(cluster.view(node)), self.layout)
-            for keyspace in self.keys:
-                self.compare_keys(cluster, node, keyspace)
-            self.compare_users(cluster, node)
-            for sha, result in self.scripts.items():
-                assert text_of(cluster.client(node=node).evalsha(sha, 0)) == result, sha
+            self.compare_contents(cluster, node)
             if self.events:
                 changes = read_feed(node)
                 self.compare_events(f"feed at {node.name}", [(each["key"], each.get("value")) for each in changes])
                 assert [each["version"] for each in changes[:len(self.versions)]] == self.versions
 
+    def compare_contents(self, cluster, node):
+        """Compares what also outlasts a restore or a failover: everything but the layout and the feed."""
+        for keyspace in self.keys:
+            self.compare_keys(cluster, node, keyspace)
+        self.compare_users(cluster, node)
+        for sha, result in self.scripts.items():
+            assert text_of(cluster.client(node=node).evalsha(sha, 0)) == result, sha
+        if self.cluster_version >= 2:
+            functions.compare(self, cluster, node)
+            indexes.compare(self, cluster, node)
+
     def compare_keys(self, cluster, node, keyspace):
         client, alive = cluster.client(keyspace, node), self.alive(keyspace)
-        assert_same(f"keyspace {keyspace} at {node.name}", read_keys(client), alive)
+        assert_same(f"keyspace {keyspace} at {node.name}", read_keys(client, self.cluster_version), alive)
         # DBSIZE counts an expired key until the index of deadlines has led to its deletion.
         wait_for(f"DBSIZE {len(alive)} in {keyspace}",
                  lambda: client.dbsize() == len(alive) + len(set(client.scan_iter(VERIFY_PREFIX + b"*", 1000))))

@@ -6,7 +6,7 @@ import sys
 
 from cluster import BIN, ROOT
 
-VERSION_0, VERSION_1 = "5bb1ee9", "1053ce1"
+VERSION_0, VERSION_1, VERSION_2 = "5bb1ee9", "1053ce1", "37846e7"
 RECORDED = ROOT / "tests/upgrade/releases"
 
 
@@ -14,6 +14,7 @@ RECORDED = ROOT / "tests/upgrade/releases"
 class Release:
     name: str
     bin: pathlib.Path
+    has_version_2: bool = True  # it has all that release 0.2.0 has
 
     @property
     def is_version_0(self):
@@ -40,7 +41,7 @@ def find(commit, folder=None):
     for program in ("fluxkv", "fluxctl"):
         if not (folder / program).is_file():
             sys.exit(f"upgrade: there is no {program} in {folder}")
-    return Release(full[:7], folder.resolve())
+    return Release(full[:7], folder.resolve(), git("merge-base", "--is-ancestor", VERSION_2, full).returncode == 0)
 
 
 def build(commit):

@@ -1,8 +1,9 @@
-"""The upgrade of three nodes, as an operator does it."""
+"""The upgrade of three nodes, and since version 2 of their standby, as an operator does it."""
 import hashlib
 
 from cluster import Node, wait_for
 
+from . import functions, layers, standbys
 from .load import under_load
 from .release import CURRENT
 from .scenario import Scenario
@@ -10,7 +11,7 @@ from .workload import Workload
 
 
 def roll(work, release):
-    """Restarts one node at a time with `release`. Each then leads, so that the other nodes apply its entries."""
+    """Restarts one node at a time with `release`. A voter then leads, so that the others apply its entries."""
     cluster = work.cluster
     for node in cluster.nodes:
         with under_load(f"{node.name} restarts with the {release.name} binary", cluster, work.model, restarted=node):
@@ -18,9 +19,12 @@ def roll(work, release):
             cluster.use(release, only=node)
             cluster.start()
             cluster.wait_caught_up()
-            cluster.lead(node)
+            if node is not cluster.standby:
+                cluster.lead(node)
             work.write(20)
             work.users_and_scripts()
+            if work.model.libraries:
+                functions.load(work)
         work.model.compare(cluster)
     cluster.use(release)
 
@@ -33,6 +37,8 @@ def store_everything(work):
         work.fold_controller()
         work.snapshot_controller()
         work.snapshot_data()
+        if work.model.cluster_version >= 2 and work.cluster.engine == "rocksdb":
+            layers.write(work)
         work.write(20)
     work.model.compare(work.cluster)
 
@@ -52,7 +58,7 @@ def assert_refused(node):
 
 def check_old_binary_is_refused(cluster, old):
     print(f"== {old.name} refuses a finalized directory", flush=True)
-    node = cluster.nodes[-1]
+    node = cluster.voters()[-1]
     assert node.terminate() == 0
     before = digests(node.data)
     cluster.use(old, only=node)
@@ -74,7 +80,8 @@ def check_old_binary_is_refused(cluster, old):
 
 def upgrade(old, engine, seed):
     print(f"== three nodes of {old.name} with the engine {engine}", flush=True)
-    scenario = Scenario(engine, nodes=3, snapshots=True, killed=False)
+    scenario = Scenario(engine, nodes=3, snapshots=True, killed=False, standby="async" if old.has_version_2 else "",
+                        layers=old.has_version_2 and engine == "rocksdb")
     with scenario.cluster(old) as cluster:
         work = Workload(cluster, scenario.play(cluster, seed), f"after {seed}")
         if old.is_version_0:
@@ -96,4 +103,9 @@ def upgrade(old, engine, seed):
         if status["cluster_version"] < status["target_version"]:
             check_old_binary_is_refused(cluster, old)
         work.model.compare(cluster)
+        if cluster.standby:
+            print("== the voters fail, and the standby takes over", flush=True)
+            cluster.ctl("replication", "mode", "semi")
+            work.write(20)
+            standbys.fail_over(cluster, work.model)
         print(f"ok: {old.name} is upgraded with the engine {engine}; {work.model.count()} keys compared")

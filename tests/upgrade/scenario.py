@@ -4,7 +4,7 @@ import signal
 
 from cluster import wait_for
 
-from . import streams
+from . import layers, standbys, streams, transactions, version_2
 from .mixed_cluster import MixedCluster
 from .model import Model, read_feed
 from .workload import Workload
@@ -23,12 +23,19 @@ class Scenario:
     lagging: str = ""                  # the last node stops early, and needs "log" or a "snapshot"
     cdc: bool = False                  # since version 1
     large_entry: bool = False          # only version 0
+    standby: str = ""                  # since version 2: a further node is a standby, and this is the mode
+    layers: bool = False               # since version 2: RocksDB has ingested table files
+    in_flight: bool = False            # since version 2: see transactions.py; needs three nodes and three groups
     killed: bool = True                # SIGKILL, otherwise SIGTERM
 
     def cluster(self, release):
         flags = ["--groups", str(self.groups)]
         if self.snapshots or self.controller_snapshot:
             flags += ["--snapshot-log-bytes", "1MiB"]
+        if self.layers:
+            flags += layers.FLAGS
+        if self.in_flight:
+            flags += transactions.FLAGS
         return MixedCluster(release, self.nodes, self.engine, flags)
 
     def play(self, cluster, seed):
@@ -37,6 +44,8 @@ class Scenario:
         for node in cluster.nodes:
             node.extra = ["--move-rate", "64KiB"] if self.moving else []
         cluster.start()
+        if self.standby:
+            standbys.join(cluster, self.standby)
         self.fill(work)
         work.model.compare(cluster)
         if self.lagging:
@@ -47,34 +56,53 @@ class Scenario:
         work.write(20)
         work.expiring(500)
         assert plan is None or plan()["state"] == "running", plan()
-        cluster.stop(signal.SIGKILL if self.killed else signal.SIGTERM)
+        if self.in_flight:
+            transactions.kill_in_flight(work, self.snapshots)
+        else:
+            cluster.stop(signal.SIGKILL if self.killed else signal.SIGTERM)
         for node in cluster.nodes:
             node.extra = []
         return work.model
 
     def fill(self, work):
         """Writes each kind of data before the snapshots and again after them."""
-        has_features = self.keyspaces and not work.cluster.release.is_version_0
-        work.note_layout()
-        if self.keyspaces:
-            work.keyspaces()
-        if has_features:
-            work.users_and_scripts()
-            work.feed()
-            if self.cdc:
-                streams.leave_undelivered(work)
-        work.expiring(20)
-        work.write(150)
+        self.fill_early(work)
         if self.folded:
             work.fold_controller()
         if self.controller_snapshot:
             work.snapshot_controller()
         if self.snapshots:
             work.snapshot_data()
+        for _ in range(2 * self.layers):
+            work.write(20)
+            layers.write(work)
+        self.fill_late(work)
+
+    def fill_early(self, work):
+        release = work.cluster.release
+        if release.has_version_2:
+            work.model.cluster_version = work.cluster.upgrade_status()["cluster_version"]
+        work.note_layout()
+        if self.keyspaces:
+            work.keyspaces()
+        if self.keyspaces and not release.is_version_0:
+            work.users_and_scripts()
+            work.feed()
+            if self.cdc:
+                streams.leave_undelivered(work)
+        if self.keyspaces and release.has_version_2:
+            version_2.define_early(work)
+        work.expiring(20)
+        work.write(150)
+
+    def fill_late(self, work):
+        release = work.cluster.release
         if self.keyspaces:
             work.create_keyspace("late", shards=2)
-        if has_features:
+        if self.keyspaces and not release.is_version_0:
             work.users_and_scripts()
+        if self.keyspaces and release.has_version_2:
+            version_2.define_late(work)
         if self.large_entry:
             work.rewrite_large_value()
         work.write(40)
@@ -108,12 +136,14 @@ def check_upgrade(cluster, model, seed=0):
     work = Workload(cluster, model, f"after {seed}")
     cluster.start()
     model.compare(cluster)
+    if model.locked:
+        transactions.assert_unlocked(cluster, model)
     work.write(20)
     cluster.stop(signal.SIGKILL)
     cluster.start()
-    # The last node may have lagged. As the leader, it answers from its own replicas.
-    cluster.lead(cluster.nodes[-1])
-    model.compare(cluster, cluster.nodes[-1:])
+    # The last voter may have lagged. As the leader, it answers from its own replicas.
+    cluster.lead(cluster.voters()[-1])
+    model.compare(cluster, cluster.voters()[-1:])
     cluster.finalize()
     work.write(20)
     cluster.stop(signal.SIGKILL)

@@ -4,7 +4,9 @@ import time
 
 from cluster import http, wait_for
 
-from .model import FAR_MS, NO_DEADLINE, raw, read_layout
+from . import version_2
+from .model import read_layout
+from .values import FAR_MS, NO_DEADLINE, raw
 
 CENTURY_MS = 100 * 365 * 86_400_000
 LONG_SPLIT_KEYS = [f"{number:02}" + "x" * 1000 for number in range(20)]
@@ -61,6 +63,8 @@ class Workload:
                 if self.random.random() < 0.1:
                     pipeline.execute()
             pipeline.execute()
+        if self.model.cluster_version >= 2:
+            version_2.write(self, 1 + count // 40)
 
     def string_command(self, keys):
         """Applies a random command to `keys` and returns its words."""
@@ -111,6 +115,8 @@ class Workload:
         return "HINCRBY", key, "sum", number
 
     def expiring(self, milliseconds):
+        if self.model.cluster_version >= 2:
+            version_2.expire_fields(self, int(time.time() * 1000) + milliseconds)
         for keyspace in [name for name in self.model.keys if name != "events"]:
             self.set(keyspace, f"near:{milliseconds}", "gone", int(time.time() * 1000) + milliseconds)
 
