@@ -3,13 +3,15 @@ import concurrent.futures
 import traceback
 
 from backups import Repository
+from upgrade import standbys, transactions
 from upgrade.fixtures import names, open_fixture
 from upgrade.mixed_cluster import MixedCluster
-from upgrade.release import CURRENT, VERSION_0, VERSION_1
+from upgrade.release import CURRENT
 from upgrade.scenario import check_upgrade
 from upgrade.workload import Workload
 
-QUICK = {"5bb1ee9/memory-log", "1053ce1/rocksdb-log"}
+BEFORE_VERSION_2 = {"5bb1ee9/memory-log", "1053ce1/rocksdb-log"}
+QUICK = {*BEFORE_VERSION_2, "37846e7/memory-log"}
 
 
 def replace_first_node(cluster, model):
@@ -26,11 +28,14 @@ def replace_first_node(cluster, model):
 def check(fixture):
     cluster, model = open_fixture(fixture)
     with cluster:
+        if model.locked:
+            transactions.assert_in_flight(cluster)
         cluster.start()
-        if fixture.startswith((VERSION_0, VERSION_1)):
-            assert cluster.upgrade_status()["cluster_version"] == 1, "only an operator may finalize"
+        assert cluster.upgrade_status()["cluster_version"] == model.cluster_version, "only an operator may finalize"
         check_upgrade(cluster, model)
-        if len(cluster.nodes) == 1:
+        if cluster.standby:
+            standbys.fail_over(cluster, model)
+        elif len(cluster.nodes) == 1:
             replace_first_node(cluster, model)
 
 
@@ -40,6 +45,10 @@ def test_data_of_version_0_opens_and_moves_to_a_new_node():
 
 def test_data_of_version_1_opens_and_moves_to_a_new_node():
     check("1053ce1/rocksdb-log")
+
+
+def test_data_of_version_2_opens_and_moves_to_a_new_node():
+    check("37846e7/memory-log")
 
 
 def test_data_of_every_release_opens_whole():
@@ -58,14 +67,14 @@ def test_B04_a_cluster_is_backed_up_before_its_upgrade_is_finalized():
             with repository.agent(cluster):
                 Workload(cluster, model, "during the backup").write(20)
             model.compare(cluster)
-            assert "cluster version 2" in repository.restore(cluster, "--all-keyspaces", "--yes", code=1)
-            assert cluster.upgrade_status()["cluster_version"] == 1
+            if fixture in BEFORE_VERSION_2:
+                assert "cluster version 2" in repository.restore(cluster, "--all-keyspaces", "--yes", code=1)
+            assert cluster.upgrade_status()["cluster_version"] == model.cluster_version
             target.start()
             repository.restore(target, "--yes")
-            for keyspace in model.keys:
-                model.compare_keys(target, target.nodes[0], keyspace)
-            model.compare_users(target, target.nodes[0])
+            model.compare_contents(target, target.nodes[0])
 
 
 test_data_of_version_0_opens_and_moves_to_a_new_node.quick = True
 test_data_of_version_1_opens_and_moves_to_a_new_node.quick = True
+test_data_of_version_2_opens_and_moves_to_a_new_node.quick = True

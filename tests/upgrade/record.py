@@ -1,13 +1,14 @@
-"""Records the fixtures and the interface list of a release. Existing files are never replaced."""
+"""Records the fixtures, a backup, the interface and the headers of a release. Existing files are never replaced."""
 import argparse
 import hashlib
 import pathlib
 import signal
 
-from . import fixtures, interface, streams
-from .model import Model, read_keys
+from . import fixtures, headers, interface, layers, repositories, streams, transactions
+from .model import Model
 from .release import RECORDED, VERSION_1, find
 from .scenario import Scenario
+from .values import read_keys
 from .workload import Workload
 
 ALL_SNAPSHOTS = {"snapshots": True, "controller_snapshot": True}
@@ -20,6 +21,12 @@ SCENARIOS = {
     "rocksdb-log": Scenario("rocksdb"),
     "rocksdb-folded": Scenario("rocksdb", folded=True, cdc=True, killed=False, **ALL_SNAPSHOTS),
     "rocksdb-three-lagging-moving": Scenario("rocksdb", nodes=3, lagging="log", moving=True, **ALL_SNAPSHOTS),
+}
+SINCE_VERSION_2 = {
+    "memory-standby": Scenario(standby="semi", **ALL_SNAPSHOTS),
+    "memory-transactions": Scenario(nodes=3, groups=3, keyspaces=False, in_flight=True, snapshots=True),
+    "rocksdb-layers-standby": Scenario("rocksdb", groups=1, layers=True, standby="semi"),
+    "rocksdb-transactions": Scenario("rocksdb", nodes=3, groups=3, keyspaces=False, in_flight=True),
 }
 # In "refused" and "refounded", version 1 was started on the directory afterwards. In "emptied", it deleted the
 # replicas, which depends on a race.
@@ -60,6 +67,7 @@ def record(fixture, scenario, release, version_1):
         digest = hashlib.sha256(fixture.encode()).digest()
         cluster.fix_peer_addresses("127." + ".".join(str(1 + byte % 254) for byte in digest[:3]))
         model = scenario.play(cluster, fixture)
+        assert not scenario.layers or all(map(layers.ingested_files, cluster.nodes)), "no ingested table is left"
         if fixture.endswith("-refused"):
             cluster.use(version_1)
             be_refused(cluster)
@@ -82,10 +90,18 @@ def check_with(fixture, release):
     """Checks that the release itself finds the expected contents in the stored fixture."""
     cluster, model = fixtures.open_fixture(fixture, release)
     with cluster:
+        if model.locked:
+            transactions.assert_in_flight(cluster)
         cluster.start()
         model.compare(cluster)
         if (cluster.dir / "cdc").exists():
             streams.check_continued(cluster, model)
+
+
+def write_list(path, gather):
+    if not path.exists():
+        print(f"== {path.relative_to(RECORDED)}", flush=True)
+        path.write_text("".join(f"{line}\n" for line in sorted(gather())))
 
 
 def main():
@@ -98,14 +114,17 @@ def main():
     release = find(arguments.commit, arguments.bin)
     version_1 = find(VERSION_1, arguments.version_1_bin) if release.is_version_0 else None
     (RECORDED / release.name).mkdir(parents=True, exist_ok=True)
-    for name, scenario in {**SCENARIOS, **(ONLY_VERSION_0 if release.is_version_0 else {})}.items():
+    special = ONLY_VERSION_0 if release.is_version_0 else SINCE_VERSION_2 if release.has_version_2 else {}
+    for name, scenario in {**SCENARIOS, **special}.items():
         fixture = f"{release.name}/{name}"
         if not fixtures.path_of(fixture).exists():
             print(f"== {fixture}", flush=True)
             assert any(record(fixture, scenario, release, version_1) for _ in range(30)), "the race did not happen"
-    listed = RECORDED / release.name / "interface.txt"
-    if not listed.exists():
-        listed.write_text("".join(f"{line}\n" for line in sorted(interface.gather(release))))
+    write_list(RECORDED / release.name / "interface.txt", lambda: interface.gather(release))
+    if release.has_version_2:
+        write_list(RECORDED / release.name / headers.LIST, lambda: headers.gather(release))
+        if not repositories.path_of(release.name).exists():
+            repositories.record(release)
 
 
 if __name__ == "__main__":

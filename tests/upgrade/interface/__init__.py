@@ -8,7 +8,7 @@ from .. import streams
 from ..mixed_cluster import MixedCluster
 from ..model import Model
 from ..workload import Workload
-from . import flags, fluxctl, grpc_api, http_api, resp_api
+from . import flags, fluxctl, grpc_api, http_api, resp_api, since_version_2
 from .fields import fields
 
 
@@ -37,6 +37,8 @@ def gather(release):
     with MixedCluster(release, 1, "rocksdb") as cluster:
         cluster.start()
         lines.update(http_api.metrics("node", cluster.nodes[0].http))
+    if release.has_version_2:
+        lines.update(since_version_2.gather(release))
     return lines
 
 

@@ -36,5 +36,5 @@ def details(flag, syntax):
         yield f"{flag} takes {limits.group(1)}"
     if variable := re.search(r"\(Env:(\w+)\)", syntax):
         yield f"{flag} environment {variable.group(1)}"
-    if default := re.search(r"(?<!\()=(?!H:P|HOST)(\S+)", syntax):  # some placeholders are like NAME=H:P
+    if default := re.search(r"(?<![(\[])=(?!H:P|HOST)(\S+)", syntax):  # some placeholders are like NAME=H:P or N[=X]
         yield f"{flag} default {default.group(1)}"

@@ -17,10 +17,15 @@ def gather(cluster):
     for node in cluster.nodes:  # only leaders report their peers
         yield from fields_in_text("fluxctl status", cluster.ctl("-o", "json", "status", through=[node]))
     for command in ["put: color red", *reads, *CHANGES]:
-        source, words = "fluxctl " + command.partition(":")[0], command.replace(":", "").split()
-        yield from fields_in_text(source, cluster.ctl("-o", "json", *words))
-        if command in reads:
-            yield from tables(source, cluster.ctl(*words))
+        yield from output_of(cluster, command, has_tables=command in reads)
+
+
+def output_of(cluster, command, has_tables=True):
+    """With `has_tables` the command runs twice."""
+    source, words = "fluxctl " + command.partition(":")[0], command.replace(":", "", 1).split()
+    yield from fields_in_text(source, cluster.ctl("-o", "json", *words))
+    if has_tables:
+        yield from tables(source, cluster.ctl(*words))
 
 
 def tables(source, text):

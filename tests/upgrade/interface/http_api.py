@@ -68,7 +68,8 @@ def of_nodes(cluster):
 
 
 def of_gateway(port):
-    yield from routes("gateway", port)
+    # Only on a busy machine does the gateway have slow requests.
+    yield from (line for line in routes("gateway", port) if "/debug/slow json .requests[]" not in line)
     yield from answer("gateway", port, "GET", "/rpc")
     yield from answer("gateway", port, "POST", "/api/v1/kv", {"key": "form", "value": "1"})
     yield from answer("gateway", port, "GET", "/api/v1/kv?key=form")
