@@ -8,7 +8,7 @@ import copy
 from . import hyperloglog, stream_changes
 from .values import FAR_MS, NO_DEADLINE, raw
 
-LARGE = 600  # elements of about 100 bytes: a tree of three levels
+LARGE = 600  # elements of about 100 bytes, which fill some 60 pages
 PREFIX = "new:"  # in the keyspace `orders`, these keys are in the shard that moves
 
 
