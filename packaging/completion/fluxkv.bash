@@ -4,7 +4,7 @@
 _fluxkv() {
   # The subcommands of each command, or the choices of its arguments.
   local -A operands=(
-    ['fluxkv']='server dev cdc gateway backup restore'
+    ['fluxkv']='server dev cdc gateway backup restore downgrade'
     ['fluxkv backup']='init create run list verify prune'
   )
   local -A flags=(
@@ -21,6 +21,7 @@ _fluxkv() {
     ['fluxkv backup verify']='--key-file --log-level --log-format --config --replay --scratch --memory'
     ['fluxkv backup prune']='--key-file --log-level --log-format --config --keep --yes'
     ['fluxkv restore']='--key-file --connect --user --password-file --tls-ca --tls-cert --tls-key --log-level --log-format --config --at --timeline --keyspace --as --all-keyspaces --prefix --group --existing --until-flush --best-effort --cancel --yes --scratch --memory'
+    ['fluxkv downgrade']='--data-dir'
   )
   # The flags that take a value: its choices, / for a path, or nothing.
   local -A values=(
@@ -219,6 +220,7 @@ _fluxkv() {
     ['fluxkv restore --existing']='keep replace'
     ['fluxkv restore --scratch']='/'
     ['fluxkv restore --memory']=''
+    ['fluxkv downgrade --data-dir']='/'
   )
   local command=fluxkv current=${COMP_WORDS[COMP_CWORD]} flag='' word words
   # Bash makes three words of --flag=value.

@@ -42,7 +42,7 @@ def test_an_mset_near_the_limit_reaches_all_replicas_and_the_backup():
 
 
 def test_the_most_keys_the_longest_keys_and_the_largest_values():
-    with Cluster(1, "rocksdb", FLAGS) as cluster, Gateway(cluster) as gateway:
+    with Cluster(1, "rocksdb", FLAGS) as cluster, Gateway(cluster, "--timeout", "120s") as gateway:
         client = connect(cluster.nodes[0], db=1)
         for expected in (pairs(65_535, 350), pairs(383, 1, 65_536), pairs(4, REQUEST_BYTES // 4 - 50)):
             assert client.mset(expected)

@@ -136,6 +136,35 @@ def test_finalize_needs_yes_and_every_node():
         model.compare(cluster)
 
 
+def downgrade(directory, code):
+    done = subprocess.run([BIN / "fluxkv", "downgrade", "--data-dir", directory], capture_output=True, text=True,
+                          timeout=120)
+    assert done.returncode == code, done
+    return done.stdout + done.stderr
+
+
+def test_a_directory_is_downgraded_only_while_its_node_is_stopped_and_not_finalized():
+    cluster, model = open_fixture("37846e7/rocksdb-log")
+    with cluster:
+        node = cluster.nodes[0]
+
+        def system_rocksdb_opens():
+            command = ["ldb", f"--db={node.data}/rocksdb", "--try_load_options=false", "checkconsistency"]
+            return subprocess.check_output(command, text=True, timeout=60) == "OK\n"
+        assert "not the data directory" in downgrade(cluster.dir / "none", 2) and not (cluster.dir / "none").exists()
+        cluster.start()
+        downgrade(node.data, 1)
+        node.kill()
+        assert "can now open" in downgrade(node.data, 0) and system_rocksdb_opens()
+        cluster.start()
+        model.compare(cluster)
+        assert node.terminate(60) == 0 and system_rocksdb_opens() and pin_of(node) == 2
+        cluster.start()
+        cluster.finalize()
+        cluster.stop()
+        assert "pinned to cluster version 3" in downgrade(node.data, 1)
+
+
 def test_greetings_and_programs_name_their_versions():
     for program in ("fluxkv", "fluxctl"):
         line = subprocess.check_output([BIN / program, "--version"], text=True)

@@ -11,6 +11,7 @@ using Samples = std::map<std::string, std::string>;  // name -> bytes
 
 Samples samples_of_version_1();
 Samples samples_of_version_2();
+Samples samples_of_version_3();
 
 // The commands of src/types, their answers, and what they store. Part of version 2.
 Samples samples_of_types();

@@ -7,7 +7,7 @@ import sys
 
 from cluster import ROOT
 
-from . import release, rolling, rounds
+from . import release, rolling, rounds, way_back
 
 ENGINES = ["memory", "rocksdb"]
 
@@ -30,6 +30,8 @@ def main():
         return 0 if rounds.run(old, engines, range(arguments.seed, arguments.seed + arguments.rounds)) else 1
     for engine in engines:
         rolling.upgrade(old, engine, arguments.seed)
+    if "rocksdb" in engines and not old.is_version_0:
+        way_back.run(old, arguments.seed)
     return 0
 
 

@@ -43,8 +43,14 @@ class FaultyLife {
       }
     });
   }
-  // RocksDB compacts in the background afterwards.
+  // RocksDB compacts in the background afterwards. The key of another group gives that compaction a table to write.
   Status clear() {
+    Batch batch;
+    batch.put(Family::kData, "other", "group");
+    FLUX_TRY(std::unique_ptr<Engine> other, store_->engine(GroupId(2)));
+    FLUX_RETURN_IF_ERROR(other->write(std::move(batch)));
+    other.reset();
+    FLUX_RETURN_IF_ERROR(store_->groups().status());  // waits until the key is in the memtable
     EXPECT_TRUE(model_->clear().ok());
     states_.push_back(*model_->state_hash());
     FLUX_RETURN_IF_ERROR(engine_->clear());
@@ -106,7 +112,7 @@ enum class Fault : uint8_t { kOneError, kBrokenDisk, kNoSpaceOnce };
 class DiskFaults : public ::testing::TestWithParam<Fault> {};
 
 TEST_P(DiskFaults, at_any_step_lose_nothing_that_was_durable) {
-  if (kIsOldRocks) GTEST_SKIP() << "it aborts if a compaction cannot create its file";
+  if (kIsOldRocks) GTEST_SKIP() << "an old RocksDB has known bugs here";
   std::set<std::string> failed;
   int step = 0;
   for (std::atomic<bool> has_failed = true; has_failed.exchange(false);) {

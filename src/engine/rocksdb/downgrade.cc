@@ -18,7 +18,20 @@ Status downgrade_store(const std::string&, const RocksOptions&, uint64_t) { retu
 #else
 namespace {
 
-using Table = rocksdb::LiveFileMetaData;
+struct Table : rocksdb::SstFileMetaData {
+  int level = 0;
+};
+
+// GetLiveFilesMetaData() would leave the bounds empty.
+std::vector<Table> tables_of(rocksdb::DB& db) {
+  rocksdb::ColumnFamilyMetaData family;
+  db.GetColumnFamilyMetaData(&family);
+  std::vector<Table> tables;
+  for (const rocksdb::LevelMetaData& level : family.levels) {
+    for (const rocksdb::SstFileMetaData& file : level.files) tables.push_back({file, level.level});
+  }
+  return tables;
+}
 
 // The compaction of a range may leave new bounds beside it. After so many, the whole store is compacted.
 constexpr int kPartialCompactionsMax = 16;
@@ -29,7 +42,7 @@ bool has_new_bound(const Table& table) {
   constexpr size_t kTrailerBytes = 8;
   constexpr uint8_t kLastOldType = 0x16;
   const auto is_new = [](const std::string& bound) {
-    return static_cast<uint8_t>(bound[bound.size() - kTrailerBytes]) > kLastOldType;
+    return bound.size() < kTrailerBytes || static_cast<uint8_t>(bound[bound.size() - kTrailerBytes]) > kLastOldType;
   };
   return is_new(table.smallest) || is_new(table.largest);
 }
@@ -59,8 +72,7 @@ class Downgrade {
 
   Status run() {
     for (int compactions = 0;; ++compactions) {
-      tables_.clear();
-      db_.GetLiveFilesMetaData(&tables_);
+      tables_ = tables_of(db_);
       const auto refused = std::ranges::find_if(tables_, has_new_bound);
       if (refused == tables_.end() && has_one_order(tables_of_level(0))) return {};
       if (compactions > kPartialCompactionsMax) return {ErrorCode::kIo, "RocksDB: compactions leave new bounds"};
@@ -111,7 +123,7 @@ class Downgrade {
     }
     FLUX_RETURN_IF_ERROR(spend(bytes));
     rocksdb::CompactionOptions options;
-    options.compression = settings.compression;
+    options.compression = rocksdb::kDisableCompressionOption;  // that of the store
     options.output_file_size_limit = settings.target_file_size_base;
     return from_rocks(db_.CompactFiles(options, names, next), "compact");
   }

@@ -64,7 +64,8 @@ class StoreDowngrade : public ::testing::Test {
 TEST_F(StoreDowngrade, lets_the_old_library_read_what_it_refused) {
   const bool must_refuse = ROCKSDB_MAJOR > 7 && output_of("ldb --version").find(" 7.") != std::string::npos;
   int refused = 0;
-  for (uint64_t seed = 1; seed <= 6; ++seed) {
+  // About half of the stores are refused, as the compactions happen to run.
+  for (uint64_t seed = 1; seed <= 3 || (must_refuse && refused < 2 && seed <= 60); ++seed) {
     fill(seed);
     refused += system_reads_all() ? 0 : 1;
     // Without the right to rewrite anything, it may succeed only if nothing is in the way.

@@ -1,6 +1,7 @@
 #include "engine/rocksdb/rocks_options.h"
 
 #include <rocksdb/filter_policy.h>
+#include <rocksdb/listener.h>
 #include <rocksdb/rate_limiter.h>
 #include <rocksdb/table.h>
 #include <rocksdb/version.h>
@@ -21,14 +22,27 @@ class RocksLogger final : public rocksdb::Logger {
  public:
   void Logv(const char* format, va_list arguments) override { Logv(rocksdb::INFO_LEVEL, format, arguments); }
   void Logv(rocksdb::InfoLogLevel severity, const char* format, va_list arguments) override {
-    // RocksDB gives this warning for every file that it ingests.
-    const bool is_usual = std::string_view(format).find("opened without unique ID") != std::string_view::npos;
+    // RocksDB gives these warnings for every file that it ingests. The caller reports a failed opening.
+    const auto is_in_format = [&](std::string_view words) {
+      return std::string_view(format).find(words) != words.npos;
+    };
+    const bool is_usual = is_in_format("opened without unique ID") || is_in_format("Tail prefetch size") ||
+                          is_in_format("DB::Open() failed");
     const bool is_trouble = severity >= rocksdb::WARN_LEVEL && severity <= rocksdb::FATAL_LEVEL && !is_usual;
     const log::Level level = is_trouble ? log::Level::kWarn : log::Level::kDebug;
     if (!log::enabled(level)) return;
     std::array<char, 4_KiB> line{};
     std::vsnprintf(line.data(), line.size(), format, arguments);
     log::write(level, fmt::format("RocksDB: {}", line.data()));
+  }
+};
+
+// Debian builds RocksDB with assertions. One of them ends the process if a compaction has no keys left and cannot write
+// its empty table, before RocksDB has logged the cause.
+class TableFailures final : public rocksdb::EventListener {
+ public:
+  void OnTableFileCreated(const rocksdb::TableFileCreationInfo& table) override {
+    if (table.status.IsIOError()) log::error("RocksDB: cannot write a table: {}", table.status.ToString());
   }
 };
 
@@ -67,6 +81,7 @@ rocksdb::Options options_for(const RocksOptions& options, const std::shared_ptr<
   out.create_if_missing = !options.is_read_only;
   if (options.env != nullptr) out.env = options.env;
   out.info_log = std::make_shared<RocksLogger>();
+  out.listeners.push_back(std::make_shared<TableFailures>());
   out.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   out.write_buffer_manager =
       std::make_shared<rocksdb::WriteBufferManager>(memtables_bytes(options, options.block_cache_bytes), cache);

@@ -267,7 +267,7 @@ std::map<GroupId, kv::ShareWriter> TxnBatch::make_shares(std::vector<kv::Effect>
 Result<std::vector<TxnBatch::Logged>> TxnBatch::make_replies(TxnRun& run, kv::CommitTime& time) const {
   std::vector<api::Position> positions;
   for (const auto& [group, participant] : participants_) positions.push_back(participant.position);
-  std::vector<Logged> replies;
+  std::vector<Logged> all;
   size_t effects_before = 0;
   for (size_t i = 0; i < run.answers.size(); ++i) {
     api::WriteReply& reply = run.answers[i].reply;
@@ -278,7 +278,7 @@ Result<std::vector<TxnBatch::Logged>> TxnBatch::make_replies(TxnRun& run, kv::Co
     const std::optional<api::Origin>& origin = jobs[i].origin;
     const bool logs_results = session.client != 0 || !reply.status.ok() ||
                               (origin && (has_effects || bytes_of(reply) <= kLoggedReadBytesMax));
-    Logged& logged = replies.emplace_back();
+    Logged& logged = all.emplace_back();
     logged.has_failed = !reply.status.ok();
     if (!logs_results) logged.reply = {.results = std::exchange(reply.results, {})};
     std::string results;
@@ -292,7 +292,7 @@ Result<std::vector<TxnBatch::Logged>> TxnBatch::make_replies(TxnRun& run, kv::Co
       logged.request = *std::move(request);
     }
   }
-  return replies;
+  return all;
 }
 
 }  // namespace flux::node

@@ -1,0 +1,18 @@
+#include "api/survey.h"
+#include "kv/txn_step.h"
+#include "node/storage/identity.h"
+#include "samples.h"
+
+namespace flux::golden {
+
+Samples samples_of_version_3() {
+  const kv::BatchId id{.group = GroupId(1), .born = ConfigNum(2), .recoveries = 3, .term = Term(4), .number = 5};
+  return {
+      {"identity", node::encode_identity({.pinned = kVersion3})},
+      {"report/old_rocksdb", write_fields(api::NodeReport{.has_old_rocksdb = true})},
+      {"transaction/prepare", write_fields(kv::Step(kv::Prepare{id, Version(6), 7, "effects"}))},
+      {"transaction/prepared", write_fields(kv::Effect{.kind = kv::Effect::Kind::kPrepared, .version = Version(8)})},
+  };
+}
+
+}  // namespace flux::golden
