@@ -1,14 +1,13 @@
-# Usage: ruby applications.rb PORT PORT PORT. Prints a line for each library.
+# Usage: ruby applications.rb PORT PORT PORT. Prints a line for each library. $WITHOUT names those to skip.
 require 'logger'
 require 'active_support'
 require 'active_support/core_ext/numeric/time'
 require 'moneta'
 require 'rack'
 require 'rack/attack'
-require 'rack/session/redis'
 require 'redis'
 require 'redis-namespace'
-require 'rollout'
+require 'redis-store'
 
 URLS = ARGV.map { |port| "redis://127.0.0.1:#{port}" }
 CLIENTS = URLS.map { |url| Redis.new(url: url) }
@@ -20,6 +19,8 @@ def expect(wanted, actual)
 end
 
 def check(name)
+  return puts "skipped #{name}" if ENV.fetch('WITHOUT', '').split.include?(name)
+
   yield
   puts "ok #{name}"
 rescue StandardError => e
@@ -28,6 +29,7 @@ rescue StandardError => e
 end
 
 check 'redis-rack' do
+  require 'rack/session/redis'
   count_views = ->(env) { [200, {}, [(env['rack.session']['views'] = env['rack.session']['views'].to_i + 1).to_s]] }
   cookie = nil
   URLS.each.with_index(1) do |url, views|
@@ -82,6 +84,7 @@ check 'moneta' do
 end
 
 check 'rollout' do
+  require 'rollout'
   a, b, c = CLIENTS.map { |client| Rollout.new(client) }
   a.activate_user(:chat, 7)
   expect [true, false], [b.active?(:chat, 7), b.active?(:chat, 8)]

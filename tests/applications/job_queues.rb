@@ -1,7 +1,7 @@
 # Usage: ruby job_queues.rb sidekiq produce|work. See "Job queues" in README.md.
 require 'sidekiq'
 
-Redis.silence_deprecations = true
+Redis.silence_deprecations = true if defined?(Redis) # Sidekiq 7 has another client
 
 class Finish
   include Sidekiq::Worker

@@ -4,7 +4,9 @@ require 'redis'
 library, *ports = ARGV
 password = ENV['REDIS_PASSWORD']
 sentinels = ports.map { |port| { host: '127.0.0.1', port: port.to_i, password: password } }
-master = Redis.new(host: ENV.fetch('MASTER_NAME'), sentinels: sentinels, role: :master, password: password)
+name = ENV.fetch('MASTER_NAME')
+of_version = Redis::VERSION.to_i < 5 ? { host: name } : { name: name, sentinel_password: password }
+master = Redis.new(sentinels: sentinels, role: :master, password: password, **of_version)
 
 $stdout.sync = true
 $stdin.each_line do |line|

@@ -13,9 +13,15 @@ import threading
 import time
 import traceback
 
+import redis
+
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE))
 sys.path.append(str(HERE.parent))  # for the package upgrade
+
+# Tests look for these codes in the text of an error. Newer releases of redis-py would cut them off.
+for error_code in ("OOM", "WRONGPASS"):
+    redis.connection.DefaultParser.EXCEPTION_CLASSES.pop(error_code, None)
 
 
 def is_chosen(function, options):

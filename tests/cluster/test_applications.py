@@ -1,4 +1,5 @@
 """Goal: libraries that were written for Redis run unmodified. The checks are in tests/applications."""
+import os
 import subprocess
 import sys
 
@@ -6,8 +7,12 @@ from cluster import ROOT, Cluster
 from gateway import Gateway
 
 FOLDER = ROOT / "tests/applications"
+# Debian 13 has dropped these two. They must run wherever apt knows them.
+WITHOUT = [name for name in ("redis-rack", "rollout")
+           if not subprocess.run(["apt-cache", "show", f"ruby-{name}"], capture_output=True).stdout]
 # The interpreter, the program, and the number of its libraries.
-PROGRAMS = [("node", "applications.js", 10), (sys.executable, "applications.py", 8), ("ruby", "applications.rb", 7)]
+PROGRAMS = [("node", "applications.js", 10), (sys.executable, "applications.py", 8),
+            ("ruby", "applications.rb", 7 - len(WITHOUT))]
 
 
 def run_all(servers):
@@ -15,7 +20,8 @@ def run_all(servers):
     failures = []
     for interpreter, program, count in PROGRAMS:
         done = subprocess.run([interpreter, FOLDER / program, *(str(server.resp) for server in servers)],
-                              capture_output=True, text=True, timeout=120)
+                              capture_output=True, text=True, timeout=120,
+                              env={**os.environ, "WITHOUT": " ".join(WITHOUT)})
         if done.returncode != 0 or sum(line.startswith("ok ") for line in done.stdout.split("\n")) != count:
             failures.append(done.stdout + done.stderr)
     assert not failures, "\n".join(failures)

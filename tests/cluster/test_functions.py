@@ -8,6 +8,7 @@ import redis
 from backups import Repository
 from cluster import ROOT, Cluster, wait_for
 from gateway import Gateway
+from system_redis import IS_NEWER, VERSION
 from test_programs import error_of
 from upgrade.fixtures import open_fixture
 
@@ -117,11 +118,19 @@ def talk(port, dialogue, resp3):
     return Door(port).answers([{"resp3": True}] * resp3 + requests, 20).split(b"\r\n")
 
 
+def as_in_7_0(lines):
+    """Later releases of Redis name their own version: as text, and before the checksum of an empty FUNCTION DUMP."""
+    if not IS_NEWER:
+        return lines
+    text = b"\r\n".join(lines).replace(f"${len(VERSION)}\r\n{VERSION}\r\n".encode(), b"$6\r\n7.0.15\r\n")
+    return text.replace(bytes.fromhex("0c0096ed6880f5553c93"), bytes.fromhex("0a005d9b5c400f7fa2da")).split(b"\r\n")
+
+
 def test_answers_are_those_of_redis():
     with Cluster(flags=["--groups", "2"]) as cluster, Gateway(cluster) as gateway, RedisServer() as oracle:
         for dialogue in DIALOGUES:
             for server, resp3 in (cluster.follower(), False), (gateway, True):
-                ours, theirs = talk(server.resp, dialogue, resp3), talk(oracle.port, dialogue, resp3)
+                ours, theirs = talk(server.resp, dialogue, resp3), as_in_7_0(talk(oracle.port, dialogue, resp3))
                 assert ours == theirs, [pair for pair in zip(ours, theirs) if pair[0] != pair[1]][:5]
 
 

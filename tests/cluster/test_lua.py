@@ -6,6 +6,7 @@ import subprocess
 import redis
 
 from cluster import Cluster, free_ports, wait_for
+from system_redis import IS_NEWER
 
 # Returns the values of an expression, or its error.
 FRAME = """local a, b, c = unpack(ARGV)
@@ -52,10 +53,12 @@ def test_libraries_answer_as_in_redis():
             for expression, *kinds in CASES:
                 inputs = [[random_text(rng, pieces) for pieces in kinds] for _ in range(500)]
                 answers = []
-                for each in port, cluster.nodes[0].resp:
+                # Redis 7.0 passes a number to a command with 17 digits, and later releases with as few as they can.
+                as_in_7_0 = expression.replace("a / 7", "('%.17g'):format(a / 7)") if IS_NEWER else expression
+                for each, script in (port, as_in_7_0), (cluster.nodes[0].resp, expression):
                     pipeline = redis.Redis(port=each).pipeline(transaction=False)
                     for arguments in inputs:
-                        pipeline.eval(FRAME % expression, 1, "key", *arguments)
+                        pipeline.eval(FRAME % script, 1, "key", *arguments)
                     answers.append(pipeline.execute())
                 differences += [f"{expression} of {given}: {theirs} in Redis, {ours} here"
                                 for given, theirs, ours in zip(inputs, *answers) if theirs != ours][:3]

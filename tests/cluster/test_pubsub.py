@@ -2,6 +2,7 @@
 clients are those that people use, and the answers are compared with those of a real redis-server."""
 import contextlib
 import queue
+import re
 import socket
 import subprocess
 import tempfile
@@ -12,6 +13,7 @@ import redis
 
 from cluster import Cluster, free_ports, http, wait_for
 from gateway import Gateway
+from system_redis import IS_NEWER
 from test_shards import add_group
 
 
@@ -335,9 +337,9 @@ def answers(port, dialog):
     with socket.create_connection(("127.0.0.1", port), 10) as stream:
         requests = dialog.split("|")
         if requests[0] == "HELLO 3":
-            stream.sendall(b"HELLO 3\r\n")
+            stream.sendall(b"HELLO 3\r\nPING\r\n")
             greeting = b""
-            while not greeting.endswith(b"modules\r\n*0\r\n"):
+            while not greeting.endswith(b"+PONG\r\n"):
                 greeting += stream.recv(4096)
             requests = requests[1:]
         stream.sendall("".join(f"{request}\r\n" for request in requests + ["QUIT"]).encode())
@@ -347,6 +349,15 @@ def answers(port, dialog):
         # Another HELLO tells the id of the connection and the version.
         head, found, rest = received.partition(b"*14\r\n")
         return head + rest[rest.index(b"modules"):] if found and b"modules" in rest else received
+
+
+def as_in_7_0(received):
+    """Later releases of Redis answer PUBLISH before the client gets its own message, and have a built-in module."""
+    if not IS_NEWER:
+        return received
+    received = re.sub(rb"(:\d+\r\n)((?:>\d\r\n\$\d\r\n[ps]?message\r\n(?:\$\d+\r\n.*\r\n)+)+)", rb"\2\1", received)
+    received = received.replace(b"Print this help.", b"Prints this help.")
+    return re.sub(rb"(?s)modules\r\n\*1\r\n.*?args\r\n\*0\r\n", rb"modules\r\n*0\r\n", received)
 
 
 def test_answers_are_those_of_redis():
@@ -363,7 +374,8 @@ def test_answers_are_those_of_redis():
                     # The subscriptions of the dialog before end a moment after their connection.
                     for each in (port, door):
                         wait_for("no subscription", lambda: answers(each, NOBODY) == b"*0\r\n*0\r\n:0\r\n+OK\r\n")
-                    assert answers(door, dialog) == answers(port, dialog), dialog
+                    ours, theirs = answers(door, dialog), as_in_7_0(answers(port, dialog))
+                    assert ours == theirs, (dialog, ours, theirs)
         finally:
             server.kill()
             server.wait()

@@ -24,7 +24,9 @@ def test_clients_of_redis_cluster():
             try:
                 assert redis.Redis(port=node.resp).get("k7") == b"7"
             except redis.ResponseError as error:
-                assert str(error).startswith(f"MOVED {slot} 127.0.0.1:"), error
+                # Newer releases of redis-py turn the code into a class.
+                text = f"MOVED {error}" if type(error) is redis.exceptions.MovedError else str(error)
+                assert text.startswith(f"MOVED {slot} 127.0.0.1:"), error
                 moved += 1
         assert moved == 2, moved
         for node in cluster.nodes:

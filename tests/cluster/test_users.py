@@ -3,6 +3,7 @@ node."""
 import base64
 import contextlib
 import pathlib
+import re
 import socket
 import subprocess
 import tempfile
@@ -12,6 +13,7 @@ import urllib.request
 import redis
 
 from cluster import BIN, Cluster, free_ports, wait_for
+from system_redis import IS_NEWER
 
 KEYS = ["app:1", "cfg:1", "other"]
 
@@ -146,10 +148,12 @@ def test_answers_are_those_of_redis():
                                                             capture_output=True).stdout == b"PONG\n")
             ours = redis.Connection(port=cluster.nodes[0].resp)
             theirs = redis.Connection(port=port)
+            for each in (ours, theirs):
+                each.lib_name = each.lib_version = None  # or a newer redis-py sends them, and fails without a login
             compare_permissions(ours, theirs)
             for line in ANSWERS.strip().split("\n"):
                 words = [word.strip("'") for word in split_quoted(line)]
-                mine, wanted = reply(ours, words), reply(theirs, words)
+                mine, wanted = reply(ours, words), as_in_7_0(reply(theirs, words))
                 assert normal(mine) == normal(wanted), f"{line}\n fluxkv: {mine}\n redis:  {wanted}"
         finally:
             server.kill()
@@ -172,17 +176,36 @@ def normal(answer):
     return answer
 
 
+def as_in_7_0(answer):
+    """Later releases of Redis word their refusals differently, and show a flag that 7.0 shows only if it was set."""
+    if not IS_NEWER:
+        return answer
+    if isinstance(answer, list):
+        return [as_in_7_0(each) for each in answer if each != b"sanitize-payload"]
+    if isinstance(answer, bytes):
+        return re.sub(rb"^User \w+ has no", b"This user has no", answer).replace(b" sanitize-payload", b"")
+    if isinstance(answer, str):
+        return re.sub(r"User \w+ has no", "this user has no", answer).replace("HELLO <proto> ", "HELLO ").replace(
+            "No permissions to access a key", "this user has no permissions to access one of the keys used as arguments")
+    return answer
+
+
+def commands_of_7_0(category, names):
+    added = (b"client|no-touch", b"client|setinfo", b"cluster|myshardid", *([b"wait"] * (category == b"blocking")))
+    return {name for name in names if not (IS_NEWER and (name in added or name.startswith(NOT_IN_REDIS_7_0)))}
+
+
 def compare_permissions(ours, theirs):
     """The generated table of commands is that of the redis-server: categories, and what commands do with keys."""
     for category in reply(theirs, ["ACL", "CAT"]):
         mine = {name for name in reply(ours, ["ACL", "CAT", category]) if not name.startswith(NOT_IN_REDIS_7_0)}
-        assert mine == set(reply(theirs, ["ACL", "CAT", category])), category
+        assert mine == commands_of_7_0(category, reply(theirs, ["ACL", "CAT", category])), category
     for rules in (["%R~a", "%W~b"], ["%W~a", "%R~b"], ["~a"], ["%R~a", "%R~b"], ["%W~*"]):
         for connection in (ours, theirs):
             assert reply(connection, ["ACL", "SETUSER", "probe", "reset", "on", "+@all", *rules]) == b"OK"
         for call in CALLS:
             words = ["ACL", "DRYRUN", "probe", *call.format("a", "b").split()]
-            assert reply(ours, words) == reply(theirs, words), (rules, call)
+            assert reply(ours, words) == as_in_7_0(reply(theirs, words)), (rules, call)
     for connection in (ours, theirs):
         assert reply(connection, ["ACL", "DELUSER", "probe"]) == 1
 
