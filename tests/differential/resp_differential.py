@@ -553,7 +553,9 @@ def main():
     options = parser.parse_args()
     problems, cases = [], 0
     flags = ["--groups", str(options.groups)]
-    with RedisServer() as theirs, Cluster(1, flags=flags) as cluster, Gateway(cluster) as gateway:
+    # Later releases answer many random requests differently.
+    redis_7_0 = subprocess.check_output([ROOT / "scripts/get-redis"], text=True).strip()
+    with RedisServer(redis_7_0) as theirs, Cluster(1, flags=flags) as cluster, Gateway(cluster) as gateway:
         ours = gateway if options.gateway else cluster.nodes[0]
         pair = Pair(theirs.port, ours.resp)
         if options.only is None:
