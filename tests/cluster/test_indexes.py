@@ -10,8 +10,11 @@ import time
 
 import redis
 from redis.commands.search.field import NumericField, TagField
-from redis.commands.search.indexDefinition import IndexDefinition, IndexType
 from redis.commands.search.query import NumericFilter, Query
+try:
+    from redis.commands.search.index_definition import IndexDefinition, IndexType
+except ModuleNotFoundError:  # before redis-py 6
+    from redis.commands.search.indexDefinition import IndexDefinition, IndexType
 
 from backups import Repository
 from cluster import ROOT, Cluster, http, wait_for
