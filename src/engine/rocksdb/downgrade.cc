@@ -8,13 +8,14 @@
 #include <vector>
 
 #include "base/log.h"
+#include "base/types.h"
 #include "engine/rocksdb/rocks_options.h"
 #include "engine/rocksdb/rocks_status.h"
 
 namespace flux::engine {
 
 #if ROCKSDB_MAJOR < 8
-Status downgrade_store(const std::string&, const RocksOptions&, uint64_t) { return {}; }
+Status downgrade_store(const std::string&, uint64_t) { return {}; }
 #else
 namespace {
 
@@ -135,9 +136,8 @@ class Downgrade {
 
 }  // namespace
 
-Status downgrade_store(const std::string& dir, const RocksOptions& options, uint64_t bytes_max) {
-  rocksdb::Options settings = options_for(options, rocksdb::NewLRUCache(options.block_cache_bytes));
-  settings.create_if_missing = false;
+Status downgrade_store(const std::string& dir, uint64_t bytes_max) {
+  rocksdb::Options settings = common_options(rocksdb::NewLRUCache(32_MiB));
   settings.disable_auto_compactions = true;
   settings.listeners.push_back(std::make_shared<DowngradeProgress>());
   // A manifest keeps the bounds of deleted tables, and each opening begins a new one.

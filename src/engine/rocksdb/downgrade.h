@@ -4,13 +4,13 @@
 #include <cstdint>
 #include <string>
 
-#include "engine/rocksdb/rocks_store.h"
+#include "base/status.h"
 
 namespace flux::engine {
 
 // Compacts the tables that RocksDB 7.8 would refuse or misorder, and writes a new manifest. The data stays the same,
 // also after a crash or an error. Logs its progress. REQUIRES: the store exists, and is not open. kTooLarge: it would
 // have to rewrite more than `bytes_max`.
-Status downgrade_store(const std::string& dir, const RocksOptions& options, uint64_t bytes_max);
+Status downgrade_store(const std::string& dir, uint64_t bytes_max);
 
 }  // namespace flux::engine

@@ -14,13 +14,19 @@
 namespace flux::engine::testing {
 namespace {
 
+rocksdb::Options new_store_options() {
+  rocksdb::Options options = common_options(rocksdb::NewLRUCache(1_MiB));
+  options.create_if_missing = true;
+  return options;
+}
+
 class StoreDowngrade : public ::testing::Test {
  protected:
   // Small tables in many levels, with erased ranges that compactions cut.
   void fill(uint64_t seed) {
     std::filesystem::remove_all(path);
     expected.clear();
-    rocksdb::Options options = options_for({}, rocksdb::NewLRUCache(1_MiB));
+    rocksdb::Options options = new_store_options();
     options.target_file_size_base = 8_KiB;
     options.max_bytes_for_level_base = 32_KiB;
     options.max_bytes_for_level_multiplier = 3;
@@ -69,19 +75,19 @@ TEST_F(StoreDowngrade, lets_the_old_library_read_what_it_refused) {
     fill(seed);
     refused += system_reads_all() ? 0 : 1;
     // Without the right to rewrite anything, it may succeed only if nothing is in the way.
-    const Status cheap = downgrade_store(path, {}, 0);
+    const Status cheap = downgrade_store(path, 0);
     EXPECT_TRUE(cheap.ok() ? system_reads_all() : cheap.code() == ErrorCode::kTooLarge) << seed;
-    const Status status = downgrade_store(path, {}, UINT64_MAX);
+    const Status status = downgrade_store(path, UINT64_MAX);
     ASSERT_TRUE(status.ok()) << status.to_string();
     EXPECT_TRUE(system_reads_all()) << seed;
-    EXPECT_TRUE(downgrade_store(path, {}, 0).ok()) << "nothing is left to do";
+    EXPECT_TRUE(downgrade_store(path, 0).ok()) << "nothing is left to do";
   }
   EXPECT_EQ(refused > 0, must_refuse);
 }
 
 #if ROCKSDB_MAJOR > 7
 TEST_F(StoreDowngrade, empties_a_first_level_whose_order_is_in_doubt) {
-  const rocksdb::Options options = options_for({}, rocksdb::NewLRUCache(1_MiB));
+  const rocksdb::Options options = new_store_options();
   std::unique_ptr<rocksdb::DB> db = open_rocks(options, path, RocksAccess::kWrite).value();
   ASSERT_TRUE(db->Put({}, "m", "old").ok() && db->Flush({}).ok());
   // The table of "m" has a sequence number between those of "a" and "z".
@@ -91,12 +97,12 @@ TEST_F(StoreDowngrade, empties_a_first_level_whose_order_is_in_doubt) {
   ASSERT_TRUE(db->Put({}, "z", "2").ok() && db->Flush({}).ok());
   db.reset();
   expected = {{"a", "1"}, {"m", "new"}, {"z", "2"}};
-  EXPECT_EQ(downgrade_store(path, {}, 0).code(), ErrorCode::kTooLarge);
-  EXPECT_TRUE(downgrade_store(path, {}, UINT64_MAX).ok());
+  EXPECT_EQ(downgrade_store(path, 0).code(), ErrorCode::kTooLarge);
+  EXPECT_TRUE(downgrade_store(path, UINT64_MAX).ok());
   EXPECT_TRUE(system_reads_all());
 }
 
-TEST_F(StoreDowngrade, creates_no_store) { EXPECT_FALSE(downgrade_store(path, {}, UINT64_MAX).ok()); }
+TEST_F(StoreDowngrade, creates_no_store) { EXPECT_FALSE(downgrade_store(path, UINT64_MAX).ok()); }
 #endif
 
 }  // namespace

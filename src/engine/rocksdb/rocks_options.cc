@@ -2,16 +2,15 @@
 
 #include <rocksdb/filter_policy.h>
 #include <rocksdb/listener.h>
-#include <rocksdb/rate_limiter.h>
 #include <rocksdb/table.h>
 #include <rocksdb/version.h>
-#include <rocksdb/write_buffer_manager.h>
 
 #include <algorithm>
 #include <array>
 #include <cstdio>
 
 #include "base/log.h"
+#include "base/types.h"
 #include "engine/rocksdb/rocks_status.h"
 
 namespace flux::engine {
@@ -61,11 +60,7 @@ Status prepare_directory(rocksdb::Env& env, const std::string& dir) {
 
 }  // namespace
 
-uint64_t memtables_bytes(const RocksOptions& options, uint64_t cache_bytes) {
-  return std::min(options.write_buffers_bytes, std::max(cache_bytes / 4, 1_MiB));
-}
-
-rocksdb::Options options_for(const RocksOptions& options, const std::shared_ptr<rocksdb::Cache>& cache) {
+rocksdb::Options common_options(const std::shared_ptr<rocksdb::Cache>& cache) {
   rocksdb::BlockBasedTableOptions table;
   table.block_cache = cache;
   table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(10));
@@ -78,24 +73,13 @@ rocksdb::Options options_for(const RocksOptions& options, const std::shared_ptr<
   table.format_version = 5;  // the newest that RocksDB 7.8 reads
 
   rocksdb::Options out;
-  out.create_if_missing = !options.is_read_only;
-  if (options.env != nullptr) out.env = options.env;
   out.info_log = std::make_shared<RocksLogger>();
   out.listeners.push_back(std::make_shared<TableFailures>());
   out.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
-  out.write_buffer_manager =
-      std::make_shared<rocksdb::WriteBufferManager>(memtables_bytes(options, options.block_cache_bytes), cache);
-  out.write_buffer_size = std::min(options.write_buffer_bytes, options.block_cache_bytes / 8);
-  out.max_write_buffer_number = 4;
-  out.max_background_jobs = options.background_threads;
   out.max_open_files = 1024;
   out.level_compaction_dynamic_level_bytes = true;
-  out.max_bytes_for_level_base = std::clamp(options.block_cache_bytes, 8_MiB, 1_GiB);  // four layers
   out.bytes_per_sync = 1_MiB;
   out.compression = rocksdb::kLZ4Compression;
-  if (options.background_bytes_per_second > 0) {
-    out.rate_limiter.reset(rocksdb::NewGenericRateLimiter(static_cast<int64_t>(options.background_bytes_per_second)));
-  }
   return out;
 }
 

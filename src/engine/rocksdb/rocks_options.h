@@ -7,13 +7,12 @@
 #include <memory>
 #include <string>
 
-#include "engine/rocksdb/rocks_store.h"
+#include "base/status.h"
 
 namespace flux::engine {
 
-// The size of all memtables together.
-uint64_t memtables_bytes(const RocksOptions& options, uint64_t cache_bytes);
-rocksdb::Options options_for(const RocksOptions& options, const std::shared_ptr<rocksdb::Cache>& cache);
+// The format of the tables, and the logging. Sizes have RocksDB's defaults.
+rocksdb::Options common_options(const std::shared_ptr<rocksdb::Cache>& cache);
 
 enum class RocksAccess : uint8_t { kRead, kWrite };
 // kCorruption, and nothing is changed, if the directory has tables but no database.

@@ -1,6 +1,7 @@
 #include "engine/rocksdb/rocks_store.h"
 
 #include <rocksdb/db.h>
+#include <rocksdb/rate_limiter.h>
 #include <rocksdb/snapshot.h>
 #include <rocksdb/write_buffer_manager.h>
 
@@ -18,6 +19,10 @@
 
 namespace flux::engine {
 namespace {
+
+uint64_t memtables_bytes(const RocksOptions& options, uint64_t cache_bytes) {
+  return std::min(options.write_buffers_bytes, std::max(cache_bytes / 4, 1_MiB));
+}
 
 class RocksStoreImpl final : public RocksStore, public RocksHost {
  public:
@@ -155,6 +160,22 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
   uint64_t flushes_begun_ = 0;
   uint64_t flushes_done_ = 0;
 };
+
+rocksdb::Options options_for(const RocksOptions& options, const std::shared_ptr<rocksdb::Cache>& cache) {
+  rocksdb::Options out = common_options(cache);
+  out.create_if_missing = !options.is_read_only;
+  if (options.env != nullptr) out.env = options.env;
+  out.write_buffer_manager =
+      std::make_shared<rocksdb::WriteBufferManager>(memtables_bytes(options, options.block_cache_bytes), cache);
+  out.write_buffer_size = std::min(options.write_buffer_bytes, options.block_cache_bytes / 8);
+  out.max_write_buffer_number = 4;
+  out.max_background_jobs = options.background_threads;
+  out.max_bytes_for_level_base = std::clamp(options.block_cache_bytes, 8_MiB, 1_GiB);  // four layers
+  if (options.background_bytes_per_second > 0) {
+    out.rate_limiter.reset(rocksdb::NewGenericRateLimiter(static_cast<int64_t>(options.background_bytes_per_second)));
+  }
+  return out;
+}
 
 }  // namespace
 

@@ -40,7 +40,7 @@ Status Engines::flush() { return rocks_ ? rocks_->flush() : Status(); }
 void Engines::close_for_downgrade(const std::string& data_dir) {
   if (!rocks_) return;
   rocks_.reset();
-  const Status status = engine::downgrade_store(store_dir(data_dir), {}, kDowngradeAtStopBytesMax);
+  const Status status = engine::downgrade_store(store_dir(data_dir), kDowngradeAtStopBytesMax);
   if (status.ok()) return;
   log::warn("{} -> before an older release starts on this directory, run: fluxkv downgrade --data-dir {}",
             status.message(), data_dir);
@@ -61,7 +61,7 @@ Status downgrade_directory(env::Fs& fs, const std::string& data_dir) {
                         data_dir, identity.pinned)};
   }
   if (identity.engine != EngineKind::kRocksDb) return {};
-  return engine::downgrade_store(store_dir(data_dir), {}, UINT64_MAX);
+  return engine::downgrade_store(store_dir(data_dir), UINT64_MAX);
 }
 
 }  // namespace flux::node
