@@ -193,6 +193,16 @@ TEST_F(PreparedTransactions, are_not_decided_before_every_group_has_its_effects)
   EXPECT_EQ(value(a) + value(b), "11");
 }
 
+TEST_F(PreparedTransactions, name_their_last_prepare_to_clients_that_wait_for_copies) {
+  const Roles role = roles();
+  drop<kv::Finish>();
+  const auto pending = add(2, {a, b, key_in(role.other, "second")});
+  ASSERT_TRUE(outcome(pending).ok());
+  const auto part = std::ranges::find((*pending)->parts, role.other, &api::Position::group);
+  ASSERT_NE(part, (*pending)->parts.end());
+  EXPECT_EQ(part->index, machine(role.other).applied().index);
+}
+
 TEST_F(PreparedTransactions, are_whole_whenever_either_leader_crashes) {
   const Roles role = roles();
   const std::string second = key_in(role.other, "second");

@@ -313,8 +313,11 @@ Status StateMachine::apply_finish(const Finish& step, api::CommandResult& result
   PreparedEffects prepared(draft_, step.id);
   if (!result.applied) return prepared.drop_all();
   FLUX_TRY(const std::vector<Effect> effects, read_effects(step.effects));
-  FLUX_TRY(result.applied, prepared.has_all(effects));
-  if (!result.applied) return prepared.drop_all();
+  FLUX_TRY(const bool has_all, prepared.has_all(effects));
+  if (!has_all) {
+    result = {.code = ErrorCode::kDataLoss};
+    return prepared.drop_all();
+  }
 
   const Version place = last_version_;
   // Later writes must have later versions, and must not find a key that the transaction has seen expired.

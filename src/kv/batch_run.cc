@@ -25,6 +25,22 @@ std::vector<api::KeyRange> ranges_of(const api::CommandScope& scope, const Batch
   return {api::within(*keyspace, scope.start, scope.end)};
 }
 
+// A feed keeps the changes of one request in one record, and begins anew if they do not fit. The changes of the largest
+// request do.
+Status check_fed_bytes(std::span<const Effect> effects, std::span<const KeyspaceId> feeds) {
+  constexpr size_t kFedBytesMax = 32_MiB;
+  size_t bytes = 0;
+  for (const Effect& effect : effects) {
+    if (effect.kind == Effect::Kind::kPutPart || effect.kind == Effect::Kind::kErasePart) continue;
+    const std::optional<api::KeyspaceRef> keyspace = api::keyspace_at(effect.key);
+    if (!keyspace || std::ranges::find(feeds, keyspace->id) == feeds.end()) continue;
+    bytes += kEffectOverheadBytes + effect.key.size() + effect.value.size() + effect.edits.size();
+  }
+  if (bytes <= kFedBytesMax) return {};
+  return nothing_written(ErrorCode::kTooLarge,
+                         fmt::format("a transaction over groups may add {} bytes to change feeds", kFedBytesMax));
+}
+
 Status needs_spoiled_key() { return {ErrorCode::kCancelled, "a failed request has changed a key of this one"}; }
 
 }  // namespace
@@ -121,6 +137,9 @@ Status BatchRun::run_one(const api::DecodedRequest& request, api::WriteReply& re
   const size_t first_effect = effects_.size();
   FLUX_RETURN_IF_ERROR(machine_.run(request, version_, reply));
   FLUX_RETURN_IF_ERROR(reply.status);
+  if (effect_bytes_ > api::kRequestBytesMax) {
+    FLUX_RETURN_IF_ERROR(check_fed_bytes(std::span(effects_).subspan(first_effect), setting_.feeds));
+  }
   return data_.unique_indexes().empty() ? Status() : check_unique(first_effect);
 }
 

@@ -185,7 +185,7 @@ struct Reply {
 };
 
 // Removes a lock. Stores the effects first if it has this lock version: a late copy of a Lock may have locked the keys
-// again. An abort has the lock version 0.
+// again. An abort has the lock version 0. kDataLoss in the result: a recovery has lost one of its Prepares.
 struct Finish {
   BatchId id;
   Version lock_version;

@@ -5,6 +5,7 @@ from backups import Repository
 from cluster import Cluster, wait_for
 from gateway import Gateway
 from test_as_of import begin_feed
+from test_programs import error_of
 
 # These tests are about sizes, and run beside others.
 FLAGS = ["--groups", "3", "--request-timeout", "120s", "--election-timeout", "5s"]
@@ -76,3 +77,15 @@ def test_collections_that_are_larger_than_their_request():
         assert [client.copy("large", f"copy{number}") for number in range(4)] == [True] * 4
         assert [client.hstrlen(f"copy{number}", 29) for number in range(4)] == [1 << 20] * 4
         wait_unlocked(cluster)
+
+
+def test_a_transaction_that_would_overflow_a_change_feed_is_refused():
+    with Cluster(1, flags=FLAGS) as cluster:
+        begin_feed(cluster, "default")
+        client = connect(cluster.nodes[0])
+        client.set("source", bytes(15 << 20))
+        transaction = client.pipeline().mset(pairs(10, 1))
+        for number in range(3):
+            transaction.copy("source", f"{{one}}{number}")
+        assert "change feeds; nothing was written" in error_of(transaction.execute)
+        assert client.dbsize() == 1

@@ -36,8 +36,8 @@ bool is_passing(const Status& why) {
 Status why_late(const TxnJob& job) {
   if (!job.has_run_late) return locked_for_too_long();
   return {ErrorCode::kTimeout,
-          "the transaction did not get all its keys and elements from the groups in time (--request-timeout); nothing "
-          "was written"};
+          "the transaction did not get all its keys and elements from the groups, or its writes to them, in time "
+          "(--request-timeout); nothing was written"};
 }
 
 }  // namespace
@@ -307,24 +307,18 @@ void Coordinator::on_run(TxnBatch& batch, TxnRun ran) {
 // --- Deciding --------------------------------------------------------------------------------------------------------
 
 void Coordinator::decide(TxnBatch& batch, TxnRun ran) {
-  const bool has_prepare = replica_.state_machine().cluster_version() >= kVersion3;
-  Result<TxnBatch::Commit> commit =
-      batch.make_commit(ran, resolver_.take_finished(), has_prepare ? host_.replica_options().prepare_bytes : 0);
   put_back(batch.jobs, ran.answers.size());
-  if (!commit.ok()) return on_failure(batch, commit.status());
-  std::vector<TxnJob> committed;
-  for (size_t i = 0; i < batch.jobs.size(); ++i) {
-    const TxnRun::Answer& answer = ran.answers[i];
-    answer.awaits_commit() ? committed.push_back(std::move(batch.jobs[i])) : fail(batch.jobs[i], answer.reply.status);
-  }
-  batch.jobs = std::move(committed);
-  if (batch.jobs.empty()) return restart(batch);
-  if (commit->prepares.empty()) return propose(batch, *std::move(commit));
+  const bool has_prepare = replica_.state_machine().cluster_version() >= kVersion3;
+  Result<TxnBatch::Prepares> prepares =
+      batch.divide_effects(ran, has_prepare ? host_.replica_options().prepare_bytes : 0);
+  if (!prepares.ok()) return on_failure(batch, prepares.status());
+  if (prepares->empty()) return propose(batch, std::move(ran));
   FLUX_PROBE("a large transaction sends its effects ahead");
   batch.phase = Phase::kPreparing;
   batch.since = host_.loop().now();
-  batch.unproposed = *std::move(commit);
-  for (auto& [group, requests] : batch.unproposed.prepares) send_prepare(batch, group, std::move(requests.front()));
+  batch.ran = std::move(ran);
+  batch.prepares = *std::move(prepares);
+  for (auto& [group, requests] : batch.prepares) send_prepare(batch, group, std::move(requests.front()));
 }
 
 void Coordinator::send_prepare(const TxnBatch& batch, GroupId group, std::string request) {
@@ -340,17 +334,26 @@ void Coordinator::on_prepared(uint64_t number, GroupId group, const api::WriteRe
   if (!reply.status.ok()) return on_failure(*batch, reply.status);
   const api::CommandResult& result = reply.results.front();
   if (!result.applied) return on_failure(*batch, {result.code, result.value});
-  auto& prepares = batch->unproposed.prepares;
-  std::deque<std::string>& requests = prepares.at(group);
+  batch->note_prepared(group, reply.position.index);
+  std::deque<std::string>& requests = batch->prepares.at(group);
   requests.pop_front();
   if (!requests.empty()) return send_prepare(*batch, group, std::move(requests.front()));
-  prepares.erase(group);
-  if (prepares.empty()) propose(*batch, std::move(batch->unproposed));
+  batch->prepares.erase(group);
+  if (batch->prepares.empty()) propose(*batch, std::move(batch->ran));
 }
 
-void Coordinator::propose(TxnBatch& batch, TxnBatch::Commit commit) {
+void Coordinator::propose(TxnBatch& batch, TxnRun ran) {
+  Result<TxnBatch::Commit> commit = batch.make_commit(ran, resolver_.take_finished());
+  if (!commit.ok()) return on_failure(batch, commit.status());
+  std::vector<TxnJob> committed;
+  for (size_t i = 0; i < batch.jobs.size(); ++i) {
+    const TxnRun::Answer& answer = ran.answers[i];
+    answer.awaits_commit() ? committed.push_back(std::move(batch.jobs[i])) : fail(batch.jobs[i], answer.reply.status);
+  }
+  batch.jobs = std::move(committed);
+  if (batch.jobs.empty()) return restart(batch);
   batch.phase = Phase::kDeciding;
-  batch.replies = std::move(commit.replies);
+  batch.replies = std::move(commit->replies);
   // It has no deadline: until its outcome is known, a Push must find the batch.
   WriteWaiter waiter{.deadline = MonoTime::infinite(), .only_in = batch.id().term, .may_reroute = false};
   waiter.done = [this, alive = alive_, &loop = host_.loop(), number = batch.id().number](api::WriteReply reply) {
@@ -358,7 +361,7 @@ void Coordinator::propose(TxnBatch& batch, TxnBatch::Commit commit) {
       if (*alive) on_decided(number, reply);
     });
   };
-  replica_.submit({.request = std::move(commit.decide), .waiter = std::move(waiter)}, true);
+  replica_.submit({.request = std::move(commit->decide), .waiter = std::move(waiter)}, true);
 }
 
 std::optional<size_t> Coordinator::decided_bytes(const kv::BatchId& id) const {

@@ -78,7 +78,7 @@ class Coordinator {
   // A group gets one Prepare at a time, so its queue keeps room for other steps.
   void send_prepare(const TxnBatch& batch, GroupId group, std::string request);
   void on_prepared(uint64_t number, GroupId group, const api::WriteReply& reply);
-  void propose(TxnBatch& batch, TxnBatch::Commit commit);
+  void propose(TxnBatch& batch, TxnRun ran);
   void on_decided(uint64_t number, const api::WriteReply& reply);
 
   void unlock(const TxnBatch& batch);

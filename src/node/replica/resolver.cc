@@ -1,5 +1,6 @@
 #include "node/replica/resolver.h"
 
+#include "base/log.h"
 #include "base/probe.h"
 
 namespace flux::node {
@@ -49,6 +50,9 @@ void Resolver::finish(const kv::BatchId& id) {
            Finishing& now = finishing_.at(id);
            --now.under_way;
            if (reply.status.ok()) now.done.insert(group);
+           if (reply.status.ok() && reply.results.front().code == ErrorCode::kDataLoss) {
+             log::error("group {} has lost its part of transaction {} in a recovery", group, to_string(id));
+           }
            now.is_complete = now.done.size() == groups;
          });
   }

@@ -213,43 +213,36 @@ bool TxnBatch::needs_one_of(const TxnJob& job, std::span<const std::string_view>
 
 // --- The commit ------------------------------------------------------------------------------------------------------
 
-Result<TxnBatch::Commit> TxnBatch::make_commit(TxnRun& run, std::vector<kv::BatchId> forgotten,
-                                               size_t prepare_bytes) const {
+Result<TxnBatch::Commit> TxnBatch::make_commit(TxnRun& run, std::vector<kv::BatchId> forgotten) const {
   kv::Decide decide{.id = id_, .decision = {.time = work_->setting.time}, .forgotten = std::move(forgotten)};
+  for (const auto& [group, participant] : participants_) {
+    const ConfigNum born = group == id_.group ? id_.born : placement_->born_of(group);
+    decide.decision.shares.push_back({group, born, participant.lock_version, participant.share});
+  }
   Commit commit;
   FLUX_TRY(commit.replies, make_replies(run, decide.decision.time));
   size_t reply_bytes = 0;
   for (const Logged& logged : commit.replies) reply_bytes += logged.request.size();
-
-  const bool is_large = run.effect_bytes + reply_bytes > prepare_bytes;
-  std::map<GroupId, kv::ShareWriter> shares = make_shares(run.effects, is_large ? prepare_bytes : 0);
-  for (const auto& [group, participant] : participants_) {
-    kv::ShareWriter& writer = shares.at(group);
-    const ConfigNum born = group == id_.group ? id_.born : placement_->born_of(group);
-    decide.decision.shares.push_back({group, born, participant.lock_version, writer.share()});
-    for (uint64_t number = 0; const std::string& piece : writer.take_pieces()) {
-      FLUX_TRY(std::string request, kv::encode_step(kv::Prepare{id_, participant.lock_version, number++, piece}));
-      commit.prepares[group].push_back(std::move(request));
-    }
-  }
   Result<std::string> request = kv::encode_step(std::move(decide));
   if (!request.ok() || reply_bytes + request->size() > api::kRequestBytesMax) {
-    if (prepare_bytes != 0) return beyond_limit("return", api::kRequestBytesMax);
-    return beyond_limit("write and return", api::kRequestBytesMax).with("until 'fluxctl upgrade finalize'");
+    return beyond_limit("return (and before cluster version 3, also write)", api::kRequestBytesMax);
   }
   commit.decide = *std::move(request);
   return commit;
 }
 
-std::map<GroupId, kv::ShareWriter> TxnBatch::make_shares(std::vector<kv::Effect>& effects, size_t prepare_bytes) const {
+Result<TxnBatch::Prepares> TxnBatch::divide_effects(TxnRun& run, size_t prepare_bytes) {
+  size_t bytes = run.effect_bytes;
+  for (const TxnRun::Answer& answer : run.answers) bytes += bytes_of(answer.reply);
   std::map<GroupId, kv::ShareWriter> shares;
-  for (const auto& [group, participant] : participants_) shares.emplace(group, prepare_bytes);
+  for (const auto& [group, participant] : participants_)
+    shares.emplace(group, bytes > prepare_bytes ? prepare_bytes : 0);
   const auto add = [&](GroupId group, const kv::Effect& effect) {
     const auto share = shares.find(group);
     FLUX_CHECK(share != shares.end(), "a batch has changed a key that it has not locked");
     share->second.add(effect);
   };
-  for (kv::Effect& effect : effects) {
+  for (kv::Effect& effect : std::exchange(run.effects, {})) {
     if (effect.kind != kv::Effect::Kind::kClear) {
       add(placement_->owner_of(effect.key), effect);
       continue;
@@ -260,7 +253,16 @@ std::map<GroupId, kv::ShareWriter> TxnBatch::make_shares(std::vector<kv::Effect>
       add(piece.group, effect);
     }
   }
-  return shares;
+  Prepares all;
+  for (auto& [group, participant] : participants_) {
+    kv::ShareWriter& writer = shares.at(group);
+    participant.share = writer.share();
+    for (uint64_t number = 0; const std::string& piece : writer.take_pieces()) {
+      FLUX_TRY(std::string request, kv::encode_step(kv::Prepare{id_, participant.lock_version, number++, piece}));
+      all[group].push_back(std::move(request));
+    }
+  }
+  return all;
 }
 
 // Also advances `time` to the last request that has succeeded.

@@ -100,6 +100,14 @@ class TxnBatch {
   bool needs_silent_group(const TxnJob& job) const;
   bool needs_one_of(const TxnJob& job, std::span<const std::string_view> keys) const;
 
+  // Each group must apply its Prepares in order.
+  using Prepares = std::map<GroupId, std::deque<std::string>>;
+  // Takes the effects of the run, and divides them among the groups. A run of more than `prepare_bytes` gets Prepares
+  // of that size; 0: none does.
+  Result<Prepares> divide_effects(TxnRun& run, size_t prepare_bytes);
+  // Whoever waits for copies of the transaction must wait for those of its Prepares, too.
+  void note_prepared(GroupId group, Index index) { participants_.at(group).position.index = index; }
+
   // A request of the batch, as it follows the Decide in its entry.
   struct Logged {
     std::string request;
@@ -107,19 +115,18 @@ class TxnBatch {
     bool has_failed = false;
   };
   struct Commit {
-    std::map<GroupId, std::deque<std::string>> prepares;  // each group must apply them in order, before the Decide
     std::string decide;
     std::vector<Logged> replies;  // one for each answer that is OK
   };
-  // A commit of more than `prepare_bytes` has Prepares of that size; 0: none has. kTooLarge if the Decide and the
-  // replies do not fit an entry. Moves from the answers that are OK.
-  Result<Commit> make_commit(TxnRun& run, std::vector<kv::BatchId> forgotten, size_t prepare_bytes) const;
+  // kTooLarge if they do not fit an entry. Moves from the answers that are OK. REQUIRES: all Prepares are applied.
+  Result<Commit> make_commit(TxnRun& run, std::vector<kv::BatchId> forgotten) const;
 
   // The state that the Coordinator keeps.
   enum class Phase : uint8_t { kPausing, kLocking, kRunning, kPreparing, kDeciding };
   Phase phase = Phase::kLocking;
   std::vector<TxnJob> jobs;
-  Commit unproposed;            // kPreparing: with the Prepares that are not answered yet
+  TxnRun ran;                   // kPreparing
+  Prepares prepares;            // kPreparing: those that are not answered yet
   std::vector<Logged> replies;  // kDeciding: one for each job, until the entry takes them
   MonoTime since;               // of its newest questions, or of its pause
   std::optional<Micros> first_answer_after;
@@ -132,13 +139,13 @@ class TxnBatch {
  private:
   struct Participant {
     Version lock_version;
-    api::Position position;  // of its newest Lock
+    api::Position position;  // of its newest Lock or Prepare
     size_t unanswered = 0;
+    std::string share;  // its effects, as the Decide has them
   };
   kv::Misses named_by(const TxnJob& job) const;
   bool has_locked(std::string_view key) const;
   Result<std::vector<Logged>> make_replies(TxnRun& run, kv::CommitTime& time) const;
-  std::map<GroupId, kv::ShareWriter> make_shares(std::vector<kv::Effect>& effects, size_t prepare_bytes) const;
 
   const kv::BatchId id_;
   const kv::Age age_;
