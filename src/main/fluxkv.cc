@@ -106,7 +106,7 @@ Status run_downgrade(const std::string& data_dir) {
   log::configure(log::Level::kInfo, log::Format::kText, "downgrade");
   env::PosixFs fs;
   FLUX_RETURN_IF_ERROR(node::downgrade_directory(fs, data_dir));
-  fmt::print("The release from before the upgrade can now open {}. Start it next.\n", data_dir);
+  fmt::print("{} is ready for the older release. Start that one next.\n", data_dir);
   return {};
 }
 

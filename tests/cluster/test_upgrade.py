@@ -1,6 +1,7 @@
 """Upgrades on a bad day, and the command lines of earlier releases."""
 import contextlib
 import json
+import os
 import re
 import signal
 import socket
@@ -155,7 +156,11 @@ def test_a_directory_is_downgraded_only_while_its_node_is_stopped_and_not_finali
         cluster.start()
         downgrade(node.data, 1)
         node.kill()
-        assert "can now open" in downgrade(node.data, 0) and system_rocksdb_opens()
+        if os.geteuid() == 0:
+            os.chown(node.data, 1, 1)
+            assert "as the owner" in downgrade(node.data, 2)
+            os.chown(node.data, 0, 0)
+        assert "is ready" in downgrade(node.data, 0) and system_rocksdb_opens()
         cluster.start()
         model.compare(cluster)
         assert node.terminate(60) == 0 and system_rocksdb_opens() and pin_of(node) == 2

@@ -1,10 +1,12 @@
 #include "engine/rocksdb/downgrade.h"
 
+#include <rocksdb/convenience.h>
 #include <rocksdb/listener.h>
 #include <rocksdb/version.h>
 
 #include <algorithm>
 #include <atomic>
+#include <future>
 #include <vector>
 
 #include "base/log.h"
@@ -15,7 +17,10 @@
 namespace flux::engine {
 
 #if ROCKSDB_MAJOR < 8
-Status downgrade_store(const std::string&, uint64_t) { return {}; }
+Status downgrade_store(const std::string& dir, std::optional<Millis>) {
+  const Status status = open_rocks(common_options(rocksdb::NewLRUCache(32_MiB)), dir, RocksAccess::kRead).status();
+  return status.ok() ? status : status.with("this build has the old RocksDB itself; use one with 9.10 or later");
+}
 #else
 namespace {
 
@@ -69,13 +74,29 @@ class DowngradeProgress final : public rocksdb::EventListener {
 
 class Downgrade {
  public:
-  Downgrade(rocksdb::DB& db, uint64_t bytes_max) : db_(db), bytes_left_(bytes_max) {}
+  explicit Downgrade(rocksdb::DB& db) : db_(db) {}
+
+  Status run_for(std::optional<Millis> time_max) {
+    tables_ = tables_of(db_);
+    if (is_done()) return {};
+    Status too_slow(ErrorCode::kTimeout, "some tables of RocksDB must still be rewritten");
+    if (time_max == Millis(0)) return too_slow;
+    std::future<Status> done = std::async(std::launch::async, [this] { return run(); });
+    if (!time_max || done.wait_for(*time_max) == std::future_status::ready) return done.get();
+    rocksdb::CancelAllBackgroundWork(&db_);
+    done.wait();
+    return too_slow;
+  }
+
+ private:
+  bool is_done() const { return std::ranges::none_of(tables_, has_new_bound) && has_one_order(tables_of_level(0)); }
 
   Status run() {
     for (int compactions = 0;; ++compactions) {
       tables_ = tables_of(db_);
+      if (is_done()) return {};
+      log::info("RocksDB: compacting tables, so that older releases can open the data");
       const auto refused = std::ranges::find_if(tables_, has_new_bound);
-      if (refused == tables_.end() && has_one_order(tables_of_level(0))) return {};
       if (compactions > kPartialCompactionsMax) return {ErrorCode::kIo, "RocksDB: compactions leave new bounds"};
       if (compactions == kPartialCompactionsMax) {
         FLUX_RETURN_IF_ERROR(compact(std::ranges::min(tables_, {}, &Table::smallestkey).smallestkey,
@@ -87,25 +108,14 @@ class Downgrade {
     }
   }
 
- private:
   std::vector<Table> tables_of_level(int level) const {
     std::vector<Table> found;
     std::ranges::copy_if(tables_, std::back_inserter(found), [&](const Table& each) { return each.level == level; });
     return found;
   }
 
-  Status spend(uint64_t bytes) {
-    if (bytes > bytes_left_) return {ErrorCode::kTooLarge, fmt::format("{} MiB must be rewritten", bytes / 1_MiB)};
-    bytes_left_ -= bytes;
-    log::info("RocksDB: compacting about {} MiB, so that older releases can open the data", bytes / 1_MiB);
-    return {};
-  }
-
   // The last level keeps no erased ranges.
   Status compact(const std::string& first, const std::string& last) {
-    uint64_t bytes = 0;
-    for (const Table& each : tables_) bytes += each.smallestkey <= last && first <= each.largestkey ? each.size : 0;
-    FLUX_RETURN_IF_ERROR(spend(bytes));
     rocksdb::CompactRangeOptions options;
     options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForceOptimized;
     const rocksdb::Slice begin(first), end(last);
@@ -116,13 +126,8 @@ class Downgrade {
     const rocksdb::Options settings = db_.GetOptions();
     int next = settings.num_levels - 1;
     for (const Table& each : tables_) next = each.level > 0 ? std::min(next, each.level) : next;
-    uint64_t bytes = 0;
     std::vector<std::string> names;
-    for (const Table& each : tables_) {
-      if (each.level <= next) bytes += each.size;
-      if (each.level == 0) names.push_back(each.name);
-    }
-    FLUX_RETURN_IF_ERROR(spend(bytes));
+    for (const Table& each : tables_of_level(0)) names.push_back(each.name);
     rocksdb::CompactionOptions options;
     options.compression = rocksdb::kDisableCompressionOption;  // that of the store
     options.output_file_size_limit = settings.target_file_size_base;
@@ -130,20 +135,19 @@ class Downgrade {
   }
 
   rocksdb::DB& db_;
-  uint64_t bytes_left_;
   std::vector<Table> tables_;
 };
 
 }  // namespace
 
-Status downgrade_store(const std::string& dir, uint64_t bytes_max) {
+Status downgrade_store(const std::string& dir, std::optional<Millis> time_max) {
   rocksdb::Options settings = common_options(rocksdb::NewLRUCache(32_MiB));
   settings.disable_auto_compactions = true;
   settings.listeners.push_back(std::make_shared<DowngradeProgress>());
   // A manifest keeps the bounds of deleted tables, and each opening begins a new one.
   for (int opening = 0; opening < 2; ++opening) {
     FLUX_TRY(const std::unique_ptr<rocksdb::DB> db, open_rocks(settings, dir, RocksAccess::kWrite));
-    FLUX_RETURN_IF_ERROR(Downgrade(*db, opening == 0 ? bytes_max : 0).run());
+    FLUX_RETURN_IF_ERROR(Downgrade(*db).run_for(opening == 0 ? time_max : Millis(0)));
     FLUX_RETURN_IF_ERROR(from_rocks(db->Close(), "close " + dir));
   }
   return {};

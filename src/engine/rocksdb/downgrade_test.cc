@@ -74,13 +74,13 @@ TEST_F(StoreDowngrade, lets_the_old_library_read_what_it_refused) {
   for (uint64_t seed = 1; seed <= 3 || (must_refuse && refused < 2 && seed <= 60); ++seed) {
     fill(seed);
     refused += system_reads_all() ? 0 : 1;
-    // Without the right to rewrite anything, it may succeed only if nothing is in the way.
-    const Status cheap = downgrade_store(path, 0);
-    EXPECT_TRUE(cheap.ok() ? system_reads_all() : cheap.code() == ErrorCode::kTooLarge) << seed;
-    const Status status = downgrade_store(path, UINT64_MAX);
+    // It may be broken off, but must not claim a success then.
+    const Status cheap = downgrade_store(path, Millis(seed % 3));
+    EXPECT_TRUE(cheap.ok() ? system_reads_all() : cheap.code() == ErrorCode::kTimeout) << seed;
+    const Status status = downgrade_store(path, std::nullopt);
     ASSERT_TRUE(status.ok()) << status.to_string();
     EXPECT_TRUE(system_reads_all()) << seed;
-    EXPECT_TRUE(downgrade_store(path, 0).ok()) << "nothing is left to do";
+    EXPECT_TRUE(downgrade_store(path, Millis(0)).ok()) << "nothing is left to do";
   }
   EXPECT_EQ(refused > 0, must_refuse);
 }
@@ -97,13 +97,13 @@ TEST_F(StoreDowngrade, empties_a_first_level_whose_order_is_in_doubt) {
   ASSERT_TRUE(db->Put({}, "z", "2").ok() && db->Flush({}).ok());
   db.reset();
   expected = {{"a", "1"}, {"m", "new"}, {"z", "2"}};
-  EXPECT_EQ(downgrade_store(path, 0).code(), ErrorCode::kTooLarge);
-  EXPECT_TRUE(downgrade_store(path, UINT64_MAX).ok());
+  EXPECT_EQ(downgrade_store(path, Millis(0)).code(), ErrorCode::kTimeout);
+  EXPECT_TRUE(downgrade_store(path, std::nullopt).ok());
   EXPECT_TRUE(system_reads_all());
 }
-
-TEST_F(StoreDowngrade, creates_no_store) { EXPECT_FALSE(downgrade_store(path, UINT64_MAX).ok()); }
 #endif
+
+TEST_F(StoreDowngrade, creates_no_store) { EXPECT_FALSE(downgrade_store(path, std::nullopt).ok()); }
 
 }  // namespace
 }  // namespace flux::engine::testing

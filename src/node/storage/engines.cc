@@ -10,8 +10,8 @@
 namespace flux::node {
 namespace {
 
-// Rewriting so much takes some seconds, which service managers grant a process that stops.
-constexpr uint64_t kDowngradeAtStopBytesMax = 512_MiB;
+// Kubernetes grants a process 30 seconds to stop.
+constexpr Millis kDowngradeAtStopMax{10'000};
 
 std::string store_dir(const std::string& data_dir) { return data_dir + "/rocksdb"; }
 
@@ -40,7 +40,7 @@ Status Engines::flush() { return rocks_ ? rocks_->flush() : Status(); }
 void Engines::close_for_downgrade(const std::string& data_dir) {
   if (!rocks_) return;
   rocks_.reset();
-  const Status status = engine::downgrade_store(store_dir(data_dir), kDowngradeAtStopBytesMax);
+  const Status status = engine::downgrade_store(store_dir(data_dir), kDowngradeAtStopMax);
   if (status.ok()) return;
   log::warn("{} -> before an older release starts on this directory, run: fluxkv downgrade --data-dir {}",
             status.message(), data_dir);
@@ -61,7 +61,7 @@ Status downgrade_directory(env::Fs& fs, const std::string& data_dir) {
                         data_dir, identity.pinned)};
   }
   if (identity.engine != EngineKind::kRocksDb) return {};
-  return engine::downgrade_store(store_dir(data_dir), UINT64_MAX);
+  return engine::downgrade_store(store_dir(data_dir), std::nullopt);
 }
 
 }  // namespace flux::node
