@@ -46,17 +46,17 @@ werror_of() { [ ! -f "build/$1/CMakeCache.txt" ] || sed -n 's/^FLUX_WERROR:BOOL=
 # A change of FLUX_WERROR compiles everything again, so a directory keeps its value unless the environment has one.
 # ./run needs no packages for tests, so a build directory may be older than they are.
 configure() {
-  local output current wanted
+  local output current wanted step
   current=$(werror_of "$1")
   wanted=${FLUX_WERROR:-${current:-ON}}
   if [ -f "build/$1/build.ninja" ] && [ "$wanted" = "$current" ] &&
     ! grep -qs '^GTest_DIR:.*NOTFOUND' "build/$1/CMakeCache.txt"; then
-    output=$(ninja -C "build/$1" build.ninja 2>&1) && return
+    step=(ninja -C "build/$1" build.ninja)
   else
-    output=$(cmake --preset "$1" -DFLUX_WERROR="$wanted" 2>&1) && return
+    step=(cmake --preset "$1" -DFLUX_WERROR="$wanted")
   fi
-  echo "$output" >&2
-  exit 1
+  output=$("${step[@]}" 2>&1) || { echo "$output" >&2; exit 1; }
+  sed -n '/^CMake Warning at cmake\/rocksdb/,/^$/p' <<<"$output" >&2
 }
 build() {
   local preset=$1; shift
