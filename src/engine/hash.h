@@ -3,9 +3,9 @@
 #pragma once
 
 #include <cstdint>
-#include <cstring>
 #include <string_view>
 
+#include "base/codec.h"
 #include "engine/family.h"
 
 namespace flux::engine {
@@ -15,20 +15,26 @@ inline uint64_t fold_multiply(uint64_t a, uint64_t b) {
   return static_cast<uint64_t>(product) ^ static_cast<uint64_t>(product >> 64);
 }
 
+// Returns up to 8 bytes as a little-endian number. Overlapping loads of a fixed size save a call of memcpy.
+inline uint64_t load_bytes(const char* at, size_t size) {
+  if (size >= 4) {
+    const uint64_t low = get_fixed_at<uint32_t>(at), high = get_fixed_at<uint32_t>(at + size - 4);
+    return low | high << 8 * (size - 4);
+  }
+  const auto byte = [at](size_t place) { return uint64_t{static_cast<uint8_t>(at[place])} << 8 * place; };
+  return size == 0 ? 0 : byte(0) | byte(size / 2) | byte(size - 1);
+}
+
 inline uint64_t hash_bytes(uint64_t seed, std::string_view bytes) {
   constexpr uint64_t kOdd1 = 0xA0761D6478BD642FULL;
   constexpr uint64_t kOdd2 = 0xE7037ED1A0B428DBULL;
-  const auto load = [](const char* at, size_t size) {
-    uint64_t word = 0;
-    if (size > 0) std::memcpy(&word, at, size);  // `at` may be null if size is 0
-    return word;
-  };
   uint64_t state = seed ^ fold_multiply(bytes.size() ^ kOdd1, kOdd2);
   const char* at = bytes.data();
   size_t left = bytes.size();
-  for (; left > 16; at += 16, left -= 16) state = fold_multiply(load(at, 8) ^ kOdd1, load(at + 8, 8) ^ state);
-  const uint64_t first = load(at, left < 8 ? left : 8);
-  const uint64_t second = left > 8 ? load(at + 8, left - 8) : 0;
+  for (; left > 16; at += 16, left -= 16)
+    state = fold_multiply(get_fixed_at<uint64_t>(at) ^ kOdd1, get_fixed_at<uint64_t>(at + 8) ^ state);
+  const uint64_t first = load_bytes(at, left < 8 ? left : 8);
+  const uint64_t second = left > 8 ? load_bytes(at + 8, left - 8) : 0;
   return fold_multiply(kOdd2 ^ state, fold_multiply(first ^ kOdd1, second ^ state));
 }
 

@@ -22,6 +22,15 @@ Map contents(const Leaf& leaf) {
 
 uint64_t hash_of(std::string_view key) { return hash_bytes(1, key); }
 
+TEST(Hash, loads_each_number_of_bytes_as_memcpy_does) {
+  const char* const bytes = "\x81\x02\xF3\x04\x95\x06\x07\xE8";
+  for (size_t size = 0; size <= 8; ++size) {
+    uint64_t copied = 0;
+    std::memcpy(&copied, bytes, size);
+    EXPECT_EQ(load_bytes(bytes, size), copied) << size;
+  }
+}
+
 TEST(Leaf, random_operations) {
   for (uint64_t seed = 1; seed <= 30; ++seed) {
     MemoryMeter meter;
