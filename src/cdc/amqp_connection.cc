@@ -1,7 +1,12 @@
 #include "cdc/amqp_connection.h"
 
+#if __has_include(<rabbitmq-c/amqp.h>)
+#include <rabbitmq-c/ssl_socket.h>
+#include <rabbitmq-c/tcp_socket.h>
+#else
 #include <amqp_ssl_socket.h>
 #include <amqp_tcp_socket.h>
+#endif
 #include <fmt/core.h>
 #include <openssl/ssl.h>
 

@@ -1,8 +1,13 @@
 // A connection to RabbitMQ with one channel, over AMQP 0.9.1.
 #pragma once
 
+#if __has_include(<rabbitmq-c/amqp.h>)
+#include <rabbitmq-c/amqp.h>
+#include <rabbitmq-c/framing.h>
+#else
 #include <amqp.h>
 #include <amqp_framing.h>
+#endif
 
 #include <optional>
 #include <string>

@@ -16,8 +16,7 @@ std::string Target::shown() const {
 
 Result<Target> parse_target(env::Fs& fs, std::string_view text, const std::vector<std::string_view>& allowed) {
   const auto wrong = [](std::string_view why) { return Status(ErrorCode::kInvalidArgument, std::string(why)); };
-  const boost::urls::result<boost::urls::url_view> parsed =
-      boost::urls::parse_uri(boost::urls::string_view(text.data(), text.size()));
+  const auto parsed = boost::urls::parse_uri(boost::core::string_view(text.data(), text.size()));
   if (!parsed || parsed->host().empty()) {
     return wrong("this is no address such as mysql://user@host:3306/database");
   }

@@ -55,7 +55,7 @@ Result<Enum> named(const std::array<std::string_view, N>& names, std::string_vie
   return Status(ErrorCode::kInvalidArgument, fmt::format("'{}' cannot be '{}'", field, name.substr(0, 64)));
 }
 
-std::string quoted(const std::optional<std::string>& value) {
+std::string in_quotes(const std::optional<std::string>& value) {
   if (!value) return "nothing";
   std::string out;
   append_string(out, *value);
@@ -132,13 +132,13 @@ std::string to_text(const Operation& operation) {
   std::string out =
       fmt::format("client {} #{}  {:.6f}..", operation.client, operation.number, seconds(operation.called_us));
   out += operation.outcome == Outcome::kOk ? fmt::format("{:.6f}", seconds(operation.returned_us)) : "?";
-  out += fmt::format("  {} {}", to_string(operation.kind), quoted(operation.key));
-  if (operation.kind != Kind::kGet && operation.kind != Kind::kDelete) out += " " + quoted(operation.argument);
+  out += fmt::format("  {} {}", to_string(operation.kind), in_quotes(operation.key));
+  if (operation.kind != Kind::kGet && operation.kind != Kind::kDelete) out += " " + in_quotes(operation.argument);
   out += " -> ";
   if (operation.outcome != Outcome::kOk) {
     out += to_string(operation.outcome);
   } else {
-    out += operation.kind == Kind::kSet ? "ok" : quoted(operation.result);
+    out += operation.kind == Kind::kSet ? "ok" : in_quotes(operation.result);
   }
   return out;
 }
