@@ -105,7 +105,7 @@ class TxnBatch {
   // Takes the effects of the run, and divides them among the groups. A run of more than `prepare_bytes` gets Prepares
   // of that size; 0: none does.
   Result<Prepares> divide_effects(TxnRun& run, size_t prepare_bytes);
-  // Whoever waits for copies of the transaction must wait for those of its Prepares, too.
+  // Moves the group's position in the reply, so that WAIT covers the Prepare.
   void note_prepared(GroupId group, Index index) { participants_.at(group).position.index = index; }
 
   // A request of the batch, as it follows the Decide in its entry.
