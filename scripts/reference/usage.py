@@ -12,7 +12,7 @@ SYNTAX = re.compile(r"""
     (?:\ (?!Excludes:|Needs:)
       (?P<type>NAME\[=\S+|\S*=H:P\S*?\.\.\.|[^\s=]+?)  # some placeholders contain an equals sign
       (?::\{(?P<choices>.*?)\} | :\w+\ in\ \[(?P<low>\S+)\ -\ (?P<high>\S+)\] | :(?P<size>SIZE)\ \[.*?\])?
-      (?:=(?P<default>\S+))?
+      (?:=(?P<default>\S+) | \ (?P<new_default>\[\S+\]))?  # the second form is that of newer versions
     )?
     (?P<repeats>\ \.\.\.)?
     (?:\ REQUIRED)?
@@ -68,7 +68,7 @@ class Command:
 
 
 def parse_parameter(syntax: str, summary: str) -> Parameter:
-    found = SYNTAX.fullmatch(syntax)
+    found = SYNTAX.fullmatch(" ".join(syntax.split()))
     if found is None:
         raise ValueError(f"--help has a row that cannot be parsed: {syntax}")
     value = found["size"] or TYPE_NAMES.get(found["type"], found["type"] or "")
@@ -82,8 +82,8 @@ def parse_parameter(syntax: str, summary: str) -> Parameter:
     if found["relations"]:
         notes.append(f"{found['relations'].strip()}.")
     return Parameter(names=found["names"].split(","), value=value, choices=value.split("|") if "|" in value else [],
-                     default=(found["default"] or "").strip("[]"), repeats=bool(found["repeats"]), summary=summary,
-                     notes=notes)
+                     default=(found["default"] or found["new_default"] or "").strip("[]"),
+                     repeats=bool(found["repeats"]), summary=summary, notes=notes)
 
 
 def rows(text: str, title: str) -> Iterator[tuple[str, str]]:

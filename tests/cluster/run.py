@@ -4,6 +4,7 @@ A test may have the attributes `quick` (part of ./test --quick) and `alone` (it 
 busy, so ./test runs no other servers beside it).
 """
 import argparse
+import functools
 import importlib
 import os
 import pathlib
@@ -22,6 +23,8 @@ sys.path.append(str(HERE.parent))  # for the package upgrade
 # Tests look for these codes in the text of an error. Newer releases of redis-py would cut them off.
 for error_code in ("OOM", "WRONGPASS"):
     redis.connection.DefaultParser.EXCEPTION_CLASSES.pop(error_code, None)
+# Since version 6, redis-py repeats a command whose connection broke. Tests must see that, and count each command once.
+redis.Redis.__init__ = functools.partialmethod(redis.Redis.__init__, retry=None)
 
 
 def is_chosen(function, options):

@@ -23,7 +23,7 @@ from cluster import BIN, Cluster, wait_for
 from test_tls import TlsCluster
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-RUBY_CLIENT = ("/usr/lib/x86_64-linux-gnu/rubygems-integration/3.1.0/gems/grpc-1.51.1/src/ruby/pb/test/client.rb")
+PRINT_GEM_DIR = 'print Gem::Specification.find_by_name("grpc").gem_dir'
 CASES = ("empty_unary", "large_unary", "client_streaming", "server_streaming", "ping_pong", "empty_stream",
          "cancel_after_begin", "cancel_after_first_response", "timeout_on_sleeping_server", "status_code_and_message",
          "custom_metadata", "unimplemented_method", "unimplemented_service", "client_compressed_unary",
@@ -90,11 +90,12 @@ def refusal(function):
 
 
 def test_the_cases_of_the_grpc_project():
+    client = subprocess.check_output(["ruby", "-e", PRINT_GEM_DIR], text=True) + "/src/ruby/pb/test/client.rb"
     server = subprocess.Popen([str(BIN / "interop_server")], stdout=subprocess.PIPE, text=True)
     try:
         port = server.stdout.readline().strip()
         for case in CASES:
-            done = subprocess.run(["ruby", RUBY_CLIENT, "--server_host=127.0.0.1", f"--server_port={port}",
+            done = subprocess.run(["ruby", client, "--server_host=127.0.0.1", f"--server_port={port}",
                                    f"--test_case={case}"], capture_output=True, text=True, timeout=60)
             assert f"OK: {case}" in done.stdout, (case, done.stdout, done.stderr[-2000:])
     finally:

@@ -2,6 +2,7 @@
 import concurrent.futures
 import json
 import random
+import re
 import threading
 import time
 
@@ -427,7 +428,7 @@ def test_what_cannot_be_is_refused_in_words():
                 raise AssertionError(f"{words} is taken")
             except redis.ResponseError as refusal:
                 assert error in str(refusal), (words, refusal)
-        assert "1 to 1000" in cluster.ctl("plan", "limits", "--moves", "0", ok=False)
+        assert re.search("1 (to|-) 1000", cluster.ctl("plan", "limits", "--moves", "0", ok=False))
         cluster.ctl("plan", "limits", "--moves", "20")
         limits = json.loads(cluster.ctl("-o", "json", "plan", "limits"))
         assert limits == {"moves": 20, "moves_per_group": 2, "member_changes": 4}, limits

@@ -36,5 +36,6 @@ def details(flag, syntax):
         yield f"{flag} takes {limits.group(1)}"
     if variable := re.search(r"\(Env:(\w+)\)", syntax):
         yield f"{flag} environment {variable.group(1)}"
-    if default := re.search(r"(?<![(\[])=(?!H:P|HOST)(\S+)", syntax):  # some placeholders are like NAME=H:P or N[=X]
-        yield f"{flag} default {default.group(1)}"
+    # CLI11 writes TYPE=DEFAULT, or in newer versions TYPE [DEFAULT]. Some placeholders are like NAME=H:P or N[=X].
+    if default := re.search(r"(?<![(\[])=(?!H:P|HOST)(\S+)| \[(\S+)\](?= |$)", syntax):
+        yield f"{flag} default {default.group(1) or default.group(2)}"
