@@ -22,6 +22,12 @@ constexpr uint64_t kQuietTicks = 100;
 // A single backup that has not reported for so long was given up.
 constexpr uint64_t kBackupSilenceMaxMs = 3'600'000;
 
+// RocksDB saves in the background, and a failure shows at the next write. An idle node would seem well until then.
+void probe_engine(Replica& replica) {
+  if (!replica.running() || replica.install()) return;
+  if (Status status = replica.engine().write_part({}); !status.ok()) replica.halt(std::move(status));
+}
+
 scrub::NodeParts parts_for_scrubs(NodeShared& shared) {
   return {.self = shared.identity.node,
           .options = shared.options,
@@ -510,6 +516,7 @@ void Worker::on_tick() {
       replica->give_way_if_disk_is_late(now);
       replica->end_idle_key_feeds(now);
       replica->maintain_engine();
+      if (options().engine == EngineKind::kRocksDb) probe_engine(*replica);
       replica->limit_tail(memory == 0 ? SIZE_MAX : memory / 16 / (replicas_.size() * shared_.world.loops.size()));
     }
     const LogLength log = shared_.wal.must_shrink() ? LogLength::kTooLong : LogLength::kLong;

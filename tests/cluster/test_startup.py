@@ -299,6 +299,22 @@ def test_a_full_disk_under_rocksdb_loses_nothing():
         assert taken(data)
 
 
+def test_an_idle_node_ends_when_rocksdb_cannot_save():
+    with Cluster(1, "rocksdb") as cluster:
+        node = cluster.nodes[0]
+        data = redis.Redis(port=node.resp, socket_timeout=30)
+        keys = [f"k{number}" for number in range(2_000)]
+        data.mset({"large": bytes(8 << 20), **dict.fromkeys(keys, "v")})
+        (node.data / "rocksdb").rename(node.data / "away")
+        data.delete(*keys)  # so many deletions are saved a second later
+        assert node.process.wait(30) == 1
+        node.process = None
+        (node.data / "away").rename(node.data / "rocksdb")
+        node.start()
+        cluster.wait_ready()
+        assert data.keys() == [b"large"]
+
+
 def test_a_full_disk_of_one_node_is_hardly_noticed():
     """The leader's disk is full. Another node leads soon, and all three serve clients."""
     cluster = Cluster(3)

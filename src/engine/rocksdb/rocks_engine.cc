@@ -213,7 +213,7 @@ Status RocksEngine::write(Batch&& batch) {
 Status RocksEngine::write_part(Batch&& batch) {
   FLUX_RETURN_IF_ERROR(check_writable());
   FLUX_RETURN_IF_ERROR(check_key_sizes(batch));
-  is_whole_ = false;
+  is_whole_ = is_whole_ && batch.empty();
   for (size_t i = 0; i < batch.size() && failure_.ok(); ++i) {
     const Batch::Change change = batch.change(i);
     failure_ = change.kind == Batch::Kind::kEraseRange ? erase_range(change) : change_key(change);
