@@ -13,6 +13,11 @@ if(FLUX_SANITIZE STREQUAL "thread")
   add_dependencies(flux_engine flux_engine_tsan)
 endif()
 
+if(FLUX_TESTS)
+  add_executable(cut_ranges EXCLUDE_FROM_ALL testing/cut_ranges_main.cc)
+  target_link_libraries(cut_ranges PRIVATE flux_engine FluxKV::rocksdb)
+endif()
+
 flux_test(engine
   SOURCES batch_test.cc engine_test.cc engine_model_test.cc snapshot_file_test.cc memory/leaf_test.cc
           rocksdb/disk_faults_test.cc rocksdb/downgrade_test.cc rocksdb/erased_ranges_test.cc rocksdb/layers_test.cc

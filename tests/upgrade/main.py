@@ -24,7 +24,7 @@ def main():
         parser.error("--rounds must be at least 1")
     old = release.find(arguments.commit, arguments.bin)
     if "FLUX_BIN" not in os.environ:
-        release.build_tree(ROOT)
+        release.build_tree(ROOT, "cut_ranges")
     engines = [arguments.engine] if arguments.engine else ENGINES
     if arguments.rounds:
         return 0 if rounds.run(old, engines, range(arguments.seed, arguments.seed + arguments.rounds)) else 1
@@ -32,6 +32,7 @@ def main():
         rolling.upgrade(old, engine, arguments.seed)
     if "rocksdb" in engines and not old.is_version_0:
         way_back.run(old, arguments.seed)
+        way_back.cure(old, arguments.seed)
     return 0
 
 

@@ -56,7 +56,7 @@ def build(commit):
     return tree / "build/release/bin"
 
 
-def build_tree(tree):
+def build_tree(tree, *targets):
     print(f"== building {tree}", flush=True)
-    if subprocess.run([tree / "x", "build", "release", "fluxkv", "fluxctl"]).returncode != 0:
+    if subprocess.run([tree / "x", "build", "release", "fluxkv", "fluxctl", *targets]).returncode != 0:
         sys.exit(f"upgrade: the build of {tree} has failed; see its output above")

@@ -14,7 +14,7 @@ VALUE_BYTES, VALUES_A_STEP, STEPS = 20_000, 1_500, 8
 
 
 def churn(cluster, expected, rng):
-    """Erases ranges between tables, and lets compactions cut them."""
+    """Erases ranges between tables while shards move."""
     for _ in range(STEPS):
         keyspace = rng.choice(KEYSPACES)
         pipeline = cluster.client(keyspace).pipeline(transaction=False)
@@ -52,6 +52,10 @@ def is_refused(node):
     return True
 
 
+def downgrade(node):
+    return [CURRENT.bin / "fluxkv", "downgrade", "--data-dir", node.data]
+
+
 def run(old, seed, rounds=6):
     """The new binary ends by SIGKILL and SIGTERM in turn. Only a kill, or a warning, may call for the command."""
     print(f"== the way back to {old.name}, after heavy flushes and moves", flush=True)
@@ -75,8 +79,49 @@ def run(old, seed, rounds=6):
             if is_refused(node):
                 assert is_killed or has_warned
                 refused += 1
-                subprocess.run([CURRENT.bin / "fluxkv", "downgrade", "--data-dir", node.data], check=True, timeout=600)
+                subprocess.run(downgrade(node), check=True, timeout=600)
             cluster.start()
             compare(cluster, expected)
             print(f"   round {number + 1}: {sum(map(len, expected.values()))} keys compared", flush=True)
     print(f"ok: {rounds} ways back; {refused} needed 'fluxkv downgrade'")
+
+
+def cure(old, seed):
+    """With tables of the usual size a refusal is rare, so `cut_ranges` provokes one for each cure."""
+    print(f"== the way back to {old.name}, after a refusal", flush=True)
+    rng = random.Random(seed)
+
+    def by_command(node):
+        subprocess.run(downgrade(node), check=True, timeout=600, capture_output=True)
+
+    def by_interrupted_command(node):
+        with subprocess.Popen(downgrade(node), stderr=subprocess.PIPE, text=True) as process:
+            next((line for line in process.stderr if "compacting" in line), None)
+            process.kill()
+        by_command(node)
+
+    def by_stop(node):
+        node.bin = CURRENT.bin
+        node.start()
+        wait_for("the start", node.ready, 120)
+        assert node.terminate(60) == 0
+        node.bin = old.bin
+
+    for remedy in (by_command, by_interrupted_command, by_stop):
+        with MixedCluster(old, 1, "rocksdb", ["--groups", "3"]) as cluster:
+            node = cluster.nodes[0]
+            cluster.start()
+            values = {b"k%d" % number: rng.randbytes(100) for number in range(1_000)}
+            cluster.client("default").mset(values)
+            for _ in range(60):
+                cluster.stop()
+                subprocess.run([CURRENT.bin / "cut_ranges", node.data / "rocksdb", str(rng.randrange(10**9))],
+                               check=True, timeout=600)
+                if is_refused(node):
+                    break
+            else:
+                raise AssertionError("the old release refuses nothing")
+            remedy(node)
+            cluster.start()
+            compare(cluster, {"default": {key: hashlib.sha1(value).digest() for key, value in values.items()}})
+        print(f"ok: {remedy.__name__.replace('_', ' ')}", flush=True)

@@ -3,10 +3,11 @@
 
 #include <atomic>
 #include <set>
-#include <thread>
 
+#include "base/log.h"
 #include "base/rng.h"
 #include "engine/rocksdb/old_rocks.h"
+#include "engine/rocksdb/rocks_options.h"
 #include "engine/testing/engine_fixture.h"
 #include "engine/testing/watched_disk.h"
 
@@ -97,11 +98,6 @@ class FaultyLife {
   std::unique_ptr<Engine> engine_;
 };
 
-bool happens_soon(const std::function<bool()>& condition) {
-  for (int i = 0; i < 30'000 && !condition(); ++i) std::this_thread::sleep_for(std::chrono::milliseconds(2));
-  return condition();
-}
-
 // "sync MANIFEST-000005" becomes "sync MANIFEST-".
 std::string kind_of(std::string step) {
   std::erase_if(step, [](char each) { return each >= '0' && each <= '9'; });
@@ -128,7 +124,7 @@ TEST_P(DiskFaults, at_any_step_lose_nothing_that_was_durable) {
     const bool has_ended = life.open().ok() && life.write(5).ok() && life.write(100).ok() && life.open().ok() &&
                            life.write(100).ok() && life.clear().ok();
     if (has_ended) {
-      EXPECT_TRUE(happens_soon([&] { return has_failed || life.table_bytes() < 10_KiB; }));
+      EXPECT_TRUE(comes_true([&] { return has_failed || life.table_bytes() < 10_KiB; }));
     }
     life.expect_whole_after_restart();
   }
@@ -149,10 +145,21 @@ TEST(FailedManifest, keeps_its_tables_when_the_compactor_looks_for_unused_ones) 
     life.fail([&](const std::string& step) { return step.starts_with("sync MANIFEST") && --left == 0; },
               rocksdb::Status::IOError());
     static_cast<void>(life.erase_all().ok());
-    ASSERT_TRUE(happens_soon([&] { return left <= 0; }));
+    ASSERT_TRUE(comes_true([&] { return left <= 0; }));
     // The compactor looks after its pause, and when it ends.
     life.expect_whole_after_restart();
   }
+}
+
+TEST(RocksLog, shows_trouble_at_the_usual_level_and_nothing_else) {
+  std::vector<std::string> lines;
+  log::set_writer([&](log::Level, std::string_view line) { lines.emplace_back(line); });
+  const std::shared_ptr<rocksdb::Logger> logger = common_options(rocksdb::NewLRUCache(1_MiB)).info_log;
+  rocksdb::Info(logger, "flush %d began", 1);
+  rocksdb::Warn(logger, "table %d opened without unique ID", 2);
+  rocksdb::Error(logger, "flush %d failed", 1);
+  log::set_writer(nullptr);
+  EXPECT_THAT(lines, ::testing::ElementsAre(::testing::HasSubstr("RocksDB: flush 1 failed")));
 }
 
 TEST(MissingCurrentFile, is_an_error_and_no_table_is_deleted) {

@@ -7,46 +7,18 @@
 #include <cstdio>
 #include <map>
 
-#include "base/rng.h"
 #include "engine/rocksdb/rocks_options.h"
+#include "engine/testing/cut_ranges.h"
 #include "engine/testing/engine_fixture.h"
 
 namespace flux::engine::testing {
 namespace {
 
-rocksdb::Options new_store_options() {
-  rocksdb::Options options = common_options(rocksdb::NewLRUCache(1_MiB));
-  options.create_if_missing = true;
-  return options;
-}
-
 class StoreDowngrade : public ::testing::Test {
  protected:
-  // Small tables in many levels, with erased ranges that compactions cut.
   void fill(uint64_t seed) {
     std::filesystem::remove_all(path);
-    expected.clear();
-    rocksdb::Options options = new_store_options();
-    options.target_file_size_base = 8_KiB;
-    options.max_bytes_for_level_base = 32_KiB;
-    options.max_bytes_for_level_multiplier = 3;
-    const std::unique_ptr<rocksdb::DB> db = open_rocks(options, path, RocksAccess::kWrite).value();
-    Rng rng(seed);
-    const auto key_of = [](uint64_t number) { return fmt::format("k{:05}", number); };
-    const rocksdb::Snapshot* const snapshot = db->GetSnapshot();  // as during a move
-    for (int round = 0; round < 40; ++round) {
-      rocksdb::WriteBatch batch;
-      const uint64_t first = rng.below(10'000);
-      const std::string low = key_of(first), high = key_of(first + rng.between(1, 3'000));
-      ASSERT_TRUE(batch.DeleteRange(low, high).ok());
-      expected.erase(expected.lower_bound(low), expected.lower_bound(high));
-      for (int i = 0; i < 300; ++i) {
-        const std::string key = key_of(rng.below(10'000));
-        ASSERT_TRUE(batch.Put(key, expected[key] = fmt::format("{}{}", rng.next(), rng.next())).ok());
-      }
-      ASSERT_TRUE(db->Write({}, &batch).ok() && db->Flush({}).ok());
-    }
-    db->ReleaseSnapshot(snapshot);
+    expected = cut_ranges(path, "k", seed).value();
   }
 
   static std::string output_of(const std::string& command) {
@@ -87,7 +59,8 @@ TEST_F(StoreDowngrade, lets_the_old_library_read_what_it_refused) {
 
 #if ROCKSDB_MAJOR > 7
 TEST_F(StoreDowngrade, empties_a_first_level_whose_order_is_in_doubt) {
-  const rocksdb::Options options = new_store_options();
+  rocksdb::Options options = common_options(rocksdb::NewLRUCache(1_MiB));
+  options.create_if_missing = true;
   std::unique_ptr<rocksdb::DB> db = open_rocks(options, path, RocksAccess::kWrite).value();
   ASSERT_TRUE(db->Put({}, "m", "old").ok() && db->Flush({}).ok());
   // The table of "m" has a sequence number between those of "a" and "z".
@@ -103,7 +76,10 @@ TEST_F(StoreDowngrade, empties_a_first_level_whose_order_is_in_doubt) {
 }
 #endif
 
-TEST_F(StoreDowngrade, creates_no_store) { EXPECT_FALSE(downgrade_store(path, std::nullopt).ok()); }
+TEST_F(StoreDowngrade, creates_no_store) {
+  EXPECT_FALSE(downgrade_store(path, std::nullopt).ok());
+  EXPECT_FALSE(std::filesystem::exists(path));
+}
 
 }  // namespace
 }  // namespace flux::engine::testing

@@ -59,10 +59,6 @@ class Layers : public ::testing::Test {
     EXPECT_EQ(round_of(*engine), round);
     EXPECT_EQ(*engine->state_hash(), hash);
   }
-  static bool comes_true(const std::function<bool()>& condition) {
-    for (int i = 0; i < 6'000 && !condition(); ++i) std::this_thread::sleep_for(std::chrono::milliseconds(10));
-    return condition();
-  }
 
   TemporaryDir dir;
   const std::string db = dir.path() + "/db";

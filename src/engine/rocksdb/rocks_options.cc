@@ -16,17 +16,23 @@
 namespace flux::engine {
 namespace {
 
+// Parts of warnings that need no operator.
+constexpr std::string_view kUsualWarnings[] = {
+    "opened without unique ID",    // for each file that is ingested
+    "Tail prefetch size",          // likewise
+    "epoch numbers are inferred",  // for a store of version 7.8
+    "Trivially move files",        // an opening closes gaps between levels
+    "from from_level-",            // likewise
+    "DB::Open() failed",           // the caller reports it
+};
+
 // Passes RocksDB's messages to the log of the process. With its own log file, RocksDB aborts when the disk is full.
 class RocksLogger final : public rocksdb::Logger {
  public:
   void Logv(const char* format, va_list arguments) override { Logv(rocksdb::INFO_LEVEL, format, arguments); }
   void Logv(rocksdb::InfoLogLevel severity, const char* format, va_list arguments) override {
-    // RocksDB gives these warnings for every file that it ingests. The caller reports a failed opening.
-    const auto is_in_format = [&](std::string_view words) {
-      return std::string_view(format).find(words) != words.npos;
-    };
-    const bool is_usual = is_in_format("opened without unique ID") || is_in_format("Tail prefetch size") ||
-                          is_in_format("DB::Open() failed");
+    const bool is_usual = std::ranges::any_of(
+        kUsualWarnings, [&](std::string_view words) { return std::string_view(format).find(words) != words.npos; });
     const bool is_trouble = severity >= rocksdb::WARN_LEVEL && severity <= rocksdb::FATAL_LEVEL && !is_usual;
     const log::Level level = is_trouble ? log::Level::kWarn : log::Level::kDebug;
     if (!log::enabled(level)) return;
@@ -85,6 +91,10 @@ rocksdb::Options common_options(const std::shared_ptr<rocksdb::Cache>& cache) {
 
 Result<std::unique_ptr<rocksdb::DB>> open_rocks(const rocksdb::Options& options, const std::string& dir,
                                                 RocksAccess access) {
+  // RocksDB would leave a directory behind, also where it may create no store.
+  if (!options.create_if_missing && options.env->FileExists(dir).IsNotFound()) {
+    return Status(ErrorCode::kIo, fmt::format("RocksDB: the directory {} is missing", dir));
+  }
   if (access == RocksAccess::kWrite) FLUX_RETURN_IF_ERROR(prepare_directory(*options.env, dir));
 #if ROCKSDB_MAJOR < 10
   rocksdb::DB* db = nullptr;

@@ -3,9 +3,12 @@
 
 #include <gtest/gtest.h>
 
+#include <chrono>
 #include <filesystem>
+#include <functional>
 #include <memory>
 #include <string>
+#include <thread>
 #include <vector>
 
 #include "engine/engine.h"
@@ -25,6 +28,12 @@ inline constexpr RocksOptions kSmallRocks{
 inline Status seal_and_flush(Engine& engine) {
   engine.seal();
   return engine.flush();
+}
+
+// Waits up to a minute for the threads of RocksDB.
+inline bool comes_true(const std::function<bool()>& condition) {
+  for (int i = 0; i < 30'000 && !condition(); ++i) std::this_thread::sleep_for(std::chrono::milliseconds(2));
+  return condition();
 }
 
 inline std::string kind_name(const ::testing::TestParamInfo<Kind>& info) {
