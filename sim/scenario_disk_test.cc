@@ -97,6 +97,17 @@ TEST(Scenario, a_leader_whose_disk_stalls_gives_way) {
   EXPECT_TRUE(nodes.put(other, "k", "v").ok());
 }
 
+TEST(Scenario, a_stop_fails_if_the_log_cannot_be_synced) {
+  Nodes nodes(71, 1, small_log);
+  ASSERT_TRUE(nodes.put(0, "k", "v").ok());
+  nodes.settle();
+  nodes.fs(0).fail_once(env::testing::FsOp::kSync, 1, ErrorCode::kIo, "/wal");
+  EXPECT_EQ(nodes.node(0).close().code(), ErrorCode::kIo);
+  nodes.crash(0);
+  ASSERT_TRUE(nodes.start(0).ok());
+  EXPECT_EQ(nodes.get(0, "k").value, "v");
+}
+
 // The replica confirms the read with the leader, but its own log does not get as far. Another node answers.
 TEST(Scenario, reads_do_not_wait_for_a_disk_that_stalls) {
   Nodes nodes(72, 3, small_log);

@@ -222,6 +222,25 @@ TEST_F(PreparedTransactions, are_whole_whenever_either_leader_crashes) {
   }
 }
 
+TEST_F(PreparedTransactions, are_whole_if_a_deposed_leader_has_proposed_their_decision) {
+  const Roles role = roles();
+  const size_t leader = role.coordinator.value() - 1;
+  // The Decide reaches the followers, and the leader does not learn that.
+  nodes.network().set_tap([&](Passing& passing) {
+    GroupId group;
+    const bool is_answer =
+        raft_message(passing, group) && group == role.coordinator && passing.from != nodes.host_id(leader);
+    return is_answer && nodes.status(leader, group).transactions.counts.committed > 1 ? Fate::kDrop : Fate::kPass;
+  });
+  const auto pending = add(2, {a, b});
+  ASSERT_TRUE(nodes.until([&] { return nodes.leader(role.coordinator) != leader; }));
+  nodes.pass(Millis(100));
+  nodes.network().set_tap(nullptr);
+  ASSERT_TRUE(outcome(pending).ok());
+  EXPECT_EQ(value(a) + value(b), "22");
+  expect_nothing_left();
+}
+
 TEST_F(Transactions, T02_push_before_the_leader_has_applied_its_term) {
   const Roles role = roles();
   const size_t leader = role.coordinator.value() - 1;

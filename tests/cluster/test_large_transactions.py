@@ -89,3 +89,20 @@ def test_a_transaction_that_would_overflow_a_change_feed_is_refused():
             transaction.copy("source", f"{{one}}{number}")
         assert "change feeds; nothing was written" in error_of(transaction.execute)
         assert client.dbsize() == 1
+
+
+def test_a_transaction_beyond_a_limit_is_refused_and_writes_nothing():
+    with Cluster(1, flags=FLAGS) as cluster:
+        client = connect(cluster.nodes[0])
+        client.set("source", bytes(15 << 20))
+
+        def copy_to(keys):
+            transaction = client.pipeline().mset(pairs(10, 1))
+            for key in keys:
+                transaction.copy("source", key, replace=True)
+            return transaction.execute()
+        for keys in ("abcdefg", "a" * 18):  # 96 MiB of new values, and 256 MiB in all
+            assert "large values too often; nothing was written" in error_of(lambda: copy_to(keys))
+        assert client.dbsize() == 1
+        assert all(copy_to("abcde")) and client.strlen("e") == 15 << 20
+        wait_unlocked(cluster)
