@@ -11,7 +11,10 @@ namespace flux {
 std::string date_time_text(WallMillis time) {
   constexpr uint64_t kYear10000 = 253'402'300'800;
   const auto seconds = static_cast<std::time_t>(std::min(time.value() / 1000, kYear10000 - 1));
-  return fmt::format("{:%Y-%m-%dT%H:%M:%S}.{:03}Z", fmt::gmtime(seconds), time.value() % 1000);
+  // Clang 19 cannot compile the formatter of dates in fmt 10.1.
+  const std::tm utc = fmt::gmtime(seconds);
+  return fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:03}Z", utc.tm_year + 1900, utc.tm_mon + 1, utc.tm_mday,
+                     utc.tm_hour, utc.tm_min, utc.tm_sec, time.value() % 1000);
 }
 
 std::string human_bytes(double bytes) {

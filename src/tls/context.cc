@@ -1,6 +1,5 @@
 #include "tls/context.h"
 
-#include <fmt/chrono.h>
 #include <fmt/core.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
@@ -10,6 +9,7 @@
 #include <vector>
 
 #include "base/log.h"
+#include "base/progress.h"
 #include "base/text_file.h"
 #include "tls/openssl.h"
 
@@ -26,7 +26,10 @@ Status wrong(const PemFile& file, std::string_view what) {
   return Status(ErrorCode::kInvalidArgument, fmt::format("{} {}: {}", file.setting, file.path, what));
 }
 
-std::string day_of(int64_t seconds) { return fmt::format("{:%Y-%m-%d %H:%M} UTC", fmt::gmtime(seconds)); }
+std::string day_of(int64_t seconds) {
+  const std::string time = date_time_text(WallMillis(static_cast<uint64_t>(std::max<int64_t>(seconds, 0)) * 1000));
+  return fmt::format("{} {} UTC", time.substr(0, 10), time.substr(11, 5));
+}
 
 Result<std::vector<CertificatePtr>> read_certificates(const PemFile& file, std::string_view text) {
   const BioPtr bio = read_bio(text);

@@ -1,5 +1,4 @@
 // The commands cert create and cert revoke: the certificates of a first cluster.
-#include <fmt/chrono.h>
 #include <fmt/core.h>
 #include <fmt/ranges.h>
 
@@ -8,6 +7,7 @@
 #include <cctype>
 #include <filesystem>
 
+#include "base/progress.h"
 #include "base/values.h"
 #include "main/certificate_folder.h"
 #include "main/ctl/commands.h"
@@ -58,7 +58,7 @@ Result<Holder> parse_holder(const std::string& text, bool is_node, const std::st
 
 void print_result(const CertArguments& arguments, const std::vector<Holder>& made, const CertificateFolder& folder,
                   int64_t valid_until) {
-  const std::string until = fmt::format("{:%Y-%m-%d}", fmt::gmtime(valid_until));
+  const std::string until = date_time_text(WallMillis(static_cast<uint64_t>(valid_until) * 1000)).substr(0, 10);
   Rows rows = {{"NAME", "KIND", "FOLDER", "VALID UNTIL"}};
   for (const Holder& each : made) {
     rows.push_back({each.name, each.hosts.empty() ? "client" : "node", folder.folder_of(each.name), until});

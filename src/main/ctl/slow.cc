@@ -1,9 +1,9 @@
 // The command slow: the newest slow requests of all nodes.
-#include <fmt/chrono.h>
 #include <fmt/core.h>
 
 #include <algorithm>
 
+#include "base/progress.h"
 #include "main/ctl/answers.h"
 #include "main/ctl/client.h"
 
@@ -16,8 +16,8 @@ std::string millis(const json::object& request, std::string_view field) {
 }
 
 std::vector<std::string> row_of(const std::string& node, const json::object& request) {
-  const auto seconds = static_cast<std::time_t>(number(request, "at_ms") / 1000);
-  return {fmt::format("{:%Y-%m-%dT%H:%M:%SZ}", fmt::gmtime(seconds)),
+  const std::string time = date_time_text(WallMillis(number(request, "at_ms")));
+  return {time.substr(0, time.find('.')) + "Z",
           node,
           text(request, "door"),
           text(request, "command"),
