@@ -24,7 +24,7 @@ void forget_non_members(const Config& config, GroupId id, api::ScrubRecord& reco
   std::erase_if(record.wrong, has_left);
 }
 
-// A voter without an answer counts against every hash, so that a minority can never outvote the others.
+// A replica without an answer counts against every hash, so that a minority can never outvote the others.
 std::optional<uint64_t> hash_of_majority(const ReportScrub& report) {
   std::map<uint64_t, size_t> votes;
   for (const auto& [node, hash] : report.hashes) {

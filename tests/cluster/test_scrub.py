@@ -205,3 +205,29 @@ def test_data_of_released_versions_raises_no_false_alarm():
 
 
 test_an_altered_value_is_found_named_and_repaired.quick = True
+
+
+def test_standbys_count_when_their_voter_is_wrong():
+    with Cluster(1, flags=["--groups", "1"]) as cluster:
+        voter = cluster.nodes[0]
+        first = cluster.join("n2", "standby")
+        cluster.ctl("replication", "status", "--wait")
+        fill(cluster)
+        spoil(cluster, voter, {b"right value": b"wrong value"})
+        assert "no majority" in cluster.ctl("scrub", "now", "--group", "1", "--wait", ok=False)
+        assert not any(replica["awaits_repair"] for replica in scrubs(cluster)[1]["replicas"])
+        cluster.ctl("scrub", "repair", "--group", "1", "--trust", first.name, "--yes")
+        wait_for("the repair", lambda: "repaired n1" in cluster.ctl("scrub", "status"))
+
+        cluster.join("n3", "standby")
+        cluster.ctl("replication", "status", "--wait")
+        assert client_of(voter).set("later", "write")
+        cluster.wait_converged()
+        spoil(cluster, voter, {b"right value": b"wrong value"})
+        assert "n1" in cluster.ctl("scrub", "now", "--group", "1", "--wait", ok=False)
+        wait_for("the repair", lambda: scrubs(cluster)[1]["repairs"] == 2)
+        cluster.wait_ready()
+        assert client_of(voter).get(ODD_KEY) == b"right value"
+
+        first.kill()
+        assert "not compared: n2" in cluster.ctl("scrub", "now", "--group", "1", "--wait", ok=False)

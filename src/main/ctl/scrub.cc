@@ -52,6 +52,25 @@ struct ScrubVerdict {
   bool is_good = false;
 };
 
+// The names of the nodes that have a copy of the group now, and no hash in its comparison. `view` is of the cluster.
+std::string absent_from(const json::object& view, const json::object& group) {
+  json::array absent;
+  const auto consider = [&](uint64_t node) {
+    const auto is_it = [node](const json::value& replica) { return number(replica.as_object(), "node") == node; };
+    if (std::ranges::none_of(list(group, "replicas"), is_it)) absent.push_back(node);
+  };
+  if (const json::object* const members = with_id(list(view, "groups"), number(group, "id"))) {
+    for (const char* const kind : {"voters", "learners"}) {
+      for (const json::value& node : list(*members, kind)) consider(node.to_number<uint64_t>());
+    }
+  } else {
+    for (const json::value& node : list(view, "nodes")) {
+      if (text(node.as_object(), "state") != "removed") consider(number(node.as_object(), "id"));
+    }
+  }
+  return absent.empty() ? "" : node_names(view, absent);
+}
+
 ScrubVerdict verdict_of(const json::object& view, const json::object& group) {
   if (number(group, "checked_at_ms") == 0) return {"-"};
   const std::string waiting = replicas_that(view, group, [](const auto& each) { return flag(each, "awaits_repair"); });
@@ -65,7 +84,9 @@ ScrubVerdict verdict_of(const json::object& view, const json::object& group) {
   if (!others.empty()) return {"repaired " + others};
   const std::string damaged =
       replicas_that(view, group, [](const auto& each) { return !text(each, "damage").empty(); });
-  return {damaged.empty() ? "equal" : "equal; damaged files on " + damaged, damaged.empty()};
+  if (!damaged.empty()) return {"equal; damaged files on " + damaged};
+  const std::string absent = absent_from(view, group);
+  return {absent.empty() ? "equal" : "equal; not compared: " + absent, absent.empty()};
 }
 
 // The hash of each replica, and the damage that it has found.
@@ -102,7 +123,7 @@ void print_scrubs(const Common& common, const json::object& view, const json::ob
 }
 
 Status show_scrubs(const Common& common) {
-  FLUX_TRY(const json::object view, node_status(common));
+  FLUX_TRY(const json::object view, cluster_view(common));
   FLUX_TRY(const json::object scrubs, get_scrubs(common, std::nullopt));
   print_scrubs(common, view, scrubs);
   return {};
@@ -130,7 +151,7 @@ Status scrub_now(const Common& common, const ScrubOptions& options) {
   if (!options.change.wait) {
     return change(common, "scrub/now", body, {}, "The comparison runs in the background: fluxctl scrub status");
   }
-  FLUX_TRY(const json::object view, node_status(common));
+  FLUX_TRY(const json::object view, cluster_view(common));
   FLUX_RETURN_IF_ERROR(ask(common, "POST", "/cluster/scrub/now", json::serialize(body)).status());
   FLUX_TRY(const json::object scrubs, await_scrubs(common, options.group));
   print_scrubs(common, view, scrubs);

@@ -96,7 +96,8 @@ void Scheduler::begin(GroupId group) {
     if (!begun.ok()) return end(begun.status());
     round->calls_open = 0;
     round->report.index = begun->index;
-    round->report.voters = begun->voters;
+    // Every copy has a vote on the hash. Otherwise a lone voter would outvote all its standbys.
+    round->report.voters = begun->members;
     for (const NodeId member : begun->members) round->awaited[member] = loop_.now();
     poll();
   });
