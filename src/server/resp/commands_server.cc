@@ -12,6 +12,7 @@
 #include "base/values.h"
 #include "server/resp/cluster_map.h"
 #include "server/resp/eviction_setting.h"
+#include "server/resp/growth.h"
 #include "server/resp/key_events.h"
 #include "server/resp/session.h"
 #include "server/resp/subcommands.h"
@@ -25,9 +26,7 @@ void describe_command(Reply& reply, const Command& command) {
   std::vector<std::string_view> flags;
   if (command.effect == Effect::kWrite) flags.push_back("write");
   if (is_read(command.effect) && !command.names_channels()) flags.push_back("readonly");
-  const bool grows = command.row != nullptr ? command.row->memory == types::kGrows
-                                            : command.effect == Effect::kWrite && command.first_key != 0;
-  if (grows) flags.push_back("denyoom");
+  if (may_add_data(command)) flags.push_back("denyoom");
   if (command.has_movable_keys) flags.push_back("movablekeys");
   if (command.admin) flags.push_back("admin");
   if (command.names_channels()) flags.push_back("pubsub");

@@ -10,6 +10,7 @@
 #include "api/limits.h"
 #include "api/request_codec.h"
 #include "lua/interpreter.h"
+#include "server/resp/growth.h"
 #include "server/resp/program.h"
 #include "server/resp/session.h"
 
@@ -384,7 +385,7 @@ void queue_command(Session& session, Arguments arguments) {
   const Command& command = session.command();
   Status status = transaction.is_aborted ? Status() : check_room_of(session, 1, arguments);
   const ProcessControl& process = session.context().controls.process;
-  if (status.ok() && process.check_memory) status = process.check_memory();
+  if (status.ok() && process.check_memory && may_add_data(command)) status = process.check_memory();
   const bool mutes = command.handler == cmd_client && equals_ignoring_case(arguments[1], "reply");
   if (mutes || command.name == "save" || command.name == "shutdown" || command.name == "monitor") {
     status = invalid_argument("Command not allowed inside a transaction");
