@@ -361,6 +361,29 @@ TEST(Failover, P16_lost_position_fails_when_its_index_is_reused) {
   EXPECT_THAT(read(sites, 0, "k", {.after = {later}}), HasSubstr("later timeline"));
 }
 
+// The standby has only heard the first leader, whose last entries the second one has replaced.
+TEST(Failover, a_position_in_the_tail_of_a_deposed_leader_is_lost) {
+  Sites sites(1, {.voters = 3});
+  sites.make_leader(0);
+  const api::Position kept = put_at(sites, 0, "k", "kept");
+  sites.wait_in_step();
+  for (const size_t deposed : {0U, 3U}) {
+    for (const size_t other : {1U, 2U}) {
+      sites.world().cut(sites.host_id(deposed), sites.host_id(other));
+      sites.world().cut(sites.host_id(other), sites.host_id(deposed));
+    }
+  }
+  for (int i = 0; i < 10; ++i, sites.pass(Millis(10))) sites.begin_write(0, {api::Put{.key = "k", .value = "tail"}});
+  sites.until([&] { return sites.replica(1).leads() || sites.replica(2).leads(); });
+  const api::Position lost = put_at(sites, 1, "k", "lost");
+  sites.lose_first_site();
+  const Result<RecoveryReport> report = sites.fail_over({3}, Loss::kAccepted);
+  ASSERT_EQ(outcome(report), "serves");
+  ASSERT_LE(lost.index, report->groups.at(kDataGroup).fork.last.index);
+  EXPECT_THAT(read(sites, 3, "k", {.after = {lost}}), HasSubstr("was lost in a failover"));
+  EXPECT_EQ(read(sites, 3, "k", {.after = {kept}}), "tail");
+}
+
 // --- By chance -------------------------------------------------------------------------------------------------------
 
 Micros draw_time(Rng& rng, uint64_t millis_max) { return Micros(static_cast<int64_t>(rng.below(millis_max * 1000))); }

@@ -10,6 +10,8 @@ import threading
 import redis
 
 from cluster import BIN, ROOT, Cluster, Node, http, wait_for
+from gateway import Gateway
+from test_tracking import ALL, Client
 
 
 class Load:
@@ -151,6 +153,40 @@ def test_lost_requests_show_their_commands():
         assert "is of cluster 1" in refusal(primary.data)
         forks.write_text(cluster.ctl("timeline", "list"))
         assert "no list of timelines" in refusal(primary.data)
+
+
+def test_a_failover_names_the_transactions_that_it_may_tear():
+    with pair("async") as (cluster, primary, standby):
+        standby.kill()
+        values = {key: key.upper() for key in "abcdef"}
+        client = redis.Redis(port=primary.resp)
+        assert client.mset(values) and client.mget(values) == [value.encode() for value in values.values()]
+        primary.kill()
+        wait_for("the standby", standby.start().status)
+        assert "may be TORN" in cluster.ctl("promote", "n2", "--force", "--accept-loss", "--yes")
+        (cluster.dir / "forks.json").write_text(cluster.ctl("-o", "json", "timeline", "list"))
+        lines = lost_lines(cluster, primary)
+        assert len({line["transaction"] for line in lines}) == 1 and {line["group"] for line in lines} == {1, 2}
+        assert {command["key"]: command["value"] for line in lines for command in line["commands"]} == values
+
+
+def test_a_cache_behind_a_gateway_forgets_what_a_failover_has_lost():
+    with pair("async", flags=()) as (cluster, primary, standby):
+        cluster.ctl("put", "color", "red", "--durability", "full")
+        with Gateway(cluster, "--endpoints", f"127.0.0.1:{primary.wire},127.0.0.1:{standby.wire}") as gateway:
+            cache = Client(gateway.resp, "CLIENT TRACKING ON")
+            cluster.ctl("put", "other", "1", "--durability", "full")
+            standby.kill()
+            assert redis.Redis(port=primary.resp).set("color", "blue")
+            assert cache.ask("GET color") == "blue"
+            cache.ask("GET mark", "SET mark 1")
+            if "color" in cache.invalidated_before("mark"):  # the feed was behind the read
+                assert cache.ask("GET color") == "blue"
+            primary.kill()
+            standby.start()
+            fail_over(cluster, "--accept-loss")
+            assert cache.invalidation() is ALL
+            assert cache.ask("GET color") == "red"
 
 
 def test_a_log_that_was_cut_yields_the_later_keys():

@@ -116,6 +116,7 @@ void print_verdicts(const backup::RecoveryReport& report) {
   fmt::print("\n");
   for (const api::Verdict verdict : verdicts) fmt::print("{}: {}.\n", api::name_of(verdict), meaning_of(verdict));
   fmt::print("This holds unless a change was forced on the primary since the last contact.\n");
+  print_torn_transactions(report);
 }
 
 void print_failover_preview(const backup::RecoveryReport& report, size_t promoted) {

@@ -69,6 +69,33 @@ std::string name_in(const RecoveryReport& report, NodeId id) {
   return report.nodes.contains(id) ? report.nodes.at(id).name : fmt::format("{}", id);
 }
 
+namespace {
+
+// The time up to which every group keeps its writes; none if no transaction over groups can be torn.
+std::optional<WallMillis> torn_after(const RecoveryReport& report) {
+  std::optional<WallMillis> earliest;
+  size_t groups = 0;
+  for (const auto& [id, fate] : report.groups) {
+    if (id == kControlGroup) continue;
+    ++groups;
+    if (fate.kind == Fate::kHasQuorum || (fate.kind == Fate::kForked && fate.fork.verdict == api::Verdict::kNoLoss))
+      continue;
+    earliest = std::min(earliest.value_or(fate.fork.time), fate.fork.time);
+  }
+  return groups > 1 ? earliest : std::nullopt;
+}
+
+}  // namespace
+
+void print_torn_transactions(const RecoveryReport& report) {
+  const std::optional<WallMillis> after = torn_after(report);
+  if (!after) return;
+  fmt::print(
+      "The groups end at different moments, so a transaction over groups {}may be TORN: kept in one group and lost in "
+      "another. 'fluxctl wal lost' names the lost parts.\n",
+      *after == WallMillis() ? "" : fmt::format("from {} on ", time_text(after->value())));
+}
+
 void print_json(const RecoveryReport& report) {
   constexpr const char* kKinds[] = {"has_quorum", "forked", "dropped", "lost"};
   json::array groups, lost;
@@ -94,6 +121,8 @@ void print_json(const RecoveryReport& report) {
                    {"lost_nodes", std::move(lost)},
                    {"plan", report.plan.value()}};
   if (report.has_begun) all["timeline"] = fmt::format("{:016x}", report.timeline.value());
+  if (const std::optional<WallMillis> after = torn_after(report))
+    all["transactions_may_be_torn_from_ms"] = after->value();
   if (report.has_ended) all["mode"] = to_string(report.mode);
   fmt::print("{}\n", json::serialize(all));
 }
@@ -123,6 +152,7 @@ void print_groups(const RecoveryReport& report) {
     }
   }
   print_table(rows);
+  print_torn_transactions(report);
 }
 
 void print_preview(const RecoveryReport& report) {

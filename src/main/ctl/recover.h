@@ -20,6 +20,8 @@ Result<backup::RecoveryReport> examine(const Common& common, backup::Recovery& r
 std::string time_text(uint64_t millis);
 // The name of a node, or its id if the name is not known.
 std::string name_in(const backup::RecoveryReport& report, NodeId id);
+// Says which transactions over groups the recovery may keep in part. Prints nothing if it can tear none.
+void print_torn_transactions(const backup::RecoveryReport& report);
 void print_json(const backup::RecoveryReport& report);
 
 }  // namespace flux::main::ctl

@@ -7,6 +7,8 @@
 
 #include "api/elements.h"
 #include "api/key_text.h"
+#include "kv/record_format.h"
+#include "kv/txn_step.h"
 #include "types/table.h"
 
 namespace flux::main::ctl {
@@ -158,6 +160,53 @@ class CommandDescriber {
   }
 };
 
+// Returns an empty object for the parts of a collection: its key has an effect of its own.
+json::object describe_effect(const kv::Effect& effect) {
+  using enum kv::Effect::Kind;
+  const std::optional<api::KeyspaceRef> keyspace = api::keyspace_at(effect.key);
+  if (effect.kind == kClear)
+    return {{"op", "clear"}, {"start", api::key_text(effect.key)}, {"end", api::key_text(effect.name)}};
+  if (!keyspace || effect.kind == kPutPart || effect.kind == kErasePart) return {};
+  json::object out{{"op", effect.kind == kStore ? "set" : "del"},
+                   {"keyspace", keyspace->id.value()},
+                   {"key", api::key_text(api::decoded_key(effect.key))}};
+  const Result<kv::Record> record = kv::read_record(effect.value);
+  if (effect.kind != kStore || !record.ok()) return out;
+  if (record->is_packed_string()) out["value"] = api::key_text(record->value);
+  if (!record->is_packed_string()) out["type"] = api::name_of(record->type);
+  if (record->deadline) out["expires_at_ms"] = record->deadline->value();
+  return out;
+}
+
+// Adds the effects that a step of a transaction over groups has in the group that logs it. Returns false if it has
+// none.
+bool add_step_fields(json::object& line, const api::TxnStep& command) {
+  const Result<kv::Step> step = kv::decode_step(command.bytes);
+  if (!step.ok()) return false;
+  const auto add = [&line](const kv::BatchId& id, std::string_view bytes) {
+    const Result<std::vector<kv::Effect>> effects = kv::read_effects(bytes);
+    json::array commands;
+    for (const kv::Effect& effect : effects.ok() ? *effects : std::vector<kv::Effect>()) {
+      if (json::object described = describe_effect(effect); !described.empty())
+        commands.push_back(std::move(described));
+    }
+    line["transaction"] = kv::to_string(id);
+    line["commands"] = commands;
+    return !commands.empty();
+  };
+  if (const auto* const finish = std::get_if<kv::Finish>(&*step)) return add(finish->id, finish->effects);
+  if (const auto* const prepare = std::get_if<kv::Prepare>(&*step)) return add(prepare->id, prepare->effects);
+  const auto* const decide = std::get_if<kv::Decide>(&*step);
+  if (decide == nullptr) return false;
+  json::array groups;
+  for (const kv::Share& share : decide->decision.shares) {
+    if (!share.effects.empty()) groups.emplace_back(share.group.value());
+    if (share.group == decide->id.group) add(decide->id, share.effects);
+  }
+  line["groups"] = groups;
+  return !groups.empty();
+}
+
 bool only_reads(const api::Command& command) {
   if (const auto* const operation = std::get_if<api::Operation>(&command))
     return !operation->has(api::Operation::kWrites);
@@ -167,6 +216,8 @@ bool only_reads(const api::Command& command) {
 }  // namespace
 
 bool add_request_fields(json::object& line, const api::DecodedRequest& request) {
+  const auto* const step = request.commands.size() == 1 ? std::get_if<api::TxnStep>(&request.commands[0]) : nullptr;
+  if (step != nullptr) return add_step_fields(line, *step);
   json::array commands;
   bool writes = false;
   for (const api::Command& command : request.commands) {

@@ -5,6 +5,17 @@
 #include <algorithm>
 
 namespace flux::node {
+namespace {
+
+// The kept log may end with entries of a deposed leader, in whose places the next one has committed others. Those are
+// later than all that was kept. A version from beyond the failover is ahead of its clock, and tells nothing.
+bool keeps(const api::Timeline& timeline, const api::Fork& fork, const api::Position& position) {
+  const WallMillis written = wall_of(position.version);
+  const bool is_later = fork.verdict != api::Verdict::kNoLoss && written > fork.time && written <= timeline.began;
+  return position.index <= fork.last.index && !is_later;
+}
+
+}  // namespace
 
 bool ClusterState::has_replica(GroupId group, NodeId node) const {
   const ctrl::Group* found = config->group(group);
@@ -34,7 +45,7 @@ Status ClusterState::check_kept(const api::Position& position) const {
     if (each->cause != api::Timeline::Cause::kRecovery) continue;
     --later;
     const auto fork = std::ranges::find(each->forks, position.group, &api::Fork::group);
-    if (!each->dropped.contains(position.group) && (fork == each->forks.end() || position.index <= fork->last.index))
+    if (!each->dropped.contains(position.group) && (fork == each->forks.end() || keeps(*each, *fork, position)))
       continue;
     return {ErrorCode::kLost, fmt::format("the write at {}:{} was lost in a failover; see 'fluxctl timeline list'",
                                           position.group, position.index)};

@@ -81,7 +81,14 @@ bool GroupReconciler::follow_epoch() {
     const kv::MigrationLog& open = *shard.migration_log;
     return !applying_ && propose(kv::EndMigrationLog{.shard = shard.shard, .plan = open.plan, .step = open.step});
   }
-  return !applying_ && propose(wanted);
+  if (applying_) return false;
+  // The epoch ends the feeds with values. Caches that follow the names of keys must hear of the gap, too.
+  if (wanted.recoveries > replica_.state_machine().epoch().recoveries) {
+    for (const KeyspaceId keyspace : replica_.state_machine().feeds().key_feeds()) {
+      actions_.propose(kv::SetKeyFeed{.keyspace = keyspace, .bytes_max = 0}, [](const Status&, bool) {});
+    }
+  }
+  return propose(wanted);
 }
 
 // A group begins a feed before it applies a later configuration. So it has the changes of all shards that come to it.
