@@ -102,6 +102,20 @@ class RequestJoiner {
 
 }  // namespace
 
+void set_expiries_apart(std::vector<api::Change>& changes, Version after) {
+  bool has_changed = false;
+  for (size_t i = 0; i + 1 < changes.size(); ++i) {
+    api::Change& change = changes[i];
+    const api::Change& next = changes[i + 1];
+    if (change.kind != api::ChangeKind::kExpire || next.version != change.version || next.key != change.key) continue;
+    const Version before(change.version.value() - 1);
+    if (before <= std::max(after, change.previous)) continue;
+    change.version = before;
+    has_changed = true;
+  }
+  if (has_changed) std::ranges::stable_sort(changes, {}, &api::Change::version);
+}
+
 void join_repeated(std::vector<api::Change>& changes, std::deque<std::string>& texts) {
   auto kept = changes.begin();
   for (auto next = changes.begin(); next != changes.end();) {

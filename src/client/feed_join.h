@@ -18,4 +18,9 @@ namespace flux::client {
 // `changes`: whole requests, by ascending version. The joined changes point into `texts`.
 void join_repeated(std::vector<api::Change>& changes, std::deque<std::string>& texts);
 
+// A request that writes a key after its deadline first notes the expiry. Such an expiry gets the version before that
+// of the request, so that join_repeated() leaves it a change of its own. It stays as it is unless that version is later
+// than `after`, through which the reader has all changes.
+void set_expiries_apart(std::vector<api::Change>& changes, Version after);
+
 }  // namespace flux::client

@@ -56,6 +56,13 @@ TEST(FeedJoin, keeps_the_expiry_of_a_lock_that_is_taken_at_once) {
                        .previous = Version(5),
                        .key = "a"};
   EXPECT_THAT(joined({expired, written("a", "2", 0)}), ElementsAre("set a=2 <5 [expired set]"));
+  const auto apart = [&](uint64_t after) {
+    std::vector<Change> changes = {written("b", "1", 0), expired, written("a", "2", 0)};
+    set_expiries_apart(changes, Version(after));
+    return joined(changes);
+  };
+  EXPECT_THAT(apart(7), ElementsAre("expired a= <5 [expired]", "set b=1 <0 [set]", "set a=2 <0 [set]"));
+  EXPECT_THAT(apart(8), ElementsAre("set b=1 <0 [set]", "set a=2 <5 [expired set]"));
 }
 
 TEST(FeedJoin, keeps_the_causes_and_edits_of_a_hash) {

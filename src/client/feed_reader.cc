@@ -86,6 +86,7 @@ void FeedReader::take(GroupId group, const api::ReadReply& reply) {
   if (!changes.ok()) return retry_later();
   page->head = std::move(head).value();
   page->changes = std::move(changes).value();
+  set_expiries_apart(page->changes, std::max(source.through, page->head.begin));
   join_repeated(page->changes, page->joined_texts);
   source.page = std::move(page);
   go_on();

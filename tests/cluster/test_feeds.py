@@ -133,6 +133,26 @@ def test_a_watcher_misses_nothing_while_leaders_die_and_shards_move():
         print(f"   {len(watcher.changes)} changes, {repeated} of them again")
 
 
+def test_a_lock_that_is_taken_at_once_has_expired_first():
+    def take_locks(times):
+        client = redis.Redis(port=cluster.nodes[0].resp)
+        for _ in range(times):
+            while not client.set("lock", 1, nx=True, px=5):
+                pass
+
+    with Cluster(1) as cluster:
+        watcher = Watcher(cluster, "prefix=lock")
+        assert watcher.ready.wait(20)
+        with counting_up(cluster, ["other"], 2):
+            take_locks(200)
+        wait_for("all events", lambda: sum(change["op"] == "set" for change in watcher.changes) == 200 and
+                 watcher.changes[-1]["op"] == "expire")
+        watcher.stop()
+        assert [change["op"] for change in watcher.changes] == ["set", "expire"] * 200
+        versions = [int(change["version"]) for change in watcher.changes]
+        assert versions == sorted(set(versions))
+
+
 def test_fluxctl_shows_changes_and_goes_back():
     with Cluster(1) as cluster:
         client = redis.Redis(port=cluster.nodes[0].resp)

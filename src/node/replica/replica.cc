@@ -14,6 +14,8 @@ namespace {
 
 // See ReplicaHost::wrote_much().
 constexpr size_t kMuchWritten = 8_MiB;
+// The versions between the stamps of two entries in one millisecond; see spaced().
+constexpr uint64_t kStampSpacing = 1'024;
 // Less than this is applied too fast to be worth a look at the clock.
 constexpr size_t kTimedWork = 256_KiB;
 // See raft::Options::learner_gather.
@@ -56,6 +58,13 @@ bool has_writes_of_blind_nodes(const Entry& entry) {
     if (origin && !origin->sees_log) return true;
   }
   return false;
+}
+
+// Leaves the version before an entry's first one unused. A reader of a feed may have been told that it has all up to
+// the last entry, and needs that version for an expiry (client::set_expiries_apart).
+Version spaced(Version now, Version last) {
+  const Version next = last + kStampSpacing;
+  return wall_of(last) == wall_of(now) && wall_of(next) == wall_of(now) ? next : now;
 }
 
 }  // namespace
@@ -312,7 +321,8 @@ void Replica::step_inputs() {
   if (writes_.has_latched() && !core_->may_propose().ok()) scripts_.abandon();
   while (may_propose_next()) {
     if (evictor_.is_behind() && !is_eviction_next()) evictor_.note_proposed(writes_.next_entry_bytes());
-    const Version stamp = version_at(host_.wall_now());
+    const Version now_stamp = version_at(host_.wall_now());
+    const Version stamp = last_stamp_ = state_machine_.feeds().listens() ? spaced(now_stamp, last_stamp_) : now_stamp;
     if (scripts_.wants_next() && core_->may_propose().ok()) {
       stage_scripts(now, stamp);
       break;  // scripts take time, so the next ones wait for another turn

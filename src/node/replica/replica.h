@@ -503,6 +503,7 @@ class Replica final : public raft::LogReader, public TxnReplica {
   std::optional<Confirmed> confirmed_;
   std::map<uint64_t, MonoTime> renewals_;  // confirmations that no read waits for, by ticket: when they were asked for
   MonoTime renewed_at_;
+  Version last_stamp_;      // of the entries that this replica has proposed
   EntryId told_committed_;  // by the leader's newest answer to a forwarded write
   bool is_moving_clock_ = false;
   MonoTime move_clock_not_before_;  // for an idle feed
