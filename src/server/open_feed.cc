@@ -111,7 +111,10 @@ void begin_feed(const LoopServices& services, api::KeyspaceRef keyspace, absl::A
 Result<Version> parse_place(const std::string& text, Edge edge) {
   const std::optional<int64_t> number = parse_integer(text);
   if (number && *number >= 0) return Version(static_cast<uint64_t>(*number));
-  const Result<WallMillis> time = parse_date_time(text);
+  // The SQL archive writes UTC as "2026-01-31 12:00:00.123". People, who may mean their local time, type no fraction.
+  const bool is_of_sql = text.size() >= 23 && text[10] == ' ' && text[19] == '.' &&
+                         text.find_first_not_of("0123456789", 20) == std::string::npos;
+  const Result<WallMillis> time = parse_date_time(is_of_sql ? text + "Z" : text);
   if (time.ok()) return Version(version_at(edge == Edge::kBefore ? *time : *time + 1).value() - 1);
   return invalid_argument(
       fmt::format("'{}' is neither a version nor a time: it {}", api::key_text(text), time.status().message()));

@@ -65,10 +65,14 @@ def test_a_key_is_there_until_its_deadline():
         client.set("k", "short", px=50)
         wait_for("expiry", lambda: not client.exists("k"))
         expires = re.search(r'"expires":"(.*?)"', cluster.ctl("-o", "json", "history", "k"))[1]
-        earlier = (datetime.datetime.fromisoformat(expires) - datetime.timedelta(milliseconds=1)).isoformat()
+        earlier = (datetime.datetime.fromisoformat(expires) - datetime.timedelta(milliseconds=1)).isoformat("T", "milliseconds")
         for _ in range(2):
             assert (as_of(client, "k", earlier), as_of(client, "k", expires)) == ("short", None)
             client.set("k", "again")
+        as_in_sql = [text.replace("T", " ")[:23] for text in (earlier, expires)]
+        assert [as_of(client, "k", at) for at in as_in_sql] == ["short", None]
+        assert cluster.ctl("get", "k", "--at", as_in_sql[0]).strip() == "short"
+        assert "no time zone" in as_of(client, "k", as_in_sql[0][:19])
 
 
 def test_an_unknown_past_is_an_error():
