@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "kv/state_machine.h"
+#include "types/hash.h"
 
 namespace flux::kv {
 namespace {
@@ -17,6 +18,21 @@ constexpr uint64_t kRepairAheadMinMs = 60'000;
 
 constexpr size_t kRepairKeysMax = 2'000;
 constexpr size_t kRepairBytesMax = 4_MiB;
+constexpr uint64_t kRepairFieldsMax = 1'000;
+
+// Exists while a repair is amid the fields of a hash.
+constexpr std::string_view kFieldRepairKey = "clock/repair/fields";
+struct FieldRepair {
+  std::string key;
+  std::string cursor;  // see types::Hash::move_deadlines_back()
+  static void fields(auto& self, auto& io) { io(self.key, self.cursor); }
+};
+
+struct KeyToRepair {
+  std::string key;
+  std::optional<WallMillis> deadline;  // its own, or in the first pass the one that has passed
+  bool has_late_fields = false;
+};
 
 }  // namespace
 
@@ -68,6 +84,7 @@ Status StateMachine::apply_shard(const RepairClock& command, Version version, ap
   if (is_at_end && repair.has_set_clock()) {
     note_versions_ahead();
     draft_.erase_raw(engine::Family::kMeta, kClockRepairKey);
+    if (rules() >= kVersion3) draft_.erase_raw(engine::Family::kMeta, kFieldRepairKey);
     return {};
   }
   if (is_at_end) {
@@ -86,7 +103,7 @@ Result<bool> StateMachine::repair_keys(ClockRepair& repair, Version version) {
     FLUX_TRY(const WallMillis earlier, read_fields<WallMillis>(*ahead, "the time of versions that were ahead"));
     before_jump = std::max(before_jump, earlier + kRepairAheadMinMs);
   }
-  std::vector<Overdue> found;
+  std::vector<KeyToRepair> found;
   bool more = true;
   {
     Draft::Walk walk(draft_, repair.next, {});
@@ -99,19 +116,30 @@ Result<bool> StateMachine::repair_keys(ClockRepair& repair, Version version) {
       bytes += key.size() + record.value.size();
       if (!record.due() || !serves(key)) continue;
       // A key from before the jump has its true deadline, however late that is.
-      const bool is_late = record.deadline > repair.wrong && wall_of(record.version) > before_jump;
-      if (repair.has_set_clock() && is_late) found.push_back({key, *record.deadline});
+      if (repair.has_set_clock() && wall_of(record.version) > before_jump) {
+        const bool has_fields = record.first_field_deadline != types::kNever && rules() >= kVersion3;
+        const bool is_late = record.deadline > repair.wrong;
+        if (is_late || has_fields) found.push_back({key, is_late ? record.deadline : std::nullopt, has_fields});
+      }
       if (repair.has_set_clock() || record.due() > now_) continue;
-      found.push_back({key, *record.due()});
+      found.push_back({key, record.due()});
       // One command may not erase all expired fields of a hash, so the pass comes back to it.
       if (stays_at_key = !record.expired_at(now_); stays_at_key) break;
     }
     repair.next = stays_at_key ? key : key + '\0';
   }
-  for (const auto& [key, deadline] : found) {
-    api::Command command = api::ExpireDue{.encoded_key = key, .deadline = deadline};
+  uint64_t budget = kRepairFieldsMax;
+  for (const auto& [key, deadline, has_late_fields] : found) {
+    FLUX_TRY(const bool has_all, has_late_fields ? repair_fields(repair, key, version, budget) : Result<bool>(true));
+    if (!has_all) {
+      repair.next = key;
+      more = true;
+      break;
+    }
+    if (!deadline) continue;
+    api::Command command = api::ExpireDue{.encoded_key = key, .deadline = *deadline};
     if (repair.has_set_clock()) {
-      const auto right = static_cast<int64_t>(deadline.value() - (repair.wrong.value() - repair.right.value()));
+      const auto right = static_cast<int64_t>(deadline->value() - (repair.wrong.value() - repair.right.value()));
       command =
           api::SetExpiry{.key = api::decoded_key(key), .expiry = {.kind = api::Expiry::Kind::kAt, .millis = right}};
       keyspace_ = api::keyspace_at(key).value_or(api::KeyspaceRef());
@@ -121,6 +149,31 @@ Result<bool> StateMachine::repair_keys(ClockRepair& repair, Version version) {
   }
   key_of_ = {};  // it points into `found`
   return !more;
+}
+
+Result<bool> StateMachine::repair_fields(const ClockRepair& repair, const std::string& key, Version version,
+                                         uint64_t& budget) {
+  if (budget == 0 || written_bytes_ > api::kEntryWorkTarget) return false;
+  FieldRepair place;
+  FLUX_TRY(const std::optional<std::string> stored, draft_.get_raw(engine::Family::kMeta, kFieldRepairKey));
+  if (stored) {
+    FLUX_TRY(place, read_fields<FieldRepair>(*stored, "the repair of a hash"));
+  }
+  if (place.key != key) place = {.key = key, .cursor = {}};
+  FLUX_TRY(const Current now, current(key));
+  if (!now.live) return true;
+  types::Context context = new_context();
+  types::Hash hash(context, key, now.get());
+  FLUX_TRY(const uint64_t moved,
+           hash.move_deadlines_back(repair.wrong, repair.wrong - repair.right, budget, place.cursor));
+  budget -= moved;
+  if (moved > 0) {
+    draft_.set_cause(api::ChangeCause::kOperation, version);
+    draft_.set_event("hhexpire");
+    FLUX_RETURN_IF_ERROR(store_hash(key, hash, version, now.deadline(), now.stored));
+  }
+  if (stored || !place.cursor.empty()) draft_.put_raw(engine::Family::kMeta, kFieldRepairKey, write_fields(place));
+  return place.cursor.empty();
 }
 
 }  // namespace flux::kv

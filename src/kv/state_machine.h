@@ -361,6 +361,9 @@ class StateMachine {
   void note_versions_ahead();
   // Visits the next keys. Returns whether they were the last ones.
   Result<bool> repair_keys(ClockRepair& repair, Version version);
+  // Moves back the next deadlines of the fields of a hash, and takes their number off `budget`. Returns whether they
+  // were its last ones.
+  Result<bool> repair_fields(const ClockRepair& repair, const std::string& key, Version version, uint64_t& budget);
 
   // shard_export.cc
   Status export_migration_log(const ShardInfo& shard, size_t bytes_max, size_t& bytes, ShardChunk& chunk);

@@ -298,6 +298,28 @@ Result<uint64_t> Hash::erase_expired(uint64_t most) {
   return erased;
 }
 
+// The deadlines are visited in ascending order, so one that has moved lies behind the cursor.
+Result<uint64_t> Hash::move_deadlines_back(WallMillis late, uint64_t millis, uint64_t most, std::string& cursor) {
+  const std::string from = cursor.empty() ? deadline_element(late + 1, {}) : std::exchange(cursor, {});
+  if (deadlines_ == nullptr) return uint64_t{0};
+  const Span left = Span::between(deadlines().rank(from), deadlines().size());
+  std::vector<std::string> elements;
+  for (const std::string_view element : deadlines().walk(left.limit(Direction::kForward, 0, most + 1)))
+    elements.emplace_back(element);
+  uint64_t moved = 0;
+  for (uint64_t bytes = 0; moved < std::min<uint64_t>(elements.size(), most) && bytes < api::kCopiedBytesMax; ++moved) {
+    const std::string_view name = std::string_view(elements[moved]).substr(sizeof(uint64_t));
+    FLUX_TRY(const std::optional<Field> field, find_stored(name));
+    if (!field) return Status(ErrorCode::kCorruption, "a hash has a deadline without its field");
+    const std::string value(field->value);
+    bytes += value.size();
+    FLUX_RETURN_IF_ERROR(set(name, value, WallMillis(field->deadline.value() - millis)).status());
+  }
+  if (moved < elements.size()) cursor = elements[moved];
+  FLUX_RETURN_IF_ERROR(context().failure);
+  return moved;
+}
+
 Status Hash::erase_stored(std::string_view name, const Field& field) {
   --count_;
   bytes_ -= name.size() + field.value.size();

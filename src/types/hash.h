@@ -70,6 +70,9 @@ class Hash final : public Value {
   Result<bool> erase(std::string_view name);
   // Erases up to `most` fields whose deadlines have passed, fewer if they are large. Returns their number.
   Result<uint64_t> erase_expired(uint64_t most);
+  // Makes up to `most` of the deadlines after `late` earlier by `millis`, fewer if their fields are large. `cursor` is
+  // empty at first, and again once all have moved. Returns their number.
+  Result<uint64_t> move_deadlines_back(WallMillis late, uint64_t millis, uint64_t most, std::string& cursor);
 
   std::string_view encoding() const override { return is_spread() ? "hashtable" : "listpack"; }
   std::string export_piece(std::string_view cursor, size_t bytes, std::string& contents) override;

@@ -9,6 +9,8 @@ from test_shards import add_group
 from test_startup import preload
 
 YEAR = 365 * 86_400
+# With the seconds that they live beyond 1,000. One step of a repair cannot move all, and some stay after the wrong time.
+FIELDS = {f"f{number}": number % 2 * 2 * YEAR for number in range(2_500)}
 
 
 def restart(cluster, ahead):
@@ -42,6 +44,10 @@ def check_expiry(client):
     for key in ["hash", *(f"during{number}" for number in range(5_000))]:
         pipeline.ttl(key)
     assert all(700 < seconds <= 1_000 for seconds in pipeline.execute())
+    left = client.execute_command("HTTL", "fields", "FIELDS", len(FIELDS), *FIELDS)
+    assert all(700 < seconds - extra <= 1_000 for seconds, extra in zip(left, FIELDS.values())), left[:5]
+    assert 700 < client.ttl("fields") - 3 * YEAR <= 1_000
+    assert 2 * YEAR - 300 < client.execute_command("HTTL", "old fields", "FIELDS", 1, "f")[0] <= 2 * YEAR
     assert client.ttl("lasting") == -1 and client.hlen("hash") == 500 and not client.exists("gone")
 
 
@@ -49,12 +55,16 @@ def check_repair(cluster):
     client = redis.Redis(port=cluster.nodes[0].resp)
     client.set("before", 1, ex=2 * YEAR)
     client.set("gone", 1, ex=1_000)
+    client.execute_command("HSETEX", "old fields", "EX", 2 * YEAR, "FIELDS", 1, "f", 1)
     assert repaired(cluster, cluster.nodes[0]) == [False]
     restart(cluster, YEAR).set("lasting", 1)
     client = restart(cluster, 0)
     pipeline = client.pipeline(transaction=False)
     for number in range(5_000):
         pipeline.set(f"during{number}", 1, ex=1_000)
+    for field, extra in FIELDS.items():
+        pipeline.execute_command("HSETEX", "fields", "EX", 1_000 + extra, "FIELDS", 1, field, 1)
+    pipeline.expire("fields", 1_000 + 3 * YEAR)
     pipeline.hset("hash", mapping={f"f{number}": 1 for number in range(500)}).expire("hash", 1_000).execute()
     wrong = version_of(cluster, "during0")
     follower = next((node for node in cluster.nodes if not node.leads()), cluster.nodes[0])
