@@ -6,6 +6,7 @@
 
 #include "api/key_text.h"
 #include "api/limits.h"
+#include "base/crc32c.h"
 #include "base/probe.h"
 #include "index/terms.h"
 
@@ -18,8 +19,30 @@ constexpr Micros kRoundPauseMax = Millis(100);
 struct VerifyCursor {
   GroupId group;  // kNoGroup: the groups are done
   std::string place;
-  static void fields(auto& self, auto& io) { io(or_none(self.group, kNoGroup), self.place); }
+  uint64_t of_group = 0;    // the signature of what the group has served so far; only with a place
+  uint64_t of_earlier = 0;  // the sum of those of the earlier groups
+  static void fields(auto& self, auto& io) {
+    io(or_none(self.group, kNoGroup), self.place, self.of_group, self.of_earlier);
+  }
 };
+
+// The bounds that two ranges share cancel out. So ranges that have each key of a keyspace once have its signature.
+uint64_t signature_of(const index::Ranges& ranges) {
+  uint64_t sum = 0;
+  for (const api::KeyRange& range : ranges) sum += uint64_t{crc32c(range.end)} - crc32c(range.start);
+  return sum;
+}
+
+// Returns the cursor after a page of a group. `next` is the group after that one.
+Result<VerifyCursor> advance(const VerifyCursor& at, const index::GroupAnswer& page, GroupId next,
+                             api::KeyspaceRef keyspace) {
+  const Status has_moved(ErrorCode::kPrecondition, "a shard has moved meanwhile; begin again, without a cursor");
+  const uint64_t served = signature_of(page.served);
+  if (!at.place.empty() && served != at.of_group) return has_moved;
+  if (!page.cursor.empty()) return VerifyCursor{at.group, page.cursor, served, at.of_earlier};
+  if (next == kNoGroup && at.of_earlier + served != signature_of({api::keyspace_range(keyspace)})) return has_moved;
+  return VerifyCursor{next, {}, 0, at.of_earlier + served};
+}
 
 bool serve_each_key_once(const std::vector<index::GroupAnswer>& answers, api::KeyspaceRef keyspace) {
   std::vector<api::KeyRange> ranges;
@@ -47,8 +70,10 @@ index::GroupAnswer merged(std::vector<index::GroupAnswer> answers) {
     all.bad += answer.bad;
     std::ranges::move(answer.matches, std::back_inserter(all.matches));
     std::ranges::move(answer.faults, std::back_inserter(all.faults));
+    std::ranges::move(answer.served, std::back_inserter(all.served));
     all.cursor = earlier(all.cursor, answer.cursor);
   }
+  all.served = index::unite(std::move(all.served));
   all.built_percent /= std::max<size_t>(answers.size(), 1);
   std::ranges::sort(all.matches, {}, [](const index::Match& match) { return std::tie(match.rank, match.key); });
   return all;
@@ -168,9 +193,13 @@ void IndexGroups::verify(std::string_view cursor, Done done) {
   const Result<VerifyCursor> at =
       cursor.empty() ? VerifyCursor{group_after(kControlGroup), {}} : read_fields<VerifyCursor>(cursor, "a cursor");
   if (!at.ok()) return done(invalid_argument("the cursor is malformed"));
-  auto go_on = [group_after, group = at->group, done = std::move(done)](Result<index::GroupAnswer> page) mutable {
-    if (page.ok() && (group != kNoGroup || !page->cursor.empty()))
-      page->cursor = write_fields(VerifyCursor{page->cursor.empty() ? group_after(group) : group, page->cursor});
+  auto go_on = [group_after, at = *at, keyspace = index_.keyspace,
+                done = std::move(done)](Result<index::GroupAnswer> page) mutable {
+    if (!page.ok() || (at.group == kNoGroup && page->cursor.empty())) return done(std::move(page));
+    const Result<VerifyCursor> next = at.group == kNoGroup ? VerifyCursor{kNoGroup, page->cursor}
+                                                           : advance(at, *page, group_after(at.group), keyspace);
+    if (!next.ok()) return done(next.status());
+    page->cursor = write_fields(*next);
     done(std::move(page));
   };
   if (at->group == kNoGroup) return find_repeated(at->place, std::move(go_on));

@@ -193,6 +193,27 @@ def test_http_grpc_and_fluxctl_page_with_cursors():
         assert "would delete 3000 keys" in cluster.ctl("index", "drop", "a/b c", "--delete-keys", ok=False)
 
 
+def test_verify_counts_no_key_twice_while_a_shard_moves():
+    with Cluster(1, flags=["--groups", "2"]) as cluster:
+        node = cluster.nodes[0]
+        add_people(connect(node), 300)
+        cluster.ctl("index", "create", "people", "city:tag", "--prefix", "person:")
+        shards = json.loads(cluster.ctl("-o", "json", "shard", "list"))
+        shard = next(each["id"] for each in shards if each["group"] == 1)
+        for pages_before, group in enumerate("2121", 1):
+            keys, page = 0, {"cursor": ""}
+            for number in range(20):
+                if number == pages_before:
+                    cluster.ctl("shard", "move", str(shard), group, "--wait")
+                code, text = http("GET", node.http, f"/verify/people?cursor={page['cursor']}")
+                page = json.loads(text)
+                keys += page.get("keys", 0)
+                if "cursor" not in page:
+                    break
+            assert keys == 300 if code == 200 else "a shard has moved" in text, (pages_before, keys, text)
+        assert "its 300 keys" in cluster.ctl("index", "verify", "people")
+
+
 def test_far_pages_and_repeated_values_among_many():
     with Cluster(1, flags=SPREAD) as cluster:
         client = connect(cluster.nodes[0])

@@ -154,7 +154,7 @@ Status query_index(const Common& common, const IndexOptions& given) {
   return {};
 }
 
-Status verify_index(const Common& common, const IndexOptions& given) {
+Status verify_index_once(const Common& common, const IndexOptions& given) {
   json::object page;
   uint64_t keys = 0, faults = 0;
   auto told = std::chrono::steady_clock::now();
@@ -169,6 +169,18 @@ Status verify_index(const Common& common, const IndexOptions& given) {
   if (faults > 0)
     return {ErrorCode::kCorruption, fmt::format("the index has {} faults; drop it and create it again", faults)};
   return print_index(common, {{"keys", keys}}, fmt::format("The index {} agrees with its {} keys.", given.name, keys));
+}
+
+// A comparison during which a shard has moved would miss its keys, or count them twice.
+Status verify_index(const Common& common, const IndexOptions& given) {
+  constexpr int kAttemptsMax = 30;
+  for (int attempt = 1;; ++attempt, std::this_thread::sleep_for(std::chrono::milliseconds(200))) {
+    Status status = verify_index_once(common, given);
+    if (status.message().find("a shard has moved") == std::string::npos) return status;
+    if (attempt == kAttemptsMax)
+      return {status.code(), "shards keep moving; repeat it when 'fluxctl plan list' is quiet"};
+    fmt::print(stderr, "a shard has moved: comparing again\n");
+  }
 }
 
 }  // namespace
