@@ -12,6 +12,36 @@ namespace {
 using ::testing::HasSubstr;
 using enum ReplicationMode;
 
+// Returns the names of the checks that fail.
+std::string unready(Nodes& nodes, size_t i) {
+  std::optional<std::vector<api::Check>> checks;
+  nodes.in_turn(i, [&] { nodes.node(i).admin(0).readiness([&](auto all) { checks = std::move(all); }); });
+  nodes.until([&] { return checks.has_value(); });
+  std::string failed;
+  for (const api::Check& check : checks.value_or(std::vector<api::Check>())) failed += check.ok ? "" : check.name;
+  return failed;
+}
+
+TEST(Standbys, a_node_is_ready_only_when_all_its_voters_have_caught_up) {
+  for (const GroupId behind : {kOne, kTwo}) {
+    Sites sites(1, {.voters = 3, .standbys = 0, .groups = 2, .adjust = [](size_t, node::NodeOptions& options) {
+                      options.snapshot_log_bytes = 4_KiB;
+                    }});
+    const std::string key = key_of(sites, behind);
+    sites.crash(2);
+    sites.pass(Millis(3'000));
+    for (int i = 0; i < 100; ++i) ASSERT_TRUE(sites.put(0, key, std::string(1'000, 'v')).ok());
+    sites.network().set_tap(drop_data_snapshots);
+    ASSERT_TRUE(sites.start(2).ok());
+    sites.pass(Millis(3'000));
+    EXPECT_THAT(unready(sites, 2), ::testing::AnyOf(fmt::format("group_{}_caught_up", behind), "linearizable_read"));
+    EXPECT_EQ(unready(sites, 0), "");
+    sites.network().set_tap(nullptr);
+    sites.settle(behind);
+    EXPECT_EQ(unready(sites, 2), "");
+  }
+}
+
 TEST(Standbys, P01_async_primary_and_controller_outlive_the_standby) {
   Sites sites(1, {.groups = 2});
   const NodeId standby = sites.id(1);

@@ -12,6 +12,7 @@
 #include "kv/collection_format.h"
 #include "kv/record_format.h"
 #include "node/control/cluster_view.h"
+#include "node/readiness.h"
 #include "node/storage/engines.h"
 #include "node/upkeep/monitor_service.h"
 #include "node/upkeep/replication_service.h"
@@ -177,11 +178,11 @@ class LoopAdminService final : public api::AdminService {
       // depend on what a user keeps in that key.
       const std::string_view keys[] = {""};
       kv_.read({.what = api::GetRequest{.keys = keys, .values = false}, .consistency = api::Consistency::kLinearizable},
-               [checks = std::move(checks), done = std::move(done)](const api::ReadReply& reply) mutable {
+               [this, checks = std::move(checks), done = std::move(done)](const api::ReadReply& reply) mutable {
                  checks.push_back({.name = "linearizable_read",
                                    .ok = reply.status.ok(),
                                    .detail = reply.status.ok() ? "" : reply.status.to_string()});
-                 done(std::move(checks));
+                 reply.status.ok() ? add_caught_up(std::move(checks), std::move(done)) : done(std::move(checks));
                });
     });
   }
@@ -405,6 +406,14 @@ class LoopAdminService final : public api::AdminService {
     };
     if (parts_.workers.size() == 1) return visit();
     target.post(std::move(visit));
+  }
+
+  void add_caught_up(std::vector<api::Check> checks, api::ChecksDone done) {
+    check_caught_up(parts_.workers, loop_,
+                    [checks = std::move(checks), done = std::move(done)](const std::vector<api::Check>& more) mutable {
+                      checks.insert(checks.end(), more.begin(), more.end());
+                      done(std::move(checks));
+                    });
   }
 
   // Adds the counts of the workers from `next` on, as gather() does.

@@ -1,4 +1,5 @@
 """The Helm chart: checked by Helm and a Kubernetes control plane, and its pods run as processes."""
+import concurrent.futures
 import json
 import signal
 
@@ -101,6 +102,18 @@ def test_pods_found_a_cluster_and_return_at_new_addresses():
         assert len(nodes(release.pods[0])) == 6
         assert "fluxkv-5" in release.pods[0].exec("fluxctl", "status")
         assert release.pods[5].redis().mset(KEYS), "one group must serve any keys together"
+
+
+def test_a_pod_waits_with_its_stop_while_another_is_down():
+    with Release() as release, concurrent.futures.ThreadPoolExecutor() as pool:
+        release.start(0, 1, 2)
+        hook = release.container["lifecycle"]["preStop"]["exec"]["command"]
+        assert "may stop" in release.pods[2].exec(*hook)
+        release.pods[0].end(signal.SIGKILL)
+        stopping = pool.submit(release.pods[2].exec, *hook)
+        assert not concurrent.futures.wait([stopping], 5).done
+        release.start(0)
+        assert "may stop" in stopping.result()
 
 
 def test_the_backup_agent_undoes_a_flushall():

@@ -3,6 +3,7 @@
 
 #include <map>
 #include <set>
+#include <thread>
 
 #include "main/ctl/change.h"
 
@@ -87,11 +88,60 @@ Status print_health(const Common& common) {
   return {ErrorCode::kUnavailable, fmt::format("no ready node serves these groups: {}", fmt::join(unserved, ", "))};
 }
 
+// The groups that have a quorum of ready voters only with this node, and would get one without it if all were ready.
+Result<std::set<uint64_t>> groups_that_need(const Common& common, const std::string& name) {
+  FLUX_TRY(const json::object view, cluster_view(common));
+  FLUX_TRY(const uint64_t stopped, node_id(view, name));
+  FLUX_TRY(const auto nodes, examine_nodes(common, view));
+  FLUX_TRY(const json::object status, node_status(common));
+  json::array groups = list(view, "groups");
+  if (const json::object* const controller = with_id(list(status, "groups"), 0)) groups.push_back(*controller);
+  std::set<uint64_t> needy;
+  for (const json::value& group : groups) {
+    const json::array& voters = list(group.as_object(), "voters");
+    bool has_it = false;
+    size_t ready = 0;
+    for (const json::value& voter : voters) {
+      const auto id = voter.to_number<uint64_t>();
+      const auto node = nodes.find(node_name(view, id));
+      has_it = has_it || id == stopped;
+      if (id != stopped && node != nodes.end() && node->second.problem.empty()) ++ready;
+    }
+    if (has_it && voters.size() > 2 && ready == voters.size() / 2) needy.insert(number(group.as_object(), "id"));
+  }
+  return needy;
+}
+
+Status check_without(const Common& common, const std::string& name, bool waits) {
+  constexpr int kPollsBetweenHints = 30;
+  for (int polls = 0;; ++polls, std::this_thread::sleep_for(std::chrono::seconds(1))) {
+    FLUX_TRY(const std::set<uint64_t> needy, groups_that_need(common, name));
+    if (needy.empty()) break;
+    const std::string why =
+        fmt::format("another node is not ready, so these groups need {}: {}", escape(name), fmt::join(needy, ", "));
+    if (!waits) return {ErrorCode::kPrecondition, why};
+    if (polls % kPollsBetweenHints == 0) fmt::print(stderr, "Waiting: {}.\n", why);
+  }
+  if (common.format() == Format::kJson) return fmt::print("{{\"may_stop\":true}}\n"), Status();
+  fmt::print("{} may stop: no other node is missing that would spare its groups a pause.\n", escape(name));
+  return {};
+}
+
 }  // namespace
 
 void add_health_command(CLI::App& app, const Common& common, Run& run) {
-  add_command(app, run, "health", "Show which nodes are ready; exit with 1 unless all groups can serve",
-              [&common] { return print_health(common); });
+  struct Flags {
+    std::string without;
+    bool waits = false;
+  };
+  const auto flags = std::make_shared<Flags>();
+  CLI::App* const command = add_command(
+      app, run, "health", "Show which nodes are ready; exit with 1 unless all groups can serve", [&common, flags] {
+        return flags->without.empty() ? print_health(common) : check_without(common, flags->without, flags->waits);
+      });
+  CLI::Option* const without = command->add_option(
+      "--without", flags->without, "Instead, exit with 1 if a group needs this node because another one is not ready");
+  command->add_flag("--wait", flags->waits, "Wait until no group needs that node")->needs(without);
 }
 
 }  // namespace flux::main::ctl

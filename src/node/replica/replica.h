@@ -206,6 +206,8 @@ class Replica final : public raft::LogReader, public TxnReplica {
   bool is_readable() const { return running() && !install_ && !state_machine_.has_unwritten(); }
   // False until a new member has its first snapshot.
   bool has_state() const { return !running() || !core_->membership().voters.empty(); }
+  // Reports OK once this replica has applied all that its group had committed a moment ago, or else an error soon.
+  void confirm_caught_up(api::AdminDone done);
   api::GroupStatus status() const;
   // Stops the process if the replica's state contradicts itself. O(requests). Call it between two rounds.
   void check_invariants() const;

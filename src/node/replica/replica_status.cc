@@ -4,10 +4,37 @@
 #include "node/replica/replica.h"
 
 namespace flux::node {
+namespace {
+
+// A confirmation wakes an idle group. It holds for longer than a group takes to become idle again.
+constexpr Micros kConfirmationHolds = Millis(3'000);
+constexpr Micros kCatchUpWait = Millis(2'000);
+
+}  // namespace
 
 bool Replica::leads_with_newest_state() const {
   // A new leader knows the newest state once it has applied an entry of its own term.
   return leads() && core_->term_at(core_->applied_index()) == core_->term() && core_->transfer_target() == kNobody;
+}
+
+void Replica::confirm_caught_up(api::AdminDone done) {
+  const MonoTime now = host_.loop().now();
+  const Status behind(ErrorCode::kUnavailable, "this node's replica is catching up");
+  if (!running() || install_) return done(running() ? behind : halted_);
+  const Index applied = state_machine_.applied().index;
+  // A leader becomes idle only when every member has all its entries.
+  const bool is_idle = core_->idles() && applied >= core_->commit_index();
+  if (is_idle || (confirmed_ && confirmed_->index <= applied && now - confirmed_->at < kConfirmationHolds)) {
+    return done({});
+  }
+  WaitingRead read(
+      {.what = api::GetRequest{}, .consistency = api::Consistency::kLinearizable},
+      [behind, done = std::move(done)](const api::ReadReply& reply) mutable {
+        done(reply.status.ok() ? Status() : behind);
+      },
+      now + kCatchUpWait);
+  read.may_reroute = false;
+  submit(std::move(read));
 }
 
 api::GroupStatus Replica::status() const {

@@ -1,6 +1,8 @@
 {{- include "fluxkv.checkFounders" . }}
 {{- $name := include "fluxkv.name" . }}
 {{- $domain := include "fluxkv.domain" . }}
+{{- /* `helm upgrade --reuse-values` brings no new defaults. */}}
+{{- $stopWait := .Values.stopWaitSeconds | default 3600 | int }}
 {{- $founders := list }}
 {{- range until (int .Values.founders) }}
 {{- $pod := printf "%s-%d" $name . }}
@@ -37,6 +39,7 @@ spec:
       {{- end }}
     spec:
       {{- include "fluxkv.pod" . | nindent 6 }}
+      terminationGracePeriodSeconds: {{ add $stopWait 30 }}
       affinity:
         {{- if .Values.affinity }}
         {{- toYaml .Values.affinity | nindent 8 }}
@@ -114,6 +117,11 @@ spec:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5
             timeoutSeconds: 5
+          # With the policy Parallel, a rolling update does not wait for pods of lower numbers that are down.
+          lifecycle:
+            preStop:
+              exec:
+                command: [sh, -c, 'timeout {{ $stopWait }} fluxctl health --without "$FLUXKV_NAME" --wait || true']
           resources: {{- toYaml .Values.resources | nindent 12 }}
           securityContext:
             allowPrivilegeEscalation: false

@@ -1,0 +1,57 @@
+#include "node/readiness.h"
+
+#include <fmt/core.h>
+
+#include <map>
+#include <memory>
+
+namespace flux::node {
+namespace {
+
+// Used only on its loop.
+struct Collection {
+  env::Loop& home;
+  api::ChecksDone done;
+  size_t awaited;  // workers and replicas
+  std::map<GroupId, Status> results = {};
+
+  void take_one() {
+    if (--awaited > 0) return;
+    std::vector<api::Check> checks;
+    for (const auto& [group, status] : results) {
+      checks.push_back({.name = fmt::format("group_{}_caught_up", group), .ok = status.ok(), .detail = status.message()});
+    }
+    std::exchange(done, nullptr)(std::move(checks));
+  }
+};
+
+bool counts_for_commits(const Replica& replica) {
+  if (!replica.running() || replica.retiring()) return false;
+  const raft::Membership& membership = replica.core().membership();
+  return membership.is_voter(replica.core().id()) || membership.waits_for(replica.core().id());
+}
+
+void ask_replicas(Worker& worker, const std::shared_ptr<Collection>& all) {
+  std::vector<Replica*> asked;
+  for (const auto& [group, replica] : worker.replicas()) {
+    if (counts_for_commits(*replica)) asked.push_back(replica.get());
+  }
+  // A loop runs what one thread posts in order, so this comes before the answers.
+  all->home.post([all, count = asked.size()] { all->awaited += count, all->take_one(); });
+  for (Replica* const replica : asked) {
+    replica->confirm_caught_up([all, group = replica->id()](const Status& status) {
+      all->home.post([all, group, status] { all->results[group] = status, all->take_one(); });
+    });
+  }
+}
+
+}  // namespace
+
+void check_caught_up(Workers& workers, env::Loop& home, api::ChecksDone done) {
+  const auto all = std::make_shared<Collection>(Collection{.home = home, .done = std::move(done), .awaited = workers.size()});
+  for (size_t i = 0; i < workers.size(); ++i) {
+    workers.at(i).loop().post([&worker = workers.at(i), all] { ask_replicas(worker, all); });
+  }
+}
+
+}  // namespace flux::node
