@@ -1,6 +1,7 @@
 // Goal: a node whose own disk is full or slow does not hold up others, and groups do not fill each other's disks.
 #include <gtest/gtest.h>
 
+#include "base/testing/seeds.h"
 #include "scenario_shards.h"
 
 namespace flux::sim {
@@ -141,13 +142,48 @@ TEST(Scenario, a_read_ends_in_time_although_the_log_does_not_move) {
 // The expiry must be in the log before the leader may act on it.
 TEST(Scenario, a_read_of_an_expired_key_says_that_the_disk_is_full) {
   Nodes nodes(73, 1, small_log);
-  ASSERT_TRUE(nodes.put(0, "k", "v", {.kind = api::Expiry::Kind::kIn, .millis = 5'000}).ok());
+  ASSERT_TRUE(nodes.put(0, "k", "v", {.kind = api::Expiry::Kind::kIn, .millis = 20'000}).ok());
   fill_disk(nodes, 0);
+  // Another program takes all that the node frees, until deletions have used up the log.
+  nodes.watch([&] { nodes.fs(0).set_free_bytes(0); });
+  for (int i = 0; i < 100 && nodes.write(0, {api::Delete{.key = "none"}}).status.ok(); ++i) nodes.pass(Millis(100));
   EXPECT_EQ(nodes.get(0, "k").value, "v");
-  nodes.pass(Millis(5'000));
+  nodes.pass(Millis(20'000));
   const MonoTime began = nodes.world().now();
   EXPECT_EQ(nodes.get(0, "k").status.code(), ErrorCode::kNoSpace);
   EXPECT_LT(nodes.world().now() - began, Millis(500));
+}
+
+// Each deletion takes a page of the log, so together they need many times the free space.
+TEST(Scenario, deletions_go_on_when_all_disks_are_full_and_then_writes_do) {
+  for (uint64_t seed = 1; seed <= flux::testing::seeds(4); ++seed) {
+    SCOPED_TRACE(seed);
+    Nodes nodes(seed, 3, [](size_t i, node::NodeOptions& options) {
+      with(2, 3, 2)(i, options);
+      small_log(i, options);
+    });
+    nodes.wait_leader(kTwo);
+    for (size_t i = 0; i < 3; ++i) nodes.fs(i).set_free_bytes(1'000'000 + nodes.world().rng().below(30'000));
+    const auto put = [&](size_t number) {
+      nodes.pass(Millis(10));
+      const Status status = nodes.put(number % 3, std::to_string(number), std::string(1'000, 'v'));
+      EXPECT_TRUE(status.ok() || status.code() == ErrorCode::kNoSpace) << status.to_string();
+      return status.ok();
+    };
+    size_t keys = 0;
+    for (size_t refusals = 0; refusals < 200 && keys < 2'000;) put(keys) ? ++keys : ++refusals;
+    ASSERT_GT(keys, 300U);
+    ASSERT_LT(keys, 2'000U);
+    for (size_t i = 0; i < 3; ++i) nodes.kill(i);
+    for (size_t i = 0; i < 3; ++i) ASSERT_TRUE(nodes.start(i).ok());
+    for (size_t number = 0; number < keys; ++number, nodes.pass(Millis(10))) {
+      const std::string key = std::to_string(number);
+      ASSERT_EQ(nodes.get(number % 3, key).value, std::string(1'000, 'v')) << number;
+      ASSERT_EQ(nodes.write(number % 3, {api::Delete{.key = key}}).status.to_string(), "ok") << number;
+    }
+    nodes.pass(Millis(3'000));
+    for (size_t number = 0; number < 200; ++number) ASSERT_TRUE(put(number)) << number;
+  }
 }
 
 // A group keeps some entries behind its snapshot for followers that are late. If it is idle, nothing replaces them, and

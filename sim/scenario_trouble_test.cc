@@ -100,7 +100,7 @@ TEST_F(ScenarioTrouble, full_disks_of_the_destination_are_named) {
   for (const size_t i : full) nodes.fs(i).set_free_bytes(0);
   wait_reason(nodes, others, plan, "group 2 cannot store shard");
   wait_reason(nodes, others, plan,
-              "no space left on the disk of the log. Free space on the disks of the nodes of group 2");
+              "except for a reserve: delete some data. Free space on the disks of the nodes of group 2");
   const size_t told = warnings.size();
   nodes.pass(Millis(10'000));
   EXPECT_EQ(warnings.size(), told) << "once for each cause: " << warnings.back();

@@ -168,6 +168,7 @@ class LoopAdminService final : public api::AdminService {
              .ok = led,
              .detail = led ? "" : "no leader is known; a quorum of nodes must be up and reach each other" + refusal});
       }
+      // A node with a short disk stays ready, or deletions would not reach it.
       const bool log_full = shared_.admission.log_full();
       checks.push_back(
           {.name = "log_has_space", .ok = !log_full, .detail = log_full ? "no space left on the disk of the log" : ""});
@@ -364,7 +365,7 @@ class LoopAdminService final : public api::AdminService {
     }
     if (!shared_.options.exposure.ok()) status.warnings.push_back("unsafe: " + shared_.options.exposure.message());
     if (const auto warning = engine_warning(identity.engine)) status.warnings.push_back("unsafe: " + *warning);
-    if (shared_.admission.log_full()) status.warnings.emplace_back("no space left on the disk of the log");
+    if (shared_.admission.is_disk_short()) status.warnings.emplace_back("no space left on the disk of the log");
     if (shared_.admission.over_memory()) status.warnings.emplace_back("memory is above max-memory: writes are refused");
     if (!worker_.cluster_state()->eviction.empty() && !has_memory_engine()) {
       status.warnings.emplace_back("a keyspace has a policy of eviction, but a leader with RocksDB evicts nothing");

@@ -108,8 +108,9 @@ Status NodeImpl::open_storage() {
   FLUX_TRY(engines_, Engines::open(options_, world_.entropy));
   engines_->fit_into(options_.memory_bytes_max);
   snapshots_ = std::make_unique<SnapshotStore>(world_.fs, options_.data_dir + "/snapshots");
-  persister_ = std::make_unique<Persister>(*wal_, world_.log_executor, world_.housekeeping, options_.fsync,
-                                           world_.fatal, [this](bool full) { admission_->set_log_full(full); });
+  persister_ =
+      std::make_unique<Persister>(*wal_, world_.log_executor, world_.housekeeping, options_.fsync, world_.fatal);
+  disk_ = std::make_unique<DiskBudget>(world_.fs, world_.housekeeping, options_, *wal_, *persister_, engines_->rocks());
   return {};
 }
 
@@ -160,6 +161,7 @@ Status NodeImpl::start_workers(ReplicaList replicas) {
       .pin = *pin_,
       .wal = *wal_,
       .persister = *persister_,
+      .disk = *disk_,
       .admission = *admission_,
       .pressure = pressure_,
       .clock = clock_,
@@ -270,7 +272,7 @@ void NodeImpl::report_load(const LoadReport& report) {
 NodeStats NodeImpl::stats() const {
   return {.wal = wal_->stats(),
           .sync = persister_->stats(),
-          .log_full = admission_->log_full(),
+          .log_full = admission_->is_disk_short(),
           .memory_used_bytes = admission_->memory_used()};
 }
 

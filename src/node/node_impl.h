@@ -82,6 +82,7 @@ class NodeImpl final : public Node {
   std::unique_ptr<Engines> engines_;
   std::unique_ptr<SnapshotStore> snapshots_;
   std::unique_ptr<Persister> persister_;
+  std::unique_ptr<DiskBudget> disk_;
 
   // The workers and the parts that they share
   ClusterClock clock_;

@@ -43,6 +43,7 @@ enum class PeerMessage : uint8_t {
   kReplication = net::kFirstUserType + 20,   // call: node/upkeep/replication_service.cc -> status, its answer
   kReport = net::kFirstUserType + 21,        // call: api::SurveyRequest -> status, api::NodeReport
   kEviction = net::kFirstUserType + 22,      // call: EvictionReport -> status
+  kDisk = net::kFirstUserType + 23,          // call: DiskNotice -> status
 };
 
 // The bodies below are written and read by their fields (base/fields.h).
@@ -52,6 +53,13 @@ struct TransferCall {
   GroupId group;
   NodeId target;
   static void fields(auto& self, auto& io) { io(self.group, self.target); }
+};
+
+// Tells whether the sender has only the reserve of its disk left. It is repeated while that is so.
+struct DiskNotice {
+  static constexpr Micros kHoldsFor = Millis(1'000);
+  bool is_short = false;
+  static void fields(auto& self, auto& io) { io(self.is_short); }
 };
 
 // Tells the source of a shard that the destination has everything that was frozen at configuration `num`.

@@ -158,6 +158,8 @@ Status PeerServer::on_peer_message(const Connection& connection, const net::Fram
       return on_load_report(connection, message);
     case PeerMessage::kEviction:
       return on_eviction(connection, message);
+    case PeerMessage::kDisk:
+      return on_disk(connection, message);
     case PeerMessage::kClock: {
       std::string body;
       Encoder(body).u64(connection->loop().wall_now().value());
@@ -361,6 +363,14 @@ Status PeerServer::on_load_report(const Connection& connection, const net::Frame
     controller_.on_load(report);
     answer.status({});
   });
+  return {};
+}
+
+Status PeerServer::on_disk(const Connection& connection, const net::FrameMessage& message) {
+  FLUX_TRY(const DiskNotice notice, read_fields<DiskNotice>(message.body, "a notice about a disk"));
+  const Micros lasts = notice.is_short ? DiskNotice::kHoldsFor : Micros(0);
+  shared_.admission.note_short_peer(connection->peer().node, connection->loop().now() + lasts);
+  Answer(connection, message.request_id).status({});
   return {};
 }
 

@@ -46,6 +46,7 @@ class PeerServer final : public net::PeerReceiver {
   Status on_join(const Connection& connection, const net::FrameMessage& message);
   Status on_versions(const Connection& connection, const net::FrameMessage& message);
   Status on_upkeep(const Connection& connection, const net::FrameMessage& message, UpkeepService& service);
+  Status on_disk(const Connection& connection, const net::FrameMessage& message);
   Status on_eviction(const Connection& connection, const net::FrameMessage& message);
   Status on_broadcast(const Connection& connection, std::string_view message);
 

@@ -241,7 +241,11 @@ void ReplicaSet::await_deleted(GroupId group, wal::Lsn removed) {
   auto flushed = std::make_shared<Status>();
   shared_.world.background.submit(
       loop, [this, flushed] { *flushed = engines_.flush(); }, [] {},
-      [this, group, flushed] {
+      [this, &loop, group, removed, flushed] {
+        if (flushed->code() == ErrorCode::kNoSpace) {
+          loop.call_after(kNoSpacePause, [this, group, removed] { await_deleted(group, removed); });
+          return;
+        }
         if (!flushed->ok()) return shared_.world.fatal(flushed->with("cannot remove a replica"));
         workers_.owner(kControlGroup).loop().post([this, group] {
           present_.erase(group);

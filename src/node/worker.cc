@@ -519,12 +519,14 @@ void Worker::on_tick() {
       if (options().engine == EngineKind::kRocksDb) probe_engine(*replica);
       replica->limit_tail(memory == 0 ? SIZE_MAX : memory / 16 / (replicas_.size() * shared_.world.loops.size()));
     }
+    free_disk_if_cramped();
     const LogLength log = shared_.wal.must_shrink() ? LogLength::kTooLong : LogLength::kLong;
     for (const GroupId pinning : shared_.wal.pinning_groups()) {
       if (Replica* replica = find(pinning); replica != nullptr) shorten_log(*replica, log);
     }
   }
   pace_eviction(ticks_ % 4 == 0);
+  if (shared_.disk.is_watched() || (is_first_ && ticks_ % 4 == 0)) judge_disk();
   tick_timer_ = loop_.call_after(kTick, [this] { on_tick(); });
 }
 

@@ -46,6 +46,7 @@ struct NodeShared {
   VersionPin& pin;
   wal::Wal& wal;
   Persister& persister;
+  DiskBudget& disk;
   Admission& admission;
   MemoryPressure& pressure;
   ClusterClock& clock;
@@ -164,7 +165,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   void send_snapshot(Replica& replica, const raft::SnapshotRequest& request) override;
   void state_changed(Replica& replica) override;
   void checked(Replica& replica) override;
-  void wrote_much() override { measure_memory(); }
+  void wrote_much() override { measure_memory(), judge_disk(); }
   void has_paused(Micros pause) override {
     for (auto& [id, replica] : replicas_) replica->excuse_silence(pause);
   }
@@ -227,6 +228,14 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   // Asks other nodes for the time.
   void ask_clock(NodeId peer);
   void compare_clocks();
+
+  // worker_disk.cc
+  // Decides which writes the disk still allows.
+  void judge_disk();
+  // Tells the other nodes whether the disk is short.
+  void announce_disk();
+  void free_disk_if_cramped();
+  void drop_fallback(Replica& replica);
 
   // worker_eviction.cc
   // `measures_process`: Admission::memory_used() is fresh.

@@ -15,6 +15,12 @@ constexpr Micros kSnapshotRetryPause = Millis(2'000);
 // At the usual size of a segment, this is 256 of them.
 constexpr uint64_t kLogGrowthMax = 16_GiB;
 
+uint64_t stored_bytes(engine::Engine& engine) {
+  uint64_t bytes = 0;
+  for (const engine::Family family : engine::kFamilies) bytes += engine.approximate_bytes(family, "", "");
+  return bytes;
+}
+
 // Sends one snapshot to a peer: announces it, then sends its chunks, a few of them at a time.
 class Sending : public std::enable_shared_from_this<Sending> {
  public:
@@ -144,10 +150,7 @@ void Worker::free_disk_if_quiet() {
   if (is_first_) shared_.wal.set_quiet(is_quiet);
   if (!is_quiet) return;
   const auto data_bytes = [this](Replica& replica) {
-    if (options().engine == EngineKind::kMemory) return shared_.admission.memory_used();
-    uint64_t bytes = 0;
-    for (const engine::Family family : engine::kFamilies) bytes += replica.engine().approximate_bytes(family, "", "");
-    return bytes;
+    return options().engine == EngineKind::kMemory ? shared_.admission.memory_used() : stored_bytes(replica.engine());
   };
   for (const GroupId id : shared_.wal.groups_in_old_segments()) {
     Replica* const replica = find(id);
@@ -177,6 +180,7 @@ void Worker::shorten_log(Replica& replica, LogLength log) {
     return take_snapshot(replica, [](const Result<SavedSnapshot>&) {}, log);
   }
   // RocksDB's own files serve as the snapshot: flushed data needs no log.
+  if (!shared_.disk.check_flush_fits().ok()) return;
   saving_.insert(replica.id());
   struct Flush {
     Status status;
@@ -229,6 +233,9 @@ void Worker::take_snapshot(Replica& replica, SnapshotDone done, LogLength log) {
   if (replica.install()) return done(Status(ErrorCode::kUnavailable, "the replica is installing a snapshot"));
   if (saving_.contains(replica.id())) {
     return done(Status(ErrorCode::kOverloaded, "another snapshot of the group is being taken"));
+  }
+  if (options().engine == EngineKind::kRocksDb) {
+    if (Status fits = shared_.disk.check_fits(stored_bytes(replica.engine())); !fits.ok()) return done(std::move(fits));
   }
   saving_.insert(replica.id());
   struct Save {

@@ -45,7 +45,9 @@ Status Log::recover_or_create() {
   recovery_ = std::move(recovered.report);
   FLUX_RETURN_IF_ERROR(adopt_segments(recovered));
   adopt_groups(recovered);
-  return {};
+  // On a disk without a free block, the node could not even start.
+  const std::lock_guard making(making_mutex_);
+  return remove_surplus_spares();
 }
 
 Status Log::adopt_segments(Recovered& recovered) {

@@ -4,6 +4,7 @@
 
 #include <absl/container/btree_map.h>
 
+#include <atomic>
 #include <deque>
 #include <memory>
 #include <mutex>
@@ -57,6 +58,9 @@ class Log final : public Wal {
   void set_quiet(bool is_quiet) override;
   void allow_more_segments(uint64_t segments) override;
   uint64_t free_bytes() const override;
+  Space space() const override;
+  void limit_bytes(uint64_t bytes_max, uint64_t free_bytes) override;
+  std::optional<uint64_t> last_room() const override;
   bool must_shrink() const override;
   size_t entry_bytes_max() const override;
   Stats stats() const override;
@@ -109,7 +113,11 @@ class Log final : public Wal {
 
   // --- Housekeeping (log_housekeeping.cc) ---
   Position needed_from() const;
+  Space space_taken() const;
+  bool is_hardly_used() const;
+  bool is_cramped() const;
   bool lacks_spares() const;
+  bool may_make_spare() const;
   bool has_surplus_spares() const;
   Status remove_surplus_spares();
   std::vector<GroupId> groups_before_newest(size_t segments) const;
@@ -156,10 +164,11 @@ class Log final : public Wal {
   std::deque<SegmentPtr> spares_;  // ready to become live, in order
   Stats stats_;
   bool housekeeping_due_ = true;
-  bool is_cramped_ = false;  // the disk has space for only a few more segments
   bool is_quiet_ = false;
   uint64_t free_bytes_ = 0;
-  uint64_t more_segments_ = 0;  // allowed besides options_.segments_max
+  uint64_t bytes_max_ = UINT64_MAX;          // see limit_bytes()
+  std::atomic<bool> lacks_segment_ = false;  // no spare could be made; may be read without the mutex
+  uint64_t more_segments_ = 0;               // allowed besides options_.segments_max
   // Segments that end at or before floor_ hold nothing that is still needed, even after a power cut.
   Position floor_;
   std::optional<std::pair<Lsn, Position>> floor_when_durable_;

@@ -58,17 +58,51 @@ std::vector<Log::SegmentPtr> Log::take_free_segments() {
   return free;
 }
 
-// REQUIRES: mutex_ is held.
-bool Log::lacks_spares() const {
-  const Segment& last = *live_.back();
-  const bool is_hardly_used =
-      last.id == SegmentId(1) && last.bytes < options_.segment_bytes && room_left_ > last.bytes / 4 * 3;
-  return !is_hardly_used && spares_.size() < options_.spare_segments;
+// This and the next five functions REQUIRE that mutex_ is held.
+Space Log::space_taken() const {
+  Space space{.bytes_min = is_hardly_used() ? 0 : 2 * options_.segment_bytes};
+  for (const SegmentPtr& segment : live_) space.live_bytes += segment->bytes;
+  for (const SegmentPtr& segment : spares_) space.spare_bytes += segment->bytes;
+  return space;
 }
 
-// REQUIRES: mutex_ is held. A write that is under way may have counted on all spares.
+bool Log::is_hardly_used() const {
+  const Segment& last = *live_.back();
+  return last.id == SegmentId(1) && last.bytes < options_.segment_bytes && room_left_ > last.bytes / 4 * 3;
+}
+
+// Whether there is space for only a few more segments.
+bool Log::is_cramped() const {
+  const uint64_t allowed = bytes_max_ - std::min(bytes_max_, live_.size() * options_.segment_bytes);
+  return std::min(spares_.size() + free_bytes_ / options_.segment_bytes, allowed / options_.segment_bytes) <
+         kRoomySegments;
+}
+
+bool Log::lacks_spares() const { return !is_hardly_used() && spares_.size() < options_.spare_segments; }
+
+// Beyond its limit, the log takes one more segment only if it cannot expect to free one: it has no old ones, or the
+// snapshots that would free them do not fit anyway. Deletions may then go on until they do.
+bool Log::may_make_spare() const {
+  const Space space = space_taken();
+  // The limit falls as the data grows, by up to twice of what the log takes. A second spare would soon be too much.
+  const uint64_t wanted = (spares_.empty() ? 1 : 3) * options_.segment_bytes;
+  if (space.live_bytes + space.spare_bytes + wanted <= bytes_max_) return true;
+  const bool is_stuck = space.live_bytes > bytes_max_ && room_left_ < options_.segment_bytes / 2;
+  return spares_.empty() && (live_.size() == 1 || is_stuck);
+}
+
+// The last spare goes only if nothing else can be written, or if its space lets snapshots free the old segments.
 bool Log::has_surplus_spares() const {
-  return is_quiet_ && flight_.bytes.empty() && spares_.size() > options_.spare_segments;
+  // A write that is under way has counted on the spares that it needs. Checkpoints take up to a quarter of each.
+  const uint64_t writing = flight_.bytes.size();
+  const bool stays = writing == 0 || writing + options_.segment_bytes / 4 + 2 * kPageBytes <= room_left_;
+  if (spares_.size() <= (stays ? 0 : writing / (options_.segment_bytes / 4) + 1)) return false;
+  if (is_quiet_ && spares_.size() > options_.spare_segments) return true;
+  if (options_.prefill && free_bytes_ < pool_.free_bytes_min()) return true;
+  if (bytes_max_ == UINT64_MAX) return false;
+  const Space space = space_taken();
+  if (space.live_bytes + space.spare_bytes <= bytes_max_) return false;
+  return spares_.size() > 1 || (live_.size() > 1 && space.live_bytes <= bytes_max_);
 }
 
 // REQUIRES: making_mutex_ is held. Starts at the end, so that the ids have no gap.
@@ -81,6 +115,7 @@ Status Log::remove_surplus_spares() {
       spare = std::move(spares_.back());
       spares_.pop_back();
       stats_.segments_removed += 1;
+      free_bytes_ += spare->bytes;
     }
     next_segment_id_ = spare->id;
     FLUX_RETURN_IF_ERROR(pool_.remove(spare));
@@ -110,15 +145,19 @@ Status Log::maintain() {
   for (;;) {
     const Result<uint64_t> free_bytes = pool_.free_bytes();
     if (!free_bytes.ok()) return poison(free_bytes.status());
+    bool may_make = false;
     {
       const std::lock_guard lock(mutex_);
       free_bytes_ = *free_bytes;
-      is_cramped_ = spares_.size() + *free_bytes / options_.segment_bytes < kRoomySegments;
-      if (!lacks_spares()) return {};
+      if (!lacks_spares()) return lacks_segment_ = false, Status();
+      may_make = may_make_spare();
     }
-    Result<SegmentPtr> made = make_segment(options_.segment_bytes);
-    if (!made.ok()) return made.status().code() == ErrorCode::kNoSpace ? made.status() : poison(made.status());
+    Result<SegmentPtr> made = may_make ? make_segment(options_.segment_bytes)
+                                       : Status(ErrorCode::kNoSpace, "the rest of the disk is needed to save the data");
+    if (!made.ok() && made.status().code() != ErrorCode::kNoSpace) return poison(made.status());
     const std::lock_guard lock(mutex_);
+    lacks_segment_ = !made.ok();
+    if (!made.ok()) return made.status();
     spares_.push_back(std::move(made).value());
   }
 }
@@ -156,9 +195,28 @@ uint64_t Log::free_bytes() const {
   return free_bytes_;
 }
 
+Space Log::space() const {
+  const std::lock_guard lock(mutex_);
+  return space_taken();
+}
+
+void Log::limit_bytes(uint64_t bytes_max, uint64_t free_bytes) {
+  const std::lock_guard lock(mutex_);
+  bytes_max_ = bytes_max;
+  free_bytes_ = free_bytes;
+}
+
+std::optional<uint64_t> Log::last_room() const {
+  if (!lacks_segment_.load(std::memory_order_relaxed)) return std::nullopt;
+  const std::lock_guard lock(mutex_);
+  if (!spares_.empty()) return std::nullopt;
+  return room_left_ -
+         std::min<uint64_t>(room_left_, flight_.bytes.size() + sealed_.bytes.size() + pending_.bytes.size());
+}
+
 bool Log::must_shrink() const {
   const std::lock_guard lock(mutex_);
-  return is_cramped_ || live_.size() > kPatience * options_.segments_max + more_segments_;
+  return is_cramped() || live_.size() > kPatience * options_.segments_max + more_segments_;
 }
 
 // The groups with entries before `limit`, each with the place of its oldest one, in the order of these places.
@@ -182,7 +240,7 @@ std::vector<GroupId> Log::groups_before_newest(size_t segments) const {
 
 std::vector<GroupId> Log::pinning_groups() const {
   const std::lock_guard lock(mutex_);
-  return groups_before_newest(is_cramped_ ? 1 : options_.segments_max + more_segments_);
+  return groups_before_newest(is_cramped() ? 1 : options_.segments_max + more_segments_);
 }
 
 std::vector<GroupId> Log::groups_in_old_segments() const {
@@ -208,7 +266,7 @@ std::optional<Log::Pinned> Log::find_pinned(size_t segments_max) const {
 }
 
 std::optional<Log::Move> Log::plan_move() {
-  const size_t segments_max = is_cramped_ ? 1 : kMovePatience * options_.segments_max + more_segments_;
+  const size_t segments_max = is_cramped() ? 1 : kMovePatience * options_.segments_max + more_segments_;
   if (!can_move_ || live_.size() <= segments_max) return std::nullopt;
   // A move that has begun is completed, for half of it would free nothing.
   if (moving_) {

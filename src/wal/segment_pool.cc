@@ -24,7 +24,7 @@ Result<std::shared_ptr<Segment>> SegmentPool::create(SegmentId id, uint64_t byte
   if (options_.prefill) {
     // A file that does not fit would take all that is left from other programs, at every attempt.
     FLUX_TRY(const uint64_t free, fs_.free_bytes(dir_));
-    if (free < bytes) {
+    if (free < bytes + free_bytes_min()) {
       return Status(ErrorCode::kNoSpace,
                     fmt::format("a segment of {} bytes does not fit into the {} free bytes in {}", bytes, free, dir_));
     }

@@ -24,6 +24,8 @@ class SegmentPool {
   // Reuses the file of `old` for a new id. REQUIRES: nothing else uses the file, and it has the size of new segments.
   Result<std::shared_ptr<Segment>> recycle(const std::shared_ptr<Segment>& old, SegmentId id);
   Result<uint64_t> free_bytes() const { return fs_.free_bytes(dir_); }
+  // A new segment leaves this much free, for the small files of the node.
+  uint64_t free_bytes_min() const { return options_.segment_bytes / 16; }
   // Removes the file, durably.
   Status remove(const std::shared_ptr<Segment>& old);
 

@@ -122,6 +122,13 @@ struct Stats {
   uint64_t bytes_written = 0;   // everything
 };
 
+// The disk that the segments take.
+struct Space {
+  uint64_t live_bytes = 0;
+  uint64_t spare_bytes = 0;
+  uint64_t bytes_min = 0;  // with less than this, the log cannot go on from one segment to the next
+};
+
 class Wal {
  public:
   // Recovers the log in `dir`, or creates the directory and an empty log. The caller must hold the directory's lock.
@@ -203,8 +210,15 @@ class Wal {
   virtual void set_quiet(bool is_quiet) = 0;
   // Allows this many segments more than Options::segments_max.
   virtual void allow_more_segments(uint64_t segments) = 0;
-  // The free space of the disk, as maintain() has seen it last.
+  // The free space of the disk, as maintain() or limit_bytes() has seen it last.
   virtual uint64_t free_bytes() const = 0;
+  virtual Space space() const = 0;
+  // Others need the rest of the disk, so maintain() keeps the segments within `bytes_max` as far as it can: it makes no
+  // spares beyond that, and removes them. `free_bytes` is the free space of the disk now.
+  virtual void limit_bytes(uint64_t bytes_max, uint64_t free_bytes) = 0;
+  // If maintain() has found no space for a segment after the present one: the bytes that records can still take in it.
+  // Appending more may stall write() for good, because the records that free old segments would wait behind them.
+  virtual std::optional<uint64_t> last_room() const = 0;
   // True if these must not keep entries for late followers any more: the disk has little space left, or the log has
   // several times Options::segments_max, besides those of allow_more_segments().
   virtual bool must_shrink() const = 0;

@@ -264,8 +264,7 @@ def test_a_full_disk_refuses_writes_and_takes_them_again():
         assert data.get("kept") == b"1"
         refused, read = data.pipeline(transaction=False).set("more", "1").get("kept").execute(raise_on_error=False)
         assert "no space left" in str(refused) and read == b"1", (refused, read)
-        code, text = http("GET", node.http, "/readyz")
-        assert code == 503 and "[-]log_has_space" in text, text
+        assert data.delete("more") == 0 and node.ready(), "deletions must still reach the node"
         assert "fluxkv_wal_full 1" in http("GET", node.http, "/metrics")[1]
         flag.unlink()
         wait_for("a write that is taken again", lambda: taken(data))

@@ -32,7 +32,8 @@ class LayerBudget {
   void add(LayerStage stage, int64_t bytes) { bytes_[static_cast<size_t>(stage)] += static_cast<uint64_t>(bytes); }
   void add_groups(int64_t groups) { groups_ += static_cast<uint64_t>(groups); }
 
-  uint64_t layer_bytes() const { return of(LayerStage::kOpen) + of(LayerStage::kSealed) + of(LayerStage::kSaved); }
+  uint64_t layer_bytes() const { return unsaved_bytes() + of(LayerStage::kSaved); }
+  uint64_t unsaved_bytes() const { return of(LayerStage::kOpen) + of(LayerStage::kSealed); }
   // Whether an open layer of this size should be sealed: the open layers are too large, and this one is above its
   // share.
   bool is_full(uint64_t bytes) const { return of(LayerStage::kOpen) >= quarter() && bytes * groups_ >= quarter(); }

@@ -5,6 +5,7 @@
 #include <rocksdb/snapshot.h>
 #include <rocksdb/write_buffer_manager.h>
 
+#include <atomic>
 #include <condition_variable>
 #include <mutex>
 #include <set>
@@ -95,10 +96,17 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
     return {};
   }
 
+  void reclaim() override {
+    const rocksdb::SequenceNumber newest = db_->GetLatestSequenceNumber();
+    if (reclaimed_.exchange(newest) != newest) compactor_->ask({}, group_end(GroupId(UINT64_MAX)));
+  }
+
   RocksStats stats() const override {
     RocksStats stats;
     using Properties = rocksdb::DB::Properties;
     stats.layer_bytes = budget_.layer_bytes();
+    stats.unsaved_bytes = budget_.unsaved_bytes();
+    stats.lacks_space = writer_.lacks_space();
     stats.memtable_bytes = property(Properties::kCurSizeAllMemTables);
     stats.block_cache_bytes = property(Properties::kBlockCacheUsage);
     stats.table_readers_bytes = property(Properties::kEstimateTableReadersMem);
@@ -155,6 +163,7 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
   RocksReaders readers_;                  // likewise
   std::mutex mutex_;                      // guards the members below
   std::condition_variable flush_done_;
+  std::atomic<rocksdb::SequenceNumber> reclaimed_ = 0;  // at the last reclaim()
   std::set<GroupId> engines_;
   bool flushing_ = false;
   uint64_t flushes_begun_ = 0;

@@ -38,12 +38,14 @@ struct RocksOptions {
 
 struct RocksStats {
   uint64_t layer_bytes = 0;
+  uint64_t unsaved_bytes = 0;  // the part of layer_bytes that RocksDB does not have yet
   uint64_t memtable_bytes = 0;
   uint64_t block_cache_bytes = 0;
   uint64_t table_readers_bytes = 0;
   uint64_t sst_bytes = 0;
   uint64_t pending_compaction_bytes = 0;
   bool write_stalled = false;
+  bool lacks_space = false;  // a layer waits for space on the disk
 };
 
 // Thread-safe. Must outlive its engines.
@@ -64,6 +66,9 @@ class RocksStore {
   virtual Status remove(GroupId group) = 0;
   // Makes all durable that was removed, or that engines have sealed. An engine seals its changes when it is destroyed.
   virtual Status flush() = 0;
+  // Compacts all tables in the background, unless nothing was saved since the last call. That frees the disk of erased
+  // and overwritten records sooner than RocksDB would.
+  virtual void reclaim() = 0;
   virtual RocksStats stats() const = 0;
   // Lets layers, cache and memtables use about this much, or what the options say if that is less.
   virtual void limit_memory(uint64_t bytes) = 0;

@@ -126,7 +126,7 @@ bool GroupReconciler::follow_indexes() {
 
 // One command at a time, so the writes of clients come in between.
 void GroupReconciler::build_indexes() {
-  if (building_ || replica_.is_over_memory()) return;
+  if (building_ || !replica_.may_grow()) return;
   for (const auto& [id, state] : replica_.state_machine().indexes().all()) {
     if (replica_.state_machine().unbuilt_of(state).empty()) continue;
     building_ = true;

@@ -297,6 +297,9 @@ void ShardMover::pulled(const kv::ShardInfo& shard, Result<kv::ShardChunk> chunk
 }
 
 void ShardMover::import(ShardId shard, uint64_t plan, uint32_t step, kv::ShardChunk chunk) {
+  // Nobody serves a frozen shard, so its last chunks may use the reserve.
+  if (const Status space = replica_.check_space(chunk.frozen()); !space.ok())
+    return imported(shard, space, chunk, false);
   auto kept =
       std::make_shared<kv::Import>(kv::Import{.shard = shard, .plan = plan, .step = step, .chunk = std::move(chunk)});
   actions_.propose(*kept, [this, kept, shard, led = leadership_](const Status& status, bool applied) {

@@ -1,13 +1,17 @@
-// Decides whether new writes are accepted. They are refused while the log's disk is full, or while the process uses
-// more memory than its limit. A node that can evict keys has a higher one. Thread-safe.
+// Decides whether new writes are accepted. Those that add data are refused while the disk is short, or while the
+// process uses more memory than its limit. A node that can evict keys has a higher one. Thread-safe.
 #pragma once
 
 #include <fmt/core.h>
 
 #include <algorithm>
 #include <atomic>
+#include <map>
+#include <mutex>
 
 #include "base/status.h"
+#include "base/types.h"
+#include "node/storage/disk_budget.h"
 
 namespace flux::node {
 
@@ -18,14 +22,27 @@ class Admission {
       : system_bytes_max_(system_bytes_max == 0 ? UINT64_MAX : system_bytes_max), memory_bytes_max_(memory_bytes_max) {}
 
   void set_memory_used(uint64_t bytes) { memory_used_ = bytes; }
-  void set_log_full(bool full) { log_full_ = full; }
+  void set_disk(DiskLevel level) { disk_ = level; }
+  // The disk of another node is short, and that holds until `until`.
+  void note_short_peer(NodeId peer, MonoTime until) {
+    const std::lock_guard lock(mutex_);
+    short_peers_[peer] = until;
+    if (until > some_peer_short_until_.load()) some_peer_short_until_ = until;
+  }
   void set_can_evict(bool can) { can_evict_ = can; }
 
   uint64_t memory_used() const { return memory_used_; }
   // 0: no limit.
   uint64_t memory_bytes_max() const { return memory_bytes_max_; }
   void set_memory_bytes_max(uint64_t bytes) { memory_bytes_max_ = bytes; }
-  bool log_full() const { return log_full_; }
+  bool is_disk_short() const { return disk_ != DiskLevel::kRoomy; }
+  bool log_full() const { return disk_ == DiskLevel::kFull; }
+  bool is_some_peer_short(MonoTime now) const { return now < some_peer_short_until_.load(); }
+  bool is_peer_short(NodeId peer, MonoTime now) const {
+    const std::lock_guard lock(mutex_);
+    const auto found = short_peers_.find(peer);
+    return found != short_peers_.end() && now < found->second;
+  }
   bool can_evict() const { return can_evict_; }
   // Writes are refused above this; 0: never. Eviction keeps the data below the limit, but a snapshot may copy all of it
   // for a moment, and large requests have several copies. Neither must stop the writes of a cache.
@@ -39,8 +56,10 @@ class Admission {
   }
 
   // Errors of these are definite: the write was not proposed.
-  Status check_log() const {
-    return log_full_ ? Status(ErrorCode::kNoSpace, "no space left on the disk of the log") : Status();
+  Status check_disk(bool erases_only) const {
+    if (log_full()) return {ErrorCode::kNoSpace, "no space left on the disk of the log"};
+    if (erases_only || !is_disk_short()) return {};
+    return {ErrorCode::kNoSpace, "no space left on the disk of the log, except for a reserve: delete some data"};
   }
   // Writes that only erase are accepted above the limit.
   Status check_memory(bool erases_only) const {
@@ -58,8 +77,11 @@ class Admission {
   const uint64_t system_bytes_max_;
   std::atomic<uint64_t> memory_bytes_max_;
   std::atomic<uint64_t> memory_used_ = 0;
-  std::atomic<bool> log_full_ = false;
+  std::atomic<DiskLevel> disk_ = DiskLevel::kRoomy;
   std::atomic<bool> can_evict_ = false;
+  std::atomic<MonoTime> some_peer_short_until_ = MonoTime();
+  mutable std::mutex mutex_;
+  std::map<NodeId, MonoTime> short_peers_;  // guarded by mutex_
 };
 
 }  // namespace flux::node

@@ -253,7 +253,7 @@ void Coordinator::run(TxnBatch& batch) {
   const TxnWork::Limits limits{.until = host_.loop().precise_now() + kEntryOnLoopMax,
                                .time_max = kScriptOnLoopMax,
                                .steps_max = options.script_steps_on_loop_max,
-                               .is_out_of_memory = host_.admission().over_memory(),
+                               .is_out_of_memory = !replica_.may_grow(),
                                .waits_for_keyspaces = batch.failures < kUnownedAttemptsMax};
   if (batch.jobs.front().slow_runs >= kRunsOnLoop) return run_on_thread(batch, limits);
   on_run(batch, work.run(host_.loop(), limits, host_.script_engine(), replica_.engine()));

@@ -53,6 +53,7 @@ class Coordinator {
   std::vector<WaitingWrite> take_all();
   // The requests that are here.
   size_t count() const { return count_; }
+  bool may_grow() const { return replica_.may_grow(); }
   bool has_lane(uint64_t lane) const { return lanes_.contains(lane); }
   const api::TxnCounts& counts() const { return counts_; }
 

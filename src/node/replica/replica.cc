@@ -200,6 +200,15 @@ void Replica::receive(raft::Message message) {
     FLUX_PROBE("a node with a late disk is asked to lead");
     return;
   }
+  // The leader sends them again. An empty entry gets in, because reads depend on the first one of a term.
+  if (const auto* const append = std::get_if<raft::Append>(&message.body); append != nullptr && wal_.last_room()) {
+    uint64_t bytes = 0;
+    for (const Entry& entry : append->entries) bytes += entry.data.size();
+    if (bytes > 0 && !log_has_room(bytes, kRoomForVotes)) {
+      FLUX_PROBE("a follower has no room for entries");
+      return;
+    }
+  }
   step(raft::Received{.message = std::move(message)});
 }
 
@@ -270,7 +279,11 @@ bool Replica::has_room_for_next() const {
   // Scripts read the state that their entry will find.
   const bool has_room = scripts_.wants_next() ? is_readable() && core_->applied_index() == core_->last_index()
                                               : core_->has_room_for(writes_.next_entry_bytes());
-  return (has_room && !engine_wait_ && !(evictor_.is_behind() && waits_for_eviction())) || !core_->may_propose().ok();
+  // On a short disk, only deletions are gathered.
+  const uint64_t kept = host_.admission().is_disk_short() ? kRoomForOtherLeaders : kRoomForDeletions;
+  const bool waits =
+      engine_wait_ || (evictor_.is_behind() && waits_for_eviction()) || !log_has_room(writes_.next_entry_bytes(), kept);
+  return (has_room && !waits) || !core_->may_propose().ok();
 }
 
 bool Replica::may_propose_next() const {

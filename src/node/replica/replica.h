@@ -131,8 +131,8 @@ class Replica final : public raft::LogReader, public TxnReplica {
 
   // --- Inputs --------------------------------------------------------------------------------------------------------
   void write(const api::WriteRequest& request, api::WriteDone done, const InLane& order = {});
-  // Takes an encoded request that was checked. `erases_only`: the request only frees memory, so it is accepted above
-  // the memory limit.
+  // Takes an encoded request that was checked. `erases_only`: the request adds no data, so it is accepted above the
+  // memory limit and on a short disk.
   void submit(WaitingWrite write, bool erases_only) override;
   // Returns a write to the router. If it may not be routed again, it fails, and its sender retries.
   void send_elsewhere(WaitingWrite write) override;
@@ -188,7 +188,9 @@ class Replica final : public raft::LogReader, public TxnReplica {
   uint64_t expired_keys() const { return expired_keys_; }
   engine::Engine& engine() override { return *engine_; }
   const engine::Engine& engine() const { return *engine_; }
-  bool is_over_memory() const { return host_.admission().over_memory(); }
+  bool may_grow() const override;
+  // Whether this replica, if it leads, and a quorum of its group have the disk for such a write.
+  Status check_space(bool erases_only) const;
   ShardRates& shard_rates() { return shard_rates_; }
   const ShardRates& shard_rates() const { return shard_rates_; }
   // Stops the replica until the process starts again. Its data stays as it is.
@@ -295,9 +297,10 @@ class Replica final : public raft::LogReader, public TxnReplica {
   bool in_gathering_list = false;
   env::TimerId timer;
   MonoTime timer_at = MonoTime::infinite();
-  MonoTime shorten_not_before;            // after a failure to save the state
-  uint64_t snapshot_bytes = 0;            // size of the newest snapshot that this process has saved or loaded
-  std::vector<Index> backups_need_after;  // the log keeps the entries after these, as far as it has them
+  MonoTime shorten_not_before;                // after a failure to save the state
+  uint64_t snapshot_bytes = 0;                // size of the newest snapshot that this process has saved or loaded
+  std::optional<EntryId> has_no_fallback_at;  // last_snapshot() when the older snapshots were last dropped
+  std::vector<Index> backups_need_after;      // the log keeps the entries after these, as far as it has them
   ClusterFacts facts;
 
  private:
@@ -319,8 +322,9 @@ class Replica final : public raft::LogReader, public TxnReplica {
   // --- Writes (replica_write.cc)
   // Whether a new write may enter. A leader without space for its log also begins to hand over its leadership here.
   Status admit(bool erases_only, std::string_view request = {});
-  // Whether this replica, if it leads, has space for new entries.
-  Status check_space() const;
+  bool has_quorum_with_space() const;
+  // Whether the log has room for `bytes`, apart from that part of a segment; see kRoomForDeletions.
+  bool log_has_room(uint64_t bytes, uint64_t divisor) const;
   RequestSlots::Slot take_slot();
   // Gives a new write its slot and its number.
   void begin(WriteWaiter& waiter);
@@ -388,9 +392,9 @@ class Replica final : public raft::LogReader, public TxnReplica {
   bool is_log_stuck(MonoTime now) const;
   // The same for entries and reads that wait for the disk of the engine.
   bool is_engine_stuck(MonoTime now) const;
-  // One of both, or the node has no space for more of the log.
+  // One of both, or the node's disk is short.
   bool is_disk_late(MonoTime now) const {
-    return host_.admission().log_full() || is_log_stuck(now) || is_engine_stuck(now);
+    return host_.admission().is_disk_short() || is_log_stuck(now) || is_engine_stuck(now);
   }
 
   // --- Reads (replica_read.cc)

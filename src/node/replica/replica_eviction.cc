@@ -42,7 +42,7 @@ void Replica::propose_eviction(const kv::ShardCommand& command, absl::AnyInvocab
   const std::string bytes = kv::encode(command);
   const api::Command commands[] = {api::ShardChange{.bytes = bytes}};
   WaitingWrite eviction;
-  const bool may_pass = evictor_.is_behind() && core_->may_propose().ok() && !retiring_ && check_space().ok() &&
+  const bool may_pass = evictor_.is_behind() && core_->may_propose().ok() && !retiring_ && check_space(true).ok() &&
                         api::append_request(eviction.request, {.commands = commands}).ok() &&
                         state_machine_.check_proposal(eviction.request).ok();
   eviction_number_ = next_ticket_;

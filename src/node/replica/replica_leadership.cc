@@ -51,13 +51,16 @@ void Replica::give_way_if_disk_is_late(MonoTime now) {
   }
   if (!leads() || core_->transfer_target() != kNobody || now < give_way_not_before_) return;
   // If the disks of all nodes are slow, nothing is won by a change. So the others must have shown that they are faster,
-  // unless this node takes no writes at all.
-  const bool others_are_faster = core_->commit_index() > core_->persisted_index();
-  if (!host_.admission().log_full() && !is_engine_stuck(now) && !others_are_faster) return;
+  // unless this node lacks the space that they have.
+  const bool others_are_faster = is_log_stuck(now) && core_->commit_index() > core_->persisted_index();
+  const bool others_take_more =
+      host_.admission().log_full() || (host_.admission().is_disk_short() && has_quorum_with_space());
+  if (!others_take_more && !is_engine_stuck(now) && !others_are_faster) return;
   // The disks of other nodes may be late, too. Such a node does not take over, so another one is tried each time.
   std::vector<NodeId> able;
   for (const raft::PeerStatus& peer : core_->peers(now)) {
-    if (peer.voter && peer.recently_active && peer.lacks_little) able.push_back(peer.id);
+    const bool has_more_space = host_.admission().log_full() || !host_.admission().is_peer_short(peer.id, now);
+    if (peer.voter && peer.recently_active && peer.lacks_little && has_more_space) able.push_back(peer.id);
   }
   if (able.empty()) return;
   const NodeId successor = able[successors_tried_++ % able.size()];

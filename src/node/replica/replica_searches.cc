@@ -47,8 +47,9 @@ void Replica::go_on_searching(ReadQueue::Searching search) {
   }
   if (has_ended.ok() && search.work->overdue())
     return commit_expiry_then_read({*search.work->overdue()}, std::move(search.read));
-  if (has_ended.ok() && !search.work->answer().is_built && is_over_memory())
-    search.work->answer().faults = {"building waits until a node uses less memory than --max-memory"};
+  if (has_ended.ok() && !search.work->answer().is_built && !may_grow())
+    search.work->answer().faults = {
+        "building waits until a node uses less memory than --max-memory, and has space on its disk"};
   const std::string answer = has_ended.ok() ? write_fields(search.work->answer()) : "";
   const api::Item item{.found = true, .value = answer};
   search.reply.status = has_ended.status();

@@ -45,15 +45,37 @@ Status Replica::admit(bool erases_only, std::string_view request) {
   if (core_->lacks_standbys(host_.loop().now())) return standbys_are_silent();
   // Commands to the controller are few and small. An operator needs them most while disks or memory are full.
   if (system_ != nullptr) return {};
-  if (leads() && host_.admission().log_full()) give_way_if_disk_is_late(host_.loop().now());
-  FLUX_RETURN_IF_ERROR(check_space());
+  if (leads() && host_.admission().is_disk_short()) give_way_if_disk_is_late(host_.loop().now());
+  FLUX_RETURN_IF_ERROR(check_space(erases_only));
   return host_.admission().check_memory(erases_only);
 }
 
 // During a transfer of leadership, writes wait for the next leader.
-Status Replica::check_space() const {
+Status Replica::check_space(bool erases_only) const {
   const bool keeps_leading = leads() && core_->transfer_target() == kNobody;
-  return keeps_leading && system_ == nullptr ? host_.admission().check_log() : Status();
+  if (!keeps_leading || system_ != nullptr) return {};
+  FLUX_RETURN_IF_ERROR(host_.admission().check_disk(erases_only));
+  if (erases_only || has_quorum_with_space()) return {};
+  return {ErrorCode::kNoSpace,
+          "no space left on the disk of the log of other nodes, except for a reserve: delete some data"};
+}
+
+bool Replica::may_grow() const { return !host_.admission().over_memory() && check_space(false).ok(); }
+
+bool Replica::has_quorum_with_space() const {
+  const Admission& admission = host_.admission();
+  const MonoTime now = host_.loop().now();
+  if (!admission.is_disk_short() && !admission.is_some_peer_short(now)) return true;
+  const raft::NodeSet& voters = core_->membership().voters;
+  const auto has_space = [&](NodeId node) {
+    return node == core_->id() ? !admission.is_disk_short() : !admission.is_peer_short(node, now);
+  };
+  return 2 * static_cast<size_t>(std::ranges::count_if(voters, has_space)) > voters.size();
+}
+
+bool Replica::log_has_room(uint64_t bytes, uint64_t divisor) const {
+  const std::optional<uint64_t> room = wal_.last_room();
+  return !room || system_ != nullptr || bytes + wal_.entry_bytes_max() / divisor <= *room;
 }
 
 RequestSlots::Slot Replica::take_slot() {
@@ -243,7 +265,11 @@ void Replica::retry_pending() {
   if (reads_.retry_pending()) host_.wake(*this);
   for (WaitingWrite& write : writes_.take_pending()) {
     // They may have waited for a transfer of leadership that has failed.
-    const Status space = check_space();
+    Status space = check_space(false);
+    if (!space.ok()) {
+      const Result<bool> erases_only = api::check_request(write.request);
+      if (erases_only.ok() && *erases_only) space = check_space(true);
+    }
     space.ok() ? route(std::move(write)) : refuse(std::move(write.waiter), space);
   }
 }

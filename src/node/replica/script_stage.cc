@@ -231,7 +231,7 @@ bool ScriptStage::run_on_loop(Batch& batch, std::string_view bytes, WriteWaiter&
                 .stamped = batch.began,
                 .until = host_.loop().precise_now() + kScriptOnLoopMax,
                 .steps = host_.replica_options().script_steps_on_loop_max,
-                .is_out_of_memory = host_.admission().over_memory()};
+                .is_out_of_memory = !coordinator_.may_grow()};
   Result<kv::Evaluation> evaluation = run.evaluate(batch.speculation, request_, engine);
   const auto has_latch = [&](std::string_view key) {
     return latches_all_ || latches_.contains(api::encoded_key(request_.keyspace, key));
@@ -272,7 +272,7 @@ bool ScriptStage::run_on_thread(Batch& batch, std::string_view bytes, WriteWaite
                          .stamped = batch.began,
                          .until = waiter.deadline - options.request_timeout / 5,  // leaves time for the commit
                          .steps = options.script_steps_max,
-                         .is_out_of_memory = host_.admission().over_memory(),
+                         .is_out_of_memory = !coordinator_.may_grow(),
                          .is_killed = &running_->is_killed};
   auto locks = std::make_unique<kv::Locks>();
   for (const auto& [id, lock] : state_machine_.locks().all()) locks->add(lock);

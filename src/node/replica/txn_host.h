@@ -81,6 +81,8 @@ class TxnReplica {
   virtual Term term() const = 0;
   virtual bool leads() const = 0;
   virtual bool leads_with_newest_state() const = 0;
+  // Whether memory and disks allow writes that add data.
+  virtual bool may_grow() const = 0;
   virtual kv::StateMachine& state_machine() = 0;
   virtual engine::Engine& engine() = 0;
   virtual void submit(WaitingWrite write, bool erases_only) = 0;

@@ -24,6 +24,8 @@ class Engines {
   void fit_into(uint64_t memory_bytes_max) {
     if (rocks_) rocks_->limit_memory(memory_bytes_max == 0 ? UINT64_MAX : memory_bytes_max / 3);
   }
+  // Null: the engines are in memory.
+  engine::RocksStore* rocks() { return rocks_.get(); }
   // Makes all writes and removals durable. Slow; thread-safe.
   Status flush();
   // Closes the store so that release 0.2.0 can open it, unless that takes long; then it logs a warning.

@@ -3,7 +3,6 @@
 #include <utility>
 
 #include "base/log.h"
-#include "base/probe.h"
 
 namespace flux::node {
 namespace {
@@ -14,13 +13,8 @@ constexpr Micros kFullRetry = Millis(200);
 }  // namespace
 
 Persister::Persister(wal::Wal& wal, env::Executor& log_executor, env::Executor& background, FsyncMode mode,
-                     std::function<void(const Status&)> fatal, std::function<void(bool)> log_full)
-    : wal_(wal),
-      log_executor_(log_executor),
-      background_(background),
-      mode_(mode),
-      fatal_(std::move(fatal)),
-      log_full_(std::move(log_full)) {}
+                     std::function<void(const Status&)> fatal)
+    : wal_(wal), log_executor_(log_executor), background_(background), mode_(mode), fatal_(std::move(fatal)) {}
 
 void Persister::add_listener(env::Loop& loop, std::function<void()> on_durable) {
   listeners_.push_back({.loop = &loop, .on_durable = std::move(on_durable)});
@@ -86,7 +80,7 @@ void Persister::cycle_done(env::Loop& loop) {
     ++stats_.cycles;
     stats_.write_us.record(static_cast<uint64_t>((sync_began_ - write_began_).count()));
     stats_.sync_us.record(static_cast<uint64_t>((sync_ended_ - sync_began_).count()));
-    set_space(full_, full, write_status_);
+    is_stalled_ = full;
     go_on = again_ && !full;
     again_ = false;
     running_ = go_on || full;
@@ -108,22 +102,6 @@ void Persister::cycle_done(env::Loop& loop) {
   if (maintain) maintain_log(loop);
 }
 
-void Persister::set_space(bool& lacks, bool now, const Status& why) {
-  const bool refused = full_ || last_segment_;
-  lacks = now;
-  const bool refuses = full_ || last_segment_;
-  if (refused == refuses) return;
-  if (refuses) {
-    FLUX_PROBE("the log's disk is full");
-    log::error("no space left for the log ({}) -> refusing writes until there is space", why.message());
-  } else {
-    log::info("there is space for the log again -> accepting writes");
-  }
-  log_full_(refuses);
-}
-
-// If there is no space for another segment, writes are refused while the last one still has room. The node needs that
-// for its votes and for entries of other leaders, to remain a member of its groups.
 void Persister::maintain_log(env::Loop& loop) {
   background_.submit(
       loop, [this] { maintain_status_ = wal_.maintain(); }, [] {},
@@ -142,7 +120,6 @@ void Persister::maintain_log(env::Loop& loop) {
         const bool must_sync = no_space && wal_.durable_through() < wal_.appended_through();
         {
           const std::lock_guard lock(mutex_);
-          set_space(last_segment_, no_space && wal_.stats().segments_spare == 0, maintain_status_);
           maintaining_ = no_space;
           sync_due_ = sync_due_ || must_write || must_sync;
           if (no_space) loop.call_after(kFullRetry, [this, &loop] { maintain_log(loop); });

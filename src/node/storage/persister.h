@@ -25,10 +25,9 @@ struct SyncStats {
 
 class Persister {
  public:
-  // Calls `log_full` with true when the disk has no space for another segment of the log, and with false when there is
-  // space again. Calls `fatal` if the log cannot be written or synced for another reason.
+  // Calls `fatal` if the log cannot be written or synced, unless the cause is a full disk.
   Persister(wal::Wal& wal, env::Executor& log_executor, env::Executor& background, FsyncMode mode,
-            std::function<void(const Status&)> fatal, std::function<void(bool)> log_full);
+            std::function<void(const Status&)> fatal);
 
   // `on_durable` runs on `loop` whenever durable() has advanced. All listeners are added before the first kick().
   void add_listener(env::Loop& loop, std::function<void()> on_durable);
@@ -42,6 +41,9 @@ class Persister {
 
   // How long a write and sync of the log takes at present. 0 before the first one.
   Micros cycle_time() const { return Micros(cycle_us_.load(std::memory_order_relaxed)); }
+
+  // Whether a write of the log has found no space, and is being repeated.
+  bool is_stalled() const { return is_stalled_; }
 
   SyncStats stats() const;
 
@@ -58,28 +60,24 @@ class Persister {
   void sync_every_second(env::Loop& loop);
   // REQUIRES: maintaining_.
   void maintain_log(env::Loop& loop);
-  // Records whether the disk lacks space for `lacks`, which is full_ or last_segment_. REQUIRES: mutex_ is held.
-  void set_space(bool& lacks, bool now, const Status& why);
 
   wal::Wal& wal_;
   env::Executor& log_executor_;
   env::Executor& background_;
   const FsyncMode mode_;
   const std::function<void(const Status&)> fatal_;
-  const std::function<void(bool)> log_full_;
   std::vector<Listener> listeners_;
   std::atomic<bool> stopping_ = false;
+  std::atomic<bool> is_stalled_ = false;
   std::atomic<int64_t> cycle_us_ = 0;  // a moving average
 
   mutable std::mutex mutex_;
-  SyncStats stats_;            // guarded by mutex_
-  bool running_ = false;       // guarded by mutex_: a write or sync is in progress
-  bool again_ = false;         // guarded by mutex_: something was appended since it began
-  bool maintaining_ = false;   // guarded by mutex_
-  bool full_ = false;          // guarded by mutex_: a write found no space
-  bool last_segment_ = false;  // guarded by mutex_: there is no space for a segment after the present one
-  bool ticking_ = false;       // guarded by mutex_: kEverySecond's timer runs
-  bool sync_due_ = false;      // guarded by mutex_: the next cycle syncs
+  SyncStats stats_;           // guarded by mutex_
+  bool running_ = false;      // guarded by mutex_: a write or sync is in progress
+  bool again_ = false;        // guarded by mutex_: something was appended since it began
+  bool maintaining_ = false;  // guarded by mutex_
+  bool ticking_ = false;      // guarded by mutex_: kEverySecond's timer runs
+  bool sync_due_ = false;     // guarded by mutex_: the next cycle syncs
 
   // The outcome of the write and sync in progress. Set by the executor, read when both are done.
   Status write_status_;

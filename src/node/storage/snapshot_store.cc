@@ -2,6 +2,7 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
 #include <charconv>
 
 #include "base/log.h"
@@ -136,6 +137,16 @@ Result<std::string> SnapshotStore::newest_path(GroupId group) {
     if (parse_name(*name, kSuffix)) return group_dir(group) + "/" + *name;
   }
   return Status(ErrorCode::kNotFound, "the group has no snapshot");
+}
+
+Status SnapshotStore::drop_fallback(GroupId group) {
+  FLUX_TRY(const std::vector<std::string> names, fs_.list(group_dir(group)));
+  const auto is_snapshot = [](const std::string& name) { return parse_name(name, kSuffix).has_value(); };
+  if (std::ranges::count_if(names, is_snapshot) < 2) return {};
+  // The name of the newest one must be durable before the older one goes.
+  FLUX_RETURN_IF_ERROR(fs_.sync_dir(group_dir(group)));
+  FLUX_TRY(const std::optional<SavedSnapshot> kept, newest(group));
+  return kept ? keep_only(group, kept->meta.last) : Status();
 }
 
 Status SnapshotStore::keep_only(GroupId group, EntryId last) {

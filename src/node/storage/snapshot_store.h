@@ -67,6 +67,10 @@ class SnapshotStore {
   // Returns the path of the newest complete snapshot, without reading it. kNotFound if there is none.
   Result<std::string> newest_path(GroupId group);
 
+  // Frees the disk of all snapshots but the newest one that is not damaged. Slow. REQUIRES: no snapshot of the group is
+  // being saved or adopted.
+  Status drop_fallback(GroupId group);
+
   // --- Receiving -----------------------------------------------------------------------------------------------------
   // Prepares to receive a snapshot from a leader. Returns the offset at which the leader must begin or continue.
   Result<uint64_t> open_incoming(NodeId from, const SnapshotOpen& open);

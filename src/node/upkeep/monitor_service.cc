@@ -134,7 +134,7 @@ void MonitorService::complete(const api::SurveyRequest& request, api::NodeReport
   if (shared.world.meter != nullptr) shared.world.meter->describe(report);
   const auto http = shared.options.advertise.find(api::protocol::kHttp);
   if (http != shared.options.advertise.end()) report.http_address = http->second;
-  report.is_log_full = shared.admission.log_full();
+  report.is_log_full = shared.admission.is_disk_short();
   report.is_over_memory = shared.admission.over_memory();
   report.skips_syncs = shared.options.fsync != FsyncMode::kAlways;
   // A node of version 2 would refuse the whole report.

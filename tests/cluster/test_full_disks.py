@@ -1,0 +1,110 @@
+"""Goal: on a full disk, reads and deletions go on, and then writes do."""
+import contextlib
+import os
+
+import redis
+
+from cluster import Cluster, http, wait_for
+from test_startup import preload
+
+MIB = 1 << 20
+JOB = 64 << 10
+
+
+@contextlib.contextmanager
+def small_disks(engine, *sizes):
+    """Yields a cluster whose nodes have disks of so many MiB, and a client."""
+    cluster = Cluster(len(sizes), engine, flags=["--groups", "1"])
+    for node, size in zip(cluster.nodes, sizes):
+        preload(node, "full_disk", FULL_DISK_DIR=str(node.data), DISK_BYTES=str(size * MIB))
+    with cluster:
+        yield cluster, redis.Redis(port=cluster.nodes[0].resp, socket_timeout=30)
+
+
+def refusal(client, *command):
+    """Returns None if the write is taken. Any error but a definite one of a full disk fails the test."""
+    try:
+        client.execute_command(*command)
+    except redis.ResponseError as error:
+        assert "no space left" in str(error), error
+        return str(error)
+    return None
+
+
+def fill(client):
+    """Pushes jobs that cannot be compressed, until that is refused for good. Returns their number."""
+    def is_refused():
+        return refusal(client, "RPUSH", "queue", *(os.urandom(JOB) for _ in range(16)))
+
+    for _ in range(2_000):
+        if is_refused() and stays_refused(is_refused):
+            return client.llen("queue")
+    raise AssertionError("the disk never filled")
+
+
+def stays_refused(is_refused):
+    with contextlib.suppress(AssertionError):
+        return not wait_for("room", lambda: not is_refused(), 1)
+    return is_refused()
+
+
+def restart(cluster):
+    for node in cluster.nodes:
+        node.kill()
+    for node in cluster.nodes:
+        node.start()
+    cluster.wait_ready()
+
+
+def check_way_out(cluster, client):
+    client.mset({"kept": 1, "unacked": 1})
+    jobs = fill(client)
+    assert jobs * JOB > 50 * MIB, jobs
+    assert "disk" in cluster.ctl("doctor", ok=False) + cluster.ctl("status")
+    assert any("fluxkv_wal_full 1" in http("GET", node.http, "/metrics")[1] for node in cluster.nodes)
+    restart(cluster)
+    wait_for("a refusal", lambda: refusal(client, "SET", "kept", 1))
+    assert client.get("kept") == b"1" and client.llen("queue") == jobs
+    assert client.pipeline().get("kept").delete("unacked").execute() == [b"1", 1]
+    assert client.eval("return #redis.call('LPOP', KEYS[1])", 1, "queue") == JOB
+    for _ in range(jobs // 2):
+        assert len(client.lpop("queue")) == JOB
+    wait_for("room after pops", lambda: not refusal(client, "SET", "after", 1), 30)
+    assert fill(client) > jobs * 0.7
+    assert client.flushall()
+    wait_for("room after a flush", lambda: not refusal(client, "SET", "after", 2), 30)
+
+
+def test_a_queue_fills_three_disks():
+    with small_disks("memory", 300, 300, 300) as (cluster, client):
+        check_way_out(cluster, client)
+
+
+def test_a_queue_fills_the_disk_under_rocksdb():
+    with small_disks("rocksdb", 300) as (cluster, client):
+        check_way_out(cluster, client)
+
+
+def test_a_large_disk_does_not_overrun_a_quorum_of_small_ones():
+    with small_disks("memory", 3_000, 250, 250) as (cluster, client):
+        cluster.ctl("transfer-leader", "--group", "1", "--to", "n1")
+        fill(client)
+        assert client.delete("queue")
+        wait_for("room", lambda: not refusal(client, "SET", "after", 1), 30)
+
+
+def test_another_program_takes_the_last_block():
+    for engine in ("memory", "rocksdb"):
+        with small_disks(engine, 400) as (cluster, client):
+            node = cluster.nodes[0]
+            for _ in range(60):
+                client.rpush("queue", os.urandom(MIB))
+            wait_for("spare segments", lambda: len(list((node.data / "wal").glob("wal-*.log"))) >= 3)
+            node.kill()
+            used = sum(path.stat().st_size for path in node.data.rglob("*") if path.is_file())
+            with open(node.data / "foreign", "wb") as file:
+                file.truncate(400 * MIB - used)
+            node.start()
+            cluster.wait_ready()
+            assert len(client.lpop("queue")) == MIB and client.flushall()
+            wait_for("room", lambda: not refusal(client, "SET", "after", 1), 30)
