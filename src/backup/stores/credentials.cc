@@ -61,6 +61,23 @@ Status parse_line(std::string_view line, bool in_section, Credentials& out) {
   return assign(out.secret, value);
 }
 
+Result<std::string> read_secret_file(const std::string& path) {
+  constexpr size_t kFileBytesMax = 256_KiB;
+  const auto failure = [] { return invalid_argument(std::generic_category().message(errno)); };
+  const env::Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
+  struct stat about{};
+  if (file.get() < 0 || ::fstat(file.get(), &about) != 0) return failure();
+  if (!S_ISREG(about.st_mode)) return invalid_argument("it must be a regular file, because it is read again and again");
+  if (static_cast<size_t>(about.st_size) > kFileBytesMax) {
+    return invalid_argument("it is too large for a file of credentials");
+  }
+  std::string bytes(static_cast<size_t>(about.st_size), '\0');
+  const ssize_t got = ::read(file.get(), bytes.data(), bytes.size());
+  if (got < 0) return failure();
+  bytes.resize(static_cast<size_t>(got));
+  return bytes;
+}
+
 }  // namespace
 
 Result<Credentials> parse_credentials(std::string_view bytes) {
@@ -95,22 +112,26 @@ Result<Credentials> parse_credentials(std::string_view bytes) {
 }
 
 Result<Credentials> read_credentials(const std::string& path) {
-  constexpr size_t kFileBytesMax = 256_KiB;
-  const auto wrong = [&](std::string_view why) {
-    return invalid_argument(fmt::format("credentials-file {}: {}", path, why));
-  };
-  const env::Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
-  struct stat about{};
-  if (file.get() < 0 || ::fstat(file.get(), &about) != 0) return wrong(std::generic_category().message(errno));
-  if (!S_ISREG(about.st_mode)) return wrong("it must be a regular file, because it is read again for each request");
-  if (static_cast<size_t>(about.st_size) > kFileBytesMax) return wrong("it is too large for a file of credentials");
-  std::string bytes(static_cast<size_t>(about.st_size), '\0');
-  const ssize_t got = ::read(file.get(), bytes.data(), bytes.size());
-  if (got < 0) return wrong(std::generic_category().message(errno));
-  bytes.resize(static_cast<size_t>(got));
-  Result<Credentials> credentials = parse_credentials(bytes);
-  if (!credentials.ok()) return wrong(credentials.status().message());
+  const Result<std::string> bytes = read_secret_file(path);
+  Result<Credentials> credentials = bytes.ok() ? parse_credentials(*bytes) : bytes.status();
+  if (!credentials.ok()) return std::move(credentials).status().with("credentials-file " + path);
   return credentials;
+}
+
+Result<std::string> parse_token(std::string_view bytes) {
+  std::string token(trimmed(decode_text_file(bytes)));
+  if (token.empty()) return invalid_argument("it is empty");
+  if (!std::ranges::all_of(token, [](char c) { return c > ' ' && c <= '~'; })) {
+    return invalid_argument("it must hold the token and nothing else");
+  }
+  return token;
+}
+
+Result<std::string> read_token(const std::string& path) {
+  const Result<std::string> bytes = read_secret_file(path);
+  Result<std::string> token = bytes.ok() ? parse_token(*bytes) : bytes.status();
+  if (!token.ok()) return std::move(token).status().with("web-identity-token-file " + path);
+  return token;
 }
 
 }  // namespace flux::backup

@@ -29,4 +29,8 @@ Result<Credentials> parse_credentials(std::string_view bytes);
 // Reads and parses a file. kInvalidArgument names the file.
 Result<Credentials> read_credentials(const std::string& path);
 
+// Returns the token of a web identity, which is one word of printable ASCII. kInvalidArgument says what is wrong.
+Result<std::string> parse_token(std::string_view bytes);
+Result<std::string> read_token(const std::string& path);
+
 }  // namespace flux::backup

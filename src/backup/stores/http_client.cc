@@ -2,6 +2,7 @@
 
 #include <curl/curl.h>
 #include <fmt/format.h>
+#include <openssl/evp.h>
 #include <openssl/sha.h>
 #include <unistd.h>
 
@@ -10,6 +11,8 @@
 
 #include "backup/stores/names.h"
 #include "backup/stores/store.h"
+#include "base/text.h"
+#include "base/values.h"
 
 namespace flux::backup {
 namespace {
@@ -18,6 +21,7 @@ struct Transfer {
   std::string_view body;
   size_t sent = 0;
   std::string received;
+  HttpHeaders headers;
   bool too_large = false;
   std::array<char, CURL_ERROR_SIZE> error{};
 };
@@ -44,6 +48,16 @@ size_t on_receive(char* bytes, size_t /*one*/, size_t size, void* data) {
   return size;
 }
 
+size_t on_header(char* bytes, size_t /*one*/, size_t size, void* data) {
+  constexpr size_t kHeadersMax = 200;
+  HttpHeaders& headers = static_cast<Transfer*>(data)->headers;
+  const std::string_view line(bytes, size);
+  if (const size_t colon = line.find(':'); colon != std::string_view::npos && headers.size() < kHeadersMax) {
+    headers[lower(line.substr(0, colon))] = trimmed(line.substr(colon + 1));
+  }
+  return size;
+}
+
 template <typename T>
 bool set(CURL* handle, CURLoption option, T value) {
   return curl_easy_setopt(handle, option, value) == CURLE_OK;
@@ -54,13 +68,38 @@ struct FreeHeaders {
 };
 using Headers = std::unique_ptr<curl_slist, FreeHeaders>;
 
-Headers headers_of(const HttpRequest& request, const Credentials& credentials) {
+std::string base64_of(std::span<const unsigned char> hash) {
+  std::array<unsigned char, 2 * EVP_MAX_MD_SIZE> text{};
+  const int size = EVP_EncodeBlock(text.data(), hash.data(), static_cast<int>(hash.size()));
+  return {text.begin(), text.begin() + size};
+}
+
+// A bucket with Object Lock refuses a PUT without such a header. All providers know MD5, but OpenSSL in FIPS mode
+// lacks it.
+std::string checksum_header(std::string_view body, std::span<const unsigned char> sha256) {
+  std::array<unsigned char, EVP_MAX_MD_SIZE> md5{};
+  unsigned int size = 0;
+  if (EVP_Digest(body.data(), body.size(), md5.data(), &size, EVP_md5(), nullptr) != 1) {
+    return "x-amz-checksum-sha256: " + base64_of(sha256);
+  }
+  return "Content-MD5: " + base64_of({md5.data(), size});
+}
+
+Headers signed_headers_of(const HttpRequest& request, const Signer& signer) {
   // curl 7.88 does not hash an upload itself. The server checks the body against the hash.
   std::array<unsigned char, SHA256_DIGEST_LENGTH> hash{};
   SHA256(reinterpret_cast<const unsigned char*>(request.body.data()), request.body.size(), hash.data());
-  std::vector<std::string> lines = {fmt::format("x-amz-content-sha256: {:02x}", fmt::join(hash, ""))};
-  if (request.method == HttpRequest::Method::kCreate) lines.emplace_back("If-None-Match: *");
-  if (!credentials.token.empty()) lines.push_back("x-amz-security-token: " + credentials.token);
+  const std::string_view word = signer.provider.header_word;
+  std::vector<std::string> lines = {fmt::format("x-{}-content-sha256: {:02x}", word, fmt::join(hash, ""))};
+  if (request.method == HttpRequest::Method::kCreate) {
+    lines.push_back(checksum_header(request.body, hash));
+    for (const std::string_view line : signer.provider.create_headers) {
+      if (!line.empty()) lines.emplace_back(line);
+    }
+  }
+  if (!signer.credentials.token.empty()) {
+    lines.push_back(fmt::format("x-{}-security-token: {}", word, signer.credentials.token));
+  }
   curl_slist* list = nullptr;
   for (const std::string& line : lines) {
     list = curl_slist_append(list, line.c_str());
@@ -69,9 +108,19 @@ Headers headers_of(const HttpRequest& request, const Credentials& credentials) {
   return Headers(list);
 }
 
+bool set_signature(CURL* handle, const Signer& signer) {
+  const Provider& provider = signer.provider;
+  const std::string words =
+      fmt::format("{}:{}:{}:{}", provider.algorithm_word, provider.header_word, signer.region, provider.service);
+  return set(handle, CURLOPT_AWS_SIGV4, words.c_str()) &&
+         set(handle, CURLOPT_USERNAME, signer.credentials.key.c_str()) &&
+         set(handle, CURLOPT_PASSWORD, signer.credentials.secret.c_str());
+}
+
 bool set_transfer(CURL* handle, HttpRequest::Method method, Transfer& transfer) {
   if (!set(handle, CURLOPT_ERRORBUFFER, transfer.error.data()) || !set(handle, CURLOPT_WRITEFUNCTION, &on_receive) ||
-      !set(handle, CURLOPT_WRITEDATA, &transfer)) {
+      !set(handle, CURLOPT_WRITEDATA, &transfer) || !set(handle, CURLOPT_HEADERFUNCTION, &on_header) ||
+      !set(handle, CURLOPT_HEADERDATA, &transfer)) {
     return false;
   }
   switch (method) {
@@ -79,6 +128,9 @@ bool set_transfer(CURL* handle, HttpRequest::Method method, Transfer& transfer) 
       return true;
     case HttpRequest::Method::kDelete:
       return set(handle, CURLOPT_CUSTOMREQUEST, "DELETE");
+    case HttpRequest::Method::kPostForm:
+      return set(handle, CURLOPT_POSTFIELDSIZE_LARGE, static_cast<curl_off_t>(transfer.body.size())) &&
+             set(handle, CURLOPT_POSTFIELDS, transfer.body.data());
     case HttpRequest::Method::kCreate:
       break;
   }
@@ -112,10 +164,10 @@ Status error_of(CURLcode code, const Transfer& transfer) {
 
 void HttpClient::CloseHandle::operator()(void* handle) const { curl_easy_cleanup(handle); }
 
-HttpClient::HttpClient(S3Place place, long stall_seconds) : place_(std::move(place)), stall_seconds_(stall_seconds) {
+HttpClient::HttpClient(std::string ca_file, long stall_seconds)
+    : ca_file_(ca_file.empty() ? authorities_of_other_system() : std::move(ca_file)), stall_seconds_(stall_seconds) {
   static const CURLcode kStarted = curl_global_init(CURL_GLOBAL_DEFAULT);
   FLUX_CHECK(kStarted == CURLE_OK);
-  if (place_.ca_file.empty()) place_.ca_file = authorities_of_other_system();
 }
 
 HttpClient::Handle HttpClient::take_handle() {
@@ -126,9 +178,9 @@ HttpClient::Handle HttpClient::take_handle() {
   return handle;
 }
 
-bool HttpClient::configure(void* handle, const Credentials& credentials) const {
-  if (!place_.ca_file.empty()) {
-    if (!set(handle, CURLOPT_CAINFO, place_.ca_file.c_str())) return false;
+bool HttpClient::configure(void* handle) const {
+  if (!ca_file_.empty()) {
+    if (!set(handle, CURLOPT_CAINFO, ca_file_.c_str())) return false;
     set(handle, CURLOPT_CAPATH, static_cast<const char*>(nullptr));
   }
   // An empty proxy overrides the variables of the environment. Redirects and .netrc are off by default.
@@ -137,25 +189,22 @@ bool HttpClient::configure(void* handle, const Credentials& credentials) const {
          set(handle, CURLOPT_USERAGENT, "fluxkv") && set(handle, CURLOPT_TCP_KEEPALIVE, 1L) &&
          set(handle, CURLOPT_BUFFERSIZE, static_cast<long>(256_KiB)) &&
          set(handle, CURLOPT_CONNECTTIMEOUT, stall_seconds_) && set(handle, CURLOPT_LOW_SPEED_TIME, stall_seconds_) &&
-         set(handle, CURLOPT_LOW_SPEED_LIMIT, static_cast<long>(1_KiB)) &&
-         set(handle, CURLOPT_AWS_SIGV4, fmt::format("aws:amz:{}:s3", place_.region).c_str()) &&
-         set(handle, CURLOPT_USERNAME, credentials.key.c_str()) &&
-         set(handle, CURLOPT_PASSWORD, credentials.secret.c_str());
+         set(handle, CURLOPT_LOW_SPEED_LIMIT, static_cast<long>(1_KiB));
 }
 
-Result<HttpAnswer> HttpClient::send(const HttpRequest& request, const Credentials& credentials) {
+Result<HttpAnswer> HttpClient::send(const HttpRequest& request, const Signer* signer) {
   Transfer transfer;
   transfer.body = request.body;
-  const Headers headers = headers_of(request, credentials);
+  const Headers headers = signer != nullptr ? signed_headers_of(request, *signer) : nullptr;
   Handle handle = take_handle();
   CURL* const curl = handle.get();
-  if (curl == nullptr || !configure(curl, credentials) || !set_transfer(curl, request.method, transfer) ||
-      !set(curl, CURLOPT_URL, (place_.endpoint + request.target).c_str()) ||
+  if (curl == nullptr || !configure(curl) || (signer != nullptr && !set_signature(curl, *signer)) ||
+      !set_transfer(curl, request.method, transfer) || !set(curl, CURLOPT_URL, request.url.c_str()) ||
       !set(curl, CURLOPT_HTTPHEADER, headers.get())) {
     return Status(ErrorCode::kIo, "libcurl refuses an option that S3 needs");
   }
   if (const CURLcode code = curl_easy_perform(curl); code != CURLE_OK) return error_of(code, transfer);
-  HttpAnswer answer{.body = std::move(transfer.received)};
+  HttpAnswer answer{.body = std::move(transfer.received), .headers = std::move(transfer.headers)};
   curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &answer.status);
   // The handle forgets the options, and keeps its connection.
   curl_easy_reset(curl);

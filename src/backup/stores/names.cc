@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <cctype>
+
 namespace flux::backup {
 
 bool is_object_name(std::string_view name) {
@@ -19,6 +21,16 @@ Status check_object_name(std::string_view name) {
 Status check_folder_name(std::string_view folder) {
   if (folder.empty() || (folder.back() == '/' && is_object_name(folder.substr(0, folder.size() - 1)))) return {};
   return invalid_argument(fmt::format("'{}' is no name of a folder", printable(folder)));
+}
+
+std::string percent_encoded(std::string_view text) {
+  std::string out;
+  for (const char c : text) {
+    const auto byte = static_cast<unsigned char>(c);
+    const bool plain = byte < 0x80 && (std::isalnum(byte) != 0 || c == '-' || c == '_' || c == '.' || c == '~');
+    out += plain ? std::string(1, c) : fmt::format("%{:02X}", byte);
+  }
+  return out;
 }
 
 std::string printable(std::string_view text) {

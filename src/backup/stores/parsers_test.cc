@@ -29,6 +29,22 @@ TEST(Place, NamesABucket) {
   EXPECT_EQ(place.ca_file, "a+b");
 }
 
+TEST(Place, KnowsProvidersByTheirHosts) {
+  const std::tuple<const char*, const char*, bool> cases[] = {
+      {"oss-cn-hangzhou.aliyuncs.com", "alibaba", true},
+      {"cos.ap-guangzhou.myqcloud.com:443", "tencent", true},
+      {"obs.cn-north-4.myhuaweicloud.com&addressing=Path", "huawei", false},
+      {"storage.googleapis.com", "google", false},
+      {"storage.googleapis.com&provider=AWS&addressing=virtual", "aws", true},
+      {"notaliyuncs.com", "", false}};
+  for (const auto& [host, provider, has_virtual_host] : cases) {
+    const auto place =
+        std::get<S3Place>(*parse_place(std::string("s3://b?credentials-file=k&endpoint=https://") + host, ""));
+    EXPECT_EQ(place.provider, provider_named(provider)) << host;
+    EXPECT_EQ(place.has_virtual_host, has_virtual_host) << host;
+  }
+}
+
 TEST(Place, ExplainsMistakesAndRepeatsNoSecret) {
   const std::pair<const char*, const char*> cases[] = {
       {"", "no name"},
@@ -47,6 +63,13 @@ TEST(Place, ExplainsMistakesAndRepeatsNoSecret) {
       {"s3://b?credentials-file=k&endpoint=http://h&ca=c", "needs an endpoint with https"},
       {"s3://b?credentials-file=k&endpoint=http://h&region=a:b", "region"},
       {"s3://b?region=a&region=b", "twice"},
+      {"s3://b?credentials-file=k&endpoint=http://h&addressing=dns", "path or virtual"},
+      {"s3://b?credentials-file=k&endpoint=http://127.0.0.1:9&addressing=virtual", "endpoint with a name"},
+      {"s3://B_?credentials-file=k&endpoint=http://h&addressing=virtual", "only a-z"},
+      {"s3://b?credentials-file=k&endpoint=http://h&provider=other", "one of aws, google"},
+      {"s3://b?endpoint=http://h&role-arn=r", "needs sts-endpoint"},
+      {"s3://b?credentials-file=k&endpoint=http://h&sts-endpoint=http://s", "either"},
+      {"s3://b?endpoint=http://h&sts-endpoint=s", "sts-endpoint: the endpoint must"},
       {"s3://b/../c", "folders"},
       {"s3://host:9000/b", "bucket"}};
   for (const auto& [text, message] : cases) {

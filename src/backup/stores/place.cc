@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <map>
+#include <vector>
 
 #include "base/text.h"
 #include "base/values.h"
@@ -15,6 +16,11 @@ constexpr size_t kNowhere = std::string_view::npos;
 constexpr std::string_view kS3Form = "s3://BUCKET/PATH?endpoint=URL&credentials-file=FILE";
 constexpr std::string_view kNoSecrets =
     "keys in the command line are seen by others on this machine; put them in a file, and add credentials-file=FILE";
+constexpr std::string_view kParameters[] = {"endpoint",   "region",   "credentials-file", "ca",
+                                            "addressing", "provider", "sts-endpoint",     "web-identity-token-file",
+                                            "role-arn"};
+
+using Parameters = std::map<std::string, std::string>;
 
 // Whether the text is not empty and has only letters, digits and `others`.
 bool is_word(std::string_view text, std::string_view others) {
@@ -79,18 +85,19 @@ Result<std::string> parse_endpoint(std::string_view text) {
   return url;
 }
 
-Result<std::map<std::string, std::string>> parse_parameters(std::string_view query) {
-  std::map<std::string, std::string> parameters;
+Result<Parameters> parse_parameters(std::string_view query) {
+  Parameters parameters;
   while (!query.empty()) {
     std::string_view value = take_until(query, '&');
     if (value.empty()) continue;
     std::string name = lower(trimmed(take_until(value, '=')));
     std::replace(name.begin(), name.end(), '_', '-');
-    if (name != "endpoint" && name != "region" && name != "credentials-file" && name != "ca") {
+    if (std::ranges::count(kParameters, name) == 0) {
       if (name.find("key") != kNowhere || name.find("secret") != kNowhere) {
         return invalid_argument(std::string(kNoSecrets));
       }
-      return invalid_argument("the place has an unknown parameter; allowed are endpoint, region, credentials-file, ca");
+      return invalid_argument(
+          fmt::format("the place has an unknown parameter; allowed are {}", fmt::join(kParameters, ", ")));
     }
     if (trimmed(value).empty()) return invalid_argument(fmt::format("the parameter {} has no value", name));
     if (!parameters.emplace(name, percent_decoded(trimmed(value))).second) {
@@ -115,6 +122,54 @@ Result<std::string> parse_prefix(std::string_view text) {
   return prefix;
 }
 
+Status missing(std::string_view parameter) {
+  return invalid_argument(
+      fmt::format("the parameter {} is missing; write '{}', with the quotes in a shell", parameter, kS3Form));
+}
+
+Status parse_provider(Parameters& parameters, S3Place& place) {
+  std::string_view host = std::string_view(place.endpoint).substr(place.endpoint.find("//") + 2);
+  if (!host.starts_with('[')) host = host.substr(0, host.find(':'));
+  const Provider* const of_host = provider_of_host(host);
+  place.provider = parameters.contains("provider") ? provider_named(lower(parameters["provider"])) : of_host;
+  if (parameters.contains("provider") && place.provider == nullptr) {
+    std::vector<std::string_view> names;
+    for (const Provider& each : providers()) names.push_back(each.name);
+    return invalid_argument(fmt::format("the provider must be one of {}", fmt::join(names, ", ")));
+  }
+  const std::string addressing = lower(parameters["addressing"]);
+  if (!addressing.empty() && addressing != "virtual" && addressing != "path") {
+    return invalid_argument("the addressing must be path or virtual");
+  }
+  place.has_virtual_host =
+      addressing.empty() ? of_host != nullptr && of_host->needs_virtual_host : addressing == "virtual";
+  if (!place.has_virtual_host) return {};
+  if (host.starts_with('[') || host.find_first_not_of("0123456789.") == kNowhere) {
+    return invalid_argument("addressing=virtual needs an endpoint with a name, because it asks BUCKET.HOST");
+  }
+  if (!is_word(place.bucket, "-.") || place.bucket != lower(place.bucket)) {
+    return invalid_argument("addressing=virtual needs a bucket whose name has only a-z, 0-9, '-' and '.'");
+  }
+  return {};
+}
+
+Status parse_identity(Parameters& parameters, std::string_view home, S3Place& place) {
+  const bool has_service = parameters.contains("sts-endpoint");
+  if (!has_service && (parameters.contains("web-identity-token-file") || parameters.contains("role-arn"))) {
+    return invalid_argument("a web identity needs sts-endpoint=URL, such as https://sts.eu-west-1.amazonaws.com");
+  }
+  if (has_service == parameters.contains("credentials-file")) {
+    return has_service ? invalid_argument("give either credentials-file or sts-endpoint") : missing("credentials-file");
+  }
+  FLUX_TRY(place.credentials_file, local_path(parameters["credentials-file"], home));
+  if (!has_service) return {};
+  Result<std::string> endpoint = parse_endpoint(parameters["sts-endpoint"]);
+  if (!endpoint.ok()) return std::move(endpoint).status().with("sts-endpoint");
+  place.web_identity = {.endpoint = *std::move(endpoint), .role = parameters["role-arn"]};
+  FLUX_TRY(place.web_identity.token_file, local_path(parameters["web-identity-token-file"], home));
+  return {};
+}
+
 Result<Place> parse_s3(std::string_view rest, std::string_view home) {
   std::string_view path = take_until(rest, '?');
   if (path.find('@') != kNowhere) return invalid_argument(std::string(kNoSecrets));
@@ -125,15 +180,13 @@ Result<Place> parse_s3(std::string_view rest, std::string_view home) {
   }
   FLUX_TRY(place.prefix, parse_prefix(path));
   FLUX_TRY(auto parameters, parse_parameters(rest));
-  for (const char* const needed : {"endpoint", "credentials-file"}) {
-    if (parameters.contains(needed)) continue;
-    return invalid_argument(
-        fmt::format("the parameter {} is missing; write '{}', with the quotes in a shell", needed, kS3Form));
-  }
+  if (!parameters.contains("endpoint")) return missing("endpoint");
+  FLUX_RETURN_IF_ERROR(parse_identity(parameters, home, place));
   FLUX_TRY(place.endpoint, parse_endpoint(parameters["endpoint"]));
-  FLUX_TRY(place.credentials_file, local_path(parameters["credentials-file"], home));
+  FLUX_RETURN_IF_ERROR(parse_provider(parameters, place));
   FLUX_TRY(place.ca_file, local_path(parameters["ca"], home));
-  if (!place.ca_file.empty() && !place.endpoint.starts_with("https:")) {
+  if (!place.ca_file.empty() && !place.endpoint.starts_with("https:") &&
+      !place.web_identity.endpoint.starts_with("https:")) {
     return invalid_argument("the parameter ca needs an endpoint with https://");
   }
   if (parameters.contains("region")) place.region = parameters["region"];

@@ -3,84 +3,73 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <cctype>
+#include <atomic>
 #include <thread>
 
 #include "backup/stores/http_client.h"
 #include "backup/stores/names.h"
 #include "backup/stores/s3_answers.h"
+#include "backup/stores/s3_refusals.h"
+#include "backup/stores/web_identity.h"
 #include "base/entropy.h"
+#include "base/log.h"
 
 namespace flux::backup {
 namespace {
 
 using Method = HttpRequest::Method;
 
-std::string percent_encoded(std::string_view text) {
-  std::string out;
-  for (const char c : text) {
-    const auto byte = static_cast<unsigned char>(c);
-    const bool plain = byte < 0x80 && (std::isalnum(byte) != 0 || c == '-' || c == '_' || c == '.' || c == '~');
-    out += plain ? std::string(1, c) : fmt::format("%{:02X}", byte);
-  }
-  return out;
+// Returns the value of the header that has this end, since each provider has its own prefix.
+std::string_view header_ending(const HttpAnswer& answer, std::string_view end) {
+  const auto found = std::ranges::find_if(answer.headers, [&](const auto& each) { return each.first.ends_with(end); });
+  return found != answer.headers.end() ? std::string_view(found->second) : std::string_view();
 }
 
-// Servers and proxies may quote the request.
-std::string without_secrets(std::string text, const Credentials& credentials) {
-  for (const std::string& secret : {credentials.token, credentials.secret}) {
-    if (secret.empty()) continue;
-    for (size_t at = text.find(secret); at != std::string::npos; at = text.find(secret, at)) {
-      text.replace(at, secret.size(), secret.size(), '*');
-      at += secret.size();
-    }
-  }
-  return text;
-}
-
-ErrorCode code_of(long status, std::string_view code) {
-  // Only this code proves that the bucket exists and that the server is S3.
-  if (status == 404 && code == "NoSuchKey") return ErrorCode::kNotFound;
-  if (status == 412) return ErrorCode::kAlreadyExists;
-  if (status == 507 || code.ends_with("QuotaExceeded")) return ErrorCode::kNoSpace;
-  if (status == 401 || status == 403 || code == "ExpiredToken" || code == "InvalidToken") {
-    return ErrorCode::kPermissionDenied;
-  }
-  // 409: two conditional writes met.
-  const bool passing = (status >= 500 && status != 501) || status == 408 || status == 409 || status == 429 ||
-                       code == "RequestTimeout" || code == "IncompleteBody" || code == "XAmzContentSHA256Mismatch";
-  return passing ? ErrorCode::kUnavailable : ErrorCode::kIo;
-}
-
-Status error_of(const HttpAnswer& answer, const Credentials& credentials) {
-  const S3Error error = parse_s3_error(answer.body);
-  const ErrorCode code = code_of(answer.status, error.code);
-  if (code == ErrorCode::kNotFound) return {code, "the object does not exist"};
-  if (code == ErrorCode::kAlreadyExists) return {code, "the object exists already"};
-  if (error.code == "NoSuchBucket") return {code, "the bucket does not exist; create it first"};
-  std::string text = fmt::format("the server answers {}", answer.status);
-  for (const std::string& part : {error.code, error.message}) {
-    if (!part.empty()) text += ": " + printable(without_secrets(part, credentials));
-  }
-  if (answer.status / 100 == 3) text += "; redirects are not followed, so name the bucket's own endpoint and region";
-  return {code, std::move(text)};
+// Returns the URL of the bucket, without a '/' at its end.
+std::string bucket_url_of(const S3Place& place) {
+  if (!place.has_virtual_host) return fmt::format("{}/{}", place.endpoint, place.bucket);
+  return std::string(place.endpoint).insert(place.endpoint.find("//") + 2, place.bucket + ".");
 }
 
 class S3Store final : public Store {
  public:
   S3Store(S3Place place, S3Patience patience)
-      : place_(std::move(place)), patience_(patience), client_(place_, patience.stall_seconds) {}
+      : place_(std::move(place)),
+        bucket_url_(bucket_url_of(place_)),
+        patience_(patience),
+        client_(place_.ca_file, patience.stall_seconds),
+        provider_(place_.provider) {
+    if (!place_.web_identity.endpoint.empty()) web_identity_.emplace(place_.web_identity, client_);
+  }
 
   Status put(const std::string& name, std::string_view bytes) override {
     if (bytes.size() > kObjectBytesMax) return {ErrorCode::kTooLarge, url_of(name) + " would be too large"};
-    return call_object(Method::kCreate, name, bytes).status();
+    FLUX_TRY(const HttpAnswer answer, call_object(Method::kCreate, name, bytes));
+    const bool is_unguarded = provider().overwrites_if_versioned && !header_ending(answer, "-version-id").empty();
+    if (is_unguarded && !has_told_of_overwriting_.exchange(true)) {
+      log::error(
+          "{} has versioning, so this provider lets a write replace an object -> two agents could destroy the "
+          "backup; use a bucket that never had versioning",
+          shown());
+    }
+    return {};
   }
 
-  Result<std::string> get(const std::string& name) override { return call_object(Method::kGet, name, {}); }
+  Result<std::string> get(const std::string& name) override {
+    FLUX_TRY(HttpAnswer answer, call_object(Method::kGet, name, {}));
+    return std::move(answer.body);
+  }
 
   Status remove(const std::string& name) override {
-    const Status status = call_object(Method::kDelete, name, {}).status();
-    return status.code() == ErrorCode::kNotFound ? Status() : status;
+    const Result<HttpAnswer> answer = call_object(Method::kDelete, name, {});
+    if (!answer.ok()) return answer.status().code() == ErrorCode::kNotFound ? Status() : answer.status();
+    if (keeps_deleted(*answer) && !has_told_of_versions_.exchange(true)) {
+      log::warn(
+          "{} has versioning and keeps deleted objects -> pruning frees no space until a lifecycle rule of the "
+          "bucket expires noncurrent versions",
+          shown());
+    }
+    return {};
   }
 
   Result<std::vector<std::string>> list(const std::string& folder, const std::string& after) override {
@@ -97,53 +86,97 @@ class S3Store final : public Store {
     return fmt::format("s3://{}/{}{}", place_.bucket, place_.prefix, name);
   }
 
-  Result<std::string> call_object(Method method, const std::string& name, std::string_view bytes) {
-    FLUX_RETURN_IF_ERROR(check_object_name(name));
-    Result<std::string> body = call({method, fmt::format("/{}/{}{}", place_.bucket, place_.prefix, name), bytes});
-    if (!body.ok()) return std::move(body).status().with(url_of(name));
-    return body;
+  std::string url_of_query(std::string_view query) const {
+    return fmt::format("{}{}?{}", bucket_url_, place_.has_virtual_host ? "/" : "", query);
   }
 
-  // Returns the body of a successful answer.
-  Result<std::string> call(const HttpRequest& request) {
+  const Provider& provider() const {
+    const Provider* const known = provider_;
+    return known != nullptr ? *known : providers().front();
+  }
+
+  // The version "null" is that of a bucket whose versioning is suspended, where a deletion frees new objects.
+  bool keeps_deleted(const HttpAnswer& deletion) {
+    if (provider().announces_versions) {
+      return header_ending(deletion, "-delete-marker") == "true" && header_ending(deletion, "-version-id") != "null";
+    }
+    if (has_asked_for_versioning_.exchange(true)) return false;
+    const Result<HttpAnswer> answer = call({Method::kGet, url_of_query("versioning="), {}});
+    if (!answer.ok()) {
+      log::info("cannot see whether {} has versioning, with which pruning frees no space: {}", shown(),
+                answer.status().message());
+    }
+    return answer.ok() && says_versioning_is_on(answer->body);
+  }
+
+  Result<HttpAnswer> call_object(Method method, const std::string& name, std::string_view bytes) {
+    FLUX_RETURN_IF_ERROR(check_object_name(name));
+    Result<HttpAnswer> answer = call({method, fmt::format("{}/{}{}", bucket_url_, place_.prefix, name), bytes});
+    if (!answer.ok()) return std::move(answer).status().with(url_of(name));
+    return answer;
+  }
+
+  // Returns a successful answer.
+  Result<HttpAnswer> call(const HttpRequest& request) {
     const auto give_up_at = std::chrono::steady_clock::now() + patience_.retry_for;
     std::chrono::milliseconds backoff = patience_.first_backoff;
     for (int tries = 1;; ++tries) {
-      // The file may be empty or missing for a moment while another program renews it.
-      const Result<Credentials> credentials = read_credentials(place_.credentials_file);
-      Result<std::string> body = credentials.ok()
-                                     ? call_once(request, *credentials)
-                                     : Status(ErrorCode::kPermissionDenied, credentials.status().message());
-      if (credentials.ok() && body.status().code() != ErrorCode::kUnavailable) return body;
-      if (tries > 1 && std::chrono::steady_clock::now() >= give_up_at) return body;
+      bool may_pass = false;
+      Result<HttpAnswer> answer = call_once(request, may_pass);
+      if (!may_pass && answer.status().code() != ErrorCode::kUnavailable) return answer;
+      if (tries > 1 && std::chrono::steady_clock::now() >= give_up_at) return answer;
       std::this_thread::sleep_for(backoff * static_cast<int64_t>(50 + system_entropy() % 51) / 100);
       backoff = std::min(backoff * 2, patience_.first_backoff * 20);
     }
   }
 
-  Result<std::string> call_once(const HttpRequest& request, const Credentials& credentials) {
-    FLUX_TRY(HttpAnswer answer, client_.send(request, credentials));
-    if (answer.status == 200 || (answer.status == 204 && request.method != Method::kGet)) return std::move(answer.body);
-    return error_of(answer, credentials);
+  // Sets `may_pass` if an error other than kUnavailable is worth another try.
+  Result<HttpAnswer> call_once(const HttpRequest& request, bool& may_pass) {
+    const Result<Credentials> credentials =
+        web_identity_ ? web_identity_->credentials() : read_credentials(place_.credentials_file);
+    if (!credentials.ok() && web_identity_) return credentials.status();
+    // The file may be empty or missing for a moment while another program renews it.
+    may_pass = !credentials.ok();
+    if (may_pass) return Status(ErrorCode::kPermissionDenied, credentials.status().message());
+    const Signer signer{*credentials, provider(), place_.region};
+    FLUX_TRY(HttpAnswer answer, client_.send(request, &signer));
+    const Provider* unknown = nullptr;
+    provider_.compare_exchange_strong(unknown, provider_of_answer(answer.headers));
+    if (answer.status == 200 || (answer.status == 204 && request.method != Method::kGet)) return answer;
+    const bool needs_renewal = web_identity_ && refuses_credentials(answer);
+    if (needs_renewal) web_identity_->discard(*credentials);
+    // The request may have failed because it was not spelled as this provider wants it.
+    may_pass = needs_renewal || (&signer.provider != &provider() && request.method == Method::kCreate);
+    return refusal_of_s3(request.method, answer, {credentials->token, credentials->secret});
   }
 
-  Result<S3Page> read_page(const std::string& folder, const std::string& after, const std::string& token) {
-    std::string target = fmt::format("/{}?", place_.bucket);
-    if (!token.empty()) target += "continuation-token=" + percent_encoded(token) + "&";
-    target += "list-type=2&prefix=" + percent_encoded(place_.prefix + folder);
+  // `from`: the page before; empty for the first one.
+  Result<S3Page> read_page(const std::string& folder, const std::string& after, const S3Page& from) {
+    const std::string prefix = "prefix=" + percent_encoded(place_.prefix + folder);
     // MinIO refuses a start outside the prefix.
-    if (after.starts_with(folder) && !after.empty()) target += "&start-after=" + percent_encoded(place_.prefix + after);
-    FLUX_TRY(const std::string body, call({Method::kGet, std::move(target), {}}));
-    return parse_s3_page(body);
+    const std::string start = after.starts_with(folder) && !after.empty() ? place_.prefix + after : "";
+    std::string query;
+    if (from.next_token.empty() ? lists_by_marker_.load() : from.has_marker) {
+      const std::string marker = std::max(start, from.next_token);
+      query = (marker.empty() ? "" : "marker=" + percent_encoded(marker) + "&") + prefix;
+    } else {
+      if (!from.next_token.empty()) query = "continuation-token=" + percent_encoded(from.next_token) + "&";
+      query += "list-type=2&" + prefix;
+      if (!start.empty()) query += "&start-after=" + percent_encoded(start);
+    }
+    FLUX_TRY(const HttpAnswer answer, call({Method::kGet, url_of_query(query), {}}));
+    FLUX_TRY(S3Page page, parse_s3_page(answer.body));
+    if (page.has_marker) lists_by_marker_ = true;
+    return page;
   }
 
   // A page may be empty, or hold only foreign keys, although more follow.
   Result<std::vector<std::string>> first_names(const std::string& folder, const std::string& after) {
     constexpr int kPagesMax = 10'000;
     std::vector<std::string> names;
-    std::string token;
+    S3Page last;
     for (int pages = 0; pages < kPagesMax; ++pages) {
-      FLUX_TRY(S3Page page, read_page(folder, after, token));
+      FLUX_TRY(S3Page page, read_page(folder, after, last));
       for (const std::string& key : page.keys) {
         if (!key.starts_with(place_.prefix + folder)) continue;
         std::string name = key.substr(place_.prefix.size());
@@ -152,21 +185,35 @@ class S3Store final : public Store {
         names.push_back(std::move(name));
       }
       if (!names.empty() || page.next_token.empty()) return names;
-      if (page.next_token == token) break;
-      token = std::move(page.next_token);
+      if (page.next_token == last.next_token) break;
+      last = std::move(page);
     }
     return Status(ErrorCode::kIo, "the server's pages do not end");
   }
 
   const S3Place place_;
+  const std::string bucket_url_;
   const S3Patience patience_;
   HttpClient client_;
+  std::optional<WebIdentity> web_identity_;
+  // The store learns these from the answers.
+  std::atomic<const Provider*> provider_;
+  std::atomic<bool> lists_by_marker_ = false;
+  std::atomic<bool> has_asked_for_versioning_ = false;
+  std::atomic<bool> has_told_of_versions_ = false;
+  std::atomic<bool> has_told_of_overwriting_ = false;
 };
 
 }  // namespace
 
 Result<std::unique_ptr<Store>> make_s3_store(S3Place place, S3Patience patience) {
-  FLUX_RETURN_IF_ERROR(read_credentials(place.credentials_file).status());
+  const WebIdentityPlace& identity = place.web_identity;
+  if (!identity.endpoint.empty() && identity.token_file.empty()) {
+    return invalid_argument(
+        "sts-endpoint needs web-identity-token-file=FILE, or the variable AWS_WEB_IDENTITY_TOKEN_FILE");
+  }
+  FLUX_RETURN_IF_ERROR(identity.endpoint.empty() ? read_credentials(place.credentials_file).status()
+                                                 : read_token(identity.token_file).status());
   return std::unique_ptr<Store>(std::make_unique<S3Store>(std::move(place), patience));
 }
 

@@ -17,7 +17,9 @@ struct S3Patience {
   long stall_seconds = 20;
 };
 
-// kInvalidArgument if the file of credentials is unusable. The store reads that file again for each request.
+// kInvalidArgument if the file of the credentials or of the token is unusable. The store reads the credentials again
+// for each request. If the place does not name the provider, the store learns it from its first answer, so read an
+// object before the first put.
 Result<std::unique_ptr<Store>> make_s3_store(S3Place place, S3Patience patience = {});
 
 }  // namespace flux::backup

@@ -13,10 +13,18 @@ namespace flux::backup {
 
 inline constexpr size_t kObjectBytesMax = 64_MiB;
 
-// Names consist of a-z, 0-9, '-' and '/'. Thread-safe.
+// Names consist of a-z, 0-9, '-' and '/'.
 //
-// Errors of all calls name the object: kUnavailable if a later try may succeed, kPermissionDenied, kNoSpace, kIo. A
-// store tries again by itself for some seconds. After an error a put may have happened.
+// Thread-safe: calls of several threads run at once, in S3 each on a connection of its own. Several stores, also in
+// several processes, may have the same place open.
+//
+// Errors of all calls name the object. After an error a put may have happened.
+//
+//   kUnavailable       passes by itself: an outage, throttling, expired credentials, a wrong clock, a conflict of two
+//                      writes. The store has tried again for some seconds.
+//   kNoSpace           the disk or the quota is full; removing objects may help
+//   kPermissionDenied  the credentials are wrong or lack a right
+//   kIo                any other refusal
 class Store {
  public:
   virtual ~Store() = default;
@@ -25,7 +33,7 @@ class Store {
   virtual Status put(const std::string& name, std::string_view bytes) = 0;
   // kNotFound if there is no such object, kTooLarge if it has more than kObjectBytesMax.
   virtual Result<std::string> get(const std::string& name) = 0;
-  // OK if there is no such object.
+  // OK if there is no such object. A bucket with versioning keeps the bytes; the store logs a warning once then.
   virtual Status remove(const std::string& name) = 0;
   // Returns the first names that begin with `folder`, which is empty or ends with '/', and are greater than `after`, in
   // order. The store chooses how many; none means that there are no more.
@@ -34,8 +42,8 @@ class Store {
   virtual std::string shown() const = 0;
 };
 
-// Opens "file:DIR", a plain path, or "s3://BUCKET/PATH?endpoint=URL&credentials-file=FILE[&region=R][&ca=FILE]". Makes
-// no connection and creates nothing. kInvalidArgument says what is wrong.
+// Opens "file:DIR", a plain path, or "s3://BUCKET/PATH?endpoint=URL&..." as in docs/operations/s3.md. Makes no
+// connection and creates nothing. kInvalidArgument says what is wrong.
 Result<std::unique_ptr<Store>> open_store(std::string_view place);
 
 }  // namespace flux::backup
