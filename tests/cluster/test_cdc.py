@@ -455,6 +455,34 @@ def test_an_archive_and_the_state_of_its_stream_are_removed():
             wait_for_state(cluster, archive)
 
 
+def test_a_file_is_delivered_however_its_lines_end():
+    with Cluster(1) as cluster:
+        path, edited = cluster.dir / "changes.json", cluster.dir / "edited.json"
+        with Consumer(cluster, f"file:{path}"):
+            wait_for("the stream", lambda: path.exists() and b'"complete"' in path.read_bytes())
+            redis.Redis(port=cluster.nodes[0].resp).mset({"{k}1": 1, "{k}2": 2})
+            wait_for("the changes", lambda: path.read_bytes().count(b'"{k}') == 2 and path.read_bytes()[-1:] == b"\n")
+        first, last = (line for line in path.read_bytes().splitlines() if b'"{k}' in line)
+
+        def deliver(text, name, rest=b""):
+            """Returns the exit code, the number of keys and the output. `rest` is appended meanwhile."""
+            edited.write_bytes(text)
+            archive = Sqlite(cluster, name)
+            command = [BIN / "fluxkv", "cdc", "--from", f"file:{edited}", "--to", archive.address()]
+            with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
+                wait_for("the archive", archive.path.exists)
+                with open(edited, "ab") as file:
+                    file.write(rest)
+                output = process.communicate(timeout=30)[1]
+            return process.returncode, len(current(archive)), output
+
+        assert deliver(first + b"\n" + last, "unended.db")[:2] == (0, 2)
+        assert deliver(b"\xef\xbb\xbf" + first + b"\r\n\r\n \n" + last + b"\r\n\n", "edited.db")[:2] == (0, 2)
+        assert deliver(first + b"\n" + last[:30], "growing.db", last[30:] + b"\n{")[:2] == (0, 2)
+        code, keys, output = deliver(first + b"\n" + last[:30], "cut.db")
+        assert (code, keys) == (1, 1) and "line 2: it is incomplete" in output
+
+
 def test_a_rotated_archive_has_each_change_once():
     def sets(path):
         if path.suffix == ".db":
