@@ -1,4 +1,5 @@
 """Sources of an import, and checks that hold for every server: Debian's Redis here, and newer ones in tests/interop."""
+import contextlib
 import os
 import pathlib
 import random
@@ -71,6 +72,11 @@ class Source:
         return int(self.run("INFO").split(f"\n{name}:".encode())[1].split()[0])
 
 
+def without(*commands):
+    """Returns the flags of a server that lacks these commands."""
+    return [word for command in commands for word in ("--rename-command", command, "")]
+
+
 def fill(port, has_field_deadlines=False):
     """Writes each type in each of its encodings, to two databases."""
     rng = random.Random(1)
@@ -139,6 +145,14 @@ def contents(port, database=0, **options):
 def assert_same(wanted, got):
     wrong = [key for key in wanted.keys() | got.keys() if wanted.get(key) != got.get(key)]
     assert not wrong, (len(wrong), wrong[:5], str(wanted.get(wrong[0]))[:400], str(got.get(wrong[0]))[:400])
+
+
+def is_same(source_port, port, database=0):
+    """For a copy that changes while it is read."""
+    try:
+        return contents(source_port, database) == contents(port, database)
+    except (KeyError, redis.ResponseError):
+        return False
 
 
 def check_round_trip(cluster, program="redis-server", export_for=None):
@@ -220,9 +234,9 @@ def random_commands(seed):
     return [item["command"] for item in maker[seed % 3]() if "command" in item]
 
 
-def check_commands_are_followed(cluster, program, cases):
+def check_commands_are_followed(cluster, program, cases, flags=()):
     """Runs each list of commands at a source. The copy must then be the same."""
-    with Source("--hz", "200", program=program) as source, Follow(cluster, source.address) as follow:
+    with Source("--hz", "200", *flags, program=program) as source, Follow(cluster, source.address) as follow:
         follow.wait_caught_up()
         for number, commands in enumerate(cases):
             source.run("FLUSHALL")
@@ -238,8 +252,33 @@ def check_commands_are_followed(cluster, program, cases):
                 if 0 <= source.client.pttl(key) < 60_000:
                     source.client.delete(key)
             follow.wait_applied(source)
+            if "SCAN" in follow.output():  # it keeps no order among keys
+                with contextlib.suppress(AssertionError):
+                    wait_for("equal keys", lambda: is_same(source.port, cluster.nodes[0].resp), 10)
             try:
                 assert_same(contents(source.port), contents(cluster.nodes[0].resp))
             except AssertionError as error:
                 raise AssertionError(f"case {number}: {error}") from None
         follow.cut_over()
+
+
+def check_is_no_replica(cluster, program):
+    """WAIT, FAILOVER and SHUTDOWN must work as they do without an import."""
+    def replication(server):
+        return server.run("INFO replication").decode()
+
+    with Source(program=program) as old, Source(program=program) as new, Follow(cluster, old.address) as follow:
+        follow.wait_caught_up()
+        for _ in range(2):  # first with a stream that is still empty
+            old.run("FAILOVER")
+            wait_for("the end of the failover", lambda: "no-failover" in replication(old), 5)
+            assert "role:master" in replication(old)
+            follow.wait_applied(old)
+        assert old.run("INCR n", "WAIT 1 1200") == 0
+        new.run(f"REPLICAOF 127.0.0.1 {old.port}")
+        wait_for("the replica", lambda: "link_status:up" in replication(new))
+        old.run("FAILOVER")
+        wait_for("the new master", lambda: "role:master" in replication(new))
+        follow.wait_applied(new)
+        old.process.terminate()
+        old.process.wait(5)  # it would wait ten seconds for a replica that is behind

@@ -4,7 +4,8 @@ import random
 from cluster import Cluster
 from conda_forge import install
 from test_newer_commands import NewerMaker
-from transfers import Follow, Source, check_commands_are_followed, check_round_trip, random_commands, raw_client
+from transfers import (Follow, Source, assert_same, check_commands_are_followed, check_is_no_replica, check_round_trip,
+                       contents, random_commands, raw_client, without)
 
 
 def redis_8():
@@ -43,6 +44,34 @@ def test_the_commands_of_valkey_9_are_followed():
     with Cluster(1) as cluster:
         check_commands_are_followed(cluster, valkey_9(),
                                     cases_with(NewerMaker.of_fields, NewerMaker.of_valkey_strings))
+
+
+def test_neither_takes_the_import_for_a_replica():
+    for program in (redis_8(), valkey_9()):
+        with Cluster(1) as cluster:
+            check_is_no_replica(cluster, program)
+
+
+def test_both_are_followed_without_psync():
+    for program, maker in ((redis_8(), NewerMaker.of_redis_strings), (valkey_9(), NewerMaker.of_valkey_strings)):
+        with Cluster(1) as cluster:
+            cases = list(cases_with(NewerMaker.of_fields, maker))[-30:]
+            check_commands_are_followed(cluster, program, cases, without("PSYNC"))
+
+
+def test_the_keys_of_commands_that_only_redis_8_has_are_fetched():
+    with Source(program=redis_8()) as source, Cluster(1) as cluster, Follow(cluster, source.address) as follow:
+        follow.wait_caught_up()
+        for number in range(200):
+            source.run(f"HINCRBY h f{number % 9} 1", f"HEXPIRE h 1000 FIELDS 1 f{number % 9} NX", f"APPEND a {number}",
+                       "SET b x", "BITOP DIFF c a b", "APPEND c !")
+        source.run("ARSET array 5 hello")
+        assert follow.process.wait(20) == 1 and "an array, as in key array" in follow.output()
+        source.run("DEL array")
+        follow.start().wait_caught_up()
+        follow.cut_over()
+        assert source.count("sync_full") == 1
+        assert_same(contents(source.port), contents(cluster.nodes[0].resp))
 
 
 def test_what_only_redis_8_has_is_named_and_left_out():

@@ -7,6 +7,8 @@ flux_library(main_ctl
     transfer/commands.cc transfer/comparison.cc transfer/cut_over.cc transfer/databases.cc transfer/destination.cc transfer/digest.cc
     transfer/export.cc transfer/file_import.cc transfer/follower.cc transfer/libraries.cc transfer/live_import.cc transfer/mapped_file.cc
     transfer/lanes.cc transfer/replication_link.cc transfer/rewriting.cc transfer/snapshot.cc transfer/source.cc transfer/spool.cc transfer/translator.cc transfer/work_dir.cc
+    transfer/copy_writer.cc transfer/fetcher.cc transfer/key_events.cc transfer/keys_ahead.cc transfer/replica_guard.cc
+    transfer/scan_follower.cc transfer/stream_follower.cc
   DEPS main server rdb backup cdc client_blocking history node_replica node_storage raft kv types engine wal api env_posix env base
   USES CLI11::CLI11 Boost::json)
 

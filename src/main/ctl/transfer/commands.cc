@@ -97,6 +97,8 @@ void add_source_options(CLI::App& command, ImportFlags& flags, CLI::Option* foll
            "Authority that signs the certificate of the source; with it, TLS is used");
   add_file("--source-cert", flags.source_tls.certificate, "Certificate for a source that wants one");
   add_file("--source-key", flags.source_tls.key, "Private key of --source-cert");
+  command.add_flag("--scan", flags.scans, "Follow with SCAN and key events, also if the source allows PSYNC")
+      ->needs(follow);
   command.add_option("--work-dir", flags.work_dir, "Directory for the snapshot and the stream of the source")
       ->type_name("DIR")
       ->capture_default_str();
@@ -112,11 +114,10 @@ void add_import_command(CLI::App& app, const ctl::Common& common, ctl::Run& run)
   CLI::Option* const dry_run =
       command.add_flag("--dry-run", flags->is_dry_run, "List what would come and what cannot, and write nothing");
   command.add_flag("--skip-unsupported", flags->skips_unsupported, "Leave out what FluxKV has no place for");
-  CLI::Option* const follow = command
-                                  .add_option("--follow", flags->source,
-                                              "Follow this server or cluster as a replica: HOST:PORT or a redis:// URL")
-                                  ->type_name("URL")
-                                  ->excludes(files);
+  CLI::Option* const follow =
+      command.add_option("--follow", flags->source, "Follow this server or cluster: HOST:PORT or a redis:// URL")
+          ->type_name("URL")
+          ->excludes(files);
   add_source_options(command, *flags, follow);
   CLI::Option* const cut_over = command
                                     .add_flag("--cut-over", flags->cuts_over,

@@ -22,6 +22,7 @@ struct ImportOptions {
   std::string source_password_file;
   client::TlsFiles source_tls;
   std::string work_dir = "fluxkv-import";
+  bool scans = false;
   bool cuts_over = false;
   bool leaves_source = false;
 };

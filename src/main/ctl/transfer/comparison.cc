@@ -94,22 +94,19 @@ Result<uint64_t> Comparison::compare_all() {
     if (!databases_.keyspace_of(database)) continue;
     FLUX_RETURN_IF_ERROR(select(database));
     uint64_t done = 0;
-    for (std::string cursor; cursor != "0";) {
-      FLUX_TRY(const ctl::RespValue page,
-               ask(master_, {"SCAN", cursor.empty() ? "0" : cursor, "COUNT", std::to_string(kComparedAtOnce)}));
-      if (page.items.size() != 2) return Status(ErrorCode::kUnsupported, "the source answers SCAN in an unknown way");
-      cursor = page.items[0].text;
-      std::vector<std::string> keys;
-      for (const ctl::RespValue& key : page.items[1].items) {
-        if (!skips_unsupported_ || key.text.size() <= api::kKeyBytesMax) keys.push_back(key.text);
+    const auto compare_page = [&, number = database, all = count](std::vector<std::string> keys) -> Status {
+      if (follower_.state().has_skipped) {
+        std::erase_if(keys, [](const std::string& key) { return key.size() > api::kKeyBytesMax; });
       }
-      FLUX_RETURN_IF_ERROR(compare(database, keys));
+      FLUX_RETURN_IF_ERROR(compare(number, keys));
       if (suspect_count() > kSuspectsMax) return check_equal();
       done += keys.size();
-      if (std::chrono::steady_clock::now() < next_word) continue;
+      if (std::chrono::steady_clock::now() < next_word) return {};
       next_word += Millis(2'000);
-      log::info("comparing database {}: {} of {}", database, std::min(done, count), counted(count, "key"));
-    }
+      log::info("comparing database {}: {} of {}", number, std::min(done, all), counted(all, "key"));
+      return {};
+    };
+    FLUX_RETURN_IF_ERROR(scan_keys(master_, compare_page));
     compared += done;
   }
   return compared;
@@ -152,8 +149,7 @@ Status Comparison::check_equal() const {
 
 // The keyspace exists once the cluster has applied the first write to the database.
 Status Comparison::select(uint64_t database) {
-  FLUX_TRY(const uint64_t offset, read_offset(master_));
-  FLUX_RETURN_IF_ERROR(await_(offset));
+  FLUX_RETURN_IF_ERROR(catch_up_());
   FLUX_RETURN_IF_ERROR(ask(master_, {"SELECT", std::to_string(database)}).status());
   return ask(node_, {"SELECT", *databases_.keyspace_of(database)}).status();
 }
@@ -184,8 +180,8 @@ Status Comparison::compare_some(uint64_t database, std::span<const std::string> 
   std::vector<bool> is_large_here = is_large;
   FLUX_TRY(std::vector<Seen> theirs, look_at(master_, keys, is_large_here, has_deadlines_ ? "PEXPIRETIME" : "PTTL"));
   FLUX_TRY(const int64_t now, read_clock(master_));
-  FLUX_TRY(const uint64_t offset, read_offset(master_));
-  FLUX_RETURN_IF_ERROR(await_(offset));
+  FLUX_RETURN_IF_ERROR(catch_up_());
+  const bool has_skipped = follower_.state().has_skipped;
   FLUX_TRY(std::vector<Seen> ours, look_at(node_, keys, is_large_here, "PEXPIRETIME"));
   for (size_t i = 0; i < keys.size(); ++i) {
     if (is_large_here[i] != is_large[i]) {
@@ -195,15 +191,16 @@ Status Comparison::compare_some(uint64_t database, std::span<const std::string> 
     // A source that is paused hides an expired key, and does not delete it.
     const bool is_gone = !theirs[i].exists && (!ours[i].exists || (ours[i].deadline >= 0 && ours[i].deadline <= now));
     if (!has_deadlines_ && ours[i].deadline >= 0 && theirs[i].deadline >= 0) theirs[i].deadline = ours[i].deadline;
-    const bool is_skipped = skips_unsupported_ && theirs[i].is_foreign;
+    const bool is_skipped = has_skipped && theirs[i].is_foreign;
     if (is_gone || is_skipped || ours[i] == theirs[i]) continue;
     const Suspect* const earlier = earlier_suspect(database, keys[i]);
     // Without a dump, nothing shows whether an element is beyond the limit.
-    if (skips_unsupported_ && is_large[i] && !ours[i].exists && earlier == nullptr) {
+    if (has_skipped && is_large[i] && !ours[i].exists && earlier == nullptr) {
       log::warn("the copy lacks the large key {} -> taking it for one that --skip-unsupported has left out",
                 api::key_text(keys[i].substr(0, 128)));
       continue;
     }
+    follower_.doubt(database, keys[i]);
     suspects_[database][keys[i]] = {theirs[i].digest, earlier == nullptr || earlier->digest != theirs[i].digest};
   }
   return {};

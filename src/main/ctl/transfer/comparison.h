@@ -11,22 +11,18 @@
 #include <vector>
 
 #include "main/ctl/client.h"
-#include "main/ctl/transfer/databases.h"
+#include "main/ctl/transfer/follower.h"
 
 namespace flux::main::transfer {
 
 class Comparison {
  public:
-  // Returns when the cluster has applied the stream up to an offset.
-  using Await = std::function<Status(uint64_t offset)>;
-  // The references must outlive the comparison.
-  Comparison(ctl::RespClient& master, ctl::RespClient& node, const DatabaseMap& databases, Await await,
-             bool skips_unsupported)
-      : master_(master),
-        node_(node),
-        databases_(databases),
-        await_(std::move(await)),
-        skips_unsupported_(skips_unsupported) {}
+  // Returns when the cluster has all that the master has run so far.
+  using CatchUp = std::function<Status()>;
+  // The references must outlive the comparison. The follower learns of each suspect.
+  Comparison(ctl::RespClient& master, ctl::RespClient& node, const DatabaseMap& databases, Follower& follower,
+             CatchUp catch_up)
+      : master_(master), node_(node), databases_(databases), follower_(follower), catch_up_(std::move(catch_up)) {}
 
   // Returns the number of keys.
   Result<uint64_t> compare_all();
@@ -52,8 +48,8 @@ class Comparison {
   ctl::RespClient& master_;
   ctl::RespClient& node_;
   const DatabaseMap& databases_;
-  const Await await_;
-  const bool skips_unsupported_;
+  Follower& follower_;
+  const CatchUp catch_up_;
   bool has_deadlines_ = true;  // the master has PEXPIRETIME
   Suspects suspects_;
   Suspects earlier_;  // of the round before

@@ -29,6 +29,7 @@ class CutOver {
 
   Result<std::string> run() {
     FLUX_RETURN_IF_ERROR(connect());
+    for (Side& side : sides_) FLUX_RETURN_IF_ERROR(catch_up(side, Follower::Depth::kAll));
     uint64_t keys = 0;
     for (Side& side : sides_) {
       FLUX_TRY(const uint64_t compared, side.comparison->compare_all());
@@ -65,7 +66,7 @@ class CutOver {
 
  private:
   struct Side {
-    const Follower& follower;
+    Follower& follower;
     uint64_t copies;  // of the follower at the beginning
     env::Address address;
     std::string role;
@@ -92,31 +93,37 @@ class CutOver {
                 "the source is a replica without a link to its master, so it may lack writes"};
       }
       const Follower::State state = follower->state();
+      if (state.may_miss_writes && !setting_.leaves_source) {
+        return {ErrorCode::kPrecondition,
+                "the source may not tell of every write, so the last ones could be lost; stop the writers, and add "
+                "--leave-source"};
+      }
       Side& side = sides_.emplace_back(Side{*follower, state.copies, address, facts["role"], std::move(master)});
-      const auto wait = [this, &side](uint64_t offset) { return await(side, offset); };
-      side.comparison =
-          std::make_unique<Comparison>(*side.master, *node_, setting_.destination.databases(), wait, state.has_skipped);
+      side.comparison = std::make_unique<Comparison>(*side.master, *node_, setting_.destination.databases(), *follower,
+                                                     [this, &side] { return catch_up(side, Follower::Depth::kTold); });
     }
     return setting_.copy_libraries(*sides_.front().master, *node_);
   }
 
-  Status await(const Side& side, uint64_t offset) {
-    const MonoTime until = connection_.now() + patience_;
+  // A pass over all keys takes as long as it takes.
+  Status catch_up(Side& side, Follower::Depth depth) {
+    FLUX_TRY(const uint64_t position, side.follower.position(*side.master, depth));
+    MonoTime until = connection_.now() + patience_;
     for (;; connection_.sleep(Micros(500))) {
       const Follower::State state = side.follower.state();
       FLUX_RETURN_IF_ERROR(state.failure);
       if (state.copies != side.copies) return {ErrorCode::kUnavailable, "the copy has begun anew"};
       has_skipped_ = has_skipped_ || state.has_skipped;
-      if (state.applied >= offset) return {};
+      if (state.applied >= position) return {};
+      if (depth == Follower::Depth::kAll && state.phase == Follower::State::Phase::kLoads) {
+        until = connection_.now() + patience_;
+      }
       if (connection_.now() >= until) return {ErrorCode::kTimeout, "the cluster does not catch up with the source"};
     }
   }
 
-  Status catch_up() {
-    for (Side& side : sides_) {
-      FLUX_TRY(const uint64_t offset, read_offset(*side.master));
-      FLUX_RETURN_IF_ERROR(await(side, offset));
-    }
+  Status catch_up(Follower::Depth depth = Follower::Depth::kTold) {
+    for (Side& side : sides_) FLUX_RETURN_IF_ERROR(catch_up(side, depth));
     return {};
   }
 
@@ -138,14 +145,14 @@ class CutOver {
 
   // Writers wait during the pause, so they notice nothing if the copy turns out to differ.
   Status close_source() {
-    patience_ = kPauseMax / 2;
+    if (!setting_.leaves_source) patience_ = kPauseMax / 2;
     for (Side& side : sides_) {
       if (setting_.leaves_source) break;
       side.is_paused = ask(*side.master, {"CLIENT", "PAUSE", std::to_string(kPauseMax.count()), "WRITE"}).ok();
       // Redis has this pause since version 6.2.
       if (!side.is_paused) FLUX_RETURN_IF_ERROR(refuse_writes(side));
     }
-    FLUX_RETURN_IF_ERROR(catch_up());
+    FLUX_RETURN_IF_ERROR(catch_up(Follower::Depth::kGroups));
     for (Side& side : sides_) {
       FLUX_RETURN_IF_ERROR(side.comparison->compare_suspects(kDumpedInPauseBytesMax / std::ssize(sides_)));
       FLUX_RETURN_IF_ERROR(side.comparison->check_equal());
@@ -157,7 +164,7 @@ class CutOver {
     FLUX_RETURN_IF_ERROR(setting_.copy_libraries(*sides_.front().master, *node_));
     for (Side& side : sides_) FLUX_RETURN_IF_ERROR(check_unchanged(side));
     // The pause may have run out.
-    return catch_up();
+    return catch_up(Follower::Depth::kGroups);
   }
 
   // Another server would take writes that this one knows nothing of.

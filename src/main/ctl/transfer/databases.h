@@ -3,12 +3,20 @@
 
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
 #include "base/status.h"
 
 namespace flux::main::transfer {
+
+// No database has an empty set.
+using KeysByDatabase = std::map<uint64_t, std::set<std::string>>;
+
+inline void add_keys(KeysByDatabase& keys, const KeysByDatabase& more) {
+  for (const auto& [database, names] : more) keys[database].insert(names.begin(), names.end());
+}
 
 class DatabaseMap {
  public:

@@ -1,118 +1,66 @@
-// Keeps the copy of one master: loads its snapshot, and applies its stream, each command exactly once.
-//
-// The stream is applied in steps. A step is a few requests of a session, which go one after the other. The journal
-// names each request before it is sent. So after a crash the same request is sent with the same sequence number.
+// Keeps the copy of one master, in a thread of its own.
 #pragma once
 
-#include <mutex>
-#include <thread>
+#include <absl/functional/function_ref.h>
+#include <stop_token>
+#include <string>
 
-#include "env/posix/posix_fs.h"
-#include "main/ctl/transfer/replication_link.h"
-#include "main/ctl/transfer/snapshot.h"
-#include "main/ctl/transfer/translator.h"
+#include "main/ctl/transfer/destination.h"
+#include "main/ctl/transfer/source.h"
 
 namespace flux::main::transfer {
 
+// The references must outlive the follower.
+struct FollowerSetting {
+  const ctl::Common& common;
+  const Source& source;
+  Master master;
+  Destination& destination;
+  bool skips_unsupported = false;
+};
+
+// Thread-safe.
 class Follower {
  public:
   struct State {
     enum class Phase : uint8_t { kWaits, kLoads, kFollows };
     Phase phase = Phase::kWaits;
-    uint64_t applied = 0;  // an offset
-    uint64_t received = 0;
+    uint64_t applied = 0;  // a position
+    uint64_t bytes_behind = 0;
     Micros lag{0};
     bool is_linked = false;
+    bool may_miss_writes = false;   // only Depth::kAll finds them
     uint64_t copies = 0;            // how often this process has begun anew
     uint64_t function_changes = 0;  // likewise, how often libraries may have changed
     bool has_skipped = false;       // something that FluxKV has no place for
+    Status link_refusal;            // of the last try; see ReplicationLink::open()
     Status failure;                 // the follower has ended
   };
 
-  // Starts a thread. The references must outlive the follower.
-  Follower(const ctl::Common& common, const Source& source, Master master, Destination& destination, std::string dir,
-           bool skips_unsupported);
-
-  const Master& master() const { return master_; }
-  // Thread-safe.
-  State state() const;
-
- private:
-  struct Journal {
-    enum class Stage : uint8_t { kEmpty, kHasSnapshot, kCleared, kLoaded };
-    friend constexpr Stage last_of(Stage) { return Stage::kLoaded; }
-    Stage stage = Stage::kEmpty;
-    uint64_t start = 0;   // the offset of the snapshot
-    uint64_t loaded = 0;  // keys of the snapshot
-    bool has_skipped = false;
-    uint64_t applied = 0;   // the offset of the next step
-    uint64_t database = 0;  // that is selected there
-    // The step that is under way, if `step_end` is above `applied`.
-    uint64_t step_end = 0;
-    uint64_t done = 0;     // of its writes
-    uint64_t sending = 0;  // writes of the request that may have arrived
-    api::SessionRef session;
-    static void fields(auto& self, auto& io) {
-      io(from_zero(self.stage), self.start, self.loaded, self.has_skipped, self.applied, self.database, self.step_end,
-         self.done, self.sending, self.session.client, self.session.sequence);
-    }
-  };
-  struct Step {
-    std::vector<Translated> writes;                       // sorted into lanes
-    Translated::Kind flush = Translated::Kind::kNothing;  // then there is no write
-    uint64_t end = 0;
-    uint64_t database = 0;  // that is selected at the end
+  // The changes that a position includes. They differ only if the source does not tell of every change.
+  enum class Depth : uint8_t {
+    kTold,
+    kGroups,  // also those of the consumer groups of streams
+    kAll,     // also those that only a pass over all keys finds
   };
 
-  void run(const std::stop_token& stop);
-  // These return only with an error. kStaleRequest: the copy must begin anew.
-  Status copy();
-  Status listen(std::unique_ptr<ReplicationLink> link, const std::stop_token& stop);
-  Status apply_stream();
-
-  Result<std::unique_ptr<ReplicationLink>> fetch_snapshot();
-  Status load_snapshot();
-  Status check_not_emptied(const Survey& survey);
-  Status refresh_routes();
-  Result<Step> read_step();
-  // Returns false if the command belongs to the next step.
-  Result<bool> add_to(Step& step, server::resp::Arguments words);
-  Result<bool> add_part_to(Step& step, server::resp::Arguments words);
-  Status apply(const Step& step);
-  // Returns the number of writes that have run.
-  Result<size_t> send(std::span<const Translated> writes);
-  Status clear(std::optional<uint64_t> database);
-  Result<api::SessionRef> next_in_session();
-
-  Status open_journal();
-  Status save_journal();
-  Status check_link() const;
-  void update(absl::FunctionRef<void(State&)> change);
-
-  const ctl::Common& common_;
-  const Source& source_;
-  const Master master_;
-  Destination& destination_;
-  const std::string dir_;
-  const bool skips_unsupported_;
-  std::stop_token stop_;
-  env::PosixFs fs_;
-  Translator translator_;
-  Journal journal_;
-  std::unique_ptr<env::File> journal_file_;
-  api::SessionRef session_;  // the newest request of this process
-  MonoTime session_opened_;
-  size_t read_bytes_;    // of the spool for the next step
-  uint64_t seen_ = 0;    // the spool has no whole command up to here
-  ctrl::Config routes_;  // a file has them too, so that a step is sorted alike after a crash
-  MonoTime routes_due_;
-  std::set<std::string> skipped_commands_;
-
-  mutable std::mutex mutex_;
-  State state_;                   // guarded by mutex_
-  Status link_failure_;           // likewise
-  std::unique_ptr<Spool> spool_;  // is replaced under mutex_
-  std::jthread thread_;
+  virtual ~Follower() = default;
+  virtual const Master& master() const = 0;
+  virtual State state() const = 0;
+  // Returns a position that State::applied reaches when the copy has all that the master has run so far.
+  virtual Result<uint64_t> position(ctl::RespClient& master, Depth depth) = 0;
+  // Reports a key whose copy has differed from the source. A follower that can miss changes copies it again.
+  virtual void doubt(uint64_t database, const std::string& key) = 0;
 };
+
+// Calls `attempt` until it succeeds, or fails with an error that will not pass. kCancelled after a stop.
+Status persist(const std::string& who, const std::stop_token& stop, absl::FunctionRef<Status()> attempt);
+
+// kPrecondition if the master has fewer than half as many keys as its copy. A source without persistence comes back
+// empty after a crash, and the copy is then all that is left.
+Status check_not_emptied(const FollowerSetting& setting, uint64_t keys_of_master);
+
+// Adds the side that has failed to the error that ends a follower.
+Status failure_of(const Master& master, Status status);
 
 }  // namespace flux::main::transfer

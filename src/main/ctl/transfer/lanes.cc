@@ -12,7 +12,7 @@ namespace {
 
 using KeyInDatabase = std::pair<uint64_t, std::string_view>;
 
-Result<std::vector<KeyInDatabase>> keys_of(const Translated& write) {
+Result<std::vector<KeyInDatabase>> key_views_of(const Translated& write) {
   std::vector<api::Command> commands;
   FLUX_RETURN_IF_ERROR(api::decode_commands(write.request, commands));
   std::vector<KeyInDatabase> keys;
@@ -35,7 +35,7 @@ Status sort_into_lanes(std::vector<Translated>& writes, const ctrl::Config& conf
   std::set<KeyInDatabase> shared;
   for (const Translated& write : writes) {
     FLUX_TRY(const std::vector<KeyInDatabase> keys,
-             config.groups.size() > 1 ? keys_of(write) : std::vector<KeyInDatabase>());
+             config.groups.size() > 1 ? key_views_of(write) : std::vector<KeyInDatabase>());
     lone_keys.push_back(keys.size() == 1 ? std::optional(keys.front()) : std::nullopt);
     if (keys.size() > 1) shared.insert(keys.begin(), keys.end());
   }

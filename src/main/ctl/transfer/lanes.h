@@ -10,6 +10,9 @@
 
 namespace flux::main::transfer {
 
+// For how long a sender sorts by the same configuration.
+inline constexpr Micros kRoutesKeptFor = Millis(5'000);
+
 // Writes with the same database and lane end up together, in their order. Writes of different lanes share no key. The
 // lane is a group, or kNoGroup for the writes on several keys and all other writes on these keys. If `config` is out of
 // date, that costs only time.

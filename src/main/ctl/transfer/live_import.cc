@@ -7,6 +7,8 @@
 #include "main/backup.h"
 #include "main/ctl/transfer/commands.h"
 #include "main/ctl/transfer/cut_over.h"
+#include "main/ctl/transfer/scan_follower.h"
+#include "main/ctl/transfer/stream_follower.h"
 #include "main/ctl/transfer/work_dir.h"
 #include "main/password.h"
 
@@ -37,11 +39,6 @@ class LiveImport {
     masters_ = *std::move(masters);
     if (options_.is_dry_run) return try_out();
     FLUX_RETURN_IF_ERROR(begin());
-    for (size_t i = 0; i < masters_.size(); ++i) {
-      FLUX_TRY(std::string path, dir_.of_master(i));
-      followers_.push_back(std::make_unique<Follower>(common_, source_, masters_[i], *destination_, std::move(path),
-                                                      options_.skips_unsupported));
-    }
     const Status ended = follow();
     followers_.clear();
     if (ended.ok()) return dir_.remove(), Status();
@@ -57,20 +54,76 @@ class LiveImport {
 
  private:
   Status try_out() {
-    const std::string path = options_.work_dir + "/dry-run.rdb";
     Survey all;
     for (const Master& master : masters_) {
-      FLUX_TRY(const auto link, ReplicationLink::open(source_, master.address, {}, {}));
-      const Status received = link->receive_snapshot(path);
-      const Result<Snapshot> snapshot =
-          received.ok() ? Snapshot::read(path, databases_, connection_->wall_now()) : received;
-      std::remove(path.c_str());
-      FLUX_RETURN_IF_ERROR(snapshot.status());
-      all.add(snapshot->survey());
+      FLUX_TRY(const Survey survey, survey_of(master));
+      all.add(survey);
     }
     all.show_dry_run(common_, databases_);
     return {};
   }
+
+  Result<Survey> survey_of(const Master& master) {
+    if (options_.scans) return survey_by_scan(source_, master, databases_);
+    auto link = ReplicationLink::open(source_, master.address, {}, {});
+    if (link.status().code() == ErrorCode::kPermissionDenied || link.status().code() == ErrorCode::kOverloaded) {
+      tell_of_scan(master, link.status());
+      return survey_by_scan(source_, master, databases_);
+    }
+    FLUX_RETURN_IF_ERROR(link.status());
+    const std::string path = options_.work_dir + "/dry-run.rdb";
+    const Status received = (*link)->receive_snapshot(path);
+    link->reset();
+    const Result<Snapshot> snapshot =
+        received.ok() ? Snapshot::read(path, databases_, connection_->wall_now()) : received;
+    std::remove(path.c_str());
+    FLUX_RETURN_IF_ERROR(snapshot.status());
+    return snapshot->survey();
+  }
+
+  void tell_of_scan(const Master& master, const Status& why) const {
+    tell(common_, "note",
+         fmt::format("{}: {}. So the import reads it with SCAN, and fetches the keys that change.",
+                     master.address.to_string(), why.message()));
+  }
+
+  FollowerSetting setting_of(size_t master) {
+    return {common_, source_, masters_[master], *destination_, options_.skips_unsupported};
+  }
+
+  Status start_followers() {
+    followers_.resize(masters_.size());
+    for (size_t i = 0; i < masters_.size(); ++i) {
+      FLUX_TRY(std::string path, dir_.of_master(i));
+      if (options_.scans) FLUX_RETURN_IF_ERROR(start_scan(i));
+      if (!options_.scans) followers_[i] = std::make_unique<StreamFollower>(setting_of(i), std::move(path));
+    }
+    return {};
+  }
+
+  // The stream no longer fits the copy then, so a later run must not go on with it.
+  Status start_scan(size_t master) {
+    followers_[master].reset();
+    FLUX_RETURN_IF_ERROR(dir_.forget_stream(master));
+    followers_[master] = std::make_unique<ScanFollower>(setting_of(master));
+    return {};
+  }
+
+  // A master that lacks replicas takes no writes, so a copy can wait for them, unless a cut-over waits for the copy.
+  Status scan_where_link_is_refused() {
+    for (size_t i = 0; i < followers_.size(); ++i) {
+      const Follower::State each = followers_[i]->state();
+      const ErrorCode code = each.link_refusal.code();
+      if (code != ErrorCode::kPermissionDenied && code != ErrorCode::kOverloaded) continue;
+      const bool can_wait = each.phase != Follower::State::Phase::kWaits && !is_cut_over_wanted();
+      if (code == ErrorCode::kOverloaded && can_wait) continue;
+      tell_of_scan(masters_[i], each.link_refusal);
+      FLUX_RETURN_IF_ERROR(start_scan(i));
+    }
+    return {};
+  }
+
+  bool is_cut_over_wanted() { return options_.cuts_over || dir_.cut_over_request().has_value(); }
 
   Status begin() {
     const std::string name = source_.address().to_string() + databases_.text();
@@ -145,8 +198,11 @@ class LiveImport {
   }
 
   Status follow() {
+    FLUX_RETURN_IF_ERROR(start_followers());
     for (MonoTime linked_at = connection_->now(), next_word = linked_at + kShowEvery;; connection_->sleep(kLookEvery)) {
+      FLUX_RETURN_IF_ERROR(scan_where_link_is_refused());
       const Follower::State all = state();
+      if (all.link_refusal.code() == ErrorCode::kPermissionDenied) continue;
       FLUX_RETURN_IF_ERROR(all.failure);
       const bool is_following = all.phase == Follower::State::Phase::kFollows;
       const bool has_caught_up = is_following && all.is_linked && all.lag <= kCaughtUpLag;
@@ -162,7 +218,8 @@ class LiveImport {
         if (is_following && all.function_changes != function_changes_) follow_libraries(all.function_changes);
       }
       if (all.is_linked || !is_following) linked_at = connection_->now();
-      if (connection_->now() > linked_at + kUnlinkedMax && dir_.cut_over_request()) {
+      const bool stands_aside = all.link_refusal.code() == ErrorCode::kOverloaded;
+      if (connection_->now() > linked_at + kUnlinkedMax && !stands_aside && dir_.cut_over_request()) {
         dir_.answer_request(
             {ErrorCode::kUnavailable,
              "the source is not connected; if it is gone for good, 'fluxctl import --finish' opens the copy as it is"},
@@ -171,7 +228,7 @@ class LiveImport {
       const std::optional<bool> request = has_caught_up ? dir_.cut_over_request() : std::nullopt;
       if (!request && !(has_caught_up && options_.cuts_over)) continue;
       const auto copy = [this](ctl::RespClient& master, ctl::RespClient& node) { return copy_libraries(master, node); };
-      const auto is_wanted = [&] { return options_.cuts_over || dir_.cut_over_request().has_value(); };
+      const auto is_wanted = [this] { return is_cut_over_wanted(); };
       const Result<std::string> text = cut_over(
           {common_, source_, *destination_, followers_, copy, is_wanted, request.value_or(options_.leaves_source)});
       if (request) dir_.answer_request(text.status(), text.ok() ? *text : "");
@@ -188,7 +245,8 @@ class LiveImport {
       const Follower::State each = follower->state();
       if (!each.failure.ok()) return each;
       all.phase = std::min(all.phase, each.phase);
-      all.received += each.received - std::min(each.applied, each.received);
+      all.bytes_behind += each.bytes_behind;
+      if (!each.link_refusal.ok()) all.link_refusal = each.link_refusal;
       all.lag = std::max(all.lag, each.lag);
       all.is_linked = all.is_linked && each.is_linked;
       all.function_changes += each.function_changes;
@@ -197,11 +255,11 @@ class LiveImport {
   }
 
   void show(const Follower::State& all) {
-    if (all.phase == Follower::State::Phase::kLoads) return;  // the snapshot shows its own progress
+    if (all.phase == Follower::State::Phase::kLoads) return;  // the follower shows its own progress
     const std::string line = all.phase == Follower::State::Phase::kWaits
-                                 ? "waiting for the snapshot of the source"
+                                 ? "waiting for the source"
                                  : fmt::format("lag {} ms, {} to apply{}", all.lag / Millis(1),
-                                               human_bytes(static_cast<double>(all.received)),
+                                               human_bytes(static_cast<double>(all.bytes_behind)),
                                                all.is_linked ? "" : "; the source is not connected");
     if (std::exchange(shown_, line) != line) log::info("{}", line);
   }

@@ -22,8 +22,11 @@ Status not_a_master() { return {ErrorCode::kUnsupported, "the source does not an
 
 Result<std::unique_ptr<ReplicationLink>> ReplicationLink::open(const Source& source, const env::Address& master,
                                                                const StreamPlace& wanted, std::stop_token stop) {
+  auto guard = std::make_unique<ReplicaGuard>(source, master);
+  FLUX_RETURN_IF_ERROR(guard->check());
   FLUX_TRY(std::unique_ptr<client::Socket> socket, source.dial(master, kAcknowledgeEvery));
-  std::unique_ptr<ReplicationLink> link(new ReplicationLink(std::move(socket), std::move(stop)));
+  std::unique_ptr<ReplicationLink> link(new ReplicationLink(std::move(socket), std::move(guard), std::move(stop)));
+  link->guard_->watch([socket = link->socket_.get()] { socket->interrupt(); });
   if (!source.login().empty()) {
     link->send(source.login());
     FLUX_TRY(const std::string answer, link->read_line());
@@ -34,6 +37,8 @@ Result<std::unique_ptr<ReplicationLink>> ReplicationLink::open(const Source& sou
   FLUX_RETURN_IF_ERROR(link->read_line().status());
   link->send({"REPLCONF", "version", "9.1.0"});
   FLUX_RETURN_IF_ERROR(link->read_line().status());
+  link->send({"REPLCONF", "ip-address", ReplicaGuard::kAnnouncedHost});
+  FLUX_RETURN_IF_ERROR(link->read_line().status());
   FLUX_RETURN_IF_ERROR(link->ask_for_stream(wanted));
   return link;
 }
@@ -41,8 +46,13 @@ Result<std::unique_ptr<ReplicationLink>> ReplicationLink::open(const Source& sou
 Status ReplicationLink::ask_for_stream(const StreamPlace& wanted) {
   const bool is_new = wanted.history.empty();
   send({"PSYNC", is_new ? "?" : wanted.history, is_new ? "-1" : std::to_string(wanted.offset + 1)});
+  send_sign_of_life();
   FLUX_TRY(const std::string answer, read_line());
-  if (answer.front() == '-') return error_of("PSYNC", answer.substr(1));
+  if (answer.front() == '-') {
+    const Status refusal = error_of("PSYNC", answer.substr(1));
+    return refusal.code() == ErrorCode::kPrecondition ? Status(ErrorCode::kPermissionDenied, refusal.message())
+                                                      : refusal;
+  }
   const std::vector<std::string> words = absl::StrSplit(answer, ' ', absl::SkipEmpty());
   if (answer.starts_with("+CONTINUE") && !is_new) {
     place_ = {.history = words.size() > 1 ? words[1] : wanted.history, .offset = wanted.offset};
@@ -83,14 +93,19 @@ Status ReplicationLink::receive_stream(Spool& spool, std::stop_token stop) {
   stop_ = std::move(stop);
   for (std::chrono::steady_clock::time_point next_acknowledgement;;) {
     FLUX_RETURN_IF_ERROR(spool.append(std::exchange(buffer_, {})));
+    guard_->note_received(spool.end());
     // A master that has sent its snapshot with a mark waits for one of these.
     if (const auto now = std::chrono::steady_clock::now(); now >= next_acknowledgement) {
-      send({"REPLCONF", "ACK", std::to_string(spool.end())});
+      send_sign_of_life();
       next_acknowledgement = now + kAcknowledgeEvery;
     }
     FLUX_RETURN_IF_ERROR(fill());
   }
 }
+
+// WAIT counts a replica that has confirmed the offset of a write, and FAILOVER hands over to one that has confirmed the
+// master's own. No stream ends at offset 1. An empty one ends at 0, which the master assumes until it gets this.
+void ReplicationLink::send_sign_of_life() { send({"REPLCONF", "ACK", "1"}); }
 
 void ReplicationLink::send(const std::vector<std::string>& words) {
   std::string request;
@@ -116,7 +131,10 @@ Status ReplicationLink::fill() {
   const std::stop_callback on_stop(stop_, [this] { socket_->interrupt(); });
   const auto began = std::chrono::steady_clock::now();
   const Result<std::string> more = socket_->read();
-  if (more.status().code() == ErrorCode::kCancelled) return more.status();
+  if (more.status().code() == ErrorCode::kCancelled) {
+    const Status objection = guard_->objection();
+    return objection.ok() ? more.status() : Status(ErrorCode::kUnavailable, objection.message());
+  }
   const bool was_silent = !more.ok() && std::chrono::steady_clock::now() >= began + kAcknowledgeEvery / 2;
   if (was_silent && ++silent_seconds_ < kSilentSecondsMax) return {};
   if (!more.ok() || more->empty()) {

@@ -1,23 +1,20 @@
-// One connection to a master, as its replica (PSYNC). Calls end with kCancelled soon after a stop. Not thread-safe.
+// One connection on which a master sends its snapshot and its stream (PSYNC). The link confirms none of it, and ends
+// when the master would rely on it (replica_guard.h). Calls end with kCancelled soon after a stop. Not thread-safe.
 #pragma once
 
 #include <stop_token>
 #include <string>
 
+#include "main/ctl/transfer/replica_guard.h"
 #include "main/ctl/transfer/source.h"
 #include "main/ctl/transfer/spool.h"
 
 namespace flux::main::transfer {
 
-// A place in the history of a master.
-struct StreamPlace {
-  std::string history;  // the replication id; empty: none
-  uint64_t offset = 0;  // the bytes before it
-};
-
 class ReplicationLink {
  public:
-  // Asks for the stream from this place on.
+  // Asks for the stream from this place on. kPermissionDenied: this master cannot be followed by its stream.
+  // kOverloaded: not now, because the master would count the link as the replica that its writes need.
   static Result<std::unique_ptr<ReplicationLink>> open(const Source& source, const env::Address& master,
                                                        const StreamPlace& wanted, std::stop_token stop);
 
@@ -28,19 +25,21 @@ class ReplicationLink {
 
   // REQUIRES: has_snapshot().
   Status receive_snapshot(const std::string& path);
-  // Appends the stream to the spool until an error, and acknowledges it each second. `stop` replaces the earlier one.
+  // Appends the stream to the spool until an error. `stop` replaces the earlier one.
   Status receive_stream(Spool& spool, std::stop_token stop);
 
  private:
-  ReplicationLink(std::unique_ptr<client::Socket> socket, std::stop_token stop)
-      : socket_(std::move(socket)), stop_(std::move(stop)) {}
+  ReplicationLink(std::unique_ptr<client::Socket> socket, std::unique_ptr<ReplicaGuard> guard, std::stop_token stop)
+      : socket_(std::move(socket)), guard_(std::move(guard)), stop_(std::move(stop)) {}
   Status ask_for_stream(const StreamPlace& wanted);
   void send(const std::vector<std::string>& words);
+  void send_sign_of_life();
   Result<std::string> read_line();
   // Adds to the buffer what arrives within a second.
   Status fill();
 
   const std::unique_ptr<client::Socket> socket_;
+  const std::unique_ptr<ReplicaGuard> guard_;  // its thread uses the socket
   std::stop_token stop_;
   std::string buffer_;
   int silent_seconds_ = 0;

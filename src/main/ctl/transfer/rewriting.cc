@@ -58,9 +58,12 @@ std::vector<Words> divide_string(Arguments words) {
   return parts;
 }
 
+enum class Producers : uint8_t { kKept, kDropped };
+
 // A master sends the exact result of a trim with `~`, and keeps the LIMIT, which its replicas ignore. KEEPREF is the
 // default. The options end at the id, which has a digit.
-Words without_idle_options(Arguments words, bool drops_producers) {
+Words without_idle_options(Arguments words, Producers producers) {
+  const bool drops_producers = producers == Producers::kDropped;
   Words kept(words.begin(), words.end());
   for (size_t i = 2; i < kept.size();) {
     const std::string option = lower(kept[i]);
@@ -79,9 +82,14 @@ Words without_idle_options(Arguments words, bool drops_producers) {
 
 }  // namespace
 
-std::vector<Words> rewrite(Arguments words, bool drops_producers) {
+bool names_producer(Arguments words) {
+  return server::resp::equals_ignoring_case(words.front(), "xadd") &&
+         without_idle_options(words, Producers::kDropped) != without_idle_options(words, Producers::kKept);
+}
+
+std::vector<Words> rewrite(Arguments words) {
   const std::string name = lower(words.front());
-  if (name == "xadd" || name == "xtrim") return {without_idle_options(words, drops_producers)};
+  if (name == "xadd" || name == "xtrim") return {without_idle_options(words, Producers::kDropped)};
   if ((name == "set" || name == "append") && words.size() > 2 && words[2].size() > api::kValueBytesMax)
     return divide_string(words);
   const Variadic* const shape = std::ranges::find(kVariadics, name, &Variadic::name);

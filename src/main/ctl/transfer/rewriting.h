@@ -11,7 +11,9 @@ namespace flux::main::transfer {
 using Words = std::vector<std::string_view>;
 
 // Returns commands that are within the limits of a request, as far as a command can be divided. They point into
-// `words`. `drops_producers`: XADD loses the options of IDMP. REQUIRES: there is a word.
-std::vector<Words> rewrite(server::resp::Arguments words, bool drops_producers);
+// `words`. XADD loses the options of IDMP. REQUIRES: there is a word.
+std::vector<Words> rewrite(server::resp::Arguments words);
+// Whether the command is an XADD with such options.
+bool names_producer(server::resp::Arguments words);
 
 }  // namespace flux::main::transfer

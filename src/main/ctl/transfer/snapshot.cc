@@ -12,9 +12,6 @@ namespace {
 
 constexpr size_t kExamplesMax = 3;
 constexpr size_t kExampleBytesMax = 60;
-// One piece must not hold the loop of a node for long.
-constexpr rdb::PieceLimits kPieceLimits{.bytes = 1_MiB, .elements = 4'000};
-constexpr rdb::PieceLimits kCheckLimits{.bytes = 1_MiB, .has_contents = false};
 
 Result<rdb::Loss> skip_value(rdb::FileReader& reader) {
   return reader.read_value(kCheckLimits, [](const rdb::Piece&) { return true; });
@@ -40,6 +37,11 @@ void Survey::add(const Survey& other) {
   }
   notes.insert(other.notes.begin(), other.notes.end());
   libraries.insert(other.libraries.begin(), other.libraries.end());
+}
+
+void Survey::add_loss(const std::string& what, std::string_view key) {
+  Lost& lost = losses[what];
+  if (lost.keys++ < kExamplesMax) lost.examples.push_back(api::key_text(key.substr(0, kExampleBytesMax)));
 }
 
 uint64_t Survey::key_count() const {
@@ -145,10 +147,7 @@ Status Snapshot::look_at_key(rdb::FileReader& reader, const rdb::Item& key) {
   if (!survey_.keys.contains(key.database) && !databases_->keyspace_of(key.database))
     return ++survey_.left_out, Status();
   if (key.deadline && *key.deadline <= now_) return ++survey_.expired, Status();
-  if (!loss.what.empty()) {
-    Survey::Lost& lost = survey_.losses[loss.what];
-    if (lost.keys++ < kExamplesMax) lost.examples.push_back(api::key_text(key.text.substr(0, kExampleBytesMax)));
-  }
+  if (!loss.what.empty()) survey_.add_loss(loss.what, key.text);
   // Redis, too, skips a collection without elements.
   comes_.back() = has_piece && !loss.is_whole;
   if (comes_.back()) ++survey_.keys[key.database];

@@ -15,6 +15,10 @@
 
 namespace flux::main::transfer {
 
+// One piece must not hold the loop of a node for long.
+inline constexpr rdb::PieceLimits kPieceLimits{.bytes = 1_MiB, .elements = 4'000};
+inline constexpr rdb::PieceLimits kCheckLimits{.bytes = 1_MiB, .has_contents = false};
+
 struct Survey {
   struct Lost {
     uint64_t keys = 0;
@@ -28,6 +32,7 @@ struct Survey {
   Libraries libraries;
 
   void add(const Survey& other);
+  void add_loss(const std::string& what, std::string_view key);
   uint64_t key_count() const;
   std::set<uint64_t> databases() const;
   // A line for each kind of loss.

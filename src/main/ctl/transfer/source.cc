@@ -12,7 +12,6 @@
 namespace flux::main::transfer {
 namespace {
 
-constexpr Micros kSourceTimeout = Millis(30'000);
 constexpr const char* kSystemAuthorities = "/etc/ssl/certs/ca-certificates.crt";
 
 // A percent sign without two digits stays, because people paste passwords as they are.
@@ -42,9 +41,10 @@ Status error_of(std::string_view command, std::string_view text) {
     return {ErrorCode::kUnauthenticated,
             "the server wants a password; give that of the source with --source-password-file"};
   }
-  constexpr std::string_view kPassing[] = {"LOADING",     "BUSY",     "NOMASTERLINK", "MASTERDOWN",
-                                           "CLUSTERDOWN", "TRYAGAIN", "UNKNOWN"};
-  const bool may_pass = std::ranges::count(kPassing, text.substr(0, text.find(' '))) != 0;
+  constexpr std::string_view kPassing[] = {"LOADING",  "BUSY",    "NOMASTERLINK", "MASTERDOWN", "CLUSTERDOWN",
+                                           "TRYAGAIN", "UNKNOWN", "MOVED",        "ASK",        "OOM"};
+  const bool may_pass = std::ranges::count(kPassing, text.substr(0, text.find(' '))) != 0 ||
+                        text.starts_with("ERR max number of clients");
   // The rest of this error would repeat the arguments.
   text = text.substr(0, text.find(", with args"));
   return {may_pass ? ErrorCode::kUnavailable : ErrorCode::kPrecondition,
@@ -59,11 +59,29 @@ Result<ctl::RespValue> ask(ctl::RespClient& server, const std::vector<std::strin
 
 Result<std::map<std::string, std::string>> read_info(ctl::RespClient& server, const std::string& section) {
   FLUX_TRY(const ctl::RespValue answer, ask(server, {"INFO", section}));
+  return parse_info(answer.text);
+}
+
+std::map<std::string, std::string> parse_info(std::string_view text) {
   std::map<std::string, std::string> facts;
-  for (const absl::string_view line : absl::StrSplit(answer.text, "\r\n")) {
+  for (const absl::string_view line : absl::StrSplit(absl::string_view(text.data(), text.size()), "\r\n")) {
     facts.insert(std::pair<std::string, std::string>(absl::StrSplit(line, absl::MaxSplits(':', 1))));
   }
   return facts;
+}
+
+Status scan_keys(ctl::RespClient& server, absl::FunctionRef<Status(std::vector<std::string>)> visit) {
+  for (std::string cursor; cursor != "0";) {
+    FLUX_TRY(ctl::RespValue page, ask(server, {"SCAN", cursor.empty() ? "0" : cursor, "COUNT", "1000"}));
+    if (page.items.size() != 2 || page.items[0].text.empty()) {
+      return {ErrorCode::kUnsupported, "the server answers SCAN in an unknown way"};
+    }
+    cursor = page.items[0].text;
+    std::vector<std::string> keys;
+    for (ctl::RespValue& key : page.items[1].items) keys.push_back(std::move(key.text));
+    FLUX_RETURN_IF_ERROR(visit(std::move(keys)));
+  }
+  return {};
 }
 
 Result<uint64_t> read_offset(ctl::RespClient& server) {
@@ -136,8 +154,8 @@ Result<std::unique_ptr<client::Socket>> Source::dial(const env::Address& address
   return socket;
 }
 
-Result<std::unique_ptr<ctl::RespClient>> Source::connect(const env::Address& address) const {
-  FLUX_TRY(std::unique_ptr<client::Socket> socket, dial(address, kSourceTimeout));
+Result<std::unique_ptr<ctl::RespClient>> Source::connect(const env::Address& address, Micros timeout) const {
+  FLUX_TRY(std::unique_ptr<client::Socket> socket, dial(address, timeout));
   auto server = std::make_unique<ctl::RespClient>(std::move(socket));
   if (!password_.empty()) FLUX_RETURN_IF_ERROR(ask(*server, login()).status());
   return server;

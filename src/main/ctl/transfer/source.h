@@ -1,6 +1,7 @@
 // The Redis or Valkey from which an import follows.
 #pragma once
 
+#include <absl/functional/function_ref.h>
 #include <map>
 #include <memory>
 #include <string>
@@ -16,10 +17,19 @@ Result<ctl::RespValue> ask(ctl::RespClient& server, const std::vector<std::strin
 Status error_of(std::string_view command, std::string_view text);
 // The lines of a section of INFO.
 Result<std::map<std::string, std::string>> read_info(ctl::RespClient& server, const std::string& section);
+std::map<std::string, std::string> parse_info(std::string_view text);
+// Passes the keys of the selected database to `visit`, page by page. A key may come twice.
+Status scan_keys(ctl::RespClient& server, absl::FunctionRef<Status(std::vector<std::string> keys)> visit);
 // The end of the server's stream of replication.
 Result<uint64_t> read_offset(ctl::RespClient& server);
 // The number of keys in each database that has some.
 Result<std::map<uint64_t, uint64_t>> read_key_counts(ctl::RespClient& server);
+
+// A place in the history of a master.
+struct StreamPlace {
+  std::string history;  // the replication id; empty: none
+  uint64_t offset = 0;  // the bytes before it
+};
 
 // A server with its share of the keys.
 struct Master {
@@ -42,7 +52,7 @@ class Source {
   // The words of AUTH; empty if there is no password.
   std::vector<std::string> login() const;
   Result<std::unique_ptr<client::Socket>> dial(const env::Address& address, Micros timeout) const;
-  Result<std::unique_ptr<ctl::RespClient>> connect(const env::Address& address) const;
+  Result<std::unique_ptr<ctl::RespClient>> connect(const env::Address& address, Micros timeout = Millis(30'000)) const;
 
   // Asks for the masters, and remembers the nodes of a cluster. Call it before other threads use the source.
   Result<std::vector<Master>> discover();

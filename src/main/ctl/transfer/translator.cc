@@ -41,6 +41,27 @@ void make_absolute(api::Command& command, WallMillis now) {
 
 }  // namespace
 
+Result<KeysByDatabase> keys_of(const Translated& write) {
+  std::vector<api::Command> commands;
+  FLUX_RETURN_IF_ERROR(api::decode_commands(write.request, commands));
+  KeysByDatabase keys;
+  for (const api::Command& command : commands) {
+    const api::CommandScope scope = api::scope_of(command);
+    for (const api::KeyAccess& each : scope.keys()) {
+      keys[write.database].emplace(each.key);
+      if (write.other_database) keys[*write.other_database].emplace(each.key);
+    }
+  }
+  return keys;
+}
+
+std::optional<uint64_t> other_database_of(resp::Arguments words) {
+  const resp::Command* const command = resp::find_command(words.front());
+  const auto other = command != nullptr ? resp::database_named_by(*command, words) : std::nullopt;
+  if (!other) return std::nullopt;
+  return static_cast<uint64_t>(parse_integer(*other).value_or(0));
+}
+
 Result<Translated> Translator::translate(uint64_t database, resp::Arguments words) {
   using enum Translated::Kind;
   const std::string name = lower(words.front());
@@ -51,13 +72,16 @@ Result<Translated> Translator::translate(uint64_t database, resp::Arguments word
   }
   if (name == "function") return Translated{.kind = kFunction};
   if (name == "flushall") return Translated{.kind = kFlushAll};
-  if (name == "swapdb")
+  if (name == "swapdb") {
+    const auto is_copied = [&](std::string_view number) {
+      return destination_.databases().keyspace_of(static_cast<uint64_t>(parse_integer(number).value_or(0))).has_value();
+    };
+    if (std::ranges::none_of(words.subspan(1), is_copied)) return Translated();
     return Status(ErrorCode::kDataLoss, cannot_follow(words, "FluxKV cannot swap databases").message());
+  }
   database_ = database;
-  const resp::Command* const command = resp::find_command(name);
-  if (const auto other = command != nullptr ? resp::database_named_by(*command, words) : std::nullopt) {
-    const auto number = static_cast<uint64_t>(parse_integer(*other).value_or(0));
-    if (number != database) return translate_to_other_database(words, number);
+  if (const uint64_t other = other_database_of(words).value_or(database); other != database) {
+    return translate_to_other_database(words, other);
   }
   if (!destination_.databases().keyspace_of(database)) return Translated();
   if (name == "flushdb") return Translated{.kind = kFlush};
@@ -74,6 +98,7 @@ Result<Translated> Translator::translate_to_other_database(resp::Arguments words
   FLUX_TRY(other_keyspace_, destination_.keyspace_of(other));
   FLUX_TRY(Translated write, translate_write(words));
   write.kind = Translated::Kind::kWideWrite;
+  write.other_database = other;
   return write;
 }
 

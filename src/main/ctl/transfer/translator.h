@@ -21,9 +21,15 @@ struct Translated {
   };
   Kind kind = Kind::kNothing;
   uint64_t database = 0;
-  std::string request = {};  // encoded, for both kinds of writes
-  GroupId lane = {};         // see sort_into_lanes()
+  std::string request = {};                     // encoded, for both kinds of writes
+  GroupId lane = {};                            // see sort_into_lanes()
+  std::optional<uint64_t> other_database = {};  // of a write to two keyspaces
 };
+
+// The keys that a write names. With two databases, each name counts in both.
+Result<KeysByDatabase> keys_of(const Translated& write);
+// The database that a MOVE or a COPY names.
+std::optional<uint64_t> other_database_of(server::resp::Arguments words);
 
 class Translator final : private server::resp::ProgramCall {
  public:

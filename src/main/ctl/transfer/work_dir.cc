@@ -81,6 +81,16 @@ Result<std::string> WorkDir::of_master(size_t number) {
   return path;
 }
 
+Status WorkDir::forget_stream(size_t number) {
+  FLUX_TRY(const std::string path, of_master(number));
+  // The journal goes first, because it names the others.
+  for (const char* const name : {"journal", "snapshot.rdb", "stream", "ahead"}) {
+    const Status removed = fs_.remove(fmt::format("{}/{}", path, name));
+    if (removed.code() != ErrorCode::kNotFound) FLUX_RETURN_IF_ERROR(removed);
+  }
+  return {};
+}
+
 void WorkDir::remove_masters() {
   std::error_code error;
   for (size_t number = 0; std::filesystem::remove_all(fmt::format("{}/master-{}", path_, number), error) > 0 && !error;)

@@ -6,7 +6,8 @@
 //     stream           what the master has sent since, with holes where that is applied
 //     history          the id of that stream
 //     routes           the shards of the cluster
-//     journal          how far it is applied (follower.h)
+//     journal          how far it is applied (stream_follower.h)
+//     ahead            the keys that were fetched, and are newer than that (keys_ahead.h)
 //   cut-over, outcome  a request of another process, and the answer
 //
 // Nothing is synced. The files survive the end of the process, and are not trusted after a restart of the machine.
@@ -41,6 +42,8 @@ class WorkDir {
   std::string history();
   // Returns the directory of a master, which exists then.
   Result<std::string> of_master(size_t number);
+  // Deletes the files of one master, so that its stream begins with a snapshot.
+  Status forget_stream(size_t number);
   // Deletes the files of the import, and the directory if it is empty then.
   void remove();
 
