@@ -8,7 +8,7 @@ import threading
 
 from cluster import Cluster, wait_for
 from test_queues import create_keyspace_of_one_shard, move_shard, shard_of_database
-from transfers import Follow, Source, assert_same, contents, raw_client
+from transfers import LIBRARY, Follow, Source, assert_same, contents, raw_client
 
 
 class Relay(http.server.ThreadingHTTPServer):
@@ -84,6 +84,9 @@ def test_keys_beyond_the_limits_are_left_out_on_request_and_the_rest_is_cut_over
             source.client.eval("redis.set_repl(redis.REPL_NONE) redis.call('SET', 'hidden', 1)", 0)
             assert "in 1 key, such as hidden" in cluster.ctl("import", "--cut-over", *follow.dir, ok=False)
             source.run("DEL hidden")
+            source.client.hset("long name", "more", 1)
+            assert "such as" in cluster.ctl("import", "--cut-over", *follow.dir, ok=False)  # it has only a part
+            source.client.delete("long name")
             assert "It lacks what" in follow.cut_over()
         assert raw_client(cluster.nodes[0].resp).keys() == [b"fits"]
 
@@ -113,3 +116,76 @@ def test_the_copy_outlives_a_master_of_a_cluster_that_comes_back_empty():
             small.__enter__()
             assert follow.process.wait(30) == 1 and "its copy has 30, so the copy is kept" in follow.output()
         assert ours.dbsize() == 130
+
+
+def test_a_snapshot_is_loaded_to_its_end_when_the_source_has_lost_its_keys_meanwhile():
+    def crash_source(body):
+        if b"in the snapshot" in body and not crashed.is_set():
+            with lock:
+                if not crashed.is_set():
+                    source.process.kill()
+                    source.process.wait()
+                    source.__enter__()
+                    wait_for("the import", lambda: source.count("sync_partial_err"))
+                    crashed.set()
+
+    crashed, lock = threading.Event(), threading.Lock()
+    with Source("--rdbcompression", "no") as source, Cluster(1) as cluster, Relay(cluster.nodes[0]) as relay:
+        source.client.mset(dict.fromkeys(range(600), "in the snapshot" * 1000))
+        relay.on_request = crash_source
+        with Follow(cluster, source.address, port=relay.server_port) as follow:
+            assert follow.process.wait(30) == 1 and "the copy is kept" in follow.output()
+        assert raw_client(cluster.nodes[0].resp).dbsize() == 600
+
+
+def test_a_work_directory_with_files_of_others_is_refused():
+    with Source() as source, Cluster(1) as cluster:
+        theirs = cluster.dir / "redis/master-0/dump.rdb"
+        theirs.parent.mkdir(parents=True)
+        theirs.write_text("precious")
+        refusal = cluster.ctl("import", "--follow", source.address, "--dry-run", "--work-dir", str(theirs.parents[1]),
+                              ok=False)
+        assert "master-0" in refusal and theirs.exists()
+
+
+def test_an_import_replaces_and_deletes_only_its_own_libraries():
+    def load(client, name, answer):
+        code = LIBRARY.replace("shop", name).replace("hello", name).replace("hi", answer)
+        client.execute_command("FUNCTION", "LOAD", "REPLACE", code)
+
+    with Source() as source, Cluster(1) as cluster:
+        ours = raw_client(cluster.nodes[0].resp)
+        load(ours, "resident", "ours")
+        for name in ("changed", "deleted"):
+            load(source.client, name, "old")
+        with Follow(cluster, source.address) as follow:
+            follow.wait_for("the libraries", lambda: len(ours.execute_command("FUNCTION", "LIST")) == 3)
+            follow.kill()
+            source.run("FUNCTION DELETE deleted")
+            for name in ("changed", "resident"):
+                load(source.client, name, "new")
+            follow.start().wait_caught_up()
+            assert "another library" in cluster.ctl("import", "--cut-over", *follow.dir, ok=False)
+            source.run("FUNCTION DELETE resident")
+            follow.cut_over()
+        assert [ours.execute_command("FCALL", name, 0) for name in ("resident", "changed")] == [b"ours", b"new"]
+        assert len(ours.execute_command("FUNCTION", "LIST")) == 2
+
+
+def test_a_cut_over_says_what_it_has_not_compared_and_that_the_writers_still_run():
+    with Source() as source, Cluster(1) as cluster, Follow(cluster, source.address) as follow:
+        source.client.mset({"large": bytes(5 << 20), **dict.fromkeys(range(20_000), "makes the comparison last")})
+        stopped = threading.Event()
+
+        def write():
+            while not stopped.wait(0.001):
+                source.run("SET pulse 1")
+        writer = threading.Thread(target=write)
+        writer.start()
+        try:
+            follow.wait_applied(source)
+            text = follow.cut_over("--leave-source")
+        finally:
+            stopped.set()
+            writer.join()
+        assert "only type and length of 1 key" in text and "writers still run" in text, text

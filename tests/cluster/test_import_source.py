@@ -1,5 +1,8 @@
 """Goal: the source never relies on an import as on a replica, and a source that allows no replica is followed, too."""
+import contextlib
+import itertools
 import re
+import threading
 
 import redis
 
@@ -132,3 +135,28 @@ def test_the_stream_is_not_applied_to_keys_that_a_scan_has_copied():
             with Follow(cluster, source.address, *flags) as follow:
                 follow.wait_applied(source)
         assert raw_client(cluster.nodes[0].resp).get("n") == b"3"
+
+
+def test_a_scan_keeps_its_copy_when_a_replica_gets_an_empty_master():
+    with Source() as source, Source() as empty, Cluster(1) as cluster:
+        source.run("MSET a 1 b 2 c 3")
+        with Follow(cluster, source.address, "--scan") as follow:
+            follow.wait_caught_up()
+            source.run(f"REPLICAOF 127.0.0.1 {empty.port}")
+            assert follow.process.wait(10) == 1 and "the copy is kept" in follow.output()
+        assert raw_client(cluster.nodes[0].resp).dbsize() == 3
+
+
+def test_a_scan_is_cut_over_although_the_source_counts_keys_that_have_expired():
+    def write():
+        with contextlib.suppress(redis.RedisError):
+            for number in itertools.count():
+                source.client.set(number, 1, px=2)
+
+    with Source("--hz", "1") as source, Cluster(1) as cluster, Follow(cluster, source.address, "--scan") as follow:
+        follow.wait_caught_up()
+        writer = threading.Thread(target=write, daemon=True)
+        writer.start()
+        follow.cut_over()
+        writer.join()
+        assert source.count("expired_keys") > 0

@@ -191,7 +191,8 @@ Status Comparison::compare_some(uint64_t database, std::span<const std::string> 
     // A source that is paused hides an expired key, and does not delete it.
     const bool is_gone = !theirs[i].exists && (!ours[i].exists || (ours[i].deadline >= 0 && ours[i].deadline <= now));
     if (!has_deadlines_ && ours[i].deadline >= 0 && theirs[i].deadline >= 0) theirs[i].deadline = ours[i].deadline;
-    const bool is_skipped = has_skipped && theirs[i].is_foreign;
+    const bool is_skipped = has_skipped && theirs[i].is_foreign && !ours[i].exists;
+    if (is_large[i] && ours[i].exists && ours[i] == theirs[i]) by_length_.emplace(database, keys[i]);
     if (is_gone || is_skipped || ours[i] == theirs[i]) continue;
     const Suspect* const earlier = earlier_suspect(database, keys[i]);
     // Without a dump, nothing shows whether an element is beyond the limit.

@@ -6,6 +6,7 @@
 
 #include <functional>
 #include <map>
+#include <set>
 #include <span>
 #include <string>
 #include <vector>
@@ -30,6 +31,8 @@ class Comparison {
   // length.
   Status compare_suspects(int64_t dumped_bytes_max = INT64_MAX);
   size_t suspect_count() const;
+  // The number of keys that were found equal by type and length alone.
+  size_t by_length_count() const { return by_length_.size(); }
   // kDataLoss names some suspects, if there are any.
   Status check_equal() const;
 
@@ -53,6 +56,7 @@ class Comparison {
   bool has_deadlines_ = true;  // the master has PEXPIRETIME
   Suspects suspects_;
   Suspects earlier_;  // of the round before
+  std::set<std::pair<uint64_t, std::string>> by_length_;
   int64_t dumped_bytes_left_ = INT64_MAX;
 };
 

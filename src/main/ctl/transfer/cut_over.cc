@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "base/log.h"
+#include "base/text.h"
 #include "main/backup.h"
 #include "main/ctl/transfer/comparison.h"
 
@@ -54,9 +55,7 @@ class CutOver {
     if (!opened.ok())
       return Status(opened.code(),
                     opened.message() + "; the source refuses writes, so cut over again when the cluster answers");
-    std::string text = fmt::format("Cut over: FluxKV has the data of the source, and takes writes. Compared {}.",
-                                   counted(keys, "key"));
-    if (has_skipped_) text += "\nIt lacks what --skip-unsupported has left out, which the log of the import names.";
+    const std::string text = report(keys);
     if (setting_.leaves_source) return text;
     const std::string& old_count = sides_.front().old_settings.back().second;
     return text +
@@ -72,9 +71,38 @@ class CutOver {
     std::string role;
     std::unique_ptr<ctl::RespClient> master;
     std::unique_ptr<Comparison> comparison = {};
+    int64_t changes = 0;  // at the master, as count_changes() had them at the beginning
     bool is_paused = false;
     std::vector<std::pair<std::string, std::string>> old_settings = {};
   };
+
+  std::string report(uint64_t keys) const {
+    std::string text = fmt::format("Cut over: FluxKV has the data of the source, and takes writes. Compared {}.",
+                                   counted(keys, "key"));
+    size_t by_length = 0;
+    for (const Side& side : sides_) by_length += side.comparison->by_length_count();
+    if (by_length > 0) text += fmt::format("\nIt has compared only type and length of {}.", counted(by_length, "key"));
+    if (has_skipped_) text += "\nIt lacks what --skip-unsupported has left out, which the log of the import names.";
+    if (has_writers_)
+      text += "\nThe source has changed meanwhile, so its writers still run. Their next writes do not come.";
+    return text;
+  }
+
+  // Expiry does not raise this number. A save lowers it, and some services do not tell it.
+  static int64_t count_changes(ctl::RespClient& master) {
+    auto facts = read_info(master, "persistence");
+    return facts.ok() ? parse_integer((*facts)["rdb_changes_since_last_save"]).value_or(0) : 0;
+  }
+
+  Status look_for_writers() {
+    for (const Side& side : sides_) {
+      if (count_changes(*side.master) <= side.changes) continue;
+      has_writers_ = true;
+      if (!side.follower.state().may_miss_writes) continue;
+      return {ErrorCode::kPrecondition, "the source has taken writes that the copy may lack; stop its writers"};
+    }
+    return {};
+  }
 
   Status connect() {
     FLUX_TRY(node_, connect_to_node(setting_.common));
@@ -99,6 +127,7 @@ class CutOver {
                 "--leave-source"};
       }
       Side& side = sides_.emplace_back(Side{*follower, state.copies, address, facts["role"], std::move(master)});
+      side.changes = count_changes(*side.master);
       side.comparison = std::make_unique<Comparison>(*side.master, *node_, setting_.destination.databases(), *follower,
                                                      [this, &side] { return catch_up(side, Follower::Depth::kTold); });
     }
@@ -163,6 +192,7 @@ class CutOver {
     }
     FLUX_RETURN_IF_ERROR(setting_.copy_libraries(*sides_.front().master, *node_));
     for (Side& side : sides_) FLUX_RETURN_IF_ERROR(check_unchanged(side));
+    if (setting_.leaves_source) FLUX_RETURN_IF_ERROR(look_for_writers());
     // The pause may have run out.
     return catch_up(Follower::Depth::kGroups);
   }
@@ -209,16 +239,19 @@ class CutOver {
   Status compare_counts() {
     Status equal;
     for (int round = 0; round < kRoundsMax; ++round) {
-      std::map<uint64_t, uint64_t> theirs;
+      std::map<uint64_t, uint64_t> theirs, may_lack;
       for (Side& side : sides_) {
         FLUX_TRY(const auto counts, read_key_counts(*side.master));
         for (const auto& [database, count] : counts) theirs[database] += count;
+        if (!side.follower.state().lacks_expired_keys) continue;
+        FLUX_TRY(const auto mortal, read_key_counts(*side.master, "expires"));
+        for (const auto& [database, count] : mortal) may_lack[database] += count;
       }
       FLUX_RETURN_IF_ERROR(catch_up());
       equal = {};
       for (const auto& [database, keyspace] : setting_.destination.keyspaces()) {
         FLUX_TRY(const uint64_t ours, setting_.destination.target().count(keyspace));
-        if (ours == theirs[database] || (has_skipped_ && ours < theirs[database])) continue;
+        if (ours <= theirs[database] && (has_skipped_ || theirs[database] - ours <= may_lack[database])) continue;
         equal = {ErrorCode::kDataLoss, fmt::format("database {} has {}, and its copy has {}", database,
                                                    counted(theirs[database], "key"), ours)};
       }
@@ -233,6 +266,7 @@ class CutOver {
   std::vector<Side> sides_;
   Millis patience_ = kCatchUpMax;
   bool has_skipped_ = false;
+  bool has_writers_ = false;  // that --leave-source has not stopped
 };
 
 }  // namespace

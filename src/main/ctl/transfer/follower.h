@@ -29,12 +29,13 @@ class Follower {
     uint64_t bytes_behind = 0;
     Micros lag{0};
     bool is_linked = false;
-    bool may_miss_writes = false;   // only Depth::kAll finds them
-    uint64_t copies = 0;            // how often this process has begun anew
-    uint64_t function_changes = 0;  // likewise, how often libraries may have changed
-    bool has_skipped = false;       // something that FluxKV has no place for
-    Status link_refusal;            // of the last try; see ReplicationLink::open()
-    Status failure;                 // the follower has ended
+    bool may_miss_writes = false;     // only Depth::kAll finds them
+    bool lacks_expired_keys = false;  // which the source counts until it deletes them
+    uint64_t copies = 0;              // how often this process has begun anew
+    uint64_t function_changes = 0;    // likewise, how often libraries may have changed
+    bool has_skipped = false;         // something that FluxKV has no place for
+    Status link_refusal;              // of the last try; see ReplicationLink::open()
+    Status failure;                   // the follower has ended
   };
 
   // The changes that a position includes. They differ only if the source does not tell of every change.

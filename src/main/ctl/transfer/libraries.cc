@@ -41,13 +41,13 @@ Status check_libraries_fit(ctl::RespClient& server, const Libraries& wanted) {
   return {};
 }
 
-Status set_libraries(ctl::RespClient& server, const Libraries& wanted, const Libraries& earlier) {
+Status set_libraries(ctl::RespClient& server, const Libraries& wanted, const std::set<std::string>& earlier) {
   FLUX_TRY(const Libraries present, list_libraries(server));
   const auto is_there = [&](const std::string& name, const std::string& code) {
     return present.contains(name) && present.at(name) == code;
   };
   // A function may have moved from one library to another.
-  for (const auto& [name, code] : earlier) {
+  for (const std::string& name : earlier) {
     if (!present.contains(name) || (wanted.contains(name) && is_there(name, wanted.at(name)))) continue;
     FLUX_RETURN_IF_ERROR(ask(server, {"FUNCTION", "DELETE", name}).status());
   }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <map>
+#include <set>
 #include <string>
 
 #include "main/ctl/client.h"
@@ -18,6 +19,6 @@ Result<Libraries> list_libraries(ctl::RespClient& server);
 // kPrecondition if the server has one of them with other code.
 Status check_libraries_fit(ctl::RespClient& server, const Libraries& wanted);
 // Gives the server `wanted`, and deletes those of `earlier` that are not among them.
-Status set_libraries(ctl::RespClient& server, const Libraries& wanted, const Libraries& earlier = {});
+Status set_libraries(ctl::RespClient& server, const Libraries& wanted, const std::set<std::string>& earlier = {});
 
 }  // namespace flux::main::transfer

@@ -166,13 +166,14 @@ class LiveImport {
 
   Status begin_first_run(const std::string& name, const std::string& identity) {
     std::set<uint64_t> wanted;
+    Libraries libraries;
     for (const Master& master : masters_) {
       FLUX_TRY(const auto server, source_.connect(master.address));
       FLUX_TRY(const auto counts, read_key_counts(*server));
       for (const auto& [database, count] : counts) {
         if (databases_.keyspace_of(database)) wanted.insert(database);
       }
-      FLUX_TRY(libraries_, list_libraries(*server));
+      FLUX_TRY(libraries, list_libraries(*server));
     }
     for (const auto& [database, keyspace] : databases_.chosen()) wanted.insert(database);
     if (wanted.empty()) wanted.insert(0);
@@ -181,12 +182,13 @@ class LiveImport {
     const uint32_t id = earlier ? earlier->id : static_cast<uint32_t>(random_id());
     destination_.emplace(*connection_, databases_, id, name);
     FLUX_RETURN_IF_ERROR(destination_->resume().status());
-    if (!libraries_.empty()) {
+    if (!libraries.empty()) {
       FLUX_TRY(const auto node, connect_to_node(common_));
-      FLUX_RETURN_IF_ERROR(check_libraries_fit(*node, libraries_));
+      FLUX_RETURN_IF_ERROR(check_libraries_fit(*node, libraries));
     }
     FLUX_RETURN_IF_ERROR(destination_->check(wanted));
     FLUX_RETURN_IF_ERROR(dir_.begin(id, identity));
+    FLUX_RETURN_IF_ERROR(dir_.set_own_libraries({}));
     return destination_->open(wanted);
   }
 
@@ -277,12 +279,23 @@ class LiveImport {
     lacks_libraries_ = !copied.ok();
   }
 
+  // Libraries belong to the whole cluster, whose other keyspaces may be in use.
   Status copy_libraries(ctl::RespClient& master, ctl::RespClient& node) {
-    FLUX_TRY(Libraries now, list_libraries(master));
-    if (now.empty() && libraries_.empty()) return {};
-    FLUX_RETURN_IF_ERROR(set_libraries(node, now, libraries_));
-    libraries_ = std::move(now);
-    return {};
+    FLUX_TRY(const Libraries wanted, list_libraries(master));
+    const std::optional<std::set<std::string>> noted = dir_.own_libraries();
+    std::set<std::string> own = noted.value_or(std::set<std::string>());
+    if (wanted.empty() && own.empty()) return {};
+    FLUX_TRY(const Libraries present, list_libraries(node));
+    Libraries others;
+    for (const auto& [name, code] : wanted) {
+      if (!noted || !present.contains(name)) own.insert(name);
+      if (!own.contains(name)) others[name] = code;
+    }
+    FLUX_RETURN_IF_ERROR(check_libraries_fit(node, others));
+    if (own != noted) FLUX_RETURN_IF_ERROR(dir_.set_own_libraries(own));
+    FLUX_RETURN_IF_ERROR(set_libraries(node, wanted, own));
+    const size_t deleted = std::erase_if(own, [&](const std::string& name) { return !wanted.contains(name); });
+    return deleted > 0 ? dir_.set_own_libraries(own) : Status();
   }
 
   const ctl::Common& common_;
@@ -294,7 +307,6 @@ class LiveImport {
   std::vector<Master> masters_;
   std::optional<Destination> destination_;
   std::vector<std::unique_ptr<Follower>> followers_;
-  Libraries libraries_;  // that the source had last
   uint64_t function_changes_ = 0;
   bool lacks_libraries_ = false;
   bool has_caught_up_ = false;

@@ -80,6 +80,17 @@ Words without_idle_options(Arguments words, Producers producers) {
   return kept;
 }
 
+// Redis 8.8 takes the condition after the fields, too. This form spares the fetch of a hash that may be large.
+Words with_condition_first(Arguments words) {
+  constexpr size_t kFieldsAt = 3;
+  Words sorted(words.begin(), words.end());
+  const bool has_last_option =
+      words.size() > kFieldsAt + 2 && lower(words[kFieldsAt]) == "fields" &&
+      parse_integer(words[kFieldsAt + 1]) == static_cast<int64_t>(words.size() - kFieldsAt - 3);
+  if (has_last_option) std::rotate(sorted.begin() + kFieldsAt, sorted.end() - 1, sorted.end());
+  return sorted;
+}
+
 }  // namespace
 
 bool names_producer(Arguments words) {
@@ -90,6 +101,7 @@ bool names_producer(Arguments words) {
 std::vector<Words> rewrite(Arguments words) {
   const std::string name = lower(words.front());
   if (name == "xadd" || name == "xtrim") return {without_idle_options(words, Producers::kDropped)};
+  if (name == "hpexpireat") return {with_condition_first(words)};
   if ((name == "set" || name == "append") && words.size() > 2 && words[2].size() > api::kValueBytesMax)
     return divide_string(words);
   const Variadic* const shape = std::ranges::find(kVariadics, name, &Variadic::name);

@@ -12,6 +12,7 @@ namespace {
 
 // A key that changes all the time is fetched no more often.
 constexpr Micros kRoundEvery = Millis(50);
+constexpr Micros kChangesInScanEvery = Millis(2'000);
 constexpr Micros kStatisticsEvery = Millis(1'000);
 constexpr Micros kProgressEvery = Millis(2'000);
 
@@ -101,9 +102,7 @@ Status ScanFollower::connect() {
   FLUX_TRY(const env::Address address, setting_.source.locate(setting_.master));
   FLUX_TRY(auto listener, setting_.source.connect(address));
   FLUX_TRY(events_, KeyEvents::listen(std::move(listener)));
-  FLUX_TRY(const auto counts, count_keys());
-  uint64_t keys = 0;
-  for (const auto& [database, count] : counts) keys += count;
+  FLUX_TRY(const uint64_t keys, count_all_keys());
   FLUX_RETURN_IF_ERROR(check_not_emptied(setting_, keys));
   if (!events_->are_complete()) {
     log::warn(
@@ -112,7 +111,7 @@ Status ScanFollower::connect() {
         address.to_string());
   }
   update([&](State& state) {
-    state.is_linked = true;
+    state.is_linked = state.lacks_expired_keys = true;
     state.may_miss_writes = !events_->are_complete();
     ++state.function_changes;
   });
@@ -131,6 +130,7 @@ Status ScanFollower::carry_out(const Orders& orders) {
   if (orders.depth == Depth::kAll && !events_->are_complete()) must_scan_ = true;
   for (bool must_delete = orders.depth == Depth::kAll; must_scan_ || must_delete; must_delete = false) {
     update([](State& state) { state.phase = State::Phase::kLoads; });
+    FLUX_RETURN_IF_ERROR(check_loss_was_ordered());
     if (std::exchange(must_scan_, false)) FLUX_RETURN_IF_ERROR(copy_all());
     FLUX_RETURN_IF_ERROR(delete_extra_keys());
   }
@@ -153,14 +153,29 @@ Status ScanFollower::notice_unannounced_commands() {
   }
   auto facts = parse_info(answer.text);
   const std::string flushes = calls_of(facts, {"flushall", "flushdb", "swapdb"});
-  if (std::exchange(flushes_, flushes) != flushes) must_scan_ = true;
+  if (std::exchange(flushes_, flushes) != flushes) must_scan_ = was_flushed_ = true;
   const std::string calls = calls_of(facts, {"function|load", "function|delete", "function|flush", "function|restore"});
   if (std::exchange(function_calls_, calls) != calls) update([](State& state) { ++state.function_changes; });
   return {};
 }
 
-Status ScanFollower::copy_changes() {
+// A replica whose master has come back empty loses its keys without a command.
+Status ScanFollower::check_loss_was_ordered() {
+  FLUX_TRY(const uint64_t keys, count_all_keys());
+  FLUX_RETURN_IF_ERROR(notice_unannounced_commands());
+  return std::exchange(was_flushed_, false) ? Status() : check_not_emptied(setting_, keys);
+}
+
+// Between the pages of a scan. A key that changes often is fetched only once for all its changes meanwhile.
+Status ScanFollower::copy_changes_if_due() {
   if (stop_.stop_requested()) return {ErrorCode::kCancelled, "the import has stopped"};
+  if (Clock::now() < changes_due_) return {};
+  FLUX_RETURN_IF_ERROR(copy_changes());
+  changes_due_ = Clock::now() + kChangesInScanEvery;
+  return {};
+}
+
+Status ScanFollower::copy_changes() {
   FLUX_TRY(KeyEvents::Changes changes, events_->take());
   must_scan_ = must_scan_ || changes.are_unknown;
   if (changes.keys.empty()) return {};
@@ -195,7 +210,7 @@ Status ScanFollower::copy_all() {
         next_word = Clock::now() + kProgressEvery;
         log::info("copying database {}: {} of {}", number, std::min(done, all), counted(all, "key"));
       }
-      return copy_changes();
+      return copy_changes_if_due();
     };
     FLUX_TRY(ctl::RespClient* const master, scanner.server(database));
     FLUX_RETURN_IF_ERROR(scan_keys(*master, copy_page));
@@ -209,7 +224,7 @@ Status ScanFollower::delete_extra_keys() {
     FLUX_RETURN_IF_ERROR(ask(*node, {"SELECT", *setting_.destination.databases().keyspace_of(database)}).status());
     const auto check_page = [&, number = database](std::vector<std::string> keys) {
       FLUX_RETURN_IF_ERROR(delete_extra_keys(number, std::move(keys)));
-      return copy_changes();
+      return copy_changes_if_due();
     };
     FLUX_RETURN_IF_ERROR(scan_keys(*node, check_page));
   }
@@ -260,6 +275,13 @@ Result<std::map<uint64_t, uint64_t>> ScanFollower::count_keys() {
   FLUX_TRY(auto counts, read_key_counts(*master));
   std::erase_if(counts, [&](const auto& each) { return !setting_.destination.databases().keyspace_of(each.first); });
   return counts;
+}
+
+Result<uint64_t> ScanFollower::count_all_keys() {
+  FLUX_TRY(const auto counts, count_keys());
+  uint64_t keys = 0;
+  for (const auto& [database, count] : counts) keys += count;
+  return keys;
 }
 
 Result<Survey> survey_by_scan(const Source& source, const Master& master, const DatabaseMap& databases) {

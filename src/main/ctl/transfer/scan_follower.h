@@ -40,6 +40,8 @@ class ScanFollower final : public Follower {
   Status connect();
   Status carry_out(const Orders& orders);
   Status notice_unannounced_commands();
+  Status check_loss_was_ordered();
+  Status copy_changes_if_due();
   Status copy_changes();
   Status copy_all();
   Status delete_extra_keys();
@@ -48,6 +50,7 @@ class ScanFollower final : public Follower {
   Status write(uint64_t database, std::span<const Fetched> values);
   // The databases that are not left out and have keys, with their numbers.
   Result<std::map<uint64_t, uint64_t>> count_keys();
+  Result<uint64_t> count_all_keys();
   void update(absl::FunctionRef<void(State&)> change);
 
   const FollowerSetting setting_;
@@ -58,6 +61,8 @@ class ScanFollower final : public Follower {
   std::unique_ptr<KeyEvents> events_;
   bool must_scan_ = true;
   bool was_written_ = false;  // the source, since its statistics were read
+  bool was_flushed_ = false;  // by a command, since the last scan began
+  Clock::time_point changes_due_;
   Clock::time_point statistics_due_;
   std::string flushes_;         // as INFO counts them
   std::string function_calls_;  // likewise

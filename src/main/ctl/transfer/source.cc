@@ -91,13 +91,16 @@ Result<uint64_t> read_offset(ctl::RespClient& server) {
   return static_cast<uint64_t>(offset);
 }
 
-Result<std::map<uint64_t, uint64_t>> read_key_counts(ctl::RespClient& server) {
+Result<std::map<uint64_t, uint64_t>> read_key_counts(ctl::RespClient& server, std::string_view kind) {
   FLUX_TRY(const auto facts, read_info(server, "keyspace"));
+  const std::string label = fmt::format("{}=", kind);
   std::map<uint64_t, uint64_t> counts;
   for (const auto& [name, line] : facts) {
-    if (!name.starts_with("db") || !line.starts_with("keys=")) continue;
+    const size_t at = line.find(label);
+    if (!name.starts_with("db") || at == std::string::npos) continue;
+    const std::string_view rest = std::string_view(line).substr(at + label.size());
     const int64_t database = parse_integer(name.substr(2)).value_or(-1);
-    const int64_t keys = parse_integer(line.substr(5, line.find(',') - 5)).value_or(0);
+    const int64_t keys = parse_integer(rest.substr(0, rest.find(','))).value_or(0);
     if (database >= 0 && keys > 0) counts[static_cast<uint64_t>(database)] = static_cast<uint64_t>(keys);
   }
   return counts;

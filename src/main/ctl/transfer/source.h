@@ -22,8 +22,8 @@ std::map<std::string, std::string> parse_info(std::string_view text);
 Status scan_keys(ctl::RespClient& server, absl::FunctionRef<Status(std::vector<std::string> keys)> visit);
 // The end of the server's stream of replication.
 Result<uint64_t> read_offset(ctl::RespClient& server);
-// The number of keys in each database that has some.
-Result<std::map<uint64_t, uint64_t>> read_key_counts(ctl::RespClient& server);
+// The number of keys in each database that has some. With "expires", the number of those that have a deadline.
+Result<std::map<uint64_t, uint64_t>> read_key_counts(ctl::RespClient& server, std::string_view kind = "keys");
 
 // A place in the history of a master.
 struct StreamPlace {

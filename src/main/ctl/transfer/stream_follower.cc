@@ -131,8 +131,12 @@ Status StreamFollower::listen(std::unique_ptr<ReplicationLink> link, const std::
   return ended;
 }
 
+Status StreamFollower::check_not_stopped() const {
+  return stop_.stop_requested() ? Status(ErrorCode::kCancelled, "the import has stopped") : Status();
+}
+
 Status StreamFollower::check_link() const {
-  if (stop_.stop_requested()) return {ErrorCode::kCancelled, "the import has stopped"};
+  FLUX_RETURN_IF_ERROR(check_not_stopped());
   const std::lock_guard lock(mutex_);
   return link_failure_;
 }
@@ -155,7 +159,7 @@ Status StreamFollower::load_snapshot() {
   const auto note = [&](uint64_t done) {
     journal_.loaded = done;
     FLUX_RETURN_IF_ERROR(save_journal());
-    return check_link();
+    return check_not_stopped();
   };
   FLUX_RETURN_IF_ERROR(snapshot.load(setting_.destination, journal_.loaded, note));
   FLUX_RETURN_IF_ERROR(setting_.destination.fence());
@@ -178,9 +182,12 @@ Status StreamFollower::apply_stream() {
     ++state.function_changes;
   });
   while (true) {
-    FLUX_RETURN_IF_ERROR(check_link());
+    FLUX_RETURN_IF_ERROR(check_not_stopped());
     FLUX_RETURN_IF_ERROR(refresh_routes());
+    // All that has arrived is applied first, because a source that has lost its place may have lost its keys, too.
+    const Status link = check_link();
     FLUX_TRY(Step step, read_step());
+    if (step.end == journal_.applied && seen_ == spool_->end()) FLUX_RETURN_IF_ERROR(link);
     if (step.end > journal_.applied) FLUX_RETURN_IF_ERROR(apply(step));
     spool_->release(journal_.applied);
     FLUX_RETURN_IF_ERROR(ahead_.release(journal_.applied));
@@ -275,6 +282,7 @@ Result<bool> StreamFollower::add_part_to(Step& step, server::resp::Arguments wor
 Status StreamFollower::add_unrepeatable(Step& step, server::resp::Arguments words, const std::string& why) {
   const std::string name = lower(words[0].substr(0, 40));
   const Result<Fetcher::Names> names = fetcher_.keys_named_by(words);
+  if (!names.ok()) FLUX_RETURN_IF_ERROR(check_link());
   if (names.status().code() == ErrorCode::kPrecondition) {
     return leave_out(name, fmt::format("{}, and its keys cannot be fetched: {}", why, names.status().message()));
   }
@@ -337,6 +345,7 @@ Status StreamFollower::apply(Step& step) {
     // No write of the step may be sent again once a fetched value is in the cluster.
     journal_.step_end = step.end;
     FLUX_RETURN_IF_ERROR(save_journal());
+    FLUX_RETURN_IF_ERROR(check_link());
     FLUX_RETURN_IF_ERROR(fetch_stale_keys(step));
   }
   journal_.applied = step.end;

@@ -86,6 +86,7 @@ class StreamFollower final : public Follower {
 
   Status open_journal();
   Status save_journal();
+  Status check_not_stopped() const;
   Status check_link() const;
   void update(absl::FunctionRef<void(State&)> change);
 

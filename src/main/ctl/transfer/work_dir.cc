@@ -42,6 +42,7 @@ Result<std::unique_ptr<WorkDir>> WorkDir::lock(const std::string& path) {
   ::umask(S_IRWXG | S_IRWXO);  // the files have the data
   std::unique_ptr<WorkDir> dir(new WorkDir(path));
   FLUX_RETURN_IF_ERROR(dir->fs_.create_dirs(path));
+  FLUX_RETURN_IF_ERROR(dir->check_names_are_free());
   Result<std::unique_ptr<env::DirLock>> lock = dir->fs_.lock_dir(path);
   if (lock.status().code() == ErrorCode::kPrecondition) {
     return Status(ErrorCode::kAlreadyExists,
@@ -51,6 +52,18 @@ Result<std::unique_ptr<WorkDir>> WorkDir::lock(const std::string& path) {
   // Nobody waits for the answer to an old request.
   std::ignore = dir->fs_.remove(path + "/cut-over");
   return dir;
+}
+
+// An import writes its note before these files, and deletes it after them. Without a note they belong to somebody else.
+Status WorkDir::check_names_are_free() {
+  FLUX_TRY(const std::vector<std::string> names, fs_.list(path_));
+  if (earlier()) return {};
+  for (const std::string& name : names) {
+    if (name != "import" && name != "libraries" && !name.starts_with("master-")) continue;
+    return {ErrorCode::kPrecondition,
+            fmt::format("{} has '{}', which an import would delete; name another --work-dir", path_, name)};
+  }
+  return {};
 }
 
 std::optional<WorkDir::Earlier> WorkDir::earlier() {
@@ -75,6 +88,16 @@ Status WorkDir::change_source(uint32_t id, const std::string& source) {
   return env::write_file_atomically(fs_, path_, "import", write_fields(ImportNote{id, source, boot_of_machine()}));
 }
 
+std::optional<std::set<std::string>> WorkDir::own_libraries() {
+  const Result<std::string> bytes = env::read_file(fs_, path_ + "/libraries", kNoteBytesMax);
+  const auto names = bytes.ok() ? read_fields<std::set<std::string>>(*bytes, "names of libraries") : bytes.status();
+  return names.ok() ? std::optional(*names) : std::nullopt;
+}
+
+Status WorkDir::set_own_libraries(const std::set<std::string>& names) {
+  return env::write_file_atomically(fs_, path_, "libraries", write_fields(names));
+}
+
 Result<std::string> WorkDir::of_master(size_t number) {
   std::string path = fmt::format("{}/master-{}", path_, number);
   FLUX_RETURN_IF_ERROR(fs_.create_dirs(path));
@@ -93,12 +116,15 @@ Status WorkDir::forget_stream(size_t number) {
 
 void WorkDir::remove_masters() {
   std::error_code error;
-  for (size_t number = 0; std::filesystem::remove_all(fmt::format("{}/master-{}", path_, number), error) > 0 && !error;)
-    ++number;
+  size_t count = 0;
+  while (std::filesystem::exists(fmt::format("{}/master-{}", path_, count), error)) ++count;
+  // From the last one down, so that the next run finds those that a crash leaves.
+  while (count > 0) std::filesystem::remove_all(fmt::format("{}/master-{}", path_, --count), error);
 }
 
 void WorkDir::remove() {
   remove_masters();
+  std::ignore = fs_.remove(path_ + "/libraries");
   std::ignore = fs_.remove(path_ + "/import");
   std::ignore = fs_.remove(path_ + "/LOCK");
   std::ignore = fs_.remove(path_ + "/cut-over");

@@ -1,6 +1,7 @@
 // The directory of an import that follows a source.
 //
 //   import             the id of the import, its source, and the boot of the machine
+//   libraries          the names of the libraries of functions that the import has brought
 //   master-N/
 //     snapshot.rdb     until it is loaded
 //     stream           what the master has sent since, with holes where that is applied
@@ -15,6 +16,7 @@
 
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "env/posix/posix_fs.h"
@@ -24,7 +26,7 @@ namespace flux::main::transfer {
 
 class WorkDir {
  public:
-  // kAlreadyExists: another process has the directory.
+  // kAlreadyExists: another process has the directory. kPrecondition: files of others have the names above.
   static Result<std::unique_ptr<WorkDir>> lock(const std::string& path);
 
   // The import that was begun here.
@@ -40,6 +42,9 @@ class WorkDir {
   Status change_source(uint32_t id, const std::string& source);
   // The id of the stream of the first master; empty: none.
   std::string history();
+  // nullopt: a release that did not note them has begun the import.
+  std::optional<std::set<std::string>> own_libraries();
+  Status set_own_libraries(const std::set<std::string>& names);
   // Returns the directory of a master, which exists then.
   Result<std::string> of_master(size_t number);
   // Deletes the files of one master, so that its stream begins with a snapshot.
@@ -53,6 +58,7 @@ class WorkDir {
 
  private:
   explicit WorkDir(std::string path) : path_(std::move(path)) {}
+  Status check_names_are_free();
   void remove_masters();
 
   const std::string path_;
