@@ -152,7 +152,8 @@ class BucketHandler(http.server.BaseHTTPRequestHandler):
         """A page has two names. Huawei knows only the first version of this call."""
         is_second = self.server.provider != "huawei" and "list-type" in query
         after = query.get("continuation-token" if is_second else "marker") or is_second and query.get("start-after")
-        names = sorted(name for name in self.server.objects if name.startswith(query["prefix"]) and name > (after or ""))
+        names = [name for name in sorted(self.server.objects)
+                 if name.startswith(query["prefix"]) and name > (after or "")]
         page = "".join(f"<Contents><Key>{name}</Key></Contents>" for name in names[:2])
         if names[2:]:
             page += "<IsTruncated>true</IsTruncated>"

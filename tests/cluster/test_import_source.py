@@ -51,7 +51,8 @@ def test_a_sentinel_does_not_list_the_import():
         wait_for("the replica", lambda: source.count("connected_slaves") == 2)
         sentinel = Source("--sentinel")
         (sentinel.dir / "conf").write_text(f"sentinel monitor main 127.0.0.1 {source.port} 1\n")
-        sentinel.command[1:] = [sentinel.dir / "conf", "--sentinel", "--port", str(sentinel.port), "--bind", "127.0.0.1"]
+        sentinel.command[1:] = [sentinel.dir / "conf", "--sentinel", "--port", str(sentinel.port),
+                                "--bind", "127.0.0.1"]
         with sentinel:
             listed = wait_for("the replicas", lambda: sentinel.run("SENTINEL REPLICAS main"))
         assert [each[1].decode() for each in listed] == [replica.address]

@@ -26,7 +26,7 @@ Result<ctl::RespValue> receive_answer_to(ctl::RespClient& server, std::string_vi
 }  // namespace
 
 rdb::Loss Fetched::read(rdb::PieceLimits limits, rdb::PieceVisitor visit) const {
-  const rdb::Loss unknown{.what = "a value in a format that this release does not know", .is_whole = true};
+  rdb::Loss unknown{.what = "a value in a format that this release does not know", .is_whole = true};
   const std::optional<std::string_view> body = rdb::body_of_dump(*payload);
   if (!body) return unknown;
   rdb::PieceMaker pieces(limits, visit);
@@ -111,7 +111,7 @@ uint16_t Fetcher::slot_of(const std::string& key) const {
 
 Status Fetcher::fetch(uint64_t database, Names keys, Place place,
                       absl::FunctionRef<Status(std::span<const Fetched>)> take) {
-  if (place == Place::kExact) std::ranges::stable_sort(keys, {}, [this](const auto& key) { return slot_of(key); });
+  if (place == Place::kExact) std::ranges::sort(keys, {}, [this](const auto& key) { return slot_of(key); });
   for (std::span<const std::string> rest = keys; !rest.empty();) {
     Result<std::vector<Fetched>> values = hang_up_after_error(fetch_first(database, rest, place));
     if (!values.ok()) return std::move(values).status().with("fetching keys from the source");
