@@ -299,6 +299,41 @@ TEST_F(WalHousekeepingTest, with_little_space_left_old_segments_are_given_up_ear
   EXPECT_TRUE(wal->pinning_groups().empty());
 }
 
+TEST_F(WalHousekeepingTest, a_log_keeps_within_its_limit_but_can_go_on) {
+  const auto limit_to = [&](uint64_t segments) {
+    wal->limit_bytes(segments * options.segment_bytes, 1_GiB);
+    const Status status = wal->maintain();
+    EXPECT_TRUE(status.ok() || status.code() == ErrorCode::kNoSpace) << status.to_string();
+    return wal->stats().segments_spare;
+  };
+  open();
+  append_big(1, 1);
+  EXPECT_EQ(limit_to(9), 2U);
+  EXPECT_EQ(limit_to(0), 1U) << "without a next segment, none could ever be freed";
+  EXPECT_EQ(wal->last_room(), std::nullopt);
+  append_big(1, 2);
+  EXPECT_EQ(limit_to(3), 1U);
+  EXPECT_EQ(limit_to(2), 0U) << "a snapshot needs the space of the spare";
+  EXPECT_TRUE(wal->must_shrink());
+  const std::optional<uint64_t> room = wal->last_room();
+  ASSERT_LT(room.value_or(UINT64_MAX), 7 * kPageBytes);
+  append(2, 1, 1, {std::string(1'000, 'x')});
+  EXPECT_LE(wal->last_room(), *room - 1'000);
+  EXPECT_EQ(limit_to(1), 1U) << "no snapshot fits, so deletions need the space";
+}
+
+TEST_F(WalHousekeepingTest, a_start_on_a_full_disk_gives_up_a_spare) {
+  options.prefill = true;
+  open();
+  append_big(1, 1), maintain();
+  crash();
+  fs.set_free_bytes(0);
+  open();
+  EXPECT_EQ(wal->stats().segments_spare, 1U);
+  EXPECT_EQ(fs.free_bytes("wal").value(), options.segment_bytes);
+  EXPECT_EQ(state(1).last.index, Index(1));
+}
+
 TEST_F(WalHousekeepingTest, reset_and_removal_free_too) {
   options.spare_segments = 0;
   open();
