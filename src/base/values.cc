@@ -74,6 +74,25 @@ std::optional<uint64_t> micros_of_unit(std::string_view unit) {
   return std::nullopt;
 }
 
+// A capital M is a month to systemd, ISO 8601 and others. It is clearly a minute only after hours or days, as in
+// "1H30M", or before seconds, as in "1M30S".
+bool may_mean_months(std::string_view text) {
+  std::vector<std::string_view> units;
+  while (!text.empty()) {
+    take_run(text, "0123456789._+ ");
+    units.push_back(text.substr(0, text.find_first_of("0123456789.+ ")));
+    text.remove_prefix(units.back().size());
+  }
+  constexpr uint64_t kMinute = 60'000'000;
+  const auto micros_at = [&](size_t at) { return micros_of_unit(lower(units[at])).value_or(kMinute); };
+  for (size_t at = 0; at < units.size(); ++at) {
+    const bool is_clear =
+        (at > 0 && micros_at(at - 1) > kMinute) || (at + 1 < units.size() && micros_at(at + 1) < kMinute);
+    if (units[at] == "M" && !is_clear) return true;
+  }
+  return false;
+}
+
 // Removes exactly `count` digits from the beginning of `text`, and returns their value; -1 if there are fewer.
 int take_digits(std::string_view& text, size_t count) {
   if (std::min(text.find_first_not_of(kDecimalDigits), text.size()) < count) return -1;
@@ -169,6 +188,7 @@ std::optional<uint64_t> parse_size(std::string_view text, UnitLetter letter) {
 std::optional<Micros> parse_duration(std::string_view text) {
   const std::string plain = lower(trimmed(text));
   if (plain == "0") return Micros(0);
+  if (may_mean_months(trimmed(text))) return std::nullopt;
   std::string_view rest = plain;
   uint64_t sum = 0;
   do {

@@ -54,6 +54,15 @@ TEST(TypedValues, durations) {
   }
 }
 
+TEST(TypedValues, a_capital_m_is_a_minute_only_where_it_cannot_be_a_month) {
+  for (const char* ambiguous : {"1M", " 6 M ", "1.5M", "1e1M", "1M15d", "1M 12h", "2M2M"}) {
+    EXPECT_FALSE(parse_duration(ambiguous)) << ambiguous;
+  }
+  for (const char* text : {"1m", "1MIN", "1 Minute", "0H1M", "0d 1M", "0M60S", "60000MS"}) {
+    EXPECT_EQ(parse_duration(text), Millis(60'000)) << text;
+  }
+}
+
 TEST(TypedValues, dates) {
   constexpr WallMillis kNoon(1'769'860'800'000);
   for (const char* text : {"2026-01-31T12:00:00Z", "2026-01-31 12:00:00z", "2026-01-31 12:00 UTC",

@@ -79,6 +79,7 @@ Status verify_repository(const BackupFlags& flags) {
 
 Status prune_repository(const BackupFlags& flags) {
   FLUX_TRY(const auto repository, open_repository(flags));
+  if (*flags.keep == Micros(0)) return say("--keep is 0, so everything is kept."), Status();
   FLUX_TRY(const backup::PrunePlan plan, backup::plan_prune(*repository, backup::system_wall_now(), *flags.keep));
   if (plan.old_links == 0 && plan.old_bases == 0) {
     say("Nothing is old enough to be pruned.");

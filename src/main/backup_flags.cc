@@ -5,6 +5,7 @@
 #include <charconv>
 
 #include "api/key_text.h"
+#include "base/text.h"
 #include "base/values.h"
 
 namespace flux::main {
@@ -27,6 +28,9 @@ CLI::Option* add_duration(CLI::App& command, const std::string& flag, Duration& 
   return add_parsed(command, flag, "DURATION", help, [&value, least](const std::string& text) -> std::string {
     constexpr Micros kCentury = std::chrono::hours(24 * 36'500);
     const std::optional<Micros> parsed = parse_duration(text);
+    if (!parsed && parse_duration(lower(text))) {
+      return "is ambiguous, because M may mean months or minutes; write days as in 30d, or minutes as in 1min";
+    }
     if (!parsed || *parsed > kCentury) return "is no duration like 500ms, 12h or 7d";
     if (*parsed < least) return fmt::format("is less than {} ms", least.count() / 1000);
     return value = *parsed, "";
@@ -132,7 +136,7 @@ std::vector<CLI::App*> add_backup_commands(CLI::App& app, BackupFlags& flags) {
   verify.add_flag("--replay", flags.replays, "Also apply the log after each snapshot, and compare with the next one");
   add_workspace_flags(verify, flags.restore.workspace);
   CLI::App& prune = add(*family, Verb::kPrune, "prune", "Delete what only old cuts need");
-  add_duration(prune, "--keep", flags.keep, Micros(0), "The time before now that stays restorable");
+  add_duration(prune, "--keep", flags.keep, Micros(0), "The time before now that stays restorable; 0: keep everything");
   prune.add_flag("--yes", flags.yes, "Do it; without this flag the command only explains");
   CLI::App& restore = add(app, Verb::kRestore, "restore", "Load a backup into a cluster, or undo a FLUSHALL");
   add_restore_flags(restore, flags);

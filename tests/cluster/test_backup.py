@@ -282,9 +282,9 @@ def test_prune_explains_and_keeps_the_newest_backup():
             client_of(cluster).set("key", value)
             repository.create(cluster)
         assert "Nothing" in repository.backup("prune", "--keep", "1h", "--yes")
-        assert "deletes 4 snapshots" in repository.backup("prune", "--keep", "0", code=1)
+        assert "deletes 4 snapshots" in repository.backup("prune", "--keep", "1ms", code=1)
         assert len(repository.list()["spans"]) == 3
-        repository.backup("prune", "--keep", "0", "--yes")
+        repository.backup("prune", "--keep", "1ms", "--yes")
         assert len(repository.list()["spans"]) == 1 and len(list(repository.objects.glob("base/*"))) == 2
         repository.restore(cluster, "-k", "default", "--as", "copy", "--yes")
         assert client_of(cluster, db="copy").get("key") == b"2"

@@ -30,7 +30,7 @@ def test_B15_a_backup_follows_a_cluster_while_the_server_restarts():
             assert len(repository.list()["spans"]) == 1
             assert "All is well" in repository.backup("verify", "--replay")
             repository.create(source)
-            assert "Deleted" in repository.backup("prune", "--keep", "0", "--yes")
+            assert "Deleted" in repository.backup("prune", "--keep", "1ms", "--yes")
             repository.restore(target, "--yes")
             assert contents(target) == contents(source)
 
