@@ -12,6 +12,8 @@
 #include "api/keyspace.h"
 #include "api/upkeep.h"
 #include "base/cluster_version.h"
+#include "base/codec.h"
+#include "base/crc32c.h"
 
 namespace flux {
 constexpr EntryType last_of(EntryType) { return EntryType::kConfig; }
@@ -161,8 +163,50 @@ struct LoadLibraries {
   static void fields(auto& self, auto& io) { io(self.stored); }
 };
 
+// As LoadKeys of a restore, but returns LoadOutcomes: one for each command.
+struct LoadEachKey {
+  std::string_view request;
+  static void fields(auto& self, auto& io) { io(self.request); }
+};
+using LoadOutcomes = std::vector<Load::Outcome>;
+
+// Returns KeyDigests: one for each key, and none if the key is absent.
+struct DigestKeys {
+  static constexpr size_t kKeysMax = 100;
+  KeyspaceRef keyspace;
+  std::vector<std::string> keys;
+  bool reads_values = false;  // false: no digest has a checksum
+  static void fields(auto& self, auto& io) { io(self.keyspace.id, self.keyspace.kind, self.keys, self.reads_values); }
+};
+struct KeyDigest {
+  ValueType type = ValueType::kString;
+  std::optional<uint32_t> crc;  // none, and no type, if the value is too large for a read
+  static void fields(auto& self, auto& io) { io(from_zero(self.type), self.crc); }
+  bool operator==(const KeyDigest&) const = default;
+};
+// Takes Aspect::kContents. The order of members and fields depends on their history, so their checksums are added.
+inline KeyDigest digest_of_contents(ValueType type, std::string_view contents) {
+  if (type != ValueType::kSet && type != ValueType::kHash) return {type, crc32c(contents)};
+  uint32_t sum = 0;
+  for (Decoder elements(contents); elements.ok() && !elements.done();) {
+    const std::string_view name = elements.bytes();
+    const bool has_value = type == ValueType::kHash && !elements.done();
+    sum += crc32c(has_value ? elements.bytes() : "", crc32c(name, static_cast<uint32_t>(name.size()) + 1));
+  }
+  return {type, sum};
+}
+using KeyDigests = std::vector<std::optional<KeyDigest>>;
+
+// Passes an index::GroupQuestion to a group, and returns its index::GroupAnswer. kNotFound: the group is gone.
+struct AskIndex {
+  KeyspaceRef keyspace;
+  GroupId group;
+  std::string question;
+  static void fields(auto& self, auto& io) { io(self.keyspace.id, self.keyspace.kind, self.group, self.question); }
+};
+
 // The order is the format.
-using RestoreCall =
-    std::variant<GetState, SubmitCommand, MakeKeyspace, LoadKeys, LoadScripts, CountKeys, LoadLibraries>;
+using RestoreCall = std::variant<GetState, SubmitCommand, MakeKeyspace, LoadKeys, LoadScripts, CountKeys, LoadLibraries,
+                                 LoadEachKey, DigestKeys, AskIndex>;
 
 }  // namespace flux::api

@@ -263,6 +263,68 @@ class RestoreService final : public UpkeepService {
         });
   }
 
+  void answer(const api::LoadEachKey& call, api::CallDone done) {
+    const auto is_load = [](const api::Command& each) { return std::holds_alternative<api::Load>(each); };
+    if (!api::decode_one_request(call.request, decoded_).ok() || !std::ranges::all_of(decoded_.commands, is_load)) {
+      return done(no_command_of_restore());
+    }
+    if (parts_.controller.state().upkeep.restore) {
+      return done(Status(ErrorCode::kPrecondition, "a whole restore is under way"));
+    }
+    if (!parts_.controller.cluster_state()->routes->has(decoded_.keyspace)) {
+      return done(not_yet_known("there is no such keyspace"));
+    }
+    const api::WriteRequest request{.commands = decoded_.commands, .keyspace = decoded_.keyspace};
+    parts_.router.write_complete(request, [done = std::move(done)](const api::WriteReply& reply) mutable {
+      if (Status status = first_error(reply); !status.ok()) return done(std::move(status));
+      api::LoadOutcomes outcomes;
+      for (const auto& result : reply.results) outcomes.push_back(static_cast<api::Load::Outcome>(result.integer));
+      done(write_fields(outcomes));
+    });
+  }
+
+  void answer(const api::DigestKeys& call, api::CallDone done) {
+    if (call.keys.size() > api::DigestKeys::kKeysMax) return done(no_command_of_restore());
+    if (call.keys.empty()) return done(write_fields(api::KeyDigests()));
+    struct Waiting {
+      size_t reads;
+      api::KeyDigests digests;
+      api::CallDone done;
+      Status status;
+    };
+    const size_t count = call.keys.size();
+    const auto waiting = std::make_shared<Waiting>(Waiting{count, api::KeyDigests(count), std::move(done), {}});
+    // A read of contents takes one key.
+    for (size_t i = 0; i < count; ++i) {
+      const std::string_view key = call.keys[i];
+      const api::GetRequest get{.keys = {&key, 1}, .values = call.reads_values, .query = {api::Aspect::kContents, {}}};
+      const auto take = [waiting, i, has_value = call.reads_values](const api::ReadReply& reply) {
+        std::optional<api::KeyDigest>& digest = waiting->digests[i];
+        if (reply.status.code() == ErrorCode::kTooLarge) {
+          digest.emplace();
+        } else if (!reply.status.ok()) {
+          waiting->status = reply.status;
+        } else if (const api::Item& item = reply.items.front(); item.found) {
+          digest = has_value ? api::digest_of_contents(item.type, item.value) : api::KeyDigest{.type = item.type};
+        }
+        if (--waiting->reads > 0) return;
+        waiting->status.ok() ? waiting->done(write_fields(waiting->digests)) : waiting->done(waiting->status);
+      };
+      parts_.router.read({.what = get, .keyspace = call.keyspace, .consistency = api::Consistency::kLinearizable},
+                         take);
+    }
+  }
+
+  void answer(const api::AskIndex& call, api::CallDone done) {
+    parts_.router.read({.what = api::IndexRequest{call.group, call.question},
+                        .keyspace = call.keyspace,
+                        .consistency = api::Consistency::kLinearizable},
+                       [done = std::move(done)](const api::ReadReply& reply) mutable {
+                         if (!reply.status.ok()) return done(reply.status);
+                         done(std::string(reply.items.empty() ? "" : reply.items[0].value));
+                       });
+  }
+
   const UpkeepParts parts_;
   PieceOrder piece_order_;
   api::DecodedRequest decoded_;  // reused, to save allocations
