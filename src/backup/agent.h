@@ -38,6 +38,8 @@ class Agent {
 
   // Returns the link and the time of the newest stored cut.
   const CutPlace& newest_cut() const { return chain_.progress().span.last; }
+  // See api::Cut::is_torn.
+  bool is_torn() const { return cut_.is_torn; }
   uint64_t copied_bytes() const { return copied_bytes_; }
 
  private:

@@ -1,12 +1,13 @@
 #include "backup/restore.h"
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 
 #include <algorithm>
 
 #include "api/key_text.h"
 #include "backup/loader.h"
 #include "backup/meter.h"
+#include "backup/unique_check.h"
 #include "backup/whole_restore.h"
 
 namespace flux::backup {
@@ -39,12 +40,17 @@ class Restoration {
     FLUX_RETURN_IF_ERROR(choose_keyspaces());
     if (plan_.cut.is_torn && !options_.group) note_missing_ranges();
     result_.is_partial = !plan_.has_whole_flush && !options_.group && !has_all_keys();
+    FLUX_RETURN_IF_ERROR(refuse_repeated_values());
     if (options_.is_whole) {
       FLUX_TRY(whole_, WholeRestore::begin(target_, repository, plan_.replay.cut.value()));
     }
     FLUX_RETURN_IF_ERROR(make_keyspaces());
     if (const Status loaded = load_keys(); !loaded.ok()) return whole_ ? leaves_closed(loaded) : loaded;
     if (whole_) FLUX_RETURN_IF_ERROR(end_whole());
+    // Clients may have taken a value since the check.
+    if (!whole_) {
+      FLUX_TRY(result_.repeated_values, repeated_values(Existing::kLoaded));
+    }
     return std::move(result_);
   }
 
@@ -105,6 +111,37 @@ class Restoration {
     const std::string& start = keyspace.shards[at].start;
     if (keyspace.kind == api::KeyspaceKind::kRange) return fmt::format("'{}'", api::key_text(start));
     return fmt::format("slot {}", start.size() < 2 ? 0 : __builtin_bswap16(get_fixed_at<uint16_t>(start.data())));
+  }
+
+  Status refuse_repeated_values() const {
+    const Existing existing = options_.is_whole   ? Existing::kNone
+                              : options_.replaces ? Existing::kReplace
+                                                  : Existing::kKeep;
+    FLUX_TRY(const std::vector<std::string> repeated, repeated_values(existing));
+    if (repeated.empty()) return {};
+    return {ErrorCode::kPrecondition,
+            fmt::format("the restore would break a unique index: {}. Nothing is changed; {}", fmt::join(repeated, "; "),
+                        options_.is_whole ? "drop the index first"
+                                          : "change such keys first, or restore into another keyspace with --as")};
+  }
+
+  Result<std::vector<std::string>> repeated_values(Existing existing) const {
+    FLUX_TRY(const ctrl::State state, target_.state());
+    for (const auto& [id, index] : state.indexes) {
+      const auto transfer =
+          std::ranges::find(transfers_, state.config().keyspace(index.keyspace.id)->name, &Transfer::name);
+      if (transfer == transfers_.end() || !index.has_unique_field()) continue;
+      // An earlier run of this restore has created the index.
+      if (options_.is_whole && replay_.state().indexes.contains(id)) continue;
+      Arrivals arrivals{.source = transfer->source->ref(), .prefix = options_.prefix};
+      for (const Slice& slice : slices_) {
+        if (!overlap(slice.range, range_of(*transfer->source)).empty()) arrivals.slices.push_back(&slice);
+      }
+      if (options_.replaces) std::ranges::reverse(arrivals.slices);
+      FLUX_TRY(std::vector<std::string> repeated, find_repeated_values(target_, index, arrivals, existing));
+      if (!repeated.empty()) return repeated;
+    }
+    return std::vector<std::string>();
   }
 
   Status make_keyspaces() {

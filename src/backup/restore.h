@@ -43,6 +43,7 @@ struct Restored {
   size_t scripts = 0;
   bool is_partial = false;         // the stored log may have only a part of the flush
   std::vector<std::string> notes;  // for the operator
+  std::vector<std::string> repeated_values;  // some unique values that clients have taken during the restore
 };
 
 // `now`: the wall clock of this machine. If a running agent has yet to store what the options ask for, the call waits

@@ -87,4 +87,34 @@ Result<api::LoadCounts> Target::write(std::string_view request) const {
   return Status(ErrorCode::kUnavailable, "the groups take the keys for those of an earlier import");
 }
 
+Result<bool> Target::can_read_keys() const {
+  const Status status = call(api::DigestKeys{}).status();
+  if (status.ok() || status.code() == ErrorCode::kInvalidArgument) return status.ok();
+  return status;
+}
+
+Result<api::LoadOutcomes> Target::write_each(std::string_view request) const {
+  FLUX_TRY(const std::string bytes, call(api::LoadEachKey{request}));
+  return read_fields<api::LoadOutcomes>(bytes, "the answer of a node");
+}
+
+Result<bool> Target::has_key(api::KeyspaceRef keyspace, const std::string& key) const {
+  FLUX_TRY(const std::string bytes, call(api::DigestKeys{.keyspace = keyspace, .keys = {key}}));
+  FLUX_TRY(const api::KeyDigests found, read_fields<api::KeyDigests>(bytes, "the answer of a node"));
+  return found.size() == 1 && found[0].has_value();
+}
+
+Result<api::KeyDigests> Target::digests(api::KeyspaceRef keyspace, const std::vector<std::string>& keys) const {
+  FLUX_TRY(const std::string bytes, call(api::DigestKeys{.keyspace = keyspace, .keys = keys, .reads_values = true}));
+  FLUX_TRY(api::KeyDigests all, read_fields<api::KeyDigests>(bytes, "the answer of a node"));
+  if (all.size() == keys.size()) return all;
+  return Status(ErrorCode::kCorruption, "a node has not answered for each key");
+}
+
+Result<index::GroupAnswer> Target::ask_index(api::KeyspaceRef keyspace, GroupId group,
+                                             const index::GroupQuestion& question) const {
+  FLUX_TRY(const std::string bytes, call(api::AskIndex{keyspace, group, write_fields(question)}));
+  return read_fields<index::GroupAnswer>(bytes, "the answer about an index");
+}
+
 }  // namespace flux::backup

@@ -7,6 +7,7 @@
 #include "api/backup_calls.h"
 #include "backup/connection.h"
 #include "ctrl/command.h"
+#include "index/group_reads.h"
 
 namespace flux::backup {
 
@@ -27,6 +28,16 @@ class Target {
   Status set_libraries(std::string stored) const { return call(api::LoadLibraries{std::move(stored)}).status(); }
   // `request`: see api::LoadKeys. An import sends its loads again if another import, or another thread, has fenced.
   Result<api::LoadCounts> write(std::string_view request) const;
+
+  // Whether the node knows the calls below, as those of release 0.2 do not.
+  Result<bool> can_read_keys() const;
+  // As write(), for the loads of a restore into a live cluster.
+  Result<api::LoadOutcomes> write_each(std::string_view request) const;
+  Result<bool> has_key(api::KeyspaceRef keyspace, const std::string& key) const;
+  // See api::DigestKeys.
+  Result<api::KeyDigests> digests(api::KeyspaceRef keyspace, const std::vector<std::string>& keys) const;
+  Result<index::GroupAnswer> ask_index(api::KeyspaceRef keyspace, GroupId group,
+                                       const index::GroupQuestion& question) const;
 
  private:
   static constexpr Micros kPatience = Millis(60'000);

@@ -84,6 +84,11 @@ Status run_restore(const BackupFlags& flags) {
   }
   if (done.expired > 0) say(fmt::format("Left out {} whose time is over.", counted(done.expired, "key")));
   for (const std::string& note : done.notes) say(note);
+  if (!done.repeated_values.empty()) {
+    return {ErrorCode::kPrecondition, fmt::format("a unique index is broken now: {}. 'fluxctl index verify' names all "
+                                                  "such keys",
+                                                  fmt::join(done.repeated_values, "; "))};
+  }
   if (!done.is_partial) return {};
   return {ErrorCode::kDataLoss,
           fmt::format("the backup lacks the log of some groups up to the flush, so keys may be "
