@@ -30,19 +30,23 @@ class ScenarioBackup : public BackupScenario {
     });
   }
 
+  std::map<std::string, std::string> values_at(const backup::ReplayPlan& plan) {
+    const backup::Inventory all = inventory();
+    const auto replay = backup::Replay::run(*repository, all, plan, {}).value();
+    std::map<std::string, std::string> values;
+    for (const backup::Slice& slice : replay->slices()) {
+      auto it = slice.snapshot->iterate(engine::Family::kData, slice.range.start, slice.range.end);
+      for (; it->valid(); it->next()) values.emplace(api::decoded_key(it->key()), kv::read_record(it->value())->value);
+    }
+    return values;
+  }
+
   // The value of each key at each cut.
   std::vector<std::map<std::string, std::string>> all_cuts() {
     std::vector<std::map<std::string, std::string>> cuts;
     const backup::Inventory all = inventory();
     for (backup::LinkNumber link(1); link <= all.newest; link = link + 1) {
-      if (all.span_of(link) == nullptr || !repository->link(link)->cut) continue;
-      const auto replay = backup::Replay::run(*repository, all, {.cut = link}, {}).value();
-      auto& values = cuts.emplace_back();
-      for (const backup::Slice& slice : replay->slices()) {
-        auto it = slice.snapshot->iterate(engine::Family::kData, slice.range.start, slice.range.end);
-        for (; it->valid(); it->next())
-          values.emplace(api::decoded_key(it->key()), kv::read_record(it->value())->value);
-      }
+      if (all.span_of(link) != nullptr && repository->link(link)->cut) cuts.push_back(values_at({.cut = link}));
     }
     return cuts;
   }
@@ -189,6 +193,61 @@ TEST_F(ScenarioBackup, nodes_keep_the_log_for_an_agent_that_is_away) {
   EXPECT_EQ(inventory().history.spans.size(), 1U);
   EXPECT_EQ(inventory().history.bases.size(), 3U);
   EXPECT_EQ(restored(), site->values());
+}
+
+// The leaders' clocks differ by more than a transaction or a hand-over takes, so stamps alone would tear them.
+TEST_F(ScenarioBackup, times_without_cuts_have_whole_transactions_and_all_shards) {
+  for (const int64_t ahead_ms : {-40, 40}) {
+    start();
+    site->nodes.make_leader(1, kOne);
+    site->nodes.make_leader(2, kTwo);
+    site->nodes.set_wall_offset(1, ahead_ms);
+    put_many("k", 50);
+    const std::string one = key_of(kOne), two = key_of(kTwo);
+    std::erase_if(store->objects, [](const auto& each) { return each.first != "config"; });
+    ASSERT_TRUE(run(*make_agent(kFollowing), Millis(500)).ok());
+    const backup::LinkNumber cut = inventory().progress.span.last.link;
+    site->nodes.pass(Millis(2'000));
+    const WallMillis began = site->connection.wall_now();
+    for (int i = 1; i <= 10; ++i) {
+      const std::string value = std::to_string(i);
+      ASSERT_TRUE(site->nodes.write(0, {api::Put{.key = one, .value = value}, api::Put{.key = two, .value = value}})
+                      .status.ok());
+      site->nodes.pass(Millis(10));
+    }
+    site->nodes.wait_plan_done(0, begin_move(site->nodes, shards_of(site->nodes, 0, kOne).front(), kTwo));
+    site->nodes.pass(Millis(100));
+    const WallMillis ended = site->connection.wall_now();
+    ASSERT_TRUE(run(*make_agent(kFollowing), Millis(500)).ok());
+    std::set<std::string> seen;
+    for (WallMillis time(began.value() - 50); time < ended; time = time + 7) {
+      auto values = values_at({.cut = cut, .moment = backup::find_moment(*repository, inventory(), cut, time).value()});
+      EXPECT_EQ(values[one], values[two]) << ahead_ms << " " << time - began;
+      EXPECT_EQ(values.size(), 52U) << ahead_ms << " " << time - began;
+      seen.insert(values[one]);
+    }
+    EXPECT_GE(seen.size(), 5U);
+  }
+}
+
+TEST_F(ScenarioBackup, time_that_a_dead_agent_has_not_stored_is_refused) {
+  start();
+  ASSERT_TRUE(run(*make_agent(kFollowing), Millis(500)).ok());
+  put("k", "v");
+  site->nodes.pass(Millis(3'000));
+  const Status refused = restore(*site, {.at = now(), .is_whole = false}).status();
+  EXPECT_NE(refused.message().find("breaks off"), std::string::npos) << refused.to_string();
+}
+
+TEST_F(ScenarioBackup, time_before_another_timeline_is_a_gap) {
+  start();
+  ASSERT_TRUE(run(*make_agent(kFollowing), Millis(500)).ok());
+  const WallMillis unstored = now() + 2'000;
+  start(with(2, 3, 4), 332);
+  site->nodes.pass(Millis(10'000));
+  ASSERT_TRUE(run(*make_agent(kFollowing), Millis(500)).ok());
+  const Status refused = backup::find_cut(*repository, inventory(), unstored, {}).status();
+  EXPECT_NE(refused.message().find("is in a gap"), std::string::npos) << refused.to_string();
 }
 
 TEST_F(ScenarioBackup, B10_dead_agent_fills_no_disk_and_leaves_a_gap) {

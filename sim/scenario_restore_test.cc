@@ -34,11 +34,11 @@ class ScenarioRestore : public BackupScenario {
       return calls-- > 0 ? Status() : Status(ErrorCode::kIo, "killed");
     };
   }
-  void kill_at_first_load(Site& into) {
+  void kill_at_first_load(Site& into, const backup::RestoreOptions& options = {}) {
     into.connection.before = [](std::string_view request) {
       return is_load(request) ? Status(ErrorCode::kIo, "killed") : Status();
     };
-    EXPECT_EQ(restore(into, {}).status().code(), ErrorCode::kIo);
+    EXPECT_EQ(restore(into, options).status().code(), ErrorCode::kIo);
     into.connection.before = nullptr;
   }
   static constexpr auto live = [](backup::RestoreOptions options) { return options.is_whole = false, options; };
@@ -371,6 +371,24 @@ TEST_F(ScenarioRestore, killed_restore_goes_on_with_its_cut_when_there_is_a_newe
   create();
   ASSERT_EQ(restore(fresh, {}).status().to_string(), "ok");
   EXPECT_TRUE(fresh.contents() == expected);
+}
+
+TEST_F(ScenarioRestore, killed_restore_goes_on_with_its_time_between_two_cuts) {
+  start();
+  ASSERT_TRUE(run(*make_agent(kFollowing), Millis(500)).ok());
+  std::vector<WallMillis> times;
+  for (const std::string value : {"1", "2", "3"})
+    put("k", value), site->nodes.pass(Millis(2'000)), times.push_back(now());
+  ASSERT_TRUE(run(*make_agent(kFollowing), Millis(500)).ok());
+  site->nodes.pass(Millis(100));
+  for (const std::optional<WallMillis> again : {std::optional<WallMillis>(), std::optional(times[1])}) {
+    Site fresh(346, 1, with(1, 1, 1));
+    kill_at_first_load(fresh, {.at = times[1]});
+    EXPECT_EQ(restore(fresh, {.at = times[0]}).status().code(), ErrorCode::kPrecondition);
+    EXPECT_EQ(restore(fresh, {.at = inventory().progress.span.until}).status().code(), ErrorCode::kPrecondition);
+    ASSERT_EQ(restore(fresh, {.at = again}).status().to_string(), "ok");
+    EXPECT_EQ(fresh.values().at("default/k"), "2");
+  }
 }
 
 TEST_F(ScenarioRestore, cluster_stays_closed_if_keys_are_missing_at_the_end) {

@@ -25,14 +25,18 @@ Result<std::unique_ptr<Agent>> Agent::start(Connection& connection, const Reposi
                                             const AgentOptions& options) {
   FLUX_TRY(Inventory inventory, read_inventory(repository));
   if (!inventory.damage.empty()) log::error("{} -> taking new bases", inventory.damage.front().message());
-  return std::unique_ptr<Agent>(new Agent(connection, repository, options, std::move(inventory)));
+  const LinkNumber newest_cut = inventory.progress.span.last.link;
+  const Result<api::Cut> cut = inventory.progress.is_in_span ? read_cut(repository, newest_cut) : api::Cut();
+  if (!cut.ok() && !is_damage(cut.status())) return cut.status();
+  ChainWriter chain(repository, std::move(inventory), groups_of(cut.ok() ? *cut : api::Cut()));
+  return std::unique_ptr<Agent>(new Agent(connection, repository, options, std::move(chain)));
 }
 
-Agent::Agent(Connection& connection, const Repository& repository, const AgentOptions& options, Inventory inventory)
-    : connection_(connection), repository_(repository), options_(options), chain_(repository, std::move(inventory)) {
+Agent::Agent(Connection& connection, const Repository& repository, const AgentOptions& options, ChainWriter chain)
+    : connection_(connection), repository_(repository), options_(options), chain_(std::move(chain)) {
   const Progress& progress = chain_.progress();
   for (const Base& base : progress.copying) copies_[base.id].node = base.node;
-  if (!options.is_continuous && progress.is_in_span) chain_.start_over(progress.timeline, false);
+  if (!options.is_continuous && progress.is_in_span) chain_.start_over(progress.timeline);
   if (!progress.tails.empty()) log::info("going on where the last agent has ended");
 }
 
@@ -127,7 +131,7 @@ void Agent::adopt_groups(const api::Cut& cut) {
   const Progress& progress = chain_.progress();
   if (cut.timeline != progress.timeline) {
     if (!progress.tails.empty()) log::warn("the cluster has another timeline -> taking new bases");
-    chain_.start_over(cut.timeline, false);
+    chain_.start_over(cut.timeline);
   }
   std::vector<api::GroupLife> gone;
   for (const auto& [life, tail] : progress.tails) {

@@ -43,7 +43,7 @@ class Agent {
   uint64_t copied_bytes() const { return copied_bytes_; }
 
  private:
-  Agent(Connection& connection, const Repository& repository, const AgentOptions& options, Inventory inventory);
+  Agent(Connection& connection, const Repository& repository, const AgentOptions& options, ChainWriter chain);
 
   Result<Micros> work();
   Status follow();

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "backup/moment.h"
 #include "base/crc32c.h"
 #include "ctrl/command.h"
 #include "kv/entry_codec.h"
@@ -35,22 +36,30 @@ std::vector<api::KeyRange> flushed_by(const api::Command& command) {
 
 }  // namespace
 
-ChainWriter::ChainWriter(const Repository& repository, Inventory inventory)
+ChainWriter::ChainWriter(const Repository& repository, Inventory inventory, std::set<api::GroupLife> groups)
     : repository_(repository),
       number_(inventory.newest + 1),
       next_{.previous = std::move(inventory.fingerprint), .progress = std::move(inventory.progress)},
       history_(std::move(inventory.history)),
+      cut_groups_(std::move(groups)),
       stored_tails_(next_.progress.tails),
       complete_at_(next_.progress.span.until) {
   if (!history_.spans.empty()) next_.progress.span = history_.spans.back();
-  if (!inventory.damage.empty()) start_over(next_.progress.timeline, true);
+  if (inventory.damage.empty()) return;
+  start_over(next_.progress.timeline);
+  next_.progress.has_gap = true;
 }
 
-void ChainWriter::start_over(api::TimelineId timeline, bool is_gap) {
+void ChainWriter::end_span() {
+  Progress& progress = next_.progress;
+  progress.has_gap = progress.has_gap || (progress.is_in_span && progress.is_continuous);
+  progress.is_in_span = false;
+}
+
+void ChainWriter::start_over(api::TimelineId timeline) {
+  end_span();
   Progress& progress = next_.progress;
   progress.timeline = timeline;
-  progress.is_in_span = false;
-  progress.has_gap = progress.has_gap || is_gap;
   progress.tails.clear();
   progress.copying.clear();
   stored_tails_.clear();
@@ -63,9 +72,7 @@ void ChainWriter::forget(api::GroupLife life) {
 }
 
 void ChainWriter::lose(api::GroupLife life) {
-  Progress& progress = next_.progress;
-  progress.has_gap = progress.has_gap || (progress.is_in_span && progress.is_continuous);
-  progress.is_in_span = false;
+  end_span();
   forget(life);
 }
 
@@ -154,8 +161,10 @@ void ChainWriter::note_flush(Flushing& group, const std::vector<api::KeyRange>& 
 
 bool ChainWriter::add_cut(api::Cut cut, bool is_continuous) {
   Progress& progress = next_.progress;
-  progress.is_continuous = is_continuous;
   Span& span = progress.span;
+  const bool has_other_groups = std::exchange(cut_groups_, groups_of(cut)) != groups_of(cut);
+  if (has_other_groups && cut.time > span.until + kGroupChangeMaxMs) end_span();
+  progress.is_continuous = is_continuous;
   if (progress.is_in_span && cut.time + kClockSkewMaxMs >= span.until) {
     span.until = std::max(cut.time, span.until + 1);
     if (!has_changes_) return complete_at_ = span.until, false;

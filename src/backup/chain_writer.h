@@ -10,7 +10,8 @@ namespace flux::backup {
 
 class ChainWriter {
  public:
-  ChainWriter(const Repository& repository, Inventory inventory);
+  // `groups`: those of the newest cut.
+  ChainWriter(const Repository& repository, Inventory inventory, std::set<api::GroupLife> groups);
 
   const Progress& progress() const { return next_.progress; }
   // The tails as of the newest stored link.
@@ -21,7 +22,7 @@ class ChainWriter {
 
   // --- These change the next link. REQUIRES: the last call of write() or retry() has succeeded.
   // Every group needs a new base, and the next cut begins a span.
-  void start_over(api::TimelineId timeline, bool is_gap);
+  void start_over(api::TimelineId timeline);
   // The group is gone.
   void forget(api::GroupLife life);
   // Entries of the group are lost, so it needs a new base.
@@ -44,6 +45,7 @@ class ChainWriter {
   Status retry();
 
  private:
+  void end_span();
   void look_at(api::GroupLife life, const api::LoggedEntry& entry);
   // The newest flush of a group.
   struct Flushing {
@@ -57,6 +59,7 @@ class ChainWriter {
   LinkNumber number_;  // of the next link
   Link next_;
   History history_;
+  std::set<api::GroupLife> cut_groups_;  // of the newest cut
   bool has_new_history_ = true;
   bool has_changes_ = true;  // since the last cut
   size_t gathered_bytes_ = 0;

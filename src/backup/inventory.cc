@@ -148,7 +148,7 @@ Result<CutPlace> find_cut(const Repository& repository, const Inventory& invento
     return no_cut(spans.empty() ? "the repository has no complete backup yet" : "the repository has no such timeline");
   }
   if (!time) return best->last;
-  if (const Span* const next = best + 1; *time > best->until && best != &spans.back() && next->follows_gap) {
+  if (const Span* const next = best + 1; *time > best->until && best != &spans.back() && is_gap_between(*best, *next)) {
     return no_cut(fmt::format("{} is in a gap of the backup; the nearest times that it has are {} and {}",
                               date_time_text(*time), date_time_text(best->until), date_time_text(next->first.time)));
   }
@@ -159,6 +159,12 @@ Result<api::Cut> read_cut(const Repository& repository, LinkNumber number) {
   FLUX_TRY(Repository::StoredLink link, repository.link(number));
   if (!link.cut) return Status(ErrorCode::kCorruption, fmt::format("object {} has no cut", link_name(number)));
   return std::move(*link.cut);
+}
+
+std::set<api::GroupLife> groups_of(const api::Cut& cut) {
+  std::set<api::GroupLife> groups;
+  for (const auto& [life, last] : cut.last) groups.insert(life);
+  return groups;
 }
 
 }  // namespace flux::backup

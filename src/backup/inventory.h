@@ -43,5 +43,10 @@ Result<CutPlace> find_cut(const Repository& repository, const Inventory& invento
 Result<CutPlace> find_cut_in(const Repository& repository, const Span& span, WallMillis time);
 
 Result<api::Cut> read_cut(const Repository& repository, LinkNumber link);
+std::set<api::GroupLife> groups_of(const api::Cut& cut);
+// Whether no time between the two spans can be restored, though an agent should have stored them.
+inline bool is_gap_between(const Span& before, const Span& after) {
+  return after.follows_gap && before.until < after.first.time;
+}
 
 }  // namespace flux::backup

@@ -77,9 +77,10 @@ Status Replay::replay(const std::vector<Base>& bases, Workspace& workspace) {
       return {ErrorCode::kCorruption, fmt::format("the stored log of group {} ends with {}, and the cut has {}",
                                                   life.group, group->machine().applied(), cut_.last.at(life))};
     }
-    watch_flushes(*group);
+    if (!plan_.moment) watch_flushes(*group);
   }
   if (plan_.flushes_through > plan_.cut) return apply_links(plan_.cut + 1, plan_.flushes_through, workspace);
+  if (plan_.moment) FLUX_RETURN_IF_ERROR(apply_links(plan_.cut + 1, plan_.moment->last_link, workspace));
   return finish_transactions();
 }
 
@@ -111,8 +112,9 @@ Status Replay::apply_links(LinkNumber first, LinkNumber last, Workspace& workspa
     uint64_t bytes = 0;
     for (const Run& run : link->runs) {
       FLUX_TRY(GroupReplay* const group, group_for(run, number, workspace));
-      if (group != nullptr) FLUX_RETURN_IF_ERROR(group->apply(run));
       bytes += run.entries.size();
+      if (group == nullptr) continue;
+      FLUX_RETURN_IF_ERROR(group->apply(run, plan_.moment ? plan_.moment->through.at(run.life) : Index(UINT64_MAX)));
     }
     meter.add_step(bytes, last.value() + 1 - first.value());
     uint64_t memory = 0;
@@ -125,7 +127,7 @@ Result<GroupReplay*> Replay::group_for(const Run& run, LinkNumber link, Workspac
   const api::GroupLife life = run.life;
   auto found = groups_.find(life);
   // A group that was created after the cut may have got a shard before the flush.
-  if (found == groups_.end() && link > plan_.cut && is_wanted(life.group)) {
+  if (found == groups_.end() && link > plan_.cut && !plan_.moment && is_wanted(life.group)) {
     const auto base = std::ranges::find(inventory_.history.bases, run.lineage, &Base::lineage);
     if (base == inventory_.history.bases.end()) return nullptr;
     Meter meter("reading a base", base->bytes);

@@ -4,6 +4,7 @@
 #include "backup/group_replay.h"
 #include "backup/inventory.h"
 #include "backup/key_ranges.h"
+#include "backup/moment.h"
 
 namespace flux::backup {
 
@@ -17,6 +18,7 @@ struct Slice {
 
 struct ReplayPlan {
   LinkNumber cut;
+  std::optional<Moment> moment;       // the replay goes on to it
   std::optional<GroupId> only_group;  // and group 0
   // The replay goes on beyond the cut, to find the flushes in the links up to this one.
   LinkNumber flushes_through;

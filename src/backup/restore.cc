@@ -42,7 +42,7 @@ class Restoration {
     result_.is_partial = !plan_.has_whole_flush && !options_.group && !has_all_keys();
     FLUX_RETURN_IF_ERROR(refuse_repeated_values());
     if (options_.is_whole) {
-      FLUX_TRY(whole_, WholeRestore::begin(target_, repository, plan_.replay.cut.value()));
+      FLUX_TRY(whole_, WholeRestore::begin(target_, repository, mark_of(plan_.replay)));
     }
     FLUX_RETURN_IF_ERROR(make_keyspaces());
     if (const Status loaded = load_keys(); !loaded.ok()) return whole_ ? leaves_closed(loaded) : loaded;

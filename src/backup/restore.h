@@ -34,6 +34,9 @@ struct RestorePlan {
   bool goes_on = false;         // with a whole restore that has begun
 };
 
+// The api::OpenRestore::cut of a whole restore (docs/formats/backup.md).
+uint64_t mark_of(const ReplayPlan& plan);
+
 struct Restored {
   uint64_t stored = 0;
   uint64_t kept = 0;     // the cluster has these keys already

@@ -21,6 +21,10 @@ constexpr Micros kAgentWaitMax = Millis(120'000);
 constexpr uint64_t kReportAgeMaxMs = 15'000;
 constexpr Micros kFirstCallPatience = Millis(10'000);
 
+// The mark of a moment has this bit, the low bits of its cut's link, and its time.
+constexpr uint64_t kMomentBit = uint64_t{1} << 63;
+constexpr unsigned kTimeBits = 43;
+
 Status refusal(std::string why) { return {ErrorCode::kPrecondition, std::move(why)}; }
 
 const api::BackupReport* report_of(const Repository& repository, const ctrl::State& state) {
@@ -37,6 +41,16 @@ WallMillis logged_until(const Inventory& inventory, const api::BackupReport* rep
 
 bool is_recent(const Flush& flush, WallMillis now) { return flush.until + kRepeatedFlushMs >= now; }
 
+// Whether the cluster has run under an agent at the time of --at, and the repository does not have that time yet.
+bool lacks_time(const RestorePlan& plan, const ctrl::State& state, const api::BackupReport* report, WallMillis now) {
+  const RestoreOptions& options = plan.options;
+  const Progress& progress = plan.inventory.progress;
+  if (!options.at || *options.at > now || options.until_flush || !progress.is_continuous) return false;
+  if (options.timeline.value_or(progress.span.timeline) != progress.span.timeline) return false;
+  const bool is_followed = report != nullptr && state.upkeep.timeline() == progress.span.timeline;
+  return (is_followed || progress.has_gap) && *options.at > logged_until(plan.inventory, report) + kCutAgeMaxMs;
+}
+
 // Reads the inventory, once a running agent has stored what the options ask for.
 Result<ctrl::State> await_agent(const Repository& repository, const Target& target, RestorePlan& plan, WallMillis now) {
   const RestoreOptions& options = plan.options;
@@ -47,15 +61,22 @@ Result<ctrl::State> await_agent(const Repository& repository, const Target& targ
     FLUX_TRY(ctrl::State state, target.state(kFirstCallPatience));
     FLUX_TRY(plan.inventory, read_inventory(repository));
     const api::BackupReport* const report = report_of(repository, state);
+    const Micros waited = connection.now() - began;
+    const auto waited_ms = static_cast<uint64_t>(std::chrono::duration_cast<Millis>(waited).count());
+    const bool is_alive = report != nullptr && report->reported + kReportAgeMaxMs > now + waited_ms;
+    if (lacks_time(plan, state, report, now)) {
+      if (waited < kAgentWaitMin || (is_alive && waited_ms < kReportAgeMaxMs)) continue;
+      return refusal(
+          fmt::format("the stored log breaks off at {0}; if no agent runs, start one first. To restore that "
+                      "time instead, give --at {0}",
+                      date_time_text(logged_until(plan.inventory, report))));
+    }
     if (!needs_now || !plan.inventory.progress.is_continuous || logged_until(plan.inventory, report) >= now)
       return state;
-    const Micros waited = connection.now() - began;
     if (waited < kAgentWaitMin) continue;
     const std::vector<Flush>& flushes = plan.inventory.history.flushes;
     const bool may_lack_flush =
         options.until_flush && !options.at && (flushes.empty() || !is_recent(flushes.back(), now));
-    const auto waited_ms = static_cast<uint64_t>(std::chrono::duration_cast<Millis>(waited).count());
-    const bool is_alive = report != nullptr && report->reported + kReportAgeMaxMs > now + waited_ms;
     if (!may_lack_flush || !is_alive || waited >= kAgentWaitMax) return state;
     if (!std::exchange(has_told, true)) log::info("the newest flush may not be stored yet -> waiting for the agent");
   }
@@ -113,24 +134,49 @@ bool has_group(const api::Cut& cut, GroupId group) {
   return std::ranges::any_of(cut.last, [&](const auto& each) { return each.first.group == group; });
 }
 
-Result<LinkNumber> choose_whole_cut(const Repository& repository, const ctrl::State& state, RestorePlan& plan) {
+// Takes this cut, and the log after it up to `time`.
+Status choose_moment(const Repository& repository, LinkNumber cut, std::optional<WallMillis> time, RestorePlan& plan) {
+  plan.replay.cut = cut;
+  FLUX_TRY(plan.replay.moment, find_moment(repository, plan.inventory, cut, time.value_or(WallMillis())));
+  return {};
+}
+
+// Chooses what an earlier run has chosen.
+Status choose_by_mark(const Repository& repository, uint64_t mark, RestorePlan& plan) {
+  if ((mark & kMomentBit) == 0 && plan.inventory.span_of(LinkNumber(mark)) != nullptr) {
+    return choose_moment(repository, LinkNumber(mark), std::nullopt, plan);
+  }
+  const WallMillis time(mark & ((uint64_t{1} << kTimeBits) - 1));
+  for (const Span& span : plan.inventory.history.spans) {
+    if ((mark & kMomentBit) == 0 || time < span.first.time || time > span.last.time) continue;
+    FLUX_TRY(const CutPlace place, find_cut_in(repository, span, time));
+    if (mark_of({.cut = place.link, .moment = Moment{.time = time}}) != mark) continue;
+    return choose_moment(repository, place.link, time, plan);
+  }
+  return refusal("the cut of the restore that is under way was pruned; 'fluxkv restore --cancel' ends it");
+}
+
+Status choose_whole_cut(const Repository& repository, const ctrl::State& state, WallMillis now, RestorePlan& plan) {
+  const RestoreOptions& options = plan.options;
   const std::optional<api::OpenRestore>& open = state.upkeep.restore;
   plan.goes_on = open.has_value();
   const Status other = refusal("another whole restore is under way; 'fluxkv restore --cancel' ends it");
   if (open && open->repository != repository.id()) return other;
   if (open && open->cut == 0) return refusal("the restore is being cancelled; repeat 'fluxkv restore --cancel'");
-  if (open && plan.inventory.span_of(LinkNumber(open->cut)) == nullptr) {
-    return refusal("the cut of the restore that is under way was pruned; 'fluxkv restore --cancel' ends it");
-  }
-  if (open && !plan.options.at && !plan.options.timeline) return LinkNumber(open->cut);
+  if (open && !options.at && !options.timeline) return choose_by_mark(repository, open->cut, plan);
   // An agent may have stored the new, empty cluster already.
   const bool is_new =
       state.upkeep.timelines.size() == 1 && state.upkeep.timelines[0].cause == api::Timeline::Cause::kFirstBackup;
   const auto is_of_another = [&](const api::Cut& cut) { return !is_new || cut.timeline != state.upkeep.timeline(); };
   FLUX_TRY(const CutPlace place, find_fitting_cut(repository, plan, is_of_another));
+  FLUX_RETURN_IF_ERROR(choose_moment(repository, place.link, options.at, plan));
+  if (!open || mark_of(plan.replay) == open->cut) return {};
   // A time in the future finds a newer cut with every try.
-  if (open && place.link.value() != open->cut && place != plan.inventory.progress.span.last) return other;
-  return open ? LinkNumber(open->cut) : place.link;
+  const bool wants_newest = options.at.value_or(now) >= now && place == plan.inventory.progress.span.last;
+  if (wants_newest) return choose_by_mark(repository, open->cut, plan);
+  return refusal(
+      "a whole restore of another time is under way; it goes on without --at and --timeline, and 'fluxkv "
+      "restore --cancel' ends it");
 }
 
 Result<LinkNumber> choose_flushes(const Repository& repository, RestorePlan& plan) {
@@ -173,26 +219,34 @@ Result<LinkNumber> choose_flushes(const Repository& repository, RestorePlan& pla
   return cut;
 }
 
-Result<LinkNumber> choose_cut(const Repository& repository, const ctrl::State& state, RestorePlan& plan) {
+Status choose_cut(const Repository& repository, const ctrl::State& state, WallMillis now, RestorePlan& plan) {
   const RestoreOptions& options = plan.options;
-  if (options.is_whole) return choose_whole_cut(repository, state, plan);
+  if (options.is_whole) return choose_whole_cut(repository, state, now, plan);
   if (state.upkeep.restore) return refusal("a whole restore is under way; 'fluxkv restore --cancel' ends it");
-  if (options.until_flush) return choose_flushes(repository, plan);
+  if (options.until_flush) {
+    FLUX_TRY(plan.replay.cut, choose_flushes(repository, plan));
+    return {};
+  }
   // After a recovery, only the timeline before has a group that was dropped.
   const auto fits = [&](const api::Cut& cut) { return !options.group || has_group(cut, *options.group); };
   FLUX_TRY(const CutPlace place, find_fitting_cut(repository, plan, fits));
-  return place.link;
+  return choose_moment(repository, place.link, options.at, plan);
 }
 
 }  // namespace
+
+uint64_t mark_of(const ReplayPlan& plan) {
+  return plan.moment ? kMomentBit | plan.cut.value() << kTimeBits | plan.moment->time.value() : plan.cut.value();
+}
 
 Result<RestorePlan> plan_restore(const Repository& repository, const Target& target, const RestoreOptions& options,
                                  WallMillis now) {
   RestorePlan plan{.options = options, .replay = {.only_group = options.group}};
   FLUX_TRY(const ctrl::State state, await_agent(repository, target, plan, now));
-  FLUX_TRY(plan.replay.cut, choose_cut(repository, state, plan));
+  FLUX_RETURN_IF_ERROR(choose_cut(repository, state, now, plan));
   FLUX_TRY(plan.cut, read_cut(repository, plan.replay.cut));
-  FLUX_RETURN_IF_ERROR(check_version_reached(std::max(kVersion2, plan.cut.version), state.version));
+  const ClusterVersion version = plan.replay.moment ? plan.replay.moment->version : plan.cut.version;
+  FLUX_RETURN_IF_ERROR(check_version_reached(std::max(kVersion2, version), state.version));
   if (plan.cut.is_torn && !options.best_effort) {
     return refusal(
         "the cut was taken during a recovery that could not end, so ranges may be missing or old; "

@@ -48,7 +48,7 @@ void add_workspace_flags(CLI::App& command, backup::WorkspaceOptions& options) {
 
 void add_restore_flags(CLI::App& command, BackupFlags& flags) {
   backup::RestoreOptions& options = flags.restore;
-  add_parsed(command, "--at", "TIME", "Take the newest cut at or before this time, such as 2026-01-31T12:00:00Z",
+  add_parsed(command, "--at", "TIME", "Restore the keys as they were at this time, such as 2026-01-31T12:00:00Z",
              [&options](const std::string& text) {
                const Result<WallMillis> time = parse_date_time(text);
                if (time.ok()) options.at = *time;

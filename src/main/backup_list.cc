@@ -15,7 +15,7 @@ boost::json::object inventory_json(const backup::Repository& repository, const b
   boost::json::array spans, gaps, flushes, bases, damage;
   const backup::Span* before = nullptr;
   for (const backup::Span& span : inventory.history.spans) {
-    if (before != nullptr && span.follows_gap) {
+    if (before != nullptr && backup::is_gap_between(*before, span)) {
       gaps.push_back({{"from", date_time_text(before->until)}, {"until", date_time_text(span.first.time)}});
     }
     spans.push_back({{"timeline", timeline_text(span.timeline)},
@@ -47,7 +47,7 @@ Rows inventory_rows(const backup::History& history) {
   Rows rows{{"WHAT", "FROM", "UNTIL", "TIMELINE"}};
   const backup::Span* before = nullptr;
   for (const backup::Span& span : history.spans) {
-    if (before != nullptr && span.follows_gap) {
+    if (before != nullptr && backup::is_gap_between(*before, span)) {
       rows.push_back({"gap", date_time_text(before->until), date_time_text(span.first.time)});
     }
     rows.push_back({span.until == span.first.time ? "backup" : "continuous", date_time_text(span.first.time),

@@ -24,6 +24,9 @@ void explain(const backup::RestorePlan& plan) {
   const backup::RestoreOptions& options = plan.options;
   say(fmt::format("The cut is that of {}, timeline {:016x}.", date_time_text(plan.cut.time),
                   plan.cut.timeline.value()));
+  if (plan.replay.moment) {
+    say(fmt::format("The log after it is applied up to {}.", date_time_text(plan.replay.moment->time)));
+  }
   const backup::Span* const span = plan.inventory.span_of(plan.replay.cut);
   if (options.at && span != nullptr && *options.at > span->until + 2'000 && !options.until_flush) {
     say(fmt::format("The backup has nothing newer at that time; it ends {} earlier.",

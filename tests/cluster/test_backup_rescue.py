@@ -52,3 +52,42 @@ def test_a_restore_that_would_repeat_a_unique_value_is_refused():
             client_of(fresh).execute_command("FT.CREATE twins PREFIX 1 twin: SCHEMA mail TAG UNIQUE")
             assert "drop the index" in repository.restore(fresh, "--yes", code=1)
             assert client_of(fresh).keys() == []
+
+
+def test_a_time_at_which_the_agent_was_away_is_restored():
+    with Cluster(1, flags=["--groups", "2"]) as cluster, Repository() as repository, Cluster(1) as fresh:
+        client, keys, times = client_of(cluster), [f"count{i}" for i in range(8)], []
+        with repository.agent(cluster):
+            client.mset(dict.fromkeys(keys, 0))
+        time.sleep(1.1)  # a cut stands for a second
+        for _ in range(3):
+            transaction = client.pipeline()
+            for key in keys * 10:
+                transaction.incr(key)
+            transaction.execute()
+            time.sleep(0.005)  # times have milliseconds
+            times.append(now())
+        client.flushall()
+        with repository.agent(cluster):
+            pass
+        assert repository.list()["gaps"] == []
+        for number, at in enumerate(times, 1):
+            repository.restore(cluster, "--at", at, "-k", "default", "--as", f"past{number}", "--yes")
+            assert client_of(cluster, db=f"past{number}").mget(keys) == [b"%d0" % number] * 8
+        repository.restore(fresh, "--at", times[1], "--yes")
+        assert client_of(fresh).mget(keys) == [b"20"] * 8
+
+
+def test_a_time_whose_log_is_not_stored_is_a_gap():
+    with Cluster(1) as cluster, Repository() as repository:
+        with repository.agent(cluster):
+            client_of(cluster).set("key", "old")
+        cluster.ctl("group", "add")
+        client_of(cluster).set("key", "new")
+        time.sleep(2.1)  # a shorter time is no gap
+        at = now()
+        with repository.agent(cluster):
+            pass
+        (gap,) = repository.list()["gaps"]
+        assert gap["from"] < at[:23] < gap["until"]
+        assert "is in a gap" in repository.restore(cluster, "--at", at, "-k", "default", "--yes", code=1)
