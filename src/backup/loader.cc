@@ -31,10 +31,10 @@ Status check_restoring(const api::LoadCounts& counts) {
 
 }  // namespace
 
-Status Loader::add(api::KeyspaceRef keyspace, const engine::Snapshot& snapshot, std::string_view encoded_key,
-                   const kv::Record& record) {
+Status Loader::add_as(std::string_view key, api::KeyspaceRef keyspace, const engine::Snapshot& snapshot,
+                      std::string_view encoded_key, const kv::Record& record) {
   FLUX_RETURN_IF_ERROR(use_keyspace(keyspace));
-  const api::Load load{.key = api::decoded_key(encoded_key),
+  const api::Load load{.key = key,
                        .mode = mode_,
                        .type = record.type,
                        .version = mode_ == api::Load::Mode::kExact ? record.version : Version(),
@@ -70,6 +70,7 @@ Status Loader::gather(api::Load load, std::string_view encoded_key) {
   load.key = keep(load.key);
   load.contents = keep(load.contents);
   gathered_.emplace_back(load);
+  if (on_kept_) gathered_keys_.emplace_back(encoded_key);
   last_key_ = encoded_key;
   return {};
 }
@@ -97,6 +98,7 @@ Status Loader::add_pieces(api::Load load, std::string_view encoded_key, Pieces p
     if (!outcome.ok()) return outcome.status();
     if (*outcome == kBroken) continue;
     ++counts_[*outcome];
+    if (*outcome == kKept && on_kept_) on_kept_(encoded_key);
     // Keys before it may still be gathered.
     if (gathered_.empty() && under_way_.empty()) loaded_through_ = encoded_key;
     return {};
@@ -123,8 +125,11 @@ Result<api::Load::Outcome> Loader::send_piece(const api::Load& load) {
 }
 
 std::future<Result<api::LoadCounts>> Loader::write_later(std::shared_ptr<const std::string> request) const {
-  const std::launch launch = target_.connection().is_thread_safe() ? std::launch::async : std::launch::deferred;
-  return std::async(launch, [this, bytes = std::move(request)] { return target_.write(*bytes); });
+  return std::async(launch(), [this, bytes = std::move(request)] { return target_.write(*bytes); });
+}
+
+std::launch Loader::launch() const {
+  return target_.connection().is_thread_safe() ? std::launch::async : std::launch::deferred;
 }
 
 Result<api::Load::Outcome> Loader::await_oldest_piece(bool& was_early) {
@@ -150,16 +155,35 @@ Status Loader::send_gathered() {
   on_sent_(request.size());
   const size_t batches_max = std::clamp<size_t>(kUnderWayBytes / request.size(), 2, kBatchesUnderWayMax);
   while (under_way_.size() >= batches_max) FLUX_RETURN_IF_ERROR(await_oldest());
-  under_way_.push_back({last_key_, write_later(std::make_shared<const std::string>(std::move(request)))});
+  auto write = [this, request = std::move(request), keys = std::exchange(gathered_keys_, {})]() mutable {
+    return write_batch(request, std::move(keys));
+  };
+  under_way_.push_back({last_key_, std::async(launch(), std::move(write))});
   return {};
+}
+
+Result<Loader::Answer> Loader::write_batch(std::string_view request, std::vector<std::string> keys) const {
+  Answer answer;
+  if (keys.empty()) {
+    FLUX_TRY(answer.counts, target_.write(request));
+    return answer;
+  }
+  FLUX_TRY(const api::LoadOutcomes outcomes, target_.write_each(request));
+  if (outcomes.size() != keys.size()) return Status(ErrorCode::kCorruption, "a node has not answered for each key");
+  for (size_t i = 0; i < keys.size(); ++i) {
+    ++answer.counts[outcomes[i]];
+    if (outcomes[i] == api::Load::Outcome::kKept) answer.kept.push_back(std::move(keys[i]));
+  }
+  return answer;
 }
 
 Status Loader::await_oldest() {
   Batch batch = std::move(under_way_.front());
   under_way_.pop_front();
-  FLUX_TRY(const api::LoadCounts counts, batch.answer.get());
-  FLUX_RETURN_IF_ERROR(check_restoring(counts));
-  for (const auto& [outcome, count] : counts) counts_[outcome] += count;
+  FLUX_TRY(const Answer answer, batch.answer.get());
+  FLUX_RETURN_IF_ERROR(check_restoring(answer.counts));
+  for (const auto& [outcome, count] : answer.counts) counts_[outcome] += count;
+  for (const std::string& key : answer.kept) on_kept_(key);
   loaded_through_ = std::move(batch.last_key);
   return {};
 }

@@ -41,6 +41,7 @@ class Restoration {
     if (plan_.cut.is_torn && !options_.group) note_missing_ranges();
     result_.is_partial = !plan_.has_whole_flush && !options_.group && !has_all_keys();
     FLUX_RETURN_IF_ERROR(refuse_repeated_values());
+    FLUX_RETURN_IF_ERROR(prepare_kept_keys());
     if (options_.is_whole) {
       FLUX_TRY(whole_, WholeRestore::begin(target_, repository, mark_of(plan_.replay)));
     }
@@ -128,9 +129,8 @@ class Restoration {
   Result<std::vector<std::string>> repeated_values(Existing existing) const {
     FLUX_TRY(const ctrl::State state, target_.state());
     for (const auto& [id, index] : state.indexes) {
-      const auto transfer =
-          std::ranges::find(transfers_, state.config().keyspace(index.keyspace.id)->name, &Transfer::name);
-      if (transfer == transfers_.end() || !index.has_unique_field()) continue;
+      const Transfer* const transfer = transfer_into(state, index);
+      if (transfer == nullptr || !index.has_unique_field()) continue;
       // An earlier run of this restore has created the index.
       if (options_.is_whole && replay_.state().indexes.contains(id)) continue;
       Arrivals arrivals{.source = transfer->source->ref(), .prefix = options_.prefix};
@@ -142,6 +142,31 @@ class Restoration {
       if (!repeated.empty()) return repeated;
     }
     return std::vector<std::string>();
+  }
+
+  Status prepare_kept_keys() {
+    const std::string& beside = options_.beside;
+    if (options_.replaces || (!options_.until_flush && beside.empty())) return {};
+    FLUX_TRY(const bool can_read, target_.can_read_keys());
+    if (!can_read && !beside.empty()) return {ErrorCode::kUnsupported, "--beside needs newer nodes; use -k with --as"};
+    if (!can_read) result_.notes.emplace_back("The nodes are too old to name kept keys; -k with --as has their values.");
+    if (can_read) kept_.emplace(target_, beside);
+    FLUX_TRY(const ctrl::State state, target_.state());
+    const auto may_cover = [&](const std::string& each) { return each.starts_with(beside) || beside.starts_with(each); };
+    for (const auto& [id, index] : state.indexes) {
+      if (beside.empty() || !index.has_unique_field() || std::ranges::none_of(index.prefixes, may_cover)) continue;
+      if (transfer_into(state, index) == nullptr) continue;
+      return {ErrorCode::kPrecondition, fmt::format("the unique index {} covers the keys of --beside. Nothing is "
+                                                    "changed; give it another text, or use -k with --as",
+                                                    index.name)};
+    }
+    return {};
+  }
+
+  // Null: no key goes into the keyspace of the index.
+  const Transfer* transfer_into(const ctrl::State& state, const api::IndexDefinition& index) const {
+    const auto found = std::ranges::find(transfers_, state.config().keyspace(index.keyspace.id)->name, &Transfer::name);
+    return found != transfers_.end() ? &*found : nullptr;
   }
 
   Status make_keyspaces() {
@@ -174,6 +199,7 @@ class Restoration {
                   : options_.replaces ? kReplace
                                       : kKeep,
                   [&meter](size_t sent) { meter.add(sent); });
+    if (kept_) loader.tell_kept([this](std::string_view key) { kept_->add(key); });
     KeyRanges sent;
     for (const auto& [slice, transfer] : work) {
       // Batches overtake each other, and these may have the same keys.
@@ -183,11 +209,13 @@ class Restoration {
     FLUX_RETURN_IF_ERROR(loader.drain());
     result_.stored += loader.count(api::Load::Outcome::kStored);
     (whole_ ? result_.stored : result_.kept) += loader.count(api::Load::Outcome::kKept);
+    if (kept_) result_.differences = kept_->differences();
     result_.expired = loader.count(api::Load::Outcome::kExpired);
     return {};
   }
 
   Status load_slice(const Slice& slice, Transfer& transfer, Loader& loader) {
+    const auto settle = [&] { return kept_->settle(*slice.snapshot, transfer.destination, transfer.name); };
     const auto it = slice.snapshot->iterate(engine::Family::kData, slice.range.start, slice.range.end);
     for (; it->valid(); it->next()) {
       if (!api::decoded_key(it->key()).starts_with(options_.prefix)) continue;
@@ -200,8 +228,12 @@ class Restoration {
       }
       FLUX_RETURN_IF_ERROR(loader.add(transfer.destination, *slice.snapshot, it->key(), record));
       if (whole_) FLUX_RETURN_IF_ERROR(whole_->note_progress(loader.loaded_through()));
+      if (kept_ && kept_->pending() > 0) FLUX_RETURN_IF_ERROR(settle());
     }
-    return it->status();
+    FLUX_RETURN_IF_ERROR(it->status());
+    if (!kept_) return {};
+    FLUX_RETURN_IF_ERROR(loader.drain());
+    return settle();
   }
 
   Status end_whole() {
@@ -230,6 +262,7 @@ class Restoration {
   std::vector<Slice> slices_;
   std::vector<Transfer> transfers_;
   std::optional<WholeRestore> whole_;
+  std::optional<KeptKeys> kept_;
   Restored result_;
 };
 

@@ -2,6 +2,7 @@
 // After a kill, the same options go on.
 #pragma once
 
+#include "backup/kept_keys.h"
 #include "backup/replay.h"
 #include "backup/target.h"
 
@@ -20,6 +21,7 @@ struct RestoreOptions {
   std::string prefix;
   std::optional<GroupId> group;
   bool replaces = false;
+  std::string beside;  // see KeptKeys
   bool until_flush = false;
 };
 
@@ -39,13 +41,14 @@ uint64_t mark_of(const ReplayPlan& plan);
 
 struct Restored {
   uint64_t stored = 0;
-  uint64_t kept = 0;     // the cluster has these keys already
-  uint64_t expired = 0;  // their deadlines have passed
+  uint64_t kept = 0;        // the cluster has these keys already
+  uint64_t expired = 0;     // their deadlines have passed
+  Differences differences;  // among the kept keys; only with `until_flush` or `beside`
   std::vector<std::string> keyspaces;
   size_t users = 0;
   size_t scripts = 0;
-  bool is_partial = false;         // the stored log may have only a part of the flush
-  std::vector<std::string> notes;  // for the operator
+  bool is_partial = false;                   // the stored log may have only a part of the flush
+  std::vector<std::string> notes;            // for the operator
   std::vector<std::string> repeated_values;  // some unique values that clients have taken during the restore
 };
 

@@ -79,6 +79,8 @@ void add_restore_flags(CLI::App& command, BackupFlags& flags) {
   command.add_option("--existing", flags.existing, "What happens to a key that the live cluster has; default: keep")
       ->type_name("keep|replace")
       ->transform(CLI::IsMember({"keep", "replace"}, CLI::ignore_case).description(""));
+  add("--beside", options.beside, "TEXT",
+      "If a key that is kept has another value in the backup, store that under this text and the key's name");
   command.add_flag("--until-flush", options.until_flush,
                    "Undo the newest FLUSHALL or FLUSHDB, or the first one after --at, in a live cluster");
   command.add_flag("--best-effort", options.best_effort, "Take a backup of a recovery that could not end");
@@ -158,6 +160,11 @@ Status check_flags(const BackupFlags& flags) {
   if (!restore.as.empty() && restore.keyspace.empty()) return invalid_argument("--as needs -k");
   if (!flags.existing.empty() && is_whole_restore(flags)) {
     return invalid_argument("--existing is for a live cluster, so it needs -k or --all-keyspaces");
+  }
+  if (!restore.beside.empty() && (is_whole_restore(flags) || flags.existing == "replace")) {
+    return invalid_argument(
+        "--beside is for keys that a live cluster keeps, so it needs -k, --all-keyspaces or "
+        "--until-flush, and no --existing replace");
   }
   return {};
 }

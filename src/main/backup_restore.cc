@@ -46,6 +46,28 @@ void explain(const backup::RestorePlan& plan) {
                                                     : ", as they were just before the first flush deleted them";
   say(fmt::format("The restore brings {}{}. Keys that exist {}, and none is deleted.", which_keys(options), when,
                   options.replaces ? "are replaced" : "stay"));
+  if (!options.beside.empty()) {
+    say(fmt::format("If such a key has another value in the backup, that is stored as '{}KEY'.",
+                    api::key_text(options.beside)));
+  } else if (options.until_flush && !options.replaces) {
+    say("With --beside TEXT, their old values are stored as well, under TEXT and the name of the key.");
+  }
+}
+
+void name_differences(const backup::Differences& differences, bool are_stored) {
+  if (differences.count == 0) return;
+  say(fmt::format("{} of the backup {} not under the old name, because the key has another value now:",
+                  counted(differences.count, "value"), differences.count == 1 ? "is" : "are"));
+  for (const backup::DifferingKey& each : differences.first) {
+    say(fmt::format("  '{}' in keyspace {}: {}", api::key_text(each.key), each.keyspace,
+                    are_stored ? fmt::format("the old value is in '{}'", api::key_text(each.beside)) : "NOT RESTORED"));
+  }
+  if (const uint64_t more = differences.count - differences.first.size(); more > 0) {
+    say(fmt::format("  and {} more", more));
+  }
+  if (are_stored) return;
+  say("To get the old values beside these keys, repeat the command with '--beside old:'. Add --prefix with the name of "
+      "a key, or the command also brings back again what clients have deleted since this restore.");
 }
 
 Status cancel_whole_restore(const BackupFlags& flags, const backup::Target& target) {
@@ -85,6 +107,7 @@ Status run_restore(const BackupFlags& flags) {
   } else if (done.kept > 0) {
     say(fmt::format("Kept {} that the cluster had.", counted(done.kept, "key")));
   }
+  name_differences(done.differences, !options.beside.empty());
   if (done.expired > 0) say(fmt::format("Left out {} whose time is over.", counted(done.expired, "key")));
   for (const std::string& note : done.notes) say(note);
   if (!done.repeated_values.empty()) {
