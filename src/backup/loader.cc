@@ -34,11 +34,16 @@ Status check_restoring(const api::LoadCounts& counts) {
 Status Loader::add_as(std::string_view key, api::KeyspaceRef keyspace, const engine::Snapshot& snapshot,
                       std::string_view encoded_key, const kv::Record& record) {
   FLUX_RETURN_IF_ERROR(use_keyspace(keyspace));
+  // A hash whose fields are all over must not replace a key. The clock of the group decides, as for other keys.
+  std::optional<WallMillis> deadline = record.deadline;
+  if (record.last_field_deadline != types::kNever && record.last_field_deadline <= target_.connection().wall_now()) {
+    deadline = std::min(deadline.value_or(types::kNever), record.last_field_deadline);
+  }
   const api::Load load{.key = key,
                        .mode = mode_,
                        .type = record.type,
                        .version = mode_ == api::Load::Mode::kExact ? record.version : Version(),
-                       .deadline = record.deadline,
+                       .deadline = deadline,
                        .contents = record.packed_string()};
   if (record.is_packed_string()) return gather(load, encoded_key);
   return add_pieces(load, encoded_key, [&](PieceVisitor take) {

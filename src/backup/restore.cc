@@ -19,7 +19,7 @@ struct Transfer {
   std::string name;
   api::KeyspaceRef destination;
   uint64_t keys = 0;
-  uint64_t lasting_keys = 0;  // without a deadline
+  uint64_t lasting_keys = 0;  // those that cannot expire
 };
 
 Status leaves_closed(const Status& failure) {
@@ -221,7 +221,7 @@ class Restoration {
       if (!api::decoded_key(it->key()).starts_with(options_.prefix)) continue;
       FLUX_TRY(const kv::Record record, kv::read_record(it->value()));
       ++transfer.keys;
-      if (!record.deadline) ++transfer.lasting_keys;
+      if (!record.deadline && record.last_field_deadline == types::kNever) ++transfer.lasting_keys;
       if (whole_ && !whole_->loaded_before().empty() && it->key() <= whole_->loaded_before()) {
         ++result_.stored;
         continue;

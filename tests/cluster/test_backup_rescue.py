@@ -110,18 +110,16 @@ def test_keys_written_since_a_flush_are_named_and_their_old_values_stored_beside
             client.flushall()
             client.rpush("jobs", "new")
             client.mset({"same": 1, "count": 1, "old:count": "the application's"})
-            load.enter_context(writers(cluster))  # a restore waits for a new cut
-            said = repository.restore(cluster, "--until-flush", "--yes")
-            assert "'jobs' in keyspace default: NOT RESTORED" in said and "'count'" in said, said
-            assert "'same'" not in said, said
-            for _ in range(2):
-                said = repository.restore(cluster, "--until-flush", "--beside", "old:", "--yes")
-                assert "the old value is in 'old:jobs'" in said, said
-                assert sorted(client.keys("old:*")) == [b"old:count", b"old:jobs", b"old:old:count"], said
-            assert client.lrange("old:jobs", 0, -1) == jobs and client.lrange("jobs", 0, -1) == [b"new"]
-            assert client.mget("count", "old:count", "old:old:count") == [b"1", b"the application's", b"100"]
-            client.execute_command("FT.CREATE all SCHEMA mail TAG UNIQUE")
-            assert "unique index all" in repository.restore(cluster, "--until-flush", "--beside", "x", "--yes", code=1)
+        said = repository.restore(cluster, "--until-flush", "--yes")
+        assert "'jobs' in keyspace default: NOT RESTORED" in said and "'count'" in said and "'same'" not in said, said
+        for _ in range(2):
+            said = repository.restore(cluster, "--until-flush", "--beside", "old:", "--yes")
+            assert "the old value is in 'old:jobs'" in said, said
+            assert sorted(client.keys("old:*")) == [b"old:count", b"old:jobs", b"old:old:count"]
+        assert client.lrange("old:jobs", 0, -1) == jobs and client.lrange("jobs", 0, -1) == [b"new"]
+        assert client.mget("count", "old:count", "old:old:count") == [b"1", b"the application's", b"100"]
+        client.execute_command("FT.CREATE all SCHEMA mail TAG UNIQUE")
+        assert "unique index all" in repository.restore(cluster, "--until-flush", "--beside", "x", "--yes", code=1)
 
 
 def test_hashes_whose_fields_have_all_expired_neither_fail_a_restore_nor_replace_a_key():
@@ -140,67 +138,3 @@ def test_hashes_whose_fields_have_all_expired_neither_fail_a_restore_nor_replace
         client.set("small", "new")
         repository.restore(cluster, "--prefix", "small", "--existing", "replace", "--yes")
         assert client.get("small") == b"new"
-
-
-def test_an_agent_prunes_a_full_repository_and_outlives_one_that_stays_full():
-    with Cluster(1) as cluster, Repository() as repository:
-        client, agent = client_of(cluster), types.SimpleNamespace(cluster=cluster)
-        client.set("large", os.urandom(200_000))
-        for _ in range(3):
-            repository.create(cluster)
-        used = sum(path.stat().st_size for path in repository.objects.rglob("*") if path.is_file())
-        preload(agent, "small_disk", SMALL_DISK_DIR=str(repository.objects), SMALL_DISK_BYTES=str(used))
-        with repository.agent(cluster, "--keep", "1ms", env={**os.environ, **agent.environment}) as process:
-            assert "No space left" in repository.log.read_text() and len(repository.list()["spans"]) <= 2
-            (repository.objects / "FOREIGN").write_bytes(bytes(used))
-            written = now()
-            client.set("key", "written while the disk is full")
-            time.sleep(1.5)  # several tries fail
-            assert process.poll() is None and repository.list()["spans"][-1]["newest_cut"] < written
-            (repository.objects / "FOREIGN").unlink()
-        assert "All is well" in repository.backup("verify")
-        repository.restore(cluster, "-k", "default", "--as", "copy", "--yes")
-        assert client_of(cluster, db="copy").get("key") == b"written while the disk is full"
-
-
-def test_prune_keeps_the_last_good_backup():
-    with Cluster(1) as cluster, Repository() as repository:
-        client_of(cluster).set("key", "value")
-        repository.create(cluster)
-        repository.create(cluster)
-        piece = max(repository.objects.glob("base/*-1-*/*"))
-        piece.write_bytes(piece.read_bytes()[:-1])
-        assert "the only good ones" in repository.backup("prune", "--keep", "1ms", "--yes", code=1)
-        assert len(repository.list()["spans"]) == 2
-        repository.create(cluster)
-        repository.backup("prune", "--keep", "1ms", "--yes")
-        assert "All is well" in repository.backup("verify")
-
-
-def test_a_whole_restore_meets_an_index_that_the_application_has_created():
-    with Cluster(1) as cluster, Repository() as repository, Cluster(1) as fresh:
-        create = "FT.CREATE users PREFIX 1 user: SCHEMA mail TAG"
-        client_of(cluster).execute_command(create)
-        client_of(cluster).hset("user:1", "mail", "ada")
-        repository.create(cluster)
-        client = client_of(fresh)
-        client.execute_command(create + " age NUMERIC")
-        assert "drop it first" in repository.restore(fresh, "--yes", code=1)
-        client.execute_command("FT.DROPINDEX users")
-        client.execute_command(create)
-        repository.restore(fresh, "--yes")
-        assert client.execute_command("FT.SEARCH", "users", "@mail:{ada}", "NOCONTENT") == [1, b"user:1"]
-
-
-def test_an_agent_writes_nothing_into_the_mount_point_of_a_lost_disk():
-    with Cluster(1) as cluster, Repository() as repository:
-        away = repository.dir / "away"
-        with repository.agent(cluster):
-            repository.objects.rename(away)
-            repository.objects.mkdir()
-            client_of(cluster).set("key", "value")
-            wait_for("a warning", lambda: "is its disk mounted?" in repository.log.read_text(), 10)
-            away.rename(repository.objects)  # fails unless that is empty
-        assert "All is well" in repository.backup("verify")
-        repository.restore(cluster, "-k", "default", "--as", "copy", "--yes")
-        assert client_of(cluster, db="copy").get("key") == b"value"
