@@ -426,6 +426,53 @@ TEST_F(ScenarioBackup, single_backup_gives_up_when_the_store_stays_away) {
   EXPECT_EQ(run(*make_agent({}), Millis(60'000)).code(), ErrorCode::kUnavailable);
 }
 
+TEST_F(ScenarioBackup, agent_outlives_a_store_that_refuses_for_a_while) {
+  start();
+  const auto agent = make_agent({.is_continuous = true, .interval = Millis(100), .base_every = Millis(2'000)});
+  for (const ErrorCode code : {ErrorCode::kPermissionDenied, ErrorCode::kNoSpace, ErrorCode::kIo}) {
+    store->failure = code;
+    store->fate = [](const std::string&) { return StoreFate::kRefused; };
+    put(std::string(to_string(code)), "v");
+    ASSERT_EQ(run(*agent, Millis(40'000)).to_string(), "ok");
+    store->fate = nullptr;
+    ASSERT_EQ(run(*agent, Millis(2'000)).to_string(), "ok");
+    EXPECT_EQ(restored(), site->values());
+  }
+  EXPECT_EQ(inventory().history.spans.size(), 1U);
+  expect_sound();
+}
+
+TEST_F(ScenarioBackup, prune_goes_on_after_it_could_not_store_its_start) {
+  start();
+  const auto agent = make_agent({.is_continuous = true, .interval = Millis(100), .base_every = Millis(1'000)});
+  for (int i = 0; i < 30; ++i) {
+    put("k", std::to_string(i));
+    ASSERT_TRUE(run(*agent, Millis(200)).ok());
+  }
+  store->failure = ErrorCode::kNoSpace;
+  store->fate = [](const std::string& name) { return name.starts_with("start/") ? StoreFate::kRefused : StoreFate::kDone; };
+  const auto prune = [&] { return backup::prune(*repository, backup::plan_prune(*repository, now(), Millis(500)).value()); };
+  const size_t objects = store->objects.size();
+  EXPECT_EQ(prune().status().code(), ErrorCode::kNoSpace);
+  EXPECT_LT(store->objects.size(), objects / 2);
+  store->fate = nullptr;
+  ASSERT_TRUE(prune().ok());
+  expect_sound();
+  EXPECT_EQ(restored(), site->values());
+}
+
+TEST_F(ScenarioBackup, prune_deletes_the_pieces_of_a_base_that_was_given_up) {
+  start();
+  create();
+  const std::string given_up = backup::piece_name({.id = 1, .began = inventory().newest}, 0);
+  const std::string under_way = backup::piece_name({.id = 2, .began = inventory().newest + 1}, 0);
+  store->objects[given_up] = store->objects[under_way] = "piece";
+  ASSERT_TRUE(backup::prune(*repository, backup::plan_prune(*repository, now(), Millis(60'000)).value()).ok());
+  EXPECT_FALSE(store->objects.contains(given_up));
+  EXPECT_TRUE(store->objects.contains(under_way));
+  expect_sound();
+}
+
 TEST_F(ScenarioBackup, B14_prune_is_killed_at_every_step) {
   start();
   const auto agent = make_agent({.is_continuous = true, .interval = Millis(200), .base_every = Millis(1'500)});

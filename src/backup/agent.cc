@@ -14,6 +14,8 @@ constexpr size_t kLinkBytes = 8_MiB;
 constexpr Micros kReportEvery = Millis(10'000);
 constexpr Micros kWarnEvery = Millis(10'000);
 constexpr Micros kRetryPause = Millis(200);
+constexpr Micros kRefusalPause = Millis(1'000);
+constexpr Micros kMakeRoomEvery = Millis(10'000);
 // Entries of a cut that are not committed after this time probably never will be.
 constexpr Micros kCommitWaitMax = Millis(1'000);
 constexpr Micros kLastCutWaitMax = Millis(3'000);
@@ -41,22 +43,34 @@ Agent::Agent(Connection& connection, const Repository& repository, const AgentOp
 }
 
 Result<Micros> Agent::step() {
+  const MonoTime began = connection_.now();
   Result<Micros> pause = work();
-  if (!pause.ok()) return bear(pause.status());
+  if (!pause.ok()) return bear(pause.status(), began);
   return pause;
 }
 
-Result<Micros> Agent::bear(Status failure) {
+// Somebody frees space, or renews a credential. A refusal before the first cut is the cluster's, for a wrong user.
+bool Agent::outlives(ErrorCode code) const {
+  const bool is_refusal = code == ErrorCode::kIo || (code == ErrorCode::kPermissionDenied && !cut_.last.empty());
+  return may_pass(code) || (options_.is_continuous && (code == ErrorCode::kNoSpace || is_refusal));
+}
+
+Result<Micros> Agent::bear(Status failure, MonoTime since) {
   const MonoTime now = connection_.now();
-  failing_since_ = failing_since_.value_or(now);
-  if (!may_pass(failure.code())) return failure;
+  failing_since_ = failing_since_.value_or(since);
+  if (!outlives(failure.code())) return failure;
   if (!options_.is_continuous && now >= *failing_since_ + options_.patience) return failure;
+  const bool needs_help = !may_pass(failure.code());
   // An election is not worth a warning.
-  if (now >= next_warning_at_ && (now >= *failing_since_ + options_.interval || cut_.last.empty())) {
-    log::warn("{} -> trying again", failure.message());
+  const bool is_long = now >= *failing_since_ + std::min(options_.interval, kWarnEvery);
+  if (now >= next_warning_at_ && (needs_help || is_long || cut_.last.empty())) {
+    needs_help ? log::error("{} -> the backup stands still, trying again", failure.message())
+               : log::warn("{} -> trying again", failure.message());
     next_warning_at_ = now + kWarnEvery;
+    has_warned_ = true;
   }
-  return std::min({now - *failing_since_ + Millis(5), kRetryPause, options_.interval});
+  if (failure.code() == ErrorCode::kNoSpace) make_room();
+  return needs_help ? kRefusalPause : std::min({now - *failing_since_ + Millis(5), kRetryPause, options_.interval});
 }
 
 Result<Micros> Agent::work() {
@@ -118,10 +132,11 @@ Status Agent::follow() {
   }
   if (!has_bases) return {};
   if (!is_whole) return {ErrorCode::kUnavailable, "an entry of a cut was not committed"};
-  if (!chain_.add_cut(cut_, options_.is_continuous)) return {};
-  FLUX_RETURN_IF_ERROR(chain_.write());
-  if (newest_cut() != chain_.progress().span.first && std::exchange(has_stored_cut_, true)) return {};
-  has_stored_cut_ = true;
+  const bool is_new = chain_.add_cut(cut_, options_.is_continuous);
+  if (is_new) FLUX_RETURN_IF_ERROR(chain_.write());
+  if (copies_.empty() && std::exchange(has_warned_, false)) log::info("the backup goes on");
+  const bool begins_span = is_new && newest_cut() == chain_.progress().span.first;
+  if (std::exchange(has_stored_cut_, true) && !begins_span) return {};
   next_report_at_ = {};
   if (options_.is_continuous) log::info("the backup is complete at {} -> following", date_time_text(cut_.time));
   return {};
@@ -283,20 +298,38 @@ Status Agent::report() {
 }
 
 void Agent::prune_if_due() {
-  if (pruning_.valid() && pruning_.wait_for(Micros(0)) != std::future_status::timeout) {
-    const Result<Start> start = pruning_.get();
-    start.ok() ? chain_.leave_out(*start) : log::error("cannot prune: {}", start.status().message());
-  }
+  if (pruning_.valid() && pruning_.wait_for(Micros(0)) != std::future_status::timeout) end_pruning();
   if (options_.keep == Micros(0) || !has_stored_cut_ || pruning_.valid() || connection_.now() < next_prune_at_) return;
   next_prune_at_ = connection_.now() + std::min<Micros>(options_.keep / 4, std::chrono::hours(1));
+  begin_pruning(chain_.complete_at());
+}
+
+// No cut can be stored now, so the age of the old ones counts from the present.
+void Agent::make_room() {
+  if (pruning_.valid()) end_pruning();
+  if (connection_.now() < next_room_at_) return;
+  const Result<api::Cut> cut = connection_.ask<api::Cut>(api::Tool::kBackup, api::BackupCall(api::TakeCut{}));
+  const bool keeps_all = options_.keep == Micros(0);
+  next_room_at_ = connection_.now() + (keeps_all ? kMakeRoomEvery : std::min(options_.keep / 4, kMakeRoomEvery));
+  // No cut is older than the time 0, so only bases that were given up go then.
+  begin_pruning(keeps_all ? WallMillis() : cut.ok() ? cut->time : chain_.complete_at());
+  end_pruning();
+}
+
+void Agent::begin_pruning(WallMillis now) {
   // One clock that is far ahead must not end the whole history.
-  const WallMillis now = std::min(chain_.complete_at(), connection_.wall_now());
+  now = std::min(now, connection_.wall_now());
   pruning_ = std::async(repository_.launch(), [this, now]() -> Result<Start> {
     FLUX_TRY(const PrunePlan plan, plan_prune(repository_, now, options_.keep));
     FLUX_RETURN_IF_ERROR(prune(repository_, plan).status());
     if (plan.old_bases > 0) log::info("--keep is over -> the oldest cut is of {}", date_time_text(plan.start.cut.time));
     return plan.start;
   });
+}
+
+void Agent::end_pruning() {
+  const Result<Start> start = pruning_.get();
+  start.ok() ? chain_.leave_out(*start) : log::error("cannot prune: {}", start.status().message());
 }
 
 }  // namespace flux::backup

@@ -30,7 +30,8 @@ class Agent {
   static Result<std::unique_ptr<Agent>> start(Connection& connection, const Repository& repository,
                                               const AgentOptions& options);
 
-  // Does the next bit of work. Returns the pause before the next step. An error is final.
+  // Does the next bit of work. Returns the pause before the next step. An error is final. A continuous agent
+  // outlives a store that is full or refuses it.
   Result<Micros> step();
   bool is_done() const { return is_done_; }
   // Stores what has changed since the last cut, if that is possible within a few seconds.
@@ -59,7 +60,12 @@ class Agent {
   void show_progress(uint64_t bytes);
   Status report();
   void prune_if_due();
-  Result<Micros> bear(Status failure);
+  // Deletes what is older than `keep` at that time of the cluster.
+  void begin_pruning(WallMillis now);
+  void end_pruning();
+  void make_room();
+  bool outlives(ErrorCode code) const;
+  Result<Micros> bear(Status failure, MonoTime since);
 
   Connection& connection_;
   const Repository& repository_;
@@ -84,9 +90,11 @@ class Agent {
 
   MonoTime next_report_at_;
   MonoTime next_prune_at_;
+  MonoTime next_room_at_;
   std::future<Result<Start>> pruning_;
   std::optional<MonoTime> failing_since_;
   MonoTime next_warning_at_;
+  bool has_warned_ = false;  // since the last cut
 };
 
 }  // namespace flux::backup

@@ -37,8 +37,8 @@ class ChainWriter {
   // Returns whether the cut must be written, because it differs from the last one by more than the agents' reports.
   // REQUIRES: every group of the cut has a base, and its tail is the cut's entry.
   bool add_cut(api::Cut cut, bool is_continuous);
-  void leave_out(const Start& start) { leave_out_pruned(start, history_); }
 
+  void leave_out(const Start& start) { leave_out_pruned(start, history_); }
   // Stores the next link. kAlreadyExists: another writer has done so.
   Status write();
   // Tries the last write() again if it has failed.

@@ -41,6 +41,17 @@ Result<const Span*> last_with_keys_before(const Repository& repository, const In
   return nullptr;
 }
 
+// Returns the span without the links that are gone, although no start says so: see prune().
+Result<Span> present_part(const Repository& repository, Span span) {
+  FLUX_TRY(const std::vector<std::string> names, repository.store().list("log/", ""));
+  const LinkNumber oldest(names.empty() ? 0 : number_in(names.front()).value_or(0));
+  for (LinkNumber number = oldest; span.first.link < oldest && number <= span.last.link; number = number + 1) {
+    FLUX_TRY(const Repository::StoredLink link, repository.link(number));
+    span.first = link.progress.span.last;
+  }
+  return span;
+}
+
 }  // namespace
 
 Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micros keep) {
@@ -58,14 +69,14 @@ Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micro
     if (span.until >= oldest && span.until <= future) break;
   }
   // A run that was killed may have left old objects.
-  PrunePlan plan{.start = inventory.start};
+  PrunePlan plan{.start = inventory.start, .newest = inventory.newest};
   if (first != nullptr) {
     FLUX_TRY(const Span* const older, last_with_keys_before(repository, inventory, *first));
-    FLUX_TRY(const CutPlace cut, older != nullptr ? older->last : find_cut_in(repository, *first, oldest));
+    FLUX_TRY(const Span present, present_part(repository, *first));
+    FLUX_TRY(const CutPlace cut, older != nullptr ? older->last : find_cut_in(repository, present, oldest));
     FLUX_RETURN_IF_ERROR(read_cut(repository, cut.link).status());
     FLUX_TRY(plan.start, start_at(repository, inventory, cut.link));
   }
-  if (plan.start.cut.link == LinkNumber()) return plan;
   History kept = inventory.history;
   leave_out_pruned(plan.start, kept);
   plan.old_bases = inventory.history.bases.size() - kept.bases.size();
@@ -80,15 +91,20 @@ Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micro
 
 Result<uint64_t> prune(const Repository& repository, const PrunePlan& plan) {
   const Start& start = plan.start;
-  if (start.cut.link == LinkNumber()) return uint64_t{0};
-  FLUX_RETURN_IF_ERROR(repository.put(start_name(start.cut.link), ""));
+  const auto mark = [&] { return repository.put(start_name(start.cut.link), ""); };
+  // Readers should learn of the new start first. But a full store takes it only after some deletions.
+  FLUX_TRY(const LinkNumber stored_start, read_start(repository));
+  Status marked = stored_start >= start.cut.link ? Status() : mark();
+  if (!marked.ok() && marked.code() != ErrorCode::kNoSpace) return marked;
   const auto never = [](const std::string&) { return false; };
   const auto is_kept = [&](const std::string& name) {
     return plan.kept_bases.contains(name.substr(0, name.rfind('/') + 1));
   };
-  const std::string first_new_base = fmt::format("base/{:012}", start.cut.link.value() + 1);
+  const std::string first_new_base = fmt::format("base/{:012}", plan.newest.value() + 1);
   FLUX_TRY(const uint64_t pieces, delete_before(repository, "base/", first_new_base, is_kept));
+  if (!marked.ok()) marked = mark();
   FLUX_TRY(const uint64_t links, delete_before(repository, "log/", link_name(start.link), never));
+  FLUX_RETURN_IF_ERROR(marked.ok() ? marked : mark());
   FLUX_RETURN_IF_ERROR(delete_before(repository, "start/", start_name(start.cut.link), never).status());
   return pieces + links;
 }

@@ -9,7 +9,8 @@ namespace flux::backup {
 
 struct PrunePlan {
   Start start;                       // all zeros: nothing is old enough
-  std::set<std::string> kept_bases;  // their folders; bases that began after the start's cut are kept, too
+  std::set<std::string> kept_bases;  // their folders; bases that began after `newest` are kept, too
+  LinkNumber newest;
   uint64_t old_links = 0;
   uint64_t old_bases = 0;
 };
@@ -17,7 +18,7 @@ struct PrunePlan {
 // Keeps every time of the last `keep` before `now`, the newest cut, and the last cut of a timeline with
 // keys while all newer timelines end without any.
 Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micros keep);
-// Returns the number of deleted objects.
+// Also deletes the pieces of bases that were given up. Needs no free space. Returns the number of deleted objects.
 Result<uint64_t> prune(const Repository& repository, const PrunePlan& plan);
 
 }  // namespace flux::backup

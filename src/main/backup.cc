@@ -15,6 +15,7 @@ namespace flux::main {
 namespace {
 
 constexpr Micros kBackupKeepUsual = std::chrono::hours(7 * 24);
+constexpr Micros kStartPause = Millis(2'000);
 constexpr Micros kToolCallTimeout = Millis(30'000);
 
 Status create_backup(const BackupFlags& flags) {
@@ -36,11 +37,24 @@ Status create_backup(const BackupFlags& flags) {
 Status follow_cluster(const BackupFlags& flags) {
   Signals signals;
   FLUX_TRY(const auto connection, connect_to_cluster(flags));
-  FLUX_TRY(const auto repository, open_repository(flags));
   backup::AgentOptions options = flags.agent;
   options.is_continuous = true;
   options.keep = flags.keep.value_or(kBackupKeepUsual);
-  FLUX_TRY(const auto agent, backup::Agent::start(*connection, *repository, options));
+  std::unique_ptr<backup::Repository> repository;
+  std::unique_ptr<backup::Agent> agent;
+  const auto start = [&]() -> Status {
+    if (repository == nullptr) {
+      FLUX_TRY(repository, open_repository(flags));
+    }
+    FLUX_TRY(agent, backup::Agent::start(*connection, *repository, options));
+    return {};
+  };
+  // Other errors at the start are more often wrong settings than faults that pass.
+  for (Status started = start(); !started.ok(); started = start()) {
+    if (started.code() != ErrorCode::kUnavailable) return started;
+    log::warn("{} -> trying again", started.message());
+    if (signals.wait_for(kStartPause)) return started;
+  }
   log::info("backing up to {}", repository->store().shown());
   notify_ready();
   std::optional<int> signal;

@@ -55,11 +55,11 @@ class Repository:
         return json.loads(self.backup("list", "--json"))
 
     @contextlib.contextmanager
-    def process(self, words, cluster, *flags):
+    def process(self, words, cluster, *flags, **options):
         """Runs a command in the background, and kills it at the end unless it has ended."""
         with open(self.log, "ab") as log:
             process = subprocess.Popen([BIN / "fluxkv", *words, *self.flags, "--connect", endpoints(cluster), *flags],
-                                       stdout=log, stderr=log)
+                                       stdout=log, stderr=log, **options)
         try:
             yield process
         finally:
@@ -67,10 +67,10 @@ class Repository:
             process.wait()
 
     @contextlib.contextmanager
-    def agent(self, cluster, *flags, interval="100ms"):
+    def agent(self, cluster, *flags, interval="100ms", **options):
         """Runs `backup run` from its first cut on, and stops it with SIGTERM, which stores a last cut."""
         known = self.log.read_text().count("-> following") if self.log.exists() else 0
-        with self.process(["backup", "run"], cluster, "--interval", interval, *flags) as process:
+        with self.process(["backup", "run"], cluster, "--interval", interval, *flags, **options) as process:
             wait_for("a first cut", lambda: self.log.read_text().count("-> following") > known, 60)
             yield process
             process.send_signal(signal.SIGTERM)

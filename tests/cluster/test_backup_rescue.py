@@ -1,14 +1,14 @@
 """Goal: on a bad day, the backup tools delete nothing by mistake, do all that was asked or say what is missing, and
 outlive passing faults."""
-import contextlib
 import os
 import time
+import types
 
 import redis
 
 from backups import Repository, fill, fluxkv
 from cluster import Cluster, wait_for
-from test_backup import client_of, now, writers
+from test_backup import client_of, now
 from test_startup import preload
 
 
@@ -138,3 +138,24 @@ def test_hashes_whose_fields_have_all_expired_neither_fail_a_restore_nor_replace
         client.set("small", "new")
         repository.restore(cluster, "--prefix", "small", "--existing", "replace", "--yes")
         assert client.get("small") == b"new"
+
+
+def test_an_agent_prunes_a_full_repository_and_outlives_one_that_stays_full():
+    with Cluster(1) as cluster, Repository() as repository:
+        client, agent = client_of(cluster), types.SimpleNamespace(cluster=cluster)
+        client.set("large", os.urandom(200_000))
+        for _ in range(3):
+            repository.create(cluster)
+        used = sum(path.stat().st_size for path in repository.objects.rglob("*") if path.is_file())
+        preload(agent, "small_disk", SMALL_DISK_DIR=str(repository.objects), SMALL_DISK_BYTES=str(used))
+        with repository.agent(cluster, "--keep", "1ms", env={**os.environ, **agent.environment}) as process:
+            assert "No space left" in repository.log.read_text() and len(repository.list()["spans"]) <= 2
+            (repository.objects / "FOREIGN").write_bytes(bytes(used))
+            written = now()
+            client.set("key", "written while the disk is full")
+            time.sleep(1.5)  # several tries fail
+            assert process.poll() is None and repository.list()["spans"][-1]["newest_cut"] < written
+            (repository.objects / "FOREIGN").unlink()
+        assert "All is well" in repository.backup("verify")
+        repository.restore(cluster, "-k", "default", "--as", "copy", "--yes")
+        assert client_of(cluster, db="copy").get("key") == b"written while the disk is full"
