@@ -1,6 +1,9 @@
 // Goal: objects open only as they were sealed, and a repository finds its newest link among many.
 #include <gtest/gtest.h>
 
+#include <mutex>
+#include <thread>
+
 #include "backup/key_ranges.h"
 #include "backup/repository.h"
 #include "backup/testing/memory_store.h"
@@ -56,6 +59,64 @@ TEST(Repository, finds_the_newest_link) {
     while (next <= newest) store->objects[link_name(LinkNumber(next++))];
     EXPECT_EQ(repository->newest_link().value(), LinkNumber(newest));
   }
+}
+
+// Delays each read, and notes how much is under way at once.
+class SlowStore final : public Store {
+ public:
+  Status put(const std::string& name, std::string_view bytes) override { return memory.put(name, bytes); }
+  Status remove(const std::string& name) override { return memory.remove(name); }
+  Result<std::vector<std::string>> list(const std::string& folder, const std::string& after) override {
+    return memory.list(folder, after);
+  }
+  std::string shown() const override { return "slow"; }
+  Result<std::string> get(const std::string& name) override {
+    const size_t is_large = large.count(name);
+    std::unique_lock lock(mutex_);
+    reads_max = std::max(reads_max, ++reads_);
+    large_reads_max = std::max(large_reads_max, large_reads_ += is_large);
+    lock.unlock();
+    std::this_thread::sleep_for(Millis(20));
+    lock.lock();
+    --reads_, large_reads_ -= is_large;
+    return memory.get(name);
+  }
+
+  testing::MemoryStore memory;
+  std::set<std::string> large;
+  size_t reads_max = 0, large_reads_max = 0;
+
+ private:
+  std::mutex mutex_;
+  size_t reads_ = 0, large_reads_ = 0;
+};
+
+TEST(Repository, reads_many_small_links_at_once_but_few_large_ones) {
+  const auto store = std::make_shared<SlowStore>();
+  ASSERT_TRUE(Repository::create(*store, api::RepositoryId(1), std::nullopt).ok());
+  const auto repository = Repository::open(store, std::nullopt).value();
+  const LinkNumber last(1'500), missing(1'200);
+  Link link;
+  Tail& tail = link.progress.tails[{}];
+  for (LinkNumber number(1); number <= last; number = number + 1) {
+    const bool is_large = number >= LinkNumber(700) && number < LinkNumber(720);
+    if (is_large) store->large.insert(link_name(number));
+    tail.last.index = Index(number.value());
+    tail.log_bytes += is_large ? 8_MiB : 100;
+    if (number == LinkNumber(710)) tail.base_time = WallMillis(1), tail.log_bytes = 0;
+    ASSERT_TRUE(number == missing || repository->put(link_name(number), write_fields(link)).ok());
+  }
+  LinkNumber visited;
+  const auto visit = [&](LinkNumber number, const Result<Repository::StoredLink>& read) {
+    EXPECT_EQ(number, visited = visited + 1);
+    EXPECT_TRUE(number == missing ? is_damage(read.status())
+                                  : read.value().progress.tails.at({}).last.index.value() == number.value());
+    return Status();
+  };
+  ASSERT_TRUE(repository->for_each_link(LinkNumber(1), last, visit).ok());
+  EXPECT_EQ(visited, last);
+  EXPECT_GT(store->reads_max, 16U);
+  EXPECT_LE(store->large_reads_max, 3U);
 }
 
 TEST(Repository, is_made_only_in_a_store_that_is_empty_and_replaces_nothing) {

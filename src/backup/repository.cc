@@ -12,6 +12,24 @@ const std::string kConfigName = "config";
 // A directory, and a page of S3, has about this many links.
 constexpr uint64_t kLinksPerFolder = 1'000;
 
+// At 30 ms for a request, these stay below the 5,500 reads in a second that S3 serves for one prefix.
+constexpr uint64_t kWindowLinksMax = 128;
+constexpr uint64_t kWindowBytesMax = 16_MiB;
+
+// The size of the entries that were stored from one state to the other. UINT64_MAX: a new base hides it.
+uint64_t log_bytes_between(const Progress& before, const Progress& after) {
+  if (before.tails.size() != after.tails.size()) return UINT64_MAX;
+  uint64_t bytes = 0;
+  for (const auto& [life, tail] : after.tails) {
+    const auto old = before.tails.find(life);
+    const bool goes_on = old != before.tails.end() && old->second.lineage == tail.lineage &&
+                         old->second.base_time == tail.base_time && old->second.log_bytes <= tail.log_bytes;
+    if (!goes_on) return UINT64_MAX;
+    bytes += tail.log_bytes - old->second.log_bytes;
+  }
+  return bytes;
+}
+
 template <typename T>
 std::optional<T> take_digits(std::string_view text) {
   T number{};
@@ -128,21 +146,32 @@ Result<LinkNumber> Repository::newest_link() const {
   }
 }
 
+// A link of one second is small, so many must be under way at once. But any link may have megabytes. So the last link
+// of a window is read first, and tells how much log the window has.
 Status Repository::for_each_link(LinkNumber first, LinkNumber last,
                                  absl::FunctionRef<Status(LinkNumber, Result<StoredLink>)> visit) const {
-  std::deque<std::future<Result<StoredLink>>> ahead;
-  size_t ahead_max = 2;
-  for (LinkNumber number = first; number <= last; number = number + 1) {
-    for (LinkNumber next = number + ahead.size(); ahead.size() < ahead_max && next <= last; next = next + 1) {
-      ahead.push_back(std::async(launch_, [this, next] { return link(next); }));
+  if (last < first) return {};
+  const auto fetch = [this](LinkNumber number) { return std::async(launch_, [this, number] { return link(number); }); };
+  // Invariant: the window has the links from `next` to `end`, and `ending` brings its last one.
+  LinkNumber next = first, end = first;
+  std::future<Result<StoredLink>> ending = fetch(end);
+  for (std::optional<Progress> before; next <= last;) {
+    Result<StoredLink> end_link = ending.get();
+    const uint64_t size = end.value() + 1 - next.value();
+    const uint64_t bytes = before && end_link.ok() ? log_bytes_between(*before, end_link->progress) : UINT64_MAX;
+    if (size > 1 && bytes > kWindowBytesMax) {
+      ending = fetch(end = next + (size / 2 - 1));
+      continue;
     }
-    Result<StoredLink> read = ahead.front().get();
-    ahead.pop_front();
-    // Small links wait for round trips, and large ones take memory.
-    size_t bytes = 0;
-    for (size_t i = 0; read.ok() && i < read->runs.size(); ++i) bytes += read->runs[i].entries.size();
-    ahead_max = bytes < 256_KiB ? 8 : 2;
-    FLUX_RETURN_IF_ERROR(visit(number, std::move(read)));
+    std::deque<std::future<Result<StoredLink>>> window;
+    for (LinkNumber number = next; number < end; number = number + 1) window.push_back(fetch(number));
+    before = end_link.ok() ? std::optional(end_link->progress) : std::nullopt;
+    end = std::min(last, end + (bytes <= kWindowBytesMax / 2 ? std::min(2 * size, kWindowLinksMax) : size));
+    if (next + size <= last) ending = fetch(end);
+    for (; !window.empty(); window.pop_front(), next = next + 1)
+      FLUX_RETURN_IF_ERROR(visit(next, window.front().get()));
+    FLUX_RETURN_IF_ERROR(visit(next, std::move(end_link)));
+    next = next + 1;
   }
   return {};
 }

@@ -44,7 +44,8 @@ class Repository {
   Result<StoredLink> link(LinkNumber number) const;
   // 0: there is none.
   Result<LinkNumber> newest_link() const;
-  // Calls `visit` with the links in order, and reads ahead meanwhile. Ends at its first error.
+  // Calls `visit` with the links in order, and reads up to 128 links or 16 MiB of log ahead meanwhile. Ends at its
+  // first error.
   Status for_each_link(LinkNumber first, LinkNumber last,
                        absl::FunctionRef<Status(LinkNumber, Result<StoredLink>)> visit) const;
   // The same for the names in a folder.
