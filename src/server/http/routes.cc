@@ -83,6 +83,16 @@ void get_version(api::AdminService& admin, Respond respond) {
   });
 }
 
+void get_nodes(api::AdminService& admin, Respond respond) {
+  admin.status([respond = std::move(respond)](const api::NodeStatus& status) mutable {
+    json::array nodes;
+    for (const api::NodeRecord& node : status.nodes) {
+      nodes.push_back(json::object{{"name", node.name}, {"http_address", node.address(api::protocol::kHttp)}});
+    }
+    respond_json(respond, {{"cluster_id", status.cluster_id}, {"nodes", std::move(nodes)}});
+  });
+}
+
 void post_transfer(const Request& request, api::AdminService& admin, Respond respond) {
   Result<Body> body = Body::parse(request.body);
   if (!body.ok()) return respond(error_response(body.status()));
@@ -279,6 +289,11 @@ std::vector<Operation> all_operations() {
        .what = "The version of the program",
        .handler = with_admin<get_version>,
        .command = "ping"},
+      {.method = "GET",
+       .path = "/nodes",
+       .what = "The HTTP addresses of all nodes",
+       .handler = with_admin<get_nodes>,
+       .command = kAnyUser},
       {.method = "GET",
        .path = "/openapi.json",
        .what = "This description",
