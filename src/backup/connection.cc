@@ -2,17 +2,20 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
 #include <atomic>
 #include <boost/asio/buffer.hpp>
 #include <boost/beast/http/parser.hpp>
 #include <boost/beast/http/string_body.hpp>
 #include <boost/json.hpp>
+#include <functional>
 #include <mutex>
 #include <thread>
 
 #include "api/limits.h"
 #include "api/tool_calls.h"
 #include "base/entropy.h"
+#include "client/blocking/known_nodes.h"
 
 namespace flux::backup {
 namespace {
@@ -44,18 +47,19 @@ Status status_of(int http_status, const std::string& body, const std::string& no
 
 class HttpConnection final : public Connection {
  public:
-  HttpConnection(std::shared_ptr<env::Network> network, std::vector<env::Address> nodes, client::Login login,
-                 Micros timeout)
+  // Returns the nodes that may be called now; never none. Any thread.
+  using Nodes = std::function<std::vector<env::Address>()>;
+  HttpConnection(std::shared_ptr<env::Network> network, Nodes nodes, client::Login login, Micros timeout)
       : network_(std::move(network)), nodes_(std::move(nodes)), login_(std::move(login)), timeout_(timeout) {}
 
   Result<std::string> call(api::Tool tool, std::string_view request) override {
     Result<Line> line = take_line();
     if (!line.ok()) return line.status();
     Result<std::string> answer = exchange(*line, tool, request);
-    if (may_pass(answer.status().code())) next_node_ = line->node + 1;
+    const std::lock_guard lock(mutex_);
+    if (may_pass(answer.status().code()) && line->node == node_) has_node_failed_ = true;
     if (!answer.ok()) return answer;
     line->used = now();
-    const std::lock_guard lock(mutex_);
     if (line->socket != nullptr) idle_.push_back(std::move(line).value());
     return answer;
   }
@@ -71,15 +75,20 @@ class HttpConnection final : public Connection {
  private:
   struct Line {
     std::unique_ptr<client::Socket> socket;
-    size_t node = 0;
+    env::Address node;
     MonoTime used;
   };
 
   Result<Line> take_line() {
-    const size_t first = next_node_ % nodes_.size();
+    std::vector<env::Address> nodes = nodes_();
+    const env::Address first_given = nodes.front();
     {
       const std::lock_guard lock(mutex_);
-      std::erase_if(idle_, [&](const Line& each) { return each.node != first || now() > each.used + kIdleMax; });
+      auto first = std::ranges::find(nodes, node_);
+      if (std::exchange(has_node_failed_, false) && first != nodes.end()) ++first;
+      std::rotate(nodes.begin(), first, nodes.end());
+      node_ = nodes.front();
+      std::erase_if(idle_, [&](const Line& each) { return each.node != node_ || now() > each.used + kIdleMax; });
       if (!idle_.empty()) {
         Line line = std::move(idle_.back());
         idle_.pop_back();
@@ -87,19 +96,23 @@ class HttpConnection final : public Connection {
       }
     }
     Status failure;
-    for (size_t i = 0; i < nodes_.size(); ++i) {
-      const size_t node = (first + i) % nodes_.size();
-      auto socket = client::Socket::connect(*network_, nodes_[node], timeout_);
-      if (socket.ok()) return next_node_ = node, Line{.socket = std::move(socket).value(), .node = node};
-      failure = socket.status();
+    for (const env::Address& node : nodes) {
+      auto socket = client::Socket::connect(*network_, node, timeout_);
+      if (socket.ok()) {
+        const std::lock_guard lock(mutex_);
+        node_ = node;
+        return Line{.socket = std::move(socket).value(), .node = node};
+      }
+      if (node == first_given) failure = socket.status();
     }
-    if (failure.code() == ErrorCode::kPrecondition) return failure;  // TLS
+    // TLS refuses with this code. If it has worked before, a certificate is being renewed.
+    if (failure.code() == ErrorCode::kPrecondition && !has_answer_) return failure;
     return Status(ErrorCode::kUnavailable, failure.message());
   }
 
   Result<std::string> exchange(Line& line, api::Tool tool, std::string_view request) {
     namespace beast = boost::beast::http;
-    const std::string node = nodes_[line.node].to_string();
+    const std::string node = line.node.to_string();
     std::string checksum;
     Encoder(checksum).u32(crc32c(request));
     line.socket->write(fmt::format("POST {} HTTP/1.1\r\nHost: {}\r\n{}Content-Length: {}\r\n\r\n", api::path_of(tool),
@@ -137,13 +150,15 @@ class HttpConnection final : public Connection {
   }
 
   const std::shared_ptr<env::Network> network_;
-  const std::vector<env::Address> nodes_;
+  const Nodes nodes_;
   const client::Login login_;
   const Micros timeout_;
-  std::atomic<size_t> next_node_ = 0;
   std::atomic<bool> has_answer_ = false;
   std::mutex mutex_;
-  std::vector<Line> idle_;  // guarded by mutex_
+  // Guarded by mutex_.
+  env::Address node_;  // gets the calls until one fails
+  bool has_node_failed_ = false;
+  std::vector<Line> idle_;
 };
 
 }  // namespace
@@ -155,7 +170,16 @@ WallMillis system_wall_now() {
 
 std::unique_ptr<Connection> connect_over_http(std::shared_ptr<env::Network> network, std::vector<env::Address> nodes,
                                               client::Login login, Micros timeout) {
-  return std::make_unique<HttpConnection>(std::move(network), std::move(nodes), std::move(login), timeout);
+  const auto known = std::make_shared<client::KnownNodes>(network, std::move(nodes), login);
+  known->start();
+  const auto all = [known] { return known->all(); };
+  return std::make_unique<HttpConnection>(std::move(network), all, std::move(login), timeout);
+}
+
+std::unique_ptr<Connection> connect_to_one_node(std::shared_ptr<env::Network> network, env::Address node,
+                                                client::Login login, Micros timeout) {
+  const auto only = [node = std::move(node)] { return std::vector{node}; };
+  return std::make_unique<HttpConnection>(std::move(network), only, std::move(login), timeout);
 }
 
 }  // namespace flux::backup

@@ -42,8 +42,12 @@ constexpr bool may_pass(ErrorCode code) {
 
 WallMillis system_wall_now();
 
-// `nodes` are HTTP ports. Connections stay open between calls. REQUIRES: `nodes` is not empty.
+// `nodes` are HTTP ports; the connection learns those of the other nodes. Connections stay open between calls.
+// REQUIRES: `nodes` is not empty.
 std::unique_ptr<Connection> connect_over_http(std::shared_ptr<env::Network> network, std::vector<env::Address> nodes,
                                               client::Login login, Micros timeout);
+// The same for calls that only this node may answer.
+std::unique_ptr<Connection> connect_to_one_node(std::shared_ptr<env::Network> network, env::Address node,
+                                                client::Login login, Micros timeout);
 
 }  // namespace flux::backup

@@ -4,9 +4,7 @@ import os
 import time
 import types
 
-import redis
-
-from backups import Repository, fill, fluxkv
+from backups import Repository, fill
 from cluster import Cluster, wait_for
 from test_backup import client_of, now
 from test_startup import preload

@@ -40,7 +40,7 @@ Result<std::vector<env::Address>> survivor_endpoints(const Common& common) {
   probes.reserve(endpoints.size());
   for (const env::Address& address : endpoints) {
     probes.push_back(std::async(std::launch::async, [&] {
-      const auto connection = backup::connect_over_http(common.network, {address}, common.login, kProbeTimeout);
+      const auto connection = backup::connect_to_one_node(common.network, address, common.login, kProbeTimeout);
       return connection->call(api::Tool::kRecovery, write_fields(node::RecoveryCall(node::SurveyCall()))).status();
     }));
   }
@@ -52,8 +52,8 @@ Result<std::vector<env::Address>> survivor_endpoints(const Common& common) {
 
 backup::Recovery::Dial survivor_dial(const Common& common) {
   return [&common](const env::Address& address) {
-    return backup::connect_over_http(common.network, {address}, common.login,
-                                     std::max(common.timeout(), kCallTimeoutMin));
+    return backup::connect_to_one_node(common.network, address, common.login,
+                                       std::max(common.timeout(), kCallTimeoutMin));
   };
 }
 
