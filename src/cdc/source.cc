@@ -85,13 +85,14 @@ void Source::run() {
       changed_.wait(lock, [this] { return stopping_ || !paused_; });
       if (stopping_) return;
     }
-    const env::Address& node = cluster_.nodes[attempt % cluster_.nodes.size()];
+    const std::vector<env::Address> nodes = cluster_.all_nodes();
+    const env::Address& node = nodes[attempt % nodes.size()];
     const Status status = follow(node);
     if (status.ok() || status.code() == ErrorCode::kCancelled) continue;
     const bool is_final = status.code() == ErrorCode::kIo || status.code() == ErrorCode::kCorruption;
     if (is_final) return failed_(status);
     // One node that is away is no problem yet.
-    if (attempt % cluster_.nodes.size() == cluster_.nodes.size() - 1) {
+    if (attempt % nodes.size() == nodes.size() - 1) {
       const std::string name = node.to_string();
       set_problem(status.message().starts_with(name) ? status.message() : name + ": " + status.message());
       wait(kPause);

@@ -46,15 +46,18 @@ Status refusal(const client::HttpReply& reply) {
 Result<client::HttpReply> StreamStore::ask(std::string_view method, std::string_view path, std::string_view body,
                                            std::string_view headers) {
   Status last;
-  for (size_t attempt = 0; attempt < cluster_.nodes.size(); ++attempt) {
-    Result<client::HttpReply> reply = client::http(*cluster_.network, cluster_.nodes[node_], method, path, body,
+  const std::vector<env::Address> nodes = cluster_.all_nodes();
+  for (size_t attempt = 0; attempt < nodes.size(); ++attempt) {
+    Result<client::HttpReply> reply = client::http(*cluster_.network, nodes[node_ % nodes.size()], method, path, body,
                                                    kNodeAnswerMax, cluster_.login, headers);
     constexpr int kServerErrors = 500;
+    constexpr int kOk = 200;
+    if (reply.ok() && reply->status == kOk && cluster_.known != nullptr) cluster_.known->start();
     if (reply.ok() && reply->status < kServerErrors) return reply;
     last = reply.ok() ? refusal(*reply) : reply.status();
     // TLS refuses a certificate with this code, which callers would take for a key that has changed.
     if (last.code() == ErrorCode::kPrecondition) last = {ErrorCode::kUnavailable, last.message()};
-    node_ = (node_ + 1) % cluster_.nodes.size();
+    node_ = (node_ + 1) % nodes.size();
     // Whether a write took effect has to be found out first.
     if (method != "GET" && last.code() == ErrorCode::kOutcomeUnknown) break;
   }

@@ -14,7 +14,7 @@
 
 #include "api/system_keys.h"
 #include "base/hlc.h"
-#include "client/blocking/http_client.h"
+#include "client/blocking/known_nodes.h"
 
 namespace flux::cdc {
 
@@ -24,6 +24,9 @@ struct Cluster {
   std::shared_ptr<env::Network> network;
   std::vector<env::Address> nodes;  // their HTTP ports; not empty
   client::Login login = {};
+  std::shared_ptr<client::KnownNodes> known = nullptr;  // is started when a node answers. Null: only `nodes` count
+
+  std::vector<env::Address> all_nodes() const { return known != nullptr ? known->all() : nodes; }
 };
 
 // For one thread. Calls take a few seconds at most. kUnavailable: no node has answered.

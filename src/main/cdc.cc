@@ -136,6 +136,7 @@ Status run_cdc(const CdcOptions& options) {
   cluster.nodes = std::move(access.nodes);
   cluster.network = std::move(access.network);
   cluster.login = {.user = options.access.user, .password = std::move(access.password)};
+  cluster.known = std::make_shared<client::KnownNodes>(cluster.network, cluster.nodes, cluster.login);
   FLUX_TRY(const std::unique_ptr<cdc::Consumer> made, cdc::Consumer::make(fs, std::move(cluster), std::move(consumer)));
   return run_until_signal(*made);
 }

@@ -89,7 +89,8 @@ bool has_ended(const json::object& plan) {
   return state == "done" || state == "failed" || state == "cancelled";
 }
 
-Status await_plan(const Common& common, uint64_t wanted) {
+Status await_plan(const Common& given, uint64_t wanted) {
+  FLUX_TRY(const Common common, learning_nodes(given));
   ProgressLine line(common.format() == Format::kJson);
   Rate rate;
   std::optional<Sizes> sizes;

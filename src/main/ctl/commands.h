@@ -10,6 +10,7 @@
 
 #include "base/status.h"
 #include "client/blocking/client_network.h"
+#include "client/blocking/known_nodes.h"
 #include "env/net.h"
 #include "env/posix/tcp_network.h"
 #include "main/ctl/client.h"
@@ -26,6 +27,7 @@ struct Common {
   // Carries all connections to nodes. With --tls-ca, main() replaces it before the command runs.
   std::shared_ptr<env::Network> network = std::make_shared<env::TcpNetwork>();
   Login login;
+  std::shared_ptr<client::KnownNodes> known;  // see learning_nodes()
 
   Format format() const { return output == "json" ? Format::kJson : Format::kTable; }
   Micros timeout() const { return Micros(static_cast<int64_t>(timeout_seconds * 1e6)); }
@@ -64,6 +66,9 @@ void add_verify_command(CLI::App& app, const Common& common, Run& run);
 void add_chaos_command(CLI::App& app, const Common& common, Run& run);
 
 using client::parse_endpoints;
+// For a command that runs for long: returns settings whose endpoints_of() also has the other nodes of the cluster.
+Result<Common> learning_nodes(Common common);
+Result<std::vector<env::Address>> endpoints_of(const Common& common);
 // Returns the answer's body from the first endpoint that answers and is in touch with the controller, or else from any
 // that answers. An HTTP error becomes a Status with its message.
 Result<std::string> ask(const Common& common, std::string_view method, std::string_view path, std::string_view body);

@@ -27,10 +27,13 @@ Status simplify_endpoints(std::string& text, const Common& common) {
   return {};
 }
 
-Status open_network(Common& common) {
+Status open_network(Common& common, const std::string& family) {
   FLUX_RETURN_IF_ERROR(simplify_endpoints(common.endpoints, common));
   FLUX_RETURN_IF_ERROR(simplify_endpoints(common.resp, common));
   FLUX_TRY(common.network, client::open_network(common.tls));
+  if (family == "watch" || family == "import" || family == "export" || family == "scrub") {
+    FLUX_TRY(common, learning_nodes(common));
+  }
   return {};
 }
 
@@ -121,7 +124,7 @@ int main_of(int argc, char** argv) {
     // Commands that talk to no node must work before the first certificates exist.
     const std::string family = app.get_subcommands().front()->get_name();
     const bool is_local = family == "cert" || family == "wal" || family == "snapshot";
-    if (status.ok() && !is_local) status = open_network(common);
+    if (status.ok() && !is_local) status = open_network(common, family);
     if (status.ok()) status = run();
   } catch (const std::system_error& error) {  // fmt::print() throws it
     status = Status(ErrorCode::kIo, fmt::format("the output cannot be written: {}", error.what()));

@@ -124,8 +124,21 @@ Result<std::string> body_or_error(const Common& common, HttpReply reply) {
 
 }  // namespace
 
+Result<Common> learning_nodes(Common common) {
+  FLUX_TRY(std::vector<env::Address> given, parse_endpoints(common.endpoints));
+  common.known = std::make_shared<client::KnownNodes>(common.network, std::move(given), common.login);
+  common.known->start();
+  return common;
+}
+
+Result<std::vector<env::Address>> endpoints_of(const Common& common) {
+  FLUX_TRY(std::vector<env::Address> given, parse_endpoints(common.endpoints));
+  // A copy with other endpoints means those nodes alone.
+  return common.known != nullptr && common.known->given() == given ? common.known->all() : given;
+}
+
 Result<std::string> ask(const Common& common, std::string_view method, std::string_view path, std::string_view body) {
-  FLUX_TRY(std::vector<env::Address> endpoints, parse_endpoints(common.endpoints));
+  FLUX_TRY(std::vector<env::Address> endpoints, endpoints_of(common));
   // A node that is cut off, or that the cluster refuses, knows an old state and can change nothing. It answers 421 if
   // a leader is required, and is asked again after all others.
   const size_t given = endpoints.size();

@@ -89,8 +89,8 @@ class Follower {
 
   // Returns an error that another attempt would not change.
   Status run() {
-    FLUX_TRY(const std::vector<env::Address> endpoints, parse_endpoints(common_.endpoints));
     for (size_t attempt = 0;; ++attempt) {
+      FLUX_TRY(const std::vector<env::Address> endpoints, endpoints_of(common_));
       const env::Address& node = endpoints[attempt % endpoints.size()];
       Status status = follow(node);
       if (is_done_ || status.code() == ErrorCode::kInvalidArgument) return status;
