@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <ranges>
 
+#include "backup/base_file.h"
 #include "backup/replay.h"
 #include "base/log.h"
 
@@ -52,6 +53,31 @@ Result<Span> present_part(const Repository& repository, Span span) {
   return span;
 }
 
+// Reads what a cut needs and the oldest cut does not: its newer bases, and the log from them on.
+Status check_readable(const Repository& repository, const Inventory& inventory, LinkNumber cut) {
+  FLUX_TRY(const api::Cut groups, read_cut(repository, cut));
+  LinkNumber first = cut;
+  Meter meter("checking the bases that stay", 0);
+  for (const auto& [life, last] : groups.last) {
+    const Base* const base = inventory.base_for(life, cut);
+    if (base == nullptr) return {ErrorCode::kCorruption, fmt::format("group {} has no base", life.group)};
+    if (inventory.start.bases.contains(base->id)) continue;
+    FLUX_TRY(const std::unique_ptr<engine::SnapshotReader> reader, open_base(repository, *base, meter));
+    FLUX_RETURN_IF_ERROR(reader->verify());
+    first = std::min(first, base->began);
+  }
+  const auto is_there = [](LinkNumber, const Result<Repository::StoredLink>& link) { return link.status(); };
+  return repository.for_each_link(first, cut, is_there);
+}
+
+Status check_a_good_cut_stays(const Repository& repository, const Inventory& inventory, LinkNumber start) {
+  Status status = check_readable(repository, inventory, start);
+  const LinkNumber newest = inventory.progress.span.last.link;
+  if (is_damage(status) && newest != start) status = check_readable(repository, inventory, newest);
+  if (!is_damage(status)) return status;
+  return status.with("old cuts may be the only good ones, so nothing is pruned before a new backup is stored");
+}
+
 }  // namespace
 
 Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micros keep) {
@@ -80,6 +106,7 @@ Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micro
   History kept = inventory.history;
   leave_out_pruned(plan.start, kept);
   plan.old_bases = inventory.history.bases.size() - kept.bases.size();
+  if (plan.old_bases > 0) FLUX_RETURN_IF_ERROR(check_a_good_cut_stays(repository, inventory, plan.start.cut.link));
   kept.bases.insert(kept.bases.end(), inventory.progress.copying.begin(), inventory.progress.copying.end());
   for (const Base& base : kept.bases) plan.kept_bases.insert(base_folder(base));
   const uint64_t was_first = std::max<uint64_t>(inventory.start.link.value(), 1);

@@ -16,7 +16,8 @@ struct PrunePlan {
 };
 
 // Keeps every time of the last `keep` before `now`, the newest cut, and the last cut of a timeline with
-// keys while all newer timelines end without any.
+// keys while all newer timelines end without any. Reads the bases that replace deleted ones; kCorruption if no good
+// cut would stay.
 Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micros keep);
 // Also deletes the pieces of bases that were given up. Needs no free space. Returns the number of deleted objects.
 Result<uint64_t> prune(const Repository& repository, const PrunePlan& plan);

@@ -157,3 +157,17 @@ def test_an_agent_prunes_a_full_repository_and_outlives_one_that_stays_full():
         assert "All is well" in repository.backup("verify")
         repository.restore(cluster, "-k", "default", "--as", "copy", "--yes")
         assert client_of(cluster, db="copy").get("key") == b"written while the disk is full"
+
+
+def test_prune_keeps_the_last_good_backup():
+    with Cluster(1) as cluster, Repository() as repository:
+        client_of(cluster).set("key", "value")
+        repository.create(cluster)
+        repository.create(cluster)
+        piece = max(repository.objects.glob("base/*-1-*/*"))
+        piece.write_bytes(piece.read_bytes()[:-1])
+        assert "the only good ones" in repository.backup("prune", "--keep", "1ms", "--yes", code=1)
+        assert len(repository.list()["spans"]) == 2
+        repository.create(cluster)
+        repository.backup("prune", "--keep", "1ms", "--yes")
+        assert "All is well" in repository.backup("verify")
