@@ -45,9 +45,10 @@ class Restoration {
     if (options_.is_whole) {
       FLUX_TRY(whole_, WholeRestore::begin(target_, repository, mark_of(plan_.replay)));
     }
-    FLUX_RETURN_IF_ERROR(make_keyspaces());
-    if (const Status loaded = load_keys(); !loaded.ok()) return whole_ ? leaves_closed(loaded) : loaded;
-    if (whole_) FLUX_RETURN_IF_ERROR(end_whole());
+    Status status = make_keyspaces();
+    if (status.ok()) status = load_keys();
+    if (status.ok() && whole_) status = end_whole();
+    if (!status.ok()) return whole_ && status.code() != ErrorCode::kDataLoss ? leaves_closed(status) : status;
     // Clients may have taken a value since the check.
     if (!whole_) {
       FLUX_TRY(result_.repeated_values, repeated_values(Existing::kLoaded));
@@ -71,6 +72,9 @@ class Restoration {
                                                       "drop it first",
                                                       keyspace.name)};
       }
+    }
+    for (const auto& [id, index] : replay_.state().indexes) {
+      if (options_.is_whole) FLUX_RETURN_IF_ERROR(has_index(state, replay_.state(), index).status());
     }
     if (wanted.empty() || !transfers_.empty()) return {};
     std::string names;
@@ -149,10 +153,13 @@ class Restoration {
     if (options_.replaces || (!options_.until_flush && beside.empty())) return {};
     FLUX_TRY(const bool can_read, target_.can_read_keys());
     if (!can_read && !beside.empty()) return {ErrorCode::kUnsupported, "--beside needs newer nodes; use -k with --as"};
-    if (!can_read) result_.notes.emplace_back("The nodes are too old to name kept keys; -k with --as has their values.");
+    if (!can_read)
+      result_.notes.emplace_back("The nodes are too old to name kept keys; -k with --as has their values.");
     if (can_read) kept_.emplace(target_, beside);
     FLUX_TRY(const ctrl::State state, target_.state());
-    const auto may_cover = [&](const std::string& each) { return each.starts_with(beside) || beside.starts_with(each); };
+    const auto may_cover = [&](const std::string& each) {
+      return each.starts_with(beside) || beside.starts_with(each);
+    };
     for (const auto& [id, index] : state.indexes) {
       if (beside.empty() || !index.has_unique_field() || std::ranges::none_of(index.prefixes, may_cover)) continue;
       if (transfer_into(state, index) == nullptr) continue;

@@ -33,6 +33,18 @@ Status check_empty(const Target& target, const ctrl::State& state) {
   return {};
 }
 
+Result<bool> has_index(const ctrl::State& cluster, const ctrl::State& source, const api::IndexDefinition& index) {
+  const ctrl::Keyspace* const keyspace = cluster.config().keyspace(source.config().keyspace(index.keyspace.id)->name);
+  for (const auto& [id, other] : cluster.indexes) {
+    if (keyspace == nullptr || other.keyspace != keyspace->ref() || other.name != index.name) continue;
+    if (other.source == index.source && other.prefixes == index.prefixes && other.schema == index.schema) return true;
+    return Status(ErrorCode::kPrecondition,
+                  fmt::format("the cluster has another index {} in keyspace {} than the backup; drop it first",
+                              index.name, keyspace->name));
+  }
+  return false;
+}
+
 Result<WholeRestore> WholeRestore::begin(const Target& target, api::RepositoryId repository, uint64_t cut) {
   FLUX_TRY(ctrl::State state, target.state());
   ctrl::NoteRestore note{.step = state.upkeep.restore_steps | 1, .restore = {.repository = repository, .cut = cut}};
@@ -69,10 +81,12 @@ Status WholeRestore::end(const ctrl::State& source, std::vector<std::string>& no
   for (const auto& [id, policy] : source.eviction) {
     FLUX_RETURN_IF_ERROR(target_->submit(ctrl::SetEviction{source.config().keyspace(id)->name, policy}));
   }
+  FLUX_TRY(const ctrl::State state, target_->state());
   for (const auto& [id, index] : source.indexes) {
+    FLUX_TRY(const bool is_there, has_index(state, source, index));
+    if (is_there) continue;
     FLUX_RETURN_IF_ERROR(target_->submit(ctrl::CreateIndex{source.config().keyspace(index.keyspace.id)->name, index}));
   }
-  FLUX_TRY(const ctrl::State state, target_->state());
   ctrl::EndRestore end{.step = note_.step, .timeline = api::TimelineId(target_->connection().entropy() | 1)};
   for (const auto& [name, user] : source.users.records) end.users[name] = user.rules;
   if (needs_no_password(source.users) && !needs_no_password(state.users)) {

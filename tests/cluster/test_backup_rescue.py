@@ -171,3 +171,18 @@ def test_prune_keeps_the_last_good_backup():
         repository.create(cluster)
         repository.backup("prune", "--keep", "1ms", "--yes")
         assert "All is well" in repository.backup("verify")
+
+
+def test_a_whole_restore_meets_an_index_that_the_application_has_created():
+    with Cluster(1) as cluster, Repository() as repository, Cluster(1) as fresh:
+        create = "FT.CREATE users PREFIX 1 user: SCHEMA mail TAG"
+        client_of(cluster).execute_command(create)
+        client_of(cluster).hset("user:1", "mail", "ada")
+        repository.create(cluster)
+        client = client_of(fresh)
+        client.execute_command(create + " age NUMERIC")
+        assert "drop it first" in repository.restore(fresh, "--yes", code=1)
+        client.execute_command("FT.DROPINDEX users")
+        client.execute_command(create)
+        repository.restore(fresh, "--yes")
+        assert client.execute_command("FT.SEARCH", "users", "@mail:{ada}", "NOCONTENT") == [1, b"user:1"]
