@@ -186,3 +186,17 @@ def test_a_whole_restore_meets_an_index_that_the_application_has_created():
         client.execute_command(create)
         repository.restore(fresh, "--yes")
         assert client.execute_command("FT.SEARCH", "users", "@mail:{ada}", "NOCONTENT") == [1, b"user:1"]
+
+
+def test_an_agent_writes_nothing_into_the_mount_point_of_a_lost_disk():
+    with Cluster(1) as cluster, Repository() as repository:
+        away = repository.dir / "away"
+        with repository.agent(cluster):
+            repository.objects.rename(away)
+            repository.objects.mkdir()
+            client_of(cluster).set("key", "value")
+            wait_for("a warning", lambda: "is its disk mounted?" in repository.log.read_text(), 10)
+            away.rename(repository.objects)  # fails unless that is empty
+        assert "All is well" in repository.backup("verify")
+        repository.restore(cluster, "-k", "default", "--as", "copy", "--yes")
+        assert client_of(cluster, db="copy").get("key") == b"value"

@@ -12,6 +12,8 @@
 #include <cstdio>
 #include <ctime>
 #include <functional>
+#include <mutex>
+#include <optional>
 #include <system_error>
 
 #include "backup/stores/names.h"
@@ -22,6 +24,8 @@ namespace flux::backup {
 namespace {
 
 constexpr std::string_view kTemporaryPrefix = ".fluxkv-partial-";
+// The object by which a directory is recognized.
+const std::string kAnchorName = "config";
 // A temporary file that nobody has written for this long belongs to a process that has died.
 constexpr time_t kStaleSeconds = 3'600;
 
@@ -97,6 +101,7 @@ class DirectoryStore final : public Store {
     FLUX_RETURN_IF_ERROR(check_object_name(name));
     const std::string path = path_of(name);
     if (bytes.size() > kObjectBytesMax) return {ErrorCode::kTooLarge, path + " would be too large for an object"};
+    FLUX_RETURN_IF_ERROR(check_anchor());
     if (const int error = make_directories(root_)) return error_of(error, "create the directory of", path);
     remove_stale_temporaries();
     const std::string temporary = path_of(fmt::format("{}{:016x}", kTemporaryPrefix, system_entropy()));
@@ -130,6 +135,8 @@ class DirectoryStore final : public Store {
       if (got == 0 || (got < 0 && errno != EINTR)) return error_of(got == 0 ? EIO : errno, "read", path);
       if (got > 0) done += static_cast<size_t>(got);
     }
+    const std::lock_guard lock(mutex_);
+    if (name == kAnchorName && !anchor_) anchor_ = bytes;
     return bytes;
   }
 
@@ -153,6 +160,18 @@ class DirectoryStore final : public Store {
 
  private:
   std::string path_of(std::string_view name) const { return fmt::format("{}/{}", root_, name); }
+
+  // Objects that went into the empty mount point of a lost disk would be missing when it returns.
+  Status check_anchor() {
+    std::unique_lock lock(mutex_);
+    const std::optional<std::string> expected = anchor_;
+    lock.unlock();
+    if (!expected) return {};
+    const Result<std::string> present = get(kAnchorName);
+    if (!present.ok() && present.status().code() != ErrorCode::kNotFound) return present.status();
+    if (present.ok() && *present == *expected) return {};
+    return {ErrorCode::kUnavailable, fmt::format("{} is no longer the same repository; is its disk mounted?", root_)};
+  }
 
   int publish(const std::string& temporary, const std::string& path) const {
     // remove() may take the new folder away while it is empty.
@@ -234,6 +253,8 @@ class DirectoryStore final : public Store {
   const std::string root_;
   const Publishing first_;
   std::atomic<time_t> swept_at_ = 0;
+  std::mutex mutex_;
+  std::optional<std::string> anchor_;  // as it was first read. Guarded by mutex_
 };
 
 }  // namespace
