@@ -450,8 +450,12 @@ TEST_F(ScenarioBackup, prune_goes_on_after_it_could_not_store_its_start) {
     ASSERT_TRUE(run(*agent, Millis(200)).ok());
   }
   store->failure = ErrorCode::kNoSpace;
-  store->fate = [](const std::string& name) { return name.starts_with("start/") ? StoreFate::kRefused : StoreFate::kDone; };
-  const auto prune = [&] { return backup::prune(*repository, backup::plan_prune(*repository, now(), Millis(500)).value()); };
+  store->fate = [](const std::string& name) {
+    return name.starts_with("start/") ? StoreFate::kRefused : StoreFate::kDone;
+  };
+  const auto prune = [&] {
+    return backup::prune(*repository, backup::plan_prune(*repository, now(), Millis(500)).value());
+  };
   const size_t objects = store->objects.size();
   EXPECT_EQ(prune().status().code(), ErrorCode::kNoSpace);
   EXPECT_LT(store->objects.size(), objects / 2);
@@ -527,6 +531,18 @@ TEST_F(ScenarioBackup, B14_prune_races_a_restore) {
   ASSERT_TRUE(backup::prune(*repository, backup::plan_prune(*repository, now() + 10, Micros(0)).value()).ok());
   EXPECT_EQ(backup::restore(*repository, fresh.target, plan).status().code(), ErrorCode::kNotFound);
   EXPECT_TRUE(fresh.nodes.put(0, "open", "1").ok());
+}
+
+TEST_F(ScenarioBackup, verify_takes_no_pruned_object_for_damage) {
+  start();
+  create();
+  create();
+  const backup::PrunePlan plan = backup::plan_prune(*repository, now() + 10, Micros(0)).value();
+  store->on_get = [&](const std::string& name) {
+    if (name.starts_with("base/")) std::ignore = backup::prune(*repository, plan);
+  };
+  expect_sound();
+  EXPECT_EQ(inventory().history.spans.size(), 1U);
 }
 
 TEST_F(ScenarioBackup, prune_keeps_a_base_that_is_being_copied) {

@@ -158,8 +158,17 @@ class Verifier {
 }  // namespace
 
 Result<Verified> verify(const Repository& repository, const std::optional<WorkspaceOptions>& replay) {
-  FLUX_TRY(Inventory inventory, read_inventory(repository));
-  return Verifier(repository, std::move(inventory)).run(replay);
+  constexpr int kTriesMax = 3;
+  for (int tries = 1;; ++tries) {
+    FLUX_TRY(const LinkNumber start, read_start(repository));
+    FLUX_TRY(Inventory inventory, read_inventory(repository));
+    FLUX_TRY(Verified found, Verifier(repository, std::move(inventory)).run(replay));
+    FLUX_TRY(const LinkNumber start_now, read_start(repository));
+    if (found.problems == 0 || start_now == start) return found;
+    if (tries == kTriesMax)
+      return Status(ErrorCode::kUnavailable, "objects are pruned faster than they can be checked");
+    log::info("objects were pruned during the check -> checking again");
+  }
 }
 
 }  // namespace flux::backup

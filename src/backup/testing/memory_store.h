@@ -13,6 +13,8 @@ class MemoryStore final : public Store {
   enum class Fate : uint8_t { kDone, kRefused, kAnswerLost };
   // Decides about each put and removal. Null: all are done.
   std::function<Fate(const std::string& name)> fate;
+  // Called before each read, unless it is null.
+  std::function<void(const std::string& name)> on_get;
   ErrorCode failure = ErrorCode::kUnavailable;
   std::map<std::string, std::string> objects;
 
@@ -25,6 +27,7 @@ class MemoryStore final : public Store {
     return change(name, [&] { return objects.erase(name), Status(); });
   }
   Result<std::string> get(const std::string& name) override {
+    if (on_get) on_get(name);
     if (!objects.contains(name)) return Status(ErrorCode::kNotFound, name + " does not exist");
     return objects.at(name);
   }
