@@ -31,6 +31,7 @@ Status create_backup(const BackupFlags& flags) {
   say(fmt::format("The backup of {} is complete: {} of snapshots in {}.", date_time_text(agent->newest_cut().time),
                   human_bytes(static_cast<double>(agent->copied_bytes())),
                   human_duration(std::chrono::duration<double>(connection->now() - began).count())));
+  if (agent->is_torn()) say("But a recovery has not ended, so ranges may be missing or old. It needs --best-effort.");
   return {};
 }
 
