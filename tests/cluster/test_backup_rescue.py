@@ -1,12 +1,13 @@
 """Goal: on a bad day, the backup tools delete nothing by mistake, do all that was asked or say what is missing, and
 outlive passing faults."""
+import contextlib
 import os
 import time
 import types
 
 from backups import Repository, fill
 from cluster import Cluster, wait_for
-from test_backup import client_of, now
+from test_backup import client_of, now, writers
 from test_startup import preload
 
 
@@ -108,16 +109,18 @@ def test_keys_written_since_a_flush_are_named_and_their_old_values_stored_beside
             client.flushall()
             client.rpush("jobs", "new")
             client.mset({"same": 1, "count": 1, "old:count": "the application's"})
-        said = repository.restore(cluster, "--until-flush", "--yes")
-        assert "'jobs' in keyspace default: NOT RESTORED" in said and "'count'" in said and "'same'" not in said, said
-        for _ in range(2):
-            said = repository.restore(cluster, "--until-flush", "--beside", "old:", "--yes")
-            assert "the old value is in 'old:jobs'" in said, said
-            assert sorted(client.keys("old:*")) == [b"old:count", b"old:jobs", b"old:old:count"]
-        assert client.lrange("old:jobs", 0, -1) == jobs and client.lrange("jobs", 0, -1) == [b"new"]
-        assert client.mget("count", "old:count", "old:old:count") == [b"1", b"the application's", b"100"]
-        client.execute_command("FT.CREATE all SCHEMA mail TAG UNIQUE")
-        assert "unique index all" in repository.restore(cluster, "--until-flush", "--beside", "x", "--yes", code=1)
+            load.enter_context(writers(cluster))  # a restore waits for a new cut
+            said = repository.restore(cluster, "--until-flush", "--yes")
+            assert "'jobs' in keyspace default: NOT RESTORED" in said and "'count'" in said, said
+            assert "'same'" not in said, said
+            for _ in range(2):
+                said = repository.restore(cluster, "--until-flush", "--beside", "old:", "--yes")
+                assert "the old value is in 'old:jobs'" in said, said
+                assert sorted(client.keys("old:*")) == [b"old:count", b"old:jobs", b"old:old:count"], said
+            assert client.lrange("old:jobs", 0, -1) == jobs and client.lrange("jobs", 0, -1) == [b"new"]
+            assert client.mget("count", "old:count", "old:old:count") == [b"1", b"the application's", b"100"]
+            client.execute_command("FT.CREATE all SCHEMA mail TAG UNIQUE")
+            assert "unique index all" in repository.restore(cluster, "--until-flush", "--beside", "x", "--yes", code=1)
 
 
 def test_hashes_whose_fields_have_all_expired_neither_fail_a_restore_nor_replace_a_key():
