@@ -147,8 +147,8 @@ def test_an_agent_prunes_a_full_repository_and_outlives_one_that_stays_full():
         client.set("large", os.urandom(200_000))
         for _ in range(3):
             repository.create(cluster)
-        used = sum(path.stat().st_size for path in repository.objects.rglob("*") if path.is_file())
-        preload(agent, "small_disk", SMALL_DISK_DIR=str(repository.objects), SMALL_DISK_BYTES=str(used))
+        used = sum(path.stat().st_blocks * 512 for path in repository.objects.rglob("*") if path.is_file())
+        preload(agent, "full_disk", FULL_DISK_DIR=str(repository.objects), DISK_BYTES=str(used))
         with repository.agent(cluster, "--keep", "1ms", env={**os.environ, **agent.environment}) as process:
             assert "No space left" in repository.log.read_text() and len(repository.list()["spans"]) <= 2
             (repository.objects / "FOREIGN").write_bytes(bytes(used))

@@ -75,8 +75,11 @@ def scrubs(cluster):
 def expect_equal(cluster):
     """A replica that has just started may not answer."""
     def all_answer():
-        cluster.ctl("scrub", "now", "--wait")
-        return len(scrubs(cluster)[0]["replicas"]) == len(cluster.nodes)
+        try:
+            return cluster.ctl("scrub", "now", "--wait")
+        except AssertionError as error:
+            assert "equal; not compared" in str(error) and "DIVERGED" not in str(error), error
+            return False
     wait_for("an answer of every node", all_answer)
 
 
