@@ -31,7 +31,8 @@ Status open_network(Common& common, const std::string& family) {
   FLUX_RETURN_IF_ERROR(simplify_endpoints(common.endpoints, common));
   FLUX_RETURN_IF_ERROR(simplify_endpoints(common.resp, common));
   FLUX_TRY(common.network, client::open_network(common.tls));
-  if (family == "watch" || family == "import" || family == "export" || family == "scrub") {
+  constexpr std::string_view kLongRunning[] = {"watch", "import", "export", "scrub", "index"};
+  if (std::ranges::count(kLongRunning, family) > 0) {
     FLUX_TRY(common, learning_nodes(common));
   }
   return {};

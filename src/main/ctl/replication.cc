@@ -31,8 +31,9 @@ Result<json::object> get_replication(const Common& common) {
 }
 
 // Polls until `obstacle` finds none in the status, and returns that status. kTimeout names the last obstacle.
-Result<json::object> await_replication(const Common& common, std::optional<Millis> limit,
+Result<json::object> await_replication(const Common& given, std::optional<Millis> limit,
                                        const std::function<std::string(const json::object&)>& obstacle) {
+  FLUX_TRY(const Common common, learning_nodes(given));
   const auto began = std::chrono::steady_clock::now();
   for (std::string told;;) {
     Result<json::object> status = get_replication(common);
