@@ -19,7 +19,8 @@ struct Collection {
     if (--awaited > 0) return;
     std::vector<api::Check> checks;
     for (const auto& [group, status] : results) {
-      checks.push_back({.name = fmt::format("group_{}_caught_up", group), .ok = status.ok(), .detail = status.message()});
+      checks.push_back(
+          {.name = fmt::format("group_{}_caught_up", group), .ok = status.ok(), .detail = status.message()});
     }
     std::exchange(done, nullptr)(std::move(checks));
   }
@@ -48,7 +49,8 @@ void ask_replicas(Worker& worker, const std::shared_ptr<Collection>& all) {
 }  // namespace
 
 void check_caught_up(Workers& workers, env::Loop& home, api::ChecksDone done) {
-  const auto all = std::make_shared<Collection>(Collection{.home = home, .done = std::move(done), .awaited = workers.size()});
+  const auto all =
+      std::make_shared<Collection>(Collection{.home = home, .done = std::move(done), .awaited = workers.size()});
   for (size_t i = 0; i < workers.size(); ++i) {
     workers.at(i).loop().post([&worker = workers.at(i), all] { ask_replicas(worker, all); });
   }

@@ -36,14 +36,16 @@ void Worker::free_disk_if_cramped() {
   if (is_first_) shared_.disk.survey(loop_, shared_.admission.memory_used());
   const bool is_short = shared_.admission.is_disk_short();
   if (is_first_ && is_short) announce_disk();
-  if (!shared_.disk.is_watched() || !(is_short || shared_.wal.must_shrink() || shared_.disk.wants_layers_saved())) return;
+  if (!shared_.disk.is_watched() || !(is_short || shared_.wal.must_shrink() || shared_.disk.wants_layers_saved()))
+    return;
   for (const auto& [id, replica] : replicas_) {
     if (!replica->is_readable() || is_saving(id)) continue;
     if (shared_.disk.wants_layers_saved()) replica->engine().seal();
     if (replica->has_no_fallback_at != replica->last_snapshot()) {
       drop_fallback(*replica);
     } else if (is_short && options().engine == EngineKind::kMemory) {
-      const uint64_t freed = replica->snapshot_bytes - std::min(replica->snapshot_bytes, replica->engine().data_bytes());
+      const uint64_t freed =
+          replica->snapshot_bytes - std::min(replica->snapshot_bytes, replica->engine().data_bytes());
       if (freed > replica->snapshot_bytes / 8) shorten_log(*replica, LogLength::kTooLong);
     }
   }

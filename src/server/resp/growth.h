@@ -10,8 +10,8 @@ namespace flux::server::resp {
 
 inline bool may_add_data(const Command& command) {
   if (command.row != nullptr) return command.row->memory == types::kGrows;
-  constexpr Handler kErasers[] = {cmd_del,       cmd_getdel,  cmd_hdel,    cmd_expire, cmd_expireat,
-                                  cmd_pexpire,   cmd_pexpireat, cmd_persist, cmd_getex};
+  constexpr Handler kErasers[] = {cmd_del,     cmd_getdel,    cmd_hdel,    cmd_expire, cmd_expireat,
+                                  cmd_pexpire, cmd_pexpireat, cmd_persist, cmd_getex};
   return command.effect == Effect::kWrite && command.first_key != 0 &&
          std::ranges::find(kErasers, command.handler) == std::end(kErasers);
 }
