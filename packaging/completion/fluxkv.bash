@@ -20,7 +20,7 @@ _fluxkv() {
     ['fluxkv backup list']='--key-file --log-level --log-format --config --json'
     ['fluxkv backup verify']='--key-file --log-level --log-format --config --replay --scratch --memory'
     ['fluxkv backup prune']='--key-file --log-level --log-format --config --keep --yes'
-    ['fluxkv restore']='--key-file --connect --user --password-file --tls-ca --tls-cert --tls-key --log-level --log-format --config --at --timeline --keyspace --as --all-keyspaces --prefix --group --existing --until-flush --best-effort --cancel --yes --scratch --memory'
+    ['fluxkv restore']='--key-file --connect --user --password-file --tls-ca --tls-cert --tls-key --log-level --log-format --config --at --timeline --keyspace --as --all-keyspaces --prefix --group --existing --beside --until-flush --best-effort --cancel --yes --scratch --memory'
     ['fluxkv downgrade']='--data-dir'
   )
   # The flags that take a value: its choices, / for a path, or nothing.
@@ -218,6 +218,7 @@ _fluxkv() {
     ['fluxkv restore --prefix']=''
     ['fluxkv restore --group']=''
     ['fluxkv restore --existing']='keep replace'
+    ['fluxkv restore --beside']=''
     ['fluxkv restore --scratch']='/'
     ['fluxkv restore --memory']=''
     ['fluxkv downgrade --data-dir']='/'

@@ -98,8 +98,9 @@ std::vector<CLI::App*> add_backup_commands(CLI::App& app, BackupFlags& flags) {
   const auto add = [&](CLI::App& parent, Verb verb, const char* name, const char* help) -> CLI::App& {
     CLI::App& command = *all->emplace_back(parent.add_subcommand(name, help));
     command
-        .add_option("repository", flags.repository,
-                    "file:DIR, or s3://BUCKET/PATH?endpoint=URL&credentials-file=FILE[&region=NAME][&ca=FILE]")
+        .add_option(
+            "repository", flags.repository,
+            "file:DIR, or s3://BUCKET/PATH?endpoint=URL&credentials-file=FILE[&region=NAME]; see docs/operations/s3.md")
         ->type_name("REPO")
         ->envname(kBackupVariables + "_REPOSITORY");
     command
