@@ -27,8 +27,9 @@ void find_in_disk(const std::string& name, const api::NodeReport& report, Findin
     findings.push_back({.kind = "disk_full",
                         .severity = Severity::kCritical,
                         .title = fmt::format("The disk of {} is full", name),
-                        .cause = "The node refuses writes that add data. Delete keys, free some space, enlarge the "
-                                 "disk, or move its replicas to a larger node.",
+                        .cause = "The node refuses writes that add data. Delete keys, turn off change feeds that "
+                                 "nobody reads ('fluxctl keyspace feed NAME off'), free some space, enlarge the disk, "
+                                 "or move its replicas to a larger node.",
                         .command = replace_command(name)});
   } else if (report.disk_free_bytes && *report.disk_free_bytes < kDiskLowBytes) {
     findings.push_back(

@@ -9,7 +9,7 @@ flux_library(node
     upkeep/backup_service.cc upkeep/cut_judge.cc upkeep/cutter.cc upkeep/open_bases.cc upkeep/parts.cc upkeep/recovery_service.cc
     upkeep/load_rows.cc upkeep/monitor_service.cc upkeep/removal_notices.cc upkeep/replication_service.cc
     upkeep/restore_service.cc upkeep/scrub_checks.cc upkeep/scrub_repairs.cc upkeep/scrub_scan.cc upkeep/scrub_scheduler.cc
-    upkeep/scrub_service.cc upkeep/snapshot_bytes.cc upkeep/piece_order.cc
+    upkeep/scrub_service.cc upkeep/snapshot_bytes.cc upkeep/piece_order.cc erasing_scripts.cc
   DEPS node_control node_replica node_storage net client ctrl kv types wal api env base)
 
 target_compile_definitions(flux_node PRIVATE FLUX_VERSION="${PROJECT_VERSION}")

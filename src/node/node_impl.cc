@@ -6,6 +6,7 @@
 #include "api/limits.h"
 #include "base/log.h"
 #include "node/admin_service.h"
+#include "node/erasing_scripts.h"
 #include "node/migration.h"
 #include "node/node_impl.h"
 #include "node/storage/replica_list.h"
@@ -96,6 +97,9 @@ Status NodeImpl::start(const JoinTicket* ticket) {
 
 Status NodeImpl::open_storage() {
   admission_ = std::make_unique<Admission>(options_.memory_bytes_max, options_.system_memory_bytes_max);
+  if (auto& make = world_.scripting.make_engine) {
+    make = [this, plain = std::move(make)] { return guard_disk(plain(), *admission_); };
+  }
   const wal::Options wal_options{.store_id = wal::StoreId(identity_.store),
                                  .segment_bytes = options_.wal_segment_bytes,
                                  .spare_segments = options_.wal_spare_segments,

@@ -12,9 +12,9 @@ JOB = 64 << 10
 
 
 @contextlib.contextmanager
-def small_disks(engine, *sizes):
+def small_disks(engine, *sizes, groups=1):
     """Yields a cluster whose nodes have disks of so many MiB, and a client."""
-    cluster = Cluster(len(sizes), engine, flags=["--groups", "1"])
+    cluster = Cluster(len(sizes), engine, flags=["--groups", str(groups)])
     for node, size in zip(cluster.nodes, sizes):
         preload(node, "full_disk", FULL_DISK_DIR=str(node.data), DISK_BYTES=str(size * MIB))
     with cluster:
@@ -67,10 +67,13 @@ def check_way_out(cluster, client):
     assert client.get("kept") == b"1" and client.llen("queue") == jobs
     assert client.pipeline().get("kept").delete("unacked").execute() == [b"1", 1]
     assert client.eval("return #redis.call('LPOP', KEYS[1])", 1, "queue") == JOB
+    limiter = "redis.call('DEL', KEYS[1]) redis.pcall('RPUSH', KEYS[2], 'more') return 1"
+    assert refusal(client, "EVAL", limiter, 2, "kept", "queue") and client.get("kept") == b"1"
     for _ in range(jobs // 2):
         assert len(client.lpop("queue")) == JOB
     wait_for("room after pops", lambda: not refusal(client, "SET", "after", 1), 30)
-    assert fill(client) > jobs * 0.7
+    # While RocksDB compacts, a refusal can last longer than fill() waits.
+    wait_for("the room of the popped jobs", lambda: fill(client) > jobs * 0.7, 60)
     assert client.flushall()
     wait_for("room after a flush", lambda: not refusal(client, "SET", "after", 2), 30)
 
@@ -85,6 +88,18 @@ def test_a_queue_fills_the_disk_under_rocksdb():
         check_way_out(cluster, client)
 
 
+def test_more_groups_need_a_smaller_reserve():
+    with small_disks("memory", 300, groups=4) as (_, client):
+        def is_refused():
+            return refusal(client, "MSET", *(word for _ in range(16) for word in (os.urandom(8), os.urandom(JOB))))
+
+        assert any(is_refused() and stays_refused(is_refused) for _ in range(300))
+        assert 100 * MIB < client.dbsize() * JOB < 140 * MIB
+        keys = client.keys()[:2]
+        assert refusal(client, "EVAL", "redis.call('DEL', KEYS[1]) redis.call('SET', KEYS[2], 1)", 2, *keys)
+        assert client.delete(*keys) == 2
+
+
 def test_a_large_disk_does_not_overrun_a_quorum_of_small_ones():
     with small_disks("memory", 3_000, 250, 250) as (cluster, client):
         cluster.ctl("transfer-leader", "--group", "1", "--to", "n1")
@@ -93,13 +108,42 @@ def test_a_large_disk_does_not_overrun_a_quorum_of_small_ones():
         wait_for("room", lambda: not refusal(client, "SET", "after", 1), 30)
 
 
+def test_a_large_disk_does_not_overrun_the_standby_that_it_waits_for():
+    with small_disks("memory", 3_000) as (cluster, client):
+        standby = cluster.join("n2", "standby")
+        cluster.ctl("replication", "status", "--wait")
+        standby.kill()
+        preload(standby, "full_disk", FULL_DISK_DIR=str(standby.data), DISK_BYTES=str(250 * MIB))
+        standby.start()
+        cluster.ctl("replication", "status", "--wait")
+        cluster.ctl("replication", "mode", "semi")
+        fill(client)
+        assert client.delete("queue")
+        wait_for("room", lambda: not refusal(client, "SET", "after", 1), 30)
+
+
+def test_a_disk_below_the_reserve_is_named():
+    with small_disks("memory", 140) as (cluster, client):
+        fill(client)
+        wait_for("the error", lambda: "smaller than the reserve" in cluster.nodes[0].log.read_text())
+
+
+def test_one_small_disk_falls_behind_and_its_node_still_serves():
+    with small_disks("memory", 200, 3_000, 3_000) as (cluster, client):
+        for jobs in range(1, 200):
+            assert client.rpush("queue", os.urandom(MIB)) == client.llen("queue") == jobs
+        wait_for("unreadiness", lambda: not cluster.nodes[0].ready())
+        assert "n1" in cluster.ctl("doctor", ok=False) + cluster.ctl("health")
+
+
 def test_another_program_takes_the_last_block():
     for engine in ("memory", "rocksdb"):
         with small_disks(engine, 400) as (cluster, client):
             node = cluster.nodes[0]
             for _ in range(60):
                 client.rpush("queue", os.urandom(MIB))
-            wait_for("spare segments", lambda: len(list((node.data / "wal").glob("wal-*.log"))) >= 3)
+            # The data has not filled the second segment.
+            wait_for("a spare segment", (node.data / "wal" / f"wal-{3:016x}.log").exists)
             node.kill()
             used = sum(path.stat().st_size for path in node.data.rglob("*") if path.is_file())
             with open(node.data / "foreign", "wb") as file:

@@ -27,6 +27,8 @@ void Replica::transfer(NodeId target, api::AdminDone done) {
 }
 
 bool Replica::is_log_stuck(MonoTime now) const {
+  // A follower in its last segment takes no entries that do not fit; see receive().
+  if (!leads() && host_.admission().is_disk_short() && wal_.last_room()) return true;
   return waits_for_disk() && now - unpersisted_.front().since >= kDiskLate;
 }
 

@@ -9,6 +9,7 @@
 #include "api/request_codec.h"
 #include "base/probe.h"
 #include "node/replica/replica.h"
+#include "raft/quorum.h"
 
 namespace flux::node {
 namespace {
@@ -66,11 +67,11 @@ bool Replica::has_quorum_with_space() const {
   const Admission& admission = host_.admission();
   const MonoTime now = host_.loop().now();
   if (!admission.is_disk_short() && !admission.is_some_peer_short(now)) return true;
-  const raft::NodeSet& voters = core_->membership().voters;
   const auto has_space = [&](NodeId node) {
-    return node == core_->id() ? !admission.is_disk_short() : !admission.is_peer_short(node, now);
+    return (node == core_->id() ? admission.is_disk_short() : admission.is_peer_short(node, now)) ? 0 : 1;
   };
-  return 2 * static_cast<size_t>(std::ranges::count_if(voters, has_space)) > voters.size();
+  // A standby that commits wait for needs its reserve just as a voter does.
+  return raft::quorum::decided_value(core_->membership(), has_space) == 1;
 }
 
 bool Replica::log_has_room(uint64_t bytes, uint64_t divisor) const {

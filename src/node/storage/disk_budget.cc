@@ -101,6 +101,7 @@ DiskLevel DiskBudget::judge(MonoTime now) {
   const uint64_t segment_bytes = options_.wal_segment_bytes;
   const engine::RocksStats tables = rocks_ != nullptr ? rocks_->stats() : engine::RocksStats();
   bool is_short = tables.lacks_space;
+  bool is_too_small = false;
   wants_layers_saved_ = false;
   if (capacities_) {
     // The data as it will be on the disk, and the copy that is made to save it anew.
@@ -116,6 +117,7 @@ DiskLevel DiskBudget::judge(MonoTime now) {
     const wal::Space log = wal_.space();
     const uint64_t needed = std::max(log.live_bytes, log.bytes_min) + segment_bytes / kMarginDivisor;
     is_short = is_short || for_log < needed;
+    is_too_small = is_short && capacity < 2 * segment_bytes + segment_bytes / kMarginDivisor;
     wants_layers_saved_ = tables.unsaved_bytes > 0 && for_log < needed + 4 * tables.unsaved_bytes;
     if (rocks_ != nullptr && is_short && free_bytes_ > copy) rocks_->reclaim();
   }
@@ -125,7 +127,10 @@ DiskLevel DiskBudget::judge(MonoTime now) {
   is_short = is_short || (room && now - *last_segment_since_ >= kLastSegmentPatience);
   const bool is_full = persister_.is_stalled() || (is_short && room && *room < segment_bytes / kRoomForOtherLeaders);
   const DiskLevel level = is_full ? DiskLevel::kFull : is_short ? DiskLevel::kShort : DiskLevel::kRoomy;
-  if (std::exchange(level_, level) != level) log_change(level);
+  if (std::exchange(level_, level) == level) return level;
+  log_change(level);
+  if (is_too_small)
+    log::error("the disk is smaller than the reserve of the log -> it must grow, deletions do not help");
   return level;
 }
 

@@ -1,0 +1,66 @@
+#include "node/erasing_scripts.h"
+
+#include "api/request_codec.h"
+
+namespace flux::node {
+namespace {
+
+class ErasingStore final : public api::ScriptStore {
+ public:
+  ErasingStore(api::ScriptStore& store, const Admission& admission) : store_(store), admission_(admission) {}
+
+  const Status& refusal() const { return refusal_; }
+
+  api::WriteReply run(std::span<const api::Command> commands) override {
+    if (!api::erases_only(commands)) {
+      refusal_ = {ErrorCode::kNoSpace,
+                  "no space left on the disk of the log, except for a reserve: the script would add data, so it has "
+                  "written nothing"};
+    }
+    return refusal_.ok() ? store_.run(commands) : api::WriteReply{.status = refusal_};
+  }
+  bool must_stop() override { return !refusal_.ok() || store_.must_stop(); }
+  bool is_out_of_memory() const override { return admission_.over_memory(); }
+
+  Status for_each_key(std::string_view from, absl::FunctionRef<bool(std::string_view key)> visit) override {
+    return store_.for_each_key(from, visit);
+  }
+  void abort(std::string_view why) override { store_.abort(why); }
+  api::KeyspaceRef keyspace() const override { return store_.keyspace(); }
+  std::optional<api::KeyspaceRef> find_keyspace(std::string_view name) override { return store_.find_keyspace(name); }
+  std::optional<uint64_t> random_seed() const override { return store_.random_seed(); }
+  WallMillis wall_now() const override { return store_.wall_now(); }
+
+ private:
+  api::ScriptStore& store_;
+  const Admission& admission_;
+  Status refusal_;
+};
+
+class DiskGuard final : public api::ScriptEngine {
+ public:
+  DiskGuard(std::unique_ptr<api::ScriptEngine> engine, const Admission& admission)
+      : engine_(std::move(engine)), admission_(admission) {}
+
+  Status run(const api::Script& script, api::ScriptStore& store, api::CommandResult& result) override {
+    // The store says whether its group may grow. If not, the cause is this node's memory, or else some disk.
+    const bool lacks_disk = store.is_out_of_memory() && (admission_.is_disk_short() || !admission_.over_memory());
+    if (!lacks_disk) return engine_->run(script, store, result);
+    ErasingStore erasing(store, admission_);
+    const Status status = engine_->run(script, erasing, result);
+    return erasing.refusal().ok() ? status : erasing.refusal();
+  }
+  bool may_use_other_keys(const api::Script& script) override { return engine_->may_use_other_keys(script); }
+
+ private:
+  const std::unique_ptr<api::ScriptEngine> engine_;
+  const Admission& admission_;
+};
+
+}  // namespace
+
+std::unique_ptr<api::ScriptEngine> guard_disk(std::unique_ptr<api::ScriptEngine> engine, const Admission& admission) {
+  return std::make_unique<DiskGuard>(std::move(engine), admission);
+}
+
+}  // namespace flux::node
