@@ -14,6 +14,7 @@
 #include "base/cluster_version.h"
 #include "base/codec.h"
 #include "base/crc32c.h"
+#include "base/rng.h"
 
 namespace flux {
 constexpr EntryType last_of(EntryType) { return EntryType::kConfig; }
@@ -185,13 +186,16 @@ struct KeyDigest {
   bool operator==(const KeyDigest&) const = default;
 };
 // Takes Aspect::kContents. The order of members and fields depends on their history, so their checksums are added.
+// A CRC is linear, so each is scrambled first: two fields that swap their values would keep the sum too often.
 inline KeyDigest digest_of_contents(ValueType type, std::string_view contents) {
   if (type != ValueType::kSet && type != ValueType::kHash) return {type, crc32c(contents)};
   uint32_t sum = 0;
   for (Decoder elements(contents); elements.ok() && !elements.done();) {
     const std::string_view name = elements.bytes();
     const bool has_value = type == ValueType::kHash && !elements.done();
-    sum += crc32c(has_value ? elements.bytes() : "", crc32c(name, static_cast<uint32_t>(name.size()) + 1));
+    const uint32_t crc =
+        crc32c(has_value ? elements.bytes() : "", crc32c(name, static_cast<uint32_t>(name.size()) + 1));
+    sum += static_cast<uint32_t>(Rng(crc).next());
   }
   return {type, sum};
 }

@@ -63,6 +63,9 @@ Result<Micros> Agent::bear(Status failure, MonoTime since) {
   const bool needs_help = !may_pass(failure.code());
   // An election is not worth a warning.
   const bool is_long = now >= *failing_since_ + std::min(options_.interval, kWarnEvery);
+  if (failure.code() == ErrorCode::kNoSpace) {
+    failure = std::move(failure).with("the repository needs more space; old log goes only after a new snapshot");
+  }
   if (now >= next_warning_at_ && (needs_help || is_long || cut_.last.empty())) {
     needs_help ? log::error("{} -> the backup stands still, trying again", failure.message())
                : log::warn("{} -> trying again", failure.message());

@@ -117,6 +117,12 @@ TEST(Repository, reads_many_small_links_at_once_but_few_large_ones) {
   EXPECT_EQ(visited, last);
   EXPECT_GT(store->reads_max, 16U);
   EXPECT_LE(store->large_reads_max, 3U);
+  const auto fail = [&](LinkNumber number, const Result<Repository::StoredLink>&) {
+    visited = number;
+    return number == LinkNumber(50) ? Status(ErrorCode::kIo, "refused") : Status();
+  };
+  EXPECT_EQ(repository->for_each_link(LinkNumber(1), last, fail).code(), ErrorCode::kIo);
+  EXPECT_EQ(visited, LinkNumber(50));
 }
 
 TEST(Repository, is_made_only_in_a_store_that_is_empty_and_replaces_nothing) {

@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include "api/key_text.h"
+#include "api/limits.h"
 #include "kv/snapshot_store.h"
 
 namespace flux::backup {
@@ -66,6 +67,9 @@ Result<std::vector<KeptKeys::Value>> KeptKeys::place(std::vector<Value> values, 
     if (present[i] && present[i] == value.digest) {
       if (!is_own_name) note({keyspace_name, key, value.name});
     } else if (beside_.empty()) {
+      note({keyspace_name, key, ""});
+    } else if ((present[i] || is_own_name) && beside_.size() + value.name.size() > api::kKeyBytesMax) {
+      ++differences_.too_long;
       note({keyspace_name, key, ""});
     } else if (present[i] || is_own_name) {
       value.name.insert(0, beside_);

@@ -16,6 +16,7 @@ struct DifferingKey {
 
 struct Differences {
   uint64_t count = 0;
+  uint64_t too_long = 0;            // of those, the ones whose name leaves no room for the text before it
   std::vector<DifferingKey> first;  // at most kNamedKeysMax
 };
 

@@ -65,7 +65,11 @@ Status follow_cluster(const BackupFlags& flags) {
   }
   notify_stopping();
   log::info("signal {} -> storing a last cut, and stopping", *signal);
-  if (const Status stopped = agent->stop(); !stopped.ok()) log::warn("{} -> there is no last cut", stopped.message());
+  Status stopped = agent->stop();
+  if (stopped.ok()) return {};
+  // When a machine shuts down, its node often ends first. That is no fault of the backup.
+  if (!backup::may_pass(stopped.code())) return std::move(stopped).with("storing a last cut");
+  log::warn("{} -> there is no last cut", stopped.message());
   return {};
 }
 
@@ -97,7 +101,7 @@ Status prune_repository(const BackupFlags& flags) {
   if (*flags.keep == Micros(0)) return say("--keep is 0, so everything is kept."), Status();
   FLUX_TRY(const backup::PrunePlan plan, backup::plan_prune(*repository, backup::system_wall_now(), *flags.keep));
   if (plan.old_links == 0 && plan.old_bases == 0) {
-    say("Nothing is old enough to be pruned.");
+    say("Nothing is old enough to be pruned. Log goes only once a later snapshot is older than --keep.");
   } else {
     say(fmt::format("Pruning deletes {} and {}. No time before {} can be restored afterwards.",
                     counted(plan.old_bases, "snapshot"), counted(plan.old_links, "log object"),

@@ -59,8 +59,9 @@ void name_differences(const backup::Differences& differences, bool are_stored) {
   say(fmt::format("{} of the backup {} not under the old name, because the key has another value now:",
                   counted(differences.count, "value"), differences.count == 1 ? "is" : "are"));
   for (const backup::DifferingKey& each : differences.first) {
-    say(fmt::format("  '{}' in keyspace {}: {}", api::key_text(each.key), each.keyspace,
-                    are_stored ? fmt::format("the old value is in '{}'", api::key_text(each.beside)) : "NOT RESTORED"));
+    const std::string fate =
+        each.beside.empty() ? "NOT RESTORED" : fmt::format("the old value is in '{}'", api::key_text(each.beside));
+    say(fmt::format("  '{}' in keyspace {}: {}", api::key_text(each.key), each.keyspace, fate));
   }
   if (const uint64_t more = differences.count - differences.first.size(); more > 0) {
     say(fmt::format("  and {} more", more));
@@ -114,6 +115,10 @@ Status run_restore(const BackupFlags& flags) {
     return {ErrorCode::kPrecondition, fmt::format("a unique index is broken now: {}. 'fluxctl index verify' names all "
                                                   "such keys",
                                                   fmt::join(done.repeated_values, "; "))};
+  }
+  if (!done.is_partial && done.differences.too_long > 0) {
+    return {ErrorCode::kTooLarge, fmt::format("--beside makes the names of {} too long; restore those with --as",
+                                              counted(done.differences.too_long, "key"))};
   }
   if (!done.is_partial) return {};
   return {ErrorCode::kDataLoss,

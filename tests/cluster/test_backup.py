@@ -258,7 +258,7 @@ def test_a_full_destination_is_named_and_the_backup_goes_on_later():
         client_of(cluster).set("large", os.urandom(1_000_000))
         said = repository.create(cluster, code=1,
                                  preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, 100_000)))
-        assert "cannot write" in said and str(repository.objects) in said, said
+        assert "cannot write" in said and str(repository.objects) in said and "trying again" not in said, said
         repository.create(cluster)
         assert "All is well" in repository.backup("verify")
 

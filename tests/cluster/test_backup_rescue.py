@@ -8,6 +8,7 @@ import types
 from backups import Repository, fill
 from cluster import Cluster, wait_for
 from test_backup import client_of, now, writers
+from test_replicas import fail_over, pair
 from test_startup import preload
 
 
@@ -106,21 +107,59 @@ def test_keys_written_since_a_flush_are_named_and_their_old_values_stored_beside
             client.zadd("ranks", {"a": 1})
             client.xadd("stream", {"a": 1})
             client.mset({"same": 1, "count": 100})
+            client.hset("swapped", mapping={"a": 1, "b": 2})
             client.flushall()
             client.rpush("jobs", "new")
+            client.hset("swapped", mapping={"a": 2, "b": 1})
             client.mset({"same": 1, "count": 1, "old:count": "the application's"})
             load.enter_context(writers(cluster))  # a restore waits for a new cut
             said = repository.restore(cluster, "--until-flush", "--yes")
             assert "'jobs' in keyspace default: NOT RESTORED" in said and "'count'" in said, said
-            assert "'same'" not in said, said
+            assert "'same'" not in said and "'swapped'" in said and "Kept 4 keys" in said, said
             for _ in range(2):
                 said = repository.restore(cluster, "--until-flush", "--beside", "old:", "--yes")
                 assert "the old value is in 'old:jobs'" in said, said
-                assert sorted(client.keys("old:*")) == [b"old:count", b"old:jobs", b"old:old:count"], said
+                assert sorted(client.keys("old:*")) == b"old:count old:jobs old:old:count old:swapped".split(), said
             assert client.lrange("old:jobs", 0, -1) == jobs and client.lrange("jobs", 0, -1) == [b"new"]
             assert client.mget("count", "old:count", "old:old:count") == [b"1", b"the application's", b"100"]
             client.execute_command("FT.CREATE all SCHEMA mail TAG UNIQUE")
             assert "unique index all" in repository.restore(cluster, "--until-flush", "--beside", "x", "--yes", code=1)
+
+
+def test_a_name_that_is_too_long_for_beside_stops_no_other_key():
+    with Cluster(1) as cluster, Repository() as repository:
+        client, long = client_of(cluster), "k" * 65_535
+        client.mset({long: "old", **{f"{letter}{i}": i for letter in "az" for i in range(1500)}})
+        repository.create(cluster)
+        client.flushall()
+        client.mset({long: "new", "z1": "new"})
+        said = repository.restore(cluster, "-k", "default", "--beside", "old:", "--yes", code=1)
+        assert "Restored 2999 keys" in said.replace(",", "") and "NOT RESTORED" in said and "too long" in said, said[-500:]
+        assert client.dbsize() == 3002 and client.mget(long, "old:z1") == [b"new", b"1"]
+
+
+def test_an_agent_that_cannot_store_its_last_cut_fails():
+    with Cluster(1) as cluster, Repository() as repository:
+        agent = types.SimpleNamespace(cluster=cluster)
+        preload(agent, "full_disk", FULL_DISK_DIR=str(repository.objects), DISK_BYTES=str(1 << 20))
+        with repository.process(["backup", "run"], cluster, env={**os.environ, **agent.environment}) as process:
+            wait_for("a first cut", lambda: "-> following" in repository.log.read_text())
+            client_of(cluster).set("large", os.urandom(2 << 20))
+            wait_for("the error", lambda: "needs more space" in repository.log.read_text())
+            process.terminate()
+            assert process.wait(30) == 1 and "storing a last cut" in repository.log.read_text()
+
+
+def test_an_agent_follows_a_standby_that_has_started_alone():
+    with pair("async") as (cluster, primary, standby), Repository() as repository:
+        with repository.agent(types.SimpleNamespace(nodes=[primary])):
+            time.sleep(2.5)  # the agent asks for the nodes every two seconds
+            standby.kill()
+            primary.kill()
+            standby.start()
+            time.sleep(2.5)
+            fail_over(cluster, "--accept-loss", "--wait")
+            wait_for("a new timeline", lambda: repository.log.read_text().count("-> following") == 2)
 
 
 def test_hashes_whose_fields_have_all_expired_neither_fail_a_restore_nor_replace_a_key():

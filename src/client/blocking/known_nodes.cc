@@ -79,6 +79,7 @@ std::optional<KnownNodes::Answer> KnownNodes::ask(const env::Address& node) cons
   Answer answer{.cluster = text_at(body, "/cluster_id"), .nodes = {}};
   for (const boost::json::value& each : nodes->get_array()) {
     const Result<env::Address> address = env::Address::parse(text_at(each, "/http_address"));
+    answer.lacks_some = answer.lacks_some || !address.ok();
     if (address.ok() && (!is_of_own_machine(*address) || is_of_own_machine(node))) answer.nodes.push_back(*address);
   }
   return answer;
@@ -107,6 +108,8 @@ void KnownNodes::refresh() {
     }
     if (!is_given) add_new(learned_, {node});
     add_new(told, answer->nodes);
+    // A node that has started without a quorum does not even know its own address.
+    if (answer->lacks_some) add_new(told, members_);
     add_new(to_ask, answer->nodes);
   }
   if (told.empty()) return;

@@ -33,6 +33,7 @@ class KnownNodes {
   struct Answer {
     std::string cluster;
     std::vector<env::Address> nodes;
+    bool lacks_some = false;  // of the addresses
   };
   std::optional<Answer> ask(const env::Address& node) const;
   void refresh();
