@@ -4,6 +4,7 @@ Debian's Redis has no command that FluxKV lacks, so these tests give one another
 """
 import random
 import signal
+import time
 
 from cluster import Cluster, wait_for
 from test_import_faults import Relay
@@ -86,6 +87,39 @@ def test_an_import_that_may_not_fetch_goes_on_once_it_may():
             source.run("ACL SETUSER mover +@read +command +multi +exec +select ~*", "INCR n")
             follow.start().wait_applied(source)
         assert source.count("sync_full") == 1 and raw_client(cluster.nodes[0].resp).get("n") == b"4"
+
+
+def test_the_rest_of_the_stream_is_applied_when_a_key_can_no_longer_be_fetched():
+    with Source(*FOREIGN) as source, Cluster(1) as cluster, Follow(cluster, source.address) as follow:
+        node, spool = cluster.nodes[0], cluster.dir / "work" / "master-0" / "stream"
+        source.client.mset({f"early{i}": 1 for i in range(100)})
+        follow.wait_caught_up()
+        follow.wait_applied(source)
+        node.pause()
+        source.run("SET first 1")
+        time.sleep(0.5)  # the import must be held up by that write, or it fetches the next key in time
+        source.run("NEWINCR n 1")
+        source.client.mset({f"late{i}": 1 for i in range(2_000)})
+        wait_for("the stream", lambda: b"late1999" in spool.read_bytes())
+        source.process.kill()
+        source.process.wait()
+        source.__enter__()
+        node.resume()
+        assert follow.process.wait(60) == 1 and "can no longer be fetched" in follow.output()
+        assert raw_client(node.resp).dbsize() >= 2_101
+
+
+def test_a_scan_goes_on_at_the_new_master():
+    with Source() as old, Source() as new, Cluster(1) as cluster:
+        old.run("MSET a 1 b 2 c 3")
+        new.run(f"REPLICAOF 127.0.0.1 {old.port}")
+        wait_for("the replica", lambda: new.answers() and new.run("GET a"))
+        with Follow(cluster, old.address, "--scan") as follow:
+            follow.wait_caught_up()
+        new.run("REPLICAOF NO ONE", "INCR a")
+        with Follow(cluster, new.address, "--scan") as follow:
+            follow.wait_applied(new)
+        assert raw_client(cluster.nodes[0].resp).get("a") == b"2"
 
 
 def test_keys_are_fetched_from_a_cluster_and_a_cluster_is_scanned():

@@ -105,6 +105,10 @@ class LiveImport {
   Status start_scan(size_t master) {
     followers_[master].reset();
     FLUX_RETURN_IF_ERROR(dir_.forget_stream(master));
+    // A scan needs no stream, but after a failover its id tells that the new master has the same data.
+    if (auto facts = replication_facts(); master == 0 && facts.ok() && !(*facts)["master_replid"].empty()) {
+      FLUX_RETURN_IF_ERROR(dir_.set_history((*facts)["master_replid"]));
+    }
     followers_[master] = std::make_unique<ScanFollower>(setting_of(master));
     return {};
   }
@@ -155,10 +159,14 @@ class LiveImport {
     return begin_first_run(name, identity);
   }
 
+  Result<std::map<std::string, std::string>> replication_facts() {
+    FLUX_TRY(const auto server, source_.connect(masters_.front().address));
+    return read_info(*server, "replication");
+  }
+
   // Whether a single server has the stream that the import has followed at another address.
   bool continues_history() {
-    const auto server = source_.connect(masters_.front().address);
-    auto facts = server.ok() ? read_info(**server, "replication") : server.status();
+    auto facts = replication_facts();
     const std::string history = dir_.history();
     return facts.ok() && masters_.front().slots.empty() && !history.empty() &&
            ((*facts)["master_replid"] == history || (*facts)["master_replid2"] == history);

@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 #include <algorithm>
 
+#include "api/key_text.h"
 #include "api/limits.h"
 #include "base/log.h"
 #include "base/text.h"
@@ -20,6 +21,15 @@ constexpr size_t kRequestWritesMax = 512;
 constexpr size_t kJournalBytes = 128;
 
 Status begin_anew(std::string_view why) { return {ErrorCode::kStaleRequest, std::string(why)}; }
+
+void name_unfetched(const KeysByDatabase& keys) {
+  for (const auto& [database, names] : keys) {
+    for (const std::string& name : names) {
+      log::warn("key {} of database {} can no longer be fetched from the source -> its copy lacks a write",
+                api::key_text(name.substr(0, 128)), database);
+    }
+  }
+}
 
 }  // namespace
 
@@ -345,8 +355,15 @@ Status StreamFollower::apply(Step& step) {
     // No write of the step may be sent again once a fetched value is in the cluster.
     journal_.step_end = step.end;
     FLUX_RETURN_IF_ERROR(save_journal());
-    FLUX_RETURN_IF_ERROR(check_link());
-    FLUX_RETURN_IF_ERROR(fetch_stale_keys(step));
+    Status fetched = check_link();
+    if (fetched.ok()) fetched = fetch_stale_keys(step);
+    // The source has lost its history, and perhaps its keys. The rest of the stream is then their only copy.
+    if (!fetched.ok() && check_link().code() == ErrorCode::kStaleRequest) {
+      name_unfetched(step.stale);
+      journal_.has_skipped = true;
+    } else {
+      FLUX_RETURN_IF_ERROR(fetched);
+    }
   }
   journal_.applied = step.end;
   journal_.database = step.database;

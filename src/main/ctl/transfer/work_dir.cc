@@ -84,6 +84,11 @@ std::string WorkDir::history() {
   return id.ok() ? *id : std::string();
 }
 
+Status WorkDir::set_history(const std::string& id) {
+  FLUX_TRY(const std::string path, of_master(0));
+  return env::write_file_atomically(fs_, path, "history", id);
+}
+
 Status WorkDir::change_source(uint32_t id, const std::string& source) {
   return env::write_file_atomically(fs_, path_, "import", write_fields(ImportNote{id, source, boot_of_machine()}));
 }

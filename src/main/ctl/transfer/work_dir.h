@@ -42,6 +42,7 @@ class WorkDir {
   Status change_source(uint32_t id, const std::string& source);
   // The id of the stream of the first master; empty: none.
   std::string history();
+  Status set_history(const std::string& id);
   // nullopt: a release that did not note them has begun the import.
   std::optional<std::set<std::string>> own_libraries();
   Status set_own_libraries(const std::set<std::string>& names);
