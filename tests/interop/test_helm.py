@@ -115,6 +115,13 @@ def test_a_pod_waits_with_its_stop_while_another_is_down():
         release.start(0)
         assert "may stop" in stopping.result()
 
+        release.pods[0].end(signal.SIGTERM)  # all pods are stopped, and one is a little faster
+        for pod in release.pods.values():
+            pod.is_ready = False
+        release.publish_names()
+        assert not any(pool.map(lambda ordinal: release.pods[ordinal].exec(*hook), (1, 2)))
+    assert "preStop" not in helm("template", "fluxkv", CHART, "--set", "stopWaitSeconds=0")
+
 
 def test_the_backup_agent_undoes_a_flushall():
     assert "backup.secret" in helm("template", "db", CHART, "--set", "backup.repository=file:/backup/r", ok=False)

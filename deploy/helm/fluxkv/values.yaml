@@ -16,7 +16,7 @@ roles: {}
 # unless `settings` has a region or a zone. Kubernetes 1.35 and later copies them from the pod's machine.
 zones: false
 
-# A pod that is told to stop waits so long while its groups need it, because another pod is not ready.
+# A pod that is told to stop waits so long while its groups need it, because another pod is not ready. 0: never.
 stopWaitSeconds: 3600
 
 # A Secret whose key `password` has the password of the user `default`. Empty: the chart creates a random password.

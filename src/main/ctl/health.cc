@@ -88,7 +88,7 @@ Status print_health(const Common& common) {
   return {ErrorCode::kUnavailable, fmt::format("no ready node serves these groups: {}", fmt::join(unserved, ", "))};
 }
 
-// The groups that have a quorum of ready voters only with this node, and would get one without it if all were ready.
+// The groups that lack a quorum of ready voters without this node, and would have one if all others were ready.
 Result<std::set<uint64_t>> groups_that_need(const Common& common, const std::string& name) {
   FLUX_TRY(const json::object view, cluster_view(common));
   FLUX_TRY(const uint64_t stopped, node_id(view, name));
@@ -107,7 +107,7 @@ Result<std::set<uint64_t>> groups_that_need(const Common& common, const std::str
       has_it = has_it || id == stopped;
       if (id != stopped && node != nodes.end() && node->second.problem.empty()) ++ready;
     }
-    if (has_it && voters.size() > 2 && ready == voters.size() / 2) needy.insert(number(group.as_object(), "id"));
+    if (has_it && voters.size() > 2 && ready <= voters.size() / 2) needy.insert(number(group.as_object(), "id"));
   }
   return needy;
 }
@@ -115,15 +115,19 @@ Result<std::set<uint64_t>> groups_that_need(const Common& common, const std::str
 Status check_without(const Common& common, const std::string& name, bool waits) {
   constexpr int kPollsBetweenHints = 30;
   for (int polls = 0;; ++polls, std::this_thread::sleep_for(std::chrono::seconds(1))) {
-    FLUX_TRY(const std::set<uint64_t> needy, groups_that_need(common, name));
-    if (needy.empty()) break;
-    const std::string why =
-        fmt::format("another node is not ready, so these groups need {}: {}", escape(name), fmt::join(needy, ", "));
+    const Result<std::set<uint64_t>> needy = groups_that_need(common, name);
+    if (needy.ok() && needy->empty()) break;
+    // A cluster that has answered once may be silent during an election.
+    if (!needy.ok() && polls == 0) return needy.status();
+    const std::string why = needy.ok() ? fmt::format("another node is not ready, so these groups need {}: {}",
+                                                     escape(name), fmt::join(*needy, ", "))
+                                       : needy.status().message();
     if (!waits) return {ErrorCode::kPrecondition, why};
     if (polls % kPollsBetweenHints == 0) fmt::print(stderr, "Waiting: {}.\n", why);
   }
   if (common.format() == Format::kJson) return fmt::print("{{\"may_stop\":true}}\n"), Status();
   fmt::print("{} may stop: no other node is missing that would spare its groups a pause.\n", escape(name));
+  fmt::print("A group with fewer than three voters pauses all the same.\n");
   return {};
 }
 

@@ -2,7 +2,7 @@
 {{- $name := include "fluxkv.name" . }}
 {{- $domain := include "fluxkv.domain" . }}
 {{- /* `helm upgrade --reuse-values` brings no new defaults. */}}
-{{- $stopWait := .Values.stopWaitSeconds | default 3600 | int }}
+{{- $stopWait := ternary .Values.stopWaitSeconds 3600 (hasKey .Values "stopWaitSeconds") | int }}
 {{- $founders := list }}
 {{- range until (int .Values.founders) }}
 {{- $pod := printf "%s-%d" $name . }}
@@ -117,11 +117,17 @@ spec:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5
             timeoutSeconds: 5
-          # With the policy Parallel, a rolling update does not wait for pods of lower numbers that are down.
+          {{- if gt $stopWait 0 }}
           lifecycle:
             preStop:
               exec:
-                command: [sh, -c, 'timeout {{ $stopWait }} fluxctl health --without "$FLUXKV_NAME" --wait || true']
+                command:
+                  - timeout
+                  - {{ $stopWait | quote }}
+                  - sh
+                  - -c
+                  - | {{- .Files.Get "await-stop" | trim | nindent 20 }}
+          {{- end }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           securityContext:
             allowPrivilegeEscalation: false
