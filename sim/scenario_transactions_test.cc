@@ -360,19 +360,42 @@ class TransactionsOnSmallDisks : public Transactions {
           options.wal_segments_max = 4;
           options.snapshot_log_bytes = 100'000;
         }) {}
+
+  // Commits a transaction whose Finish is dropped, and then writes until only the reserve is left.
+  void fill_behind_a_lock() {
+    const std::string filler = key_in(kThree, "filler"), large(2'000, 'f');
+    drop<kv::Finish>();
+    ASSERT_TRUE(outcome(add(2, {a, b})).ok());
+    for (size_t i = 0; i < 3; ++i) nodes.fs(i).set_free_bytes(0);
+    const auto is_full = [&](size_t i) { return nodes.node(i).stats().log_full ? 1 : 0; };
+    for (int writes = 0; is_full(0) + is_full(1) + is_full(2) < 2; ++writes) {
+      ASSERT_LT(writes, 2'000);
+      nodes.begin_write(2, {api::Put{.key = filler, .value = large}});
+      nodes.pass(Millis(5));
+    }
+  }
 };
+
+TEST_F(TransactionsOnSmallDisks, a_finish_may_use_the_reserve) {
+  const Roles role = roles();
+  ASSERT_NO_FATAL_FAILURE(fill_behind_a_lock());
+  ASSERT_TRUE(has_lock(role.other));
+  drops = nullptr;
+  nodes.pass(Millis(8'000));
+  EXPECT_FALSE(has_lock(role.other));
+  EXPECT_EQ(value(a) + value(b), "22");
+}
 
 TEST_F(TransactionsOnSmallDisks, T25_finish_meets_a_full_disk) {
   const Roles role = roles();
-  const std::string filler = key_in(kThree, "filler"), large(2'000, 'f');
-  drop<kv::Finish>();
-  ASSERT_TRUE(outcome(add(2, {a, b})).ok());
-  for (size_t i = 0; i < 3; ++i) nodes.fs(i).set_free_bytes(0);
-  const auto is_full = [&](size_t i) { return nodes.node(i).stats().log_full ? 1 : 0; };
-  for (int writes = 0; is_full(0) + is_full(1) + is_full(2) < 2; ++writes) {
-    ASSERT_LT(writes, 2'000);
-    nodes.begin_write(2, {api::Put{.key = filler, .value = large}});
-    nodes.pass(Millis(5));
+  ASSERT_NO_FATAL_FAILURE(fill_behind_a_lock());
+  // Deletions use up the reserve, to the last bytes. Each leader has its own rest.
+  for (const size_t bytes : {2'000U, 1U}) {
+    const std::string key = key_in(role.other, std::string(bytes, 'd'));
+    for (int writes = 0, refusals = 0; refusals < 5; ++writes) {
+      ASSERT_LT(writes, 2'000);
+      refusals = nodes.write(2, {api::Delete{.key = key}}).status.ok() ? 0 : refusals + 1;
+    }
   }
   drops = nullptr;
   nodes.pass(Millis(8'000));
