@@ -28,7 +28,7 @@ void use_as_link(std::string_view bytes) {
   if (cut.ok()) std::ignore = Replay::run(*repository, inventory, {.cut = cut->link}, {});
   std::ignore = verify(*repository, WorkspaceOptions());
   std::ignore = plan_prune(*repository, WallMillis(100), Millis(10));
-  ChainWriter chain(*repository, inventory);
+  ChainWriter chain(*repository, inventory, {});
   if (!chain.progress().copying.empty()) chain.abandon_base();
   std::ignore = chain.add_entries(chain.begin_base({}).life, std::string(bytes));
 }

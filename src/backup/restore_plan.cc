@@ -160,7 +160,7 @@ Status choose_whole_cut(const Repository& repository, const ctrl::State& state, 
   const RestoreOptions& options = plan.options;
   const std::optional<api::OpenRestore>& open = state.upkeep.restore;
   plan.goes_on = open.has_value();
-  const Status other = refusal("another whole restore is under way; 'fluxkv restore --cancel' ends it");
+  Status other = refusal("another whole restore is under way; 'fluxkv restore --cancel' ends it");
   if (open && open->repository != repository.id()) return other;
   if (open && open->cut == 0) return refusal("the restore is being cancelled; repeat 'fluxkv restore --cancel'");
   if (open && !options.at && !options.timeline) return choose_by_mark(repository, open->cut, plan);

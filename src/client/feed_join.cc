@@ -1,6 +1,7 @@
 #include "client/feed_join.h"
 
 #include <algorithm>
+#include <list>
 #include <map>
 #include <optional>
 #include <utility>
@@ -113,7 +114,11 @@ void set_expiries_apart(std::vector<api::Change>& changes, Version after) {
     change.version = before;
     has_changed = true;
   }
-  if (has_changed) std::ranges::stable_sort(changes, {}, &api::Change::version);
+  if (!has_changed) return;
+  // The changes of a version must keep their order, and Clang refuses the stable_sort of libstdc++ 12.
+  std::list<api::Change> sorted(changes.begin(), changes.end());
+  sorted.sort([](const api::Change& a, const api::Change& b) { return a.version < b.version; });
+  changes.assign(sorted.begin(), sorted.end());
 }
 
 void join_repeated(std::vector<api::Change>& changes, std::deque<std::string>& texts) {

@@ -134,7 +134,8 @@ def test_a_name_that_is_too_long_for_beside_stops_no_other_key():
         client.flushall()
         client.mset({long: "new", "z1": "new"})
         said = repository.restore(cluster, "-k", "default", "--beside", "old:", "--yes", code=1)
-        assert "Restored 2999 keys" in said.replace(",", "") and "NOT RESTORED" in said and "too long" in said, said[-500:]
+        assert "Restored 2999 keys" in said.replace(",", ""), said[-500:]
+        assert "NOT RESTORED" in said and "too long" in said, said[-500:]
         assert client.dbsize() == 3002 and client.mget(long, "old:z1") == [b"new", b"1"]
 
 

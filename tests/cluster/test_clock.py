@@ -9,7 +9,7 @@ from test_shards import add_group
 from test_startup import preload
 
 YEAR = 365 * 86_400
-# With the seconds that they live beyond 1,000. One step of a repair cannot move all, and some stay after the wrong time.
+# With the seconds that they live beyond 1,000. One step of a repair cannot move all; some stay after the wrong time.
 FIELDS = {f"f{number}": number % 2 * 2 * YEAR for number in range(2_500)}
 
 

@@ -394,11 +394,13 @@ def test_a_full_node_runs_transactions_that_only_read_and_remove():
         assert client("MSET x 1 y 2 z 3") == client("CONFIG SET maxmemory 1") == "OK"
         wait_for("a refusal", lambda: "OOM" in str(client("SET probe 1")))
         assert transaction("ZREM unacked_index a", "HDEL unacked a")[-1] == [1, 1]  # as Celery acknowledges
-        assert transaction("PING", "HLEN unacked", "EXPIRE x 100", "PERSIST x", "GETDEL x", "UNLINK y z")[-1][1:4] == [1] * 3
+        replies = transaction("PING", "HLEN unacked", "EXPIRE x 100", "PERSIST x", "GETDEL x", "UNLINK y z")
+        assert replies[-1][1:4] == [1] * 3
         assert transaction("ZREM unacked_index b", "ZCARD unacked_index")[-1] == [1, 0]
         _, refused, aborted = transaction("HDEL unacked b", "SET more 1")
         assert "OOM" in str(refused) and "discarded" in aborted and client("HLEN unacked") == 1
-        assert "denyoom" not in str(client("COMMAND INFO del hdel expire")) and "denyoom" in str(client("COMMAND INFO set"))
+        assert "denyoom" not in str(client("COMMAND INFO del hdel expire"))
+        assert "denyoom" in str(client("COMMAND INFO set"))
 
 
 def test_events_of_keys_are_those_of_redis():
