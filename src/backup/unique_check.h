@@ -14,7 +14,7 @@ struct Arrivals {
   std::string prefix;                // other keys are left out
 };
 
-// What the restore does with the keys that the cluster has.
+// The treatment that a restore gives to the keys that the cluster has.
 enum class Existing : uint8_t {
   kNone,  // there are none, and the cluster is not asked
   kKeep,

@@ -1,4 +1,4 @@
-// Which commands may add data. A node without memory or disk refuses only those.
+// Tells the commands that may add data from the others. A node without memory or disk refuses only the former.
 #pragma once
 
 #include <algorithm>
