@@ -14,12 +14,14 @@
 #include <cstdint>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "base/cluster_version.h"
 #include "types/answer.h"
 #include "types/args.h"
 #include "types/keys.h"
+#include "types/shown.h"
 
 namespace flux::types {
 
@@ -71,6 +73,8 @@ struct Row {
   void (*run)(std::string_view arguments, Keys& keys, Answer& answer) = nullptr;
   uint64_t (*elements)(std::string_view arguments) = nullptr;
   Reach (*reach)(std::string_view arguments) = nullptr;
+  // Empty if the arguments are malformed.
+  std::vector<Shown> (*show)(std::string_view arguments) = nullptr;
 
   // For api::Operation.
   uint8_t traits(std::string_view arguments) const;
@@ -95,6 +99,12 @@ Row row(ClusterVersion version, uint16_t number, std::string_view name, int arit
     T command;
     decode_arguments(arguments, command) ? command.run(of, answer)
                                          : of.fail("the arguments of an operation are malformed");
+  };
+  made.show = [](std::string_view arguments) {
+    T command;
+    FieldLister lister;
+    if (decode_arguments(arguments, command)) T::fields(std::as_const(command), lister);
+    return std::move(lister.fields);
   };
   if constexpr (requires(const T& command) { command.elements(); }) {
     made.elements = [](std::string_view arguments) -> uint64_t {

@@ -134,10 +134,17 @@ def test_lost_requests_show_their_commands():
         client.set(b"\xff\\", "v", px=60000, nx=True)
         client.pipeline().hset("hash", "field", "value").incrby("count", 2).execute()
         client.eval("redis.call('del', KEYS[1])", 1, "kept")
+        client.rpush("jobs", "a", b"\xff")
+        client.zadd("scores", {"ada": float("inf")})
+        client.xadd("events", {"name": "value"})
         primary.kill()
         standby.start()
         fail_over(cluster, "--accept-loss")
-        assert [[c for c in line["commands"] if c["op"] != "compare"] for line in lost_lines(cluster, primary)] == [
+        *lines, push, score, event = lost_lines(cluster, primary)
+        assert push["commands"][0]["values"] == [["a", "\\xff"]]
+        assert score["commands"][0]["values"][-1] == [["ada", "inf"]], score["commands"][0]["values"]
+        assert event["commands"][0]["values"][-1] == ["name", "value"], event
+        assert [[c for c in line["commands"] if c["op"] != "compare"] for line in lines] == [
             [{"op": "set", "key": "\\xff\\\\", "value": "v", "ttl_ms": 60000, "if": "absent"}],
             [{"op": "hset", "key": "hash", "pairs": ["field", "value"]}, {"op": "incrby", "key": "count", "delta": 2}],
             [{"op": "del", "key": "kept"}]]

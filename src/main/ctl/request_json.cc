@@ -16,6 +16,25 @@ namespace {
 
 namespace json = boost::json;
 
+json::value json_of(const types::Shown& shown) {
+  const auto convert = []<typename T>(const T& value) -> json::value {
+    if constexpr (std::same_as<T, std::monostate>) {
+      return nullptr;
+    } else if constexpr (std::same_as<T, std::string>) {
+      return json::string(api::key_text(value));
+    } else if constexpr (std::same_as<T, double>) {
+      return json::string(fmt::format("{}", value));  // JSON has no infinity
+    } else if constexpr (std::same_as<T, std::vector<types::Shown>>) {
+      json::array all;
+      for (const types::Shown& each : value) all.push_back(json_of(each));
+      return all;
+    } else {
+      return value;
+    }
+  };
+  return std::visit(convert, shown.value);
+}
+
 // Returns an empty object for an internal command.
 class CommandDescriber {
  public:
@@ -104,7 +123,9 @@ class CommandDescriber {
   json::object operator()(const api::Operation& c) const {
     const types::Row* const row = types::find_row(c.number);
     const std::string name = row != nullptr ? std::string(row->name) : fmt::format("operation {}", c.number);
-    return {{"op", name}, {"keys", strings(c.keys)}, {"arguments", api::key_text(c.arguments)}};
+    json::object out{{"op", name}, {"keys", strings(c.keys)}, {"arguments", api::key_text(c.arguments)}};
+    if (row != nullptr) out["values"] = json_of({row->show(c.arguments)});
+    return out;
   }
   json::object operator()(const api::DeleteAll&) const { return {{"op", "flushall"}}; }
   json::object operator()(const api::DeleteRange& c) const {
