@@ -84,6 +84,7 @@ Result<Micros> Agent::work() {
     // If the logs take all the time, bases still get half of it.
     next_cut_at_ = std::max(began + options_.interval, copies_.empty() ? ended : ended + (ended - began));
     if (chain_.progress().is_in_span) failing_since_.reset();
+    watch_room();
   }
   const bool is_complete = !options_.is_continuous && chain_.progress().is_in_span;
   if (is_complete) next_report_at_ = {};
@@ -178,6 +179,11 @@ Result<bool> Agent::follow_group(api::GroupLife life, EntryId last) {
     FLUX_TRY(const size_t count, chain_.add_entries(life, std::move(entries).value()));
     if (chain_.gathered_bytes() >= kLinkBytes) FLUX_RETURN_IF_ERROR(chain_.write());
     if (connection_.now() >= next_report_at_ + kReportEvery && has_stored_cut_) FLUX_RETURN_IF_ERROR(report());
+    if (count > 0 && tail.last.index < last.index && log_would_take_the_room_for_bases()) {
+      log::warn("the repository has no room for the log that it lacks -> leaving a gap, and taking new bases");
+      chain_.start_over(cut_.timeline);
+      return false;
+    }
     if (count > 0) continue;
     const Micros pause = std::max<Micros>(Millis(1), waited);
     connection_.sleep(pause);
@@ -202,7 +208,8 @@ std::optional<api::GroupLife> Agent::next_to_copy() const {
   for (const auto& [life, tail] : progress.tails) {
     const bool is_long = tail.log_bytes > std::max(4 * tail.base_bytes, options_.log_bytes_min);
     const bool is_old = cut_.time >= *tail.base_time + every_ms || cut_.time + every_ms < *tail.base_time;
-    if ((is_long || is_old) && (!oldest || tail.base_time < progress.tails.at(*oldest).base_time)) oldest = life;
+    const bool is_due = is_long || is_old || due_for_room_.contains(life);
+    if (is_due && (!oldest || tail.base_time < progress.tails.at(*oldest).base_time)) oldest = life;
   }
   return oldest;
 }
@@ -255,6 +262,7 @@ Result<bool> Agent::copy_some() {
   copied_bytes_ += copy->bytes();
   round_bytes_ += copy->bytes();
   chain_.finish_base(copy->bytes());
+  due_for_room_.erase(base.life);
   if (!chain_.progress().is_in_span && !next_to_copy()) next_cut_at_ = {};
   if (copy->bytes() >= BaseCopy::kPieceBytes) FLUX_RETURN_IF_ERROR(chain_.write());
   close_unwanted_bases();
@@ -305,6 +313,33 @@ void Agent::prune_if_due() {
   if (options_.keep == Micros(0) || !has_stored_cut_ || pruning_.valid() || connection_.now() < next_prune_at_) return;
   next_prune_at_ = connection_.now() + std::min<Micros>(options_.keep / 4, std::chrono::hours(1));
   begin_pruning(chain_.complete_at());
+}
+
+// Empty if nothing is ever pruned, or if the store cannot tell.
+std::optional<uint64_t> Agent::room_beside_bases() const {
+  const std::optional<uint64_t> free = repository_.store().free_bytes();
+  if (options_.keep == Micros(0) || !chain_.progress().is_in_span || !free) return std::nullopt;
+  uint64_t needed = chain_.gathered_bytes();
+  for (const auto& [life, tail] : chain_.progress().tails) needed += tail.base_bytes;
+  return *free - std::min(*free, needed);
+}
+
+// Without any room it is too late, and the log may as well use what is left.
+bool Agent::log_would_take_the_room_for_bases() const {
+  const uint64_t room = room_beside_bases().value_or(0);
+  return room > 0 && room < kLinkBytes;
+}
+
+// The log after the newest bases cannot be pruned, and a full repository takes no newer ones. So they are due each time
+// that half of the room is used up.
+void Agent::watch_room() {
+  if (!chain_.progress().copying.empty() || next_to_copy()) return;
+  const uint64_t room = room_beside_bases().value_or(0);
+  room_max_ = std::max(room_max_, room);
+  if (room == 0 || room >= room_max_ / 2) return;
+  room_max_ = 0;
+  log::info("the repository fills up -> taking new bases, so that the log before them can be pruned");
+  due_for_room_ = groups_of(cut_);
 }
 
 // No cut can be stored now, so the age of the old ones counts from the present.

@@ -63,6 +63,10 @@ class Agent {
   // Deletes what is older than `keep` at that time of the cluster.
   void begin_pruning(WallMillis now);
   void end_pruning();
+  // The free space that one more base of each group would leave.
+  std::optional<uint64_t> room_beside_bases() const;
+  bool log_would_take_the_room_for_bases() const;
+  void watch_room();
   void make_room();
   bool outlives(ErrorCode code) const;
   Result<Micros> bear(Status failure, MonoTime since);
@@ -91,6 +95,8 @@ class Agent {
   MonoTime next_report_at_;
   MonoTime next_prune_at_;
   MonoTime next_room_at_;
+  uint64_t room_max_ = 0;                  // of room_beside_bases(), since bases were last due for room
+  std::set<api::GroupLife> due_for_room_;  // need a new base
   std::future<Result<Start>> pruning_;
   std::optional<MonoTime> failing_since_;
   MonoTime next_warning_at_;

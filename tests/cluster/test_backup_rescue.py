@@ -202,6 +202,38 @@ def test_an_agent_prunes_a_full_repository_and_outlives_one_that_stays_full():
         assert client_of(cluster, db="copy").get("key") == b"written while the disk is full"
 
 
+def test_a_log_that_fills_the_repository_can_be_pruned():
+    with Cluster(1) as cluster, Repository() as repository:
+        client, agent = client_of(cluster), types.SimpleNamespace(cluster=cluster)
+        client.set("large", os.urandom(300_000))
+        preload(agent, "full_disk", FULL_DISK_DIR=str(repository.objects), DISK_BYTES=str(4 << 20))
+        with repository.agent(cluster, "--keep", "2s", interval="20ms", env={**os.environ, **agent.environment}):
+            for step in range(32):
+                written = now()
+                client.mset({"large": os.urandom(300_000), "step": step})
+                wait_for("a cut", lambda since=written: repository.list()["spans"][-1]["newest_cut"] >= since, 30)
+        assert "All is well" in repository.backup("verify")
+        repository.restore(cluster, "-k", "default", "--as", "copy", "--yes")
+        assert client_of(cluster, db="copy").get("step") == b"31"
+
+
+def test_an_agent_that_catches_up_leaves_room_for_new_snapshots():
+    with Cluster(1) as cluster, Repository() as repository:
+        client, agent = client_of(cluster), types.SimpleNamespace(cluster=cluster)
+        preload(agent, "full_disk", FULL_DISK_DIR=str(repository.objects), DISK_BYTES=str(30 << 20))
+        client.set("large", os.urandom(1 << 20))
+        with repository.agent(cluster, "--keep", "1d", env={**os.environ, **agent.environment}):
+            pass
+        for step in range(50):
+            client.mset({"large": os.urandom(1 << 20), "step": step})
+        with repository.agent(cluster, "--keep", "1d", env={**os.environ, **agent.environment}):
+            assert "leaving a gap" in repository.log.read_text() and len(repository.list()["spans"]) == 2
+        repository.backup("prune", "--keep", "1ms", "--yes")
+        assert sum(path.stat().st_size for path in repository.objects.rglob("*")) < 12 << 20
+        repository.restore(cluster, "-k", "default", "--as", "copy", "--yes")
+        assert client_of(cluster, db="copy").get("step") == b"49"
+
+
 def test_prune_keeps_the_last_good_backup():
     with Cluster(1) as cluster, Repository() as repository:
         client_of(cluster).set("key", "value")

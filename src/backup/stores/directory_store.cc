@@ -5,6 +5,7 @@
 #include <fmt/format.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 
 #include <algorithm>
 #include <atomic>
@@ -154,6 +155,12 @@ class DirectoryStore final : public Store {
     std::vector<std::string> names;
     FLUX_RETURN_IF_ERROR(collect(folder, after, names));
     return names;
+  }
+
+  std::optional<uint64_t> free_bytes() override {
+    struct statvfs about{};
+    if (::statvfs(root_.c_str(), &about) != 0) return std::nullopt;
+    return uint64_t{about.f_bavail} * about.f_frsize;
   }
 
   std::string shown() const override { return "file:" + root_; }

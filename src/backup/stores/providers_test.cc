@@ -84,6 +84,14 @@ TEST_F(Providers, ManyThreadsShareOneRequestForCredentials) {
   EXPECT_THAT(server.heads().back(), AllOf(HasSubstr("Credential=FIRST/"), HasSubstr("security-token: t\r")));
 }
 
+// Without the prefix, a bucket would send the names of all its repositories.
+TEST_F(Providers, AListAsksOnlyForItsFolder) {
+  const std::unique_ptr<Store> store = open_as_pod();
+  service.play({lend("FIRST")});
+  ASSERT_TRUE(store->list("log/", "").ok());
+  EXPECT_THAT(server.heads().back(), HasSubstr("prefix=log%2F"));
+}
+
 TEST_F(Providers, CredentialsThatS3RefusesAreReplaced) {
   const std::unique_ptr<Store> store = open_as_pod();
   service.play({lend("FIRST"), lend("SECOND")});

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -38,6 +39,8 @@ class Store {
   // Returns the first names that begin with `folder`, which is empty or ends with '/', and are greater than `after`, in
   // order. The store chooses how many; none means that there are no more.
   virtual Result<std::vector<std::string>> list(const std::string& folder, const std::string& after) = 0;
+  // Empty if the store cannot tell, as a bucket cannot.
+  virtual std::optional<uint64_t> free_bytes() { return std::nullopt; }
   // The place for messages, without credentials.
   virtual std::string shown() const = 0;
 };
