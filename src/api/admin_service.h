@@ -87,6 +87,7 @@ struct NodeStatus {
   WallMillis now;
   std::shared_ptr<const Topology> topology = {};  // as `upkeep`
   bool can_evict = false;                         // the node has keys that a policy evicts
+  uint64_t disk_free_bytes = UINT64_MAX;          // UINT64_MAX: unknown
 };
 
 struct ReplicationStatus {

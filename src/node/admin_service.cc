@@ -386,6 +386,8 @@ class LoopAdminService final : public api::AdminService {
     status.memory_max_bytes = shared_.admission.memory_bytes_max();
     if (status.memory_max_bytes != 0 && has_memory_engine())
       warn_of_large_feeds(*worker_.cluster_state(), status.node_id, status.memory_max_bytes, status.warnings);
+    if (const Result<uint64_t> free = shared_.world.fs.free_bytes(shared_.options.data_dir); free.ok())
+      status.disk_free_bytes = *free;
     status.can_evict = shared_.admission.can_evict();
     status.uptime_seconds = static_cast<uint64_t>((loop_.now() - parts_.started).count() / 1'000'000);
     status.process_id = static_cast<uint64_t>(::getpid());

@@ -23,13 +23,13 @@ std::unique_ptr<api::FeedStream> open(const LoopServices& services, api::Keyspac
   return services.feeds->watch(keyspace, place.after);
 }
 
-// The limits of a feed that nobody has set. It must not take the room of the data: above --max-memory, the node refuses
-// writes.
+// The limits of a feed that nobody has set. It must not take the room of the data: above --max-memory, or on a full
+// disk, the node refuses writes, and no deletion shrinks a feed.
 api::FeedLimits default_limits(const api::NodeStatus& node) {
-  constexpr uint64_t kPartOfMemory = 8;
+  constexpr uint64_t kPartOfRoom = 8;
   api::FeedLimits limits;
-  if (node.memory_max_bytes == 0) return limits;
-  const uint64_t fair = node.memory_max_bytes / kPartOfMemory / std::max<uint64_t>(node.groups.size(), 1);
+  const uint64_t room = std::min(node.memory_max_bytes == 0 ? UINT64_MAX : node.memory_max_bytes, node.disk_free_bytes);
+  const uint64_t fair = room / kPartOfRoom / std::max<uint64_t>(node.groups.size(), 1);
   limits.bytes_max = std::clamp(fair, api::kFeedBytesMin, limits.bytes_max);
   return limits;
 }
