@@ -58,7 +58,7 @@ TEST(Scenario, a_leader_whose_disk_is_full_gives_way) {
   EXPECT_LT(until_led_by_another(nodes, full, other), Millis(3'000));
   expect_service(nodes);
   const Term term = nodes.replica(other).core().term();
-  nodes.pass(Millis(20'000));
+  nodes.pass(Millis(30'000));
   EXPECT_NE(nodes.leader(), full);
   EXPECT_EQ(nodes.replica(other).core().term(), term) << "leadership goes back and forth";
   expect_service(nodes);
@@ -184,6 +184,52 @@ TEST(Scenario, deletions_go_on_when_all_disks_are_full_and_then_writes_do) {
     nodes.pass(Millis(3'000));
     for (size_t number = 0; number < 200; ++number) ASSERT_TRUE(put(number)) << number;
   }
+}
+
+// The others keep their long log, so nothing but the full disk calls for a snapshot.
+TEST(Scenario, a_follower_that_a_full_disk_has_left_behind_returns_after_deletions) {
+  for (uint64_t seed = 1; seed <= flux::testing::seeds(2); ++seed) {
+    SCOPED_TRACE(seed);
+    Nodes nodes(seed, 3, [](size_t i, node::NodeOptions& options) {
+      small_log(i, options);
+      options.wal_segment_bytes = 8_MiB;
+      options.wal_segments_max = 100;
+    });
+    const size_t first = nodes.wait_leader(), small = (first + 1) % 3, third = (first + 2) % 3;
+    nodes.fs(small).set_free_bytes(28'000'000 + nodes.world().rng().below(2'000'000));
+    for (int i = 0; i < 150; ++i, nodes.pass(Millis(10))) {
+      ASSERT_TRUE(nodes.put(first, std::to_string(i), std::string(400'000, 'v')).ok()) << i;
+    }
+    nodes.pass(Millis(5'000));
+    ASSERT_TRUE(nodes.node(small).stats().log_full);
+    ASSERT_TRUE(nodes.write(first, {api::DeleteAll{}}).status.ok());
+    ASSERT_TRUE(nodes.put(first, "kept", "value").ok());
+    if (seed % 2 == 0) {
+      nodes.kill(first);
+      ASSERT_TRUE(nodes.start(first).ok());
+    }
+    nodes.pass(Millis(20'000));
+    ASSERT_FALSE(nodes.node(small).stats().log_full);
+    nodes.kill(third);
+    nodes.pass(Millis(3'000));
+    EXPECT_TRUE(nodes.put(small, "after", "value").ok());
+    EXPECT_EQ(nodes.get(small, "kept").value, "value");
+  }
+}
+
+TEST(Scenario, a_small_disk_keeps_its_reserve_while_the_third_node_is_down) {
+  Nodes nodes(5, 3, small_log);
+  const size_t leader = nodes.wait_leader();
+  nodes.fs((leader + 1) % 3).set_free_bytes(1'000'000);
+  nodes.kill((leader + 2) % 3);
+  Status status;
+  for (int i = 0; i < 2'000 && status.ok(); ++i, nodes.pass(Millis(10))) {
+    status = nodes.put(leader, std::to_string(i), std::string(1'000, 'v'));
+  }
+  EXPECT_EQ(status.code(), ErrorCode::kNoSpace) << status.to_string();
+  EXPECT_TRUE(nodes.write(leader, {api::DeleteAll{}}).status.ok());
+  nodes.pass(Millis(3'000));
+  EXPECT_TRUE(nodes.put(leader, "after", "value").ok());
 }
 
 // A group keeps some entries behind its snapshot for followers that are late. If it is idle, nothing replaces them, and

@@ -59,7 +59,8 @@ struct TransferCall {
 struct DiskNotice {
   static constexpr Micros kHoldsFor = Millis(1'000);
   bool is_short = false;
-  static void fields(auto& self, auto& io) { io(self.is_short); }
+  uint64_t free_bytes = 0;  // that a snapshot may take
+  static void fields(auto& self, auto& io) { io(self.is_short, self.free_bytes); }
 };
 
 // Tells the source of a shard that the destination has everything that was frozen at configuration `num`.

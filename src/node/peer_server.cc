@@ -369,7 +369,7 @@ Status PeerServer::on_load_report(const Connection& connection, const net::Frame
 Status PeerServer::on_disk(const Connection& connection, const net::FrameMessage& message) {
   FLUX_TRY(const DiskNotice notice, read_fields<DiskNotice>(message.body, "a notice about a disk"));
   const Micros lasts = notice.is_short ? DiskNotice::kHoldsFor : Micros(0);
-  shared_.admission.note_short_peer(connection->peer().node, connection->loop().now() + lasts);
+  shared_.admission.note_short_peer(connection->peer().node, connection->loop().now() + lasts, notice.free_bytes);
   Answer(connection, message.request_id).status({});
   return {};
 }

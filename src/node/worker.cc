@@ -46,6 +46,7 @@ Worker::Worker(NodeShared& shared, env::Loop& loop, uint64_t number)
       rng_(shared.world.entropy + number * 0x9E3779B9),
       checks_(std::make_unique<scrub::Checks>(*this, parts_for_scrubs(shared))),
       repairs_(std::make_unique<scrub::Repairs>(*this, parts_for_scrubs(shared))),
+      disk_(*this, shared, number),
       number_(number),
       is_first_(number == 0),
       peers_(loop, shared.world.network, shared.identity, shared.options, shared.known_peers, shared.pin,
@@ -519,14 +520,14 @@ void Worker::on_tick() {
       if (options().engine == EngineKind::kRocksDb) probe_engine(*replica);
       replica->limit_tail(memory == 0 ? SIZE_MAX : memory / 16 / (replicas_.size() * shared_.world.loops.size()));
     }
-    free_disk_if_cramped();
+    disk_.maintain();
     const LogLength log = shared_.wal.must_shrink() ? LogLength::kTooLong : LogLength::kLong;
     for (const GroupId pinning : shared_.wal.pinning_groups()) {
       if (Replica* replica = find(pinning); replica != nullptr) shorten_log(*replica, log);
     }
   }
   pace_eviction(ticks_ % 4 == 0);
-  if (shared_.disk.is_watched() || (is_first_ && ticks_ % 4 == 0)) judge_disk();
+  if (shared_.disk.is_watched() || (is_first_ && ticks_ % 4 == 0)) disk_.judge();
   tick_timer_ = loop_.call_after(kTick, [this] { on_tick(); });
 }
 

@@ -18,6 +18,7 @@
 #include "node/cluster_clock.h"
 #include "node/control/group_reconciler.h"
 #include "node/control/reconciler_host.h"
+#include "node/disk_keeper.h"
 #include "node/memory_pressure.h"
 #include "node/node_registry.h"
 #include "node/options.h"
@@ -62,7 +63,7 @@ struct NodeShared {
   std::function<void(LoadReport report)> report_load;
 };
 
-class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Host {
+class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Host, public DiskKeeper::Host {
  public:
   Worker(NodeShared& shared, env::Loop& loop, uint64_t number);
   ~Worker() override;
@@ -87,7 +88,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   Status remove_replica(GroupId id);
   // Null: this worker has no replica of the group.
   Replica* find(GroupId id) override;
-  const std::map<GroupId, std::unique_ptr<Replica>>& replicas() const { return replicas_; }
+  const std::map<GroupId, std::unique_ptr<Replica>>& replicas() const override { return replicas_; }
   // Transfers the leadership of a group to `target`. kNotFound or kNotLeader if this node cannot.
   void transfer(GroupId id, NodeId target, api::AdminDone done);
 
@@ -106,7 +107,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   void on_raft(GroupId group, raft::Message message);
   void on_eviction_report(const EvictionReport& report);
   // Sends a request to another node; see PeerLinks::call.
-  void call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done) {
+  void call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done) override {
     peers_.call(peer, type, body, std::move(done));
   }
   // See Node::broadcast.
@@ -165,7 +166,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   void send_snapshot(Replica& replica, const raft::SnapshotRequest& request) override;
   void state_changed(Replica& replica) override;
   void checked(Replica& replica) override;
-  void wrote_much() override { measure_memory(), judge_disk(); }
+  void wrote_much() override { measure_memory(), disk_.judge(); }
   void has_paused(Micros pause) override {
     for (auto& [id, replica] : replicas_) replica->excuse_silence(pause);
   }
@@ -229,14 +230,6 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   void ask_clock(NodeId peer);
   void compare_clocks();
 
-  // worker_disk.cc
-  // Decides which writes the disk still allows.
-  void judge_disk();
-  // Tells the other nodes whether the disk is short.
-  void announce_disk();
-  void free_disk_if_cramped();
-  void drop_fallback(Replica& replica);
-
   // worker_eviction.cc
   // `measures_process`: Admission::memory_used() is fresh.
   void pace_eviction(bool measures_process);
@@ -249,7 +242,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   // If hardly anything was written since the last call, frees the disk of logs and snapshots that outweigh their data.
   void free_disk_if_quiet();
   // `log`: see Replica::snapshot_saved().
-  void shorten_log(Replica& replica, LogLength log);
+  void shorten_log(Replica& replica, LogLength log) override;
   void snapshot_saved(Replica& replica, EntryId last, LogLength log) override;
   // Sends the newest snapshot, or a new one if that is too old. `done` gets its index, unless the worker ends first.
   void send_snapshot(Replica& replica, const raft::SnapshotRequest& request, const SnapshotSent& done) override;
@@ -278,6 +271,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   std::set<GroupId> saving_;  // a snapshot, a flush or an installation is in progress
   std::unique_ptr<scrub::Checks> checks_;
   std::unique_ptr<scrub::Repairs> repairs_;
+  DiskKeeper disk_;
   MonoTime copies_from_;
   bool is_evicting_ = false;  // a keyspace has a policy, and the engine can follow it
   bool keeps_log_ = false;    // a replica keeps entries for a backup, or for silent followers

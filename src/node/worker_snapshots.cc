@@ -15,12 +15,6 @@ constexpr Micros kSnapshotRetryPause = Millis(2'000);
 // At the usual size of a segment, this is 256 of them.
 constexpr uint64_t kLogGrowthMax = 16_GiB;
 
-uint64_t stored_bytes(engine::Engine& engine) {
-  uint64_t bytes = 0;
-  for (const engine::Family family : engine::kFamilies) bytes += engine.approximate_bytes(family, "", "");
-  return bytes;
-}
-
 // Sends one snapshot to a peer: announces it, then sends its chunks, a few of them at a time.
 class Sending : public std::enable_shared_from_this<Sending> {
  public:

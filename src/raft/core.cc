@@ -205,7 +205,8 @@ std::vector<PeerStatus> Core::peers(MonoTime now) const {
                      .next = peer.next,
                      .recently_active = is_heard(peer, now),
                      .lacks_little = lacks_little(peer, now),
-                     .applied = peer.applied});
+                     .applied = peer.applied,
+                     .is_silent = is_silent(peer, now)});
   }
   return peers;
 }

@@ -68,6 +68,7 @@ struct PeerStatus {
   bool recently_active = false;
   bool lacks_little = false;  // see Options::learner_promote_lag
   Index applied;              // 0: it does not tell
+  bool is_silent = false;     // not recently active, although it has had the time to answer this leader
 
   bool has_caught_up() const { return recently_active && state == ProgressState::kReplicate && lacks_little; }
 };
@@ -242,6 +243,7 @@ class Core {
   bool may_idle() const;
   Micros speaking_interval() const;
   Micros patience_asked() const;
+  bool is_silent(const Progress& peer, MonoTime now) const;
   bool is_heard(const Progress& peer, MonoTime now) const;
   MonoTime next_heartbeat() const;
   bool appends_say_it() const;

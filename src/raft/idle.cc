@@ -49,10 +49,11 @@ bool Core::idles() const {
   return patience_ > options_.heartbeat_interval;
 }
 
-bool Core::is_heard(const Progress& peer, MonoTime now) const {
-  return peer.answered &&
-         now - std::max(peer.heard, awake_since_) < options_.election_timeout_max + patience_asked() + peer.round_trip;
+bool Core::is_silent(const Progress& peer, MonoTime now) const {
+  return now - std::max(peer.heard, awake_since_) >= options_.election_timeout_max + patience_asked() + peer.round_trip;
 }
+
+bool Core::is_heard(const Progress& peer, MonoTime now) const { return peer.answered && !is_silent(peer, now); }
 
 // Rounded, so that all groups of a node send their heartbeats in the same turns and frames.
 MonoTime Core::next_heartbeat() const {

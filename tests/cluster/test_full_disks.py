@@ -1,6 +1,7 @@
 """Goal: on a full disk, reads and deletions go on, and then writes do."""
 import contextlib
 import os
+import socket
 
 import redis
 
@@ -128,12 +129,32 @@ def test_a_disk_below_the_reserve_is_named():
         wait_for("the error", lambda: "smaller than the reserve" in cluster.nodes[0].log.read_text())
 
 
-def test_one_small_disk_falls_behind_and_its_node_still_serves():
+def test_one_small_disk_falls_behind_and_returns_after_deletions():
     with small_disks("memory", 200, 3_000, 3_000) as (cluster, client):
         for jobs in range(1, 200):
             assert client.rpush("queue", os.urandom(MIB)) == client.llen("queue") == jobs
         wait_for("unreadiness", lambda: not cluster.nodes[0].ready())
         assert "n1" in cluster.ctl("doctor", ok=False) + cluster.ctl("health")
+        assert client.ltrim("queue", 0, 0)
+        wait_for("readiness", cluster.nodes[0].ready, 60)
+        cluster.nodes[1].kill()
+        wait_for("a quorum", lambda: accepts_writes(client), 30)
+        assert client.llen("queue") == 1
+
+
+def accepts_writes(client):
+    with contextlib.suppress(redis.ResponseError):
+        return client.set("after", 1)
+    return False
+
+
+def test_the_feed_of_a_watcher_leaves_the_disk_to_the_data():
+    with small_disks("memory", 300) as (cluster, client):
+        with socket.create_connection(("127.0.0.1", cluster.nodes[0].http)) as watcher:
+            watcher.sendall(b"GET /watch HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            assert b" 200 " in watcher.recv(100)
+        for _ in range(200):
+            wait_for("room", lambda: not refusal(client, "SET", "key", os.urandom(MIB)), 15)
 
 
 def test_another_program_takes_the_last_block():

@@ -8,6 +8,7 @@
 #include <atomic>
 #include <map>
 #include <mutex>
+#include <optional>
 
 #include "base/status.h"
 #include "base/types.h"
@@ -24,9 +25,9 @@ class Admission {
   void set_memory_used(uint64_t bytes) { memory_used_ = bytes; }
   void set_disk(DiskLevel level) { disk_ = level; }
   // The disk of another node is short, and that holds until `until`.
-  void note_short_peer(NodeId peer, MonoTime until) {
+  void note_short_peer(NodeId peer, MonoTime until, uint64_t free_bytes) {
     const std::lock_guard lock(mutex_);
-    short_peers_[peer] = until;
+    short_peers_[peer] = {until, free_bytes};
     if (until > some_peer_short_until_.load()) some_peer_short_until_ = until;
   }
   void set_can_evict(bool can) { can_evict_ = can; }
@@ -38,10 +39,12 @@ class Admission {
   bool is_disk_short() const { return disk_ != DiskLevel::kRoomy; }
   bool log_full() const { return disk_ == DiskLevel::kFull; }
   bool is_some_peer_short(MonoTime now) const { return now < some_peer_short_until_.load(); }
-  bool is_peer_short(NodeId peer, MonoTime now) const {
+  bool is_peer_short(NodeId peer, MonoTime now) const { return free_bytes_of_short_peer(peer, now).has_value(); }
+  std::optional<uint64_t> free_bytes_of_short_peer(NodeId peer, MonoTime now) const {
     const std::lock_guard lock(mutex_);
     const auto found = short_peers_.find(peer);
-    return found != short_peers_.end() && now < found->second;
+    if (found == short_peers_.end() || now >= found->second.until) return std::nullopt;
+    return found->second.free_bytes;
   }
   bool can_evict() const { return can_evict_; }
   // Writes are refused above this; 0: never. Eviction keeps the data below the limit, but a snapshot may copy all of it
@@ -72,6 +75,10 @@ class Admission {
   }
 
  private:
+  struct ShortPeer {
+    MonoTime until;
+    uint64_t free_bytes = 0;
+  };
   static constexpr uint64_t kBufferBytes = uint64_t{256} << 20;
 
   const uint64_t system_bytes_max_;
@@ -81,7 +88,7 @@ class Admission {
   std::atomic<bool> can_evict_ = false;
   std::atomic<MonoTime> some_peer_short_until_ = MonoTime();
   mutable std::mutex mutex_;
-  std::map<NodeId, MonoTime> short_peers_;  // guarded by mutex_
+  std::map<NodeId, ShortPeer> short_peers_;  // guarded by mutex_
 };
 
 }  // namespace flux::node

@@ -297,10 +297,9 @@ class Replica final : public raft::LogReader, public TxnReplica {
   bool in_gathering_list = false;
   env::TimerId timer;
   MonoTime timer_at = MonoTime::infinite();
-  MonoTime shorten_not_before;                // after a failure to save the state
-  uint64_t snapshot_bytes = 0;                // size of the newest snapshot that this process has saved or loaded
-  std::optional<EntryId> has_no_fallback_at;  // last_snapshot() when the older snapshots were last dropped
-  std::vector<Index> backups_need_after;      // the log keeps the entries after these, as far as it has them
+  MonoTime shorten_not_before;            // after a failure to save the state
+  uint64_t snapshot_bytes = 0;            // size of the newest snapshot that this process has saved or loaded
+  std::vector<Index> backups_need_after;  // the log keeps the entries after these, as far as it has them
   ClusterFacts facts;
 
  private:

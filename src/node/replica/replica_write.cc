@@ -67,8 +67,14 @@ bool Replica::has_quorum_with_space() const {
   const Admission& admission = host_.admission();
   const MonoTime now = host_.loop().now();
   if (!admission.is_disk_short() && !admission.is_some_peer_short(now)) return true;
+  // A silent node stores nothing, so the others would use up their reserves in its place.
+  const std::vector<raft::PeerStatus> peers = core_->peers(now);
+  const auto is_short = [&](const raft::PeerStatus& peer) { return admission.is_peer_short(peer.id, now); };
+  if (!admission.is_disk_short() && std::ranges::none_of(peers, is_short)) return true;
   const auto has_space = [&](NodeId node) {
-    return (node == core_->id() ? admission.is_disk_short() : admission.is_peer_short(node, now)) ? 0 : 1;
+    if (node == core_->id()) return admission.is_disk_short() ? 0 : 1;
+    const auto peer = std::ranges::find(peers, node, &raft::PeerStatus::id);
+    return peer != peers.end() && (is_short(*peer) || peer->is_silent) ? 0 : 1;
   };
   // A standby that commits wait for needs its reserve just as a voter does.
   return raft::quorum::decided_value(core_->membership(), has_space) == 1;
@@ -76,7 +82,9 @@ bool Replica::has_quorum_with_space() const {
 
 bool Replica::log_has_room(uint64_t bytes, uint64_t divisor) const {
   const std::optional<uint64_t> room = wal_.last_room();
-  return !room || system_ != nullptr || bytes + wal_.entry_bytes_max() / divisor <= *room;
+  if (!room || (system_ != nullptr && leads())) return true;
+  // The controller's entries are few, but they never end. Without room for a record, no snapshot could be installed.
+  return bytes + wal_.entry_bytes_max() / (system_ != nullptr ? 2 * kRoomForVotes : divisor) <= *room;
 }
 
 RequestSlots::Slot Replica::take_slot() {

@@ -134,6 +134,15 @@ DiskLevel DiskBudget::judge(MonoTime now) {
   return level;
 }
 
+// RocksDB saves what it has in memory before it loads a snapshot, and does not outlive a full disk then.
+uint64_t DiskBudget::room_for_snapshot() const {
+  const uint64_t free = free_bytes_;
+  if (rocks_ == nullptr) return free;
+  const engine::RocksStats tables = rocks_->stats();
+  const uint64_t kept = tables.unsaved_bytes + tables.memtable_bytes + options_.wal_segment_bytes / kMarginDivisor;
+  return tables.lacks_space ? 0 : free - std::min(free, kept);
+}
+
 Status DiskBudget::check_fits(uint64_t bytes) const {
   const uint64_t free = free_bytes_;
   if (free >= bytes + options_.wal_segment_bytes / kRoomForVotes) return {};

@@ -54,6 +54,8 @@ class DiskBudget {
   void survey(env::Loop& loop, uint64_t memory_bytes);
   // Whether the disk may soon be short. Only then do loads matter.
   bool is_watched() const { return is_watched_; }
+  // The free space that a snapshot from another node may take.
+  uint64_t room_for_snapshot() const;
   void set_load(uint64_t worker, const Load& load);
   // Compares the loads with the last survey, and tells the log how much it may take.
   DiskLevel judge(MonoTime now);

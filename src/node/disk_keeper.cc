@@ -1,0 +1,129 @@
+#include "node/disk_keeper.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/log.h"
+#include "base/probe.h"
+#include "node/worker.h"
+
+namespace flux::node {
+namespace {
+
+constexpr Micros kStuckAfter = Millis(3'000);
+constexpr Micros kRescuePause = Millis(5'000);
+
+}  // namespace
+
+uint64_t stored_bytes(engine::Engine& engine) {
+  uint64_t bytes = 0;
+  for (const engine::Family family : engine::kFamilies) bytes += engine.approximate_bytes(family, "", "");
+  return bytes;
+}
+
+void DiskKeeper::judge() {
+  DiskBudget& disk = shared_.disk;
+  if (disk.is_watched() && shared_.options.engine == EngineKind::kMemory) {
+    DiskBudget::Load load;
+    for (const auto& [id, replica] : host_.replicas()) {
+      // While a snapshot is installed, the engine belongs to another thread.
+      const uint64_t bytes = replica->install() ? replica->snapshot_bytes : replica->engine().data_bytes();
+      load.state_bytes += std::max(bytes, replica->snapshot_bytes);
+      load.largest_bytes = std::max(load.largest_bytes, bytes);
+    }
+    disk.set_load(worker_, load);
+  }
+  const bool was_short = shared_.admission.is_disk_short();
+  shared_.admission.set_disk(disk.judge(host_.loop().now()));
+  if (was_short != shared_.admission.is_disk_short()) announce();
+}
+
+void DiskKeeper::maintain() {
+  if (worker_ == 0) shared_.disk.survey(host_.loop(), shared_.admission.memory_used());
+  if (worker_ == 0 && shared_.admission.is_disk_short()) announce();
+  if (shared_.disk.is_watched()) free_space();
+  watch_followers();
+}
+
+// A lost notice does no harm: it is repeated, and ends by itself.
+void DiskKeeper::announce() {
+  const std::string notice = write_fields(
+      DiskNotice{.is_short = shared_.admission.is_disk_short(), .free_bytes = shared_.disk.room_for_snapshot()});
+  for (const api::NodeRecord& node : shared_.registry.all()) {
+    if (node.id != shared_.identity.node) host_.call(node.id, PeerMessage::kDisk, notice, [](const auto&) {});
+  }
+}
+
+void DiskKeeper::free_space() {
+  const bool is_short = shared_.admission.is_disk_short();
+  if (!is_short && !shared_.wal.must_shrink() && !shared_.disk.wants_layers_saved()) return;
+  std::erase_if(without_fallback_, [this](const auto& each) { return !host_.replicas().contains(each.first); });
+  for (const auto& [id, replica] : host_.replicas()) {
+    if (!replica->is_readable() || host_.is_saving(id)) continue;
+    if (shared_.disk.wants_layers_saved()) replica->engine().seal();
+    if (const auto done = without_fallback_.find(id);
+        done == without_fallback_.end() || done->second != replica->last_snapshot()) {
+      drop_fallback(*replica);
+    } else if (is_short && shared_.options.engine == EngineKind::kMemory) {
+      const uint64_t freed =
+          replica->snapshot_bytes - std::min(replica->snapshot_bytes, replica->engine().data_bytes());
+      if (freed > replica->snapshot_bytes / 8) host_.shorten_log(*replica, LogLength::kTooLong);
+    }
+  }
+}
+
+void DiskKeeper::drop_fallback(const Replica& replica) {
+  without_fallback_[replica.id()] = replica.last_snapshot();
+  host_.begin_saving(replica.id());
+  shared_.world.background.submit(
+      host_.loop(),
+      [&snapshots = shared_.snapshots, id = replica.id()] {
+        const Status status = snapshots.drop_fallback(id);
+        if (!status.ok()) log::warn("group {}: an old snapshot stays: {}", id, status.to_string());
+      },
+      [] {},
+      [this, alive = alive_, id = replica.id()] {
+        if (*alive) host_.end_saving(id, {});
+      });
+}
+
+// A follower without room for the entries that it lacks never reaches the deletions among them. A snapshot skips them.
+void DiskKeeper::watch_followers() {
+  const MonoTime now = host_.loop().now();
+  const auto known = std::exchange(followers_, {});
+  if (!shared_.admission.is_some_peer_short(now)) return;
+  for (const auto& [id, replica] : host_.replicas()) {
+    if (!replica->leads() || !replica->is_readable()) continue;
+    for (const raft::PeerStatus& peer : replica->core().peers(now)) {
+      const std::optional<uint64_t> free = shared_.admission.free_bytes_of_short_peer(peer.id, now);
+      // Its notice shows that the node runs. It does not answer the probes of a new leader, which carry entries.
+      if (!free || peer.match >= replica->state_machine().applied().index) continue;
+      const auto old = known.find({id, peer.id});
+      const bool has_moved = old == known.end() || old->second.match != peer.match;
+      Follower& follower = followers_[{id, peer.id}] =
+          has_moved ? Follower{peer.match, now + kStuckAfter} : old->second;
+      if (now < follower.stuck_at || host_.is_saving(id)) continue;
+      // The follower needs room for the file, and for the tables or the next snapshot that it makes of it.
+      const bool is_in_memory = shared_.options.engine == EngineKind::kMemory;
+      if (2 * (is_in_memory ? replica->engine().data_bytes() : stored_bytes(replica->engine())) >= *free) continue;
+      follower.stuck_at = MonoTime::infinite();
+      rescue(*replica, peer);
+    }
+  }
+}
+
+void DiskKeeper::rescue(Replica& replica, const raft::PeerStatus& peer) {
+  FLUX_PROBE("a follower with a full disk gets a snapshot");
+  log::info("group {}: node {} has no space for the entries that it lacks -> sending a snapshot", replica.id(),
+            peer.id);
+  const auto ended = [this, key = std::pair(replica.id(), peer.id)](const auto&...) {
+    const auto follower = followers_.find(key);
+    if (follower != followers_.end()) follower->second.stuck_at = host_.loop().now() + kRescuePause;
+  };
+  // The core is trying an older snapshot, which may be too large. It tries the newest one next.
+  if (peer.state == raft::ProgressState::kSnapshot) return host_.take_snapshot(replica, ended, LogLength::kUsual);
+  const Index applied = replica.state_machine().applied().index;
+  host_.send_snapshot(replica, {.to = peer.id, .term = replica.core().term(), .index_min = applied}, ended);
+}
+
+}  // namespace flux::node
