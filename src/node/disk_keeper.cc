@@ -5,7 +5,6 @@
 
 #include "base/log.h"
 #include "base/probe.h"
-#include "node/worker.h"
 
 namespace flux::node {
 namespace {
@@ -22,8 +21,8 @@ uint64_t stored_bytes(engine::Engine& engine) {
 }
 
 void DiskKeeper::judge() {
-  DiskBudget& disk = shared_.disk;
-  if (disk.is_watched() && shared_.options.engine == EngineKind::kMemory) {
+  DiskBudget& disk = parts_.disk;
+  if (disk.is_watched() && parts_.engine == EngineKind::kMemory) {
     DiskBudget::Load load;
     for (const auto& [id, replica] : host_.replicas()) {
       // While a snapshot is installed, the engine belongs to another thread.
@@ -33,38 +32,38 @@ void DiskKeeper::judge() {
     }
     disk.set_load(worker_, load);
   }
-  const bool was_short = shared_.admission.is_disk_short();
-  shared_.admission.set_disk(disk.judge(host_.loop().now()));
-  if (was_short != shared_.admission.is_disk_short()) announce();
+  const bool was_short = parts_.admission.is_disk_short();
+  parts_.admission.set_disk(disk.judge(host_.loop().now()));
+  if (was_short != parts_.admission.is_disk_short()) announce();
 }
 
 void DiskKeeper::maintain() {
-  if (worker_ == 0) shared_.disk.survey(host_.loop(), shared_.admission.memory_used());
-  if (worker_ == 0 && shared_.admission.is_disk_short()) announce();
-  if (shared_.disk.is_watched()) free_space();
+  if (worker_ == 0) parts_.disk.survey(host_.loop(), parts_.admission.memory_used());
+  if (worker_ == 0 && parts_.admission.is_disk_short()) announce();
+  if (parts_.disk.is_watched()) free_space();
   watch_followers();
 }
 
 // A lost notice does no harm: it is repeated, and ends by itself.
 void DiskKeeper::announce() {
   const std::string notice = write_fields(
-      DiskNotice{.is_short = shared_.admission.is_disk_short(), .free_bytes = shared_.disk.room_for_snapshot()});
-  for (const api::NodeRecord& node : shared_.registry.all()) {
-    if (node.id != shared_.identity.node) host_.call(node.id, PeerMessage::kDisk, notice, [](const auto&) {});
+      DiskNotice{.is_short = parts_.admission.is_disk_short(), .free_bytes = parts_.disk.room_for_snapshot()});
+  for (const api::NodeRecord& node : parts_.registry.all()) {
+    if (node.id != parts_.self) host_.call(node.id, PeerMessage::kDisk, notice, [](const auto&) {});
   }
 }
 
 void DiskKeeper::free_space() {
-  const bool is_short = shared_.admission.is_disk_short();
-  if (!is_short && !shared_.wal.must_shrink() && !shared_.disk.wants_layers_saved()) return;
+  const bool is_short = parts_.admission.is_disk_short();
+  if (!is_short && !parts_.wal.must_shrink() && !parts_.disk.wants_layers_saved()) return;
   std::erase_if(without_fallback_, [this](const auto& each) { return !host_.replicas().contains(each.first); });
   for (const auto& [id, replica] : host_.replicas()) {
     if (!replica->is_readable() || host_.is_saving(id)) continue;
-    if (shared_.disk.wants_layers_saved()) replica->engine().seal();
+    if (parts_.disk.wants_layers_saved()) replica->engine().seal();
     if (const auto done = without_fallback_.find(id);
         done == without_fallback_.end() || done->second != replica->last_snapshot()) {
       drop_fallback(*replica);
-    } else if (is_short && shared_.options.engine == EngineKind::kMemory) {
+    } else if (is_short && parts_.engine == EngineKind::kMemory) {
       const uint64_t freed =
           replica->snapshot_bytes - std::min(replica->snapshot_bytes, replica->engine().data_bytes());
       if (freed > replica->snapshot_bytes / 8) host_.shorten_log(*replica, LogLength::kTooLong);
@@ -75,9 +74,9 @@ void DiskKeeper::free_space() {
 void DiskKeeper::drop_fallback(const Replica& replica) {
   without_fallback_[replica.id()] = replica.last_snapshot();
   host_.begin_saving(replica.id());
-  shared_.world.background.submit(
+  parts_.background.submit(
       host_.loop(),
-      [&snapshots = shared_.snapshots, id = replica.id()] {
+      [&snapshots = parts_.snapshots, id = replica.id()] {
         const Status status = snapshots.drop_fallback(id);
         if (!status.ok()) log::warn("group {}: an old snapshot stays: {}", id, status.to_string());
       },
@@ -91,11 +90,11 @@ void DiskKeeper::drop_fallback(const Replica& replica) {
 void DiskKeeper::watch_followers() {
   const MonoTime now = host_.loop().now();
   const auto known = std::exchange(followers_, {});
-  if (!shared_.admission.is_some_peer_short(now)) return;
+  if (!parts_.admission.is_some_peer_short(now)) return;
   for (const auto& [id, replica] : host_.replicas()) {
     if (!replica->leads() || !replica->is_readable()) continue;
     for (const raft::PeerStatus& peer : replica->core().peers(now)) {
-      const std::optional<uint64_t> free = shared_.admission.free_bytes_of_short_peer(peer.id, now);
+      const std::optional<uint64_t> free = parts_.admission.free_bytes_of_short_peer(peer.id, now);
       // Its notice shows that the node runs. It does not answer the probes of a new leader, which carry entries.
       if (!free || peer.match >= replica->state_machine().applied().index) continue;
       const auto old = known.find({id, peer.id});
@@ -104,7 +103,7 @@ void DiskKeeper::watch_followers() {
           has_moved ? Follower{peer.match, now + kStuckAfter} : old->second;
       if (now < follower.stuck_at || host_.is_saving(id)) continue;
       // The follower needs room for the file, and for the tables or the next snapshot that it makes of it.
-      const bool is_in_memory = shared_.options.engine == EngineKind::kMemory;
+      const bool is_in_memory = parts_.engine == EngineKind::kMemory;
       if (2 * (is_in_memory ? replica->engine().data_bytes() : stored_bytes(replica->engine())) >= *free) continue;
       follower.stuck_at = MonoTime::infinite();
       rescue(*replica, peer);

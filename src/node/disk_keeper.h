@@ -9,13 +9,13 @@
 #include <memory>
 
 #include "net/peer_link.h"
+#include "node/node_registry.h"
+#include "node/options.h"
 #include "node/peer_messages.h"
 #include "node/replica/replica.h"
 #include "node/storage/snapshot_store.h"
 
 namespace flux::node {
-
-struct NodeShared;
 
 class DiskKeeper {
  public:
@@ -36,8 +36,20 @@ class DiskKeeper {
                                const std::function<void(Index, const Status&)>& done) = 0;
   };
 
+  // The parts of the node that a keeper uses. They outlive it.
+  struct Parts {
+    NodeId self;
+    EngineKind engine;
+    env::Executor& background;
+    const wal::Wal& wal;
+    DiskBudget& disk;
+    Admission& admission;
+    const NodeRegistry& registry;
+    SnapshotStore& snapshots;
+  };
+
   // The keeper of worker 0 also looks at the disk.
-  DiskKeeper(Host& host, NodeShared& shared, uint64_t worker) : host_(host), shared_(shared), worker_(worker) {}
+  DiskKeeper(Host& host, Parts parts, uint64_t worker) : host_(host), parts_(parts), worker_(worker) {}
   ~DiskKeeper() { *alive_ = false; }
   DiskKeeper(const DiskKeeper&) = delete;
   DiskKeeper& operator=(const DiskKeeper&) = delete;
@@ -61,7 +73,7 @@ class DiskKeeper {
   void rescue(Replica& replica, const raft::PeerStatus& peer);
 
   Host& host_;
-  NodeShared& shared_;
+  const Parts parts_;
   const uint64_t worker_;
   std::map<GroupId, EntryId> without_fallback_;  // the newest snapshot when the older ones were last dropped
   std::map<std::pair<GroupId, NodeId>, Follower> followers_;

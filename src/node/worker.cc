@@ -28,6 +28,17 @@ void probe_engine(Replica& replica) {
   if (Status status = replica.engine().write_part({}); !status.ok()) replica.halt(std::move(status));
 }
 
+DiskKeeper::Parts parts_for_disk(NodeShared& shared) {
+  return {.self = shared.identity.node,
+          .engine = shared.options.engine,
+          .background = shared.world.background,
+          .wal = shared.wal,
+          .disk = shared.disk,
+          .admission = shared.admission,
+          .registry = shared.registry,
+          .snapshots = shared.snapshots};
+}
+
 scrub::NodeParts parts_for_scrubs(NodeShared& shared) {
   return {.self = shared.identity.node,
           .options = shared.options,
@@ -46,7 +57,7 @@ Worker::Worker(NodeShared& shared, env::Loop& loop, uint64_t number)
       rng_(shared.world.entropy + number * 0x9E3779B9),
       checks_(std::make_unique<scrub::Checks>(*this, parts_for_scrubs(shared))),
       repairs_(std::make_unique<scrub::Repairs>(*this, parts_for_scrubs(shared))),
-      disk_(*this, shared, number),
+      disk_(*this, parts_for_disk(shared), number),
       number_(number),
       is_first_(number == 0),
       peers_(loop, shared.world.network, shared.identity, shared.options, shared.known_peers, shared.pin,
