@@ -109,7 +109,7 @@ Status NodeImpl::open_storage() {
   if (!opened.ok()) return opened.status().with("the log");
   wal_ = std::move(opened).value();
   for (const std::string& finding : wal_->recovery().findings) log::warn("log: {}", finding);
-  FLUX_TRY(engines_, Engines::open(options_, world_.entropy));
+  FLUX_TRY(engines_, Engines::open(options_, world_.entropy, world_.open_store));
   engines_->fit_into(options_.memory_bytes_max);
   snapshots_ = std::make_unique<SnapshotStore>(world_.fs, options_.data_dir + "/snapshots");
   persister_ =

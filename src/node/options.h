@@ -19,6 +19,11 @@ struct Sample;  // api/survey.h
 struct NodeReport;
 }  // namespace flux::api
 
+namespace flux::engine {
+class RocksStore;
+struct RocksOptions;
+}  // namespace flux::engine
+
 namespace flux::node {
 
 class Observer;
@@ -79,6 +84,9 @@ struct World {
   api::RequestLog* requests = nullptr;
   Scripting scripting = {};
   ProcessMeter* meter = nullptr;  // is used on one loop; null: the node keeps no samples
+  // Opens the store of the engine rocksdb. Null: RocksDB does, on the real disk.
+  std::function<Result<std::unique_ptr<engine::RocksStore>>(const std::string& dir, const engine::RocksOptions&)>
+      open_store = nullptr;
 };
 
 }  // namespace flux::node

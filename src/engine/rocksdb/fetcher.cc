@@ -34,7 +34,7 @@ struct Fetcher::Job {
   Job& operator=(const Job&) = delete;
 
   // Both return whether the values are small. An error is left to the engine's own read, which meets it again.
-  bool read_together(const RocksGroup& stored) {
+  bool read_together(const StoredGroup& stored) {
     std::vector<Lookup> lookups(records.size());
     std::vector<Lookup*> all;
     for (size_t i = 0; i < records.size(); ++i) all.emplace_back(&lookups[i])->key = records[i].key;
@@ -42,7 +42,7 @@ struct Fetcher::Job {
     for (size_t i = 0; i < records.size(); ++i) note(records[i], lookups[i].found, lookups[i].value.view());
     return true;
   }
-  bool read_each(const RocksGroup& stored) {
+  bool read_each(const StoredGroup& stored) {
     size_t bytes = 0;
     for (Record& record : records) {
       PinnedValue value;
@@ -74,13 +74,13 @@ struct Fetcher::Exchange {
   std::atomic<bool> is_closed = false;
   std::atomic<bool> had_small_values = false;  // the newest job
 
-  void read(Job& job, const RocksGroup& stored) {
+  void read(Job& job, const StoredGroup& stored) {
     had_small_values = (had_small_values && job.read_together(stored)) || job.read_each(stored);
   }
 };
 
-Fetcher::Fetcher(std::shared_ptr<RocksGroup> stored, RocksReaders& readers, LayerBudget& budget)
-    : stored_(std::move(stored)), readers_(readers), budget_(budget), exchange_(std::make_shared<Exchange>()) {}
+Fetcher::Fetcher(std::shared_ptr<StoredGroup> stored, LayerHost& host)
+    : stored_(std::move(stored)), host_(host), exchange_(std::make_shared<Exchange>()) {}
 
 Fetcher::~Fetcher() {
   forget();
@@ -89,7 +89,7 @@ Fetcher::~Fetcher() {
 }
 
 std::unique_ptr<Fetcher::Job> Fetcher::make_job(std::span<const std::string_view> keys) const {
-  auto job = std::make_unique<Job>(epoch_, readers_.held_bytes());
+  auto job = std::make_unique<Job>(epoch_, host_.readers().held_bytes());
   job->records.reserve(keys.size());
   for (const std::string_view key : keys) job->records.push_back({.key = std::string(key)});
   return job;
@@ -106,7 +106,7 @@ bool Fetcher::fetch(std::span<const std::string_view> keys, absl::AnyInvocable<v
   const auto whole = std::make_shared<Whole>(Whole{keys.size(), std::move(done)});
   for (size_t begin = 0; begin < keys.size(); begin += kJobKeysMax) {
     std::unique_ptr<Job> job = make_job(keys.subspan(begin, std::min(kJobKeysMax, keys.size() - begin)));
-    readers_.submit([stored = stored_, exchange = exchange_, whole, job = std::move(job)]() mutable {
+    host_.readers().submit([stored = stored_, exchange = exchange_, whole, job = std::move(job)]() mutable {
       if (!exchange->is_closed) exchange->read(*job, *stored);
       const std::lock_guard lock(exchange->mutex);
       if (exchange->is_closed) return;
@@ -131,7 +131,7 @@ void Fetcher::take_finished() {
 }
 
 void Fetcher::keep(std::unique_ptr<Job> job) {
-  if (newer_.jobs.empty()) newer_.began = std::chrono::steady_clock::now();
+  if (newer_.jobs.empty()) newer_.began = host_.now();
   size_t bytes = 0;
   for (const Job::Record& record : job->records) {
     note_size(record.size);
@@ -141,7 +141,7 @@ void Fetcher::keep(std::unique_ptr<Job> job) {
   }
   newer_.jobs.push_back(std::move(job));
   newer_.bytes += static_cast<int64_t>(bytes);
-  budget_.add(LayerStage::kSaved, static_cast<int64_t>(bytes));
+  host_.budget().add(LayerStage::kSaved, static_cast<int64_t>(bytes));
 }
 
 Batch::Found Fetcher::find(std::string_view key, PinnedValue& value) {
@@ -159,7 +159,7 @@ Batch::Found Fetcher::find(std::string_view key, PinnedValue& value) {
 void Fetcher::drop_old() {
   take_finished();
   if (newer_.jobs.empty() && older_.jobs.empty()) return;
-  const auto now = std::chrono::steady_clock::now();
+  const auto now = host_.now();
   if (newer_.bytes < kGenerationBytes && now - newer_.began < kGenerationTime) return;
   drop(older_);
   std::swap(older_, newer_);
@@ -173,7 +173,7 @@ void Fetcher::forget() {
 }
 
 void Fetcher::drop(Generation& generation) {
-  budget_.add(LayerStage::kSaved, -generation.bytes);
+  host_.budget().add(LayerStage::kSaved, -generation.bytes);
   generation = {};
 }
 

@@ -7,22 +7,19 @@
 #include <absl/container/flat_hash_map.h>
 #include <absl/functional/any_invocable.h>
 
-#include <chrono>
 #include <memory>
 #include <optional>
 #include <span>
 #include <string_view>
 #include <vector>
 
-#include "engine/rocksdb/layer_budget.h"
-#include "engine/rocksdb/rocks_group.h"
-#include "engine/rocksdb/rocks_readers.h"
+#include "engine/rocksdb/layer_host.h"
 
 namespace flux::engine {
 
 class Fetcher {
  public:
-  Fetcher(std::shared_ptr<RocksGroup> stored, RocksReaders& readers, LayerBudget& budget);
+  Fetcher(std::shared_ptr<StoredGroup> stored, LayerHost& host);
   // Does not wait for the disk.
   ~Fetcher();
   Fetcher(const Fetcher&) = delete;
@@ -51,16 +48,15 @@ class Fetcher {
     std::vector<std::unique_ptr<Job>> jobs;
     absl::flat_hash_map<std::string_view, std::optional<std::string_view>> records;  // point into the jobs
     int64_t bytes = 0;
-    std::chrono::steady_clock::time_point began;
+    LayerHost::Time began;
   };
   std::unique_ptr<Job> make_job(std::span<const std::string_view> keys) const;
   void take_finished();
   void keep(std::unique_ptr<Job> job);
   void drop(Generation& generation);
 
-  const std::shared_ptr<RocksGroup> stored_;
-  RocksReaders& readers_;
-  LayerBudget& budget_;
+  const std::shared_ptr<StoredGroup> stored_;
+  LayerHost& host_;
   const std::shared_ptr<Exchange> exchange_;  // shared with the jobs under way
   uint64_t epoch_ = 0;                        // the number of calls of forget()
   Generation newer_, older_;

@@ -5,6 +5,7 @@
 #include <iterator>
 #include <utility>
 
+#include "engine/rocksdb/compactor.h"
 #include "engine/snapshot_file.h"
 
 namespace flux::engine {
@@ -44,17 +45,17 @@ bool is_all_data(Family family, std::string_view low, std::string_view high) {
 
 }  // namespace
 
-RocksEngine::RocksEngine(RocksHost& host, GroupId group, uint64_t hash_seed)
+RocksEngine::RocksEngine(LayerHost& host, GroupId group, uint64_t hash_seed)
     : host_(host),
       budget_(host.budget()),
-      stored_(std::make_shared<RocksGroup>(host.db(), host.compactor(), group)),
+      stored_(host.stored(group)),
       hash_seed_(hash_seed),
       open_(std::make_shared<Layer>(budget_, hash_seed)),
-      fetcher_(stored_, host.readers(), budget_) {
+      fetcher_(stored_, host) {
   budget_.add_groups(1);
 }
 
-Result<std::unique_ptr<Engine>> RocksEngine::open(RocksHost& host, GroupId group, uint64_t hash_seed) {
+Result<std::unique_ptr<Engine>> RocksEngine::open(LayerHost& host, GroupId group, uint64_t hash_seed) {
   std::unique_ptr<RocksEngine> engine(new RocksEngine(host, group, hash_seed));
   FLUX_RETURN_IF_ERROR(host.writer().wait(group));  // for what an earlier engine of the group has left
   FLUX_TRY(engine->count_, engine->stored_->open());
@@ -140,7 +141,7 @@ void RocksEngine::note_read(const Lookup& lookup) {
     read_.put(lookup.family, lookup.key, lookup.value.view());
 }
 
-std::unique_ptr<Snapshot> RocksEngine::state(RocksGroup::Use use) const {
+std::unique_ptr<Snapshot> RocksEngine::state(StoredGroup::Use use) const {
   // The layers are chosen before RocksDB's state is taken. If one is saved in between, both have its changes.
   const auto saved = std::ranges::find_if(
       sealed_, [](const auto& layer) { return layer->has_changes() && layer->stage() == LayerStage::kSaved; });
@@ -152,20 +153,20 @@ std::unique_ptr<Snapshot> RocksEngine::state(RocksGroup::Use use) const {
 }
 
 std::unique_ptr<Iterator> RocksEngine::iterate(Family family, std::string_view low, std::string_view high) {
-  std::unique_ptr<Snapshot> now = state(RocksGroup::Use::kWalk);
+  std::unique_ptr<Snapshot> now = state(StoredGroup::Use::kWalk);
   std::unique_ptr<Iterator> it = now->iterate(family, low, high);
   return std::make_unique<OwningIterator>(std::move(now), std::move(it));
 }
 
 std::unique_ptr<Iterator> RocksEngine::iterate_backward(Family family, std::string_view low, std::string_view high) {
-  std::unique_ptr<Snapshot> now = state(RocksGroup::Use::kWalk);
+  std::unique_ptr<Snapshot> now = state(StoredGroup::Use::kWalk);
   std::unique_ptr<Iterator> it = now->iterate_backward(family, low, high);
   return std::make_unique<OwningIterator>(std::move(now), std::move(it));
 }
 
 Result<uint64_t> RocksEngine::count_range(Family family, std::string_view low, std::string_view high) const {
   if (is_all_data(family, low, high)) return count_;
-  const std::unique_ptr<Snapshot> now = state(RocksGroup::Use::kCopy);
+  const std::unique_ptr<Snapshot> now = state(StoredGroup::Use::kCopy);
   const std::unique_ptr<Iterator> it = now->iterate(family, low, high);
   uint64_t keys = 0;
   for (; it->valid(); it->next()) ++keys;
@@ -245,7 +246,7 @@ Status RocksEngine::change_key(const Batch::Change& change) {
   }
   puts ? open_->put(change.family, change.key, change.value) : open_->erase(change.family, change.key);
   // A few keys may have been large.
-  if (!puts && count_ == 0 && change.family == Family::kData && !erased_much_at_) erased_much_at_ = Clock::now();
+  if (!puts && count_ == 0 && change.family == Family::kData && !erased_much_at_) erased_much_at_ = host_.now();
   return {};
 }
 
@@ -257,7 +258,7 @@ Status RocksEngine::erase_range(const Batch::Change& change) {
     FLUX_TRY(const uint64_t erased, change.keys ? Result<uint64_t>(*change.keys) : count_range(family, low, high));
     count_ -= erased;
   }
-  if (!erased_much_at_ && approximate_bytes(family, low, high) >= kErasedBytesMany) erased_much_at_ = Clock::now();
+  if (!erased_much_at_ && approximate_bytes(family, low, high) >= kErasedBytesMany) erased_much_at_ = host_.now();
   open_->erase_range(family, low, high);
   return {};
 }
@@ -296,9 +297,8 @@ void RocksEngine::maintain() {
   if (!read_.empty()) open_->keep_copies(std::exchange(read_, {}));
   fetcher_.drop_old();
   const uint64_t bytes = open_->measure();
-  if (!erased_much_at_ && open_->erasures() >= kErasedKeysMany) erased_much_at_ = Clock::now();
-  const bool is_due =
-      budget_.is_full(bytes) || (erased_much_at_ && Clock::now() - *erased_much_at_ >= kErasedMuchPause);
+  if (!erased_much_at_ && open_->erasures() >= kErasedKeysMany) erased_much_at_ = host_.now();
+  const bool is_due = budget_.is_full(bytes) || (erased_much_at_ && host_.now() - *erased_much_at_ >= kErasedMuchPause);
   if (is_due && (budget_.may_seal() || !open_->has_changes())) seal_open();
   drop_saved(false);
 }

@@ -4,41 +4,21 @@
 // it. So RocksDB always has the state after some write() (docs/design/0029-layers.md).
 #pragma once
 
-#include <rocksdb/db.h>
-
-#include <chrono>
 #include <deque>
 #include <memory>
 #include <optional>
 #include <vector>
 
 #include "engine/engine.h"
-#include "engine/rocksdb/compactor.h"
 #include "engine/rocksdb/fetcher.h"
-#include "engine/rocksdb/layer.h"
-#include "engine/rocksdb/rocks_group.h"
-#include "engine/rocksdb/rocks_writer.h"
+#include "engine/rocksdb/layer_host.h"
 
 namespace flux::engine {
-
-// The part of the store that an engine uses.
-class RocksHost {
- public:
-  virtual ~RocksHost() = default;
-  virtual rocksdb::DB& db() = 0;
-  virtual Compactor& compactor() = 0;
-  virtual LayerBudget& budget() = 0;
-  virtual RocksWriter& writer() = 0;
-  virtual RocksReaders& readers() = 0;
-  virtual bool is_read_only() const = 0;
-  virtual Status flush_all() = 0;
-  virtual void engine_closed(GroupId group) = 0;
-};
 
 class RocksEngine final : public Engine {
  public:
   // Reads the number of keys. If the last load() was interrupted, empties the group.
-  static Result<std::unique_ptr<Engine>> open(RocksHost& host, GroupId group, uint64_t hash_seed);
+  static Result<std::unique_ptr<Engine>> open(LayerHost& host, GroupId group, uint64_t hash_seed);
   // Seals the open layer, and does not wait until it is saved.
   ~RocksEngine() override;
 
@@ -50,7 +30,7 @@ class RocksEngine final : public Engine {
   bool fetch(std::span<const std::string_view> keys, absl::AnyInvocable<void()> done) override;
   std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) override;
   std::unique_ptr<Iterator> iterate_backward(Family family, std::string_view low, std::string_view high) override;
-  std::unique_ptr<Snapshot> snapshot() override { return state(RocksGroup::Use::kCopy); }
+  std::unique_ptr<Snapshot> snapshot() override { return state(StoredGroup::Use::kCopy); }
   Status write(Batch&& batch) override;
   Status write_part(Batch&& batch) override;
   bool put_now(Family family, std::string_view key, std::string_view value, Existed existed) override;
@@ -70,14 +50,13 @@ class RocksEngine final : public Engine {
   }
 
  private:
-  using Clock = std::chrono::steady_clock;
-  RocksEngine(RocksHost& host, GroupId group, uint64_t hash_seed);
+  RocksEngine(LayerHost& host, GroupId group, uint64_t hash_seed);
 
   // Looks in the sealed layers, and among the fetched records.
   Batch::Found find_below_open(Family family, std::string_view key, PinnedValue& value);
   // Notes a record that was found below the open layer. It is copied there when no view into that layer is in use.
   void note_read(const Lookup& lookup);
-  std::unique_ptr<Snapshot> state(RocksGroup::Use use) const;
+  std::unique_ptr<Snapshot> state(StoredGroup::Use use) const;
   // Adds up a measure of the layers and of RocksDB, as far as no layer hides the range.
   template <typename Measure>
   uint64_t estimate(Family family, std::string_view low, std::string_view high, Measure measure) const;
@@ -91,18 +70,18 @@ class RocksEngine final : public Engine {
   // Forgets the layers, and lets `change` replace what is in RocksDB by so many keys.
   Status replace(uint64_t count, absl::FunctionRef<Status()> change);
 
-  RocksHost& host_;
+  LayerHost& host_;
   LayerBudget& budget_;
-  const std::shared_ptr<RocksGroup> stored_;  // shared with the writer's jobs, like the layers
+  const std::shared_ptr<StoredGroup> stored_;  // shared with the writer's jobs, like the layers
   const uint64_t hash_seed_;
   std::shared_ptr<Layer> open_;
   std::deque<std::shared_ptr<Layer>> sealed_;  // the newest first; saved ones only speed up reads
   Fetcher fetcher_;
   uint64_t count_ = 0;
-  bool is_whole_ = true;                             // the last change was the end of a write()
-  Status failure_;                                   // of a write that has taken effect in part
-  std::optional<Clock::time_point> erased_much_at_;  // in the open layer
-  Batch read_;                                       // see note_read()
+  bool is_whole_ = true;                           // the last change was the end of a write()
+  Status failure_;                                 // of a write that has taken effect in part
+  std::optional<LayerHost::Time> erased_much_at_;  // in the open layer
+  Batch read_;                                     // see note_read()
   uint64_t reads_ = 0;
   std::vector<Lookup*> missing_;  // of multi_get()
 };

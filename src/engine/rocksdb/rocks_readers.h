@@ -5,32 +5,29 @@
 
 #include <absl/functional/any_invocable.h>
 
-#include <atomic>
 #include <condition_variable>
 #include <deque>
 #include <mutex>
 #include <thread>
 #include <vector>
 
+#include "engine/rocksdb/layer_host.h"
+
 namespace flux::engine {
 
-class RocksReaders {
+class RocksReaders final : public RecordReaders {
  public:
   RocksReaders() = default;
   // Waits for the jobs that run, and drops the others.
-  ~RocksReaders();
+  ~RocksReaders() override;
   RocksReaders(const RocksReaders&) = delete;
   RocksReaders& operator=(const RocksReaders&) = delete;
 
-  // The callers bound the queue.
-  void submit(absl::AnyInvocable<void()> job);
-  // The size of the values that jobs have read and still hold. It outlives them.
-  std::atomic<size_t>& held_bytes() { return held_bytes_; }
+  void submit(absl::AnyInvocable<void()> job) override;
 
  private:
   void run();
 
-  std::atomic<size_t> held_bytes_ = 0;
   std::mutex mutex_;  // guards the members below
   std::condition_variable changed_;
   std::deque<absl::AnyInvocable<void()>> jobs_;

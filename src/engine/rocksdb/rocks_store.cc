@@ -13,10 +13,13 @@
 #include "engine/rocksdb/layer_file.h"
 #include "engine/rocksdb/old_rocks.h"
 #include "engine/rocksdb/rocks_engine.h"
+#include "engine/rocksdb/rocks_group.h"
 #include "engine/rocksdb/rocks_iterator.h"
 #include "engine/rocksdb/rocks_options.h"
+#include "engine/rocksdb/rocks_readers.h"
 #include "engine/rocksdb/rocks_slice.h"
 #include "engine/rocksdb/rocks_status.h"
+#include "engine/rocksdb/rocks_writer.h"
 
 namespace flux::engine {
 namespace {
@@ -25,7 +28,7 @@ uint64_t memtables_bytes(const RocksOptions& options, uint64_t cache_bytes) {
   return std::min(options.write_buffers_bytes, std::max(cache_bytes / 4, 1_MiB));
 }
 
-class RocksStoreImpl final : public RocksStore, public RocksHost {
+class RocksStoreImpl final : public RocksStore, public LayerHost {
  public:
   RocksStoreImpl(const RocksOptions& options, std::shared_ptr<rocksdb::Cache> cache)
       : options_(options), cache_(std::move(cache)), budget_(cache_) {}
@@ -51,7 +54,7 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
   }
 
   Result<std::vector<GroupId>> groups() override {
-    FLUX_RETURN_IF_ERROR(writer_.wait());
+    FLUX_RETURN_IF_ERROR(writer_.wait(std::nullopt));
     std::vector<GroupId> groups;
     const std::unique_ptr<rocksdb::Iterator> it(db_->NewIterator({}));
     for (it->SeekToFirst(); it->Valid(); it->Seek(group_end(groups.back()))) {
@@ -75,7 +78,7 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
 
   // A caller waits for a flush that began after the call. Callers that wait for the same flush share it.
   Status flush() override {
-    FLUX_RETURN_IF_ERROR(writer_.wait());
+    FLUX_RETURN_IF_ERROR(writer_.wait(std::nullopt));
     std::unique_lock lock(mutex_);
     const uint64_t wanted = flushes_begun_ + 1;
     while (flushes_done_ < wanted) {
@@ -128,8 +131,10 @@ class RocksStoreImpl final : public RocksStore, public RocksHost {
     return budget_.layer_bytes() + cache_->GetUsage() + property(rocksdb::DB::Properties::kEstimateTableReadersMem);
   }
 
-  rocksdb::DB& db() override { return *db_; }
-  Compactor& compactor() override { return *compactor_; }
+  std::shared_ptr<StoredGroup> stored(GroupId group) override {
+    return std::make_shared<RocksGroup>(*db_, *compactor_, group);
+  }
+  Time now() const override { return std::chrono::steady_clock::now(); }
   LayerBudget& budget() override { return budget_; }
   RocksWriter& writer() override { return writer_; }
   RocksReaders& readers() override { return readers_; }

@@ -4,7 +4,7 @@
 // memory, and RocksDB gets whole layers. After a power cut, every group has the state after one of its earlier batches,
 // and no partial batch. Keys are group (8 bytes, big endian) | family | key.
 //
-// RocksDB does its own I/O on real disks. The simulator uses the memory engine instead.
+// RocksDB does its own I/O on real disks. The simulator has a store of its own, with the same layers.
 #pragma once
 
 #include <cstdint>

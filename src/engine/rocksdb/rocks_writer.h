@@ -15,28 +15,23 @@
 #include <optional>
 #include <thread>
 
-#include "base/status.h"
-#include "base/types.h"
+#include "engine/rocksdb/layer_host.h"
 
 namespace flux::engine {
 
-class RocksWriter {
+class RocksWriter final : public LayerWriter {
  public:
   RocksWriter() = default;
   // Runs the jobs that wait, until one fails.
-  ~RocksWriter();
+  ~RocksWriter() override;
   RocksWriter(const RocksWriter&) = delete;
   RocksWriter& operator=(const RocksWriter&) = delete;
 
-  // The callers bound the queue: LayerBudget tells them when to stop. The job is destroyed on the writer's thread.
-  void submit(GroupId group, absl::AnyInvocable<Status()> work);
-  // Waits for the jobs that were submitted so far, of one group or of all. Returns early if an attempt fails.
-  Status wait(std::optional<GroupId> group = std::nullopt);
+  void submit(GroupId group, absl::AnyInvocable<Status()> work) override;
+  Status wait(std::optional<GroupId> group) override;
+  bool lacks_space() const override { return lacks_space_; }
+  Status failure() const override { return has_failed_ ? last_error_ : Status(); }
   bool has_jobs(GroupId group);
-  // Whether the last attempt has found no space.
-  bool lacks_space() const { return lacks_space_; }
-  // The error that has ended the work; OK if there was none. Cheap.
-  Status failure() const { return has_failed_ ? last_error_ : Status(); }
 
  private:
   struct Job {

@@ -17,13 +17,14 @@ std::string store_dir(const std::string& data_dir) { return data_dir + "/rocksdb
 
 }  // namespace
 
-Result<std::unique_ptr<Engines>> Engines::open(const StorageOptions& options, uint64_t entropy) {
+Result<std::unique_ptr<Engines>> Engines::open(const StorageOptions& options, uint64_t entropy, OpenStore open_store) {
   std::unique_ptr<Engines> engines(new Engines(entropy));
   if (options.engine == EngineKind::kRocksDb) {
-    FLUX_TRY(engines->rocks_, engine::RocksStore::open(store_dir(options.data_dir),
-                                                       {.block_cache_bytes = options.rocksdb_cache_bytes,
-                                                        .write_buffers_bytes = options.rocksdb_write_buffer_bytes,
-                                                        .hash_seed = entropy}));
+    if (open_store == nullptr) open_store = engine::RocksStore::open;
+    FLUX_TRY(engines->rocks_,
+             open_store(store_dir(options.data_dir), {.block_cache_bytes = options.rocksdb_cache_bytes,
+                                                      .write_buffers_bytes = options.rocksdb_write_buffer_bytes,
+                                                      .hash_seed = entropy}));
   }
   return engines;
 }

@@ -1,6 +1,7 @@
 // The engines of a node's replicas. In memory each replica has its own; with RocksDB all of them share one store.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -14,8 +15,10 @@ namespace flux::node {
 
 class Engines {
  public:
-  // `entropy` seeds the hash tables in memory.
-  static Result<std::unique_ptr<Engines>> open(const StorageOptions& options, uint64_t entropy);
+  using OpenStore = std::function<decltype(engine::RocksStore::open)>;
+  // `entropy` seeds the hash tables in memory. `open_store` takes the place of RocksStore::open(), unless it is null.
+  static Result<std::unique_ptr<Engines>> open(const StorageOptions& options, uint64_t entropy,
+                                               OpenStore open_store = nullptr);
 
   Result<std::unique_ptr<engine::Engine>> make(GroupId group);
   // Deletes the data of a group from the disk. REQUIRES: its engine is destroyed.
