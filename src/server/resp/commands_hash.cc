@@ -4,8 +4,8 @@
 #include <charconv>
 #include <cstdlib>
 
-#include "base/rng.h"
 #include "base/text.h"
+#include "base/thread_rng.h"
 #include "server/resp/formatters.h"
 
 namespace flux::server::resp {
@@ -131,8 +131,7 @@ void cmd_hrandfield(Call& call, Arguments arguments) {
   const bool with_values = arguments.size() == 4 && equals_ignoring_case(arguments[3], "withvalues");
   if (arguments.size() > 3 && !with_values) return call.reply_error(kSyntaxError);
   if (with_values && std::abs(*count) > INT64_MAX / 2) return call.reply_error("ERR value is out of range");
-  thread_local Rng seeds(call.wall_now().value());
-  const api::HashSample sample{.seed = seeds.next(),
+  const api::HashSample sample{.seed = thread_rng().next(),
                                .count = static_cast<uint64_t>(std::abs(*count)),
                                .may_repeat = *count < 0,
                                .with_values = with_values};

@@ -2,9 +2,8 @@
 #include <absl/strings/ascii.h>
 #include <fmt/core.h>
 
-#include "base/entropy.h"
-#include "base/rng.h"
 #include "base/text.h"
+#include "base/thread_rng.h"
 #include "server/resp/formatters.h"
 #include "server/resp/session.h"
 #include "types/call.h"
@@ -65,8 +64,7 @@ void write_next(Reply& reply, Decoder& answer, int depth) {
 }  // namespace
 
 void call_row(Call& call, const types::Row& row, Arguments arguments) {
-  thread_local Rng seeds(system_entropy());
-  const types::Parsed parsed = types::parse(row, arguments, call.wall_now(), seeds.next());
+  const types::Parsed parsed = types::parse(row, arguments, call.wall_now(), thread_rng().next());
   if (!parsed.error.empty()) return call.reply_error("ERR " + parsed.error);
   Session* const session = call.session();
   if (session != nullptr && !session->has_version_2()) {
