@@ -30,8 +30,8 @@ size_t parse_nested_reply(std::string_view data, RespReply& reply, int depth) {
              .text = std::string(line)};
     return end;
   }
-  const std::optional<int64_t> number = parse_integer(line);
-  if (!number || (mark != '$' && mark != '*')) return invalid();
+  const std::optional<int64_t> number = mark == '_' ? -1 : parse_integer(line);
+  if (!number || std::string_view("$*%>_").find(mark) == std::string_view::npos) return invalid();
   reply = {};
   if (*number < 0) return end;
   const auto size = static_cast<size_t>(*number);
@@ -40,8 +40,8 @@ size_t parse_nested_reply(std::string_view data, RespReply& reply, int depth) {
     reply = {.type = Type::kBulk, .text = std::string(data.substr(end, size))};
     return end + size + 2;
   }
-  reply.type = Type::kArray;
-  for (size_t i = 0; i < size; ++i) {
+  reply.type = mark == '>' ? Type::kPush : Type::kArray;
+  for (size_t i = 0; i < (mark == '%' ? 2 * size : size); ++i) {
     const size_t taken = parse_nested_reply(data.substr(end), reply.items.emplace_back(), depth + 1);
     if (taken == 0) return 0;
     if (reply.items.back().type == Type::kInvalid) return invalid();
@@ -56,7 +56,7 @@ size_t parse_reply(std::string_view data, RespReply& reply) { return parse_neste
 
 std::string to_text(const RespReply& reply) {
   if (reply.type == RespReply::Type::kNull) return "null";
-  if (reply.type != RespReply::Type::kArray) {
+  if (reply.type != RespReply::Type::kArray && reply.type != RespReply::Type::kPush) {
     std::string text = reply.text.substr(0, kReplyBytesShown);
     std::ranges::replace_if(text, [](char c) { return c < ' ' || c > '~'; }, '?');
     return reply.text.size() > kReplyBytesShown ? text + "..." : text;

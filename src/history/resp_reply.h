@@ -1,4 +1,4 @@
-// Replies in RESP2, as the clients of a checked load read them.
+// Replies as the clients of a checked load read them: RESP2, and the nulls, maps and pushes of RESP3.
 #pragma once
 
 #include <cstdint>
@@ -9,8 +9,8 @@
 namespace flux::history {
 
 struct RespReply {
-  // kInvalid: the bytes are not RESP.
-  enum class Type : uint8_t { kNull, kSimple, kError, kInteger, kBulk, kArray, kInvalid };
+  // kInvalid: the bytes are not RESP. A map is the array of its keys and values.
+  enum class Type : uint8_t { kNull, kSimple, kError, kInteger, kBulk, kArray, kPush, kInvalid };
   Type type = Type::kNull;
   std::string text;  // kInteger: the digits
   std::vector<RespReply> items;

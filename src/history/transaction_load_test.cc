@@ -157,6 +157,9 @@ TEST(RespReply, is_read_only_when_it_is_complete) {
   for (size_t size = 0; size < bytes.size(); ++size) EXPECT_EQ(parse_reply(bytes.substr(0, size), reply), 0u);
   EXPECT_EQ(parse_reply(bytes, reply), bytes.size());
   EXPECT_EQ(to_text(reply), "[??, null, [7], ERR no]");
+  EXPECT_EQ(parse_reply(">2\r\n_\r\n%1\r\n+a\r\n:1\r\n", reply), 19u);
+  EXPECT_EQ(reply.type, RespReply::Type::kPush);
+  EXPECT_EQ(to_text(reply), "[null, [a, 1]]");
   EXPECT_EQ(parse_reply("*1\r\nHTTP/1.1\r\n", reply), 14u);
   EXPECT_EQ(reply.type, RespReply::Type::kInvalid);
 }
