@@ -29,6 +29,26 @@ Status no_route(const std::string& refusal) {
           "'fluxctl status'"};
 }
 
+// Returns a callback for any loop, which passes its result to `done` on `home`.
+template <typename Answer>
+absl::AnyInvocable<void(Answer)> back_on(env::Loop& home, std::shared_ptr<bool> alive,
+                                         absl::AnyInvocable<void(Answer)> done) {
+  return [&home, alive = std::move(alive), done = std::move(done)](Answer answer) mutable {
+    home.post([alive, done = std::move(done), answer = std::move(answer)]() mutable {
+      if (*alive) done(std::move(answer));
+    });
+  };
+}
+
+// The only replica of a shard's source may belong to another worker of this node.
+void at_own_source(Worker& owner, GroupId source, auto work, auto done) {
+  owner.loop().post([&owner, source, work = std::move(work), done = std::move(done)]() mutable {
+    Replica* const replica = owner.find(source);
+    if (replica != nullptr && replica->takes_requests(owner.loop().now())) return work(*replica, std::move(done));
+    done(Status(ErrorCode::kUnavailable, "no node with a replica of the source group is known"));
+  });
+}
+
 // A new group may have the id of one that is gone.
 Status check_copies(const ClusterState& known, GroupId id, std::span<const api::Position> after) {
   if (known.version < kVersion2) return {ErrorCode::kUnsupported, "the cluster has version 1"};
@@ -655,8 +675,12 @@ void Router::pull_shard(GroupId source, const kv::ExportRequest& request, Reconc
     return done(export_shard(*replica, worker_.options().limits, request));
   }
   const NodeId target = choose_peer(source);
-  if (target == kNobody)
-    return done(Status(ErrorCode::kUnavailable, "no node with a replica of the source group is known"));
+  if (target == kNobody) {
+    const auto pull = [&limits = worker_.options().limits, request](Replica& replica, auto finish) {
+      finish(export_shard(replica, limits, request));
+    };
+    return at_own_source(workers_.owner(source), source, pull, back_on(worker_.loop(), alive_, std::move(done)));
+  }
   std::string body;
   Encoder encoder(body);
   encoder.id(source);
@@ -704,8 +728,12 @@ void Router::release_shard(GroupId source, ShardId shard, ConfigNum num, api::Ad
     return propose_release(*replica, shard, num, std::move(done));
   }
   const NodeId target = choose_peer(source);
-  if (target == kNobody)
-    return done(Status(ErrorCode::kUnavailable, "no node with a replica of the source group is known"));
+  if (target == kNobody) {
+    const auto release = [shard, num](Replica& replica, auto finish) {
+      propose_release(replica, shard, num, std::move(finish));
+    };
+    return at_own_source(workers_.owner(source), source, release, back_on(worker_.loop(), alive_, std::move(done)));
+  }
   worker_.call(target, PeerMessage::kShardRelease,
                write_fields(ReleaseCall{.group = source, .shard = shard, .num = num}),
                [this, alive = alive_, source, target, done = std::move(done)](Result<std::string_view> answer) mutable {

@@ -200,6 +200,16 @@ def test_shards_move_while_nodes_are_killed():
         print(f"   {sum(w.writes for w in writers)} acknowledged writes checked through every node")
 
 
+def test_a_shard_moves_between_the_workers_of_a_single_node():
+    with Cluster(1, flags=["--workers", "2", "--groups", "2", "--shards", "2"]) as cluster:
+        client = redis.Redis(port=cluster.nodes[0].resp)
+        client.mset({f"key{number}": number for number in range(100)})
+        cluster.ctl("balance", "off")
+        shard = json.loads(cluster.ctl("-o", "json", "shard", "list"))[0]
+        cluster.ctl("shard", "move", str(shard["id"]), str(shard["group"] % 2 + 1), "--wait", seconds=20)
+        assert client.mget(f"key{number}" for number in range(100)) == [b"%d" % number for number in range(100)]
+
+
 def test_a_storm_of_groups_that_come_and_go():
     with Cluster(3, flags=["--groups", "2", "--shards", "12"]) as cluster:
         clients = [Checked(i, lambda p=cluster.nodes[i].resp: redis.Redis(port=p, socket_timeout=20)) for i in range(3)]
