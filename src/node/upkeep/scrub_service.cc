@@ -121,8 +121,9 @@ class Service final : public UpkeepService {
   }
 
   // Returns the nodes whose state may replace a wrong one: those with the trusted hash, or else any other voters,
-  // because the replicas may have moved since.
-  std::vector<NodeId> sources_of(GroupId group) const {
+  // because the replicas may have moved since. A node whose controller has stopped never learns that the trusted ones
+  // are gone, so with `has_waited` it asks the others, too.
+  std::vector<NodeId> sources_of(GroupId group, bool has_waited) const {
     std::vector<NodeId> trusted, others;
     const auto found = cluster().upkeep->scrubs.find(group);
     if (found == cluster().upkeep->scrubs.end()) return {};
@@ -136,7 +137,8 @@ class Service final : public UpkeepService {
       }
       if (known == nullptr || known->voters.contains(id)) others.push_back(id);
     }
-    return trusted.empty() ? others : trusted;
+    if (!trusted.empty() && !(has_waited && group == kControlGroup)) return trusted;
+    return others;
   }
 
   void send(NodeId node, const Call& call, api::CallDone done) {
@@ -174,7 +176,8 @@ class Service final : public UpkeepService {
   void confirm(GroupId group, Task& task) {
     parts_.controller.catch_up([this, group, &task](const Status& status) {
       if (!must_repair(group)) return void(tasks_.erase(group));
-      if (!status.ok()) return pause(task);
+      // A recovery counts on each survivor that it has found.
+      if (!status.ok() || parts_.home().is_closed()) return pause(task);
       const ctrl::Group* const known = cluster().config->group(group);
       task = {.stage = Task::Stage::kRepairing,
               .is_waiting = true,
@@ -208,7 +211,7 @@ class Service final : public UpkeepService {
   }
 
   void ask_for_state(GroupId group, Task& task, const RepairProgress& progress) {
-    const std::vector<NodeId> sources = sources_of(group);
+    const std::vector<NodeId> sources = sources_of(group, task.refusals >= kRefusalsOfNewestMax);
     if (sources.empty()) return pause(task);
     const NodeId source = sources[task.refusals / kTriesOfSource % sources.size()];
     const Index wanted =
