@@ -234,23 +234,25 @@ def random_commands(seed):
     return [item["command"] for item in maker[seed % 3]() if "command" in item]
 
 
+def run_case(source, commands):
+    connection = raw_client(source.port, single_connection_client=True)
+    for command in commands:
+        with contextlib.suppress(redis.ResponseError):
+            if command[0].upper() not in ("QUIT", "HELLO", "RESET"):
+                connection.execute_command(*(word.encode("latin-1") for word in command))
+    connection.close()
+    for key in source.run("KEYS *"):  # these would expire during a comparison
+        if 0 <= source.client.pttl(key) < 60_000:
+            source.client.delete(key)
+
+
 def check_commands_are_followed(cluster, program, cases, flags=()):
     """Runs each list of commands at a source. The copy must then be the same."""
     with Source("--hz", "200", *flags, program=program) as source, Follow(cluster, source.address) as follow:
         follow.wait_caught_up()
         for number, commands in enumerate(cases):
             source.run("FLUSHALL")
-            connection = raw_client(source.port, single_connection_client=True)
-            for command in commands:
-                try:
-                    if command[0].upper() not in ("QUIT", "HELLO", "RESET"):
-                        connection.execute_command(*(word.encode("latin-1") for word in command))
-                except redis.ResponseError:
-                    pass
-            connection.close()
-            for key in source.run("KEYS *"):  # these would expire during the comparison
-                if 0 <= source.client.pttl(key) < 60_000:
-                    source.client.delete(key)
+            run_case(source, commands)
             follow.wait_applied(source)
             if "SCAN" in follow.output():  # it keeps no order among keys
                 with contextlib.suppress(AssertionError):

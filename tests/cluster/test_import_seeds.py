@@ -1,0 +1,94 @@
+"""Goal: whatever a seed writes and whenever it kills the import, only an exact copy passes the cut-over, and the export
+gives the same data back. FLUX_SEEDS=N runs more seeds."""
+import os
+import random
+
+from cluster import Cluster
+from transfers import LATER, Follow, Source, assert_same, contents, fill, random_commands, run_case
+
+SEEDS = int(os.environ.get("FLUX_SEEDS", "2"))
+CHANGES_OF_A_SEED = 12
+UNREPLICATED = "redis.set_repl(redis.REPL_NONE) for _, call in ipairs(cjson.decode(table.remove(ARGV))) do " \
+               "for i, word in ipairs(call) do call[i] = ARGV[word] end redis.call(unpack(call)) end"
+
+
+def changes_of(key, value, deadline, rng):
+    """Returns small changes of a key from contents(), each as a list of commands. Most of them keep its length."""
+    found = [[("DEL", key)], [("PEXPIREAT", key, LATER + 10**9)]]
+    if deadline > 0:
+        found.append([("PERSIST", key)])
+    if isinstance(value, bytes):
+        at = rng.randrange(len(value) or 1)
+        return found + [[("APPEND", key, "\0")], *3 * [[("BITFIELD", key, "INCRBY", "u8", 8 * at, 1)]]]
+    if isinstance(value, set):
+        return found + 3 * [[("SADD", key, "changed"), ("SREM", key, rng.choice(sorted(value)))]]
+    if isinstance(value, list) and isinstance(value[0], bytes):
+        return found + 3 * [[("LSET", key, rng.randrange(len(value)), "changed")]]
+    if isinstance(value, list):
+        member, score = rng.choice(value)
+        return found + 2 * [[("ZADD", key, 41.5, member)], [("ZADD", key, score, "changed"), ("ZREM", key, member)]]
+    if isinstance(value[0], dict):
+        return found + 3 * [[("HSET", key, rng.choice(sorted(value[0])), "changed")]]
+    entries, _, groups = value
+    found.append([("XGROUP", "CREATE", key, "changed", 0)])
+    if entries:
+        found.append([("XDEL", key, rng.choice(entries)[0])])
+    for group, (_, pending) in groups.items():
+        found.append([("XGROUP", "SETID", key, group, "77777-7")])
+        if pending:
+            found.append([("XACK", key, group, rng.choice(pending)[0])])
+    return found
+
+
+def run_unreplicated(source, commands):
+    """The script gets each command as the places of its words, because JSON cannot hold all bytes."""
+    words, places = [], []
+    for command in commands:
+        places.append(list(range(len(words) + 1, len(words) + len(command) + 1)))
+        words += command
+    source.client.eval(UNREPLICATED, 0, *words, str(places))
+
+
+def check_one_change_is_found(cluster, source, follow, keys, rng):
+    key = rng.choice(sorted(keys.keys() - {b"mark"}))
+    change = rng.choice(changes_of(key, *keys[key], rng))
+    before = source.client.dump(key)
+    run_unreplicated(source, change)
+    try:
+        refusal = cluster.ctl("import", "--cut-over", *follow.dir, ok=False)
+        assert "differs from the source" in refusal or "its copy has" in refusal, refusal
+    except AssertionError as error:
+        raise AssertionError(f"after {str(change)[:200]}: {error}") from None
+    run_unreplicated(source, [("RESTORE", key, max(keys[key][1], 0), before, "REPLACE", "ABSTTL")])
+
+
+def run_seed(seed):
+    rng = random.Random(seed)
+    engine, groups = rng.choice(["memory", "rocksdb"]), rng.choice(["1", "3"])
+    with Source("--repl-backlog-size", rng.choice(["16kb", "64mb"])) as source, \
+            Cluster(1, engine, ["--groups", groups]) as cluster:
+        with Follow(cluster, source.address) as follow:
+            for step in range(10):
+                commands = random_commands(rng.randrange(10**9))
+                run_case(source, [each for each in commands if "FLUSH" not in each[0].upper()])
+                if step == 7:
+                    fill(source.port)
+                if rng.random() < 0.4:
+                    follow.kill()
+                    follow.start()
+            follow.wait_caught_up()
+            follow.wait_applied(source)
+            keys = contents(source.port)
+            for _ in range(CHANGES_OF_A_SEED):
+                check_one_change_is_found(cluster, source, follow, keys, rng)
+            follow.cut_over()
+        assert_same(keys, contents(cluster.nodes[0].resp))
+        cluster.ctl("export", str(cluster.dir / "out.rdb"))
+        with Source(file=cluster.dir / "out.rdb") as back:
+            assert_same(keys, contents(back.port))
+
+
+def test_only_an_exact_copy_is_cut_over():
+    for seed in range(1, SEEDS + 1):
+        print(f"   seed {seed}")
+        run_seed(seed)
