@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/overloaded.h"
+#include "base/progress.h"
 #include "kv/entry_codec.h"
 #include "kv/shard_command.h"
 #include "kv/txn_step.h"
@@ -31,8 +32,10 @@ struct HandOver {
 // step in another group that has caused it.
 class Stretch {
  public:
-  Stretch(const api::Cut& first, WallMillis time) : time_(time) {
-    for (const auto& [life, last] : first.last) logs_[life].through = last.index;
+  // Keeps the late Finishes that have one of these hashes.
+  Stretch(const api::Cut& first, WallMillis time, std::set<size_t> wanted = {})
+      : time_(time), wanted_(std::move(wanted)) {
+    for (const auto& [life, last] : first.last) logs_[life] = {.life = life, .through = last.index};
   }
 
   Status add(const Run& run) {
@@ -46,7 +49,8 @@ class Stretch {
       if (entry.type != EntryType::kCommand) continue;
       kv::EntryReader reader(entry.data);
       FLUX_RETURN_IF_ERROR(reader.status());
-      const WallMillis stamp = wall_of(reader.stamp());
+      stamp_ = reader.stamp();
+      const WallMillis stamp = wall_of(stamp_);
       log_->is_past_time = log_->is_past_time || stamp >= time_;
       if (!log_->is_past_time) log_->through = index_, has_entries_ = true;
       if (run.life.group == kControlGroup) continue;
@@ -69,9 +73,7 @@ class Stretch {
     for (bool has_grown = true; std::exchange(has_grown, false);) {
       for (auto& [life, log] : logs_) {
         for (; log.met < log.needs.size() && log.needs[log.met].index <= log.through; ++log.met) {
-          for (const Cause& cause : std::ranges::equal_range(causes_, log.needs[log.met].fact, {}, &Cause::fact)) {
-            if (cause.index > cause.log->through) cause.log->through = cause.index, has_grown = true;
-          }
+          has_grown = meet(log.needs[log.met]) || has_grown;
         }
       }
     }
@@ -79,13 +81,19 @@ class Stretch {
     for (const auto& [life, log] : logs_) through[life] = log.through;
     return through;
   }
+  // After close(): the hashes of the Finishes that the chosen entries need.
+  const std::set<size_t>& missing_finishes() const { return missing_finishes_; }
+  std::vector<std::pair<api::GroupLife, std::string>>& finishes() { return finishes_; }
 
  private:
   struct Need {
+    Fact kind;
     size_t fact;
     Index index;
+    Version causes_until;  // a step with a later stamp is a late copy
   };
   struct Log {
+    api::GroupLife life;
     Index through;
     bool is_past_time = false;
     std::vector<Need> needs;  // in the order of the log
@@ -95,31 +103,51 @@ class Stretch {
     size_t fact;
     Log* log;
     Index index;
+    Version stamp;
   };
 
-  void needs(Fact fact, const auto& subject) { log_->needs.push_back({hash_of(fact, subject), index_}); }
-  void causes(Fact fact, const auto& subject) {
-    if (log_->is_past_time) causes_.push_back({hash_of(fact, subject), log_, index_});
+  void needs(Fact fact, const auto& subject, Version causes_until = {}) {
+    log_->needs.push_back({fact, hash_of(fact, subject), index_, causes_until});
+  }
+  // `stamp`: 0 if the step cannot be told from a late copy by its time.
+  void causes(Fact fact, const auto& subject, Version stamp = {}) {
+    if (log_->is_past_time) causes_.push_back({hash_of(fact, subject), log_, index_, stamp});
+  }
+
+  // Returns whether a log has grown. A new leader may repeat a Finish long after its first time, so that step comes
+  // without the entries before it.
+  bool meet(const Need& need) {
+    bool has_grown = false;
+    for (const Cause& cause : std::ranges::equal_range(causes_, need.fact, {}, &Cause::fact)) {
+      if (cause.index <= cause.log->through || cause.stamp > need.causes_until) continue;
+      if (need.kind == Fact::kFinished) {
+        missing_finishes_.insert(need.fact);
+      } else {
+        cause.log->through = cause.index;
+        has_grown = true;
+      }
+    }
+    return has_grown;
   }
 
   // The state machine refuses a command that cannot be decoded, so such a one needs nothing.
   void add_command(const api::Command& command) {
     if (const auto* const txn = std::get_if<api::TxnStep>(&command)) {
-      if (const Result<kv::Step> step = kv::decode_step(txn->bytes); step.ok()) add_step(*step);
+      if (const Result<kv::Step> step = kv::decode_step(txn->bytes); step.ok()) add_step(*step, txn->bytes);
     } else if (const auto* const change = std::get_if<api::ShardChange>(&command)) {
       if (const auto decoded = kv::decode_shard_command(change->bytes); decoded.ok()) add_shard_command(*decoded);
     }
   }
 
-  void add_step(const kv::Step& step) {
+  void add_step(const kv::Step& step, std::string_view bytes) {
     const auto forget = [&](const std::vector<kv::BatchId>& ids) {
       for (const kv::BatchId& id : ids) needs(Fact::kFinished, id);
     };
     std::visit(Overloaded{
-                   [&](const kv::Lock& lock) { causes(Fact::kLocked, lock.id); },
+                   [&](const kv::Lock& lock) { causes(Fact::kLocked, lock.id, stamp_); },
                    [&](const kv::Prepare& prepare) { causes(Fact::kLocked, prepare.id); },
                    [&](const kv::Decide& decide) {
-                     needs(Fact::kLocked, decide.id);
+                     needs(Fact::kLocked, decide.id, decide.decision.time.last);
                      causes(Fact::kDecided, decide.id);
                      forget(decide.forgotten);
                    },
@@ -127,6 +155,8 @@ class Stretch {
                      if (finish.lock_version == Version()) return;
                      needs(Fact::kDecided, finish.id);
                      causes(Fact::kFinished, finish.id);
+                     if (log_->is_past_time && wanted_.contains(hash_of(Fact::kFinished, finish.id)))
+                       finishes_.emplace_back(log_->life, bytes);
                    },
                    [&](const kv::Forget& each) { forget(each.ids); },
                    [](const auto&) {},
@@ -154,12 +184,16 @@ class Stretch {
   }
 
   const WallMillis time_;
+  const std::set<size_t> wanted_;
+  std::set<size_t> missing_finishes_;
+  std::vector<std::pair<api::GroupLife, std::string>> finishes_;
   std::map<api::GroupLife, Log> logs_;
   std::vector<Cause> causes_;  // of the entries that their stamps leave out
   bool has_entries_ = false;
   WallMillis first_write_{UINT64_MAX};
-  Log* log_ = nullptr;  // with index_: the entry that is being added
+  Log* log_ = nullptr;  // with index_ and stamp_: the entry that is being added
   Index index_;
+  Version stamp_;
   api::DecodedRequest request_;  // reused, to save allocations
 };
 
@@ -195,8 +229,17 @@ Result<std::optional<Moment>> find_moment(const Repository& repository, const In
                               date_time_text(time), date_time_text(first.time), date_time_text(next->time)));
   }
   if (!stretch.has_entries()) return none;
-  return std::optional(
-      Moment{.time = time, .last_link = last_link, .version = next->version, .through = stretch.close()});
+  Moment moment{.time = time, .last_link = last_link, .version = next->version, .through = stretch.close()};
+  if (stretch.missing_finishes().empty()) return std::optional(std::move(moment));
+  Stretch again(first, time, stretch.missing_finishes());
+  const auto add_link = [&](LinkNumber, const Result<Repository::StoredLink>& link) {
+    if (!link.ok()) return link.status();
+    for (const Run& run : link->runs) FLUX_RETURN_IF_ERROR(again.add(run));
+    return Status();
+  };
+  FLUX_RETURN_IF_ERROR(repository.for_each_link(cut + 1, last_link, add_link));
+  moment.finishes = std::move(again.finishes());
+  return std::optional(std::move(moment));
 }
 
 }  // namespace flux::backup

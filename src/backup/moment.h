@@ -16,6 +16,8 @@ struct Moment {
   LinkNumber last_link;                     // that of the next cut
   ClusterVersion version;                   // likewise
   std::map<api::GroupLife, Index> through;  // the last entry of each group
+  // Later steps that finish a transaction whose decision is forgotten by then. They may be repetitions.
+  std::vector<std::pair<api::GroupLife, std::string>> finishes = {};
 };
 
 // Chooses the entries that were stamped before `time`, and those without which a transaction or a move would be torn.

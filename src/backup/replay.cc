@@ -85,6 +85,12 @@ Status Replay::replay(const std::vector<Base>& bases, Workspace& workspace) {
 }
 
 Status Replay::finish_transactions() {
+  for (size_t i = 0; plan_.moment && i < plan_.moment->finishes.size(); ++i) {
+    const auto& [life, bytes] = plan_.moment->finishes[i];
+    FLUX_TRY(const kv::Step step, kv::decode_step(bytes));
+    if (groups_.contains(life))
+      FLUX_RETURN_IF_ERROR(groups_.at(life)->machine().finish_outside_log(std::get<kv::Finish>(step)));
+  }
   for (const auto& [life, coordinator] : groups_) {
     for (const kv::BatchId& id : coordinator->machine().decisions()) {
       std::string buffer;
