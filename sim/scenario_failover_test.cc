@@ -359,6 +359,12 @@ TEST(Failover, P16_lost_position_fails_when_its_index_is_reused) {
   EXPECT_EQ(read(sites, 1, "k", {.after = {kept}}), "later");
   EXPECT_EQ(read(sites, 1, "k", {.after = {later}}), "later");
   EXPECT_THAT(read(sites, 0, "k", {.after = {later}}), HasSubstr("later timeline"));
+  const auto without_timeline = [](const api::Position& full) {
+    return api::Position{full.group, full.index, full.version};
+  };
+  EXPECT_THAT(read(sites, 1, "k", {.after = {without_timeline(lost)}}), HasSubstr("was lost in a failover"));
+  for (const api::Position& each : {kept, later})
+    EXPECT_EQ(read(sites, 1, "k", {.after = {without_timeline(each)}}), "later");
 }
 
 // The standby has only heard the first leader, whose last entries the second one has replaced.

@@ -15,6 +15,17 @@ bool keeps(const api::Timeline& timeline, const api::Fork& fork, const api::Posi
   return position.index <= fork.last.index && !is_later;
 }
 
+// A node that has just started knows no configuration and no timeline. Then the time of the write must tell.
+uint64_t recoveries_before(const api::Position& position, const api::Upkeep& upkeep) {
+  if (position.config != ConfigNum()) return position.timeline;
+  const auto is_later = [&](const api::Timeline& each) {
+    return each.cause == api::Timeline::Cause::kRecovery && position.version != Version() &&
+           wall_of(position.version) < each.began;
+  };
+  const uint64_t by_time = upkeep.recoveries - static_cast<uint64_t>(std::ranges::count_if(upkeep.timelines, is_later));
+  return std::clamp(position.timeline, by_time, upkeep.recoveries);
+}
+
 }  // namespace
 
 bool ClusterState::has_replica(GroupId group, NodeId node) const {
@@ -36,11 +47,11 @@ bool ClusterState::has_replica(GroupId group, NodeId node) const {
 }
 
 Status ClusterState::check_kept(const api::Position& position) const {
-  if (position.config == ConfigNum() || position.timeline == upkeep->recoveries) return {};
-  if (position.timeline > upkeep->recoveries) {
+  const uint64_t timeline = recoveries_before(position, *upkeep);
+  if (timeline > upkeep->recoveries) {
     return {ErrorCode::kUnavailable, "the position is from a later timeline than this node has; ask a promoted node"};
   }
-  uint64_t later = upkeep->recoveries - position.timeline;
+  uint64_t later = upkeep->recoveries - timeline;
   for (auto each = upkeep->timelines.rbegin(); each != upkeep->timelines.rend() && later > 0; ++each) {
     if (each->cause != api::Timeline::Cause::kRecovery) continue;
     --later;
