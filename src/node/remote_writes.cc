@@ -36,7 +36,7 @@ void RemoteWrites::submit(WaitingWrite write) {
 }
 
 void RemoteWrites::end() {
-  for (WaitingWrite& write : take_unsent()) worker_.routing().reroute(std::move(write));
+  while (!unsent_.empty()) worker_.routing().reroute(take(unsent_, unsent_.begin()));
   while (!sent_.empty()) {
     const Status unknown(ErrorCode::kOutcomeUnknown, "the group was removed before it answered");
     answer_later(worker_.loop(), std::move(take(sent_, sent_.begin()).waiter.done), {.status = unknown});
@@ -45,7 +45,9 @@ void RemoteWrites::end() {
 
 std::vector<WaitingWrite> RemoteWrites::take_unsent() {
   std::vector<WaitingWrite> taken;
-  while (!unsent_.empty()) taken.push_back(take(unsent_, unsent_.begin()));
+  // A write that has come back stays while later ones are out. They may come back too, and would be sent before it.
+  auto next = sent_.empty() ? unsent_.begin() : unsent_.upper_bound(sent_.rbegin()->first);
+  while (next != unsent_.end()) taken.push_back(take(unsent_, next++));
   return taken;
 }
 

@@ -28,8 +28,8 @@ class RemoteWrites {
   ConfigNum born() const { return born_; }
   // The group has ended. Its writes that are with a leader are answered as unknown, the others are routed again.
   void end();
-  // Takes the writes that are not with the leader, in order. For a change of the cluster state: another group may own
-  // their keys now.
+  // Takes the writes that are not with the leader and follow all that are, in order. For a change of the cluster state:
+  // another group may own their keys now.
   std::vector<WaitingWrite> take_unsent();
 
  private:
