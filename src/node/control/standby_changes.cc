@@ -51,10 +51,17 @@ std::optional<raft::CommitRule> next_rule(const raft::Core& leader, GroupId grou
 
 // Every node is a member of group 0 anyway.
 std::vector<raft::ConfigStep> learner_steps(const raft::Membership& membership, GroupId group,
-                                            const api::Topology& topology) {
+                                            const ClusterState& cluster_state) {
   std::vector<raft::ConfigStep> steps;
   if (group == kControlGroup) return steps;
-  const std::set<NodeId>& copies = topology.copies_of(group);
+  const api::Topology& topology = *cluster_state.topology;
+  std::set<NodeId> copies = topology.copies_of(group);
+  // A switchover may have chosen a learner that was about to leave, and waits for it.
+  for (const ctrl::Action& action : cluster_state.actions) {
+    const auto* over = std::get_if<ctrl::SwitchOver>(&action);
+    if (over != nullptr && over->exchange.group == group)
+      copies.insert(over->exchange.voters.begin(), over->exchange.voters.end());
+  }
   for (const NodeId node : copies) {
     if (!membership.contains(node)) steps.push_back({.kind = StepKind::kAddLearner, .node = node});
   }
@@ -171,7 +178,7 @@ StandbyWork next_standby_work(const raft::Core& leader, GroupId group, const Clu
   if (work.is_switching || topology.mode_revision < membership.rule.revision) return work;
   if (std::optional<raft::CommitRule> rule = next_rule(leader, group, cluster_state, now)) {
     work.change = {.steps = {}, .context = {}, .rule = std::move(rule)};
-  } else if (std::vector<raft::ConfigStep> steps = learner_steps(membership, group, topology); !steps.empty()) {
+  } else if (std::vector<raft::ConfigStep> steps = learner_steps(membership, group, cluster_state); !steps.empty()) {
     work.change = {.steps = std::move(steps), .context = {}};
   }
   return work;
