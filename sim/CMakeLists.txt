@@ -1,15 +1,29 @@
+# The world, the cluster and the checks of every turn.
 add_library(flux_sim STATIC
-  backup_runner.cc
-  client.cc cluster.cc disk_damage.cc exactly_once.cc faults.cc faults_disk.cc feed_watcher.cc invariants.cc log_oracle.cc operator.cc
-  promises.cc replay.cc session_client.cc stream.cc tap.cc transaction_client.cc transaction_workload.cc trial.cc
-  wire_faults.cc workload.cc world.cc)
+  client.cc cluster.cc disk_damage.cc doors.cc exactly_once.cc faults.cc faults_disk.cc feed_watcher.cc invariants.cc
+  layered_store.cc log_oracle.cc operator.cc promises.cc replay.cc session_client.cc stream.cc tap.cc transaction_client.cc
+  transaction_workload.cc wire_faults.cc workload.cc world.cc actors/actor.cc actors/fiber.cc actors/socket.cc)
 target_include_directories(flux_sim PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 flux_build_as(flux_sim hot)
 target_compile_options(flux_sim PRIVATE ${FLUX_NO_COVERAGE})
-target_link_libraries(flux_sim PUBLIC flux_backup flux_node flux_server flux_history flux_env_testing)
+# The headers of HTTP throw.
+set_source_files_properties(doors.cc PROPERTIES COMPILE_OPTIONS -fexceptions SKIP_PRECOMPILE_HEADERS ON)
+target_link_libraries(flux_sim PUBLIC flux_backup flux_node flux_server flux_history flux_env_testing PRIVATE FluxKV::rocksdb)
+
+# The run of a seed. Its actors mostly wait, so optimizing them would cost more time than it saves.
+add_library(flux_trial STATIC
+  disaster.cc draws.cc seed_features.cc trial.cc
+  actors/archive.cc actors/backup_agent.cc actors/cache_client.cc actors/cast.cc actors/command_client.cc
+  actors/command_source.cc actors/gateway.cc actors/index_clients.cc actors/model.cc actors/queue_clients.cc
+  actors/receipt_client.cc actors/resp_connection.cc actors/restorer.cc actors/restricted_client.cc actors/roller.cc
+  actors/scrubber.cc actors/site_keepers.cc actors/tracking_client.cc actors/undoer.cc)
+flux_build_as(flux_trial test)
+target_compile_options(flux_trial PRIVATE ${FLUX_NO_COVERAGE})
+target_link_libraries(flux_trial PUBLIC flux_sim flux_gateway)
 
 add_executable(fluxsim campaign.cc fluxsim.cc)
-target_link_libraries(fluxsim PRIVATE flux_sim CLI11::CLI11)
+flux_build_as(fluxsim test)
+target_link_libraries(fluxsim PRIVATE flux_trial CLI11::CLI11)
 if(NOT FLUX_SANITIZE)
   target_link_libraries(fluxsim PRIVATE PkgConfig::JEMALLOC)  # an eighth of its time would go to malloc
 endif()
@@ -18,8 +32,8 @@ if(FLUX_TESTS)
   add_executable(cost cost.cc scenario.cc)
   target_link_libraries(cost PRIVATE flux_sim GTest::gtest)
   flux_test(sim
-    SOURCES network_contract_test.cc sim_test.cc
-    DEPS sim env_posix tls_testing
+    SOURCES actors/command_source_test.cc network_contract_test.cc sim_test.cc
+    DEPS trial env_posix tls_testing
     LABEL sim
     TIMEOUT 1500)
   target_compile_definitions(sim_test PRIVATE FLUX_SIM_REGRESSIONS="${CMAKE_CURRENT_SOURCE_DIR}/regressions")

@@ -39,6 +39,8 @@ std::string command_for(const TrialOptions& options) {
   std::string without;
   for (const FaultKind kind : options.without)
     without += fmt::format("{}{}", without.empty() ? "" : ",", to_string(kind));
+  for (const Feature feature : options.without_features)
+    without += fmt::format("{}{}", without.empty() ? "" : ",", kFeatureNames[static_cast<size_t>(feature)]);
   if (!without.empty()) text += " --without " + without;
   if (options.canary) text += " --canary";
   return text;
@@ -192,6 +194,7 @@ class Campaign {
     sum_.operations.unknown += counts.operations.unknown;
     sum_.operations.retries += counts.operations.retries;
     sum_.transactions += counts.transactions;
+    coverage_.add(counts.features);
     sum_.role_changes += counts.role_changes;
     sum_.entries += counts.entries;
     undecided_ += counts.undecided ? 1 : 0;
@@ -215,6 +218,7 @@ class Campaign {
                sum_.operations.ok, sum_.operations.failed, sum_.operations.unknown, sum_.operations.retries,
                sum_.entries, sum_.role_changes);
     fmt::print("transactions: {}\n", history::to_text(sum_.transactions));
+    if (options_.list_features) fmt::print("{}", coverage_.to_text());
     std::string faults;
     for (size_t i = 0; i < kFaultKinds; ++i) {
       faults += fmt::format("{}{} {}", i == 0 ? "" : ", ", to_string(static_cast<FaultKind>(i)), sum_.faults[i]);
@@ -239,6 +243,7 @@ class Campaign {
 
   const CampaignOptions options_;
   TrialOutcome::Counts sum_;
+  FeatureCoverage coverage_;
   // For each probe, the number of seeds that took the branch.
   std::vector<uint64_t> hit_ = std::vector<uint64_t>(probes().size());
   const bool watched_ = ::isatty(STDERR_FILENO) == 1;
@@ -266,6 +271,12 @@ int minimize(TrialOptions options) {
   if (!fails(options)) {
     fmt::print("seed {} does not fail\n", options.seed);
     return 0;
+  }
+  for (size_t i = 0; i < kFeatureCount; ++i) {
+    TrialOptions fewer = options;
+    if (!fewer.without_features.insert(static_cast<Feature>(i)).second || !fails(fewer)) continue;
+    options = fewer;
+    fmt::print("fails without {}\n", kFeatureNames[i]);
   }
   for (size_t i = 0; i < kFaultKinds; ++i) {
     TrialOptions fewer = options;

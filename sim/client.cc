@@ -81,7 +81,8 @@ void Client::audit(size_t node, std::vector<Request> requests, std::function<voi
 void Client::connect(size_t node) {
   drop_connection();
   ++workload_.counts_.connections;
-  workload_.world_.network().connect(*loop_, Cluster::resp_address(node), {}, kConnectTimeout,
+  const env::Address door = audited_ ? address_of(node, Port::kResp) : workload_.cluster_.draw_door(node);
+  workload_.world_.network().connect(*loop_, door, {}, kConnectTimeout,
                                      [this, number = connection_](Result<std::unique_ptr<env::Stream>> stream) {
                                        if (number != connection_) return;
                                        if (!stream.ok()) return connect_later();
@@ -162,7 +163,7 @@ size_t Client::take_answer(std::string_view data) {
   if (request.counts || request.sees_count) {
     const int64_t before = std::exchange(count_, std::stoll(std::string(answer.text)));
     if (count_ < before + (request.counts ? 1 : 0)) {
-      workload_.cluster_.report(
+      workload_.cluster_.report_anomaly(
           fmt::format("client {} has seen its counter at {}, and with a later request at {}", number_, before, count_));
     }
   }

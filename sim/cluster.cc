@@ -1,10 +1,10 @@
 #include "cluster.h"
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 
 #include <algorithm>
-#include <set>
 
+#include "layered_store.h"
 #include "node/node_impl.h"
 #include "server/resp/script_engine.h"
 
@@ -13,6 +13,12 @@ namespace {
 
 constexpr size_t kImagesKept = 3;
 constexpr size_t kSectorsKept = 400;
+// What every process claims to use: below each limit but that of the fault memory_full.
+constexpr uint64_t kMemoryUsed = 1'000;
+
+std::string ids(const std::vector<NodeId>& nodes) {
+  return nodes.empty() ? "-" : fmt::format("{}", fmt::join(nodes, ","));
+}
 
 }  // namespace
 
@@ -79,37 +85,18 @@ Knobs Knobs::draw(Rng rng) {
   }
   if (rng.chance(0.3)) node.apply_bytes_max = rng.between(1, 100);
   node.lost_after = rng.chance(0.5) ? Micros() : micros(1'000'000, 15'000'000);
-  if (rng.chance(0.25)) knobs.scrub_every_ms = rng.between(1'000, 2'500);
+  node.rocksdb_cache_bytes = uint64_t{1} << rng.between(15, 21);
   return knobs;
 }
 
-env::Address Cluster::peer_address(size_t i) { return {.host = fmt::format("10.0.0.{}", i + 1), .port = 7380}; }
-env::Address Cluster::resp_address(size_t i) { return {.host = fmt::format("10.0.0.{}", i + 1), .port = 6379}; }
+env::Address Cluster::draw_door(size_t i) {
+  return address_of(knobs_.has_gateway && world_.rng().chance(0.5) ? kGateway : i, Port::kResp);
+}
 
 Cluster::Cluster(World& world, Knobs knobs, Invariants& invariants)
     : world_(world), knobs_(std::move(knobs)), invariants_(invariants) {
   for (size_t i = 0; i < knobs_.size; ++i) add_host();
   for (size_t i = 0; i < knobs_.size; ++i) start(i);
-  if (knobs_.scrub_every_ms != 0) watch_scrubs();
-}
-
-// B27: no fault of the simulator changes a state, so every difference is a false alarm or a bug.
-void Cluster::watch_scrubs() {
-  world_.after(Millis(300), [this] { watch_scrubs(); });
-  const std::optional<size_t> i = leader(kControlGroup);
-  if (!i) return;
-  const node::ClusterStatePtr state = cluster_state(*i);
-  for (const auto& [id, record] : state->upkeep->scrubs) {
-    std::set<uint64_t> hashes;
-    for (const auto& [member, hash] : record.hashes) hashes.insert(hash);
-    if (hashes.size() > 1)
-      report(fmt::format("a scrub finds that replicas of group {} differ at {}", id, record.index));
-  }
-  if (state->upkeep->scrub_every_ms == knobs_.scrub_every_ms) return;
-  world_.at(world_.now(), loop(*i), [this, asked = *i] {
-    node(asked).admin(0).change_cluster({.request = api::SetScrub{knobs_.scrub_every_ms}, .expected = {}},
-                                        [](const api::ClusterReply&) {});
-  });
 }
 
 Cluster::~Cluster() {
@@ -120,6 +107,7 @@ Cluster::~Cluster() {
 
 size_t Cluster::add_host() {
   hosts_.push_back(std::make_unique<Host>());
+  hosts_.back()->is_upgraded = hosts() > knobs_.size || knobs_.node.newest_version == kNewestVersion;
   if (keep_sectors_) hosts_.back()->fs->keep_replaced(kSectorsKept);
   const auto bound = static_cast<uint64_t>(knobs_.drift_ppm_max);
   hosts_.back()->clock.drift_ppm = static_cast<int64_t>(world_.rng().between(0, 2 * bound)) - knobs_.drift_ppm_max;
@@ -162,10 +150,15 @@ node::NodeOptions Cluster::options_of(size_t i) const {
   node::NodeOptions options = knobs_.node;
   options.name = fmt::format("n{}", i + 1);
   options.data_dir = "/data";
-  options.listen_peer = options.advertise_peer = peer_address(i);
+  options.listen_peer = options.advertise_peer = address_of(i, Port::kPeer);
+  options.advertise["wire"] = address_of(i, Port::kWire).to_string();
+  if (is_upgraded(i)) options.newest_version = kNewestVersion;
+  if (knobs_.layered_every != 0 && i % knobs_.layered_every == 0) options.engine = node::EngineKind::kRocksDb;
+  if (knobs_.regions != 0)
+    options.site = {.region = fmt::format("r{}", i % knobs_.regions), .zone = fmt::format("z{}", i % 2)};
   if (i >= knobs_.size) return options;
   for (size_t each = 0; each < knobs_.size; ++each) {
-    options.initial_cluster.push_back({.name = fmt::format("n{}", each + 1), .address = peer_address(each)});
+    options.initial_cluster.push_back({.name = fmt::format("n{}", each + 1), .address = address_of(each, Port::kPeer)});
   }
   return options;
 }
@@ -173,11 +166,22 @@ node::NodeOptions Cluster::options_of(size_t i) const {
 void Cluster::make_process(size_t i) {
   Host& host = *hosts_[i];
   world_.set_power(host_id(i), true);
-  host.loop = std::make_unique<SimLoop>(world_, host_id(i), host.clock);
+  while (host.other_loops.size() < knobs_.workers)
+    host.other_loops.push_back(std::make_unique<SimLoop>(world_, host_id(i), host.clock));
+  // Doors close the connections of their loops in the order of addresses, which must be the same in every run.
+  std::ranges::sort(host.other_loops);
+  host.loop = std::move(host.other_loops.front());
+  host.other_loops.erase(host.other_loops.begin());
   host.log_executor = std::make_unique<SimExecutor>(world_, *host.loop, knobs_.write_max, knobs_.sync_max);
   host.housekeeping = std::make_unique<SimExecutor>(world_, *host.loop, knobs_.background_max, knobs_.background_max);
   host.scripts = std::make_unique<SimExecutor>(world_, *host.loop, Micros(100'000), Micros(100'000));
   host.background = std::make_unique<SimExecutor>(world_, *host.loop, knobs_.background_max, knobs_.background_max);
+}
+
+std::vector<SimLoop*> Cluster::loops(size_t i) {
+  std::vector<SimLoop*> all = {hosts_[i]->loop.get()};
+  for (const auto& other : hosts_[i]->other_loops) all.push_back(other.get());
+  return all;
 }
 
 void Cluster::start(size_t i) {
@@ -202,7 +206,7 @@ void Cluster::join(size_t i) {
   make_process(i);
   std::vector<env::Address> nodes;
   for (size_t each = 0; each < hosts(); ++each) {
-    if (each != i && !retired(each)) nodes.push_back(peer_address(each));
+    if (each != i && !retired(each)) nodes.push_back(address_of(each, Port::kPeer));
   }
   const auto ask = [this, i, nodes] {
     hosts_[i]->asking = node::ask_to_join(loop(i), world_.network(), nodes, fmt::format("n{}", i + 1),
@@ -222,31 +226,30 @@ void Cluster::join(size_t i) {
 void Cluster::launch(size_t i, const node::JoinTicket* ticket) {
   Host& host = *hosts_[i];
   host.ending = false;
-  Result<std::unique_ptr<node::Node>> node =
-      node::Node::start({.fs = *host.fs,
-                         .network = network_,
-                         .loops = {host.loop.get()},
-                         .log_executor = *host.log_executor,
-                         .housekeeping = *host.housekeeping,
-                         .background = *host.background,
-                         .entropy = world_.rng().next(),
-                         .memory_used = nullptr,
-                         .fatal = [this, i](const Status& why) { failed(i, why); },
-                         .observer = &invariants_,
-                         .scripting = {.make_engine = [] { return server::resp::make_script_engine(nullptr); },
-                                       .thread = host.scripts.get()}},
-                        options_of(i), ticket);
+  const std::vector<SimLoop*> all = loops(i);
+  Result<std::unique_ptr<node::Node>> node = node::Node::start(
+      {.fs = *host.fs,
+       .network = network_,
+       .loops = {all.begin(), all.end()},
+       .log_executor = *host.log_executor,
+       .housekeeping = *host.housekeeping,
+       .background = *host.background,
+       .entropy = world_.rng().next(),
+       .memory_used = [] { return kMemoryUsed; },
+       .fatal = [this, i](const Status& why) { failed(i, why); },
+       .on_broadcast = [&host](size_t at, std::string_view message) { return host.doors->resp().receive(at, message); },
+       .observer = &invariants_,
+       .scripting = {.make_engine = [&host] { return server::resp::make_script_engine(&host.doors->access()); },
+                     .thread = host.scripts.get()},
+       .open_store =
+           [this, &host](const std::string& dir, const engine::RocksOptions& options) {
+             return open_layered_store(*host.loop, *host.fs, dir, options, knobs_.sync_max);
+           }},
+      options_of(i), ticket);
   if (!node.ok()) return failed(i, node.status().with("the node does not start"));
   host.node = std::move(node).value();
   host.id = host.node->identity().node;
-  auto door = server::resp::Door::open(world_.network(),
-                                       {{.loop = host.loop.get(),
-                                         .kv = &host.node->kv(0),
-                                         .admin = &host.node->admin(0),
-                                         .catalog = &host.node->catalog(0)}},
-                                       {.listen = resp_address(i), .settings = {}});
-  FLUX_CHECK(door.ok(), "{}", door.status().to_string());
-  host.door = std::move(door).value();
+  host.doors = std::make_unique<Doors>(i, *host.node, all, *host.background, knobs_.has_http);
 }
 
 void Cluster::failed(size_t i, const Status& why) {
@@ -264,15 +267,16 @@ void Cluster::end_process(size_t i) {
   Host& host = *hosts_[i];
   if (host.loop == nullptr) return;
   // In the order in which a process ends: first the executors' tasks, then the streams, then their owners.
-  world_.forget_tasks(*host.loop);
+  for (const SimLoop* const each : loops(i)) world_.forget_tasks(*each);
   host.asking.reset();
   host.guests.clear();
-  host.door.reset();
+  host.doors.reset();
   host.node.reset();
   host.log_executor.reset();
   host.housekeeping.reset();
   host.background.reset();
   host.scripts.reset();
+  host.other_loops.clear();
   host.loop.reset();
   host.ending = false;
   invariants_.ended(host.id);
@@ -315,16 +319,36 @@ MonoTime Cluster::disk_done_at(size_t i) const {
 
 std::vector<api::GroupStatus> Cluster::groups(size_t i) {
   std::vector<api::GroupStatus> groups;
-  // With a single worker, the answer comes at once.
-  node(i).admin(0).status([&](const api::NodeStatus& status) { groups = status.groups; });
+  node::Workers& workers = static_cast<node::NodeImpl&>(node(i)).workers();
+  for (size_t worker = 0; worker < workers.size(); ++worker) {
+    for (const auto& [id, replica] : workers.at(worker).replicas()) groups.push_back(replica->status());
+  }
+  std::ranges::sort(groups, {}, &api::GroupStatus::id);
   return groups;
 }
 
+node::Replica* Cluster::replica(size_t i, GroupId id) {
+  return up(i) ? static_cast<node::NodeImpl&>(node(i)).workers().owner(id).find(id) : nullptr;
+}
+
 std::optional<api::GroupStatus> Cluster::group(size_t i, GroupId id) {
-  for (api::GroupStatus& each : groups(i)) {
-    if (each.id == id) return std::move(each);
+  const node::Replica* const found = replica(i, id);
+  return found != nullptr ? std::optional(found->status()) : std::nullopt;
+}
+
+bool Cluster::is_member(size_t i, GroupId id) {
+  const std::optional<size_t> led = leader(id);
+  if (!led || !up(i)) return false;
+  const raft::Membership& membership = replica(*led, id)->core().membership();
+  return membership.is_voter(node_id(i)) || membership.is_learner(node_id(i));
+}
+
+std::vector<size_t> Cluster::members() {
+  std::vector<size_t> all;
+  for (size_t i = 0; i < hosts(); ++i) {
+    if (is_member(i)) all.push_back(i);
   }
-  return std::nullopt;
+  return all;
 }
 
 node::ClusterStatePtr Cluster::cluster_state(size_t i) {
@@ -399,7 +423,7 @@ bool Cluster::goes_on(GroupId id, std::map<GroupId, Mark>& marks) {
 
 // Whether all shards of the group are settled, and none is being moved or erased.
 bool Cluster::settled_shards(size_t i, GroupId id) {
-  const auto shards = static_cast<node::NodeImpl&>(node(i)).workers().at(0).find(id)->state_machine().shards();
+  const auto shards = replica(i, id)->state_machine().shards();
   return std::all_of(shards.begin(), shards.end(), [](const kv::ShardInfo& shard) {
     return shard.state == kv::ShardState::kServing && !shard.migration_log;
   });
@@ -418,6 +442,46 @@ bool Cluster::converged(GroupId id) {
     const std::optional<api::GroupStatus> status = group(*i, id);
     return status && status->applied_index == leads.applied_index && status->leader == node_id(*led);
   });
+}
+
+std::string Cluster::describe() {
+  std::string text;
+  for (size_t i = 0; i < hosts(); ++i) {
+    text += fmt::format("\n  n{} (node {}): ", i + 1, node_id(i));
+    if (!up(i)) {
+      text += retired(i) ? "retired" : "down";
+      continue;
+    }
+    for (const api::GroupStatus& g : groups(i)) {
+      text += fmt::format(
+          "\n    group {}: {} t{} leader {} commit {} applied {} last {} snapshot {} voters {} "
+          "learners {}{} shards {} {}",
+          g.id, g.role, g.term, g.leader, g.commit_index, g.applied_index, g.last_index, g.snapshot_index,
+          ids(g.voters), ids(g.learners), g.joint ? " joint" : "", g.shards, g.halted);
+      for (const api::PeerProgress& peer : g.peers) {
+        text += fmt::format("\n      to node {}: {} match {}{}", peer.id, peer.state, peer.match,
+                            peer.recently_active ? "" : ", not heard");
+      }
+    }
+    const node::ClusterStatePtr known = cluster_state(i);
+    text +=
+        fmt::format("\n    configuration {} at {}, {} actions", known->config->num, known->at, known->actions.size());
+    for (const auto& [id, progress] : known->progress) {
+      if (progress.busy())
+        text += fmt::format(", group {} has settled {} of {}", id, progress.settled, progress.changed);
+    }
+  }
+  for (const GroupId id : invariants_.groups()) {
+    for (const kv::ShardInfo& shard : invariants_.of(id).replay().machine().shards()) {
+      if (shard.state == kv::ShardState::kServing && !shard.migration_log) continue;
+      text += fmt::format("\n  group {}: shard {} is {} since {}, peer {}, plan {}.{}{}", id, shard.shard,
+                          kv::to_string(shard.state), shard.since, shard.peer, shard.plan, shard.step,
+                          shard.migration_log ? fmt::format(", migration log of {}.{}", shard.migration_log->plan,
+                                                            shard.migration_log->step)
+                                              : "");
+    }
+  }
+  return text;
 }
 
 void Cluster::report(std::string problem) {

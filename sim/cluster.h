@@ -1,4 +1,4 @@
-// The nodes of a simulated cluster, each on a host with a disk, a clock and a RESP door.
+// The nodes of a simulated cluster, each on a host with a disk, a clock and doors.
 #pragma once
 
 #include <algorithm>
@@ -8,12 +8,12 @@
 #include <string>
 #include <vector>
 
+#include "doors.h"
 #include "env/testing/fake_fs.h"
 #include "invariants.h"
 #include "node/control/cluster_state.h"
 #include "node/join.h"
 #include "node/node.h"
-#include "server/resp/door.h"
 #include "tap.h"
 #include "world.h"
 
@@ -25,13 +25,17 @@ inline constexpr std::string_view kOrdered = "ordered";
 // The options that a seed draws for the cluster, in addition to its faults.
 struct Knobs {
   size_t size = 3;
+  size_t workers = 1;      // of each node
   node::NodeOptions node;  // names and addresses are added for each node
   int64_t drift_ppm_max = 0;
   double chop = 0;
   Micros write_max = Micros(200);
   Micros sync_max = Micros(2000);
   Micros background_max = Micros(20'000);
-  uint64_t scrub_every_ms = 0;  // 0: the default, which no run reaches
+  size_t layered_every = 0;  // the engine is rocksdb on every host, on every second one, ...; 0: on none
+  size_t regions = 0;        // the hosts are in them in turn
+  bool has_http = false;
+  bool has_gateway = false;
 
   static Knobs draw(Rng rng);
 };
@@ -68,6 +72,9 @@ class Cluster {
   // The disk of the host no longer holds what its node has written. The node may halt at any time, until it is retired.
   void damage(size_t i);
   bool damaged(size_t i) const { return hosts_[i]->damaged; }
+  // From its next start on, the host runs the newest release. Founders begin with that of Knobs::node.
+  void upgrade(size_t i) { hosts_[i]->is_upgraded = true; }
+  bool is_upgraded(size_t i) const { return hosts_[i]->is_upgraded; }
   // Called when a node cannot go on: ends its process. Reports a problem unless a failure was expected.
   void failed(size_t i, const Status& why);
 
@@ -75,7 +82,9 @@ class Cluster {
   // Objects that live in the process of a node and end with it, or before.
   void add_guest(size_t i, std::shared_ptr<void> guest) { hosts_[i]->guests.push_back(std::move(guest)); }
   void end_guest(const void* guest);
+  // The loop of the first worker.
   SimLoop& loop(size_t i) { return *hosts_[i]->loop; }
+  std::vector<SimLoop*> loops(size_t i);
   env::testing::FakeFs& fs(size_t i) { return *hosts_[i]->fs; }
   // From now on, keeps images of the disks as they were before the latest starts, and replaced sectors.
   void watch_disks(bool images, bool sectors);
@@ -95,12 +104,21 @@ class Cluster {
   static uint64_t host_id(size_t i) { return i + 1; }
   std::optional<size_t> host_of(NodeId node) const;
   NodeId node_id(size_t i) const { return hosts_[i]->id; }
-  static env::Address peer_address(size_t i);
-  static env::Address resp_address(size_t i);
+  static std::string name_of(size_t i) { return fmt::format("n{}", i + 1); }
+  // The number that the gateway has in the place of a host.
+  static constexpr size_t kGateway = 99;
+  // The address at which a RESP client reaches a host, directly or by way of the gateway.
+  env::Address draw_door(size_t i);
+  // Whether the node runs, and belongs to the group. A host that was removed while it was down may not know about it.
+  bool is_member(size_t i, GroupId id = kControlGroup);
+  std::vector<size_t> members();
+  Invariants& invariants() { return invariants_; }
   const Knobs& knobs() const { return knobs_; }
 
   // The status of all replicas on a running node.
   std::vector<api::GroupStatus> groups(size_t i);
+  // Null if the node is down, or has no replica of the group.
+  node::Replica* replica(size_t i, GroupId id);
   // The status of one replica; nullopt if the node has none of the group.
   std::optional<api::GroupStatus> group(size_t i, GroupId id);
   // The cluster state of a running node.
@@ -123,6 +141,13 @@ class Cluster {
   // The first problem that no fault explains; empty if there is none.
   const std::string& problem() const { return problem_; }
   void report(std::string problem);
+  // The same for what clients have seen, and a loss of acknowledged writes would explain.
+  void report_anomaly(std::string problem) { may_have_lost_ ? void() : report(std::move(problem)); }
+  // An operator has accepted such a loss.
+  void accept_loss() { may_have_lost_ = true; }
+  bool may_have_lost() const { return may_have_lost_; }
+  // The replicas of all nodes, for people to read.
+  std::string describe();
 
  private:
   struct Host {
@@ -132,15 +157,17 @@ class Cluster {
     NodeId id;
     bool retired = false;
     bool damaged = false;
+    bool is_upgraded = false;
     int failures = 0;     // failures that are expected
     bool ending = false;  // a kill() is scheduled
     std::unique_ptr<SimLoop> loop;
+    std::vector<std::unique_ptr<SimLoop>> other_loops;
     std::unique_ptr<SimExecutor> log_executor;
     std::unique_ptr<SimExecutor> housekeeping;
     std::unique_ptr<SimExecutor> background;
     std::unique_ptr<SimExecutor> scripts;
     std::unique_ptr<node::Node> node;
-    std::unique_ptr<server::resp::Door> door;
+    std::unique_ptr<Doors> doors;
     std::shared_ptr<void> asking;  // the request to join, if it is under way
     std::vector<std::shared_ptr<void>> guests;
   };
@@ -149,8 +176,6 @@ class Cluster {
   bool converged(GroupId id);
   bool goes_on(GroupId id, std::map<GroupId, Mark>& marks);
   bool settled_shards(size_t i, GroupId id);
-  // Sets the time between scrubs, and reports replicas that differ. Runs at intervals.
-  void watch_scrubs();
   void make_process(size_t i);
   void end_process(size_t i);
 
@@ -161,6 +186,7 @@ class Cluster {
   std::vector<std::unique_ptr<Host>> hosts_;
   bool keep_images_ = false;
   bool keep_sectors_ = false;
+  bool may_have_lost_ = false;
   std::string problem_;
 };
 

@@ -7,6 +7,7 @@
 #include <memory>
 
 #include "api/key_text.h"
+#include "rot.h"
 
 namespace flux::sim {
 namespace {
@@ -45,7 +46,9 @@ constexpr std::array<std::string_view, kFaultKinds> kNames = {"power_cut",
                                                               "read_error",
                                                               "stall",
                                                               "drift",
-                                                              "reshape"};
+                                                              "reshape",
+                                                              "rotten_record",
+                                                              "memory_full"};
 
 }  // namespace
 
@@ -228,6 +231,10 @@ bool Faults::inject(FaultKind kind, Rng& rng) {
       return drift(victim, rng);
     case FaultKind::kReshape:
       return reshape(victim, rng);
+    case FaultKind::kRottenRecord:
+      return rotten_record(victim, rng);
+    case FaultKind::kMemoryFull:
+      return memory_full(victim, rng);
   }
   return false;
 }
@@ -293,13 +300,14 @@ bool Faults::pause(size_t victim, Rng& rng) {
   world_.say("n{} is paused for {} ms", victim + 1, length.count() / 1000);
   const MonoTime resumes = world_.now() + length;
   world_.pause(Cluster::host_id(victim), resumes);
-  if (rng.chance(0.5)) cluster_.loop(victim).stand_still_after_look(resumes);
+  if (!rng.chance(0.5)) return true;
+  for (SimLoop* const loop : cluster_.loops(victim)) loop->stand_still_after_look(resumes);
   return true;
 }
 
 bool Faults::stall(size_t victim, Rng& rng) {
   const Micros length = draw_micros(rng, 50'000, rng.chance(0.3) ? 5'000'000 : 900'000);
-  cluster_.loop(victim).stall(rng.between(1, 12), length);
+  for (SimLoop* const loop : cluster_.loops(victim)) loop->stall(rng.between(1, 12), length);
   return true;
 }
 
@@ -308,8 +316,28 @@ bool Faults::drift(size_t victim, Rng& rng) {
   const int64_t ppm = static_cast<int64_t>(rng.between(0, 2 * bound)) - static_cast<int64_t>(bound);
   world_.say("clock of n{} drifts by {} ppm", victim + 1, ppm);
   cluster_.clock(victim).drift_ppm = ppm;
-  cluster_.loop(victim).set_drift(ppm);
+  for (SimLoop* const loop : cluster_.loops(victim)) loop->set_drift(ppm);
   return true;
+}
+
+bool Faults::rotten_record(size_t victim, Rng& rng) {
+  const std::vector<GroupId> groups = cluster_.all_groups();
+  node::Replica* const replica = cluster_.replica(victim, groups[rng.below(groups.size())]);
+  if (replica == nullptr || !replica->running() || replica->install()) return false;
+  world_.say("a record of group {} rots at n{}", replica->id(), victim + 1);
+  cluster_.invariants().of(replica->id()).has_rotted = true;
+  return rot_record(replica->engine(), std::to_string(rng.next())).ok();
+}
+
+bool Faults::memory_full(size_t victim, Rng& rng) {
+  world_.say("the memory of n{} is full", victim + 1);
+  cluster_.node(victim).set_memory_bytes_max(1);
+  after(draw_micros(rng, 100'000, 5'000'000), [this, victim] { restore_memory(victim); });
+  return true;
+}
+
+void Faults::restore_memory(size_t i) {
+  if (cluster_.up(i)) cluster_.node(i).set_memory_bytes_max(cluster_.knobs().node.memory_bytes_max);
 }
 
 // --- The network -----------------------------------------------------------------------------------------------------
@@ -397,7 +425,7 @@ bool Faults::add_node(size_t through) {
   const size_t host = cluster_.add_host();
   world_.say("add n{}", host + 1);
   ask(through,
-      api::AddNode{.name = fmt::format("n{}", host + 1), .peer_address = Cluster::peer_address(host).to_string()});
+      api::AddNode{.name = fmt::format("n{}", host + 1), .peer_address = address_of(host, Port::kPeer).to_string()});
   // The new node asks to join whether or not the addition succeeded.
   after(Millis(100), [this, host] { cluster_.join(host); });
   return true;
@@ -518,6 +546,7 @@ void Faults::stop() {
     cluster_.fs(i).set_fault(nullptr);
     cluster_.fs(i).set_free_bytes(std::nullopt);
     cluster_.slow_disk(i, 1);
+    restore_memory(i);
     // If a failure was expected, the process ends here: it may have met the fault already.
     if (cluster_.may_fail(i)) cluster_.kill(i);
     while (cluster_.may_fail(i)) cluster_.forgive(i);

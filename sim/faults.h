@@ -49,11 +49,13 @@ enum class FaultKind : uint8_t {
   kSwapDisks,    // two hosts have each other's disks for a while
   kWriteError,   // one write fails; the node may stop
   kReadError,
-  kStall,    // a process stops in the middle of a turn, after it has read the clock
-  kDrift,    // a monotonic clock runs at another rate, within the declared limit
-  kReshape,  // moves, splits and merges shards, and adds and removes groups
+  kStall,         // a process stops in the middle of a turn, after it has read the clock
+  kDrift,         // a monotonic clock runs at another rate, within the declared limit
+  kReshape,       // moves, splits and merges shards, and adds and removes groups
+  kRottenRecord,  // the state of one replica changes (rot.h)
+  kMemoryFull,    // a node is above its limit for a while
 };
-inline constexpr size_t kFaultKinds = 33;
+inline constexpr size_t kFaultKinds = 35;
 std::string_view to_string(FaultKind kind);
 std::optional<FaultKind> fault_named(std::string_view name);
 
@@ -83,7 +85,7 @@ class Faults {
   void stop();
   const FaultCounts& counts() const { return counts_; }
   // The operator. It continues after stop(), until all damaged hosts are replaced.
-  const Operator& hands() const { return operator_; }
+  Operator& hands() { return operator_; }
 
  private:
   void schedule(FaultKind kind);
@@ -112,6 +114,9 @@ class Faults {
   bool transfer(size_t through, Rng& rng);
   bool stall(size_t victim, Rng& rng);
   bool drift(size_t victim, Rng& rng);
+  bool rotten_record(size_t victim, Rng& rng);
+  bool memory_full(size_t victim, Rng& rng);
+  void restore_memory(size_t i);
   bool wire(WireFault fault, size_t victim, Rng& rng);
   bool add_node(size_t through);
   bool remove_node(size_t through, size_t victim);

@@ -71,8 +71,9 @@ void FeedWatcher::begin_feed(size_t host) {
 
 void FeedWatcher::take(const api::FeedBatch& batch) {
   heard_ = world_.now();
-  if (!batch.status.ok()) return cluster_.report("a feed ends: " + batch.status.to_string());
-  if (resolved_ && batch.resolved < *resolved_) return cluster_.report("the resolved version of a feed goes back");
+  if (!batch.status.ok()) return cluster_.report_anomaly("a feed ends: " + batch.status.to_string());
+  if (resolved_ && batch.resolved < *resolved_)
+    return cluster_.report_anomaly("the resolved version of a feed goes back");
   if (batch.has_gap) {
     // A group was removed while nobody read its part of the feed.
     ++gaps_;
@@ -99,14 +100,14 @@ void FeedWatcher::take(const api::Change& change) {
   const auto known = keys_.find(change.key);
   const Version before = known != keys_.end() ? known->second.version : Version();
   if (before != change.previous && gaps_ == 0) {
-    return cluster_.report(fmt::format("a feed has left out a change of '{}': {} was replaced by {}, not {}",
-                                       api::key_text(change.key), to_string(change.previous), to_string(change.version),
-                                       to_string(before)));
+    return cluster_.report_anomaly(fmt::format("a feed has left out a change of '{}': {} was replaced by {}, not {}",
+                                               api::key_text(change.key), to_string(change.previous),
+                                               to_string(change.version), to_string(before)));
   }
   newest->second = change.version;
   if (change.kind == api::ChangeKind::kSet) {
-    keys_.insert_or_assign(std::string(change.key),
-                           Known{.value = std::string(change.value), .version = change.version});
+    Known& now = keys_[std::string(change.key)] = {.value = {}, .version = change.version};
+    if (change.type == api::ValueType::kString) now.value = change.value;
   } else if (known != keys_.end()) {
     keys_.erase(known);
   }
@@ -120,7 +121,8 @@ FeedWatcher::Keys FeedWatcher::keys_of(const std::vector<const kv::StateMachine*
       auto it = const_cast<kv::StateMachine*>(group)->engine().iterate(engine::Family::kData, shard.start, shard.end);
       for (; it->valid(); it->next()) {
         const kv::Record record = kv::read_record(it->value()).value();
-        keys.emplace(it->key(), Known{.value = std::string(record.value), .version = record.version});
+        Known& known = keys[std::string(it->key())] = {.value = {}, .version = record.version};
+        if (record.is_packed_string()) known.value = record.value;
       }
     }
   }

@@ -35,9 +35,11 @@ class FeedWatcher {
  private:
   struct Guest;
   struct Known {
-    std::string value;
+    std::optional<std::string> value;  // of a string; a record lacks it if the string is stored in parts
     Version version;
-    bool operator==(const Known&) const = default;
+    bool operator==(const Known& other) const {
+      return version == other.version && (!value || !other.value || value == other.value);
+    }
   };
   using Keys = std::map<std::string, Known, std::less<>>;  // by encoded key
 

@@ -22,6 +22,21 @@ void print_line(flux::MonoTime when, uint64_t host, std::string_view line) {
   std::fflush(stdout);
 }
 
+int compare_two_runs(TrialOptions options) {
+  std::vector<std::string> runs[2];
+  for (std::vector<std::string>& lines : runs) {
+    options.narrator = [&lines](flux::MonoTime when, uint64_t host, std::string_view line) {
+      lines.push_back(fmt::format("{} us, host {}: {}", when.since_start().count(), host, line));
+    };
+    const uint64_t story = run_trial(options).story;
+    lines.push_back(fmt::format("the end of story {:016x}", story));
+  }
+  const auto [first, second] = std::ranges::mismatch(runs[0], runs[1]);
+  if (first == runs[0].end()) return fmt::print("both runs are the same\n"), 0;
+  fmt::print("the runs part at:\n  {}\n  {}\n", *first, *second);
+  return 1;
+}
+
 int replay(const TrialOptions& options) {
   fmt::print("seed {}: {}\n", options.seed, describe_seed(options.seed));
   const TrialOutcome outcome = run_trial(options);
@@ -47,18 +62,28 @@ int main(int argc, char** argv) {
   app.add_option("--jobs", campaign.jobs, "Number of processes")->check(CLI::Range(1, 256));
   app.add_flag("--stop-at-failure", campaign.stop_at_failure, "Stop at the first seed that fails");
   app.add_flag("--probes", campaign.list_probes, "Print how many seeds took each rare branch of the code");
+  app.add_flag_callback(
+      "--coverage", [&] { campaign.list_features = campaign.list_probes = true; },
+      "Print how many seeds had each feature, each pair of features, and each rare branch");
   app.add_flag("--every-probe", campaign.every_probe, "Fail if no seed took some rare branch");
   app.add_option("--seconds", options.seconds, "Simulated seconds for each seed")->check(CLI::Range(1, 100'000));
-  app.add_option("--without", without, "Kinds of faults to leave out, separated by commas")->delimiter(',');
+  app.add_option("--without", without, "Features and kinds of faults to leave out, separated by commas")
+      ->delimiter(',');
   app.add_flag("--trace", trace, "With --seed: print all events: faults, and the logs of all nodes");
   app.add_flag("--minimize", minimize_it,
                "With --seed: find fewer faults and a shorter time with which it still fails");
+  bool twice = false;
+  app.add_flag("--twice", twice, "With --seed: run it twice, and print where the runs begin to differ");
   app.add_flag("--canary", options.canary, "Leave an acknowledged write out of the history: must fail");
   CLI11_PARSE(app, argc, argv);
   for (const std::string& name : without) {
+    if (const std::optional<Feature> feature = feature_named(name)) {
+      options.without_features.insert(*feature);
+      continue;
+    }
     const std::optional<FaultKind> kind = fault_named(name);
     if (!kind) {
-      fmt::print(stderr, "fluxsim: there is no fault '{}'\n", name);
+      fmt::print(stderr, "fluxsim: there is no feature or fault '{}'\n", name);
       return 2;
     }
     options.without.insert(*kind);
@@ -66,6 +91,7 @@ int main(int argc, char** argv) {
   campaign.trial = options;
   if (seed->count() == 0) return run_campaign(campaign);
   if (minimize_it) return minimize(options);
+  if (twice) return compare_two_runs(options);
   if (trace) options.narrator = print_line;
   return replay(options);
 }

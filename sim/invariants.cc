@@ -3,14 +3,25 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <ranges>
 
 #include "raft/quorum.h"
+#include "rot.h"
 
 namespace flux::sim {
 
 void GroupInvariants::applied(node::Replica& replica, const Entry& entry) {
   if (!oracle_.applied(replica.core(), entry)) return;
+  log_.push_back(entry);
   if (Status status = replay_.apply(entry); !status.ok()) report_(status.with("the replay").to_string());
+}
+
+size_t GroupInvariants::copies_max(Index index) const {
+  const auto has_it = [&](NodeId node) { return seen_.at(node).persisted_max >= index; };
+  const auto holders = static_cast<size_t>(std::ranges::count_if(std::views::keys(seen_), has_it));
+  // A leader may count the copies of others before it has its own.
+  const auto since = leaders_.lower_bound(log_.at(index.value() - 1).term);
+  return holders - (std::all_of(since, leaders_.end(), [&](const auto& led) { return has_it(led.second); }) ? 1 : 0);
 }
 
 void GroupInvariants::sending(node::Replica& replica, const raft::Message& message) {
@@ -22,7 +33,7 @@ void GroupInvariants::stepped(node::Replica& replica) {
   const raft::Core& core = replica.core();
   Seen& seen = seen_[core.id()];
   replica.check_invariants();
-  if (!replica.running()) return halted_(core.id(), replica.halt_reason());
+  if (!replica.running()) return stopped(replica);
   const bool same = seen.running;
   const Seen before = same ? seen : Seen{};
   if (core.term() < before.term || core.commit_index() < before.commit || core.applied_index() < before.applied) {
@@ -46,10 +57,17 @@ void GroupInvariants::stepped(node::Replica& replica) {
           .commit = core.commit_index(),
           .applied = core.applied_index(),
           .persisted = core.persisted_index(),
+          .persisted_max = std::max(seen.persisted_max, core.persisted_index()),
           .membership = core.membership_index(),
           .base = core.base_id(),
           .last = core.last_id(),
           .role = core.role()};
+}
+
+// A scrub stops a rotten replica, and starts it again with the state of another.
+void GroupInvariants::stopped(node::Replica& replica) {
+  const bool is_repair = has_rotted && replica.halt_reason().code() == ErrorCode::kDataLoss;
+  is_repair ? ended(replica.core().id()) : halted_(replica.core().id(), replica.halt_reason());
 }
 
 // The state depends on the log alone: after any snapshots and restarts it must be the same as after applying the log
@@ -61,8 +79,7 @@ void GroupInvariants::check_state(node::Replica& replica) {
   const Index applied = replica.state_machine().applied().index;
   const std::optional<uint64_t> expected = replay_.hash_at(applied);
   if (!expected) return;
-  const Result<uint64_t> hash = replica.engine().state_hash();
-  if (hash.ok() && *hash == *expected) return;
+  if (hash_without_rot(*replica.engine().snapshot()) == *expected) return;
   report_(fmt::format("the state of node {} at {} differs from that of its log", replica.core().id(), applied));
 }
 
@@ -116,10 +133,20 @@ std::vector<GroupId> Invariants::groups() const {
   return ids;
 }
 
+void Invariants::stepped(node::Replica& replica) {
+  if (is_forked_) {
+    replica.check_invariants();
+    return replica.running() ? void() : of(replica.id()).stopped(replica);
+  }
+  of(replica.id()).stepped(replica);
+  order_.stepped(replica);
+}
+
 void Invariants::applied(node::Replica& replica, const Entry& entry) {
+  if (is_forked_) return;
   GroupInvariants& watch = of(replica.id());
   watch.applied(replica, entry);
-  if (order_) order_->applied(replica.id(), entry);
+  order_.applied(replica.id(), entry);
   if (watch.replay().machine().take_shards_changed()) {
     check_owners();
     check_versions();
@@ -213,6 +240,16 @@ uint64_t Invariants::role_changes() const {
   uint64_t changes = 0;
   for (const auto& [id, group] : groups_) changes += group->role_changes();
   return changes;
+}
+
+Replay& PastStates::at(GroupId group, Index index) {
+  Replay& replay = replays_.try_emplace(group, group, limits_).first->second;
+  FLUX_CHECK(replay.applied() <= index);
+  while (replay.applied() < index) {
+    const Status applied = replay.apply(invariants_.of(group).log().at(replay.applied().value()));
+    FLUX_CHECK(applied.ok(), "{}", applied.to_string());
+  }
+  return replay;
 }
 
 }  // namespace flux::sim

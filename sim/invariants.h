@@ -44,6 +44,7 @@ class GroupInvariants {
 
   void applied(node::Replica& replica, const Entry& entry);
   void stepped(node::Replica& replica);
+  void stopped(node::Replica& replica);
   void sending(node::Replica& replica, const raft::Message& message);
 
   void ended(NodeId node) { seen_[node].running = false; }
@@ -56,7 +57,12 @@ class GroupInvariants {
   // An additional replica, made from the log alone.
   Replay& replay() { return replay_; }
   Index newest() const { return oracle_.newest(); }
+  // All entries that were applied anywhere, from index 1 on.
+  const std::vector<Entry>& log() const { return log_; }
+  // At most so many replicas besides a leader have had this entry on their disks.
+  size_t copies_max(Index index) const;
   uint64_t role_changes() const { return role_changes_; }
+  bool has_rotted = false;  // some replica, at some time
 
  private:
   struct Seen {
@@ -67,6 +73,7 @@ class GroupInvariants {
     Index commit;
     Index applied;
     Index persisted;
+    Index persisted_max;
     Index membership;
     EntryId base;
     EntryId last;
@@ -82,6 +89,7 @@ class GroupInvariants {
   const Halted halted_;
   const ClockOf clock_;
   Replay replay_;
+  std::vector<Entry> log_;
   LogOracle oracle_;
   Promises promises_;
   std::map<NodeId, Seen> seen_;  // for a node that is down: its last state
@@ -99,12 +107,9 @@ class Invariants final : public node::Observer {
       : limits_(limits), report_(std::move(report)), halted_(std::move(halted)), clock_(std::move(clock)) {}
 
   void applied(node::Replica& replica, const Entry& entry) override;
-  void stepped(node::Replica& replica) override {
-    of(replica.id()).stepped(replica);
-    if (order_) order_->stepped(replica);
-  }
+  void stepped(node::Replica& replica) override;
   void sending(node::Replica& replica, const raft::Message& message) override {
-    of(replica.id()).sending(replica, message);
+    if (!is_forked_) of(replica.id()).sending(replica, message);
   }
   void closed(node::Replica& replica) override { of(replica.id()).closed(replica.core().id()); }
 
@@ -127,10 +132,12 @@ class Invariants final : public node::Observer {
   // that it does not own. A group that is gone may still have keys to erase.
   void check_conservation(const std::vector<GroupId>& alive, const ctrl::Config& config);
 
-  // Call this before the world runs.
-  void keep_order() { order_.emplace(); }
-  // REQUIRES: keep_order() was called.
-  const EntryOrder& order() const { return *order_; }
+  const EntryOrder& order() const { return order_; }
+
+  // A recovery begins another timeline. From now on each replica is only checked by itself, and the logs and replays
+  // here stay as they are.
+  void fork() { is_forked_ = true; }
+  bool is_forked() const { return is_forked_; }
 
   uint64_t entries() const;
   uint64_t role_changes() const;
@@ -149,7 +156,21 @@ class Invariants final : public node::Observer {
     bool given = false;  // the group has given the shard away: its later versions do not concern the shard
   };
   std::map<ShardId, Served> served_;
-  std::optional<EntryOrder> order_;
+  EntryOrder order_;
+  bool is_forked_ = false;
+};
+
+// The states that the groups had at earlier entries. For each group, the indexes that are asked for must not go back.
+class PastStates {
+ public:
+  PastStates(Invariants& invariants, const api::StateLimits& limits) : invariants_(invariants), limits_(limits) {}
+  // REQUIRES: the entry is in GroupInvariants::log().
+  Replay& at(GroupId group, Index index);
+
+ private:
+  Invariants& invariants_;
+  const api::StateLimits limits_;
+  std::map<GroupId, Replay> replays_;
 };
 
 }  // namespace flux::sim

@@ -28,6 +28,13 @@ bool Operator::can_lose(size_t victim, bool known_to_all) {
     // A host that is down may know a membership that no other host knows.
     if (!cluster_.up(i)) return false;
     if (known_to_all && i != victim && !knows(i, newest)) return false;
+    const node::ClusterStatePtr known = cluster_.cluster_state(i);
+    // Groups may be unable to commit without a standby, and so to replace it. Votes that change hands are not counted.
+    const auto moves_votes = [](const auto& each) {
+      const ctrl::Plan& plan = each.second;
+      return plan.active() && (plan.kind == ctrl::PlanKind::kPromote || plan.kind == ctrl::PlanKind::kChangeRole);
+    };
+    if (!known->topology->votes(newest.node) || std::ranges::any_of(known->plans, moves_votes)) return false;
     // A group that does not serve yet needs all its founders.
     for (const auto& [id, group] : cluster_.cluster_state(i)->config->groups) {
       if (group.state == ctrl::GroupState::kCreating) return false;
@@ -151,7 +158,7 @@ void Operator::ask(const std::shared_ptr<Job>& job, const api::ClusterRequest& r
 void Operator::ask_to_add(const std::shared_ptr<Job>& job) {
   if (job->fresh == SIZE_MAX) job->fresh = cluster_.add_host();
   const api::AddNode request{.name = fmt::format("n{}", job->fresh + 1),
-                             .peer_address = Cluster::peer_address(job->fresh).to_string()};
+                             .peer_address = address_of(job->fresh, Port::kPeer).to_string()};
   ask(job, request, [this, job](const api::ClusterReply& reply) {
     world_.say("n{} in place of n{}: {}", job->fresh + 1, job->victim + 1, reply.status.to_string());
     if (job->step != Step::kAdd) return;

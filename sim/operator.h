@@ -21,8 +21,9 @@ class Operator {
   bool can_lose(size_t victim, bool known_to_all);
   // The disk of this host is damaged. After a while the host is removed, and a new one takes its place.
   void replace(size_t victim);
-  // Another part of the simulation asks to remove a member. The request may take effect late.
+  // Another part of the simulation asks to remove a member, or to take its vote. The request may take effect late.
   void removal_asked();
+  bool has_asked_removal() const { return removal_asked_ != MonoTime(); }
   // Whether there are hosts to replace, or replacements that are not voters yet.
   bool busy() const { return !jobs_.empty(); }
   uint64_t replaced() const { return replaced_; }

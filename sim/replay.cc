@@ -12,7 +12,7 @@ namespace flux::sim {
 namespace {
 
 // The state is hashed at every kHashEvery-th entry. The newest hashes are kept for replicas that are behind.
-constexpr uint64_t kHashEvery = 32;
+constexpr uint64_t kHashEvery = 64;
 constexpr size_t kHashesMax = 64;
 
 }  // namespace

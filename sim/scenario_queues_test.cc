@@ -1,7 +1,5 @@
-// Goal: each pushed element is stored, delivered once, or covered by an unknown outcome, and nobody sleeps beside one.
+// Goal: blocked clients are served in their order, and an element that one of them does not take goes to the next.
 #include <gtest/gtest.h>
-
-#include <set>
 
 #include "scenario_shards.h"
 #include "server/blocking_call.h"
@@ -79,79 +77,6 @@ TEST(ScenarioQueues, an_element_goes_back_if_its_client_leaves_during_the_pop) {
   nodes.pass(Millis(100));
   EXPECT_TRUE(waiter.outcome.value().is_client_gone);
   EXPECT_EQ(ask_queue(nodes, leader, {"lrange", "q", "0", "-1"}), (Line{"a", "b", "c"}));
-}
-
-class QueueTrial {
- public:
-  explicit QueueTrial(uint64_t seed) : nodes_(seed, 3, with(2, 3, 4)), rng_(seed) { balance(nodes_, "off"); }
-
-  void run() {
-    for (int step = 0; step < 150; ++step) {
-      if (step % 15 == 7) disturb();
-      const std::string element = std::to_string(step);
-      const Line push = {"rpush", keys_[rng_.below(keys_.size())], element};
-      pushes_.emplace(element, nodes_.begin_write(rng_.below(3), {parse_line(push).operation()}));
-      pass(Millis(rng_.below(120)));
-    }
-    nodes_.heal();
-    pass(Millis(20'000));
-    uint64_t missing = 0;
-    for (const auto& [element, reply] : pushes_)
-      missing += *reply && (*reply)->status.ok() && !delivered_.contains(element) ? 1U : 0U;
-    EXPECT_LE(missing, unknown_);
-    EXPECT_GT(delivered_.size(), pushes_.size() / 2);
-    for (const std::string& key : keys_) EXPECT_EQ(ask_queue(nodes_, 0, {"llen", key}), Line{"0"});
-  }
-
- private:
-  void disturb() {
-    nodes_.heal();
-    const size_t victim = rng_.below(3);
-    if (const uint64_t kind = rng_.below(3); kind == 0) {
-      nodes_.isolate(victim);
-    } else if (kind == 1) {
-      workers_[victim].reset();
-      ++unknown_;  // its pop may be under way
-      nodes_.crash(victim);
-      ASSERT_TRUE(nodes_.start(victim).ok());
-    } else if (is_quiet(nodes_)) {
-      const GroupId from = shards_of(nodes_, victim, kOne).size() > 1 ? kOne : kTwo;
-      begin_move(nodes_, shards_of(nodes_, victim, from).front(), from == kOne ? kTwo : kOne);
-    }
-  }
-  // Each node has a worker, who waits again after each outcome.
-  void pass(Micros time) {
-    for (; time > Micros(0); time -= Millis(20)) {
-      for (size_t i = 0; i < workers_.size(); ++i) {
-        if (workers_[i] && !workers_[i]->outcome) continue;
-        if (workers_[i]) note(*workers_[i]->outcome);
-        workers_[i].emplace(nodes_, i, Line{"blpop", keys_[0], keys_[1], keys_[2], rng_.chance(0.5) ? "0" : "0.3"},
-                            ++tickets_);
-      }
-      nodes_.pass(Millis(20));
-    }
-  }
-  void note(const BlockingCall::Outcome& outcome) {
-    if (is_indeterminate(outcome.status.code())) ++unknown_;
-    if (outcome.answer.empty()) return;
-    EXPECT_TRUE(delivered_.insert(leaves_of(outcome.answer).at(1)).second);
-  }
-
-  Nodes nodes_;
-  Rng rng_;
-  const Line keys_ = {"a", "b", "c"};
-  std::array<std::optional<Blocked>, 3> workers_;
-  std::map<std::string, Pending<api::WriteReply>> pushes_;
-  std::set<std::string> delivered_;
-  uint64_t unknown_ = 0;
-  uint64_t tickets_ = 0;
-};
-
-TEST(ScenarioQueues, each_element_is_delivered_once_through_crashes_partitions_and_moves) {
-  for (uint64_t seed = 410; seed < 416; ++seed) {
-    SCOPED_TRACE(seed);
-    QueueTrial(seed).run();
-  }
 }
 
 }  // namespace

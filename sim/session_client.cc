@@ -235,8 +235,9 @@ void SessionClient::read() {
 void SessionClient::check_own(const std::optional<std::string>& value) const {
   const uint64_t now = !value ? 0 : grown_->kind == Kind::kAppend ? value->size() : std::stoull(*value);
   if (now >= grown_->size) return;
-  workload_.cluster_.report(fmt::format("client {} has written {} up to {}, and then reads {} in the same session",
-                                        number_, grown_->key, grown_->size, now));
+  workload_.cluster_.report_anomaly(
+      fmt::format("client {} has written {} up to {}, and then reads {} in the same session", number_, grown_->key,
+                  grown_->size, now));
 }
 
 }  // namespace flux::sim

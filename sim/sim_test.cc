@@ -5,6 +5,7 @@
 #include <fstream>
 #include <string>
 
+#include "draws.h"
 #include "exactly_once.h"
 #include "trial.h"
 
@@ -21,9 +22,10 @@ TEST(Sim, the_same_seed_tells_the_same_story) {
   }
 }
 
+// These seeds lie beyond those that ./test gives to fluxsim.
 TEST(Sim, a_handful_of_seeds_is_clean) {
   OutcomeCounts sum;
-  for (uint64_t seed = 1; seed <= 60; ++seed) {
+  for (uint64_t seed = 100'001; seed <= 100'060; ++seed) {
     const TrialOutcome outcome = run_trial({.seed = seed});
     ASSERT_EQ(outcome.problem, "") << "replay with fluxsim --seed " << seed << " --trace";
     sum.operations.ok += outcome.operations.ok;
@@ -34,6 +36,12 @@ TEST(Sim, a_handful_of_seeds_is_clean) {
   EXPECT_GT(sum.operations.ok, 10'000u);
   EXPECT_GT(sum.role_changes, 300u);
   for (size_t i = 0; i < kFaultKinds; ++i) EXPECT_GT(sum.faults[i], 0u) << to_string(static_cast<FaultKind>(i));
+}
+
+TEST(Sim, features_are_common_and_all_pairs_meet) {
+  FeatureCoverage coverage;
+  for (uint64_t seed = 1; seed <= 1'000; ++seed) coverage.add(draw(seed).features);
+  EXPECT_EQ(coverage.first_gap(), "") << coverage.to_text();
 }
 
 // Seeds that have found a bug before.

@@ -19,11 +19,12 @@ class ToolConnection final : public backup::Connection {
   // Called before each call. An error is returned in its place.
   std::function<Status(std::string_view request)> before;
   size_t asked = 0;
+  bool keeps_to_node = false;  // also if that fails
 
   Result<std::string> call(api::Tool tool, std::string_view request) override {
     if (before) FLUX_RETURN_IF_ERROR(before(request));
     Result<std::string> answer = call_node(asked % count_(), tool, request);
-    if (backup::may_pass(answer.status().code())) ++asked;
+    if (backup::may_pass(answer.status().code()) && !keeps_to_node) ++asked;
     return answer;
   }
   MonoTime now() override { return world_.now(); }

@@ -63,7 +63,7 @@ void TransactionClient::connect() {
   connecting_ = true;
   const size_t host =
       final_hosts_.empty() ? rng_.below(workload_.cluster_.hosts()) : final_hosts_[rng_.below(final_hosts_.size())];
-  workload_.world_.network().connect(*loop_, Cluster::resp_address(host), {}, Millis(500),
+  workload_.world_.network().connect(*loop_, workload_.cluster_.draw_door(host), {}, Millis(500),
                                      [this](Result<std::unique_ptr<env::Stream>> stream) {
                                        connecting_ = false;
                                        if (!stream.ok()) return wake_after(kTransactionRetryPause);
@@ -92,7 +92,7 @@ size_t TransactionClient::on_data(env::Stream&, std::string_view data) {
   size_t consumed = 0;
   while (consumed < data.size()) {
     if (sent_.empty()) {
-      workload_.cluster_.report("a client of transactions got more replies than it has sent commands");
+      workload_.cluster_.report_anomaly("a client of transactions got more replies than it has sent commands");
       return data.size();
     }
     history::RespReply reply;
@@ -112,7 +112,7 @@ void TransactionClient::finish_first() {
   std::optional<Request> next = workload_.load_.finish(sent_.front(), workload_.now_us());
   sent_.pop_front();
   if (next) send(std::move(*next));
-  if (!workload_.load_.problem().empty()) workload_.cluster_.report(workload_.load_.problem());
+  if (!workload_.load_.problem().empty()) workload_.cluster_.report_anomaly(workload_.load_.problem());
 }
 
 void TransactionClient::on_closed(env::Stream&, const Status&) { sent_.empty() ? drop_connection() : give_up(); }

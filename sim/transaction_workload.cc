@@ -24,7 +24,6 @@ TransactionWorkloadOptions TransactionWorkloadOptions::draw(Rng rng) {
   options.load.prefix = "t:";
   options.load.lists = rng.between(2, 8);
   options.load.pipeline_max = rng.between(1, 5);
-  if (rng.chance(0.4)) options.load.large_share = 0.3;
   // Every snapshot and every move copies these lists until the end of the run.
   options.load.large_lists_max = 2;
   if (rng.chance(0.5)) options.load.ordered_clients = rng.between(1, options.clients);

@@ -7,11 +7,14 @@
 #include <memory>
 #include <utility>
 
-#include "backup_runner.h"
+#include "actors/cast.h"
 #include "base/log.h"
+#include "base/thread_rng.h"
+#include "disaster.h"
+#include "draws.h"
 #include "feed_watcher.h"
 #include "history/linearizability.h"
-#include "transaction_workload.h"
+#include "rot.h"
 
 namespace flux::sim {
 namespace {
@@ -21,49 +24,8 @@ namespace {
 constexpr Micros kSettle = Millis(30'000);
 // The time for the operator to replace all damaged hosts after the faults have ended.
 constexpr Micros kReplace = Millis(90'000);
-// A segment of the log must hold the largest entry, and the effects of a transaction may have several large lists.
-constexpr uint64_t kSegmentBytesForLargeLists = 256 * 1024;
-
-struct Draws {
-  Knobs knobs;
-  WorkloadOptions workload;
-  FaultPlan plan;
-  uint64_t world;
-  uint64_t clients;
-  uint64_t faults;
-  uint64_t minority;
-  uint64_t feed;
-  uint64_t backup;
-  bool watches;  // a client reads the change feed
-  TransactionWorkloadOptions transactions;
-  uint64_t transaction_clients;
-};
-
-Draws draw(uint64_t seed) {
-  Rng rng(seed);
-  Draws draws;
-  draws.knobs = Knobs::draw(rng.fork());
-  draws.workload = WorkloadOptions::draw(rng.fork());
-  draws.plan = FaultPlan::draw(rng.fork());
-  draws.world = rng.next();
-  draws.clients = rng.next();
-  draws.faults = rng.next();
-  draws.minority = rng.next();
-  draws.feed = rng.next();
-  draws.backup = rng.next();
-  draws.watches = Rng(draws.feed).chance(0.5);
-  draws.transactions = TransactionWorkloadOptions::draw(rng.fork());
-  draws.transaction_clients = rng.next();
-  // FLUSHALL would erase the keys of the transactions.
-  if (draws.workload.flushes > 0) draws.transactions = {};
-  // FeedWatcher compares values with records, so it only understands strings that are stored in one piece.
-  if (draws.watches) draws.transactions.load.strings_only = true, draws.transactions.load.large_share = 0;
-  if (draws.transactions.load.large_share > 0) draws.knobs.node.wal_segment_bytes = kSegmentBytesForLargeLists;
-  if (draws.plan.every[static_cast<size_t>(FaultKind::kClockStep)].count() > 0) {
-    draws.workload.wall_error_max = Millis(2 * draws.plan.clock_step_ms_max);
-  }
-  return draws;
-}
+// The time for an actor to end a phase. A restore may wait for minutes.
+constexpr Micros kActorPhase = Millis(300'000);
 
 class Trial {
  public:
@@ -79,40 +41,31 @@ class Trial {
         workload_(world_, cluster_, draws.workload, Rng(draws.clients)),
         transactions_(world_, cluster_, draws.transactions, Rng(draws.transaction_clients)),
         faults_(world_, cluster_, without(draws.plan), Rng(draws.faults)),
-        watches_(draws.watches),
-        watcher_(world_, cluster_, Rng(draws.feed)) {
+        watcher_(world_, cluster_, Rng(draws.feed)),
+        stage_{world_, cluster_, invariants_, faults_.hands(), draws.features, draws.workload.wall_error_max},
+        actors_(make_actors(stage_, Rng(draws.actors))) {
     world_.set_chop(cluster_.knobs().chop);
-    if (Rng rng(draws.backup); rng.chance(0.3)) {
-      invariants_.keep_order();
-      backup_.emplace(world_, cluster_, invariants_, rng);
-    }
   }
-  ~Trial() { log::set_writer(nullptr); }
+  ~Trial() {
+    for (const auto& actor : actors_) actor->cancel();
+    log::set_writer(nullptr);
+  }
   Trial(const Trial&) = delete;
   Trial& operator=(const Trial&) = delete;
 
   TrialOutcome go() {
-    const auto safety = Micros(options_.seconds * 800'000);
-    // The cluster is created without faults: otherwise a fault could be an excuse for missing groups.
-    if (!world_.run(world_.now() + kSettle, [this] { return failed() || cluster_.founded(); })) {
-      cluster_.report("the cluster is not founded: " + describe());
-      return outcome();
-    }
-    if (workload_.in_order() && !create_ordered()) return outcome();
-    if (watches_ && !begin_feed()) return outcome();
+    if (!prepare()) return outcome();
     workload_.start();
     transactions_.start();
+    for (const auto& actor : actors_) actor->begin(Actor::Phase::kWork);
     faults_.start();
-    const MonoTime peace_at = world_.now() + safety;
-    if (backup_) backup_->run(peace_at);
-    if (world_.now() < peace_at && !failed()) world_.run(peace_at, [this] { return failed(); });
+    pass(Micros(options_.seconds * 800'000));
     faults_.stop();
-    workload_.peace();
-    if (!failed()) make_peace();
-    if (!failed() && watches_) check_feed();
-    if (!failed() && backup_) backup_->finish();
-    if (!failed()) check_history();
-    if (!failed()) transactions_.check();
+    if (failed() || (has(Feature::kDisaster) && !strike())) return outcome();
+    make_peace();
+    if (!failed() && has(Feature::kFeed) && !invariants_.is_forked()) check_feed();
+    if (!failed()) take_turns(Actor::Phase::kAudit);
+    if (!failed() && !cluster_.may_have_lost()) check_histories();
     return outcome();
   }
 
@@ -125,6 +78,64 @@ class Trial {
   }
   bool failed() const { return !cluster_.problem().empty(); }
 
+  bool has(Feature feature) const { return stage_.features.has(feature); }
+
+  // Runs the world and the actors. Returns whether `done` or a problem has ended that in time.
+  template <typename Done>
+  bool run(Micros at_most, const Done& done) {
+    return run_with(actors_, world_, world_.now() + at_most, [&] { return failed() || done(); });
+  }
+  void pass(Micros time) {
+    run(time, [] { return false; });
+  }
+
+  // The cluster is created without faults: otherwise a fault could be an excuse for missing groups.
+  bool prepare() {
+    if (!run(kSettle, [this] { return cluster_.founded(); }))
+      cluster_.report("the cluster is not founded: " + describe());
+    if (!failed() && workload_.in_order()) create_ordered();
+    if (!failed() && has(Feature::kFeed)) begin_feed();
+    take_turns(Actor::Phase::kPrepare);
+    return !failed();
+  }
+
+  void take_turns(Actor::Phase phase) {
+    for (size_t i = 0; i < actors_.size() && !failed(); ++i) {
+      actors_[i]->begin(phase);
+      await(*actors_[i]);
+    }
+  }
+
+  void stop_actors(Actor::Role role) {
+    for (const auto& actor : actors_) {
+      if (actor->role() == role) actor->stop();
+    }
+    for (const auto& actor : actors_) {
+      if (actor->role() == role) await(*actor);
+    }
+  }
+
+  void await(const Actor& actor) {
+    if (!actor.is_idle() && !run(kActorPhase, [&] { return actor.is_idle(); }))
+      cluster_.report("a client or an operator still waits: " + describe());
+  }
+
+  // Returns whether the cluster serves afterwards.
+  bool strike() {
+    for (const auto& actor : actors_) {
+      if (actor->role() == Actor::Role::kOperator) actor->cancel();
+    }
+    const auto accept_loss = [this] {
+      check_histories();
+      cluster_.accept_loss();
+      for (const auto& actor : actors_) {
+        if (!actor->bears_loss()) actor->cancel();
+      }
+    };
+    const auto wait = [this](Micros time, const std::function<bool()>& done) { run(time, done); };
+    return Disaster(stage_, minority_.fork(), wait, accept_loss).strike() && !failed();
+  }
+
   FaultPlan without(FaultPlan plan) const {
     for (const FaultKind kind : options_.without) plan.every[static_cast<size_t>(kind)] = Micros(0);
     return plan;
@@ -135,7 +146,7 @@ class Trial {
   }
 
   // Repeats the request, because it is refused while groups settle.
-  bool create_ordered() {
+  void create_ordered() {
     const api::CreateKeyspace request{.name = std::string(kOrdered), .kind = "range", .split_at = {"d", "p"}};
     const auto created = std::make_shared<bool>(false);
     for (int tries = 0; tries < 100 && !*created && !failed(); ++tries) {
@@ -148,34 +159,39 @@ class Trial {
               });
         });
       }
-      world_.run(world_.now() + Millis(1000), [&] { return failed() || *created; });
+      run(Millis(1000), [&] { return *created; });
     }
     if (!*created) cluster_.report("the range keyspace was not created: " + describe());
-    return !failed();
   }
 
   // Without faults, a quorum must make progress. Then all nodes must agree on the log and the state.
   void make_peace() {
+    stop_actors(Actor::Role::kOperator);
+    workload_.peace();
     // If the membership can still change, the hosts that stay down might become a quorum.
-    const bool fixed = faults_.counts()[static_cast<size_t>(FaultKind::kAddNode)] == 0 &&
-                       faults_.counts()[static_cast<size_t>(FaultKind::kRemoveNode)] == 0 && !faults_.hands().busy() &&
-                       faults_.hands().replaced() == 0;
+    const Operator& hands = faults_.hands();
+    const bool fixed = faults_.counts()[static_cast<size_t>(FaultKind::kAddNode)] == 0 && !hands.has_asked_removal() &&
+                       !hands.busy() && hands.replaced() == 0 && !invariants_.is_forked();
     const bool some_stay_down = fixed && minority_.chance(0.4) && leave_minority_down();
     if (some_stay_down && !settle(false)) return;
     for (size_t i = 0; i < cluster_.hosts(); ++i) cluster_.start(i);
     end_plans();
     if (failed() || !replace_damaged()) return;
-    world_.run(world_.now() + Micros(options_.seconds * 100'000), [this] { return failed(); });
+    pass(Micros(options_.seconds * 100'000));
     if (!failed()) end_plans();
     workload_.stop();
     transactions_.stop();
+    stop_actors(Actor::Role::kClient);
+    if (!failed()) end_plans();
     if (failed() || !settle(true)) return;
-    for (size_t i = 0; i < cluster_.hosts() && !failed(); ++i) {
-      if (is_member(i)) audit(i);
+    stage_.is_audit = true;
+    for (const size_t i : cluster_.members()) {
+      if (!failed()) audit(i);
     }
-    if (!failed()) read_transaction_keys();
+    if (!failed() && !cluster_.may_have_lost() && !transactions_.read_all(cluster_.members()))
+      cluster_.report("the keys of transactions cannot be read in peace: " + describe());
     if (failed() || !settle(true)) return;
-    compare_states();
+    invariants_.is_forked() ? compare_replicas() : compare_states();
   }
 
   // A plan may be waiting for voters. If the destination group has lost some since the plan was made, it cannot receive
@@ -213,13 +229,13 @@ class Trial {
               [](const api::ClusterReply&) {});
         });
       }
-      world_.run(world_.now() + Millis(500), [this] { return failed(); });
+      pass(Millis(500));
     }
   }
 
   bool replace_damaged() {
     if (faults_.hands().busy()) {
-      world_.run(world_.now() + kReplace, [this] { return failed() || !faults_.hands().busy(); });
+      run(kReplace, [this] { return !faults_.hands().busy(); });
     }
     if (faults_.hands().busy()) {
       cluster_.report(fmt::format("damaged hosts were not replaced: {}{}", faults_.hands().to_text(), describe()));
@@ -227,20 +243,8 @@ class Trial {
     return !failed();
   }
 
-  // A host that was removed while it was down may not know about it.
-  bool is_member(size_t i) { return is_member(i, kControlGroup); }
-  bool is_member(size_t i, GroupId id) {
-    const std::optional<size_t> leader = cluster_.leader(id);
-    if (!leader || !cluster_.up(i)) return false;
-    const api::GroupStatus group = *cluster_.group(*leader, id);
-    const NodeId node = cluster_.node_id(i);
-    return std::count(group.voters.begin(), group.voters.end(), node) +
-               std::count(group.learners.begin(), group.learners.end(), node) >
-           0;
-  }
-
   bool leave_minority_down() {
-    if (!world_.run(world_.now() + kSettle, [this] { return failed() || cluster_.converged(); })) return false;
+    if (!run(kSettle, [this] { return cluster_.converged(); })) return false;
     if (failed()) return false;
     // The minority of the smallest group is a minority of every group.
     std::vector<NodeId> voters;
@@ -269,7 +273,7 @@ class Trial {
     const auto settled = [&] { return all ? cluster_.converged() && clients_idle() : cluster_.goes_on(marks); };
     uint64_t asked = 0;
     // Checked rarely, because the check costs more than most events.
-    const bool done = world_.run(world_.now() + kSettle, [&] { return failed() || (++asked % 64 == 0 && settled()); });
+    const bool done = run(kSettle, [&] { return (++asked % 64 == 0 && settled()); });
     if (!done && !settled()) cluster_.report("the cluster does not settle: " + describe());
     return !failed();
   }
@@ -278,17 +282,19 @@ class Trial {
     bool done = false;
     bool complete = false;
     workload_.audit(i, [&](bool all) { done = true, complete = all; });
-    world_.run(world_.now() + Millis(15'000), [&] { return done || failed(); });
+    run(Millis(15'000), [&] { return done || failed(); });
     if (!failed() && !complete) cluster_.report(fmt::format("n{} does not answer reads in peace", i + 1));
   }
 
-  void read_transaction_keys() {
-    std::vector<size_t> members;
-    for (size_t i = 0; i < cluster_.hosts(); ++i) {
-      if (is_member(i)) members.push_back(i);
+  // No replay knows the log after a fork.
+  void compare_replicas() {
+    for (const GroupId id : cluster_.all_groups()) {
+      std::set<uint64_t> hashes;
+      for (const size_t i : cluster_.members()) {
+        if (cluster_.is_member(i, id)) hashes.insert(hash_without_rot(*cluster_.replica(i, id)->engine().snapshot()));
+      }
+      if (hashes.size() != 1) cluster_.report(fmt::format("the replicas of group {} differ: {}", id, describe()));
     }
-    if (!transactions_.read_all(members))
-      cluster_.report("the keys of transactions cannot be read in peace: " + describe());
   }
 
   void compare_states() {
@@ -308,13 +314,12 @@ class Trial {
     const Result<uint64_t> expected = replay.state_hash();
     if (!expected.ok()) return cluster_.report(expected.status().to_string());
     for (size_t i = 0; i < cluster_.hosts(); ++i) {
-      if (!is_member(i, id)) continue;
+      if (!cluster_.is_member(i, id)) continue;
       node::Replica* const replica = invariants_.of(id).replica_of(cluster_.node_id(i));
       if (replica == nullptr) continue;
-      const Result<uint64_t> hash = replica->engine().state_hash();
-      if (!hash.ok()) return cluster_.report(hash.status().to_string());
-      world_.say("n{} group {}: state {:016x} at {}", i + 1, id, *hash, replica->core().applied_index());
-      if (*expected != *hash) {
+      const uint64_t hash = hash_without_rot(*replica->engine().snapshot());
+      world_.say("n{} group {}: state {:016x} at {}", i + 1, id, hash, replica->core().applied_index());
+      if (*expected != hash) {
         return cluster_.report(
             fmt::format("the state of group {1} on n{0} differs from that of its log: {2}", i + 1, id, describe()));
       }
@@ -322,11 +327,10 @@ class Trial {
     if (id != kControlGroup) workload_.check_sessions(replay.machine());
   }
 
-  bool begin_feed() {
+  void begin_feed() {
     watcher_.start();
-    const bool begun = world_.run(world_.now() + kSettle, [this] { return failed() || watcher_.has_begun(); });
+    const bool begun = run(kSettle, [this] { return watcher_.has_begun(); });
     if (!begun) cluster_.report("nobody can read the feed");
-    return !failed();
   }
 
   // The feed must lead to the same keys as the logs of the groups.
@@ -337,14 +341,15 @@ class Trial {
       if (id != kControlGroup) groups.push_back(&invariants_.of(id).replay().machine());
     }
     uint64_t asked = 0;
-    const auto done = [&] { return failed() || (++asked % 64 == 0 && watcher_.knows(groups)); };
+    const auto done = [&] { return (++asked % 64 == 0 && watcher_.knows(groups)); };
     // It may first ask nodes that were removed.
-    if (world_.run(world_.now() + Millis(60'000), done) || watcher_.knows(groups)) return;
+    if (run(Millis(60'000), done) || watcher_.knows(groups)) return;
     cluster_.report(fmt::format("the feed does not lead to the keys of the groups: {}; {}", watcher_.difference(groups),
                                 watcher_.describe()));
   }
 
-  void check_history() {
+  void check_histories() {
+    transactions_.check();
     history::History history = workload_.history();
     if (options_.canary && !leave_one_out(history)) in_vain_ = true;
     const history::Verdict verdict = history::check_linearizable(history, {.steps_max_per_key = 1'000'000});
@@ -376,52 +381,7 @@ class Trial {
     return false;
   }
 
-  static std::string ids(const std::vector<NodeId>& nodes) {
-    std::string text;
-    for (const NodeId node : nodes) text += fmt::format("{}{}", text.empty() ? "" : ",", node);
-    return text.empty() ? "-" : text;
-  }
-
-  std::string describe() {
-    std::string text;
-    for (size_t i = 0; i < cluster_.hosts(); ++i) {
-      text += fmt::format("\n  n{} (node {}): ", i + 1, cluster_.node_id(i));
-      if (!cluster_.up(i)) {
-        text += cluster_.retired(i) ? "retired" : "down";
-        continue;
-      }
-      for (const api::GroupStatus& g : cluster_.groups(i)) {
-        text += fmt::format(
-            "\n    group {}: {} t{} leader {} commit {} applied {} last {} snapshot {} voters {} "
-            "learners {}{} shards {} {}",
-            g.id, g.role, g.term, g.leader, g.commit_index, g.applied_index, g.last_index, g.snapshot_index,
-            ids(g.voters), ids(g.learners), g.joint ? " joint" : "", g.shards, g.halted);
-        for (const api::PeerProgress& peer : g.peers) {
-          text += fmt::format("\n      to node {}: {} match {}{}", peer.id, peer.state, peer.match,
-                              peer.recently_active ? "" : ", not heard");
-        }
-      }
-      const node::ClusterStatePtr cluster_state = cluster_.cluster_state(i);
-      text += fmt::format("\n    configuration {} at {}, {} actions", cluster_state->config->num, cluster_state->at,
-                          cluster_state->actions.size());
-      for (const auto& [id, progress] : cluster_state->progress) {
-        if (progress.busy())
-          text += fmt::format(", group {} has settled {} of {}", id, progress.settled, progress.changed);
-      }
-    }
-    for (const GroupId id : invariants_.groups()) {
-      for (const kv::ShardInfo& shard : invariants_.of(id).replay().machine().shards()) {
-        if (shard.state == kv::ShardState::kServing && !shard.migration_log) continue;
-        text += fmt::format("\n  group {}: shard {} is {} since {}, peer {}, plan {}.{}{}", id, shard.shard,
-                            kv::to_string(shard.state), shard.since, shard.peer, shard.plan, shard.step,
-                            shard.migration_log ? fmt::format(", migration log of {}.{}", shard.migration_log->plan,
-                                                              shard.migration_log->step)
-                                                : "");
-      }
-    }
-    if (!clients_idle()) text += "\n  clients are still waiting";
-    return text;
-  }
+  std::string describe() { return cluster_.describe() + (clients_idle() ? "" : "\n  clients are still waiting"); }
 
   TrialOutcome outcome() {
     TrialOutcome outcome;
@@ -431,6 +391,7 @@ class Trial {
     outcome.simulated_us = world_.now().since_start().count();
     outcome.operations = workload_.counts();
     outcome.transactions = transactions_.counts();
+    outcome.features = stage_.features;
     outcome.faults = faults_.counts();
     outcome.role_changes = invariants_.role_changes();
     outcome.entries = invariants_.entries();
@@ -448,9 +409,9 @@ class Trial {
   Workload workload_;
   TransactionWorkload transactions_;
   Faults faults_;
-  const bool watches_;
   FeedWatcher watcher_;
-  std::optional<BackupRunner> backup_;
+  Stage stage_;
+  const Actors actors_;
   uint64_t steps_ = 0;
   bool undecided_ = false;
   bool in_vain_ = false;
@@ -460,7 +421,8 @@ class Trial {
 
 TrialOutcome run_trial(const TrialOptions& options) {
   log::set_level(options.narrator ? log::Level::kDebug : log::Level::kOff);
-  Trial trial(options, draw(options.seed));
+  thread_rng() = Rng(options.seed);
+  Trial trial(options, draw(options.seed, options.without_features));
   return trial.go();
 }
 
@@ -471,13 +433,13 @@ std::string describe_seed(uint64_t seed) {
       "{} nodes, {} groups of {}, {} clients, {} with transactions, {} sessions (at most {}, window {}), {}, segments "
       "of {} KiB, snapshots "
       "after {} bytes, "
-      "election timeout {} ms; faults: {}",
+      "election timeout {} ms; features: {}; faults: {}",
       draws.knobs.size, node.groups, node.replication, draws.workload.clients, draws.transactions.clients,
       draws.workload.session_clients, node.limits.sessions_max, node.limits.session_window,
       node.read_consistency == api::Consistency::kLease ? fmt::format("leases (drift {} ppm)", node.clock_drift_ppm_max)
                                                         : std::string("linearizable reads"),
       node.wal_segment_bytes / 1024, node.snapshot_log_bytes, node.election_timeout_min.count() / 1000,
-      draws.plan.to_text());
+      draws.features.to_text(), draws.plan.to_text());
 }
 
 }  // namespace flux::sim

@@ -8,6 +8,7 @@
 
 #include "faults.h"
 #include "history/transaction_load.h"
+#include "seed_features.h"
 #include "workload.h"
 
 namespace flux::sim {
@@ -16,8 +17,9 @@ struct TrialOptions {
   uint64_t seed = 1;
   int64_t seconds = 60;         // simulated seconds of all phases, without the time that the cluster takes to settle
   std::set<FaultKind> without;  // kinds of faults that are left out
-  bool canary = false;          // leave one acknowledged write out of the history; the check must then fail
-  World::Narrator narrator;     // prints the events; null: nothing is printed
+  std::set<Feature> without_features;
+  bool canary = false;       // leave one acknowledged write out of the history; the check must then fail
+  World::Narrator narrator;  // prints the events; null: nothing is printed
 };
 
 // Plain numbers, which can be sent between processes.
@@ -27,6 +29,7 @@ struct OutcomeCounts {
   int64_t simulated_us = 0;
   WorkloadCounts operations;
   history::TransactionCounts transactions;
+  Features features;
   FaultCounts faults{};
   uint64_t role_changes = 0;
   uint64_t entries = 0;

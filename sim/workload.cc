@@ -59,7 +59,7 @@ Workload::Workload(World& world, Cluster& cluster, const WorkloadOptions& option
       options_(options),
       rng_(rng),
       exactly_once_(cluster.knobs().node.limits.session_window,
-                    [this](std::string problem) { cluster_.report(std::move(problem)); }) {
+                    [this](std::string problem) { cluster_.report_anomaly(std::move(problem)); }) {
   for (size_t i = 0; i < options_.clients; ++i) {
     clients_.push_back(std::make_unique<Client>(*this, i + 1, rng_.fork()));
   }
@@ -316,8 +316,8 @@ void Workload::finish(const Request& request, Outcome outcome, const std::vector
     expires(set, request.lives);
   }
   if (outcome == Outcome::kOk && request.pair && values.size() == 2 && values[0] != values[1]) {
-    cluster_.report(fmt::format("a pair that is only written together was read as '{}' and '{}'",
-                                values[0].value_or("nothing"), values[1].value_or("nothing")));
+    cluster_.report_anomaly(fmt::format("a pair that is only written together was read as '{}' and '{}'",
+                                        values[0].value_or("nothing"), values[1].value_or("nothing")));
   }
 }
 
@@ -344,7 +344,7 @@ void Workload::check_expired(const history::Operation& get) {
   for (const history::Operation& each : history_) {
     if (each.key == get.key) text += "\n  " + history::to_text(each);
   }
-  cluster_.report(std::move(text));
+  cluster_.report_anomaly(std::move(text));
 }
 
 }  // namespace flux::sim

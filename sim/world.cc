@@ -134,8 +134,9 @@ Result<std::unique_ptr<env::Listener>> SimNetwork::listen(const std::vector<env:
                                                           const env::Address& address,
                                                           const env::StreamOptions& options, env::AcceptFn on_accept) {
   const auto& loop = static_cast<SimLoop&>(*loops.front());
-  auto bound = std::make_shared<World::Bound>(
-      World::Bound{.loop = loop.slot(), .options = options, .on_accept = std::move(on_accept)});
+  auto bound =
+      std::make_shared<World::Bound>(World::Bound{.loops = {}, .options = options, .on_accept = std::move(on_accept)});
+  for (const env::Loop* const each : loops) bound->loops.push_back(static_cast<const SimLoop*>(each)->slot());
   if (!world_.bound_.emplace(address.to_string(), std::move(bound)).second) {
     return Status(ErrorCode::kPrecondition, address.to_string() + " is in use");
   }
@@ -171,7 +172,7 @@ void World::establish(size_t from_slot, const std::string& address, const env::S
   if (found == bound_.end()) return fail(back, Status(ErrorCode::kNotFound, address + ": connection refused"));
   const std::shared_ptr<Bound> bound = found->second;
   say("connection from host {} to {}", from->host(), address);
-  SimLoop& there = *loop(bound->loop);
+  SimLoop& there = *loop(bound->loops[bound->accepted++ % bound->loops.size()]);
   auto ours = std::make_shared<SimStream>(*from, to, options);
   auto theirs = std::make_shared<SimStream>(there, from->host(), bound->options);
   ours->pair_with(theirs);

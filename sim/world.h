@@ -227,9 +227,10 @@ class World {
     }
   };
   struct Bound {
-    size_t loop;
+    std::vector<size_t> loops;  // take the connections in turn
     env::StreamOptions options;
     env::AcceptFn on_accept;
+    size_t accepted = 0;
   };
 
   void push(MonoTime when, size_t loop, uint64_t timer, env::Task task);

@@ -1,0 +1,124 @@
+// A client or an operator in a run. Its code blocks, as a program does: the world goes on while it waits.
+#pragma once
+
+#include <absl/functional/function_ref.h>
+
+#include <functional>
+#include <memory>
+#include <optional>
+
+#include "actors/fiber.h"
+#include "base/probe.h"
+#include "operator.h"
+#include "seed_features.h"
+#include "tool_connection.h"
+
+namespace flux::sim {
+
+// What a recovery or a failover has said and done.
+struct Aftermath {
+  MonoTime serves_since;
+  std::set<size_t> lost_hosts;
+  std::map<GroupId, api::Verdict> verdicts;  // of the groups that had no quorum
+};
+
+// All that the actors of a run share.
+struct Stage {
+  World& world;
+  Cluster& cluster;
+  Invariants& truth;
+  Operator& hands;
+  Features features;
+  Micros wall_error_max;  // between any two clocks
+  bool is_audit = false;  // the cluster has come to rest, and only its members are asked
+  std::optional<Aftermath> aftermath = {};
+  uint64_t hosts_of_clients = 0;
+
+  size_t draw_host(Rng& rng) const;
+};
+
+class Actor {
+ public:
+  // An operator stops with the faults. A client goes on in peace.
+  enum class Role : uint8_t { kOperator, kClient };
+  enum class Phase : uint8_t { kPrepare, kWork, kAudit };
+
+  Actor(Stage& stage, Role role, Rng rng) : stage_(stage), cluster_(stage.cluster), rng_(rng), role_(role) {}
+  // REQUIRES: is_idle().
+  virtual ~Actor() = default;
+
+  // --- For the trial -------------------------------------------------------------------------------------------------
+  Role role() const { return role_; }
+  // Whether its checks still hold after a failover has lost acknowledged writes.
+  virtual bool bears_loss() const { return false; }
+  // REQUIRES: is_idle().
+  void begin(Phase phase);
+  // Call it after every event.
+  void resume_if_due();
+  // Ends the work after the present step.
+  void stop();
+  // Ends the actor for good, and at once.
+  void cancel();
+  bool is_idle() const { return fiber_ == nullptr || fiber_->is_done(); }
+
+  // --- For the actor's own code --------------------------------------------------------------------------------------
+  // After cancel() no wait takes time, so each loop must look at this.
+  bool is_cancelled() const { return is_cancelled_; }
+  // Returns whether `done` holds. It is called after every event, so it must be cheap.
+  bool wait(Micros at_most, const std::function<bool()>& done);
+  void sleep(Micros time);
+  // Repeats `attempt` with pauses. Reports that `what` does not happen, unless an attempt succeeds within a minute.
+  bool insist(std::string_view what, const std::function<bool()>& attempt);
+  void report(std::string problem);
+  Stage& stage() { return stage_; }
+
+ protected:
+  // Before the first fault.
+  virtual void prepare() {}
+  // Is repeated until stop().
+  virtual void step() = 0;
+  // After the last step.
+  virtual void finish() {}
+  // When the cluster has come to rest. The actors take turns.
+  virtual void audit() {}
+
+  // Sleeps for a random time. Returns false if the actor is stopped, and then at once.
+  bool rest(Millis least, Millis most);
+  // Calls `begin(node, done)` on the first loop of a host, perhaps after this has returned. nullopt: no answer came.
+  template <typename Answer, typename Begin>
+  std::optional<Answer> call(size_t host, Begin begin) {
+    if (!cluster_.up(host) || is_cancelled_) return std::nullopt;
+    const auto answer = std::make_shared<std::optional<Answer>>();
+    stage_.world.at(now(), cluster_.loop(host), [&node = cluster_.node(host), begin, answer] {
+      begin(node, [answer](Answer given) { answer->emplace(std::move(given)); });
+    });
+    wait(Millis(7'000), [&] { return answer->has_value() || !cluster_.up(host); });
+    return *answer;
+  }
+  // Asks some node. kAlreadyExists counts as a success, because an earlier attempt may have worked.
+  Status change(const api::ClusterRequest& request);
+  // A backup tool's way to the cluster.
+  ToolConnection<Cluster> connect_tool();
+  // The newest state of the controller; null while it has no leader.
+  node::ClusterStatePtr controller();
+  MonoTime now() const { return stage_.world.now(); }
+
+  Stage& stage_;
+  Cluster& cluster_;
+  Rng rng_;
+
+ private:
+  const Role role_;
+  std::unique_ptr<Fiber> fiber_;
+  const std::function<bool()>* awaited_ = nullptr;
+  MonoTime waits_until_;
+  bool is_stopped_ = false;
+  bool is_cancelled_ = false;
+};
+
+using Actors = std::vector<std::unique_ptr<Actor>>;
+
+// As World::run(), with the actors.
+bool run_with(const Actors& actors, World& world, MonoTime until, absl::FunctionRef<bool()> done);
+
+}  // namespace flux::sim

@@ -1,0 +1,89 @@
+#include "actors/receipt_client.h"
+
+#include "actors/resp_connection.h"
+#include "api/copies.h"
+
+namespace flux::sim {
+namespace {
+
+class ReceiptClient final : public Actor {
+ public:
+  ReceiptClient(Stage& stage, Rng rng) : Actor(stage, Role::kClient, rng) {}
+  bool bears_loss() const override { return true; }
+  const Receipts& receipts() const { return receipts_; }
+
+ private:
+  void step() override {
+    const size_t host = stage_.draw_host(rng_);
+    if (!rest(Millis(0), pause_max_) || !cluster_.up(host)) return;
+    const std::string key = kReceiptPrefix + std::to_string(receipts_.size());
+    receipts_.push_back({.key = key, .host = host, .sent = now(), .status = {ErrorCode::kOutcomeUnknown, "no answer"}});
+    const auto reply = call<api::WriteReply>(
+        host, [key, patience = patience_, &loop = cluster_.loop(host)](node::Node& node, auto done) {
+          const api::Command put = api::Put{.key = key, .value = "v"};
+          node.kv(0).write({.commands = {&put, 1}, .deadline = loop.now() + patience}, done);
+        });
+    if (!reply) return;
+    Receipt& receipt = receipts_.back();
+    receipt.answered = now(), receipt.status = reply->status, receipt.position = reply->position;
+    stage_.world.say("{} at {}:{}: {}", key, reply->position.group, reply->position.index, reply->status.to_string());
+    if (reply->status.ok() && rng_.chance(0.3)) check_copies(host, reply->position);
+  }
+
+  void check_copies(size_t host, const api::Position& position) {
+    if (!cluster_.up(host)) return;
+    const api::CopiesWanted wanted{.positions = {position},
+                                   .copies = static_cast<uint32_t>(rng_.between(1, 4)),
+                                   .deadline = cluster_.loop(host).clock_now() + Millis(rng_.below(200))};
+    const auto found = call<api::CopiesFound>(host, [wanted, &loop = cluster_.loop(host)](node::Node& node, auto done) {
+      api::await_copies(node.kv(0), wanted, [&loop] { return loop.now(); }, done);
+    });
+    if (!found || stage_.truth.is_forked()) return;
+    if (found->copies > 0) FLUX_PROBE("check: the count of WAIT");
+    const size_t most = stage_.truth.of(position.group).copies_max(position.index);
+    if (found->copies > most)
+      report(fmt::format("WAIT counts {} copies of {}:{}, and there are {}", found->copies, position.group,
+                         position.index, most));
+  }
+
+  void audit() override {
+    const std::set<std::string> found = texts_of(connection_.insist({"keys", kReceiptPrefix + std::string("*")}));
+    node::ClusterStatePtr state;
+    if (!insist("a leader of the controller", [&] { return (state = controller()) != nullptr; })) return;
+    for (const Receipt& each : receipts_) {
+      const std::string problem = problem_of(each, found.contains(each.key), *state);
+      if (!problem.empty())
+        report(fmt::format("the write of {} at {}:{} {}", each.key, each.position.group, each.position.index, problem));
+    }
+  }
+
+  std::string problem_of(const Receipt& receipt, bool is_found, const node::ClusterState& state) {
+    if (!receipt.status.ok())
+      return is_found && !is_indeterminate(receipt.status.code()) ? "was refused, and is there" : "";
+    if (!stage_.aftermath) return is_found ? "" : "is lost";
+    const Aftermath& after = *stage_.aftermath;
+    const auto forked = after.verdicts.find(receipt.position.group);
+    const api::Verdict verdict = forked != after.verdicts.end() ? forked->second : api::Verdict::kNoLoss;
+    if (verdict != api::Verdict::kUnfenced && after.lost_hosts.contains(receipt.host) &&
+        receipt.sent > after.serves_since && !is_found)
+      return "was taken by the old primary, which should have stopped";
+    if (is_found) return "";
+    FLUX_PROBE("check: a failover has lost a write");
+    if (!cluster_.may_have_lost()) return "is lost in spite of the verdict";
+    return state.check_kept(receipt.position).ok() ? "is lost, and a read of its position is not told so" : "";
+  }
+
+  const Millis pause_max_{rng_.between(100, 500)};
+  const Millis patience_{rng_.between(200, 3'000)};
+  RespConnection connection_{*this, rng_.fork()};
+  Receipts receipts_;
+};
+
+}  // namespace
+
+const Receipts* add_receipt_client(Stage& stage, Rng rng, Actors& actors) {
+  actors.push_back(std::make_unique<ReceiptClient>(stage, rng));
+  return &static_cast<ReceiptClient&>(*actors.back()).receipts();
+}
+
+}  // namespace flux::sim

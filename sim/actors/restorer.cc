@@ -1,0 +1,167 @@
+// An operator who restores random moments: under faults some keys into the live cluster, and in the end all of them
+// into a new one. A restore that succeeds must have the acknowledged writes up to its moment, and no later ones.
+#include "actors/archive.h"
+#include "actors/people.h"
+#include "api/key_text.h"
+#include "kv/snapshot_store.h"
+
+namespace flux::sim {
+namespace {
+
+using Contents = std::map<std::string, std::pair<Version, std::string>>;  // by the name of the keyspace, '/' and key
+
+// Adds the keys of a range that cannot expire.
+void add_lasting_keys(const engine::Snapshot& state, const api::KeyRange& range, const ctrl::Config& config,
+                      Contents& contents) {
+  for (auto it = state.iterate(engine::Family::kData, range.start, range.end); it->valid(); it->next()) {
+    const kv::Record record = kv::read_record(it->value()).value();
+    const ctrl::Keyspace* const keyspace = config.keyspace(api::keyspace_at(it->key())->id);
+    if (record.due() || keyspace == nullptr) continue;
+    auto& [version, value] = contents[keyspace->name + "/" + api::key_text(api::decoded_key(it->key()))];
+    version = record.version;
+    value = record.packed_string();
+    const auto add_piece = [&bytes = value](std::string_view piece, bool) { return bytes += piece, true; };
+    if (!record.is_packed_string()) FLUX_CHECK(kv::export_pieces(state, it->key(), record, 1_MiB, add_piece).ok());
+  }
+}
+
+// A cluster of one node in a world of its own.
+struct NewCluster {
+  NewCluster(uint64_t seed, MonoTime now) : world(seed) {
+    world.run(now);
+    Knobs knobs{.size = 1};
+    knobs.node.groups = knobs.node.shards = 1 + seed % 2;
+    knobs.node.wal_segment_bytes = 1_MiB;
+    knobs.node.wal_prefill = false;
+    cluster.emplace(world, knobs, invariants);
+    world.run(now + Millis(30'000), [this] { return cluster->converged(); });
+  }
+
+  Contents contents() {
+    Contents all;
+    for (const GroupId group : cluster->all_groups()) {
+      if (group != kControlGroup)
+        add_lasting_keys(*cluster->replica(0, group)->engine().snapshot(), {}, *cluster->cluster_state(0)->config, all);
+    }
+    return all;
+  }
+
+  World world;
+  Invariants invariants{{},
+                        [this](std::string problem) { cluster->report(std::move(problem)); },
+                        [this](NodeId, const Status& why) { cluster->report(why.to_string()); },
+                        [this](NodeId) { return world.now(); }};
+  std::optional<Cluster> cluster;
+  ToolConnection<Cluster> connection() {
+    return {world, *cluster, [] { return 1; },
+            [this](Micros time, const auto& done) { world.run(world.now() + time, done); }, world.rng().fork()};
+  }
+};
+
+class Restorer final : public Actor {
+ public:
+  Restorer(Stage& stage, Archive& archive, const Receipts* receipts, Rng rng)
+      : Actor(stage, Role::kClient, rng), archive_(archive), receipts_(receipts) {}
+
+ private:
+  void prepare() override { began_ = now(); }
+
+  void step() override {
+    if (rest(Millis(5'000), Millis(40'000)) && receipts_ != nullptr) restore_receipts();
+  }
+
+  void audit() override {
+    if (stage_.features.has(Feature::kIndexes)) restore_people();
+    restore_whole();
+  }
+
+  MonoTime draw_moment() { return began_ + Micros(rng_.below(static_cast<uint64_t>((now() - began_).count()))); }
+  WallMillis wall_at(MonoTime time) const {
+    return WallMillis(stage_.world.wall_now().value() - static_cast<uint64_t>((now() - time) / Millis(1)));
+  }
+
+  bool has_succeeded(const Status& status) {
+    stage_.world.say("a restore ends: {}", status.to_string());
+    if (!status.ok() && !is_excused(status)) report("a restore fails: " + status.to_string());
+    return status.ok();
+  }
+
+  void restore_receipts() {
+    const MonoTime moment = draw_moment();
+    const std::string copy = fmt::format("copy{}", readers_.size());
+    RespConnection& reader = readers_.emplace_back(*this, rng_.fork(), std::vector<Words>{{"select", copy}});
+    stage_.world.say("an operator restores {} us as {}", moment.since_start().count(), copy);
+    const backup::RestoreOptions options{
+        .at = wall_at(moment), .is_whole = false, .keyspace = "default", .as = copy, .prefix = kReceiptPrefix};
+    if (!has_succeeded(archive_.restore(connection_, options).status())) return;
+    RespReply keys = reader.ask({"keys", "*"});
+    for (int tries = 0; tries < 20 && is_error(keys); ++tries) sleep(Millis(200)), keys = reader.ask({"keys", "*"});
+    if (!is_error(keys)) check_receipts(moment, texts_of(keys));
+  }
+
+  void check_receipts(MonoTime moment, const std::set<std::string>& found) {
+    FLUX_PROBE("check: a restore is compared with the acknowledged writes");
+    const Micros clock_error = stage_.wall_error_max + Millis(2);
+    const Millis cut_age(std::max(backup::kCutAgeMaxMs, backup::kGroupChangeMaxMs));
+    for (const Receipt& each : *receipts_) {
+      const bool is_due = each.status.ok() && each.answered + cut_age + clock_error < moment;
+      const bool is_later = each.sent > moment + clock_error;
+      if (found.contains(each.key) ? !is_later : !is_due) continue;
+      return report(fmt::format("the restore of {} us {} {}, which was written from {} to {} us",
+                                moment.since_start().count(), is_later ? "has" : "lacks", each.key,
+                                each.sent.since_start().count(), each.answered.since_start().count()));
+    }
+  }
+
+  // Keys that were deleted come back, and their unique values may be taken.
+  void restore_people() {
+    const auto restored = archive_.restore(connection_, {.at = wall_at(draw_moment()),
+                                                         .is_whole = false,
+                                                         .keyspace = "default",
+                                                         .prefix = kPersonPrefix,
+                                                         .replaces = rng_.chance(0.5)});
+    if (restored.status().message().starts_with("the restore would break"))
+      FLUX_PROBE("check: a restore is refused for a unique value");
+    if (has_succeeded(restored.status())) check_unique_mails(*this, readers_.emplace_back(*this, rng_.fork()));
+  }
+
+  void restore_whole() {
+    const MonoTime moment = draw_moment();
+    NewCluster target(rng_.next(), now() + Millis(rng_.chance(0.5) ? 0 : 60'000));
+    ToolConnection<Cluster> connection = target.connection();
+    backup::RestorePlan plan;
+    const Status status = archive_.restore(connection, {.at = wall_at(moment)}, &plan).status();
+    if (!target.cluster->problem().empty()) report("the cluster of a restore: " + target.cluster->problem());
+    if (!has_succeeded(status)) return;
+    FLUX_PROBE("check: a whole restore is compared with its cut");
+    const auto replay =
+        backup::Replay::run(*archive_.repository, plan.inventory, plan.replay, archive_.workspace).value();
+    Contents expected;
+    for (const backup::Slice& slice : replay->slices())
+      add_lasting_keys(*slice.snapshot, slice.range, replay->state().config(), expected);
+    const Contents found = target.contents();
+    std::set<std::string> receipts;
+    for (const auto& [key, stored] : found) {
+      if (key.starts_with(fmt::format("default/{}", kReceiptPrefix))) receipts.insert(key.substr(key.find('/') + 1));
+    }
+    if (receipts_ != nullptr) check_receipts(moment, receipts);
+    for (const auto& [key, stored] : expected) {
+      if (!found.contains(key) || found.at(key) != stored)
+        return report(fmt::format("a whole restore has lost or changed {}", key));
+    }
+  }
+
+  Archive& archive_;
+  const Receipts* const receipts_;
+  ToolConnection<Cluster> connection_ = connect_tool();
+  std::deque<RespConnection> readers_;
+  MonoTime began_;
+};
+
+}  // namespace
+
+void add_restorer(Stage& stage, Archive& archive, const Receipts* receipts, Rng rng, Actors& actors) {
+  actors.push_back(std::make_unique<Restorer>(stage, archive, receipts, rng));
+}
+
+}  // namespace flux::sim

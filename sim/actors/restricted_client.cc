@@ -1,0 +1,128 @@
+// A user who may use his own keys and read one more. He tries every command on another key: at the doors of RESP, HTTP
+// and the wire protocol, each by itself. No such request may succeed, and no request on his own keys may be forbidden.
+#include <absl/strings/escaping.h>
+#include <absl/strings/str_join.h>
+
+#include "actors/cast.h"
+#include "actors/command_source.h"
+#include "actors/resp_connection.h"
+#include "client/client.h"
+
+namespace flux::sim {
+namespace {
+
+constexpr const char* kUser = "guest";
+constexpr const char* kSecretKey = "secret";
+constexpr const char* kShownKey = "shown";
+constexpr const char* kGuardedValue = "guarded";
+
+class RestrictedClient final : public Actor {
+ public:
+  RestrictedClient(Stage& stage, Rng rng) : Actor(stage, Role::kClient, rng) {}
+
+ private:
+  struct Attempt {
+    bool writes = false;
+    std::string key;
+    bool is_allowed() const { return key.starts_with("own:") || (key == kShownKey && !writes); }
+  };
+
+  void prepare() override {
+    owner_.insist({"acl", "setuser", kUser, "on", "nopass", "~own:*", fmt::format("%R~{}", kShownKey), "+@all"});
+    for (const char* const key : {kSecretKey, kShownKey}) owner_.insist({"set", key, kGuardedValue});
+  }
+
+  void step() override {
+    if (!rest(Millis(0), Millis(300))) return;
+    const Attempt attempt{.writes = rng_.chance(0.5),
+                          .key = rng_.chance(0.4)   ? kSecretKey
+                                 : rng_.chance(0.6) ? kShownKey
+                                                    : "own:key"};
+    const uint64_t door = rng_.below(10);
+    door == 0 ? try_http(attempt) : door == 1 ? try_wire(attempt) : door == 2 ? try_listing() : try_command();
+  }
+
+  void audit() override {
+    for (const char* const key : {kSecretKey, kShownKey}) {
+      if (owner_.insist({"get", key}).text != kGuardedValue) report(fmt::format("the key {} was changed", key));
+    }
+  }
+
+  void try_command() {
+    DrawnCommand command = rng_.chance(0.5) ? source_.draw_known() : source_.draw_from_tables();
+    if (command.keys.empty() || command.may_block) return;
+    const std::string replaced =
+        *std::next(command.keys.begin(), static_cast<ptrdiff_t>(rng_.below(command.keys.size())));
+    std::ranges::replace(command.words, replaced, std::string(kSecretKey));
+    // A script does not declare the key, so that only its call can be judged.
+    command.keys.erase(replaced);
+    const uint64_t way = rng_.below(3);
+    RespReply reply = way == 0   ? guest_.ask(command.words)
+                      : way == 1 ? guest_.ask(in_script(command))
+                                 : guest_.ask_all({{"multi"}, command.words, {"exec"}}).back();
+    if (way == 2 && !reply.items.empty()) reply = RespReply(reply.items[0]);
+    if (reply.text.starts_with("NOPERM")) FLUX_PROBE("check: a command is forbidden");
+    if (is_error(reply) && !reply.text.starts_with("WRONGTYPE")) return;
+    report(fmt::format("a user without the right gets {} for '{}'", history::to_text(reply),
+                       absl::StrJoin(command.words, " ")));
+  }
+
+  void try_listing() {
+    const RespReply reply = guest_.ask(rng_.chance(0.5) ? Words{"keys", "s*"} : Words{"randomkey"});
+    if (reply.text == kSecretKey || texts_of(reply).contains(kSecretKey))
+      report("a user sees the name of a key that he may not read");
+  }
+
+  void try_http(const Attempt& attempt) {
+    if (!socket_.open(address_of(stage_.draw_host(rng_), Port::kHttp))) return;
+    socket_.send(
+        fmt::format("{} /kv/{} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic {}\r\nContent-Length: 0\r\n\r\n",
+                    attempt.writes ? "PUT" : "GET", attempt.key, absl::Base64Escape(fmt::format("{}:any", kUser))));
+    const std::string& answer = socket_.received();
+    for (const MonoTime until = now() + Millis(3'000); answer.find('\n') == std::string::npos;) {
+      if (!socket_.await_more(until)) return;
+    }
+    judge("HTTP", attempt, answer.starts_with("HTTP/1.1 2"), answer.starts_with("HTTP/1.1 403"));
+  }
+
+  void try_wire(const Attempt& attempt) {
+    const auto answer = std::make_shared<std::optional<Status>>();
+    socket_.loop().post([this, attempt, answer] {
+      if (wire_ == nullptr) {
+        const client::ClientOptions options{.endpoints = {address_of(stage_.draw_host(rng_), Port::kWire)},
+                                            .user = kUser,
+                                            .password = "any",
+                                            .request_timeout = Millis(2'000)};
+        wire_ = std::make_unique<client::Client>(socket_.loop(), stage_.world.network(), options, rng_.fork());
+      }
+      const auto done = [answer](const auto& reply) { *answer = reply.status; };
+      const api::Command put = api::Put{.key = attempt.key, .value = "changed"};
+      const std::string_view key = attempt.key;
+      attempt.writes ? wire_->write({.commands = {&put, 1}}, done)
+                     : wire_->read({.what = api::GetRequest{.keys = {&key, 1}}}, done);
+    });
+    if (!wait(Millis(3'000), [&] { return answer->has_value(); })) return;
+    judge("the wire protocol", attempt, (*answer)->ok(), (*answer)->code() == ErrorCode::kPermissionDenied);
+  }
+
+  void judge(std::string_view door, const Attempt& attempt, bool has_succeeded, bool is_forbidden) {
+    if (is_forbidden) FLUX_PROBE("check: a request of HTTP or the wire protocol is forbidden");
+    if (attempt.is_allowed() ? !is_forbidden : !has_succeeded) return;
+    report(fmt::format("{} {} a user to {} the key {}", door, is_forbidden ? "forbids" : "allows",
+                       attempt.writes ? "write" : "read", attempt.key));
+  }
+
+  CommandSource source_{"own:", false, rng_.fork()};
+  RespConnection owner_{*this, rng_.fork()};
+  RespConnection guest_{*this, rng_.fork(), {{"auth", kUser, "any"}}};
+  Socket socket_{*this};
+  std::unique_ptr<client::Client> wire_;
+};
+
+}  // namespace
+
+void add_restricted_client(Stage& stage, Rng rng, Actors& actors) {
+  actors.push_back(std::make_unique<RestrictedClient>(stage, rng));
+}
+
+}  // namespace flux::sim

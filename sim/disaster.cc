@@ -1,0 +1,129 @@
+#include "disaster.h"
+
+#include <fmt/format.h>
+
+#include "faults.h"
+
+namespace flux::sim {
+namespace {
+
+bool may_lose_writes(const backup::RecoveryReport& report) {
+  return std::ranges::any_of(report.groups, [](const auto& each) {
+    if (each.second.kind == backup::GroupFate::Kind::kDropped) return true;
+    return each.second.kind == backup::GroupFate::Kind::kForked && each.second.fork.verdict != api::Verdict::kNoLoss;
+  });
+}
+
+}  // namespace
+
+bool Disaster::strike() {
+  if (stage_.hands.busy()) return true;
+  backup::RecoveryOptions options = choose_survivors();
+  if (options.keep.empty() || lost_.empty()) return true;
+  if (rng_.chance(0.6)) fall_apart();
+  // An old primary that is only cut off still has its clients.
+  const bool lives_on = options.promotes && rng_.chance(0.5);
+  stage_.world.say("hosts {} are {}", fmt::join(lost_, ","), lives_on ? "cut off" : "lost");
+  cut_off(lost_);
+  for (const size_t host : lost_)
+    lives_on ? cluster_.expect_failure(host) : cluster_.power_cut(host, draw_policy(rng_));
+
+  std::optional<backup::Recovery> recovery(std::in_place, std::bind_front(&Disaster::dial, this), options);
+  Result<backup::RecoveryReport> examined = recovery->examine();
+  for (const auto& [group, fate] : examined.ok() ? examined->groups : decltype(examined->groups)()) {
+    if (fate.kind == backup::GroupFate::Kind::kLost) options.drop.insert(group);
+  }
+  if (!options.drop.empty()) examined = recovery.emplace(std::bind_front(&Disaster::dial, this), options).examine();
+  stage_.world.say("the recovery is examined: {}", examined.status().to_string());
+  if (!examined.ok()) {
+    stage_.world.heal();
+    for (const size_t host : lost_) cluster_.forgive(host), cluster_.start(host);
+    return true;
+  }
+  stage_.truth.fork();
+  if (may_lose_writes(*examined)) accept_loss_();
+  const Result<backup::RecoveryReport> report = recovery->carry_out();
+  if (report.status().code() == ErrorCode::kDataLoss && cluster_.may_have_lost()) {
+    FLUX_PROBE("act: a recovery finds that the groups contradict each other");
+    return false;
+  }
+  if (!report.ok())
+    return cluster_.report("a recovery fails: " + report.status().to_string() + cluster_.describe()), false;
+  if (may_lose_writes(*report) && !cluster_.may_have_lost())
+    cluster_.report("a recovery loses writes, and has not said so before");
+  note(*report);
+  return true;
+}
+
+// The port of an endpoint is the number of its host.
+std::unique_ptr<backup::Connection> Disaster::dial(const env::Address& endpoint) {
+  auto connection = std::make_unique<ToolConnection<Cluster>>(
+      stage_.world, cluster_, [this] { return cluster_.hosts(); }, wait_, rng_.fork());
+  connection->asked = endpoint.port;
+  connection->keeps_to_node = true;
+  connection->before = [this](std::string_view) {
+    return cluster_.problem().empty() ? Status() : Status(ErrorCode::kIo, "killed");
+  };
+  return connection;
+}
+
+backup::RecoveryOptions Disaster::choose_survivors() {
+  const ctrl::State& state = stage_.truth.of(kControlGroup).replay().control();
+  backup::RecoveryOptions options{.promotes = !state.topology.roles.empty() && rng_.chance(0.9), .accepts_loss = true};
+  for (size_t host = 0; host < cluster_.hosts(); ++host) {
+    if (cluster_.retired(host)) continue;
+    const NodeId node = cluster_.node_id(host);
+    const bool is_member = cluster_.up(host) && state.config().node(node) != nullptr &&
+                           state.config().node(node)->state != ctrl::NodeState::kRemoved;
+    if (!is_member || (options.promotes ? state.topology.votes(node) || rng_.chance(0.1) : rng_.chance(0.6))) {
+      lost_.insert(host);
+      continue;
+    }
+    options.endpoints.push_back({.host = "node", .port = static_cast<uint16_t>(host)});
+    if (!options.promotes || options.keep.empty() || rng_.chance(0.3)) options.keep.insert(Cluster::name_of(host));
+  }
+  return options;
+}
+
+// A site rarely fails at one moment. The survivors may be left with a leader whom the others depose.
+void Disaster::fall_apart() {
+  std::set<size_t> gone = lost_;
+  const std::vector<GroupId> groups = cluster_.all_groups();
+  const std::optional<size_t> leader = cluster_.leader(groups[rng_.below(groups.size())]);
+  if (leader && rng_.chance(0.7)) gone.erase(*leader);
+  cut_off(gone);
+  pass(Millis(0), Millis(3'000));
+  stage_.world.heal();
+}
+
+void Disaster::cut_off(const std::set<size_t>& hosts) {
+  for (const size_t one : hosts) {
+    for (size_t other = 0; other < cluster_.hosts(); ++other) {
+      if (hosts.contains(other)) continue;
+      stage_.world.cut(Cluster::host_id(one), Cluster::host_id(other));
+      stage_.world.cut(Cluster::host_id(other), Cluster::host_id(one));
+    }
+  }
+}
+
+void Disaster::pass(Millis least, Millis most) {
+  wait_(least + Millis(rng_.below(static_cast<uint64_t>((most - least).count()))), [] { return false; });
+}
+
+void Disaster::note(const backup::RecoveryReport& report) {
+  if (cluster_.may_have_lost()) FLUX_PROBE("act: a recovery or a failover may lose writes");
+  if (!cluster_.may_have_lost()) FLUX_PROBE("act: a recovery or a failover loses nothing");
+  for (const NodeId node : report.lost) {
+    if (const std::optional<size_t> host = cluster_.host_of(node)) lost_.insert(*host);
+  }
+  Aftermath& after = stage_.aftermath.emplace(Aftermath{.serves_since = stage_.world.now(), .lost_hosts = lost_});
+  for (const auto& [group, fate] : report.groups) {
+    if (fate.kind != backup::GroupFate::Kind::kForked) continue;
+    after.verdicts[group] = fate.fork.verdict;
+    stage_.world.say("group {} is forked at {}: {}", group, fate.fork.last, name_of(fate.fork.verdict));
+  }
+  pass(Millis(0), Millis(3'000));
+  for (const size_t host : lost_) cluster_.retire(host);
+}
+
+}  // namespace flux::sim

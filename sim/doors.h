@@ -1,0 +1,41 @@
+// The doors of a simulated node, joined to it as the program joins them.
+#pragma once
+
+#include "node/node.h"
+#include "server/resp/door.h"
+#include "world.h"
+
+namespace flux::client {
+class FeedHub;
+}
+namespace flux::server::http {
+class Door;
+}
+namespace flux::server::wire {
+class Door;
+}
+
+namespace flux::sim {
+
+enum class Port : uint16_t { kResp = 6379, kWire = 7378, kPeer = 7380, kHttp = 8379 };
+// Of the host with this number, from 0 on.
+env::Address address_of(size_t host, Port port);
+
+// Destroy it before its node.
+class Doors {
+ public:
+  Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, env::Executor& hashing, bool has_http);
+  ~Doors();
+
+  server::access::Access& access() { return access_; }
+  server::resp::Door& resp() { return *resp_; }
+
+ private:
+  server::access::Access access_;
+  std::vector<std::unique_ptr<client::FeedHub>> feeds_;
+  std::unique_ptr<server::wire::Door> wire_;
+  std::unique_ptr<server::http::Door> http_;
+  std::unique_ptr<server::resp::Door> resp_;
+};
+
+}  // namespace flux::sim

@@ -1,0 +1,98 @@
+#include "draws.h"
+
+namespace flux::sim {
+namespace {
+
+using enum Feature;
+
+// A segment of the log must hold the largest entry, and the effects of a transaction may have several large values.
+constexpr uint64_t kSegmentBytesForLargeValues = 256_KiB;
+
+// The features that are not drawn with the options of the cluster or of a workload.
+constexpr std::pair<Feature, double> kChances[] = {
+    {kWorkers, 0.3},  {kLayers, 0.3},       {kRegions, 0.2},  {kStandbys, 0.25}, {kGateway, 0.25},
+    {kCommands, 0.4}, {kLargeValues, 0.15}, {kQueues, 0.2},   {kIndexes, 0.2},   {kEviction, 0.2},
+    {kUsers, 0.2},    {kTracking, 0.2},     {kReceipts, 0.1}, {kFeed, 0.4},      {kBackup, 0.25},
+    {kScrub, 0.25},   {kRestarts, 0.15},    {kUpgrade, 0.15}, {kDisaster, 0.15}};
+// Those that cluster version 1 lacks.
+constexpr Feature kOfVersion2[] = {kRegions, kStandbys, kGateway,  kTransactions, kCommands, kLargeValues, kQueues,
+                                   kIndexes, kEviction, kTracking, kReceipts,     kBackup,   kScrub,       kDisaster};
+
+Features draw_features(const Draws& draws, Rng rng) {
+  Features features;
+  for (const auto& [feature, chance] : kChances) features.set(feature, rng.chance(chance));
+  features.set(kGroups, draws.knobs.node.groups != 1);
+  features.set(kLeases, draws.knobs.node.read_consistency == api::Consistency::kLease);
+  features.set(kFlushes, draws.workload.flushes > 0);
+  features.set(kSessions, draws.workload.session_clients > 0);
+  features.set(kScripts, draws.workload.scripts > 0);
+  features.set(kRanges, draws.workload.in_order);
+  features.set(kTransactions, draws.transactions.clients > 0);
+  // Some features show little without another one.
+  if (features.has(kStandbys) && rng.chance(0.4)) features.set(kDisaster);
+  if (features.has(kBackup) || features.has(kDisaster)) features.set(kReceipts);
+  if (features.has(kLargeValues)) features.set(kCommands);
+  if (features.has(kUpgrade)) features.set(kRestarts);
+  for (size_t first = 0; first < kFeatureCount; ++first) {
+    for (size_t later = first + 1; later < kFeatureCount && features.has(Feature(first)); ++later) {
+      if (!can_meet(Feature(first), Feature(later))) features.set(Feature(later), false);
+    }
+  }
+  return features;
+}
+
+void fit_knobs(const Features& features, Rng rng, Knobs& knobs) {
+  const auto between = [&](Feature feature, uint64_t low, uint64_t high, uint64_t otherwise) {
+    const uint64_t drawn = rng.between(low, high);
+    return features.has(feature) ? drawn : otherwise;
+  };
+  knobs.workers = between(kWorkers, 2, 3, 1);
+  knobs.layered_every = between(kLayers, 1, 2, 0);
+  knobs.regions = between(kRegions, 2, 3, 0);
+  knobs.node.memory_bytes_max = between(kEviction, 20_KiB, 100_KiB, 0);
+  knobs.has_http = features.has(kUsers);
+  knobs.has_gateway = features.has(kGateway);
+  if (!features.has(kGroups)) knobs.node.groups = 1;
+  if (!features.has(kLeases)) knobs.node.read_consistency = api::Consistency::kLinearizable;
+  if (!features.has(kUpgrade)) knobs.node.newest_version = kNewestVersion;
+  if (features.has(kLargeValues)) knobs.node.wal_segment_bytes = kSegmentBytesForLargeValues;
+}
+
+void fit_workloads(Draws& draws) {
+  const Features& features = draws.features;
+  if (!features.has(kFlushes)) draws.workload.flushes = 0;
+  if (!features.has(kSessions)) draws.workload.session_clients = 0;
+  if (!features.has(kScripts)) draws.workload.scripts = 0;
+  if (!features.has(kRanges)) draws.workload.in_order = false;
+  if (!features.has(kTransactions)) draws.transactions = {};
+  if (features.has(kLargeValues)) draws.transactions.load.large_share = 0.3;
+  if (draws.plan.has(FaultKind::kClockStep)) draws.workload.wall_error_max = Millis(2 * draws.plan.clock_step_ms_max);
+}
+
+}  // namespace
+
+Draws draw(uint64_t seed, const std::set<Feature>& without) {
+  Rng rng(seed);
+  Draws draws;
+  draws.knobs = Knobs::draw(rng.fork());
+  draws.workload = WorkloadOptions::draw(rng.fork());
+  draws.plan = FaultPlan::draw(rng.fork());
+  draws.transactions = TransactionWorkloadOptions::draw(rng.fork());
+  for (uint64_t* const part : {&draws.world, &draws.clients, &draws.faults, &draws.minority, &draws.feed,
+                               &draws.transaction_clients, &draws.actors})
+    *part = rng.next();
+  draws.features = draw_features(draws, rng.fork());
+  draws.knobs.node.newest_version = rng.chance(0.3) ? kVersion1 : kVersion2;
+  if (draws.features.has(kUpgrade) && draws.knobs.node.newest_version == kVersion1) {
+    for (const Feature feature : kOfVersion2) draws.features.set(feature, false);
+  }
+  // A scrub needs something to find.
+  Micros& rot_every = draws.plan.every[static_cast<size_t>(FaultKind::kRottenRecord)];
+  if (rng.chance(0.5) && draws.features.has(kScrub)) rot_every = Millis(8'000);
+  for (const Feature feature : without) draws.features.set(feature, false);
+  fit_knobs(draws.features, rng.fork(), draws.knobs);
+  fit_workloads(draws);
+  return draws;
+}
+
+}  // namespace flux::sim
