@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "api/command_scope.h"
+#include "api/errors.h"
 #include "api/limits.h"
 #include "api/request_codec.h"
 #include "base/probe.h"
@@ -316,6 +317,8 @@ void Replica::confirm_then_answer(ProposedEntry asked) {
     is_confirming_scripts_ = false;
     host_.wake(*this);
     if (!running()) return fail(std::move(asked.waiters), {ErrorCode::kUnavailable, "the replica has stopped"});
+    // This refusal comes at once, so another try would only keep the loop busy.
+    if (api::is_no_replicas(read.status)) return fail(std::move(asked.waiters), read.status);
     // The leader of a later term may have confirmed the read.
     if (!read.status.ok() || core_->term() != term) {
       // All that wait become pending, which sorts them by their arrival.
