@@ -70,7 +70,7 @@ void Actor::report(std::string problem) {
 }
 
 Status Actor::change(const api::ClusterRequest& request) {
-  const auto reply = call<api::ClusterReply>(stage_.draw_host(rng_), [request](node::Node& node, auto done) {
+  const auto reply = call<api::ClusterReply>(stage_.draw_host(rng_), [request](node::Node& node, const auto& done) {
     node.admin(0).change_cluster({.request = request, .expected = {}}, done);
   });
   const Status status = reply ? reply->status : Status(ErrorCode::kOutcomeUnknown, "no answer");

@@ -86,7 +86,7 @@ class Actor {
   bool rest(Millis least, Millis most);
   // Calls `begin(node, done)` on the first loop of a host, perhaps after this has returned. nullopt: no answer came.
   template <typename Answer, typename Begin>
-  std::optional<Answer> call(size_t host, Begin begin) {
+  std::optional<Answer> call(size_t host, const Begin& begin) {
     if (!cluster_.up(host) || is_cancelled_) return std::nullopt;
     const auto answer = std::make_shared<std::optional<Answer>>();
     stage_.world.at(now(), cluster_.loop(host), [&node = cluster_.node(host), begin, answer] {

@@ -17,7 +17,7 @@ RespReply simple(std::string text) { return {.type = Type::kSimple, .text = std:
 RespReply error(std::string code) { return {.type = Type::kError, .text = std::move(code), .items = {}}; }
 RespReply integer(auto number) { return {.type = Type::kInteger, .text = std::to_string(+number), .items = {}}; }
 RespReply score(double number) { return bulk(fmt::format("{}", number)); }
-RespReply array(auto begin, auto end) {
+RespReply array(auto begin, const auto& end) {
   RespReply reply{.type = Type::kArray, .text = {}, .items = {}};
   for (; begin != end; ++begin) reply.items.push_back(bulk(*begin));
   return reply;

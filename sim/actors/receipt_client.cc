@@ -19,7 +19,7 @@ class ReceiptClient final : public Actor {
     const std::string key = kReceiptPrefix + std::to_string(receipts_.size());
     receipts_.push_back({.key = key, .host = host, .sent = now(), .status = {ErrorCode::kOutcomeUnknown, "no answer"}});
     const auto reply = call<api::WriteReply>(
-        host, [key, patience = patience_, &loop = cluster_.loop(host)](node::Node& node, auto done) {
+        host, [key, patience = patience_, &loop = cluster_.loop(host)](node::Node& node, const auto& done) {
           const api::Command put = api::Put{.key = key, .value = "v"};
           node.kv(0).write({.commands = {&put, 1}, .deadline = loop.now() + patience}, done);
         });
@@ -35,9 +35,10 @@ class ReceiptClient final : public Actor {
     const api::CopiesWanted wanted{.positions = {position},
                                    .copies = static_cast<uint32_t>(rng_.between(1, 4)),
                                    .deadline = cluster_.loop(host).clock_now() + Millis(rng_.below(200))};
-    const auto found = call<api::CopiesFound>(host, [wanted, &loop = cluster_.loop(host)](node::Node& node, auto done) {
-      api::await_copies(node.kv(0), wanted, [&loop] { return loop.now(); }, done);
-    });
+    const auto found =
+        call<api::CopiesFound>(host, [wanted, &loop = cluster_.loop(host)](node::Node& node, const auto& done) {
+          api::await_copies(node.kv(0), wanted, [&loop] { return loop.now(); }, done);
+        });
     if (!found || stage_.truth.is_forked()) return;
     if (found->copies > 0) FLUX_PROBE("check: the count of WAIT");
     const size_t most = stage_.truth.of(position.group).copies_max(position.index);

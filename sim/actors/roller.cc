@@ -15,7 +15,7 @@ class Roller final : public Actor {
     if (!is_finalized_ && is_all_upgraded()) finalize();
     const size_t host = next_++ % cluster_.hosts();
     if (!cluster_.up(host) || cluster_.may_fail(host) || cluster_.damaged(host)) return;
-    call<bool>(host, [](node::Node& node, auto done) { node.drain([done] { done(true); }); });
+    call<bool>(host, [](node::Node& node, const auto& done) { node.drain([done] { done(true); }); });
     stage_.world.say("an operator restarts n{}", host + 1);
     cluster_.kill(host);
     cluster_.upgrade(host);
@@ -50,8 +50,8 @@ class Roller final : public Actor {
   }
 
   bool finalize() {
-    const auto status =
-        call<Status>(stage_.draw_host(rng_), [](node::Node& node, auto done) { node.admin(0).finalize_upgrade(done); });
+    const auto status = call<Status>(stage_.draw_host(rng_),
+                                     [](node::Node& node, const auto& done) { node.admin(0).finalize_upgrade(done); });
     if (status) stage_.world.say("finalize: {}", status->to_string());
     is_finalized_ = status && status->ok();
     if (is_finalized_ && !stage_.is_audit && stage_.features.has(Feature::kUpgrade))
@@ -67,7 +67,7 @@ class Roller final : public Actor {
   bool is_ready(size_t host, std::map<GroupId, Index> committed) {
     std::erase_if(committed, [&](const auto& each) { return !is_voter(host, each.first); });
     const auto checks =
-        call<std::vector<api::Check>>(host, [](node::Node& node, auto done) { node.admin(0).readiness(done); });
+        call<std::vector<api::Check>>(host, [](node::Node& node, const auto& done) { node.admin(0).readiness(done); });
     if (!checks || !std::ranges::all_of(*checks, &api::Check::ok)) return false;
     for (const auto& [group, index] : committed) {
       FLUX_PROBE("check: a node is ready after its restart");
