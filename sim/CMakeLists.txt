@@ -37,6 +37,10 @@ if(FLUX_TESTS)
     LABEL sim
     TIMEOUT 1500)
   target_compile_definitions(sim_test PRIVATE FLUX_SIM_REGRESSIONS="${CMAKE_CURRENT_SOURCE_DIR}/regressions")
+  if(NOT FLUX_SANITIZE)
+    # A layer is sealed by the sizes of its allocations, and those of glibc differ from one run to the next.
+    target_link_libraries(sim_test PRIVATE PkgConfig::JEMALLOC)
+  endif()
   flux_test(feed
     SOURCES feed_test.cc
     DEPS client kv env_testing
