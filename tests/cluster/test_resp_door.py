@@ -83,7 +83,8 @@ def test_a_client_that_ends_its_input_gets_its_replies():
 def test_a_slow_request_costs_little():
     """The last bytes of a request arrive one by one. They must not cost more after a long beginning: the server's CPU
     time is compared with that for a short one."""
-    with Cluster(1, flags=["--workers", "1"]) as cluster:
+    # Under ThreadSanitizer the deletion over several groups, which is not measured, takes seconds.
+    with Cluster(1, flags=["--workers", "1", "--request-timeout", "60s"]) as cluster:
         node = cluster.nodes[0]
         pieces = 3000
 
@@ -110,7 +111,8 @@ def test_a_slow_request_costs_little():
                 answered()
                 spent = cpu() - before  # without the deletions
                 connection.sendall(request[-1:])
-                assert connection.recv(100) == b":0\r\n"
+                reply = connection.recv(200)
+                assert reply == b":0\r\n", reply
                 return spent
 
         short, long = cost(300), cost(60_000)
