@@ -13,7 +13,7 @@ namespace {
 
 constexpr size_t kImagesKept = 3;
 constexpr size_t kSectorsKept = 400;
-// What every process claims to use: below each limit but that of the fault memory_full.
+// The memory that every process claims to use: below each limit but that of the fault memory_full.
 constexpr uint64_t kMemoryUsed = 1'000;
 
 std::string ids(const std::vector<NodeId>& nodes) {

@@ -18,7 +18,7 @@ class Door;
 namespace flux::sim {
 
 enum class Port : uint16_t { kResp = 6379, kWire = 7378, kPeer = 7380, kHttp = 8379 };
-// Of the host with this number, from 0 on.
+// Hosts are numbered from 0.
 env::Address address_of(size_t host, Port port);
 
 // Destroy it before its node.

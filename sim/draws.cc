@@ -14,7 +14,7 @@ constexpr std::pair<Feature, double> kChances[] = {
     {kCommands, 0.4}, {kLargeValues, 0.15}, {kQueues, 0.2},   {kIndexes, 0.2},   {kEviction, 0.2},
     {kUsers, 0.2},    {kTracking, 0.2},     {kReceipts, 0.1}, {kFeed, 0.4},      {kBackup, 0.25},
     {kScrub, 0.25},   {kRestarts, 0.15},    {kUpgrade, 0.15}, {kDisaster, 0.15}};
-// Those that cluster version 1 lacks.
+// The features that cluster version 1 lacks.
 constexpr Feature kOfVersion2[] = {kRegions, kStandbys, kGateway,  kTransactions, kCommands, kLargeValues, kQueues,
                                    kIndexes, kEviction, kTracking, kReceipts,     kBackup,   kScrub,       kDisaster};
 

@@ -23,7 +23,7 @@ class Replay {
   // The state hash at a recent index. Only some indexes have one.
   std::optional<uint64_t> hash_at(Index index) const;
   kv::StateMachine& machine() { return machine_; }
-  // Of group 0.
+  // The state of the controller, which is group 0.
   const ctrl::State& control() const { return control_.state(); }
 
   // Checks that every deadline of a key is in the expiry index and nothing else is, and that the number of keys is

@@ -15,7 +15,7 @@
 
 namespace flux::sim {
 
-// What a recovery or a failover has said and done.
+// The outcome of a recovery or a failover, and what it has reported.
 struct Aftermath {
   MonoTime serves_since;
   std::set<size_t> lost_hosts;

@@ -1,4 +1,4 @@
-// What the common commands answer and do, written from Redis's manual. It shares no code with the product, and knows
+// A model of the common commands, written from Redis's manual. It shares no code with the product, and knows
 // neither deadlines nor options, nor any syntax but that of its patterns.
 #pragma once
 
@@ -49,7 +49,7 @@ std::span<const Command> commands();
 RespReply run(const Command& command, Store& store, const Words& words);
 // Whether this command of the model only reads or removes.
 bool adds_nothing(const Words& words);
-// Of an error, only the code counts.
+// Two errors agree if their codes do.
 bool agree(Match match, const RespReply& expected, const RespReply& got);
 
 // The command that reads all of a key whose TYPE is this, and the value that its reply shows.
