@@ -122,6 +122,18 @@ def test_a_scan_goes_on_at_the_new_master():
         assert raw_client(cluster.nodes[0].resp).get("a") == b"2"
 
 
+def test_a_scan_follows_consumer_groups_although_no_event_names_them():
+    with Source() as source, Cluster(1) as cluster:
+        source.run("XADD s 1 a b", "XADD s 2 a b")
+        with Follow(cluster, source.address, "--scan") as follow:
+            follow.wait_caught_up()
+            for command in ("XGROUP CREATE s g 0", "XREADGROUP GROUP g ada STREAMS s >", "XACK s g 1",
+                            "XCLAIM s g eve 0 2", "XAUTOCLAIM s g bob 0 0", "XGROUP DELCONSUMER s g bob",
+                            "XGROUP SETID s g 0", "XSETID s 9", "XGROUP DESTROY s g"):
+                source.run(command)
+                follow.wait_for(command, lambda: is_same(source.port, cluster.nodes[0].resp))
+
+
 def test_keys_are_fetched_from_a_cluster_and_a_cluster_is_scanned():
     flags = "--cluster-enabled", "yes", *FOREIGN
     with Source(*flags) as low, Source(*flags) as high:

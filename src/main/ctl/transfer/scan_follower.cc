@@ -15,6 +15,8 @@ constexpr Micros kRoundEvery = Millis(50);
 constexpr Micros kChangesInScanEvery = Millis(2'000);
 constexpr Micros kStatisticsEvery = Millis(1'000);
 constexpr Micros kProgressEvery = Millis(2'000);
+// After a fetch of all streams, the source rests this many times as long.
+constexpr int kStreamsRestFactor = 20;
 
 // Joins the numbers of calls that INFO has for these commands.
 std::string calls_of(std::map<std::string, std::string>& facts, std::initializer_list<std::string_view> commands) {
@@ -134,24 +136,40 @@ Status ScanFollower::carry_out(const Orders& orders) {
     if (std::exchange(must_scan_, false)) FLUX_RETURN_IF_ERROR(copy_all());
     FLUX_RETURN_IF_ERROR(delete_extra_keys());
   }
-  KeysByDatabase keys = orders.doubted;
-  for (const auto& [database, streams] : streams_) {
-    if (orders.depth == Depth::kTold) break;
-    for (const auto& [key, hash] : streams) keys[database].insert(key);
+  for (const auto& [database, names] : orders.doubted) {
+    FLUX_RETURN_IF_ERROR(copy(database, {names.begin(), names.end()}));
   }
-  for (const auto& [database, names] : keys) FLUX_RETURN_IF_ERROR(copy(database, {names.begin(), names.end()}));
+  const bool are_streams_due = is_due && may_groups_differ_ && Clock::now() >= streams_due_;
+  return orders.depth != Depth::kTold || are_streams_due ? copy_streams() : Status();
+}
+
+Status ScanFollower::copy_streams() {
+  const Clock::time_point start = Clock::now();
+  may_groups_differ_ = false;
+  for (const auto& [database, streams] : streams_) {
+    std::vector<std::string> keys;
+    for (const auto& [key, hash] : streams) keys.push_back(key);
+    FLUX_RETURN_IF_ERROR(copy(database, std::move(keys)));
+  }
+  streams_due_ = Clock::now() + (Clock::now() - start) * kStreamsRestFactor;
   return {};
 }
 
-// No event tells of SWAPDB or of functions, and no notification tells of a flush.
+// No event tells of SWAPDB, of functions or of consumer groups, and no notification tells of a flush.
 Status ScanFollower::notice_unannounced_commands() {
   FLUX_TRY(ctl::RespClient* const master, fetcher_->server());
   FLUX_TRY(const ctl::RespValue answer, master->call({"INFO", "commandstats"}));
   if (answer.kind == ctl::RespValue::Kind::kError) {
     const Status refusal = error_of("INFO", answer.text);
+    may_groups_differ_ = true;
     return refusal.code() == ErrorCode::kPrecondition ? Status() : refusal;
   }
   auto facts = parse_info(answer.text);
+  if (facts.empty()) may_groups_differ_ = true;
+  const std::string groups = calls_of(
+      facts, {"xack", "xackdel", "xautoclaim", "xclaim", "xdelex", "xgroup", "xgroup|create", "xgroup|createconsumer",
+              "xgroup|delconsumer", "xgroup|destroy", "xgroup|setid", "xnack", "xreadgroup", "xsetid"});
+  if (std::exchange(group_calls_, groups) != groups) may_groups_differ_ = true;
   const std::string flushes = calls_of(facts, {"flushall", "flushdb", "swapdb"});
   if (std::exchange(flushes_, flushes) != flushes) must_scan_ = was_flushed_ = true;
   const std::string calls = calls_of(facts, {"function|load", "function|delete", "function|flush", "function|restore"});

@@ -44,6 +44,7 @@ class ScanFollower final : public Follower {
   Status copy_changes_if_due();
   Status copy_changes();
   Status copy_all();
+  Status copy_streams();
   Status delete_extra_keys();
   Status delete_extra_keys(uint64_t database, std::vector<std::string> keys);
   Status copy(uint64_t database, std::vector<std::string> keys);
@@ -62,10 +63,13 @@ class ScanFollower final : public Follower {
   bool must_scan_ = true;
   bool was_written_ = false;  // the source, since its statistics were read
   bool was_flushed_ = false;  // by a command, since the last scan began
+  bool may_groups_differ_ = false;
+  Clock::time_point streams_due_;
   Clock::time_point changes_due_;
   Clock::time_point statistics_due_;
   std::string flushes_;         // as INFO counts them
   std::string function_calls_;  // likewise
+  std::string group_calls_;     // likewise
   // A hash of the copy of each stream, by database and key.
   std::map<uint64_t, std::map<std::string, uint64_t>> streams_;
 
