@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "backup/prune.h"
+#include "base/portion.h"
 #include "ctrl/command.h"
 
 namespace flux::backup {
@@ -229,7 +230,7 @@ Status Agent::open_base(api::GroupLife life) {
                                         .node = opened->node});
   furthest_ = 0;
   copies_[base.id] = {base.node, std::make_unique<BaseCopy>(connection_, repository_, base, 0)};
-  if (base.bytes < BaseCopy::kPieceBytes) return {};
+  if (base.bytes < portion(BaseCopy::kPieceBytes)) return {};
   // The next agent can go on with this base, and the nodes keep the log after it.
   if (is_new) next_report_at_ = {};
   return chain_.write();
@@ -264,7 +265,7 @@ Result<bool> Agent::copy_some() {
   chain_.finish_base(copy->bytes());
   due_for_room_.erase(base.life);
   if (!chain_.progress().is_in_span && !next_to_copy()) next_cut_at_ = {};
-  if (copy->bytes() >= BaseCopy::kPieceBytes) FLUX_RETURN_IF_ERROR(chain_.write());
+  if (copy->bytes() >= portion(BaseCopy::kPieceBytes)) FLUX_RETURN_IF_ERROR(chain_.write());
   close_unwanted_bases();
   return true;
 }

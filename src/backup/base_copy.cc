@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 #include <unistd.h>
 
+#include "base/portion.h"
 #include "engine/snapshot_format.h"
 
 namespace flux::backup {
@@ -25,7 +26,7 @@ Result<BaseCopy::Step> BaseCopy::step() {
     }
     checked_ += engine::kFrameHeaderBytes + header->payload_bytes;
     const bool is_last = header->kind == engine::FrameKind::kFooter;
-    if (is_last || checked_ >= kPieceBytes) FLUX_RETURN_IF_ERROR(store_checked());
+    if (is_last || checked_ >= portion(kPieceBytes)) FLUX_RETURN_IF_ERROR(store_checked());
     if (!is_last) continue;
     FLUX_RETURN_IF_ERROR(await_stored());
     buffer_.clear();
@@ -46,7 +47,7 @@ Status BaseCopy::store_checked() {
     return repository_.put(piece_name(base_, offset), piece);
   });
   buffer_ = std::move(rest);
-  if (begin_ < base_.bytes) buffer_.reserve(kPieceBytes + kPieceBytes / 2);
+  if (begin_ < base_.bytes) buffer_.reserve(portion(kPieceBytes) * 3 / 2);
   return {};
 }
 

@@ -6,6 +6,7 @@
 
 #include "api/key_text.h"
 #include "api/request_codec.h"
+#include "base/portion.h"
 #include "kv/snapshot_store.h"
 
 namespace flux::backup {
@@ -47,9 +48,9 @@ Status Loader::add_as(std::string_view key, api::KeyspaceRef keyspace, const eng
                        .contents = record.packed_string()};
   if (record.is_packed_string()) return gather(load, encoded_key);
   return add_pieces(load, encoded_key, [&](PieceVisitor take) {
-    return kv::export_pieces(snapshot, encoded_key, record, kPieceBytes, [&](std::string_view contents, bool is_last) {
-      return take(record.type, contents, is_last);
-    });
+    return kv::export_pieces(
+        snapshot, encoded_key, record, portion(kPieceBytes, 1_KiB),
+        [&](std::string_view contents, bool is_last) { return take(record.type, contents, is_last); });
   });
 }
 
@@ -67,7 +68,8 @@ Status Loader::use_keyspace(api::KeyspaceRef keyspace) {
 
 Status Loader::gather(api::Load load, std::string_view encoded_key) {
   const size_t size = load.key.size() + load.contents.size();
-  if (bytes_.size() + size > kBatchBytes || gathered_.size() == kBatchKeysMax) FLUX_RETURN_IF_ERROR(send_gathered());
+  if (bytes_.size() + size > kBatchBytes || gathered_.size() == portion(kBatchKeysMax, 5))
+    FLUX_RETURN_IF_ERROR(send_gathered());
   if (gathered_.empty()) bytes_.reserve(std::max(size, kBatchBytes));
   const auto keep = [this](std::string_view text) {
     return std::string_view(bytes_.append(text)).substr(bytes_.size() - text.size());

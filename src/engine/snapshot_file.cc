@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include "base/codec.h"
+#include "base/portion.h"
 
 namespace flux::engine {
 
@@ -57,7 +58,7 @@ Status SnapshotWriter::add(Family family, std::string_view key, std::string_view
   chunk_records_ += 1;
   info_.records[static_cast<size_t>(family)] += 1;
   info_.content_bytes += key.size() + value.size();
-  return chunk_.size() >= kChunkBytes ? close_chunk() : Status();
+  return chunk_.size() >= portion(kChunkBytes, 256) ? close_chunk() : Status();
 }
 
 Status SnapshotWriter::close_chunk() {

@@ -6,6 +6,7 @@
 
 #include "api/key_text.h"
 #include "api/limits.h"
+#include "base/portion.h"
 #include "index/terms.h"
 #include "kv/indexes.h"
 #include "kv/snapshot_store.h"
@@ -254,7 +255,7 @@ class UniqueRead final : public IndexRead {
     if (!more) return false;
     FLUX_TRY(const IndexEntry entry, walk_.entry());
     std::vector<index::Match>& values = setting_.answer.matches;
-    const bool is_full = values.size() >= kUniqueValuesOfPage || bytes_ >= api::kScanBytesTarget;
+    const bool is_full = values.size() >= portion(kUniqueValuesOfPage) || bytes_ >= api::kScanBytesTarget;
     if (is_full && values.back().rank != entry.term) return setting_.answer.cursor = entry.term, false;
     const bool has_two = values.size() >= 2 && values[values.size() - 2].rank == entry.term;
     if (has_two || !index::contains(setting_.answer.served, entry.encoded_key)) return true;
@@ -304,7 +305,7 @@ class AuditRead final : public IndexRead {
       if (pass_ == 'r') cursor = "e";
       return false;
     }
-    if (++seen_ > kAuditedOfPage || setting_.answer.faults.size() >= kFaultsOfPage) {
+    if (++seen_ > portion(kAuditedOfPage) || setting_.answer.faults.size() >= kFaultsOfPage) {
       cursor = pass_ + std::string(walk_->rest());
       return false;
     }
@@ -378,7 +379,7 @@ Result<std::unique_ptr<IndexRead>> IndexRead::begin(Setting setting, index::Grou
 }
 
 Result<bool> IndexRead::step() {
-  for (work_ = 0; work_ < kWorkOfStep; ++work_) {
+  for (work_ = 0; work_ < portion(kWorkOfStep); ++work_) {
     FLUX_TRY(const bool more, advance());
     if (!more || overdue_) return true;
   }

@@ -9,6 +9,7 @@
 #include "api/read_codec.h"
 #include "api/slot.h"
 #include "base/overloaded.h"
+#include "base/portion.h"
 #include "kv/queries.h"
 #include "kv/state_machine.h"
 #include "types/byte_string.h"
@@ -367,7 +368,7 @@ void StateMachine::read_scan(const api::ScanRequest& request, api::KeyspaceRef k
   size_t bytes = 0;
   // Expired keys count towards the page, too, so that one call does a bounded amount of work.
   for (size_t seen = 0; it->valid(); it->next()) {
-    if (seen == keys_max || bytes >= api::kScanBytesTarget) {
+    if (seen == keys_max || bytes >= portion(api::kScanBytesTarget)) {
       outcome.scan_resume = it->key();
       break;
     }
@@ -447,8 +448,9 @@ void StateMachine::read_feed(const api::FeedRequest& request, api::KeyspaceRef k
     return;
   }
   std::string changes;
-  const Result<std::optional<Version>> through = ChangeFeeds::read(
-      engine_, feed, std::max(request.after, head->begin), std::min(request.bytes_max, kFeedPageBytesMax), changes);
+  const Result<std::optional<Version>> through =
+      ChangeFeeds::read(engine_, feed, std::max(request.after, head->begin),
+                        std::min(request.bytes_max, portion(kFeedPageBytesMax, 1_KiB)), changes);
   if (!through.ok()) {
     outcome.status = through.status();
     return;

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "api/limits.h"
+#include "base/portion.h"
 #include "base/probe.h"
 #include "kv/collection_format.h"
 #include "kv/state_machine.h"
@@ -46,7 +47,8 @@ Result<std::vector<std::string>> read_changes(engine::Engine& engine, ShardId sh
   std::vector<std::string> changes;
   size_t bytes = 0;
   auto it = engine.iterate(Family::kChanges, migration_log_key(shard, first), migration_log_key(shard, UINT64_MAX));
-  for (; it->valid() && changes.size() < kChangesPerChunkMax && bytes < kChangeBytesPerChunkMax; it->next()) {
+  for (; it->valid() && changes.size() < portion(kChangesPerChunkMax, 20) && bytes < kChangeBytesPerChunkMax;
+       it->next()) {
     bytes += changes.emplace_back(it->value()).size();
   }
   FLUX_RETURN_IF_ERROR(it->status());

@@ -7,6 +7,7 @@
 #include "api/limits.h"
 #include "api/slot.h"
 #include "base/glob.h"
+#include "base/portion.h"
 
 namespace flux::server {
 namespace {
@@ -50,7 +51,7 @@ struct Page {
   size_t bytes = 0;
   size_t reads = 0;
 
-  bool is_full() const { return count == keys_max || bytes > kPageBytesTarget; }
+  bool is_full() const { return count == keys_max || bytes > portion(kPageBytesTarget); }
 
   // Keys may be long, so a cursor is the shortest text between what was seen and the next place. Neither of the two
   // comes from a key without the prefix, which the user may not be allowed to know.

@@ -6,6 +6,7 @@
 #include "api/elements.h"
 #include "api/errors.h"
 #include "api/limits.h"
+#include "base/portion.h"
 #include "base/probe.h"
 
 namespace flux::node {
@@ -148,7 +149,8 @@ void Coordinator::start_next() {
     TxnJob& job = queue_.front();
     const bool is_behind = job.lane() != 0 && busy_lanes.contains(job.lane());
     if (!is_behind) bytes += job.program->bytes.size();
-    if (!is_behind && !jobs.empty() && (job.is_alone || jobs.front().is_alone || bytes > kBatchBytesTarget)) break;
+    if (!is_behind && !jobs.empty() && (job.is_alone || jobs.front().is_alone || bytes > portion(kBatchBytesTarget)))
+      break;
     // A repeated request must find the reply of its first copy.
     if (!is_behind && job.session.client != 0 && !in_sessions.emplace(job.session.client, job.session.sequence).second)
       break;

@@ -1,4 +1,5 @@
 // Reads of indexes take turns with all other work of the loop (docs/design/0034-indexes.md).
+#include "base/portion.h"
 #include "base/probe.h"
 #include "node/replica/replica.h"
 
@@ -7,7 +8,7 @@ namespace {
 
 constexpr Micros kSearchSlice = Millis(2);
 // The clock of the simulator stands still during a turn.
-constexpr int kStepsOfSliceMax = 32;
+constexpr size_t kStepsOfSliceMax = 32;
 // Each one holds a snapshot.
 constexpr size_t kLongSearchesMax = 64;
 
@@ -31,7 +32,8 @@ void Replica::go_on_searching(ReadQueue::Searching search) {
   if (reads_.searching_count() > 0) host_.wake(*this);
   const MonoTime until = host_.loop().precise_now() + kSearchSlice;
   Result<bool> has_ended = search.work->step();
-  for (int steps = 1; has_ended.ok() && !*has_ended && steps < kStepsOfSliceMax && host_.loop().precise_now() < until;
+  for (size_t steps = 1;
+       has_ended.ok() && !*has_ended && steps < portion(kStepsOfSliceMax) && host_.loop().precise_now() < until;
        ++steps)
     has_ended = search.work->step();
   if (has_ended.ok() && !*has_ended) {

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "api/limits.h"
+#include "base/portion.h"
 
 namespace flux::node {
 namespace {
@@ -58,8 +59,8 @@ TxnRun TxnWork::run(const env::Loop& loop, const Limits& limits, api::ScriptEngi
     if (ran.lacks_keyspace) break;
     ran.has_stopped = reply.status().code() == ErrorCode::kCancelled;
     reply_bytes += reply.ok() ? bytes_of(*reply) : 0;
-    const bool is_full =
-        reply.status().code() == ErrorCode::kTooLarge || batch.effect_bytes() + reply_bytes > kBatchResultBytesTarget;
+    const bool is_full = reply.status().code() == ErrorCode::kTooLarge ||
+                         batch.effect_bytes() + reply_bytes > portion(kBatchResultBytesTarget);
     if (ran.has_stopped || (is_full && !is_first)) break;
     ran.answers.push_back({.reply = reply.ok() ? *std::move(reply) : api::WriteReply{.status = reply.status()},
                            .effects_end = batch.effects().size()});

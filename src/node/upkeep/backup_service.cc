@@ -6,6 +6,7 @@
 
 #include "base/crc32c.h"
 #include "base/overloaded.h"
+#include "base/portion.h"
 #include "node/upkeep/cutter.h"
 #include "node/upkeep/open_bases.h"
 
@@ -34,7 +35,7 @@ Result<std::string> read_log_of(Replica& replica, const api::ReadLog& call) {
     if (known.ok() && crc32c(known->front().data.view()) != *call.after_crc) return lost("has other data in");
   }
   FLUX_TRY(const std::vector<Entry> entries,
-           replica.read_entries(call.after.index + 1, std::min(applied, call.through), kLogPieceBytes));
+           replica.read_entries(call.after.index + 1, std::min(applied, call.through), portion(kLogPieceBytes, 512)));
   api::LoggedEntries logged;
   for (const Entry& entry : entries) logged.push_back({entry.term, entry.type, entry.data.view()});
   return write_fields(logged);

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/portion.h"
 #include "engine/hash.h"
 
 namespace flux::node::scrub {
@@ -20,7 +21,7 @@ bool ends_stage(const Result<bool>& outcome, Status& error) {
 }  // namespace
 
 void Scan::step() {
-  budget_bytes_ = kSliceBytes;
+  budget_bytes_ = portion(kSliceBytes, 8_KiB);
   if (stage_ == Stage::kState && ends_stage(hash_state(), report_.state)) {
     state_.reset();
     stage_ = Stage::kSnapshotFile;

@@ -1,10 +1,13 @@
 #include "node/upkeep/snapshot_bytes.h"
 
+#include "base/portion.h"
+
 namespace flux::node {
 namespace {
 
-constexpr size_t kSnapshotReadBytes = 2_MiB;
 const std::string kSpilledName = "backup.snap";
+
+size_t bytes_of_a_read() { return portion(2_MiB, 4_KiB); }
 
 }  // namespace
 
@@ -17,7 +20,7 @@ SnapshotBytes::SnapshotBytes(std::unique_ptr<engine::Snapshot> snapshot, const r
 
 Result<std::string> SnapshotBytes::read_at(uint64_t offset) {
   FLUX_RETURN_IF_ERROR(status_);
-  if (file_ != nullptr) return file_->read_at(offset, kSnapshotReadBytes);
+  if (file_ != nullptr) return file_->read_at(offset, bytes_of_a_read());
   if (offset < begin_) rewind();
   drop_before(offset);
   if (bytes_.empty()) make_more(), drop_before(offset);
@@ -26,7 +29,7 @@ Result<std::string> SnapshotBytes::read_at(uint64_t offset) {
 }
 
 void SnapshotBytes::read_ahead() {
-  if (snapshot_ != nullptr && status_.ok() && bytes_.size() < kSnapshotReadBytes * 3 / 2) make_more();
+  if (snapshot_ != nullptr && status_.ok() && bytes_.size() < bytes_of_a_read() * 3 / 2) make_more();
 }
 
 void SnapshotBytes::rewind() {
@@ -39,7 +42,7 @@ void SnapshotBytes::rewind() {
 
 void SnapshotBytes::make_more() {
   if (is_finished_) return;
-  const Result<bool> is_last = save_->step(kSnapshotReadBytes);
+  const Result<bool> is_last = save_->step(bytes_of_a_read());
   is_finished_ = !is_last.ok() || *is_last;
   if (is_finished_) status_ = is_last.ok() ? writer_->finish().status() : is_last.status();
 }
