@@ -249,6 +249,10 @@ Result<std::vector<std::string>> FakeFs::list(const std::string& path) {
   for (const auto& [file, inode] : names_) {
     if (dir_of(file) == path) names.push_back(name_of(file));
   }
+  for (const std::string& dir : dirs_) {
+    if (dir != path && dir_of(dir) == path) names.push_back(name_of(dir));
+  }
+  std::ranges::sort(names);
   return names;
 }
 
@@ -261,7 +265,20 @@ Result<bool> FakeFs::exists(const std::string& path) {
 Result<uint64_t> FakeFs::free_bytes(const std::string&) {
   const std::lock_guard lock(mutex_);
   if (reported_free_bytes_) return *reported_free_bytes_;
-  return free_bytes_.value_or(uint64_t{1} << 40);
+  return room();
+}
+
+uint64_t FakeFs::room() const {
+  const uint64_t free = free_bytes_.value_or(uint64_t{1} << 40);
+  if (!capacity_) return free;
+  uint64_t left = *capacity_;
+  for (const auto& [path, inode] : names_) left -= std::min<uint64_t>(left, inode->cache.size());
+  return std::min(free, left);
+}
+
+void FakeFs::set_capacity(std::optional<uint64_t> bytes) {
+  const std::lock_guard lock(mutex_);
+  capacity_ = bytes;
 }
 
 void FakeFs::report_free_bytes(uint64_t bytes) {
@@ -285,9 +302,9 @@ Status FakeFs::write(Inode& inode, const std::string& path, uint64_t offset, std
   const uint64_t growth = offset + data.size() - std::min<uint64_t>(offset + data.size(), inode.cache.size());
   if (!failed.ok()) {
     data = data.substr(0, rng_.below(data.size() + 1));  // written in part
-  } else if (free_bytes_ && growth > *free_bytes_) {
+  } else if (growth > room()) {
     failed = Status(ErrorCode::kNoSpace, fmt::format("{}: no space left on device", path));
-    data = data.substr(0, data.size() - std::min<uint64_t>(growth - *free_bytes_, data.size()));
+    data = data.substr(0, data.size() - std::min<uint64_t>(growth - room(), data.size()));
   }
   if (!data.empty()) {
     const uint64_t end = offset + data.size();
@@ -535,6 +552,7 @@ std::unique_ptr<FakeFs> FakeFs::clone() const {
   }
   copy->dirs_ = dirs_;
   copy->free_bytes_ = free_bytes_;
+  copy->capacity_ = capacity_;
   return copy;
 }
 

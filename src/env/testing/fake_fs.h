@@ -96,6 +96,8 @@ class FakeFs final : public Fs {
   // Limits the bytes that can still be allocated. A write that needs more is made in part and fails with kNoSpace.
   // nullopt: no limit.
   void set_free_bytes(std::optional<uint64_t> bytes);
+  // Limits the sum of the sizes of all files, with the same effect.
+  void set_capacity(std::optional<uint64_t> bytes);
   // From now on free_bytes() returns this, as if another program took the space right afterwards.
   void report_free_bytes(uint64_t bytes);
 
@@ -150,7 +152,7 @@ class FakeFs final : public Fs {
   void changed_name(NameChange change);
   Status write(Inode& inode, const std::string& path, uint64_t offset, std::string_view data);
   Status sync(const InodePtr& inode, const std::string& path);
-  Status charge(const std::string& path, uint64_t bytes);
+  uint64_t room() const;
   void dead_sync(Inode& inode);
   static void crash_inode(Inode& inode, const CrashPolicy& policy, Rng& rng);
   void forget_processes();
@@ -168,6 +170,7 @@ class FakeFs final : public Fs {
   uint64_t operations_ = 0;
   Fault fault_;
   std::optional<uint64_t> free_bytes_;
+  std::optional<uint64_t> capacity_;
   std::optional<uint64_t> reported_free_bytes_;
   FsCounts counts_;
   size_t replaced_kept_ = 0;
