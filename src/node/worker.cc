@@ -155,6 +155,7 @@ void Worker::inform(Replica& replica) const {
   replica.facts.newest = known.version >= kVersion2 ? known.config->num : ConfigNum();
   replica.facts.changed = progress != known.progress.end() ? progress->second.changed : known.config->num;
   replica.facts.timeline = known.upkeep->recoveries;
+  replica.facts.is_recovering = is_recovering();
   replica.facts.syncs_log = options().fsync == FsyncMode::kAlways;
   replica.set_tells_applied(!known.topology->votes(shared_.identity.node));
 }

@@ -113,6 +113,7 @@ struct ClusterFacts {
   ConfigNum newest;                   // 0 until the cluster has version 2: then positions name no configuration
   ConfigNum changed;                  // the newest one that changed the shards of the group
   uint64_t timeline = 0;              // see api::Position
+  bool is_recovering = false;         // the log may be on a later timeline already
   bool keeps_log_for_silent = false;  // the log has room for the entries that silent followers lack
   bool syncs_log = true;              // before it acknowledges an entry
 };

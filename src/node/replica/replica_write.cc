@@ -170,6 +170,10 @@ void Replica::route(WaitingWrite write) {
     return write.waiter.done(
         {.status = Status(ErrorCode::kNotLeader, "this node does not lead the group in the sender's term")});
   }
+  // The write has waited since before the recovery. Its position would name the old timeline, and so pass for lost.
+  if (facts.is_recovering && system_ == nullptr) {
+    return refuse(std::move(write.waiter), {ErrorCode::kUnavailable, "a recovery has begun"});
+  }
   const bool wait = must_wait();
   if (core_->may_propose().ok() && !wait) {
     const Status allowed = state_machine_.check_proposal(write.request);
