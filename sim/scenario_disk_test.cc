@@ -232,6 +232,18 @@ TEST(Scenario, a_small_disk_keeps_its_reserve_while_the_third_node_is_down) {
   EXPECT_TRUE(nodes.put(leader, "after", "value").ok());
 }
 
+TEST(Scenario, a_node_keeps_its_reserve_from_the_moment_of_its_start) {
+  Nodes nodes(5, 1, small_log);
+  nodes.fs(0).set_capacity(800'000);
+  const auto put = [&](int key) { return nodes.put(0, std::to_string(key), std::string(1'000, 'v')); };
+  for (int key = 0; key < 1'000; ++key, nodes.pass(Millis(20))) std::ignore = put(key);
+  ASSERT_EQ(put(-1).code(), ErrorCode::kNoSpace);
+  nodes.kill(0);
+  ASSERT_TRUE(nodes.start(0).ok());
+  EXPECT_EQ(put(-1).code(), ErrorCode::kNoSpace);
+  EXPECT_TRUE(nodes.write(0, {api::DeleteAll{}}).status.ok());
+}
+
 // A group keeps some entries behind its snapshot for followers that are late. If it is idle, nothing replaces them, and
 // the log cannot reuse their segments.
 TEST(Scenario, an_idle_group_does_not_pin_the_log) {

@@ -228,6 +228,7 @@ void Worker::start() {
     if (*alive) shared_.persister.kick(loop_);
   });
   peers_.refresh();
+  if (is_first_) shared_.disk.start(shared_.world.memory_used ? shared_.world.memory_used() : 0);
   on_tick();
 }
 

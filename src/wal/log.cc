@@ -47,7 +47,10 @@ Status Log::recover_or_create() {
   adopt_groups(recovered);
   // On a disk without a free block, the node could not even start.
   const std::lock_guard making(making_mutex_);
-  return remove_surplus_spares();
+  FLUX_RETURN_IF_ERROR(remove_surplus_spares());
+  // Entries come before the first maintenance, and one that does not fit would block the log.
+  lacks_segment_ = options_.prefill && free_bytes_ < options_.segment_bytes + pool_.free_bytes_min();
+  return {};
 }
 
 Status Log::adopt_segments(Recovered& recovered) {

@@ -49,9 +49,13 @@ void log_change(DiskLevel level) {
 
 }  // namespace
 
-void DiskBudget::survey(env::Loop& loop, uint64_t memory_bytes) {
+void DiskBudget::start(uint64_t memory_bytes) {
+  if (note_free_bytes(memory_bytes)) measure();
+}
+
+bool DiskBudget::note_free_bytes(uint64_t memory_bytes) {
   const Result<uint64_t> free = fs_.free_bytes(options_.data_dir);
-  if (!free.ok()) return;
+  if (!free.ok()) return false;
   free_bytes_ = *free;
   const uint64_t need_max = 2 * memory_bytes + (rocks_ != nullptr ? kCompactionBytesMax : 0);
   is_watched_ = *free < need_max + kUnwatchedSegments * options_.wal_segment_bytes;
@@ -59,8 +63,12 @@ void DiskBudget::survey(env::Loop& loop, uint64_t memory_bytes) {
     const std::lock_guard lock(mutex_);
     if (std::exchange(capacities_, std::nullopt)) wal_.limit_bytes(UINT64_MAX, *free);
     loads_.clear();
-    return;
   }
+  return is_watched_;
+}
+
+void DiskBudget::survey(env::Loop& loop, uint64_t memory_bytes) {
+  if (!note_free_bytes(memory_bytes)) return;
   if (wal_.wants_maintenance()) persister_.kick(loop);
   if (!is_measuring_.exchange(true)) executor_.submit(loop, [this] { measure(); }, [] {}, [] {});
 }

@@ -50,6 +50,8 @@ class DiskBudget {
              engine::RocksStore* rocks)
       : fs_(fs), executor_(executor), options_(options), wal_(wal), persister_(persister), rocks_(rocks) {}
 
+  // Takes the first look, and waits for it: a node that starts on a short disk must not use up its reserve meanwhile.
+  void start(uint64_t memory_bytes);
   // Looks at the disk. Call it five times a second, always on the same loop, with the memory that the process uses.
   void survey(env::Loop& loop, uint64_t memory_bytes);
   // Whether the disk may soon be short. Only then do loads matter.
@@ -70,6 +72,8 @@ class DiskBudget {
  private:
   // The size of the files with the state of the replicas, finished or not.
   Result<uint64_t> data_file_bytes() const;
+  // Returns whether the files must be measured.
+  bool note_free_bytes(uint64_t memory_bytes);
   void measure();
 
   env::Fs& fs_;
