@@ -15,6 +15,7 @@
 
 #include "base/check.h"
 #include "base/probe.h"
+#include "draws.h"
 
 namespace flux::sim {
 namespace {
@@ -70,18 +71,23 @@ bool read_all(int from, void* bytes, size_t size) {
 struct Child {
   pid_t pid = -1;
   int pipe = -1;
-  uint64_t next = 0;  // the seed that it is running
+  uint64_t next = 0;  // the place of the seed that it is running
 };
 
 class Campaign {
  public:
-  explicit Campaign(const CampaignOptions& options) : options_(options) {}
+  explicit Campaign(const CampaignOptions& options) : options_(options) {
+    for (uint64_t seed = options.from; seed < options.from + options.seeds; ++seed) {
+      const auto is_drawn = [seed](Feature feature) { return draw(seed).features.has(feature); };
+      if (std::ranges::all_of(options.with, is_drawn)) seeds_.push_back(seed);
+    }
+  }
 
   int run() {
     const auto began = std::chrono::steady_clock::now();
-    const uint64_t jobs = std::min(options_.jobs, options_.seeds);
+    const uint64_t jobs = std::min(options_.jobs, end());
     std::vector<Child> children(jobs);
-    for (uint64_t i = 0; i < jobs; ++i) launch(children[i], options_.from + i);
+    for (uint64_t i = 0; i < jobs; ++i) launch(children[i], i);
     for (size_t running = jobs; running > 0 && !(options_.stop_at_failure && failed_ > 0);) {
       std::vector<pollfd> polls;
       for (const Child& child : children) polls.push_back({.fd = child.pipe, .events = POLLIN, .revents = 0});
@@ -98,13 +104,13 @@ class Campaign {
     const std::chrono::duration<double> took = std::chrono::steady_clock::now() - began;
     report(took.count());
     const bool missed = options_.every_probe && std::count(hit_.begin(), hit_.end(), 0u) > 0;
-    return failed_ == 0 && !missed ? 0 : 1;
+    return ran_ > 0 && failed_ == 0 && !missed ? 0 : 1;
   }
 
  private:
-  uint64_t end() const { return options_.from + options_.seeds; }
+  uint64_t end() const { return seeds_.size(); }
 
-  void launch(Child& child, uint64_t seed) {
+  void launch(Child& child, uint64_t place) {
     int ends[2];
     FLUX_CHECK(::pipe(ends) == 0, "cannot create a pipe: {}", std::strerror(errno));
     std::fflush(stdout);
@@ -112,17 +118,18 @@ class Campaign {
     FLUX_CHECK(child.pid >= 0, "cannot create a process: {}", std::strerror(errno));
     if (child.pid == 0) {
       ::close(ends[0]);
-      work(ends[1], seed);
+      work(ends[1], place);
       ::_exit(0);
     }
     ::close(ends[1]);
     child.pipe = ends[0];
-    child.next = seed;
+    child.next = place;
   }
 
   // Runs in the child: every jobs-th seed.
-  void work(int to, uint64_t seed) {
-    for (; seed < end(); seed += options_.jobs) {
+  void work(int to, uint64_t place) {
+    for (; place < end(); place += options_.jobs) {
+      const uint64_t seed = seeds_[place];
       rusage used{};
       ::getrusage(RUSAGE_SELF, &used);
       const rlim_t limit = static_cast<rlim_t>(used.ru_utime.tv_sec + used.ru_stime.tv_sec) + kSeedCpuSeconds;
@@ -154,7 +161,7 @@ class Campaign {
       if (!read_all(child.pipe, hit.data(), hit.size())) return replace(child);
       if (!read_all(child.pipe, problem.data(), problem.size())) return replace(child);
       for (size_t i = 0; i < hit.size(); ++i) hit_[i] += hit[i] != 0 ? 1u : 0u;
-      child.next = figures.seed + options_.jobs;
+      child.next += options_.jobs;
       if (figures.seed % kTwiceEvery == 0) ++twice_;
       add(figures.counts);
       show_progress();
@@ -170,8 +177,8 @@ class Campaign {
     int status = 0;
     ::waitpid(child.pid, &status, 0);
     if (child.next >= end()) return false;
-    fail(child.next, WIFSIGNALED(status) ? fmt::format("the process ended: {}", ::strsignal(WTERMSIG(status)))
-                                         : fmt::format("the process exited with {}", WEXITSTATUS(status)));
+    fail(seeds_[child.next], WIFSIGNALED(status) ? fmt::format("the process ended: {}", ::strsignal(WTERMSIG(status)))
+                                                 : fmt::format("the process exited with {}", WEXITSTATUS(status)));
     if (child.next + options_.jobs >= end()) return false;
     launch(child, child.next + options_.jobs);
     return true;
@@ -203,16 +210,16 @@ class Campaign {
 
   // On a terminal one line changes all the time; a log gets a few lines.
   void show_progress() const {
-    if (ran_ % (watched_ ? 20 : std::max<uint64_t>(options_.seeds / 50, 20)) != 0) return;
-    fmt::print(stderr, "{}{} of {} seeds, {} failed{}", watched_ ? "\r" : "", ran_, options_.seeds, failed_,
+    if (ran_ % (watched_ ? 20 : std::max<uint64_t>(end() / 50, 20)) != 0) return;
+    fmt::print(stderr, "{}{} of {} seeds, {} failed{}", watched_ ? "\r" : "", ran_, end(), failed_,
                watched_ ? " " : "\n");
-    if (watched_ && ran_ == options_.seeds) fmt::print(stderr, "\r{:60}\r", "");
+    if (watched_ && ran_ == end()) fmt::print(stderr, "\r{:60}\r", "");
     std::fflush(stderr);
   }
 
   void report(double seconds) const {
-    fmt::print("{} seeds from {} on, {} failed; {:.0f} seeds a minute, {:.1f} simulated hours, {} events\n",
-               options_.seeds, options_.from, failed_, static_cast<double>(ran_) / seconds * 60,
+    fmt::print("{} seeds from {} on, {} failed; {:.0f} seeds a minute, {:.1f} simulated hours, {} events\n", end(),
+               options_.from, failed_, static_cast<double>(ran_) / seconds * 60,
                static_cast<double>(sum_.simulated_us) / 3.6e9, sum_.events);
     fmt::print("operations: {} ok, {} failed, {} unknown, {} of them sent again; {} entries, {} role changes\n",
                sum_.operations.ok, sum_.operations.failed, sum_.operations.unknown, sum_.operations.retries,
@@ -242,6 +249,7 @@ class Campaign {
   }
 
   const CampaignOptions options_;
+  std::vector<uint64_t> seeds_;
   TrialOutcome::Counts sum_;
   FeatureCoverage coverage_;
   // For each probe, the number of seeds that took the branch.

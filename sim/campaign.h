@@ -15,6 +15,7 @@ struct CampaignOptions {
   bool list_probes = false;    // print how many seeds took each rare branch
   bool list_features = false;  // print how many seeds had each feature, and each pair
   bool every_probe = false;    // fail if no seed took some rare branch
+  std::set<Feature> with;      // seeds that lack one of these are skipped
   TrialOptions trial;          // its seed is not used
 };
 

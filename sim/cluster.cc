@@ -249,7 +249,7 @@ void Cluster::launch(size_t i, const node::JoinTicket* ticket) {
   if (!node.ok()) return failed(i, node.status().with("the node does not start"));
   host.node = std::move(node).value();
   host.id = host.node->identity().node;
-  host.doors = std::make_unique<Doors>(i, *host.node, all, *host.background, knobs_.has_http);
+  host.doors = std::make_unique<Doors>(i, *host.node, all, *host.background, knobs_.has_all_doors);
 }
 
 void Cluster::failed(size_t i, const Status& why) {
@@ -366,9 +366,8 @@ std::optional<size_t> Cluster::leader(GroupId id) {
   std::optional<size_t> found;
   Term highest;
   for (size_t i = 0; i < hosts(); ++i) {
-    if (!up(i)) continue;
-    const std::optional<api::GroupStatus> status = group(i, id);
-    if (status && status->role == "leader" && status->term >= highest) found = i, highest = status->term;
+    const node::Replica* const each = replica(i, id);
+    if (each != nullptr && each->leads() && each->core().term() >= highest) found = i, highest = each->core().term();
   }
   return found;
 }

@@ -32,9 +32,9 @@ struct Knobs {
   Micros write_max = Micros(200);
   Micros sync_max = Micros(2000);
   Micros background_max = Micros(20'000);
-  size_t layered_every = 0;  // the engine is rocksdb on every host, on every second one, ...; 0: on none
-  size_t regions = 0;        // the hosts are in them in turn
-  bool has_http = false;
+  size_t layered_every = 0;    // the engine is rocksdb on every host, on every second one, ...; 0: on none
+  size_t regions = 0;          // the hosts are in them in turn
+  bool has_all_doors = false;  // also HTTP and gRPC
   bool has_gateway = false;
 
   static Knobs draw(Rng rng);
@@ -79,6 +79,7 @@ class Cluster {
   void failed(size_t i, const Status& why);
 
   node::Node& node(size_t i) { return *hosts_[i]->node; }
+  Doors& doors(size_t i) { return *hosts_[i]->doors; }
   // Objects that live in the process of a node and end with it, or before.
   void add_guest(size_t i, std::shared_ptr<void> guest) { hosts_[i]->guests.push_back(std::move(guest)); }
   void end_guest(const void* guest);

@@ -18,6 +18,9 @@ bool may_lose_writes(const backup::RecoveryReport& report) {
 
 bool Disaster::strike() {
   if (stage_.hands.busy()) return true;
+  // A verdict does not cover a force of which the standbys cannot know.
+  if (stage_.hands.has_asked_force()) pass(Millis(8'000), Millis(9'000));
+  if (rng_.chance(0.3)) begin_moves();
   backup::RecoveryOptions options = choose_survivors();
   if (options.keep.empty() || lost_.empty()) return true;
   if (rng_.chance(0.6)) fall_apart();
@@ -27,23 +30,40 @@ bool Disaster::strike() {
   cut_off(lost_);
   for (const size_t host : lost_)
     lives_on ? cluster_.expect_failure(host) : cluster_.power_cut(host, draw_policy(rng_));
-
-  std::optional<backup::Recovery> recovery(std::in_place, std::bind_front(&Disaster::dial, this), options);
-  Result<backup::RecoveryReport> examined = recovery->examine();
-  for (const auto& [group, fate] : examined.ok() ? examined->groups : decltype(examined->groups)()) {
-    if (fate.kind == backup::GroupFate::Kind::kLost) options.drop.insert(group);
+  for (const env::Address& survivor : options.endpoints) {
+    if (rng_.chance(0.2)) cluster_.kill(survivor.port), cluster_.start(survivor.port);
   }
-  if (!options.drop.empty()) examined = recovery.emplace(std::bind_front(&Disaster::dial, this), options).examine();
+
+  return recover(std::move(options));
+}
+
+Result<backup::RecoveryReport> Disaster::examine(backup::RecoveryOptions& options) {
+  FLUX_TRY(const backup::RecoveryReport report,
+           tool_.emplace(std::bind_front(&Disaster::dial, this), options).examine());
+  bool drops_more = false;
+  for (const auto& [group, fate] : report.groups) {
+    if (fate.kind == backup::GroupFate::Kind::kLost && options.drop.insert(group).second) drops_more = true;
+  }
+  return drops_more ? examine(options) : report;
+}
+
+bool Disaster::recover(backup::RecoveryOptions options) {
+  const Result<backup::RecoveryReport> examined = examine(options);
   stage_.world.say("the recovery is examined: {}", examined.status().to_string());
   if (!examined.ok()) {
+    if (stage_.truth.is_forked()) cluster_.report("a recovery cannot go on: " + examined.status().to_string());
     stage_.world.heal();
     for (const size_t host : lost_) cluster_.forgive(host), cluster_.start(host);
     return true;
   }
   stage_.truth.fork();
-  if (may_lose_writes(*examined)) accept_loss_();
-  const Result<backup::RecoveryReport> report = recovery->carry_out();
-  if (report.status().code() == ErrorCode::kDataLoss && cluster_.may_have_lost()) {
+  if (may_lose_writes(*examined) && !cluster_.may_have_lost()) accept_loss_();
+  const Result<backup::RecoveryReport> report = tool_->carry_out();
+  // The controller's log may name groups that no survivor had heard of.
+  const bool lacks_group = report.status().message().find("--drop-group") != std::string::npos;
+  if (lacks_group && !std::exchange(is_repeated_, true)) return recover(std::move(options));
+  const bool has_all_standbys = options.promotes && options.drop.empty() && !has_lost_standby_;
+  if (report.status().code() == ErrorCode::kDataLoss && cluster_.may_have_lost() && !has_all_standbys) {
     FLUX_PROBE("act: a recovery finds that the groups contradict each other");
     return false;
   }
@@ -77,12 +97,26 @@ backup::RecoveryOptions Disaster::choose_survivors() {
                            state.config().node(node)->state != ctrl::NodeState::kRemoved;
     if (!is_member || (options.promotes ? state.topology.votes(node) || rng_.chance(0.1) : rng_.chance(0.6))) {
       lost_.insert(host);
+      has_lost_standby_ = has_lost_standby_ || !state.topology.votes(node);
       continue;
     }
     options.endpoints.push_back({.host = "node", .port = static_cast<uint16_t>(host)});
     if (!options.promotes || options.keep.empty() || rng_.chance(0.3)) options.keep.insert(Cluster::name_of(host));
   }
   return options;
+}
+
+// A move that the loss interrupts may leave two groups with different ideas of a shard.
+void Disaster::begin_moves() {
+  const std::optional<size_t> leader = cluster_.leader(kControlGroup);
+  if (!leader) return;
+  const std::vector<GroupId> groups = cluster_.all_groups();
+  const api::ClusterRequest request =
+      groups.size() > 2 ? api::ClusterRequest(api::RemoveGroup{groups.back()}) : api::AddGroup{};
+  stage_.world.at(stage_.world.now(), cluster_.loop(*leader), [&node = cluster_.node(*leader), request] {
+    node.admin(0).change_cluster({.request = request, .expected = {}}, [](const api::ClusterReply&) {});
+  });
+  pass(Millis(0), Millis(2'000));
 }
 
 // A site rarely fails at one moment. The survivors may be left with a leader whom the others depose.
@@ -120,6 +154,8 @@ void Disaster::note(const backup::RecoveryReport& report) {
   for (const auto& [group, fate] : report.groups) {
     if (fate.kind != backup::GroupFate::Kind::kForked) continue;
     after.verdicts[group] = fate.fork.verdict;
+    if (fate.fork.verdict == api::Verdict::kNoLoss) FLUX_PROBE("check: the verdict no_loss");
+    if (fate.fork.verdict == api::Verdict::kFenced) FLUX_PROBE("check: the verdict fenced");
     stage_.world.say("group {} is forked at {}: {}", group, fate.fork.last, name_of(fate.fork.verdict));
   }
   pass(Millis(0), Millis(3'000));

@@ -24,7 +24,11 @@ class Disaster {
 
  private:
   backup::RecoveryOptions choose_survivors();
+  // Starts the tool, and lets it drop the groups without a survivor.
+  Result<backup::RecoveryReport> examine(backup::RecoveryOptions& options);
+  bool recover(backup::RecoveryOptions options);
   std::unique_ptr<backup::Connection> dial(const env::Address& endpoint);
+  void begin_moves();
   void fall_apart();
   // Cuts all links between these hosts and the others.
   void cut_off(const std::set<size_t>& hosts);
@@ -37,6 +41,9 @@ class Disaster {
   const Wait wait_;
   const std::function<void()> accept_loss_;
   std::set<size_t> lost_;
+  bool has_lost_standby_ = false;
+  std::optional<backup::Recovery> tool_;
+  bool is_repeated_ = false;
 };
 
 }  // namespace flux::sim

@@ -1,6 +1,7 @@
 #include "doors.h"
 
 #include "client/feed_hub.h"
+#include "server/grpc/door.h"
 #include "server/http/door.h"
 #include "server/wire/door.h"
 
@@ -10,29 +11,28 @@ env::Address address_of(size_t host, Port port) {
   return {.host = fmt::format("10.0.0.{}", host + 1), .port = static_cast<uint16_t>(port)};
 }
 
-Doors::Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, env::Executor& hashing, bool has_http)
+Doors::Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, env::Executor& hashing, bool has_all)
     : access_(node.users(), hashing) {
   using server::resp::Door;
-  std::vector<server::LoopServices> services;
   for (size_t i = 0; i < loops.size(); ++i) {
     feeds_.push_back(std::make_unique<client::FeedHub>(*loops[i], node.kv(i),
                                                        std::bind_front(&api::AdminService::groups_of, &node.admin(i))));
-    services.push_back({.loop = loops[i],
-                        .kv = &node.kv(i),
-                        .admin = &node.admin(i),
-                        .access = &access_,
-                        .feeds = feeds_[i].get(),
-                        .catalog = &node.catalog(i)});
+    services_.push_back({.loop = loops[i],
+                         .kv = &node.kv(i),
+                         .admin = &node.admin(i),
+                         .access = &access_,
+                         .feeds = feeds_[i].get(),
+                         .catalog = &node.catalog(i)});
   }
   env::Network& network = loops[0]->world().network();
-  resp_ = Door::open(network, services,
+  resp_ = Door::open(network, services_,
                      {.listen = address_of(host, Port::kResp),
                       .broadcast = std::bind_front(&node::Node::broadcast, &node),
                       .process = {.check_memory = [&node] { return node.check_memory(); }}})
               .value();
   const node::Identity& self = node.identity();
   wire_ =
-      server::wire::Door::open(network, services, node.cluster_map(),
+      server::wire::Door::open(network, services_, node.cluster_map(),
                                {.listen = address_of(host, Port::kWire),
                                 .self = {.cluster = self.cluster, .node = self.node, .name = self.name},
                                 .scripts = {.load = std::bind_front(&Door::load_script, resp_.get()),
@@ -40,7 +40,9 @@ Doors::Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, 
                                             .change_libraries = std::bind_front(&Door::change_libraries, resp_.get())},
                                 .make_relay_host = std::bind_front(&Door::make_relay_host, resp_.get())})
           .value();
-  if (has_http) http_ = server::http::Door::open(network, services, {.listen = address_of(host, Port::kHttp)}).value();
+  if (!has_all) return;
+  grpc_ = server::grpc::open(network, services_, {.listen = address_of(host, Port::kGrpc)}).value();
+  http_ = server::http::Door::open(network, services_, {.listen = address_of(host, Port::kHttp)}).value();
 }
 
 Doors::~Doors() = default;

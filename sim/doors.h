@@ -8,6 +8,9 @@
 namespace flux::client {
 class FeedHub;
 }
+namespace flux::rpc {
+class Server;
+}
 namespace flux::server::http {
 class Door;
 }
@@ -17,22 +20,26 @@ class Door;
 
 namespace flux::sim {
 
-enum class Port : uint16_t { kResp = 6379, kWire = 7378, kPeer = 7380, kHttp = 8379 };
+enum class Port : uint16_t { kResp = 6379, kWire = 7378, kGrpc = 7379, kPeer = 7380, kHttp = 8379 };
 // Hosts are numbered from 0.
 env::Address address_of(size_t host, Port port);
 
 // Destroy it before its node.
 class Doors {
  public:
-  Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, env::Executor& hashing, bool has_http);
+  Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, env::Executor& hashing, bool has_all);
   ~Doors();
 
   server::access::Access& access() { return access_; }
+  // Those of the first loop.
+  const server::LoopServices& services() const { return services_.front(); }
   server::resp::Door& resp() { return *resp_; }
 
  private:
   server::access::Access access_;
   std::vector<std::unique_ptr<client::FeedHub>> feeds_;
+  std::vector<server::LoopServices> services_;
+  std::unique_ptr<rpc::Server> grpc_;
   std::unique_ptr<server::wire::Door> wire_;
   std::unique_ptr<server::http::Door> http_;
   std::unique_ptr<server::resp::Door> resp_;

@@ -7,13 +7,15 @@ using enum Feature;
 
 // A segment of the log must hold the largest entry, and the effects of a transaction may have several large values.
 constexpr uint64_t kSegmentBytesForLargeValues = 256_KiB;
+// The reserves of a full disk are parts of a segment, and each must have several pages.
+constexpr uint64_t kSegmentBytesForSmallDisks = 1_MiB;
 
 // The features that are not drawn with the options of the cluster or of a workload.
 constexpr std::pair<Feature, double> kChances[] = {
-    {kWorkers, 0.3},  {kLayers, 0.3},       {kRegions, 0.2},  {kStandbys, 0.25}, {kGateway, 0.25},
-    {kCommands, 0.4}, {kLargeValues, 0.15}, {kQueues, 0.2},   {kIndexes, 0.2},   {kEviction, 0.2},
-    {kUsers, 0.2},    {kTracking, 0.2},     {kReceipts, 0.1}, {kFeed, 0.4},      {kBackup, 0.25},
-    {kScrub, 0.25},   {kRestarts, 0.15},    {kUpgrade, 0.15}, {kDisaster, 0.15}};
+    {kWorkers, 0.3},      {kLayers, 0.3}, {kRegions, 0.2},     {kStandbys, 0.25}, {kGateway, 0.25},  {kCommands, 0.4},
+    {kLargeValues, 0.15}, {kQueues, 0.2}, {kIndexes, 0.2},     {kEviction, 0.2},  {kUsers, 0.2},     {kTracking, 0.2},
+    {kReceipts, 0.1},     {kFeed, 0.4},   {kBackup, 0.25},     {kScrub, 0.25},    {kRestarts, 0.15}, {kUpgrade, 0.15},
+    {kDisaster, 0.15},    {kDoctor, 0.2}, {kSmallDisks, 0.08}, {kSmallPages, 0.4}};
 // The features that cluster version 1 lacks.
 constexpr Feature kOfVersion2[] = {kRegions, kStandbys, kGateway,  kTransactions, kCommands, kLargeValues, kQueues,
                                    kIndexes, kEviction, kTracking, kReceipts,     kBackup,   kScrub,       kDisaster};
@@ -29,7 +31,7 @@ Features draw_features(const Draws& draws, Rng rng) {
   features.set(kRanges, draws.workload.in_order);
   features.set(kTransactions, draws.transactions.clients > 0);
   // Some features show little without another one.
-  if (features.has(kStandbys) && rng.chance(0.4)) features.set(kDisaster);
+  if (features.has(kStandbys) && rng.chance(0.5)) features.set(kDisaster);
   if (features.has(kBackup) || features.has(kDisaster)) features.set(kReceipts);
   if (features.has(kLargeValues)) features.set(kCommands);
   if (features.has(kUpgrade)) features.set(kRestarts);
@@ -50,12 +52,17 @@ void fit_knobs(const Features& features, Rng rng, Knobs& knobs) {
   knobs.layered_every = between(kLayers, 1, 2, 0);
   knobs.regions = between(kRegions, 2, 3, 0);
   knobs.node.memory_bytes_max = between(kEviction, 20_KiB, 100_KiB, 0);
-  knobs.has_http = features.has(kUsers);
+  knobs.has_all_doors = features.has(kUsers);
   knobs.has_gateway = features.has(kGateway);
   if (!features.has(kGroups)) knobs.node.groups = 1;
   if (!features.has(kLeases)) knobs.node.read_consistency = api::Consistency::kLinearizable;
   if (!features.has(kUpgrade)) knobs.node.newest_version = kNewestVersion;
   if (features.has(kLargeValues)) knobs.node.wal_segment_bytes = kSegmentBytesForLargeValues;
+  if (!features.has(kSmallDisks)) return;
+  knobs.node.wal_segment_bytes = kSegmentBytesForSmallDisks;
+  // Users cannot change these two, and the reserves rely on them.
+  knobs.node.wal_prefill = true;
+  knobs.node.wal_spare_segments = node::NodeOptions().wal_spare_segments;
 }
 
 void fit_workloads(Draws& draws) {
@@ -67,6 +74,13 @@ void fit_workloads(Draws& draws) {
   if (!features.has(kTransactions)) draws.transactions = {};
   if (features.has(kLargeValues)) draws.transactions.load.large_share = 0.3;
   if (draws.plan.has(FaultKind::kClockStep)) draws.workload.wall_error_max = Millis(2 * draws.plan.clock_step_ms_max);
+}
+
+// No disaster strikes while a damaged host is being replaced.
+void spare_disks(FaultPlan& plan) {
+  using enum FaultKind;
+  for (const FaultKind kind : {kRot, kStaleSector, kMisdirected, kWipe, kRollback})
+    plan.every[static_cast<size_t>(kind)] = Micros(0);
 }
 
 }  // namespace
@@ -89,9 +103,13 @@ Draws draw(uint64_t seed, const std::set<Feature>& without) {
   // A scrub needs something to find.
   Micros& rot_every = draws.plan.every[static_cast<size_t>(FaultKind::kRottenRecord)];
   if (rng.chance(0.5) && draws.features.has(kScrub)) rot_every = Millis(8'000);
+  const bool has_disaster = draws.features.has(kDisaster);
   for (const Feature feature : without) draws.features.set(feature, false);
   fit_knobs(draws.features, rng.fork(), draws.knobs);
   fit_workloads(draws);
+  const auto halvings = static_cast<unsigned>(rng.between(8, 14));
+  draws.portion_halvings = draws.features.has(kSmallPages) ? halvings : 0;
+  if (has_disaster && rng.chance(0.8)) spare_disks(draws.plan);
   return draws;
 }
 

@@ -12,6 +12,7 @@ namespace flux::sim {
 
 struct Draws {
   Features features;
+  unsigned portion_halvings = 0;  // base/portion.h
   Knobs knobs;
   WorkloadOptions workload;
   TransactionWorkloadOptions transactions;

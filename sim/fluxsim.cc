@@ -69,6 +69,8 @@ int main(int argc, char** argv) {
   app.add_option("--seconds", options.seconds, "Simulated seconds for each seed")->check(CLI::Range(1, 100'000));
   app.add_option("--without", without, "Features and kinds of faults to leave out, separated by commas")
       ->delimiter(',');
+  std::vector<std::string> with;
+  app.add_option("--with", with, "Skip the seeds that lack one of these features")->delimiter(',');
   app.add_flag("--trace", trace, "With --seed: print all events: faults, and the logs of all nodes");
   app.add_flag("--minimize", minimize_it,
                "With --seed: find fewer faults and a shorter time with which it still fails");
@@ -87,6 +89,11 @@ int main(int argc, char** argv) {
       return 2;
     }
     options.without.insert(*kind);
+  }
+  for (const std::string& name : with) {
+    const std::optional<Feature> feature = feature_named(name);
+    if (!feature) return fmt::print(stderr, "fluxsim: there is no feature '{}'\n", name), 2;
+    campaign.with.insert(*feature);
   }
   campaign.trial = options;
   if (seed->count() == 0) return run_campaign(campaign);

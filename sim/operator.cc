@@ -29,12 +29,12 @@ bool Operator::can_lose(size_t victim, bool known_to_all) {
     if (!cluster_.up(i)) return false;
     if (known_to_all && i != victim && !knows(i, newest)) return false;
     const node::ClusterStatePtr known = cluster_.cluster_state(i);
-    // Groups may be unable to commit without a standby, and so to replace it. Votes that change hands are not counted.
+    // Votes that change hands are not counted.
     const auto moves_votes = [](const auto& each) {
       const ctrl::Plan& plan = each.second;
       return plan.active() && (plan.kind == ctrl::PlanKind::kPromote || plan.kind == ctrl::PlanKind::kChangeRole);
     };
-    if (!known->topology->votes(newest.node) || std::ranges::any_of(known->plans, moves_votes)) return false;
+    if (std::ranges::any_of(known->plans, moves_votes)) return false;
     // A group that does not serve yet needs all its founders.
     for (const auto& [id, group] : cluster_.cluster_state(i)->config->groups) {
       if (group.state == ctrl::GroupState::kCreating) return false;
@@ -119,7 +119,7 @@ void Operator::look_later(const std::shared_ptr<Job>& job, Micros delay) {
 }
 
 void Operator::look(const std::shared_ptr<Job>& job) {
-  if (give_up_unborn_group(job)) return look_later(job, kLook);
+  if (do_without_standby(job) || give_up_unborn_group(job)) return look_later(job, kLook);
   // If the new host was damaged, too, that is another job.
   if (cancel_stuck_plan(job)) return look_later(job, kLook);
   if (job->fresh != SIZE_MAX && cluster_.damaged(job->fresh) && !has_replaced(*job)) {
@@ -155,10 +155,31 @@ void Operator::ask(const std::shared_ptr<Job>& job, const api::ClusterRequest& r
   });
 }
 
+const api::Topology& Operator::topology() {
+  return cluster_.invariants().of(kControlGroup).replay().control().topology;
+}
+
+bool Operator::do_without_standby(const std::shared_ptr<Job>& job) {
+  if (topology().role_of(cluster_.node_id(job->victim)) != api::NodeRole::kStandby) return false;
+  const auto is_bound = [this](GroupId group) {
+    const std::optional<size_t> leader = cluster_.leader(group);
+    return leader && cluster_.replica(*leader, group)->core().membership().is_bound();
+  };
+  if (std::ranges::none_of(cluster_.all_groups(), is_bound)) return false;
+  if (world_.now() < job->ask_again) return true;
+  force_asked();
+  ask(job, api::SetMode{.is_forced = true}, [this, job](const api::ClusterReply& reply) {
+    world_.say("async without the damaged n{}: {}", job->victim + 1, reply.status.to_string());
+    job->ask_again = world_.now() + Millis(1'000);
+  });
+  return true;
+}
+
 void Operator::ask_to_add(const std::shared_ptr<Job>& job) {
   if (job->fresh == SIZE_MAX) job->fresh = cluster_.add_host();
   const api::AddNode request{.name = fmt::format("n{}", job->fresh + 1),
-                             .peer_address = address_of(job->fresh, Port::kPeer).to_string()};
+                             .peer_address = address_of(job->fresh, Port::kPeer).to_string(),
+                             .role = topology().role_of(cluster_.node_id(job->victim))};
   ask(job, request, [this, job](const api::ClusterReply& reply) {
     world_.say("n{} in place of n{}: {}", job->fresh + 1, job->victim + 1, reply.status.to_string());
     if (job->step != Step::kAdd) return;

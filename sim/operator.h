@@ -24,6 +24,9 @@ class Operator {
   // Another part of the simulation asks to remove a member, or to take its vote. The request may take effect late.
   void removal_asked();
   bool has_asked_removal() const { return removal_asked_ != MonoTime(); }
+  // The same for a mode that is set without the standbys.
+  void force_asked() { has_asked_force_ = true; }
+  bool has_asked_force() const { return has_asked_force_; }
   // Whether there are hosts to replace, or replacements that are not voters yet.
   bool busy() const { return !jobs_.empty(); }
   uint64_t replaced() const { return replaced_; }
@@ -43,6 +46,9 @@ class Operator {
   void look_later(const std::shared_ptr<Job>& job, Micros delay);
   void ask_to_add(const std::shared_ptr<Job>& job);
   void ask_to_replace(const std::shared_ptr<Job>& job);
+  // Forces the mode async if the groups may be waiting for a damaged standby. Returns whether they may.
+  bool do_without_standby(const std::shared_ptr<Job>& job);
+  const api::Topology& topology();
   void fewer_voters();
   // Cancels a plan that waits for a damaged host. Returns whether there is one.
   bool cancel_stuck_plan(const std::shared_ptr<Job>& job);
@@ -60,6 +66,7 @@ class Operator {
   // Shared with requests whose answers may come after the job is done.
   std::vector<std::shared_ptr<Job>> jobs_;
   MonoTime removal_asked_;
+  bool has_asked_force_ = false;
   // The smallest number of voters that a group has had or may get. Hosts that return to an earlier state must never be
   // a quorum of that many voters.
   size_t voters_fewest_;

@@ -2,7 +2,8 @@
 """Applies the bugs of sim/planted to a copy of the tree, one at a time, and counts the seeds until fluxsim finds each.
 
 Each bug is a patch: a line that describes it, then the difference. If seeds hardly reach the bug, a second line "Held
-by: PROGRAM TEST" names the test that must fail instead.
+by: PROGRAM TEST" names the test that must fail instead. A line "Needs: FEATURE,..." skips the seeds that cannot
+find it.
 
   ./x sim --planted [--seeds N] [--jobs J] [--from S] [NAME...]   all bugs, or the named ones
   sim/planted.py --check                                          whether every patch applies, is in
@@ -86,16 +87,18 @@ def held_by(patch):
 
 def build(tree, target="fluxsim"):
     if not (tree / "build" / "release" / "build.ninja").exists():
+        subprocess.run(["scripts/install-packages", "@build", "@test"], cwd=tree, check=True)
         subprocess.run(["cmake", "--preset", "release"], cwd=tree, check=True, stdout=subprocess.DEVNULL)
     done = subprocess.run(["cmake", "--build", "--preset", "release", "--target", target], cwd=tree,
                           capture_output=True, text=True)
     return done.returncode == 0, done.stdout[-3000:]
 
 
-def hunt(tree, options):
+def hunt(tree, patch, options):
     """Runs seeds until one fails. Returns the number of seeds (None: none failed) and the first line of the problem."""
+    needs = [f"--with={each}" for each in re.findall(r"^Needs: (.+)$", patch.read_text(), re.M)]
     done = subprocess.run([str(tree / "build/release/bin/fluxsim"), "--seeds", str(options.seeds), "--from",
-                           str(options.first), "--jobs", str(options.jobs), "--stop-at-failure"],
+                           str(options.first), "--jobs", str(options.jobs), "--stop-at-failure", *needs],
                           capture_output=True, text=True)
     if done.returncode == 0:
         return None, ""
@@ -151,7 +154,7 @@ def main():
             if not good:
                 sys.exit(f"{patch.name} does not build:\n{output}")
             red = test and turns_red(tree, *test)
-            seeds, found = (None, "") if test else hunt(tree, options)
+            seeds, found = (None, "") if test else hunt(tree, patch, options)
         finally:
             apply(patch, "-R", tree=tree)
         if test:

@@ -390,106 +390,18 @@ TEST(Failover, a_position_in_the_tail_of_a_deposed_leader_is_lost) {
   EXPECT_EQ(read(sites, 3, "k", {.after = {kept}}), "tail");
 }
 
-// --- By chance -------------------------------------------------------------------------------------------------------
-
-Micros draw_time(Rng& rng, uint64_t millis_max) { return Micros(static_cast<int64_t>(rng.below(millis_max * 1000))); }
-
-api::SetMode draw_mode(Rng& rng) {
-  const uint64_t kind = rng.below(4);
-  return {.mode = kind == 0 ? kSemi : kind == 1 ? kFull : kAsync, .fence_after_ms = kind == 2 ? 3'000U : 0U};
-}
-
-void disturb(Sites& sites) {
-  Rng& rng = sites.world().rng();
-  const size_t victim = rng.below(sites.size());
-  switch (rng.below(5)) {
-    case 0:
-      return sites.restart(victim);
-    case 1:
-      return sites.isolate(victim);
-    case 2:
-      return sites.reconnect();
-    case 3:
-      return void(sites.begin_change(victim, draw_mode(rng)));
-    default:
-      return sites.world().reset_connections(sites.host_id(victim), sites.host_id(rng.below(sites.size())));
-  }
-}
-
-// Returns the verdict of the data group.
-Verdict fail_over_by_chance(uint64_t seed) {
-  Rng rng(seed);
-  const api::SetMode mode = draw_mode(rng);
-  Sites sites(seed, {.voters = rng.chance(0.5) ? 1U : 3U,
-                     .standbys = static_cast<uint32_t>(rng.between(1, 3)),
-                     .groups = static_cast<uint32_t>(rng.between(1, 3)),
-                     .mode = mode.mode,
-                     .fence_after_ms = mode.fence_after_ms,
-                     .round_trip = rng.chance(0.3) ? Micros(0) : draw_time(rng, 200),
-                     .adjust = [snapshots = rng.chance(0.3)](size_t, node::NodeOptions& options) {
-                       if (snapshots) options.snapshot_log_bytes = 4_KiB;
-                     }});
-  Ledger ledger(sites, sites.first_site(), Millis(4) + draw_time(rng, 20));
-  for (uint64_t left = rng.below(5); left > 0; --left) sites.pass(draw_time(rng, 700)), disturb(sites);
-  sites.pass(draw_time(rng, 700));
-  sites.reconnect();
-  sites.split();
-  if (rng.chance(0.5)) sites.lose_first_site();
-  std::vector<size_t> promoted;
-  for (const size_t i : sites.second_site()) {
-    if (promoted.empty() || rng.chance(0.3)) {
-      promoted.push_back(i);
-    } else if (rng.chance(0.3)) {
-      sites.isolate(i);
-    }
-    if (rng.chance(0.2)) sites.restart(i);
-  }
-  const Result<RecoveryReport> report = sites.fail_over(promoted, Loss::kAccepted);
-  EXPECT_EQ(outcome(report), "serves");
-  if (!report.ok()) return {};
-  ledger.judge(*report, promoted.front());
-  for (const NodeId lost : report->lost) {
-    if (sites.up(lost.value() - 1)) sites.crash(lost.value() - 1);
-  }
-  sites.expect_voters(promoted);
-  put_at(sites, promoted.back(), "after", "v");
-  return verdict_of(*report);
-}
-
-// --gtest_random_seed=N runs the Nth set of seeds.
-void for_seeds(uint64_t count, const std::function<void(uint64_t)>& run) {
-  const uint64_t first = static_cast<uint64_t>(GTEST_FLAG_GET(random_seed)) * count;
-  for (uint64_t seed = first; seed < first + count && !::testing::Test::HasFailure(); ++seed) {
-    SCOPED_TRACE(fmt::format("seed {}", seed));
-    run(seed);
-  }
-}
-
-TEST(Failover, every_verdict_is_true_for_what_the_clients_saw) {
-  std::map<Verdict, size_t> verdicts;
-  for_seeds(60, [&](uint64_t seed) { ++verdicts[fail_over_by_chance(seed)]; });
-  for (const Verdict each : {Verdict::kNoLoss, Verdict::kFenced, Verdict::kUnfenced}) EXPECT_GT(verdicts[each], 0U);
-}
-
-TEST(Failover, async_serves_all_old_keys_whenever_it_meets_moves) {
-  for_seeds(30, [](uint64_t seed) {
-    Rng rng(seed);
-    Sites sites(seed, {.voters = rng.chance(0.5) ? 1U : 3U, .groups = 3, .round_trip = draw_time(rng, 200)});
-    Ledger old_keys(sites, {0}, Millis(1));
-    sites.pass(Millis(60));
-    old_keys.rest();
-    sites.wait_in_step();
-    Ledger new_keys(sites, sites.first_site(), Millis(3), "new");
-    ASSERT_EQ(sites.change(0, api::RemoveGroup{kOne}).status.to_string(), "ok");
-    sites.pass(draw_time(rng, 2'000));
-    sites.split();
-    sites.pass(draw_time(rng, 200));
-    sites.lose_first_site();
-    const size_t standby = sites.second_site().front();
-    ASSERT_EQ(outcome(sites.fail_over({standby}, Loss::kAccepted)), "serves");
-    sites.expect_voters({standby});
-    old_keys.expect_all(standby);
-  });
+// The write would be committed before the node knows the new timeline, and its position would pass for lost.
+TEST(Failover, a_write_that_waits_for_a_leader_is_refused) {
+  Sites sites(1, {.voters = 3});
+  put_at(sites, 0, "k", "kept");
+  sites.wait_in_step();
+  sites.lose_first_site();
+  sites.pass(Millis(20'000));
+  const auto waiting = sites.begin_write(3, {api::Put{.key = "k", .value = "waited"}});
+  ASSERT_EQ(outcome(sites.fail_over({3}, Loss::kAccepted)), "serves");
+  sites.until([&] { return waiting->has_value(); });
+  EXPECT_THAT((*waiting)->status.message(), HasSubstr("a recovery has begun"));
+  EXPECT_EQ(sites.get(3, "k").value, "kept");
 }
 
 }  // namespace

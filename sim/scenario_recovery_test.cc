@@ -381,52 +381,5 @@ TEST(Recovery, works_before_an_upgrade_is_finalized) {
   EXPECT_EQ(nodes.replica(2).state_machine().cluster_version(), kVersion2);
 }
 
-// Shards and replicas move under load while a node is cut off. Then two to four nodes lose their power for good.
-std::vector<size_t> lose_some_in_turmoil(Nodes& nodes) {
-  Rng& rng = nodes.world().rng();
-  Clients clients(nodes);
-  nodes.begin_change(0, api::AddGroup{});
-  nodes.begin_change(0, api::DrainNode{NodeId(rng.between(1, 5))});
-  clients.run(Millis(static_cast<int64_t>(rng.below(300))));
-  nodes.isolate(rng.below(5));
-  clients.run(Millis(static_cast<int64_t>(rng.below(600))));
-  std::vector<size_t> keep{0, 1, 2, 3, 4};
-  for (const size_t left = rng.between(1, 3); keep.size() > left;) {
-    const size_t lost = keep[rng.below(keep.size())];
-    std::erase(keep, lost);
-    nodes.crash(lost);
-  }
-  nodes.heal();
-  if (rng.chance(0.5)) restart(nodes, keep.front());
-  return keep;
-}
-
-TEST(Recovery, any_loss_ends_in_a_cluster_that_comes_to_rest_or_stays_closed) {
-  for (uint64_t seed = 1; seed <= 40 && !HasFailure(); ++seed) {
-    SCOPED_TRACE(seed);
-    Nodes nodes(seed, 5, [seed](size_t i, node::NodeOptions& options) {
-      with(3, 3, 8)(i, options);
-      if (seed % 2 == 0) options.snapshot_log_bytes = 4_KiB;
-    });
-    write_keys(nodes);
-    const std::vector<size_t> keep = lose_some_in_turmoil(nodes);
-    std::set<GroupId> drop;
-    std::string result = outcome(recover(nodes, keep));
-    for (size_t at = 0; (at = result.find("--drop-group ")) != std::string::npos && drop.size() < 5;) {
-      drop.insert(GroupId(std::stoull(result.substr(result.find(' ', at)))));
-      result = outcome(recover(nodes, keep, drop));
-    }
-    // A founder that was cut off has started its replica of the new group meanwhile.
-    if (result.find("cannot be dropped") != std::string::npos) continue;
-    if (result != "serves") {
-      EXPECT_THAT(result, ::testing::AnyOf(HasSubstr("contradict each other"), HasSubstr("nothing to recover")));
-      continue;
-    }
-    if (!drop.empty()) write_keys(nodes);
-    wait_quiet(nodes);
-    for (const size_t i : keep) EXPECT_EQ(count_keys(nodes, i), kKeys);
-  }
-}
-
 }  // namespace
 }  // namespace flux::sim

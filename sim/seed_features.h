@@ -37,11 +37,15 @@ enum class Feature : uint8_t {
   kRestarts,
   kUpgrade,
   kDisaster,
+  kDoctor,
+  kSmallDisks,
+  kSmallPages,
 };
 inline constexpr auto kFeatureNames = std::to_array<std::string_view>(
-    {"workers",  "groups",   "layers",       "leases",   "regions",      "standbys", "gateway", "flushes",  "sessions",
-     "scripts",  "ranges",   "transactions", "commands", "large_values", "queues",   "indexes", "eviction", "users",
-     "tracking", "receipts", "feed",         "backup",   "scrub",        "restarts", "upgrade", "disaster"});
+    {"workers",  "groups",   "layers",   "leases",       "regions",    "standbys",     "gateway", "flushes",
+     "sessions", "scripts",  "ranges",   "transactions", "commands",   "large_values", "queues",  "indexes",
+     "eviction", "users",    "tracking", "receipts",     "feed",       "backup",       "scrub",   "restarts",
+     "upgrade",  "disaster", "doctor",   "small_disks",  "small_pages"});
 inline constexpr size_t kFeatureCount = kFeatureNames.size();
 
 class Features {

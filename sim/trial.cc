@@ -9,6 +9,7 @@
 
 #include "actors/cast.h"
 #include "base/log.h"
+#include "base/portion.h"
 #include "base/thread_rng.h"
 #include "disaster.h"
 #include "draws.h"
@@ -422,8 +423,11 @@ class Trial {
 TrialOutcome run_trial(const TrialOptions& options) {
   log::set_level(options.narrator ? log::Level::kDebug : log::Level::kOff);
   thread_rng() = Rng(options.seed);
-  Trial trial(options, draw(options.seed, options.without_features));
-  return trial.go();
+  Draws draws = draw(options.seed, options.without_features);
+  portion_halvings = draws.portion_halvings;
+  TrialOutcome outcome = Trial(options, std::move(draws)).go();
+  portion_halvings = 0;
+  return outcome;
 }
 
 std::string describe_seed(uint64_t seed) {

@@ -10,7 +10,8 @@ Actors make_actors(Stage& stage, Rng rng) {
       {kStandbys, add_standby_keeper},  {kRegions, add_region_keeper},    {kRestarts, add_roller},
       {kGateway, add_gateway},          {kCommands, add_command_clients}, {kQueues, add_queue_clients},
       {kIndexes, add_index_clients},    {kEviction, add_cache_client},    {kUsers, add_restricted_client},
-      {kTracking, add_tracking_client}, {kScrub, add_scrubber},
+      {kTracking, add_tracking_client}, {kScrub, add_scrubber},           {kDoctor, add_examiner},
+      {kSmallDisks, add_hoarder},
   };
   Actors actors;
   for (const auto& [feature, add] : kCast) {

@@ -68,9 +68,15 @@ class ReceiptClient final : public Actor {
     if (verdict != api::Verdict::kUnfenced && after.lost_hosts.contains(receipt.host) &&
         receipt.sent > after.serves_since && !is_found)
       return "was taken by the old primary, which should have stopped";
-    if (is_found) return "";
+    // A move may save a write that its group has lost, and the times of writes may have to decide.
+    const bool is_exact = stage_.truth.groups().size() == 2 && stage_.wall_error_max == Micros(0);
+    // The kept log may end with an earlier attempt of the write, which a deposed leader had taken.
+    const bool is_sole = verdict == api::Verdict::kNoLoss || receipt.answered - receipt.sent < Millis(20);
+    if (is_found)
+      return is_exact && is_sole && !state.check_kept(receipt.position).ok() ? "is there, and is called lost" : "";
     FLUX_PROBE("check: a failover has lost a write");
-    if (!cluster_.may_have_lost()) return "is lost in spite of the verdict";
+    if (!cluster_.may_have_lost() || (is_exact && forked != after.verdicts.end() && verdict == api::Verdict::kNoLoss))
+      return "is lost in spite of the verdict";
     return state.check_kept(receipt.position).ok() ? "is lost, and a read of its position is not told so" : "";
   }
 

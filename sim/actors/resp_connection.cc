@@ -18,6 +18,7 @@ bool is_refusal(const RespReply& reply) {
                                               "BUSYKEY ", "CROSSSLOT ", "INVALIDOBJ ", "NOPERM "};
   // A node that has just joined does not know yet that clients need no login, and so takes only small commands.
   if (reply.text.starts_with("ERR Protocol error: unauthenticated")) return true;
+  if (reply.text.find("did not end in time (--request-timeout)") != std::string::npos) return true;
   return is_error(reply) &&
          std::ranges::none_of(kOfCommands, [&](std::string_view code) { return reply.text.starts_with(code); });
 }

@@ -64,7 +64,11 @@ class Restorer final : public Actor {
       : Actor(stage, Role::kClient, rng), archive_(archive), receipts_(receipts) {}
 
  private:
-  void prepare() override { began_ = now(); }
+  void prepare() override {
+    // The whole hash may expire between a cut and its restore.
+    readers_.emplace_back(*this, rng_.fork()).insist({"hsetex", "fleeting", "ex", "50", "fields", "1", "a", "v"});
+    began_ = now();
+  }
 
   void step() override {
     if (rest(Millis(5'000), Millis(40'000)) && receipts_ != nullptr) restore_receipts();

@@ -1,5 +1,6 @@
-// A user who may use his own keys and read one more. He tries every command on another key: at the doors of RESP, HTTP
-// and the wire protocol, each by itself. No such request may succeed, and no request on his own keys may be forbidden.
+// A user who may use his own keys and read one more. He tries every command on another key: at the doors of RESP, HTTP,
+// gRPC and the wire protocol, each by itself. No such request may succeed, and no request on his own keys may be
+// forbidden.
 #include <absl/strings/escaping.h>
 #include <absl/strings/str_join.h>
 
@@ -7,6 +8,7 @@
 #include "actors/command_source.h"
 #include "actors/resp_connection.h"
 #include "client/client.h"
+#include "rpc/channel.h"
 
 namespace flux::sim {
 namespace {
@@ -15,6 +17,28 @@ constexpr const char* kUser = "guest";
 constexpr const char* kSecretKey = "secret";
 constexpr const char* kShownKey = "shown";
 constexpr const char* kGuardedValue = "guarded";
+constexpr rpc::Code kGrpcPermissionDenied{7};
+
+std::string login() { return "Basic " + absl::Base64Escape(fmt::format("{}:any", kUser)); }
+
+// A message of protobuf whose field 1 has these short texts. Each request of the service KV has its keys there.
+std::string first_field(const Words& texts) {
+  std::string message;
+  for (const std::string& text : texts) message += fmt::format("\x0A{:c}{}", static_cast<char>(text.size()), text);
+  return message;
+}
+
+// Returns methods of that service, each with a request for the key.
+std::vector<std::pair<std::string, std::string>> grpc_calls(bool writes, const std::string& key) {
+  const std::string plain = first_field({key});
+  if (!writes)
+    return {{"Get", plain}, {"BatchGet", first_field({"own:key", key})}, {"Execute", first_field({"llen", key})}};
+  return {{"Put", plain},
+          {"Delete", plain},
+          {"Increment", plain},
+          {"BatchPut", first_field({first_field({"own:key"}), plain})},
+          {"Execute", first_field({"sunionstore", key, "own:none"})}};
+}
 
 class RestrictedClient final : public Actor {
  public:
@@ -38,8 +62,18 @@ class RestrictedClient final : public Actor {
                           .key = rng_.chance(0.4)   ? kSecretKey
                                  : rng_.chance(0.6) ? kShownKey
                                                     : "own:key"};
-    const uint64_t door = rng_.below(10);
-    door == 0 ? try_http(attempt) : door == 1 ? try_wire(attempt) : door == 2 ? try_listing() : try_command();
+    switch (rng_.below(10)) {
+      case 0:
+        return try_http(attempt);
+      case 1:
+        return try_wire(attempt);
+      case 2:
+        return try_grpc(attempt);
+      case 3:
+        return try_listing();
+      default:
+        return try_command();
+    }
   }
 
   void audit() override {
@@ -75,9 +109,11 @@ class RestrictedClient final : public Actor {
 
   void try_http(const Attempt& attempt) {
     if (!socket_.open(address_of(stage_.draw_host(rng_), Port::kHttp))) return;
-    socket_.send(
-        fmt::format("{} /kv/{} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic {}\r\nContent-Length: 0\r\n\r\n",
-                    attempt.writes ? "PUT" : "GET", attempt.key, absl::Base64Escape(fmt::format("{}:any", kUser))));
+    const char* const method = !attempt.writes ? "GET" : rng_.chance(0.5) ? "PUT" : "DELETE";
+    // The door would make up a random id.
+    socket_.send(fmt::format(
+        "{} /kv/{} HTTP/1.1\r\nHost: localhost\r\nAuthorization: {}\r\nX-Request-Id: 1\r\nContent-Length: 0\r\n\r\n",
+        method, attempt.key, login()));
     const std::string& answer = socket_.received();
     for (const MonoTime until = now() + Millis(3'000); answer.find('\n') == std::string::npos;) {
       if (!socket_.await_more(until)) return;
@@ -105,8 +141,23 @@ class RestrictedClient final : public Actor {
     judge("the wire protocol", attempt, (*answer)->ok(), (*answer)->code() == ErrorCode::kPermissionDenied);
   }
 
+  void try_grpc(const Attempt& attempt) {
+    const auto calls = grpc_calls(attempt.writes, attempt.key);
+    const auto& [method, message] = calls[rng_.below(calls.size())];
+    const rpc::ClientRequest request{
+        .path = "/fluxkv.v1.KV/" + method, .message = message, .metadata = {{"authorization", login()}}};
+    const auto code = std::make_shared<std::optional<rpc::Code>>();
+    socket_.loop().post([this, request, code] {
+      rpc::Channel channel(socket_.loop(), {&stage_.world.network()}, address_of(stage_.draw_host(rng_), Port::kGrpc));
+      grpc_ = channel.call(request, [code](const rpc::CallEnd& end, std::string_view) { *code = end.status.code; });
+    });
+    if (!wait(Millis(3'000), [&] { return code->has_value(); })) return;
+    if (*code == rpc::Code::kOk) FLUX_PROBE("check: gRPC serves a restricted user");
+    judge(method + " of gRPC", attempt, *code == rpc::Code::kOk, *code == kGrpcPermissionDenied);
+  }
+
   void judge(std::string_view door, const Attempt& attempt, bool has_succeeded, bool is_forbidden) {
-    if (is_forbidden) FLUX_PROBE("check: a request of HTTP or the wire protocol is forbidden");
+    if (is_forbidden) FLUX_PROBE("check: a request of HTTP, gRPC or the wire protocol is forbidden");
     if (attempt.is_allowed() ? !is_forbidden : !has_succeeded) return;
     report(fmt::format("{} {} a user to {} the key {}", door, is_forbidden ? "forbids" : "allows",
                        attempt.writes ? "write" : "read", attempt.key));
@@ -117,6 +168,7 @@ class RestrictedClient final : public Actor {
   RespConnection guest_{*this, rng_.fork(), {{"auth", kUser, "any"}}};
   Socket socket_{*this};
   std::unique_ptr<client::Client> wire_;
+  std::unique_ptr<rpc::ClientCall> grpc_;
 };
 
 }  // namespace

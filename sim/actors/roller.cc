@@ -61,7 +61,8 @@ class Roller final : public Actor {
 
   bool is_voter(size_t host, GroupId group) {
     const node::Replica* const replica = cluster_.replica(host, group);
-    return replica != nullptr && replica->running() && replica->core().membership().is_voter(cluster_.node_id(host));
+    return replica != nullptr && replica->running() && !replica->retiring() &&
+           replica->core().membership().is_voter(cluster_.node_id(host));
   }
 
   bool is_ready(size_t host, std::map<GroupId, Index> committed) {

@@ -38,12 +38,19 @@ class StandbyKeeper final : public Actor {
     return {.mode = kind == 0 ? kSemi : kind == 1 ? kFull : kAsync, .fence_after_ms = kind == 2 ? 3'000U : 0U};
   }
 
+  void change_mode() {
+    api::SetMode mode = draw_mode();
+    mode.is_forced = rng_.chance(0.3);
+    if (mode.is_forced) stage_.hands.force_asked();
+    if (change(mode).ok() && mode.is_forced) FLUX_PROBE("act: a mode is forced");
+  }
+
   void step() override {
     const node::ClusterStatePtr state = rest(Millis(1'000), Millis(30'000)) ? controller() : nullptr;
     if (state == nullptr || state->topology->roles.empty()) return;
-    if (rng_.chance(0.5)) return void(change(draw_mode()));
-    // An operator takes no vote from an intact node while there are damaged ones.
+    // An operator takes no vote from an intact node while there are damaged ones, and relies on no damaged standby.
     if (stage_.hands.busy()) return;
+    if (rng_.chance(0.5)) return change_mode();
     stage_.hands.removal_asked();
     const NodeId any = cluster_.node_id(stage_.draw_host(rng_));
     if (rng_.chance(0.3)) return void(change(api::SetRole{any, static_cast<api::NodeRole>(rng_.between(1, 3))}));

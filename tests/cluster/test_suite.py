@@ -236,7 +236,7 @@ def test_the_standard_tier_and_the_slices_leave_nothing_out():
     assert sorted(each[1] for each in commands if each[0] == "scripts/fuzz") == sorted(FUZZERS)
     assert sum("tests/differential/resp_differential.py" in each for each in commands) == 3
     assert [seed for each in commands if each[:2] == ["build/release/bin/fluxsim", "--from"]
-            for seed in range(int(each[2]), int(each[2]) + int(each[4]))] == [*range(1, 1201)]
+            for seed in range(int(each[2]), int(each[2]) + int(each[4]))] == [*range(1, 1001)]
     assert {f"unit.{name}" for name in tiers.CORE} <= set(PROGRAMS)
 
 

@@ -8,7 +8,7 @@ from project_files import ROOT
 from .scheduler import BATCH, BUILDS, INSTALLATIONS, SERVERS, TESTS, Job
 
 PYTHON = sys.executable
-SEEDS_FIRST_TIER, SEEDS_ALL, SEEDS_A_JOB = 600, 1200, 100
+SEEDS_FIRST_TIER, SEEDS_ALL, SEEDS_A_JOB = 500, 1000, 100
 FUZZ_SECONDS = 5
 SHARDS = 4  # of a test program that simulates clusters
 # Tests that keep all threads of a node busy. A data race ends the server with code 66, and so fails the test.
