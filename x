@@ -23,6 +23,7 @@ Usage: ./x COMMAND [ARGUMENTS]
   redis-suites CHECKOUT [SUITE...]  run the test suites of a checkout of Redis 7.0.15 against FluxKV and redis-server
   sim [OPTIONS]               run whole clusters in simulation: --seeds N --from S, --seed S --trace; sim --help
   sim --planted [NAME...]     apply known bugs to a copy of the tree, and count the seeds until each is found
+  mutate --seed S             change random lines of the product, and say which test notices each; mutate --help
   bench [NAME]                measure against redis-server and etcd; NAME: a load, bars, curves, failover, million, moves,
                               scaling, scan, groups, tls, doors, feeds, sinks, gateway, programs, transactions, backup,
                               indexes, replicas, console, peers, types, eviction, import
@@ -140,6 +141,7 @@ case "$command" in
     build release fluxsim
     [ $# -gt 0 ] || set -- --seeds 500
     exec build/release/bin/fluxsim "$@" ;;
+  mutate) PYTHONPATH=tests exec /usr/bin/python3 -m mutate "$@" ;;
   bench)
     scripts/install-packages @build @test @bench
     build release fluxkv fluxctl grpc_load http_echo slow_sync rocks_scan read_history

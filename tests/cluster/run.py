@@ -52,11 +52,15 @@ def main():
     parser.add_argument("--quick", action="store_true", help="only the quick tests")
     parser.add_argument("--alone", action="store_true", help="only the tests that run alone")
     parser.add_argument("--shared", action="store_true", help="all but those")
+    parser.add_argument("--list", action="store_true", help="only print the names")
     options = parser.parse_args()
     if not any(options.folder.glob(f"test_{options.file}.py")):
         sys.exit(f"There is no test_{options.file}.py in {options.folder}.")
     passed, failed = 0, {}
     chosen = list(tests(options))
+    if options.list:
+        print("\n".join(name for name, _ in chosen))
+        return 0
     for number, (name, function) in enumerate(chosen, 1):
         started = time.monotonic()
         print(f"[{number}/{len(chosen)}] {name} ...", flush=True)
