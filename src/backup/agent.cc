@@ -177,10 +177,11 @@ Result<bool> Agent::follow_group(api::GroupLife life, EntryId last) {
     Result<std::string> entries = connection_.call(api::Tool::kBackup, write_fields(read));
     if (entries.status().code() == ErrorCode::kNotFound) return lose(entries.status().message());
     if (!entries.ok()) return entries.status();
+    const uint64_t bytes = entries->size();
     FLUX_TRY(const size_t count, chain_.add_entries(life, std::move(entries).value()));
     if (chain_.gathered_bytes() >= kLinkBytes) FLUX_RETURN_IF_ERROR(chain_.write());
     if (connection_.now() >= next_report_at_ + kReportEvery && has_stored_cut_) FLUX_RETURN_IF_ERROR(report());
-    if (count > 0 && tail.last.index < last.index && log_would_take_the_room_for_bases()) {
+    if (count > 0 && is_gap_better_than_log(bytes / count * (last.index.value() - tail.last.index.value()))) {
       log::warn("the repository has no room for the log that it lacks -> leaving a gap, and taking new bases");
       chain_.start_over(cut_.timeline);
       return false;
@@ -325,20 +326,32 @@ std::optional<uint64_t> Agent::room_beside_bases() const {
   return *free - std::min(*free, needed);
 }
 
-// Without any room it is too late, and the log may as well use what is left.
-bool Agent::log_would_take_the_room_for_bases() const {
+// A gap gives up log, so it must buy bases that fit. The data may have grown since the last ones. Without any room it
+// is too late, and the log may as well use what is left.
+bool Agent::is_gap_better_than_log(uint64_t missing_bytes) {
+  if (missing_bytes == 0) return false;
   const uint64_t room = room_beside_bases().value_or(0);
-  return room > 0 && room < kLinkBytes;
+  if (room == 0 || room >= std::min<uint64_t>(kLinkBytes, missing_bytes)) return false;
+  uint64_t needed = chain_.gathered_bytes();
+  for (const auto& [life, last] : cut_.last) {
+    const api::OpenBase open{.timeline = cut_.timeline, .life = life, .id = connection_.entropy(), .at_least = {}};
+    const Result<api::OpenedBase> opened = connection_.ask<api::OpenedBase>(api::Tool::kBackup, api::BackupCall(open));
+    if (!opened.ok()) return false;
+    needed += opened->bytes;
+    copies_[open.id] = {opened->node, nullptr};
+    close_unwanted_bases();
+  }
+  return needed < repository_.store().free_bytes().value_or(0);
 }
 
-// The log after the newest bases cannot be pruned, and a full repository takes no newer ones. So they are due each time
-// that half of the room is used up.
+// The log after the newest bases cannot be pruned, and a full repository takes no newer ones. So they are due when that
+// log has taken half of the room. Space that other bases have taken is no reason, since more of them would free none.
 void Agent::watch_room() {
   if (!chain_.progress().copying.empty() || next_to_copy()) return;
   const uint64_t room = room_beside_bases().value_or(0);
-  room_max_ = std::max(room_max_, room);
-  if (room == 0 || room >= room_max_ / 2) return;
-  room_max_ = 0;
+  uint64_t log_bytes = 0;
+  for (const auto& [life, tail] : chain_.progress().tails) log_bytes += tail.log_bytes;
+  if (room == 0 || log_bytes < room) return;
   log::info("the repository fills up -> taking new bases, so that the log before them can be pruned");
   due_for_room_ = groups_of(cut_);
 }

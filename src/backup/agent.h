@@ -65,7 +65,8 @@ class Agent {
   void end_pruning();
   // The free space that one more base of each group would leave.
   std::optional<uint64_t> room_beside_bases() const;
-  bool log_would_take_the_room_for_bases() const;
+  // `missing_bytes` is an estimate of the log that the repository still lacks.
+  bool is_gap_better_than_log(uint64_t missing_bytes);
   void watch_room();
   void make_room();
   bool outlives(ErrorCode code) const;
@@ -95,7 +96,6 @@ class Agent {
   MonoTime next_report_at_;
   MonoTime next_prune_at_;
   MonoTime next_room_at_;
-  uint64_t room_max_ = 0;                  // of room_beside_bases(), since bases were last due for room
   std::set<api::GroupLife> due_for_room_;  // need a new base
   std::future<Result<Start>> pruning_;
   std::optional<MonoTime> failing_since_;

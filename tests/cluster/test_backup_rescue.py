@@ -234,6 +234,35 @@ def test_an_agent_that_catches_up_leaves_room_for_new_snapshots():
         assert client_of(cluster, db="copy").get("step") == b"49"
 
 
+def test_an_agent_leaves_no_gap_for_snapshots_that_would_not_fit():
+    with Cluster(1) as cluster, Repository() as repository:
+        client, agent = client_of(cluster), types.SimpleNamespace(cluster=cluster)
+        preload(agent, "full_disk", FULL_DISK_DIR=str(repository.objects), DISK_BYTES=str(46 << 20))
+        for step in range(20):
+            client.set(f"old{step}", os.urandom(1 << 20))
+        with repository.agent(cluster, "--keep", "1d", env={**os.environ, **agent.environment}):
+            pass
+        for step in range(12):
+            client.set(f"new{step}", os.urandom(1 << 20))
+        with repository.agent(cluster, "--keep", "1d", env={**os.environ, **agent.environment}):
+            assert len(repository.list()["spans"]) == 1
+        repository.restore(cluster, "-k", "default", "--as", "copy", "--yes")
+        assert client_of(cluster, db="copy").dbsize() == 32
+
+
+def test_space_that_the_log_has_not_taken_causes_no_snapshots():
+    with Cluster(1) as cluster, Repository() as repository:
+        client, agent = client_of(cluster), types.SimpleNamespace(cluster=cluster)
+        preload(agent, "full_disk", FULL_DISK_DIR=str(repository.objects), DISK_BYTES=str(30 << 20))
+        with repository.agent(cluster, "--keep", "1d", interval="20ms", env={**os.environ, **agent.environment}):
+            for step in range(4):
+                written = now()
+                client.set("step", step)
+                wait_for("a cut", lambda since=written: repository.list()["spans"][-1]["newest_cut"] >= since, 30)
+                (repository.objects / "ballast").write_bytes(bytes(20 << 20))
+            assert "fills up" not in repository.log.read_text()
+
+
 def test_prune_keeps_the_last_good_backup():
     with Cluster(1) as cluster, Repository() as repository:
         client_of(cluster).set("key", "value")
