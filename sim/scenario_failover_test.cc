@@ -367,6 +367,28 @@ TEST(Failover, P16_lost_position_fails_when_its_index_is_reused) {
     EXPECT_EQ(read(sites, 1, "k", {.after = {without_timeline(each)}}), "later");
 }
 
+// The tokens of HTTP and gRPC have no version, so the position itself must name its timeline.
+TEST(Failover, a_leader_that_has_just_started_names_the_timeline) {
+  Sites sites(1, {.voters = 3});
+  sites.make_leader(1);
+  sites.make_leader(1, kControlGroup);
+  const api::Position usual = put_at(sites, 1, "k", "first");
+  sites.network().set_tap([&](Passing& passing) {
+    GroupId group;
+    const bool is_of_controller = raft_message(passing, group) && group == kControlGroup;
+    return is_of_controller && passing.to.starts_with(sites.address(0).host) ? Fate::kDrop : Fate::kPass;
+  });
+  sites.restart(0);
+  sites.pass(Millis(500));
+  sites.make_leader(0);
+  const api::Position early = put_at(sites, 1, "k", "second");
+  ASSERT_EQ(sites.cluster_state(0)->config->num, ConfigNum());
+  ASSERT_TRUE(sites.replica(0).leads());
+  EXPECT_NE(early.config, ConfigNum());
+  EXPECT_EQ(early.config, usual.config);
+  sites.network().set_tap(nullptr);
+}
+
 // The standby has only heard the first leader, whose last entries the second one has replaced.
 TEST(Failover, a_position_in_the_tail_of_a_deposed_leader_is_lost) {
   Sites sites(1, {.voters = 3});

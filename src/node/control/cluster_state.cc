@@ -15,7 +15,7 @@ bool keeps(const api::Timeline& timeline, const api::Fork& fork, const api::Posi
   return position.index <= fork.last.index && !is_later;
 }
 
-// A node that has just started knows no configuration and no timeline. Then the time of the write must tell.
+// If a position names no configuration, its timeline is unknown, and the time of the write must tell.
 uint64_t recoveries_before(const api::Position& position, const api::Upkeep& upkeep) {
   if (position.config != ConfigNum()) return position.timeline;
   const auto is_later = [&](const api::Timeline& each) {

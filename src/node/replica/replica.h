@@ -439,9 +439,11 @@ class Replica final : public raft::LogReader, public TxnReplica {
   // Goes on with the watching reads whose wait is over.
   void look_at_watching();
   void stamp(api::Position& position) const {
-    if (facts.newest == ConfigNum()) return;
+    // A node that has just started knows no configuration and no timeline, but the log of the group does.
+    if (facts.newest == ConfigNum() && (facts.changed != ConfigNum() || state_machine_.cluster_version() < kVersion2))
+      return;
     position.config = state_machine_.config_num();
-    position.timeline = facts.timeline;
+    position.timeline = std::max(facts.timeline, state_machine_.epoch().recoveries);
   }
   api::GroupReplication replication() const;
 
