@@ -10,7 +10,9 @@ namespace flux::node {
 namespace {
 
 constexpr Micros kStuckAfter = Millis(3'000);
-constexpr Micros kRescuePause = Millis(5'000);
+// Each attempt costs a snapshot, and a quota defeats them all. So the pause between them doubles.
+constexpr Micros kRescuePauseMin = Millis(5'000);
+constexpr Micros kRescuePauseMax = Millis(300'000);
 
 }  // namespace
 
@@ -100,7 +102,7 @@ void DiskKeeper::watch_followers() {
       const auto old = known.find({id, peer.id});
       const bool has_moved = old == known.end() || old->second.match != peer.match;
       Follower& follower = followers_[{id, peer.id}] =
-          has_moved ? Follower{peer.match, now + kStuckAfter} : old->second;
+          has_moved ? Follower{peer.match, now + kStuckAfter, kRescuePauseMin} : old->second;
       if (now < follower.stuck_at || host_.is_saving(id)) continue;
       // The follower needs room for the file, and for the tables or the next snapshot that it makes of it.
       const bool is_in_memory = parts_.engine == EngineKind::kMemory;
@@ -116,8 +118,11 @@ void DiskKeeper::rescue(Replica& replica, const raft::PeerStatus& peer) {
   log::info("group {}: node {} has no space for the entries that it lacks -> sending a snapshot", replica.id(),
             peer.id);
   const auto ended = [this, key = std::pair(replica.id(), peer.id)](const auto&...) {
-    const auto follower = followers_.find(key);
-    if (follower != followers_.end()) follower->second.stuck_at = host_.loop().now() + kRescuePause;
+    const auto found = followers_.find(key);
+    if (found == followers_.end()) return;
+    Follower& follower = found->second;
+    follower.stuck_at = host_.loop().now() + follower.pause;
+    follower.pause = std::min(2 * follower.pause, kRescuePauseMax);
   };
   // The core is trying an older snapshot, which may be too large. It tries the newest one next.
   if (peer.state == raft::ProgressState::kSnapshot) return host_.take_snapshot(replica, ended, LogLength::kUsual);

@@ -64,6 +64,7 @@ class DiskKeeper {
   struct Follower {
     Index match;
     MonoTime stuck_at;  // unless `match` moves before
+    Micros pause;       // after the next attempt to help it
   };
 
   void announce();
