@@ -7,6 +7,8 @@
 #include <utility>
 
 #include "api/key_text.h"
+#include "base/log.h"
+#include "base/progress.h"
 #include "base/text.h"
 #include "base/values.h"
 #include "server/feed_snapshot.h"
@@ -37,8 +39,13 @@ api::FeedLimits default_limits(const api::NodeStatus& node) {
 void begin_feed(const LoopServices& services, const std::string& keyspace,
                 absl::AnyInvocable<void(const Status&)> done) {
   services.admin->status([&services, keyspace, done = std::move(done)](const api::NodeStatus& node) mutable {
+    const api::FeedLimits limits = default_limits(node);
+    if (limits.bytes_max < api::FeedLimits().bytes_max) {
+      log::warn("this node has little room -> a new feed keeps {} a group; 'fluxctl keyspace feed' can raise that",
+                human_bytes(static_cast<double>(limits.bytes_max)));
+    }
     services.admin->change_cluster(
-        {.request = api::SetFeed{.keyspace = keyspace, .limits = default_limits(node)}, .expected = {}},
+        {.request = api::SetFeed{.keyspace = keyspace, .limits = limits}, .expected = {}},
         [done = std::move(done)](const api::ClusterReply& reply) mutable { done(reply.status); });
   });
 }
