@@ -268,13 +268,22 @@ class Trial {
 
   bool clients_idle() const { return workload_.idle() && transactions_.idle(); }
 
+  // A seed may limit moves to some KiB a second, of which each worker has a share.
+  Micros time_to_move_all() {
+    const Knobs& knobs = cluster_.knobs();
+    if (knobs.node.move_bytes_per_second == 0) return Micros(0);
+    uint64_t bytes = 0;
+    for (const GroupId id : invariants_.groups()) bytes += invariants_.of(id).replay().machine().engine().data_bytes();
+    return Millis(1'000 * bytes * knobs.workers / knobs.node.move_bytes_per_second);
+  }
+
   bool settle(bool all) {
     std::map<GroupId, Cluster::Mark> marks;
     // While some hosts are down, the cluster never comes to rest, because clients keep retrying.
     const auto settled = [&] { return all ? cluster_.converged() && clients_idle() : cluster_.goes_on(marks); };
     uint64_t asked = 0;
     // Checked rarely, because the check costs more than most events.
-    const bool done = run(kSettle, [&] { return (++asked % 64 == 0 && settled()); });
+    const bool done = run(kSettle + time_to_move_all(), [&] { return (++asked % 64 == 0 && settled()); });
     if (!done && !settled()) cluster_.report("the cluster does not settle: " + describe());
     return !failed();
   }
