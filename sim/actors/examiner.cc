@@ -46,7 +46,7 @@ class Examiner final : public Actor {
       return facts->has_value();
     });
     if (!*facts || !(*facts)->ok()) return std::nullopt;
-    const doctor::Diagnosis diagnosis = doctor::diagnose((*facts)->value());
+    doctor::Diagnosis diagnosis = doctor::diagnose((*facts)->value());
     stage_.world.say("the doctor at n{}: {}", asked + 1, diagnosis.summary);
     if (ailments.empty()) return diagnosis;
     FLUX_PROBE("check: the doctor meets an ailment");
