@@ -241,6 +241,23 @@ TEST_F(PreparedTransactions, are_whole_if_a_deposed_leader_has_proposed_their_de
   expect_nothing_left();
 }
 
+TEST_F(Transactions, a_coordinator_that_has_just_started_waits_until_it_knows_the_keyspaces) {
+  nodes.make_leader(2, kControlGroup);
+  nodes.kill(2);
+  stalled = {kControlGroup};
+  nodes.kill(0);
+  ASSERT_TRUE(nodes.start(0).ok());
+  nodes.pass(Millis(500));
+  for (const GroupId group : {kOne, kTwo}) nodes.make_leader(0, group);
+  ASSERT_EQ(nodes.cluster_state(0)->config->num, ConfigNum());
+  const Pending<api::WriteReply> pending = add(1, {a, b});
+  nodes.pass(Millis(1'000));
+  EXPECT_FALSE(pending->has_value()) << (*pending)->status.to_string();
+  stalled.clear();
+  EXPECT_EQ(outcome(pending).to_string(), "ok");
+  EXPECT_EQ(value(a) + value(b), "11");
+}
+
 TEST_F(Transactions, T02_push_before_the_leader_has_applied_its_term) {
   const Roles role = roles();
   const size_t leader = role.coordinator.value() - 1;

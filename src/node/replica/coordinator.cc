@@ -190,6 +190,8 @@ void Coordinator::ask(TxnBatch& batch) {
   batch.first_answer_after.reset();
   Result<std::vector<TxnBatch::Question>> questions = batch.take_questions();
   if (!questions.ok()) {
+    // A node that has just started may lead before it knows any keyspace. Such attempts prove nothing.
+    if (host_.placement()->flushed_ranges().empty()) batch.failures = 0;
     const bool gives_up = questions.status().code() == ErrorCode::kWrongShard && batch.failures >= kUnownedAttemptsMax;
     return on_failure(batch, gives_up ? Status(ErrorCode::kNotFound, "the keyspace of the request has been dropped")
                                       : questions.status());
