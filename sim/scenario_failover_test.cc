@@ -369,14 +369,14 @@ TEST(Failover, P16_lost_position_fails_when_its_index_is_reused) {
 
 // The tokens of HTTP and gRPC have no version, so the position itself must name its timeline.
 TEST(Failover, a_leader_that_has_just_started_names_the_timeline) {
-  Sites sites(1, {.voters = 3});
+  Sites sites(1, {.voters = 3, .standbys = 0});
   sites.make_leader(1);
-  sites.make_leader(1, kControlGroup);
+  sites.make_leader(2, kControlGroup);
   const api::Position usual = put_at(sites, 1, "k", "first");
-  sites.network().set_tap([&](Passing& passing) {
+  sites.kill(2);
+  sites.network().set_tap([](Passing& passing) {
     GroupId group;
-    const bool is_of_controller = raft_message(passing, group) && group == kControlGroup;
-    return is_of_controller && passing.to.starts_with(sites.address(0).host) ? Fate::kDrop : Fate::kPass;
+    return raft_message(passing, group) && group == kControlGroup ? Fate::kDrop : Fate::kPass;
   });
   sites.restart(0);
   sites.pass(Millis(500));
