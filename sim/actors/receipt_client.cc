@@ -77,7 +77,19 @@ class ReceiptClient final : public Actor {
     FLUX_PROBE("check: a failover has lost a write");
     if (!cluster_.may_have_lost() || (is_exact && forked != after.verdicts.end() && verdict == api::Verdict::kNoLoss))
       return "is lost in spite of the verdict";
-    return state.check_kept(receipt.position).ok() ? "is lost, and a read of its position is not told so" : "";
+    if (!state.check_kept(receipt.position).ok() || has_moved_to_dropped_group(receipt.key, state)) return "";
+    return "is lost, and a read of its position is not told so";
+  }
+
+  // The operator has given up the shards of such a group. A position only names the group that took the write.
+  bool has_moved_to_dropped_group(const std::string& key, const node::ClusterState& state) {
+    const std::string encoded = api::encoded_key({}, key);
+    for (const api::Timeline& timeline : state.upkeep->timelines) {
+      for (const GroupId group : timeline.dropped) {
+        if (stage_.truth.of(group).replay().machine().serves(encoded)) return true;
+      }
+    }
+    return false;
   }
 
   const Millis pause_max_{rng_.between(100, 500)};
