@@ -400,7 +400,16 @@ Status PeerServer::on_snapshot_open(const Connection& connection, const net::Fra
   FLUX_TRY(const SnapshotOpen open, read_fields<SnapshotOpen>(message.body, "a snapshot announcement"));
   const Answer answer(connection, message.request_id);
   const NodeId from = connection->peer().node;
-  const Result<uint64_t> offset = shared_.snapshots.open_incoming(from, open);
+  Result<uint64_t> offset = shared_.snapshots.open_incoming(from, open);
+  // RocksDB makes tables of the file before the old ones go, and a disk that fills then would stop the node.
+  if (offset.ok() && shared_.options.engine == EngineKind::kRocksDb) {
+    const Result<uint64_t> free = shared_.world.fs.free_bytes(shared_.options.data_dir);
+    if (free.ok() && *free / 2 + *offset / 2 < open.bytes) {
+      offset = Status(
+          ErrorCode::kNoSpace,
+          fmt::format("a snapshot of {} bytes and its tables do not fit into the {} free bytes", open.bytes, *free));
+    }
+  }
   if (!offset.ok()) {
     log::warn("group {}: snapshot {} from node {} is refused: {}", open.group, open.last, from,
               offset.status().to_string());
