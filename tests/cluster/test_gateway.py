@@ -91,7 +91,9 @@ def test_wrong_settings_and_requests_are_explained():
 
 
 def test_large_values_sessions_and_watches_pass():
-    with Cluster(1, flags=["--groups", "2"]) as cluster, Gateway(cluster) as gateway:
+    # Under ThreadSanitizer a write of 16 MiB takes about three seconds.
+    flags = ["--groups", "2", "--request-timeout", "30s"]
+    with Cluster(1, flags=flags) as cluster, Gateway(cluster, "--timeout", "30s") as gateway:
         large = bytes(range(256)) * 65536
         assert gateway.ask("PUT", "/kv/%00%2F", large).status == 204
         assert gateway.ask("GET", "/kv/%00%2F").body == large
