@@ -1,7 +1,10 @@
 // An operator who restores random moments: under faults some keys into the live cluster, and in the end all of them
 // into a new one. A restore that succeeds must have the acknowledged writes up to its moment, and no later ones.
+#include <absl/strings/str_join.h>
+
 #include "actors/archive.h"
 #include "actors/people.h"
+#include "api/elements.h"
 #include "api/key_text.h"
 #include "kv/snapshot_store.h"
 
@@ -9,6 +12,15 @@ namespace flux::sim {
 namespace {
 
 using Contents = std::map<std::string, std::pair<Version, std::string>>;  // by the name of the keyspace, '/' and key
+
+// The order of members and fields depends on how their table has grown.
+std::string in_order(std::string_view pieces, size_t strings_of_element) {
+  const api::Strings strings = api::read_strings(pieces).value();
+  std::vector<std::string> elements((strings.size() + strings_of_element - 1) / strings_of_element);
+  for (size_t i = 0; i < strings.size(); ++i) Encoder(elements[i / strings_of_element]).bytes(strings[i]);
+  std::ranges::sort(elements);
+  return absl::StrJoin(elements, "");
+}
 
 // Adds the keys of a range that cannot expire.
 void add_lasting_keys(const engine::Snapshot& state, const api::KeyRange& range, const ctrl::Config& config,
@@ -22,6 +34,8 @@ void add_lasting_keys(const engine::Snapshot& state, const api::KeyRange& range,
     value = record.packed_string();
     const auto add_piece = [&bytes = value](std::string_view piece, bool) { return bytes += piece, true; };
     if (!record.is_packed_string()) FLUX_CHECK(kv::export_pieces(state, it->key(), record, 1_MiB, add_piece).ok());
+    if (record.type == api::ValueType::kSet) value = in_order(value, 1);
+    if (record.type == api::ValueType::kHash) value = in_order(value, 2);
   }
 }
 
