@@ -163,6 +163,26 @@ TEST(Scrub, WithoutAMajorityNothingStopsUntilAnOperatorDecides) {
   }
 }
 
+TEST(Scrub, AWrongReplicaIsRepairedOnceAnOperatorHasDecidedBetweenTheOthers) {
+  for (const GroupId group : {kDataGroup, kControlGroup}) {
+    Scrubbed nodes(7);
+    nodes.make_leader(0, kControlGroup);
+    nodes.make_leader(0);
+    nodes.spoil(2, group);
+    const std::set<NodeId> wrong = nodes.scrub(0, group).wrong;
+    nodes.crash(2);
+    nodes.spoil(1, group);
+    nodes.pass(Millis(3'000));
+    const api::ScrubRecord record = nodes.scrub(0, group);
+    ASSERT_FALSE(record.trusted);
+    ASSERT_TRUE(record.wrong == wrong && wrong.size() == 1);
+    ASSERT_EQ(nodes.start(2).to_string(), "ok");
+    nodes.pass(Millis(3'000));
+    ASSERT_TRUE(nodes.change(0, api::TrustReplica{.group = group, .node = nodes.id(0)}).status.ok());
+    nodes.expect_repaired(0, group);
+  }
+}
+
 TEST(Scrub, ACrashAtAnyStepEndsInARepairUnderWrites) {
   for (uint64_t seed = 1; seed <= testing::seeds(60); ++seed) {
     SCOPED_TRACE(seed);

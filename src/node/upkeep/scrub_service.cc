@@ -74,6 +74,9 @@ class Service final : public UpkeepService {
   void on_peer_call(NodeId from, std::string request, api::CallDone done) override {
     const Result<Call> call = read_fields<Call>(request, "a call of a scrub");
     if (!call.ok()) return done(call.status());
+    // The verdict that the caller knows may be old: its controller has stopped if it repairs group 0.
+    if (std::holds_alternative<SendState>(call->what) && (verdict_on(call->group) || awaits_operator(call->group)))
+      return done(Status(ErrorCode::kUnavailable, "this replica is not trusted; see 'fluxctl scrub status'"));
     Worker& owner = parts_.workers.owner(call->group);
     owner.loop().post([&owner, from, what = *call, back = parts_.back_home(std::move(done))]() mutable {
       answer_call(owner, from, what, std::move(back));
@@ -111,6 +114,16 @@ class Service final : public UpkeepService {
     return found != cluster().upkeep->scrubs.end() && found->second.wrong.contains(self_) ? &found->second : nullptr;
   }
 
+  // Whether no hash is trusted, and a replica that is not called wrong differs from others.
+  bool awaits_operator(GroupId group) const {
+    const auto found = cluster().upkeep->scrubs.find(group);
+    if (found == cluster().upkeep->scrubs.end() || found->second.trusted) return false;
+    const auto& hashes = found->second.hashes;
+    return std::ranges::any_of(hashes, [&](const auto& each) {
+      return !found->second.wrong.contains(each.first) && each.second != hashes.begin()->second;
+    });
+  }
+
   // If most replicas are wrong, they take turns, so that the group keeps its quorum.
   bool must_repair(GroupId group) const {
     const api::ScrubRecord* const record = verdict_on(group);
@@ -122,19 +135,16 @@ class Service final : public UpkeepService {
 
   // Returns the nodes whose state may replace a wrong one: those with the trusted hash, or else any other voters,
   // because the replicas may have moved since. A node whose controller has stopped never learns that the trusted ones
-  // are gone, so with `has_waited` it asks the others, too.
+  // are gone, or whom an operator trusts, so with `has_waited` it asks the others, too.
   std::vector<NodeId> sources_of(GroupId group, bool has_waited) const {
     std::vector<NodeId> trusted, others;
     const auto found = cluster().upkeep->scrubs.find(group);
-    if (found == cluster().upkeep->scrubs.end()) return {};
+    if (found == cluster().upkeep->scrubs.end() || (group != kControlGroup && awaits_operator(group))) return {};
     const api::ScrubRecord& record = found->second;
     const ctrl::Group* const known = cluster().config->group(group);
     for (const auto& [id, node] : cluster().config->nodes) {
       if (id == self_ || node.state == ctrl::NodeState::kRemoved || record.wrong.contains(id)) continue;
-      if (const auto hash = record.hashes.find(id); hash != record.hashes.end()) {
-        if (record.trusted == hash->second) trusted.push_back(id);
-        if (!record.trusted && hash->second != record.hashes.begin()->second) return {};  // an operator must decide
-      }
+      if (record.hashes.contains(id) && record.trusted == record.hashes.at(id)) trusted.push_back(id);
       if (known == nullptr || known->voters.contains(id)) others.push_back(id);
     }
     if (!trusted.empty() && !(has_waited && group == kControlGroup)) return trusted;
@@ -178,6 +188,8 @@ class Service final : public UpkeepService {
       if (!must_repair(group)) return void(tasks_.erase(group));
       // A recovery counts on each survivor that it has found.
       if (!status.ok() || parts_.home().is_closed()) return pause(task);
+      // The operator's decision may need this node's vote.
+      if (group == kControlGroup && awaits_operator(group)) return pause(task);
       const ctrl::Group* const known = cluster().config->group(group);
       task = {.stage = Task::Stage::kRepairing,
               .is_waiting = true,
