@@ -184,8 +184,9 @@ Result<uint64_t> SnapshotStore::open_incoming(NodeId from, const SnapshotOpen& o
   if (it != incoming_.end()) {
     Incoming& under_way = it->second;
     // The same file was announced before. The sender, or another peer that has the file, continues where the transfer
-    // stopped.
-    if (under_way.last == open.last && under_way.bytes_total == open.bytes) {
+    // stopped. A repair, which has term 0, wants only the state of a trusted node, and Raft must not get that file.
+    const bool has_same_purpose = (open.term == Term(0)) == (under_way.term == Term(0));
+    if (under_way.last == open.last && under_way.bytes_total == open.bytes && has_same_purpose) {
       if (open.term >= under_way.term) {
         under_way.from = from;
         under_way.term = open.term;

@@ -228,6 +228,26 @@ TEST(Snapshots, one_is_offered_in_the_term_of_its_newest_leader) {
   const ReceivedSnapshot received = store.verify_incoming(GroupId(2), last).value();
   EXPECT_EQ(received.from, NodeId(4));
   EXPECT_EQ(received.term, Term(6));
+
+  // A repair takes nothing from a leader, whose state may be wrong too.
+  EXPECT_EQ(store.open_incoming(NodeId(1), open(2, 0)).value(), 0u);
+  ASSERT_TRUE(store.receive({.group = GroupId(2), .last = last, .offset = 0, .bytes = bytes}).value());
+  EXPECT_EQ(store.verify_incoming(GroupId(2), last).value().term, Term(0));
+}
+
+TEST(Snapshots, a_newer_one_that_does_not_fit_leaves_nothing_of_the_older) {
+  env::testing::FakeFs fs;
+  ASSERT_TRUE(fs.create_dirs("/snapshots").ok());
+  SnapshotStore store(fs, "/snapshots");
+  ASSERT_TRUE(store.restore(GroupId(1), *engine::make_memory_engine({.hash_seed = 1})).ok());
+  const auto open = [&](uint64_t index, uint64_t bytes) {
+    const EntryId last{.index = Index(index), .term = Term(3)};
+    return store.open_incoming(NodeId(1), {.group = GroupId(1), .term = Term(3), .last = last, .bytes = bytes});
+  };
+  fs.set_capacity(1_MiB);
+  ASSERT_TRUE(open(7, 9).ok());
+  EXPECT_EQ(open(8, 2_MiB).status().code(), ErrorCode::kNoSpace);
+  EXPECT_EQ(open(9, 9).status().to_string(), "ok");
 }
 
 }  // namespace
