@@ -220,6 +220,19 @@ TEST_F(ScenarioRestore, undo_says_when_a_group_has_lost_its_log) {
   EXPECT_TRUE(done.is_partial && done.stored > 0 && done.stored < 100) << done.stored;
 }
 
+TEST_F(ScenarioRestore, undo_says_when_the_log_ends_in_the_middle_of_a_flush) {
+  start();
+  put_many("k", 100);
+  const auto agent = make_agent(kFollowing);
+  ASSERT_TRUE(run(*agent, Millis(500)).ok());
+  const api::KeyRange first = site->nodes.cluster_state(0)->config->keyspace(api::kDefaultKeyspaceId)->encoded_range(0);
+  ASSERT_TRUE(site->nodes.write(0, {api::DeleteRange{.start = first.start, .end = first.end}}).status.ok());
+  ASSERT_TRUE(run(*agent, Millis(500)).ok());
+  flush_all();
+  const backup::Restored done = restore(*site, live({.until_flush = true})).value();
+  EXPECT_TRUE(done.is_partial && done.stored > 0 && done.stored < 100) << done.stored;
+}
+
 TEST_F(ScenarioRestore, live_restore_keeps_or_replaces_and_deletes_nothing) {
   start();
   put("a:1", "old"), put("a:2", "old"), put("b:1", "old");

@@ -79,7 +79,8 @@ Status Replay::replay(const std::vector<Base>& bases, Workspace& workspace) {
     }
     if (!plan_.moment) watch_flushes(*group);
   }
-  if (plan_.flushes_through > plan_.cut) return apply_links(plan_.cut + 1, plan_.flushes_through, workspace);
+  if (plan_.flushes_through > plan_.cut)
+    FLUX_RETURN_IF_ERROR(apply_links(plan_.cut + 1, plan_.flushes_through, workspace));
   if (plan_.moment) FLUX_RETURN_IF_ERROR(apply_links(plan_.cut + 1, plan_.moment->last_link, workspace));
   return finish_transactions();
 }

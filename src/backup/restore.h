@@ -32,7 +32,7 @@ struct RestorePlan {
   ReplayPlan replay;
   api::Cut cut;
   std::vector<Flush> flushes;   // those that it may undo
-  bool has_whole_flush = true;  // a cut follows them, so the logs of all groups do
+  bool has_whole_flush = true;  // the logs of all groups go on well beyond them
   bool goes_on = false;         // with a whole restore that has begun
 };
 

@@ -41,6 +41,11 @@ WallMillis logged_until(const Inventory& inventory, const api::BackupReport* rep
 
 bool is_recent(const Flush& flush, WallMillis now) { return flush.until + kRepeatedFlushMs >= now; }
 
+// The groups carry out a flush one after the other, and a cut may fall between them.
+bool may_lack_part(const Flush& flush, WallMillis logged, WallMillis now) {
+  return logged < now && is_recent(flush, logged);
+}
+
 // Whether the cluster has run under an agent at the time of --at, and the repository does not have that time yet.
 bool lacks_time(const RestorePlan& plan, const ctrl::State& state, const api::BackupReport* report, WallMillis now) {
   const RestoreOptions& options = plan.options;
@@ -76,23 +81,27 @@ Result<ctrl::State> await_agent(const Repository& repository, const Target& targ
     if (waited < kAgentWaitMin) continue;
     const std::vector<Flush>& flushes = plan.inventory.history.flushes;
     const bool may_lack_flush =
-        options.until_flush && !options.at && (flushes.empty() || !is_recent(flushes.back(), now));
+        options.until_flush &&
+        (!options.at || (!flushes.empty() && may_lack_part(flushes.back(), logged_until(plan.inventory, report), now)));
     if (!may_lack_flush || !is_alive || waited >= kAgentWaitMax) return state;
     if (!std::exchange(has_told, true)) log::info("the newest flush may not be stored yet -> waiting for the agent");
   }
 }
 
+// The time up to which the span of the plan's flushes has the log.
+WallMillis flushes_logged_until(const RestorePlan& plan, const api::BackupReport* report) {
+  const Span* const span = plan.inventory.span_of(plan.flushes.back().cut_before.link);
+  return span == &plan.inventory.history.spans.back() ? logged_until(plan.inventory, report) : span->until;
+}
+
 // Undoing an older flush in place of one that is not stored would bring back keys that were deleted on purpose.
 Status check_no_later_flush(const RestorePlan& plan, const api::BackupReport* report, WallMillis now) {
-  const Flush& newest = plan.flushes.back();
-  const Span* const span = plan.inventory.span_of(newest.cut_before.link);
-  const bool is_last = span == &plan.inventory.history.spans.back();
-  const WallMillis until = is_last ? logged_until(plan.inventory, report) : span->until;
-  if (until >= now || is_recent(newest, now)) return {};
+  const WallMillis until = flushes_logged_until(plan, report);
+  if (until >= now || is_recent(plan.flushes.back(), now)) return {};
   return refusal(
       fmt::format("the stored log breaks off at {}, so the newest flush may be missing; if no agent runs, "
                   "start one first. To undo the flush of {} all the same, add --at {}",
-                  date_time_text(until), date_time_text(newest.time),
+                  date_time_text(until), date_time_text(plan.flushes.back().time),
                   date_time_text(WallMillis(plan.flushes.front().time.value() - 1))));
 }
 
@@ -225,6 +234,8 @@ Status choose_cut(const Repository& repository, const ctrl::State& state, WallMi
   if (state.upkeep.restore) return refusal("a whole restore is under way; 'fluxkv restore --cancel' ends it");
   if (options.until_flush) {
     FLUX_TRY(plan.replay.cut, choose_flushes(repository, plan));
+    if (may_lack_part(plan.flushes.back(), flushes_logged_until(plan, report_of(repository, state)), now))
+      plan.has_whole_flush = false;
     return {};
   }
   // After a recovery, only the timeline before has a group that was dropped.
