@@ -27,7 +27,7 @@ void describe_command(Reply& reply, const Command& command) {
   if (command.effect == Effect::kWrite) flags.push_back("write");
   if (is_read(command.effect) && !command.names_channels()) flags.push_back("readonly");
   if (may_add_data(command)) flags.push_back("denyoom");
-  if (command.has_movable_keys) flags.push_back("movablekeys");
+  if (command.has_movable_keys || command.runs_script) flags.push_back("movablekeys");
   if (command.admin) flags.push_back("admin");
   if (command.names_channels()) flags.push_back("pubsub");
   if (command.fast) flags.push_back("fast");
