@@ -325,6 +325,8 @@ TEST(Acceptor, who_takes_output_is_alive) {
   ASSERT_FALSE(wire->closed());
   wire->stall(false);
   loop.settle();
+  give(kEcho, 2, "it is read again");
+  EXPECT_NE(wire->sent().find("it is read again"), std::string::npos);
   loop.advance(Millis(20'000));
   EXPECT_FALSE(wire->closed());
   loop.advance(Millis(20'000));

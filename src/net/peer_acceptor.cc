@@ -139,6 +139,9 @@ class Acceptor final : public PeerAcceptor {
   env::StreamOptions stream_options() const {
     env::StreamOptions stream{.unconsumed_bytes_max = options_.frame_bytes_max + kFrameHeaderBytes};
     if (options_.waiting_bytes != nullptr) stream.high_water_bytes = ByteShare::kSmallBytes;
+    // A connection that has paused for its output goes on only with on_drained().
+    if (options_.unsent_bytes_max != 0)
+      stream.high_water_bytes = std::min(stream.high_water_bytes, options_.unsent_bytes_max);
     return stream;
   }
 
