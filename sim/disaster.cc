@@ -17,7 +17,6 @@ bool may_lose_writes(const backup::RecoveryReport& report) {
 }  // namespace
 
 bool Disaster::strike() {
-  if (stage_.hands.busy()) return true;
   // A verdict does not cover a force of which the standbys cannot know.
   if (stage_.hands.has_asked_force()) pass(Millis(8'000), Millis(9'000));
   if (rng_.chance(0.3)) begin_moves();
@@ -152,6 +151,7 @@ void Disaster::note(const backup::RecoveryReport& report) {
   }
   Aftermath& after = stage_.aftermath.emplace(Aftermath{.serves_since = stage_.world.now(), .lost_hosts = lost_});
   for (const auto& [group, fate] : report.groups) {
+    if (fate.kind == backup::GroupFate::Kind::kHasQuorum) after.verdicts[group] = api::Verdict::kNoLoss;
     if (fate.kind != backup::GroupFate::Kind::kForked) continue;
     after.verdicts[group] = fate.fork.verdict;
     if (fate.fork.verdict == api::Verdict::kNoLoss) FLUX_PROBE("check: the verdict no_loss");

@@ -20,6 +20,7 @@ class Disaster {
         accept_loss_(std::move(accept_loss)) {}
 
   // Sets Stage::aftermath if the cluster has a new timeline. Returns false if it stays closed, as it may after a loss.
+  // REQUIRES: no damaged host is being replaced.
   bool strike();
 
  private:

@@ -17,10 +17,16 @@ void GroupInvariants::applied(node::Replica& replica, const Entry& entry) {
 }
 
 size_t GroupInvariants::copies_max(Index index) const {
-  const auto has_it = [&](NodeId node) { return seen_.at(node).persisted_max >= index; };
+  const Term term = log_.at(index.value() - 1).term;
+  // A log that ends in an older term has another entry there.
+  const auto has_it = [&](NodeId node) {
+    const auto ends = durable_ends_.find(node);
+    return ends != durable_ends_.end() && std::any_of(ends->second.lower_bound(term), ends->second.end(),
+                                                      [&](const auto& end) { return end.second >= index; });
+  };
   const auto holders = static_cast<size_t>(std::ranges::count_if(std::views::keys(seen_), has_it));
   // A leader may count the copies of others before it has its own.
-  const auto since = leaders_.lower_bound(log_.at(index.value() - 1).term);
+  const auto since = leaders_.lower_bound(term);
   return holders - (std::all_of(since, leaders_.end(), [&](const auto& led) { return has_it(led.second); }) ? 1 : 0);
 }
 
@@ -33,7 +39,7 @@ void GroupInvariants::stepped(node::Replica& replica) {
   const raft::Core& core = replica.core();
   Seen& seen = seen_[core.id()];
   replica.check_invariants();
-  if (!replica.running()) return stopped(replica);
+  if (!replica.running()) return stopped(replica, false);
   const bool same = seen.running;
   const Seen before = same ? seen : Seen{};
   if (core.term() < before.term || core.commit_index() < before.commit || core.applied_index() < before.applied) {
@@ -49,6 +55,10 @@ void GroupInvariants::stepped(node::Replica& replica) {
   if (!same || core.base_id() != before.base) oracle_.check_base(core);
   if (core.role() == raft::Role::kLeader) check_leader(core, before);
   if (core.applied_index() != before.applied) check_state(replica);
+  if (core.persisted_index() != before.persisted || core.last_id() != before.last) {
+    Index& end = durable_ends_[core.id()][core.term_at(core.persisted_index()).value_or(core.term())];
+    end = std::max(end, core.persisted_index());
+  }
   if (seen.role != core.role()) ++role_changes_;
   seen = {.replica = &replica,
           .running = true,
@@ -57,16 +67,16 @@ void GroupInvariants::stepped(node::Replica& replica) {
           .commit = core.commit_index(),
           .applied = core.applied_index(),
           .persisted = core.persisted_index(),
-          .persisted_max = std::max(seen.persisted_max, core.persisted_index()),
           .membership = core.membership_index(),
           .base = core.base_id(),
           .last = core.last_id(),
           .role = core.role()};
 }
 
-// A scrub stops a rotten replica, and starts it again with the state of another.
-void GroupInvariants::stopped(node::Replica& replica) {
-  const bool is_repair = has_rotted && replica.halt_reason().code() == ErrorCode::kDataLoss;
+// A scrub stops a rotten replica, and starts it again with the state of another. The verdicts after a fork are unknown.
+void GroupInvariants::stopped(node::Replica& replica, bool is_forked) {
+  const bool may_be_wrong = has_rotted && (is_forked || called_wrong.contains(replica.core().id()));
+  const bool is_repair = may_be_wrong && replica.halt_reason().code() == ErrorCode::kDataLoss;
   is_repair ? ended(replica.core().id()) : halted_(replica.core().id(), replica.halt_reason());
 }
 
@@ -136,7 +146,7 @@ std::vector<GroupId> Invariants::groups() const {
 void Invariants::stepped(node::Replica& replica) {
   if (is_forked_) {
     replica.check_invariants();
-    return replica.running() ? void() : of(replica.id()).stopped(replica);
+    return replica.running() ? void() : of(replica.id()).stopped(replica, true);
   }
   of(replica.id()).stepped(replica);
   order_.stepped(replica);
@@ -147,6 +157,8 @@ void Invariants::applied(node::Replica& replica, const Entry& entry) {
   GroupInvariants& watch = of(replica.id());
   watch.applied(replica, entry);
   order_.applied(replica.id(), entry);
+  for (const auto& [group, record] : watch.replay().control().upkeep.scrubs)
+    of(group).called_wrong.insert(record.wrong.begin(), record.wrong.end());
   if (watch.replay().machine().take_shards_changed()) {
     check_owners();
     check_versions();

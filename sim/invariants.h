@@ -44,7 +44,7 @@ class GroupInvariants {
 
   void applied(node::Replica& replica, const Entry& entry);
   void stepped(node::Replica& replica);
-  void stopped(node::Replica& replica);
+  void stopped(node::Replica& replica, bool is_forked);
   void sending(node::Replica& replica, const raft::Message& message);
 
   void ended(NodeId node) { seen_[node].running = false; }
@@ -62,7 +62,8 @@ class GroupInvariants {
   // At most so many replicas besides a leader have had this entry on their disks.
   size_t copies_max(Index index) const;
   uint64_t role_changes() const { return role_changes_; }
-  bool has_rotted = false;  // some replica, at some time
+  bool has_rotted = false;        // some replica, at some time
+  std::set<NodeId> called_wrong;  // by a scrub, at some time
 
  private:
   struct Seen {
@@ -73,7 +74,6 @@ class GroupInvariants {
     Index commit;
     Index applied;
     Index persisted;
-    Index persisted_max;
     Index membership;
     EntryId base;
     EntryId last;
@@ -93,6 +93,8 @@ class GroupInvariants {
   LogOracle oracle_;
   Promises promises_;
   std::map<NodeId, Seen> seen_;  // for a node that is down: its last state
+  // For each node, the highest index at which its durable log has ended with an entry of each term.
+  std::map<NodeId, std::map<Term, Index>> durable_ends_;
   std::map<Term, NodeId> leaders_;
   uint64_t role_changes_ = 0;
 };

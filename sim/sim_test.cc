@@ -5,6 +5,7 @@
 #include <fstream>
 #include <string>
 
+#include "base/probe.h"
 #include "draws.h"
 #include "exactly_once.h"
 #include "trial.h"
@@ -22,16 +23,56 @@ TEST(Sim, the_same_seed_tells_the_same_story) {
   }
 }
 
-// These seeds lie beyond those that ./test gives to fluxsim.
+// A check that excuses every refusal would pass with a product that refuses everything. These branches show that it
+// had something to judge.
+constexpr std::pair<Feature, std::string_view> kJudgements[] = {
+    {Feature::kCommands, "check: the model judges a reply"},
+    {Feature::kQueues, "check: a queue delivers an element"},
+    {Feature::kIndexes, "check: a search is compared with the keys"},
+    {Feature::kEviction, "check: a key is seen to be evicted"},
+    {Feature::kUsers, "check: gRPC serves a restricted user"},
+    {Feature::kTracking, "check: a client's cache is compared with the store"},
+    {Feature::kReceipts, "check: the count of WAIT"},
+    {Feature::kBackup, "check: a restore is compared with the acknowledged writes"},
+    {Feature::kBackup, "check: a flush is undone"},
+    {Feature::kScrub, "check: a scrub finds a rotten replica"},
+    {Feature::kRestarts, "check: a node is ready after its restart"},
+    {Feature::kDisaster, "act: a recovery or a failover may lose writes"},
+    {Feature::kDisaster, "act: a recovery or a failover loses nothing"},
+    {Feature::kSmallDisks, "check: an application has filled the disks"}};
+
+bool was_taken(std::string_view branch) {
+  return std::ranges::any_of(probes(), [&](const Probe& probe) { return probe.what == branch && probe.hits > 0; });
+}
+
+bool may_add_something(const Draws& draws, const OutcomeCounts& so_far) {
+  for (size_t i = 0; i < kFeatureCount; ++i) {
+    if (draws.features.has(Feature(i)) && !so_far.features.has(Feature(i))) return true;
+  }
+  for (size_t i = 0; i < kFaultKinds; ++i) {
+    if (draws.plan.has(FaultKind(i)) && so_far.faults[i] == 0) return true;
+  }
+  return std::ranges::any_of(
+      kJudgements, [&](const auto& each) { return draws.features.has(each.first) && !was_taken(each.second); });
+}
+
+// These seeds lie beyond those that ./test gives to fluxsim. They also run under sanitizers, so they are as few as show
+// every feature, fault and check.
 TEST(Sim, a_handful_of_seeds_is_clean) {
+  for (Probe& probe : probes()) probe.hits = 0;
   OutcomeCounts sum;
-  for (uint64_t seed = 100'001; seed <= 100'060; ++seed) {
+  for (uint64_t seed = 100'001; seed <= 100'200; ++seed) {
+    if (!may_add_something(draw(seed), sum)) continue;
     const TrialOutcome outcome = run_trial({.seed = seed});
     ASSERT_EQ(outcome.problem, "") << "replay with fluxsim --seed " << seed << " --trace";
     sum.operations.ok += outcome.operations.ok;
     sum.role_changes += outcome.role_changes;
     for (size_t i = 0; i < kFaultKinds; ++i) sum.faults[i] += outcome.faults[i];
+    for (size_t i = 0; i < kFeatureCount; ++i) {
+      if (outcome.features.has(Feature(i))) sum.features.set(Feature(i));
+    }
   }
+  for (const auto& [feature, branch] : kJudgements) EXPECT_TRUE(was_taken(branch)) << branch;
   // A run without operations and faults would prove nothing.
   EXPECT_GT(sum.operations.ok, 10'000u);
   EXPECT_GT(sum.role_changes, 300u);

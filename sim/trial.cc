@@ -62,9 +62,9 @@ class Trial {
     faults_.start();
     pass(Micros(options_.seconds * 800'000));
     faults_.stop();
-    if (failed() || (has(Feature::kDisaster) && !strike())) return outcome();
+    if (failed() || (has(Feature::kDisaster) && !faults_.hands().busy() && !strike())) return outcome();
     make_peace();
-    if (!failed() && has(Feature::kFeed) && !invariants_.is_forked()) check_feed();
+    if (!failed() && has(Feature::kFeed) && !cluster_.may_have_lost()) check_feed();
     if (!failed()) take_turns(Actor::Phase::kAudit);
     if (!failed() && !cluster_.may_have_lost()) check_histories();
     return outcome();
@@ -167,6 +167,7 @@ class Trial {
 
   // Without faults, a quorum must make progress. Then all nodes must agree on the log and the state.
   void make_peace() {
+    stage_.is_peace = true;
     stop_actors(Actor::Role::kOperator);
     workload_.peace();
     // If the membership can still change, the hosts that stay down might become a quorum.
@@ -184,7 +185,7 @@ class Trial {
     transactions_.stop();
     stop_actors(Actor::Role::kClient);
     if (!failed()) end_plans();
-    if (failed() || !settle(true)) return;
+    if (failed() || !settle(true) || !await_plans()) return;
     stage_.is_audit = true;
     for (const size_t i : cluster_.members()) {
       if (!failed()) audit(i);
@@ -232,6 +233,22 @@ class Trial {
       }
       pass(Millis(500));
     }
+    if (!failed() && open()) cluster_.report("a plan cannot be cancelled: " + describe());
+  }
+
+  bool await_plans() {
+    const auto have_ended = [this] {
+      const std::optional<size_t> leader = cluster_.leader(kControlGroup);
+      return leader && std::ranges::none_of(cluster_.cluster_state(*leader)->plans,
+                                            [](const auto& each) { return each.second.active(); });
+    };
+    if (have_ended()) return true;
+    for (const MonoTime until = world_.now() + kSettle + time_to_move_all(); !failed() && !have_ended();) {
+      if (world_.now() >= until) cluster_.report("a plan does not end: " + describe());
+      end_plans();
+      pass(Millis(500));
+    }
+    return !failed() && settle(true);
   }
 
   bool replace_damaged() {
@@ -346,16 +363,26 @@ class Trial {
   // The feed must lead to the same keys as the logs of the groups.
   void check_feed() {
     watcher_.finish();
+    uint64_t asked = 0;
+    const auto done = [&] { return (++asked % 64 == 0 && watcher_.knows(data_groups())); };
+    // It may first ask nodes that were removed.
+    if (run(Millis(60'000), done) || watcher_.knows(data_groups())) return;
+    cluster_.report(fmt::format("the feed does not lead to the keys of the groups: {}; {}",
+                                watcher_.difference(data_groups()), watcher_.describe()));
+  }
+
+  // After a fork the leaders stand in for the replays.
+  std::vector<const kv::StateMachine*> data_groups() {
     std::vector<const kv::StateMachine*> groups;
     for (const GroupId id : cluster_.all_groups()) {
-      if (id != kControlGroup) groups.push_back(&invariants_.of(id).replay().machine());
+      if (id == kControlGroup) continue;
+      if (!invariants_.is_forked()) {
+        groups.push_back(&invariants_.of(id).replay().machine());
+      } else if (const std::optional<size_t> leader = cluster_.leader(id)) {
+        groups.push_back(&cluster_.replica(*leader, id)->state_machine());
+      }
     }
-    uint64_t asked = 0;
-    const auto done = [&] { return (++asked % 64 == 0 && watcher_.knows(groups)); };
-    // It may first ask nodes that were removed.
-    if (run(Millis(60'000), done) || watcher_.knows(groups)) return;
-    cluster_.report(fmt::format("the feed does not lead to the keys of the groups: {}; {}", watcher_.difference(groups),
-                                watcher_.describe()));
+    return groups;
   }
 
   void check_histories() {
@@ -402,6 +429,7 @@ class Trial {
     outcome.operations = workload_.counts();
     outcome.transactions = transactions_.counts();
     outcome.features = stage_.features;
+    outcome.features.set(Feature::kDisaster, invariants_.is_forked());
     outcome.faults = faults_.counts();
     outcome.role_changes = invariants_.role_changes();
     outcome.entries = invariants_.entries();

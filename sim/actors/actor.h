@@ -19,7 +19,7 @@ namespace flux::sim {
 struct Aftermath {
   MonoTime serves_since;
   std::set<size_t> lost_hosts;
-  std::map<GroupId, api::Verdict> verdicts;  // of the groups that had no quorum
+  std::map<GroupId, api::Verdict> verdicts;  // of the groups that go on
 };
 
 // All that the actors of a run share.
@@ -30,6 +30,7 @@ struct Stage {
   Operator& hands;
   Features features;
   Micros wall_error_max;  // between any two clocks
+  bool is_peace = false;  // the faults have ended
   bool is_audit = false;  // the cluster has come to rest, and only its members are asked
   std::optional<Aftermath> aftermath = {};
   uint64_t hosts_of_clients = 0;

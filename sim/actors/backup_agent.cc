@@ -27,6 +27,10 @@ class BackupAgent final : public Actor {
 
  private:
   using StoreFate = backup::testing::MemoryStore::Fate;
+  struct StoredCut {
+    WallMillis time;
+    bool is_known = false;  // it was taken before a fork, so the truth has its entries
+  };
 
   backup::Repository& repository() { return *archive_.repository; }
   void check(const Status& status) {
@@ -64,15 +68,23 @@ class BackupAgent final : public Actor {
       FLUX_TRY(agent_, backup::Agent::start(connection_, repository(), options_));
     }
     FLUX_TRY(const Micros pause, agent_->step());
+    if (options_.keep != Micros(0)) allow_pruning(std::chrono::duration_cast<Millis>(options_.keep));
     FLUX_RETURN_IF_ERROR(check_new_cuts());
     sleep(pause);
     return {};
   }
 
   void prune() {
-    const auto plan = backup::plan_prune(repository(), stage_.world.wall_now(), Millis(rng_.between(5'000, 40'000)));
+    const Millis keep(rng_.between(5'000, 40'000));
+    allow_pruning(keep);
+    const auto plan = backup::plan_prune(repository(), stage_.world.wall_now(), keep);
     const Status status = plan.ok() ? backup::prune(repository(), *plan).status() : plan.status();
     if (!is_excused(status)) check(status);
+  }
+
+  void allow_pruning(Millis keep) {
+    kept_from_ =
+        std::max(kept_from_, WallMillis(stage_.world.wall_now().value() - static_cast<uint64_t>(keep.count())));
   }
 
   Status check_new_cuts() {
@@ -83,7 +95,7 @@ class BackupAgent final : public Actor {
       FLUX_TRY(const backup::Repository::StoredLink link, repository().link(number));
       if (!link.cut) continue;
       const bool is_known = !stage_.truth.is_forked();
-      cuts_[number] = is_known;
+      cuts_[number] = {.time = link.cut->time, .is_known = is_known};
       const std::string problem = is_known ? stage_.truth.order().check(*link.cut, began) : "";
       if (!problem.empty()) return {ErrorCode::kCorruption, fmt::format("the cut of {}: {}", name, problem)};
     }
@@ -103,8 +115,12 @@ class BackupAgent final : public Actor {
 
   Status check_all_cuts() {
     FLUX_TRY(const backup::Inventory inventory, backup::read_inventory(repository()));
-    for (const auto& [cut, is_known] : cuts_) {
-      if (cut >= inventory.start.cut.link) FLUX_RETURN_IF_ERROR(check_replay(inventory, cut, is_known));
+    for (const auto& [link, cut] : cuts_) {
+      if (link >= inventory.start.cut.link) {
+        FLUX_RETURN_IF_ERROR(check_replay(inventory, link, cut.is_known));
+      } else if (cut.time > kept_from_) {
+        return {ErrorCode::kCorruption, fmt::format("the cut of link {} was pruned before its time", link)};
+      }
     }
     // A base of a rotten replica differs from the log, and verify rightly says so.
     const auto has_rotted = [this](GroupId group) { return stage_.truth.of(group).has_rotted; };
@@ -150,7 +166,8 @@ class BackupAgent final : public Actor {
   std::unique_ptr<backup::Agent> agent_;
   uint64_t cut_began_ = 0;                           // EntryOrder::now() at the newest api::TakeCut
   std::map<std::string, uint64_t> unchecked_links_;  // with cut_began_ at their first put
-  std::map<backup::LinkNumber, bool> cuts_;          // with whether the invariants know their entries
+  std::map<backup::LinkNumber, StoredCut> cuts_;
+  WallMillis kept_from_;  // no prune may delete a later cut
   PastStates past_{stage_.truth, cluster_.knobs().node.limits};
 };
 

@@ -15,6 +15,7 @@ namespace {
 // A larger value is deleted, because an entry of the log must hold the effects of a request.
 constexpr size_t kSmallValueBytesMax = 1'000;
 constexpr size_t kLargeValueBytesMax = 30'000;
+constexpr int kRequestsInPeace = 15;
 
 std::string text_of(const DrawnCommand& command) { return absl::StrJoin(command.words, " ").substr(0, 300); }
 
@@ -55,6 +56,23 @@ class CommandClient final : public Actor {
   }
 
   void audit() override {
+    compare_with_model();
+    model_.clear();
+    for (int i = 0; i < kRequestsInPeace; ++i) insist_on_answer(draw_request());
+  }
+
+  // A full node may refuse for good.
+  void insist_on_answer(const Request& request) {
+    insist(fmt::format("an answer to '{}'", text_of(request.commands[0])), [&] {
+      const Replies replies = connection_.ask_all(batch_of(request));
+      const auto lacks_room = [](const RespReply& reply) { return reply.text.starts_with("OOM"); };
+      if (is_refusal(replies.back())) stage_.world.say("a refusal in peace: {}", history::to_text(replies.back()));
+      return !is_refusal(replies.back()) ||
+             (stage_.features.has(Feature::kEviction) && std::ranges::any_of(replies, lacks_room));
+    });
+  }
+
+  void compare_with_model() {
     for (const std::string& key : source_.keys()) expected_.push_back({{key}, {part_of_model({key})}});
     for (const Expected& each : expected_) {
       model::Store found;

@@ -63,8 +63,8 @@ class ReceiptClient final : public Actor {
       return is_found && !is_indeterminate(receipt.status.code()) ? "was refused, and is there" : "";
     if (!stage_.aftermath) return is_found ? "" : "is lost";
     const Aftermath& after = *stage_.aftermath;
-    const auto forked = after.verdicts.find(receipt.position.group);
-    const api::Verdict verdict = forked != after.verdicts.end() ? forked->second : api::Verdict::kNoLoss;
+    const auto kept = after.verdicts.find(receipt.position.group);
+    const api::Verdict verdict = kept != after.verdicts.end() ? kept->second : api::Verdict::kUnfenced;
     if (verdict != api::Verdict::kUnfenced && after.lost_hosts.contains(receipt.host) &&
         receipt.sent > after.serves_since && !is_found)
       return "was taken by the old primary, which should have stopped";
@@ -75,21 +75,22 @@ class ReceiptClient final : public Actor {
     if (is_found)
       return is_exact && is_sole && !state.check_kept(receipt.position).ok() ? "is there, and is called lost" : "";
     FLUX_PROBE("check: a failover has lost a write");
-    if (!cluster_.may_have_lost() || (is_exact && forked != after.verdicts.end() && verdict == api::Verdict::kNoLoss))
-      return "is lost in spite of the verdict";
+    const bool was_safe = verdict == api::Verdict::kNoLoss && served(receipt.position.group, receipt.key);
+    if (!cluster_.may_have_lost() || was_safe) return "is lost in spite of the verdict";
     if (!state.check_kept(receipt.position).ok() || has_moved_to_dropped_group(receipt.key, state)) return "";
     return "is lost, and a read of its position is not told so";
   }
 
   // The operator has given up the shards of such a group. A position only names the group that took the write.
   bool has_moved_to_dropped_group(const std::string& key, const node::ClusterState& state) {
-    const std::string encoded = api::encoded_key({}, key);
-    for (const api::Timeline& timeline : state.upkeep->timelines) {
-      for (const GroupId group : timeline.dropped) {
-        if (stage_.truth.of(group).replay().machine().serves(encoded)) return true;
-      }
-    }
-    return false;
+    return std::ranges::any_of(state.upkeep->timelines, [&](const api::Timeline& each) {
+      return std::ranges::any_of(each.dropped, [&](GroupId group) { return served(group, key); });
+    });
+  }
+
+  // Whether the group had the key's shard when the disaster struck.
+  bool served(GroupId group, const std::string& key) {
+    return stage_.truth.of(group).replay().machine().serves(api::encoded_key({}, key));
   }
 
   const Millis pause_max_{rng_.between(100, 500)};

@@ -11,7 +11,14 @@
 namespace flux::sim {
 namespace {
 
-using Contents = std::map<std::string, std::pair<Version, std::string>>;  // by the name of the keyspace, '/' and key
+struct Stored {
+  Version version;
+  std::string value;
+  std::optional<WallMillis> due;  // of the key, or of its first field
+  bool is_hash = false;
+  bool operator==(const Stored&) const = default;
+};
+using Contents = std::map<std::string, Stored>;  // by the name of the keyspace, '/' and key
 
 // The order of members and fields depends on how their table has grown.
 std::string in_order(std::string_view pieces, size_t strings_of_element) {
@@ -22,21 +29,34 @@ std::string in_order(std::string_view pieces, size_t strings_of_element) {
   return absl::StrJoin(elements, "");
 }
 
-// Adds the keys of a range that cannot expire.
-void add_lasting_keys(const engine::Snapshot& state, const api::KeyRange& range, const ctrl::Config& config,
-                      Contents& contents) {
+void add_keys(const engine::Snapshot& state, const api::KeyRange& range, const ctrl::Config& config,
+              Contents& contents) {
   for (auto it = state.iterate(engine::Family::kData, range.start, range.end); it->valid(); it->next()) {
     const kv::Record record = kv::read_record(it->value()).value();
     const ctrl::Keyspace* const keyspace = config.keyspace(api::keyspace_at(it->key())->id);
-    if (record.due() || keyspace == nullptr) continue;
-    auto& [version, value] = contents[keyspace->name + "/" + api::key_text(api::decoded_key(it->key()))];
+    if (keyspace == nullptr) continue;
+    auto& [version, value, due, is_hash] = contents[keyspace->name + "/" + api::key_text(api::decoded_key(it->key()))];
     version = record.version;
+    due = record.due();
+    is_hash = record.type == api::ValueType::kHash;
     value = record.packed_string();
     const auto add_piece = [&bytes = value](std::string_view piece, bool) { return bytes += piece, true; };
     if (!record.is_packed_string()) FLUX_CHECK(kv::export_pieces(state, it->key(), record, 1_MiB, add_piece).ok());
     if (record.type == api::ValueType::kSet) value = in_order(value, 1);
-    if (record.type == api::ValueType::kHash) value = in_order(value, 2);
+    if (is_hash) value = due ? "" : in_order(value, 2);
   }
+}
+
+// Returns a key that a restore has lost, changed or made up; empty if there is none.
+std::string first_difference(const Contents& expected, const Contents& found, WallMillis now) {
+  for (const auto& [key, stored] : expected) {
+    const bool is_over = stored.due && *stored.due <= now;
+    if (found.contains(key) ? found.at(key) != stored && !(is_over && stored.is_hash) : !is_over) return key;
+  }
+  for (const auto& [key, stored] : found) {
+    if (!expected.contains(key)) return key;
+  }
+  return "";
 }
 
 // A cluster of one node in a world of its own.
@@ -55,7 +75,7 @@ struct NewCluster {
     Contents all;
     for (const GroupId group : cluster->all_groups()) {
       if (group != kControlGroup)
-        add_lasting_keys(*cluster->replica(0, group)->engine().snapshot(), {}, *cluster->cluster_state(0)->config, all);
+        add_keys(*cluster->replica(0, group)->engine().snapshot(), {}, *cluster->cluster_state(0)->config, all);
     }
     return all;
   }
@@ -144,29 +164,41 @@ class Restorer final : public Actor {
   }
 
   void restore_whole() {
-    const MonoTime moment = draw_moment();
+    const bool takes_newest = rng_.chance(0.25);
+    const MonoTime moment = takes_newest ? now() + Millis(60'000) : draw_moment();
+    const std::optional<WallMillis> at = takes_newest ? std::nullopt : std::optional(wall_at(moment));
     NewCluster target(rng_.next(), now() + Millis(rng_.chance(0.5) ? 0 : 60'000));
     ToolConnection<Cluster> connection = target.connection();
     backup::RestorePlan plan;
-    const Status status = archive_.restore(connection, {.at = wall_at(moment)}, &plan).status();
+    const Status status = archive_.restore(connection, {.at = at}, &plan).status();
     if (!target.cluster->problem().empty()) report("the cluster of a restore: " + target.cluster->problem());
-    if (!has_succeeded(status)) return;
+    if (!has_succeeded(status)) {
+      if (!may_refuse(status, at)) report("a whole restore is refused without faults: " + status.to_string());
+      return;
+    }
     FLUX_PROBE("check: a whole restore is compared with its cut");
     const auto replay =
         backup::Replay::run(*archive_.repository, plan.inventory, plan.replay, archive_.workspace).value();
     Contents expected;
     for (const backup::Slice& slice : replay->slices())
-      add_lasting_keys(*slice.snapshot, slice.range, replay->state().config(), expected);
+      add_keys(*slice.snapshot, slice.range, replay->state().config(), expected);
     const Contents found = target.contents();
     std::set<std::string> receipts;
     for (const auto& [key, stored] : found) {
       if (key.starts_with(fmt::format("default/{}", kReceiptPrefix))) receipts.insert(key.substr(key.find('/') + 1));
     }
     if (receipts_ != nullptr) check_receipts(moment, receipts);
-    for (const auto& [key, stored] : expected) {
-      if (!found.contains(key) || found.at(key) != stored)
-        return report(fmt::format("a whole restore has lost or changed {}", key));
-    }
+    const std::string key = first_difference(expected, found, target.world.wall_now());
+    if (!key.empty()) report(fmt::format("a whole restore has lost, changed or made up {}", key));
+  }
+
+  // Without faults a restore needs one of these reasons to refuse.
+  bool may_refuse(const Status& status, std::optional<WallMillis> at) {
+    const auto says = [&](std::string_view words) { return status.message().find(words) != std::string::npos; };
+    if (says("has no keys") || says("--best-effort")) return stage_.features.has(Feature::kFlushes) || stage_.aftermath;
+    const auto has_time = [&](const backup::Span& span) { return span.first.time <= at && at <= span.last.time; };
+    return at && (says("a group has come or gone") ||
+                  std::ranges::none_of(backup::read_inventory(*archive_.repository)->history.spans, has_time));
   }
 
   Archive& archive_;

@@ -71,6 +71,10 @@ class RestrictedClient final : public Actor {
         return try_grpc(attempt);
       case 3:
         return try_listing();
+      case 4:
+        return try_own_command();
+      case 5:
+        return try_write_of_shown_key();
       default:
         return try_command();
     }
@@ -78,7 +82,8 @@ class RestrictedClient final : public Actor {
 
   void audit() override {
     for (const char* const key : {kSecretKey, kShownKey}) {
-      if (owner_.insist({"get", key}).text != kGuardedValue) report(fmt::format("the key {} was changed", key));
+      if (owner_.insist({"get", key}).text != kGuardedValue || owner_.insist({"pttl", key}).text != "-1")
+        report(fmt::format("the key {} was changed", key));
     }
   }
 
@@ -90,11 +95,33 @@ class RestrictedClient final : public Actor {
     std::ranges::replace(command.words, replaced, std::string(kSecretKey));
     // A script does not declare the key, so that only its call can be judged.
     command.keys.erase(replaced);
+    expect_forbidden(command);
+  }
+
+  void try_write_of_shown_key() {
+    DrawnCommand command = source_.draw_from_tables();
+    if (command.keys.empty() || !command.may_write || command.may_block) return;
+    for (const std::string& key : std::exchange(command.keys, {}))
+      std::ranges::replace(command.words, key, std::string(kShownKey));
+    // Some commands write only with certain options, so the audit judges these.
+    ask_in_any_way(command);
+  }
+
+  void try_own_command() {
+    const DrawnCommand command = source_.draw_known();
+    if (ask_in_any_way(command).text.find("NOPERM") != std::string::npos)
+      report(fmt::format("a user is forbidden '{}' on his own keys", absl::StrJoin(command.words, " ")));
+  }
+
+  RespReply ask_in_any_way(const DrawnCommand& command) {
     const uint64_t way = rng_.below(3);
-    RespReply reply = way == 0   ? guest_.ask(command.words)
-                      : way == 1 ? guest_.ask(in_script(command))
-                                 : guest_.ask_all({{"multi"}, command.words, {"exec"}}).back();
-    if (way == 2 && !reply.items.empty()) reply = RespReply(reply.items[0]);
+    if (way < 2) return guest_.ask(way == 0 ? command.words : in_script(command));
+    const Replies replies = guest_.ask_all({{"multi"}, command.words, {"exec"}});
+    return is_error(replies[1]) ? replies[1] : replies[2].items.empty() ? replies[2] : replies[2].items[0];
+  }
+
+  void expect_forbidden(const DrawnCommand& command) {
+    const RespReply reply = ask_in_any_way(command);
     if (reply.text.starts_with("NOPERM")) FLUX_PROBE("check: a command is forbidden");
     if (is_error(reply) && !reply.text.starts_with("WRONGTYPE")) return;
     report(fmt::format("a user without the right gets {} for '{}'", history::to_text(reply),

@@ -18,7 +18,12 @@ class Scrubber final : public Actor {
   }
 
   void step() override {
-    if (rest(Millis(100), Millis(200))) judge_new_verdicts();
+    if (!rest(Millis(100), Millis(200))) return;
+    judge_new_verdicts();
+    // A replica that has stopped for its repair may be waiting for this.
+    for (const auto& [group, record] : std::map(records())) {
+      if (stage_.is_peace && !stage_.truth.is_forked() && !record.wrong.empty()) decide(group);
+    }
   }
 
   void audit() override {
@@ -51,7 +56,6 @@ class Scrubber final : public Actor {
     }
   }
 
-  // Where no majority decides, the operator names a right copy.
   bool is_mended(GroupId group) {
     std::set<bool> kinds;
     for (const size_t host : cluster_.members()) {
@@ -59,12 +63,20 @@ class Scrubber final : public Actor {
       if (replica != nullptr && !replica->running()) return false;
       if (replica != nullptr) kinds.insert(has_rot(replica->engine()));
     }
-    if (kinds.size() <= 1) return true;
-    if (!records().contains(group) || records().at(group).trusted) return false;
-    for (const auto& [node, hash] : std::map(records().at(group).hashes)) {
-      if (hash == judged_[group].right_hash && change(api::TrustReplica{.group = group, .node = node}).ok()) break;
+    if (kinds.size() > 1) decide(group);
+    return kinds.size() <= 1;
+  }
+
+  // Where no majority decides, the operator names a right copy, or else any.
+  void decide(GroupId group) {
+    if (!records().contains(group) || records().at(group).trusted) return;
+    judge_new_verdicts();
+    const std::map<NodeId, uint64_t> hashes = records().at(group).hashes;
+    const uint64_t right = judged_[group].right_hash;
+    const bool has_right = std::ranges::count(std::views::values(hashes), right) > 0;
+    for (const auto& [node, hash] : hashes) {
+      if ((hash == right || !has_right) && change(api::TrustReplica{.group = group, .node = node}).ok()) return;
     }
-    return false;
   }
 
   struct Judged {

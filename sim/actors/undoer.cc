@@ -31,8 +31,9 @@ class Undoer final : public Actor {
     if (!undone.ok() || undone->is_partial) return;
     is_undone_ = true;
     const auto& named = undone->differences.first;
-    if (named.size() != 1 || named[0].key != "jobs")
-      report("the undo of a flush does not name the key that it has left out");
+    if (named.size() == 1 && named[0].key == "jobs") return;
+    report(fmt::format("the undo of a flush does not name the key that it has left out: {} stored, {} kept, {} named",
+                       undone->stored, undone->kept, named.size()));
   }
 
   void audit() override {
