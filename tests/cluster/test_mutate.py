@@ -62,4 +62,4 @@ def test_each_mutant_gets_its_own_verdict():
         results.save(folder / "saved.json")
         assert Results.load(folder / "saved.json") == results
     assert [fate.verdict for fate in results.fates] == ["noticed", "missed", "not reached", "noticed", "missed"]
-    assert "src/a/b.cc:3: bound, noticed by sum" in results.report() and results.report().endswith(" 40 %")
+    assert "src/a/b.cc:3: bound, noticed by sum" in results.report() and " 40 %\n" in results.report()

@@ -37,15 +37,28 @@ def program_tests(label: str) -> Iterator[Test]:
 
 
 def cluster_tests() -> Iterator[Test]:
+    """The shortest come first, by the logs of the last ./test."""
+    logs = "".join(path.read_text(errors="replace") for path in ROOT.glob("build/logs/standard/cluster.*.log"))
+    seconds = {name: float(took) for name, took in re.findall(r"^ok (\S+), ([\d.]+) s$", logs, re.M)}
     runner = [sys.executable, "tests/cluster/run.py"]
-    for name in ask(*runner, "--list").split():
-        yield Test(f"cluster.{name}", [*runner, f"--file={name.partition('.')[0]}", f"^{re.escape(name)}$"], 120)
+    for name in sorted(ask(*runner, "--list").split(), key=lambda each: seconds.get(each, 30)):
+        yield Test(f"cluster.{name}", [*runner, f"--file={name.partition('.')[0]}", f"^{re.escape(name)}$"],
+                   3 * seconds.get(name, 30) + 10)
 
 
 def seed_tests() -> Iterator[Test]:
     for first in range(1, tiers.SEEDS_FIRST_TIER + 1, SEEDS_A_TEST):
         options = ["--from", str(first), "--seeds", str(SEEDS_A_TEST), "--jobs", "1", "--stop-at-failure"]
         yield Test(f"seeds.{first}-{first + SEEDS_A_TEST - 1}", ["build/release/bin/fluxsim", *options], 60)
+
+
+def all_stages() -> list[tuple[list[Test], int]]:
+    """Returns tests, and how many of them run at once. Narrowing repeats a test, so the long ones come last."""
+    simulated = [*program_tests("sim")]
+    with_seeds = [each for each in simulated if each.name.startswith("sim.sim.Sim.")]
+    return [([*program_tests("unit"), *(each for each in simulated if each not in with_seeds)], PROCESSORS),
+            ([*cluster_tests()], 2 * PROCESSORS),  # they mostly wait
+            ([*seed_tests(), *with_seeds], PROCESSORS)]
 
 
 def try_all(results: Results, tests: list[Test], width: int) -> Iterator[None]:
@@ -95,14 +108,17 @@ def main() -> None:
             sys.exit("Mutants run in namespaces of their own, and this system does not allow that.")
         tree.build(results)
         results.save(path)
-        # Cheap tests come first. Cluster tests mostly wait.
-        for tests, width in (([*program_tests("unit"), *program_tests("sim"), *seed_tests()], PROCESSORS),
-                             ([*cluster_tests()], 2 * PROCESSORS)):
+        stages = all_stages()
+        names = [each.name for tests, _ in stages for each in tests]
+        if not any(name.startswith(options.tests) for name in names):
+            sys.exit(f"No test's name begins with '{options.tests}'.")
+        results.tests_due = names
+        for tests, width in stages:
             wanted = [each for each in tests
                       if (each.name.startswith(options.tests) if options.tests else not results.tests.get(each.name))]
             for _ in try_all(results, wanted, width):
                 results.save(path)
-    print(f"{results.report()}\n\n{len(results.tests)} tests have run.")
+    print(results.report())
 
 
 try:

@@ -76,6 +76,6 @@ class Hunt:
             return
         if len(mutants) > 1:
             self.split(test, mutants, seconds)
-        elif not self.run(test, mutants, 2 * seconds)[0]:  # a busy machine is no bug
+        elif not self.run(test, mutants, 2 * seconds)[0] and self.run(test, set(), seconds)[0]:  # not a busy machine
             fate = self.results.fates[min(mutants)]
             fate.noticed_by = fate.noticed_by or test.name

@@ -25,6 +25,7 @@ class Fate:
 class Results:
     fates: list[Fate]  # a mutant's number is its place here
     tests: dict[str, bool] = dataclasses.field(default_factory=dict)  # False: it fails without any mutant
+    tests_due: list[str] = dataclasses.field(default_factory=list)  # all that the tree has
 
     def alive(self) -> set[int]:
         return {number for number, fate in enumerate(self.fates) if fate.is_built and not fate.noticed_by}
@@ -37,7 +38,8 @@ class Results:
     @staticmethod
     def load(path: pathlib.Path) -> "Results":
         saved = json.loads(path.read_text())
-        return Results([Fate(**each | {"mutant": Mutant(**each["mutant"])}) for each in saved["fates"]], saved["tests"])
+        fates = [Fate(**each | {"mutant": Mutant(**each["mutant"])}) for each in saved["fates"]]
+        return Results(**saved | {"fates": fates})
 
     def report(self) -> str:
         verdicts = ("noticed", "missed", "not reached", "not built")
@@ -56,4 +58,5 @@ class Results:
             built = count.total() - count["not built"]
             share = f"{100 * count['noticed'] // built} %" if built else "-"
             lines.append(f"{library:12}" + "".join(f"{count[each]:13}" for each in verdicts) + f"{share:>13}")
+        lines += ["", f"{len(self.tests.keys() & self.tests_due)} of {len(self.tests_due)} tests have run."]
         return "\n".join(lines)
