@@ -94,6 +94,12 @@ class IndexTest : public ::testing::Test {
   ShardGroup b{2, store.get()};
 };
 
+TEST_F(IndexTest, a_repeated_begin_leaves_a_built_index_alone) {
+  build(a);
+  EXPECT_FALSE(a.did(BeginIndex{definition}));
+  EXPECT_TRUE(found(a, "*").empty());
+}
+
 TEST_F(IndexTest, Q01_write_and_delete_around_the_backfill_cursor) {
   std::set<std::string> red;
   const auto write = [&](uint64_t number) {

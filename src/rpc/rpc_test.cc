@@ -288,6 +288,18 @@ TEST_F(RpcTest, requests_must_arrive_in_time) {
   EXPECT_TRUE(silent->closed());
 }
 
+TEST_F(RpcTest, a_request_that_stalls_after_a_good_start_ends_too) {
+  const int32_t stream =
+      client().begin("/t.T/Echo", Http2Client::framed(std::string(200'000, 'x')).substr(0, 100'000), false);
+  client().run();
+  loop.advance(Millis(11'000));
+  client().run();
+  EXPECT_EQ(client().answers[stream].status(), "");
+  loop.advance(Millis(11'000));
+  client().run();
+  EXPECT_EQ(client().answers[stream].status(), "4");
+}
+
 TEST_F(RpcTest, a_stream_may_take_its_time) {
   const int32_t stream = client().begin("/t.T/Stream", Http2Client::framed("a"), false);
   client().run();

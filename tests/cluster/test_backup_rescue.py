@@ -126,6 +126,18 @@ def test_keys_written_since_a_flush_are_named_and_their_old_values_stored_beside
             assert "unique index all" in repository.restore(cluster, "--until-flush", "--beside", "x", "--yes", code=1)
 
 
+def test_a_large_backup_from_after_a_flush_is_not_taken_for_empty():
+    with Cluster(1) as cluster, Cluster(1) as fresh, Repository() as repository:
+        client = client_of(cluster)
+        with repository.agent(cluster):
+            client.set("old", 1)
+            client.flushall()
+            for number in range(20):
+                client.set(f"large{number}", bytes([number]) * (1 << 20))
+        repository.restore(fresh, "--yes")
+        assert client_of(fresh).dbsize() == 20
+
+
 def test_a_name_that_is_too_long_for_beside_stops_no_other_key():
     with Cluster(1) as cluster, Repository() as repository:
         client, long = client_of(cluster), "k" * 65_535

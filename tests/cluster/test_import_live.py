@@ -241,6 +241,13 @@ def test_a_request_for_a_cut_over_ends_with_its_process():
         follow.cut_over()
 
 
+def test_a_work_directory_serves_one_import():
+    with Source() as source, Cluster(1) as cluster, Follow(cluster, source.address) as follow:
+        follow.wait_caught_up()
+        assert follow.dir[1] in cluster.ctl("import", "--follow", source.address, *follow.dir, ok=False)
+        follow.cut_over()
+
+
 def test_a_source_with_a_password_and_tls():
     with Cluster(1) as cluster:
         certs = cluster.dir / "certs"

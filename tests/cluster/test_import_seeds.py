@@ -7,14 +7,15 @@ from cluster import Cluster
 from transfers import LATER, Follow, Source, assert_same, contents, fill, random_commands, run_case
 
 SEEDS = int(os.environ.get("FLUX_SEEDS", "2"))
-CHANGES_OF_A_SEED = 12
+CHANGES_OF_A_SEED = 6
+ADDED = "added"
 UNREPLICATED = "redis.set_repl(redis.REPL_NONE) for _, call in ipairs(cjson.decode(table.remove(ARGV))) do " \
                "for i, word in ipairs(call) do call[i] = ARGV[word] end redis.call(unpack(call)) end"
 
 
 def changes_of(key, value, deadline, rng):
     """Returns small changes of a key from contents(), each as a list of commands. Most of them keep its length."""
-    found = [[("DEL", key)], [("PEXPIREAT", key, LATER + 10**9)]]
+    found = [[("DEL", key)], [("COPY", key, ADDED)], [("PEXPIREAT", key, LATER + 10**9)]]
     if deadline > 0:
         found.append([("PERSIST", key)])
     if isinstance(value, bytes):
@@ -23,20 +24,25 @@ def changes_of(key, value, deadline, rng):
     if isinstance(value, set):
         return found + 3 * [[("SADD", key, "changed"), ("SREM", key, rng.choice(sorted(value)))]]
     if isinstance(value, list) and isinstance(value[0], bytes):
-        return found + 3 * [[("LSET", key, rng.randrange(len(value)), "changed")]]
+        if value[0] != value[-1]:
+            found.append([("LSET", key, 0, value[-1]), ("LSET", key, -1, value[0])])
+        return found + [[("LSET", key, rng.randrange(len(value)), "changed")]]
     if isinstance(value, list):
         member, score = rng.choice(value)
         return found + 2 * [[("ZADD", key, 41.5, member)], [("ZADD", key, score, "changed"), ("ZREM", key, member)]]
     if isinstance(value[0], dict):
-        return found + 3 * [[("HSET", key, rng.choice(sorted(value[0])), "changed")]]
+        field = rng.choice(sorted(value[0]))
+        return found + 2 * [[("HSET", key, field, "changed")],
+                            [("HSET", key, "changed", value[0][field]), ("HDEL", key, field)]]
     entries, _, groups = value
     found.append([("XGROUP", "CREATE", key, "changed", 0)])
     if entries:
         found.append([("XDEL", key, rng.choice(entries)[0])])
     for group, (_, pending) in groups.items():
         found.append([("XGROUP", "SETID", key, group, "77777-7")])
-        if pending:
-            found.append([("XACK", key, group, rng.choice(pending)[0])])
+        # The digest leaves out a pending id whose entry is gone.
+        if ids := sorted({each[0] for each in pending} & {each[0] for each in entries}):
+            found.append([("XACK", key, group, rng.choice(ids))])
     return found
 
 
@@ -49,9 +55,16 @@ def run_unreplicated(source, commands):
     source.client.eval(UNREPLICATED, 0, *words, str(places))
 
 
-def check_one_change_is_found(cluster, source, follow, keys, rng):
-    key = rng.choice(sorted(keys.keys() - {b"mark"}))
-    change = rng.choice(changes_of(key, *keys[key], rng))
+def draw_changes(keys, rng):
+    """Yields keys with a change: some by chance, and the last ones of changes_of() for a key of each type."""
+    for key in rng.choices(sorted(keys.keys() - {b"mark"}), k=CHANGES_OF_A_SEED):
+        yield key, rng.choice(changes_of(key, *keys[key], rng))
+    for key in (b"packed", b"list100", b"set100", b"hash100", b"zset100", b"stream100"):
+        for change in changes_of(key, *keys[key], rng)[-2:]:
+            yield key, change
+
+
+def check_change_is_found(cluster, source, follow, keys, key, change):
     before = source.client.dump(key)
     run_unreplicated(source, change)
     try:
@@ -59,12 +72,12 @@ def check_one_change_is_found(cluster, source, follow, keys, rng):
         assert "differs from the source" in refusal or "its copy has" in refusal, refusal
     except AssertionError as error:
         raise AssertionError(f"after {str(change)[:200]}: {error}") from None
-    run_unreplicated(source, [("RESTORE", key, max(keys[key][1], 0), before, "REPLACE", "ABSTTL")])
+    run_unreplicated(source, [("DEL", ADDED), ("RESTORE", key, max(keys[key][1], 0), before, "REPLACE", "ABSTTL")])
 
 
 def run_seed(seed):
     rng = random.Random(seed)
-    engine, groups = rng.choice(["memory", "rocksdb"]), rng.choice(["1", "3"])
+    engine, groups = [("rocksdb", "3"), ("memory", "1"), ("memory", "3"), ("rocksdb", "1")][(seed - 1) % 4]
     with Source("--repl-backlog-size", rng.choice(["16kb", "64mb"])) as source, \
             Cluster(1, engine, ["--groups", groups]) as cluster:
         with Follow(cluster, source.address) as follow:
@@ -79,8 +92,8 @@ def run_seed(seed):
             follow.wait_caught_up()
             follow.wait_applied(source)
             keys = contents(source.port)
-            for _ in range(CHANGES_OF_A_SEED):
-                check_one_change_is_found(cluster, source, follow, keys, rng)
+            for key, change in draw_changes(keys, rng):
+                check_change_is_found(cluster, source, follow, keys, key, change)
             follow.cut_over()
         assert_same(keys, contents(cluster.nodes[0].resp))
         cluster.ctl("export", str(cluster.dir / "out.rdb"))

@@ -302,6 +302,18 @@ def test_Q07_two_groups_claim_one_value():
         assert client.dbsize() == 25 and "agrees with its 25 keys" in cluster.ctl("index", "verify", "users")
 
 
+def test_a_script_of_any_length_cannot_repeat_a_unique_value():
+    with Cluster(1, flags=SPREAD) as cluster:
+        client = connect(cluster.nodes[0])
+        run(client, "FT.CREATE u PREFIX 1 u: SCHEMA m TAG UNIQUE")
+        client.hset("u:first", "m", "taken")
+        script = "for i = 1, ARGV[1] do end return redis.call('hset', KEYS[1], 'm', ARGV[2])"
+        for steps in (0, 2_000_000):
+            for number in range(8):
+                assert "unique field m" in error_of(client, "EVAL", script, 1, f"u:{number}", steps, "taken")
+            assert client.eval(script, 1, f"u:free{steps}", steps, steps) == 1
+
+
 def test_Q08_unlink_and_hset_keep_a_unique_value():
     with Cluster(1, flags=SPREAD) as cluster:
         client = connect(cluster.nodes[0])

@@ -26,6 +26,7 @@ CASES = [
     ("all(a:gmatch(b))", TEXT, PATTERN),
     ("a:gsub(b, c)", TEXT, PATTERN, ["x", "%0", "%1", "%%"]),
     ("a:gsub(b, {a = 1, b = false}, 2)", TEXT, PATTERN),
+    ("(function() local n = 0 for k, v in pairs({a, x = b}) do n = n + #v end return n end)()", TEXT, TEXT),
     ("cjson.encode(cjson.decode(a))", JSON),
     ("cjson.encode({cjson.decode('\"' .. a .. '\"'), b * b})", JSON, NUMBER),
     ("cmsgpack.pack(a + 0, {a * a * a, b:rep(9)}), cmsgpack.unpack(cmsgpack.pack(a * a * a))", NUMBER, TEXT),

@@ -273,6 +273,18 @@ def answered(client, *command):
         return None
 
 
+def test_bench_draws_keys_as_it_is_told():
+    with Cluster(1) as cluster:
+        client, hottest = redis.Redis(port=cluster.nodes[0].resp), {}
+        for distribution in ("uniform", "zipf"):
+            client.flushall()
+            cluster.ctl("bench", "--quiet", "--requests", "2000", "--key-space", "100", "--command", "INCR {key}",
+                        "--distribution", distribution)
+            counts = [int(count) for count in client.mget(client.keys())]
+            hottest[distribution] = max(counts) / sum(counts)
+        assert hottest["uniform"] < 0.05 < hottest["zipf"], hottest
+
+
 def test_http_tells_the_state():
     with Cluster(3) as cluster:
         node = cluster.nodes[0]

@@ -3,11 +3,12 @@ replies are compared byte for byte, except for the differences in docs/reference
 import random
 import socket
 import subprocess
+import sys
 import tempfile
 
 import redis
 
-from cluster import Cluster, free_ports, wait_for
+from cluster import ROOT, Cluster, free_ports, wait_for
 
 # Commands with several keys behave as in Redis if all keys are in one group, whatever the number of workers.
 ONE_GROUP = ["--groups", "1"]
@@ -271,6 +272,21 @@ def test_random_commands_answer_as_redis_does():
             for command, expected, got in zip(commands, *answers):
                 assert expected == got, f"seed {seed}: {command}: redis {expected}, fluxkv {got}"
         print("   4000 random commands answered as by redis-server")
+
+
+def test_the_first_cases_of_differential_fuzzing():
+    """They have commands of all types, with wrong arguments and at the limits."""
+    subprocess.run([sys.executable, ROOT / "tests/differential/resp_differential.py", "--from", "1", "--cases", "400",
+                    "--seconds", "300"], check=True)
+
+
+def test_commands_with_movable_keys_say_so():
+    """Clients of Redis Cluster ask the server for the keys of such commands."""
+    with RedisServer() as theirs, Cluster(1) as cluster:
+        expected, found = (redis.Redis(port=port).command() for port in (theirs.port, cluster.nodes[0].resp))
+        movable = [{name for name in expected.keys() & found.keys() if "movablekeys" in table[name]["flags"]}
+                   for table in (expected, found)]
+        assert "eval" in movable[0] and movable[0] == movable[1], movable[0] ^ movable[1]
 
 
 def test_real_clients():

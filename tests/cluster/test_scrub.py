@@ -137,6 +137,15 @@ def test_without_a_majority_the_operator_chooses():
         assert client_of(cluster.nodes[1]).get(ODD_KEY) == b"right value"
 
 
+def test_a_comparison_without_a_majority_of_answers_is_not_called_equal():
+    with Cluster(1) as cluster:
+        standby = cluster.join("n2", role="standby")
+        cluster.wait_ready()
+        expect_equal(cluster)
+        standby.kill()
+        assert "too few answers" in cluster.ctl("scrub", "now", "--group", "0", "--wait", ok=False)
+
+
 def test_a_damaged_snapshot_file_is_reported_and_replaced():
     with Cluster(1) as cluster:
         (node,) = cluster.nodes

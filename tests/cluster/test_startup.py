@@ -179,6 +179,19 @@ def test_habits_of_operators_stop_nothing():
         assert node.terminate() == 0
 
 
+def test_the_service_manager_learns_when_a_node_is_ready_and_stops():
+    cluster = Cluster(1)
+    node = cluster.nodes[0]
+    node.environment = {"NOTIFY_SOCKET": str(cluster.dir / "notices")}
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(node.environment["NOTIFY_SOCKET"])
+        manager.settimeout(20)
+        with cluster:
+            assert manager.recv(100) == b"READY=1"
+            assert node.terminate() == 0 and manager.recv(100) == b"STOPPING=1"
+            assert "NOTIFY_SOCKET" not in node.log.read_text()
+
+
 def test_an_empty_node_takes_little_disk():
     for engine in ("memory", "rocksdb"):
         with Cluster(1, engine) as cluster:

@@ -181,7 +181,8 @@ def test_only_nodes_may_enter_the_peer_port():
 def test_certificates_are_private_and_not_replaced_by_accident():
     with tempfile.TemporaryDirectory() as folder:
         create = [BIN / "fluxctl", "cert", "create", "--dir", folder]
-        assert run(*create, "n1=10.0.0.1,db1.example", "--cluster", "shop")[0] == 0
+        code, said, _ = run(*create, "n1=10.0.0.1,db1.example", "--cluster", "shop")
+        assert code == 0 and said.split("\n")[1].split()[:3] == ["n1", "node", f"{folder}/n1"], said
         keys = list(pathlib.Path(folder).rglob("*.key"))
         assert len(keys) == 4 and all(key.stat().st_mode & 0o777 == 0o600 for key in keys), keys
         before = (pathlib.Path(folder) / "n1/tls.crt").read_text()

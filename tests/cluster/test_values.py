@@ -68,6 +68,10 @@ def test_a_large_string_reaches_watchers_and_scans_whole_or_by_its_size():
         assert client.setrange("bits", 17 * MIB, "x")
         scanned = {item.key: item for page in Stub(node).kv("Scan") for item in page.items}
         assert scanned[b"bits"].omitted_bytes == 17 * MIB + 1 and len(scanned[b"text"].value) == 30_001
+        watch = Stub(node).call("/fluxkv.v1.KV/Watch", kv.WatchRequest(prefix=b"bits", snapshot=True), kv.WatchResponse,
+                                "unary_stream")
+        assert next(change for page in watch for change in page.changes).omitted_bytes == 17 * MIB + 1
+        watch.cancel()
         listed = json.loads(http("GET", node.http, "/kv?prefix=bits&values=yes")[1])["items"]
         assert [item["value_bytes"] for item in listed] == [17 * MIB + 1]
 

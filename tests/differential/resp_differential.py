@@ -2,7 +2,7 @@
 """Sends the same bytes to redis-server and to fluxkv. The answers must be the same, except for the differences in
 docs/reference/differences.md.
 
-    resp_differential.py [--seconds S] [--from SEED] [--seed N] [--gateway] [--groups N] [--only KIND] [FILE...]
+    resp_differential.py [--seconds S] [--cases N] [--from SEED] [--seed N] [--gateway] [--groups N] [--only KIND] [FILE...]
 
 Without --seed or files, it runs the cases in tests/fuzz/resp_differential and then new ones until the time is over,
 beginning with SEED or a random one. A case is all input of one connection: commands as clients send them, incompatible
@@ -543,6 +543,7 @@ def save(name, items):
 def main():
     parser = argparse.ArgumentParser(description="Compares the answers of fluxkv with those of redis-server.")
     parser.add_argument("--seconds", type=float, default=30)
+    parser.add_argument("--cases", type=int, help="stop after so many new cases")
     parser.add_argument("--from", type=int, dest="first", metavar="SEED", help="the first new case; default: random")
     parser.add_argument("--seed", type=int, help="run only this case")
     parser.add_argument("--gateway", action="store_true", help="send the cases through a gateway")
@@ -582,7 +583,7 @@ def main():
         elif not options.files:
             until = time.monotonic() + options.seconds
             base = random.SystemRandom().randrange(1 << 40) if options.first is None else options.first
-            while time.monotonic() < until and len(problems) < 10:
+            while time.monotonic() < until and len(problems) < 10 and cases != options.cases:
                 run(base + cases, make_case(base + cases, options.only))
                 cases += 1
     print(f"{len(files)} stored and {cases} new cases, {len(problems)} with different answers")
