@@ -72,6 +72,19 @@ void find_leaderless(const Facts& facts, Findings& findings) {
                       .stops_requests = true});
 }
 
+// Such a node has nothing to judge, and would call the cluster well.
+void find_not_joined(const Facts& facts, Findings& findings) {
+  if (std::ranges::any_of(facts.cluster.groups, is_alive)) return;
+  findings.push_back({.kind = "not_joined",
+                      .severity = Severity::kCritical,
+                      .title = fmt::format("{} does not know the cluster yet", facts.name_of(facts.self)),
+                      .cause =
+                          "A new node learns of the groups from the controller's leader, and serves no key before. "
+                          "If this lasts, that leader is missing or does not reach it; ask another node.",
+                      .command = "fluxctl health",
+                      .stops_requests = true});
+}
+
 void find_lacking_standbys(const Facts& facts, Findings& findings) {
   std::vector<GroupId> groups;
   for (const api::NodeAnswer& node : facts.nodes) {
@@ -254,6 +267,7 @@ void find_open_imports(const Facts& facts, Findings& findings) {
 
 void find_stopped_groups(const Facts& facts, Findings& findings) {
   find_closed(facts, findings);
+  find_not_joined(facts, findings);
   find_leaderless(facts, findings);
   find_lacking_standbys(facts, findings);
 }

@@ -96,6 +96,12 @@ TEST_F(DiagnosisTest, half_of_the_voters_are_no_quorum) {
   EXPECT_THAT(kinds(), ElementsAre("no_quorum", "node_silent"));
 }
 
+TEST_F(DiagnosisTest, a_new_node_that_knows_no_group_does_not_call_the_cluster_well) {
+  facts.cluster = {.groups = {{.id = GroupId(0), .state = "serving"}}};
+  facts.nodes.resize(1);
+  EXPECT_EQ(summary(), "The cluster cannot serve all requests: n1 does not know the cluster yet.");
+}
+
 TEST_F(DiagnosisTest, a_dead_leader_is_no_leader) {
   facts.cluster.groups[1].leader = NodeId(1);
   stop(1);
