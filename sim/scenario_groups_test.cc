@@ -312,6 +312,16 @@ TEST(ScenarioShards, S04_a_group_that_the_log_has_lost_does_not_vote) {
 // --- Adding and removing nodes ---------------------------------------------------------------------------------------
 
 // A node is lost permanently. Another node replaces it in all groups; then the lost one can be removed.
+TEST(ScenarioShards, a_read_of_no_keys_is_answered) {
+  Nodes nodes(114, 1, with(2, 1, 4));
+  std::optional<Status> answer;
+  nodes.in_turn(0, [&] {
+    nodes.node(0).kv(0).read({.what = api::GetRequest{}}, [&](const api::ReadReply& reply) { answer = reply.status; });
+  });
+  ASSERT_TRUE(nodes.until([&] { return answer.has_value(); }));
+  EXPECT_EQ(answer->to_string(), "ok");
+}
+
 TEST(ScenarioShards, a_dead_node_is_replaced) {
   Nodes nodes(115, 3, with(2, 3, 4));
   Clients clients(nodes);

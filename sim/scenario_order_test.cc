@@ -85,6 +85,32 @@ TEST(ScenarioOrder, holds_when_the_disk_of_a_follower_stalls_between_two_writes)
   EXPECT_TRUE(first->has_value());
 }
 
+// The node has no replica. Its first write is lost on the way, and so is the answer to its second.
+TEST(ScenarioOrder, a_write_that_was_overtaken_is_not_sent_to_the_next_leader) {
+  Nodes nodes(305, 4, with(1, 3, 2));
+  balance(nodes, "off");
+  const size_t leader = nodes.wait_leader(kOne);
+  size_t outside = 0;
+  while (nodes.has_replica(outside, kOne)) ++outside;
+  const auto put = [&](std::string_view value) {
+    const api::Command command = api::Put{.key = "k", .value = value};
+    return nodes.begin_request(outside, {.commands = {&command, 1}, .lane = 1});
+  };
+  ASSERT_TRUE(nodes.put(outside, "k", "0").ok());
+  nodes.network().set_tap([is_first = true](Passing& passing) mutable {
+    return is(passing, node::PeerMessage::kWriteInLane) && std::exchange(is_first, false) ? Fate::kDrop : Fate::kPass;
+  });
+  nodes.world().cut(nodes.host_id(leader), nodes.host_id(outside));
+  const auto first = put("1");
+  const auto second = put("2");
+  nodes.pass(Millis(50));
+  nodes.crash(leader);
+  nodes.heal();
+  ASSERT_TRUE(nodes.until([&] { return first->has_value() && second->has_value(); }));
+  EXPECT_EQ((*second)->status.to_string(), "ok");
+  EXPECT_EQ(nodes.get(outside, "k").value, "2");
+}
+
 TEST(ScenarioOrder, a_write_behind_a_slow_script_holds_back_its_lane_and_no_other) {
   Nodes nodes(303, 3, [](size_t, node::NodeOptions& options) {
     options.script_steps_on_loop_max = 20;

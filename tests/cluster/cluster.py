@@ -237,7 +237,8 @@ class Cluster:
         endpoints = ",".join(f"127.0.0.1:{n.http}" for n in through or self.running())
         done = subprocess.run([str(self.bin / "fluxctl"), "--endpoints", endpoints, *arguments], capture_output=True,
                               text=True, timeout=seconds)
-        assert (done.returncode == 0) == ok, (arguments, done.returncode, done.stdout, done.stderr)
+        # A crash is no refusal.
+        assert done.returncode == 0 if ok else done.returncode > 0, (arguments, done.returncode, done.stdout, done.stderr)
         return done.stdout if ok else done.stderr
 
     def metric_sum(self, name):

@@ -75,6 +75,11 @@ class TypeMaker:
     def count(self):
         return self.rarely(ODD_INTEGERS + ["-1", "0"], str(self.pick(1, 2, 3, self.rng.randrange(self.size))))
 
+    def count_of_claims(self):
+        """Redis allocates room for so many ids, and whether that succeeds depends on the machine."""
+        count = self.count()
+        return "100000" if count.isdigit() and 100_000 < int(count) < 2**48 else count
+
     def count_of_all(self):
         return self.pick("100000", "100000", "0", "x", str(2**63), MIN)
 
@@ -260,8 +265,8 @@ class TypeMaker:
             lambda: ["XACK", key, group] + self.some(self.id),
             lambda: ["XPENDING", key, group] + maybe(*maybe("IDLE", idle), *self.id_range(), count(), *maybe(consumer)),
             lambda: ["XCLAIM", key, group, consumer, idle] + self.some(self.id) + self.joined(claim_option, 0, 2),
-            lambda: ["XAUTOCLAIM", key, group, consumer, idle, self.id_range()[0]] + maybe("COUNT", count()) +
-            maybe("JUSTID"),
+            lambda: ["XAUTOCLAIM", key, group, consumer, idle, self.id_range()[0]] +
+            maybe("COUNT", self.count_of_claims()) + maybe("JUSTID"),
             lambda: pick(["XINFO", "GROUPS", key], ["XINFO", "CONSUMERS", key, group]))()
 
     # --- Cases ---

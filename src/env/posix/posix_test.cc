@@ -2,6 +2,7 @@
 #include <arpa/inet.h>
 #include <fcntl.h>
 #include <gtest/gtest.h>
+#include <netdb.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -14,6 +15,7 @@
 #include "env/net.h"
 #include "env/posix/epoll_loop.h"
 #include "env/posix/posix_fs.h"
+#include "env/posix/resolver.h"
 #include "env/posix/tcp_network.h"
 #include "env/posix/thread_executor.h"
 
@@ -28,6 +30,12 @@ struct TempDir {
   ~TempDir() { std::filesystem::remove_all(path); }
   std::string path;
 };
+
+// Only for such a name is the last answer forgotten. The flag keeps the question away from DNS.
+TEST(Resolver, a_name_that_does_not_exist_is_no_failure_of_the_service) {
+  EXPECT_EQ(look_up_now("name", AI_NUMERICHOST).status().code(), ErrorCode::kNotFound);
+  EXPECT_EQ(look_up_now("127.0.0.1", AI_NUMERICHOST).value().size(), 1U);
+}
 
 TEST(PosixFs, writes_what_it_reads) {
   const TempDir dir;
