@@ -316,7 +316,8 @@ TEST(ScenarioShards, a_read_of_no_keys_is_answered) {
   Nodes nodes(114, 1, with(2, 1, 4));
   std::optional<Status> answer;
   nodes.in_turn(0, [&] {
-    nodes.node(0).kv(0).read({.what = api::GetRequest{}}, [&](const api::ReadReply& reply) { answer = reply.status; });
+    nodes.node(0).kv(0).read({.what = api::GetRequest{}, .cross_group = api::CrossGroup::kSplit},
+                             [&](const api::ReadReply& reply) { answer = reply.status; });
   });
   ASSERT_TRUE(nodes.until([&] { return answer.has_value(); }));
   EXPECT_EQ(answer->to_string(), "ok");

@@ -105,7 +105,6 @@ TEST(ScenarioOrder, a_write_that_was_overtaken_is_not_sent_to_the_next_leader) {
   const auto second = put("2");
   nodes.pass(Millis(50));
   nodes.crash(leader);
-  nodes.heal();
   ASSERT_TRUE(nodes.until([&] { return first->has_value() && second->has_value(); }));
   EXPECT_EQ((*second)->status.to_string(), "ok");
   EXPECT_EQ(nodes.get(outside, "k").value, "2");
