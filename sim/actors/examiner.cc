@@ -22,7 +22,9 @@ class Examiner final : public Actor {
 
   void audit() override {
     insist("the doctor's word that all keys are served", [this] {
-      const std::optional<doctor::Diagnosis> diagnosis = examine(stage_.draw_host(rng_));
+      const size_t host = stage_.draw_host(rng_);
+      if (!cluster_.is_upgraded(host)) return true;  // a disaster has ended the upgrade
+      const std::optional<doctor::Diagnosis> diagnosis = examine(host);
       return diagnosis && std::ranges::none_of(diagnosis->findings, is_false_alarm);
     });
   }
