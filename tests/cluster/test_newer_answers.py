@@ -1,4 +1,4 @@
-"""Goal: commands that the tests' Redis 7.0 lacks answer as their documentation says. tests/interop has newer servers."""
+"""Goal: commands that Redis 7.0 lacks answer as their documentation says. tests/interop has newer servers."""
 import json
 import random
 
@@ -50,7 +50,8 @@ def test_spaces_in_a_json_document_change_nothing():
         client = Client(cluster.nodes[0].resp)
         for _ in range(200):
             document = {"a": draw_json(rng, 3), "b": 1}
-            text = json.dumps(document, indent=rng.choice([None, 1, "\t"]), separators=rng.choice([None, (" ,", " : ")]))
+            indent, separators = rng.choice([None, 1, "\t"]), rng.choice([None, (" ,", " : ")])
+            text = json.dumps(document, indent=indent, separators=separators)
             assert client("JSON.SET", "compact", "$", text) == client("SET", "spaced", text) == "OK", text
             for key in ("compact", "spaced"):
                 assert json.loads(client("JSON.GET", key, "$.a")) == [document["a"]], text
