@@ -67,7 +67,7 @@ class Scrubber final : public Actor {
     return kinds.size() <= 1;
   }
 
-  // Where no majority decides, the operator names a right copy, or else any.
+  // The operator settles a comparison without a majority. He trusts a right copy, or any if there is none.
   void decide(GroupId group) {
     if (!records().contains(group) || records().at(group).trusted) return;
     judge_new_verdicts();
