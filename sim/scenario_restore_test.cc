@@ -225,12 +225,16 @@ TEST_F(ScenarioRestore, undo_says_when_the_log_ends_in_the_middle_of_a_flush) {
   put_many("k", 100);
   const auto agent = make_agent(kFollowing);
   ASSERT_TRUE(run(*agent, Millis(500)).ok());
+  const WallMillis before = now() - 100;
   const api::KeyRange first = site->nodes.cluster_state(0)->config->keyspace(api::kDefaultKeyspaceId)->encoded_range(0);
   ASSERT_TRUE(site->nodes.write(0, {api::DeleteRange{.start = first.start, .end = first.end}}).status.ok());
   ASSERT_TRUE(run(*agent, Millis(500)).ok());
   flush_all();
   const backup::Restored done = restore(*site, live({.until_flush = true})).value();
   EXPECT_TRUE(done.is_partial && done.stored > 0 && done.stored < 100) << done.stored;
+  const GroupId logged = site->nodes.cluster_state(0)->config->keyspace(api::kDefaultKeyspaceId)->shards[0].group;
+  const GroupId missing = logged == kTwo ? GroupId(1) : kTwo;
+  EXPECT_TRUE(restore(*site, live({.at = before, .group = missing, .until_flush = true})).value().is_partial);
 }
 
 TEST_F(ScenarioRestore, live_restore_keeps_or_replaces_and_deletes_nothing) {

@@ -39,7 +39,7 @@ class Restoration {
     if (options_.until_flush && !options_.replaces) std::ranges::reverse(slices_);
     FLUX_RETURN_IF_ERROR(choose_keyspaces());
     if (plan_.cut.is_torn && !options_.group) note_missing_ranges();
-    result_.is_partial = !plan_.has_whole_flush && !options_.group && !has_all_keys();
+    result_.is_partial = !plan_.has_whole_flush && !has_all_keys();
     FLUX_RETURN_IF_ERROR(refuse_repeated_values());
     FLUX_RETURN_IF_ERROR(prepare_kept_keys());
     if (options_.is_whole) {
@@ -91,11 +91,15 @@ class Restoration {
   bool has_all_keys() const {
     KeyRanges present;
     for (const Slice& slice : slices_) present.add(slice.range);
-    return std::ranges::all_of(source_.keyspaces, [&](const auto& each) {
-      const bool is_wanted =
-          options_.keyspace.empty() ? !is_of_streams(each.second) : &each.second == transfers_[0].source;
-      return !is_wanted || present.add(range_of(each.second)).empty();
-    });
+    for (const auto& [id, keyspace] : source_.keyspaces) {
+      if (options_.keyspace.empty() ? is_of_streams(keyspace) : &keyspace != transfers_[0].source) continue;
+      for (size_t at = 0; at < keyspace.shards.size(); ++at) {
+        if (options_.group && keyspace.shards[at].group != *options_.group) continue;
+        const api::KeyRange shard = keyspace.encoded_range(at);
+        if (!present.add(bounded(shard.start, shard.end)).empty()) return false;
+      }
+    }
+    return true;
   }
 
   void note_missing_ranges() {
