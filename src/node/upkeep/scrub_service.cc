@@ -139,7 +139,9 @@ class Service final : public UpkeepService {
   std::vector<NodeId> sources_of(GroupId group, bool has_waited) const {
     std::vector<NodeId> trusted, others;
     const auto found = cluster().upkeep->scrubs.find(group);
-    if (found == cluster().upkeep->scrubs.end() || (group != kControlGroup && awaits_operator(group))) return {};
+    // A node of release 0.2 would send its state although nobody trusts it yet.
+    const bool sources_decide = group == kControlGroup && parts_.shared.pin.newest_in_common() >= kVersion3;
+    if (found == cluster().upkeep->scrubs.end() || (!sources_decide && awaits_operator(group))) return {};
     const api::ScrubRecord& record = found->second;
     const ctrl::Group* const known = cluster().config->group(group);
     for (const auto& [id, node] : cluster().config->nodes) {
