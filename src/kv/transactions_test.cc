@@ -318,5 +318,25 @@ TEST(BatchData, misses_what_it_has_not_fetched_and_nothing_else) {
   EXPECT_EQ(misses.spans[1].wanted.range.start, prefix + "d");
 }
 
+TEST(BatchData, reads_further_ahead_with_each_miss_but_little_in_a_huge_collection) {
+  const auto last_wish = [](uint64_t collection_bytes) {
+    BatchData data;
+    std::string head, record, value;
+    types::append_head(head, {.count = 3, .bytes = collection_bytes, .body = "g"});
+    const Record spread{.version = Version(1), .value = head, .is_spread = true};
+    append_record(record, spread);
+    const std::string key = api::encoded_key({}, "k"), prefix = types::parts_prefix(key, spread);
+    EXPECT_TRUE(data.add({.keys = {{key, record}}}).ok());
+    uint64_t bytes = 0;
+    for (int round = 0; round < 12; ++round) {
+      EXPECT_FALSE(data.iterate(engine::Family::kParts, prefix + "a", prefix + "z")->valid());
+      bytes = data.take_misses().spans.at(0).wanted.bytes_max;
+    }
+    return bytes;
+  };
+  EXPECT_GE(last_wish(16_MiB), 16_MiB);
+  EXPECT_LE(last_wish(1_GiB), 1_MiB);
+}
+
 }  // namespace
 }  // namespace flux::kv::testing

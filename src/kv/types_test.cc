@@ -6,6 +6,7 @@
 #include <set>
 
 #include "engine/testing/engine_fixture.h"
+#include "kv/snapshot_store.h"
 #include "kv/testing/shard_group.h"
 #include "types/testing/words.h"
 
@@ -167,6 +168,32 @@ TEST_F(TypesTest, pending_entries_outlive_their_entries_and_a_dump) {
   EXPECT_EQ(number({"xgroup", "delconsumer", "x", "g", "d"}), 199U + 51);
   EXPECT_EQ(call({"xrange", "x", "(132-0", "133"}), (Line{"133-0", "f13", element(133)}));
   group.run(api::Delete{.key = "x"});
+}
+
+// A short element fits where the long one before it did not, and must not take its place.
+TEST_F(TypesTest, pieces_of_any_size_add_up_to_the_whole_value) {
+  for (uint64_t i = 1; i <= 40; ++i) {
+    const std::string one = element(i * 7);
+    call({"rpush", "l", one}), call({"sadd", "s", one}), call({"zadd", "z", to_string(i), one});
+    call({"hsetex", "h", "fields", "1", one, one}), call({"xadd", "x", to_string(i), "f", one});
+    call({"xgroup", "create", "x", to_string(i) + one, "$"});
+    if (i == 1) call({"xgroup", "create", "x", "g", "0"});
+    call({"xreadgroup", "group", "g", to_string(i) + one, "streams", "x", ">"});
+  }
+  const std::unique_ptr<engine::Snapshot> snapshot = group.engine().snapshot();
+  size_t keys = 0;
+  for (const auto it = snapshot->iterate(engine::Family::kData, {}, {}); it->valid(); it->next(), ++keys) {
+    const auto joined = [&](size_t bytes) {
+      std::string all;
+      const auto add = [&](std::string_view piece, bool) { return all += piece, true; };
+      EXPECT_TRUE(export_pieces(*snapshot, it->key(), read_record(it->value()).value(), bytes, add).ok());
+      return all;
+    };
+    for (const size_t bytes : {1U, 100U, 250U, 1'000U})
+      EXPECT_TRUE(joined(bytes) == joined(1_MiB)) << it->key() << bytes;
+  }
+  EXPECT_EQ(keys, 5U);
+  group.run(api::DeleteAll{});
 }
 
 TEST_F(TypesTest, a_queue_writes_about_one_page_beside_its_head_and_keeps_them_full) {

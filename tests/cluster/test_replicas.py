@@ -88,6 +88,25 @@ def lost_lines(cluster, node):
     return [json.loads(line) for line in lines]
 
 
+def test_an_interrupted_failover_has_begun_and_not_ended():
+    with pair("async --fence-after 8s") as (cluster, primary, standby):
+        primary.kill()
+        command = [BIN / "fluxctl", "--endpoints", f"127.0.0.1:{standby.http}", "-o", "json",
+                   "promote", "n2", "--force", "--accept-loss"]
+
+        def state(*flags):
+            return json.loads(subprocess.run([*command, *flags], capture_output=True, timeout=60).stdout)["state"]
+
+        assert state() == "planned"
+        with subprocess.Popen([*command, "--yes"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as interrupted:
+            try:
+                wait_for("the fence", (standby.data / "recovery").exists)
+            finally:
+                interrupted.kill()
+        assert state() == "begun"
+        assert state("--yes") == "ended"
+
+
 def test_P12_kept_and_lost_cover_every_acknowledged_write():
     def check(mode, engine, verdict):
         with pair(mode, engine) as (cluster, primary, standby):

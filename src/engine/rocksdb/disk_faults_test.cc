@@ -3,6 +3,7 @@
 
 #include <atomic>
 #include <set>
+#include <thread>
 
 #include "base/log.h"
 #include "base/rng.h"
@@ -102,6 +103,35 @@ class FaultyLife {
 std::string kind_of(std::string step) {
   std::erase_if(step, [](char each) { return each >= '0' && each <= '9'; });
   return step;
+}
+
+TEST(SlowDisk, a_flush_is_not_answered_by_one_that_began_before_its_write) {
+  TemporaryDir dir;
+  WatchedDisk disk;
+  const std::unique_ptr<RocksStore> store = RocksStore::open(dir.path() + "/db", {.env = &disk}).value();
+  const std::unique_ptr<Engine> early = store->engine(GroupId(1)).value(), late = store->engine(GroupId(2)).value();
+  const auto put = [&](Engine& engine) {
+    Batch batch;
+    batch.put(Family::kMeta, "applied", "1");
+    EXPECT_TRUE(engine.write(std::move(batch)).ok());
+    engine.seal();
+  };
+  std::atomic<bool> is_held = false, may_go_on = false;
+  put(*early);
+  disk.set_hook([&] {
+    if (kind_of(disk.next_step()) == "sync .sst") is_held = true, comes_true([&] { return may_go_on.load(); });
+    return rocksdb::Status::OK();
+  });
+  std::thread first([&] { EXPECT_TRUE(store->flush().ok()); });
+  EXPECT_TRUE(comes_true([&] { return is_held.load(); }));
+  put(*late);
+  std::thread second([&] { EXPECT_TRUE(store->flush().ok()); });
+  std::this_thread::sleep_for(std::chrono::milliseconds(200));  // too short a time only makes the test weaker
+  may_go_on = true;
+  first.join(), second.join();
+  disk.set_hook(nullptr);
+  std::string value;
+  EXPECT_TRUE(late->get_durable(Family::kMeta, "applied", value).value());
 }
 
 enum class Fault : uint8_t { kOneError, kBrokenDisk, kNoSpaceOnce };

@@ -55,6 +55,19 @@ TEST_F(SessionTest, replies_keep_the_order_of_requests) {
   EXPECT_EQ(taken(), "+OK\r\n+OK\r\n+PONG\r\n$-1\r\n");
 }
 
+TEST_F(SessionTest, getrange_of_cluster_version_1_counts_both_ends_from_either_side) {
+  ASSERT_EQ(admin.version, kVersion1);
+  for (const auto& [ends, wanted] : std::map<std::string, std::string>{{"0 -3", "abcd"},
+                                                                       {"-4 -2", "cde"},
+                                                                       {"-3 4", "de"},
+                                                                       {"1 9999999999", "bcdef"},
+                                                                       {"-9999999998 -9999999999", ""}}) {
+    feed("GETRANGE k " + ends + "\r\n");
+    kv.answer_read(kv.reads.size() - 1, "abcdef");
+    EXPECT_EQ(taken(), fmt::format("${}\r\n{}\r\n", wanted.size(), wanted)) << ends;
+  }
+}
+
 TEST_F(SessionTest, reads_and_writes_in_turn_share_one_round) {
   feed("SET a 1\r\nGET b\r\nSET c 2\r\nSTRLEN d\r\nSET e 3\r\nMGET f\r\n");
   EXPECT_EQ(kv.writes.size(), 6u);
