@@ -114,13 +114,13 @@ bool Router::is_on_this_node(GroupId group) const {
   return group == kControlGroup || worker_.cluster_state()->has_replica(group, self_);
 }
 
-NodeId Router::choose_peer(GroupId group) {
+NodeId Router::choose_peer(client::LeaderCache& cache, GroupId group) {
   if (const Replica* const own = group == kControlGroup ? local_replica(group) : nullptr) {
     return own->leads() ? kNobody : own->core().leader();
   }
-  const NodeId chosen = leader_cache_.choose(worker_.cluster_state()->config->group(group), self_, rng_);
+  const NodeId chosen = cache.choose(worker_.cluster_state()->config->group(group), self_, rng_);
   // If there is nobody to ask but this node, the next attempt may ask any voter.
-  if (chosen == kNobody) leader_cache_.answered(group, kNobody, false);
+  if (chosen == kNobody) cache.answered(group, kNobody, false);
   return chosen;
 }
 
@@ -622,7 +622,7 @@ void Router::send_to_peer(GroupId group, WaitingRead read) {
                     : client::nearest_replica(known.config->group(group), *known.topology, worker_.options().site,
                                               self_, self_.value());
   if (known.silent.contains(near)) near = kNobody;
-  const NodeId target = near != kNobody ? near : choose_peer(group);
+  const NodeId target = near != kNobody ? near : choose_peer(leader_cache_, group);
   if (target == kNobody) return reroute(std::move(read));
   std::string body;
   Encoder(body).id(group);
@@ -674,7 +674,7 @@ void Router::pull_shard(GroupId source, const kv::ExportRequest& request, Reconc
   if (Replica* replica = readable_replica(source); replica != nullptr) {
     return done(export_shard(*replica, worker_.options().limits, request));
   }
-  const NodeId target = choose_peer(source);
+  const NodeId target = choose_peer(upkeep_cache_, source);
   if (target == kNobody) {
     const auto pull = [&limits = worker_.options().limits, request](Replica& replica, auto finish) {
       finish(export_shard(replica, limits, request));
@@ -693,14 +693,14 @@ void Router::pull_shard(GroupId source, const kv::ExportRequest& request, Reconc
                    left = *answer;
                    status = take_status(left);
                  }
-                 if (*alive) leader_cache_.answered(source, target, status.ok());
+                 if (*alive) upkeep_cache_.answered(source, target, status.ok());
                  if (!status.ok()) return done(std::move(status));
                  done(kv::decode_shard_chunk(left));
                });
 }
 
 void Router::ask_to_leave(GroupId group, MayLeave done) {
-  const NodeId target = choose_peer(group);
+  const NodeId target = choose_peer(upkeep_cache_, group);
   if (target == kNobody) return done(Status(ErrorCode::kUnavailable, "no leader of the group is known"));
   std::string body;
   Encoder(body).id(group);
@@ -717,7 +717,7 @@ void Router::ask_to_leave(GroupId group, MayLeave done) {
                    if (status.ok()) status = decoder.finish("the answer to a request to leave");
                  }
                  // A leader that refuses has answered, too.
-                 leader_cache_.answered(group, target, status.ok() || status.code() == ErrorCode::kPrecondition);
+                 upkeep_cache_.answered(group, target, status.ok() || status.code() == ErrorCode::kPrecondition);
                  if (!status.ok()) return done(std::move(status));
                  done(term);
                });
@@ -727,7 +727,7 @@ void Router::release_shard(GroupId source, ShardId shard, ConfigNum num, api::Ad
   if (Replica* replica = local_replica(source); replica != nullptr) {
     return propose_release(*replica, shard, num, std::move(done));
   }
-  const NodeId target = choose_peer(source);
+  const NodeId target = choose_peer(upkeep_cache_, source);
   if (target == kNobody) {
     const auto release = [shard, num](Replica& replica, auto finish) {
       propose_release(replica, shard, num, std::move(finish));
@@ -742,7 +742,7 @@ void Router::release_shard(GroupId source, ShardId shard, ConfigNum num, api::Ad
                    std::string_view left = *answer;
                    status = take_status(left);
                  }
-                 if (*alive) leader_cache_.answered(source, target, status.ok());
+                 if (*alive) upkeep_cache_.answered(source, target, status.ok());
                  done(std::move(status));
                });
 }

@@ -153,7 +153,7 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   // Whether this node has a replica, on any of its workers.
   bool is_on_this_node(GroupId group) const;
   // Returns the node to ask for a group; kNobody if none is known.
-  NodeId choose_peer(GroupId group);
+  NodeId choose_peer(client::LeaderCache& cache, GroupId group);
 
   // The bytes of a write. Reads are small.
   static size_t bytes_of(const Waiting& waiting);
@@ -164,7 +164,9 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   Worker& worker_;
   Workers& workers_;
   Rng rng_;
-  client::LeaderCache leader_cache_;
+  client::LeaderCache leader_cache_;  // for reads
+  // For moves and requests to leave. A follower that keeps answering reads would draw them to itself for ever.
+  client::LeaderCache upkeep_cache_;
   std::map<GroupId, std::unique_ptr<RemoteWrites>> remote_writes_;
   std::set<GroupId> detours_;  // the groups whose last write went to remote_writes_
   Lanes lanes_;
