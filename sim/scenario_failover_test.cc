@@ -4,6 +4,7 @@
 #include "api/errors.h"
 #include "ledger.h"
 #include "scenario_standbys.h"
+#include "server/read_level.h"
 
 namespace flux::sim {
 namespace {
@@ -410,6 +411,16 @@ TEST(Failover, a_position_in_the_tail_of_a_deposed_leader_is_lost) {
   ASSERT_LE(lost.index, report->groups.at(kDataGroup).fork.last.index);
   EXPECT_THAT(read(sites, 3, "k", {.after = {lost}}), HasSubstr("was lost in a failover"));
   EXPECT_EQ(read(sites, 3, "k", {.after = {kept}}), "tail");
+
+  // No door but a connection's own passes the version on, so the term must be enough.
+  const auto through_text = [](const api::Position& position) {
+    return server::ReadLevel::parse("session=" + server::to_long_text({&position, 1}))->after;
+  };
+  EXPECT_THAT(read(sites, 3, "k", {.after = through_text(lost)}), HasSubstr("was lost in a failover"));
+  EXPECT_EQ(read(sites, 3, "k", {.after = through_text(kept)}), "tail");
+  api::Position of_version_2 = lost;
+  of_version_2.term = {};
+  EXPECT_THAT(read(sites, 3, "k", {.after = {of_version_2}}), HasSubstr("was lost in a failover"));
 }
 
 // The write would be committed before the node knows the new timeline, and its position would pass for lost.

@@ -68,8 +68,9 @@ class ReceiptClient final : public Actor {
     if (verdict != api::Verdict::kUnfenced && after.lost_hosts.contains(receipt.host) &&
         receipt.sent > after.serves_since && !is_found)
       return "was taken by the old primary, which should have stopped";
-    // A move may save a write that its group has lost, and the times of writes may have to decide.
-    const bool is_exact = stage_.truth.groups().size() == 2 && stage_.wall_error_max == Micros(0);
+    // A move may save a write that its group has lost. Without a term, the times of writes have to decide.
+    const bool is_exact =
+        stage_.truth.groups().size() == 2 && (receipt.position.term != Term() || stage_.wall_error_max == Micros(0));
     // The kept log may end with an earlier attempt of the write, which a deposed leader had taken.
     const bool is_sole = verdict == api::Verdict::kNoLoss || receipt.answered - receipt.sent < Millis(20);
     if (is_found)

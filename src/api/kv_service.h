@@ -34,7 +34,18 @@ struct Position {
   // position. 0: not known; `timeline` is not known either then.
   ConfigNum config = {};
   uint64_t timeline = 0;  // the number of recoveries and failovers before the write
+  // The entry was committed in this term or before. 0: not known, as below cluster version 3.
+  Term term = {};
   bool operator==(const Position&) const = default;
+
+  // The timeline and the term as the one number that messages and clients carry. A fence counts recoveries in 16 bits.
+  static constexpr unsigned kTimelineBits = 16;
+  uint64_t era() const {
+    return term.value() >> (64 - kTimelineBits) == 0 ? term.value() << kTimelineBits | timeline : timeline;
+  }
+  void set_era(uint64_t era) {
+    timeline = era & ((uint64_t{1} << kTimelineBits) - 1), term = Term(era >> kTimelineBits);
+  }
 };
 
 // Makes a retry safe: a request with the same (client, sequence) takes effect at most once.

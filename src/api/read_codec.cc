@@ -32,7 +32,7 @@ void append_level(std::string& out, const ReadRequest& request) {
   encoder.varint(request.after.size());
   for (const Position& position : request.after) {
     encoder.id(position.group), encoder.id(position.index);
-    if (is_long) encoder.id(position.config), encoder.varint(position.timeline);
+    if (is_long) encoder.id(position.config), encoder.varint(position.era());
   }
 }
 
@@ -43,7 +43,7 @@ std::vector<Position> read_positions(Decoder& decoder, bool is_long) {
   FieldReader reader(decoder);
   for (Position& position : positions) {
     reader(position.group, position.index);
-    if (is_long) reader(position.config, position.timeline);
+    if (is_long) reader(position.config), position.set_era(decoder.varint());
   }
   if (is_long != has_lineage(positions)) decoder.fail();
   return positions;

@@ -56,19 +56,19 @@ Status decode_results(std::string_view bytes, WriteReply& reply) {
 void append_lineage(std::string& out, const Position& position, std::span<const Position> parts) {
   if (position.config == ConfigNum() && parts.empty()) return;
   FieldWriter writer(out);
-  writer(position.config, position.timeline, uint64_t{parts.size()});
-  for (const Position& part : parts) writer(part.group, part.index, part.config, part.timeline);
+  writer(position.config, position.era(), uint64_t{parts.size()});
+  for (const Position& part : parts) writer(part.group, part.index, part.config, part.era());
 }
 
 void read_lineage(Decoder& decoder, Position& position, std::vector<Position>& parts) {
   position.config = {};
-  position.timeline = 0;
+  position.set_era(0);
   parts.clear();
   if (decoder.remaining() == 0) return;
   FieldReader reader(decoder);
-  reader(position.config, position.timeline);
+  reader(position.config), position.set_era(decoder.varint());
   parts.resize(decoder.count(4));
-  for (Position& part : parts) reader(part.group, part.index, part.config, part.timeline);
+  for (Position& part : parts) reader(part.group, part.index, part.config), part.set_era(decoder.varint());
   if (position.config == ConfigNum() && parts.empty()) decoder.fail();
 }
 

@@ -29,11 +29,10 @@ std::optional<api::Position> parse_position(std::string_view text) {
     if (!number) return std::nullopt;
     numbers[i] = *number;
   }
-  return api::Position{.group = GroupId(numbers[0]),
-                       .index = Index(numbers[1]),
-                       .version = {},
-                       .config = ConfigNum(numbers[2]),
-                       .timeline = numbers[3]};
+  api::Position position{
+      .group = GroupId(numbers[0]), .index = Index(numbers[1]), .version = {}, .config = ConfigNum(numbers[2])};
+  position.set_era(numbers[3]);
+  return position;
 }
 
 std::optional<std::vector<api::Position>> parse_positions(std::string_view text) {
@@ -99,7 +98,7 @@ std::string to_long_text(std::span<const api::Position> positions) {
   for (const api::Position& position : positions) {
     if (!text.empty()) text += ',';
     text += to_text(position);
-    if (position.config != ConfigNum()) text += fmt::format(":{}:{}", position.config.value(), position.timeline);
+    if (position.config != ConfigNum()) text += fmt::format(":{}:{}", position.config.value(), position.era());
   }
   return text;
 }

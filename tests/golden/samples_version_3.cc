@@ -1,3 +1,4 @@
+#include "api/request_codec.h"
 #include "api/survey.h"
 #include "kv/txn_step.h"
 #include "node/storage/identity.h"
@@ -7,7 +8,11 @@ namespace flux::golden {
 
 Samples samples_of_version_3() {
   const kv::BatchId id{.group = GroupId(1), .born = ConfigNum(2), .recoveries = 3, .term = Term(4), .number = 5};
+  const api::Position position{GroupId(3), Index(4), Version(), ConfigNum(5), 6, Term(7)};
+  std::string lineage;
+  api::append_lineage(lineage, position, {&position, 1});
   return {
+      {"lineage/term", lineage},
       {"identity", node::encode_identity({.pinned = kVersion3})},
       {"report/old_rocksdb", write_fields(api::NodeReport{.has_old_rocksdb = true})},
       {"transaction/prepare", write_fields(kv::Step(kv::Prepare{id, Version(6), 7, "effects"}))},

@@ -7,12 +7,15 @@
 namespace flux::node {
 namespace {
 
-// The kept log may end with entries of a deposed leader, in whose places the next one has committed others. Those are
-// later than all that was kept. A version from beyond the failover is ahead of its clock, and tells nothing.
+// The kept log may end with entries of a deposed leader, in whose places the next one has committed others. The leader
+// of the last kept entry had all that was committed up to its term (Raft paper, section 5.4.3).
 bool keeps(const api::Timeline& timeline, const api::Fork& fork, const api::Position& position) {
+  if (position.index > fork.last.index) return false;
+  if (fork.verdict == api::Verdict::kNoLoss) return true;
+  if (position.term != Term()) return position.term <= fork.last.term;
+  // Without a term, the time must tell. A version from beyond the failover is ahead of its clock, and tells nothing.
   const WallMillis written = wall_of(position.version);
-  const bool is_later = fork.verdict != api::Verdict::kNoLoss && written > fork.time && written <= timeline.began;
-  return position.index <= fork.last.index && !is_later;
+  return written <= fork.time || written > timeline.began;
 }
 
 // If a position names no configuration, its timeline is unknown, and the time of the write must tell.

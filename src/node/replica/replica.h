@@ -444,6 +444,7 @@ class Replica final : public raft::LogReader, public TxnReplica {
       return;
     position.config = state_machine_.config_num();
     position.timeline = std::max(facts.timeline, state_machine_.epoch().recoveries);
+    if (state_machine_.cluster_version() >= kVersion3) position.term = core().term();
   }
   api::GroupReplication replication() const;
 

@@ -73,7 +73,8 @@ Result<ReadLevel> level_of(const proto::Consistency& message, const ReadLevel* u
                          .index = Index(position.index()),
                          .version = {},
                          .config = ConfigNum(position.config()),
-                         .timeline = position.timeline()});
+                         .timeline = position.timeline(),
+                         .term = Term(position.term())});
   }
   out.age_max = Millis(message.max_age_ms());
   return out.or_else(usual);
@@ -111,6 +112,7 @@ void set_position(proto::Position& message, const api::Position& position) {
   message.set_index(position.index.value());
   message.set_config(position.config.value());
   message.set_timeline(position.timeline);
+  message.set_term(position.term.value());
 }
 
 void set_served(proto::Served& message, const api::ReadReply& reply) {

@@ -93,6 +93,17 @@ TEST_F(SessionTest, wait_outlasts_an_outage_and_a_group) {
   EXPECT_EQ(taken(), "+OK\r\n+OK\r\n:6\r\n");
 }
 
+TEST_F(SessionTest, the_term_of_a_position_makes_no_timeline) {
+  feed("CLIENT CONSISTENCY session\r\nSET a 1\r\nSET a 2\r\n");
+  kv.answer_write_at(0, "2:8:3:196609");
+  kv.answer_write_at(1, "2:10:3:262145");
+  feed("GET a\r\n");
+  EXPECT_EQ(kv.last_after, "2:10:3:262145");
+  const api::Position position = ReadLevel::parse("session=" + kv.last_after)->after.at(0);
+  EXPECT_EQ(std::pair(position.timeline, position.term), std::pair(uint64_t{1}, Term(4)));
+  kv.answer_read(0, "2");
+}
+
 TEST_F(SessionTest, the_durability_holds_for_transactions_until_reset) {
   feed("CLIENT DURABILITY full\r\nMULTI\r\nSET a 1\r\nEXEC\r\n");
   EXPECT_EQ(kv.last_durability, ReplicationMode::kFull);

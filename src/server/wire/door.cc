@@ -35,9 +35,20 @@ struct Call {
   std::weak_ptr<net::PeerConnection> connection;
   uint64_t id;
   bool takes_lineage;  // a client of version 1 refuses an answer with more bytes
+  bool takes_terms;    // one of version 2 would take them for timelines
   RequestTimer timer = {};
   api::CrossGroup cross_group = api::CrossGroup::kDefault;
 };
+
+void append_lineage_for(const Call& call, std::string& body, api::Position position,
+                        std::span<const api::Position> parts) {
+  if (call.takes_terms) return api::append_lineage(body, position, parts);
+  if (!call.takes_lineage) return;
+  std::vector<api::Position> plain(parts.begin(), parts.end());
+  for (api::Position& part : plain) part.term = {};
+  position.term = {};
+  api::append_lineage(body, position, plain);
+}
 
 Status no_such_login() { return {ErrorCode::kUnauthenticated, "there is no such login on this connection"}; }
 
@@ -140,7 +151,8 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     ++here.requests;
     Call call{.connection = connection,
               .id = message.request_id,
-              .takes_lineage = connection->peer().versions.max >= kVersion2};
+              .takes_lineage = connection->peer().versions.max >= kVersion2,
+              .takes_terms = connection->peer().versions.max >= kVersion3};
     Decoder body(message.body);
     auto type = static_cast<net::WireMessage>(message.type);
     if (type == net::WireMessage::kAtLevel) {
@@ -395,7 +407,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (!reply.status.ok()) ++here.errors;
     std::string body;
     api::encode_results(body, reply);
-    if (call.takes_lineage) api::append_lineage(body, reply.position, reply.parts);
+    append_lineage_for(call, body, reply.position, reply.parts);
     answer(call, leader_of(reply.position), body);
   }
 
@@ -530,7 +542,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     const auto is_new = [](const api::Item& item) { return item.type > api::ValueType::kHash; };
     if (!call.takes_lineage && std::ranges::any_of(reply.items, is_new)) status = upgrade_for_types();
     // Nothing may follow the message of an error.
-    if (status.ok() && reply.status.ok() && call.takes_lineage) api::append_lineage(body, reply.position, reply.parts);
+    if (status.ok() && reply.status.ok()) append_lineage_for(call, body, reply.position, reply.parts);
     if (!status.ok()) {
       body.clear();
       (void)api::OwnedReadReply::encode({.status = std::move(status)}, body);
