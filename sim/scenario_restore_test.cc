@@ -360,6 +360,67 @@ TEST_F(ScenarioRestore, undo_finds_a_shard_that_has_moved_to_a_new_group) {
   EXPECT_EQ(site->values(), expected);
 }
 
+// The agent misses the first entries of a new group, and the last ones of a removed one.
+class UndoWhileGroupsChange : public ScenarioRestore {
+ protected:
+  void SetUp() override {
+    start();
+    put_many("k", 100);
+    agent = make_agent(kFollowing);
+    ASSERT_TRUE(run(*agent, Millis(500)).ok());
+  }
+  void expect_all_keys_or_a_warning() {
+    ASSERT_TRUE(run(*agent, Millis(11'000)).ok());
+    ASSERT_EQ(inventory().history.spans.size(), 1U);
+    const backup::Restored done =
+        restore(*site, live({.at = inventory().history.spans[0].first.time, .until_flush = true})).value();
+    EXPECT_EQ(done.is_partial, done.stored < 100) << done.stored;
+  }
+  std::unique_ptr<backup::Agent> agent;
+};
+
+TEST_F(UndoWhileGroupsChange, a_group_has_come_before_the_flush) {
+  const GroupId added = site->nodes.change(0, api::AddGroup{}).group;
+  wait_quiet(site->nodes);
+  site->nodes.wait_plan_done(0, begin_move(site->nodes, shards_of(site->nodes, 0, kOne).front(), added));
+  flush_all();
+  expect_all_keys_or_a_warning();
+}
+
+TEST_F(UndoWhileGroupsChange, a_group_goes_after_the_flush) {
+  flush_all();
+  ASSERT_TRUE(site->nodes.change(0, api::RemoveGroup{.group = kTwo}).status.ok());
+  wait_quiet(site->nodes);
+  expect_all_keys_or_a_warning();
+}
+
+class UndoAfterTheAgentHasEnded : public ScenarioRestore {
+ protected:
+  void SetUp() override {
+    start();
+    put_many("k", 100);
+    const auto agent = make_agent(kFollowing);
+    ASSERT_TRUE(run(*agent, Millis(500)).ok());
+    flush_all();
+    ASSERT_TRUE(run(*agent, Millis(500)).ok());
+    put("later", "v");
+  }
+  bool is_partial() { return restore(*site, live({.until_flush = true})).value().is_partial; }
+};
+
+TEST_F(UndoAfterTheAgentHasEnded, is_whole_if_no_flush_has_followed) { EXPECT_FALSE(is_partial()); }
+
+TEST_F(UndoAfterTheAgentHasEnded, tells_of_a_flush_that_is_not_stored) {
+  flush_all();
+  EXPECT_TRUE(is_partial());
+}
+
+TEST_F(UndoAfterTheAgentHasEnded, takes_no_single_backup_for_the_log_before_it) {
+  flush_all();
+  create();
+  EXPECT_TRUE(is_partial());
+}
+
 TEST_F(ScenarioRestore, killed_restore_sends_again_what_was_under_way) {
   start();
   put_many("k", 20, 100'000);

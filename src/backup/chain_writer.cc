@@ -4,11 +4,11 @@
 
 #include <algorithm>
 
+#include "backup/flushes.h"
 #include "backup/moment.h"
 #include "base/crc32c.h"
 #include "ctrl/command.h"
 #include "kv/entry_codec.h"
-#include "kv/txn_step.h"
 
 namespace flux::backup {
 namespace {
@@ -23,15 +23,6 @@ bool is_report(const api::Command& command) {
   if (control == nullptr) return false;
   const Result<ctrl::Command> decoded = ctrl::decode_command(control->bytes);
   return decoded.ok() && std::holds_alternative<ctrl::ReportBackup>(decoded->body);
-}
-
-std::vector<api::KeyRange> flushed_by(const api::Command& command) {
-  if (const auto* const range = std::get_if<api::DeleteRange>(&command)) return {bounded(range->start, range->end)};
-  if (std::holds_alternative<api::DeleteAll>(command)) return {bounded("", "")};
-  const auto* const txn = std::get_if<api::TxnStep>(&command);
-  if (txn == nullptr) return {};
-  const Result<kv::Step> step = kv::decode_step(txn->bytes);
-  return step.ok() ? kv::ranges_cleared_by(*step) : std::vector<api::KeyRange>();
 }
 
 }  // namespace

@@ -79,6 +79,7 @@ Status Replay::replay(const std::vector<Base>& bases, Workspace& workspace) {
     }
     if (!plan_.moment) watch_flushes(*group);
   }
+  config_at_cut_ = state().config().num;
   if (plan_.flushes_through > plan_.cut)
     FLUX_RETURN_IF_ERROR(apply_links(plan_.cut + 1, plan_.flushes_through, workspace));
   if (plan_.moment) FLUX_RETURN_IF_ERROR(apply_links(plan_.cut + 1, plan_.moment->last_link, workspace));
@@ -151,7 +152,9 @@ void Replay::watch_flushes(GroupReplay& group) {
       [this, &group, seen = KeyRanges()](std::string_view low, std::string_view high) mutable {
         if (wall_of(group.stamp()) <= plan_.flushes_after) return;
         if (!plan_.undoes_all && seen.add(bounded(low, high)).empty()) return;
-        flushed_.emplace(group.machine().last_version(), slice_of(group, group.engine().snapshot(), low, high));
+        Slice slice = slice_of(group, group.engine().snapshot(), low, high);
+        slice.flushed_at = wall_of(group.stamp());
+        flushed_.emplace(group.machine().last_version(), std::move(slice));
       });
 }
 
@@ -203,6 +206,13 @@ std::vector<Slice> Replay::flushed_slices() const {
     plan_.undoes_all ? slices.push_back(slice) : add_new_parts(slice, taken, slices);
   }
   return slices;
+}
+
+bool Replay::has_kept_its_groups() const {
+  return std::ranges::all_of(state().config().groups, [this](const auto& each) {
+    const ctrl::Group& group = each.second;
+    return group.born <= config_at_cut_ && group.alive() == cut_.last.contains({group.id, group.born});
+  });
 }
 
 Result<bool> is_empty_cut(const Repository& repository, const Inventory& inventory, LinkNumber cut) {

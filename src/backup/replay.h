@@ -13,7 +13,8 @@ struct Slice {
   api::KeyRange range;  // bounded
   GroupId group;
   std::shared_ptr<const engine::Snapshot> snapshot;
-  uint64_t bytes = 0;  // an estimate
+  uint64_t bytes = 0;          // an estimate
+  WallMillis flushed_at = {};  // see Replay::flushed_slices()
 };
 
 struct ReplayPlan {
@@ -44,6 +45,8 @@ class Replay {
   std::vector<Slice> slices() const;
   // Returns the ranges as they were just before their flushes, the oldest flush first.
   std::vector<Slice> flushed_slices() const;
+  // False if a group has come or gone after the cut. The repository lacks the first or the last entries of such a one.
+  bool has_kept_its_groups() const;
 
  private:
   Replay(const Repository& repository, const Inventory& inventory, const ReplayPlan& plan, api::Cut cut)
@@ -67,6 +70,7 @@ class Replay {
   std::unique_ptr<Workspace> workspace_;
   std::map<api::GroupLife, std::unique_ptr<GroupReplay>> groups_;
   std::multimap<Version, Slice> flushed_;
+  ConfigNum config_at_cut_;
 };
 
 // Whether a cut has no key of a client. It replays only small cuts, and takes the others to have keys.

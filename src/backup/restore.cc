@@ -39,7 +39,7 @@ class Restoration {
     if (options_.until_flush && !options_.replaces) std::ranges::reverse(slices_);
     FLUX_RETURN_IF_ERROR(choose_keyspaces());
     if (plan_.cut.is_torn && !options_.group) note_missing_ranges();
-    result_.is_partial = !plan_.has_whole_flush && !has_all_keys();
+    result_.is_partial = options_.until_flush && may_lack_keys();
     FLUX_RETURN_IF_ERROR(refuse_repeated_values());
     FLUX_RETURN_IF_ERROR(prepare_kept_keys());
     if (options_.is_whole) {
@@ -88,9 +88,22 @@ class Restoration {
     return bounded(range.start, range.end);
   }
 
-  bool has_all_keys() const {
-    KeyRanges present;
-    for (const Slice& slice : slices_) present.add(slice.range);
+  bool may_lack_keys() const {
+    if (plan_.may_lack_flush) return true;
+    if (plan_.has_whole_flush && replay_.has_kept_its_groups()) return false;
+    // The keys of one flush do not stand in for those of another.
+    const std::vector<Flush>& flushes = plan_.flushes;
+    std::vector<KeyRanges> present(flushes.size());
+    for (const Slice& slice : slices_) {
+      size_t number = flushes.size() - 1;
+      while (number > 0 && slice.flushed_at < flushes[number].time) --number;
+      present[number].add(slice.range);
+    }
+    if (!plan_.replay.undoes_all) present.resize(1);
+    return !std::ranges::all_of(present, [this](const KeyRanges& each) { return has_all_keys(each); });
+  }
+
+  bool has_all_keys(KeyRanges present) const {
     for (const auto& [id, keyspace] : source_.keyspaces) {
       if (options_.keyspace.empty() ? is_of_streams(keyspace) : &keyspace != transfers_[0].source) continue;
       for (size_t at = 0; at < keyspace.shards.size(); ++at) {

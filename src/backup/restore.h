@@ -34,6 +34,7 @@ struct RestorePlan {
   std::vector<Flush> flushes;   // those that it may undo
   bool has_whole_flush = true;  // the logs of all groups go on well beyond them
   bool goes_on = false;         // with a whole restore that has begun
+  bool may_lack_flush = false;  // a later one may have followed the end of the stored log
 };
 
 // The api::OpenRestore::cut of a whole restore (docs/formats/backup.md).
@@ -47,7 +48,7 @@ struct Restored {
   std::vector<std::string> keyspaces;
   size_t users = 0;
   size_t scripts = 0;
-  bool is_partial = false;                   // the stored log may have only a part of the flush
+  bool is_partial = false;                   // the stored log may lack a flush, or a part of one
   std::vector<std::string> notes;            // for the operator
   std::vector<std::string> repeated_values;  // some unique values that clients have taken during the restore
 };

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <ranges>
 
+#include "backup/flushes.h"
 #include "backup/restore.h"
 #include "backup/whole_restore.h"
 #include "base/log.h"
@@ -88,21 +89,32 @@ Result<ctrl::State> await_agent(const Repository& repository, const Target& targ
   }
 }
 
-// The time up to which the span of the plan's flushes has the log.
-WallMillis flushes_logged_until(const RestorePlan& plan, const api::BackupReport* report) {
-  const Span* const span = plan.inventory.span_of(plan.flushes.back().cut_before.link);
-  return span == &plan.inventory.history.spans.back() ? logged_until(plan.inventory, report) : span->until;
-}
-
-// Undoing an older flush in place of one that is not stored would bring back keys that were deleted on purpose.
-Status check_no_later_flush(const RestorePlan& plan, const api::BackupReport* report, WallMillis now) {
-  const WallMillis until = flushes_logged_until(plan, report);
-  if (until >= now || is_recent(plan.flushes.back(), now)) return {};
-  return refusal(
-      fmt::format("the stored log breaks off at {}, so the newest flush may be missing; if no agent runs, "
-                  "start one first. To undo the flush of {} all the same, add --at {}",
-                  date_time_text(until), date_time_text(plan.flushes.back().time),
-                  date_time_text(WallMillis(plan.flushes.front().time.value() - 1))));
+// The stored log of the plan's flushes may end before the present. Undoing an older flush in place of one that is not
+// stored would bring back keys that were deleted on purpose. A recent one would be undone together with it.
+Status judge_end_of_log(RestorePlan& plan, const Target& target, const ctrl::State& state,
+                        const api::BackupReport* report, WallMillis now) {
+  const Inventory& inventory = plan.inventory;
+  const Span* const span = inventory.span_of(plan.flushes.back().cut_before.link);
+  const bool is_newest = span == &inventory.history.spans.back();
+  const WallMillis until = is_newest ? logged_until(inventory, report) : span->until;
+  if (until >= now) return {};
+  const bool wants_newest = !plan.options.at && !plan.options.timeline;
+  if (is_recent(plan.flushes.back(), now)) {
+    const bool is_followed = is_newest && inventory.progress.is_in_span && state.upkeep.timeline() == span->timeline;
+    if (is_followed && has_no_flush_after(inventory.progress, target.connection())) return {};
+    plan.may_lack_flush = wants_newest;
+  } else if (wants_newest) {
+    const WallMillis at(std::min(plan.flushes.front().time.value() - 1, until.value()));
+    const auto first =
+        std::ranges::find_if(inventory.history.flushes, [&](const Flush& each) { return each.time > at; });
+    return refusal(
+        fmt::format("the stored log breaks off at {}, so the newest flush may be missing{}. To undo the flush of {} "
+                    "all the same, add --at {}",
+                    date_time_text(until), is_newest ? "; if no agent runs, start one first" : "",
+                    date_time_text(first->time), date_time_text(at)));
+  }
+  if (may_lack_part(plan.flushes.back(), until, now)) plan.has_whole_flush = false;
+  return {};
 }
 
 // An agent stores a new cluster as it is, also if that has yet to get its keys back.
@@ -234,8 +246,6 @@ Status choose_cut(const Repository& repository, const ctrl::State& state, WallMi
   if (state.upkeep.restore) return refusal("a whole restore is under way; 'fluxkv restore --cancel' ends it");
   if (options.until_flush) {
     FLUX_TRY(plan.replay.cut, choose_flushes(repository, plan));
-    if (may_lack_part(plan.flushes.back(), flushes_logged_until(plan, report_of(repository, state)), now))
-      plan.has_whole_flush = false;
     return {};
   }
   // After a recovery, only the timeline before has a group that was dropped.
@@ -267,10 +277,9 @@ Result<RestorePlan> plan_restore(const Repository& repository, const Target& tar
     return Status(ErrorCode::kNotFound, fmt::format("the backup has no keys of group {}", *options.group));
   }
   if (options.is_whole && !plan.goes_on) FLUX_RETURN_IF_ERROR(check_empty(target, state));
-  if (options.at || options.timeline || plan.goes_on) return plan;
-  if (options.until_flush) {
-    FLUX_RETURN_IF_ERROR(check_no_later_flush(plan, report_of(repository, state), now));
-  } else if (!options.group) {
+  if (!plan.flushes.empty()) {
+    FLUX_RETURN_IF_ERROR(judge_end_of_log(plan, target, state, report_of(repository, state), now));
+  } else if (!options.at && !options.timeline && !plan.goes_on && !options.group) {
     FLUX_RETURN_IF_ERROR(check_not_empty(repository, plan));
   }
   return plan;
