@@ -1,5 +1,6 @@
 """What one request can ask of replicas: WAIT, a durability, and reads that stay at the node that is asked."""
 import http.client
+import json
 import socket
 import threading
 
@@ -8,7 +9,7 @@ import redis
 
 from cluster import Cluster, wait_for
 from gateway import Gateway
-from test_grpc import Stub, common
+from test_grpc import Stub, common, kv
 
 
 def join(cluster, name, role, *flags):
@@ -162,3 +163,42 @@ def test_positions_of_http_and_grpc_tell_of_a_lost_write():
         assert (get_after(kept), get_after(lost)) == (grpc.StatusCode.OK, grpc.StatusCode.DATA_LOSS)
         answers = [web(standby, "GET", {"Flux-Consistency": f"session={text}"})[0] for text in (kept_text, lost_text)]
         assert answers == [200, 410]
+
+
+def test_positions_over_several_groups_tell_of_a_write_that_a_recovery_has_lost():
+    def web(node, body, headers):
+        connection = http.client.HTTPConnection("127.0.0.1", node.http, timeout=20)
+        connection.request("POST", "/command", json.dumps(body), {"Content-Type": "application/json", **headers})
+        response = connection.getresponse()
+        return response.status, response.getheader("Flux-Position")
+
+    keys = [f"k{i}" for i in range(20)]
+
+    def write(node):
+        items = [kv.BatchPutRequest.Item(key=key.encode(), value=b"v") for key in keys]
+        words = ["MSETEX", len(keys), *[word for key in keys for word in (key, "v")]]
+        return Stub(node).kv("BatchPut", items=items).position, web(node, words, {"Flux-Position": "long"})[1]
+
+    def read(node, position, text):
+        try:
+            Stub(node).kv("Get", key=b"k0", consistency=common.Consistency(level=common.LEVEL_SESSION, after=[position]))
+            code = grpc.StatusCode.OK
+        except grpc.RpcError as error:
+            code = error.code()
+        return code, web(node, ["LLEN", "list"], {"Flux-Consistency": f"session={text}"})[0]
+
+    with Cluster(3, flags=["--groups", "2"]) as cluster:
+        first, second, survivor = cluster.nodes
+        kept = write(first)
+        assert len(kept[0].parts) == 2 and kept[1].count(",") == 1, kept
+        wait_for("the survivor's copy", lambda: len({(g["id"], g["applied_index"]) for n in cluster.nodes
+                                                     for g in n.status()["groups"]}) == 3)
+        survivor.kill()
+        cluster.wait_ready()
+        lost = write(first)
+        first.kill()
+        second.kill()
+        wait_for("the survivor", survivor.start().status)
+        cluster.ctl("recover", "--keep", "n3", "--yes")
+        assert read(survivor, *kept) == (grpc.StatusCode.OK, 200)
+        assert read(survivor, *lost) == (grpc.StatusCode.DATA_LOSS, 410)

@@ -23,6 +23,15 @@ proto::Level proto_level_of(api::Consistency consistency) {
   return proto::LEVEL_UNSPECIFIED;
 }
 
+api::Position position_of(const proto::Position& message) {
+  return {.group = GroupId(message.group()),
+          .index = Index(message.index()),
+          .version = {},
+          .config = ConfigNum(message.config()),
+          .timeline = message.timeline(),
+          .term = Term(message.term())};
+}
+
 Result<api::Consistency> consistency_of(proto::Level level) {
   switch (level) {
     case proto::LEVEL_UNSPECIFIED:
@@ -66,15 +75,11 @@ Result<ReadLevel> level_of(const proto::Consistency& message, const ReadLevel* u
   if ((message.max_age_ms() > 0) != (out.consistency == api::Consistency::kBounded)) {
     return invalid_argument("LEVEL_BOUNDED and consistency.max_age_ms need each other");
   }
-  if (static_cast<size_t>(message.after_size()) > api::kPositionsMax)
-    return invalid_argument("consistency.after has too many positions");
   for (const proto::Position& position : message.after()) {
-    out.after.push_back({.group = GroupId(position.group()),
-                         .index = Index(position.index()),
-                         .version = {},
-                         .config = ConfigNum(position.config()),
-                         .timeline = position.timeline(),
-                         .term = Term(position.term())});
+    if (out.after.size() + static_cast<size_t>(std::max(position.parts_size(), 1)) > api::kPositionsMax)
+      return invalid_argument("consistency.after has too many positions");
+    if (position.parts().empty()) out.after.push_back(position_of(position));
+    for (const proto::Position& part : position.parts()) out.after.push_back(position_of(part));
   }
   out.age_max = Millis(message.max_age_ms());
   return out.or_else(usual);
@@ -107,7 +112,8 @@ Result<api::Expiry> expiry_of(uint64_t ttl_ms, bool keep) {
   return api::Expiry{.kind = api::Expiry::Kind::kIn, .millis = static_cast<int64_t>(ttl_ms)};
 }
 
-void set_position(proto::Position& message, const api::Position& position) {
+void set_position(proto::Position& message, const api::Position& position, std::span<const api::Position> parts) {
+  for (const api::Position& part : parts) set_position(*message.add_parts(), part, {});
   message.set_group(position.group.value());
   message.set_index(position.index.value());
   message.set_config(position.config.value());
@@ -118,7 +124,7 @@ void set_position(proto::Position& message, const api::Position& position) {
 void set_served(proto::Served& message, const api::ReadReply& reply) {
   message.set_level(proto_level_of(reply.served));
   if (reply.age) message.set_age_ms(static_cast<uint64_t>(reply.age->count()));
-  if (reply.position.index != Index()) set_position(*message.mutable_position(), reply.position);
+  if (reply.position.index != Index()) set_position(*message.mutable_position(), reply.position, reply.parts);
 }
 
 }  // namespace flux::server::grpc

@@ -29,7 +29,7 @@ Result<api::SessionRef> session_of(const proto::Session& message);
 // `keep` excludes a time.
 Result<api::Expiry> expiry_of(uint64_t ttl_ms, bool keep);
 
-void set_position(proto::Position& message, const api::Position& position);
+void set_position(proto::Position& message, const api::Position& position, std::span<const api::Position> parts);
 void set_served(proto::Served& message, const api::ReadReply& reply);
 
 // Copies the fields that all messages for a found key have.

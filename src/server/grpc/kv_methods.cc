@@ -43,7 +43,7 @@ Result<api::WriteRequest> write_request(const Request& request, const LoopServic
 template <typename Response>
 void set_written(Response& response, const api::WriteReply& reply) {
   response.set_version(reply.position.version.value());
-  if (reply.position.index != Index()) set_position(*response.mutable_position(), reply.position);
+  if (reply.position.index != Index()) set_position(*response.mutable_position(), reply.position, reply.parts);
 }
 
 // A read that has a place in the log like a write: it "changes" the expiry to what it is.

@@ -60,10 +60,10 @@ json::value json_of(const types::AnswerTree& tree) {
 }
 
 template <typename Reply>
-Response response_to(const Reply& reply, bool has_topology) {
+Response response_to(const Reply& reply, bool is_long) {
   const Result<types::AnswerTree> tree = types::answer_of(reply);
   if (!tree.ok()) return error_response(tree.status());
-  return {.headers = {{"Flux-Position", position_text(reply.position, has_topology)}},
+  return {.headers = {{"Flux-Position", position_text(reply, is_long)}},
           .body = "{\"answer\":" + json::serialize(json_of(*tree)) + "}\n",
           .stages = reply.stages};
 }
@@ -76,14 +76,14 @@ Status begin_command(const Request& request, const LoopServices& services, Respo
   const std::vector<std::string_view> words(texts.begin(), texts.end());
   FLUX_TRY(const types::Call call, parse_type_call(words, keyspace, services));
   const std::string name = keyspace.is_default() ? "" : request.query.at("keyspace");
-  const bool has_topology = services.admin->has_topology();
+  const bool is_long = gets_long_position(request, services);
   if (call.writes()) {
     const api::Command command = call.command();
     api::WriteRequest write{.commands = {&command, 1}, .keyspace = keyspace};
     FLUX_RETURN_IF_ERROR(apply_write_headers(request, write));
     FLUX_RETURN_IF_ERROR(access::check_write(*request.principal, write, name));
-    services.kv->write(write, [respond = std::move(respond), has_topology](const api::WriteReply& reply) mutable {
-      respond(response_to(reply, has_topology));
+    services.kv->write(write, [respond = std::move(respond), is_long](const api::WriteReply& reply) mutable {
+      respond(response_to(reply, is_long));
     });
     return {};
   }
@@ -92,8 +92,8 @@ Status begin_command(const Request& request, const LoopServices& services, Respo
   level.set_in(read);
   if (request.trace) read.trace = &*request.trace;
   FLUX_RETURN_IF_ERROR(access::check_read(*request.principal, read, name));
-  services.kv->read(read, [respond = std::move(respond), has_topology](const api::ReadReply& reply) mutable {
-    Response response = response_to(reply, has_topology);
+  services.kv->read(read, [respond = std::move(respond), is_long](const api::ReadReply& reply) mutable {
+    Response response = response_to(reply, is_long);
     if (!response.error) response.headers.emplace_back("Flux-Served", served_text(reply));
     respond(std::move(response));
   });
@@ -113,7 +113,7 @@ void add_command_operation(Operations& operations) {
                         .what = "Runs a command of lists, sets, sorted sets or streams: a JSON array of its words",
                         .handler = post_command,
                         .command = kAnyUser,
-                        .parameters = {kKeyspace, kConsistency, kSession, kDurability},
+                        .parameters = {kKeyspace, kConsistency, kSession, kDurability, kPosition},
                         .body_type = "application/json",
                         .body_bytes_max = kCommandBytesMax});
 }

@@ -133,13 +133,13 @@ void write_commands(const Request& request, const LoopServices& services, api::W
                     Answer answer) {
   if (const Status status = apply_write_headers(request, write); !status.ok()) return respond(error_response(status));
   services.kv->write(write, [respond = std::move(respond), answer,
-                             has_topology = services.admin->has_topology()](const api::WriteReply& reply) mutable {
+                             is_long = gets_long_position(request, services)](const api::WriteReply& reply) mutable {
     if (!reply.status.ok()) return respond(error_response(reply.status));
     for (const api::CommandResult& result : reply.results) {
       if (result.code != ErrorCode::kOk) return respond(error_response({result.code, "not written"}));
     }
     Response response = answer(reply.results[0], reply.position.version);
-    response.headers.emplace_back("Flux-Position", position_text(reply.position, has_topology));
+    response.headers.emplace_back("Flux-Position", position_text(reply, is_long));
     response.stages = reply.stages;
     respond(std::move(response));
   });
@@ -305,9 +305,9 @@ void get_past_key(const Request& request, const LoopServices& services, api::Key
 }  // namespace
 
 // A program that was written for the short form may take it apart. So the long one comes with the features that need
-// it.
-std::string position_text(const api::Position& position, bool has_topology) {
-  return has_topology ? to_long_text({&position, 1}) : to_text(position);
+// it, or on request.
+bool gets_long_position(const Request& request, const LoopServices& services) {
+  return services.admin->has_topology() || request.headers["Flux-Position"] == "long";
 }
 
 Status apply_write_headers(const Request& request, api::WriteRequest& write) {
@@ -384,14 +384,14 @@ void get_key(const Request& request, const LoopServices& services, Respond respo
   read_or_degrade(request, *services.kv, read,
                   [respond = std::move(respond), known = *known, match = *match,
                    range = std::string(request.headers["Range"]), if_range = std::string(request.headers["If-Range"]),
-                   has_topology = services.admin->has_topology()](const api::ReadReply& reply) mutable {
+                   is_long = gets_long_position(request, services)](const api::ReadReply& reply) mutable {
                     if (!reply.status.ok()) return respond(error_response(reply.status));
                     const api::Item& item = reply.items[0];
                     if (!item.found) return respond(error_response({ErrorCode::kNotFound, kNoSuchKey}));
                     Response response{.content_type = "application/octet-stream",
                                       .headers = {{"ETag", tag_of(item.version)},
                                                   {"Flux-Served", served_text(reply)},
-                                                  {"Flux-Position", position_text(reply.position, has_topology)}},
+                                                  {"Flux-Position", position_text(reply, is_long)}},
                                       .stages = reply.stages};
                     if (reply.served == api::Consistency::kBounded && reply.age) {
                       response.headers.emplace_back("Age", fmt::format("{}", reply.age->count() / 1'000));

@@ -29,7 +29,11 @@ Result<ReadLevel> level_of(const Request& request, const LoopServices& services)
 // Sets the session, the durability and the trace of a write.
 Status apply_write_headers(const Request& request, api::WriteRequest& write);
 // For the header Flux-Position.
-std::string position_text(const api::Position& position, bool has_topology);
+bool gets_long_position(const Request& request, const LoopServices& services);
+template <typename Reply>
+std::string position_text(const Reply& reply, bool is_long) {
+  return is_long ? to_long_text(reply.positions()) : to_text(reply.position);
+}
 // The glob in the parameter `match`.
 Result<std::optional<std::string>> pattern_of(const Request& request);
 // The ETag of a key is its version in quotes.

@@ -26,6 +26,8 @@ struct Parameter {
 inline constexpr Parameter kKeyspace{"query", "keyspace", "The keyspace; without it, the default one"};
 inline constexpr Parameter kConsistency{"header", "Flux-Consistency",
                                         "linearizable, lease, stale, bounded=MILLISECONDS, or session=POSITIONS"};
+inline constexpr Parameter kPosition{"header", "Flux-Position",
+                                     "long: the answer has a position that can tell of a lost write"};
 inline constexpr Parameter kSession{"header", "Flux-Session", "SESSION:NUMBER, to repeat the request safely"};
 inline constexpr Parameter kDurability{
     "header", "Flux-Durability", "async, semi or full: the answer waits until no, one or all standbys have the write"};
