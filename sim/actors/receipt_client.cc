@@ -2,6 +2,7 @@
 
 #include "actors/resp_connection.h"
 #include "api/copies.h"
+#include "server/read_level.h"
 
 namespace flux::sim {
 namespace {
@@ -27,10 +28,24 @@ class ReceiptClient final : public Actor {
     Receipt& receipt = receipts_.back();
     receipt.answered = now(), receipt.status = reply->status, receipt.position = reply->position;
     stage_.world.say("{} at {}:{}: {}", key, reply->position.group, reply->position.index, reply->status.to_string());
-    if (reply->status.ok() && rng_.chance(0.3)) check_copies(host, reply->position);
+    if (reply->status.ok() && rng_.chance(0.3)) rng_.chance(0.5) ? await_copies(host, reply->position) : send_wait();
   }
 
-  void check_copies(size_t host, const api::Position& position) {
+  // On a new connection, WAIT is about one write.
+  void send_wait() {
+    connection_.hang_up();
+    const Replies replies =
+        connection_.ask_all({{"set", "waited", "v"},
+                             {"client", "position"},
+                             {"wait", std::to_string(rng_.between(1, 4)), std::to_string(rng_.between(1, 200))}});
+    if (std::ranges::any_of(replies, [](const RespReply& each) { return is_error(each); })) return;
+    for (const api::Position& position : server::ReadLevel::parse("session=" + replies[1].text).value().after) {
+      // Cluster version 1 cannot count.
+      if (position.config != ConfigNum()) check_copies(position, std::stoull(replies[2].text));
+    }
+  }
+
+  void await_copies(size_t host, const api::Position& position) {
     if (!cluster_.up(host)) return;
     const api::CopiesWanted wanted{.positions = {position},
                                    .copies = static_cast<uint32_t>(rng_.between(1, 4)),
@@ -39,12 +54,16 @@ class ReceiptClient final : public Actor {
         call<api::CopiesFound>(host, [wanted, &loop = cluster_.loop(host)](node::Node& node, const auto& done) {
           api::await_copies(node.kv(0), wanted, [&loop] { return loop.now(); }, done);
         });
-    if (!found || stage_.truth.is_forked()) return;
-    if (found->copies > 0) FLUX_PROBE("check: the count of WAIT");
+    if (found) check_copies(position, found->copies);
+  }
+
+  void check_copies(const api::Position& position, uint64_t copies) {
+    if (stage_.truth.is_forked()) return;
+    if (copies > 0) FLUX_PROBE("check: the count of WAIT");
     const size_t most = stage_.truth.of(position.group).copies_max(position.index);
-    if (found->copies > most)
-      report(fmt::format("WAIT counts {} copies of {}:{}, and there are {}", found->copies, position.group,
-                         position.index, most));
+    if (copies > most)
+      report(fmt::format("WAIT counts {} copies of {}:{}, and there are {}", copies, position.group, position.index,
+                         most));
   }
 
   void audit() override {
@@ -79,7 +98,16 @@ class ReceiptClient final : public Actor {
     const bool was_safe = verdict == api::Verdict::kNoLoss && served(receipt.position.group, receipt.key);
     if (!cluster_.may_have_lost() || was_safe) return "is lost in spite of the verdict";
     if (!state.check_kept(receipt.position).ok() || has_moved_to_dropped_group(receipt.key, state)) return "";
-    return "is lost, and a read of its position is not told so";
+    return may_pass_for_kept(receipt.position, state) ? "" : "is lost, and a read of its position is not told so";
+  }
+
+  // A position of cluster version 2 has no term, so nothing tells it from a deposed leader's entry at its index.
+  static bool may_pass_for_kept(const api::Position& position, const node::ClusterState& state) {
+    const std::vector<api::Timeline>& timelines = state.upkeep->timelines;
+    return position.term == Term() && std::ranges::any_of(timelines, [&](const api::Timeline& each) {
+             const auto fork = std::ranges::find(each.forks, position.group, &api::Fork::group);
+             return fork != each.forks.end() && position.index <= fork->last.index;
+           });
   }
 
   // The operator has given up the shards of such a group. A position only names the group that took the write.
