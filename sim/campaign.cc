@@ -78,12 +78,15 @@ class Campaign {
  public:
   explicit Campaign(const CampaignOptions& options) : options_(options) {
     for (uint64_t seed = options.from; seed < options.from + options.seeds; ++seed) {
-      const auto is_drawn = [seed](Feature feature) { return draw(seed).features.has(feature); };
+      const auto is_drawn = [&](Feature feature) {
+        return draw(seed, options.trial.without_features).features.has(feature);
+      };
       if (std::ranges::all_of(options.with, is_drawn)) seeds_.push_back(seed);
     }
   }
 
   int run() {
+    if (seeds_.empty()) return fmt::print(stderr, "fluxsim: no seed is left to run\n"), 1;
     const auto began = std::chrono::steady_clock::now();
     const uint64_t jobs = std::min(options_.jobs, end());
     std::vector<Child> children(jobs);
@@ -188,7 +191,7 @@ class Campaign {
     ++failed_;
     TrialOptions trial = options_.trial;
     trial.seed = seed;
-    fmt::print("FAILED: {}\n  replay: {}\n  drawn: {}\n", problem, command_for(trial), describe_seed(seed));
+    fmt::print("FAILED: {}\n  replay: {}\n  drawn: {}\n", problem, command_for(trial), describe_seed(trial));
     std::fflush(stdout);
   }
 

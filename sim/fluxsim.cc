@@ -38,7 +38,7 @@ int compare_two_runs(TrialOptions options) {
 }
 
 int replay(const TrialOptions& options) {
-  fmt::print("seed {}: {}\n", options.seed, describe_seed(options.seed));
+  fmt::print("seed {}: {}\n", options.seed, describe_seed(options));
   const TrialOutcome outcome = run_trial(options);
   fmt::print("story {:016x}, {} events, {} entries, {} ok, {} failed, {} unknown\n", outcome.story, outcome.events,
              outcome.entries, outcome.operations.ok, outcome.operations.failed, outcome.operations.unknown);
@@ -77,7 +77,16 @@ int main(int argc, char** argv) {
   bool twice = false;
   app.add_flag("--twice", twice, "With --seed: run it twice, and print where the runs begin to differ");
   app.add_flag("--canary", options.canary, "Leave an acknowledged write out of the history: must fail");
-  CLI11_PARSE(app, argc, argv);
+  for (const char* name : {"--trace", "--minimize", "--twice"}) app.get_option(name)->needs(seed);
+  for (const char* name : {"--seeds", "--from", "--with", "--probes", "--coverage", "--every-probe"})
+    app.get_option(name)->excludes(seed);
+  for (const char* name : {"--seed", "--seeds", "--from"})
+    app.get_option(name)->check(CLI::Range(int64_t{0}, int64_t{1} << 62));
+  try {
+    app.parse(argc, argv);
+  } catch (const CLI::ParseError& error) {
+    return app.exit(error) == 0 ? 0 : 2;
+  }
   for (const std::string& name : without) {
     if (const std::optional<Feature> feature = feature_named(name)) {
       options.without_features.insert(*feature);

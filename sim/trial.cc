@@ -467,8 +467,9 @@ TrialOutcome run_trial(const TrialOptions& options) {
   return outcome;
 }
 
-std::string describe_seed(uint64_t seed) {
-  const Draws draws = draw(seed);
+std::string describe_seed(const TrialOptions& options) {
+  Draws draws = draw(options.seed, options.without_features);
+  for (const FaultKind kind : options.without) draws.plan.every[static_cast<size_t>(kind)] = Micros(0);
   const node::NodeOptions& node = draws.knobs.node;
   return fmt::format(
       "{} nodes, {} groups of {}, {} clients, {} with transactions, {} sessions (at most {}, window {}), {}, segments "

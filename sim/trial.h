@@ -46,6 +46,6 @@ struct TrialOutcome : OutcomeCounts {
 TrialOutcome run_trial(const TrialOptions& options);
 
 // A description of the seed's options, for people to read.
-std::string describe_seed(uint64_t seed);
+std::string describe_seed(const TrialOptions& options);
 
 }  // namespace flux::sim
