@@ -1,5 +1,6 @@
 """The copy of the tree that has the mutants."""
 import collections
+import functools
 import os
 import pathlib
 import re
@@ -16,6 +17,12 @@ WORK = ROOT / "build/mutate"
 TREE = WORK / "tree"
 
 
+@functools.cache
+def original(name: str) -> bytes:
+    """A run builds the sources as they were at its start, although work goes on in the tree."""
+    return (ROOT / name).read_bytes()
+
+
 def copy_sources(results: Results) -> None:
     """A file that has not changed keeps its time, so that it is not compiled again."""
     by_path: dict[str, dict[int, Mutant]] = collections.defaultdict(dict)
@@ -24,7 +31,7 @@ def copy_sources(results: Results) -> None:
         if fate.is_built:
             by_path[fate.mutant.path][number] = fate.mutant
     for name in NAMES:
-        contents, target = (ROOT / name).read_bytes(), TREE / name
+        contents, target = original(name), TREE / name
         if name in by_path:
             header = os.path.relpath("tests/mutate/switch.h", pathlib.Path(name).parent)
             text, gone = plant(contents.decode(), by_path[name], header)
