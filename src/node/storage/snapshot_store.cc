@@ -38,6 +38,8 @@ std::optional<EntryId> parse_name(std::string_view name, std::string_view suffix
   return EntryId{.index = Index(*index), .term = Term(*term)};
 }
 
+Status replaced() { return {ErrorCode::kPrecondition, "the snapshot was replaced by another"}; }
+
 Result<raft::SnapshotMeta> decode_meta(const std::string& bytes) {
   Decoder decoder(bytes);
   raft::SnapshotMeta meta = raft::decode_snapshot_meta(decoder);
@@ -253,9 +255,7 @@ Result<ReceivedSnapshot> SnapshotStore::verify_incoming(GroupId group, EntryId l
     {
       const std::lock_guard lock(mutex_);
       const auto it = incoming_.find(group);
-      if (it == incoming_.end() || it->second.last != last) {
-        return Status(ErrorCode::kPrecondition, "the snapshot was replaced by another");
-      }
+      if (it == incoming_.end() || it->second.last != last) return replaced();
       file = it->second.file;
       received.from = it->second.from;
       received.term = it->second.term;
@@ -268,6 +268,10 @@ Result<ReceivedSnapshot> SnapshotStore::verify_incoming(GroupId group, EntryId l
       return Status(ErrorCode::kCorruption,
                     fmt::format("the file is a snapshot of {} instead of {}", received.meta.last, last));
     }
+    const std::lock_guard lock(mutex_);
+    const auto it = incoming_.find(group);
+    if (it == incoming_.end() || it->second.file != file) return replaced();
+    it->second.is_verified = true;
     return received;
   };
   Result<ReceivedSnapshot> received = verify();
@@ -276,18 +280,17 @@ Result<ReceivedSnapshot> SnapshotStore::verify_incoming(GroupId group, EntryId l
 }
 
 Result<SavedSnapshot> SnapshotStore::adopt(GroupId group, EntryId last, Others others) {
+  const std::string path = path_of(group, last);
   uint64_t bytes = 0;
   {
+    // Another peer's file of the same entry has the same name, and may begin to arrive at any time.
     const std::lock_guard lock(mutex_);
     const auto it = incoming_.find(group);
-    if (it == incoming_.end() || it->second.last != last) {
-      return Status(ErrorCode::kPrecondition, "the snapshot was replaced by another");
-    }
+    if (it == incoming_.end() || it->second.last != last || !it->second.is_verified) return replaced();
     bytes = it->second.bytes_total;
     incoming_.erase(it);
+    FLUX_RETURN_IF_ERROR(fs_.rename(incoming_path(group, last), path));
   }
-  const std::string path = path_of(group, last);
-  FLUX_RETURN_IF_ERROR(fs_.rename(incoming_path(group, last), path));
   FLUX_RETURN_IF_ERROR(fs_.sync_dir(group_dir(group)));
   if (others == Others::kRemove) FLUX_RETURN_IF_ERROR(keep_only(group, last));
   forget_older(group);

@@ -97,7 +97,8 @@ class SnapshotStore {
     Term term;    // of that leader
     uint64_t bytes_total = 0;
     uint64_t bytes_here = 0;
-    bool offered_again = false;       // the file is complete; the peer repeats the last byte to repeat its offer
+    bool offered_again = false;  // the file is complete; the peer repeats the last byte to repeat its offer
+    bool is_verified = false;
     std::shared_ptr<env::File> file;  // shared, so that it can be synced without the mutex
   };
   std::string group_dir(GroupId group) const;

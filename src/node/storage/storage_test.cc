@@ -186,6 +186,25 @@ TEST(Snapshots, one_that_is_offered_again_is_not_written_again) {
   EXPECT_EQ(store.newest(GroupId(2)).value()->meta.last, last);
 }
 
+// Two nodes save the same state in files of different sizes, and a deposed leader may still begin to send its own.
+TEST(Snapshots, another_file_of_the_same_entry_is_not_adopted_in_place_of_the_verified_one) {
+  env::testing::FakeFs fs;
+  ASSERT_TRUE(fs.create_dirs("/snapshots").ok());
+  SnapshotStore store(fs, "/snapshots");
+  const auto engine = engine::make_memory_engine({.hash_seed = 1});
+  for (const GroupId group : {GroupId(1), GroupId(2)}) ASSERT_TRUE(store.restore(group, *engine).ok());
+  const EntryId last{.index = Index(7), .term = Term(3)};
+  raft::SnapshotMeta meta{.last = last, .membership = {}};
+  meta.membership.voters = {NodeId(1)};
+  const std::string bytes = fs.contents(store.save(GroupId(1), *engine->snapshot(), meta).value().path);
+  ASSERT_TRUE(store.open_incoming(NodeId(1), {GroupId(2), Term(5), last, bytes.size()}).ok());
+  ASSERT_TRUE(store.receive({.group = GroupId(2), .last = last, .offset = 0, .bytes = bytes}).value());
+  ASSERT_TRUE(store.verify_incoming(GroupId(2), last).ok());
+  ASSERT_TRUE(store.open_incoming(NodeId(3), {GroupId(2), Term(4), last, bytes.size() + 1}).ok());
+  EXPECT_EQ(store.adopt(GroupId(2), last).status().code(), ErrorCode::kPrecondition);
+  EXPECT_EQ(store.newest_path(GroupId(2)).status().code(), ErrorCode::kNotFound);
+}
+
 // A replica that has caught up without the snapshot never adopts it.
 TEST(Snapshots, an_overtaken_one_leaves_the_disk) {
   env::testing::FakeFs fs;
