@@ -93,6 +93,19 @@ TEST(Scrub, EveryGroupIsComparedWhenItIsDue) {
   EXPECT_EQ(nodes.record(0).index, last);
 }
 
+TEST(Scrub, OneOfTwoVotersIsRepairedAlthoughTheOtherRestartsMeanwhile) {
+  Scrubbed nodes(31, 2);
+  nodes.make_leader(0);
+  nodes.spoil(1);
+  ASSERT_FALSE(nodes.scrub(0).trusted);
+  ASSERT_TRUE(nodes.change(0, api::TrustReplica{.group = kDataGroup, .node = nodes.id(0)}).status.ok());
+  nodes.until([&] { return !nodes.replica(1).running(); });
+  nodes.crash(0);
+  ASSERT_EQ(nodes.start(0).to_string(), "ok");
+  nodes.until([&] { return nodes.record(0).repairs == 1; });
+  nodes.expect_repaired(0);
+}
+
 TEST(Scrub, AFollowerThatDiffersIsRepairedAndKeepsEvidence) {
   Scrubbed nodes(3);
   nodes.make_leader(0);

@@ -37,6 +37,11 @@ Result<std::string> write_evidence(const NodeParts& parts, GroupId group, Index 
   return dir + "/" + name;
 }
 
+bool is_needed_for_quorum(const Replica& replica) {
+  const raft::Membership& membership = replica.core().membership();
+  return membership.voters.size() <= 2 && membership.is_voter(replica.core().id());
+}
+
 // Returns the size of the file. Slow.
 Result<uint64_t> load_received(const NodeParts& parts, GroupId group, EntryId last, engine::Engine& engine) {
   FLUX_TRY(const SavedSnapshot saved, parts.snapshots.adopt(group, last, SnapshotStore::Others::kRemove));
@@ -60,6 +65,11 @@ Result<RepairProgress> Repairs::advance(Replica& replica, Index checked) {
   if (replica.ended() || (find(group) == nullptr && !replica.running())) {
     return Status(ErrorCode::kPrecondition, "the replica has stopped");
   }
+  // After a restart, the source knows what is committed only once there is a leader.
+  const bool is_led = replica.core().leader() != kNobody && replica.core().commit_index() >= checked;
+  if (find(group) == nullptr && !is_led && is_needed_for_quorum(replica)) {
+    return Status(ErrorCode::kUnavailable, "the group needs this replica for an election");
+  }
   if (repairs_.try_emplace(group).second) {
     // Without a transfer, the group would have no leader for an election timeout.
     const auto then_stop = [this, alive = alive_, group, checked](const Status&) {
@@ -80,7 +90,8 @@ void Repairs::stop(Replica& replica, Index checked) {
   // A replica that has stopped cuts its log no more, so the log continues every state from its last snapshot on.
   *find(replica.id()) = {.stage = Stage::kStopped,
                          .index_min = std::max(checked, replica.last_snapshot().index),
-                         .applied = replica.state_machine().applied().index};
+                         .applied = replica.state_machine().applied().index,
+                         .membership = replica.snapshot_meta().membership};
   replica.stop_for_repair(
       {ErrorCode::kDataLoss,
        fmt::format("the state differed from that of other replicas at index {}, and is being replaced", checked)});
@@ -106,6 +117,18 @@ void Repairs::save_evidence(Replica& replica, Index checked) {
       });
 }
 
+void Repairs::resume_if_needed(Replica& replica) {
+  const RepairProgress* const progress = find(replica.id());
+  if (progress == nullptr || progress->stage != Stage::kNeedsState || !progress->membership) return;
+  if (replica.ended() || !is_needed_for_quorum(replica) || replica.has_unsynced_records(parts_.persister.durable()))
+    return;
+  if (!replica.restart(*progress->membership).ok()) return;
+  log::warn("group {}: the source of the repair needs a leader to catch up -> taking part until there is one",
+            replica.id());
+  forget(replica.id());
+  host_.restarted(replica);
+}
+
 Status Repairs::on_received(Replica& replica, const raft::SnapshotMeta& meta) {
   const GroupId group = replica.id();
   RepairProgress* const progress = find(group);
@@ -115,6 +138,7 @@ Status Repairs::on_received(Replica& replica, const raft::SnapshotMeta& meta) {
     return {ErrorCode::kPrecondition, "the replica does not wait for this state"};
   }
   progress->stage = Stage::kLoading;
+  progress->membership.reset();
   host_.begin_saving(group);
   const auto loaded = std::make_shared<Result<uint64_t>>(uint64_t{0});
   parts_.world.background.submit(
@@ -160,7 +184,7 @@ Status Repairs::send_state(Replica& replica, NodeId to, Index index_min) {
     return found->second.ok() ? Status() : transfers_.extract(found).mapped();
   }
   if (find(replica.id()) != nullptr) return {ErrorCode::kUnavailable, "this replica is being repaired, too"};
-  if (replica.state_machine().applied().index < index_min) return {ErrorCode::kUnavailable, "this replica lags"};
+  if (replica.state_machine().applied().index < index_min) return {ErrorCode::kUnavailable, std::string(kSourceLags)};
   transfers_[key] = {};
   host_.send_snapshot(replica, {.to = to, .term = Term(0), .index_min = index_min},
                       [this, key](Index, const Status& status) {

@@ -6,6 +6,8 @@
 
 #include <map>
 #include <memory>
+#include <optional>
+#include <string_view>
 
 #include "node/upkeep/scrub_host.h"
 
@@ -15,9 +17,13 @@ struct RepairProgress {
   enum class Stage : uint8_t { kStopping, kStopped, kSavingEvidence, kNeedsState, kLoading, kDone };
 
   Stage stage = Stage::kStopping;
-  Index index_min;  // kNeedsState: the log continues a snapshot from this index on
-  Index applied;    // kNeedsState: by the wrong state. kDone: by the new one
+  Index index_min;                                  // kNeedsState: the log continues a snapshot from this index on
+  Index applied;                                    // kNeedsState: by the wrong state. kDone: by the new one
+  std::optional<raft::Membership> membership = {};  // of the wrong state, while the engine still has that
 };
+
+// The message of a source whose state is older than the wanted one.
+inline constexpr std::string_view kSourceLags = "this replica lags";
 
 // Owned by its worker; not thread-safe.
 class Repairs {
@@ -31,6 +37,9 @@ class Repairs {
   // Begins or continues the repair of a replica that differed at `checked`. Call it at intervals until kDone, which is
   // returned once. kPrecondition if the replica has stopped for another reason.
   Result<RepairProgress> advance(Replica& replica, Index checked);
+  // Call it if the source lags for long. If the others have no quorum, they may never catch up. So the replica then
+  // runs again with its old state, as it would after a crash, and the next advance() begins anew.
+  void resume_if_needed(Replica& replica);
   // Takes a verified snapshot that answers a SendState.
   Status on_received(Replica& replica, const raft::SnapshotMeta& meta);
 

@@ -234,6 +234,8 @@ class Service final : public UpkeepService {
          [this, group, source, &task](const Result<std::string>& answer) {
            pause(task);
            if (answer.ok()) return;
+           if (task.refusals > kRefusalsOfNewestMax && answer.status().message() == kSourceLags)
+             resume(group, task.born);
            // Rarely, because the only source may be away for long.
            if (++task.refusals > kTriesOfSource && std::has_single_bit(task.refusals)) {
              log::warn("group {}: node {} sends no state: {} -> trying again", group, source,
@@ -242,6 +244,13 @@ class Service final : public UpkeepService {
            // The rest of a failed transfer would block one of an older snapshot.
            if (answer.status().code() == ErrorCode::kPrecondition) parts_.shared.snapshots.discard_incoming(group);
          });
+  }
+
+  void resume(GroupId group, ConfigNum born) {
+    Worker& owner = parts_.workers.owner(group);
+    owner.loop().post([&owner, group, born] {
+      if (Replica* const replica = replica_of(owner, group, born)) owner.repairs().resume_if_needed(*replica);
+    });
   }
 
   void report(GroupId group, Task& task) {
