@@ -1,5 +1,5 @@
-// An operator who flushes a keyspace by mistake, once, and undoes that. The old keys must come back, except for one
-// that the application has written again; that one must be named.
+// An operator who flushes a keyspace by mistake, once or twice, and undoes that. The keys of the last flush must come
+// back, except for one that the application has written again; that one must be named.
 #include "actors/archive.h"
 #include "actors/resp_connection.h"
 
@@ -16,11 +16,13 @@ class Undoer final : public Actor {
   void prepare() override {
     insist("a keyspace to flush",
            [this] { return change(api::CreateKeyspace{.name = kFlushedKeyspace, .shards = 2}).ok(); });
-    client_.insist({"mset", "a", "old", "b", "old", "jobs", "old"});
+    client_.insist({"set", "earlier", "old"});
   }
 
   void step() override {
     if (!rest(Millis(3'000), Millis(50'000)) || std::exchange(has_flushed_, true)) return;
+    if (rng_.chance(0.5) && (is_error(client_.ask({"flushdb"})) || !rest(Millis(0), Millis(4'000)))) return;
+    if (is_error(client_.ask({"mset", "a", "old", "b", "old", "jobs", "old"}))) return;
     if (is_error(client_.ask({"flushdb"})) || is_error(client_.ask({"rpush", "jobs", "new"}))) return;
     rest(Millis(0), Millis(5'000));
     const auto undone =
