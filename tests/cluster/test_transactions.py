@@ -211,7 +211,8 @@ def test_a_coordinator_without_a_quorum_is_named_and_blocks_only_its_keys():
         assert cluster.metric_sum("fluxkv_txn_oldest_lock_seconds") >= 10
         coordinator.start()
         wait_for("the end of the lock", lambda: client("GET held") is None)
-        assert "No group" in cluster.ctl("txn", "list")
+        # Each group ends its own lock.
+        wait_for("the end of all locks", lambda: "No group" in cluster.ctl("txn", "list"))
 
 
 def findings(node):
