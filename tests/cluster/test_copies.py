@@ -180,8 +180,9 @@ def test_positions_over_several_groups_tell_of_a_write_that_a_recovery_has_lost(
         return Stub(node).kv("BatchPut", items=items).position, web(node, words, {"Flux-Position": "long"})[1]
 
     def read(node, position, text):
+        level = common.Consistency(level=common.LEVEL_SESSION, after=[position])
         try:
-            Stub(node).kv("Get", key=b"k0", consistency=common.Consistency(level=common.LEVEL_SESSION, after=[position]))
+            Stub(node).kv("Get", key=b"k0", consistency=level)
             code = grpc.StatusCode.OK
         except grpc.RpcError as error:
             code = error.code()
