@@ -14,7 +14,7 @@ struct Slice {
   GroupId group;
   std::shared_ptr<const engine::Snapshot> snapshot;
   uint64_t bytes = 0;          // an estimate
-  WallMillis flushed_at = {};  // see Replay::flushed_slices()
+  WallMillis flushed_at = {};  // the stamp of the entry that flushed it
 };
 
 struct ReplayPlan {
