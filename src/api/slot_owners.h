@@ -10,8 +10,8 @@ namespace flux::api {
 class SlotOwners {
  public:
   virtual ~SlotOwners() = default;
-  // The RESP address (HOST:PORT) of the leader of the slot's group. Empty if this node leads the group, or if no leader
-  // is known. Thread-safe. Never blocks, because doors call it for every command.
+  // The RESP address (HOST:PORT) of the leader of the slot's group. Empty if this node leads the group, if the slot has
+  // just moved, or if no leader is known. Thread-safe. Never blocks, because doors call it for every command.
   virtual std::string redirect(Slot slot) const = 0;
 };
 

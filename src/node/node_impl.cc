@@ -135,7 +135,8 @@ Status NodeImpl::migrate(const ReplicaList& replicas) {
 
 Status NodeImpl::start_workers(ReplicaList replicas) {
   const auto state_changed = [this](Replica& replica) {
-    leaders_.set_leader(replica.id(), replica.running() ? replica.core().leader() : kNobody);
+    replica.running() ? leaders_.set_leader(replica.id(), replica.core().leader())
+                      : leaders_.forget_replica(replica.id());
     if (replica.id() != kControlGroup || !controller_) return;
     controller_->on_changed();
     refresh_registry(*controller_->cluster_state());
@@ -241,7 +242,11 @@ void NodeImpl::on_cluster_state(const ClusterStatePtr& cluster_state) {
   upgrader_->follow_cluster_version();
   upkeep_.recovery->on_cluster_state();
   refresh_registry(*cluster_state);
-  leaders_.set_cluster_state(cluster_state);
+  if (leaders_.set_cluster_state(cluster_state)) {
+    workers_.owner(kControlGroup).loop().call_after(Leaders::kMoveSpreadTime, [this] {
+      leaders_.forget_oldest_routes();
+    });
+  }
   users_->set_cluster_state(*cluster_state);
   replicas_->reconcile(cluster_state);
   upkeep_.scrub->on_cluster_state();

@@ -223,7 +223,7 @@ void ReplicaSet::delete_replica(GroupId group) {
     return;
   }
   Status status = worker.remove_replica(group);
-  leaders_.set_leader(group, kNobody);
+  leaders_.forget_replica(group);
   if (status.ok()) status = delete_leftovers(group);
   if (!status.ok()) return shared_.world.fatal(status.with("cannot remove a replica"));
   await_deleted(group, shared_.wal.appended_through());

@@ -19,16 +19,18 @@ def test_clients_of_redis_cluster():
         slot = client.keyslot("k7")
         assert client.cluster_countkeysinslot(slot) >= 1
         # At least one node does not lead the group of this slot, and names the leader.
-        moved = 0
-        for node in cluster.nodes:
+
+        def redirects(node):
             try:
                 assert redis.Redis(port=node.resp).get("k7") == b"7"
+                return False
             except redis.ResponseError as error:
                 # Newer releases of redis-py turn the code into a class.
                 text = f"MOVED {error}" if type(error) is redis.exceptions.MovedError else str(error)
                 assert text.startswith(f"MOVED {slot} 127.0.0.1:"), error
-                moved += 1
-        assert moved == 2, moved
+                return True
+
+        wait_for("two nodes that redirect", lambda: sum(map(redirects, cluster.nodes)) == 2)
         for node in cluster.nodes:
             reader = redis.Redis(port=node.resp, single_connection_client=True)
             assert reader.execute_command("READONLY") in (True, b"OK", "OK")

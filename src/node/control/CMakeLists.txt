@@ -5,5 +5,5 @@ flux_library(node_control
   DEPS node_replica node_storage client ctrl kv api env base)
 
 flux_test(node_control
-  SOURCES control_test.cc recovery_plan_test.cc trouble_test.cc user_registry_test.cc
+  SOURCES control_test.cc leaders_test.cc recovery_plan_test.cc trouble_test.cc user_registry_test.cc
   DEPS node_control env_testing)

@@ -1,25 +1,37 @@
 #include "node/control/leaders.h"
 
+#include <algorithm>
+
 #include "ctrl/config_delta.h"
 
 namespace flux::node {
 
-void Leaders::set_cluster_state(ClusterStatePtr cluster_state) {
+bool Leaders::set_cluster_state(ClusterStatePtr cluster_state) {
   const std::unique_lock lock(mutex_);
+  const bool has_new_routes = cluster_state->routes != cluster_state_->routes;
+  if (has_new_routes) earlier_routes_.push_back(cluster_state_->routes);
   cluster_state_ = std::move(cluster_state);
+  return has_new_routes;
+}
+
+void Leaders::forget_oldest_routes() {
+  const std::unique_lock lock(mutex_);
+  earlier_routes_.pop_front();
 }
 
 void Leaders::set_leader(GroupId group, NodeId leader) {
   const std::unique_lock lock(mutex_);
-  if (leader == kNobody) {
-    leaders_.erase(group);
-  } else {
-    leaders_[group] = leader;
-  }
+  leaders_[group] = leader;
+}
+
+void Leaders::forget_replica(GroupId group) {
+  const std::unique_lock lock(mutex_);
+  leaders_.erase(group);
 }
 
 NodeId Leaders::find(GroupId group) const {
-  if (const auto known = leaders_.find(group); known != leaders_.end()) return known->second;
+  const auto known = leaders_.find(group);
+  if (known != leaders_.end() && known->second != kNobody) return known->second;
   const ctrl::Group* wished = cluster_state_->config->group(group);
   return wished == nullptr ? kNobody : wished->leader;
 }
@@ -54,8 +66,16 @@ uint64_t Leaders::recovery() const {
 
 std::string Leaders::redirect(Slot slot) const {
   const std::shared_lock lock(mutex_);
-  const NodeId leader = find(cluster_state_->routes->group_of(slot));
+  const GroupId group = cluster_state_->routes->group_of(slot);
+  const auto known = leaders_.find(group);
+  // During an election, the node that should lead may be down, or may name this one.
+  const NodeId leader = known != leaders_.end() ? known->second : find(group);
   if (leader == kNobody || leader == self_) return {};
+  const auto has_moved = [&](const auto& routes) {
+    const GroupId earlier = routes->group_of(slot);
+    return earlier != group && earlier != kNoGroup;
+  };
+  if (std::ranges::any_of(earlier_routes_, has_moved)) return {};
   const ctrl::Node* node = cluster_state_->config->node(leader);
   return node == nullptr ? std::string() : std::string(node->record.address(api::protocol::kResp));
 }

@@ -2,6 +2,7 @@
 // requests themselves. Thread-safe.
 #pragma once
 
+#include <deque>
 #include <map>
 #include <mutex>
 #include <shared_mutex>
@@ -17,9 +18,16 @@ class Leaders final : public api::SlotOwners, public api::ClusterMap {
  public:
   explicit Leaders(const NodeId& self) : self_(self) {}
 
-  void set_cluster_state(ClusterStatePtr cluster_state);
-  // Sets the leader that this node's replica of the group knows. kNobody: there is no replica, or it knows no leader.
+  // A node that has yet to learn of a move sends clients back to the shard's old group, and clients give up after a few
+  // redirections. So a node that has learned of it forwards their commands for this long.
+  static constexpr Micros kMoveSpreadTime = Millis(1'000);
+
+  // Returns whether the routes are new. Then call forget_oldest_routes() after kMoveSpreadTime.
+  [[nodiscard]] bool set_cluster_state(ClusterStatePtr cluster_state);
+  void forget_oldest_routes();
+  // Sets the leader that this node's replica of the group knows. kNobody: it knows none.
   void set_leader(GroupId group, NodeId leader);
+  void forget_replica(GroupId group);
   // Returns the leader that the replica here knows, otherwise the node that should lead by the cluster state. kNobody
   // if there is no such group.
   NodeId leader_of(GroupId group) const override;
@@ -36,6 +44,7 @@ class Leaders final : public api::SlotOwners, public api::ClusterMap {
   mutable std::shared_mutex mutex_;
   ClusterStatePtr cluster_state_ = std::make_shared<const ClusterState>();  // guarded by mutex_
   std::map<GroupId, NodeId> leaders_;                                       // guarded by mutex_
+  std::deque<std::shared_ptr<const client::RoutingMap>> earlier_routes_;    // guarded by mutex_
 };
 
 }  // namespace flux::node

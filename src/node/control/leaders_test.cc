@@ -1,0 +1,60 @@
+// Goal: nodes whose knowledge differs for a moment do not send a client in a circle.
+#include "node/control/leaders.h"
+
+#include <gtest/gtest.h>
+
+namespace flux::node {
+namespace {
+
+constexpr Slot kSlot{7};
+
+// Group N should be led by node N. One group has all slots.
+ClusterStatePtr with_owner(uint64_t owner) {
+  ctrl::Config config;
+  for (const uint64_t id : {1U, 2U, 3U}) {
+    config.nodes[NodeId(id)].record = {.id = NodeId(id),
+                                       .addresses = {{std::string(api::protocol::kResp), "n" + std::to_string(id)}}};
+    config.groups[GroupId(id)] = {.id = GroupId(id), .leader = NodeId(id)};
+  }
+  ctrl::Keyspace& keyspace = config.keyspaces[KeyspaceId(1)];
+  keyspace = {.id = KeyspaceId(1), .name = "default"};
+  keyspace.shards = {{.id = ShardId(1), .start = "", .group = GroupId(owner)}};
+  return std::make_shared<const ClusterState>(
+      ClusterState{.config = std::make_shared<const ctrl::Config>(config),
+                   .routes = std::make_shared<const client::RoutingMap>(config)});
+}
+
+class LeadersOfNodeOne : public ::testing::Test {
+ protected:
+  const NodeId self{1};
+  Leaders leaders{self};
+};
+
+TEST_F(LeadersOfNodeOne, keeps_taking_a_slot_until_its_move_has_spread) {
+  ASSERT_TRUE(leaders.set_cluster_state(with_owner(1)));
+  leaders.forget_oldest_routes();
+  ASSERT_TRUE(leaders.set_cluster_state(with_owner(2)));
+  const ClusterStatePtr newest = with_owner(3);
+  ASSERT_TRUE(leaders.set_cluster_state(newest));
+  ASSERT_FALSE(leaders.set_cluster_state(newest));
+  EXPECT_EQ(leaders.redirect(kSlot), "");
+  leaders.forget_oldest_routes();
+  EXPECT_EQ(leaders.redirect(kSlot), "");
+  leaders.forget_oldest_routes();
+  EXPECT_EQ(leaders.redirect(kSlot), "n3");
+}
+
+TEST_F(LeadersOfNodeOne, names_no_node_while_its_replica_knows_no_leader) {
+  ASSERT_TRUE(leaders.set_cluster_state(with_owner(2)));
+  EXPECT_EQ(leaders.redirect(kSlot), "n2");
+  leaders.set_leader(GroupId(2), NodeId(3));
+  EXPECT_EQ(leaders.redirect(kSlot), "n3");
+  leaders.set_leader(GroupId(2), kNobody);
+  EXPECT_EQ(leaders.redirect(kSlot), "");
+  EXPECT_EQ(leaders.leader_of(GroupId(2)), NodeId(2));
+  leaders.forget_replica(GroupId(2));
+  EXPECT_EQ(leaders.redirect(kSlot), "n2");
+}
+
+}  // namespace
+}  // namespace flux::node
