@@ -394,6 +394,24 @@ TEST_F(UndoWhileGroupsChange, a_group_goes_after_the_flush) {
   expect_all_keys_or_a_warning();
 }
 
+TEST_F(UndoWhileGroupsChange, tells_if_only_a_new_group_would_have_seen_a_later_flush) {
+  flush_all();
+  ASSERT_TRUE(run(*agent, Millis(11'000)).ok());
+  const GroupId added = site->nodes.change(0, api::AddGroup{}).group;
+  wait_quiet(site->nodes);
+  // With --timeline, the undo does without an agent that runs meanwhile.
+  const backup::RestoreOptions undo = live({.timeline = inventory().progress.timeline, .until_flush = true});
+  for (const GroupId group : {kOne, kTwo}) {
+    ASSERT_TRUE(run(*agent, Millis(200)).ok());
+    ASSERT_FALSE(restore(*site, undo).value().is_partial);
+    for (const ShardId shard : shards_of(site->nodes, 0, group)) {
+      site->nodes.wait_plan_done(0, begin_move(site->nodes, shard, added));
+    }
+  }
+  ASSERT_TRUE(run(*agent, Millis(200)).ok());
+  EXPECT_TRUE(restore(*site, undo).value().is_partial);
+}
+
 class UndoAfterTheAgentHasEnded : public ScenarioRestore {
  protected:
   void SetUp() override {
@@ -413,6 +431,13 @@ TEST_F(UndoAfterTheAgentHasEnded, is_whole_if_no_flush_has_followed) { EXPECT_FA
 TEST_F(UndoAfterTheAgentHasEnded, tells_of_a_flush_that_is_not_stored) {
   flush_all();
   EXPECT_TRUE(is_partial());
+}
+
+TEST_F(UndoAfterTheAgentHasEnded, is_not_misled_by_a_slow_clock) {
+  flush_all();
+  const backup::RestorePlan plan =
+      backup::plan_restore(*repository, site->target, live({.until_flush = true}), now() - 60'000).value();
+  EXPECT_TRUE(backup::restore(*repository, site->target, plan).value().is_partial);
 }
 
 TEST_F(UndoAfterTheAgentHasEnded, takes_no_single_backup_for_the_log_before_it) {

@@ -37,9 +37,10 @@ class Restoration {
     slices_ = options_.until_flush ? replay_.flushed_slices() : replay_.slices();
     // Of several flushes, the newest one has the newest values.
     if (options_.until_flush && !options_.replaces) std::ranges::reverse(slices_);
-    FLUX_RETURN_IF_ERROR(choose_keyspaces());
+    FLUX_TRY(const ctrl::State state, target_.state());
+    FLUX_RETURN_IF_ERROR(choose_keyspaces(state));
     if (plan_.cut.is_torn && !options_.group) note_missing_ranges();
-    result_.is_partial = options_.until_flush && may_lack_keys();
+    result_.is_partial = options_.until_flush && (may_lack_keys() || may_lack_newer_flush(state));
     FLUX_RETURN_IF_ERROR(refuse_repeated_values());
     FLUX_RETURN_IF_ERROR(prepare_kept_keys());
     if (options_.is_whole) {
@@ -57,8 +58,7 @@ class Restoration {
   }
 
  private:
-  Status choose_keyspaces() {
-    FLUX_TRY(const ctrl::State state, target_.state());
+  Status choose_keyspaces(const ctrl::State& state) {
     const std::string wanted = options_.keyspace == "0" ? std::string(api::kDefaultKeyspaceName) : options_.keyspace;
     for (const auto& [id, keyspace] : source_.keyspaces) {
       const bool is_one_of_all = wanted.empty() && (options_.is_whole || !is_of_streams(keyspace));
@@ -88,8 +88,32 @@ class Restoration {
     return bounded(range.start, range.end);
   }
 
-  bool may_lack_keys() const {
+  bool is_wanted(const ctrl::Keyspace& keyspace) const {
+    return options_.keyspace.empty() ? !is_of_streams(keyspace) : &keyspace == transfers_[0].source;
+  }
+
+  // The stored log lacks the first entries of a new group and the last ones of a removed one. So a FLUSHDB has left a
+  // trace for sure only if its keyspace has had a shard in a group that has lasted.
+  bool may_lack_newer_flush(const ctrl::State& state) const {
     if (plan_.may_lack_flush) return true;
+    const Progress& progress = plan_.inventory.progress;
+    if (options_.at || progress.timeline != plan_.cut.timeline) return false;
+    std::set<GroupId> lasting;
+    for (const auto& [life, last] : plan_.cut.last) {
+      if (progress.tails.contains(life)) lasting.insert(life.group);
+    }
+    const auto leaves_trace = [&](const ctrl::Keyspace& keyspace) {
+      return std::ranges::any_of(keyspace.shards, [&](const auto& shard) { return lasting.contains(shard.group); });
+    };
+    const bool is_same_cluster = state.upkeep.timeline() == progress.timeline;
+    return std::ranges::any_of(source_.keyspaces, [&](const auto& each) {
+      const ctrl::Keyspace& earlier = each.second;
+      const ctrl::Keyspace* const present = is_same_cluster ? state.config().keyspace(earlier.name) : nullptr;
+      return is_wanted(earlier) && (!leaves_trace(earlier) || (present != nullptr && !leaves_trace(*present)));
+    });
+  }
+
+  bool may_lack_keys() const {
     if (plan_.has_whole_flush && replay_.has_kept_its_groups()) return false;
     // The keys of one flush do not stand in for those of another.
     const std::vector<Flush>& flushes = plan_.flushes;
@@ -105,7 +129,7 @@ class Restoration {
 
   bool has_all_keys(KeyRanges present) const {
     for (const auto& [id, keyspace] : source_.keyspaces) {
-      if (options_.keyspace.empty() ? is_of_streams(keyspace) : &keyspace != transfers_[0].source) continue;
+      if (!is_wanted(keyspace)) continue;
       for (size_t at = 0; at < keyspace.shards.size(); ++at) {
         if (options_.group && keyspace.shards[at].group != *options_.group) continue;
         const api::KeyRange shard = keyspace.encoded_range(at);

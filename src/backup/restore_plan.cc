@@ -57,6 +57,16 @@ bool lacks_time(const RestorePlan& plan, const ctrl::State& state, const api::Ba
   return (is_followed || progress.has_gap) && *options.at > logged_until(plan.inventory, report) + kCutAgeMaxMs;
 }
 
+// The stored log has the cluster's times. By a slow clock, it would seem to reach the present too early.
+Result<WallMillis> later_clock(const Repository& repository, const Target& target, WallMillis now) {
+  FLUX_TRY(const ctrl::State state, target.state(kFirstCallPatience));
+  const api::BackupReport* const report = report_of(repository, state);
+  // A cluster without a timeline would begin one with the cut.
+  if (state.upkeep.timelines.empty()) return now;
+  const Result<api::Cut> cut = target.connection().ask<api::Cut>(api::Tool::kBackup, api::BackupCall(api::TakeCut{}));
+  return std::max(now, cut.ok() ? cut->time : report != nullptr ? report->reported : now);
+}
+
 // Reads the inventory, once a running agent has stored what the options ask for.
 Result<ctrl::State> await_agent(const Repository& repository, const Target& target, RestorePlan& plan, WallMillis now) {
   const RestoreOptions& options = plan.options;
@@ -263,6 +273,9 @@ uint64_t mark_of(const ReplayPlan& plan) {
 Result<RestorePlan> plan_restore(const Repository& repository, const Target& target, const RestoreOptions& options,
                                  WallMillis now) {
   RestorePlan plan{.options = options, .replay = {.only_group = options.group}};
+  if (options.until_flush) {
+    FLUX_TRY(now, later_clock(repository, target, now));
+  }
   FLUX_TRY(const ctrl::State state, await_agent(repository, target, plan, now));
   FLUX_RETURN_IF_ERROR(choose_cut(repository, state, now, plan));
   FLUX_TRY(plan.cut, read_cut(repository, plan.replay.cut));

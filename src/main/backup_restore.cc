@@ -121,7 +121,7 @@ Status run_restore(const BackupFlags& flags) {
                                               counted(done.differences.too_long, "key"))};
   }
   if (!done.is_partial) return {};
-  return {ErrorCode::kDataLoss, fmt::format("the backup lacks the log of some groups around the flush, so keys may be "
+  return {ErrorCode::kDataLoss, fmt::format("the backup lacks the log of some groups since the flush, so keys may be "
                                             "missing; repeat the command once an agent runs, or restore them as they "
                                             "were at the cut, with --all-keyspaces --at {}",
                                             date_time_text(plan.cut.time))};
