@@ -289,7 +289,7 @@ def test_idle_waiters_add_no_log_entry():
         leader = cluster.leader()
         writer = Client(leader.resp)
         assert writer("SET first 1") == "OK"
-        before = leader.group()["commit_index"]
+        before = leader.group()
         connections = []
         for number in range(count):
             address = ("127.0.0.1", cluster.nodes[number % 3].resp)
@@ -298,7 +298,9 @@ def test_idle_waiters_add_no_log_entry():
         for node in cluster.nodes:
             wait_until_blocked(node, count // 3)
         assert writer("BLPOP empty 2") is None
-        assert leader.group()["commit_index"] == before
+        # The controller may hand the group to another leader at any time, whose term begins with one entry.
+        after = leader.group()
+        assert after["commit_index"] - before["commit_index"] <= after["term"] - before["term"], (before, after)
 
         jobs = [f"{number:05}" for number in range(count)]
         for number in range(100):
