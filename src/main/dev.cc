@@ -121,6 +121,8 @@ Status run_dev(const DevOptions& dev) {
   std::fflush(stdout);
   signals.wait();
   fmt::print("\nStopping.\n");
+  // Each node looks for a successor, and would warn that the others are gone.
+  log::set_level(log::Level::kError);
   Status first;
   for (auto& node : nodes) {
     Status status = node->shut_down();
