@@ -86,6 +86,8 @@ TEST(TextFile, is_the_same_however_it_was_saved) {
     EXPECT_EQ(first_line_of_file(bytes), "a");
   }
   EXPECT_EQ(decode_text_file("\xFF\xFE\xE9\0\xAC\x20\x3D\xD8\x11\xDD"sv), "\u00E9\u20AC\U0001F511");
+  EXPECT_EQ(decode_text_file("\xFF\xFE\x7F\0\x80\0\xFF\x07\0\x08\xFF\xFF\0\xD8\0\xDC"sv),
+            "\x7F\xC2\x80\xDF\xBF\xE0\xA0\x80\xEF\xBF\xBF\xF0\x90\x80\x80");
   EXPECT_EQ(first_line_of_file(" caf\xE9 \n"), " caf\xE9 ") << "spaces and other encodings may be part of a password";
 }
 

@@ -69,6 +69,23 @@ TEST(Shards, a_speculation_tells_the_same_key_of_two_keyspaces_apart) {
   EXPECT_FALSE(speculation.serves(request));
 }
 
+TEST_F(ShardsTest, a_speculation_on_a_snapshot_sees_no_later_write) {
+  struct NoScripts final : api::ScriptEngine {
+    Status run(const api::Script&, api::ScriptStore&, api::CommandResult&) override { return {}; }
+    bool may_use_other_keys(const api::Script&) override { return false; }
+  } scripts;
+  const std::string key = low_key(1);
+  ASSERT_TRUE(group.set(key, "old"));
+  Speculation speculation(group.machine(), version_at(WallMillis(kStart)), Speculation::View::kSnapshot);
+  ASSERT_TRUE(group.set(key, "new"));
+  api::DecodedRequest request;
+  request.commands.emplace_back(api::Put{.key = key, .condition = api::Condition::kIfAbsent, .return_old = true});
+  const auto never = [] { return false; };
+  const auto now = [] { return WallMillis(kStart); };
+  const Evaluation evaluation = speculation.evaluate(request, {scripts, never, now}).value();
+  EXPECT_EQ(evaluation.reply.value().results.at(0).value, "old");
+}
+
 TEST(Shards, a_group_without_sharding_refuses_them) {
   const auto engine = engine::make_memory_engine({});
   StateMachine machine(GroupId(0), *engine);

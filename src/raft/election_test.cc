@@ -301,6 +301,17 @@ TEST(Raft, R18_transfer_target_behind_dies_self_learner_timeout) {
   EXPECT_TRUE(cluster.violations.empty());
 }
 
+TEST(Raft, a_transfer_outlives_the_loss_of_its_message) {
+  Cluster cluster;
+  cluster.bootstrap(3);
+  cluster.elect(1);
+  cluster.stabilize();
+  const uint64_t transfer = cluster.transfer(1, 2);
+  ASSERT_GT(cluster.drop(), 0U);
+  cluster.run(Micros(700'000));
+  EXPECT_EQ(cluster.transfers.at(transfer).status.to_string(), "ok");
+}
+
 TEST(Raft, R19_transfer_invalidates_lease) {
   Cluster cluster;
   cluster.options.leader_lease = true;

@@ -5,6 +5,8 @@ import subprocess
 import redis
 
 from cluster import BIN, Cluster, wait_for
+from test_as_of import as_of, mark
+from test_grpc import Stub
 
 
 def get(node, path, level):
@@ -57,3 +59,25 @@ def test_tools_say_what_a_command_line_lacks():
     for noun in ("shard", "group", "node", "keyspace", "plan"):
         assert "subcommand is required" in error_of("fluxctl", noun), noun
     assert "--log-level" not in error_of("fluxkv", "backup", "list", "file:/nonexistent", "--log-level", "error")
+
+
+def test_a_missing_key_has_nothing_of_the_answer_before():
+    with Cluster(1, flags=["--workers", "1"]) as cluster:
+        redis.Redis(port=cluster.nodes[0].resp).set("k", "secret", ex=1000)
+        stub = Stub(cluster.nodes[0])
+        assert stub.kv("Get", key=b"k").value == b"secret"
+        missing = stub.kv("Get", key=b"other")
+        assert [field.name for field, _ in missing.ListFields()] == ["served"], missing
+
+
+def test_a_read_of_the_past_fails_without_a_quorum():
+    with Cluster(3, flags=["--request-timeout", "1s"]) as cluster:
+        *others, node = cluster.nodes
+        client = redis.Redis(port=node.resp, decode_responses=True)
+        client.set("k", "v")
+        version = mark(node)
+        assert as_of(client, "k", version) == "v"
+        for other in others:
+            other.kill()
+        wait_for("an error", lambda: as_of(client, "k", version) not in ("v", None))
+        assert client.ping()

@@ -201,12 +201,15 @@ def test_a_client_may_write_its_whole_pipeline_before_it_reads():
 def test_old_scripts_make_room_for_new_ones():
     with Cluster(1) as cluster:
         client = connect(cluster.nodes[0])
+        library = "#!lua name=old\nredis.register_function('f', function() return 7 end)"
+        client.execute_command("FUNCTION", "LOAD", library)
         shas = [client.script_load(f"return {i} --" + "x" * 1_000_000) for i in range(45)]
         cluster.nodes[0].kill()
         cluster.nodes[0].start()
         cluster.wait_ready()
         client = connect(cluster.nodes[0])
         assert client.evalsha(shas[-1], 0) == 44 and 25 <= sum(client.script_exists(*shas)) <= 33
+        assert client.execute_command("FCALL", "f", 0) == 7
 
 
 def test_caches_leave_room_for_writes():

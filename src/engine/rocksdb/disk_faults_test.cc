@@ -181,6 +181,17 @@ TEST(FailedManifest, keeps_its_tables_when_the_compactor_looks_for_unused_ones) 
   }
 }
 
+TEST(Compactor, frees_the_same_range_again_and_again) {
+  FaultyLife life;
+  ASSERT_TRUE(life.open().ok());
+  for (int round = 0; round < 2; ++round) {
+    ASSERT_TRUE(life.write(5'000).ok());
+    const uint64_t full = life.table_bytes();
+    ASSERT_TRUE(life.erase_all().ok());
+    ASSERT_TRUE(comes_true([&] { return life.table_bytes() < full / 10; })) << round;
+  }
+}
+
 TEST(RocksLog, shows_trouble_at_the_usual_level_and_nothing_else) {
   std::vector<std::string> lines;
   log::set_writer([&](log::Level, std::string_view line) { lines.emplace_back(line); });

@@ -31,6 +31,11 @@ TEST(Parser, arrays_of_bulk_strings) {
   EXPECT_TRUE(parse_one("*-1\r\n").empty());
 }
 
+TEST(Parser, takes_a_string_of_the_greatest_length) {
+  const std::string longest(kLimits.bulk_bytes_max, 'x');
+  EXPECT_EQ(parse_one("*1\r\n$100\r\n" + longest + "\r\n"), std::vector{longest});
+}
+
 TEST(Parser, every_cut_is_incomplete) {
   const std::string request = "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5\r\nvalue\r\n";
   Parser parser(kLimits);
