@@ -4,13 +4,16 @@ include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
 
 list(TRANSFORM FLUX_CLIENT_LIBRARIES PREPEND flux_ OUTPUT_VARIABLE libraries)
-list(TRANSFORM FLUX_CLIENT_FOLDERS PREPEND src/ OUTPUT_VARIABLE folders)
 set_target_properties(flux_client_blocking PROPERTIES EXPORT_NAME client)
 install(TARGETS ${libraries} EXPORT FluxKVTargets
   ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR}/fluxkv COMPONENT client
   INCLUDES DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/fluxkv)
-install(DIRECTORY ${folders} DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/fluxkv COMPONENT client
-  FILES_MATCHING PATTERN *.h PATTERN testing EXCLUDE)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS cmake/installed-headers.txt)
+file(STRINGS cmake/installed-headers.txt headers REGEX "^[^#]")
+foreach(header IN LISTS headers)
+  cmake_path(GET header PARENT_PATH folder)
+  install(FILES src/${header} DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/fluxkv/${folder} COMPONENT client)
+endforeach()
 install(FILES examples/hello.cc examples/watch.cc
   DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/libfluxkv-client-dev/examples COMPONENT client)
 set(package_dir ${CMAKE_INSTALL_LIBDIR}/cmake/FluxKV)

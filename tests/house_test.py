@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""Checks the rules for the source tree: declared dependencies, pure cores, sizes, words. Runs in a second and prints
+"""Checks the rules for the source tree: declared dependencies, pure cores, sizes, words. Runs in seconds and prints
 every violation."""
 import hashlib
 import re
 import sys
 
+from class_sizes import class_sizes
 from project_files import NAMES, ROOT
 
 FILES = [ROOT / name for name in NAMES]
@@ -108,6 +109,54 @@ def check_sizes():
             breach(folder / "CMakeLists.txt", 1, "the folder has no README.md")
         if readme.exists() and len(readme.read_text().split("\n")) > 41:
             breach(readme, 41, "a folder's README has at most 40 lines")
+
+
+METHODS_MAX, FIELDS_MAX = 80, 40
+# The methods and fields of the classes that are too large. These numbers may only fall. raft::Core is one algorithm.
+LARGE_CLASSES = {
+    ("src/kv/state_machine.h", "StateMachine"): (180, 48),
+    ("src/node/replica/replica.h", "Replica"): (166, 80),
+    ("src/node/worker.h", "Worker"): (103, 38),
+    ("src/raft/core.h", "Core"): (155, 60),
+    ("src/server/resp/session.h", "Session"): (148, 69),
+}
+
+
+def check_classes():
+    unseen = dict(LARGE_CLASSES)
+    for name in NAMES:
+        if not name.endswith((".h", ".cc")) or name.endswith("_test.cc"):
+            continue
+        for size in class_sizes((ROOT / name).read_text()):
+            has = f"{size.name} has {size.methods} methods and {size.fields} fields"
+            listed = unseen.pop((name, size.name), None)
+            methods_max, fields_max = listed or (METHODS_MAX, FIELDS_MAX)
+            if size.methods > methods_max or size.fields > fields_max:
+                breach(ROOT / name, size.line,
+                       f"{has}, but {methods_max} and {fields_max} at most; give the feature a class of its own")
+            elif listed and size.methods <= METHODS_MAX and size.fields <= FIELDS_MAX:
+                breach(ROOT / name, size.line, f"{has}; take it off LARGE_CLASSES in tests/house_test.py")
+            elif listed and listed != (size.methods, size.fields):
+                breach(ROOT / name, size.line, f"{has}; lower its numbers in LARGE_CLASSES of tests/house_test.py")
+    for name, title in unseen:
+        breach(ROOT / name, 1, f"has no class {title}; correct LARGE_CLASSES in tests/house_test.py")
+
+
+def check_installed_headers():
+    """Checks that the client package has the headers of the releases and those that they include, and no others."""
+    path = ROOT / "cmake/installed-headers.txt"
+    listed = {line for line in path.read_text().splitlines() if not line.startswith("#")}
+    todo = {line.split()[0] for each in ROOT.glob("tests/upgrade/releases/*/headers.txt")
+            for line in each.read_text().splitlines()}
+    needed = set()
+    while todo:
+        needed.add(header := todo.pop())
+        if (ROOT / "src" / header).exists():
+            todo |= set(re.findall(r'^#include "([^"]+)"', (ROOT / "src" / header).read_text(), re.M)) - needed
+    for header in sorted(needed - listed):
+        breach(path, 1, f"lacks {header}, which a release has installed or an installed header includes")
+    for header in sorted(listed - needed):
+        breach(path, 1, f"has {header}, which no installed header needs")
 
 
 WORDS = re.compile(r"\b(TODO|FIXME|XXX|HACK)\b")
@@ -285,6 +334,8 @@ LIBS = libraries()
 check_edges(LIBS)
 check_purity()
 check_sizes()
+check_classes()
+check_installed_headers()
 check_words()
 check_old_words()
 check_names_in_comments()
