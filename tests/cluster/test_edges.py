@@ -80,4 +80,4 @@ def test_a_read_of_the_past_fails_without_a_quorum():
         for other in others:
             other.kill()
         wait_for("an error", lambda: as_of(client, "k", version) not in ("v", None))
-        assert client.ping()
+        assert "future" not in as_of(client, "k", version)
