@@ -116,7 +116,7 @@ def measure_watchers(options):
                     wait_for("the large values", lambda w=watchers: all(w.events.get(s, 80) >= 80 for s in w.streams[:STALLED]))
                     flags = ["--rate", str(options.rate), "--key-space", str(options.watchers)]
                     # The warm-up leaves out a pause of writes that often follows the large values
-                    # (docs/reference/performance.md).
+                    # (bench/results.md).
                     speed, late, _ = measure(cluster, flags, options.seconds, warmup=2)
                 rounds.append((speed, late, sum(watchers.events.values()), sum(map(bool, watchers.events.values()))))
     print(f"\n{f'{options.watchers} watchers':32}{'SETs/s':>10}{'p99 us':>8}{'ratio':>7}{'events':>9}{'got some':>10}")

@@ -67,8 +67,11 @@ def check_failures(found):
 
 
 def check_guarantees(found):
-    """Checks that each guarantee, a heading of the second level, ends with a paragraph "Held by `test`, `test`." """
-    document = "docs/reference/guarantees.md"
+    """Checks that each guarantee, a heading of the second level, has a paragraph "Held by `test`, `test`." """
+    promises, document = "docs/reference/guarantees.md", "tests/guarantees.md"
+    titles = [set(re.findall(r"^## (.*)", (ROOT / name).read_text(), re.M)) for name in (promises, document)]
+    for title in sorted(titles[0] ^ titles[1]):
+        breaches.append(f"{document}: '{title}' must be a heading both here and in {promises}")
     for section in re.split(r"^## ", (ROOT / document).read_text(), flags=re.M)[1:]:
         title = section.split("\n", 1)[0]
         held = re.search(r"^Held by (.+?)(?:\n\n|\Z)", section, re.M | re.S)

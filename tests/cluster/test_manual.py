@@ -117,7 +117,7 @@ def test_a_cluster_is_deployed():
 
 
 def test_only_a_spread_cluster_needs_transactions_over_groups():
-    """The warning of the README and of operations/deploy.md."""
+    """The warning of the README and of operations/sizing.md."""
     for flags, has_one_group in (([], True), (["--shards", "64"], False)):
         with Cluster(3, flags=["--workers", "4", *flags]) as cluster:
             client = redis.Redis(port=cluster.nodes[0].resp)
