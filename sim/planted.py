@@ -6,9 +6,9 @@ by: PROGRAM TEST" names the test that must fail instead. A line "Needs: FEATURE,
 find it.
 
   ./x sim --planted [--seeds N] [--jobs J] [--from S] [NAME...]   all bugs, or the named ones
-  sim/planted.py --check                                          whether every patch applies, is in
-                                                                  docs/internals/planted-bugs.md,
-                                                                  and names a test that exists
+  ./x sim --planted --list                                        each bug, and what finds it
+  sim/planted.py --check                                          whether every patch applies, and has a
+                                                                  line "Seeds: N" or names a test that exists
 """
 import argparse
 import os
@@ -22,7 +22,6 @@ import time
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 BUGS = ROOT / "sim" / "planted"
-TABLE = ROOT / "docs/internals/planted-bugs.md"
 WORK = ROOT / "build" / "planted"
 # git apply skips files that are not tracked, so it must not see the repository.
 ENV = dict(os.environ, GIT_CEILING_DIRECTORIES=str(WORK.parent))
@@ -51,16 +50,15 @@ def copy_tree():
 
 
 def check():
-    """Checks whether every patch applies to a copy of the files that it changes, and whether it is in the table."""
+    """Checks whether every patch applies to a copy of the files that it changes, and says what finds it."""
     failed = 0
-    table = set(re.findall(r"^\| `(\w+)` \|", TABLE.read_text(), re.M))
-    for name in sorted(table ^ {patch.stem for patch in BUGS.glob("*.patch")}):
-        failed += 1
-        print(f"{name} is in only one of {TABLE.relative_to(ROOT)} and {BUGS.relative_to(ROOT)}")
     tests = {f"{suite}.{name}" for root in ("src", "sim") for source in (ROOT / root).rglob("*_test.cc")
              for suite, name in re.findall(r"^TEST(?:_F)?\((\w+), (\w+)\)", source.read_text(), re.M)}
     for patch in sorted(BUGS.glob("*.patch")):
         test = held_by(patch)
+        if not finder_of(patch):
+            failed += 1
+            print(f"{patch.relative_to(ROOT)} has neither a line 'Seeds: N' nor 'Held by: PROGRAM TEST'")
         if test and test[1] not in tests:
             failed += 1
             print(f"{patch.relative_to(ROOT)} names {test[1]}, which does not exist")
@@ -83,6 +81,12 @@ def held_by(patch):
     """Returns the test program and the test that find the bug; None if seeds do."""
     found = re.search(r"^Held by: (\w+) ([\w.]+)$", patch.read_text(), re.M)
     return found.groups() if found else None
+
+
+def finder_of(patch):
+    """Returns the line that says what finds the bug; None if there is none."""
+    found = re.search(r"^(Seeds: \d+|Held by: .+)$", patch.read_text(), re.M)
+    return found and found.group(1)
 
 
 def build(tree, target="fluxsim"):
@@ -123,7 +127,8 @@ def turns_red(tree, program, test):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", metavar="NAME", help="bugs to plant; default: all")
-    parser.add_argument("--check", action="store_true", help="only check whether the patches apply and are in the table")
+    parser.add_argument("--check", action="store_true", help="only check whether the patches apply")
+    parser.add_argument("--list", action="store_true", help="only print each bug, and what finds it")
     parser.add_argument("--seeds", type=int, default=2000, help="largest number of seeds for each bug (2000)")
     parser.add_argument("--from", dest="first", type=int, default=1, help="the first seed (1)")
     parser.add_argument("--jobs", type=int, default=2, help="number of processes (2)")
@@ -137,6 +142,10 @@ def main():
                      + ", ".join(patch.stem for patch in patches))
     if options.names:
         patches = [patch for patch in patches if patch.stem in options.names]
+    if options.list:
+        for patch in patches:
+            print(f"{patch.stem}\n    {what(patch)}\n    {finder_of(patch)}")
+        return 0
     tree = copy_tree()
     print("the tree without a bug ...", flush=True)
     good, output = build(tree)
