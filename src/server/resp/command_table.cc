@@ -58,7 +58,7 @@ constexpr std::array kCommandTable = std::to_array<Command>({
     {"expiretime", 2, kRead, true, false, 1, 1, 1, "generic", "Returns a key's expiry as a Unix time.", cmd_expiretime},
     {"fcall", -3, kWrite, false, false, 0, 0, 0, "scripting", "Calls a function.", cmd_fcall, true},
     {"fcall_ro", -3, kWrite, false, false, 0, 0, 0, "scripting", "Calls a function that only reads.", cmd_fcall, true},
-    {"flushall", -1, kWrite, false, false, 0, 0, 0, "server", "Deletes all keys of all keyspaces but streams.",
+    {"flushall", -1, kWrite, false, false, 0, 0, 0, "server", "Deletes all keys, except in the keyspace named streams.",
      cmd_flushall},
     {"flushdb", -1, kWrite, false, false, 0, 0, 0, "server", "Deletes all keys of the keyspace.", cmd_flushdb},
     {"flux.forward", 2, kNone, true, false, 0, 0, 0, "cluster",
