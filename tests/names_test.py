@@ -33,7 +33,7 @@ def tests():
 
 def check_table(found):
     """Checks the rows: | `R01_vote_persisted_before_reply` | `src/raft/election_test.cc` | what it shows |"""
-    document = "docs/internals/edge-cases.md"
+    document = "tests/edge-cases.md"
     rows, excused = {}, set()
     for number, line in enumerate((ROOT / document).read_text().split("\n"), 1):
         row = re.match(r"\| `([RSDM]\d\d_\w+)` \| `([^`]+)` \| .+ \|$", line)
@@ -59,7 +59,7 @@ def check_table(found):
 
 def check_failures(found):
     """Checks the rows: | what is shown | `test` | `file` |"""
-    document = "docs/internals/failure-tests.md"
+    document = "tests/failure-tests.md"
     for number, line in enumerate((ROOT / document).read_text().split("\n"), 1):
         named = re.match(r"\| .+ \| `(\w+)` \| `([^`]+)` \|$", line)
         if named and named.group(2) not in found.get(named.group(1), set()):
