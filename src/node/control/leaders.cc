@@ -66,18 +66,21 @@ uint64_t Leaders::recovery() const {
 
 std::string Leaders::redirect(Slot slot) const {
   const std::shared_lock lock(mutex_);
-  const GroupId group = cluster_state_->routes->group_of(slot);
-  const auto known = leaders_.find(group);
-  // During an election, the node that should lead may be down, or may name this one.
-  const NodeId leader = known != leaders_.end() ? known->second : find(group);
+  const NodeId leader = find(cluster_state_->routes->group_of(slot));
   if (leader == kNobody || leader == self_) return {};
-  const auto has_moved = [&](const auto& routes) {
-    const GroupId earlier = routes->group_of(slot);
-    return earlier != group && earlier != kNoGroup;
-  };
-  if (std::ranges::any_of(earlier_routes_, has_moved)) return {};
   const ctrl::Node* node = cluster_state_->config->node(leader);
   return node == nullptr ? std::string() : std::string(node->record.address(api::protocol::kResp));
+}
+
+bool Leaders::is_in_transition(Slot slot) const {
+  const std::shared_lock lock(mutex_);
+  const GroupId group = cluster_state_->routes->group_of(slot);
+  // During an election, the node that should lead may be down, or may name this one.
+  if (const auto known = leaders_.find(group); known != leaders_.end() && known->second == kNobody) return true;
+  return std::ranges::any_of(earlier_routes_, [&](const auto& routes) {
+    const GroupId earlier = routes->group_of(slot);
+    return earlier != group && earlier != kNoGroup;
+  });
 }
 
 }  // namespace flux::node

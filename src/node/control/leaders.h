@@ -36,6 +36,7 @@ class Leaders final : public api::SlotOwners, public api::ClusterMap {
   std::string encoded_topology() const override;
   uint64_t recovery() const override;
   std::string redirect(Slot slot) const override;
+  bool is_in_transition(Slot slot) const override;
 
  private:
   NodeId find(GroupId group) const;

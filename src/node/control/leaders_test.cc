@@ -30,30 +30,32 @@ class LeadersOfNodeOne : public ::testing::Test {
   Leaders leaders{self};
 };
 
-TEST_F(LeadersOfNodeOne, keeps_taking_a_slot_until_its_move_has_spread) {
+TEST_F(LeadersOfNodeOne, a_slot_is_in_transition_until_its_moves_have_spread) {
   ASSERT_TRUE(leaders.set_cluster_state(with_owner(1)));
+  EXPECT_FALSE(leaders.is_in_transition(kSlot));
   leaders.forget_oldest_routes();
   ASSERT_TRUE(leaders.set_cluster_state(with_owner(2)));
   const ClusterStatePtr newest = with_owner(3);
   ASSERT_TRUE(leaders.set_cluster_state(newest));
   ASSERT_FALSE(leaders.set_cluster_state(newest));
-  EXPECT_EQ(leaders.redirect(kSlot), "");
-  leaders.forget_oldest_routes();
-  EXPECT_EQ(leaders.redirect(kSlot), "");
-  leaders.forget_oldest_routes();
-  EXPECT_EQ(leaders.redirect(kSlot), "n3");
+  EXPECT_EQ(leaders.redirect(kSlot), "n3") << "scans and events need one master for each slot";
+  for (int move = 0; move < 2; ++move) {
+    EXPECT_TRUE(leaders.is_in_transition(kSlot));
+    leaders.forget_oldest_routes();
+  }
+  EXPECT_FALSE(leaders.is_in_transition(kSlot));
 }
 
-TEST_F(LeadersOfNodeOne, names_no_node_while_its_replica_knows_no_leader) {
+TEST_F(LeadersOfNodeOne, a_slot_is_in_transition_while_the_replica_knows_no_leader) {
   ASSERT_TRUE(leaders.set_cluster_state(with_owner(2)));
-  EXPECT_EQ(leaders.redirect(kSlot), "n2");
   leaders.set_leader(GroupId(2), NodeId(3));
   EXPECT_EQ(leaders.redirect(kSlot), "n3");
+  EXPECT_FALSE(leaders.is_in_transition(kSlot));
   leaders.set_leader(GroupId(2), kNobody);
-  EXPECT_EQ(leaders.redirect(kSlot), "");
-  EXPECT_EQ(leaders.leader_of(GroupId(2)), NodeId(2));
-  leaders.forget_replica(GroupId(2));
   EXPECT_EQ(leaders.redirect(kSlot), "n2");
+  EXPECT_TRUE(leaders.is_in_transition(kSlot));
+  leaders.forget_replica(GroupId(2));
+  EXPECT_FALSE(leaders.is_in_transition(kSlot));
 }
 
 }  // namespace

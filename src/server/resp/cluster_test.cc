@@ -26,7 +26,9 @@ class FakeOwners final : public api::SlotOwners {
     const auto it = elsewhere.find(slot);
     return it == elsewhere.end() ? "" : it->second;
   }
+  bool is_in_transition(Slot slot) const override { return slot == in_transition; }
   std::map<Slot, std::string> elsewhere;
+  std::optional<Slot> in_transition;
 };
 
 class ClusterTest : public ::testing::Test {
@@ -186,6 +188,13 @@ TEST_F(ClusterTest, a_key_that_is_led_elsewhere_is_moved) {
   EXPECT_EQ(answer("SET here 1\r\n"), "+OK\r\n");
   EXPECT_EQ(answer("PING\r\nDBSIZE x\r\n"), "+PONG\r\n-ERR wrong number of arguments for 'dbsize' command\r\n");
   EXPECT_EQ(answer("GET\r\n"), "-ERR wrong number of arguments for 'get' command\r\n");
+}
+
+TEST_F(ClusterTest, a_slot_in_transition_is_served_anywhere) {
+  owners = &known;
+  known.elsewhere[Slot(12182)] = "h2:7002";
+  known.in_transition = Slot(12182);
+  EXPECT_EQ(answer("SET foo 1\r\n"), "+OK\r\n");
 }
 
 TEST_F(ClusterTest, redirections_keep_their_place_in_a_pipeline) {

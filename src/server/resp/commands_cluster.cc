@@ -274,7 +274,8 @@ std::string redirection(const api::SlotOwners& owners, const Command& command, A
   }
   if (!slot || served == Served::kAnywhere) return "";
   const std::string address = owners.redirect(*slot);
-  return address.empty() ? "" : fmt::format("MOVED {} {}", *slot, bare_address(address));
+  if (address.empty() || owners.is_in_transition(*slot)) return "";
+  return fmt::format("MOVED {} {}", *slot, bare_address(address));
 }
 
 void cmd_asking(Session& session, Arguments) {
