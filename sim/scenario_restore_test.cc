@@ -440,6 +440,17 @@ TEST_F(UndoAfterTheAgentHasEnded, is_not_misled_by_a_slow_clock) {
   EXPECT_TRUE(backup::restore(*repository, site->target, plan).value().is_partial);
 }
 
+TEST_F(UndoAfterTheAgentHasEnded, is_not_misled_by_a_slow_clock_if_no_cut_succeeds) {
+  flush_all();
+  site->connection.before = [](std::string_view request) {
+    const Result<api::BackupCall> call = read_fields<api::BackupCall>(request, "");
+    return call.ok() && std::holds_alternative<api::TakeCut>(*call) ? Status(ErrorCode::kUnavailable, "no") : Status();
+  };
+  const backup::RestorePlan plan =
+      backup::plan_restore(*repository, site->target, live({.until_flush = true}), now() - 60'000).value();
+  EXPECT_TRUE(plan.may_lack_flush);
+}
+
 TEST_F(UndoAfterTheAgentHasEnded, takes_no_single_backup_for_the_log_before_it) {
   flush_all();
   create();

@@ -40,7 +40,7 @@ class Restoration {
     FLUX_TRY(const ctrl::State state, target_.state());
     FLUX_RETURN_IF_ERROR(choose_keyspaces(state));
     if (plan_.cut.is_torn && !options_.group) note_missing_ranges();
-    result_.is_partial = options_.until_flush && (may_lack_keys() || may_lack_newer_flush(state));
+    if (options_.until_flush) judge_flushes(state);
     FLUX_RETURN_IF_ERROR(refuse_repeated_values());
     FLUX_RETURN_IF_ERROR(prepare_kept_keys());
     if (options_.is_whole) {
@@ -89,28 +89,37 @@ class Restoration {
   }
 
   bool is_wanted(const ctrl::Keyspace& keyspace) const {
-    return options_.keyspace.empty() ? !is_of_streams(keyspace) : &keyspace == transfers_[0].source;
+    return options_.keyspace.empty() ? !is_of_streams(keyspace) : keyspace.name == transfers_[0].source->name;
   }
 
   // The stored log lacks the first entries of a new group and the last ones of a removed one. So a FLUSHDB has left a
-  // trace for sure only if its keyspace has had a shard in a group that has lasted.
-  bool may_lack_newer_flush(const ctrl::State& state) const {
-    if (plan_.may_lack_flush) return true;
+  // trace for sure only if its keyspace has had a shard in a group that has lasted. Returns a keyspace that has not.
+  const ctrl::Keyspace* untraced_keyspace(const ctrl::State& state) const {
     const Progress& progress = plan_.inventory.progress;
-    if (options_.at || progress.timeline != plan_.cut.timeline) return false;
+    if (options_.at || progress.timeline != plan_.cut.timeline) return nullptr;
     std::set<GroupId> lasting;
     for (const auto& [life, last] : plan_.cut.last) {
       if (progress.tails.contains(life)) lasting.insert(life.group);
     }
-    const auto leaves_trace = [&](const ctrl::Keyspace& keyspace) {
-      return std::ranges::any_of(keyspace.shards, [&](const auto& shard) { return lasting.contains(shard.group); });
-    };
+    const auto has_lasted = [&](const auto& shard) { return lasting.contains(shard.group); };
     const bool is_same_cluster = state.upkeep.timeline() == progress.timeline;
-    return std::ranges::any_of(source_.keyspaces, [&](const auto& each) {
-      const ctrl::Keyspace& earlier = each.second;
-      const ctrl::Keyspace* const present = is_same_cluster ? state.config().keyspace(earlier.name) : nullptr;
-      return is_wanted(earlier) && (!leaves_trace(earlier) || (present != nullptr && !leaves_trace(*present)));
-    });
+    for (const ctrl::Config* const config : {&source_, is_same_cluster ? &state.config() : &source_}) {
+      for (const auto& [id, keyspace] : config->keyspaces) {
+        if (is_wanted(keyspace) && std::ranges::none_of(keyspace.shards, has_lasted)) return &keyspace;
+      }
+    }
+    return nullptr;
+  }
+
+  void judge_flushes(const ctrl::State& state) {
+    result_.is_partial = plan_.may_lack_flush || may_lack_keys();
+    const ctrl::Keyspace* const untraced = result_.is_partial ? nullptr : untraced_keyspace(state);
+    if (untraced == nullptr) return;
+    result_.is_partial = true;
+    result_.notes.push_back(
+        fmt::format("The groups of the keyspace {} have come or gone since this flush, so the log may lack a later "
+                    "FLUSHDB of it. If there was none, no key is missing.",
+                    untraced->name));
   }
 
   bool may_lack_keys() const {

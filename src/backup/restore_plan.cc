@@ -60,11 +60,13 @@ bool lacks_time(const RestorePlan& plan, const ctrl::State& state, const api::Ba
 // The stored log has the cluster's times. By a slow clock, it would seem to reach the present too early.
 Result<WallMillis> later_clock(const Repository& repository, const Target& target, WallMillis now) {
   FLUX_TRY(const ctrl::State state, target.state(kFirstCallPatience));
-  const api::BackupReport* const report = report_of(repository, state);
   // A cluster without a timeline would begin one with the cut.
   if (state.upkeep.timelines.empty()) return now;
   const Result<api::Cut> cut = target.connection().ask<api::Cut>(api::Tool::kBackup, api::BackupCall(api::TakeCut{}));
-  return std::max(now, cut.ok() ? cut->time : report != nullptr ? report->reported : now);
+  if (cut.ok()) return std::max(now, cut->time);
+  // Then the present is only known to lie beyond all that the agent has stored, or is about to store.
+  FLUX_TRY(const Inventory inventory, read_inventory(repository));
+  return std::max(now, logged_until(inventory, report_of(repository, state)) + kCutUnderWayMs);
 }
 
 // Reads the inventory, once a running agent has stored what the options ask for.
