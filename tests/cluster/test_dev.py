@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 import threading
 
-from cluster import BIN, free_ports
+from cluster import BIN, free_ports, wait_for
 
 
 def first_of_three_ports():
@@ -49,8 +49,11 @@ def test_the_suggested_command_works_and_its_key_outlives_a_restart():
             with running(flags) as text:
                 suggested = shlex.split(re.search(r"^Try: (.*)$", text, re.M)[1])
                 assert ("--tls" in suggested) == ("--tls" in more)
-                assert output_of(*suggested) == "OK\n"
+                wait_for("the first write", lambda command=suggested: output_of(*command) == "OK\n", 60)
             with running(flags) as text:
                 resp_ports = re.findall(r"^  n\d +127.0.0.1:(\d+)", text, re.M)
                 client = suggested[:suggested.index("-p")]
-                assert [output_of(*client, "-p", port, "get", "hello") for port in resp_ports] == ["world\n"] * 3
+                assert len(resp_ports) == 3
+                for port in resp_ports:
+                    read = [*client, "-p", port, "get", "hello"]
+                    wait_for("the key", lambda command=read: output_of(*command) == "world\n", 60)

@@ -71,7 +71,7 @@ def test_a_missing_key_has_nothing_of_the_answer_before():
 
 
 def test_a_read_of_the_past_fails_without_a_quorum():
-    with Cluster(3, flags=["--request-timeout", "1s"]) as cluster:
+    with Cluster(3) as cluster:
         *others, node = cluster.nodes
         client = redis.Redis(port=node.resp, decode_responses=True)
         client.set("k", "v")
@@ -79,5 +79,5 @@ def test_a_read_of_the_past_fails_without_a_quorum():
         assert as_of(client, "k", version) == "v"
         for other in others:
             other.kill()
-        wait_for("an error", lambda: as_of(client, "k", version) not in ("v", None))
-        assert "future" not in as_of(client, "k", version)
+        answer = as_of(client, "k", version)
+        assert answer not in ("v", None) and "future" not in answer, answer

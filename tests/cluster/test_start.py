@@ -12,8 +12,8 @@ from test_dev import first_of_three_ports
 
 
 def test_the_steps_of_start():
-    firsts = {hundreds: first_of_three_ports() for hundreds in ("638", "736", "738", "838")}
-    page = re.sub(r"\b(638|736|738|838)(\d)\b", lambda port: str(firsts[port[1]] + int(port[2]) - 1),
+    firsts = {hundreds: first_of_three_ports() for hundreds in ("639", "735", "739", "839")}
+    page = re.sub(r"\b(639|735|739|839)(\d)\b", lambda port: str(firsts[port[1]] + int(port[2]) - 1),
                   (ROOT / "docs/start.md").read_text())
     script, shown = [], []
     with tempfile.TemporaryDirectory() as folder:
