@@ -329,8 +329,12 @@ class LuaEngine final : public api::ScriptEngine {
   Status run(const api::Script& script, api::ScriptStore& store, api::CommandResult& result) override {
     const Result<AskedScript> request = read_script(script);
     if (!request.ok() || request->text.size() > kScriptBytesMax) return invalid_argument("the script is malformed");
-    const access::AccountPtr account =
-        access_ != nullptr ? access_->table()->find(script.user) : access::open_account();
+    const std::shared_ptr<const access::UserTable> users = access_ != nullptr ? access_->table() : nullptr;
+    // A node that has just joined lets in nobody. The script would take that for the answers of its commands.
+    if (users != nullptr && users->revision() == 0 && !users->find(api::kDefaultUser)->rules().on) {
+      return {ErrorCode::kUnavailable, "the leader has just joined the cluster, and does not know its users yet"};
+    }
+    const access::AccountPtr account = users != nullptr ? users->find(script.user) : access::open_account();
     if (account == nullptr) return {ErrorCode::kPermissionDenied, "the leader does not know the user of the script"};
     const Result<lua::Shebang> shebang = flags_of(*request);
     const int protocol = request->is_resp3 ? 3 : 2;
