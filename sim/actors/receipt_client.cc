@@ -39,7 +39,8 @@ class ReceiptClient final : public Actor {
                              {"client", "position"},
                              {"wait", std::to_string(rng_.between(1, 4)), std::to_string(rng_.between(1, 200))}});
     if (std::ranges::any_of(replies, [](const RespReply& each) { return is_error(each); })) return;
-    for (const api::Position& position : server::ReadLevel::parse("session=" + replies[1].text).value().after) {
+    const server::ReadLevel level = server::ReadLevel::parse("session=" + replies[1].text).value();
+    for (const api::Position& position : level.after) {
       // Cluster version 1 cannot count.
       if (position.config != ConfigNum()) check_copies(position, std::stoull(replies[2].text));
     }
