@@ -22,6 +22,13 @@ constexpr size_t kTriesOfSource = 2;
 // replica the group may have no quorum, and then the others never learn of its newest commits.
 constexpr size_t kRefusalsOfNewestMax = 8;
 constexpr Micros kRepairAskPauseLong = Millis(2'000);
+constexpr std::string_view kSourceIsNotTrusted = "this replica is not trusted; see 'fluxctl scrub status'";
+
+// Whether the source may refuse only because it has not learned of the newest commits of the group. The verdicts are
+// among those of group 0. Sources of release 0.2 tell their reason by its text alone.
+bool may_lack_commits(GroupId group, const Status& refusal) {
+  return refusal.message() == kSourceLags || (group == kControlGroup && refusal.message() == kSourceIsNotTrusted);
+}
 
 Replica* replica_of(Worker& worker, GroupId group, ConfigNum born) {
   Replica* const replica = worker.find(group);
@@ -76,7 +83,7 @@ class Service final : public UpkeepService {
     if (!call.ok()) return done(call.status());
     // The verdict that the caller knows may be old: its controller has stopped if it repairs group 0.
     if (std::holds_alternative<SendState>(call->what) && (verdict_on(call->group) || awaits_operator(call->group)))
-      return done(Status(ErrorCode::kUnavailable, "this replica is not trusted; see 'fluxctl scrub status'"));
+      return done(Status(ErrorCode::kUnavailable, std::string(kSourceIsNotTrusted)));
     Worker& owner = parts_.workers.owner(call->group);
     owner.loop().post([&owner, from, what = *call, back = parts_.back_home(std::move(done))]() mutable {
       answer_call(owner, from, what, std::move(back));
@@ -234,7 +241,7 @@ class Service final : public UpkeepService {
          [this, group, source, &task](const Result<std::string>& answer) {
            pause(task);
            if (answer.ok()) return;
-           if (task.refusals > kRefusalsOfNewestMax && answer.status().message() == kSourceLags)
+           if (task.refusals > kRefusalsOfNewestMax && may_lack_commits(group, answer.status()))
              resume(group, task.born);
            // Rarely, because the only source may be away for long.
            if (++task.refusals > kTriesOfSource && std::has_single_bit(task.refusals)) {
