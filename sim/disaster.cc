@@ -61,6 +61,7 @@ bool Disaster::recover(backup::RecoveryOptions options) {
   // The controller's log may name groups that no survivor had heard of.
   const bool lacks_group = report.status().message().find("--drop-group") != std::string::npos;
   if (lacks_group && !std::exchange(is_repeated_, true)) return recover(std::move(options));
+  if (leave_out_removed(report.status(), options)) return !options.endpoints.empty() && recover(std::move(options));
   const bool has_all_standbys = options.promotes && options.drop.empty() && !has_lost_standby_;
   if (report.status().code() == ErrorCode::kDataLoss && cluster_.may_have_lost() && !has_all_standbys) {
     FLUX_PROBE("act: a recovery finds that the groups contradict each other");
@@ -71,6 +72,21 @@ bool Disaster::recover(backup::RecoveryOptions options) {
   if (may_lose_writes(*report) && !cluster_.may_have_lost())
     cluster_.report("a recovery loses writes, and has not said so before");
   note(*report);
+  return true;
+}
+
+bool Disaster::leave_out_removed(const Status& failure, backup::RecoveryOptions& options) {
+  const auto removed = std::ranges::find_if(options.endpoints, [&](const env::Address& each) {
+    return failure.message().starts_with(fmt::format("'{}' was removed", Cluster::name_of(each.port)));
+  });
+  if (removed == options.endpoints.end()) return false;
+  const size_t host = removed->port;
+  stage_.world.say("n{} is stopped, because it was removed", host + 1);
+  cluster_.kill(host);
+  lost_.insert(host);
+  options.endpoints.erase(removed);
+  options.keep.erase(Cluster::name_of(host));
+  if (options.keep.empty() && !options.endpoints.empty()) options.keep = {Cluster::name_of(options.endpoints[0].port)};
   return true;
 }
 

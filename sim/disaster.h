@@ -28,6 +28,8 @@ class Disaster {
   // Starts the tool, and lets it drop the groups without a survivor.
   Result<backup::RecoveryReport> examine(backup::RecoveryOptions& options);
   bool recover(backup::RecoveryOptions options);
+  // Stops the survivor that the tool calls removed, as it advises. Returns false if the failure is another one.
+  bool leave_out_removed(const Status& failure, backup::RecoveryOptions& options);
   std::unique_ptr<backup::Connection> dial(const env::Address& endpoint);
   void begin_moves();
   void fall_apart();

@@ -367,6 +367,21 @@ TEST(Recovery, another_survivor_is_lost_meanwhile) {
   }
 }
 
+TEST(Recovery, a_survivor_whose_removal_was_under_way_is_left_out) {
+  Nodes nodes(1, 3);
+  write_keys(nodes);
+  const size_t added = nodes.join(0);
+  wait_quiet(nodes);
+  nodes.make_leader(0, kControlGroup);
+  lose(nodes, {1, 2});
+  nodes.begin_change(0, api::RemoveNode{nodes.id(added)});
+  nodes.pass(Millis(3'000));
+  ASSERT_THAT(outcome(recover(nodes, {0, added})), HasSubstr("'n4' was removed from the cluster. Stop it"));
+  lose(nodes, {added});
+  ASSERT_EQ(outcome(recover(nodes, {0})), "serves");
+  expect_whole(nodes, {0});
+}
+
 TEST(Recovery, works_before_an_upgrade_is_finalized) {
   bool is_old = true;
   Nodes nodes(1, 3, [&](size_t, node::NodeOptions& options) {

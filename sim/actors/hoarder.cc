@@ -20,8 +20,17 @@ class Hoarder final : public Actor {
            [this] { return change(api::CreateKeyspace{.name = kHoardKeyspace, .shards = 2}).ok(); });
     const double small_share = rng_.chance(0.7) ? 1 : 0.5;
     for (size_t host = 0; host < cluster_.hosts(); ++host) {
-      if (rng_.chance(small_share)) cluster_.fs(host).set_capacity(capacity_ + rng_.below(room_ / 10));
+      if (rng_.chance(small_share) && !is_installing(host))
+        cluster_.fs(host).set_capacity(capacity_ + rng_.below(room_ / 10));
     }
+  }
+
+  // A disk that shrinks may be full at once, and RocksDB does not outlive that while it takes in a snapshot.
+  bool is_installing(size_t host) {
+    return std::ranges::any_of(cluster_.all_groups(), [&](GroupId group) {
+      const node::Replica* const replica = cluster_.replica(host, group);
+      return replica != nullptr && replica->install().has_value();
+    });
   }
 
   void step() override {

@@ -205,7 +205,9 @@ Status Recovery::check_options() const {
   for (const NodeSurvey& survey : surveys_) {
     const ctrl::Node* const known = state_.config().node(survey.id);
     if (known == nullptr || known->state != ctrl::NodeState::kRemoved) continue;
-    return {ErrorCode::kPrecondition, fmt::format("'{}' was removed from the cluster; do not keep it", survey.name)};
+    // The removal may have been among the entries that only the recovery has committed.
+    return {ErrorCode::kPrecondition,
+            fmt::format("'{}' was removed from the cluster. Stop it, and repeat the command without it", survey.name)};
   }
   // A survivor may have started its replica of a new group since the recovery began. That group is kept.
   if (node::has_open_fence(surveys_)) return {};
