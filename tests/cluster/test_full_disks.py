@@ -32,21 +32,34 @@ def refusal(client, *command):
     return None
 
 
-def fill(client):
+def fill(cluster, client):
     """Pushes jobs that cannot be compressed, until that is refused for good. Returns their number."""
     def is_refused():
         return refusal(client, "RPUSH", "queue", *(os.urandom(JOB) for _ in range(16)))
 
     for _ in range(2_000):
-        if is_refused() and stays_refused(is_refused):
+        if is_refused() and stays_refused(cluster, is_refused):
             return client.llen("queue")
     raise AssertionError("the disk never filled")
 
 
-def stays_refused(is_refused):
-    with contextlib.suppress(AssertionError):
-        return not wait_for("room", lambda: not is_refused(), 1)
-    return is_refused()
+def files_of(cluster):
+    """Returns the sizes of the nodes' tables, snapshots and segments, or None if one vanishes meanwhile."""
+    with contextlib.suppress(FileNotFoundError):
+        return {path: path.stat().st_size for node in cluster.nodes for path in node.data.rglob("*")
+                if not path.name.startswith("LOG")}
+    return None
+
+
+def stays_refused(cluster, is_refused):
+    """Whether the refusal outlasts the compactions and snapshots, which take room only while they run."""
+    for _ in range(60):
+        before = files_of(cluster)
+        with contextlib.suppress(AssertionError):
+            return not wait_for("room", lambda: not is_refused(), 1.5)
+        if before is not None and before == files_of(cluster):
+            return is_refused()
+    raise AssertionError("the files of a full node never stop changing")
 
 
 def restart(cluster):
@@ -59,7 +72,7 @@ def restart(cluster):
 
 def check_way_out(cluster, client):
     client.mset({"kept": 1, "unacked": 1})
-    jobs = fill(client)
+    jobs = fill(cluster, client)
     assert jobs * JOB > 50 * MIB, jobs
     assert "disk" in cluster.ctl("doctor", ok=False) + cluster.ctl("status")
     assert any("fluxkv_wal_full 1" in http("GET", node.http, "/metrics")[1] for node in cluster.nodes)
@@ -74,7 +87,7 @@ def check_way_out(cluster, client):
         assert len(client.lpop("queue")) == JOB
     wait_for("room after pops", lambda: not refusal(client, "SET", "after", 1), 30)
     # While RocksDB compacts, a refusal can last longer than fill() waits.
-    wait_for("the room of the popped jobs", lambda: fill(client) > jobs * 0.7, 60)
+    wait_for("the room of the popped jobs", lambda: fill(cluster, client) > jobs * 0.7, 60)
     assert client.flushall()
     wait_for("room after a flush", lambda: not refusal(client, "SET", "after", 2), 30)
 
@@ -90,11 +103,11 @@ def test_a_queue_fills_the_disk_under_rocksdb():
 
 
 def test_more_groups_need_a_smaller_reserve():
-    with small_disks("memory", 300, groups=4) as (_, client):
+    with small_disks("memory", 300, groups=4) as (cluster, client):
         def is_refused():
             return refusal(client, "MSET", *(word for _ in range(16) for word in (os.urandom(8), os.urandom(JOB))))
 
-        assert any(is_refused() and stays_refused(is_refused) for _ in range(300))
+        assert any(is_refused() and stays_refused(cluster, is_refused) for _ in range(300))
         assert 100 * MIB < client.dbsize() * JOB < 140 * MIB
         keys = client.keys()[:2]
         assert refusal(client, "EVAL", "redis.call('DEL', KEYS[1]) redis.call('SET', KEYS[2], 1)", 2, *keys)
@@ -104,7 +117,7 @@ def test_more_groups_need_a_smaller_reserve():
 def test_a_large_disk_does_not_overrun_a_quorum_of_small_ones():
     with small_disks("memory", 3_000, 250, 250) as (cluster, client):
         cluster.ctl("transfer-leader", "--group", "1", "--to", "n1")
-        fill(client)
+        fill(cluster, client)
         assert client.delete("queue")
         wait_for("room", lambda: not refusal(client, "SET", "after", 1), 30)
 
@@ -118,14 +131,14 @@ def test_a_large_disk_does_not_overrun_the_standby_that_it_waits_for():
         standby.start()
         cluster.ctl("replication", "status", "--wait")
         cluster.ctl("replication", "mode", "semi")
-        fill(client)
+        fill(cluster, client)
         assert client.delete("queue")
         wait_for("room", lambda: not refusal(client, "SET", "after", 1), 30)
 
 
 def test_a_disk_below_the_reserve_is_named():
     with small_disks("memory", 140) as (cluster, client):
-        fill(client)
+        fill(cluster, client)
         wait_for("the error", lambda: "smaller than the reserve" in cluster.nodes[0].log.read_text())
 
 
