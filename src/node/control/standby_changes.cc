@@ -100,7 +100,9 @@ bool has_fresh_answers(const ctrl::SwitchOver& action, const raft::Core& leader,
          std::ranges::none_of(leader.peers(now), is_late);
 }
 
-void add_switchover(const ctrl::SwitchOver& action, const raft::Core& leader, const ClusterState& cluster_state,
+// Returns whether the exchange would leave the mode without a standby. That takes a promotion of the group's voters
+// together with its standbys, which may follow a switchover that got stuck.
+bool add_switchover(const ctrl::SwitchOver& action, const raft::Core& leader, const ClusterState& cluster_state,
                     MonoTime now, StandbyWork& work) {
   const std::set<NodeId>& voters = action.exchange.voters;
   const raft::Membership& membership = leader.membership();
@@ -108,17 +110,22 @@ void add_switchover(const ctrl::SwitchOver& action, const raft::Core& leader, co
   const auto behind = std::ranges::find_if_not(voters, [&](NodeId node) { return ready.contains(node); });
   const ctrl::Step& known = cluster_state.plans.at(action.plan).steps.at(action.step);
   ctrl::ReportProgress report{.plan = action.plan, .step = action.step, .phase = known.phase};
+  const raft::ConfigChange exchange = switch_to(voters, membership, ready);
+  const bool lacks_standby = action.is_due && exchange.rule->binds() && exchange.rule->standbys.empty();
   if (action.is_due && std::ranges::equal(membership.voters, voters)) {
     if (action.exchange.group == kControlGroup) report.phase = ctrl::StepPhase::kDone;
   } else if (behind != voters.end()) {
     report.reason = fmt::format("node {} has not caught up; see 'fluxctl replication status'", *behind);
     if (!action.is_due) report.phase = ctrl::StepPhase::kCopying;
+  } else if (lacks_standby) {
+    report.reason = "the mode needs another standby; start one, or run 'fluxctl replication mode async --force'";
   } else if (action.is_due) {
-    work.change = switch_to(voters, membership, ready);
+    work.change = exchange;
   } else if (action.exchange.group != kControlGroup || has_fresh_answers(action, leader, cluster_state, now)) {
     report.phase = ctrl::StepPhase::kReady;
   }
   if (report.phase != known.phase || report.reason != known.reason) work.report = std::move(report);
+  return lacks_standby;
 }
 
 }  // namespace
@@ -166,16 +173,18 @@ StandbyWork next_standby_work(const raft::Core& leader, GroupId group, const Clu
   const raft::Membership& membership = leader.membership();
   StandbyWork work;
   if (!topology.is_in_use() && membership.rule == raft::CommitRule()) return work;
+  bool lacks_standby = false;
   for (const ctrl::Action& action : cluster_state.actions) {
     const auto* over = std::get_if<ctrl::SwitchOver>(&action);
-    if (over != nullptr && over->exchange.group == group) add_switchover(*over, leader, cluster_state, now, work);
+    if (over == nullptr || over->exchange.group != group) continue;
+    lacks_standby = add_switchover(*over, leader, cluster_state, now, work);
   }
   const auto switches = [&](const ctrl::Step& step) {
     return std::holds_alternative<ctrl::SwitchVoters>(step.task) && step.touches(group) &&
            step.phase == ctrl::StepPhase::kSettling;
   };
   work.is_switching = cluster_state.open_step(switches).step != nullptr;
-  if (work.is_switching || topology.mode_revision < membership.rule.revision) return work;
+  if ((work.is_switching && !lacks_standby) || topology.mode_revision < membership.rule.revision) return work;
   if (std::optional<raft::CommitRule> rule = next_rule(leader, group, cluster_state, now)) {
     work.change = {.steps = {}, .context = {}, .rule = std::move(rule)};
   } else if (std::vector<raft::ConfigStep> steps = learner_steps(membership, group, cluster_state); !steps.empty()) {
