@@ -58,7 +58,7 @@ std::string snapshot_bytes(Nodes& nodes, size_t i, GroupId id = kDataGroup) {
   EXPECT_TRUE(fs.create_dirs("dir").ok());
   std::string meta;
   Encoder encoder(meta);
-  raft::encode(encoder, nodes.replica(i, id).snapshot_meta());
+  raft::encode(encoder, *nodes.replica(i, id).snapshot_meta());
   EXPECT_TRUE(engine::save_snapshot(*nodes.replica(i, id).engine().snapshot(), fs, "dir", "file", meta).ok());
   return fs.contents("dir/file");
 }

@@ -222,9 +222,9 @@ void Worker::save_snapshots(GroupId first, api::AdminDone done) {
 }
 
 void Worker::take_snapshot(Replica& replica, SnapshotDone done, LogLength log) {
-  // A replica that has stopped may have applied only a part of an entry, and its engine may hold that part.
   if (!replica.running()) return done(Status(ErrorCode::kUnavailable, "the replica has stopped"));
-  if (replica.install()) return done(Status(ErrorCode::kUnavailable, "the replica is installing a snapshot"));
+  const std::optional<raft::SnapshotMeta> present = replica.snapshot_meta();
+  if (!present) return done(Status(ErrorCode::kUnavailable, "the replica is installing a snapshot"));
   if (saving_.contains(replica.id())) {
     return done(Status(ErrorCode::kOverloaded, "another snapshot of the group is being taken"));
   }
@@ -238,7 +238,7 @@ void Worker::take_snapshot(Replica& replica, SnapshotDone done, LogLength log) {
   };
   auto save = std::make_shared<Save>();
   save->snapshot = replica.engine().snapshot();
-  const raft::SnapshotMeta meta = replica.snapshot_meta();
+  const raft::SnapshotMeta meta = *present;
   log::info("group {}: taking a snapshot at {}", replica.id(), meta.last);
   shared_.world.background.submit(
       loop_, [this, save, meta, id = replica.id()] { save->saved = shared_.snapshots.save(id, *save->snapshot, meta); },

@@ -265,8 +265,13 @@ class Replica final : public raft::LogReader, public TxnReplica {
   // The log up to here is not needed by any backup, or any follower that answers or is waited for. Of a follower that
   // receives a snapshot, what the log has.
   Index followers_have() const;
-  // Describes a snapshot of the present state.
-  raft::SnapshotMeta snapshot_meta() const { return core_->snapshot_meta(state_machine_.applied().index); }
+  // Describes a snapshot of the present state. There is none after a halt, which may leave a part of an entry in the
+  // engine, or until an installed snapshot is known to the log and the core.
+  std::optional<raft::SnapshotMeta> snapshot_meta() const {
+    const Index applied = state_machine_.applied().index;
+    if (!running() || install_ || applied > core_->applied_index()) return std::nullopt;
+    return core_->snapshot_meta(applied);
+  }
   // Call this when a snapshot up to `last` is durable. Removes the log up to there, except for entries that followers
   // may still need. `log` decides which.
   void snapshot_saved(EntryId last, LogLength log);

@@ -60,7 +60,7 @@ void OpenBases::open_when_ready(const api::OpenBase& call, const BasePtr& base, 
   }
   const Index applied = replica->state_machine().applied().index;
   if (replica->is_readable() && applied >= call.at_least && applied == replica->core().applied_index()) {
-    const raft::SnapshotMeta meta = replica->snapshot_meta();
+    const raft::SnapshotMeta meta = *replica->snapshot_meta();
     base->bytes = std::make_unique<SnapshotBytes>(replica->engine().snapshot(), meta);
     api::OpenedBase opened{.node = parts_.shared.identity.node, .last = meta.last};
     for (const engine::Family family : engine::kFamilies) {

@@ -86,12 +86,13 @@ Result<RepairProgress> Repairs::advance(Replica& replica, Index checked) {
 }
 
 void Repairs::stop(Replica& replica, Index checked) {
-  if (!replica.running()) return forget(replica.id());
+  const std::optional<raft::SnapshotMeta> present = replica.snapshot_meta();
+  if (!present) return forget(replica.id());  // the next advance() begins anew
   // A replica that has stopped cuts its log no more, so the log continues every state from its last snapshot on.
   *find(replica.id()) = {.stage = Stage::kStopped,
                          .index_min = std::max(checked, replica.last_snapshot().index),
                          .applied = replica.state_machine().applied().index,
-                         .membership = replica.snapshot_meta().membership};
+                         .membership = present->membership};
   replica.stop_for_repair(
       {ErrorCode::kDataLoss,
        fmt::format("the state differed from that of other replicas at index {}, and is being replaced", checked)});
