@@ -38,20 +38,17 @@ struct FeedWatcher::Guest {
 
 FeedWatcher::FeedWatcher(World& world, Cluster& cluster, Rng rng) : world_(world), cluster_(cluster), rng_(rng) {}
 
-FeedWatcher::~FeedWatcher() { *alive_ = false; }
+FeedWatcher::~FeedWatcher() { lifetime_.end(); }
 
 void FeedWatcher::visit() {
-  world_.after(kVisitEvery, [this, alive = alive_] {
-    if (*alive) visit();
-  });
+  world_.after(kVisitEvery, lifetime_.guard([this] { visit(); }));
   // A node that was removed, or is cut off, sends nothing more.
   const bool is_stuck = world_.now() - heard_ > kSilenceMax;
   const bool moves_on = is_stuck || (!is_finishing_ && rng_.chance(0.05));
   if (guest_.lock() != nullptr && !moves_on) return;
   const size_t host = rng_.below(cluster_.hosts());
   if (!cluster_.up(host)) return;
-  world_.at(world_.now(), cluster_.loop(host), [this, alive = alive_, host] {
-    if (!*alive) return;
+  world_.at(world_.now(), cluster_.loop(host), lifetime_.guard([this, host] {
     if (!cluster_.node(host).admin(0).has_feed({})) return begin_feed(host);
     if (const std::shared_ptr<Guest> former = guest_.lock()) cluster_.end_guest(former.get());
     const auto guest = std::make_shared<Guest>(*this, host, resolved_);
@@ -59,7 +56,7 @@ void FeedWatcher::visit() {
     world_.say("follows the feed after {}", to_string(resolved_.value_or(Version())));
     heard_ = world_.now();
     cluster_.add_guest(host, guest);
-  });
+  }));
 }
 
 void FeedWatcher::begin_feed(size_t host) {

@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "base/lifetime.h"
 #include "base/rng.h"
 #include "cluster.h"
 #include "kv/state_machine.h"
@@ -60,7 +61,7 @@ class FeedWatcher {
   bool is_finishing_ = false;
   uint64_t changes_ = 0;
   uint64_t gaps_ = 0;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::sim

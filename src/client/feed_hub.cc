@@ -5,6 +5,7 @@
 #include <set>
 #include <utility>
 
+#include "base/lifetime.h"
 #include "base/probe.h"
 
 namespace flux::client {
@@ -64,7 +65,7 @@ class FeedHub::Watcher final : public api::FeedStream {
     is_new_ = !after;
   }
   ~Watcher() override {
-    *alive_ = false;
+    lifetime_.end();
     tail_->forget(this);
   }
 
@@ -72,9 +73,7 @@ class FeedHub::Watcher final : public api::FeedStream {
 
   // The tail has the next batch.
   void wake() {
-    loop_.post([this, alive = alive_] {
-      if (*alive) take_shared();
-    });
+    loop_.post(lifetime_.guard([this] { take_shared(); }));
   }
 
  private:
@@ -102,7 +101,7 @@ class FeedHub::Watcher final : public api::FeedStream {
   Version seen_;         // all changes up to here were delivered before it joined the others
   bool is_new_ = false;  // it begins before the next change, and has not asked yet
   api::TakeBatch done_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 void FeedHub::Watcher::next(api::TakeBatch done) {
@@ -115,7 +114,7 @@ void FeedHub::Watcher::next(api::TakeBatch done) {
   } else if (is_first) {
     // Others read the feed already. So its place is known, and the caller can go on at once.
     resolved_ = tail_->find(tail_->end() - 1)->batch.resolved;
-    return loop_.post([this, alive = alive_] {
+    return loop_.post([this, alive = lifetime_.watch()] {
       if (*alive)
         std::exchange(done_, nullptr)({.status = {}, .changes = {}, .memory = nullptr, .resolved = resolved_});
     });

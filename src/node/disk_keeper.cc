@@ -83,7 +83,7 @@ void DiskKeeper::drop_fallback(const Replica& replica) {
         if (!status.ok()) log::warn("group {}: an old snapshot stays: {}", id, status.to_string());
       },
       [] {},
-      [this, alive = alive_, id = replica.id()] {
+      [this, alive = lifetime_.watch(), id = replica.id()] {
         if (*alive) host_.end_saving(id, {});
       });
 }

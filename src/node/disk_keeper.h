@@ -8,6 +8,7 @@
 #include <map>
 #include <memory>
 
+#include "base/lifetime.h"
 #include "net/peer_link.h"
 #include "node/node_registry.h"
 #include "node/options.h"
@@ -50,9 +51,6 @@ class DiskKeeper {
 
   // The keeper of worker 0 also looks at the disk.
   DiskKeeper(Host& host, Parts parts, uint64_t worker) : host_(host), parts_(parts), worker_(worker) {}
-  ~DiskKeeper() { *alive_ = false; }
-  DiskKeeper(const DiskKeeper&) = delete;
-  DiskKeeper& operator=(const DiskKeeper&) = delete;
 
   // Decides which writes the disk still allows.
   void judge();
@@ -78,7 +76,7 @@ class DiskKeeper {
   const uint64_t worker_;
   std::map<GroupId, EntryId> without_fallback_;  // the newest snapshot when the older ones were last dropped
   std::map<std::pair<GroupId, NodeId>, Follower> followers_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 // Estimates the size of a snapshot of the engine.

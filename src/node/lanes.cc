@@ -23,7 +23,7 @@ Status was_passed() {
 // A write may own the last reference to its connection. The order of a hash table differs from run to run, and the
 // simulator needs connections to close in the same order.
 Lanes::~Lanes() {
-  *alive_ = false;
+  lifetime_.end();
   std::map<uint64_t, Lane> in_order(std::make_move_iterator(lanes_.begin()), std::make_move_iterator(lanes_.end()));
 }
 
@@ -39,7 +39,7 @@ bool Lanes::begin(uint64_t lane, uint64_t epoch, InLane& order, size_t places) {
 }
 
 void Lanes::end_with(uint64_t lane, api::WriteDone& done) {
-  done = [this, alive = alive_, lane, done = std::move(done)](api::WriteReply&& reply) mutable {
+  done = [this, alive = lifetime_.watch(), lane, done = std::move(done)](api::WriteReply&& reply) mutable {
     if (*alive) end(lane, reply.status.ok());
     done(std::move(reply));
   };
@@ -47,7 +47,7 @@ void Lanes::end_with(uint64_t lane, api::WriteDone& done) {
 
 void Lanes::make_barrier(uint64_t lane, api::WriteDone& done) {
   ++barriers_[lane];
-  done = [this, alive = alive_, lane, done = std::move(done)](api::WriteReply&& reply) mutable {
+  done = [this, alive = lifetime_.watch(), lane, done = std::move(done)](api::WriteReply&& reply) mutable {
     if (*alive && --barriers_.at(lane) == 0) barriers_.erase(lane);
     done(std::move(reply));
   };
@@ -63,7 +63,7 @@ void Lanes::watch_wide(const InLane& order, api::KeyspaceRef keyspace, std::span
     return;
   }
   // A group answers in the order of its log, so the refusal of an earlier write has come before this answer.
-  done = [this, alive = alive_, order, keys = std::move(keys),
+  done = [this, alive = lifetime_.watch(), order, keys = std::move(keys),
           done = std::move(done)](api::WriteReply&& reply) mutable {
     if (*alive && (reply.status.ok() || is_indeterminate(reply.status.code()))) note_passed(order, keys);
     done(std::move(reply));
@@ -118,9 +118,7 @@ void Lanes::end(uint64_t lane, bool has_succeeded) {
   }
   // In another turn, because this may run inside a replica. Until then the task counts as under way.
   state.under_way = 1;
-  loop_.post([this, alive = alive_, lane] {
-    if (*alive) release(lane);
-  });
+  loop_.post(lifetime_.guard([this, lane] { release(lane); }));
 }
 
 void Lanes::gather(Lane& state) {

@@ -18,6 +18,7 @@
 #include <map>
 #include <memory>
 
+#include "base/lifetime.h"
 #include "node/replica/requests.h"
 #include "node/written_keys.h"
 
@@ -112,7 +113,7 @@ class Lanes {
   absl::flat_hash_map<uint64_t, size_t> barriers_;  // of each lane that has any
   size_t held_bytes_ = 0;
   size_t wide_lanes_ = 0;  // with has_wide
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node

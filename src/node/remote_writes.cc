@@ -19,7 +19,7 @@ RemoteWrites::RemoteWrites(GroupId group, ConfigNum born, NodeId self, Worker& w
     : group_(group), born_(born), self_(self), worker_(worker), next_number_(worker.fork_rng().next() / 2) {}
 
 RemoteWrites::~RemoteWrites() {
-  *alive_ = false;
+  lifetime_.end();
   if (timer_) worker_.loop().cancel(*timer_);
 }
 
@@ -64,9 +64,9 @@ void RemoteWrites::send_unsent() {
                            .origin = {.node = self_, .number = number, .sees_log = false},
                            .lane = sent->second.pending.waiter.order.lane,
                            .script_head = sent->second.pending.waiter.script_head},
-                          [this, alive = alive_, term = term_, number](const Result<std::string_view>& answer) {
-                            if (*alive) on_result(term, number, answer);
-                          });
+                          lifetime_.guard([this, term = term_, number](const Result<std::string_view>& answer) {
+                            on_result(term, number, answer);
+                          }));
   }
 }
 
@@ -134,9 +134,9 @@ void RemoteWrites::ask() {
   }
   const OutcomesCall call{.group = group_, .first = first, .last = last};
   worker_.call(asked_, PeerMessage::kOutcomes, write_fields(call),
-               [this, alive = alive_, term = term_, last](const Result<std::string_view>& answer) {
-                 if (*alive) on_outcomes(term, last, answer);
-               });
+               lifetime_.guard([this, term = term_, last](const Result<std::string_view>& answer) {
+                 on_outcomes(term, last, answer);
+               }));
 }
 
 void RemoteWrites::on_outcomes(Term asked_in, uint64_t last, const Result<std::string_view>& answer) {

@@ -11,6 +11,7 @@
 #include <memory>
 #include <vector>
 
+#include "base/lifetime.h"
 #include "node/worker.h"
 
 namespace flux::node {
@@ -70,7 +71,7 @@ class RemoteWrites {
   MonoTime patient_until_;
   NodeId asked_ = kNobody;  // the replica that was asked last
   std::optional<env::TimerId> timer_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node

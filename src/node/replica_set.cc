@@ -51,7 +51,7 @@ Status ReplicaSet::open() {
     } else {
       FLUX_RETURN_IF_ERROR(delete_leftovers(group));
       present_.insert(group);
-      workers_.owner(group).loop().post([this, alive = alive_, id = group] {
+      workers_.owner(group).loop().post([this, alive = lifetime_.watch(), id = group] {
         if (*alive) await_deleted(id, shared_.wal.appended_through());  // false if the start has failed
       });
     }

@@ -12,6 +12,7 @@
 #include <set>
 #include <vector>
 
+#include "base/lifetime.h"
 #include "node/control/cluster_state.h"
 #include "node/control/leaders.h"
 #include "node/router.h"
@@ -26,9 +27,6 @@ class ReplicaSet {
   // All references outlive it.
   ReplicaSet(NodeShared& shared, Workers& workers, const std::vector<std::unique_ptr<Router>>& routers,
              Engines& engines, Leaders& leaders, const ctrl::History& history, ReplicaList list);
-  ~ReplicaSet() { *alive_ = false; }
-  ReplicaSet(const ReplicaSet&) = delete;
-  ReplicaSet& operator=(const ReplicaSet&) = delete;
 
   // Opens the replicas that the data directory has. Call it before the loops run.
   Status open();
@@ -63,7 +61,7 @@ class ReplicaSet {
   std::set<GroupId> present_;   // groups whose replica runs, or has left data on the disk
   std::set<GroupId> removing_;  // groups whose replica is being removed, or asks whether it may be
   bool waits_for_space_ = false;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node

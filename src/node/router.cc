@@ -31,7 +31,7 @@ Status no_route(const std::string& refusal) {
 
 // Returns a callback for any loop, which passes its result to `done` on `home`.
 template <typename Answer>
-absl::AnyInvocable<void(Answer)> back_on(env::Loop& home, std::shared_ptr<bool> alive,
+absl::AnyInvocable<void(Answer)> back_on(env::Loop& home, Lifetime::Watch alive,
                                          absl::AnyInvocable<void(Answer)> done) {
   return [&home, alive = std::move(alive), done = std::move(done)](Answer answer) mutable {
     home.post([alive, done = std::move(done), answer = std::move(answer)]() mutable {
@@ -92,7 +92,7 @@ Router::Router(NodeId self, Worker& worker, Workers& workers)
       lanes_(worker.loop(), *this, *this, worker.options().request_timeout) {}
 
 Router::~Router() {
-  *alive_ = false;
+  lifetime_.end();
   for (auto& [number, waiting] : waiting_) worker_.loop().cancel(waiting.timer);
 }
 
@@ -220,7 +220,7 @@ void Router::write_durably(api::WriteRequest request, api::WriteDone done) {
         {.status = api::no_replicas("the durability needs one, and the cluster has none: 'fluxctl node add "
                                     "NAME=HOST:PORT --role standby'")});
   }
-  write(request, [this, alive = alive_, durability, deadline = new_deadline(request.deadline),
+  write(request, [this, alive = lifetime_.watch(), durability, deadline = new_deadline(request.deadline),
                   done = std::move(done)](api::WriteReply reply) mutable {
     api::CopiesWanted wanted{.positions = {}, .copies = 0, .durability = durability, .deadline = deadline};
     for (const api::Position& position : reply.positions()) {
@@ -345,7 +345,7 @@ void Router::scatter(const api::WriteRequest& request, WriteWaiter whole) {
     if (!status.ok()) return answer_later(worker_.loop(), std::move(gather->done), {.status = status});
     const std::optional<GroupId> bound = part.bound() ? std::optional(part.group) : std::nullopt;
     const std::vector<api::Command> commands = std::exchange(part.commands, {});  // they point into the request
-    auto done = [this, alive = alive_, gather, part, lane = whole.order.lane](api::WriteReply reply) {
+    auto done = [this, alive = lifetime_.watch(), gather, part, lane = whole.order.lane](api::WriteReply reply) {
       gather->merge.add(part, std::move(reply));
       if (gather->merge.complete()) return gather->done(gather->merge.take());
       if (lane != 0 && *alive) lanes_.end(lane, false);
@@ -585,7 +585,7 @@ void Router::random_key(api::ReadRequest request, size_t tried, MonoTime deadlin
   GroupId group = groups[rng_.below(groups.size())];
   if (tried > 0) group = groups[(tried - 1) % groups.size()];
   const bool last = tried >= groups.size();
-  auto back = [this, alive = alive_, request, tried, last, deadline,
+  auto back = [this, alive = lifetime_.watch(), request, tried, last, deadline,
                done = std::move(done)](const api::ReadReply& answer) mutable {
     if (!answer.status.ok() || !answer.items.empty() || last || !*alive || routes().empty()) return done(answer);
     random_key(request, tried + 1, deadline, std::move(done));
@@ -645,13 +645,13 @@ void Router::send_to_peer(GroupId group, WaitingRead read) {
     leader_cache_.answered(group, target, false);
     reroute(std::move(asked->read));
   };
-  asked->silence = worker_.loop().call_after(patience, [alive = alive_, asked, ask_another] {
+  asked->silence = worker_.loop().call_after(patience, [alive = lifetime_.watch(), asked, ask_another] {
     if (!*alive || std::exchange(asked->over, true)) return;
     FLUX_PROBE("a node does not answer a read, so another one is asked");
     ask_another();
   });
   worker_.call(target, PeerMessage::kRoutedRead, body,
-               [this, alive = alive_, group, target, is_near = near != kNobody, asked,
+               [this, alive = lifetime_.watch(), group, target, is_near = near != kNobody, asked,
                 ask_another](const Result<std::string_view>& answer) {
                  if (!*alive || std::exchange(asked->over, true)) return;
                  worker_.loop().cancel(asked->silence);
@@ -679,14 +679,16 @@ void Router::pull_shard(GroupId source, const kv::ExportRequest& request, Reconc
     const auto pull = [&limits = worker_.options().limits, request](Replica& replica, auto finish) {
       finish(export_shard(replica, limits, request));
     };
-    return at_own_source(workers_.owner(source), source, pull, back_on(worker_.loop(), alive_, std::move(done)));
+    return at_own_source(workers_.owner(source), source, pull,
+                         back_on(worker_.loop(), lifetime_.watch(), std::move(done)));
   }
   std::string body;
   Encoder encoder(body);
   encoder.id(source);
   encoder.raw(kv::encode(request));
   worker_.call(target, PeerMessage::kShardPull, body,
-               [this, alive = alive_, source, target, done = std::move(done)](Result<std::string_view> answer) mutable {
+               [this, alive = lifetime_.watch(), source, target,
+                done = std::move(done)](Result<std::string_view> answer) mutable {
                  Status status = answer.status();
                  std::string_view left;
                  if (answer.ok()) {
@@ -705,8 +707,7 @@ void Router::ask_to_leave(GroupId group, MayLeave done) {
   std::string body;
   Encoder(body).id(group);
   worker_.call(target, PeerMessage::kLeave, body,
-               [this, alive = alive_, group, target, done = std::move(done)](Result<std::string_view> answer) mutable {
-                 if (!*alive) return;
+               lifetime_.guard([this, group, target, done = std::move(done)](Result<std::string_view> answer) mutable {
                  Status status = answer.status();
                  Term term;
                  if (answer.ok()) {
@@ -720,7 +721,7 @@ void Router::ask_to_leave(GroupId group, MayLeave done) {
                  upkeep_cache_.answered(group, target, status.ok() || status.code() == ErrorCode::kPrecondition);
                  if (!status.ok()) return done(std::move(status));
                  done(term);
-               });
+               }));
 }
 
 void Router::release_shard(GroupId source, ShardId shard, ConfigNum num, api::AdminDone done) {
@@ -732,11 +733,13 @@ void Router::release_shard(GroupId source, ShardId shard, ConfigNum num, api::Ad
     const auto release = [shard, num](Replica& replica, auto finish) {
       propose_release(replica, shard, num, std::move(finish));
     };
-    return at_own_source(workers_.owner(source), source, release, back_on(worker_.loop(), alive_, std::move(done)));
+    return at_own_source(workers_.owner(source), source, release,
+                         back_on(worker_.loop(), lifetime_.watch(), std::move(done)));
   }
   worker_.call(target, PeerMessage::kShardRelease,
                write_fields(ReleaseCall{.group = source, .shard = shard, .num = num}),
-               [this, alive = alive_, source, target, done = std::move(done)](Result<std::string_view> answer) mutable {
+               [this, alive = lifetime_.watch(), source, target,
+                done = std::move(done)](Result<std::string_view> answer) mutable {
                  Status status = answer.status();
                  if (answer.ok()) {
                    std::string_view left = *answer;

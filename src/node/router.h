@@ -16,6 +16,7 @@
 
 #include "api/kv_service.h"
 #include "api/request_codec.h"
+#include "base/lifetime.h"
 #include "client/leader_cache.h"
 #include "node/control/cluster_state.h"
 #include "node/lanes.h"
@@ -178,7 +179,7 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   // Memory that is reused from one request to the next.
   api::DecodedRequest decoded_;
   std::vector<std::string_view> read_keys_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node

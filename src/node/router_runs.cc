@@ -51,7 +51,7 @@ void Router::send_runs() {
     WaitingWrite write{.request = run->finish(), .waiter = {.deadline = new_deadline(MonoTime::infinite())}};
     const bool goes = lanes_.begin(run->lane(), run->size() > 1 ? epoch_of_run(group) : epoch_of(group),
                                    write.waiter.order, run->size());
-    write.waiter.done = [this, alive = alive_, run = std::move(run), order = write.waiter.order,
+    write.waiter.done = [this, alive = lifetime_.watch(), run = std::move(run), order = write.waiter.order,
                          deadline = write.waiter.deadline](api::WriteReply reply) {
       if (*alive) end_run(*run, reply, order, deadline);
       run->answer(std::move(reply));

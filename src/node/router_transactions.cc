@@ -233,7 +233,7 @@ void Router::begin_round(const std::shared_ptr<SnapshotRead>& snapshot) {
   request.consistency = api::Consistency::kStale;
   for (SnapshotRead::Part& part : snapshot->parts) {
     request.what = api::GetRequest{.keys = part.keys, .values = get.values, .query = get.query};
-    auto done = [this, alive = alive_, snapshot, &part](const api::ReadReply& reply) {
+    auto done = [this, alive = lifetime_.watch(), snapshot, &part](const api::ReadReply& reply) {
       part.first = std::make_unique<api::OwnedReadReply>(reply);
       // An error may come from old data. A part that a move has split again has no single version.
       if (!reply.status.ok() || !reply.parts.empty()) snapshot->has_changed = true;
@@ -248,7 +248,7 @@ void Router::check_round(const std::shared_ptr<SnapshotRead>& snapshot) {
   snapshot->unanswered = snapshot->parts.size();
   for (SnapshotRead::Part& part : snapshot->parts) {
     const std::string since = write_fields(part.first->view().position.version);
-    auto done = [this, alive = alive_, snapshot, &part](const api::ReadReply& reply) {
+    auto done = [this, alive = lifetime_.watch(), snapshot, &part](const api::ReadReply& reply) {
       if (!reply.status.ok() && reply.status.code() != ErrorCode::kCrossShard) snapshot->failure = reply.status;
       if (!reply.status.ok() || !reply.parts.empty() ||
           !std::ranges::equal(part.first->view().items, reply.items, is_unchanged)) {
@@ -274,10 +274,9 @@ void Router::end_round(const std::shared_ptr<SnapshotRead>& snapshot) {
   if (snapshot->has_changed) {
     FLUX_PROBE("a key changes between the two steps of a read");
     // In another turn, because the callback of a part is running.
-    return worker_.loop().post([this, alive = alive_, snapshot] {
-      if (*alive)
-        snapshot->rounds < kSnapshotRoundsMax ? begin_round(snapshot) : read_as_program(std::move(snapshot->read));
-    });
+    return worker_.loop().post(lifetime_.guard([this, snapshot] {
+      snapshot->rounds < kSnapshotRoundsMax ? begin_round(snapshot) : read_as_program(std::move(snapshot->read));
+    }));
   }
   std::vector<api::Item> items(std::get<api::GetRequest>(snapshot->read.view(snapshot->keys).what).keys.size());
   std::vector<api::Position> positions;

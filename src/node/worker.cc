@@ -76,7 +76,7 @@ Worker::Worker(NodeShared& shared, env::Loop& loop, uint64_t number)
                   }}) {}
 
 Worker::~Worker() {
-  *alive_ = false;
+  lifetime_.end();
   loop_.set_turn_end(nullptr);
   loop_.cancel(tick_timer_);
   loop_.cancel(beat_timer_);
@@ -224,9 +224,7 @@ void Worker::start() {
   shared_.persister.add_listener(loop_, [this] { wake_durable(); });
   loop_.set_turn_end([this] { run_once(); });
   // Opening a replica may have written to the log.
-  loop_.post([this, alive = alive_] {
-    if (*alive) shared_.persister.kick(loop_);
-  });
+  loop_.post(lifetime_.guard([this] { shared_.persister.kick(loop_); }));
   peers_.refresh();
   if (is_first_) shared_.disk.start(shared_.world.memory_used ? shared_.world.memory_used() : 0);
   on_tick();
@@ -346,9 +344,7 @@ void Worker::answer() {
 // No other event may come.
 void Worker::request_turn() {
   if (std::exchange(turn_requested_, true)) return;
-  loop_.post([this, alive = alive_] {
-    if (*alive) turn_requested_ = false;
-  });
+  loop_.post(lifetime_.guard([this] { turn_requested_ = false; }));
 }
 
 void Worker::wake(Replica& replica) {
@@ -401,9 +397,9 @@ void Worker::send_step(GroupId group, std::string request, api::WriteDone done) 
     if (reply.status.ok() && reply.results.size() != 1) reply.status = {ErrorCode::kUnavailable, "the group is gone"};
     loop.post([done = std::move(done), reply = std::move(reply)]() mutable { done(std::move(reply)); });
   };
-  loop_.post([this, alive = alive_, group, write = WaitingWrite{std::move(request), std::move(waiter)}]() mutable {
-    if (*alive) routing_->send(group, std::move(write));
-  });
+  loop_.post(lifetime_.guard([this, group, write = WaitingWrite{std::move(request), std::move(waiter)}]() mutable {
+    routing_->send(group, std::move(write));
+  }));
 }
 
 void Worker::state_changed(Replica& replica) {

@@ -15,6 +15,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "base/lifetime.h"
 #include "node/cluster_clock.h"
 #include "node/control/group_reconciler.h"
 #include "node/control/reconciler_host.h"
@@ -290,9 +291,9 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   bool clock_is_ahead_ = false;  // and that was logged
   env::TimerId tick_timer_;
   uint64_t ticks_ = 0;
-  uint64_t appended_bytes_ = 0;                                 // to the log, at the last free_disk_if_quiet()
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);  // for callbacks: false once this is destroyed
-  PeerLinks peers_;                                             // last, because its callbacks use the other members
+  uint64_t appended_bytes_ = 0;  // to the log, at the last free_disk_if_quiet()
+  Lifetime lifetime_;
+  PeerLinks peers_;  // last, because its callbacks use the other members
 };
 
 // All workers of a node. The id of a group decides which worker owns the node's replica of it.

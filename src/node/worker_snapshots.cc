@@ -24,7 +24,7 @@ class Sending : public std::enable_shared_from_this<Sending> {
   };
   using Ended = std::function<void(Index, const Status&)>;
 
-  Sending(Worker& worker, std::shared_ptr<bool> alive, Sender sender, const raft::SnapshotRequest& request, env::Fs& fs,
+  Sending(Worker& worker, Lifetime::Watch alive, Sender sender, const raft::SnapshotRequest& request, env::Fs& fs,
           SavedSnapshot snapshot, Ended ended)
       : worker_(worker),
         alive_(std::move(alive)),
@@ -106,7 +106,7 @@ class Sending : public std::enable_shared_from_this<Sending> {
   }
 
   Worker& worker_;
-  const std::shared_ptr<bool> alive_;
+  const Lifetime::Watch alive_;
   const GroupId group_;
   const uint64_t starts_;
   const NodeId to_;
@@ -192,15 +192,14 @@ void Worker::shorten_log(Replica& replica, LogLength log) {
         flush->status = found.status();
         flush->found = found.ok() && *found;
       },
-      [this, alive = alive_, flush, id = replica.id(), log] {
-        if (!*alive) return;
+      lifetime_.guard([this, flush, id = replica.id(), log] {
         end_saving(id, flush->status);
         Replica* flushed = find(id);
         if (!flush->status.ok()) return log::error("group {}: cannot flush: {}", id, flush->status.to_string());
         if (flushed == nullptr || !flush->found) return;
         const Result<kv::Applied> applied = kv::decode_applied(flush->applied);
         if (applied.ok()) snapshot_saved(*flushed, applied->id, log);
-      });
+      }));
 }
 
 void Worker::save_snapshots(GroupId first, api::AdminDone done) {
@@ -211,9 +210,9 @@ void Worker::save_snapshots(GroupId first, api::AdminDone done) {
   const GroupId id = next->first;
   if (is_saving(id)) {
     constexpr Micros kRetryPause = Millis(50);
-    loop_.call_after(kRetryPause, [this, alive = alive_, id, done = std::move(done)]() mutable {
-      if (*alive) save_snapshots(id, std::move(done));
-    });
+    loop_.call_after(kRetryPause, lifetime_.guard([this, id, done = std::move(done)]() mutable {
+      save_snapshots(id, std::move(done));
+    }));
     return;
   }
   take_snapshot(*next->second, [this, id, done = std::move(done)](const Result<SavedSnapshot>& saved) mutable {
@@ -243,8 +242,7 @@ void Worker::take_snapshot(Replica& replica, SnapshotDone done, LogLength log) {
   shared_.world.background.submit(
       loop_, [this, save, meta, id = replica.id()] { save->saved = shared_.snapshots.save(id, *save->snapshot, meta); },
       [save] { save->snapshot.reset(); },
-      [this, alive = alive_, save, id = replica.id(), log, done = std::move(done)]() mutable {
-        if (!*alive) return;
+      lifetime_.guard([this, save, id = replica.id(), log, done = std::move(done)]() mutable {
         end_saving(id, save->saved.status());
         if (!save->saved.ok()) {
           log::error("group {}: cannot save a snapshot: {}", id, save->saved.status().to_string());
@@ -253,7 +251,7 @@ void Worker::take_snapshot(Replica& replica, SnapshotDone done, LogLength log) {
           snapshot_saved(*saved, save->saved->meta.last, log);
         }
         done(std::move(save->saved));
-      });
+      }));
 }
 
 void Worker::snapshot_saved(Replica& replica, EntryId last, LogLength log) {
@@ -280,7 +278,7 @@ void Worker::send_snapshot(Replica& replica, const raft::SnapshotRequest& reques
       log::warn("group {}: cannot send a snapshot to node {}: {}", id, request.to, found.status().to_string());
       return done(request.index_min, found.status());
     }
-    std::make_shared<Sending>(*this, alive_, Sending::Sender{id, starts}, request, shared_.world.fs,
+    std::make_shared<Sending>(*this, lifetime_.watch(), Sending::Sender{id, starts}, request, shared_.world.fs,
                               std::move(found).value(), done)
         ->start();
   };
@@ -292,8 +290,7 @@ void Worker::find_snapshot(Replica& replica, Index index_min, SnapshotDone done)
   auto search = std::make_shared<Result<std::optional<SavedSnapshot>>>(std::optional<SavedSnapshot>());
   shared_.world.background.submit(
       loop_, [this, search, id = replica.id()] { *search = shared_.snapshots.newest(id); }, [] {},
-      [this, alive = alive_, search, id = replica.id(), index_min, done = std::move(done)]() mutable {
-        if (!*alive) return;
+      lifetime_.guard([this, search, id = replica.id(), index_min, done = std::move(done)]() mutable {
         Replica* const found = find(id);
         if (found == nullptr) return done(Status(ErrorCode::kUnavailable, "the replica was removed"));
         Result<std::optional<SavedSnapshot>>& newest = *search;
@@ -302,7 +299,7 @@ void Worker::find_snapshot(Replica& replica, Index index_min, SnapshotDone done)
           return done(std::move(**newest));
         }
         take_snapshot(*found, std::move(done));
-      });
+      }));
 }
 
 void Worker::snapshot_sent(GroupId group, NodeId to, uint64_t bytes, uint64_t bytes_total) {
@@ -322,8 +319,7 @@ void Worker::on_snapshot_complete(GroupId id, EntryId last, SnapshotVerdict done
   auto verify = std::make_shared<Verify>();
   shared_.world.background.submit(
       loop_, [this, verify, id, last] { verify->received = shared_.snapshots.verify_incoming(id, last); }, [] {},
-      [this, alive = alive_, verify, id, last, done = std::move(done)]() mutable {
-        if (!*alive) return;
+      lifetime_.guard([this, verify, id, last, done = std::move(done)]() mutable {
         Replica* replica = find(id);
         Status status = verify->received.status();
         if (status.ok() && replica == nullptr) status = Status(ErrorCode::kNotLeader, "no such group here");
@@ -336,7 +332,7 @@ void Worker::on_snapshot_complete(GroupId id, EntryId last, SnapshotVerdict done
           log::warn("group {}: the received snapshot {} is not used: {}", id, last, status.to_string());
         }
         done(status);
-      });
+      }));
 }
 
 // Loading may take long, so it runs in the background. Until then the replica neither applies nor reads anything, so
@@ -362,9 +358,7 @@ void Worker::install_snapshot(Replica& replica) {
         if (!saved.ok() || !install->loaded.ok()) return;
         if (Status flushed = engine.flush(); !flushed.ok()) install->loaded = std::move(flushed);
       },
-      [] {},
-      [this, alive = alive_, install, id = replica.id()] {
-        if (!*alive) return;
+      [] {}, lifetime_.guard([this, install, id = replica.id()] {
         saving_.erase(id);
         Replica* found = find(id);
         if (found == nullptr || !found->running()) return;
@@ -378,7 +372,7 @@ void Worker::install_snapshot(Replica& replica) {
         if (status.ok()) status = shared_.wal.reset(id, install->meta.last);
         if (status.ok()) shared_.persister.kick(loop_);
         found->installed(install->meta, std::move(status));
-      });
+      }));
 }
 
 void Worker::end_saving(GroupId id, const Status& status) {

@@ -62,7 +62,7 @@ class Tracer::Sending final : public env::StreamHandler {
 Tracer::Tracer(env::Loop& loop, std::shared_ptr<env::Network> network, TracerOptions options)
     : loop_(loop), network_(std::move(network)), options_(std::move(options)) {}
 
-Tracer::~Tracer() { *alive_ = false; }
+Tracer::~Tracer() { lifetime_.end(); }
 
 void Tracer::add(const api::FinishedRequest& request) {
   std::vector<std::string> spans = encode_spans(request, options_);
@@ -74,9 +74,7 @@ void Tracer::add(const api::FinishedRequest& request) {
   }
   for (std::string& span : spans) waiting_.push_back(std::move(span));
   if (before > 0 && (before >= kBatchMax || waiting_.size() < kBatchMax)) return;  // a timer runs already
-  loop_.post([this, alive = alive_, is_first = before == 0] {
-    if (*alive) is_first ? send_later() : send();
-  });
+  loop_.post(lifetime_.guard([this, is_first = before == 0] { is_first ? send_later() : send(); }));
 }
 
 void Tracer::flush(env::Task done) {
@@ -85,9 +83,7 @@ void Tracer::flush(env::Task done) {
 }
 
 void Tracer::send_later() {
-  loop_.call_after(kBatchTime, [this, alive = alive_] {
-    if (*alive) send();
-  });
+  loop_.call_after(kBatchTime, lifetime_.guard([this] { send(); }));
 }
 
 void Tracer::send() {
@@ -105,18 +101,17 @@ void Tracer::send() {
   }
   std::string body = encode_batch(batch_, options_);
   network_->connect(loop_, options_.collector, {}, kAnswerTime,
-                    [this, alive = alive_, body = std::move(body)](Result<std::unique_ptr<env::Stream>> stream) {
-                      if (!*alive) return;
+                    lifetime_.guard([this, body = std::move(body)](Result<std::unique_ptr<env::Stream>> stream) {
                       if (!stream.ok()) return finish({ErrorCode::kUnavailable, stream.status().message()});
                       sending_ = std::make_unique<Sending>(*this, std::move(stream).value(), body);
-                    });
+                    }));
 }
 
 void Tracer::finish(const Status& outcome) {
   const bool sent = outcome.ok();
   const bool again = outcome.code() == ErrorCode::kUnavailable;
   // The caller may be a member of `sending_`.
-  loop_.post([alive = alive_, former = std::shared_ptr<Sending>(std::move(sending_))] {});
+  loop_.post([alive = lifetime_.watch(), former = std::shared_ptr<Sending>(std::move(sending_))] {});
   const bool gives_up = !sent && (!again || flushed_ || ++attempts_ == kAttemptsMax);
   if (gives_up) {
     dropped_.fetch_add(batch_.size(), std::memory_order_relaxed);

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "api/request_log.h"
+#include "base/lifetime.h"
 #include "env/net.h"
 #include "observe/tracer_options.h"
 
@@ -50,7 +51,7 @@ class Tracer {
   env::Task flushed_;
   int attempts_ = 0;
   std::unique_ptr<Sending> sending_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::observe

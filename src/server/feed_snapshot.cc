@@ -6,6 +6,7 @@
 
 #include "api/elements.h"
 #include "api/limits.h"
+#include "base/lifetime.h"
 #include "base/probe.h"
 #include "server/feed_snapshot_collections.h"
 #include "server/listing.h"
@@ -27,7 +28,6 @@ class FeedWithSnapshot final : public api::FeedStream {
         feed_(services.feeds->watch(keyspace, state_ == State::kReading ? at_.start : after)),
         collections_(*services.kv, keyspace),
         after_(after.value_or(Version())) {}
-  ~FeedWithSnapshot() override { *alive_ = false; }
 
   void next(api::TakeBatch done) override {
     FLUX_CHECK(done_ == nullptr);
@@ -97,7 +97,7 @@ class FeedWithSnapshot final : public api::FeedStream {
                               .keys_max = api::kScanKeysMax};
     list_page(
         *services_.kv, request,
-        [this, alive = alive_, page](const api::Item& item, WallMillis) -> size_t {
+        [this, alive = lifetime_.watch(), page](const api::Item& item, WallMillis) -> size_t {
           if (!*alive) return 0;
           at_.newest = std::max(at_.newest, item.version);
           // The feed brings the whole value of a string, but only the edits of a collection.
@@ -114,9 +114,7 @@ class FeedWithSnapshot final : public api::FeedStream {
           is_string ? page->keys.push_back(read) : collections_.add(read);
           return item.key.size() + item.value.size();
         },
-        [this, alive = alive_, page](const Result<std::string>& cursor) {
-          if (*alive) take_page(page, cursor);
-        });
+        lifetime_.guard([this, page](const Result<std::string>& cursor) { take_page(page, cursor); }));
   }
 
   void take_page(const std::shared_ptr<KeysPage>& page, const Result<std::string>& cursor) {
@@ -153,7 +151,7 @@ class FeedWithSnapshot final : public api::FeedStream {
   Version held_;         // the feed's resolved version, while collections are read between changes
   Version told_;         // the last resolved version that the client got
   api::TakeBatch done_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 }  // namespace

@@ -49,8 +49,7 @@ void CollectionReader::ask(Collection& collection) {
   kv_.read({.what = api::GetRequest{.keys = keys, .query = query},
             .keyspace = keyspace_,
             .consistency = api::Consistency::kLinearizable},
-           [this, alive = alive_, &collection](const api::ReadReply& reply) {
-             if (!*alive) return;
+           lifetime_.guard([this, &collection](const api::ReadReply& reply) {
              if (Status status = take(collection, reply); !status.ok()) status_ = std::move(status);
              if (--asked_ > 0) return;
              const auto begin = collections_.begin();
@@ -58,7 +57,7 @@ void CollectionReader::ask(Collection& collection) {
              collections_.erase(std::remove_if(begin, end, [](const Collection& each) { return each.is_read; }), end);
              // The callback may destroy the reader.
              std::exchange(done_, nullptr)(std::exchange(status_, {}), std::exchange(page_, nullptr));
-           });
+           }));
 }
 
 Status CollectionReader::take(Collection& collection, const api::ReadReply& reply) {

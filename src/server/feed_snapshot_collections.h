@@ -23,6 +23,7 @@
 #include "api/elements.h"
 #include "api/feed.h"
 #include "api/kv_service.h"
+#include "base/lifetime.h"
 
 namespace flux::server {
 
@@ -38,9 +39,6 @@ class CollectionReader {
  public:
   // `kv` must outlive the reader.
   CollectionReader(api::KvService& kv, api::KeyspaceRef keyspace) : kv_(kv), keyspace_(keyspace) {}
-  ~CollectionReader() { *alive_ = false; }
-  CollectionReader(const CollectionReader&) = delete;
-  CollectionReader& operator=(const CollectionReader&) = delete;
 
   // Adds a collection to read. Its changes get the key, the type, the versions and the deadline of `read`.
   void add(const api::Change& read);
@@ -82,7 +80,7 @@ class CollectionReader {
   Status status_;
   std::shared_ptr<KeysPage> page_;
   Done done_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::server

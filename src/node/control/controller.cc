@@ -66,7 +66,7 @@ Controller::Controller(const Identity& identity, const KnownPeers& known_peers, 
       published_(std::move(published)) {}
 
 Controller::~Controller() {
-  *alive_ = false;
+  lifetime_.end();
   loop_.cancel(timer_);
 }
 
@@ -132,7 +132,7 @@ void Controller::submit(const ctrl::Command& command, Submitted done) {
 }
 
 void Controller::submit_and_see(const ctrl::Command& command, Submitted done) {
-  propose(command, [this, alive = alive_, done = std::move(done)](ctrl::Outcome outcome, Index at) mutable {
+  propose(command, [this, alive = lifetime_.watch(), done = std::move(done)](ctrl::Outcome outcome, Index at) mutable {
     if (!*alive || !outcome.status.ok()) return done(std::move(outcome));
     unseen_.emplace(at, Unseen{.until = loop_.now() + options_.request_timeout,
                                .outcome = std::move(outcome),
@@ -181,11 +181,10 @@ void Controller::announce() {
   std::optional<ctrl::CommandBody> words = next_announcement();
   if (!words) return;
   announcing_ = true;
-  submit({.expected = {}, .body = std::move(*words)}, [this, alive = alive_](const ctrl::Outcome& outcome) {
-    if (!*alive) return;
+  submit({.expected = {}, .body = std::move(*words)}, lifetime_.guard([this](const ctrl::Outcome& outcome) {
     announcing_ = false;
     if (!outcome.status.ok()) log::debug("this node could not announce itself: {}", outcome.status.to_string());
-  });
+  }));
 }
 
 void Controller::lead() {
@@ -208,14 +207,13 @@ void Controller::lead() {
   const ConfigNum expected = std::holds_alternative<ctrl::Join>(*body) ? cluster_state_->config->num : ConfigNum();
   const ctrl::Command command{.expected = expected, .body = std::move(*body)};
   log::info("controller: proposes {}", ctrl::name_of(command));
-  submit(command, [this, alive = alive_, name = std::string(ctrl::name_of(command))](const ctrl::Outcome& outcome) {
-    if (!*alive) return;
+  submit(command, lifetime_.guard([this, name = std::string(ctrl::name_of(command))](const ctrl::Outcome& outcome) {
     submitting_ = false;
     if (outcome.status.ok()) return;  // the new cluster state says what comes next
     log::info("controller: {} was refused: {}", name, outcome.status.to_string());
     advice_.clear();
     refused_until_ = loop_.now() + kPauseAfterRefusal;
-  });
+  }));
 }
 
 // After a failover, no group may know a hand-over that the controller has lost.
@@ -392,9 +390,7 @@ void Controller::change_members() {
 
 void Controller::transfer(NodeId target) {
   changing_ = true;
-  replica_.transfer(target, [this, alive = alive_](const Status&) {
-    if (*alive) changing_ = false;
-  });
+  replica_.transfer(target, lifetime_.guard([this](const Status&) { changing_ = false; }));
 }
 
 void Controller::move_to_preferred_region() {
@@ -412,11 +408,10 @@ void Controller::move_to_preferred_region() {
 
 void Controller::change_config(raft::ConfigChange change) {
   changing_ = true;
-  replica_.change_config(std::move(change), [this, alive = alive_](const Status& status) {
-    if (!*alive) return;
+  replica_.change_config(std::move(change), lifetime_.guard([this](const Status& status) {
     changing_ = false;
     if (!status.ok()) log::info("controller: a change of its members was refused: {}", status.to_string());
-  });
+  }));
 }
 
 std::optional<raft::ConfigStep> Controller::next_member_change() const {

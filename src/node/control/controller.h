@@ -14,6 +14,7 @@
 #include <optional>
 #include <string>
 
+#include "base/lifetime.h"
 #include "ctrl/command.h"
 #include "node/control/cluster_state.h"
 #include "node/control/control_machine.h"
@@ -120,7 +121,7 @@ class Controller {
   MonoTime advice_not_before_;
 
   env::TimerId timer_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node

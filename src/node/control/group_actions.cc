@@ -17,26 +17,24 @@ void GroupActions::propose(const kv::ShardCommand& command, Proposed done) {
   const std::string bytes = kv::encode(command);
   const api::Command commands[] = {api::ShardChange{.bytes = bytes}};
   replica_.write({.commands = commands},
-                 [alive = alive_, done = std::move(done)](const api::WriteReply& reply) mutable {
-                   if (!*alive) return;
+                 lifetime_.guard([done = std::move(done)](const api::WriteReply& reply) mutable {
                    if (!reply.status.ok()) return done(reply.status, false);
                    const api::CommandResult& result = reply.results.at(0);
                    if (result.code != ErrorCode::kOk) return done(Status(result.code, result.value), false);
                    done({}, result.applied);
-                 });
+                 }));
 }
 
 bool GroupActions::has_caught_up() {
   const Term term = replica_.core().term();
   if (caught_up_in_ == term) return true;
   if (std::exchange(is_catching_up_, true)) return false;
-  host_.catch_up([this, alive = alive_, term](const Status& status) {
-    if (!*alive) return;
+  host_.catch_up(lifetime_.guard([this, term](const Status& status) {
     is_catching_up_ = false;
     if (!status.ok()) return;
     caught_up_in_ = term;
     on_caught_up_();
-  });
+  }));
   return false;
 }
 
@@ -44,13 +42,12 @@ bool GroupActions::report(ctrl::CommandBody body) {
   const size_t kind = body.index();
   if (!may_report() || !reporting_.insert(kind).second) return false;
   const ctrl::Command command{.expected = {}, .body = std::move(body)};
-  host_.submit(command, [this, alive = alive_, kind, name = ctrl::name_of(command)](const ctrl::Outcome& outcome) {
-    if (!*alive) return;
+  host_.submit(command, lifetime_.guard([this, kind, name = ctrl::name_of(command)](const ctrl::Outcome& outcome) {
     reporting_.erase(kind);
     if (outcome.status.ok()) return;
     log::debug("group {}: {}: {}", replica_.id(), name, outcome.status.to_string());
     refused_until_ = host_.loop().now() + kPauseAfterRefusedReport;
-  });
+  }));
   return true;
 }
 

@@ -7,6 +7,7 @@
 #include <memory>
 #include <set>
 
+#include "base/lifetime.h"
 #include "ctrl/command.h"
 #include "kv/shard_command.h"
 #include "node/control/reconciler_host.h"
@@ -18,9 +19,6 @@ class GroupActions {
  public:
   GroupActions(ReconcilerHost& host, Replica& replica, std::function<void()> on_caught_up)
       : host_(host), replica_(replica), on_caught_up_(std::move(on_caught_up)) {}
-  ~GroupActions() { *alive_ = false; }
-  GroupActions(const GroupActions&) = delete;
-  GroupActions& operator=(const GroupActions&) = delete;
 
   bool leads() const { return replica_.leads_with_newest_state(); }
   // Proposes a change of the group's shards. `applied`: the change was committed, and had an effect.
@@ -42,7 +40,7 @@ class GroupActions {
   bool is_catching_up_ = false;
   std::set<size_t> reporting_;  // the kinds of reports that are on their way to the controller
   MonoTime refused_until_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node

@@ -260,11 +260,10 @@ void GroupReconciler::ask_to_lead(const ctrl::Group& known) {
   asking_ = true;
   ask_not_before_ = now + kTransferPause;
   log::info("group {}: asking node {} for the leadership, as the controller wants", replica_.id(), core.leader());
-  host_.ask_to_lead(replica_.id(), core.leader(), [this, alive = alive_](const Status& status) {
-    if (!*alive) return;
+  host_.ask_to_lead(replica_.id(), core.leader(), lifetime_.guard([this](const Status& status) {
     asking_ = false;
     if (!status.ok()) log::info("group {}: not leading yet: {}", replica_.id(), status.to_string());
-  });
+  }));
 }
 
 void GroupReconciler::report_load() {

@@ -8,6 +8,7 @@
 
 #include <memory>
 
+#include "base/lifetime.h"
 #include "kv/shard_command.h"
 #include "node/control/group_actions.h"
 #include "node/control/member_changer.h"
@@ -19,9 +20,6 @@ namespace flux::node {
 class GroupReconciler {
  public:
   GroupReconciler(ReconcilerHost& host, Replica& replica);
-  ~GroupReconciler() { *alive_ = false; }
-  GroupReconciler(const GroupReconciler&) = delete;
-  GroupReconciler& operator=(const GroupReconciler&) = delete;
 
   // Does the work that is due. Call it after every change of the cluster state or of the group, and at intervals.
   void reconcile();
@@ -72,7 +70,7 @@ class GroupReconciler {
   Term term_;  // the newest one that ask_to_lead() has seen
   MonoTime measure_not_before_;
   ShardId measured_last_;  // the next report begins after this shard
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node

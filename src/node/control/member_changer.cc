@@ -178,14 +178,13 @@ void MemberChanger::change_replica(const ctrl::ChangeMembers& wanted) {
 
 void MemberChanger::leave_to_next_leader() {
   changing_ = true;
-  replica_.transfer(kNobody, [this, alive = alive_](const Status& status) {
-    if (!*alive) return;
+  replica_.transfer(kNobody, lifetime_.guard([this](const Status& status) {
     changing_ = false;
     if (status.ok()) return;
     const NodeId self = replica_.core().id();
     const std::string what = fmt::format("node {} leads group {} and cannot hand it over", self, replica_.id());
     blocked(cause_of(what, status, replica_.id()));
-  });
+  }));
 }
 
 void MemberChanger::watch_learner(NodeId node) {
@@ -316,13 +315,12 @@ void MemberChanger::propose_change(raft::ConfigChange change) {
   for (const raft::ConfigStep& step : change.steps) {
     log::info("group {}: {} node {}", replica_.id(), name_of(step.kind), step.node);
   }
-  replica_.change_config(std::move(change), [this, alive = alive_](const Status& status) {
-    if (!*alive) return;
+  replica_.change_config(std::move(change), lifetime_.guard([this](const Status& status) {
     changing_ = false;
     if (status.ok()) return goes_on();
     log::info("group {}: a change of members was refused: {}", replica_.id(), status.to_string());
     blocked(cause_of(fmt::format("group {} cannot change its members", replica_.id()), status, replica_.id()));
-  });
+  }));
 }
 
 }  // namespace flux::node

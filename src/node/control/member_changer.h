@@ -11,6 +11,7 @@
 #include <memory>
 #include <vector>
 
+#include "base/lifetime.h"
 #include "node/control/group_actions.h"
 #include "node/control/reconciler_host.h"
 #include "node/control/trouble.h"
@@ -25,9 +26,6 @@ class MemberChanger {
  public:
   MemberChanger(ReconcilerHost& host, Replica& replica, GroupActions& actions)
       : host_(host), replica_(replica), actions_(actions) {}
-  ~MemberChanger() { *alive_ = false; }
-  MemberChanger(const MemberChanger&) = delete;
-  MemberChanger& operator=(const MemberChanger&) = delete;
 
   // REQUIRES: actions.leads(). `known`: the group as the controller knows it.
   void reconcile(const ctrl::Group& known);
@@ -82,7 +80,7 @@ class MemberChanger {
   ctrl::ChangeMembers current_;    // the step that this node works on, or worked on last
   Trouble trouble_;                // of that step
   uint64_t missing_ = UINT64_MAX;  // the fewest entries that its learner has lacked so far
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node

@@ -91,7 +91,7 @@ Micros ShardMover::pause_after_failure(Job& job) {
 void ShardMover::retry_after(ShardId shard, Micros pause) {
   env::Loop& loop = host_.loop();
   jobs_[shard].not_before = loop.now() + pause;
-  loop.call_after(pause, [this, alive = alive_] {
+  loop.call_after(pause, [this, alive = lifetime_.watch()] {
     if (*alive && actions_.leads()) reconcile();
   });
 }
@@ -268,7 +268,7 @@ void ShardMover::pull(const kv::ShardInfo& shard, ConfigNum num) {
                                   .from = shard.cursor,
                                   .bytes_max = std::max(host_.control_options().shard_chunk_bytes, for_links)};
   host_.pull_shard(shard.peer, request,
-                   [this, alive = alive_, led = leadership_, call, shard](Result<kv::ShardChunk> chunk) {
+                   [this, alive = lifetime_.watch(), led = leadership_, call, shard](Result<kv::ShardChunk> chunk) {
                      if (!*alive || led != leadership_ || !end_call(shard.shard, call)) return;
                      pulled(shard, std::move(chunk));
                    });
@@ -442,7 +442,7 @@ void ShardMover::release(const kv::ShardInfo& shard) {
   const uint64_t call = begin_call(*job, shard.peer);
   host_.release_shard(
       shard.peer, shard.shard, shard.since,
-      [this, alive = alive_, led = leadership_, call, id = shard.shard, num = shard.since,
+      [this, alive = lifetime_.watch(), led = leadership_, call, id = shard.shard, num = shard.since,
        source = shard.peer](const Status& status) {
         if (!*alive || led != leadership_ || !end_call(id, call)) return;
         Job& at = jobs_[id];

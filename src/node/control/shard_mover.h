@@ -10,6 +10,7 @@
 #include <map>
 #include <memory>
 
+#include "base/lifetime.h"
 #include "kv/state_machine.h"
 #include "node/control/group_actions.h"
 #include "node/control/reconciler_host.h"
@@ -21,9 +22,6 @@ class ShardMover {
  public:
   ShardMover(ReconcilerHost& host, Replica& replica, GroupActions& actions)
       : host_(host), replica_(replica), actions_(actions) {}
-  ~ShardMover() { *alive_ = false; }
-  ShardMover(const ShardMover&) = delete;
-  ShardMover& operator=(const ShardMover&) = delete;
 
   // Does the work that is due. REQUIRES: actions.leads().
   void reconcile();
@@ -95,7 +93,7 @@ class ShardMover {
   std::map<ShardId, Job> jobs_;
   uint64_t calls_ = 0;
   uint64_t leadership_ = 0;  // counts the ends of leadership with work under way; later answers to it are ignored
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node

@@ -57,7 +57,7 @@ Coordinator::Coordinator(TxnHost& host, TxnReplica& replica, Resolver& resolver,
     : host_(host), replica_(replica), resolver_(resolver), rng_(rng) {}
 
 Coordinator::~Coordinator() {
-  *alive_ = false;
+  lifetime_.end();
   for (const auto& [number, batch] : batches_) batch->work()->is_killed = true;
 }
 
@@ -131,9 +131,7 @@ TxnBatch* Coordinator::find(uint64_t number) {
 // In another turn, so that the requests of this one share a batch.
 void Coordinator::start_soon() {
   if (queue_.empty() || std::exchange(is_starting_, true)) return;
-  host_.loop().post([this, alive = alive_] {
-    if (*alive) is_starting_ = false, start_next();
-  });
+  host_.loop().post(lifetime_.guard([this] { is_starting_ = false, start_next(); }));
 }
 
 void Coordinator::start_next() {
@@ -197,11 +195,10 @@ void Coordinator::ask(TxnBatch& batch) {
                                       : questions.status());
   }
   for (TxnBatch::Question& question : *questions) {
-    host_.send_step(question.group, std::move(question.request),
-                    [this, alive = alive_, number = batch.id().number, group = question.group,
-                     is_lock = question.is_lock](const api::WriteReply& reply) {
-                      if (*alive) on_answer(number, group, is_lock, reply);
-                    });
+    host_.send_step(
+        question.group, std::move(question.request),
+        lifetime_.guard([this, number = batch.id().number, group = question.group, is_lock = question.is_lock](
+                            const api::WriteReply& reply) { on_answer(number, group, is_lock, reply); }));
   }
 }
 
@@ -277,7 +274,7 @@ void Coordinator::run_on_thread(TxnBatch& batch, TxnWork::Limits limits) {
     limits.time_max = until - loop.precise_now();
     *ran = work->run(loop, limits, *make_engine(), engine);
   };
-  auto done = [this, alive = alive_, ran, number = batch.id().number] {
+  auto done = [this, alive = lifetime_.watch(), ran, number = batch.id().number] {
     TxnBatch* const same = *alive ? find(number) : nullptr;
     if (same == nullptr) return;
     const bool is_killed = same->work()->is_killed;
@@ -327,9 +324,9 @@ void Coordinator::decide(TxnBatch& batch, TxnRun ran) {
 
 void Coordinator::send_prepare(const TxnBatch& batch, GroupId group, std::string request) {
   host_.send_step(group, std::move(request),
-                  [this, alive = alive_, number = batch.id().number, group](const api::WriteReply& reply) {
-                    if (*alive) on_prepared(number, group, reply);
-                  });
+                  lifetime_.guard([this, number = batch.id().number, group](const api::WriteReply& reply) {
+                    on_prepared(number, group, reply);
+                  }));
 }
 
 void Coordinator::on_prepared(uint64_t number, GroupId group, const api::WriteReply& reply) {
@@ -360,7 +357,8 @@ void Coordinator::propose(TxnBatch& batch, TxnRun ran) {
   batch.replies = std::move(commit->replies);
   // It has no deadline: until its outcome is known, a Push must find the batch.
   WriteWaiter waiter{.deadline = MonoTime::infinite(), .only_in = batch.id().term, .may_reroute = false};
-  waiter.done = [this, alive = alive_, &loop = host_.loop(), number = batch.id().number](api::WriteReply reply) {
+  waiter.done = [this, alive = lifetime_.watch(), &loop = host_.loop(),
+                 number = batch.id().number](api::WriteReply reply) {
     loop.post([this, alive, number, reply = std::move(reply)] {
       if (*alive) on_decided(number, reply);
     });

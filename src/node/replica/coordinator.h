@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "api/transactions.h"
+#include "base/lifetime.h"
 #include "base/rng.h"
 #include "env/scoped_timer.h"
 #include "node/replica/resolver.h"
@@ -112,7 +113,7 @@ class Coordinator {
   env::ScopedTimer timer_{host_.loop()};
   bool is_ticking_ = false;
   bool is_starting_ = false;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node

@@ -34,9 +34,7 @@ bool ReadAhead::fetch(Keys& keys, env::Task done) {
   for (size_t i = 0, begin = 0; i < views_.size(); begin = keys.ends[i++]) {
     views_[i] = {keys.bytes.data() + begin, keys.ends[i] - begin};
   }
-  env::Task on_loop = [this, alive = alive_, done = std::move(done)]() mutable {
-    if (*alive) done(), wake_();
-  };
+  env::Task on_loop = lifetime_.guard([this, done = std::move(done)]() mutable { done(), wake_(); });
   const bool is_in_memory =
       engine_.fetch(views_, [&loop = loop_, task = std::move(on_loop)]() mutable { loop.post(std::move(task)); });
   keys.bytes.clear();

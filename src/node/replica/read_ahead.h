@@ -15,6 +15,7 @@
 
 #include "api/kv_service.h"
 #include "api/request_codec.h"
+#include "base/lifetime.h"
 #include "base/log_entry.h"
 #include "engine/engine.h"
 #include "env/loop.h"
@@ -25,9 +26,6 @@ class ReadAhead {
  public:
   // `wake` is called when a fetch has ended.
   ReadAhead(env::Loop& loop, engine::Engine& engine, std::function<void()> wake);
-  ~ReadAhead() { *alive_ = false; }
-  ReadAhead(const ReadAhead&) = delete;
-  ReadAhead& operator=(const ReadAhead&) = delete;
 
   bool is_needed() const { return is_needed_; }
 
@@ -73,7 +71,7 @@ class ReadAhead {
   // Memory that is reused.
   api::DecodedRequest request_;
   std::vector<std::string_view> views_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node

@@ -85,7 +85,7 @@ Replica::Replica(ReplicaHost& host, GroupId id, wal::Wal& wal, std::unique_ptr<e
           [this](const std::vector<kv::Overdue>& overdue, absl::AnyInvocable<void(bool)> done) {
             const std::vector<api::Command> commands = expire_commands(overdue);
             write({.commands = commands},
-                  [this, alive = alive_, done = std::move(done)](const api::WriteReply& reply) mutable {
+                  [this, alive = lifetime_.watch(), done = std::move(done)](const api::WriteReply& reply) mutable {
                     if (*alive) expired_keys_ += count_expired(reply);
                     if (*alive) done(reply.status.ok());
                   });
@@ -93,7 +93,7 @@ Replica::Replica(ReplicaHost& host, GroupId id, wal::Wal& wal, std::unique_ptr<e
       scripts_(host, state_machine_, writes_, coordinator_, resolver_, [this] { host_.wake(*this); }) {}
 
 Replica::~Replica() {
-  *alive_ = false;
+  lifetime_.end();
   host_.loop().cancel(timer);
   write_rhythm_.count(write_load_, {});
   read_rhythm_.count(read_load_, {});

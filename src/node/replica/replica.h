@@ -17,6 +17,7 @@
 
 #include "api/admin_service.h"
 #include "api/kv_service.h"
+#include "base/lifetime.h"
 #include "base/rng.h"
 #include "engine/engine.h"
 #include "env/loop.h"
@@ -566,7 +567,7 @@ class Replica final : public raft::LogReader, public TxnReplica {
   std::vector<std::string_view> read_keys_;
   std::vector<WaitingRead> ready_reads_;
 
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);  // for callbacks: false once this is destroyed
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node

@@ -34,11 +34,10 @@ bool Replica::waits_for_eviction() const {
 // While the evictor is behind, the command goes before all writes that wait, even if their queue is full. Its versions
 // make any order safe.
 void Replica::propose_eviction(const kv::ShardCommand& command, absl::AnyInvocable<void(uint64_t)> done) {
-  auto answered = [this, alive = alive_, done = std::move(done)](const api::WriteReply& reply) mutable {
-    if (!*alive) return;
+  auto answered = lifetime_.guard([this, done = std::move(done)](const api::WriteReply& reply) mutable {
     done(reply.status.ok() && !reply.results.empty() ? static_cast<uint64_t>(reply.results.front().integer) : 0);
     host_.wake(*this);
-  };
+  });
   const std::string bytes = kv::encode(command);
   const api::Command commands[] = {api::ShardChange{.bytes = bytes}};
   WaitingWrite eviction;

@@ -262,17 +262,13 @@ void Replica::move_clock(const kv::ShardCommand& command) {
   if (std::exchange(is_moving_clock_, true)) return;
   const std::string bytes = kv::encode(command);
   const api::Command commands[] = {api::ShardChange{.bytes = bytes}};
-  write({.commands = commands}, [this, alive = alive_](const api::WriteReply&) {
-    if (*alive) is_moving_clock_ = false;
-  });
+  write({.commands = commands}, lifetime_.guard([this](const api::WriteReply&) { is_moving_clock_ = false; }));
 }
 
 void Replica::set_key_feed(const kv::SetKeyFeed& command, absl::AnyInvocable<void()> done) {
   const std::string bytes = kv::encode(command);
   const api::Command commands[] = {api::ShardChange{.bytes = bytes}};
-  write({.commands = commands}, [alive = alive_, done = std::move(done)](const api::WriteReply&) mutable {
-    if (*alive) done();
-  });
+  write({.commands = commands}, lifetime_.guard([done = std::move(done)](const api::WriteReply&) mutable { done(); }));
 }
 
 // A read of a feed has waited in vain. Its answer says how far the feed is complete. In an idle group this would stand
@@ -316,8 +312,7 @@ void Replica::commit_expiry_then_read(const std::vector<kv::Overdue>& overdue, W
   const uint64_t ticket = next_ticket_++;
   read.wall_max = std::min(read.wall_max, host_.wall_now());
   reads_.add_expiring(ticket, std::move(read));
-  write({.commands = commands}, [this, alive = alive_, ticket](const api::WriteReply& reply) {
-    if (!*alive) return;
+  write({.commands = commands}, lifetime_.guard([this, ticket](const api::WriteReply& reply) {
     expired_keys_ += count_expired(reply);
     WaitingRead waiting = reads_.take_expiring(ticket);
     if (reply.status.code() == ErrorCode::kNoSpace) {
@@ -327,7 +322,7 @@ void Replica::commit_expiry_then_read(const std::vector<kv::Overdue>& overdue, W
     if (!reply.status.ok()) return retry_read(std::move(waiting), reply.status);
     reads_.add_new(std::move(waiting));
     host_.wake(*this);
-  });
+  }));
 }
 
 }  // namespace flux::node

@@ -212,9 +212,9 @@ void Replica::forward(WaitingWrite write) {
                        .origin = {.node = core_->id(), .number = number},
                        .lane = kept.waiter.order.lane,
                        .script_head = kept.waiter.script_head},
-                      [this, alive = alive_, term, number](const Result<std::string_view>& answer) {
-                        if (*alive) on_forward_result(term, number, answer);
-                      });
+                      lifetime_.guard([this, term, number](const Result<std::string_view>& answer) {
+                        on_forward_result(term, number, answer);
+                      }));
 }
 
 void Replica::on_forward_result(Term term, uint64_t number, const Result<std::string_view>& answer) {
@@ -315,35 +315,34 @@ void Replica::confirm_then_answer(ProposedEntry asked) {
     waiter.slot.free();
     deadline = std::min(deadline, waiter.deadline);
   }
-  auto done = [this, alive = alive_, term = core_->term(),
-               asked = std::move(asked)](const api::ReadReply& read) mutable {
-    if (!*alive) return;
-    is_confirming_scripts_ = false;
-    host_.wake(*this);
-    if (!running()) return fail(std::move(asked.waiters), {ErrorCode::kUnavailable, "the replica has stopped"});
-    // This refusal comes at once, so another try would only keep the loop busy.
-    if (api::is_no_replicas(read.status)) return fail(std::move(asked.waiters), read.status);
-    // The leader of a later term may have confirmed the read.
-    if (!read.status.ok() || core_->term() != term) {
-      // All that wait become pending, which sorts them by their arrival.
-      scripts_.abandon();
-      for (WaitingWrite& write : writes_.take_all_unproposed()) keep_pending(std::move(write));
-      for_each_request(asked.data.view(), asked.waiters, [&](std::string_view request, WriteWaiter waiter) {
-        if (waiter.deadline <= host_.loop().now()) {
-          return refuse(std::move(waiter), {ErrorCode::kUnavailable, "no quorum has confirmed the leader in time"});
+  auto done =
+      lifetime_.guard([this, term = core_->term(), asked = std::move(asked)](const api::ReadReply& read) mutable {
+        is_confirming_scripts_ = false;
+        host_.wake(*this);
+        if (!running()) return fail(std::move(asked.waiters), {ErrorCode::kUnavailable, "the replica has stopped"});
+        // This refusal comes at once, so another try would only keep the loop busy.
+        if (api::is_no_replicas(read.status)) return fail(std::move(asked.waiters), read.status);
+        // The leader of a later term may have confirmed the read.
+        if (!read.status.ok() || core_->term() != term) {
+          // All that wait become pending, which sorts them by their arrival.
+          scripts_.abandon();
+          for (WaitingWrite& write : writes_.take_all_unproposed()) keep_pending(std::move(write));
+          for_each_request(asked.data.view(), asked.waiters, [&](std::string_view request, WriteWaiter waiter) {
+            if (waiter.deadline <= host_.loop().now()) {
+              return refuse(std::move(waiter), {ErrorCode::kUnavailable, "no quorum has confirmed the leader in time"});
+            }
+            waiter.slot = take_slot();
+            keep_pending({.request = std::string(request), .waiter = std::move(waiter)});
+          });
+          return retry_pending();
         }
-        waiter.slot = take_slot();
-        keep_pending({.request = std::string(request), .waiter = std::move(waiter)});
+        writes_.note_served(asked.waiters.back().number);
+        for (auto& [place, reply] : asked.replies) {
+          reply.position = read.position;
+          asked.waiters[place].done(std::move(reply));
+        }
+        retry_pending();
       });
-      return retry_pending();
-    }
-    writes_.note_served(asked.waiters.back().number);
-    for (auto& [place, reply] : asked.replies) {
-      reply.position = read.position;
-      asked.waiters[place].done(std::move(reply));
-    }
-    retry_pending();
-  };
   WaitingRead confirmation({.what = api::GetRequest{}, .consistency = api::Consistency::kLinearizable}, std::move(done),
                            deadline);
   confirmation.may_reroute = false;

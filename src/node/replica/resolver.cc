@@ -18,7 +18,7 @@ void Resolver::watch() {
 }
 
 void Resolver::stop() {
-  *std::exchange(alive_, std::make_shared<bool>(true)) = false;
+  lifetime_.restart();
   timer_.cancel();
   is_ticking_ = false;
   finishing_.clear();
@@ -29,9 +29,7 @@ void Resolver::stop() {
 void Resolver::send(GroupId group, const kv::Step& step, api::WriteDone done) {
   // A Finish is smaller than its Decide, and the other steps are small.
   host_.send_step(group, kv::encode_step(step).value(),
-                  [alive = alive_, done = std::move(done)](api::WriteReply reply) mutable {
-                    if (*alive) done(std::move(reply));
-                  });
+                  lifetime_.guard([done = std::move(done)](api::WriteReply reply) mutable { done(std::move(reply)); }));
 }
 
 void Resolver::finish(const kv::BatchId& id) {

@@ -9,6 +9,7 @@
 #include <set>
 #include <vector>
 
+#include "base/lifetime.h"
 #include "env/scoped_timer.h"
 #include "kv/txn_step.h"
 #include "node/replica/txn_host.h"
@@ -18,7 +19,6 @@ namespace flux::node {
 class Resolver {
  public:
   Resolver(TxnHost& host, TxnReplica& replica) : host_(host), replica_(replica) {}
-  ~Resolver() { *alive_ = false; }
 
   // Call it in each round in which the replica leads, and has locks or decisions.
   void watch();
@@ -48,7 +48,7 @@ class Resolver {
   std::set<kv::BatchId> pushing_;
   env::ScopedTimer timer_{host_.loop()};
   bool is_ticking_ = false;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);  // for callbacks: false after stop()
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node

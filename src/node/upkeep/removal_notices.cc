@@ -28,7 +28,7 @@ std::unique_ptr<net::PeerLink> RemovalNotices::dial(NodeId node, const env::Addr
                                                     api::TimelineId recovery) {
   env::Loop& loop = parts_.home().loop();
   // A link must not be destroyed from inside its own callback.
-  const auto hang_up = [this, alive = alive_, &loop, node] {
+  const auto hang_up = [this, alive = lifetime_.watch(), &loop, node] {
     loop.post([this, alive, node] {
       if (*alive) links_[node] = nullptr;
     });

@@ -7,6 +7,7 @@
 #include <map>
 #include <memory>
 
+#include "base/lifetime.h"
 #include "net/peer_link.h"
 #include "node/upkeep/parts.h"
 
@@ -15,9 +16,6 @@ namespace flux::node {
 class RemovalNotices {
  public:
   explicit RemovalNotices(const UpkeepParts& parts) : parts_(parts) {}
-  ~RemovalNotices() { *alive_ = false; }
-  RemovalNotices(const RemovalNotices&) = delete;
-  RemovalNotices& operator=(const RemovalNotices&) = delete;
 
   // Call it after each change of the cluster state.
   void follow(const ClusterState& cluster_state);
@@ -27,7 +25,7 @@ class RemovalNotices {
 
   const UpkeepParts parts_;
   std::map<NodeId, std::unique_ptr<net::PeerLink>> links_;  // null: the node needs no notice any more
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node

@@ -87,7 +87,7 @@ void Checks::run_slice(GroupId group, const std::weak_ptr<Scan>& scan) {
     if (const std::shared_ptr<Scan> wanted = scan.lock()) wanted->step();
     *took = loop.precise_now() - began;
   };
-  auto done = [this, &loop, alive = alive_, group, scan, took] {
+  auto done = [this, &loop, alive = lifetime_.watch(), group, scan, took] {
     Check* const check = *alive ? find(group, scan) : nullptr;
     if (check == nullptr) return;
     if (check->scan->is_done()) return finish(group, *check);
@@ -115,9 +115,7 @@ void Checks::heal(GroupId group, const Scan::Report& report) {
   Replica* const replica = host_.find(group);
   if (replica == nullptr || !replica->running()) return;
   if (host_.is_saving(group) || replica->install()) {
-    host_.loop().call_after(kBusyPause, [this, alive = alive_, group, report] {
-      if (*alive) heal(group, report);
-    });
+    host_.loop().call_after(kBusyPause, lifetime_.guard([this, group, report] { heal(group, report); }));
     return;
   }
   auto done = [this, group, report](const Result<SavedSnapshot>& saved) {

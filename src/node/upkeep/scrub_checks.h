@@ -5,6 +5,7 @@
 #include <map>
 #include <memory>
 
+#include "base/lifetime.h"
 #include "node/upkeep/scrub_host.h"
 #include "node/upkeep/scrub_messages.h"
 #include "node/upkeep/scrub_scan.h"
@@ -15,9 +16,6 @@ namespace flux::node::scrub {
 class Checks {
  public:
   Checks(Host& host, const NodeParts& parts) : host_(host), parts_(parts) {}
-  ~Checks() { *alive_ = false; }
-  Checks(const Checks&) = delete;
-  Checks& operator=(const Checks&) = delete;
 
   // Keeps the replica's present state, in place of that of an earlier check.
   void take(Replica& replica);
@@ -46,7 +44,7 @@ class Checks {
   Host& host_;
   const NodeParts parts_;
   std::map<GroupId, Check> checks_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);  // for callbacks: false once this is destroyed
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node::scrub

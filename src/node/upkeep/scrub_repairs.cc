@@ -72,7 +72,7 @@ Result<RepairProgress> Repairs::advance(Replica& replica, Index checked) {
   }
   if (repairs_.try_emplace(group).second) {
     // Without a transfer, the group would have no leader for an election timeout.
-    const auto then_stop = [this, alive = alive_, group, checked](const Status&) {
+    const auto then_stop = [this, alive = lifetime_.watch(), group, checked](const Status&) {
       host_.loop().post([this, alive, group, checked] {
         if (*alive && find(group) != nullptr) stop(*host_.find(group), checked);
       });
@@ -110,12 +110,10 @@ void Repairs::save_evidence(Replica& replica, Index checked) {
         if (!path.ok()) return log::warn("group {}: {} -> no evidence is kept", group, path.status().to_string());
         log::warn("group {}: the state that differs is kept as {}; see 'fluxctl snapshot diff'", group, *path);
       },
-      [] {},
-      [this, alive = alive_, group] {
-        if (!*alive) return;
+      [] {}, lifetime_.guard([this, group] {
         host_.end_saving(group, {});
         if (RepairProgress* const progress = find(group)) progress->stage = Stage::kNeedsState;
-      });
+      }));
 }
 
 void Repairs::resume_if_needed(Replica& replica) {
@@ -147,10 +145,7 @@ Status Repairs::on_received(Replica& replica, const raft::SnapshotMeta& meta) {
       [this, &engine = replica.engine(), group, last = meta.last, loaded] {
         *loaded = load_received(parts_, group, last, engine);
       },
-      [] {},
-      [this, alive = alive_, group, meta, loaded] {
-        if (*alive) on_loaded(group, meta, *loaded);
-      });
+      [] {}, lifetime_.guard([this, group, meta, loaded] { on_loaded(group, meta, *loaded); }));
   return {};
 }
 
@@ -162,9 +157,7 @@ void Repairs::on_loaded(GroupId group, const raft::SnapshotMeta& meta, const Res
   if (progress == nullptr || replica->ended()) return;
   // A replica that starts takes its whole log for durable.
   if (replica->has_unsynced_records(parts_.persister.durable())) {
-    host_.loop().call_after(kLogPause, [this, alive = alive_, group, meta, bytes] {
-      if (*alive) on_loaded(group, meta, bytes);
-    });
+    host_.loop().call_after(kLogPause, lifetime_.guard([this, group, meta, bytes] { on_loaded(group, meta, bytes); }));
     return;
   }
   const Status status = bytes.ok() ? replica->restart(meta.membership) : bytes.status();

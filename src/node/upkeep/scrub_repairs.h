@@ -9,6 +9,7 @@
 #include <optional>
 #include <string_view>
 
+#include "base/lifetime.h"
 #include "node/upkeep/scrub_host.h"
 
 namespace flux::node::scrub {
@@ -29,9 +30,6 @@ inline constexpr std::string_view kSourceLags = "this replica lags";
 class Repairs {
  public:
   Repairs(Host& host, const NodeParts& parts) : host_(host), parts_(parts) {}
-  ~Repairs() { *alive_ = false; }
-  Repairs(const Repairs&) = delete;
-  Repairs& operator=(const Repairs&) = delete;
 
   // --- The replica that differs
   // Begins or continues the repair of a replica that differed at `checked`. Call it at intervals until kDone, which is
@@ -59,8 +57,8 @@ class Repairs {
   Host& host_;
   const NodeParts parts_;
   std::map<GroupId, RepairProgress> repairs_;
-  std::map<std::pair<GroupId, NodeId>, Status> transfers_;      // OK: under way
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);  // for callbacks: false once this is destroyed
+  std::map<std::pair<GroupId, NodeId>, Status> transfers_;  // OK: under way
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node::scrub

@@ -4,6 +4,7 @@
 #include <map>
 #include <utility>
 
+#include "base/lifetime.h"
 #include "server/index_calls.h"
 #include "server/resp/eviction_setting.h"
 #include "server/resp/key_events.h"
@@ -92,7 +93,7 @@ class DoorRelayHost final : public RelayHost {
   DoorRelayHost(const DoorRelayHost&) = delete;
   DoorRelayHost& operator=(const DoorRelayHost&) = delete;
   ~DoorRelayHost() override {
-    *alive_ = false;
+    lifetime_.end();
     if (context_.expired()) return;
     for (const auto& [number, subscriber] : subscribers_) subscriber->subscriptions().clear();
   }
@@ -137,9 +138,9 @@ class DoorRelayHost final : public RelayHost {
   static Status not_relayed() { return invalid_argument("this request cannot be relayed"); }
 
   absl::AnyInvocable<void(const Status&)> later(RelayDone done) {
-    return [alive = alive_, done = std::move(done)](const Status& status) mutable {
-      if (*alive) done(status.ok() ? Result<std::string_view>(std::string_view()) : status);
-    };
+    return lifetime_.guard([done = std::move(done)](const Status& status) mutable {
+      done(status.ok() ? Result<std::string_view>(std::string_view()) : status);
+    });
   }
 
   void serve_index(const access::Principal& user, std::string_view bytes, RelayDone done) {
@@ -147,10 +148,9 @@ class DoorRelayHost final : public RelayHost {
     if (!call.ok()) return done(call.status());
     const std::shared_ptr<SessionContext> context = context_.lock();
     call_index(context->loop, context->kv, context->admin, user, *std::move(call),
-               [alive = alive_, done = std::move(done)](const Result<IndexAnswer>& answer) mutable {
-                 if (!*alive) return;
+               lifetime_.guard([done = std::move(done)](const Result<IndexAnswer>& answer) mutable {
                  answer.ok() ? done(std::string_view(write_fields(*answer))) : done(answer.status());
-               });
+               }));
   }
 
   void subscribe(const access::Principal& user, const RelayRequest& request, SubscriptionKind kind, RelayDone done) {
@@ -212,7 +212,7 @@ class DoorRelayHost final : public RelayHost {
 
   const std::weak_ptr<SessionContext> context_;
   std::map<uint64_t, std::shared_ptr<RelayedSubscriber>> subscribers_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
 };
 
 }  // namespace
