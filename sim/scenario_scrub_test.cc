@@ -27,7 +27,7 @@ class Scrubbed : public Nodes {
     bool saved = false;
     in_turn(i, [&] {
       node::Worker& worker = static_cast<node::NodeImpl&>(node(i)).workers().at(0);
-      worker.take_snapshot(replica(i, group), [&](const auto& file) { saved = file.ok(); });
+      worker.snapshots().take(replica(i, group), [&](const auto& file) { saved = file.ok(); });
     });
     until([&] { return saved; });
   }

@@ -138,7 +138,7 @@ TEST(Scenario, a_log_that_ends_at_the_snapshot_with_another_entry_is_dropped_at_
   auto& worker = static_cast<node::NodeImpl&>(nodes.node(leader)).workers().owner(kDataGroup);
   nodes.until([&] { return nodes.applied(leader) == last; });
   ASSERT_EQ(nodes.replica(leader).core().last_index(), last);
-  nodes.in_turn(leader, [&] { worker.take_snapshot(nodes.replica(leader), [](const auto&) {}); });
+  nodes.in_turn(leader, [&] { worker.snapshots().take(nodes.replica(leader), [](const auto&) {}); });
   nodes.until([&] { return nodes.replica(leader).core().base_id().index == last; });
   // From the moment when the snapshot is on disk, writes to the log fail.
   const std::vector<std::string> before = nodes.snapshots(victim);

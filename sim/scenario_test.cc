@@ -101,8 +101,8 @@ TEST(Scenario, R37_apply_error_deterministic) {
   // The engine may hold half an entry, so there must be no snapshot of it.
   Status snapshot;
   auto& worker = static_cast<node::NodeImpl&>(nodes.node(victim)).workers().owner(kDataGroup);
-  worker.take_snapshot(nodes.replica(victim),
-                       [&](const Result<node::SavedSnapshot>& saved) { snapshot = saved.status(); });
+  worker.snapshots().take(nodes.replica(victim),
+                          [&](const Result<node::SavedSnapshot>& saved) { snapshot = saved.status(); });
   EXPECT_EQ(snapshot.code(), ErrorCode::kUnavailable);
 
   nodes.crash(victim);

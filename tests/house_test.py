@@ -116,7 +116,6 @@ METHODS_MAX, FIELDS_MAX = 80, 40
 LARGE_CLASSES = {
     ("src/kv/state_machine.h", "StateMachine"): (180, 48),
     ("src/node/replica/replica.h", "Replica"): (166, 80),
-    ("src/node/worker.h", "Worker"): (103, 38),
     ("src/raft/core.h", "Core"): (155, 60),
     ("src/server/resp/session.h", "Session"): (148, 69),
 }

@@ -16,97 +16,89 @@ constexpr Micros kRescuePauseMax = Millis(300'000);
 
 }  // namespace
 
-uint64_t stored_bytes(engine::Engine& engine) {
-  uint64_t bytes = 0;
-  for (const engine::Family family : engine::kFamilies) bytes += engine.approximate_bytes(family, "", "");
-  return bytes;
-}
-
 void DiskKeeper::judge() {
-  DiskBudget& disk = parts_.disk;
-  if (disk.is_watched() && parts_.engine == EngineKind::kMemory) {
+  DiskBudget& disk = parts_.shared.disk;
+  if (disk.is_watched() && parts_.is_in_memory()) {
     DiskBudget::Load load;
-    for (const auto& [id, replica] : host_.replicas()) {
+    for (const auto& [id, replica] : parts_.replicas.all()) {
       // While a snapshot is installed, the engine belongs to another thread.
       const uint64_t bytes = replica->install() ? replica->snapshot_bytes : replica->engine().data_bytes();
       load.state_bytes += std::max(bytes, replica->snapshot_bytes);
       load.largest_bytes = std::max(load.largest_bytes, bytes);
     }
-    disk.set_load(worker_, load);
+    disk.set_load(parts_.number, load);
   }
-  const bool was_short = parts_.admission.is_disk_short();
-  parts_.admission.set_disk(disk.judge(host_.loop().now()));
-  if (was_short != parts_.admission.is_disk_short()) announce();
+  const bool was_short = parts_.shared.admission.is_disk_short();
+  parts_.shared.admission.set_disk(disk.judge(parts_.loop.now()));
+  if (was_short != parts_.shared.admission.is_disk_short()) announce();
 }
 
 void DiskKeeper::maintain() {
-  if (worker_ == 0) parts_.disk.survey(host_.loop(), parts_.admission.memory_used());
-  if (worker_ == 0 && parts_.admission.is_disk_short()) announce();
-  if (parts_.disk.is_watched()) free_space();
+  if (parts_.is_first()) parts_.shared.disk.survey(parts_.loop, parts_.shared.admission.memory_used());
+  if (parts_.is_first() && parts_.shared.admission.is_disk_short()) announce();
+  if (parts_.shared.disk.is_watched()) free_space();
   watch_followers();
 }
 
 // A lost notice does no harm: it is repeated, and ends by itself.
 void DiskKeeper::announce() {
-  const std::string notice = write_fields(
-      DiskNotice{.is_short = parts_.admission.is_disk_short(), .free_bytes = parts_.disk.room_for_snapshot()});
-  for (const api::NodeRecord& node : parts_.registry.all()) {
-    if (node.id != parts_.self) host_.call(node.id, PeerMessage::kDisk, notice, [](const auto&) {});
+  const std::string notice = write_fields(DiskNotice{.is_short = parts_.shared.admission.is_disk_short(),
+                                                     .free_bytes = parts_.shared.disk.room_for_snapshot()});
+  for (const api::NodeRecord& node : parts_.shared.registry.all()) {
+    if (node.id != parts_.shared.identity.node)
+      parts_.peers.call(node.id, PeerMessage::kDisk, notice, [](const auto&) {});
   }
 }
 
 void DiskKeeper::free_space() {
-  const bool is_short = parts_.admission.is_disk_short();
-  if (!is_short && !parts_.wal.must_shrink() && !parts_.disk.wants_layers_saved()) return;
-  std::erase_if(without_fallback_, [this](const auto& each) { return !host_.replicas().contains(each.first); });
-  for (const auto& [id, replica] : host_.replicas()) {
-    if (!replica->is_readable() || host_.is_saving(id)) continue;
-    if (parts_.disk.wants_layers_saved()) replica->engine().seal();
+  const bool is_short = parts_.shared.admission.is_disk_short();
+  if (!is_short && !parts_.shared.wal.must_shrink() && !parts_.shared.disk.wants_layers_saved()) return;
+  std::erase_if(without_fallback_, [this](const auto& each) { return !parts_.replicas.all().contains(each.first); });
+  for (const auto& [id, replica] : parts_.replicas.all()) {
+    if (!replica->is_readable() || snapshots_.is_saving(id)) continue;
+    if (parts_.shared.disk.wants_layers_saved()) replica->engine().seal();
     if (const auto done = without_fallback_.find(id);
         done == without_fallback_.end() || done->second != replica->last_snapshot()) {
       drop_fallback(*replica);
-    } else if (is_short && parts_.engine == EngineKind::kMemory) {
+    } else if (is_short && parts_.is_in_memory()) {
       const uint64_t freed =
           replica->snapshot_bytes - std::min(replica->snapshot_bytes, replica->engine().data_bytes());
-      if (freed > replica->snapshot_bytes / 8) host_.shorten_log(*replica, LogLength::kTooLong);
+      if (freed > replica->snapshot_bytes / 8) snapshots_.shorten_log(*replica, LogLength::kTooLong);
     }
   }
 }
 
 void DiskKeeper::drop_fallback(const Replica& replica) {
   without_fallback_[replica.id()] = replica.last_snapshot();
-  host_.begin_saving(replica.id());
-  parts_.background.submit(
-      host_.loop(),
-      [&snapshots = parts_.snapshots, id = replica.id()] {
+  snapshots_.begin_saving(replica.id());
+  parts_.shared.world.background.submit(
+      parts_.loop,
+      [&snapshots = parts_.shared.snapshots, id = replica.id()] {
         const Status status = snapshots.drop_fallback(id);
         if (!status.ok()) log::warn("group {}: an old snapshot stays: {}", id, status.to_string());
       },
-      [] {},
-      [this, alive = lifetime_.watch(), id = replica.id()] {
-        if (*alive) host_.end_saving(id, {});
-      });
+      [] {}, lifetime_.guard([this, id = replica.id()] { snapshots_.end_saving(id, {}); }));
 }
 
 // A follower without room for the entries that it lacks never reaches the deletions among them. A snapshot skips them.
 void DiskKeeper::watch_followers() {
-  const MonoTime now = host_.loop().now();
+  const MonoTime now = parts_.loop.now();
   const auto known = std::exchange(followers_, {});
-  if (!parts_.admission.is_some_peer_short(now)) return;
-  for (const auto& [id, replica] : host_.replicas()) {
+  if (!parts_.shared.admission.is_some_peer_short(now)) return;
+  for (const auto& [id, replica] : parts_.replicas.all()) {
     if (!replica->leads() || !replica->is_readable()) continue;
     for (const raft::PeerStatus& peer : replica->core().peers(now)) {
-      const std::optional<uint64_t> free = parts_.admission.free_bytes_of_short_peer(peer.id, now);
+      const std::optional<uint64_t> free = parts_.shared.admission.free_bytes_of_short_peer(peer.id, now);
       // Its notice shows that the node runs. It does not answer the probes of a new leader, which carry entries.
       if (!free || peer.match >= replica->state_machine().applied().index) continue;
       const auto old = known.find({id, peer.id});
       const bool has_moved = old == known.end() || old->second.match != peer.match;
       Follower& follower = followers_[{id, peer.id}] =
           has_moved ? Follower{peer.match, now + kStuckAfter, kRescuePauseMin} : old->second;
-      if (now < follower.stuck_at || host_.is_saving(id)) continue;
+      if (now < follower.stuck_at || snapshots_.is_saving(id)) continue;
       // The follower needs room for the file, and for the tables or the next snapshot that it makes of it.
-      const bool is_in_memory = parts_.engine == EngineKind::kMemory;
-      if (2 * (is_in_memory ? replica->engine().data_bytes() : stored_bytes(replica->engine())) >= *free) continue;
+      if (2 * (parts_.is_in_memory() ? replica->engine().data_bytes() : stored_bytes(replica->engine())) >= *free)
+        continue;
       follower.stuck_at = MonoTime::infinite();
       rescue(*replica, peer);
     }
@@ -121,13 +113,13 @@ void DiskKeeper::rescue(Replica& replica, const raft::PeerStatus& peer) {
     const auto found = followers_.find(key);
     if (found == followers_.end()) return;
     Follower& follower = found->second;
-    follower.stuck_at = host_.loop().now() + follower.pause;
+    follower.stuck_at = parts_.loop.now() + follower.pause;
     follower.pause = std::min(2 * follower.pause, kRescuePauseMax);
   };
   // The core is trying an older snapshot, which may be too large. It tries the newest one next.
-  if (peer.state == raft::ProgressState::kSnapshot) return host_.take_snapshot(replica, ended, LogLength::kUsual);
+  if (peer.state == raft::ProgressState::kSnapshot) return snapshots_.take(replica, ended, LogLength::kUsual);
   const Index applied = replica.state_machine().applied().index;
-  host_.send_snapshot(replica, {.to = peer.id, .term = replica.core().term(), .index_min = applied}, ended);
+  transfers_.send(replica, {.to = peer.id, .term = replica.core().term(), .index_min = applied}, ended);
 }
 
 }  // namespace flux::node

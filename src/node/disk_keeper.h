@@ -4,53 +4,19 @@
 // Owned by the worker's loop.
 #pragma once
 
-#include <functional>
 #include <map>
-#include <memory>
+#include <utility>
 
 #include "base/lifetime.h"
-#include "net/peer_link.h"
-#include "node/node_registry.h"
-#include "node/options.h"
-#include "node/peer_messages.h"
-#include "node/replica/replica.h"
-#include "node/storage/snapshot_store.h"
+#include "node/snapshot_transfers.h"
 
 namespace flux::node {
 
 class DiskKeeper {
  public:
-  // See node/worker.h and node/upkeep/scrub_host.h.
-  class Host {
-   public:
-    virtual ~Host() = default;
-    virtual env::Loop& loop() = 0;
-    virtual const std::map<GroupId, std::unique_ptr<Replica>>& replicas() const = 0;
-    virtual void call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done) = 0;
-    virtual bool is_saving(GroupId id) const = 0;
-    virtual void begin_saving(GroupId id) = 0;
-    virtual void end_saving(GroupId id, const Status& status) = 0;
-    virtual void shorten_log(Replica& replica, LogLength log) = 0;
-    virtual void take_snapshot(Replica& replica, absl::AnyInvocable<void(Result<SavedSnapshot>)> done,
-                               LogLength log) = 0;
-    virtual void send_snapshot(Replica& replica, const raft::SnapshotRequest& request,
-                               const std::function<void(Index, const Status&)>& done) = 0;
-  };
-
-  // The parts of the node that a keeper uses. They outlive it.
-  struct Parts {
-    NodeId self;
-    EngineKind engine;
-    env::Executor& background;
-    const wal::Wal& wal;
-    DiskBudget& disk;
-    Admission& admission;
-    const NodeRegistry& registry;
-    SnapshotStore& snapshots;
-  };
-
   // The keeper of worker 0 also looks at the disk.
-  DiskKeeper(Host& host, Parts parts, uint64_t worker) : host_(host), parts_(parts), worker_(worker) {}
+  DiskKeeper(const WorkerParts& parts, Snapshots& snapshots, SnapshotTransfers& transfers)
+      : parts_(parts), snapshots_(snapshots), transfers_(transfers) {}
 
   // Decides which writes the disk still allows.
   void judge();
@@ -71,15 +37,12 @@ class DiskKeeper {
   void watch_followers();
   void rescue(Replica& replica, const raft::PeerStatus& peer);
 
-  Host& host_;
-  const Parts parts_;
-  const uint64_t worker_;
+  const WorkerParts parts_;
+  Snapshots& snapshots_;
+  SnapshotTransfers& transfers_;
   std::map<GroupId, EntryId> without_fallback_;  // the newest snapshot when the older ones were last dropped
   std::map<std::pair<GroupId, NodeId>, Follower> followers_;
   Lifetime lifetime_;
 };
-
-// Estimates the size of a snapshot of the engine.
-uint64_t stored_bytes(engine::Engine& engine);
 
 }  // namespace flux::node

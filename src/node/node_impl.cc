@@ -292,7 +292,7 @@ void NodeImpl::save_from(size_t worker, size_t home, api::AdminDone done) {
   };
   Worker& owner = workers_.at(worker);
   owner.loop().post(
-      [&owner, go_on = std::move(go_on)]() mutable { owner.save_snapshots(kControlGroup, std::move(go_on)); });
+      [&owner, go_on = std::move(go_on)]() mutable { owner.snapshots().take_all(kControlGroup, std::move(go_on)); });
 }
 
 void NodeImpl::drain(env::Task done) {

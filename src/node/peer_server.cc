@@ -199,7 +199,7 @@ Status PeerServer::on_raft(const Connection& connection, std::string_view body) 
     return Status(ErrorCode::kCorruption, "a consensus message names another sender or receiver");
   }
   workers_.on_owner(group, connection->loop(), [this, group, message = std::move(message)]() mutable {
-    workers_.owner(group).on_raft(group, std::move(message));
+    if (Replica* const replica = workers_.owner(group).find(group)) replica->receive(std::move(message));
   });
   return {};
 }
@@ -379,7 +379,7 @@ Status PeerServer::on_eviction(const Connection& connection, const net::FrameMes
   const GroupId group = report.group;
   const Answer answer(connection, message.request_id);
   workers_.on_owner(group, connection->loop(), [this, answer, report = std::move(report)] {
-    workers_.owner(report.group).on_eviction_report(report);
+    workers_.owner(report.group).eviction().on_report(report);
     answer.status({});
   });
   return {};
@@ -432,7 +432,8 @@ Status PeerServer::on_snapshot_chunk(const Connection& connection, const net::Fr
     return {};
   }
   workers_.on_owner(chunk.group, connection->loop(), [this, group = chunk.group, last = chunk.last, answer] {
-    workers_.owner(group).on_snapshot_complete(group, last, [answer](const Status& status) { answer.status(status); });
+    workers_.owner(group).transfers().on_complete(group, last,
+                                                  [answer](const Status& status) { answer.status(status); });
   });
   return {};
 }

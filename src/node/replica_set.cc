@@ -184,7 +184,7 @@ void ReplicaSet::stay(GroupId group) {
 // it for a quorum.
 void ReplicaSet::leave(GroupId group, MonoTime began) {
   Worker& worker = workers_.owner(group);
-  bool stays = worker.is_saving(group);
+  bool stays = worker.snapshots().is_saving(group);
   if (stays) FLUX_PROBE("a replica ends while its snapshot is being saved");
   if (Replica* replica = worker.find(group)) {
     replica->retire();
@@ -218,7 +218,7 @@ void ReplicaSet::note_removal(GroupId group, const HardState& last_hard_state) {
 
 void ReplicaSet::delete_replica(GroupId group) {
   Worker& worker = workers_.owner(group);
-  if (worker.is_saving(group)) {
+  if (worker.snapshots().is_saving(group)) {
     worker.loop().call_after(kAgain, [this, group] { delete_replica(group); });
     return;
   }

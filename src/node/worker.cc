@@ -6,8 +6,6 @@
 
 #include "api/errors.h"
 #include "base/log.h"
-#include "node/upkeep/scrub_checks.h"
-#include "node/upkeep/scrub_repairs.h"
 
 namespace flux::node {
 namespace {
@@ -19,34 +17,11 @@ constexpr Micros kTick = Millis(50);
 constexpr uint64_t kClockTicks = 200;
 // Shorter pauses are a part of the load, which will need the log's files again.
 constexpr uint64_t kQuietTicks = 100;
-// A single backup that has not reported for so long was given up.
-constexpr uint64_t kBackupSilenceMaxMs = 3'600'000;
 
 // RocksDB saves in the background, and a failure shows at the next write. An idle node would seem well until then.
 void probe_engine(Replica& replica) {
   if (!replica.running() || replica.install()) return;
   if (Status status = replica.engine().write_part({}); !status.ok()) replica.halt(std::move(status));
-}
-
-DiskKeeper::Parts parts_for_disk(NodeShared& shared) {
-  return {.self = shared.identity.node,
-          .engine = shared.options.engine,
-          .background = shared.world.background,
-          .wal = shared.wal,
-          .disk = shared.disk,
-          .admission = shared.admission,
-          .registry = shared.registry,
-          .snapshots = shared.snapshots};
-}
-
-scrub::NodeParts parts_for_scrubs(NodeShared& shared) {
-  return {.self = shared.identity.node,
-          .options = shared.options,
-          .world = shared.world,
-          .wal = shared.wal,
-          .persister = shared.persister,
-          .admission = shared.admission,
-          .snapshots = shared.snapshots};
 }
 
 }  // namespace
@@ -55,31 +30,39 @@ Worker::Worker(NodeShared& shared, env::Loop& loop, uint64_t number)
     : shared_(shared),
       loop_(loop),
       rng_(shared.world.entropy + number * 0x9E3779B9),
-      checks_(std::make_unique<scrub::Checks>(*this, parts_for_scrubs(shared))),
-      repairs_(std::make_unique<scrub::Repairs>(*this, parts_for_scrubs(shared))),
-      disk_(*this, parts_for_disk(shared), number),
-      number_(number),
-      is_first_(number == 0),
+      parts_{.shared = shared, .loop = loop, .replicas = replicas_, .peers = peers_, .number = number},
+      transfers_(parts_, snapshots_, distances_, transfer_events()),
       peers_(loop, shared.world.network, shared.identity, shared.options, shared.known_peers, shared.pin,
              shared.registry, rng_,
              {.up =
                   [this](NodeId peer) {
-                    for (auto& [id, replica] : replicas_) replica->step(raft::PeerReachable{.node = peer});
-                    if (is_first_) ask_clock(peer);
+                    for (auto& [id, replica] : replicas()) replica->step(raft::PeerReachable{.node = peer});
+                    if (parts_.is_first()) clocks_.ask(peer);
                   },
               .down =
                   [this](NodeId peer, bool gone) {
-                    for (auto& [id, replica] : replicas_) {
+                    for (auto& [id, replica] : replicas()) {
                       replica->step(raft::PeerUnreachable{.node = peer});
                       if (gone) replica->step(raft::LeaderGone{.node = peer});
                     }
                   }}) {}
 
+SnapshotTransfers::Events Worker::transfer_events() {
+  return {.progressed =
+              [this](GroupId group, NodeId to, uint64_t bytes, uint64_t bytes_total) {
+                if (reconcilers_.contains(group)) reconcilers_.at(group)->snapshot_sent(to, bytes, bytes_total);
+              },
+          .failed =
+              [this](GroupId group, NodeId to, const Status& why) {
+                if (reconcilers_.contains(group)) reconcilers_.at(group)->snapshot_failed(to, why);
+              },
+          .received_for_repair = std::bind_front(&scrub::Repairs::on_received, &repairs_)};
+}
+
 Worker::~Worker() {
   lifetime_.end();
   loop_.set_turn_end(nullptr);
   loop_.cancel(tick_timer_);
-  loop_.cancel(beat_timer_);
 }
 
 Status Worker::add_replica(GroupId id, Opening opening) {
@@ -100,8 +83,7 @@ Status Worker::add_replica(GroupId id, Opening opening) {
   added.set_low_traffic(low_traffic_ && id != kControlGroup);
   added.set_distances(distances_);
   inform(added);
-  by_id_.emplace(id, &added);
-  replicas_.emplace(id, std::move(replica));
+  replicas_.add(std::move(replica));
   if (opening.system == nullptr) reconcilers_.emplace(id, std::make_unique<GroupReconciler>(*this, added));
   return {};
 }
@@ -115,24 +97,22 @@ HardState Worker::silence(GroupId id) {
 }
 
 Status Worker::remove_replica(GroupId id) {
-  const auto it = replicas_.find(id);
-  if (it == replicas_.end()) return {};
+  Replica* const replica = find(id);
+  if (replica == nullptr) return {};
   log::info("group {}: removing this node's replica", id);
   reconcilers_.erase(id);
-  checks_->forget(id);
-  repairs_->forget(id);
-  std::erase(awake_, it->second.get());
-  std::erase(round_, it->second.get());
-  std::erase(gathering_, it->second.get());
-  std::erase(waiting_for_disk_, it->second.get());
-  std::erase(holding_requests_, it->second.get());
-  by_id_.erase(id);
+  checks_.forget(id);
+  repairs_.forget(id);
+  std::erase(round_, replica);
+  beats_.forget(*replica);
+  std::erase(waiting_for_disk_, replica);
+  std::erase(holding_requests_, replica);
   // To free all data in memory may take longer than an election timeout, so the last reference to it goes elsewhere.
-  if (options().engine == EngineKind::kMemory && !it->second->install()) {
+  if (options().engine == EngineKind::kMemory && !replica->install()) {
     shared_.world.background.submit(
-        loop_, [data = it->second->engine().snapshot()]() mutable { data.reset(); }, [] {}, [] {});
+        loop_, [data = replica->engine().snapshot()]() mutable { data.reset(); }, [] {}, [] {});
   }
-  replicas_.erase(it);
+  replicas_.remove(id);
   FLUX_RETURN_IF_ERROR(shared_.snapshots.remove(id));
   if (shared_.wal.has_group(id)) FLUX_RETURN_IF_ERROR(shared_.wal.remove(id));
   shared_.persister.kick(loop_);
@@ -142,8 +122,8 @@ Status Worker::remove_replica(GroupId id) {
 void Worker::set_cluster_state(ClusterStatePtr cluster_state) {
   cluster_state_ = std::move(cluster_state);
   is_closed_ = cluster_state_->upkeep->restore || is_recovering();
-  for (const auto& [id, replica] : replicas_) inform(*replica);
-  keep_log();
+  for (const auto& [id, replica] : replicas()) inform(*replica);
+  snapshots_.keep_log(*cluster_state_);
   peers_.refresh();
   for (const auto& [id, reconciler] : reconcilers_) reconciler->reconcile();
   if (routing_ != nullptr) routing_->retry_waiting();
@@ -177,7 +157,7 @@ void Worker::measure_distances() {
   }
   if (next == distances_) return;
   distances_ = std::move(next);
-  for (const auto& [id, replica] : replicas_) replica->set_distances(distances_);
+  for (const auto& [id, replica] : replicas()) replica->set_distances(distances_);
 }
 
 Status Worker::why_closed() const {
@@ -190,11 +170,6 @@ Status Worker::why_closed() const {
   if (!is_recovering()) return api::loading();
   if (!shared_.known_peers.stored_fence().is_open()) return {ErrorCode::kUnavailable, "the node is catching up"};
   return {ErrorCode::kUnavailable, "a recovery has begun; repeat 'fluxctl recover' or 'promote' to end it"};
-}
-
-Replica* Worker::find(GroupId id) {
-  const auto it = by_id_.find(id);
-  return it == by_id_.end() ? nullptr : it->second;
 }
 
 void Worker::transfer(GroupId id, NodeId target, api::AdminDone done) {
@@ -226,7 +201,7 @@ void Worker::start() {
   // Opening a replica may have written to the log.
   loop_.post(lifetime_.guard([this] { shared_.persister.kick(loop_); }));
   peers_.refresh();
-  if (is_first_) shared_.disk.start(shared_.world.memory_used ? shared_.world.memory_used() : 0);
+  if (parts_.is_first()) shared_.disk.start(shared_.world.memory_used ? shared_.world.memory_used() : 0);
   on_tick();
 }
 
@@ -244,37 +219,10 @@ void Worker::run_once() {
 }
 
 void Worker::collect() {
-  round_.clear();
-  round_.swap(awake_);
+  replicas_.take_awake(round_);
   for (Replica* replica : round_) replica->begin_round();
-  begin_beat();
+  beats_.begin_round(round_);
   for (Replica* replica : round_) replica->awake = false;
-}
-
-inline void Worker::begin_beat() {
-  const MonoTime now = loop_.now();
-  write_rhythm_.begin_round(now, shared_.persister.cycle_time());
-  read_rhythm_.begin_round(now, shared_.persister.cycle_time());
-  if (!write_rhythm_.is_beat() && !read_rhythm_.is_beat()) return;
-  std::erase_if(gathering_, [this](Replica* replica) {
-    if (replica->goes_on_in_beat() && !std::exchange(replica->awake, true)) round_.push_back(replica);
-    return !(replica->in_gathering_list = replica->has_gathered());
-  });
-}
-
-inline void Worker::await_beat() {
-  const MonoTime now = loop_.now();
-  const Micros cycle = shared_.persister.cycle_time();
-  write_rhythm_.end_round(now);
-  read_rhythm_.end_round(now);
-  const MonoTime next = std::min(write_rhythm_.next_beat(cycle), read_rhythm_.next_beat(cycle));
-  if (next <= now) return request_turn();
-  if (next == beat_timer_at_) return;
-  // The turn in which the timer fires has a round, like every other.
-  loop_.cancel(beat_timer_);
-  beat_timer_at_ = next;
-  if (next != MonoTime::infinite())
-    beat_timer_ = loop_.call_at(next, [this] { beat_timer_at_ = MonoTime::infinite(); });
 }
 
 void Worker::step() {
@@ -284,8 +232,7 @@ void Worker::step() {
     replica->send_after_persist(durable);
     replica->step_inputs();
   }
-  write_rhythm_.end_beat();
-  read_rhythm_.end_beat();
+  beats_.end_beat();
 }
 
 void Worker::send_now() {
@@ -308,7 +255,7 @@ void Worker::send_after_persist() {
   const wal::Lsn durable = shared_.persister.durable();
   for (Replica* replica : round_) {
     replica->send_after_persist(durable);
-    if (replica->running() && replica->install()) install_snapshot(*replica);
+    if (replica->running() && replica->install()) transfers_.install(*replica);
     if (replica->waits_for_disk() && !std::exchange(replica->in_disk_queue, true)) waiting_for_disk_.push_back(replica);
   }
 }
@@ -332,25 +279,19 @@ void Worker::answer() {
     replica->answer();
     rearm(*replica);
     if (replica->more_to_do()) wake(*replica);
-    if (replica->has_gathered() && !std::exchange(replica->in_gathering_list, true)) gathering_.push_back(replica);
-    maybe_snapshot(*replica);
+    beats_.note(*replica);
+    snapshots_.shorten_if_due(*replica);
     if (Observer* watcher = observer(); watcher != nullptr && !replica->ended()) watcher->stepped(*replica);
   }
   peers_.flush();
-  await_beat();
-  if (!awake_.empty()) request_turn();  // they were woken during the round
+  if (beats_.end_round()) request_turn();
+  if (replicas_.has_awake()) request_turn();  // they were woken during the round
 }
 
 // No other event may come.
 void Worker::request_turn() {
   if (std::exchange(turn_requested_, true)) return;
   loop_.post(lifetime_.guard([this] { turn_requested_ = false; }));
-}
-
-void Worker::wake(Replica& replica) {
-  if (replica.awake) return;
-  replica.awake = true;
-  awake_.push_back(&replica);
 }
 
 void Worker::holds_requests(Replica& replica) {
@@ -410,8 +351,6 @@ void Worker::state_changed(Replica& replica) {
   }
 }
 
-void Worker::checked(Replica& replica) { checks_->take(replica); }
-
 void Worker::restarted(Replica& replica) {
   replica.set_low_traffic(low_traffic_ && replica.id() != kControlGroup);
   replica.set_distances(distances_);
@@ -420,7 +359,7 @@ void Worker::restarted(Replica& replica) {
 }
 
 void Worker::halted(Replica& replica, const Status& why) {
-  checks_->forget(replica.id());
+  checks_.forget(replica.id());
   wake(replica);
   // All replicas share the database, and only a new start replays the writes that it has missed.
   // After a failed write to a full disk, RocksDB may report any error of I/O.
@@ -435,67 +374,20 @@ void Worker::count_copied(uint64_t bytes) {
   copies_from_ = std::max(copies_from_, loop_.now()) + Micros(static_cast<int64_t>(micros));
 }
 
-void Worker::on_raft(GroupId id, raft::Message message) {
-  Replica* replica = find(id);
-  if (replica != nullptr) replica->receive(std::move(message));
-}
-
-void Worker::ask_clock(NodeId peer) {
-  peers_.call(peer, PeerMessage::kClock, {}, [this, peer](Result<std::string_view> answer) {
-    if (!answer.ok()) return;
-    Decoder decoder(*answer);
-    const WallMillis theirs(decoder.u64());
-    if (decoder.finish("the time").ok()) shared_.clock.heard(peer, theirs, loop_.now(), shared_.registry.all());
-  });
-}
-
-void Worker::compare_clocks() {
-  for (const api::NodeRecord& node : shared_.registry.all()) {
-    if (node.id != shared_.identity.node) ask_clock(node.id);
-  }
-  const uint64_t ahead = loop_.wall_now().value() - wall_now().value();
-  if (std::exchange(clock_is_ahead_, ahead != 0) || ahead == 0) return;
-  log::warn(
-      "the clock of this node is {} s ahead of the time that writes get, because it has jumped or most nodes "
-      "disagree -> check the clock",
-      ahead / 1000);
-}
-
 void Worker::measure_memory() {
   if (shared_.world.memory_used) shared_.admission.set_memory_used(shared_.world.memory_used());
 }
 
-void Worker::keep_log() {
-  const auto& backups = cluster_state_->upkeep->backups;
-  const bool for_silent = cluster_state_->topology->is_in_use();
-  if (backups.empty() && !for_silent && !keeps_log_) return;
-  const uint64_t usual = options().engine == EngineKind::kMemory ? log_growth(shared_.admission.memory_used()) : 0;
-  const uint64_t bytes = shared_.wal.stats().segments_live * options().wal_segment_bytes;
-  const bool has_room = bytes <= options().log_keep_bytes + std::max(usual, options().snapshot_log_bytes);
-  keeps_log_ = for_silent;
-  for (const auto& [id, replica] : replicas_) {
-    replica->facts.keeps_log_for_silent = for_silent && has_room;
-    replica->backups_need_after.clear();
-    for (const auto& [repository, report] : backups) {
-      const bool is_alive = report.is_continuous || loop_.wall_now() < report.reported + kBackupSilenceMaxMs;
-      const auto need = report.needs_after.find(id);
-      if (!has_room || !is_alive || need == report.needs_after.end()) continue;
-      replica->backups_need_after.push_back(need->second);
-      keeps_log_ = true;
-    }
-  }
-}
-
 void Worker::on_tick() {
   const MonoTime now = loop_.now();
-  const bool many = replicas_.size() > shared_.options.idle_groups_min;
+  const bool many = replicas().size() > shared_.options.idle_groups_min;
   if (std::exchange(low_traffic_, many) != many) {
     // Group 0 keeps its heartbeats: they tell the controller which nodes are silent.
-    for (auto& [id, replica] : replicas_) replica->set_low_traffic(many && id != kControlGroup);
+    for (auto& [id, replica] : replicas()) replica->set_low_traffic(many && id != kControlGroup);
   }
   ++ticks_;
-  if (is_first_ && ticks_ % kClockTicks == 0) compare_clocks();
-  if (ticks_ % kQuietTicks == 0) free_disk_if_quiet();
+  if (parts_.is_first() && ticks_ % kClockTicks == 0) clocks_.compare();
+  if (ticks_ % kQuietTicks == 0) snapshots_.free_disk_if_quiet();
   for (Replica* replica : std::exchange(holding_requests_, {})) {
     replica->in_request_list = false;
     if (replica->requests() == 0) continue;
@@ -506,12 +398,9 @@ void Worker::on_tick() {
   if (ticks_ % 4 == 0) {
     measure_memory();
     measure_distances();
-    checks_->drop_unwanted();
-    keep_log();
-    uint64_t more = options().engine == EngineKind::kMemory ? log_growth(shared_.admission.memory_used()) : 0;
-    if (!cluster_state_->upkeep->backups.empty() || cluster_state_->topology->is_in_use())
-      more += options().log_keep_bytes;
-    shared_.wal.allow_more_segments(more / options().wal_segment_bytes);
+    checks_.drop_unwanted();
+    snapshots_.keep_log(*cluster_state_);
+    snapshots_.allow_segments(*cluster_state_);
     uint64_t turn = ticks_ / 4;
     for (const auto& [id, reconciler] : reconcilers_) {
       const Replica& replica = reconciler->replica();
@@ -522,21 +411,18 @@ void Worker::on_tick() {
     }
     // Entries in memory only spare reads of the log, so they get a small part of the memory limit.
     const uint64_t memory = shared_.admission.memory_bytes_max();
-    for (const auto& [id, replica] : replicas_) {
+    for (const auto& [id, replica] : replicas()) {
       replica->give_way_if_disk_is_late(now);
       replica->end_idle_key_feeds(now);
       replica->maintain_engine();
       if (options().engine == EngineKind::kRocksDb) probe_engine(*replica);
-      replica->limit_tail(memory == 0 ? SIZE_MAX : memory / 16 / (replicas_.size() * shared_.world.loops.size()));
+      replica->limit_tail(memory == 0 ? SIZE_MAX : memory / 16 / (replicas().size() * shared_.world.loops.size()));
     }
     disk_.maintain();
-    const LogLength log = shared_.wal.must_shrink() ? LogLength::kTooLong : LogLength::kLong;
-    for (const GroupId pinning : shared_.wal.pinning_groups()) {
-      if (Replica* replica = find(pinning); replica != nullptr) shorten_log(*replica, log);
-    }
+    snapshots_.free_old_segments();
   }
-  pace_eviction(ticks_ % 4 == 0);
-  if (shared_.disk.is_watched() || (is_first_ && ticks_ % 4 == 0)) disk_.judge();
+  eviction_.pace(cluster_state_->eviction, ticks_ % 4 == 0);
+  if (shared_.disk.is_watched() || (parts_.is_first() && ticks_ % 4 == 0)) disk_.judge();
   tick_timer_ = loop_.call_after(kTick, [this] { on_tick(); });
 }
 

@@ -11,65 +11,25 @@
 #include <functional>
 #include <map>
 #include <memory>
-#include <set>
-#include <unordered_map>
 #include <vector>
 
-#include "base/lifetime.h"
-#include "node/cluster_clock.h"
+#include "node/beats.h"
+#include "node/clock_watch.h"
 #include "node/control/group_reconciler.h"
-#include "node/control/reconciler_host.h"
 #include "node/disk_keeper.h"
-#include "node/memory_pressure.h"
-#include "node/node_registry.h"
-#include "node/options.h"
-#include "node/peer_links.h"
+#include "node/eviction_pacer.h"
 #include "node/placement.h"
-#include "node/replica/replica.h"
 #include "node/routing.h"
-#include "node/storage/identity.h"
-#include "node/storage/persister.h"
-#include "node/storage/snapshot_store.h"
-#include "node/upkeep/scrub_host.h"
+#include "node/snapshot_transfers.h"
+#include "node/upkeep/scrub_checks.h"
+#include "node/upkeep/scrub_repairs.h"
 
 namespace flux::node {
 
-namespace scrub {
-class Checks;
-class Repairs;
-}  // namespace scrub
-
-// The parts of a node that its workers share. They outlive the workers.
-struct NodeShared {
-  const NodeOptions& options;
-  World& world;
-  const Identity& identity;
-  KnownPeers& known_peers;
-  VersionPin& pin;
-  wal::Wal& wal;
-  Persister& persister;
-  DiskBudget& disk;
-  Admission& admission;
-  MemoryPressure& pressure;
-  ClusterClock& clock;
-  NodeRegistry& registry;
-  SnapshotStore& snapshots;
-  // Called on the worker's loop after a change of a replica's role, members or shards, or of the controller's state.
-  std::function<void(Replica&)> state_changed;
-  // Proposes a command to the controller. `done` runs on `loop`.
-  std::function<void(env::Loop& loop, const ctrl::Command& command, ReconcilerHost::Submitted done)> submit;
-  // See ReconcilerHost::catch_up. `done` runs on `loop`.
-  std::function<void(env::Loop& loop, api::AdminDone done)> catch_up;
-  // See ReconcilerHost::report_load. Thread-safe.
-  std::function<void(LoadReport report)> report_load;
-};
-
-class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Host, public DiskKeeper::Host {
+class Worker final : public ReplicaHost, public ReconcilerHost {
  public:
   Worker(NodeShared& shared, env::Loop& loop, uint64_t number);
   ~Worker() override;
-  Worker(const Worker&) = delete;
-  Worker& operator=(const Worker&) = delete;
 
   // --- Replicas
   struct Opening {
@@ -81,15 +41,13 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   };
   // Opens a replica from its newest snapshot, engine and log.
   Status add_replica(GroupId id, Opening opening);
-  // Whether a snapshot or a flush of the replica is in progress. The replica must not be removed then.
-  bool is_saving(GroupId id) const override { return saving_.contains(id); }
   // Stops the replica: it sends no more messages. Returns its last term and vote.
   HardState silence(GroupId id);
   // Removes the replica, its log and its snapshots. The caller must then remove the data in the engine.
   Status remove_replica(GroupId id);
   // Null: this worker has no replica of the group.
-  Replica* find(GroupId id) override;
-  const std::map<GroupId, std::unique_ptr<Replica>>& replicas() const override { return replicas_; }
+  Replica* find(GroupId id) { return replicas_.find(id); }
+  const std::map<GroupId, std::unique_ptr<Replica>>& replicas() const { return replicas_.all(); }
   // Transfers the leadership of a group to `target`. kNotFound or kNotLeader if this node cannot.
   void transfer(GroupId id, NodeId target, api::AdminDone done);
 
@@ -105,10 +63,8 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   Status why_closed() const;
 
   // --- Peers
-  void on_raft(GroupId group, raft::Message message);
-  void on_eviction_report(const EvictionReport& report);
   // Sends a request to another node; see PeerLinks::call.
-  void call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done) override {
+  void call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done) {
     peers_.call(peer, type, body, std::move(done));
   }
   // See Node::broadcast.
@@ -116,28 +72,17 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   // Asks another node to transfer the leadership of a group.
   void call_transfer(NodeId leader, const TransferCall& transfer, api::AdminDone done);
 
-  // --- Snapshots (worker_snapshots.cc)
-  // Call this once all bytes of a peer's snapshot are here. Verifies the file and offers it to the replica. `done` gets
-  // an error if the file is damaged or the replica is gone.
-  using SnapshotVerdict = absl::AnyInvocable<void(const Status&)>;
-  void on_snapshot_complete(GroupId group, EntryId last, SnapshotVerdict done);
-  // Records how much of a snapshot a peer has received.
-  void snapshot_sent(GroupId group, NodeId to, uint64_t bytes, uint64_t bytes_total);
-  // Records why a peer did not get a snapshot.
-  void snapshot_failed(GroupId group, NodeId to, const Status& why);
-  // Saves a snapshot of each replica that has changed, from the group `first` on. Ends at the first error.
-  void save_snapshots(GroupId first, api::AdminDone done);
-  // Saves a snapshot of the replica's present state.
-  void take_snapshot(Replica& replica, SnapshotDone done, LogLength log = LogLength::kUsual) override;
-
-  // --- Scrubs
-  scrub::Checks& checks() { return *checks_; }
-  scrub::Repairs& repairs() { return *repairs_; }
+  // --- Parts
+  Snapshots& snapshots() { return snapshots_; }
+  SnapshotTransfers& transfers() { return transfers_; }
+  EvictionPacer& eviction() { return eviction_; }
+  scrub::Checks& checks() { return checks_; }
+  scrub::Repairs& repairs() { return repairs_; }
 
   // --- ReplicaHost and ReconcilerHost, also used by others
   env::Loop& loop() override { return loop_; }
-  WallMillis wall_now() override { return shared_.clock.bound(loop_.wall_now(), loop_.now()); }
-  void wake(Replica& replica) override;
+  WallMillis wall_now() override { return parts_.wall_now(); }
+  void wake(Replica& replica) override { replicas_.wake(replica); }
   void forward_write(const WriteForward& write, PeerReply reply) override;
   const ClusterStatePtr& cluster_state() const override { return cluster_state_; }
   const NodeOptions& options() const { return shared_.options; }
@@ -160,16 +105,18 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
     if (script_engine_ == nullptr) script_engine_ = scripting().make_engine();
     return *script_engine_;
   }
-  Rhythm& write_rhythm() override { return write_rhythm_; }
-  Rhythm& read_rhythm() override { return read_rhythm_; }
+  Rhythm& write_rhythm() override { return beats_.writes(); }
+  Rhythm& read_rhythm() override { return beats_.reads(); }
   void holds_requests(Replica& replica) override;
   void send(GroupId group, const raft::Message& message) override;
-  void send_snapshot(Replica& replica, const raft::SnapshotRequest& request) override;
+  void send_snapshot(Replica& replica, const raft::SnapshotRequest& request) override {
+    transfers_.send_for_core(replica, request);
+  }
   void state_changed(Replica& replica) override;
-  void checked(Replica& replica) override;
+  void checked(Replica& replica) override { checks_.take(replica); }
   void wrote_much() override { measure_memory(), disk_.judge(); }
   void has_paused(Micros pause) override {
-    for (auto& [id, replica] : replicas_) replica->excuse_silence(pause);
+    for (auto& [id, replica] : replicas()) replica->excuse_silence(pause);
   }
   void reroute(WaitingWrite write) override { routing_->reroute(std::move(write)); }
   void reroute(WaitingRead read) override { routing_->reroute(std::move(read)); }
@@ -198,10 +145,6 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   MonoTime copies_resume_at() const override { return copies_from_; }
   void count_copied(uint64_t bytes) override;
 
-  // --- scrub::Host
-  void begin_saving(GroupId id) override { saving_.insert(id); }
-  void restarted(Replica& replica) override;
-
   // --- The steps of a round
   void run_once();
   void collect();
@@ -213,45 +156,18 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   void apply();
   void answer();
 
-  // Includes all replicas with gathered requests in the round, if it is a beat.
-  void begin_beat();
-  void await_beat();
   void request_turn();
   // Wakes the replicas whose oldest unpersisted records are durable now.
   void wake_durable();
   void rearm(Replica& replica);
   void on_tick();
   void measure_memory();
-  // Tells the replicas which entries backups and silent followers still need.
-  void keep_log();
   // Tells a replica what it must know of the cluster state.
   void inform(Replica& replica) const;
   void measure_distances();
-  // Asks other nodes for the time.
-  void ask_clock(NodeId peer);
-  void compare_clocks();
-
-  // worker_eviction.cc
-  // `measures_process`: Admission::memory_used() is fresh.
-  void pace_eviction(bool measures_process);
-  void report_to_leader(Replica& replica, double part_to_evict);
-
-  // worker_snapshots.cc
-  void maybe_snapshot(Replica& replica);
-  // How much the log may grow before a state of this size is saved again, if that is more than usual.
-  uint64_t log_growth(uint64_t state_bytes) const;
-  // If hardly anything was written since the last call, frees the disk of logs and snapshots that outweigh their data.
-  void free_disk_if_quiet();
-  // `log`: see Replica::snapshot_saved().
-  void shorten_log(Replica& replica, LogLength log) override;
-  void snapshot_saved(Replica& replica, EntryId last, LogLength log) override;
-  // Sends the newest snapshot, or a new one if that is too old. `done` gets its index, unless the worker ends first.
-  void send_snapshot(Replica& replica, const raft::SnapshotRequest& request, const SnapshotSent& done) override;
-  // Returns a snapshot at or after `index_min`.
-  void find_snapshot(Replica& replica, Index index_min, SnapshotDone done);
-  void install_snapshot(Replica& replica);
-  // Call this when a snapshot or a flush has ended.
-  void end_saving(GroupId id, const Status& status) override;
+  // Call this after Replica::restart().
+  void restarted(Replica& replica);
+  SnapshotTransfers::Events transfer_events();
 
   NodeShared& shared_;
   std::unique_ptr<api::ScriptEngine> script_engine_;  // null until the first script
@@ -261,37 +177,29 @@ class Worker final : public ReplicaHost, public ReconcilerHost, public scrub::Ho
   Routing* routing_ = nullptr;
   bool is_closed_ = is_recovering();
 
-  Rhythm write_rhythm_, read_rhythm_;  // they outlive the replicas
-  std::vector<Replica*> gathering_;    // may have requests that wait for a beat
-  env::TimerId beat_timer_;
-  MonoTime beat_timer_at_ = MonoTime::infinite();
-
-  std::map<GroupId, std::unique_ptr<Replica>> replicas_;
-  std::unordered_map<GroupId, Replica*> by_id_;                      // the same, for fast lookup
+  Beats beats_{loop_, shared_.persister};  // outlives the replicas
+  ReplicaTable replicas_;
   std::map<GroupId, std::unique_ptr<GroupReconciler>> reconcilers_;  // of groups that hold shards
-  std::set<GroupId> saving_;  // a snapshot, a flush or an installation is in progress
-  std::unique_ptr<scrub::Checks> checks_;
-  std::unique_ptr<scrub::Repairs> repairs_;
-  DiskKeeper disk_;
+  const WorkerParts parts_;
+  Snapshots snapshots_{parts_};
+  SnapshotTransfers transfers_;
+  scrub::Checks checks_{parts_, snapshots_};
+  scrub::Repairs repairs_{parts_, snapshots_, transfers_, std::bind_front(&Worker::restarted, this)};
+  DiskKeeper disk_{parts_, snapshots_, transfers_};
+  EvictionPacer eviction_{parts_};
+  ClockWatch clocks_{parts_};
   MonoTime copies_from_;
-  bool is_evicting_ = false;  // a keyspace has a policy, and the engine can follow it
-  bool keeps_log_ = false;    // a replica keeps entries for a backup, or for silent followers
   raft::Distances distances_;
   bool low_traffic_ = false;  // the worker has many replicas, which therefore send fewer messages
 
-  std::vector<Replica*> awake_;  // have something to do in the next round
   std::vector<Replica*> round_;  // being processed in this round
   bool must_write_ = false;      // a replica of this round needs a write of the log
   std::vector<Replica*> waiting_for_disk_;
   std::vector<Replica*> holding_requests_;  // may have requests that wait; checked at every tick
   bool turn_requested_ = false;             // a task was posted only to get another turn
 
-  const uint64_t number_;
-  const bool is_first_;          // the first worker does what one of them must do
-  bool clock_is_ahead_ = false;  // and that was logged
   env::TimerId tick_timer_;
   uint64_t ticks_ = 0;
-  uint64_t appended_bytes_ = 0;  // to the log, at the last free_disk_if_quiet()
   Lifetime lifetime_;
   PeerLinks peers_;  // last, because its callbacks use the other members
 };

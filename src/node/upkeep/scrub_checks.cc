@@ -29,14 +29,15 @@ void Checks::take(Replica& replica) {
   const GroupId group = replica.id();
   const Index index = replica.state_machine().applied().index;
   forget(group);
-  const Scan::Files files{.fs = parts_.world.fs,
-                          .snapshots = parts_.snapshots,
-                          .wal = parts_.wal,
-                          .group = group,
-                          .log_first = parts_.wal.has_group(group) ? parts_.wal.state(group).base.index + 1 : index,
-                          .log_last = index};
+  const Scan::Files files{
+      .fs = parts_.shared.world.fs,
+      .snapshots = parts_.shared.snapshots,
+      .wal = parts_.shared.wal,
+      .group = group,
+      .log_first = parts_.shared.wal.has_group(group) ? parts_.shared.wal.state(group).base.index + 1 : index,
+      .log_last = index};
   checks_[group] = {.index = index,
-                    .asked_at = host_.loop().now(),
+                    .asked_at = parts_.loop.now(),
                     .scan = std::make_shared<Scan>(replica.engine().snapshot(), files)};
 }
 
@@ -45,22 +46,21 @@ Result<Finding> Checks::ask(const Replica& replica, Index index) {
   const auto found = checks_.find(replica.id());
   if (found == checks_.end() || found->second.index != index) return Status(ErrorCode::kNotFound, "no such check");
   Check& check = found->second;
-  check.asked_at = host_.loop().now();
+  check.asked_at = parts_.loop.now();
   if (!std::exchange(check.has_begun, true)) run_slice(replica.id(), check.scan);
   return check.finding;
 }
 
 // The memory engine copies each leaf that changes while a state is kept, and a full node refuses writes.
 void Checks::drop_unwanted() {
-  const Admission& admission = parts_.admission;
+  const Admission& admission = parts_.shared.admission;
   const uint64_t limit = admission.refusal_bytes();
-  const bool is_tight =
-      parts_.options.engine == EngineKind::kMemory && limit != 0 && admission.memory_used() > limit - limit / 20;
+  const bool is_tight = parts_.is_in_memory() && limit != 0 && admission.memory_used() > limit - limit / 20;
   for (auto next = checks_.begin(); next != checks_.end();) {
     const auto& [group, check] = *next++;
     const bool takes_memory = is_tight && check.scan != nullptr;
     if (takes_memory) log::warn("group {}: memory is near max-memory -> this replica skips a scrub", group);
-    if (takes_memory || host_.loop().now() - check.asked_at > kUnaskedMax) forget(group);
+    if (takes_memory || parts_.loop.now() - check.asked_at > kUnaskedMax) forget(group);
   }
 }
 
@@ -68,8 +68,8 @@ void Checks::forget(GroupId group) {
   auto old = checks_.extract(group);
   if (old.empty() || old.mapped().scan == nullptr) return;
   // The state may be the last reference to much memory.
-  parts_.world.background.submit(
-      host_.loop(), [scan = std::move(old.mapped().scan)]() mutable { scan.reset(); }, [] {}, [] {});
+  parts_.shared.world.background.submit(
+      parts_.loop, [scan = std::move(old.mapped().scan)]() mutable { scan.reset(); }, [] {}, [] {});
 }
 
 Checks::Check* Checks::find(GroupId group, const std::weak_ptr<Scan>& scan) {
@@ -80,7 +80,7 @@ Checks::Check* Checks::find(GroupId group, const std::weak_ptr<Scan>& scan) {
 
 void Checks::run_slice(GroupId group, const std::weak_ptr<Scan>& scan) {
   if (find(group, scan) == nullptr) return;
-  env::Loop& loop = host_.loop();
+  env::Loop& loop = parts_.loop;
   const auto took = std::make_shared<Micros>();
   auto work = [&loop, scan, took] {
     const MonoTime began = loop.precise_now();
@@ -95,7 +95,7 @@ void Checks::run_slice(GroupId group, const std::weak_ptr<Scan>& scan) {
       if (*alive) run_slice(group, scan);
     });
   };
-  parts_.world.background.submit(loop, std::move(work), [] {}, std::move(done));
+  parts_.shared.world.background.submit(loop, std::move(work), [] {}, std::move(done));
 }
 
 void Checks::finish(GroupId group, Check& check) {
@@ -104,7 +104,7 @@ void Checks::finish(GroupId group, Check& check) {
   if (check.finding.damage.empty()) return;
   log::error("group {}: a scrub has found damage: {} -> check the disk", group, check.finding.damage);
   // A state with damaged files needs a repair, so its hash must agree with no other.
-  if (report.state.code() == ErrorCode::kCorruption) check.finding.hash += parts_.self.value();
+  if (report.state.code() == ErrorCode::kCorruption) check.finding.hash += parts_.shared.identity.node.value();
   if (report.state.ok()) return heal(group, report);
   if (report.state.code() != ErrorCode::kCorruption) forget(group);
 }
@@ -112,29 +112,29 @@ void Checks::finish(GroupId group, Check& check) {
 // The state in the engine has everything that the damaged files had.
 void Checks::heal(GroupId group, const Scan::Report& report) {
   constexpr Micros kBusyPause = Millis(100);
-  Replica* const replica = host_.find(group);
+  Replica* const replica = parts_.replicas.find(group);
   if (replica == nullptr || !replica->running()) return;
-  if (host_.is_saving(group) || replica->install()) {
-    host_.loop().call_after(kBusyPause, lifetime_.guard([this, group, report] { heal(group, report); }));
+  if (snapshots_.is_saving(group) || replica->install()) {
+    parts_.loop.call_after(kBusyPause, lifetime_.guard([this, group, report] { heal(group, report); }));
     return;
   }
   auto done = [this, group, report](const Result<SavedSnapshot>& saved) {
-    Replica* const healed = host_.find(group);
+    Replica* const healed = parts_.replicas.find(group);
     if (!saved.ok() || healed == nullptr) return;  // the next scrub tries again
     if (!report.snapshot_file.ok() && saved->path != report.snapshot_path) {
-      (void)parts_.world.fs.remove(report.snapshot_path);  // it may be gone already
+      (void)parts_.shared.world.fs.remove(report.snapshot_path);  // it may be gone already
     }
     if (!report.log.ok() && healed->running()) {
       // A start cannot tell whether a damaged record was a vote, unless a later record has the vote.
-      wal::Wal& wal = parts_.wal;
+      wal::Wal& wal = parts_.shared.wal;
       if (Status status = wal.set_hard_state(group, wal.state(group).hard_state); !status.ok()) {
         return healed->halt(std::move(status));
       }
-      host_.snapshot_saved(*healed, saved->meta.last, LogLength::kTooLong);
+      snapshots_.cut_log(*healed, saved->meta.last, LogLength::kTooLong);
     }
     log::info("group {}: snapshot {} replaces the damaged data", group, saved->meta.last);
   };
-  host_.take_snapshot(*replica, std::move(done), LogLength::kUsual);
+  snapshots_.take(*replica, std::move(done), LogLength::kUsual);
 }
 
 }  // namespace flux::node::scrub

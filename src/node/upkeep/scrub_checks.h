@@ -6,7 +6,7 @@
 #include <memory>
 
 #include "base/lifetime.h"
-#include "node/upkeep/scrub_host.h"
+#include "node/snapshots.h"
 #include "node/upkeep/scrub_messages.h"
 #include "node/upkeep/scrub_scan.h"
 
@@ -15,7 +15,7 @@ namespace flux::node::scrub {
 // Owned by its worker; not thread-safe.
 class Checks {
  public:
-  Checks(Host& host, const NodeParts& parts) : host_(host), parts_(parts) {}
+  Checks(const WorkerParts& parts, Snapshots& snapshots) : parts_(parts), snapshots_(snapshots) {}
 
   // Keeps the replica's present state, in place of that of an earlier check.
   void take(Replica& replica);
@@ -41,8 +41,8 @@ class Checks {
   void finish(GroupId group, Check& check);
   void heal(GroupId group, const Scan::Report& report);
 
-  Host& host_;
-  const NodeParts parts_;
+  const WorkerParts parts_;
+  Snapshots& snapshots_;
   std::map<GroupId, Check> checks_;
   Lifetime lifetime_;
 };

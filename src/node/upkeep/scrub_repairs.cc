@@ -11,10 +11,10 @@ namespace {
 using Stage = RepairProgress::Stage;
 
 // Saves the state as the only evidence of its group, and returns the path. Slow.
-Result<std::string> write_evidence(const NodeParts& parts, GroupId group, Index checked, engine::Engine& engine,
+Result<std::string> write_evidence(const WorkerParts& parts, GroupId group, Index checked, engine::Engine& engine,
                                    const raft::SnapshotMeta& meta) {
-  env::Fs& fs = parts.world.fs;
-  const std::string dir = parts.options.data_dir + "/diverged";
+  env::Fs& fs = parts.shared.world.fs;
+  const std::string dir = parts.options().data_dir + "/diverged";
   const std::string prefix = fmt::format("group-{}-", group);
   const std::string name = fmt::format("{}{}.snap", prefix, checked);
   FLUX_RETURN_IF_ERROR(fs.create_dirs(dir));
@@ -25,11 +25,10 @@ Result<std::string> write_evidence(const NodeParts& parts, GroupId group, Index 
   for (const std::string& old : names) {
     if (old.starts_with(prefix)) FLUX_RETURN_IF_ERROR(fs.remove(dir + "/" + old));
   }
-  uint64_t bytes = 0;
-  for (const engine::Family family : engine::kFamilies) bytes += engine.approximate_bytes(family, "", "");
+  const uint64_t bytes = stored_bytes(engine);
   // The new state, later snapshots and the log need the room more.
   FLUX_TRY(const uint64_t free, fs.free_bytes(dir));
-  if (free < 4 * bytes + 2 * parts.options.wal_segment_bytes) return Status(ErrorCode::kNoSpace, "the disk is short");
+  if (free < 4 * bytes + 2 * parts.options().wal_segment_bytes) return Status(ErrorCode::kNoSpace, "the disk is short");
   std::string encoded;
   Encoder encoder(encoded);
   raft::encode(encoder, meta);
@@ -43,10 +42,10 @@ bool is_needed_for_quorum(const Replica& replica) {
 }
 
 // Returns the size of the file. Slow.
-Result<uint64_t> load_received(const NodeParts& parts, GroupId group, EntryId last, engine::Engine& engine) {
-  FLUX_TRY(const SavedSnapshot saved, parts.snapshots.adopt(group, last, SnapshotStore::Others::kRemove));
-  if (parts.options.engine == EngineKind::kMemory) FLUX_RETURN_IF_ERROR(engine.clear());  // or it would hold both
-  FLUX_TRY(const uint64_t bytes, parts.snapshots.load(saved.path, engine));
+Result<uint64_t> load_received(const WorkerParts& parts, GroupId group, EntryId last, engine::Engine& engine) {
+  FLUX_TRY(const SavedSnapshot saved, parts.shared.snapshots.adopt(group, last, SnapshotStore::Others::kRemove));
+  if (parts.is_in_memory()) FLUX_RETURN_IF_ERROR(engine.clear());  // or it would hold both
+  FLUX_TRY(const uint64_t bytes, parts.shared.snapshots.load(saved.path, engine));
   FLUX_RETURN_IF_ERROR(engine.flush());
   return bytes;
 }
@@ -73,13 +72,13 @@ Result<RepairProgress> Repairs::advance(Replica& replica, Index checked) {
   if (repairs_.try_emplace(group).second) {
     // Without a transfer, the group would have no leader for an election timeout.
     const auto then_stop = [this, alive = lifetime_.watch(), group, checked](const Status&) {
-      host_.loop().post([this, alive, group, checked] {
-        if (*alive && find(group) != nullptr) stop(*host_.find(group), checked);
+      parts_.loop.post([this, alive, group, checked] {
+        if (*alive && find(group) != nullptr) stop(*parts_.replicas.find(group), checked);
       });
     };
     replica.leads() ? replica.transfer(kNobody, then_stop) : then_stop({});
   }
-  if (find(group)->stage == Stage::kStopped && !host_.is_saving(group)) save_evidence(replica, checked);
+  if (find(group)->stage == Stage::kStopped && !snapshots_.is_saving(group)) save_evidence(replica, checked);
   const RepairProgress progress = *find(group);
   if (progress.stage == Stage::kDone) forget(group);
   return progress;
@@ -96,22 +95,22 @@ void Repairs::stop(Replica& replica, Index checked) {
   replica.stop_for_repair(
       {ErrorCode::kDataLoss,
        fmt::format("the state differed from that of other replicas at index {}, and is being replaced", checked)});
-  parts_.persister.kick(host_.loop());
+  parts_.shared.persister.kick(parts_.loop);
 }
 
 void Repairs::save_evidence(Replica& replica, Index checked) {
   const GroupId group = replica.id();
   find(group)->stage = Stage::kSavingEvidence;
-  host_.begin_saving(group);
-  parts_.world.background.submit(
-      host_.loop(),
+  snapshots_.begin_saving(group);
+  parts_.shared.world.background.submit(
+      parts_.loop,
       [this, &engine = replica.engine(), group, checked, meta = *replica.install()] {
         const Result<std::string> path = write_evidence(parts_, group, checked, engine, meta);
         if (!path.ok()) return log::warn("group {}: {} -> no evidence is kept", group, path.status().to_string());
         log::warn("group {}: the state that differs is kept as {}; see 'fluxctl snapshot diff'", group, *path);
       },
       [] {}, lifetime_.guard([this, group] {
-        host_.end_saving(group, {});
+        snapshots_.end_saving(group, {});
         if (RepairProgress* const progress = find(group)) progress->stage = Stage::kNeedsState;
       }));
 }
@@ -119,13 +118,14 @@ void Repairs::save_evidence(Replica& replica, Index checked) {
 void Repairs::resume_if_needed(Replica& replica) {
   const RepairProgress* const progress = find(replica.id());
   if (progress == nullptr || progress->stage != Stage::kNeedsState || !progress->membership) return;
-  if (replica.ended() || !is_needed_for_quorum(replica) || replica.has_unsynced_records(parts_.persister.durable()))
+  if (replica.ended() || !is_needed_for_quorum(replica) ||
+      replica.has_unsynced_records(parts_.shared.persister.durable()))
     return;
   if (!replica.restart(*progress->membership).ok()) return;
   log::warn("group {}: the source of the repair needs a leader to catch up -> taking part until there is one",
             replica.id());
   forget(replica.id());
-  host_.restarted(replica);
+  restarted_(replica);
 }
 
 Status Repairs::on_received(Replica& replica, const raft::SnapshotMeta& meta) {
@@ -133,15 +133,15 @@ Status Repairs::on_received(Replica& replica, const raft::SnapshotMeta& meta) {
   RepairProgress* const progress = find(group);
   if (progress == nullptr || progress->stage != Stage::kNeedsState || meta.last.index < progress->index_min ||
       replica.ended()) {
-    parts_.snapshots.discard_incoming(group, meta.last);
+    parts_.shared.snapshots.discard_incoming(group, meta.last);
     return {ErrorCode::kPrecondition, "the replica does not wait for this state"};
   }
   progress->stage = Stage::kLoading;
   progress->membership.reset();
-  host_.begin_saving(group);
+  snapshots_.begin_saving(group);
   const auto loaded = std::make_shared<Result<uint64_t>>(uint64_t{0});
-  parts_.world.background.submit(
-      host_.loop(),
+  parts_.shared.world.background.submit(
+      parts_.loop,
       [this, &engine = replica.engine(), group, last = meta.last, loaded] {
         *loaded = load_received(parts_, group, last, engine);
       },
@@ -151,13 +151,13 @@ Status Repairs::on_received(Replica& replica, const raft::SnapshotMeta& meta) {
 
 void Repairs::on_loaded(GroupId group, const raft::SnapshotMeta& meta, const Result<uint64_t>& bytes) {
   constexpr Micros kLogPause = Millis(20);
-  host_.end_saving(group, {});
-  Replica* const replica = host_.find(group);
+  snapshots_.end_saving(group, {});
+  Replica* const replica = parts_.replicas.find(group);
   RepairProgress* const progress = find(group);
   if (progress == nullptr || replica->ended()) return;
   // A replica that starts takes its whole log for durable.
-  if (replica->has_unsynced_records(parts_.persister.durable())) {
-    host_.loop().call_after(kLogPause, lifetime_.guard([this, group, meta, bytes] { on_loaded(group, meta, bytes); }));
+  if (replica->has_unsynced_records(parts_.shared.persister.durable())) {
+    parts_.loop.call_after(kLogPause, lifetime_.guard([this, group, meta, bytes] { on_loaded(group, meta, bytes); }));
     return;
   }
   const Status status = bytes.ok() ? replica->restart(meta.membership) : bytes.status();
@@ -169,22 +169,22 @@ void Repairs::on_loaded(GroupId group, const raft::SnapshotMeta& meta, const Res
   log::warn("group {}: this replica was repaired with snapshot {}", group, meta.last);
   *progress = {.stage = Stage::kDone, .applied = meta.last.index};
   replica->snapshot_bytes = *bytes;
-  host_.restarted(*replica);
+  restarted_(*replica);
 }
 
 Status Repairs::send_state(Replica& replica, NodeId to, Index index_min) {
   const std::pair key(replica.id(), to);
-  if (const auto found = transfers_.find(key); found != transfers_.end()) {
-    return found->second.ok() ? Status() : transfers_.extract(found).mapped();
+  if (const auto found = sending_.find(key); found != sending_.end()) {
+    return found->second.ok() ? Status() : sending_.extract(found).mapped();
   }
   if (find(replica.id()) != nullptr) return {ErrorCode::kUnavailable, "this replica is being repaired, too"};
   if (replica.state_machine().applied().index < index_min) return {ErrorCode::kUnavailable, std::string(kSourceLags)};
-  transfers_[key] = {};
-  host_.send_snapshot(replica, {.to = to, .term = Term(0), .index_min = index_min},
-                      [this, key](Index, const Status& status) {
-                        transfers_[key] = status;
-                        if (status.ok()) transfers_.erase(key);
-                      });
+  sending_[key] = {};
+  transfers_.send(replica, {.to = to, .term = Term(0), .index_min = index_min},
+                  [this, key](Index, const Status& status) {
+                    sending_[key] = status;
+                    if (status.ok()) sending_.erase(key);
+                  });
   return {};
 }
 

@@ -4,13 +4,13 @@
 // crashes begins again.
 #pragma once
 
+#include <functional>
 #include <map>
-#include <memory>
 #include <optional>
 #include <string_view>
 
 #include "base/lifetime.h"
-#include "node/upkeep/scrub_host.h"
+#include "node/snapshot_transfers.h"
 
 namespace flux::node::scrub {
 
@@ -29,7 +29,10 @@ inline constexpr std::string_view kSourceLags = "this replica lags";
 // Owned by its worker; not thread-safe.
 class Repairs {
  public:
-  Repairs(Host& host, const NodeParts& parts) : host_(host), parts_(parts) {}
+  // `restarted` is called after each Replica::restart().
+  Repairs(const WorkerParts& parts, Snapshots& snapshots, SnapshotTransfers& transfers,
+          std::function<void(Replica&)> restarted)
+      : parts_(parts), snapshots_(snapshots), transfers_(transfers), restarted_(std::move(restarted)) {}
 
   // --- The replica that differs
   // Begins or continues the repair of a replica that differed at `checked`. Call it at intervals until kDone, which is
@@ -54,10 +57,12 @@ class Repairs {
   void save_evidence(Replica& replica, Index checked);
   void on_loaded(GroupId group, const raft::SnapshotMeta& meta, const Result<uint64_t>& bytes);
 
-  Host& host_;
-  const NodeParts parts_;
+  const WorkerParts parts_;
+  Snapshots& snapshots_;
+  SnapshotTransfers& transfers_;
+  const std::function<void(Replica&)> restarted_;
   std::map<GroupId, RepairProgress> repairs_;
-  std::map<std::pair<GroupId, NodeId>, Status> transfers_;  // OK: under way
+  std::map<std::pair<GroupId, NodeId>, Status> sending_;  // OK: under way
   Lifetime lifetime_;
 };
 
