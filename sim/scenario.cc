@@ -241,7 +241,7 @@ void Nodes::make_leader(size_t i, GroupId id) {
     if (replica(i, id).leads()) return true;
     const size_t now = leader(id);
     if (now != SIZE_MAX && replica(now, id).core().transfer_target() == kNobody) {
-      in_turn(now, [this, now, i, id] { replica(now, id).transfer(this->id(i), [](const Status&) {}); });
+      in_turn(now, [this, now, i, id] { replica(now, id).leadership().transfer(this->id(i), [](const Status&) {}); });
     }
     return replica(i, id).leads();
   };

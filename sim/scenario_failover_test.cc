@@ -239,7 +239,7 @@ TEST(Failover, P12_kept_and_lost_cover_every_acknowledged_write) {
   for (const auto& [id, fate] : report->groups) {
     node::Replica& old = sites.replica(0, id);
     for (Index at = fate.fork.last.index + 1; at <= old.core().commit_index(); at = at + 1) {
-      after_forks += old.read_entries(at, at, SIZE_MAX).value().front().data.view();
+      after_forks += old.log().read_entries(at, at, SIZE_MAX).value().front().data.view();
     }
   }
   for (const std::string& key : lost) EXPECT_THAT(after_forks, HasSubstr(key));

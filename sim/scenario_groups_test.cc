@@ -601,6 +601,7 @@ TEST(ScenarioShards, members_are_reported_once_they_are_committed) {
   const auto reported = [&] { return !nodes.cluster_state(leader)->config->group(kOne)->voters.contains(removed); };
   nodes.in_turn(leader, [&] {
     nodes.replica(leader, kOne)
+        .writes()
         .change_config({.steps = {{.kind = raft::ConfigStepKind::kRemove, .node = removed}}, .context = {}},
                        [](const Status&) {});
   });
@@ -635,6 +636,7 @@ TEST(ScenarioShards, a_member_stays_although_the_configuration_does_not_know) {
     std::optional<Status> done;
     nodes.in_turn(leader, [&] {
       nodes.replica(leader, kOne)
+          .writes()
           .change_config({.steps = {{.kind = kind, .node = nodes.id(returns)}}, .context = {}},
                          [&](const Status& status) { done = status; });
     });

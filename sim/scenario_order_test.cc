@@ -59,7 +59,7 @@ TEST(ScenarioOrder, holds_while_shards_move_and_leaders_change) {
     for (const ShardId shard : shards_of(nodes, 0, to == kOne ? kTwo : kOne)) begin_move(nodes, shard, to);
     send_until([&] { return is_quiet(nodes); });
     const size_t leader = nodes.wait_leader(to);
-    nodes.in_turn(leader, [&] { nodes.replica(leader, to).transfer(kNobody, [](const Status&) {}); });
+    nodes.in_turn(leader, [&] { nodes.replica(leader, to).leadership().transfer(kNobody, [](const Status&) {}); });
     send_until([] { return true; });
   }
   for (Pipeline& pipeline : pipelines) pipeline.check();

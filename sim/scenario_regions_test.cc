@@ -224,7 +224,7 @@ TEST(LongLinks, a_standby_resumes_from_the_log_after_a_break) {
   sites.split();
   sites.pass(Millis(5'000));
   ledger.rest();
-  ASSERT_GT(sites.replica(0).last_snapshot().index, sites.applied(1));
+  ASSERT_GT(sites.replica(0).log().last_snapshot().index, sites.applied(1));
   sites.network().set_tap(drop_data_snapshots);
   sites.reconnect();
   sites.wait_in_step();

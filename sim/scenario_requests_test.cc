@@ -154,7 +154,7 @@ TEST(Scenario, a_write_gathered_as_a_transfer_begins_goes_to_the_next_leader) {
   nodes.in_turn(leader, [&] {
     nodes.replica(leader).write({.commands = increment},
                                 [&](const api::WriteReply& reply) { gathered = reply.status; });
-    nodes.replica(leader).transfer(nodes.id(next), [&](const Status& status) { transferred = status; });
+    nodes.replica(leader).leadership().transfer(nodes.id(next), [&](const Status& status) { transferred = status; });
   });
   nodes.until([&] { return gathered && transferred; });
   EXPECT_TRUE(transferred->ok()) << transferred->to_string();
@@ -171,7 +171,7 @@ TEST(Scenario, a_write_that_waits_for_a_transfer_outlives_its_failure) {
   nodes.settle();
   nodes.world().cut(nodes.host_id(leader), nodes.host_id(next));
   std::optional<Status> transferred;
-  nodes.replica(leader).transfer(nodes.id(next), [&](const Status& status) { transferred = status; });
+  nodes.replica(leader).leadership().transfer(nodes.id(next), [&](const Status& status) { transferred = status; });
   const auto waits = nodes.begin_write(leader, {api::Append{.key = "k", .value = "1"}});
   nodes.until([&] { return transferred.has_value(); });
   EXPECT_EQ(transferred->code(), ErrorCode::kTimeout);

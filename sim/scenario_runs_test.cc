@@ -118,7 +118,7 @@ TEST(ScenarioRuns, keep_their_order_while_shards_move_and_leaders_change) {
     begin_move(nodes, shards_of(nodes, 0, to == kOne ? kTwo : kOne).back(), to);
     send_until([&] { return is_quiet(nodes); });
     const size_t leader = nodes.wait_leader(to);
-    nodes.in_turn(leader, [&] { nodes.replica(leader, to).transfer(kNobody, [](const Status&) {}); });
+    nodes.in_turn(leader, [&] { nodes.replica(leader, to).leadership().transfer(kNobody, [](const Status&) {}); });
     send_until([] { return true; });
   }
   for (Counters& counters : all) counters.check();

@@ -185,7 +185,7 @@ TEST(Scenario, R61_snapshot_complete) {
   ASSERT_TRUE(added.status.ok()) << added.status.to_string();
   Status learns(ErrorCode::kCancelled, "");
   nodes.in_turn(first, [&] {
-    nodes.replica(first).change_config(
+    nodes.replica(first).writes().change_config(
         {.steps = {{.kind = raft::ConfigStepKind::kAddLearner, .node = added.node}}, .context = {}},
         [&](const Status& status) { learns = status; });
   });
@@ -614,7 +614,7 @@ TEST(Scenario, whole_snapshots_are_read_in_the_background) {
   nodes.watch([&] { longest_turn = std::max(longest_turn, std::exchange(turn, 0)); });
   nodes.until([&] { return nodes.status(victim).snapshot_index > before && !nodes.replica(victim).install(); });
   nodes.watch(nullptr);
-  EXPECT_GE(nodes.replica(victim).outcomes().forgotten_through(), nodes.status(victim).snapshot_index)
+  EXPECT_GE(nodes.replica(victim).writes().outcomes().forgotten_through(), nodes.status(victim).snapshot_index)
       << "the snapshot does not tell what became of each write";
   EXPECT_GT(background, 3u * 16) << "verified by the sender and by the receiver, then loaded";
   EXPECT_LE(longest_turn, 4u);

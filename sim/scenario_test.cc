@@ -407,7 +407,7 @@ TEST(Scenario, an_id_given_while_leadership_moves_is_nobody_elses) {
   const size_t old = nodes.wait_leader(kControlGroup);
   const size_t next = (old + 1) % 3;
   nodes.settle(kControlGroup);
-  nodes.replica(old, kControlGroup).transfer(nodes.id(next), [](const Status&) {});
+  nodes.replica(old, kControlGroup).leadership().transfer(nodes.id(next), [](const Status&) {});
   const auto first = nodes.begin_change(old, addition(6));
   nodes.until([&] { return nodes.replica(next, kControlGroup).leads(); });
   // The request that the old leader forwards to the new one arrives late.

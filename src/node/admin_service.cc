@@ -426,7 +426,7 @@ class LoopAdminService final : public api::AdminService {
     worker.loop().post([this, &worker, next, counts = std::move(counts), done = std::move(done)]() mutable {
       constexpr uint64_t kReadsMax = 20'000;  // for all replicas of a worker: a few milliseconds
       for (const auto& [id, replica] : worker.replicas()) {
-        counts.expired += replica->expired_keys();
+        counts.expired += replica->writes().expired_keys();
         if (id == kControlGroup || replica->install()) continue;
         add_pending_expiries(*replica, *worker.cluster_state()->config, kReadsMax / worker.replicas().size() + 1,
                              counts);

@@ -30,15 +30,15 @@ class Beats {
     reads_.begin_round(now, persister_.cycle_time());
     if (!writes_.is_beat() && !reads_.is_beat()) return;
     std::erase_if(gathering_, [&round](Replica* replica) {
-      if (replica->goes_on_in_beat() && !std::exchange(replica->awake, true)) round.push_back(replica);
-      return !(replica->in_gathering_list = replica->has_gathered());
+      if (replica->goes_on_in_beat() && !std::exchange(replica->record().is_awake, true)) round.push_back(replica);
+      return !(replica->record().gathers = replica->has_gathered());
     });
   }
   // Call this when the gathered requests have had their chance to go on.
   void end_beat() { writes_.end_beat(), reads_.end_beat(); }
   // Call this for each replica of a round, at its end.
   void note(Replica& replica) {
-    if (replica.has_gathered() && !std::exchange(replica.in_gathering_list, true)) gathering_.push_back(&replica);
+    if (replica.has_gathered() && !std::exchange(replica.record().gathers, true)) gathering_.push_back(&replica);
   }
   // Returns whether the next beat is due. If not, the loop gets a turn when it is.
   bool end_round() {

@@ -17,7 +17,8 @@ void Catalog::write(const api::WriteRequest& request, api::WriteDone done) {
   }
   owner_.loop().post([&owner = owner_, waiting = std::move(waiting)]() mutable {
     Replica* const replica = owner.find(kControlGroup);
-    replica != nullptr ? replica->submit(std::move(waiting), false) : waiting.waiter.done({.status = no_catalog()});
+    replica != nullptr ? replica->writes().submit(std::move(waiting), false)
+                       : waiting.waiter.done({.status = no_catalog()});
   });
 }
 
@@ -30,7 +31,7 @@ void Catalog::read(const api::ReadRequest& request, api::ReadDone done) {
   waiting.may_reroute = false;
   owner_.loop().post([&owner = owner_, waiting = std::move(waiting)]() mutable {
     Replica* const replica = owner.find(kControlGroup);
-    replica != nullptr ? replica->submit(std::move(waiting)) : waiting.done({.status = no_catalog()});
+    replica != nullptr ? replica->reads().submit(std::move(waiting)) : waiting.done({.status = no_catalog()});
   });
 }
 

@@ -22,8 +22,8 @@ void DiskKeeper::judge() {
     DiskBudget::Load load;
     for (const auto& [id, replica] : parts_.replicas.all()) {
       // While a snapshot is installed, the engine belongs to another thread.
-      const uint64_t bytes = replica->install() ? replica->snapshot_bytes : replica->engine().data_bytes();
-      load.state_bytes += std::max(bytes, replica->snapshot_bytes);
+      const uint64_t bytes = replica->install() ? replica->record().snapshot_bytes : replica->engine().data_bytes();
+      load.state_bytes += std::max(bytes, replica->record().snapshot_bytes);
       load.largest_bytes = std::max(load.largest_bytes, bytes);
     }
     disk.set_load(parts_.number, load);
@@ -58,18 +58,18 @@ void DiskKeeper::free_space() {
     if (!replica->is_readable() || snapshots_.is_saving(id)) continue;
     if (parts_.shared.disk.wants_layers_saved()) replica->engine().seal();
     if (const auto done = without_fallback_.find(id);
-        done == without_fallback_.end() || done->second != replica->last_snapshot()) {
+        done == without_fallback_.end() || done->second != replica->log().last_snapshot()) {
       drop_fallback(*replica);
     } else if (is_short && parts_.is_in_memory()) {
       const uint64_t freed =
-          replica->snapshot_bytes - std::min(replica->snapshot_bytes, replica->engine().data_bytes());
-      if (freed > replica->snapshot_bytes / 8) snapshots_.shorten_log(*replica, LogLength::kTooLong);
+          replica->record().snapshot_bytes - std::min(replica->record().snapshot_bytes, replica->engine().data_bytes());
+      if (freed > replica->record().snapshot_bytes / 8) snapshots_.shorten_log(*replica, LogLength::kTooLong);
     }
   }
 }
 
 void DiskKeeper::drop_fallback(const Replica& replica) {
-  without_fallback_[replica.id()] = replica.last_snapshot();
+  without_fallback_[replica.id()] = replica.log().last_snapshot();
   snapshots_.begin_saving(replica.id());
   parts_.shared.world.background.submit(
       parts_.loop,

@@ -3,15 +3,32 @@
 #include <utility>
 
 namespace flux::node {
+namespace {
+
+// Runs while a keyspace has a policy, and once afterwards.
+void refresh(Replica& replica, const api::EvictionPolicies& policies) {
+  WorkerRecord& record = replica.record();
+  if (!replica.running() || policies.empty()) {
+    record.evictable_bytes = 0;
+    return replica.evictor().stop();
+  }
+  if (!replica.is_readable()) return;
+  const Result<uint64_t> evictable = replica.evictor().refresh(policies, replica.leads());
+  if (!evictable.ok()) return replica.halt(evictable.status());
+  record.data_bytes = replica.engine().data_bytes();
+  record.evictable_bytes = *evictable;
+}
+
+}  // namespace
 
 void EvictionPacer::pace(const api::EvictionPolicies& policies, bool measures_process) {
   const bool was_evicting = std::exchange(is_evicting_, !policies.empty() && parts_.is_in_memory());
   if (!is_evicting_ && !was_evicting) return;
   MemoryPressure::Load load;
   for (const auto& [id, replica] : parts_.replicas.all()) {
-    replica->refresh_eviction(policies);
-    load.data_bytes += replica->sizes().data_bytes;
-    load.evictable_bytes += replica->sizes().evictable_bytes;
+    refresh(*replica, policies);
+    load.data_bytes += replica->record().data_bytes;
+    load.evictable_bytes += replica->record().evictable_bytes;
     load.engine_bytes += replica->engine().memory_used();
   }
   MemoryPressure& pressure = parts_.shared.pressure;
@@ -28,8 +45,8 @@ void EvictionPacer::pace(const api::EvictionPolicies& policies, bool measures_pr
 void EvictionPacer::report_to_leader(Replica& replica, double part_to_evict) {
   const raft::Core& core = replica.core();
   EvictionReport report{.group = replica.id(), .data_bytes_max = {}, .reads = replica.evictor().take_reads()};
-  const auto [data_bytes, evictable_bytes] = replica.sizes();
-  const auto excess = static_cast<uint64_t>(part_to_evict * static_cast<double>(evictable_bytes));
+  const uint64_t data_bytes = replica.record().data_bytes;
+  const auto excess = static_cast<uint64_t>(part_to_evict * static_cast<double>(replica.record().evictable_bytes));
   // The sizes of a replica that catches up are those of the past.
   const bool is_current = core.applied_index() + kNewLeaderLagMax >= core.last_index();
   if (excess > 0 && is_current && !core.membership().is_learner(core.id()))

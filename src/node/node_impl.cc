@@ -323,7 +323,7 @@ void NodeImpl::drain(env::Task done) {
         if (!replica->leads() || replica->core().membership().voters.size() < 2) continue;
         ++*left;
         log::info("group {}: transferring leadership before the node stops", id);
-        replica->transfer(kNobody, [one_done, number = id](const Status& status) {
+        replica->leadership().transfer(kNobody, [one_done, number = id](const Status& status) {
           if (!status.ok()) log::warn("group {}: leadership was not transferred: {}", number, status.to_string());
           one_done();
         });

@@ -233,13 +233,13 @@ Status PeerServer::on_write(const Connection& connection, const net::FrameMessag
                       if (replica == nullptr || (group_id != kControlGroup && workers_.owner(group_id).is_recovering()))
                         return done({.status = Status(ErrorCode::kNotLeader, "no such group here")});
                       const MonoTime deadline = workers_.owner(group_id).loop().now() + shared_.options.request_timeout;
-                      replica->submit({.request = std::move(request),
-                                       .waiter = {.done = done,
-                                                  .deadline = deadline,
-                                                  .only_in = only_in,
-                                                  .may_reroute = false,
-                                                  .order = {.lane = lane}}},
-                                      erases_only);
+                      replica->writes().submit({.request = std::move(request),
+                                                .waiter = {.done = done,
+                                                           .deadline = deadline,
+                                                           .only_in = only_in,
+                                                           .may_reroute = false,
+                                                           .order = {.lane = lane}}},
+                                               erases_only);
                     });
   return {};
 }
@@ -263,7 +263,7 @@ Status PeerServer::on_outcomes(const Connection& connection, const net::FrameMes
   FLUX_TRY(const OutcomesCall call, read_fields<OutcomesCall>(message.body, "a question about outcomes"));
   const Answer answer(connection, message.request_id);
   workers_.on_owner(call.group, connection->loop(), [this, call, from = connection->peer().node, answer] {
-    const Replica* replica = workers_.owner(call.group).find(call.group);
+    Replica* replica = workers_.owner(call.group).find(call.group);
     if (replica == nullptr || !replica->running()) {
       return answer.status(Status(ErrorCode::kUnavailable, "no replica of the group runs here"));
     }
@@ -272,8 +272,8 @@ Status PeerServer::on_outcomes(const Connection& connection, const net::FrameMes
     body += write_fields(OutcomesReply{.leader = replica->core().leader(),
                                        .term = replica->core().term(),
                                        .applied = replica->state_machine().applied(),
-                                       .forgotten_through = replica->outcomes().forgotten_through(),
-                                       .outcomes = replica->outcomes().of(from, call.first, call.last)});
+                                       .forgotten_through = replica->writes().outcomes().forgotten_through(),
+                                       .outcomes = replica->writes().outcomes().of(from, call.first, call.last)});
     answer(std::move(body));
   });
   return {};
@@ -301,7 +301,7 @@ Status PeerServer::on_routed_read(const Connection& connection, const net::Frame
     if (replica == nullptr || !replica->has_state()) {
       return read.done({.status = Status(ErrorCode::kNotLeader, "no such group here")});
     }
-    replica->submit(std::move(read));
+    replica->reads().submit(std::move(read));
   });
   return {};
 }

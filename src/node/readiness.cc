@@ -40,7 +40,7 @@ void ask_replicas(Worker& worker, const std::shared_ptr<Collection>& all) {
   // A loop runs what one thread posts in order, so this comes before the answers.
   all->home.post([all, count = asked.size()] { all->awaited += count, all->take_one(); });
   for (Replica* const replica : asked) {
-    replica->confirm_caught_up([all, group = replica->id()](const Status& status) {
+    replica->reads().confirm_caught_up([all, group = replica->id()](const Status& status) {
       all->home.post([all, group, status] { all->results[group] = status, all->take_one(); });
     });
   }

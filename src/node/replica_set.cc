@@ -190,7 +190,8 @@ void ReplicaSet::leave(GroupId group, MonoTime began) {
     replica->retire();
     const Micros passed = worker.loop().now() - began;
     const bool takes_part = replica->core().membership().contains(shared_.identity.node);
-    stays = stays || (takes_part && passed < kLastQuorum) || (replica->awaits_outcomes() && passed < kLastAnswers);
+    stays =
+        stays || (takes_part && passed < kLastQuorum) || (replica->writes().awaits_outcomes() && passed < kLastAnswers);
   }
   if (stays) {
     worker.loop().call_after(kAgain, [this, group, began] { leave(group, began); });

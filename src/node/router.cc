@@ -374,7 +374,7 @@ void Router::send(GroupId group, WaitingWrite write, std::optional<bool> erases_
     if (epoch != 0 && epoch != workers_.epoch()) return reroute(std::move(write));  // it might overtake earlier ones
     if (replica == nullptr) return send_to_leader(group, std::move(write));
     if (!erases_only) erases_only = erases(write.request);
-    return replica->submit(std::move(write), *erases_only);
+    return replica->writes().submit(std::move(write), *erases_only);
   }
   // Another worker of this node owns the replica. The answer returns to this worker, in one step however often the
   // write is sent: with more steps, the answers of later writes would overtake it.
@@ -600,7 +600,7 @@ void Router::send(GroupId group, WaitingRead read) {
                               (read.feed() != nullptr && read.attempts == 0) ||
                               (read.asks_for_use() && replica->evictor().counts_uses());
     const NodeId leader = replica->core().leader();
-    if (!wants_leader || leader == self_ || leader == kNobody) return replica->submit(std::move(read));
+    if (!wants_leader || leader == self_ || leader == kNobody) return replica->reads().submit(std::move(read));
     leader_cache_.answered(group, leader, true);
     return send_to_peer(group, std::move(read));
   }

@@ -206,7 +206,7 @@ void SnapshotTransfers::install(Replica& replica) {
           return found->install_declined(loading->meta, loading->adopted);
         }
         Status status = loading->adopted.ok() ? loading->loaded.status() : loading->adopted;
-        if (status.ok()) found->snapshot_bytes = *loading->loaded;
+        if (status.ok()) found->record().snapshot_bytes = *loading->loaded;
         if (status.ok()) status = parts_.shared.wal.reset(id, loading->meta.last);
         if (status.ok()) parts_.shared.persister.kick(parts_.loop);
         found->installed(loading->meta, std::move(status));

@@ -28,7 +28,7 @@ void Snapshots::end_saving(GroupId id, const Status& status) {
   saving_.erase(id);
   Replica* replica = parts_.replicas.find(id);
   if (replica == nullptr) return;
-  if (!status.ok()) replica->shorten_not_before = parts_.loop.now() + kSnapshotRetryPause;
+  if (!status.ok()) replica->record().shorten_not_before = parts_.loop.now() + kSnapshotRetryPause;
   if (replica->install()) parts_.replicas.wake(*replica);
 }
 
@@ -61,7 +61,7 @@ void Snapshots::take(Replica& replica, Done done, LogLength log) {
         if (!save->saved.ok()) {
           log::error("group {}: cannot save a snapshot: {}", id, save->saved.status().to_string());
         } else if (Replica* saved = parts_.replicas.find(id); saved != nullptr && parts_.is_in_memory()) {
-          saved->snapshot_bytes = save->saved->bytes;
+          saved->record().snapshot_bytes = save->saved->bytes;
           cut_log(*saved, save->saved->meta.last, log);
         }
         done(std::move(save->saved));
@@ -72,7 +72,7 @@ void Snapshots::take_all(GroupId first, api::AdminDone done) {
   const auto next =
       std::find_if(parts_.replicas.all().lower_bound(first), parts_.replicas.all().end(), [](const auto& each) {
         return !each.second->running() ||
-               each.second->state_machine().applied().index > each.second->last_snapshot().index;
+               each.second->state_machine().applied().index > each.second->log().last_snapshot().index;
       });
   if (next == parts_.replicas.all().end()) return done({});
   const GroupId id = next->first;
@@ -89,15 +89,15 @@ void Snapshots::take_all(GroupId first, api::AdminDone done) {
 
 void Snapshots::shorten_log(Replica& replica, LogLength log) {
   if (saving_.contains(replica.id()) || !replica.running() || replica.install()) return;
-  if (parts_.loop.now() < replica.shorten_not_before) return;
+  if (parts_.loop.now() < replica.record().shorten_not_before) return;
   // If nothing was applied since the last snapshot, only the entries that were kept for followers are left. If
   // followers lack older ones, another snapshot would free nothing.
-  const EntryId last = replica.last_snapshot();
+  const EntryId last = replica.log().last_snapshot();
   // The entries that the last snapshot has can go at once, even if there is no space for another one.
   if (log == LogLength::kTooLong) cut_log(replica, last, log);
-  const bool for_followers = log == LogLength::kLong && replica.followers_have() <= last.index;
+  const bool for_followers = log == LogLength::kLong && replica.log().followers_have() <= last.index;
   if (for_followers || replica.state_machine().applied().index <= last.index) {
-    return cut_log(replica, replica.last_snapshot(), log);
+    return cut_log(replica, replica.log().last_snapshot(), log);
   }
   if (parts_.is_in_memory()) {
     return take(replica, [](const Result<SavedSnapshot>&) {}, log);
@@ -132,7 +132,7 @@ void Snapshots::shorten_log(Replica& replica, LogLength log) {
 }
 
 void Snapshots::cut_log(Replica& replica, EntryId last, LogLength log) {
-  replica.snapshot_saved(last, log);
+  replica.log().snapshot_saved(last, log);
   // Cutting the log has added a record to it, and a replica may wait until all records so far are durable. Write the
   // record now. It cannot wait for the next entry, because a replica that is about to install a snapshot appends none.
   parts_.shared.persister.kick(parts_.loop);
@@ -153,13 +153,13 @@ void Snapshots::keep_log(const ClusterState& cluster_state) {
   const bool has_room = bytes <= parts_.options().log_keep_bytes + std::max(usual, parts_.options().snapshot_log_bytes);
   keeps_log_ = for_silent;
   for (const auto& [id, replica] : parts_.replicas.all()) {
-    replica->facts.keeps_log_for_silent = for_silent && has_room;
-    replica->backups_need_after.clear();
+    replica->facts().keeps_log_for_silent = for_silent && has_room;
+    replica->facts().backups_need_after.clear();
     for (const auto& [repository, report] : backups) {
       const bool is_alive = report.is_continuous || parts_.loop.wall_now() < report.reported + kBackupSilenceMaxMs;
       const auto need = report.needs_after.find(id);
       if (!has_room || !is_alive || need == report.needs_after.end()) continue;
-      replica->backups_need_after.push_back(need->second);
+      replica->facts().backups_need_after.push_back(need->second);
       keeps_log_ = true;
     }
   }
@@ -197,7 +197,8 @@ void Snapshots::free_disk_if_quiet() {
   }
   for (const auto& [id, replica] : parts_.replicas.all()) {
     if (!parts_.is_in_memory()) break;
-    if (replica->snapshot_bytes > segment_bytes + 2 * data_bytes(*replica)) shorten_log(*replica, LogLength::kUsual);
+    if (replica->record().snapshot_bytes > segment_bytes + 2 * data_bytes(*replica))
+      shorten_log(*replica, LogLength::kUsual);
   }
   if (parts_.shared.wal.wants_maintenance()) parts_.shared.persister.kick(parts_.loop);
 }

@@ -36,8 +36,8 @@ class Snapshots {
   void cut_log(Replica& replica, EntryId last, LogLength log);
   // Call this after each round of the replica.
   void shorten_if_due(Replica& replica) {
-    const uint64_t applied = replica.bytes_since_snapshot();
-    if (applied < parts_.options().snapshot_log_bytes || applied < log_growth(replica.snapshot_bytes)) return;
+    const uint64_t applied = replica.log().bytes_since_snapshot();
+    if (applied < parts_.options().snapshot_log_bytes || applied < log_growth(replica.record().snapshot_bytes)) return;
     if (replica.running()) shorten_log(replica, LogLength::kUsual);
   }
   // Tells the replicas which entries backups and silent followers still need.

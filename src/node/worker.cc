@@ -67,10 +67,10 @@ Worker::~Worker() {
 
 Status Worker::add_replica(GroupId id, Opening opening) {
   auto replica =
-      std::make_unique<Replica>(*this, id, shared_.wal, std::move(opening.engine), rng_.fork(), opening.system);
+      std::make_unique<Replica>(*this, ReplicaContext::Origin{.id = id, .born = opening.born, .system = opening.system},
+                                shared_.wal, std::move(opening.engine), rng_.fork());
   Replica& added = *replica;
-  added.born = opening.born;
-  FLUX_TRY(added.snapshot_bytes, shared_.snapshots.restore(id, added.engine()));
+  FLUX_TRY(added.record().snapshot_bytes, shared_.snapshots.restore(id, added.engine()));
   raft::Membership first = std::move(opening.founding);
   if (first.voters.empty()) {
     // A replica that joined a running group got its first membership with a snapshot. The state machine stores a
@@ -132,11 +132,11 @@ void Worker::set_cluster_state(ClusterStatePtr cluster_state) {
 void Worker::inform(Replica& replica) const {
   const ClusterState& known = *cluster_state_;
   const auto progress = known.progress.find(replica.id());
-  replica.facts.newest = known.version >= kVersion2 ? known.config->num : ConfigNum();
-  replica.facts.changed = progress != known.progress.end() ? progress->second.changed : known.config->num;
-  replica.facts.timeline = known.upkeep->recoveries;
-  replica.facts.is_recovering = is_recovering();
-  replica.facts.syncs_log = options().fsync == FsyncMode::kAlways;
+  replica.facts().newest = known.version >= kVersion2 ? known.config->num : ConfigNum();
+  replica.facts().changed = progress != known.progress.end() ? progress->second.changed : known.config->num;
+  replica.facts().timeline = known.upkeep->recoveries;
+  replica.facts().is_recovering = is_recovering();
+  replica.facts().syncs_log = options().fsync == FsyncMode::kAlways;
   replica.set_tells_applied(!known.topology->votes(shared_.identity.node));
 }
 
@@ -183,7 +183,7 @@ void Worker::transfer(GroupId id, NodeId target, api::AdminDone done) {
         ErrorCode::kPrecondition,
         fmt::format("node {} lacks {} entries of group {}; try again once it has caught up", target, missing, id)));
   }
-  replica->transfer(target, std::move(done));
+  replica->leadership().transfer(target, std::move(done));
 }
 
 void Worker::call_transfer(NodeId leader, const TransferCall& transfer, api::AdminDone done) {
@@ -222,7 +222,7 @@ void Worker::collect() {
   replicas_.take_awake(round_);
   for (Replica* replica : round_) replica->begin_round();
   beats_.begin_round(round_);
-  for (Replica* replica : round_) replica->awake = false;
+  for (Replica* replica : round_) replica->record().is_awake = false;
 }
 
 void Worker::step() {
@@ -256,15 +256,16 @@ void Worker::send_after_persist() {
   for (Replica* replica : round_) {
     replica->send_after_persist(durable);
     if (replica->running() && replica->install()) transfers_.install(*replica);
-    if (replica->waits_for_disk() && !std::exchange(replica->in_disk_queue, true)) waiting_for_disk_.push_back(replica);
+    if (replica->waits_for_disk() && !std::exchange(replica->record().waits_for_disk, true))
+      waiting_for_disk_.push_back(replica);
   }
 }
 
 void Worker::wake_durable() {
   const wal::Lsn durable = shared_.persister.durable();
   std::erase_if(waiting_for_disk_, [&](Replica* replica) {
-    if (!replica->has_newly_durable(durable)) return false;
-    replica->in_disk_queue = false;
+    if (!replica->log().has_newly_durable(durable)) return false;
+    replica->record().waits_for_disk = false;
     wake(*replica);
     return true;
   });
@@ -295,18 +296,18 @@ void Worker::request_turn() {
 }
 
 void Worker::holds_requests(Replica& replica) {
-  if (!std::exchange(replica.in_request_list, true)) holding_requests_.push_back(&replica);
+  if (!std::exchange(replica.record().holds_requests, true)) holding_requests_.push_back(&replica);
 }
 
 void Worker::rearm(Replica& replica) {
   const MonoTime when = replica.halt_reason().ok() ? replica.next_deadline() : MonoTime::infinite();
   // A timer that fires early only sets itself again. That is cheaper than moving it at every message. Distant deadlines
   // are rounded down, so that the timers of many replicas fire together.
-  if (when >= replica.timer_at) return;
-  loop_.cancel(replica.timer);
-  replica.timer_at = when - loop_.now() > 2 * kTick ? MonoTime(when.since_start() / kTick * kTick) : when;
-  replica.timer = loop_.call_at(replica.timer_at, [this, &replica] {
-    replica.timer_at = MonoTime::infinite();
+  if (when >= replica.record().timer_at) return;
+  loop_.cancel(replica.record().timer);
+  replica.record().timer_at = when - loop_.now() > 2 * kTick ? MonoTime(when.since_start() / kTick * kTick) : when;
+  replica.record().timer = loop_.call_at(replica.record().timer_at, [this, &replica] {
+    replica.record().timer_at = MonoTime::infinite();
     replica.next_deadline() <= loop_.now() ? wake(replica) : rearm(replica);
   });
 }
@@ -389,7 +390,7 @@ void Worker::on_tick() {
   if (parts_.is_first() && ticks_ % kClockTicks == 0) clocks_.compare();
   if (ticks_ % kQuietTicks == 0) snapshots_.free_disk_if_quiet();
   for (Replica* replica : std::exchange(holding_requests_, {})) {
-    replica->in_request_list = false;
+    replica->record().holds_requests = false;
     if (replica->requests() == 0) continue;
     replica->expire_requests(now);
     if (replica->requests() != 0) holds_requests(*replica);
@@ -413,7 +414,7 @@ void Worker::on_tick() {
     const uint64_t memory = shared_.admission.memory_bytes_max();
     for (const auto& [id, replica] : replicas()) {
       replica->give_way_if_disk_is_late(now);
-      replica->end_idle_key_feeds(now);
+      replica->reads().end_idle_key_feeds(now);
       replica->maintain_engine();
       if (options().engine == EngineKind::kRocksDb) probe_engine(*replica);
       replica->limit_tail(memory == 0 ? SIZE_MAX : memory / 16 / (replicas().size() * shared_.world.loops.size()));

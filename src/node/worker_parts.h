@@ -67,7 +67,7 @@ class ReplicaTable {
   const std::map<GroupId, std::unique_ptr<Replica>>& all() const { return all_; }
 
   void wake(Replica& replica) {
-    if (!std::exchange(replica.awake, true)) awake_.push_back(&replica);
+    if (!std::exchange(replica.record().is_awake, true)) awake_.push_back(&replica);
   }
   bool has_awake() const { return !awake_.empty(); }
   // Replaces `round` by the replicas that are awake. The caller clears their marks.

@@ -390,7 +390,7 @@ void Controller::change_members() {
 
 void Controller::transfer(NodeId target) {
   changing_ = true;
-  replica_.transfer(target, lifetime_.guard([this](const Status&) { changing_ = false; }));
+  replica_.leadership().transfer(target, lifetime_.guard([this](const Status&) { changing_ = false; }));
 }
 
 void Controller::move_to_preferred_region() {
@@ -408,7 +408,7 @@ void Controller::move_to_preferred_region() {
 
 void Controller::change_config(raft::ConfigChange change) {
   changing_ = true;
-  replica_.change_config(std::move(change), lifetime_.guard([this](const Status& status) {
+  replica_.writes().change_config(std::move(change), lifetime_.guard([this](const Status& status) {
     changing_ = false;
     if (!status.ok()) log::info("controller: a change of its members was refused: {}", status.to_string());
   }));

@@ -256,7 +256,7 @@ void GroupReconciler::ask_to_lead(const ctrl::Group& known) {
   }
   if (known.leader != core.id() || asking_ || now < ask_not_before_) return;
   if (core.leader() == kNobody || core.leader() == core.id() || !core.membership().is_voter(core.id())) return;
-  if (!replica_.is_fit_to_lead(now)) return;
+  if (!replica_.leadership().is_fit(now)) return;
   asking_ = true;
   ask_not_before_ = now + kTransferPause;
   log::info("group {}: asking node {} for the leadership, as the controller wants", replica_.id(), core.leader());

@@ -62,7 +62,7 @@ void MemberChanger::follow_force() {
       forced_change(replica_.core(), replica_.id(), *host_.cluster_state()->topology, host_.loop().now());
   if (!change) return;
   log::warn("group {}: the mode is forced -> no longer waiting for silent standbys", replica_.id());
-  replica_.change_config(*std::move(change), [](const Status&) {});
+  replica_.writes().change_config(*std::move(change), [](const Status&) {});
 }
 
 bool MemberChanger::follow_topology() {
@@ -178,7 +178,7 @@ void MemberChanger::change_replica(const ctrl::ChangeMembers& wanted) {
 
 void MemberChanger::leave_to_next_leader() {
   changing_ = true;
-  replica_.transfer(kNobody, lifetime_.guard([this](const Status& status) {
+  replica_.leadership().transfer(kNobody, lifetime_.guard([this](const Status& status) {
     changing_ = false;
     if (status.ok()) return;
     const NodeId self = replica_.core().id();
@@ -315,7 +315,7 @@ void MemberChanger::propose_change(raft::ConfigChange change) {
   for (const raft::ConfigStep& step : change.steps) {
     log::info("group {}: {} node {}", replica_.id(), name_of(step.kind), step.node);
   }
-  replica_.change_config(std::move(change), lifetime_.guard([this](const Status& status) {
+  replica_.writes().change_config(std::move(change), lifetime_.guard([this](const Status& status) {
     changing_ = false;
     if (status.ok()) return goes_on();
     log::info("group {}: a change of members was refused: {}", replica_.id(), status.to_string());

@@ -1,8 +1,10 @@
 flux_library(node_replica
-  SOURCES expiry_sweeper.cc grouping.cc key_feed_keeper.cc outcomes.cc read_ahead.cc read_queue.cc replica.cc replica_leadership.cc replica_local_reads.cc
-    replica_read.cc replica_repair.cc replica_write.cc requests.cc script_stage.cc shard_rates.cc
-    evictor.cc key_uses.cc replica_eviction.cc victim_search.cc wait_queue.cc work_estimate.cc write_queue.cc
-    coordinator.cc lock_queue.cc replica_status.cc replica_searches.cc replica_transactions.cc resolver.cc script_stage_locks.cc txn_batch.cc
+  SOURCES
+    replica.cc replica_status.cc replica_context.cc replica_log.cc leadership.cc requests.cc grouping.cc shard_rates.cc
+    write_path.cc write_path_outcomes.cc write_queue.cc outcomes.cc work_estimate.cc expiry_sweeper.cc
+    read_path.cc read_path_local.cc read_queue.cc read_ahead.cc wait_queue.cc key_feed_keeper.cc
+    evictor.cc key_uses.cc victim_search.cc
+    script_stage.cc script_stage_locks.cc coordinator.cc lock_queue.cc resolver.cc txn_batch.cc
   DEPS node_storage raft wal engine kv api env base)
 
 flux_test(node_replica

@@ -53,8 +53,8 @@ Status locked_for_too_long() {
           "and 'fluxctl status'"};
 }
 
-Coordinator::Coordinator(TxnHost& host, TxnReplica& replica, Resolver& resolver, Rng& rng)
-    : host_(host), replica_(replica), resolver_(resolver), rng_(rng) {}
+Coordinator::Coordinator(TxnHost& host, ReplicaContext& replica, Resolver& resolver, Writes writes)
+    : host_(host), replica_(replica), resolver_(resolver), rng_(replica.rng()), writes_(std::move(writes)) {}
 
 Coordinator::~Coordinator() {
   lifetime_.end();
@@ -101,8 +101,7 @@ void Coordinator::fail(TxnJob& job, const Status& why) {
   ++counts_.failed;
   WaitingWrite write = release(job);
   write.waiter.slot.free();
-  if (why.code() == ErrorCode::kWrongShard && write.waiter.may_reroute)
-    return replica_.send_elsewhere(std::move(write));
+  if (why.code() == ErrorCode::kWrongShard && write.waiter.may_reroute) return writes_.send_elsewhere(std::move(write));
   answer_later(host_.loop(), std::move(write.waiter.done), {.status = why});
 }
 
@@ -170,7 +169,7 @@ void Coordinator::start(std::vector<TxnJob> jobs, Attempt attempt) {
   }
   if (jobs.empty()) return start_soon();
   const kv::BatchId id{.group = replica_.id(),
-                       .born = replica_.born,
+                       .born = replica_.born(),
                        .recoveries = machine.epoch().recoveries,
                        .term = replica_.term(),
                        .number = next_number_++};
@@ -363,7 +362,7 @@ void Coordinator::propose(TxnBatch& batch, TxnRun ran) {
       if (*alive) on_decided(number, reply);
     });
   };
-  replica_.submit({.request = std::move(commit->decide), .waiter = std::move(waiter)}, true);
+  writes_.submit({.request = std::move(commit->decide), .waiter = std::move(waiter)});
 }
 
 std::optional<size_t> Coordinator::decided_bytes(const kv::BatchId& id) const {
@@ -405,7 +404,7 @@ void Coordinator::on_decided(uint64_t number, const api::WriteReply& reply) {
 
 bool Coordinator::is_aborted(const kv::Push& push) {
   const kv::BatchId& id = push.id;
-  if (id.born != replica_.born) return id.born < replica_.born;
+  if (id.born != replica_.born()) return id.born < replica_.born();
   // Only such a leader has applied every Decide that an earlier one could commit.
   if (!replica_.leads_with_newest_state()) return false;
   const kv::StateMachine& machine = replica_.state_machine();

@@ -29,7 +29,13 @@ Status locked_for_too_long();
 
 class Coordinator {
  public:
-  Coordinator(TxnHost& host, TxnReplica& replica, Resolver& resolver, Rng& rng);
+  // See WritePath.
+  struct Writes {
+    std::function<void(WaitingWrite)> submit;  // a decision, which is accepted also without space
+    std::function<void(WaitingWrite)> send_elsewhere;
+  };
+
+  Coordinator(TxnHost& host, ReplicaContext& replica, Resolver& resolver, Writes writes);
   ~Coordinator();
 
   // `request`: the one to run. It is that of `write`, unless that is a kv::Run. REQUIRES: the replica leads.
@@ -100,9 +106,10 @@ class Coordinator {
   void look_at(TxnBatch& batch, MonoTime now);
 
   TxnHost& host_;
-  TxnReplica& replica_;
+  ReplicaContext& replica_;
   Resolver& resolver_;
   Rng& rng_;
+  const Writes writes_;
   std::deque<TxnJob> queue_;
   std::map<uint64_t, std::unique_ptr<TxnBatch>> batches_;  // by number
   uint64_t next_number_ = 1;

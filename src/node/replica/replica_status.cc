@@ -6,68 +6,96 @@
 namespace flux::node {
 namespace {
 
-// A confirmation wakes an idle group. It holds for longer than a group takes to become idle again.
-constexpr Micros kConfirmationHolds = Millis(3'000);
-constexpr Micros kCatchUpWait = Millis(2'000);
+api::Lag to_api(const raft::Lag& lag) {
+  return {.entries = lag.entries, .bytes = lag.bytes, .micros = static_cast<uint64_t>(lag.age.count())};
+}
+
+api::CopyState state_of(const raft::PeerStatus& peer) {
+  if (!peer.recently_active) return api::CopyState::kSilent;
+  if (peer.state == raft::ProgressState::kSnapshot) return api::CopyState::kSnapshot;
+  return peer.has_caught_up() ? api::CopyState::kStreaming : api::CopyState::kCatchingUp;
+}
+
+api::GroupReplication replication(const ReplicaContext& replica) {
+  const MonoTime now = replica.host().loop().now();
+  const raft::Membership& membership = replica.core().membership();
+  const raft::CommitRule& rule = membership.rule;
+  const bool is_committed = replica.core().membership_index() <= replica.core().commit_index();
+  api::GroupReplication replication{.group = replica.id(),
+                                    .leader = replica.core().id(),
+                                    .mode = rule.mode,
+                                    .fence_after_ms = static_cast<uint64_t>(rule.fence_after.count() / 1000),
+                                    .mode_revision = is_committed ? rule.revision : 0,
+                                    .lacks_standbys = replica.core().lacks_standbys(now),
+                                    .copies = {}};
+  for (const raft::PeerStatus& peer : replica.core().peers(now)) {
+    if (peer.voter) continue;
+    replication.copies.push_back(
+        {.node = peer.id,
+         .state = state_of(peer),
+         .counts = rule.standbys.contains(peer.id),
+         .synced = to_api(replica.core().lag_behind(peer.match, now)),
+         .applied = to_api(replica.core().lag_behind(peer.applied != Index() ? peer.applied : peer.match, now))});
+  }
+  return replication;
+}
+
+api::GroupTransactions transactions(const ReplicaContext& replica, const Coordinator& coordinator) {
+  constexpr size_t kListedMax = 100;
+  constexpr size_t kKeyBytesListed = 128;
+  api::GroupTransactions shown{.counts = coordinator.counts(),
+                               .waiting = coordinator.count(),
+                               .locks = replica.state_machine().locks().all().size(),
+                               .decisions = replica.state_machine().decisions().size()};
+  const WallMillis now = std::max(replica.host().wall_now(), wall_of(replica.state_machine().last_version()));
+  for (const auto& [id, lock] : replica.state_machine().locks().all()) {
+    shown.oldest.push_back({.group = replica.id(),
+                            .id = kv::to_string(id),
+                            .coordinator = id.group,
+                            .age_ms = now - wall_of(lock.version),
+                            .keys = lock.keys.size(),
+                            .ranges = lock.ranges.size(),
+                            .first_key = lock.keys.empty() ? "" : lock.keys.front().substr(0, kKeyBytesListed)});
+  }
+  std::ranges::sort(shown.oldest, std::greater(), &api::ShownLock::age_ms);
+  shown.oldest.resize(std::min(shown.oldest.size(), kListedMax));
+  return shown;
+}
 
 }  // namespace
 
-bool Replica::leads_with_newest_state() const {
-  // A new leader knows the newest state once it has applied an entry of its own term.
-  return leads() && core_->term_at(core_->applied_index()) == core_->term() && core_->transfer_target() == kNobody;
-}
-
-void Replica::confirm_caught_up(api::AdminDone done) {
-  const MonoTime now = host_.loop().now();
-  const Status behind(ErrorCode::kUnavailable, "this node's replica is catching up");
-  if (!running() || install_) return done(running() ? behind : halted_);
-  const Index applied = state_machine_.applied().index;
-  // A leader becomes idle only when every member has all its entries.
-  const bool is_idle = core_->idles() && applied >= core_->commit_index();
-  if (is_idle || (confirmed_ && confirmed_->index <= applied && now - confirmed_->at < kConfirmationHolds)) {
-    return done({});
-  }
-  WaitingRead read(
-      {.what = api::GetRequest{}, .consistency = api::Consistency::kLinearizable},
-      [behind, done = std::move(done)](const api::ReadReply& reply) mutable {
-        done(reply.status.ok() ? Status() : behind);
-      },
-      now + kCatchUpWait);
-  read.may_reroute = false;
-  submit(std::move(read));
-}
-
 api::GroupStatus Replica::status() const {
   api::GroupStatus status;
-  status.id = id_;
+  status.id = id();
   status.shards = static_cast<uint64_t>(
-      std::count_if(state_machine_.shards().begin(), state_machine_.shards().end(), [](const kv::ShardInfo& shard) {
+      std::count_if(state_machine().shards().begin(), state_machine().shards().end(), [](const kv::ShardInfo& shard) {
         return shard.state == kv::ShardState::kServing || shard.state == kv::ShardState::kGcing;
       }));
-  if (!install_) status.keys = engine_->count();
-  status.feed_bytes = state_machine_.feeds().bytes();
-  status.feed_begin = state_machine_.feeds().begin();
-  status.snapshot_index = last_snapshot_.index;
+  if (!context_.install) status.keys = engine().count();
+  status.feed_bytes = state_machine().feeds().bytes();
+  status.feed_begin = state_machine().feeds().begin();
+  status.snapshot_index = log_.last_snapshot().index;
   status.evicted_keys = evictor_.evicted_keys();
-  if (!running() && !ended_) status.halted = halted_.to_string();  // one that is being deleted needs no operator
-  if (core_ == nullptr) return status;
-  const raft::Membership& membership = core_->membership();
-  status.role = membership.is_learner(core_->id()) ? "learner"
-                : membership.contains(core_->id()) ? std::string(raft::to_string(core_->role()))
+  if (!running() && !ended_)
+    status.halted = context_.halted.to_string();  // one that is being deleted needs no operator
+  if (!context_.has_core()) return status;
+  const raft::Membership& membership = core().membership();
+  status.role = membership.is_learner(core().id()) ? "learner"
+                : membership.contains(core().id()) ? std::string(raft::to_string(core().role()))
                                                    : "removed";
-  status.term = core_->term();
-  status.leader = core_->leader();
-  status.commit_index = core_->commit_index();
-  status.applied_index = core_->applied_index();
-  status.first_index = core_->base_id().index + 1;
-  status.last_index = core_->last_index();
+  status.term = core().term();
+  status.leader = core().leader();
+  status.commit_index = core().commit_index();
+  status.applied_index = core().applied_index();
+  status.first_index = core().base_id().index + 1;
+  status.last_index = core().last_index();
   status.voters.assign(membership.voters.begin(), membership.voters.end());
   status.learners.assign(membership.learners.begin(), membership.learners.end());
   status.joint = membership.joint();
-  status.idle = core_->idles();
-  if (leads()) status.replication = replication();
-  status.transactions = transactions();
-  for (const raft::PeerStatus& peer : core_->peers(host_.loop().now())) {
+  status.idle = core().idles();
+  if (leads()) status.replication = replication(context_);
+  status.transactions = transactions(context_, writes_.coordinator());
+  for (const raft::PeerStatus& peer : core().peers(host_.loop().now())) {
     status.peers.push_back({.id = peer.id,
                             .state = std::string(raft::to_string(peer.state)),
                             .match = peer.match,
@@ -77,24 +105,22 @@ api::GroupStatus Replica::status() const {
 }
 
 void Replica::check_invariants() const {
-  FLUX_CHECK(slots_.taken() == writes_.count() + reads_.count() + coordinator_.count());
-  writes_.check_invariants();
-  for (size_t i = 1; i < unpersisted_.size(); ++i) {
-    // The reset of the log for a loaded snapshot comes first, although other records may be older.
-    FLUX_CHECK(unpersisted_[i - 1].lsn <= unpersisted_[i].lsn || unpersisted_[i - 1].installed);
-  }
+  const WriteQueue& writes = writes_.queue();
+  FLUX_CHECK(requests() == writes.count() + reads_.queue().count() + writes_.coordinator().count());
+  writes.check_invariants();
+  log_.check_invariants();
   if (!running()) {
-    FLUX_CHECK(writes_.count() == 0, "group {}: writes wait in a replica that has stopped", id_);
+    FLUX_CHECK(writes.count() == 0, "group {}: writes wait in a replica that has stopped", id());
     return;
   }
-  if (retiring_) FLUX_CHECK(writes_.bytes() == 0);
-  const Index applied = state_machine_.applied().index;
-  FLUX_CHECK(last_snapshot_.index <= applied);
-  FLUX_CHECK(core_->applied_index() <= applied);
+  if (context_.is_retiring) FLUX_CHECK(writes.bytes() == 0);
+  const Index applied = state_machine().applied().index;
+  FLUX_CHECK(log_.last_snapshot().index <= applied);
+  FLUX_CHECK(core().applied_index() <= applied);
   FLUX_CHECK(committed_.empty() || committed_.front().index == applied + 1);
   // The core learns of an installed snapshot only when the reset of the log is durable.
-  const bool installing = install_ || (!unpersisted_.empty() && unpersisted_.front().installed);
-  if (!installing) FLUX_CHECK(applied <= core_->commit_index());
+  const bool installing = context_.install || (log_.oldest() != nullptr && log_.oldest()->installed);
+  if (!installing) FLUX_CHECK(applied <= core().commit_index());
 }
 
 }  // namespace flux::node

@@ -12,13 +12,13 @@
 #include "base/lifetime.h"
 #include "env/scoped_timer.h"
 #include "kv/txn_step.h"
-#include "node/replica/txn_host.h"
+#include "node/replica/replica_context.h"
 
 namespace flux::node {
 
 class Resolver {
  public:
-  Resolver(TxnHost& host, TxnReplica& replica) : host_(host), replica_(replica) {}
+  Resolver(TxnHost& host, ReplicaContext& replica) : host_(host), replica_(replica) {}
 
   // Call it in each round in which the replica leads, and has locks or decisions.
   void watch();
@@ -42,7 +42,7 @@ class Resolver {
   void send(GroupId group, const kv::Step& step, api::WriteDone done);
 
   TxnHost& host_;
-  TxnReplica& replica_;
+  ReplicaContext& replica_;
   std::map<kv::BatchId, Finishing> finishing_;
   std::set<kv::BatchId> seen_;  // the locks that the last tick() saw
   std::set<kv::BatchId> pushing_;

@@ -1,4 +1,4 @@
-// The node and the replica, as scripts and transactions over groups see them.
+// The node, as scripts and transactions over groups see it.
 #pragma once
 
 #include <functional>
@@ -72,27 +72,6 @@ class TxnHost {
   // Sends an encoded kv::Step to the leader of a group. `done` runs in a later turn. If its status is OK, the reply has
   // one result.
   virtual void send_step(GroupId group, std::string request, api::WriteDone done) = 0;
-};
-
-// See Replica.
-class TxnReplica {
- public:
-  virtual GroupId id() const = 0;
-  virtual Term term() const = 0;
-  virtual bool leads() const = 0;
-  virtual bool leads_with_newest_state() const = 0;
-  // Whether memory and disks allow writes that add data.
-  virtual bool may_grow() const = 0;
-  virtual kv::StateMachine& state_machine() = 0;
-  virtual engine::Engine& engine() = 0;
-  virtual void submit(WaitingWrite write, bool erases_only) = 0;
-  virtual void send_elsewhere(WaitingWrite write) = 0;
-  virtual void halt(Status why) = 0;
-
-  ConfigNum born;  // the configuration that created the group
-
- protected:
-  ~TxnReplica() = default;
 };
 
 }  // namespace flux::node

@@ -31,11 +31,12 @@ Result<std::string> read_log_of(Replica& replica, const api::ReadLog& call) {
   if (!term) return lost("no longer has the entries after");
   if (*term != call.after.term) return lost("has another entry in place of");
   if (call.after_crc) {
-    const Result<std::vector<Entry>> known = replica.read_entries(call.after.index, call.after.index, 0);
+    const Result<std::vector<Entry>> known = replica.log().read_entries(call.after.index, call.after.index, 0);
     if (known.ok() && crc32c(known->front().data.view()) != *call.after_crc) return lost("has other data in");
   }
-  FLUX_TRY(const std::vector<Entry> entries,
-           replica.read_entries(call.after.index + 1, std::min(applied, call.through), portion(kLogPieceBytes, 512)));
+  FLUX_TRY(
+      const std::vector<Entry> entries,
+      replica.log().read_entries(call.after.index + 1, std::min(applied, call.through), portion(kLogPieceBytes, 512)));
   api::LoggedEntries logged;
   for (const Entry& entry : entries) logged.push_back({entry.term, entry.type, entry.data.view()});
   return write_fields(logged);

@@ -41,7 +41,7 @@ WallMillis newest_write(Replica& replica) {
   const raft::Core& core = replica.core();
   const Index last = core.persisted_index();
   for (Index at = last; at > core.applied_index() && last - at < kEntriesSearched; at = at - 1) {
-    const Result<std::vector<Entry>> entries = replica.read_entries(at, at, SIZE_MAX);
+    const Result<std::vector<Entry>> entries = replica.log().read_entries(at, at, SIZE_MAX);
     if (!entries.ok() || entries->empty()) break;
     const Entry& entry = entries->front();
     if (entry.type == EntryType::kCommand) return wall_of(kv::EntryReader(entry.data.view()).stamp());

@@ -127,7 +127,7 @@ void ReplicationService::force_controller(const ctrl::SetMode& mode, api::CallDo
                                                      {counted.begin(), counted.end()}, parts_.home().loop().now());
   if (!rule.ok()) return done(rule.status());
   log::warn("controller: the mode {} is forced -> no longer waiting for silent standbys", to_string(mode.mode));
-  replica.change_config(
+  replica.writes().change_config(
       {.steps = {}, .context = {}, .rule = std::move(rule).value(), .is_forced = true},
       [done = std::move(done)](const Status& status) mutable { status.ok() ? done(std::string()) : done(status); });
 }

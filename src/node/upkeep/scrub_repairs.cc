@@ -76,7 +76,7 @@ Result<RepairProgress> Repairs::advance(Replica& replica, Index checked) {
         if (*alive && find(group) != nullptr) stop(*parts_.replicas.find(group), checked);
       });
     };
-    replica.leads() ? replica.transfer(kNobody, then_stop) : then_stop({});
+    replica.leads() ? replica.leadership().transfer(kNobody, then_stop) : then_stop({});
   }
   if (find(group)->stage == Stage::kStopped && !snapshots_.is_saving(group)) save_evidence(replica, checked);
   const RepairProgress progress = *find(group);
@@ -89,7 +89,7 @@ void Repairs::stop(Replica& replica, Index checked) {
   if (!present) return forget(replica.id());  // the next advance() begins anew
   // A replica that has stopped cuts its log no more, so the log continues every state from its last snapshot on.
   *find(replica.id()) = {.stage = Stage::kStopped,
-                         .index_min = std::max(checked, replica.last_snapshot().index),
+                         .index_min = std::max(checked, replica.log().last_snapshot().index),
                          .applied = replica.state_machine().applied().index,
                          .membership = present->membership};
   replica.stop_for_repair(
@@ -119,7 +119,7 @@ void Repairs::resume_if_needed(Replica& replica) {
   const RepairProgress* const progress = find(replica.id());
   if (progress == nullptr || progress->stage != Stage::kNeedsState || !progress->membership) return;
   if (replica.ended() || !is_needed_for_quorum(replica) ||
-      replica.has_unsynced_records(parts_.shared.persister.durable()))
+      replica.log().has_unsynced_records(parts_.shared.persister.durable()))
     return;
   if (!replica.restart(*progress->membership).ok()) return;
   log::warn("group {}: the source of the repair needs a leader to catch up -> taking part until there is one",
@@ -156,7 +156,7 @@ void Repairs::on_loaded(GroupId group, const raft::SnapshotMeta& meta, const Res
   RepairProgress* const progress = find(group);
   if (progress == nullptr || replica->ended()) return;
   // A replica that starts takes its whole log for durable.
-  if (replica->has_unsynced_records(parts_.shared.persister.durable())) {
+  if (replica->log().has_unsynced_records(parts_.shared.persister.durable())) {
     parts_.loop.call_after(kLogPause, lifetime_.guard([this, group, meta, bytes] { on_loaded(group, meta, bytes); }));
     return;
   }
@@ -168,7 +168,7 @@ void Repairs::on_loaded(GroupId group, const raft::SnapshotMeta& meta, const Res
   }
   log::warn("group {}: this replica was repaired with snapshot {}", group, meta.last);
   *progress = {.stage = Stage::kDone, .applied = meta.last.index};
-  replica->snapshot_bytes = *bytes;
+  replica->record().snapshot_bytes = *bytes;
   restarted_(*replica);
 }
 

@@ -1,0 +1,478 @@
+#include "node/replica/read_path.h"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+#include "api/limits.h"
+#include "base/portion.h"
+#include "base/probe.h"
+
+namespace flux::node {
+namespace {
+
+// An item costs as much time as this many bytes of values. A page of a scan has thousands of items.
+constexpr size_t kItemCostBytes = 1024;
+// Reads such as BITCOUNT take long and return little. After this time the others wait for the next round.
+constexpr Micros kReadsInRoundMax = Millis(10);
+
+// How long a read waits for a commit that is on its way, before it asks the leader.
+constexpr Micros kCommitWait = Millis(30);
+
+// How long a read of a feed waits for a change. Whoever asks another node takes it for dead after an election timeout.
+constexpr Micros kFeedWait = Millis(100);
+// While somebody reads a feed, the clock of its group is at most so many milliseconds old.
+constexpr uint64_t kFeedClockAge = 2'000;
+
+// After a repair of the clock, the versions of all groups are far ahead and advance only by their counters. A group
+// then follows the others on request, but no further than this at once.
+constexpr uint64_t kVersionStepMaxMs = 1'000;
+
+constexpr Micros kSearchSlice = Millis(2);
+// The clock of the simulator stands still during a turn.
+constexpr size_t kStepsOfSliceMax = 32;
+// Each one holds a snapshot.
+constexpr size_t kLongSearchesMax = 64;
+
+// Whether a transaction may have prolonged the life of a key that a search or a scan would take for expired.
+bool has_due_locked_key(kv::StateMachine& machine, api::KeyspaceRef keyspace, WallMillis wall) {
+  const api::KeyRange range = api::keyspace_range(keyspace);
+  bool has_range = false;
+  std::vector<std::string_view> keys;
+  machine.locks().for_each_holder(range.start, range.end, [&](const kv::HeldLock& lock) {
+    has_range = has_range || !lock.ranges.empty();
+    for (const std::string& key : lock.keys) {
+      if (engine::is_within(key, range.start, range.end)) keys.push_back(api::decoded_key(key));
+    }
+  });
+  return has_range ||
+         machine.locks_met_by({.what = api::GetRequest{.keys = keys}, .keyspace = keyspace}, wall).has_due_key;
+}
+
+}  // namespace
+
+ReadPath::ReadPath(ReplicaContext& replica, ReadAhead& ahead, Evictor& evictor, WritePath& writes)
+    : replica_(replica),
+      host_(replica.host()),
+      state_machine_(replica.state_machine()),
+      ahead_(ahead),
+      evictor_(evictor),
+      writes_(writes),
+      waits_(host_.loop(), state_machine_, host_.replica_options().election_timeout_max, [this] { replica_.wake(); }),
+      key_feeds_(state_machine_.feeds(), std::bind_front(&WritePath::change_group, &writes_)) {}
+
+ReadPath::~ReadPath() { rhythm_.count(load_, {}); }
+
+// --- Until a read may be served --------------------------------------------------------------------------------------
+
+// Flattened, because every read passes here.
+[[gnu::flatten]] void ReadPath::submit(WaitingRead read) {
+  const auto refuse = [&](ErrorCode code, std::string why) {
+    answer_later(host_.loop(), std::move(read.done), Status(code, std::move(why)));
+  };
+  if (!replica_.running())
+    return refuse(ErrorCode::kUnavailable, "this replica has stopped: " + replica_.halted.message());
+  if (replica_.is_retiring) return send_elsewhere(std::move(read));
+  if (replica_.requests() >= api::kGroupRequestsMax)
+    return refuse(ErrorCode::kOverloaded, "too many requests are waiting");
+  if (read.consistency == api::Consistency::kDefault) read.consistency = host_.replica_options().read_consistency;
+  read.slot = replica_.take_slot();
+  if (ahead_.is_needed() && read.copies() == nullptr && read.feed() == nullptr) {
+    const uint64_t fetch = ahead_.add(read.view(read_keys_));
+    queue_.add_fetching(fetch, std::move(read));
+  } else {
+    enqueue(std::move(read));
+  }
+  replica_.wake();
+}
+
+void ReadPath::take_fetched() {
+  // While a snapshot is installed, the engine belongs to another thread.
+  const uint64_t fetched = replica_.install ? ahead_.skip_reads() : ahead_.fetch_for_reads();
+  for (WaitingRead& read : queue_.take_fetched(fetched)) enqueue(std::move(read));
+}
+
+void ReadPath::enqueue(WaitingRead&& read) {
+  if (read.copies() != nullptr) {
+    watch_copies(std::move(read));
+  } else if (const std::optional<Index> index = readable_at(read); !index) {
+    queue_.add_new(std::move(read));
+  } else if (read.consistency == api::Consistency::kSession && *index > state_machine_.applied().index) {
+    read.watches_until = host_.loop().now() + kCommitWait;
+    queue_.add_watching(std::move(read));
+  } else {
+    queue_.add_confirmed(read.consistency == api::Consistency::kSession ? Index(0) : *index, one_read(std::move(read)));
+  }
+}
+
+void ReadPath::confirm(MonoTime now, bool by_lease) {
+  // All new reads share one confirmation, and the strictest read decides which.
+  rhythm_.begun(host_.loop().now());
+  const auto mode = by_lease && queue_.lease_is_enough() ? raft::ReadMode::kLease : raft::ReadMode::kLinearizable;
+  const uint64_t ticket = replica_.new_ticket();
+  queue_.ask(ticket, now);
+  core().step(now, raft::ReadRequested{.ticket = ticket, .mode = mode});
+}
+
+void ReadPath::on_read_result(raft::ReadResult& result) {
+  if (const auto renewal = renewals_.extract(result.ticket)) {
+    if (result.status.ok()) note_confirmed(result.index, renewal.mapped());
+    return;
+  }
+  auto [reads, asked_at] = queue_.take_asked(result.ticket);
+  if (result.status.ok()) {
+    if (!reads.empty()) note_confirmed(result.index, asked_at);
+    for (WaitingRead& read : reads) {
+      read.stages = {.asked = asked_at, .synced = {}, .decided = host_.loop().now()};
+    }
+    rhythm_.answered(host_.loop().now(), reads.size());
+    return queue_.add_confirmed(result.index, std::move(reads));
+  }
+  for (WaitingRead& read : reads) {
+    if (result.lacks_standbys) read.deadline = {};
+    retry_read(std::move(read), result.lacks_standbys ? standbys_are_silent() : result.status);
+  }
+}
+
+void ReadPath::send_elsewhere(WaitingRead read) {
+  read.slot.free();
+  if (read.may_reroute) return host_.reroute(std::move(read));
+  read.done({.status = Status(ErrorCode::kNotLeader, "this node's replica of the group is being removed")});
+}
+
+void ReadPath::retry_read(WaitingRead read, const Status& why) {
+  if (read.deadline <= host_.loop().now() || !replica_.running()) {
+    read.slot.free();
+    return read.done({.status = why});
+  }
+  if (replica_.is_retiring) return send_elsewhere(std::move(read));
+  queue_.add_pending(std::move(read));
+  replica_.wake();
+}
+
+void ReadPath::fail_late(MonoTime now, const Status& no_leader) {
+  for (WaitingRead& read : queue_.take_late_unconfirmed(now)) read.done({.status = no_leader});
+  for (WaitingRead& read :
+       queue_.take_late_confirmed(now, replica_.install ? Index() : state_machine_.applied().index)) {
+    if (read.feed() != nullptr) {
+      end_feed_wait(std::move(read));
+      continue;
+    }
+    read.done({.status = Status(ErrorCode::kUnavailable,
+                                "this node did not apply the log in time; its disk may be full or slow, or the node is "
+                                "catching up")});
+  }
+}
+
+void ReadPath::pass_by_disk() {
+  for (WaitingRead& read : queue_.take_confirmed()) send_elsewhere(std::move(read));
+  for (WaitingRead& read : queue_.take_fetched(UINT64_MAX)) send_elsewhere(std::move(read));
+}
+
+void ReadPath::retire() {
+  for (WaitingRead& read : queue_.take_all()) send_elsewhere(std::move(read));
+}
+
+void ReadPath::fail_all(const Status& why) {
+  for (WaitingRead& read : queue_.take_all()) read.done({.status = why});
+  waits_.dismiss_all();
+  renewals_.clear();
+}
+
+// --- Serving ---------------------------------------------------------------------------------------------------------
+
+void ReadPath::answer() {
+  if (!waits_.empty())
+    replica_.leads() && !replica_.is_retiring && !replica_.install ? waits_.serve_changed() : waits_.dismiss_all();
+  if (queue_.has_watching() && replica_.running()) look_at_watching();
+  if (queue_.searching_count() > 0 && replica_.running()) go_on_searching(queue_.take_searching());
+  served_bytes_ = 0;
+  if (queue_.has_locked() && replica_.running() && !replica_.install) {
+    for (ReadQueue::Locked& each : queue_.take_locked()) serve_under_locks(std::move(each.read), each.met_at);
+  }
+  const bool has_locks = !state_machine_.locks().empty();
+  MonoTime until;         // 0: all reads were small so far
+  size_t prefetched = 0;  // of the next reads
+  while (replica_.running() && !replica_.install) {
+    // Many large values: let others send these before more are copied.
+    if (served_bytes_ >= api::kReadBytesMax) return replica_.wake();
+    queue_.take_ready(state_machine_.applied().index, ready_reads_);
+    if (ready_reads_.empty()) return;
+    if (ready_reads_.size() > 1 && !has_locks && serve_together(ready_reads_)) continue;
+    auto next = ready_reads_.begin();
+    if (next->queried_key()) prefetched = prefetched == 0 ? prefetch_queries() : prefetched - 1;
+    while (next != ready_reads_.end() && served_bytes_ < api::kReadBytesMax) {
+      const bool is_small = next->single_key().has_value();
+      if (!is_small && until == MonoTime()) until = host_.loop().precise_now() + kReadsInRoundMax;
+      has_locks ? serve_under_locks(std::move(*next++), state_machine_.last_version()) : serve(std::move(*next++));
+      if (!is_small && host_.loop().precise_now() >= until) served_bytes_ = api::kReadBytesMax;
+    }
+    queue_.add_confirmed(state_machine_.applied().index,
+                         {std::move_iterator(next), std::move_iterator(ready_reads_.end())});
+  }
+}
+
+size_t ReadPath::prefetch_queries() {
+  const std::span<const WaitingRead> next = queue_.peek_ready(state_machine_.applied().index);
+  read_keys_.clear();
+  for (const WaitingRead& read : next.first(std::min(next.size(), kv::StateMachine::kWindow))) {
+    if (!read.queried_key() || read.keyspace() != next.front().keyspace()) break;
+    read_keys_.push_back(*read.queried_key());
+  }
+  if (read_keys_.size() > 1) state_machine_.prefetch(next.front().keyspace(), read_keys_);
+  return read_keys_.size();
+}
+
+bool ReadPath::serve_together(std::span<WaitingRead> reads) {
+  read_keys_.clear();
+  bool by_lease = false;
+  for (const WaitingRead& read : reads) {
+    read_keys_.push_back(*read.single_key());
+    by_lease = by_lease || read.consistency == api::Consistency::kLease;
+  }
+  const api::ReadRequest all{.what = api::GetRequest{.keys = read_keys_}, .keyspace = reads.front().keyspace()};
+  state_machine_.read(all, replica_.leads() ? host_.wall_now() : WallMillis(0), replica_.rng(), outcome_);
+  if (!outcome_.status.ok() || !outcome_.overdue.empty()) return false;
+  if (by_lease && replica_.leads() && !core().lease_valid(host_.loop().precise_now())) return false;
+  if (evictor_.counts_uses()) note_uses(all);
+  api::ReadReply reply = reply_now();
+  for (size_t i = 0; i < reads.size(); ++i) {
+    reply.items = std::span(outcome_.items).subspan(i, 1);
+    set_served(reply, reads[i].consistency);
+    reply.stages = reads[i].stages;
+    served_bytes_ += outcome_.items[i].value.size();
+    reads[i].slot.free();
+    reads[i].done(reply);
+  }
+  return true;
+}
+
+void ReadPath::serve_await(WaitingRead read) {
+  if (!replica_.leads()) return send_elsewhere(std::move(read));
+  read.slot.free();
+  const Status status = waits_.take(read);
+  if (status.code() == ErrorCode::kWrongShard && read.may_reroute) return send_elsewhere(std::move(read));
+  if (!status.ok()) read.done({.status = status});
+}
+
+void ReadPath::serve(WaitingRead read) {
+  if (read.awaits()) return serve_await(std::move(read));
+  if (read.asks_for_use() && evictor_.counts_uses() && !replica_.leads() && core().leader() != kNobody)
+    return send_elsewhere(std::move(read));
+  if (const api::FeedRequest* const feed = read.feed(); feed != nullptr && feed->keys_only) {
+    if (!replica_.leads()) {
+      read.slot.free();
+      return read.done({.status = Status(ErrorCode::kUnavailable, "only the leader answers reads of a key feed")});
+    }
+    key_feeds_.note_read(read.keyspace().id, host_.loop().now(), host_.admission().memory_bytes_max());
+  }
+  const WallMillis wall = replica_.leads() ? std::min(host_.wall_now(), read.wall_max) : WallMillis(0);
+  if (read.is_of_index()) return begin_search(std::move(read), wall);
+  state_machine_.read(read.view(read_keys_), wall, replica_.rng(), outcome_);
+  if (outcome_.status.code() == ErrorCode::kWrongShard && read.may_reroute) {
+    FLUX_PROBE("a shard moved away before a read of it was served");
+    return send_elsewhere(std::move(read));
+  }
+  if (outcome_.status.code() == ErrorCode::kCrossShard) return read_as_program(std::move(read));
+  if (!outcome_.overdue.empty()) return commit_expiry_then_read(outcome_.overdue, std::move(read));
+  if (must_wait_for_feed(read)) {
+    read.deadline = std::min(read.deadline, host_.loop().now() + kFeedWait);
+    return queue_.add_confirmed(state_machine_.applied().index + 1, one_read(std::move(read)));
+  }
+  if (read.consistency == api::Consistency::kLease && replica_.leads() &&
+      !core().lease_valid(host_.loop().precise_now())) {
+    // The lease has run out since the core checked it, for example because the process was paused. Ask a quorum
+    // instead.
+    FLUX_PROBE("a lease ran out between check and answer");
+    read.consistency = api::Consistency::kLinearizable;
+    queue_.add_new(std::move(read));
+    return replica_.wake();
+  }
+  if (evictor_.counts_uses()) note_uses(read.view(read_keys_));
+  for (const api::Item& item : outcome_.items) served_bytes_ += kItemCostBytes + item.value.size();
+  api::ReadReply reply = reply_now();
+  reply.status = outcome_.status;
+  reply.position.version = std::min(reply.position.version, read_version_max_);
+  reply.items = outcome_.items;
+  reply.count = outcome_.count;
+  reply.scan_resume = outcome_.scan_resume;
+  set_served(reply, read.consistency);
+  reply.stages = read.stages;
+  read.slot.free();
+  read.done(reply);
+}
+
+api::ReadReply ReadPath::reply_now() {
+  api::ReadReply reply{
+      .clock = std::max(state_machine_.clock(), host_.wall_now()),
+      .position = {
+          .group = replica_.id(), .index = state_machine_.applied().index, .version = state_machine_.last_version()}};
+  replica_.stamp(reply.position);
+  return reply;
+}
+
+void ReadPath::set_served(api::ReadReply& reply, api::Consistency level) const {
+  reply.served = level;
+  reply.age.reset();
+  if (level == api::Consistency::kLinearizable || level == api::Consistency::kLease) {
+    reply.age = Millis(0);
+  } else if (confirmed_ && confirmed_->index <= state_machine_.applied().index) {
+    reply.age = std::chrono::ceil<Millis>(host_.loop().precise_now() - confirmed_->at);
+  }
+}
+
+void ReadPath::note_uses(const api::ReadRequest& read) {
+  const auto* const get = std::get_if<api::GetRequest>(&read.what);
+  if (get == nullptr || outcome_.items.empty()) return;
+  if (get->query.aspect == api::Aspect::kUse) {
+    outcome_.items.front().value = evictor_.tell_use(read.keyspace.id, get->keys.front(), host_.wall_now());
+  } else {
+    evictor_.note_read(read.keyspace.id, get->keys, outcome_.items, host_.wall_now());
+  }
+}
+
+// A key whose deadline has passed by this leader's clock, but not yet by the log's, is expired by a command before the
+// read is answered. Otherwise a later leader with a slower clock could show the key again.
+void ReadPath::commit_expiry_then_read(const std::vector<kv::Overdue>& overdue, WaitingRead read) {
+  FLUX_PROBE("a read meets a key that is overdue by the wall clock");
+  const uint64_t ticket = replica_.new_ticket();
+  read.wall_max = std::min(read.wall_max, host_.wall_now());
+  queue_.add_expiring(ticket, std::move(read));
+  writes_.expire(overdue, [this, ticket](const Status& status) {
+    WaitingRead waiting = queue_.take_expiring(ticket);
+    if (status.code() == ErrorCode::kNoSpace) {
+      waiting.slot.free();
+      return waiting.done({.status = status});
+    }
+    if (!status.ok()) return retry_read(std::move(waiting), status);
+    queue_.add_new(std::move(waiting));
+    replica_.wake();
+  });
+}
+
+// --- Feeds -----------------------------------------------------------------------------------------------------------
+
+bool ReadPath::must_wait_for_feed(const WaitingRead& read) {
+  const api::FeedRequest* const feed = read.feed();
+  if (feed == nullptr || !outcome_.status.ok()) return false;
+  if (state_machine_.locks().oldest_version() < feed->until && state_machine_.last_version() >= feed->until)
+    return true;
+  if (state_machine_.last_version() < feed->until) {
+    // Entries cannot carry the clock beyond the present.
+    if (host_.wall_now() >= wall_of(feed->until)) {
+      move_clock();
+    } else if (const WallMillis own = wall_of(state_machine_.last_version());
+               state_machine_.clock() < own && wall_of(feed->until) <= own + kVersionStepMaxMs) {
+      move_clock(kv::RepairClock{.raise_to = feed->until});
+    }
+    return true;
+  }
+  return feed->wait && outcome_.count == 0;
+}
+
+// Commits a command that has no other effect.
+void ReadPath::move_clock(const kv::ShardCommand& command) {
+  if (std::exchange(is_moving_clock_, true)) return;
+  writes_.change_group(command, [this] { is_moving_clock_ = false; });
+}
+
+// A read of a feed has waited in vain. Its answer says how far the feed is complete. In an idle group this would stand
+// still, so from time to time the group gets an entry that only moves its clock on.
+void ReadPath::end_feed_wait(WaitingRead read) {
+  read.stop_waiting_for_changes();
+  read.deadline = host_.loop().now() + host_.replica_options().request_timeout;
+  // The log is ahead after a leader with a fast clock. Then the entry shows readers that the group is alive.
+  const auto [earlier, later] = std::minmax({host_.wall_now(), state_machine_.clock()});
+  if (later.value() - earlier.value() > kFeedClockAge && host_.loop().now() >= move_clock_not_before_) {
+    move_clock_not_before_ = host_.loop().now() + Millis(kFeedClockAge);
+    move_clock();
+  }
+  queue_.add_confirmed(Index(0), one_read(std::move(read)));
+  replica_.wake();
+}
+
+// --- Locks -----------------------------------------------------------------------------------------------------------
+
+// A lock that was taken after the read had begun belongs to a transaction that commits later, so the read may take its
+// place before it. That does not hold for keys that are read together: one of them may have changed since.
+void ReadPath::serve_under_locks(WaitingRead read, Version met_at) {
+  const api::ReadRequest request = read.view(read_keys_);
+  const kv::StateMachine::LocksMet met = state_machine_.locks_met_by(request, host_.wall_now());
+  if (met.oldest != Version(UINT64_MAX) && read.consistency != api::Consistency::kStale) {
+    const auto* const get = std::get_if<api::GetRequest>(&request.what);
+    const bool is_joint =
+        get != nullptr && get->keys.size() > 1 && get->run.empty() && get->query.aspect != api::Aspect::kVersionSince;
+    if (!read.awaits() && (is_joint || met.has_due_key)) return read_as_program(std::move(read));
+    if (get == nullptr && met.oldest > met_at && has_due_locked_key(state_machine_, request.keyspace, host_.wall_now()))
+      met_at = state_machine_.last_version();
+    if (met.oldest <= met_at && read.deadline <= host_.loop().now() + host_.replica_options().request_timeout / 10) {
+      read.slot.free();
+      return read.done({.status = locked_for_too_long()});
+    }
+    if (met.oldest <= met_at) {
+      FLUX_PROBE("a read waits for a lock");
+      return queue_.add_locked({.met_at = met_at, .read = std::move(read)});
+    }
+  }
+  // The transaction may write with a version below that of the group, which a WATCH or a second round must notice.
+  read_version_max_ = met.oldest;
+  serve(std::move(read));
+  read_version_max_ = Version(UINT64_MAX);
+}
+
+void ReadPath::read_as_program(WaitingRead read) {
+  read.slot.free();
+  if (read.may_reroute) return host_.read_as_program(std::move(read));
+  read.done({.status = {ErrorCode::kCrossShard, "the read needs the locks of its keys"}});
+}
+
+// --- Indexes ---------------------------------------------------------------------------------------------------------
+
+void ReadPath::begin_search(WaitingRead read, WallMillis wall) {
+  if (read.consistency == api::Consistency::kLease && replica_.leads() &&
+      !core().lease_valid(host_.loop().precise_now())) {
+    read.consistency = api::Consistency::kLinearizable;
+    queue_.add_new(std::move(read));
+    return replica_.wake();
+  }
+  Result<std::unique_ptr<kv::IndexRead>> work =
+      state_machine_.begin_read(std::get<api::IndexRequest>(read.view(read_keys_).what), read.keyspace(), wall);
+  if (!work.ok()) return read.slot.free(), read.done({.status = work.status()});
+  api::ReadReply reply = reply_now();
+  set_served(reply, read.consistency);
+  go_on_searching({.work = *std::move(work), .reply = std::move(reply), .read = std::move(read)});
+}
+
+void ReadPath::go_on_searching(ReadQueue::Searching search) {
+  if (queue_.searching_count() > 0) replica_.wake();
+  const MonoTime until = host_.loop().precise_now() + kSearchSlice;
+  Result<bool> has_ended = search.work->step();
+  for (size_t steps = 1;
+       has_ended.ok() && !*has_ended && steps < portion(kStepsOfSliceMax) && host_.loop().precise_now() < until;
+       ++steps)
+    has_ended = search.work->step();
+  if (has_ended.ok() && !*has_ended) {
+    FLUX_PROBE("a search takes several rounds");
+    if (host_.loop().now() >= search.read.deadline) {
+      has_ended = Status(ErrorCode::kTimeout, "the search did not end in time (--request-timeout); narrow it");
+    } else if (queue_.searching_count() >= kLongSearchesMax) {
+      has_ended = Status(ErrorCode::kOverloaded, "too many long searches are running");
+    } else {
+      queue_.add_searching(std::move(search));
+      return replica_.wake();
+    }
+  }
+  if (has_ended.ok() && search.work->overdue())
+    return commit_expiry_then_read({*search.work->overdue()}, std::move(search.read));
+  if (has_ended.ok() && !search.work->answer().is_built && !replica_.may_grow())
+    search.work->answer().faults = {
+        "building waits until a node uses less memory than --max-memory, and has space on its disk"};
+  const std::string answer = has_ended.ok() ? write_fields(search.work->answer()) : "";
+  const api::Item item{.found = true, .value = answer};
+  search.reply.status = has_ended.status();
+  search.reply.items = {&item, 1};
+  search.read.slot.free();
+  search.read.done(search.reply);
+}
+
+}  // namespace flux::node
