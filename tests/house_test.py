@@ -114,7 +114,6 @@ def check_sizes():
 METHODS_MAX, FIELDS_MAX = 80, 40
 # The methods and fields of the classes that are too large. These numbers may only fall. raft::Core is one algorithm.
 LARGE_CLASSES = {
-    ("src/kv/state_machine.h", "StateMachine"): (180, 48),
     ("src/raft/core.h", "Core"): (155, 60),
     ("src/server/resp/session.h", "Session"): (148, 69),
 }

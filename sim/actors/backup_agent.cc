@@ -139,7 +139,7 @@ class BackupAgent final : public Actor {
       return {ErrorCode::kCorruption, fmt::format("no group has some keys at the cut of link {}", cut)};
     // A restore finishes the transactions that are decided, and no log has that state.
     const auto has_decisions = [this](const auto& last) {
-      return !past_.at(last.first.group, last.second.index).machine().decisions().empty();
+      return !past_.at(last.first.group, last.second.index).machine().transactions().decisions().empty();
     };
     if (!is_known || std::ranges::any_of(replay->cut().last, has_decisions)) return {};
     FLUX_PROBE("check: a cut is compared with the log");

@@ -94,9 +94,9 @@ Status Replay::finish_transactions() {
       FLUX_RETURN_IF_ERROR(groups_.at(life)->machine().finish_outside_log(std::get<kv::Finish>(step)));
   }
   for (const auto& [life, coordinator] : groups_) {
-    for (const kv::BatchId& id : coordinator->machine().decisions()) {
+    for (const kv::BatchId& id : coordinator->machine().transactions().decisions()) {
       std::string buffer;
-      FLUX_TRY(const kv::Decision decision, coordinator->machine().decision(id, buffer));
+      FLUX_TRY(const kv::Decision decision, coordinator->machine().transactions().decision(id, buffer));
       for (const kv::Share& share : decision.shares) {
         const auto participant = groups_.find({.group = share.group, .born = share.born});
         if (participant == groups_.end()) continue;

@@ -1,9 +1,9 @@
 flux_library(kv
   SOURCES change_feeds.cc record_format.cc entry_codec.cc shard_command.cc numbers.cc draft.cc sessions.cc speculation.cc shards.cc config_cuts.cc
-    state_machine.cc apply.cc apply_shards.cc apply_strings.cc clock_repair.cc shard_export.cc read.cc
+    state_machine.cc apply.cc apply_shards.cc apply_strings.cc clock_repair.cc shard_export.cc reader.cc
     apply_eviction.cc apply_hashes.cc apply_load.cc bits.cc collection_format.cc operations.cc queries.cc snapshot_store.cc
-    apply_transactions.cc batch_data.cc batch_run.cc locks.cc prepared_effects.cc txn_step.cc
-    apply_importing.cc apply_indexes.cc index_reads.cc indexes.cc
+    txn_participant.cc batch_data.cc batch_run.cc locks.cc prepared_effects.cc txn_step.cc
+    executor.cc group_state.cc apply_settings.cc apply_indexes.cc index_reads.cc indexes.cc
   DEPS index types api engine base)
 
 flux_test(kv

@@ -7,12 +7,15 @@
 #include <limits>
 
 #include "api/limits.h"
+#include "api/read_codec.h"
 #include "base/overloaded.h"
 #include "base/probe.h"
 #include "base/text.h"
 #include "kv/collection_format.h"
+#include "kv/executor.h"
 #include "kv/numbers.h"
-#include "kv/state_machine.h"
+#include "kv/queries.h"
+#include "types/byte_string.h"
 
 namespace flux::kv {
 namespace {
@@ -93,12 +96,12 @@ bool is_error_of_user(ErrorCode code) {
 
 }  // namespace
 
-Status StateMachine::apply_command(const api::Command& command, Version version, api::CommandResult& result) {
-  if (epoch_.is_importing(keyspace_.id) && now_ != WallMillis()) [[unlikely]] {
+Status Executor::apply_command(const api::Command& command, Version version, api::CommandResult& result) {
+  if (state_.epoch.is_importing(keyspace_.id) && now_ != WallMillis()) [[unlikely]] {
     if (api::scope_of(command).kind == api::CommandScope::Kind::kKeys)
       return apply_without_expiry(command, version, result);
   }
-  draft_.set_cause(cause_of(command), version);
+  state_.draft.set_cause(cause_of(command), version);
   Status status =
       std::visit(Overloaded{
                      [&](const api::Put& c) { return apply_put(c, version, result); },
@@ -128,14 +131,14 @@ Status StateMachine::apply_command(const api::Command& command, Version version,
                      [&](const api::TxnStep&) { return refuse_misplaced(result); },
                      [&](const api::UseKeyspace&) { return refuse_misplaced(result); },
                      [&](const api::Control& c) { return apply_control(c, result); },
-                     [&](const api::ShardChange& c) { return apply_shard_change(c, version, result); },
+                     [&](const api::ShardChange& c) { return apply_group_command(c, version, result); },
                      [&](const api::OpenSession& c) {
-                       sessions_.open(draft_, c.client, c.opened, version);
+                       state_.sessions.open(state_.draft, c.client, c.opened, version);
                        result.applied = true;
                        return Status();
                      },
                      [&](const api::CloseSession& c) {
-                       sessions_.close(draft_, c.client);
+                       state_.sessions.close(state_.draft, c.client);
                        result.applied = true;
                        return Status();
                      },
@@ -149,21 +152,25 @@ Status StateMachine::apply_command(const api::Command& command, Version version,
   return status;
 }
 
-Status StateMachine::apply_control(const api::Control& command, api::CommandResult& result) {
-  if (system_ != nullptr) return system_->apply(draft_, command, rules(), result);
+Status Executor::apply_control(const api::Control& command, api::CommandResult& result) {
+  if (state_.system != nullptr) return state_.system->apply(state_.draft, command, state_.rules(), result);
   result.code = ErrorCode::kPrecondition;
   result.value = "this group has no controller";
   return {};
 }
 
-Result<StateMachine::Current> StateMachine::current(std::string_view encoded_key) {
-  FLUX_TRY(const std::optional<Record>& stored, draft_.find(encoded_key));
+Status Executor::apply_group_command(const api::ShardChange& change, Version version, api::CommandResult& result) {
+  return group_commands_ != nullptr ? group_commands_->apply_change(change, version, result) : refuse_misplaced(result);
+}
+
+Result<Current> Executor::current(std::string_view encoded_key) {
+  FLUX_TRY(const std::optional<Record>& stored, state_.draft.find(encoded_key));
   if (stored && stored->is_spread) FLUX_RETURN_IF_ERROR(read_head(*stored).status());  // the head names its parts
   const bool live = stored.has_value() && !stored->expired_at(now_);
   return Current{.stored = stored, .live = live};
 }
 
-bool StateMachine::Current::is(api::Condition condition, Version wanted) const {
+bool Current::is(api::Condition condition, Version wanted) const {
   switch (condition) {
     case api::Condition::kAlways:
       return true;
@@ -178,17 +185,17 @@ bool StateMachine::Current::is(api::Condition condition, Version wanted) const {
   return false;
 }
 
-void StateMachine::store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old) {
+void Executor::store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old) {
   if (record.expired_at(now_)) {
     FLUX_PROBE("a value is written after its deadline");
-    if (old) draft_.erase(encoded_key, *old);
+    if (old) state_.draft.erase(encoded_key, *old);
     return;
   }
-  written_bytes_ += record.value.size();
-  draft_.store(encoded_key, record, old);
+  state_.entry.written_bytes += record.value.size();
+  state_.draft.store(encoded_key, record, old);
 }
 
-Status StateMachine::apply_put(const api::Put& put, Version version, api::CommandResult& result) {
+Status Executor::apply_put(const api::Put& put, Version version, api::CommandResult& result) {
   encode_key(put.key);
   FLUX_TRY(const Current now, current(key_));
   if (put.return_old && now.live) {
@@ -201,7 +208,7 @@ Status StateMachine::apply_put(const api::Put& put, Version version, api::Comman
   return {};
 }
 
-Status StateMachine::apply_compare(const api::Compare& command, api::CommandResult& result) {
+Status Executor::apply_compare(const api::Compare& command, api::CommandResult& result) {
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
   // The version of a hash changes only when its expired fields are erased, a moment after they are gone.
@@ -211,7 +218,7 @@ Status StateMachine::apply_compare(const api::Compare& command, api::CommandResu
   return {};
 }
 
-Status StateMachine::apply_delete(const api::Delete& command, api::CommandResult& result) {
+Status Executor::apply_delete(const api::Delete& command, api::CommandResult& result) {
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
   if (!now.stored) return {};
@@ -223,11 +230,11 @@ Status StateMachine::apply_delete(const api::Delete& command, api::CommandResult
     result.integer = 1;
     if (command.return_old) FLUX_RETURN_IF_ERROR(return_string(*now.stored, result));
   }
-  draft_.erase(key_, *now.stored);
+  state_.draft.erase(key_, *now.stored);
   return {};
 }
 
-Status StateMachine::apply_increment(const api::Increment& command, Version version, api::CommandResult& result) {
+Status Executor::apply_increment(const api::Increment& command, Version version, api::CommandResult& result) {
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
   FLUX_RETURN_IF_ERROR(now.check_string());
@@ -253,12 +260,12 @@ Status StateMachine::apply_increment(const api::Increment& command, Version vers
   return {};
 }
 
-Status StateMachine::apply_increment_float(const api::IncrementFloat& command, Version version,
-                                           api::CommandResult& result) {
+Status Executor::apply_increment_float(const api::IncrementFloat& command, Version version,
+                                       api::CommandResult& result) {
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
   FLUX_RETURN_IF_ERROR(now.check_string());
-  const FloatBits bits = float_bits_of(rules());
+  const FloatBits bits = float_bits_of(state_.rules());
   const std::optional<long double> delta = parse_float(command.delta, bits);
   const std::optional<long double> stored = now.live ? parse_float(now.stored->packed_string(), bits) : 0.0L;
   if (!delta || !stored) {
@@ -281,7 +288,7 @@ Status StateMachine::apply_increment_float(const api::IncrementFloat& command, V
   return {};
 }
 
-Status StateMachine::apply_set_expiry(const api::SetExpiry& command, Version version, api::CommandResult& result) {
+Status Executor::apply_set_expiry(const api::SetExpiry& command, Version version, api::CommandResult& result) {
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
   if (!now.live) return {};
@@ -299,7 +306,7 @@ Status StateMachine::apply_set_expiry(const api::SetExpiry& command, Version ver
   return {};
 }
 
-Status StateMachine::apply_copy(const api::Copy& command, Version version, api::CommandResult& result) {
+Status Executor::apply_copy(const api::Copy& command, Version version, api::CommandResult& result) {
   const std::string source_key = api::encoded_key(keyspace_, command.source);
   const std::string destination_key = api::encoded_key(destination_keyspace_.value_or(keyspace_), command.destination);
   FLUX_TRY(const Current source, current(source_key));
@@ -318,31 +325,31 @@ Status StateMachine::apply_copy(const api::Copy& command, Version version, api::
   FLUX_TRY(const Current destination, current(destination_key));
   if (destination.live && !command.replace) return {};
   const bool is_move = command.remove_source && destination_keyspace_.value_or(keyspace_) != keyspace_;
-  if (is_move) draft_.set_cause(api::ChangeCause::kOperation, version), draft_.set_event("gmove_to");
+  if (is_move) state_.draft.set_cause(api::ChangeCause::kOperation, version), state_.draft.set_event("gmove_to");
   if (source_record.is_packed_string()) {
     store(destination_key, version, source_record.deadline, value, destination.stored);
   } else if (source_record.is_spread && command.remove_source && home_of(source_key) == home_of(destination_key)) {
     Record renamed = source_record;
     renamed.version = version;
-    draft_.store(destination_key, renamed, destination.stored, api::unlisted_edits());
+    state_.draft.store(destination_key, renamed, destination.stored, api::unlisted_edits());
     source_record.is_spread = false;  // the destination owns the parts now
   } else {
     FLUX_RETURN_IF_ERROR(copy_collection(source_key, source_record, destination_key, version));
   }
-  if (is_move) draft_.set_event("gmove_from");
-  if (command.remove_source) draft_.erase(source_key, source_record);
+  if (is_move) state_.draft.set_event("gmove_from");
+  if (command.remove_source) state_.draft.erase(source_key, source_record);
   result.applied = true;
   return {};
 }
 
-Status StateMachine::apply_restore(const api::Restore& command, Version version, api::CommandResult& result) {
+Status Executor::apply_restore(const api::Restore& command, Version version, api::CommandResult& result) {
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
   if (now.live && !command.replace) return {ErrorCode::kAlreadyExists, "the key exists already"};
   const std::optional<WallMillis> deadline = resolve(command.expiry, now_, now.deadline());
   if (deadline && *deadline <= now_) {
     if (!now.live) return {};
-    draft_.erase(key_, *now.stored);
+    state_.draft.erase(key_, *now.stored);
   } else if (command.type != api::ValueType::kString) {
     FLUX_RETURN_IF_ERROR(create_collection(key_, command.type, command.contents, version, deadline));
   } else {
@@ -353,67 +360,102 @@ Status StateMachine::apply_restore(const api::Restore& command, Version version,
   return {};
 }
 
-Status StateMachine::apply_expire_due(const api::ExpireDue& command, Version version, api::CommandResult& result) {
+Status Executor::apply_expire_due(const api::ExpireDue& command, Version version, api::CommandResult& result) {
   const std::string_view key = command.encoded_key;
-  if (!serves(key)) {
+  if (!state_.serves(key)) {
     FLUX_PROBE("a key expires after its shard has moved away");
     return {};
   }
-  if (locks_.holder_of(key) != nullptr || is_of_import(key)) return {};
+  if (state_.locks.holder_of(key) != nullptr || state_.is_of_import(key)) return {};
   FLUX_TRY(const Current now, current(key));
   if (now.live && now.stored->first_field_deadline <= now_)
     return erase_expired_fields(key, *now.stored, version, result);
   // The key may have been written again, or given another deadline, since the leader looked.
   if (!now.stored || now.live || now.stored->due() != command.deadline) return {};
-  draft_.erase(key, *now.stored);
+  state_.draft.erase(key, *now.stored);
   result.applied = true;
   return {};
 }
 
 // Adjacent parts of the same keyspace are one change of its feed.
-void StateMachine::note_cleared(const std::vector<std::pair<std::string, std::string>>& parts, Version version) {
+void Executor::note_cleared(const std::vector<std::pair<std::string, std::string>>& parts, Version version) {
   for (size_t i = 0; i < parts.size();) {
     const std::string& start = parts[i].first;
     do ++i;
     while (i < parts.size() && parts[i].first == parts[i - 1].second &&
            api::keyspace_at(parts[i].first) == api::keyspace_at(start));
-    feeds_.clear(draft_, start, parts[i - 1].second, version);
+    state_.feeds.clear(state_.draft, start, parts[i - 1].second, version);
   }
 }
 
-// Deletes the served part of the range.
-Status StateMachine::apply_delete_range(std::string_view low, std::string_view high, Version version,
-                                        api::CommandResult& result) {
+Status Executor::apply_delete_range(std::string_view low, std::string_view high, Version version,
+                                    api::CommandResult& result) {
   result.applied = true;
   if (flush_hook_) {
-    FLUX_RETURN_IF_ERROR(write_draft());
-    for (const auto& [start, end] : served_parts(low, high)) flush_hook_(start, end);
+    FLUX_RETURN_IF_ERROR(state_.write_draft());
+    for (const auto& [start, end] : state_.served_parts(low, high)) flush_hook_(start, end);
   }
-  if (feeds_.listens()) note_cleared(served_parts(low, high), version);
+  if (state_.feeds.listens()) note_cleared(state_.served_parts(low, high), version);
   const auto whole = [&](std::string_view start, std::string_view end) {
     return low <= start && (high.empty() || (!end.empty() && end <= high));
   };
-  const std::span<const ShardInfo> shards = shards_.all();
-  const bool everything = sharded()
+  const std::span<const ShardInfo> shards = state_.shards.all();
+  const bool everything = state_.sharded()
                               ? std::all_of(shards.begin(), shards.end(),
                                             [&](const ShardInfo& s) { return s.served() && whole(s.start, s.end); })
                               : whole({}, {});
   if (everything) {
-    result.integer = static_cast<int64_t>(draft_.count());
-    draft_.erase_all_data();
+    result.integer = static_cast<int64_t>(state_.draft.count());
+    state_.draft.erase_all_data();
     return {};
   }
-  const std::vector<std::pair<std::string, std::string>> parts = served_parts(low, high);
+  const std::vector<std::pair<std::string, std::string>> parts = state_.served_parts(low, high);
   for (size_t i = 0; i < parts.size();) {
     FLUX_PROBE("a part of what a group serves is erased");
     const std::string& from = parts[i].first;
     // Adjacent shards are erased together.
     do ++i;
     while (i < parts.size() && parts[i].first == parts[i - 1].second);
-    FLUX_TRY(const uint64_t erased, draft_.erase_data(from, parts[i - 1].second));
+    FLUX_TRY(const uint64_t erased, state_.draft.erase_data(from, parts[i - 1].second));
     result.integer += static_cast<int64_t>(erased);
   }
   return {};
+}
+
+Status Executor::apply_look(const api::Look& look, api::CommandResult& result) {
+  api::Item item;
+  std::string buffer;
+  if (look.query.aspect == api::Aspect::kOperation) {
+    const auto ignore = [](std::string_view, const Record&) {};
+    const auto may_read = [this](std::string_view key) { return admit_unnamed(key); };
+    FLUX_RETURN_IF_ERROR(ask_operation(state_.draft, look.query.arguments, keyspace_, {&look.key, 1}, now_,
+                                       {ignore, may_read}, buffer, item));
+    result = api::look_result(item, now_);
+    return {};
+  }
+  encode_key(look.key);
+  FLUX_TRY(const Current now, current(key_));
+  if (now.live) {
+    item = item_of(*now.stored);
+    // Every replica does this work, so it counts like that of a write.
+    const api::Aspect aspect = look.query.aspect;
+    if (evaluator_ == nullptr) {
+      if (aspect == api::Aspect::kBitCount || aspect == api::Aspect::kBitPosition)
+        state_.entry.written_bytes +=
+            now.stored->is_string() ? types::size_of_string(*now.stored) : now.stored->value.size();
+      if (api::looks_at_much(aspect)) state_.entry.written_bytes += api::kScanBytesTarget;
+    }
+    FLUX_TRY(item.value, answer_query(state_.draft, key_, *now.stored, look.query, now_, buffer));
+  }
+  result = api::look_result(item, now_);
+  return {};
+}
+
+Status Executor::apply_without_expiry(const api::Command& command, Version version, api::CommandResult& result) {
+  stopped_at_ = std::exchange(now_, WallMillis());
+  Status status = apply_command(command, version, result);
+  now_ = std::exchange(stopped_at_, WallMillis());
+  return status;
 }
 
 }  // namespace flux::kv

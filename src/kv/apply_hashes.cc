@@ -2,8 +2,8 @@
 #include <cmath>
 
 #include "base/text.h"
+#include "kv/executor.h"
 #include "kv/numbers.h"
-#include "kv/state_machine.h"
 #include "types/hash.h"
 
 namespace flux::kv {
@@ -35,36 +35,36 @@ Result<std::string> add_floats(std::string_view stored, std::string_view added, 
 
 }  // namespace
 
-Status StateMachine::store_hash(std::string_view encoded_key, Hash& hash, Version version,
-                                std::optional<WallMillis> deadline, std::optional<Record> old) {
+Status Executor::store_hash(std::string_view encoded_key, Hash& hash, Version version,
+                            std::optional<WallMillis> deadline, std::optional<Record> old) {
   std::optional<Record> record = hash.finish();
   FLUX_RETURN_IF_ERROR(hash.failure());
   if (old && old->first_field_deadline != types::kNever) {  // storing pages has ended the life of the record
-    FLUX_TRY(old, draft_.find(encoded_key));
+    FLUX_TRY(old, state_.draft.find(encoded_key));
   }
-  if (!record) return draft_.erase(encoded_key, *old), Status();
+  if (!record) return state_.draft.erase(encoded_key, *old), Status();
   record->version = version;
   record->deadline = deadline;
-  written_bytes_ += record->value.size();
-  draft_.store(encoded_key, *record, old, hash.edits());
+  state_.entry.written_bytes += record->value.size();
+  state_.draft.store(encoded_key, *record, old, hash.edits());
   return {};
 }
 
 // The fields are gone already, so an entry that has done much leaves them to a later one.
-Status StateMachine::erase_expired_fields(std::string_view encoded_key, const Record& record, Version version,
-                                          api::CommandResult& result) {
-  if (written_bytes_ > api::kEntryWorkTarget) return {};
+Status Executor::erase_expired_fields(std::string_view encoded_key, const Record& record, Version version,
+                                      api::CommandResult& result) {
+  if (state_.entry.written_bytes > api::kEntryWorkTarget) return {};
   types::Context context = new_context();
   Hash hash(context, encoded_key, &record);
   FLUX_TRY(const uint64_t erased, hash.erase_expired(kExpiredFieldsMax));
-  written_bytes_ += erased * kExpiredFieldBytes;
+  state_.entry.written_bytes += erased * kExpiredFieldBytes;
   result.integer = static_cast<int64_t>(erased);
-  draft_.set_cause(api::ChangeCause::kOperation, version);
-  draft_.set_event(api::kFieldsExpiredEvent);
+  state_.draft.set_cause(api::ChangeCause::kOperation, version);
+  state_.draft.set_event(api::kFieldsExpiredEvent);
   return store_hash(encoded_key, hash, version, record.deadline, record);
 }
 
-Result<bool> StateMachine::has_lost_fields_since(WallMillis then, const Record* record) {
+Result<bool> Executor::has_lost_fields_since(WallMillis then, const Record* record) {
   if (record == nullptr || record->first_field_deadline > now_ || then >= now_) return false;
   types::Context context = new_context();
   const Hash hash(context, key_, record);
@@ -75,7 +75,7 @@ Result<bool> StateMachine::has_lost_fields_since(WallMillis then, const Record* 
   return has_lost;
 }
 
-Status StateMachine::apply_hash_put(const api::HashPut& command, Version version, api::CommandResult& result) {
+Status Executor::apply_hash_put(const api::HashPut& command, Version version, api::CommandResult& result) {
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
   FLUX_RETURN_IF_ERROR(check_type(now.get(), Hash::kType));
@@ -85,11 +85,11 @@ Status StateMachine::apply_hash_put(const api::HashPut& command, Version version
   FLUX_TRY(result.integer, hash.set_pairs(command.pairs, command.only_new));
   result.applied = !command.only_new || result.integer > 0;
   if (!result.applied) return {};
-  if (hash.is_spread()) written_bytes_ += command.pairs.size();
+  if (hash.is_spread()) state_.entry.written_bytes += command.pairs.size();
   return store_hash(key_, hash, version, now.deadline(), now.stored);
 }
 
-Status StateMachine::apply_hash_delete(const api::HashDelete& command, Version version, api::CommandResult& result) {
+Status Executor::apply_hash_delete(const api::HashDelete& command, Version version, api::CommandResult& result) {
   FLUX_TRY(const auto names, api::read_strings(command.names, api::kFieldsPerCommandMax));
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
@@ -105,10 +105,9 @@ Status StateMachine::apply_hash_delete(const api::HashDelete& command, Version v
   return result.applied ? store_hash(key_, hash, version, now.deadline(), now.stored) : Status();
 }
 
-Status StateMachine::apply_hash_increment(const api::HashIncrement& command, Version version,
-                                          api::CommandResult& result) {
+Status Executor::apply_hash_increment(const api::HashIncrement& command, Version version, api::CommandResult& result) {
   const auto add = [&](std::string_view stored, std::string_view added) {
-    return command.is_float ? add_floats(stored, added, float_bits_of(rules())) : add_integers(stored, added);
+    return command.is_float ? add_floats(stored, added, float_bits_of(state_.rules())) : add_integers(stored, added);
   };
   FLUX_RETURN_IF_ERROR(add("0", command.delta).status());  // as in Redis, a bad delta comes before a wrong type
   encode_key(command.key);

@@ -1,7 +1,7 @@
 // The commands that begin, build and end an index. Each of them may come late or twice.
 #include <algorithm>
 
-#include "kv/state_machine.h"
+#include "kv/group_commands.h"
 
 namespace flux::kv {
 namespace {
@@ -12,68 +12,61 @@ constexpr size_t kBuiltBytesTarget = 1_MiB;
 
 }  // namespace
 
-index::Ranges StateMachine::served_ranges(api::KeyspaceRef keyspace) const {
-  const api::KeyRange all = api::keyspace_range(keyspace);
-  std::vector<api::KeyRange> ranges;
-  for (auto& [start, end] : served_parts(all.start, all.end)) ranges.push_back({std::move(start), std::move(end)});
-  return index::unite(std::move(ranges));
-}
-
-index::Ranges StateMachine::unbuilt_of(const IndexState& index) const {
-  return index.unbuilt.empty() ? index::Ranges()
-                               : index::intersect(index.unbuilt, served_ranges(index.definition.keyspace));
-}
-
-Status StateMachine::apply_shard(const BeginIndex& command, Version, api::CommandResult& result) {
-  if (indexes_.find(command.index.id) != nullptr || indexes_.all().size() >= api::kIndexesMax) return {};
+Status apply(GroupState& state, const BeginIndex& command, Version, api::CommandResult& result) {
+  if (state.indexes.find(command.index.id) != nullptr || state.indexes.all().size() >= api::kIndexesMax) return {};
   std::vector<api::KeyRange> here;
-  for (const ShardInfo& shard : shards_.all())
+  for (const ShardInfo& shard : state.shards.all())
     here.push_back(api::within(command.index.keyspace, shard.start, shard.end));
-  IndexState state{.definition = command.index, .unbuilt = index::unite(std::move(here))};
-  state.has_unbuilt_arrivals = state.unbuilt != served_ranges(command.index.keyspace);
-  indexes_.put(draft_, std::move(state));
+  IndexState known{.definition = command.index, .unbuilt = index::unite(std::move(here))};
+  known.has_unbuilt_arrivals = known.unbuilt != state.served_ranges(command.index.keyspace);
+  state.indexes.put(state.draft, std::move(known));
   result.applied = true;
   return {};
 }
 
-Status StateMachine::apply_shard(const BuildIndex& command, Version, api::CommandResult& result) {
-  const IndexState* const state = indexes_.find(command.id);
-  if (state == nullptr) return {};
-  read_bytes_ += indexes_.take_read_bytes();
+Status apply(GroupState& state, const BuildIndex& command, Version, api::CommandResult& result) {
+  const IndexState* const known = state.indexes.find(command.id);
+  if (known == nullptr) return {};
+  state.entry.read_bytes += state.indexes.take_read_bytes();
   index::Ranges built;
   size_t keys = 0, bytes = 0;
-  const auto is_enough = [&] { return keys >= kBuiltKeysMax || bytes + draft_.unwritten_bytes() >= kBuiltBytesTarget; };
-  for (const api::KeyRange& range : unbuilt_of(*state)) {
+  const auto is_enough = [&] {
+    return keys >= kBuiltKeysMax || bytes + state.draft.unwritten_bytes() >= kBuiltBytesTarget;
+  };
+  for (const api::KeyRange& range : state.unbuilt_of(*known)) {
     std::string key;
     Record record;
-    for (Draft::Walk walk(draft_, range.start, range.end); !is_enough(); ++keys) {
+    for (Draft::Walk walk(state.draft, range.start, range.end); !is_enough(); ++keys) {
       FLUX_TRY(const bool more, walk.next(key, record));
       if (!more) break;
-      if (state->definition.covers(key)) FLUX_RETURN_IF_ERROR(indexes_.refresh(draft_, state->definition, key));
-      bytes += std::max(record.value.size(), indexes_.take_read_bytes());
+      if (known->definition.covers(key))
+        FLUX_RETURN_IF_ERROR(state.indexes.refresh(state.draft, known->definition, key));
+      bytes += std::max(record.value.size(), state.indexes.take_read_bytes());
     }
     built.push_back({range.start, is_enough() ? key + '\0' : range.end});
     if (is_enough()) break;
   }
-  read_bytes_ += bytes;
+  state.entry.read_bytes += bytes;
   result.applied = !built.empty();
   if (result.applied) {
-    indexes_.put(draft_, {state->definition, index::subtract(state->unbuilt, built), state->has_unbuilt_arrivals});
+    state.indexes.put(state.draft,
+                      {known->definition, index::subtract(known->unbuilt, built), known->has_unbuilt_arrivals});
   }
   return {};
 }
 
-Status StateMachine::apply_shard(const EndIndex& command, Version, api::CommandResult& result) {
-  result.applied = indexes_.find(command.id) != nullptr;
-  if (result.applied) indexes_.remove(draft_, command.id);
+Status apply(GroupState& state, const EndIndex& command, Version, api::CommandResult& result) {
+  result.applied = state.indexes.find(command.id) != nullptr;
+  if (result.applied) state.indexes.remove(state.draft, command.id);
   return {};
 }
 
-void StateMachine::forget_unbuilt(const ShardInfo& shard) {
-  for (const auto& [id, state] : indexes_.all()) {
-    const index::Ranges gone = index::unite({api::within(state.definition.keyspace, shard.start, shard.end)});
-    index::Ranges left = index::subtract(state.unbuilt, gone);
-    if (left != state.unbuilt) indexes_.put(draft_, {state.definition, std::move(left), state.has_unbuilt_arrivals});
+void forget_unbuilt(GroupState& state, const ShardInfo& shard) {
+  for (const auto& [id, known] : state.indexes.all()) {
+    const index::Ranges gone = index::unite({api::within(known.definition.keyspace, shard.start, shard.end)});
+    index::Ranges left = index::subtract(known.unbuilt, gone);
+    if (left != known.unbuilt)
+      state.indexes.put(state.draft, {known.definition, std::move(left), known.has_unbuilt_arrivals});
   }
 }
 

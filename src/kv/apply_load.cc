@@ -4,7 +4,7 @@
 // no generation owns. So the head moves with the shard and is erased with the shard's keys, as the other parts are.
 #include "base/fields.h"
 #include "kv/collection_format.h"
-#include "kv/state_machine.h"
+#include "kv/executor.h"
 #include "types/value.h"
 
 namespace flux::kv {
@@ -41,24 +41,11 @@ Status tell(api::CommandResult& result, api::Load::Outcome outcome) {
 
 }  // namespace
 
-Status StateMachine::apply_shard(const SetEpoch& command, Version, api::CommandResult& result) {
-  if (command <= epoch_) return {};
-  // Readers may have seen changes that the recovery has lost. The feeds begin anew, so they are told of a gap.
-  if (command.recoveries > epoch_.recoveries) {
-    for (const auto& [keyspace, limits] : feeds_.limits()) feeds_.end(draft_, keyspace);
-  }
-  if (!epoch_.imports.empty()) next_deadline_ = WallMillis(0);  // due() has skipped their keys
-  epoch_ = command;
-  draft_.put_raw(engine::Family::kMeta, kEpochKey, write_fields(epoch_));
-  result.applied = true;
-  return {};
-}
-
-Status StateMachine::apply_load(const api::Load& command, Version version, api::CommandResult& result) {
+Status Executor::apply_load(const api::Load& command, Version version, api::CommandResult& result) {
   using enum api::Load::Outcome;
   const bool is_exact = command.mode == api::Load::Mode::kExact;
-  if (is_exact && !epoch_.is_restoring()) return tell(result, kNotRestoring);
-  if (command.mode == api::Load::Mode::kImport && command.version.value() < epoch_.import_steps) {
+  if (is_exact && !state_.epoch.is_restoring()) return tell(result, kNotRestoring);
+  if (command.mode == api::Load::Mode::kImport && command.version.value() < state_.epoch.import_steps) {
     return tell(result, kFenced);
   }
   if (is_exact && (command.version == Version() || command.version > kLoadedVersionMax)) {
@@ -79,18 +66,18 @@ Status StateMachine::apply_load(const api::Load& command, Version version, api::
   return tell(result, kStored);
 }
 
-std::optional<api::Load::Outcome> StateMachine::obstacle_to(const api::Load& command, const Current& now) const {
+std::optional<api::Load::Outcome> Executor::obstacle_to(const api::Load& command, const Current& now) const {
   if (command.deadline && *command.deadline <= now_) return api::Load::Outcome::kExpired;
   if (now.live && command.mode != api::Load::Mode::kReplace) return api::Load::Outcome::kKept;
   return std::nullopt;
 }
 
-Status StateMachine::load_piece(const api::Load& command, Version version, api::CommandResult& result) {
+Status Executor::load_piece(const api::Load& command, Version version, api::CommandResult& result) {
   using enum api::Load::Outcome;
   const std::string place = staged_key(keyspace_, key_);
   if (place.size() > types::kHomeAndNameBytesMax) return {ErrorCode::kTooLarge, "the key is too long for a collection"};
   std::optional<Staged> staged;
-  FLUX_TRY(const std::optional<std::string> bytes, draft_.get_raw(engine::Family::kParts, place));
+  FLUX_TRY(const std::optional<std::string> bytes, state_.draft.get_raw(engine::Family::kParts, place));
   if (bytes) {
     FLUX_TRY(staged, read_fields<Staged>(*bytes, "a collection that is being loaded"));
   }
@@ -99,8 +86,8 @@ Status StateMachine::load_piece(const api::Load& command, Version version, api::
   if (command.piece != (is_ours ? staged->next_piece : 0)) return tell(result, kBroken);
   const Record before = staged ? staged->record() : Record();
   const auto discard = [&] {
-    if (staged) draft_.erase_part(key_, place);
-    if (before.is_spread) draft_.erase_parts(key_, parts_prefix(key_, before));
+    if (staged) state_.draft.erase_part(key_, place);
+    if (before.is_spread) state_.draft.erase_parts(key_, parts_prefix(key_, before));
   };
   FLUX_TRY(const Current now, current(key_));
   if (const auto obstacle = obstacle_to(command, now)) return discard(), tell(result, *obstacle);
@@ -113,30 +100,30 @@ Status StateMachine::load_piece(const api::Load& command, Version version, api::
   const std::optional<Record> built = value->finish();
   FLUX_RETURN_IF_ERROR(context.failure);
   if (!built) return invalid_argument("a collection needs an element");
-  written_bytes_ += command.contents.size();
+  state_.entry.written_bytes += command.contents.size();
   if (!is_ours) discard();
   const Staged next{.attempt = command.attempt,
                     .next_piece = command.piece + 1,
                     .is_spread = built->is_spread,
                     .head = std::string(built->value),
                     .type = command.type};
-  if (!command.is_last) return draft_.put_part(key_, place, write_fields(next)), tell(result, kStaged);
-  draft_.erase_part(key_, place);
+  if (!command.is_last) return state_.draft.put_part(key_, place, write_fields(next)), tell(result, kStaged);
+  state_.draft.erase_part(key_, place);
   Record record = *built;
   record.version = command.mode == api::Load::Mode::kExact ? command.version : version;
   record.deadline = command.deadline;
-  FLUX_TRY(const std::optional<Record> old, draft_.find(key_));
-  draft_.store(key_, record, old, api::unlisted_edits());
+  FLUX_TRY(const std::optional<Record> old, state_.draft.find(key_));
+  state_.draft.store(key_, record, old, api::unlisted_edits());
   raise_version_to(record.version);
   return tell(result, kStored);
 }
 
-void StateMachine::raise_version_to(Version version) {
-  if (version <= last_version_) return;
-  const bool is_far_ahead = wall_of(version) > clock() + kAheadMaxMs;
-  if (is_far_ahead) own_clock_ = clock();
-  last_version_ = version;
-  if (is_far_ahead) note_versions_ahead();
+void Executor::raise_version_to(Version version) {
+  if (version <= state_.last_version) return;
+  const bool is_far_ahead = wall_of(version) > state_.clock() + kAheadMaxMs;
+  if (is_far_ahead) state_.own_clock = state_.clock();
+  state_.last_version = version;
+  if (is_far_ahead) state_.note_versions_ahead();
 }
 
 }  // namespace flux::kv

@@ -1,6 +1,4 @@
-// The effect of each shard command. A command may come late or twice, from a leader with old information. If it was
-// carried out already, the result is OK and nothing changes. If it does not fit the state, it is refused and nothing
-// changes.
+// The commands that move shards between groups (docs/formats/shards.md).
 #include <fmt/core.h>
 
 #include <algorithm>
@@ -10,43 +8,16 @@
 #include "base/probe.h"
 #include "kv/collection_format.h"
 #include "kv/config_cuts.h"
-#include "kv/state_machine.h"
+#include "kv/group_commands.h"
 
 namespace flux::kv {
 namespace {
-
-Status refuse(api::CommandResult& result, ErrorCode code, std::string why) {
-  result.code = code;
-  result.value = std::move(why);
-  return {};
-}
 
 // Versions go on from a chunk's clock: beyond this limit they could run out.
 constexpr Version kClockMax{UINT64_MAX / 2};
 
 bool in_range(std::string_view key, const ShardInfo& shard) {
   return key >= shard.start && (shard.end.empty() || key < shard.end);
-}
-
-// Decodes the command, and checks that the records and replies in it can be decoded, too.
-Result<ShardCommand> decode_whole(const api::ShardChange& change) {
-  FLUX_TRY(ShardCommand command, decode_shard_command(change.bytes));
-  const auto* import = std::get_if<Import>(&command);
-  if (import == nullptr) return command;
-  for (const ChunkItem& item : import->chunk.items) {
-    for (const auto& [id, row] : item.rows) {
-      if (!row.empty()) FLUX_RETURN_IF_ERROR(index::read_row(row).status());
-    }
-    if (item.is_part || !item.record) continue;
-    FLUX_TRY(const Record record, read_record(*item.record));
-    if (!record.is_packed_string()) FLUX_RETURN_IF_ERROR(read_head(record).status());
-  }
-  api::WriteReply reply;
-  for (const MovedSession& session : import->chunk.sessions) {
-    for (const MovedSession::Reply& kept : session.replies)
-      FLUX_RETURN_IF_ERROR(api::decode_results(kept.bytes, reply));
-  }
-  return command;
 }
 
 bool is_among(const ChunkItem& part, const api::KeyRange& parts) {
@@ -95,55 +66,97 @@ bool fits(const ShardInfo& shard, const Import& command) {
   return shard.state == ShardState::kPulling && shard.cursor.log_epoch != Version(0);
 }
 
+// Erases up to `keys_max` keys in the range of the shard. Returns whether none is left.
+Result<bool> erase_piece(GroupState& state, const ShardInfo& shard, size_t keys_max, api::CommandResult& result) {
+  Draft::Walk walk(state.draft, shard.start, shard.end);
+  std::string key;
+  Record record;
+  for (size_t erased = 0;; ++erased) {
+    FLUX_TRY(const bool more, walk.next(key, record));
+    if (!more) break;
+    if (erased == keys_max) return false;
+    state.draft.erase(key, record);
+    ++result.integer;
+  }
+  FLUX_RETURN_IF_ERROR(state.draft.erase_parts_of_range(shard.start, shard.end));
+  return true;
+}
+
+// A part does not name its collection. The start of the shard stands in for that key.
+void import_part(GroupState& state, const ShardInfo& shard, const ChunkItem& item) {
+  if (item.is_prefix) return state.draft.erase_parts(shard.start, item.key);
+  if (!item.record) return state.draft.erase_part(shard.start, item.key);
+  state.entry.written_bytes += item.record->size();
+  state.draft.put_part(shard.start, item.key, *item.record);
+}
+
+Status import_items(GroupState& state, const ShardInfo& shard, const ShardChunk& chunk) {
+  for (const ChunkItem& item : chunk.items) {
+    if (item.is_part) {
+      import_part(state, shard, item);
+      continue;
+    }
+    FLUX_TRY(const std::optional<Record> old, state.draft.find(item.key));
+    if (!item.record) {
+      if (old) state.draft.erase(item.key, *old);
+      continue;
+    }
+    FLUX_TRY(const Record record, read_record(*item.record));
+    if (old && old->version >= record.version) {
+      FLUX_PROBE("a chunk of a shard holds an older version of a key");
+      continue;
+    }
+    // A key is kept even after its deadline. Once the shard is served, its expiry enters the feed and erases its parts.
+    state.entry.written_bytes += record.value.size();
+    state.draft.store(item.key, record, old);
+    FLUX_RETURN_IF_ERROR(state.indexes.import_rows(state.draft, item, record, {shard.start, shard.end}));
+  }
+  return {};
+}
+
 }  // namespace
 
-Status StateMachine::apply_shard_change(const api::ShardChange& change, Version version, api::CommandResult& result) {
-  if (!sharded() && change.bytes != encode(Check())) {
-    return refuse(result, ErrorCode::kPrecondition, "this group has no shards");
+Result<ShardCommand> decode_whole(const api::ShardChange& change) {
+  FLUX_TRY(ShardCommand command, decode_shard_command(change.bytes));
+  const auto* import = std::get_if<Import>(&command);
+  if (import == nullptr) return command;
+  for (const ChunkItem& item : import->chunk.items) {
+    for (const auto& [id, row] : item.rows) {
+      if (!row.empty()) FLUX_RETURN_IF_ERROR(index::read_row(row).status());
+    }
+    if (item.is_part || !item.record) continue;
+    FLUX_TRY(const Record record, read_record(*item.record));
+    if (!record.is_packed_string()) FLUX_RETURN_IF_ERROR(read_head(record).status());
   }
-  FLUX_TRY(const ShardCommand command, decode_whole(change));
-  return std::visit([&](const auto& each) { return apply_shard(each, version, result); }, command);
+  api::WriteReply reply;
+  for (const MovedSession& session : import->chunk.sessions) {
+    for (const MovedSession::Reply& kept : session.replies)
+      FLUX_RETURN_IF_ERROR(api::decode_results(kept.bytes, reply));
+  }
+  return command;
 }
 
-Status StateMachine::check_proposal(const api::ShardChange& change) const {
-  FLUX_TRY(const ShardCommand command, decode_whole(change));
-  return check_version_reached(version_needed(command), cluster_version());
-}
-
-Status StateMachine::apply_shard(const Check&, Version, api::CommandResult& result) {
-  has_check_ = result.applied = true;
-  return {};
-}
-
-Status StateMachine::apply_shard(const SetVersion& command, Version, api::CommandResult& result) {
-  if (command.version <= cluster_version_) return {};
-  cluster_version_ = command.version;
-  draft_.put_raw(engine::Family::kMeta, kClusterVersionKey, write_fields(cluster_version_));
-  result.applied = true;
-  return {};
-}
-
-Status StateMachine::apply_shard(const ApplyConfig& command, Version version, api::CommandResult& result) {
-  if (command.num <= config_num()) return {};
-  if (!settled()) return refuse(result, ErrorCode::kPrecondition, "shards are still being handed over");
+Status apply(GroupState& state, const ApplyConfig& command, Version version, api::CommandResult& result) {
+  if (command.num <= state.shards.config_num()) return {};
+  if (!state.shards.settled()) return refuse(result, ErrorCode::kPrecondition, "shards are still being handed over");
   for (const ShardCut& cut : command.cuts) {
     if (cut.kind == ShardCut::Kind::kOwn) continue;
-    if (!is_locked(cut.start, cut.end) && !is_locked(index::kClaimPrefix, {})) continue;
+    if (!state.is_locked(cut.start, cut.end) && !state.is_locked(index::kClaimPrefix, {})) continue;
     return refuse(result, ErrorCode::kPrecondition, "a transaction has locked keys that are to move");
   }
-  Result<std::vector<ShardInfo>> table = cut_table(shards_.all(), group_, command);
+  Result<std::vector<ShardInfo>> table = cut_table(state.shards.all(), state.group, command);
   if (!table.ok()) return refuse(result, table.status().code(), table.status().message());
   for (const ShardCut& cut : command.cuts) {
-    if (cut.kind == ShardCut::Kind::kGive) feeds_.give(cut.start, cut.peer, version);
+    if (cut.kind == ShardCut::Kind::kGive) state.feeds.give(cut.start, cut.peer, version);
   }
-  shards_.replace(draft_, command.num, *std::move(table));
-  next_deadline_ = WallMillis(0);  // keys of shards that are served from now on may be due
+  state.shards.replace(state.draft, command.num, *std::move(table));
+  state.next_deadline = WallMillis(0);  // keys of shards that are served from now on may be due
   result.applied = true;
   return {};
 }
 
-Status StateMachine::apply_shard(const BeginMigrationLog& command, Version version, api::CommandResult& result) {
-  const ShardInfo* const shard = shards_.find(command.shard);
+Status apply(GroupState& state, const BeginMigrationLog& command, Version version, api::CommandResult& result) {
+  const ShardInfo* const shard = state.shards.find(command.shard);
   if (command.plan == 0)
     return refuse(result, ErrorCode::kInvalidArgument, "a migration log must belong to the step of a plan");
   if (shard == nullptr || !shard->served()) {
@@ -151,23 +164,23 @@ Status StateMachine::apply_shard(const BeginMigrationLog& command, Version versi
   }
   if (shard->migration_log && shard->migration_log->plan == command.plan && shard->migration_log->step == command.step)
     return {};
-  shards_.begin_migration_log(draft_, command.shard, command.plan, command.step, version);
+  state.shards.begin_migration_log(state.draft, command.shard, command.plan, command.step, version);
   result.applied = true;
   return {};
 }
 
-Status StateMachine::apply_shard(const TrimMigrationLog& command, Version, api::CommandResult& result) {
-  const ShardInfo* const shard = shards_.find(command.shard);
+Status apply(GroupState& state, const TrimMigrationLog& command, Version, api::CommandResult& result) {
+  const ShardInfo* const shard = state.shards.find(command.shard);
   const bool there = shard != nullptr && shard->migration_log && shard->migration_log->epoch == command.epoch;
   if (!there || command.through <= shard->migration_log->first || command.through > shard->migration_log->next())
     return {};
-  shards_.trim_migration_log(draft_, command.shard, command.through);
+  state.shards.trim_migration_log(state.draft, command.shard, command.through);
   result.applied = true;
   return {};
 }
 
-Status StateMachine::apply_shard(const EndMigrationLog& command, Version, api::CommandResult& result) {
-  const ShardInfo* const shard = shards_.find(command.shard);
+Status apply(GroupState& state, const EndMigrationLog& command, Version, api::CommandResult& result) {
+  const ShardInfo* const shard = state.shards.find(command.shard);
   const bool there = shard != nullptr && shard->migration_log && shard->migration_log->plan == command.plan &&
                      shard->migration_log->step == command.step;
   if (!there) return {};
@@ -175,14 +188,14 @@ Status StateMachine::apply_shard(const EndMigrationLog& command, Version, api::C
     return refuse(result, ErrorCode::kPrecondition,
                   fmt::format("shard {} is being handed over and still needs its migration log", command.shard));
   }
-  shards_.end_migration_log(draft_, command.shard);
+  state.shards.end_migration_log(state.draft, command.shard);
   result.applied = true;
   return {};
 }
 
-Status StateMachine::apply_shard(const BeginStaging& command, Version, api::CommandResult& result) {
+Status apply(GroupState& state, const BeginStaging& command, Version, api::CommandResult& result) {
   const bool empty = !command.end.empty() && command.end <= command.start;
-  const bool has_source = command.from != group_ && command.from != kControlGroup;
+  const bool has_source = command.from != state.group && command.from != kControlGroup;
   if (command.shard == ShardId(0) || command.plan == 0 || !has_source || empty) {
     return refuse(result, ErrorCode::kInvalidArgument, "malformed request to stage a shard");
   }
@@ -194,7 +207,7 @@ Status StateMachine::apply_shard(const BeginStaging& command, Version, api::Comm
                    .plan = command.plan,
                    .step = command.step,
                    .cursor = {}};
-  for (const ShardInfo& shard : shards_.all()) {
+  for (const ShardInfo& shard : state.shards.all()) {
     if (shard.state == ShardState::kStaged && shard.shard == staged.shard && shard.start == staged.start &&
         shard.end == staged.end && shard.peer == staged.peer && shard.plan == staged.plan &&
         shard.step == staged.step) {
@@ -207,143 +220,72 @@ Status StateMachine::apply_shard(const BeginStaging& command, Version, api::Comm
     return refuse(result, ErrorCode::kPrecondition,
                   fmt::format("shard {} is still {} here", shard.shard, to_string(shard.state)));
   }
-  shards_.put(draft_, std::move(staged));
+  state.shards.put(state.draft, std::move(staged));
   result.applied = true;
   return {};
 }
 
-Status StateMachine::apply_shard(const EndStaging& command, Version, api::CommandResult& result) {
-  const ShardInfo* const shard = shards_.find(command.shard);
+Status apply(GroupState& state, const EndStaging& command, Version, api::CommandResult& result) {
+  const ShardInfo* const shard = state.shards.find(command.shard);
   const bool there = shard != nullptr && shard->state == ShardState::kStaged && shard->plan == command.plan &&
                      shard->step == command.step;
   if (!there) return {};
   ShardInfo given_up = *shard;
   given_up.state = ShardState::kErasing;
   given_up.cursor = {};
-  shards_.put(draft_, std::move(given_up));
+  state.shards.put(state.draft, std::move(given_up));
   result.applied = true;
   return {};
 }
 
-Status StateMachine::apply_shard(const Import& command, Version version, api::CommandResult& result) {
+Status apply(GroupState& state, const Import& command, Version version, api::CommandResult& result) {
   const ShardChunk& chunk = command.chunk;
-  const ShardInfo* const shard = shards_.find(command.shard);
+  const ShardInfo* const shard = state.shards.find(command.shard);
   if (shard == nullptr || !fits(*shard, command)) return {};
   if (Status bad = check_chunk(*shard, chunk); !bad.ok()) return refuse(result, bad.code(), bad.message());
   // Versions must not go back when this group serves the shard, and keys that have expired at the source must not be
   // seen again.
-  if (chunk.has_own_clock || own_clock_ != kNoOwnClock) {
-    own_clock_ = std::max(clock(), chunk.has_own_clock ? chunk.own_clock : wall_of(chunk.clock));
+  if (chunk.has_own_clock || state.own_clock != GroupState::kNoOwnClock) {
+    state.own_clock = std::max(state.clock(), chunk.has_own_clock ? chunk.own_clock : wall_of(chunk.clock));
   }
-  last_version_ = std::max(last_version_, chunk.clock);
-  if (chunk.has_own_clock) note_versions_ahead();
+  state.last_version = std::max(state.last_version, chunk.clock);
+  if (chunk.has_own_clock) state.note_versions_ahead();
   result.applied = true;
   if (chunk.start_over) {
     FLUX_PROBE("the copy of a shard starts over");
-    FLUX_TRY(const bool none_left, erase_piece(*shard, api::kEraseKeysMax, result));
+    FLUX_TRY(const bool none_left, erase_piece(state, *shard, api::kEraseKeysMax, result));
     if (!none_left) return {};
   }
-  FLUX_RETURN_IF_ERROR(import_items(*shard, chunk));
-  if (chunk.frozen() && chunk.holds_sessions()) sessions_.merge(draft_, chunk);
+  FLUX_RETURN_IF_ERROR(import_items(state, *shard, chunk));
+  if (chunk.frozen() && chunk.holds_sessions()) state.sessions.merge(state.draft, chunk);
   ShardInfo further = *shard;
   further.cursor = chunk.next;
   if (chunk.frozen() && chunk.caught_up) {
     further.state = ShardState::kGcing;
     further.cursor = {};
-    next_deadline_ = WallMillis(0);
-    draft_.erasures().forget_through(chunk.clock);
+    state.next_deadline = WallMillis(0);
+    state.draft.erasures().forget_through(chunk.clock);
     // The first changes here must not wait for a reader of the source to ask for them.
     const std::optional<api::KeyspaceRef> keyspace = api::keyspace_at(further.start);
-    if (chunk.has_key_feed && keyspace) begin_key_feed(keyspace->id, chunk.key_feed_bytes, version);
-    feeds_.take(draft_, further.start, further.end, further.peer, chunk.clock, version);
+    if (chunk.has_key_feed && keyspace) begin_key_feed(state, keyspace->id, chunk.key_feed_bytes, version);
+    state.feeds.take(state.draft, further.start, further.end, further.peer, chunk.clock, version);
   }
-  shards_.put(draft_, std::move(further));
+  state.shards.put(state.draft, std::move(further));
   return {};
 }
 
-// A part does not name its collection. The start of the shard stands in for that key.
-void StateMachine::import_part(const ShardInfo& shard, const ChunkItem& item) {
-  if (item.is_prefix) return draft_.erase_parts(shard.start, item.key);
-  if (!item.record) return draft_.erase_part(shard.start, item.key);
-  written_bytes_ += item.record->size();
-  draft_.put_part(shard.start, item.key, *item.record);
-}
-
-Status StateMachine::import_items(const ShardInfo& shard, const ShardChunk& chunk) {
-  for (const ChunkItem& item : chunk.items) {
-    if (item.is_part) {
-      import_part(shard, item);
-      continue;
-    }
-    FLUX_TRY(const std::optional<Record> old, draft_.find(item.key));
-    if (!item.record) {
-      if (old) draft_.erase(item.key, *old);
-      continue;
-    }
-    FLUX_TRY(const Record record, read_record(*item.record));
-    if (old && old->version >= record.version) {
-      FLUX_PROBE("a chunk of a shard holds an older version of a key");
-      continue;
-    }
-    // A key is kept even after its deadline. Once the shard is served, its expiry enters the feed and erases its parts.
-    written_bytes_ += record.value.size();
-    draft_.store(item.key, record, old);
-    FLUX_RETURN_IF_ERROR(indexes_.import_rows(draft_, item, record, {shard.start, shard.end}));
-  }
-  return {};
-}
-
-Status StateMachine::apply_shard(const BeginFeed& command, Version version, api::CommandResult& result) {
-  const api::FeedLimits& limits = command.limits;
-  if (limits.bytes_max < api::kFeedBytesMin || limits.age_max_ms < api::kFeedAgeMinMs) {
-    return refuse(result, ErrorCode::kInvalidArgument, "the limits of a feed are too small");
-  }
-  feeds_.begin(draft_, command.keyspace, limits, version, !serves_part_of(command.keyspace));
-  result.applied = true;
-  return {};
-}
-
-bool StateMachine::serves_part_of(KeyspaceId keyspace) const {
-  return std::ranges::any_of(shards_.all(), [&](const ShardInfo& shard) {
-    const std::optional<api::KeyspaceRef> of_shard = api::keyspace_at(shard.start);
-    return shard.served() && of_shard && of_shard->id == keyspace;
-  });
-}
-
-void StateMachine::begin_key_feed(KeyspaceId keyspace, uint64_t bytes_max, Version version) {
-  // Its readers give up after a shorter silence.
-  constexpr uint64_t kAgeMaxMs = 60'000;
-  if (feeds_.find(key_feed_of(keyspace)) != nullptr) return;
-  const api::FeedLimits limits{.bytes_max = std::max(bytes_max, api::kFeedBytesMin), .age_max_ms = kAgeMaxMs};
-  feeds_.begin(draft_, key_feed_of(keyspace), limits, version, !serves_part_of(keyspace));
-}
-
-Status StateMachine::apply_shard(const SetKeyFeed& command, Version version, api::CommandResult& result) {
-  if (command.keyspace > api::kKeyspaceIdMax) return refuse(result, ErrorCode::kInvalidArgument, "no such keyspace");
-  if (command.bytes_max == 0) feeds_.end(draft_, key_feed_of(command.keyspace));
-  if (command.bytes_max != 0) begin_key_feed(command.keyspace, command.bytes_max, version);
-  result.applied = true;
-  return {};
-}
-
-Status StateMachine::apply_shard(const EndFeed& command, Version, api::CommandResult& result) {
-  feeds_.end(draft_, command.keyspace);
-  result.applied = true;
-  return {};
-}
-
-Status StateMachine::apply_shard(const Release& command, Version, api::CommandResult& result) {
-  const ShardInfo* const shard = shards_.find(command.shard);
-  if (command.num > config_num()) {
+Status apply(GroupState& state, const Release& command, Version, api::CommandResult& result) {
+  const ShardInfo* const shard = state.shards.find(command.shard);
+  if (command.num > state.shards.config_num()) {
     return refuse(result, ErrorCode::kPrecondition,
                   fmt::format("configuration {} is not applied here yet", command.num));
   }
   if (shard == nullptr) return {};
   if (shard->state == ShardState::kBePulling && shard->since == command.num) {
-    if (shard->migration_log) shards_.end_migration_log(draft_, command.shard);
-    ShardInfo released = *shards_.find(command.shard);
+    if (shard->migration_log) state.shards.end_migration_log(state.draft, command.shard);
+    ShardInfo released = *state.shards.find(command.shard);
     released.state = ShardState::kErasing;
-    shards_.put(draft_, std::move(released));
+    state.shards.put(state.draft, std::move(released));
     result.applied = true;
     return {};
   }
@@ -358,8 +300,8 @@ Status StateMachine::apply_shard(const Release& command, Version, api::CommandRe
   return {};
 }
 
-Status StateMachine::apply_shard(const Confirm& command, Version, api::CommandResult& result) {
-  const ShardInfo* const shard = shards_.find(command.shard);
+Status apply(GroupState& state, const Confirm& command, Version, api::CommandResult& result) {
+  const ShardInfo* const shard = state.shards.find(command.shard);
   if (shard == nullptr) return {};
   if (shard->state == ShardState::kGcing && shard->since == command.num) {
     ShardInfo ours = *shard;
@@ -367,7 +309,7 @@ Status StateMachine::apply_shard(const Confirm& command, Version, api::CommandRe
     ours.peer = kNoGroup;
     ours.plan = 0;
     ours.step = 0;
-    shards_.put(draft_, std::move(ours));
+    state.shards.put(state.draft, std::move(ours));
     result.applied = true;
     return {};
   }
@@ -380,29 +322,14 @@ Status StateMachine::apply_shard(const Confirm& command, Version, api::CommandRe
   return {};
 }
 
-Status StateMachine::apply_shard(const EraseSome& command, Version, api::CommandResult& result) {
-  const ShardInfo* const shard = shards_.find(command.shard);
+Status apply(GroupState& state, const EraseSome& command, Version, api::CommandResult& result) {
+  const ShardInfo* const shard = state.shards.find(command.shard);
   if (shard == nullptr || shard->state != ShardState::kErasing) return {};
   FLUX_TRY(const bool none_left,
-           erase_piece(*shard, std::clamp<size_t>(command.keys_max, 1, api::kEraseKeysMax), result));
-  if (none_left) forget_unbuilt(*shard), shards_.remove(draft_, command.shard);
+           erase_piece(state, *shard, std::clamp<size_t>(command.keys_max, 1, api::kEraseKeysMax), result));
+  if (none_left) forget_unbuilt(state, *shard), state.shards.remove(state.draft, command.shard);
   result.applied = true;
   return {};
-}
-
-Result<bool> StateMachine::erase_piece(const ShardInfo& shard, size_t keys_max, api::CommandResult& result) {
-  Draft::Walk walk(draft_, shard.start, shard.end);
-  std::string key;
-  Record record;
-  for (size_t erased = 0;; ++erased) {
-    FLUX_TRY(const bool more, walk.next(key, record));
-    if (!more) break;
-    if (erased == keys_max) return false;
-    draft_.erase(key, record);
-    ++result.integer;
-  }
-  FLUX_RETURN_IF_ERROR(draft_.erase_parts_of_range(shard.start, shard.end));
-  return true;
 }
 
 }  // namespace flux::kv

@@ -4,28 +4,23 @@
 #include <algorithm>
 
 #include "kv/bits.h"
-#include "kv/state_machine.h"
+#include "kv/executor.h"
 #include "types/byte_string.h"
 
 namespace flux::kv {
 
 using types::String;
 
-size_t StateMachine::packed_string_bytes_max(KeyspaceId keyspace) const {
-  const bool has_feed = feeds_.find(keyspace) != nullptr || std::ranges::count(assumed_feeds_, keyspace) > 0;
-  return has_feed || rules() < kVersion2 ? api::kValueBytesMax : types::kPackedStringBytesMax;
-}
-
-Status StateMachine::return_string(const Record& record, api::CommandResult& result) {
+Status Executor::return_string(const Record& record, api::CommandResult& result) {
   FLUX_RETURN_IF_ERROR(check_type(&record, String::kType));
-  FLUX_TRY(const std::string_view whole, types::whole_string(draft_, key_, record, result.value));
+  FLUX_TRY(const std::string_view whole, types::whole_string(state_.draft, key_, record, result.value));
   if (!record.is_spread) result.value = whole;
   result.had_value = true;
   return {};
 }
 
-Status StateMachine::change_string(std::string_view key, Version version, api::CommandResult& result,
-                                   absl::FunctionRef<Status(String&)> change) {
+Status Executor::change_string(std::string_view key, Version version, api::CommandResult& result,
+                               absl::FunctionRef<Status(String&)> change) {
   encode_key(key);
   FLUX_TRY(const Current now, current(key_));
   FLUX_RETURN_IF_ERROR(now.check_string());
@@ -36,22 +31,22 @@ Status StateMachine::change_string(std::string_view key, Version version, api::C
   return result.applied ? store_string(context, string, version, now.deadline(), now.stored) : Status();
 }
 
-Status StateMachine::store_string(types::Context& context, String& string, Version version,
-                                  std::optional<WallMillis> deadline, std::optional<Record> old) {
+Status Executor::store_string(types::Context& context, String& string, Version version,
+                              std::optional<WallMillis> deadline, std::optional<Record> old) {
   std::optional<Record> record = string.finish();
   FLUX_RETURN_IF_ERROR(context.failure);
   if (record->is_spread) {  // storing its parts has ended the life of the old record
-    FLUX_TRY(old, draft_.find(key_));
+    FLUX_TRY(old, state_.draft.find(key_));
   }
   record->version = version;
   record->deadline = deadline;
   // A draft keeps only the last state of a part, and has its own limit.
-  if (evaluator_ == nullptr) written_bytes_ += context.work_bytes;
+  if (evaluator_ == nullptr) state_.entry.written_bytes += context.work_bytes;
   store(key_, *record, old);
   return {};
 }
 
-Status StateMachine::apply_append(const api::Append& command, Version version, api::CommandResult& result) {
+Status Executor::apply_append(const api::Append& command, Version version, api::CommandResult& result) {
   return change_string(command.key, version, result, [&](String& string) -> Status {
     FLUX_RETURN_IF_ERROR(check_growth(string.size() + command.value.size()));
     string.write(string.size(), command.value);
@@ -60,7 +55,7 @@ Status StateMachine::apply_append(const api::Append& command, Version version, a
   });
 }
 
-Status StateMachine::apply_set_range(const api::SetRange& command, Version version, api::CommandResult& result) {
+Status Executor::apply_set_range(const api::SetRange& command, Version version, api::CommandResult& result) {
   return change_string(command.key, version, result, [&](String& string) -> Status {
     result.applied = !command.value.empty();  // no bytes change nothing and create nothing, as in Redis
     if (result.applied) {
@@ -72,7 +67,7 @@ Status StateMachine::apply_set_range(const api::SetRange& command, Version versi
   });
 }
 
-Status StateMachine::apply_set_bits(const api::SetBits& command, Version version, api::CommandResult& result) {
+Status Executor::apply_set_bits(const api::SetBits& command, Version version, api::CommandResult& result) {
   FLUX_TRY(const api::BitFields fields, read_bit_fields(command.operations));
   return change_string(command.key, version, result, [&](String& string) -> Status {
     const uint64_t size = std::max(string.size(), size_for(fields));
@@ -82,21 +77,21 @@ Status StateMachine::apply_set_bits(const api::SetBits& command, Version version
     api::Numbers numbers;
     for (const api::BitField& field : fields) numbers.push_back(run_bit_field(string, field, result.applied));
     // Cluster version 1 has counted a copy of the string.
-    if (!result.applied && evaluator_ == nullptr && rules() < kVersion2) written_bytes_ += size;
+    if (!result.applied && evaluator_ == nullptr && state_.rules() < kVersion2) state_.entry.written_bytes += size;
     result.had_value = true;
     result.value = write_fields(numbers);
     return {};
   });
 }
 
-Status StateMachine::apply_combine_bits(const api::CombineBits& command, Version version, api::CommandResult& result) {
+Status Executor::apply_combine_bits(const api::CombineBits& command, Version version, api::CommandResult& result) {
   using Operation = api::CombineBits::Operation;
   FLUX_TRY(const auto sources, api::read_strings(command.sources, api::kCommandsPerRequestMax));
   const bool negates = command.operation == Operation::kNot;
   if (negates && sources.size() != 1) return invalid_argument("BITOP NOT must be called with a single source key.");
   types::Context context = new_context();
   std::string sum;
-  const size_t bytes_max = rules() < kVersion2 ? api::kCombinedBytesMax : api::kCombinedSourcesBytesMax;
+  const size_t bytes_max = state_.rules() < kVersion2 ? api::kCombinedBytesMax : api::kCombinedSourcesBytesMax;
   size_t bytes = 0;
   for (size_t i = 0; i < sources.size(); ++i) {
     const std::string key = api::encoded_key(keyspace_, sources[i]);
@@ -122,7 +117,7 @@ Status StateMachine::apply_combine_bits(const api::CombineBits& command, Version
     string.write(0, sum);
     return store_string(context, string, version, {}, now.stored);
   }
-  if (result.applied) sum.empty() ? draft_.erase(key_, *now.stored) : store(key_, version, {}, sum, now.stored);
+  if (result.applied) sum.empty() ? state_.draft.erase(key_, *now.stored) : store(key_, version, {}, sum, now.stored);
   return {};
 }
 

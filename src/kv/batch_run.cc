@@ -67,14 +67,14 @@ void name_keys(const api::DecodedRequest& request, const BatchSetting& setting, 
 }
 
 BatchRun::BatchRun(const BatchSetting& setting, const BatchData& data, engine::Engine& engine)
-    : setting_(setting), data_(data), machine_(setting.coordinator, engine), version_(setting.time.last) {
+    : setting_(setting), data_(data), state_(setting.coordinator, engine), version_(setting.time.last) {
   set_listens(true);
-  machine_.cluster_version_ = kVersion2;
-  machine_.assumed_feeds_ = setting.feeds;
-  machine_.epoch_.imports = setting.imports;
-  machine_.own_clock_ = setting.time.clock;
-  machine_.evaluator_ = this;
-  machine_.draft_.speculate(data, *this, setting.coordinator, setting.lock_version);
+  state_.stored_version = kVersion2;
+  state_.assumed_feeds = setting.feeds;
+  state_.epoch.imports = setting.imports;
+  state_.own_clock = setting.time.clock;
+  executor_.set_evaluator(this);
+  state_.draft.speculate(data, *this, setting.coordinator, setting.lock_version);
 }
 
 Result<api::WriteReply> BatchRun::run(const api::DecodedRequest& request, const ScriptEnvironment& environment,
@@ -124,7 +124,7 @@ Status BatchRun::run_one(const api::DecodedRequest& request, api::WriteReply& re
   stored_.clear();
   put_parts_.clear();
   keyspaces_ = api::KeyspaceCursor(request.keyspace);
-  machine_.returned_bytes_ = machine_.written_bytes_ = 0;
+  state_.entry.returned_bytes = state_.entry.written_bytes = 0;
   for (api::KeyspaceCursor keyspaces = keyspaces_; const api::Command& command : request.commands) {
     if (spoiled_.empty()) break;
     keyspaces.advance(command);
@@ -135,7 +135,7 @@ Status BatchRun::run_one(const api::DecodedRequest& request, api::WriteReply& re
   }
   if (has_missed_change(request)) return reply.results.resize(request.commands.size()), Status();
   const size_t first_effect = effects_.size();
-  FLUX_RETURN_IF_ERROR(machine_.run(request, version_, reply));
+  FLUX_RETURN_IF_ERROR(executor_.run(request, version_, reply));
   FLUX_RETURN_IF_ERROR(reply.status);
   if (effect_bytes_ > api::kRequestBytesMax) {
     FLUX_RETURN_IF_ERROR(check_fed_bytes(std::span(effects_).subspan(first_effect), setting_.feeds));
@@ -151,9 +151,9 @@ bool BatchRun::has_missed_change(const api::DecodedRequest& request) {
     const auto* const guard = std::get_if<api::Compare>(&command);
     if (guard == nullptr || guard->condition != api::Condition::kIfAbsentSince) continue;
     const std::string key = api::encoded_key(keyspaces.present(), guard->key);
-    const Result<std::optional<Record>> stored = machine_.draft_.find(key);  // it may have expired
+    const Result<std::optional<Record>> stored = state_.draft.find(key);  // it may have expired
     if (!stored.ok() || (*stored && (*stored)->version > guard->if_version)) return true;
-    const Version erased = std::max(data_.erased_through(key), machine_.draft_.erasures().erased_through(key));
+    const Version erased = std::max(data_.erased_through(key), state_.draft.erasures().erased_through(key));
     if (erased > guard->if_version) return true;
   }
   return false;
@@ -163,10 +163,10 @@ Status BatchRun::run_command(const api::Command& command, api::CommandResult& re
   keyspaces_.advance(command);
   if (const auto* script = std::get_if<api::Script>(&command)) {
     if (script->bytes.empty()) return {};
-    const size_t returned = machine_.returned_bytes_;
+    const size_t returned = state_.entry.returned_bytes;
     const api::KeyspaceCursor before = keyspaces_;
     const Status status = environment_->engine.run(*script, *this, result);
-    machine_.returned_bytes_ = returned;
+    state_.entry.returned_bytes = returned;
     keyspaces_ = before;
     FLUX_RETURN_IF_ERROR(failure_);
     return status.ok() ? check_limits(result) : status;
@@ -174,7 +174,7 @@ Status BatchRun::run_command(const api::Command& command, api::CommandResult& re
   if (std::holds_alternative<api::UseKeyspace>(command)) return result.applied = true, Status();
   if (must_stop()) return failure_;
   const api::CommandScope scope = api::scope_of(command);
-  if (!setting_.imports.empty()) FLUX_RETURN_IF_ERROR(machine_.check_imports(command, keyspaces_, client_));
+  if (!setting_.imports.empty()) FLUX_RETURN_IF_ERROR(state_.check_imports(command, keyspaces_, client_));
   if (scope.kind == api::CommandScope::Kind::kRange) return clear(scope, result);
   if (scope.kind != api::CommandScope::Kind::kKeys || !api::is_for_clients(command) ||
       std::holds_alternative<api::OpenSession>(command)) {
@@ -184,10 +184,8 @@ Status BatchRun::run_command(const api::Command& command, api::CommandResult& re
   for (size_t i = 0; i < scope.keys().size(); ++i) {
     need_key(keyspaces_.of_key(i), scope.keys()[i].key, !api::ignores_value(command));
   }
-  machine_.keyspace_ = keyspaces_.present();
-  machine_.destination_keyspace_ = keyspaces_.of_key(1);
-  machine_.key_of_ = {};  // a script may use the same memory for another key
-  Status status = machine_.apply_command(command, version_, result);
+  executor_.set_keyspace(keyspaces_.present(), keyspaces_.of_key(1));
+  Status status = executor_.apply_command(command, version_, result);
   if (data_.miss_count() != misses && !status.ok()) {
     result = {.code = status.code(), .value = status.message()};  // the run goes on, to find more misses
     return {};
@@ -216,9 +214,9 @@ Status BatchRun::clear(const api::CommandScope& range, api::CommandResult& resul
   for (const api::KeyRange& each : ranges_of(range, setting_)) {
     if (each.empty()) continue;
     data_.need_lock(each);
-    machine_.draft_.set_cause(api::ChangeCause::kDeleteRange, version_);
-    machine_.draft_.erasures().note_created(version_);  // it does not know which keys the range has
-    FLUX_RETURN_IF_ERROR(machine_.draft_.erase_data(each.start, each.end).status());
+    state_.draft.set_cause(api::ChangeCause::kDeleteRange, version_);
+    state_.draft.erasures().note_created(version_);  // it does not know which keys the range has
+    FLUX_RETURN_IF_ERROR(state_.draft.erase_data(each.start, each.end).status());
     add_effect(
         {.kind = Effect::Kind::kClear, .cause = api::ChangeCause::kDeleteRange, .key = each.start, .name = each.end});
     if (std::ranges::find(cleared_, each) == cleared_.end()) cleared_.push_back(each);
@@ -227,11 +225,11 @@ Status BatchRun::clear(const api::CommandScope& range, api::CommandResult& resul
 }
 
 Status BatchRun::check_limits(const api::CommandResult& newest) const {
-  if (machine_.returned_bytes_ + newest.value.size() > api::kReadBytesMax) {
+  if (state_.entry.returned_bytes + newest.value.size() > api::kReadBytesMax) {
     return nothing_written(ErrorCode::kTooLarge,
                            fmt::format("the results have more than {} bytes", api::kReadBytesMax));
   }
-  if (machine_.written_bytes_ > api::kEntryWrittenBytesMax || machine_.draft_.unwritten_bytes() > kDraftBytesMax) {
+  if (state_.entry.written_bytes > api::kEntryWrittenBytesMax || state_.draft.unwritten_bytes() > kDraftBytesMax) {
     return nothing_written(ErrorCode::kTooLarge, "the commands change large values too often");
   }
   if (effect_bytes_ <= api::kEntryWrittenBytesMax) return {};
@@ -283,13 +281,13 @@ Status BatchRun::check_unique(const api::IndexDefinition& index, const std::stri
 
 Result<std::vector<std::string>> BatchRun::claims_of(const api::IndexDefinition& index, const std::string& key) {
   std::vector<std::string> claims;
-  FLUX_TRY(const std::optional<Record> record, machine_.draft_.find(key));
+  FLUX_TRY(const std::optional<Record> record, state_.draft.find(key));
   if (!record) return claims;
-  FLUX_TRY(const std::optional<index::Row> row, index::row_of(index, machine_.draft_, key, *record));
+  FLUX_TRY(const std::optional<index::Row> row, index::row_of(index, state_.draft, key, *record));
   if (row && row->lacks_unique_terms)
     return nothing_written(ErrorCode::kTooLarge,
                            "a key has too many unique values, or one in more than 1 MiB or 128 levels");
-  if (row) index::append_claims(index, *row, machine_.now_, claims);
+  if (row) index::append_claims(index, *row, executor_.now(), claims);
   return claims;
 }
 
@@ -352,9 +350,9 @@ api::WriteReply BatchRun::run(std::span<const api::Command> commands) {
   for (const api::Command& command : commands) {
     if (const Status status = api::check_limits(command); !status.ok()) abort(status.message());
   }
-  machine_.returned_bytes_ = 0;  // the interpreter limits what a script keeps
+  state_.entry.returned_bytes = 0;  // the interpreter limits what a script keeps
   api::WriteReply reply;
-  if (failure_.ok()) failure_ = machine_.run_commands(commands, {}, version_, reply);
+  if (failure_.ok()) failure_ = executor_.run_commands(commands, {}, version_, reply);
   reply.status = failure_;
   return reply;
 }
@@ -366,12 +364,12 @@ Status BatchRun::for_each_key(std::string_view from, absl::FunctionRef<bool(std:
   const bool is_cleared = std::ranges::find(cleared_, all) != cleared_.end();
   std::string key;
   Record record;
-  for (Draft::Walk walk(machine_.draft_, std::max<std::string_view>(from, all.start), all.end, is_cleared);
+  for (Draft::Walk walk(state_.draft, std::max<std::string_view>(from, all.start), all.end, is_cleared);
        !must_stop();) {
     const Result<bool> more = walk.next(key, record);
     if (!more.ok()) failure_ = more.status();
     if (!more.ok() || !*more) break;
-    if (!record.expired_at(machine_.now_) && !visit(api::decoded_key(key))) break;
+    if (!record.expired_at(executor_.now()) && !visit(api::decoded_key(key))) break;
   }
   return failure_;
 }

@@ -93,7 +93,8 @@ class BatchRun final : private Evaluator, private api::ScriptStore, private Chan
 
   const BatchSetting& setting_;
   const BatchData& data_;
-  StateMachine machine_;
+  GroupState state_;
+  Executor executor_{state_};
   Version version_;  // of the newest request
   std::vector<Effect> effects_;
   size_t effect_bytes_ = 0;

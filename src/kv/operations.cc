@@ -3,7 +3,7 @@
 
 #include "api/errors.h"
 #include "kv/collection_format.h"
-#include "kv/state_machine.h"
+#include "kv/executor.h"
 #include "types/hash.h"
 #include "types/table.h"
 
@@ -30,56 +30,25 @@ Status check_copy(api::ValueType type, const CollectionHead& head) {
 
 }  // namespace
 
-Status StateMachine::admit_unnamed(api::KeyspaceRef keyspace, std::string_view key) {
-  if (evaluator_ != nullptr) return evaluator_->admit_unnamed(key);
-  const std::string encoded = api::encoded_key(keyspace, key);
-  const bool is_served = assumed_shards_ != nullptr ? assumed_shards_->serves(encoded) : serves(encoded);
-  if (is_served && locks_.holder_of(encoded) == nullptr) return {};
-  return {ErrorCode::kCrossShard, "a pattern names a key of another group"};
-}
-
-Status StateMachine::apply_operation(const api::Operation& operation, Version version, api::CommandResult& result) {
+Status Executor::apply_operation(const api::Operation& operation, Version version, api::CommandResult& result) {
   types::Context context = new_context();
   const auto ignore = [](std::string_view, const Record&) {};
-  const auto may_read = [this](std::string_view key) { return admit_unnamed(keyspace_, key); };
+  const auto may_read = [this](std::string_view key) { return admit_unnamed(key); };
   FLUX_TRY(const types::Outcome outcome,
            types::run(operation, context, {ignore, may_read}, keyspace_, version, result.value));
   result.applied = outcome.has_changed;
   result.had_value = true;
   // A draft keeps only the last state of a page, and has its own limit.
-  if (evaluator_ == nullptr) written_bytes_ += context.work_bytes;
+  if (evaluator_ == nullptr) state_.entry.written_bytes += context.work_bytes;
   return {};
 }
 
-Status StateMachine::ask_operation(std::string_view query, api::KeyspaceRef keyspace,
-                                   std::span<const std::string_view> keys, WallMillis clock, OnRead on_read,
-                                   std::string& answer, api::Item& item) {
-  const std::string key_list = api::write_strings(keys);
-  FLUX_TRY(const api::Operation operation, types::operation_of(query, key_list));
-  types::Context context{.store = draft_, .now = clock};
-  const auto may_read = [&](std::string_view key) { return admit_unnamed(keyspace, key); };
-  FLUX_TRY(const types::Outcome outcome, types::run(operation, context, {on_read, may_read}, keyspace, {}, answer));
-  item = {.found = true, .value = answer, .version = outcome.first_version};
-  return {};
-}
-
-Result<types::Supply> StateMachine::supply(std::string_view encoded_key, const types::Wanted& wanted) {
-  if (epoch_.is_restoring()) return api::loading();
-  if (!serves(encoded_key)) return Status(ErrorCode::kWrongShard, "the group does not serve the key");
-  FLUX_TRY(const std::optional<Record> record, draft_.find(encoded_key));
-  types::Context context{.store = draft_, .now = clock()};
-  const bool is_live = record && !record->expired_at(clock());
-  types::Supply found = types::supply_of(context, encoded_key, is_live ? &*record : nullptr, wanted);
-  FLUX_RETURN_IF_ERROR(context.failure);
-  return found;
-}
-
-Status StateMachine::create_collection(std::string_view encoded_key, api::ValueType type, std::string_view contents,
-                                       Version version, std::optional<WallMillis> deadline) {
+Status Executor::create_collection(std::string_view encoded_key, api::ValueType type, std::string_view contents,
+                                   Version version, std::optional<WallMillis> deadline) {
   if (type != api::ValueType::kHash && home_of(encoded_key).size() > types::kHomeAndNameBytesMax) {
     return {ErrorCode::kTooLarge, "the key is too long for a collection"};
   }
-  if (type == api::ValueType::kHash && rules() < kVersion2) {  // fields have no deadlines yet
+  if (type == api::ValueType::kHash && state_.rules() < kVersion2) {  // fields have no deadlines yet
     FLUX_TRY(const api::Strings pairs, api::read_strings(contents, 2 * api::kFieldsPerCommandMax));
     if (pairs.size() % 2 != 0) return invalid_argument("a hash needs pairs of names and values");
   }
@@ -91,19 +60,19 @@ Status StateMachine::create_collection(std::string_view encoded_key, api::ValueT
   if (!record) return invalid_argument("a collection needs an element");
   if (record->is_spread) {
     FLUX_TRY(const CollectionHead head, read_head(*record));
-    written_bytes_ +=
+    state_.entry.written_bytes +=
         type == api::ValueType::kHash ? contents.size() + head.count * kCopiedFieldBytes : context.work_bytes;
   }
-  written_bytes_ += record->value.size();
+  state_.entry.written_bytes += record->value.size();
   record->version = version;
   record->deadline = deadline;
-  FLUX_TRY(const std::optional<Record> old, draft_.find(encoded_key));
-  draft_.store(encoded_key, *record, old, value->edits());
+  FLUX_TRY(const std::optional<Record> old, state_.draft.find(encoded_key));
+  state_.draft.store(encoded_key, *record, old, value->edits());
   return {};
 }
 
-Status StateMachine::copy_collection(std::string_view source_key, const Record& source,
-                                     std::string_view destination_key, Version version) {
+Status Executor::copy_collection(std::string_view source_key, const Record& source, std::string_view destination_key,
+                                 Version version) {
   FLUX_TRY(CollectionHead head, read_head(source));
   types::Context context = new_context();
   // Fields that have expired are not copied. How many bytes they have, only a walk can tell.
@@ -120,22 +89,22 @@ Status StateMachine::copy_collection(std::string_view source_key, const Record& 
   const std::string from = parts_prefix(source_key, source);
   std::vector<std::pair<std::string, std::string>> parts;
   FLUX_RETURN_IF_ERROR(
-      draft_.walk_parts(from, api::after_prefix(from), [&](std::string_view key, std::string_view part) {
+      state_.draft.walk_parts(from, api::after_prefix(from), [&](std::string_view key, std::string_view part) {
         return parts.emplace_back(key.substr(from.size()), part), true;
       }));
-  const std::string generation = draft_.new_generation();
+  const std::string generation = state_.draft.new_generation();
   const std::string to = home_of(destination_key) + generation;
   if (to.size() + 8 > kPartKeyBytesMax) return {ErrorCode::kTooLarge, "the key is too long for a collection"};
-  for (const auto& [key, part] : parts) draft_.put_page(destination_key, to + key, part);
-  written_bytes_ += head.bytes;
+  for (const auto& [key, part] : parts) state_.draft.put_page(destination_key, to + key, part);
+  state_.entry.written_bytes += head.bytes;
   head.body = generation;
   std::string value;
   types::append_head(value, head);
   Record record = source;
   record.version = version;
   record.value = value;
-  FLUX_TRY(const std::optional<Record> old, draft_.find(destination_key));
-  draft_.store(destination_key, record, old, api::unlisted_edits());
+  FLUX_TRY(const std::optional<Record> old, state_.draft.find(destination_key));
+  state_.draft.store(destination_key, record, old, api::unlisted_edits());
   return {};
 }
 

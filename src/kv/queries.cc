@@ -205,4 +205,15 @@ Result<std::string_view> answer_query(Draft& draft, std::string_view encoded_key
   return std::string_view(buffer);
 }
 
+Status ask_operation(Draft& draft, std::string_view query, api::KeyspaceRef keyspace,
+                     std::span<const std::string_view> keys, WallMillis clock, const types::Observer& observers,
+                     std::string& answer, api::Item& item) {
+  const std::string key_list = api::write_strings(keys);
+  FLUX_TRY(const api::Operation operation, types::operation_of(query, key_list));
+  types::Context context{.store = draft, .now = clock};
+  FLUX_TRY(const types::Outcome outcome, types::run(operation, context, observers, keyspace, {}, answer));
+  item = {.found = true, .value = answer, .version = outcome.first_version};
+  return {};
+}
+
 }  // namespace flux::kv

@@ -16,7 +16,7 @@
 #include "base/portion.h"
 #include "base/probe.h"
 #include "kv/collection_format.h"
-#include "kv/state_machine.h"
+#include "kv/group_commands.h"
 
 namespace flux::kv {
 namespace {
@@ -108,19 +108,72 @@ Status meet_migration_log(const ShardInfo& shard, const ExportRequest& request, 
   return {};
 }
 
+Status export_migration_log(GroupState& state, const ShardInfo& shard, size_t bytes_max, size_t& bytes,
+                            ShardChunk& chunk) {
+  MoveCursor& next = chunk.next;
+  if (next.log_epoch == Version(0)) return {};
+  FLUX_TRY(const std::vector<std::string> changes, read_changes(state.engine, shard.shard, next.log_next));
+  std::unordered_map<std::string_view, size_t> last_place(changes.size());
+  for (size_t i = 0; i < changes.size(); ++i) last_place[changes[i]] = i;
+  for (size_t i = 0; i < changes.size(); ++i) {
+    FLUX_TRY(const MigrationLogRecord change, read_migration_log_record(changes[i]));
+    const std::string_view key = change.key;
+    const bool is_part = change.kind != MigrationLogRecord::Kind::kKey;
+    // A key that was not copied yet is copied later, with its record of that time.
+    if (next.has_passed(key, is_part) && last_place[changes[i]] == i) {
+      engine::PinnedValue value;
+      FLUX_TRY(const bool found, state.engine.get(is_part ? Family::kParts : Family::kData, key, value));
+      if (!take(bytes, kItemBytes + key.size() + (found ? value.size() : 0), bytes_max)) break;
+      ChunkItem& item = chunk.items.emplace_back();
+      item.key = key;
+      item.is_part = is_part;
+      item.is_prefix = change.kind == MigrationLogRecord::Kind::kPrefix;
+      if (found) item.record = value.view();
+      if (found) {
+        FLUX_TRY(const size_t row_bytes, state.indexes.export_rows(state.draft, item));
+        bytes += row_bytes;
+      }
+    }
+    ++next.log_next;
+  }
+  return {};
+}
+
+Status export_records(GroupState& state, const ShardInfo& shard, size_t bytes_max, size_t& bytes, ShardChunk& chunk) {
+  MoveCursor& next = chunk.next;
+  if (next.copied_all) return {};
+  const api::KeyRange range =
+      next.copies_parts ? parts_range(shard.start, shard.end) : api::KeyRange{shard.start, shard.end};
+  const std::string low = next.copied_through.empty() ? range.start : next.copied_through + '\0';
+  auto it = state.engine.iterate(next.copies_parts ? Family::kParts : Family::kData, low, range.end);
+  for (; it->valid(); it->next()) {
+    if (!take(bytes, kItemBytes + it->key().size() + it->value().size(), bytes_max)) return {};
+    next.copied_through = it->key();
+    chunk.items.push_back(
+        {.key = std::string(it->key()), .record = std::string(it->value()), .is_part = next.copies_parts});
+    FLUX_TRY(const size_t row_bytes, state.indexes.export_rows(state.draft, chunk.items.back()));
+    bytes += row_bytes;
+  }
+  FLUX_RETURN_IF_ERROR(it->status());
+  next.copied_through.clear();
+  next.copied_all = next.copies_parts;
+  next.copies_parts = !next.copies_parts;
+  return export_records(state, shard, bytes_max, bytes, chunk);
+}
+
 }  // namespace
 
-Result<ShardChunk> StateMachine::export_chunk(const ExportRequest& request) {
-  FLUX_CHECK(!unwritten_);
-  FLUX_TRY(const ShardInfo* const shard, source_of(shards_, request));
-  ShardChunk chunk{.from = request.from, .next = request.from, .num = request.num, .clock = last_version_};
+Result<ShardChunk> export_chunk(GroupState& state, const ExportRequest& request) {
+  FLUX_CHECK(!state.has_unwritten);
+  FLUX_TRY(const ShardInfo* const shard, source_of(state.shards, request));
+  ShardChunk chunk{.from = request.from, .next = request.from, .num = request.num, .clock = state.last_version};
   const std::optional<api::KeyspaceRef> keyspace = api::keyspace_at(shard->start);
-  if (const FeedHead* const key_feed = keyspace ? feeds_.find(key_feed_of(keyspace->id)) : nullptr) {
+  if (const FeedHead* const key_feed = keyspace ? state.feeds.find(key_feed_of(keyspace->id)) : nullptr) {
     chunk.has_key_feed = true;
     chunk.key_feed_bytes = key_feed->limits.bytes_max;
   }
-  chunk.has_own_clock = clock() < wall_of(last_version_);
-  if (chunk.has_own_clock) chunk.own_clock = clock();
+  chunk.has_own_clock = state.clock() < wall_of(state.last_version);
+  if (chunk.has_own_clock) chunk.own_clock = state.clock();
   FLUX_RETURN_IF_ERROR(meet_migration_log(*shard, request, chunk));
   if (chunk.start_over) return chunk;
   const size_t bytes_max = std::min(request.bytes_max, kChunkBytesMax);
@@ -131,13 +184,13 @@ Result<ShardChunk> StateMachine::export_chunk(const ExportRequest& request) {
   const uint64_t backlog = chunk.next.log_epoch == Version(0) ? 0 : shard->migration_log->next() - log_next;
   const size_t factor = std::min<size_t>(1 + backlog / kBacklogStep, kBacklogFactorMax);
   const size_t room = std::min(bytes_max * factor, kChunkBytesMax);
-  FLUX_RETURN_IF_ERROR(export_migration_log(*shard, chunk.next.copied_all ? room : room / 2, bytes, chunk));
+  FLUX_RETURN_IF_ERROR(export_migration_log(state, *shard, chunk.next.copied_all ? room : room / 2, bytes, chunk));
   // A large value that keeps changing fills every chunk. The records then get as much, so the copy still advances.
   const size_t changes = chunk.items.size();
   const size_t share = backlog > kBacklogUrgent ? bytes / factor : bytes;
   size_t record_bytes = 0;
   FLUX_RETURN_IF_ERROR(export_records(
-      *shard, std::max(bytes_max, std::min(2 * share, kChunkBytesMax)) - std::min(share, kChunkBytesMax / 2),
+      state, *shard, std::max(bytes_max, std::min(2 * share, kChunkBytesMax)) - std::min(share, kChunkBytesMax / 2),
       record_bytes, chunk));
   if (changes > 0 && record_bytes > 0 && bytes + record_bytes > kChunkBytesMax) {
     // Both do not fit one request. The changes stay in the migration log, for a later chunk.
@@ -150,66 +203,15 @@ Result<ShardChunk> StateMachine::export_chunk(const ExportRequest& request) {
   const bool no_more =
       next.copied_all && (next.log_epoch == Version(0) || next.log_next == shard->migration_log->next());
   if (chunk.frozen() && no_more && !next.sessions_done && (bytes < bytes_max || chunk.items.empty())) {
-    FLUX_TRY(const std::optional<uint64_t> client,
-             sessions_.read(engine_, next.session_next, bytes_max - std::min(bytes, bytes_max), chunk.sessions));
+    FLUX_TRY(
+        const std::optional<uint64_t> client,
+        state.sessions.read(state.engine, next.session_next, bytes_max - std::min(bytes, bytes_max), chunk.sessions));
     next.session_next = client.value_or(0);
     next.sessions_done = !client.has_value();
-    chunk.sessions_forgotten = sessions_.forgotten();
+    chunk.sessions_forgotten = state.sessions.forgotten();
   }
   chunk.caught_up = no_more && (!chunk.frozen() || next.sessions_done);
   return chunk;
-}
-
-Status StateMachine::export_migration_log(const ShardInfo& shard, size_t bytes_max, size_t& bytes, ShardChunk& chunk) {
-  MoveCursor& next = chunk.next;
-  if (next.log_epoch == Version(0)) return {};
-  FLUX_TRY(const std::vector<std::string> changes, read_changes(engine_, shard.shard, next.log_next));
-  std::unordered_map<std::string_view, size_t> last_place(changes.size());
-  for (size_t i = 0; i < changes.size(); ++i) last_place[changes[i]] = i;
-  for (size_t i = 0; i < changes.size(); ++i) {
-    FLUX_TRY(const MigrationLogRecord change, read_migration_log_record(changes[i]));
-    const std::string_view key = change.key;
-    const bool is_part = change.kind != MigrationLogRecord::Kind::kKey;
-    // A key that was not copied yet is copied later, with its record of that time.
-    if (next.has_passed(key, is_part) && last_place[changes[i]] == i) {
-      engine::PinnedValue value;
-      FLUX_TRY(const bool found, engine_.get(is_part ? Family::kParts : Family::kData, key, value));
-      if (!take(bytes, kItemBytes + key.size() + (found ? value.size() : 0), bytes_max)) break;
-      ChunkItem& item = chunk.items.emplace_back();
-      item.key = key;
-      item.is_part = is_part;
-      item.is_prefix = change.kind == MigrationLogRecord::Kind::kPrefix;
-      if (found) item.record = value.view();
-      if (found) {
-        FLUX_TRY(const size_t row_bytes, indexes_.export_rows(draft_, item));
-        bytes += row_bytes;
-      }
-    }
-    ++next.log_next;
-  }
-  return {};
-}
-
-Status StateMachine::export_records(const ShardInfo& shard, size_t bytes_max, size_t& bytes, ShardChunk& chunk) {
-  MoveCursor& next = chunk.next;
-  if (next.copied_all) return {};
-  const api::KeyRange range =
-      next.copies_parts ? parts_range(shard.start, shard.end) : api::KeyRange{shard.start, shard.end};
-  const std::string low = next.copied_through.empty() ? range.start : next.copied_through + '\0';
-  auto it = engine_.iterate(next.copies_parts ? Family::kParts : Family::kData, low, range.end);
-  for (; it->valid(); it->next()) {
-    if (!take(bytes, kItemBytes + it->key().size() + it->value().size(), bytes_max)) return {};
-    next.copied_through = it->key();
-    chunk.items.push_back(
-        {.key = std::string(it->key()), .record = std::string(it->value()), .is_part = next.copies_parts});
-    FLUX_TRY(const size_t row_bytes, indexes_.export_rows(draft_, chunk.items.back()));
-    bytes += row_bytes;
-  }
-  FLUX_RETURN_IF_ERROR(it->status());
-  next.copied_through.clear();
-  next.copied_all = next.copies_parts;
-  next.copies_parts = !next.copies_parts;
-  return export_records(shard, bytes_max, bytes, chunk);
 }
 
 }  // namespace flux::kv

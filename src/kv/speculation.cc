@@ -67,21 +67,21 @@ Evaluation Evaluation::without_effects(api::WriteReply reply, const std::optiona
 }
 
 Speculation::Speculation(StateMachine& base, Version stamp, View view)
-    : base_(view == View::kLive ? &base : nullptr),
+    : base_(view == View::kLive ? &base.state() : nullptr),
       snapshot_(view == View::kSnapshot ? base.engine().snapshot() : nullptr),
-      shards_then_(view == View::kSnapshot ? std::optional(base.shards_) : std::nullopt),
-      shards_(shards_then_ ? *shards_then_ : base.shards_),
-      machine_(base.group_, base.engine()),
+      shards_then_(view == View::kSnapshot ? std::optional(base.state().shards) : std::nullopt),
+      shards_(shards_then_ ? *shards_then_ : base.state().shards),
+      state_(base.state().group, base.engine()),
       stamp_(stamp),
       version_(base.last_version()) {
   FLUX_CHECK(!base.has_unwritten());
-  machine_.cluster_version_ = base.cluster_version();
-  machine_.epoch_ = base.epoch_;
-  if (base.sharded()) machine_.assumed_shards_ = &shards_;
-  for (const auto& [keyspace, limits] : base.feeds_.limits()) machine_.assumed_feeds_.push_back(keyspace);
-  machine_.own_clock_ = std::max(base.own_clock_, wall_of(stamp));
-  machine_.draft_.speculate(snapshot_.get());
-  machine_.draft_.erasures().note_created(base.draft_.erasures().newest_created());
+  state_.stored_version = base.cluster_version();
+  state_.epoch = base.state().epoch;
+  if (base.state().sharded()) state_.assumed_shards = &shards_;
+  for (const auto& [keyspace, limits] : base.state().feeds.limits()) state_.assumed_feeds.push_back(keyspace);
+  state_.own_clock = std::max(base.state().own_clock, wall_of(stamp));
+  state_.draft.speculate(snapshot_.get());
+  state_.draft.erasures().note_created(base.state().draft.erasures().newest_created());
 }
 
 bool Speculation::serves(api::KeyspaceRef of, std::span<const api::Command> commands) {
@@ -107,8 +107,9 @@ Status Speculation::run_next(const api::DecodedRequest& request, api::WriteReply
     plain.session = {};
     return run_next(plain, reply);
   }
-  Status status = machine_.run(request, version_, reply);
-  if (!status.ok() || machine_.has_diverged_ || machine_.written_bytes_ > kSharedWrittenBytesMax) is_exact_ = false;
+  Status status = executor_.run(request, version_, reply);
+  if (!status.ok() || state_.entry.has_diverged || state_.entry.written_bytes > kSharedWrittenBytesMax)
+    is_exact_ = false;
   return status.ok() ? reply.status : status;
 }
 
@@ -139,7 +140,7 @@ bool Speculation::follow(const api::DecodedRequest& request) {
 Status Speculation::try_out(const api::DecodedRequest& request) {
   FLUX_CHECK(is_exact_ && base_ != nullptr);
   is_exact_ = false;
-  const bool is_repeated = request.session.client != 0 && !base_->sessions_.may_run(request.session);
+  const bool is_repeated = request.session.client != 0 && !base_->sessions.may_run(request.session);
   if (is_repeated || !std::ranges::all_of(request.commands, is_predictable)) return {};
   version_ = next_version(version_, stamp_);
   api::WriteReply reply;
@@ -162,10 +163,10 @@ bool Speculation::has_missed_change(const api::DecodedRequest& request) {
     const auto& guard = std::get<api::Compare>(command);  // check_proposal() has refused UseKeyspace
     if (guard.condition != api::Condition::kIfAbsentSince) continue;
     const std::string key = api::encoded_key(request.keyspace, guard.key);
-    const Result<std::optional<Record>> stored = machine_.draft_.find(key);  // it may have expired
+    const Result<std::optional<Record>> stored = state_.draft.find(key);  // it may have expired
     if (!stored.ok() || (*stored && (*stored)->version > guard.if_version)) return true;
-    for (StateMachine* const machine : {base_, &machine_}) {
-      if (machine->draft_.erasures().may_have_erased(key, guard.if_version)) return true;
+    for (GroupState* const state : {base_, &state_}) {
+      if (state->draft.erasures().may_have_erased(key, guard.if_version)) return true;
     }
   }
   return false;
@@ -179,17 +180,17 @@ Result<Evaluation> Speculation::evaluate(const api::DecodedRequest& request, con
   commands_ = guard_bytes_ = 0;
   has_listed_keys_ = has_dropped_guards_ = has_flushed_ = false;
   environment_ = &environment;
-  machine_.returned_bytes_ = 0;
-  machine_.evaluator_ = this;
+  state_.entry.returned_bytes = 0;
+  executor_.set_evaluator(this);
   api::WriteReply reply;
   const Status status = run_next(request, reply);
-  machine_.evaluator_ = nullptr;
+  executor_.set_evaluator(nullptr);
   if (status.ok() && writes_.empty()) return Evaluation::without_effects(std::move(reply), request.origin);
   Result<Evaluation> evaluation = status.ok() ? make_program(request, reply) : status;
   if (!evaluation.ok() || has_flushed_) is_exact_ = false;
   if (!evaluation.ok()) return evaluation;
   evaluation->lacks_guards = has_listed_keys_ || has_dropped_guards_;
-  if (has_dropped_guards_) evaluation->valid_until = machine_.clock_at(version_) + kSoonMillis;
+  if (has_dropped_guards_) evaluation->valid_until = state_.clock_at(version_) + kSoonMillis;
   return evaluation;
 }
 
@@ -199,11 +200,11 @@ bool Speculation::has_touched(absl::FunctionRef<bool(std::string_view key)> matc
 }
 
 Status Speculation::check_limits(const api::CommandResult& newest) const {
-  if (machine_.returned_bytes_ + newest.value.size() > api::kReadBytesMax) {
+  if (state_.entry.returned_bytes + newest.value.size() > api::kReadBytesMax) {
     return {ErrorCode::kTooLarge,
             fmt::format("the results have more than {} bytes; nothing was written", api::kReadBytesMax)};
   }
-  if (machine_.written_bytes_ > api::kEntryWrittenBytesMax || machine_.draft_.unwritten_bytes() > kSpeculatedBytesMax) {
+  if (state_.entry.written_bytes > api::kEntryWrittenBytesMax || state_.draft.unwritten_bytes() > kSpeculatedBytesMax) {
     return {ErrorCode::kTooLarge,
             "the commands change large values too often; nothing was written: send fewer at once"};
   }
@@ -213,9 +214,9 @@ Status Speculation::check_limits(const api::CommandResult& newest) const {
 Status Speculation::run_command(const api::Command& command, api::CommandResult& result) {
   if (const auto* script = std::get_if<api::Script>(&command)) {
     if (script->bytes.empty()) return {};
-    const size_t returned = machine_.returned_bytes_;
+    const size_t returned = state_.entry.returned_bytes;
     const Status status = environment_->engine.run(*script, *this, result);
-    machine_.returned_bytes_ = returned;
+    state_.entry.returned_bytes = returned;
     FLUX_RETURN_IF_ERROR(failure_);
     return status.ok() ? check_limits(result) : status;
   }
@@ -231,12 +232,12 @@ Status Speculation::run_command(const api::Command& command, api::CommandResult&
     return invalid_argument("a transaction with a script can only have commands that name their keys");
   }
   if (must_stop()) return failure_;
-  machine_.key_of_ = {};  // a script may use the same memory for another key
+  executor_.forget_key();  // a script may use the same memory for another key
   for (const api::KeyAccess& each : scope.keys()) {
     FLUX_RETURN_IF_ERROR(guard(each.key, !is_blind_write(command)));
     may_write = may_write || each.access == api::Access::kWrite;
   }
-  FLUX_RETURN_IF_ERROR(machine_.apply_command(command, version_, result));
+  FLUX_RETURN_IF_ERROR(executor_.apply_command(command, version_, result));
   FLUX_RETURN_IF_ERROR(failure_);
   if (result.code == ErrorCode::kTooLarge) return nothing_written(result.code, result.value);
   if (may_write && result.applied) {
@@ -245,7 +246,7 @@ Status Speculation::run_command(const api::Command& command, api::CommandResult&
     // The time to print a decimal number grows with the square of its length.
     const bool prints =
         std::holds_alternative<api::IncrementFloat>(command) || std::holds_alternative<api::HashIncrement>(command);
-    if (prints) machine_.written_bytes_ += result.value.size() * result.value.size();
+    if (prints) state_.entry.written_bytes += result.value.size() * result.value.size();
   }
   if (is_too_large()) drop_lasting_guards();
   return check_limits(result);
@@ -255,9 +256,7 @@ Status Speculation::admit_unnamed(std::string_view key) {
   const api::Command named = api::declared(key);
   if (!serves(keyspace(), {&named, 1})) leave_group();
   FLUX_RETURN_IF_ERROR(failure_);
-  machine_.key_of_ = {};
   Status status = guard(key, true);
-  machine_.key_of_ = {};
   if (is_too_large()) drop_lasting_guards();
   return status;
 }
@@ -282,10 +281,11 @@ Status Speculation::guard(std::string_view key, bool is_read) {
   const auto [place, is_new] = touched_.try_emplace(std::string(key));
   if (!is_new || has_flushed_) return {};
   if (is_read) {
-    machine_.encode_key(key);
-    FLUX_TRY(const StateMachine::Current now, machine_.current(machine_.key_));
+    key_.clear();
+    api::append_encoded_key(key_, keyspace(), key);
+    FLUX_TRY(const Current now, executor_.current(key_));
     const Version version = now.live ? now.stored->version : Version();
-    const bool is_soon = now.deadline() && *now.deadline() <= machine_.now_ + kSoonMillis && version != version_;
+    const bool is_soon = now.deadline() && *now.deadline() <= executor_.now() + kSoonMillis && version != version_;
     if (is_soon || !has_dropped_guards_) {
       place->second = {.version = version, .expires_soon = is_soon};
       ++commands_;
@@ -319,13 +319,13 @@ Result<Evaluation> Speculation::make_program(const api::DecodedRequest& request,
   }
   program_.results.clear();
   api::encode_results(program_.results, reply);
-  commands.push_back(api::Effects{.clock = machine_.clock_at(version_), .results = program_.results});
+  commands.push_back(api::Effects{.clock = state_.clock_at(version_), .results = program_.results});
   std::string program;
   program.reserve(guard_bytes_ + writes_.size() + program_.results.size() + kProgramOverheadBytes);
   if (!api::append_request(program, {.commands = commands, .keyspace = request.keyspace, .branches = guards}).ok()) {
     return effects_too_large();
   }
-  if (machine_.cluster_version() < kNewestVersion) FLUX_RETURN_IF_ERROR(machine_.check_proposal(program));
+  if (state_.cluster_version() < kNewestVersion) FLUX_RETURN_IF_ERROR(check_proposal(state_, program, program_.write));
   if (!request.origin) return Evaluation{.program = std::move(program)};
   Evaluation forwarded;
   api::append_with_origin(forwarded.program, program, *request.origin);
@@ -339,9 +339,9 @@ api::WriteReply Speculation::run(std::span<const api::Command> commands) {
     if (const Status status = api::check_limits(command); !status.ok()) abort(status.message());
   }
   if (failure_.ok() && !serves(keyspace(), commands)) leave_group();
-  machine_.returned_bytes_ = 0;  // the interpreter limits what a script keeps
+  state_.entry.returned_bytes = 0;  // the interpreter limits what a script keeps
   api::WriteReply reply;
-  if (failure_.ok()) failure_ = machine_.run_commands(commands, {}, version_, reply);
+  if (failure_.ok()) failure_ = executor_.run_commands(commands, {}, version_, reply);
   reply.status = failure_;
   return reply;
 }
@@ -352,12 +352,12 @@ Status Speculation::for_each_key(std::string_view from, absl::FunctionRef<bool(s
   has_listed_keys_ = true;
   std::string key;
   Record record;
-  for (Draft::Walk walk(machine_.draft_, std::max<std::string_view>(from, all.start), all.end, has_flushed_);
+  for (Draft::Walk walk(state_.draft, std::max<std::string_view>(from, all.start), all.end, has_flushed_);
        !must_stop();) {
     const Result<bool> more = walk.next(key, record);
     if (!more.ok()) failure_ = more.status();
     if (!more.ok() || !*more) break;
-    if (!record.expired_at(machine_.now_) && !visit(api::decoded_key(key))) break;
+    if (!record.expired_at(executor_.now()) && !visit(api::decoded_key(key))) break;
   }
   return failure_;
 }
@@ -368,7 +368,7 @@ void Speculation::abort(std::string_view why) {
 
 void Speculation::leave_group() {
   constexpr std::string_view kWhy = "Script attempted to access a non local key in a cluster node";
-  const bool has_transactions = machine_.cluster_version() >= kVersion2;
+  const bool has_transactions = state_.cluster_version() >= kVersion2;
   if (failure_.ok())
     failure_ = nothing_written(has_transactions ? ErrorCode::kCrossShard : ErrorCode::kPrecondition, kWhy);
 }

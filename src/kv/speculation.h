@@ -71,7 +71,7 @@ class Speculation final : private Evaluator, private api::ScriptStore {
   bool has_touched(absl::FunctionRef<bool(std::string_view key)> matches) const;
 
  private:
-  // Called by the state machine for each command that is evaluated, those of scripts included.
+  // Called by the executor for each command that is evaluated, those of scripts included.
   Status run_command(const api::Command& command, api::CommandResult& result) override;
   Status admit_unnamed(std::string_view key) override;
   bool follow_run(const api::DecodedRequest& run);
@@ -90,17 +90,18 @@ class Speculation final : private Evaluator, private api::ScriptStore {
   api::WriteReply run(std::span<const api::Command> commands) override;
   Status for_each_key(std::string_view from, absl::FunctionRef<bool(std::string_view key)> visit) override;
   void abort(std::string_view why) override;
-  api::KeyspaceRef keyspace() const override { return machine_.keyspace_; }
+  api::KeyspaceRef keyspace() const override { return executor_.keyspace(); }
   std::optional<api::KeyspaceRef> find_keyspace(std::string_view) override { return leave_group(), std::nullopt; }
   WallMillis wall_now() const override { return environment_->wall_now(); }
   bool is_out_of_memory() const override { return environment_->is_out_of_memory; }
   bool must_stop() override;
 
-  StateMachine* const base_;                          // null with View::kSnapshot
+  GroupState* const base_;                            // null with View::kSnapshot
   const std::unique_ptr<engine::Snapshot> snapshot_;  // null with View::kLive
   const std::optional<Shards> shards_then_;           // likewise
   const Shards& shards_;
-  StateMachine machine_;
+  GroupState state_;
+  Executor executor_{state_};
   const Version stamp_;
   Version version_;  // of the newest request
   bool is_exact_ = true;

@@ -162,7 +162,7 @@ TEST_F(Steps, T06_a_decide_of_another_term_commits_nothing) {
   const Version locked = lock(id, "a");
   const std::string effects = sets("a", "1", locked + 1);
   EXPECT_FALSE(step(Decide{id, {{.last = locked + 1}, {{GroupId(1), {}, locked, effects}, {GroupId(2)}}}}).applied);
-  EXPECT_TRUE(group.machine().decisions().empty());
+  EXPECT_TRUE(group.machine().transactions().decisions().empty());
   const std::string reply = write_fields(Step(Reply{}));
   EXPECT_EQ(group.ask(api::TxnStep{.bytes = reply}).status.code(), ErrorCode::kWrongShard);
 }
@@ -279,10 +279,10 @@ TEST_F(Steps, T20_a_restart_keeps_locks_and_decisions) {
   EXPECT_FALSE(group.set("a", "1"));
   EXPECT_EQ(group.get("b"), "1");
   std::string buffer;
-  EXPECT_EQ(group.machine().decision(own, buffer)->shares.at(0).effects, theirs);
+  EXPECT_EQ(group.machine().transactions().decision(own, buffer)->shares.at(0).effects, theirs);
   step(Forget{{own}});
   group.reload();
-  EXPECT_TRUE(group.machine().decisions().empty());
+  EXPECT_TRUE(group.machine().transactions().decisions().empty());
 }
 
 TEST_F(Steps, a_locked_range_is_not_given_away) {

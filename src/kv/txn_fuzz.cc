@@ -45,7 +45,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     const Result<Step> step = decode_step(bytes);
     api::CommandResult result;
     if (step.ok() && std::holds_alternative<Fetch>(*step)) {
-      FLUX_CHECK(machine.answer(std::get<Fetch>(*step), result).ok());
+      FLUX_CHECK(machine.transactions().answer(std::get<Fetch>(*step), result).ok());
     }
     if (const Result<Fetched> answer = read_fields<Fetched>(bytes, ""); answer.ok()) {
       static_cast<void>(fetched.add(*answer).ok());
@@ -53,6 +53,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   }
   StateMachine again(GroupId(1), *engine, api::StateLimits(), nullptr, Sharding::kOn);
   FLUX_CHECK(again.load().ok());
-  FLUX_CHECK(again.decisions() == machine.decisions() && again.locks().all().size() == machine.locks().all().size());
+  FLUX_CHECK(again.decisions() == machine.transactions().decisions() &&
+             again.locks().all().size() == machine.locks().all().size());
   return 0;
 }

@@ -162,7 +162,7 @@ void GroupReconciler::follow_configuration() {
   const bool lacks_mode = cluster_state.config->group(replica_.id())->state == ctrl::GroupState::kCreating &&
                           cluster_state.topology->binds() && !replica_.core().membership().rule.binds();
   // A group that has settled without shards may be removed, and its decisions with it. A lock may yet become one.
-  const bool keeps_decisions = (!machine.decisions().empty() || !machine.locks().empty()) &&
+  const bool keeps_decisions = (!machine.transactions().decisions().empty() || !machine.locks().empty()) &&
                                std::ranges::none_of(machine.shards(), &kv::ShardInfo::served);
   if (progress->second.busy() && machine.settled() && !keeps_decisions && !lacks_mode && have_standbys_settled(wanted))
     actions_.report(ctrl::Settled{.group = replica_.id(), .num = wanted});

@@ -80,7 +80,7 @@ void Coordinator::add(WaitingWrite write, std::string request) {
              .program = std::move(program),
              .origin = origin,
              .session = session,
-             .age = replica_.state_machine().next_age()};
+             .age = replica_.state_machine().transactions().next_age()};
   ++count_;
   bytes_ += job.program->bytes.size();
   if (job.lane() != 0) ++lanes_[job.lane()];
@@ -213,7 +213,7 @@ void Coordinator::on_answer(uint64_t number, GroupId group, bool is_lock, const 
     return restart(*batch);
   }
   if (const Status status = batch->take_answer(group, is_lock, reply); !status.ok()) return on_failure(*batch, status);
-  replica_.state_machine().note_age({.time = batch->newest_age});
+  replica_.state_machine().transactions().note_age({.time = batch->newest_age});
   if (!batch->first_answer_after) batch->first_answer_after = host_.loop().now() - batch->since;
   if (!batch->is_waiting()) run(*batch);
 }
@@ -409,7 +409,7 @@ bool Coordinator::is_aborted(const kv::Push& push) {
   if (!replica_.leads_with_newest_state()) return false;
   const kv::StateMachine& machine = replica_.state_machine();
   if (id.term > replica_.term() && id.recoveries >= machine.epoch().recoveries) return false;
-  if (machine.decisions().contains(id)) return false;
+  if (machine.transactions().decisions().contains(id)) return false;
   TxnBatch* const batch = find(id.number);
   if (batch == nullptr || batch->id() != id || batch->phase == Phase::kPausing) return true;
   // A batch that has all its locks waits for nobody.

@@ -106,7 +106,7 @@ LockQueue::Conflicts LockQueue::conflicts_of(const Footprint& footprint, uint64_
 MonoTime LockQueue::add_waiter(const Footprint& footprint, uint64_t number, MonoTime now) {
   const auto [place, is_new] = arrivals_.try_emplace(number);
   Arrival& arrival = place->second;
-  if (is_new) arrival = {.age = footprint.age ? *footprint.age : state_machine_.next_age(), .at = now};
+  if (is_new) arrival = {.age = footprint.age ? *footprint.age : state_machine_.transactions().next_age(), .at = now};
   for (const std::string& key : footprint.keys) {
     kv::Age& oldest = waiting_keys_.try_emplace(key, arrival.age).first->second;
     oldest = std::min(oldest, arrival.age);

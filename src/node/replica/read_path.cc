@@ -215,7 +215,7 @@ void ReadPath::answer() {
 size_t ReadPath::prefetch_queries() {
   const std::span<const WaitingRead> next = queue_.peek_ready(state_machine_.applied().index);
   read_keys_.clear();
-  for (const WaitingRead& read : next.first(std::min(next.size(), kv::StateMachine::kWindow))) {
+  for (const WaitingRead& read : next.first(std::min(next.size(), kv::kWindow))) {
     if (!read.queried_key() || read.keyspace() != next.front().keyspace()) break;
     read_keys_.push_back(*read.queried_key());
   }
@@ -397,7 +397,7 @@ void ReadPath::end_feed_wait(WaitingRead read) {
 // place before it. That does not hold for keys that are read together: one of them may have changed since.
 void ReadPath::serve_under_locks(WaitingRead read, Version met_at) {
   const api::ReadRequest request = read.view(read_keys_);
-  const kv::StateMachine::LocksMet met = state_machine_.locks_met_by(request, host_.wall_now());
+  const kv::LocksMet met = state_machine_.locks_met_by(request, host_.wall_now());
   if (met.oldest != Version(UINT64_MAX) && read.consistency != api::Consistency::kStale) {
     const auto* const get = std::get_if<api::GetRequest>(&request.what);
     const bool is_joint =

@@ -11,7 +11,7 @@ constexpr Micros kResolverTick = Millis(100);
 }  // namespace
 
 void Resolver::watch() {
-  for (const kv::BatchId& id : replica_.state_machine().decisions()) {
+  for (const kv::BatchId& id : replica_.state_machine().transactions().decisions()) {
     if (!finishing_.contains(id)) finish(id);
   }
   if (!std::exchange(is_ticking_, true)) timer_.start(kResolverTick, [this] { tick(); });
@@ -35,7 +35,7 @@ void Resolver::send(GroupId group, const kv::Step& step, api::WriteDone done) {
 void Resolver::finish(const kv::BatchId& id) {
   Finishing& state = finishing_[id];
   std::string buffer;
-  const Result<kv::Decision> decision = replica_.state_machine().decision(id, buffer);
+  const Result<kv::Decision> decision = replica_.state_machine().transactions().decision(id, buffer);
   if (!decision.ok()) return replica_.halt(decision.status());
   const std::shared_ptr<const Placement> placement = host_.placement();
   for (const kv::Share& share : decision->shares) {
@@ -58,7 +58,7 @@ void Resolver::finish(const kv::BatchId& id) {
 }
 
 std::vector<kv::BatchId> Resolver::take_finished() {
-  const std::set<kv::BatchId>& stored = replica_.state_machine().decisions();
+  const std::set<kv::BatchId>& stored = replica_.state_machine().transactions().decisions();
   std::erase_if(finishing_,
                 [&](const auto& each) { return each.second.under_way == 0 && !stored.contains(each.first); });
   std::vector<kv::BatchId> ids;
@@ -94,7 +94,8 @@ void Resolver::tick() {
   std::vector<kv::BatchId> unfinished;
   for (auto& [id, state] : finishing_) {
     state.is_taken = false;  // the step that should forget it may be lost
-    if (!state.is_complete && state.under_way == 0 && machine.decisions().contains(id)) unfinished.push_back(id);
+    if (!state.is_complete && state.under_way == 0 && machine.transactions().decisions().contains(id))
+      unfinished.push_back(id);
   }
   for (const kv::BatchId& id : unfinished) {
     if (replica_.leads()) finish(id);
@@ -102,7 +103,7 @@ void Resolver::tick() {
   if (std::vector<kv::BatchId> ids = take_finished(); !ids.empty()) {
     send(replica_.id(), kv::Forget{std::move(ids)}, [](const api::WriteReply&) {});
   }
-  if (replica_.leads() && (!machine.locks().empty() || !machine.decisions().empty())) watch();
+  if (replica_.leads() && (!machine.locks().empty() || !machine.transactions().decisions().empty())) watch();
 }
 
 }  // namespace flux::node

@@ -166,7 +166,7 @@ ScriptStage::Staged ScriptStage::take_next(Version stamp) {
 }
 
 void ScriptStage::prefetch_keys(std::string_view& requests) {
-  std::array<std::string_view, kv::StateMachine::kWindow> keys;
+  std::array<std::string_view, kv::kWindow> keys;
   size_t count = 0;
   for (size_t seen = 0; seen < keys.size() && !requests.empty(); ++seen) {
     const Status status = api::take_request(requests, request_);

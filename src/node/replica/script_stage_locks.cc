@@ -27,7 +27,7 @@ std::vector<WaitingWrite> ScriptStage::stage_steps(Batch& batch, std::vector<Wai
   for (WaitingWrite& write : steps) {
     const kv::Step step = kv::step_of(write.request).value();  // check_proposal() has decoded it
     if (const auto* const lock = std::get_if<kv::Lock>(&step)) {
-      state_machine_.note_age(lock->age);
+      state_machine_.transactions().note_age(lock->age);
       locks_.add_waiter({.age = lock->age}, write.waiter.number, batch.began);
       next.push_back(std::move(write));
     } else if (!stage_end(batch, write, step)) {

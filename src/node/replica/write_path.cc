@@ -217,7 +217,7 @@ bool WritePath::take_step(WaitingWrite& write) {
   if (const auto* const push = std::get_if<kv::Push>(&step)) {
     reply.results.push_back({.applied = coordinator_.is_aborted(*push)});
   } else if (const auto* const fetch = std::get_if<kv::Fetch>(&step)) {
-    reply.status = state_machine_.answer(*fetch, reply.results.emplace_back());
+    reply.status = state_machine_.transactions().answer(*fetch, reply.results.emplace_back());
   } else {
     return false;
   }

@@ -80,7 +80,7 @@ class WritePath {
   }
   // At a leader: finishes transactions over groups that were decided, and ends the locks of aborted ones.
   void resolve_locks() {
-    if (!state_machine_.locks().empty() || !state_machine_.decisions().empty()) resolver_.watch();
+    if (!state_machine_.locks().empty() || !state_machine_.transactions().decisions().empty()) resolver_.watch();
   }
 
   // --- The rhythm

@@ -1,4 +1,5 @@
-// Reads see the committed state. The log's clock decides expiry.
+#include "kv/reader.h"
+
 #include <fmt/core.h>
 
 #include <algorithm>
@@ -11,7 +12,6 @@
 #include "base/overloaded.h"
 #include "base/portion.h"
 #include "kv/queries.h"
-#include "kv/state_machine.h"
 #include "types/byte_string.h"
 
 namespace flux::kv {
@@ -41,11 +41,6 @@ Status too_many_bytes() {
   return {ErrorCode::kTooLarge, fmt::format("the values together have more than {} bytes", api::kReadBytesMax)};
 }
 
-// Without the key and the value.
-api::Item item_of(const Record& record) {
-  return {.found = true, .type = record.type, .version = record.version, .deadline = record.deadline};
-}
-
 }  // namespace
 
 void ReadOutcome::clear() {
@@ -63,16 +58,16 @@ void ReadOutcome::clear() {
   copies.clear();
 }
 
-void StateMachine::read(const api::ReadRequest& request, WallMillis wall, Rng& rng, ReadOutcome& outcome) {
-  FLUX_CHECK(!unwritten_);
+void Reader::read(const api::ReadRequest& request, WallMillis wall, Rng& rng, ReadOutcome& outcome) {
+  FLUX_CHECK(!state_.has_unwritten);
   outcome.clear();
-  if (epoch_.is_restoring() && !std::holds_alternative<api::CountRequest>(request.what)) [[unlikely]] {
+  if (state_.epoch.is_restoring() && !std::holds_alternative<api::CountRequest>(request.what)) [[unlikely]] {
     outcome.status = api::loading();
     return;
   }
-  read_clock_ = clock();
-  if (epoch_.is_importing(request.keyspace.id)) [[unlikely]]
-    read_clock_ = wall = WallMillis();
+  clock_ = state_.clock();
+  if (state_.epoch.is_importing(request.keyspace.id)) [[unlikely]]
+    clock_ = wall = WallMillis();
   std::visit(Overloaded{
                  [&](const api::GetRequest& get) { read_get(get, request.keyspace, wall, outcome); },
                  [&](const api::ScanRequest& scan) { read_scan(scan, request.keyspace, wall, outcome); },
@@ -89,34 +84,36 @@ void StateMachine::read(const api::ReadRequest& request, WallMillis wall, Rng& r
              request.what);
 }
 
-Result<std::unique_ptr<IndexRead>> StateMachine::begin_read(const api::IndexRequest& request, api::KeyspaceRef keyspace,
-                                                            WallMillis wall) {
-  FLUX_CHECK(!unwritten_);
-  if (epoch_.is_restoring()) return api::loading();
-  if (epoch_.is_importing(keyspace.id))
+Result<std::unique_ptr<IndexRead>> Reader::begin_read(const api::IndexRequest& request, api::KeyspaceRef keyspace,
+                                                      WallMillis wall) {
+  FLUX_CHECK(!state_.has_unwritten);
+  if (state_.epoch.is_restoring()) return api::loading();
+  if (state_.epoch.is_importing(keyspace.id))
     return Status(ErrorCode::kPrecondition, "the indexes of the keyspace answer when its import has ended");
   FLUX_TRY(index::GroupQuestion question, read_fields<index::GroupQuestion>(request.question, "a read of an index"));
-  IndexRead::Setting setting{.clock = clock(), .wall = wall, .answer = {.served = served_ranges(keyspace)}};
-  const IndexState* const state = indexes_.find(question.index);
+  IndexRead::Setting setting{
+      .clock = state_.clock(), .wall = wall, .answer = {.served = state_.served_ranges(keyspace)}};
+  const IndexState* const state = state_.indexes.find(question.index);
   if (state == nullptr || state->definition.keyspace != keyspace)
     return IndexRead::begin(std::move(setting), std::move(question));
   const auto keys_in = [this](const index::Ranges& ranges) {
     uint64_t keys = 0;
-    for (const api::KeyRange& each : ranges) keys += engine_.approximate_count(Family::kData, each.start, each.end);
+    for (const api::KeyRange& each : ranges)
+      keys += state_.engine.approximate_count(Family::kData, each.start, each.end);
     return keys;
   };
-  const index::Ranges unbuilt = unbuilt_of(*state);
+  const index::Ranges unbuilt = state_.unbuilt_of(*state);
   index::GroupAnswer& answer = setting.answer;
   answer.is_built = unbuilt.empty();
   answer.built_percent =
       answer.is_built ? 100 : 99 - std::min<uint64_t>(99, 100 * keys_in(unbuilt) / (keys_in(answer.served) + 1));
   setting.index = state->definition;
-  setting.snapshot = engine_.snapshot();
+  setting.snapshot = state_.engine.snapshot();
   return IndexRead::begin(std::move(setting), std::move(question));
 }
 
-void StateMachine::read_index(const api::IndexRequest& request, api::KeyspaceRef keyspace, WallMillis wall,
-                              ReadOutcome& outcome) {
+void Reader::read_index(const api::IndexRequest& request, api::KeyspaceRef keyspace, WallMillis wall,
+                        ReadOutcome& outcome) {
   const Result<std::unique_ptr<IndexRead>> read = begin_read(request, keyspace, wall);
   Result<bool> has_ended = read.ok() ? Result<bool>(false) : read.status();
   while (has_ended.ok() && !*has_ended) has_ended = (*read)->step();
@@ -125,73 +122,32 @@ void StateMachine::read_index(const api::IndexRequest& request, api::KeyspaceRef
   outcome.items.push_back({.found = true, .value = outcome.copies.emplace_back(write_fields((*read)->answer()))});
 }
 
-void StateMachine::prefetch(api::KeyspaceRef keyspace, std::span<const std::string_view> keys) {
+void Reader::prefetch(api::KeyspaceRef keyspace, std::span<const std::string_view> keys) {
   std::array<std::string_view, kWindow> encoded;
-  window_key_count_ = 0;
   for (size_t i = 0; i < keys.size(); ++i) {
-    std::string& bytes = window_keys_.at(i).bytes;
+    std::string& bytes = prefetched_.at(i);
     bytes.clear();
     api::append_encoded_key(bytes, keyspace, keys[i]);
     encoded[i] = bytes;
   }
-  engine_.prefetch(Family::kData, std::span(encoded).first(keys.size()));
+  state_.engine.prefetch(Family::kData, std::span(encoded).first(keys.size()));
 }
 
-Status StateMachine::apply_look(const api::Look& look, api::CommandResult& result) {
-  api::Item item;
-  std::string buffer;
-  if (look.query.aspect == api::Aspect::kOperation) {
-    FLUX_RETURN_IF_ERROR(
-        ask_operation(look.query.arguments, keyspace_, {&look.key, 1}, now_, [](auto, auto&) {}, buffer, item));
-    result = api::look_result(item, now_);
-    return {};
-  }
-  encode_key(look.key);
-  FLUX_TRY(const Current now, current(key_));
-  if (now.live) {
-    item = item_of(*now.stored);
-    // Every replica does this work, so it counts like that of a write.
-    const api::Aspect aspect = look.query.aspect;
-    if (evaluator_ == nullptr) {
-      if (aspect == api::Aspect::kBitCount || aspect == api::Aspect::kBitPosition)
-        written_bytes_ += now.stored->is_string() ? types::size_of_string(*now.stored) : now.stored->value.size();
-      if (api::looks_at_much(aspect)) written_bytes_ += api::kScanBytesTarget;
-    }
-    FLUX_TRY(item.value, answer_query(draft_, key_, *now.stored, look.query, now_, buffer));
-  }
-  result = api::look_result(item, now_);
-  return {};
-}
-
-bool StateMachine::visible(const Record& record, std::string_view encoded_key, WallMillis wall,
-                           ReadOutcome& outcome) const {
+bool Reader::visible(const Record& record, std::string_view encoded_key, WallMillis wall, ReadOutcome& outcome) const {
   const std::optional<WallMillis> due = record.due();
   if (!due) return true;
-  if (record.expired_at(read_clock_)) return false;
+  if (record.expired_at(clock_)) return false;
   // If fields have expired by the log's clock, the sweeper is at work, and keeps that clock at the present.
-  if (record.expired_at(wall) || (*due > read_clock_ && *due <= wall)) {
+  if (record.expired_at(wall) || (*due > clock_ && *due <= wall)) {
     outcome.overdue.push_back({.encoded_key = std::string(encoded_key), .deadline = *due});
   }
   return true;
 }
 
-std::vector<std::pair<std::string, std::string>> StateMachine::served_parts(std::string_view low,
-                                                                            std::string_view high) const {
-  std::vector<std::pair<std::string, std::string>> parts;
-  if (!sharded()) parts.emplace_back(low, high);
-  for (const ShardInfo& shard : shards_.all()) {
-    const std::string_view from = std::max(low, std::string_view(shard.start));
-    const bool open = shard.end.empty() || (!high.empty() && high < shard.end);
-    const std::string_view to = open ? high : std::string_view(shard.end);
-    if (shard.served() && (to.empty() || from < to)) parts.emplace_back(from, to);
-  }
-  return parts;
-}
-
-Result<std::map<KeyspaceId, uint64_t>> StateMachine::counts() const {
+Result<std::map<KeyspaceId, uint64_t>> Reader::counts() const {
   std::map<KeyspaceId, uint64_t> counts;
-  uint64_t left = engine_.count();
-  auto it = engine_.iterate(Family::kMeta, kCountPrefix, api::after_prefix(kCountPrefix));
+  uint64_t left = state_.engine.count();
+  auto it = state_.engine.iterate(Family::kMeta, kCountPrefix, api::after_prefix(kCountPrefix));
   for (; it->valid(); it->next()) {
     const std::string_view id = it->key().substr(kCountPrefix.size());
     if (id.size() != sizeof(uint64_t))
@@ -205,20 +161,20 @@ Result<std::map<KeyspaceId, uint64_t>> StateMachine::counts() const {
   return counts;
 }
 
-Result<uint64_t> StateMachine::count_served(api::KeyspaceRef keyspace) const {
+Result<uint64_t> Reader::count_served(api::KeyspaceRef keyspace) const {
   FLUX_TRY(const auto all, counts());
   const auto found = all.find(keyspace.id);
   uint64_t count = found != all.end() ? found->second : 0;
   // Subtract the keys that are here but not served.
-  for (const ShardInfo& shard : shards_.all()) {
+  for (const ShardInfo& shard : state_.shards.all()) {
     if (shard.served() || api::keyspace_at(shard.start) != keyspace) continue;
-    count -= std::min(count, engine_.approximate_count(Family::kData, shard.start, shard.end));
+    count -= std::min(count, state_.engine.approximate_count(Family::kData, shard.start, shard.end));
   }
   return count;
 }
 
-void StateMachine::read_get(const api::GetRequest& request, api::KeyspaceRef keyspace, WallMillis wall,
-                            ReadOutcome& outcome) {
+void Reader::read_get(const api::GetRequest& request, api::KeyspaceRef keyspace, WallMillis wall,
+                      ReadOutcome& outcome) {
   const bool is_operation = request.wanted().aspect == api::Aspect::kOperation;
   if (request.keys.size() > 1 && !api::is_for_many_keys(request.query.aspect) && !is_operation) {
     outcome.status = invalid_argument("this kind of read takes one key");
@@ -233,7 +189,7 @@ void StateMachine::read_get(const api::GetRequest& request, api::KeyspaceRef key
     const size_t begin = outcome.lookup_keys.size();
     api::append_encoded_key(outcome.lookup_keys, keyspace, request.keys[i]);
     outcome.lookups[i].key = std::string_view(outcome.lookup_keys).substr(begin);
-    if (sharded() && !shards_.use(outcome.lookups[i].key)) {
+    if (state_.sharded() && !state_.shards.use(outcome.lookups[i].key)) {
       outcome.status = not_served();
       return;
     }
@@ -248,54 +204,53 @@ void StateMachine::read_get(const api::GetRequest& request, api::KeyspaceRef key
   if (request.wanted().aspect != api::Aspect::kNothing)
     return read_records(0, request.keys.size(), request.query, wall, outcome);
   // The values of one part are dropped before the next part is read.
-  const size_t part = std::clamp<size_t>(kRunWorkMax / (engine_.disk_bytes_per_key() + 1), 1, kKeysPerLook);
+  const size_t part = std::clamp<size_t>(kRunWorkMax / (state_.engine.disk_bytes_per_key() + 1), 1, kKeysPerLook);
   for (size_t from = 0; from < request.keys.size() && outcome.status.ok(); from += part) {
     read_records(from, std::min(request.keys.size(), from + part), request.wanted(), wall, outcome);
   }
 }
 
-void StateMachine::read_versions(std::string_view since, WallMillis wall, ReadOutcome& outcome) {
+void Reader::read_versions(std::string_view since, WallMillis wall, ReadOutcome& outcome) {
   const Result<Version> version = read_fields<Version>(since, "a version");
   if (!version.ok()) return void(outcome.status = invalid_argument(version.status().message()));
   for (size_t i = 0; i < outcome.items.size(); ++i) {
     const std::string_view key = outcome.lookups[i].key;
-    const Result<std::optional<Record>> record = draft_.find(key);
+    const Result<std::optional<Record>> record = state_.draft.find(key);
     if (!record.ok()) return void(outcome.status = record.status());
     if (*record && visible(**record, key, wall, outcome)) {
       outcome.items[i] = item_of(**record);
-    } else if ((*record && (*record)->version > *version) || draft_.erasures().may_have_erased(key, *version)) {
+    } else if ((*record && (*record)->version > *version) || state_.draft.erasures().may_have_erased(key, *version)) {
       outcome.items[i] = {.found = true, .version = Version(UINT64_MAX)};
     }
   }
 }
 
-StateMachine::LocksMet StateMachine::locks_met_by(const api::ReadRequest& request, WallMillis wall) {
+LocksMet Reader::locks_met_by(const api::ReadRequest& request, WallMillis wall) {
   LocksMet met;
   const auto meet = [&](const HeldLock& lock) { met.oldest = std::min(met.oldest, lock.version); };
   if (const auto* get = std::get_if<api::GetRequest>(&request.what)) {
     for (const std::string_view each : get->keys) {
       const std::string key = api::encoded_key(request.keyspace, each);
-      const HeldLock* const lock = locks_.holder_of(key);
+      const HeldLock* const lock = state_.locks.holder_of(key);
       if (lock == nullptr) continue;
       meet(*lock);
-      const Result<std::optional<Record>> record = draft_.find(key);  // the read itself reports an error
+      const Result<std::optional<Record>> record = state_.draft.find(key);  // the read itself reports an error
       const std::optional<WallMillis> due = record.ok() && *record ? (*record)->due() : std::nullopt;
-      met.has_due_key = met.has_due_key || (due && *due <= std::max(wall, clock()));
+      met.has_due_key = met.has_due_key || (due && *due <= std::max(wall, state_.clock()));
     }
   } else if (!std::holds_alternative<api::FeedRequest>(request.what)) {
     const auto* const scan = std::get_if<api::ScanRequest>(&request.what);
     const api::KeyRange range =
         scan != nullptr ? api::within(request.keyspace, scan->start, scan->end) : api::keyspace_range(request.keyspace);
-    locks_.for_each_holder(range.start, range.end, meet);
+    state_.locks.for_each_holder(range.start, range.end, meet);
   }
   return met;
 }
 
-void StateMachine::read_records(size_t from, size_t to, const api::Query& query, WallMillis wall,
-                                ReadOutcome& outcome) {
+void Reader::read_records(size_t from, size_t to, const api::Query& query, WallMillis wall, ReadOutcome& outcome) {
   const bool values = query.aspect != api::Aspect::kNothing;
   const auto lookups = std::span(outcome.lookups).subspan(from, to - from);
-  outcome.status = engine_.multi_get(lookups, values ? api::kReadBytesMax : SIZE_MAX);
+  outcome.status = state_.engine.multi_get(lookups, values ? api::kReadBytesMax : SIZE_MAX);
   for (size_t i = from, bytes = 0; i < to && outcome.status.ok(); ++i) {
     read_item(i, query, wall, outcome);
     bytes += outcome.items[i].value.size();  // the engine has seen only the heads of spread strings
@@ -304,18 +259,17 @@ void StateMachine::read_records(size_t from, size_t to, const api::Query& query,
   }
 }
 
-void StateMachine::read_operation(const api::Query& query, api::KeyspaceRef keyspace,
-                                  std::span<const std::string_view> keys, WallMillis wall, ReadOutcome& outcome,
-                                  api::Item& item) {
+void Reader::read_operation(const api::Query& query, api::KeyspaceRef keyspace, std::span<const std::string_view> keys,
+                            WallMillis wall, ReadOutcome& outcome, api::Item& item) {
   const auto note_overdue = [&](std::string_view key, const Record& record) { visible(record, key, wall, outcome); };
-  outcome.status =
-      ask_operation(query.arguments, keyspace, keys, read_clock_, note_overdue, outcome.copies.emplace_back(), item);
+  const auto may_read = [&](std::string_view key) { return state_.admit_unnamed(keyspace, key); };
+  outcome.status = ask_operation(state_.draft, query.arguments, keyspace, keys, clock_, {note_overdue, may_read},
+                                 outcome.copies.emplace_back(), item);
 }
 
-void StateMachine::read_run(const api::GetRequest& run, api::KeyspaceRef keyspace, WallMillis wall,
-                            ReadOutcome& outcome) {
+void Reader::read_run(const api::GetRequest& run, api::KeyspaceRef keyspace, WallMillis wall, ReadOutcome& outcome) {
   const std::span<const api::Query> queries = run.run;
-  outcome.status = engine_.multi_get(outcome.lookups, api::kReadBytesMax);
+  outcome.status = state_.engine.multi_get(outcome.lookups, api::kReadBytesMax);
   outcome.copies.reserve(queries.size());
   size_t next = 0;
   for (size_t work = 0; next < queries.size() && work < kRunWorkMax && outcome.status.ok(); ++next) {
@@ -335,7 +289,7 @@ void StateMachine::read_run(const api::GetRequest& run, api::KeyspaceRef keyspac
   outcome.items.resize(next);
 }
 
-void StateMachine::read_item(size_t place, const api::Query& query, WallMillis wall, ReadOutcome& outcome) {
+void Reader::read_item(size_t place, const api::Query& query, WallMillis wall, ReadOutcome& outcome) {
   const engine::Lookup& lookup = outcome.lookups[place];
   if (!lookup.found) return;
   const Result<Record> record = read_record(lookup.value.view());
@@ -349,21 +303,21 @@ void StateMachine::read_item(size_t place, const api::Query& query, WallMillis w
   std::string unused;
   std::string& buffer =
       api::is_for_many_keys(query.aspect) && !record->is_spread ? unused : outcome.copies.emplace_back();
-  const Result<std::string_view> answer = answer_query(draft_, lookup.key, *record, query, read_clock_, buffer);
+  const Result<std::string_view> answer = answer_query(state_.draft, lookup.key, *record, query, clock_, buffer);
   answer.ok() ? void(item.value = *answer) : void(outcome.status = answer.status());
 }
 
-void StateMachine::read_scan(const api::ScanRequest& request, api::KeyspaceRef keyspace, WallMillis wall,
-                             ReadOutcome& outcome) {
+void Reader::read_scan(const api::ScanRequest& request, api::KeyspaceRef keyspace, WallMillis wall,
+                       ReadOutcome& outcome) {
   const size_t keys_max = std::clamp<size_t>(request.keys_max, 1, api::kScanKeysMax);
   const api::KeyRange range = api::within(keyspace, request.start, request.end);
   if (range.empty()) return;
-  if (!serves(range.start, range.end)) {
+  if (!state_.serves(range.start, range.end)) {
     outcome.status = not_served();
     return;
   }
-  if (sharded()) shards_.use(range.start);
-  auto it = engine_.iterate(Family::kData, range.start, range.end);
+  if (state_.sharded()) state_.shards.use(range.start);
+  auto it = state_.engine.iterate(Family::kData, range.start, range.end);
   outcome.copies.reserve(keys_max * 2);
   size_t bytes = 0;
   // Expired keys count towards the page, too, so that one call does a bounded amount of work.
@@ -385,7 +339,7 @@ void StateMachine::read_scan(const api::ScanRequest& request, api::KeyspaceRef k
     item.omitted_bytes = request.values ? types::omitted_bytes_of(*record) : 0;
     if (request.values && record->is_string() && item.omitted_bytes == 0) {
       std::string& copy = outcome.copies.emplace_back(record->packed_string());
-      outcome.status = types::whole_string(draft_, it->key(), *record, copy).status();
+      outcome.status = types::whole_string(state_.draft, it->key(), *record, copy).status();
       if (!outcome.status.ok()) return;
       item.value = copy;
       if (record->is_spread) bytes += copy.size();
@@ -395,7 +349,7 @@ void StateMachine::read_scan(const api::ScanRequest& request, api::KeyspaceRef k
   outcome.status = it->status();
 }
 
-void StateMachine::read_random(api::KeyspaceRef keyspace, WallMillis wall, Rng& rng, ReadOutcome& outcome) {
+void Reader::read_random(api::KeyspaceRef keyspace, WallMillis wall, Rng& rng, ReadOutcome& outcome) {
   const api::KeyRange all = api::keyspace_range(keyspace);
   // Searches from a random place to the end, then from the beginning. In a hash keyspace the place is a slot: keys
   // spread evenly over slots. In a range keyspace it is the start of a shard, and some keys are skipped.
@@ -403,15 +357,15 @@ void StateMachine::read_random(api::KeyspaceRef keyspace, WallMillis wall, Rng& 
   uint64_t pass = 0;
   if (keyspace.kind == api::KeyspaceKind::kHash) {
     from = api::keyspace_prefix(keyspace) + api::slot_start(static_cast<uint16_t>(rng.below(api::kSlotCount)));
-  } else if (const auto served = served_parts(all.start, all.end); !served.empty()) {
+  } else if (const auto served = state_.served_parts(all.start, all.end); !served.empty()) {
     from = served[rng.below(served.size())].first;
     pass = rng.below(kRandomKeyPasses);
   }
-  auto parts = served_parts(from, all.end);
-  for (auto& part : served_parts(all.start, from)) parts.push_back(std::move(part));
+  auto parts = state_.served_parts(from, all.end);
+  for (auto& part : state_.served_parts(all.start, from)) parts.push_back(std::move(part));
   outcome.copies.reserve(1);
   for (const auto& [low, high] : parts) {
-    auto it = engine_.iterate(Family::kData, low, high);
+    auto it = state_.engine.iterate(Family::kData, low, high);
     for (; it->valid(); it->next()) {
       const Result<Record> record = read_record(it->value());
       if (!record.ok()) {
@@ -432,32 +386,33 @@ void StateMachine::read_random(api::KeyspaceRef keyspace, WallMillis wall, Rng& 
   }
 }
 
-bool StateMachine::has_part_of(api::KeyspaceRef keyspace) const {
-  const std::span<const ShardInfo> shards = shards_.all();
+bool Reader::has_part_of(api::KeyspaceRef keyspace) const {
+  const std::span<const ShardInfo> shards = state_.shards.all();
   return std::any_of(shards.begin(), shards.end(), [&](const ShardInfo& shard) {
     const bool is_its_own = shard.served() || shard.state == ShardState::kPulling;
     return is_its_own && api::keyspace_at(shard.start) == keyspace;
   });
 }
 
-void StateMachine::read_feed(const api::FeedRequest& request, api::KeyspaceRef keyspace, ReadOutcome& outcome) {
+void Reader::read_feed(const api::FeedRequest& request, api::KeyspaceRef keyspace, ReadOutcome& outcome) {
   const KeyspaceId feed = request.keys_only ? key_feed_of(keyspace.id) : keyspace.id;
-  const FeedHead* const head = feeds_.find(feed);
+  const FeedHead* const head = state_.feeds.find(feed);
   if (head == nullptr) {
     outcome.status = Status(ErrorCode::kUnavailable, "this group has not begun the feed of the keyspace yet");
     return;
   }
   std::string changes;
   const Result<std::optional<Version>> through =
-      ChangeFeeds::read(engine_, feed, std::max(request.after, head->begin),
+      ChangeFeeds::read(state_.engine, feed, std::max(request.after, head->begin),
                         std::min(request.bytes_max, portion(kFeedPageBytesMax, 1_KiB)), changes);
   if (!through.ok()) {
     outcome.status = through.status();
     return;
   }
   // A transaction that holds a lock may still add changes after its lock version.
-  const Version complete = std::min(through->value_or(last_version_), std::max(resolved_version(), head->begin));
-  if (!locks_.empty()) outcome.status = ChangeFeeds::keep_between(request.after, complete, changes);
+  const Version complete =
+      std::min(through->value_or(state_.last_version), std::max(state_.resolved_version(), head->begin));
+  if (!state_.locks.empty()) outcome.status = ChangeFeeds::keep_between(request.after, complete, changes);
   if (!outcome.status.ok()) return;
   // So a read that finds only other keys is answered, too: the reader need not look at them again.
   outcome.count = changes.size();
@@ -475,7 +430,7 @@ void StateMachine::read_feed(const api::FeedRequest& request, api::KeyspaceRef k
                      .changes = changes};
   if (request.ranges) {
     const api::KeyRange all = api::keyspace_range(keyspace);
-    for (auto& [start, end] : served_parts(all.start, all.end)) {
+    for (auto& [start, end] : state_.served_parts(all.start, all.end)) {
       const bool continues = !page.served.empty() && page.served.back().end == start;
       if (!continues) page.served.push_back({.start = std::move(start), .end = {}});
       page.served.back().end = std::move(end);
@@ -483,6 +438,17 @@ void StateMachine::read_feed(const api::FeedRequest& request, api::KeyspaceRef k
   }
   outcome.copies.push_back(write_fields(page));
   outcome.items.push_back({.found = true, .key = {}, .value = outcome.copies.back(), .version = page.through});
+}
+
+Result<types::Supply> Reader::supply(std::string_view encoded_key, const types::Wanted& wanted) {
+  if (state_.epoch.is_restoring()) return api::loading();
+  if (!state_.serves(encoded_key)) return Status(ErrorCode::kWrongShard, "the group does not serve the key");
+  FLUX_TRY(const std::optional<Record> record, state_.draft.find(encoded_key));
+  types::Context context{.store = state_.draft, .now = state_.clock()};
+  const bool is_live = record && !record->expired_at(state_.clock());
+  types::Supply found = types::supply_of(context, encoded_key, is_live ? &*record : nullptr, wanted);
+  FLUX_RETURN_IF_ERROR(context.failure);
+  return found;
 }
 
 }  // namespace flux::kv
