@@ -115,7 +115,6 @@ METHODS_MAX, FIELDS_MAX = 80, 40
 # The methods and fields of the classes that are too large. These numbers may only fall. raft::Core is one algorithm.
 LARGE_CLASSES = {
     ("src/raft/core.h", "Core"): (155, 60),
-    ("src/server/resp/session.h", "Session"): (148, 69),
 }
 
 

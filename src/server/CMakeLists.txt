@@ -13,7 +13,7 @@ flux_library(server
     resp/commands_bits.cc resp/commands_hash.cc resp/commands_lcs.cc resp/commands_object.cc resp/formatters.cc
     resp/commands_script.cc resp/commands_transaction.cc resp/commands_wait.cc resp/positions.cc resp/program.cc resp/script_cache.cc resp/script_engine.cc resp/transaction.cc resp/write_weight.cc
     resp/commands_client.cc resp/commands_process.cc resp/controls.cc resp/monitor.cc resp/subcommands.cc
-    resp/relay_host.cc resp/relayed_channels.cc resp/session_runs.cc resp/read_run.cc
+    resp/relay_host.cc resp/relayed_channels.cc resp/session_admission.cc resp/reply_queue.cc resp/read_pipeline.cc resp/read_run.cc
     blocking_call.cc http/command_route.cc resp/commands_types.cc resp/session_blocking.cc resp/databases.cc
     resp/commands_function.cc resp/function_cache.cc resp/function_changes.cc resp/function_dump.cc resp/function_set.cc
     resp/commands_sentinel.cc resp/sentinel.cc

@@ -73,9 +73,9 @@ void acl_deluser(Session& session, Arguments arguments) {
   const uint64_t slot = session.open_slot();
   session.pause_requests();
   session.context().access->remove_users(
-      session.context().loop, session.context().admin, session.client(), std::move(names),
+      session.context().loop, session.context().admin, client_of(session), std::move(names),
       [self = SessionPtr(&session), slot](const Result<size_t>& removed) {
-        self->after_catalog_write(removed.status(), [self, slot, removed](const Status& status) {
+        after_catalog_write(*self, removed.status(), [self, slot, removed](const Status& status) {
           self->resume_requests();
           self->complete(slot, [&](Reply& reply) {
             status.ok() ? reply.integer(static_cast<int64_t>(*removed)) : reply.error(status);
@@ -202,9 +202,9 @@ void acl_setuser(Session& session, Arguments arguments) {
   const uint64_t slot = session.open_slot();
   session.pause_requests();
   session.context().access->change_user(
-      session.context().loop, session.context().admin, session.client(), std::string(arguments[2]),
+      session.context().loop, session.context().admin, client_of(session), std::string(arguments[2]),
       {arguments.begin() + 3, arguments.end()}, [self = SessionPtr(&session), slot](const Status& changed) {
-        self->after_catalog_write(changed, [self, slot](const Status& status) {
+        after_catalog_write(*self, changed, [self, slot](const Status& status) {
           self->resume_requests();
           self->complete(slot, [&](Reply& reply) { status.ok() ? reply.ok() : reply.error(status); });
         });
@@ -271,9 +271,9 @@ void cmd_auth(Session& session, Arguments arguments) {
         "ERR AUTH <password> called without any password configured for the default user. Are you sure your "
         "configuration is correct?");
   }
-  session.log_in(
-      {.user = std::string(has_name ? arguments[1] : api::kDefaultUser), .secret = std::string(arguments.back())},
-      [](Reply& reply) { reply.ok(); });
+  log_in(session,
+         {.user = std::string(has_name ? arguments[1] : api::kDefaultUser), .secret = std::string(arguments.back())},
+         [](Reply& reply) { reply.ok(); });
 }
 
 }  // namespace flux::server::resp

@@ -132,7 +132,8 @@ void client_unpause(Session& session, Arguments) {
 void client_reply(Session& session, Arguments options) {
   const std::string mode = lower(shown(options[0]));
   if (mode != "on" && mode != "off" && mode != "skip") return session.reply_error(kSyntaxError);
-  mode == "on" ? session.unmute() : session.mute(mode == "off" ? UINT64_MAX : 2);
+  uint64_t& muted = session.settings().muted_requests;
+  muted = mode == "on" ? 0 : std::max<uint64_t>(muted, mode == "off" ? UINT64_MAX : 2);
   session.reply_ok();
 }
 
@@ -180,7 +181,7 @@ void client_consistency(Session& session, Arguments options) {
 void client_durability(Session& session, Arguments options) {
   const std::optional<ReplicationMode> durability = parse_replication_mode(lower(shown(options[0])));
   if (!durability) return session.reply_error("ERR the durability is none of async, semi and full");
-  session.set_durability(*durability);
+  session.settings().durability = *durability;
   session.reply_ok();
 }
 
@@ -192,7 +193,7 @@ void client_cross_group(Session& session, Arguments options) {
   // The requests under way were sent by the old level.
   session.pause_requests();
   session.in_turn([&session, chosen = static_cast<api::CrossGroup>(level - kLevels)](uint64_t slot) {
-    session.set_cross_group(chosen);
+    session.settings().set_cross_group(chosen, session.context());
     session.resume_requests();
     session.complete(slot, [](Reply& reply) { reply.ok(); });
   });
@@ -209,8 +210,8 @@ void reply_in_turn(Session& session, void (*write)(Session&, Reply&)) {
 
 void client_position(Session& session, Arguments) {
   reply_in_turn(session, [](Session& self, Reply& reply) {
-    Positions both = self.seen();
-    both.note(self.written().all());
+    Positions both = self.history().seen;
+    both.note(self.history().written.all());
     both.is_complete() ? reply.bulk(to_long_text(both.all()))
                        : reply.error("ERR this connection has used too many groups");
   });
@@ -218,7 +219,7 @@ void client_position(Session& session, Arguments) {
 
 void client_served(Session& session, Arguments) {
   reply_in_turn(session, [](Session& self, Reply& reply) {
-    const Session::LastRead& last = self.last_read();
+    const ClientHistory::LastRead& last = self.history().last_read;
     last.served == api::Consistency::kDefault ? reply.null() : reply.bulk(served_text(last.served, last.age));
   });
 }
@@ -239,13 +240,13 @@ void client_unblock(Session& session, Arguments words) {
   session.context().door.visit_sessions(
       session.context().loop,
       [found, id = static_cast<uint64_t>(*id), with_error](Session& each) {
-        if (each.info().id != id || !each.is_blocked()) return;
+        if (each.info().id != id || !each.blocking().is_blocked()) return;
         *found = true;
         Status why =
             with_error ? Status(ErrorCode::kCancelled, "UNBLOCKED client unblocked via CLIENT UNBLOCK") : Status();
         // Not from here: the session may end.
         each.context().loop.post([self = SessionPtr(&each), why = std::move(why)] {
-          if (self->is_blocked()) self->unblock(why);
+          if (self->blocking().is_blocked()) self->blocking().unblock(why);
         });
       },
       [found, self = SessionPtr(&session), slot = session.open_slot()] {

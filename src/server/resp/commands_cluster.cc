@@ -286,17 +286,17 @@ void cmd_flux_forward(Session& session, Arguments arguments) {
   const bool on = equals_ignoring_case(arguments[1], "yes");
   const bool off = equals_ignoring_case(arguments[1], "no");
   if (!on && !off) return session.reply_error("ERR the argument must be yes or no");
-  session.set_forwards(on);
+  session.settings().forwards = on;
   session.reply([](Reply& reply) { reply.ok(); });
 }
 
 void cmd_readonly(Session& session, Arguments) {
-  session.set_reads(Served::kAnywhere);
+  session.settings().reads_served = Served::kAnywhere;
   session.reply([](Reply& reply) { reply.ok(); });
 }
 
 void cmd_readwrite(Session& session, Arguments) {
-  session.set_reads(Served::kByLeader);
+  session.settings().reads_served = Served::kByLeader;
   session.reply([](Reply& reply) { reply.ok(); });
 }
 

@@ -19,7 +19,8 @@ void create_and_select(Session& session, const std::string& name) {
   session.pause_requests();
   create_database(session, name, [self = SessionPtr(&session), slot = session.open_slot(), name](const Status& status) {
     const std::optional<api::KeyspaceRef> found = self->context().admin.keyspace(name);
-    found ? self->set_keyspace(name, *found) : self->unset_keyspace(name);
+    if (found) self->set_keyspace(name, *found);
+    if (!found) self->settings().unselected = name;
     self->resume_requests();
     self->complete(slot, [&](Reply& reply) {
       if (found) return reply.ok();
@@ -83,15 +84,15 @@ void cmd_reset(Session& session, Arguments) {
   session.end_transaction();
   session.unsubscribe_all();
   session.end_tracking();
-  session.unmute();
+  session.settings().muted_requests = 0;
   session.info().name.clear();
-  session.set_protocol(2);
-  session.set_reads(Served::kByLeader);
-  session.forget_positions();
+  session.settings().protocol = 2;
+  session.settings().reads_served = Served::kByLeader;
+  session.history() = {.seen_since = session.replies().next()};
   session.set_read_level({});
-  session.set_durability(ReplicationMode::kAsync);
-  session.set_cross_group(api::CrossGroup::kDefault);
-  session.set_forwards(false);
+  session.settings().durability = ReplicationMode::kAsync;
+  session.settings().set_cross_group(api::CrossGroup::kDefault, session.context());
+  session.settings().forwards = false;
   session.set_keyspace(api::kDefaultKeyspaceName, {});
   session.principal().reset();
   session.reply([](Reply& reply) { reply.simple("RESET"); });
@@ -131,7 +132,7 @@ void cmd_select(Session& session, Arguments arguments) {
 
 // HELLO [version [AUTH user password] [SETNAME name]]
 void cmd_hello(Session& session, Arguments arguments) {
-  int protocol = session.protocol();
+  int protocol = session.settings().protocol;
   std::string_view name;
   bool named = false;
   std::optional<access::Credentials> credentials;
@@ -161,7 +162,7 @@ void cmd_hello(Session& session, Arguments arguments) {
         "option can be used to authenticate the client and select the RESP protocol version at the same time");
   }
   const auto greet = [&session, protocol, named, name = std::string(name)](Reply& reply) {
-    session.set_protocol(protocol);
+    session.settings().protocol = protocol;
     if (named) session.info().name = name.substr(0, kClientNameBytesMax);
     reply.set_protocol(protocol);
     reply.map(7);
@@ -180,7 +181,7 @@ void cmd_hello(Session& session, Arguments arguments) {
     reply.bulk("modules");
     reply.array(0);
   };
-  credentials ? session.log_in(*std::move(credentials), greet) : session.reply(greet);
+  credentials ? log_in(session, *std::move(credentials), greet) : session.reply(greet);
 }
 
 }  // namespace flux::server::resp

@@ -14,7 +14,7 @@ namespace {
 // How long the loop runs the libraries that a MULTI loads, to find the function of an FCALL behind them.
 constexpr Micros kQueuedLoadTimeMax = Millis(50);
 
-CatalogPtr catalog_of(Session& session) { return {session.principal().caller(), session.loaded_scripts()}; }
+CatalogPtr catalog_of(Session& session) { return {session.principal().caller(), scripts_of(session)}; }
 
 // --- Changes ---------------------------------------------------------------------------------------------------------
 
@@ -71,19 +71,18 @@ void pass_change_to_node(Session& session, const api::LibraryChange& change, api
   const std::string bytes = write_fields(change);
   const api::Command put = api::Put{.key = api::kLibrariesKey, .value = bytes};
   const bool flushes = change.kind == api::LibraryChange::Kind::kFlush;
-  session.loaded_scripts()->write(
-      {.commands = {&put, 1}}, [flushes, done = std::move(done)](api::WriteReply reply) mutable {
-        // Nodes of cluster version 1 have no libraries, and test suites begin by deleting them all.
-        if (flushes && reply.status.code() == ErrorCode::kUnsupported) return done(std::string());
-        reply.status.ok() ? done(std::move(reply.results.front().value)) : done(reply.status);
-      });
+  scripts_of(session)->write({.commands = {&put, 1}}, [flushes, done = std::move(done)](api::WriteReply reply) mutable {
+    // Nodes of cluster version 1 have no libraries, and test suites begin by deleting them all.
+    if (flushes && reply.status.code() == ErrorCode::kUnsupported) return done(std::string());
+    reply.status.ok() ? done(std::move(reply.results.front().value)) : done(reply.status);
+  });
 }
 
 template <Result<api::LibraryChange> (*parse)(Arguments)>
 void function_change(Session& session, Arguments words) {
   Result<api::LibraryChange> change = parse(words);
   if (!change.ok()) return session.reply_error("ERR " + change.status().message());
-  session.change_library(*std::move(change));
+  session.libraries().add(session, *std::move(change));
 }
 
 // --- Questions -------------------------------------------------------------------------------------------------------
@@ -212,26 +211,26 @@ Result<FunctionSetPtr> with_queued_changes(Session& session, const FunctionSetPt
 
 }  // namespace
 
-bool Session::changes_libraries(const Command& command, Arguments arguments) {
+bool changes_libraries(const Command& command, Arguments arguments) {
   return command.handler == cmd_function && command.takes(arguments) && parse_queued_change(arguments).ok();
 }
 
 // EXEC begins all its commands of the connection at once, so each subcommand waits for the replies before its own.
-void Session::change_library(api::LibraryChange change) {
-  library_changes_.push_back(std::move(change));
-  if (closed_) return finish_library_changes();
-  pause_requests();
-  in_turn([this](uint64_t slot) { make_library_change(slot); });
+void LibraryChanges::add(Session& session, api::LibraryChange change) {
+  waiting_.push_back(std::move(change));
+  if (session.closed()) return finish(session);
+  session.pause_requests();
+  session.in_turn([this, &session](uint64_t slot) { make_next(session, slot); });
 }
 
-void Session::make_library_change(uint64_t slot) {
-  api::LibraryChange change = std::move(library_changes_.front());
-  library_changes_.pop_front();
-  is_changing_library_ = true;
-  api::CallDone done = [self = SessionPtr(this), slot](const Result<std::string>& loaded) {
-    self->is_changing_library_ = false;
-    if (self->closed_) return self->finish_library_changes();
-    self->after_catalog_write(loaded.status(), [self, slot, loaded](const Status& status) {
+void LibraryChanges::make_next(Session& session, uint64_t slot) {
+  api::LibraryChange change = std::move(waiting_.front());
+  waiting_.pop_front();
+  is_changing_ = true;
+  api::CallDone done = [this, self = SessionPtr(&session), slot](const Result<std::string>& loaded) {
+    is_changing_ = false;
+    if (self->closed()) return finish(*self);
+    after_catalog_write(*self, loaded.status(), [self, slot, loaded](const Status& status) {
       self->resume_requests();
       self->complete(slot, [&](Reply& reply) {
         if (!status.ok()) return reply.error(status);
@@ -239,43 +238,44 @@ void Session::make_library_change(uint64_t slot) {
       });
     });
   };
-  if (context_.proxy != nullptr) return pass_change_to_node(*this, change, std::move(done));
-  change_libraries(context_, std::move(change), std::move(done));
+  if (session.context().proxy != nullptr) return pass_change_to_node(session, change, std::move(done));
+  change_libraries(session.context(), std::move(change), std::move(done));
 }
 
 // The next change begins in a later turn, because it may fail inside its call, and a transaction may have thousands.
-void Session::finish_library_changes() {
-  if (library_changes_.empty() || std::exchange(is_changing_library_, true)) return;
-  context_.loop.post([self = SessionPtr(this)] { self->make_library_change(0); });
+void LibraryChanges::finish(Session& session) {
+  if (waiting_.empty() || std::exchange(is_changing_, true)) return;
+  session.context().loop.post([this, self = SessionPtr(&session)] { make_next(*self, 0); });
 }
 
-bool Session::must_prepare_function(Arguments arguments) {
-  if (std::exchange(has_prepared_, false) || is_stranger_ || !command_->takes(arguments)) return false;
-  const CatalogPtr catalog = catalog_of(*this);
-  const FunctionSetPtr leased = context_.functions.leased(context_.loop, catalog);
+bool Preparation::must_prepare_function(Session& session, Arguments arguments) {
+  if (std::exchange(has_prepared_, false) || session.account() == nullptr || !session.command().takes(arguments))
+    return false;
+  const CatalogPtr catalog = catalog_of(session);
+  const FunctionSetPtr leased = session.context().functions.leased(session.context().loop, catalog);
   const ScriptPtr library = leased != nullptr ? leased->library_of(arguments[1]) : nullptr;
   if (library == nullptr) {
-    pause_requests();
-    context_.functions.read(
-        context_.loop, catalog,
-        [self = SessionPtr(this), name = std::string(arguments[1])](const Result<FunctionCache::Copy>& copy) {
-          self->found_functions_ = copy.ok() ? Result<FunctionSetPtr>(copy->functions) : copy.status();
+    session.pause_requests();
+    session.context().functions.read(
+        session.context().loop, catalog,
+        [this, self = SessionPtr(&session), name = std::string(arguments[1])](const Result<FunctionCache::Copy>& copy) {
+          found_functions_ = copy.ok() ? Result<FunctionSetPtr>(copy->functions) : copy.status();
           const ScriptPtr found = copy.ok() ? copy->functions->library_of(name) : nullptr;
-          self->create_databases(found != nullptr ? self->lacking_databases(found->selections)
-                                                  : std::vector<std::string>());
+          create_databases(*self,
+                           found != nullptr ? lacking_databases(*self, found->selections) : std::vector<std::string>());
         });
     return true;
   }
   found_functions_ = leased;
-  std::vector<std::string> lacking = lacking_databases(library->selections);
+  std::vector<std::string> lacking = lacking_databases(session, library->selections);
   if (lacking.empty()) return false;
-  pause_requests();
-  create_databases(std::move(lacking));
+  session.pause_requests();
+  create_databases(session, std::move(lacking));
   return true;
 }
 
 Result<ScriptPtr> resolve_function(Session& session, Arguments arguments) {
-  FLUX_TRY(FunctionSetPtr functions, session.take_found_functions());
+  FLUX_TRY(FunctionSetPtr functions, session.preparation().take_found_functions());
   if (functions == nullptr) return Status(ErrorCode::kUnavailable, "the functions are not known yet");
   if (session.is_queuing()) {
     FLUX_TRY(functions, with_queued_changes(session, functions));

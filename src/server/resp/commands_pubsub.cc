@@ -44,7 +44,7 @@ void confirm(Reply& reply, std::string_view word, const std::string_view* name, 
 void subscribe(Session& session, Arguments names, SubscriptionKind kind) {
   Subscriptions& own = session.subscriptions();
   std::string confirmations;
-  Reply confirmed(confirmations, session.protocol());
+  Reply confirmed(confirmations, session.settings().protocol);
   std::vector<std::string> added;
   bool has_events = false;
   for (const std::string_view name : names) {
@@ -59,7 +59,7 @@ void subscribe(Session& session, Arguments names, SubscriptionKind kind) {
   }
   const uint64_t slot = session.open_slot();
   own.follow(slot);
-  const bool is_relayed = session.relay() != nullptr;
+  const bool is_relayed = relay_of(session) != nullptr;
   if (!has_events && !is_relayed) return session.complete(slot, [&](Reply& reply) { reply.encoded(confirmations); });
   // The client may change a key or publish next, and expects the message.
   session.pause_requests();
@@ -100,7 +100,7 @@ void relay_message(Session& session, Arguments arguments, bool is_sharded) {
   // A subscriber must get its own message before its next request ends the subscription.
   const bool pauses = arguments[2].size() > kPipelinedPayloadBytesMax || session.is_subscriber();
   if (pauses) session.pause_requests();
-  session.relay()->send(
+  relay_of(session)->send(
       to_relay(arguments[1], arguments[2], is_sharded),
       [self = SessionPtr(&session), slot = session.open_slot(), count, pauses](const Result<std::string_view>& answer) {
         if (pauses) self->resume_requests();
@@ -113,7 +113,7 @@ void publish(Session& session, Arguments arguments, bool is_sharded) {
   if (arguments[1].size() > kChannelBytesMax) {
     return session.reply_error(fmt::format("ERR a channel has more than {} bytes", kChannelBytesMax));
   }
-  if (session.relay() != nullptr) return relay_message(session, arguments, is_sharded);
+  if (relay_of(session) != nullptr) return relay_message(session, arguments, is_sharded);
   const size_t count = publish_everywhere(
       context, {.is_sharded = is_sharded, .channel = std::string(arguments[1]), .payload = std::string(arguments[2])});
   session.reply([&](Reply& reply) { reply.integer(static_cast<int64_t>(count)); });
@@ -149,8 +149,8 @@ size_t publish_everywhere(SessionContext& context, Message message) {
 }
 
 void publish_for(Session& session, Message message) {
-  if (session.relay() == nullptr) return void(publish_everywhere(session.context(), std::move(message)));
-  session.relay()->send(to_relay(message.channel, message.payload, message.is_sharded), [](const auto&) {});
+  if (relay_of(session) == nullptr) return void(publish_everywhere(session.context(), std::move(message)));
+  relay_of(session)->send(to_relay(message.channel, message.payload, message.is_sharded), [](const auto&) {});
 }
 
 void cmd_subscribe(Session& session, Arguments arguments) {

@@ -84,7 +84,7 @@ struct KeysWalk {
       if (!page.status.ok()) {
         return at.session->complete(at.slot, [&](Reply& reply) { reply.error(page.status); });
       }
-      Reply keys(at.found, at.session->protocol());
+      Reply keys(at.found, at.session->settings().protocol);
       for (const api::Item& item : page.items) {
         if (at.listing && !(glob_match(at.pattern, item.key) && is_visible(*at.account, kKeys, item.key))) continue;
         if (at.listing) keys.bulk(item.key);

@@ -29,21 +29,19 @@ ScriptCache::Done answer_when_done(Session& session, std::function<void(Reply&)>
 ScriptCache::Done answer_when_durable(Session& session, std::function<void(Reply&)> write) {
   return
       [self = SessionPtr(&session), done = answer_when_done(session, std::move(write))](const Status& status) mutable {
-        self->after_catalog_write(status, [done = std::move(done)](const Status& outcome) mutable { done(outcome); });
+        after_catalog_write(*self, status, [done = std::move(done)](const Status& outcome) mutable { done(outcome); });
       };
 }
 
 // Lets a node change the scripts of the cluster. With nodes of release 1053ce1, a gateway keeps its scripts to itself.
 void pass_to_node(Session& session, const api::Command& command, ScriptCache::Done done) {
-  session.loaded_scripts()->write({.commands = {&command, 1}},
-                                  [done = std::move(done)](const api::WriteReply& reply) mutable {
-                                    done(reply.status.code() == ErrorCode::kUnsupported ? Status() : reply.status);
-                                  });
+  scripts_of(session)->write({.commands = {&command, 1}},
+                             [done = std::move(done)](const api::WriteReply& reply) mutable {
+                               done(reply.status.code() == ErrorCode::kUnsupported ? Status() : reply.status);
+                             });
 }
 
-bool is_at_gateway(Session& session) {
-  return session.context().catalog == nullptr && session.loaded_scripts() != nullptr;
-}
+bool is_at_gateway(Session& session) { return session.context().catalog == nullptr && scripts_of(session) != nullptr; }
 
 void script_load(Session& session, Arguments texts) {
   const std::string_view text = texts.front();
@@ -72,7 +70,7 @@ void script_exists(Session& session, Arguments names) {
     reply.array(known->size());
     for (const bool each : *known) reply.integer(each ? 1 : 0);
   });
-  api::KvService* const catalog = session.loaded_scripts();
+  api::KvService* const catalog = scripts_of(session);
   if (catalog == nullptr || std::find(known->begin(), known->end(), false) == known->end()) return done({});
   const std::vector<std::string_view> keys(shas.begin(), shas.end());
   catalog->read(
@@ -185,7 +183,7 @@ ScriptPlan::ScriptPlan(Session& session, const Command& command, Arguments argum
   append_fields(bytes, ScriptCall{.keyspace = keyspace,
                                   .keys = {keys->begin(), keys->end()},
                                   .arguments = {others.begin(), others.end()},
-                                  .is_resp3 = session.protocol() == 3,
+                                  .is_resp3 = session.settings().protocol == 3,
                                   .is_read_only = command.name.ends_with("_ro"),
                                   .may_publish = true,
                                   .is_function = is_function,
@@ -214,7 +212,7 @@ std::string_view finish_script(Session& session, const api::CommandResult& resul
 
 // EVAL script numkeys [key ...] [arg ...]
 void cmd_eval(Session& session, Arguments arguments) {
-  ScriptPtr script = session.take_found_script();
+  ScriptPtr script = session.preparation().take_found_script();
   if (script == nullptr) script = resolve_script(session, session.command(), arguments);
   run_script(session, arguments, script.get());
 }
@@ -235,28 +233,30 @@ void run_script(Session& session, Arguments arguments, const ScriptText* script)
       });
 }
 
-bool Session::must_prepare_script(Arguments arguments) {
+bool Preparation::must_prepare_script(Session& session, Arguments arguments) {
   found_script_.reset();
-  if (command_->handler == cmd_fcall) return must_prepare_function(arguments);
-  if (std::exchange(has_prepared_, false) || is_stranger_ || !command_->takes(arguments)) return false;
+  if (session.command().handler == cmd_fcall) return must_prepare_function(session, arguments);
+  if (std::exchange(has_prepared_, false) || session.account() == nullptr || !session.command().takes(arguments))
+    return false;
   std::vector<std::string> lacking;
-  if (command_->handler != cmd_evalsha) {
-    if (arguments[1].size() <= kScriptBytesMax) lacking = lacking_databases(lua::find_selections(arguments[1]));
-  } else if (found_script_ = resolve_script(*this, *command_, arguments); found_script_ != nullptr) {
-    lacking = lacking_databases(found_script_->selections);
-  } else if (loaded_scripts() != nullptr && arguments[1].size() == kShaDigits) {
-    pause_requests();
+  if (session.command().handler != cmd_evalsha) {
+    if (arguments[1].size() <= kScriptBytesMax)
+      lacking = lacking_databases(session, lua::find_selections(arguments[1]));
+  } else if (found_script_ = resolve_script(session, session.command(), arguments); found_script_ != nullptr) {
+    lacking = lacking_databases(session, found_script_->selections);
+  } else if (scripts_of(session) != nullptr && arguments[1].size() == kShaDigits) {
+    session.pause_requests();
     const std::string sha = lower(arguments[1]);
-    context_.scripts->fetch(loaded_scripts(), sha, [self = SessionPtr(this), sha](const Status&) {
-      const ScriptPtr script = self->context_.scripts->find(sha);
-      self->create_databases(script != nullptr ? self->lacking_databases(script->selections)
-                                               : std::vector<std::string>());
+    session.context().scripts->fetch(scripts_of(session), sha, [this, self = SessionPtr(&session), sha](const Status&) {
+      const ScriptPtr script = self->context().scripts->find(sha);
+      create_databases(*self,
+                       script != nullptr ? lacking_databases(*self, script->selections) : std::vector<std::string>());
     });
     return true;
   }
   if (lacking.empty()) return false;
-  pause_requests();
-  create_databases(std::move(lacking));
+  session.pause_requests();
+  create_databases(session, std::move(lacking));
   return true;
 }
 

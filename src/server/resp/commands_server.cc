@@ -353,12 +353,12 @@ void write_settings(Reply& reply, const SettingValues& settings) {
 void relay_config(Session& session, std::vector<std::string_view> words,
                   absl::AnyInvocable<void(Reply&, const Result<std::string_view>&)> write) {
   session.pause_requests();
-  session.relay()->send({.subscriber = 0, .words = std::move(words)},
-                        [self = SessionPtr(&session), slot = session.open_slot(),
-                         write = std::move(write)](const Result<std::string_view>& answer) mutable {
-                          self->resume_requests();
-                          self->complete(slot, [&](Reply& reply) { write(reply, answer); });
-                        });
+  relay_of(session)->send({.subscriber = 0, .words = std::move(words)},
+                          [self = SessionPtr(&session), slot = session.open_slot(),
+                           write = std::move(write)](const Result<std::string_view>& answer) mutable {
+                            self->resume_requests();
+                            self->complete(slot, [&](Reply& reply) { write(reply, answer); });
+                          });
 }
 
 // Adds the setting of events if a gateway must ask a node for it, and answers. REQUIRES: requests are paused.
@@ -368,17 +368,17 @@ void finish_config_get(const SessionPtr& session, uint64_t slot, SettingValues f
     session->resume_requests();
     return session->complete(slot, [&](Reply& reply) { write_settings(reply, found); });
   }
-  session->relay()->send({.subscriber = 0, .words = {"config", "get", kEventsSetting}},
-                         [session, slot, found = std::move(found),
-                          name = std::move(*events_name)](const Result<std::string_view>& letters) mutable {
-                           if (letters.ok()) found.emplace_back(name, *letters);
-                           finish_config_get(session, slot, std::move(found), std::nullopt);
-                         });
+  relay_of(*session)->send({.subscriber = 0, .words = {"config", "get", kEventsSetting}},
+                           [session, slot, found = std::move(found),
+                            name = std::move(*events_name)](const Result<std::string_view>& letters) mutable {
+                             if (letters.ok()) found.emplace_back(name, *letters);
+                             finish_config_get(session, slot, std::move(found), std::nullopt);
+                           });
 }
 
 void config_get(Session& session, Arguments patterns) {
   SettingValues found;
-  const bool is_gateway = session.relay() != nullptr;
+  const bool is_gateway = relay_of(session) != nullptr;
   bool has_policy = is_gateway;
   for (const Setting& setting : session.context().settings) {
     has_policy = has_policy || setting.name == kEvictionSetting;
@@ -414,7 +414,7 @@ void set_events_at_nodes(Session& session, std::string_view letters) {
 
 void config_set(Session& session, Arguments pairs) {
   if (pairs.size() % 2 != 0) return session.reply_error(kSyntaxError);
-  if (session.relay() != nullptr && pairs.size() == 2 && equals_ignoring_case(pairs[0], kEventsSetting)) {
+  if (relay_of(session) != nullptr && pairs.size() == 2 && equals_ignoring_case(pairs[0], kEventsSetting)) {
     return set_events_at_nodes(session, pairs[1]);
   }
   // All names and values are checked before anything changes.

@@ -140,7 +140,7 @@ void client_tracking(Session& session, Arguments arguments) {
   Result<TrackingOptions> options = tracking_options_of(*words, session.tracking());
   if (!options.ok()) return session.reply_error("ERR " + options.status().message());
   Status usable = check_version_reached(kVersion2, session.context().admin.cluster_version());
-  if (session.feeds() == nullptr) usable = {ErrorCode::kUnsupported, "this node has no change feeds"};
+  if (feeds_of(session) == nullptr) usable = {ErrorCode::kUnsupported, "this node has no change feeds"};
   if (!usable.ok()) return session.reply([&](Reply& reply) { reply.error(usable); });
   turn_tracking_on(session, std::move(options).value(), words->redirect);
 }

@@ -66,7 +66,7 @@ class Execution final : private ProgramCall {
       : session_(&of),
         listings_(listings),
         transaction_(std::move(transaction)),
-        protocol_(of.protocol()),
+        protocol_(of.settings().protocol),
         selected_(of.keyspace()),
         selected_name_(of.keyspace_name()) {}
 
@@ -248,7 +248,7 @@ class Execution final : private ProgramCall {
     // A script cannot return as many keys as KEYS can. Nothing has happened so far.
     if (done.status.code() == ErrorCode::kTooLarge && listings_ == Listings::kInProgram) {
       run(std::make_unique<Execution>(*session_, std::move(transaction_), Listings::kAfterCommit));
-      session_->join_replies(slot);
+      session_->replies().join_from(slot);
       session_->resume_requests();
       return session_->complete(slot, [](Reply&) {});
     }
@@ -265,7 +265,7 @@ class Execution final : private ProgramCall {
     } else {
       reply.array(steps_.size());
       write_elements(results.subspan(guards_), first);
-      if (pauses_) session_->join_replies(slot);
+      if (pauses_) session_->replies().join_from(slot);
     }
     if (pauses_) session_->resume_requests();
     session_->complete(slot, [&](Reply& out) { out.encoded(first); });

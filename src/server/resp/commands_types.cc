@@ -75,7 +75,7 @@ void call_row(Call& call, const types::Row& row, Arguments arguments) {
       return call.answer([&](Reply& reply) { reply.error(reached); });
     }
   }
-  if (parsed.blocking && session != nullptr) return session->block(row, arguments);
+  if (parsed.blocking && session != nullptr) return session->blocking().begin(*session, row, arguments);
   if (parsed.writes() || session == nullptr) {
     return write_one(call, parsed.operation(), [](Reply& reply, const api::WriteReply& answer, int64_t) {
       if (!reply_if_failed(reply, answer)) write_answer(reply, answer.results.front().value);

@@ -57,7 +57,7 @@ void answer_wait(const SessionPtr& session, uint64_t slot, const Wait& wait, con
     });
   }
   const bool is_lost = found.status.code() == ErrorCode::kLost;
-  if (is_lost) session->written().forget_lost();  // the client is told once
+  if (is_lost) session->history().written.forget_lost();  // the client is told once
   session->watch_for_hangup(false);
   session->resume_requests();
   session->complete(slot, [&](Reply& reply) {
@@ -71,11 +71,11 @@ void answer_wait(const SessionPtr& session, uint64_t slot, const Wait& wait, con
 
 void await(const SessionPtr& session, uint64_t slot, const Wait& wait) {
   SessionContext& context = session->context();
-  const std::span<const api::Position> written = session->written().all();
+  const std::span<const api::Position> written = session->history().written.all();
   api::CopiesWanted wanted{.positions = {written.begin(), written.end()},
                            .copies = wait.copies,
                            .deadline = wait.time ? context.loop.now() + *wait.time : MonoTime::infinite()};
-  if (session->has_written_catalog()) wanted.positions.push_back(kWholeCatalog);
+  if (session->history().has_written_catalog) wanted.positions.push_back(kWholeCatalog);
   if (wanted.positions.empty()) {
     const std::vector<GroupId> groups = context.admin.groups_of(session->keyspace());
     if (groups.empty()) return answer_wait(session, slot, wait, {.status = {ErrorCode::kUnsupported, "no group"}});
@@ -89,21 +89,23 @@ void await(const SessionPtr& session, uint64_t slot, const Wait& wait) {
     return time < until ? time : MonoTime::infinite();
   };
   api::await_copies(session->kv(), wanted, now, [session, slot, wait](const api::CopiesFound& found) {
-    if (found.has_count || session->written().all().empty()) return answer_wait(session, slot, wait, found);
-    session->written() = {};
+    if (found.has_count || session->history().written.all().empty()) return answer_wait(session, slot, wait, found);
+    session->history().written = {};
     await(session, slot, wait);
   });
 }
 
 }  // namespace
 
-void Session::after_catalog_write(const Status& status, absl::AnyInvocable<void(const Status&)> done) {
-  has_written_catalog_ = has_written_catalog_ || status.ok();
-  if (!status.ok() || durability_ == ReplicationMode::kAsync || closed_) return done(status);
+void after_catalog_write(Session& session, const Status& status, absl::AnyInvocable<void(const Status&)> done) {
+  session.history().has_written_catalog = session.history().has_written_catalog || status.ok();
+  if (!status.ok() || session.settings().durability == ReplicationMode::kAsync || session.closed()) return done(status);
   api::await_copies(
-      kv(),
-      {.positions = {kWholeCatalog}, .durability = durability_, .deadline = context_.loop.now() + kCatalogCopiesWait},
-      [self = SessionPtr(this)] { return self->closed_ ? MonoTime::infinite() : self->context_.loop.now(); },
+      session.kv(),
+      {.positions = {kWholeCatalog},
+       .durability = session.settings().durability,
+       .deadline = session.context().loop.now() + kCatalogCopiesWait},
+      [self = SessionPtr(&session)] { return self->closed() ? MonoTime::infinite() : self->context().loop.now(); },
       [done = std::move(done)](const api::CopiesFound& found) mutable {
         done(found.are_enough ? Status()
                               : Status(ErrorCode::kOutcomeUnknown,

@@ -23,7 +23,7 @@ struct DatabaseCreation {
 
   static void attempt(const std::shared_ptr<DatabaseCreation>& creation) {
     if (creation->is_known()) return creation->done({});
-    if (RelayLink* const relay = creation->session.relay()) {
+    if (RelayLink* const relay = relay_of(creation->session)) {
       return relay->send({.subscriber = 0, .words = {"select", creation->name}},
                          [creation](const Result<std::string_view>& answer) { go_on(creation, answer.status()); });
     }
@@ -42,6 +42,12 @@ struct DatabaseCreation {
     creation->done(created.ok() ? Status(ErrorCode::kTimeout, "this node does not know it yet") : created);
   }
 };
+
+bool lacks_database(Session& session, std::string_view database) {
+  if (!is_numbered_database(database) || session.owners() != nullptr) return false;
+  const std::string_view name = resp::keyspace_name(database);
+  return name != api::kDefaultKeyspaceName && !session.context().admin.keyspace(name) && session.may_select(database);
+}
 
 }  // namespace
 
@@ -86,44 +92,40 @@ Result<api::KeyspaceRef> Session::find_keyspace(std::string_view name) {
   return *found;
 }
 
-bool Session::lacks_database(std::string_view database) {
-  if (!is_numbered_database(database) || owners() != nullptr) return false;
-  const std::string_view name = resp::keyspace_name(database);
-  return name != api::kDefaultKeyspaceName && !context_.admin.keyspace(name) && may_select(database);
-}
-
 // A SELECT that is not queued creates its database by itself, and reports a failure.
-bool Session::must_create_database(Arguments arguments) {
-  if (std::exchange(has_prepared_, false) || (command_->handler == cmd_select && !is_queuing())) return false;
-  const std::optional<std::string_view> database = database_named_by(*command_, arguments);
-  if (!database || !lacks_database(*database)) return false;
-  pause_requests();
-  create_databases({std::string(*database)});
+bool Preparation::must_create_database(Session& session, Arguments arguments) {
+  if (std::exchange(has_prepared_, false) || (session.command().handler == cmd_select && !session.is_queuing()))
+    return false;
+  const std::optional<std::string_view> database = database_named_by(session.command(), arguments);
+  if (!database || !lacks_database(session, *database)) return false;
+  session.pause_requests();
+  create_databases(session, {std::string(*database)});
   return true;
 }
 
-std::vector<std::string> Session::lacking_databases(std::span<const std::string_view> selections) {
+std::vector<std::string> lacking_databases(Session& session, std::span<const std::string_view> selections) {
   std::vector<std::string> lacking;
   for (int number = 1; !selections.empty() && is_numbered_database(std::to_string(number)); ++number) {
     std::string database = std::to_string(number);
     const auto may_be_it = [&](std::string_view each) { return each.empty() || each == database; };
-    if (std::ranges::any_of(selections, may_be_it) && lacks_database(database)) lacking.push_back(std::move(database));
+    if (std::ranges::any_of(selections, may_be_it) && lacks_database(session, database))
+      lacking.push_back(std::move(database));
   }
   return lacking;
 }
 
-void Session::create_databases(std::vector<std::string> databases) {
+void Preparation::create_databases(Session& session, std::vector<std::string> databases) {
   if (databases.empty()) {
-    return context_.loop.post([self = SessionPtr(this)] {
-      self->has_prepared_ = true;
+    return session.context().loop.post([this, self = SessionPtr(&session)] {
+      has_prepared_ = true;
       self->resume_requests();
-      if (!self->closed_) self->go_on();
+      if (!self->closed()) self->go_on();
     });
   }
   std::string name(resp::keyspace_name(databases.back()));
   databases.pop_back();
-  create_database(*this, std::move(name), [self = SessionPtr(this), databases](const Status& status) {
-    self->create_databases(status.ok() ? databases : std::vector<std::string>());
+  create_database(session, std::move(name), [this, self = SessionPtr(&session), databases](const Status& status) {
+    create_databases(*self, status.ok() ? databases : std::vector<std::string>());
   });
 }
 

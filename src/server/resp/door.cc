@@ -54,7 +54,7 @@ class DoorImpl final : public Door, public DoorView {
           .tracked_keyspaces = &*per_loop.tracked_keyspaces,
           .proxy = each.proxy,
           .feeds = each.feeds,
-          .catalog = each.proxy == nullptr ? each.catalog : nullptr,  // see Session::loaded_scripts()
+          .catalog = each.proxy == nullptr ? each.catalog : nullptr,  // see scripts_of()
           .scripts = &scripts_,
           .default_level = each.default_level,
           .sentinel = sentinel_.get(),

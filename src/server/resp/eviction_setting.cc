@@ -11,12 +11,12 @@ std::string_view eviction_policy_name(const api::AdminService& admin, std::strin
 
 void get_eviction_policy(Session& session, std::string_view command, PolicyDone done) {
   const std::string_view keyspace = session.keyspace_name();
-  if (session.relay() == nullptr || !session.has_version_2()) {
+  if (relay_of(session) == nullptr || !session.has_version_2()) {
     return done(eviction_policy_name(session.context().admin, keyspace));
   }
   RelayRequest request{.subscriber = 0, .words = {"config", "get", kEvictionSetting, keyspace}};
   if (command == "info") request.words = {"info", keyspace};
-  session.relay()->send(request, std::move(done));
+  relay_of(session)->send(request, std::move(done));
 }
 
 void set_eviction_policy(api::AdminService& admin, std::string_view keyspace, api::EvictionPolicy policy,
@@ -29,10 +29,10 @@ void set_eviction_policy(api::AdminService& admin, std::string_view keyspace, ap
 }
 
 void set_eviction_policy(Session& session, api::EvictionPolicy policy, api::AdminDone done) {
-  if (session.relay() == nullptr) {
+  if (relay_of(session) == nullptr) {
     return set_eviction_policy(session.context().admin, session.keyspace_name(), policy, std::move(done));
   }
-  session.relay()->send(
+  relay_of(session)->send(
       {.subscriber = 0, .words = {"config", "set", kEvictionSetting, to_string(policy), session.keyspace_name()}},
       [done = std::move(done)](const Result<std::string_view>& answer) mutable { done(answer.status()); });
 }

@@ -1,4 +1,5 @@
-// How a session runs a blocking command.
+#include "server/resp/blocking.h"
+
 #include "base/text.h"
 #include "server/blocking_call.h"
 #include "server/resp/formatters.h"
@@ -6,21 +7,25 @@
 
 namespace flux::server::resp {
 
-void Session::block(const types::Row& row, Arguments arguments) {
+void Blocking::begin(Session& session, const types::Row& row, Arguments arguments) {
   // The count orders the clients of one millisecond. The rest tells doors apart.
-  const uint64_t number = context_.stats.commands.value() << 32 | (fnv1a(info_.address) + info_.id) % UINT32_MAX;
-  auto call = std::make_shared<BlockingCall>(context_.loop, row, arguments, types::Ticket{wall_now(), number});
-  pause_requests();
-  in_turn([this, call = std::move(call), &blocking = *command_](uint64_t slot) mutable {
-    const auto check_rights = [this, &blocking] { return principal_.check(use_of(blocking, blocked_->words())); };
-    const auto done = [self = SessionPtr(this), slot, &blocking](const BlockingCall::Outcome& outcome) {
-      if (self->tracking_ != nullptr && !outcome.answer.empty()) {
-        self->tracking_->on_unblocked(slot, blocking, self->blocked_->words());
+  const uint64_t number =
+      session.context().stats.commands.value() << 32 | (fnv1a(session.info().address) + session.info().id) % UINT32_MAX;
+  auto call =
+      std::make_shared<BlockingCall>(session.context().loop, row, arguments, types::Ticket{session.wall_now(), number});
+  session.pause_requests();
+  session.in_turn([this, &session, call = std::move(call), &blocking = session.command()](uint64_t slot) mutable {
+    const auto check_rights = [this, &session, &blocking] {
+      return session.principal().check(use_of(blocking, blocked_->words()));
+    };
+    const auto done = [this, self = SessionPtr(&session), slot, &blocking](const BlockingCall::Outcome& outcome) {
+      if (self->tracking() != nullptr && !outcome.answer.empty()) {
+        self->tracking()->on_unblocked(slot, blocking, blocked_->words());
       }
-      if (std::exchange(self->blocked_, nullptr)->has_waited()) ++self->context_.stats.waits_ended;
-      if (outcome.position.index != Index()) self->note_written({.position = outcome.position});
-      if (outcome.is_client_gone) self->closing_ = true;
-      self->slots_[slot - self->first_slot_].began = self->context_.loop.now();  // waiting is not being slow
+      if (std::exchange(blocked_, nullptr)->has_waited()) ++self->context().stats.waits_ended;
+      if (outcome.position.index != Index()) self->history().note_written({.position = outcome.position});
+      if (outcome.is_client_gone) self->close_after_reply();
+      self->replies().at(slot).began = self->context().loop.now();  // waiting is not being slow
       self->watch_for_hangup(false);
       self->resume_requests();
       self->complete(slot, [&](Reply& reply) {
@@ -31,26 +36,26 @@ void Session::block(const types::Row& row, Arguments arguments) {
       });
     };
     blocked_ = std::move(call);
-    watch_for_hangup(true);
-    if (has_input_ended_ || closing_) blocked_->hang_up();
-    blocked_->start(kv(), {.keyspace = keyspace_,
-                           .lane = lane(),
-                           .durability = durability_,
-                           .check_rights = check_rights,
-                           .on_wait = [this] { ++context_.stats.waits_begun; },
-                           .done = done});
+    session.watch_for_hangup(true);
+    if (session.has_input_ended() || session.is_closing()) blocked_->hang_up();
+    blocked_->start(session.kv(), {.keyspace = session.settings().keyspace,
+                                   .lane = session.info().lane(),
+                                   .durability = session.settings().durability,
+                                   .check_rights = check_rights,
+                                   .on_wait = [&session] { ++session.context().stats.waits_begun; },
+                                   .done = done});
   });
 }
 
-bool Session::is_blocked() const { return blocked_ != nullptr && blocked_->has_waited(); }
+bool Blocking::is_blocked() const { return blocked_ != nullptr && blocked_->has_waited(); }
 
-void Session::unblock(Status with) { std::shared_ptr(blocked_)->unblock(std::move(with)); }
+void Blocking::unblock(Status with) { std::shared_ptr(blocked_)->unblock(std::move(with)); }
 
-void Session::hang_up() {
+void Blocking::hang_up() {
   if (const std::shared_ptr<BlockingCall> call = blocked_) call->hang_up();
 }
 
-void Session::abandon_blocked() {
+void Blocking::abandon() {
   if (const std::shared_ptr<BlockingCall> call = std::move(blocked_)) call->abandon();
 }
 

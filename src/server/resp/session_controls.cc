@@ -1,4 +1,4 @@
-// The parts of a session that operators and subscribers use.
+// The parts of a session that operators, caches and subscribers use.
 #include <fmt/core.h>
 
 #include <algorithm>
@@ -12,18 +12,18 @@ namespace flux::server::resp {
 
 ClientInfo Session::describe() const {
   ClientInfo info = info_;
-  info.protocol = protocol_;
+  info.protocol = settings_.protocol;
   info.user = principal_.name();
   info.is_monitor = monitor_ != nullptr;
-  info.is_blocked = is_blocked();
+  info.is_blocked = blocking_.is_blocked();
   if (tracking_ != nullptr) {
     info.tracking_flags = tracking_->is_redirect_broken() ? "tR" : "t";
     if (tracking_->options().mode == TrackingOptions::Mode::kBroadcast) info.tracking_flags += 'B';
     info.redirect = tracking_->redirect_id();
   }
   if (is_queuing()) info.queued = std::ssize(transaction_->queue());
-  info.pending = slots_.size();
-  info.unsent_bytes = stream_ ? stream_->unsent_bytes() : 0;
+  info.pending = replies_.size();
+  info.unsent_bytes = replies_.has_stream() ? replies_.stream().unsent_bytes() : 0;
   if (subscriptions_ != nullptr) {
     for (const SubscriptionKind kind : kSubscriptionKinds) {
       info.subscriptions[static_cast<size_t>(kind)] = subscriptions_->count(kind);
@@ -35,12 +35,12 @@ ClientInfo Session::describe() const {
 bool Session::must_wait_for_pause() {
   // An operator can always log in and end the pause.
   constexpr Handler kNeverPaused[] = {cmd_auth, cmd_hello, cmd_client};
-  if (command_ == nullptr || std::ranges::count(kNeverPaused, command_->handler) != 0) return false;
+  if (current_.command == nullptr || std::ranges::count(kNeverPaused, current_.command->handler) != 0) return false;
   constexpr Handler kLikeWrites[] = {cmd_publish, cmd_spublish, cmd_ft_create, cmd_ft_drop, cmd_ft_dropindex};
-  const bool is_read_only_script = command_->runs_script && command_->name.ends_with("_ro");
-  const bool writes = (command_->effect == Effect::kWrite && !is_read_only_script) ||
-                      std::ranges::count(kLikeWrites, command_->handler) != 0 ||
-                      changes_libraries(*command_, parser_.arguments());
+  const bool is_read_only_script = current_.command->runs_script && current_.command->name.ends_with("_ro");
+  const bool writes = (current_.command->effect == Effect::kWrite && !is_read_only_script) ||
+                      std::ranges::count(kLikeWrites, current_.command->handler) != 0 ||
+                      changes_libraries(*current_.command, parser_.arguments());
   const Micros left = context_.controls.pause.time_left(writes, context_.loop.now());
   if (left <= Micros(0)) return false;
   context_.loop.cancel(pause_timer_);
@@ -74,19 +74,33 @@ void Session::begin_monitor() {
   complete(slot, [](Reply& out) { out.ok(); });
 }
 
-void Session::show_to_monitors(Arguments arguments) {
-  static const uint32_t kAdmin = acl::find_category("admin");
-  if (monitor_ != nullptr || (acl::commands()[rule_name(*command_, arguments)].categories & kAdmin) != 0) return;
-  const uint64_t millis = wall_now().value();
-  context_.controls.monitors.show(
-      context_.loop_number,
-      fmt::format("{}.{:03}000 [{} {}]{}", millis / 1000, millis % 1000, keyspace_.is_default() ? "0" : info_.keyspace,
-                  info_.address, monitored_words(*command_, arguments)));
+// --- Client-side caching ---------------------------------------------------------------------------------------------
+
+Tracking& Session::begin_tracking() {
+  if (tracking_ == nullptr) tracking_ = std::make_unique<Tracking>(tracking_link_, context_.loop);
+  return *tracking_;
 }
 
-void Session::count_error(std::string_view error) {
-  ++context_.stats.errors;
-  context_.controls.errors.add(error);
+void Session::end_tracking() {
+  if (tracking_ != nullptr) tracking_->end_start();
+  tracking_.reset();
+}
+
+void Session::run_tracked(Arguments arguments) {
+  const Command& command = *current_.command;
+  const uint64_t slot = replies_.next();
+  const bool is_exec = command.handler == cmd_exec;
+  if (is_exec && is_queuing() && !transaction_->is_aborted && !transaction_->is_dirty)
+    tracking_->on_exec(slot, *transaction_);
+  const Handler& handler = command.handler;
+  handler.of_call != nullptr ? handler.of_call(*this, arguments) : handler.of_session(*this, arguments);
+  if (tracking_ == nullptr) return;
+  // The store never answers inside a call, so a request that has its reply has failed. A blocking one counts when
+  // it ends: invalidations must not wait for it.
+  const bool is_under_way = slot >= replies_.first() && slot < replies_.next() && !replies_.at(slot).done;
+  if (is_under_way && !is_exec && !blocking_.has_call() && !turns_.contains(slot))
+    tracking_->on_request(slot, command, arguments);
+  if (command.handler != cmd_client && !is_queuing()) tracking_->end_exception();
 }
 
 // --- Subscribers -----------------------------------------------------------------------------------------------------
@@ -100,15 +114,9 @@ Subscriptions& Session::subscriptions() {
 }
 
 void Session::push(uint64_t after, absl::FunctionRef<void(Reply&)> write) {
-  const bool waits = after >= first_slot_;
-  std::string& out = waits ? pushes_[after] : stream_->outbox();
-  const size_t before = out.size();
-  Reply reply(out, protocol_);
-  write(reply);
-  if (waits) queued_bytes_ += out.size() - before;
-  context_.stats.usage.sent(out.size() - before);
+  replies_.push(after, settings_.protocol, write);
   count_waiting();
-  stream_->wrote();
+  replies_.stream().wrote();
 }
 
 void Session::disconnect(std::string_view why) {

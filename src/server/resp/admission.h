@@ -1,0 +1,20 @@
+// Decides whether a client may send a request, and logs it in.
+#pragma once
+
+#include <functional>
+
+#include "server/access/principal.h"
+#include "server/resp/command.h"
+
+namespace flux::server::resp {
+
+// Answers with an error if the current request may not run. Returns whether it may. `command`: null if it is unknown.
+bool admit(Session& session, const Command* command, Arguments arguments);
+
+// The client, for the records of what was refused or changed.
+access::Client client_of(Session& session);
+
+// Logs in and answers the current request: with an error, or as `welcome` writes it. Later requests wait.
+void log_in(Session& session, access::Credentials credentials, std::function<void(Reply&)> welcome);
+
+}  // namespace flux::server::resp

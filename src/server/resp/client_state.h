@@ -1,0 +1,48 @@
+// What a client has chosen for its connection, and what it has seen through it.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "server/resp/positions.h"
+#include "server/resp/session_context.h"
+
+namespace flux::server::resp {
+
+struct ClientSettings {
+  int protocol = 2;
+  api::KeyspaceRef keyspace;
+  // The database whose SELECT failed; empty: `keyspace` is selected. Commands on data are refused meanwhile: the client
+  // may have sent them already, and they must not reach the keyspace before.
+  std::string unselected;
+  Served reads_served = Served::kByLeader;  // in cluster mode
+  bool forwards = false;                    // in cluster mode: all keys are served through this node, as in other modes
+  ReadLevel read_level;                     // without positions: those of kSession are ClientHistory::seen
+  ReplicationMode durability = ReplicationMode::kAsync;
+  api::CrossGroup cross_group = api::CrossGroup::kDefault;
+  uint64_t muted_requests = 0;  // their replies are dropped, beginning with the current one
+
+  // kDefault: as the node is set.
+  void set_cross_group(api::CrossGroup level, const SessionContext& context) {
+    const bool is_ordered = level == api::CrossGroup::kDefault && context.kv.cross_group() == api::CrossGroup::kOrdered;
+    cross_group = is_ordered ? api::CrossGroup::kOrdered : level;
+  }
+};
+
+struct ClientHistory {
+  Positions seen;           // of the answers to reads and writes since the session began
+  uint64_t seen_since = 0;  // reads in earlier slots belong to a session whose positions are gone
+  Positions written;        // of the answers to writes alone
+  struct LastRead {
+    api::Consistency served = api::Consistency::kDefault;  // kDefault: there was none
+    std::optional<Millis> age = {};
+  } last_read;
+  bool has_written_catalog = false;
+
+  void note_written(const api::WriteReply& answer) {
+    seen.note(answer.positions());
+    written.note(answer.positions());
+  }
+};
+
+}  // namespace flux::server::resp

@@ -1,0 +1,44 @@
+// Fetches the script of a request, and creates the databases that it selects, before the request runs. The request
+// waits meanwhile, and is then parsed again.
+#pragma once
+
+#include <span>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "server/resp/command.h"
+#include "server/resp/function_cache.h"
+
+namespace flux::server::resp {
+
+// Belongs to the session that its functions get.
+class Preparation {
+ public:
+  // Whether the current request must wait. If so, begins to prepare it.
+  bool must_wait(Session& session, const Command& command, Arguments arguments) {
+    return command.runs_script ? must_prepare_script(session, arguments) : must_create_database(session, arguments);
+  }
+  // The script of the current EVALSHA; null if it was not looked for, or not found.
+  ScriptPtr take_found_script() { return std::move(found_script_); }
+  // The libraries for the current FCALL, or why they could not be read.
+  Result<FunctionSetPtr> take_found_functions() { return std::exchange(found_functions_, FunctionSetPtr()); }
+  void forget_script() { found_script_.reset(); }
+
+ private:
+  bool must_prepare_script(Session& session, Arguments arguments);    // commands_script.cc
+  bool must_prepare_function(Session& session, Arguments arguments);  // commands_function.cc
+  bool must_create_database(Session& session, Arguments arguments);   // databases.cc, as the rest
+  // Then the paused request runs again, as a prepared one.
+  void create_databases(Session& session, std::vector<std::string> databases);
+
+  bool has_prepared_ = false;  // for the request that waits
+  ScriptPtr found_script_;     // of the current EVALSHA, if it is known already
+  Result<FunctionSetPtr> found_functions_ = FunctionSetPtr();
+};
+
+// Returns the missing databases among the results of lua::find_selections().
+std::vector<std::string> lacking_databases(Session& session, std::span<const std::string_view> selections);
+
+}  // namespace flux::server::resp

@@ -1,0 +1,148 @@
+// What the sessions of a RESP door share, and what each of them tells about its client.
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <functional>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "api/admin_service.h"
+#include "api/feed_stream.h"
+#include "api/request_log.h"
+#include "base/byte_budget.h"
+#include "base/counter.h"
+#include "server/loop_services.h"
+#include "server/read_level.h"
+#include "server/resp/controls.h"
+#include "server/resp/function_cache.h"
+#include "server/resp/pubsub.h"
+#include "server/resp/relayed_channels.h"
+#include "server/resp/subscriptions.h"
+#include "server/resp/tracking.h"
+#include "server/resp/usage.h"
+
+namespace flux::server::resp {
+
+class KeyEvents;
+class Sentinel;
+
+// A longer name of a client is cut.
+inline constexpr size_t kClientNameBytesMax = 256;
+// CLIENT LIST prints names, so they must not break its lines.
+inline bool printable_word(std::string_view text) {
+  return std::ranges::all_of(text, [](char c) { return c >= '!' && c <= '~'; });
+}
+
+struct ClientInfo {
+  uint64_t id = 0;
+  std::string name;
+  std::string address;
+  std::string local_address;
+  MonoTime connected;
+  MonoTime last_request;
+  std::string last_command;
+  std::string library_name;  // from CLIENT SETINFO
+  std::string library_version;
+  std::string user;
+  std::string keyspace{api::kDefaultKeyspaceName};
+  int protocol = 2;
+  bool is_monitor = false;
+  bool is_blocked = false;
+  std::string tracking_flags;  // as in CLIENT LIST
+  int64_t redirect = -1;       // as CLIENT GETREDIR says
+  int64_t queued = -1;         // commands since MULTI; -1: there was none
+  size_t pending = 0;
+  size_t unsent_bytes = 0;
+  std::array<size_t, kSubscriptionKinds.size()> subscriptions = {};  // by SubscriptionKind
+  // Keeps the writes of the connection in order; see api::WriteRequest.
+  uint64_t lane() const { return id + 1; }
+  bool is_subscriber() const { return subscriptions != std::array<size_t, kSubscriptionKinds.size()>(); }
+};
+
+// The client's line in CLIENT LIST, without its end.
+std::string client_line(const ClientInfo& client, MonoTime now);
+
+// A setting that CONFIG GET shows and CONFIG SET may change. Any thread.
+struct Setting {
+  std::string name;
+  std::function<std::string()> get;
+  // Checks a value and returns the function that applies it. Null: the setting cannot change while the server runs.
+  std::function<Result<std::function<void()>>(std::string_view)> prepare;
+};
+
+struct DoorStats {
+  uint64_t connections = 0;  // open now
+  uint64_t connections_accepted = 0;
+  uint64_t connections_refused = 0;
+  uint64_t commands = 0;
+  uint64_t errors = 0;
+  uint64_t protocol_errors = 0;
+  uint64_t subscribers_disconnected = 0;  // by this node: they were too slow, or events were lost
+  PubSubStats pubsub;
+  UsageTotals usage = {};
+  uint64_t blocked_clients = 0;
+};
+
+// The counters of one loop's sessions.
+struct LoopStats {
+  Counter connections_accepted;
+  Counter connections_refused;
+  Counter commands;
+  Counter errors;
+  Counter protocol_errors;
+  Counter subscribers_disconnected;
+  Counter waits_begun;
+  Counter waits_ended;
+  Usage usage;
+};
+
+// The interface of the door for its sessions: covers all loops.
+class DoorView {
+ public:
+  virtual ~DoorView() = default;
+  // The counts may lag slightly behind. Any thread.
+  virtual DoorStats stats() const = 0;
+  // Calls `visit` for each session on the session's own loop, one loop after the other. Then `done` runs on `home`.
+  using Visit = std::function<void(Session&)>;
+  virtual void visit_sessions(env::Loop& home, Visit visit, env::Task done) = 0;
+  // Call it on `loop`. Null unless that loop has a session with this id.
+  virtual Session* find_session(env::Loop& /*loop*/, uint64_t /*id*/) { return nullptr; }
+};
+
+// Shared by the sessions of one loop.
+struct SessionContext {
+  env::Loop& loop;
+  api::KvService& kv;
+  api::AdminService& admin;
+  const std::vector<Setting>& settings;
+  LoopStats& stats;
+  DoorView& door;
+  Controls& controls;
+  access::Access* access = nullptr;         // see LoopServices
+  api::RequestLog* requests = nullptr;      // likewise
+  const api::SlotOwners* owners = nullptr;  // see DoorOptions
+  std::optional<MonoTime> http_refused;     // when the log last said that an HTTP request was refused
+  // For bytes that wait for their clients: replies to read, and parts of requests. Null: no limit.
+  ByteBudget* waiting_bytes = nullptr;
+  PubSub& pubsub;
+  size_t loop_number = 0;  // the place of `loop` in `pubsub`
+  KeyEvents& key_events;
+  TrackedKeyspaces* tracked_keyspaces = nullptr;  // null only without `feeds`
+  // Passes an encoded message to the other nodes. Null: there are none.
+  std::function<void(std::string_view message)> broadcast = {};
+  Proxy* proxy = nullptr;                    // see LoopServices
+  api::FeedService* feeds = nullptr;         // see LoopServices
+  api::KvService* catalog = nullptr;         // see LoopServices
+  ScriptCache* scripts = nullptr;            // of all loops
+  const ReadLevel* default_level = nullptr;  // see LoopServices
+  RelayedChannels::Open relayed = {};        // in a gateway
+  Sentinel* sentinel = nullptr;              // of all loops
+  FunctionCache functions = {};
+};
+
+// Passes a message to the subscribers of all nodes, and returns the number of those on this one. Not in a gateway.
+size_t publish_everywhere(SessionContext& context, Message message);
+
+}  // namespace flux::server::resp
