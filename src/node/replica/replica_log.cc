@@ -142,6 +142,8 @@ Index ReplicaLog::followers_have() const {
 void ReplicaLog::snapshot_saved(EntryId last, LogLength log) {
   if (!replica_.running() || last.index < last_snapshot_.index) return;
   FLUX_CHECK(last.index <= replica_.state_machine().applied().index);
+  // An installed snapshot has emptied the log. The core learns of it only when that is durable.
+  if (last.index > replica_.core().applied_index()) return;
   // Keep at most a quarter of the entries since the last snapshot, because they may be large.
   const uint64_t kept = std::min(host_.replica_options().log_entries_kept, (last.index - last_snapshot_.index) / 4);
   if (last.index > last_snapshot_.index) bytes_since_snapshot_ = 0;
