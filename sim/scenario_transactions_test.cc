@@ -65,6 +65,7 @@ class Transactions : public ::testing::Test {
     const auto pending = std::make_shared<std::optional<api::WriteReply>>();
     nodes.in_turn(node, [&] {
       nodes.replica(node, group)
+          .writes()
           .submit({.request = kv::encode_step(step).value(),
                    .waiter = {.done = [pending](const api::WriteReply& reply) { *pending = reply; },
                               .deadline = MonoTime::infinite()}},
@@ -98,7 +99,7 @@ class Transactions : public ::testing::Test {
   void expect_nothing_left(Micros after = Millis(1'000)) {
     nodes.pass(after);
     for (const GroupId group : {kOne, kTwo, kThree}) {
-      EXPECT_TRUE(machine(group).locks().empty() && machine(group).decisions().empty()) << group.value();
+      EXPECT_TRUE(machine(group).locks().empty() && machine(group).transactions().decisions().empty()) << group.value();
     }
   }
 
@@ -150,7 +151,7 @@ TEST_F(Transactions, T05_a_decision_stays_until_its_last_finish_and_outlives_its
   drop<kv::Finish>();
   ASSERT_TRUE(outcome(add(2, {a, b})).ok());
   nodes.pass(Millis(7'000));
-  EXPECT_EQ(machine(role.coordinator).decisions().size(), 1);
+  EXPECT_EQ(machine(role.coordinator).transactions().decisions().size(), 1);
   EXPECT_TRUE(has_lock(role.other));
   EXPECT_EQ(outcome(add(2, {role.other_key})).code(), ErrorCode::kTimeout);
   nodes.crash(role.coordinator.value() - 1);
@@ -186,7 +187,7 @@ TEST_F(PreparedTransactions, are_not_decided_before_every_group_has_its_effects)
   drop<kv::Prepare>();
   const auto pending = add(2, {a, b});
   nodes.pass(Millis(500));
-  EXPECT_TRUE(machine(role.coordinator).decisions().empty() && !pending->has_value());
+  EXPECT_TRUE(machine(role.coordinator).transactions().decisions().empty() && !pending->has_value());
   EXPECT_EQ(outcome(pending).code(), ErrorCode::kTimeout);
   drops = nullptr;
   expect_nothing_left();

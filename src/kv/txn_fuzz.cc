@@ -53,7 +53,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   }
   StateMachine again(GroupId(1), *engine, api::StateLimits(), nullptr, Sharding::kOn);
   FLUX_CHECK(again.load().ok());
-  FLUX_CHECK(again.decisions() == machine.transactions().decisions() &&
+  FLUX_CHECK(again.transactions().decisions() == machine.transactions().decisions() &&
              again.locks().all().size() == machine.locks().all().size());
   return 0;
 }

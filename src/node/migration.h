@@ -1,7 +1,7 @@
 // The migration of a data directory of cluster version 0 (docs/design/0021-versions.md).
 //
-// It rewrites no data. It notes in the identity where each log of version 0 ends, so that Replica::read_entries() can
-// mark the entries, and pins version 2. The migration thus takes effect with one atomic write.
+// It rewrites no data. It notes in the identity where each log of version 0 ends, so that ReplicaLog::read_entries()
+// can mark the entries, and pins version 2. The migration thus takes effect with one atomic write.
 #pragma once
 
 #include "engine/engine.h"

@@ -78,7 +78,7 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   // Completes a request before it is routed. `memory` gets its commands.
   api::WriteRequest complete(api::WriteRequest request, std::vector<api::Command>& memory);
   void scatter(const api::WriteRequest& request, WriteWaiter whole);
-  // `erases_only`: see Replica::submit(); nullopt: not known yet.
+  // `erases_only`: see WritePath::submit(); nullopt: not known yet.
   void send(GroupId group, WaitingWrite write, std::optional<bool> erases_only);
   void send_to_leader(GroupId group, WaitingWrite write);
   // 0 while the group may begin to serve a shard between two writes. kNoGroup: any group.

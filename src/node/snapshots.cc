@@ -50,7 +50,7 @@ void Snapshots::take(Replica& replica, Done done, LogLength log) {
   };
   auto save = std::make_shared<Save>();
   save->snapshot = replica.engine().snapshot();
-  const raft::SnapshotMeta meta = *present;
+  const raft::SnapshotMeta& meta = *present;
   log::info("group {}: taking a snapshot at {}", replica.id(), meta.last);
   parts_.shared.world.background.submit(
       parts_.loop,

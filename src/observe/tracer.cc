@@ -111,7 +111,7 @@ void Tracer::finish(const Status& outcome) {
   const bool sent = outcome.ok();
   const bool again = outcome.code() == ErrorCode::kUnavailable;
   // The caller may be a member of `sending_`.
-  loop_.post([alive = lifetime_.watch(), former = std::shared_ptr<Sending>(std::move(sending_))] {});
+  loop_.post([former = std::shared_ptr<Sending>(std::move(sending_))] {});
   const bool gives_up = !sent && (!again || flushed_ || ++attempts_ == kAttemptsMax);
   if (gives_up) {
     dropped_.fetch_add(batch_.size(), std::memory_order_relaxed);

@@ -86,7 +86,7 @@ def check_way_out(cluster, client):
     for _ in range(jobs // 2):
         assert len(client.lpop("queue")) == JOB
     wait_for("room after pops", lambda: not refusal(client, "SET", "after", 1), 30)
-    # While RocksDB compacts, a refusal can last longer than fill() waits.
+    # RocksDB frees the room of the popped jobs only in a later compaction.
     wait_for("the room of the popped jobs", lambda: fill(cluster, client) > jobs * 0.7, 60)
     assert client.flushall()
     wait_for("room after a flush", lambda: not refusal(client, "SET", "after", 2), 30)

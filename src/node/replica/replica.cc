@@ -329,7 +329,7 @@ void Replica::answer() {
     if (evictor_.has_work() && is_readable()) writes_.evict();
   }
   const bool shards_changed = state_machine().take_shards_changed();
-  if (std::exchange(state_changed_, false) || shards_changed || (context_.has_controller_changed())) {
+  if (std::exchange(state_changed_, false) || shards_changed || context_.has_controller_changed()) {
     host_.state_changed(*this);
   }
   if (is_busy_round_ || requests() != writes_.load().requests) count_loads();

@@ -184,7 +184,7 @@ class Replica {
   void send(const raft::Message& message);
 
   ReplicaHost& host_;
-  // Each part may use those before it. Invariant: as many slots are taken as requests wait in the two paths.
+  // Each part uses those before it, and later ones only by a function that it gets. None calls back as it is destroyed.
   ReplicaContext context_;
   ReplicaLog log_;
   ReadAhead ahead_;

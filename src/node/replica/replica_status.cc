@@ -76,8 +76,8 @@ api::GroupStatus Replica::status() const {
   status.feed_begin = state_machine().feeds().begin();
   status.snapshot_index = log_.last_snapshot().index;
   status.evicted_keys = evictor_.evicted_keys();
-  if (!running() && !ended_)
-    status.halted = context_.halted.to_string();  // one that is being deleted needs no operator
+  // A replica that is being deleted needs no operator.
+  if (!running() && !ended_) status.halted = context_.halted.to_string();
   if (!context_.has_core()) return status;
   const raft::Membership& membership = core().membership();
   status.role = membership.is_learner(core().id()) ? "learner"

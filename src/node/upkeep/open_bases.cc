@@ -63,9 +63,7 @@ void OpenBases::open_when_ready(const api::OpenBase& call, const BasePtr& base, 
     const raft::SnapshotMeta meta = *replica->snapshot_meta();
     base->bytes = std::make_unique<SnapshotBytes>(replica->engine().snapshot(), meta);
     api::OpenedBase opened{.node = parts_.shared.identity.node, .last = meta.last};
-    for (const engine::Family family : engine::kFamilies) {
-      opened.bytes += replica->engine().approximate_bytes(family, "", "");
-    }
+    opened.bytes = stored_bytes(replica->engine());
     base->size = opened.bytes;
     return done(write_fields(opened));
   }

@@ -19,8 +19,11 @@ void create_and_select(Session& session, const std::string& name) {
   session.pause_requests();
   create_database(session, name, [self = SessionPtr(&session), slot = session.open_slot(), name](const Status& status) {
     const std::optional<api::KeyspaceRef> found = self->context().admin.keyspace(name);
-    if (found) self->set_keyspace(name, *found);
-    if (!found) self->settings().unselected = name;
+    if (found) {
+      self->set_keyspace(name, *found);
+    } else {
+      self->settings().unselected = name;
+    }
     self->resume_requests();
     self->complete(slot, [&](Reply& reply) {
       if (found) return reply.ok();

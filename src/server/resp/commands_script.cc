@@ -260,7 +260,7 @@ bool Preparation::must_prepare_script(Session& session, Arguments arguments) {
   return true;
 }
 
-// Session::must_prepare_script() has brought the text into memory, if the cluster has it.
+// Preparation::must_prepare_script() has brought the text into memory, if the cluster has it.
 void cmd_evalsha(Session& session, Arguments arguments) { cmd_eval(session, arguments); }
 
 void cmd_script(Session& session, Arguments arguments) { run_subcommand(session, arguments, kScriptSubcommands); }

@@ -73,7 +73,7 @@ class ReplyQueue {
   uint64_t next() const { return first_ + slots_.size(); }
   size_t size() const { return slots_.size(); }
   bool empty() const { return slots_.empty(); }
-  // Marks the slots after `first` as the rest of its reply, as those of an EXEC are.
+  // Marks the slots after `first` as the rest of its reply, as those of an EXEC are. REQUIRES: it has not left.
   void join_from(uint64_t first) {
     for (uint64_t number = first + 1; number < next(); ++number) at(number).continues_reply = true;
   }

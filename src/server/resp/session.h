@@ -59,7 +59,7 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   const api::SlotOwners* owners() const {
     return settings_.forwards || !settings_.keyspace.is_default()
                ? nullptr
-               : context_.owners;  // clients route only in that keyspace
+               : context_.owners;  // clients route only in the default keyspace
   }
   bool has_version_2() { return has_version_2_ = has_version_2_ || context_.admin.cluster_version() >= kVersion2; }
   access::Principal& principal() { return principal_; }
