@@ -145,7 +145,9 @@ def test_a_disk_below_the_reserve_is_named():
 def test_one_small_disk_falls_behind_and_returns_after_deletions():
     with small_disks("memory", 200, 3_000, 3_000) as (cluster, client):
         for jobs in range(1, 200):
-            assert client.rpush("queue", os.urandom(MIB)) == client.llen("queue") == jobs
+            # While one of the large disks is late, no quorum has space, and the write is refused.
+            wait_for("a quorum with space", lambda: not refusal(client, "RPUSH", "queue", os.urandom(MIB)), 10)
+            assert client.llen("queue") == jobs
         wait_for("unreadiness", lambda: not cluster.nodes[0].ready())
         assert "n1" in cluster.ctl("doctor", ok=False) + cluster.ctl("health")
         assert client.ltrim("queue", 0, 0)
