@@ -94,8 +94,10 @@ Status Executor::run(const api::DecodedRequest& request, Version version, api::W
       evaluator_ == nullptr) {
     return run_read(request, version, reply);
   }
-  reply.status = check_size(request);
-  if (!reply.status.ok()) return diverge();
+  if (request.commands.size() != 1 || is_too_much(request.commands.front())) {
+    reply.status = check_size(request);
+    if (!reply.status.ok()) return diverge();
+  }
   const bool in_session = request.session.client != 0;
   if (in_session) {
     FLUX_TRY(const Sessions::Verdict verdict, state_.sessions.begin(state_.draft, request.session, version, reply));
@@ -196,7 +198,7 @@ Status Executor::run_effects(const api::DecodedRequest& request, const api::Effe
   return {};
 }
 
-bool Executor::is_too_much(const api::Command& command) const {
+inline bool Executor::is_too_much(const api::Command& command) const {
   if (state_.entry.is_of_version_0) return false;
   return (state_.entry.returned_bytes > api::kReadBytesMax - api::kValueBytesMax && api::returns_value(command)) ||
          (state_.entry.written_bytes > api::kEntryWrittenBytesMax && api::writes_more(command));
