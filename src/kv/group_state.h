@@ -116,7 +116,7 @@ struct GroupState {
   bool has_unwritten = false;
   EntryState entry;
 
-  // Of the group that a speculation runs ahead of (speculation.h).
+  // The feeds and shards of the group that a speculation runs ahead of (speculation.h).
   std::vector<KeyspaceId> assumed_feeds;
   const Shards* assumed_shards = nullptr;
 };

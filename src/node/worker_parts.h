@@ -1,4 +1,4 @@
-// What the parts of a worker (worker.h) work on.
+// The context that the parts of a worker (worker.h) share.
 #pragma once
 
 #include <functional>

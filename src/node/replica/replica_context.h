@@ -1,5 +1,5 @@
-// What all parts of a replica work on: its consensus core, its state machine, and whether it runs. It knows none of the
-// parts.
+// The context that all parts of a replica share: its consensus core, its state machine, and whether it runs. It knows
+// none of the parts.
 //
 // Owned by one worker; not thread-safe.
 #pragma once
@@ -19,7 +19,7 @@ namespace flux::node {
 // The refusal of a group whose leader lacks the standbys that the mode needs.
 Status standbys_are_silent();
 
-// What a replica must know of its node and the cluster state.
+// The facts that a replica needs about its node and the cluster state.
 struct ClusterFacts {
   ConfigNum newest;                       // 0 until the cluster has version 2: then positions name no configuration
   ConfigNum changed;                      // the newest one that changed the shards of the group

@@ -122,7 +122,7 @@ Index ReplicaLog::followers_have() const {
   Index all_have = replica_.core().last_index();
   for (const raft::PeerStatus& peer : replica_.core().peers(host_.loop().now())) {
     if (!peer.recently_active) {
-      // Of a peer that has not answered this leader, nothing is known.
+      // The log of a peer that has not answered this leader is unknown.
       const bool may_resume = peer.match >= replica_.core().base_id().index || peer.match == Index();
       if (replica_.facts.keeps_log_for_silent && may_resume) all_have = std::min(all_have, peer.match);
       continue;

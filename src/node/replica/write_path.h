@@ -66,7 +66,7 @@ class WritePath {
   void note_synced(Index index) { queue_.appended().note_synced(index, host_.loop().now()); }
   // The work that this leader has expected of the next entry to be applied.
   size_t work_bytes_of(EntryId id) const { return queue_.appended().work_bytes_of(id); }
-  // Who needs the replies of an entry.
+  // The requests and nodes that need the replies of an entry.
   struct Interest {
     bool is_awaited = false;     // by a request here
     bool is_remembered = false;  // for a node that does not see the log
@@ -117,7 +117,7 @@ class WritePath {
   void propose_eviction(const kv::ShardCommand& command, absl::AnyInvocable<void(uint64_t erased)> done);
 
   // --- State
-  // What became of writes from nodes that do not see this log.
+  // The outcomes of writes from nodes that do not see this log.
   const Outcomes& outcomes() const { return outcomes_; }
   // Whether requests wait for the outcome of a write that was proposed here or forwarded.
   bool awaits_outcomes() const { return queue_.has_proposed(); }

@@ -1,4 +1,4 @@
-// What a client has chosen for its connection, and what it has seen through it.
+// The settings of a client's connection, and the positions that the client has seen through it.
 #pragma once
 
 #include <optional>

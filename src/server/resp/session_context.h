@@ -1,4 +1,4 @@
-// What the sessions of a RESP door share, and what each of them tells about its client.
+// The context that the sessions of a RESP door share, and the description of each client.
 #pragma once
 
 #include <algorithm>
