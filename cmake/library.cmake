@@ -7,7 +7,7 @@ if(FLUX_SERVER)
 endif()
 
 # The client library, FluxKV::client, is made of these folders of src and their libraries.
-set(FLUX_CLIENT_FOLDERS base env tls api types ctrl net client)
+set(FLUX_CLIENT_FOLDERS base env tls api types acl rdb commands ctrl net client)
 set(FLUX_CLIENT_LIBRARIES ${FLUX_CLIENT_FOLDERS} env_posix client_blocking)
 
 # flux_library(NAME SOURCES... [DEPS flux libraries...] [USES third-party targets...])

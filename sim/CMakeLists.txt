@@ -8,7 +8,8 @@ flux_build_as(flux_sim hot)
 target_compile_options(flux_sim PRIVATE ${FLUX_NO_COVERAGE})
 # The headers of HTTP throw.
 set_source_files_properties(doors.cc PROPERTIES COMPILE_OPTIONS -fexceptions SKIP_PRECOMPILE_HEADERS ON)
-target_link_libraries(flux_sim PUBLIC flux_backup flux_node flux_server flux_history flux_env_testing PRIVATE FluxKV::rocksdb)
+target_link_libraries(flux_sim PUBLIC flux_backup flux_node flux_server_resp flux_server_grpc flux_server_wire
+  flux_history flux_env_testing PRIVATE FluxKV::rocksdb)
 
 # The run of a seed. Its actors mostly wait, so optimizing them would cost more time than it saves.
 add_library(flux_trial STATIC

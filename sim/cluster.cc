@@ -6,7 +6,7 @@
 
 #include "layered_store.h"
 #include "node/node_impl.h"
-#include "server/resp/script_engine.h"
+#include "server/resp/scripts/script_engine.h"
 
 namespace flux::sim {
 namespace {

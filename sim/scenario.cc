@@ -6,7 +6,7 @@
 #include <set>
 
 #include "raft/message_codec.h"
-#include "server/resp/script_engine.h"
+#include "server/resp/scripts/script_engine.h"
 
 namespace flux::sim {
 

@@ -4,7 +4,7 @@
 
 #include "lua/interpreter.h"
 #include "scenario.h"
-#include "server/resp/script_engine.h"
+#include "server/resp/scripts/script_engine.h"
 
 namespace flux::sim {
 namespace {

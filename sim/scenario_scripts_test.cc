@@ -3,8 +3,8 @@
 
 #include "lua/interpreter.h"
 #include "scenario_shards.h"
-#include "server/resp/script_cache.h"
-#include "server/resp/script_engine.h"
+#include "server/resp/scripts/script_cache.h"
+#include "server/resp/scripts/script_engine.h"
 
 namespace flux::sim {
 namespace {

@@ -5,7 +5,7 @@
 #include "kv/txn_step.h"
 #include "lua/interpreter.h"
 #include "scenario_shards.h"
-#include "server/resp/script_engine.h"
+#include "server/resp/scripts/script_engine.h"
 
 namespace flux::sim {
 namespace {

@@ -5,7 +5,7 @@
 
 #include <algorithm>
 
-#include "server/resp/command.h"
+#include "commands/table.h"
 #include "types/table.h"
 
 namespace flux::sim {
@@ -82,11 +82,10 @@ std::vector<TableRow> read_tables() {
   for (const types::Row& row : types::table()) {
     rows.push_back({row.name, row.arity, row.keys.first, row.keys.last, 1, row.group, true, &row});
   }
-  for (const server::resp::Command& each : server::resp::command_table()) {
-    const bool is_on_keys = each.first_key > 0 && each.handler.of_call != nullptr && !each.names_channels();
-    if (!is_on_keys || each.row != nullptr || each.has_subcommands()) continue;
+  for (const commands::Command& each : commands::data_table().all()) {
+    if (each.first_key == 0 || each.row != nullptr || !each.subcommands.empty()) continue;
     rows.push_back({each.name, each.arity, each.first_key, each.last_key, each.key_step, each.group,
-                    each.effect == server::resp::Effect::kWrite, nullptr});
+                    each.effect == commands::Effect::kWrite, nullptr});
   }
   for (const std::string_view hint : kHints) {
     const size_t space = hint.find(' ');

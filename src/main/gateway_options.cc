@@ -7,7 +7,7 @@
 #include "main/password.h"
 #include "main/server_options.h"
 #include "main/tracing.h"
-#include "server/resp/sentinel.h"
+#include "server/resp/cluster/sentinel.h"
 
 namespace flux::main {
 namespace {

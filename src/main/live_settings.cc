@@ -7,7 +7,7 @@
 
 #include "base/log.h"
 #include "base/values.h"
-#include "server/resp/eviction_setting.h"
+#include "server/resp/operators/eviction_setting.h"
 
 namespace flux::main {
 namespace {

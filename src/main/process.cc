@@ -24,7 +24,7 @@
 #include "server/access/edit.h"
 #include "server/grpc/door.h"
 #include "server/http/metrics.h"
-#include "server/resp/script_engine.h"
+#include "server/resp/scripts/script_engine.h"
 
 #ifdef FLUX_JEMALLOC
 // Read by jemalloc. By default it returns blocks of 8 MiB and more to the system at once. Every copy of a large value

@@ -5,11 +5,8 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
+#include <cstring>
 #include <optional>
-
-extern "C" {
-#include <lzf.h>
-}
 
 namespace flux::rdb {
 namespace {
@@ -36,6 +33,28 @@ std::string_view decimal(int64_t number, Digits& digits) {
 constexpr uint8_t kCompressed = 0xC3;
 // Three bytes of LZF stand for at most 264.
 constexpr uint64_t kExpansionFactorMax = 88;
+
+// Returns whether the LZF fills `out` exactly. A control byte below 32 is followed by that many bytes and one more. Any
+// other begins the length and the distance of bytes to repeat. A library would be one more that clients must link.
+bool expand_lzf(std::string_view compressed, std::string& out) {
+  Decoder in(compressed);
+  size_t at = 0;
+  while (in.remaining() != 0) {
+    const size_t control = in.u8();
+    if (control < 32) {
+      const std::string_view bytes = in.raw(control + 1);
+      if (!in.ok() || bytes.size() > out.size() - at) return false;
+      std::memcpy(out.data() + at, bytes.data(), bytes.size());
+      at += bytes.size();
+      continue;
+    }
+    const size_t size = (control >> 5) + (control >> 5 == 7 ? in.u8() : 0U) + 2;
+    const size_t distance = ((control & 31) << 8 | in.u8()) + 1;
+    if (!in.ok() || distance > at || size > out.size() - at) return false;
+    for (const size_t end = at + size; at < end; ++at) out[at] = out[at - distance];  // they may overlap
+  }
+  return at == out.size();
+}
 
 bool is_integer_string(uint8_t first_byte) { return first_byte >= 0xC0 && first_byte <= 0xC2; }
 
@@ -109,12 +128,10 @@ std::string_view Input::string(std::string& buffer) {
   const uint64_t size = length();
   const std::string_view compressed = raw(compressed_size);
   const uint64_t size_max = std::min({expansion_left_, kExpansionFactorMax * compressed.size(), uint64_t{UINT32_MAX}});
-  if (size == 0 || size > size_max || compressed.size() > UINT32_MAX) return fail(), std::string_view();
+  if (size == 0 || size > size_max) return fail(), std::string_view();
   expansion_left_ -= size;
   buffer.resize(size);
-  const unsigned expanded = lzf_decompress(compressed.data(), static_cast<unsigned>(compressed.size()), buffer.data(),
-                                           static_cast<unsigned>(size));
-  if (expanded != size) return fail(), std::string_view();
+  if (!expand_lzf(compressed, buffer)) return fail(), std::string_view();
   return buffer;
 }
 

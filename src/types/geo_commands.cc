@@ -275,24 +275,38 @@ struct AreaSearch {
 Rows geo_rows() {
   constexpr ClusterVersion v2 = kVersion2;
   return {
-      row<PlacesAdd>(v2, 160, "geoadd", -5, kOneKey, kGrows, kSmall, "Adds places to a sorted set."),
+      row<PlacesAdd>(v2, 160, "geoadd", -5, kOneKey, kGrows, kSmall, "Adds places to a sorted set.",
+                     "key [NX|XX] [CH] (longitude latitude member) ..."),
       row<PlacesGet<false>>(v2, 161, "geopos", -2, kOneKey, kReads, kSmall,
-                            "Returns the longitude and latitude of members."),
-      row<PlacesGet<true>>(v2, 162, "geohash", -2, kOneKey, kReads, kSmall, "Returns the geohashes of members."),
-      row<PlacesDistance>(v2, 163, "geodist", -4, kOneKey, kReads, kSmall, "Returns the distance between two members."),
-      row<AreaSearch, &AreaSearch::parse_geosearch<false>>(v2, 164, "geosearch", -7, kOneKey, kReads, kAll,
-                                                           "Returns the members in a circle or a box."),
-      row<AreaSearch, &AreaSearch::parse_geosearch<true>>(v2, 165, "geosearchstore", -8, kTwoKeys, kGrows, kAll,
-                                                          "Stores the members in a circle or a box."),
-      row<AreaSearch, &AreaSearch::parse_georadius<false, true>>(v2, 166, "georadius", -6, kKeyThenCounted, kGrows,
-                                                                 kAll, "Returns or stores the members around a place."),
-      row<AreaSearch, &AreaSearch::parse_georadius<false, false>>(v2, 167, "georadius_ro", -6, kOneKey, kReads, kAll,
-                                                                  "Returns the members around a place."),
-      row<AreaSearch, &AreaSearch::parse_georadius<true, true>>(v2, 168, "georadiusbymember", -5, kKeyThenCounted,
-                                                                kGrows, kAll,
-                                                                "Returns or stores the members around a member."),
-      row<AreaSearch, &AreaSearch::parse_georadius<true, false>>(v2, 169, "georadiusbymember_ro", -5, kOneKey, kReads,
-                                                                 kAll, "Returns the members around a member."),
+                            "Returns the longitude and latitude of members.", "key [member ...]"),
+      row<PlacesGet<true>>(v2, 162, "geohash", -2, kOneKey, kReads, kSmall, "Returns the geohashes of members.",
+                           "key [member ...]"),
+      row<PlacesDistance>(v2, 163, "geodist", -4, kOneKey, kReads, kSmall, "Returns the distance between two members.",
+                          "key member member [M|KM|FT|MI]"),
+      row<AreaSearch, &AreaSearch::parse_geosearch<false>>(
+          v2, 164, "geosearch", -7, kOneKey, kReads, kAll, "Returns the members in a circle or a box.",
+          "key (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius|BYBOX width height) (M|KM|FT|MI) "
+          "[ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]"),
+      row<AreaSearch, &AreaSearch::parse_geosearch<true>>(
+          v2, 165, "geosearchstore", -8, kTwoKeys, kGrows, kAll, "Stores the members in a circle or a box.",
+          "destination source (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius|BYBOX width height) "
+          "(M|KM|FT|MI) [ASC|DESC] [COUNT count [ANY]] [STOREDIST]"),
+      row<AreaSearch, &AreaSearch::parse_georadius<false, true>>(
+          v2, 166, "georadius", -6, kKeyThenCounted, kGrows, kAll, "Returns or stores the members around a place.",
+          "key longitude latitude radius (M|KM|FT|MI) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH] "
+          "[(STORE|STOREDIST) destination]"),
+      row<AreaSearch, &AreaSearch::parse_georadius<false, false>>(
+          v2, 167, "georadius_ro", -6, kOneKey, kReads, kAll, "Returns the members around a place.",
+          "key longitude latitude radius (M|KM|FT|MI) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] "
+          "[WITHHASH]"),
+      row<AreaSearch, &AreaSearch::parse_georadius<true, true>>(
+          v2, 168, "georadiusbymember", -5, kKeyThenCounted, kGrows, kAll,
+          "Returns or stores the members around a member.",
+          "key member radius (M|KM|FT|MI) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH] "
+          "[(STORE|STOREDIST) destination]"),
+      row<AreaSearch, &AreaSearch::parse_georadius<true, false>>(
+          v2, 169, "georadiusbymember_ro", -5, kOneKey, kReads, kAll, "Returns the members around a member.",
+          "key member radius (M|KM|FT|MI) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]"),
   };
 }
 

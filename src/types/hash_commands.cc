@@ -1,4 +1,4 @@
-// The commands on hashes that came after cluster version 1. The older ones are in server/resp/commands_hash.cc.
+// The commands on hashes that came after cluster version 1. The older ones are in commands/hash_commands.cc.
 //
 // A hash has no undo, so each command checks its fields and writes all large texts of its answer before any change.
 #include <set>
@@ -248,12 +248,14 @@ struct HashTimes {
 
 template <ExpiryTime::Unit unit>
 Row row_of_expire(uint16_t number, std::string_view name, std::string_view summary) {
-  return row<HashExpire, &HashExpire::parse_in<unit>>(kVersion2, number, name, -6, kOneKey, kFrees, kSome, summary);
+  return row<HashExpire, &HashExpire::parse_in<unit>>(kVersion2, number, name, -6, kOneKey, kFrees, kSome, summary,
+                                                      "key time [NX|XX|GT|LT] FIELDS numfields field ...");
 }
 
 template <ExpiryTime::Unit unit>
 Row row_of_times(uint16_t number, std::string_view name, std::string_view summary) {
-  return row<HashTimes, &HashTimes::parse_in<unit>>(kVersion2, number, name, -5, kOneKey, kReads, kSmall, summary);
+  return row<HashTimes, &HashTimes::parse_in<unit>>(kVersion2, number, name, -5, kOneKey, kReads, kSmall, summary,
+                                                    "key FIELDS numfields field ...");
 }
 
 }  // namespace
@@ -262,15 +264,18 @@ Rows hash_rows() {
   using enum ExpiryTime::Unit;
   constexpr ClusterVersion v2 = kVersion2;
   return {
-      row<HashGetDelete>(v2, 1, "hgetdel", -5, kOneKey, kFrees, kSome, "Returns fields of a hash and deletes them."),
-      row<HashGetExpire>(v2, 2, "hgetex", -5, kOneKey, kFrees, kSome,
-                         "Returns fields of a hash and sets their expiry."),
-      row<HashSetExpire>(v2, 3, "hsetex", -6, kOneKey, kGrows, kSmall, "Sets fields of a hash with their expiry."),
+      row<HashGetDelete>(v2, 1, "hgetdel", -5, kOneKey, kFrees, kSome, "Returns fields of a hash and deletes them.",
+                         "key FIELDS numfields field ..."),
+      row<HashGetExpire>(v2, 2, "hgetex", -5, kOneKey, kFrees, kSome, "Returns fields of a hash and sets their expiry.",
+                         "key [(EX|PX|EXAT|PXAT) time|PERSIST] FIELDS numfields field ..."),
+      row<HashSetExpire>(v2, 3, "hsetex", -6, kOneKey, kGrows, kSmall, "Sets fields of a hash with their expiry.",
+                         "key [FNX|FXX] [(EX|PX|EXAT|PXAT) time|KEEPTTL] FIELDS numfields (field value) ..."),
       row_of_expire<kSecondsFromNow>(4, "hexpire", "Lets fields expire in some seconds."),
       row_of_expire<kMillisFromNow>(5, "hpexpire", "Lets fields expire in some milliseconds."),
       row_of_expire<kSecondsUnix>(6, "hexpireat", "Lets fields expire at a Unix time in seconds."),
       row_of_expire<kMillisUnix>(7, "hpexpireat", "Lets fields expire at a Unix time in milliseconds."),
-      row<HashPersist>(v2, 8, "hpersist", -5, kOneKey, kFrees, kSome, "Removes the expiry of fields."),
+      row<HashPersist>(v2, 8, "hpersist", -5, kOneKey, kFrees, kSome, "Removes the expiry of fields.",
+                       "key FIELDS numfields field ..."),
       row_of_times<kSecondsFromNow>(9, "httl", "Returns the seconds until fields expire."),
       row_of_times<kMillisFromNow>(10, "hpttl", "Returns the milliseconds until fields expire."),
       row_of_times<kSecondsUnix>(11, "hexpiretime", "Returns the Unix times at which fields expire, in seconds."),

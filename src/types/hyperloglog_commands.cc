@@ -80,11 +80,12 @@ struct SketchMerge : NoFields {
 Rows hyperloglog_rows() {
   constexpr ClusterVersion v2 = kVersion2;
   return {
-      row<SketchAdd>(v2, 150, "pfadd", -2, kOneKey, kGrows, kSome, "Adds elements to a HyperLogLog."),
+      row<SketchAdd>(v2, 150, "pfadd", -2, kOneKey, kGrows, kSome, "Adds elements to a HyperLogLog.",
+                     "key [element ...]"),
       row<SketchCount, parse_keys<SketchCount>>(v2, 151, "pfcount", -2, kAllKeys, kReads, kAll,
-                                                "Estimates how many different elements HyperLogLogs have."),
+                                                "Estimates how many different elements HyperLogLogs have.", "key ..."),
       row<SketchMerge, parse_keys<SketchMerge>>(v2, 152, "pfmerge", -2, kAllKeys, kGrows, kAll,
-                                                "Stores the union of HyperLogLogs."),
+                                                "Stores the union of HyperLogLogs.", "destination [key ...]"),
   };
 }
 

@@ -87,9 +87,11 @@ struct JsonDelete : NoFields {
 Rows json_rows() {
   constexpr ClusterVersion v2 = kVersion2;
   return {
-      row<JsonSet>(v2, 170, "json.set", -4, kOneKey, kGrows, kAll, "Stores a JSON document as a string."),
-      row<JsonGet>(v2, 171, "json.get", -2, kOneKey, kReads, kAll, "Returns a JSON document, or the values at a path."),
-      row<JsonDelete>(v2, 172, "json.del", -2, kOneKey, kFrees, kAll, "Deletes a JSON document."),
+      row<JsonSet>(v2, 170, "json.set", -4, kOneKey, kGrows, kAll, "Stores a JSON document as a string.",
+                   "key path json [NX|XX]"),
+      row<JsonGet>(v2, 171, "json.get", -2, kOneKey, kReads, kAll, "Returns a JSON document, or the values at a path.",
+                   "key [path]"),
+      row<JsonDelete>(v2, 172, "json.del", -2, kOneKey, kFrees, kAll, "Deletes a JSON document.", "key [path]"),
   };
 }
 

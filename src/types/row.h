@@ -75,6 +75,7 @@ struct Row {
   Reach (*reach)(std::string_view arguments) = nullptr;
   // Empty if the arguments are malformed.
   std::vector<Shown> (*show)(std::string_view arguments) = nullptr;
+  std::string_view syntax = {};  // of the words after the name (commands/syntax.h)
 
   // For api::Operation.
   uint8_t traits(std::string_view arguments) const;
@@ -92,8 +93,9 @@ bool decode_arguments(std::string_view arguments, T& command) {
 // `parse`: for a command that has the effect of T with other words.
 template <typename T, auto parse = &T::parse>
 Row row(ClusterVersion version, uint16_t number, std::string_view name, int arity, KeyPositions keys, Memory memory,
-        Work work, std::string_view summary) {
+        Work work, std::string_view summary, std::string_view syntax = {}) {
   Row made{version, number, name, arity, keys, memory, work, summary};
+  made.syntax = syntax;
   made.parse = [](Args& args, std::string& arguments) { append_fields<T>(arguments, parse(args)); };
   made.run = [](std::string_view arguments, Keys& of, Answer& answer) {
     T command;

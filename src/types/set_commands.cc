@@ -194,7 +194,8 @@ struct SetIntersectionSize {
 
 template <typename T>
 Row row_of_sets(uint16_t number, std::string_view name, Memory memory, std::string_view summary) {
-  return row<T, parse_keys<T>>(kVersion2, number, name, memory == kReads ? -2 : -3, kAllKeys, memory, kAll, summary);
+  return row<T, parse_keys<T>>(kVersion2, number, name, memory == kReads ? -2 : -3, kAllKeys, memory, kAll, summary,
+                               memory == kReads ? "key ..." : "destination key ...");
 }
 
 }  // namespace
@@ -203,25 +204,31 @@ Rows set_rows() {
   using enum Combination;
   constexpr ClusterVersion v2 = kVersion2;
   return {
-      row<SetChange<true>>(v2, 50, "sadd", -3, kOneKey, kGrows, kSmall, "Adds members to a set."),
-      row<SetChange<false>>(v2, 51, "srem", -3, kOneKey, kFrees, kSmall, "Removes members from a set."),
-      row<SetHas<false>>(v2, 52, "sismember", 3, kOneKey, kReads, kSmall, "Tells whether a set has a member."),
-      row<SetHas<true>>(v2, 53, "smismember", -3, kOneKey, kReads, kSmall, "Tells which of some members a set has."),
-      row<SetSize, parse_keys<SetSize>>(v2, 54, "scard", 2, kOneKey, kReads, kSmall, "Counts the members of a set."),
+      row<SetChange<true>>(v2, 50, "sadd", -3, kOneKey, kGrows, kSmall, "Adds members to a set.", "key member ..."),
+      row<SetChange<false>>(v2, 51, "srem", -3, kOneKey, kFrees, kSmall, "Removes members from a set.",
+                            "key member ..."),
+      row<SetHas<false>>(v2, 52, "sismember", 3, kOneKey, kReads, kSmall, "Tells whether a set has a member.",
+                         "key member"),
+      row<SetHas<true>>(v2, 53, "smismember", -3, kOneKey, kReads, kSmall, "Tells which of some members a set has.",
+                        "key member ..."),
+      row<SetSize, parse_keys<SetSize>>(v2, 54, "scard", 2, kOneKey, kReads, kSmall, "Counts the members of a set.",
+                                        "key"),
       row<SetMembers, parse_keys<SetMembers>>(v2, 55, "smembers", 2, kOneKey, kReads, kAll,
-                                              "Returns all members of a set."),
-      row<SetPop>(v2, 56, "spop", -2, kOneKey, kFrees, kSome, "Removes and returns random members."),
-      row<SetSample>(v2, 57, "srandmember", -2, kOneKey, kReads, kSome, "Returns random members."),
-      row<SetMove>(v2, 58, "smove", 4, kTwoKeys, kFrees, kSmall, "Moves a member to another set."),
-      row<SetScan>(v2, 59, "sscan", -3, kOneKey, kReads, kAll, "Returns the members of a set in pages."),
+                                              "Returns all members of a set.", "key"),
+      row<SetPop>(v2, 56, "spop", -2, kOneKey, kFrees, kSome, "Removes and returns random members.", "key [count]"),
+      row<SetSample>(v2, 57, "srandmember", -2, kOneKey, kReads, kSome, "Returns random members.", "key [count]"),
+      row<SetMove>(v2, 58, "smove", 4, kTwoKeys, kFrees, kSmall, "Moves a member to another set.",
+                   "source destination member"),
+      row<SetScan>(v2, 59, "sscan", -3, kOneKey, kReads, kAll, "Returns the members of a set in pages.",
+                   "key cursor [MATCH pattern] [COUNT count]"),
       row_of_sets<SetCombine<kUnion>>(60, "sunion", kReads, "Returns the union of sets."),
       row_of_sets<SetCombine<kIntersection>>(61, "sinter", kReads, "Returns the intersection of sets."),
       row_of_sets<SetCombine<kDifference>>(62, "sdiff", kReads, "Returns the members of a set that others lack."),
       row_of_sets<SetStore<kUnion>>(63, "sunionstore", kGrows, "Stores the union of sets."),
       row_of_sets<SetStore<kIntersection>>(64, "sinterstore", kGrows, "Stores the intersection of sets."),
       row_of_sets<SetStore<kDifference>>(65, "sdiffstore", kGrows, "Stores the members of a set that others lack."),
-      row<SetIntersectionSize>(v2, 66, "sintercard", -3, kCountedKeys, kReads, kAll,
-                               "Counts the intersection of sets."),
+      row<SetIntersectionSize>(v2, 66, "sintercard", -3, kCountedKeys, kReads, kAll, "Counts the intersection of sets.",
+                               "numkeys key ... [LIMIT limit]"),
   };
 }
 

@@ -168,10 +168,13 @@ struct Sort {
 
 Rows sort_rows() {
   return {
-      row<Sort, &Sort::parse_as<true>>(kVersion2, 155, "sort", -2, kKeyThenCounted, kGrows, kAll,
-                                       "Sorts a list, a set or a sorted set, and may store the result."),
+      row<Sort, &Sort::parse_as<true>>(
+          kVersion2, 155, "sort", -2, kKeyThenCounted, kGrows, kAll,
+          "Sorts a list, a set or a sorted set, and may store the result.",
+          "key [BY pattern] [LIMIT offset count] [GET pattern] ... [ASC|DESC] [ALPHA] [STORE destination]"),
       row<Sort, &Sort::parse_as<false>>(kVersion2, 156, "sort_ro", -2, kKeyThenCounted, kReads, kAll,
-                                        "Sorts a list, a set or a sorted set."),
+                                        "Sorts a list, a set or a sorted set.",
+                                        "key [BY pattern] [LIMIT offset count] [GET pattern] ... [ASC|DESC] [ALPHA]"),
   };
 }
 

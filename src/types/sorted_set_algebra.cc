@@ -146,11 +146,11 @@ struct SortedCombine {
 };
 
 template <Algebra algebra, Output output>
-Row row_of_algebra(uint16_t number, std::string_view name, std::string_view summary) {
+Row row_of_algebra(uint16_t number, std::string_view name, std::string_view summary, std::string_view syntax) {
   constexpr bool kStores = output == Output::kStore;
   return row<SortedCombine<algebra, output>>(kVersion2, number, name, kStores ? -4 : -3,
                                              kStores ? kKeyThenCounted : kCountedKeys, kStores ? kGrows : kReads, kAll,
-                                             summary);
+                                             summary, syntax);
 }
 
 }  // namespace
@@ -159,13 +159,22 @@ Rows sorted_set_algebra_rows() {
   using enum Algebra;
   using enum Output;
   return {
-      row_of_algebra<kUnion, kAnswer>(98, "zunion", "Returns the union of sorted sets."),
-      row_of_algebra<kIntersection, kAnswer>(99, "zinter", "Returns the intersection of sorted sets."),
-      row_of_algebra<kDifference, kAnswer>(100, "zdiff", "Returns the members of a sorted set that others lack."),
-      row_of_algebra<kUnion, kStore>(101, "zunionstore", "Stores the union of sorted sets."),
-      row_of_algebra<kIntersection, kStore>(102, "zinterstore", "Stores the intersection of sorted sets."),
-      row_of_algebra<kDifference, kStore>(103, "zdiffstore", "Stores the members of a sorted set that others lack."),
-      row_of_algebra<kIntersection, kCount>(104, "zintercard", "Counts the intersection of sorted sets."),
+      row_of_algebra<kUnion, kAnswer>(98, "zunion", "Returns the union of sorted sets.",
+                                      "numkeys key ... [WEIGHTS weight ...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]"),
+      row_of_algebra<kIntersection, kAnswer>(
+          99, "zinter", "Returns the intersection of sorted sets.",
+          "numkeys key ... [WEIGHTS weight ...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]"),
+      row_of_algebra<kDifference, kAnswer>(100, "zdiff", "Returns the members of a sorted set that others lack.",
+                                           "numkeys key ... [WITHSCORES]"),
+      row_of_algebra<kUnion, kStore>(101, "zunionstore", "Stores the union of sorted sets.",
+                                     "destination numkeys key ... [WEIGHTS weight ...] [AGGREGATE (SUM|MIN|MAX)]"),
+      row_of_algebra<kIntersection, kStore>(
+          102, "zinterstore", "Stores the intersection of sorted sets.",
+          "destination numkeys key ... [WEIGHTS weight ...] [AGGREGATE (SUM|MIN|MAX)]"),
+      row_of_algebra<kDifference, kStore>(103, "zdiffstore", "Stores the members of a sorted set that others lack.",
+                                          "destination numkeys key ..."),
+      row_of_algebra<kIntersection, kCount>(104, "zintercard", "Counts the intersection of sorted sets.",
+                                            "numkeys key ... [LIMIT limit]"),
   };
 }
 

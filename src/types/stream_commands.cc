@@ -340,19 +340,26 @@ struct StreamRead {
 Rows stream_rows() {
   constexpr ClusterVersion v2 = kVersion2;
   return {
-      row<StreamAdd>(v2, 110, "xadd", -5, kOneKey, kGrows, kSmall, "Appends an entry to a stream."),
-      row<StreamTrim>(v2, 111, "xtrim", -4, kOneKey, kFrees, kAll, "Removes the oldest entries of a stream."),
-      row<StreamDelete>(v2, 112, "xdel", -3, kOneKey, kFrees, kSmall, "Deletes entries of a stream."),
-      row<StreamSetId>(v2, 113, "xsetid", -3, kOneKey, kGrows, kSmall, "Sets the last id of a stream."),
-      row<StreamLength, parse_keys<StreamLength>>(v2, 114, "xlen", 2, kOneKey, kReads, kSmall, "Counts the entries."),
+      row<StreamAdd>(v2, 110, "xadd", -5, kOneKey, kGrows, kSmall, "Appends an entry to a stream.",
+                     "key [NOMKSTREAM] [(MAXLEN|MINID) [=|~] threshold [LIMIT count]] (*|id) (field value) ..."),
+      row<StreamTrim>(v2, 111, "xtrim", -4, kOneKey, kFrees, kAll, "Removes the oldest entries of a stream.",
+                      "key (MAXLEN|MINID) [=|~] threshold [LIMIT count]"),
+      row<StreamDelete>(v2, 112, "xdel", -3, kOneKey, kFrees, kSmall, "Deletes entries of a stream.", "key id ..."),
+      row<StreamSetId>(v2, 113, "xsetid", -3, kOneKey, kGrows, kSmall, "Sets the last id of a stream.",
+                       "key id [ENTRIESADDED count] [MAXDELETEDID id]"),
+      row<StreamLength, parse_keys<StreamLength>>(v2, 114, "xlen", 2, kOneKey, kReads, kSmall, "Counts the entries.",
+                                                  "key"),
       row<StreamRange<Direction::kForward>>(v2, 115, "xrange", -4, kOneKey, kReads, kSome,
-                                            "Returns the entries between two ids."),
+                                            "Returns the entries between two ids.", "key start end [COUNT count]"),
       row<StreamRange<Direction::kBackward>>(v2, 116, "xrevrange", -4, kOneKey, kReads, kSome,
-                                             "Returns the entries between two ids, in reverse."),
+                                             "Returns the entries between two ids, in reverse.",
+                                             "key end start [COUNT count]"),
       row<StreamRead<false>>(v2, 117, "xread", -4, kCountedKeys, kReads, kSome,
-                             "Returns the entries after an id, or waits for them."),
+                             "Returns the entries after an id, or waits for them.",
+                             "[COUNT count] [BLOCK milliseconds] STREAMS key ... id ..."),
       row<StreamRead<true>>(v2, 118, "xreadgroup", -7, kCountedKeys, kFrees, kSome,
-                            "Delivers entries to a consumer of a group, or waits for them."),
+                            "Delivers entries to a consumer of a group, or waits for them.",
+                            "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key ... id ..."),
   };
 }
 

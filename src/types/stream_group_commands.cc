@@ -299,19 +299,28 @@ Rows stream_group_rows() {
   constexpr ClusterVersion v2 = kVersion2;
   constexpr KeyPositions kKey = kKeyOfSubcommand;
   return {
-      row<GroupPut<true>>(v2, 120, "xgroup|create", -5, kKey, kGrows, kSmall, "Creates a consumer group."),
-      row<GroupPut<false>>(v2, 121, "xgroup|setid", -5, kKey, kFrees, kSmall, "Sets the last id that a group has got."),
-      row<GroupDestroy>(v2, 122, "xgroup|destroy", 4, kKey, kFrees, kAll, "Deletes a consumer group."),
-      row<ConsumerChange<true>>(v2, 123, "xgroup|createconsumer", 5, kKey, kGrows, kSmall, "Creates a consumer."),
+      row<GroupPut<true>>(v2, 120, "xgroup|create", -5, kKey, kGrows, kSmall, "Creates a consumer group.",
+                          "key group (id|$) [MKSTREAM] [ENTRIESREAD count]"),
+      row<GroupPut<false>>(v2, 121, "xgroup|setid", -5, kKey, kFrees, kSmall, "Sets the last id that a group has got.",
+                           "key group (id|$) [ENTRIESREAD count]"),
+      row<GroupDestroy>(v2, 122, "xgroup|destroy", 4, kKey, kFrees, kAll, "Deletes a consumer group.", "key group"),
+      row<ConsumerChange<true>>(v2, 123, "xgroup|createconsumer", 5, kKey, kGrows, kSmall, "Creates a consumer.",
+                                "key group consumer"),
       row<ConsumerChange<false>>(v2, 124, "xgroup|delconsumer", 5, kKey, kFrees, kAll,
-                                 "Deletes a consumer, and forgets its pending entries."),
-      row<Acknowledge>(v2, 125, "xack", -4, kOneKey, kFrees, kSmall, "Acknowledges pending entries."),
-      row<Claim>(v2, 126, "xclaim", -6, kOneKey, kFrees, kSome, "Gives pending entries to another consumer."),
-      row<AutoClaim>(v2, 127, "xautoclaim", -6, kOneKey, kFrees, kSome, "Finds idle pending entries and claims them."),
+                                 "Deletes a consumer, and forgets its pending entries.", "key group consumer"),
+      row<Acknowledge>(v2, 125, "xack", -4, kOneKey, kFrees, kSmall, "Acknowledges pending entries.",
+                       "key group id ..."),
+      row<Claim>(v2, 126, "xclaim", -6, kOneKey, kFrees, kSome, "Gives pending entries to another consumer.",
+                 "key group consumer min-idle id ... [(IDLE|TIME) milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] "
+                 "[LASTID id]"),
+      row<AutoClaim>(v2, 127, "xautoclaim", -6, kOneKey, kFrees, kSome, "Finds idle pending entries and claims them.",
+                     "key group consumer min-idle start [COUNT count] [JUSTID]"),
       row<DeleteEntries<false>>(kVersion2, 135, "xdelex", -5, kOneKey, kFrees, kSome,
-                                "Deletes entries, with regard to the groups that need them."),
+                                "Deletes entries, with regard to the groups that need them.",
+                                "key [KEEPREF|DELREF|ACKED] IDS numids id ..."),
       row<DeleteEntries<true>>(kVersion2, 136, "xackdel", -6, kOneKey, kFrees, kSome,
-                               "Acknowledges entries and deletes them."),
+                               "Acknowledges entries and deletes them.",
+                               "key group [KEEPREF|DELREF|ACKED] IDS numids id ..."),
   };
 }
 

@@ -192,10 +192,14 @@ Rows stream_info_rows() {
   constexpr ClusterVersion v2 = kVersion2;
   constexpr KeyPositions kKey = kKeyOfSubcommand;
   return {
-      row<PendingList>(v2, 128, "xpending", -3, kOneKey, kReads, kAll, "Returns the pending entries of a group."),
-      row<StreamInfo>(v2, 129, "xinfo|stream", -3, kKey, kReads, kAll, "Describes a stream."),
-      row<GroupsInfo, parse_keys<GroupsInfo>>(v2, 130, "xinfo|groups", 3, kKey, kReads, kAll, "Describes its groups."),
-      row<ConsumersInfo>(v2, 131, "xinfo|consumers", 4, kKey, kReads, kAll, "Describes the consumers of a group."),
+      row<PendingList>(v2, 128, "xpending", -3, kOneKey, kReads, kAll, "Returns the pending entries of a group.",
+                       "key group [[IDLE min-idle] start end count [consumer]]"),
+      row<StreamInfo>(v2, 129, "xinfo|stream", -3, kKey, kReads, kAll, "Describes a stream.",
+                      "key [FULL [COUNT count]]"),
+      row<GroupsInfo, parse_keys<GroupsInfo>>(v2, 130, "xinfo|groups", 3, kKey, kReads, kAll, "Describes its groups.",
+                                              "key"),
+      row<ConsumersInfo>(v2, 131, "xinfo|consumers", 4, kKey, kReads, kAll, "Describes the consumers of a group.",
+                         "key group"),
   };
 }
 

@@ -1,4 +1,4 @@
-// The commands on strings that came after cluster version 1. The older ones are in server/resp/commands_string.cc.
+// The commands on strings that came after cluster version 1. The older ones are in commands/string_commands.cc.
 #include "types/byte_string.h"
 #include "types/expiry_words.h"
 #include "types/row.h"
@@ -136,12 +136,14 @@ Rows string_rows() {
   constexpr ClusterVersion v2 = kVersion2;
   return {
       row<StringSetIf>(v2, 140, "set", -5, kOneKey, kGrows, kAll, "Sets a value if a comparison holds."),
-      row<StringsSet>(v2, 141, "msetex", -4, kCountedKeys, kGrows, kSmall, "Sets several values with one expiry."),
-      row<StringDeleteIf>(v2, 142, "delex", -2, kOneKey, kFrees, kAll, "Deletes a key if a comparison holds."),
+      row<StringsSet>(v2, 141, "msetex", -4, kCountedKeys, kGrows, kSmall, "Sets several values with one expiry.",
+                      "numkeys (key value) ... [NX|XX] [(EX|PX|EXAT|PXAT) time|KEEPTTL]"),
+      row<StringDeleteIf>(v2, 142, "delex", -2, kOneKey, kFrees, kAll, "Deletes a key if a comparison holds.",
+                          "key [(IFEQ|IFNE) value|(IFDEQ|IFDNE) digest]"),
       row<StringDeleteIf, &StringDeleteIf::parse_equal>(v2, 143, "delifeq", 3, kOneKey, kFrees, kSmall,
-                                                        "Deletes a key if it has this value."),
+                                                        "Deletes a key if it has this value.", "key value"),
       row<StringDigest, parse_keys<StringDigest>>(v2, 144, "digest", 2, kOneKey, kReads, kAll,
-                                                  "Returns the XXH3 hash of a value."),
+                                                  "Returns the XXH3 hash of a value.", "key"),
   };
 }
 

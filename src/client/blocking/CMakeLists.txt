@@ -1,6 +1,6 @@
 flux_library(client_blocking
   SOURCES blocking_client.cc client_network.cc http_client.cc known_nodes.cc socket.cc watch.cc watch_connection.cc
-  DEPS client types tls env_posix
+  DEPS client commands types tls env_posix
   USES Boost::headers Boost::json absl::strings)
 
 flux_test(client_blocking

@@ -9,9 +9,59 @@
 #include "api/command_scope.h"
 #include "api/key_text.h"
 #include "base/entropy.h"
+#include "commands/table.h"
+#include "commands/tree_call.h"
 #include "env/posix/tcp_network.h"
 
 namespace flux::client {
+namespace {
+
+// The name of a keyspace, as far as a command needs it: to see whether the database that it names is another one.
+std::string_view name_in(BlockingClient& client, commands::Arguments words, api::KeyspaceRef keyspace) {
+  if (keyspace.is_default()) return api::kDefaultKeyspaceName;
+  const commands::Command* const command = words.empty() ? nullptr : commands::data_table().find(words);
+  const auto database = command != nullptr ? database_named_by(*command, words) : std::nullopt;
+  return database && client.keyspace(*database) == keyspace ? *database : "\n";  // no keyspace has that name
+}
+
+// The nodes judge the rights of the client, and whether the cluster has a command.
+class CommandCall final : public commands::TreeCall {
+ public:
+  CommandCall(BlockingClient& client, api::KeyspaceRef keyspace, std::string_view name)
+      : TreeCall(keyspace, name), client_(client) {}
+
+  Result<types::AnswerTree> answer_to(commands::Arguments words) {
+    FLUX_TRY(std::optional<types::AnswerTree> at_once, run(words));
+    return at_once ? *std::move(at_once) : std::move(received_);
+  }
+
+ private:
+  Status admit(const commands::Command&, commands::Arguments) override { return {}; }
+  Status send(api::WriteRequest request, commands::TreeFormat format) override {
+    FLUX_TRY(received_, format(client_.write(request)));
+    return {};
+  }
+  Status send(api::ReadRequest request, commands::TreeFormat format) override {
+    FLUX_TRY(received_, format(client_.read(request)->view()));
+    return {};
+  }
+  WallMillis wall_now() const override {
+    const auto now = std::chrono::duration_cast<Millis>(std::chrono::system_clock::now().time_since_epoch());
+    return WallMillis(static_cast<uint64_t>(now.count()));
+  }
+  bool may_select(std::string_view) override { return true; }
+  Result<api::KeyspaceRef> find_keyspace(std::string_view name) override {
+    if (const std::optional<api::KeyspaceRef> found = client_.keyspace(name)) return *found;
+    return Status(ErrorCode::kNotFound, "no such keyspace");
+  }
+  bool has_version_2() override { return true; }
+  Status check_version(ClusterVersion) override { return {}; }
+
+  BlockingClient& client_;
+  types::AnswerTree received_;
+};
+
+}  // namespace
 
 BlockingClient::BlockingClient(ClientOptions options, std::shared_ptr<env::Network> network)
     : patience_(options.request_timeout),
@@ -125,12 +175,7 @@ Result<bool> BlockingClient::erase(std::string_view key) {
 
 Result<types::AnswerTree> BlockingClient::execute(const std::vector<std::string_view>& words,
                                                   api::KeyspaceRef keyspace) {
-  const auto now = std::chrono::duration_cast<Millis>(std::chrono::system_clock::now().time_since_epoch());
-  FLUX_TRY(const types::Call call,
-           types::Call::parse(words, WallMillis(static_cast<uint64_t>(now.count())), random_id()));
-  if (!call.writes()) return types::answer_of(read({.what = call.get(), .keyspace = keyspace})->view());
-  const api::Command command = call.command();
-  return types::answer_of(write({.commands = {&command, 1}, .keyspace = keyspace}));
+  return CommandCall(*this, keyspace, name_in(*this, words, keyspace)).answer_to(words);
 }
 
 Result<Transacted> BlockingClient::transaction(const std::vector<api::Compare>& guards,

@@ -49,7 +49,7 @@ class BlockingClient {
   // Returns the new value.
   Result<int64_t> increment(std::string_view key, int64_t delta = 1);
 
-  // Runs a command of lists, sets, sorted sets, streams or the like, given its words: {"RPUSH", "jobs", "a"}.
+  // Runs a command of Redis on keys, given its words: {"RPUSH", "jobs", "a"}.
   // kInvalidArgument: there is no such command here (docs/guides/api.md), its words are wrong, or it would wait.
   Result<types::AnswerTree> execute(const std::vector<std::string_view>& words, api::KeyspaceRef keyspace = {});
 

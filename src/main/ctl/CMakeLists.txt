@@ -9,7 +9,7 @@ flux_library(main_ctl
     transfer/lanes.cc transfer/replication_link.cc transfer/rewriting.cc transfer/snapshot.cc transfer/source.cc transfer/spool.cc transfer/translator.cc transfer/work_dir.cc
     transfer/copy_writer.cc transfer/fetcher.cc transfer/key_events.cc transfer/keys_ahead.cc transfer/replica_guard.cc
     transfer/scan_follower.cc transfer/stream_follower.cc
-  DEPS main server rdb backup cdc client_blocking history node_replica node_storage raft kv types engine wal api env_posix env base
+  DEPS main server_resp rdb backup cdc client_blocking history node_replica node_storage raft kv types engine wal api env_posix env base
   USES CLI11::CLI11 Boost::json)
 
 # The import is a unit of its own.

@@ -7,10 +7,10 @@
 #include "api/command_scope.h"
 #include "api/limits.h"
 #include "base/entropy.h"
+#include "server/door_call.h"
 #include "server/grpc/convert.h"
 #include "server/grpc/services.h"
 #include "server/listing.h"
-#include "server/type_call.h"
 
 namespace flux::server::grpc {
 namespace {
@@ -267,7 +267,7 @@ void transact(const proto::TxnRequest& request, const LoopServices& services, co
   });
 }
 
-// --- Lists, sets, sorted sets and streams ----------------------------------------------------------------------------
+// --- Commands of Redis -----------------------------------------------------------------------------------------------
 
 void set_answer(proto::Answer& message, const types::AnswerTree& tree) {
   using enum types::AnswerKind;
@@ -286,9 +286,9 @@ void set_answer(proto::Answer& message, const types::AnswerTree& tree) {
 }
 
 template <typename Reply>
-void answer_execute(rpc::Call& call, const Reply& reply) {
+void answer_execute(rpc::Call& call, const Reply& reply, const commands::TreeFormat& format) {
   context_of(call).timer.set_stages(reply.stages);
-  const Result<types::AnswerTree> tree = types::answer_of(reply);
+  const Result<types::AnswerTree> tree = format(reply);
   if (!tree.ok()) return fail(call, tree.status());
   proto::ExecuteResponse response;
   set_answer(*response.mutable_answer(), *tree);
@@ -300,24 +300,50 @@ void answer_execute(rpc::Call& call, const Reply& reply) {
   answer(call, response);
 }
 
-void execute(const proto::ExecuteRequest& request, const LoopServices& services, const CallPtr& call) {
-  Result<api::WriteRequest> write = write_request(request, services);
-  if (!write.ok()) return fail(*call, write.status());
-  const std::vector<std::string_view> words(request.words().begin(), request.words().end());
-  const Result<types::Call> parsed = parse_type_call(words, write->keyspace, services);
-  if (!parsed.ok()) return fail(*call, parsed.status());
-  const auto done = [call](const auto& reply) { answer_execute(*call, reply); };
-  if (parsed->writes()) {
-    const api::Command command = parsed->command();
-    write->commands = {&command, 1};
-    if (prepare(*call, *write, request.keyspace())) services.kv->write(*write, done);
-    return;
+class ExecuteCall final : public DoorCall {
+ public:
+  // `options`: the keyspace, the session and the durability of the request.
+  ExecuteCall(const proto::ExecuteRequest& request, const LoopServices& services, CallPtr call,
+              const api::WriteRequest& options)
+      : DoorCall(services, *context_of(*call).principal, options.keyspace, request.keyspace()),
+        request_(request),
+        call_(std::move(call)),
+        options_(options) {}
+
+ private:
+  Status send(api::WriteRequest write, commands::TreeFormat format) override {
+    write.session = options_.session;
+    write.durability = options_.durability;
+    if (!prepare(*call_, write, request_.keyspace())) return {};
+    services_.kv->write(write,
+                        [call = call_, format](const api::WriteReply& reply) { answer_execute(*call, reply, format); });
+    return {};
   }
-  const Result<ReadLevel> level = level_of(request.consistency(), services.default_level);
-  if (!level.ok()) return fail(*call, level.status());
-  api::ReadRequest read{.what = parsed->get(), .keyspace = write->keyspace};
-  level->set_in(read);
-  if (prepare(*call, read, request.keyspace())) services.kv->read(read, done);
+
+  Status send(api::ReadRequest read, commands::TreeFormat format) override {
+    FLUX_TRY(const ReadLevel level, level_of(request_.consistency(), services_.default_level));
+    level.set_in(read);
+    if (!prepare(*call_, read, request_.keyspace())) return {};
+    services_.kv->read(read,
+                       [call = call_, format](const api::ReadReply& reply) { answer_execute(*call, reply, format); });
+    return {};
+  }
+
+  const proto::ExecuteRequest& request_;
+  const CallPtr call_;
+  const api::WriteRequest& options_;
+};
+
+void execute(const proto::ExecuteRequest& request, const LoopServices& services, const CallPtr& call) {
+  const Result<api::WriteRequest> options = write_request(request, services);
+  if (!options.ok()) return fail(*call, options.status());
+  const std::vector<std::string_view> words(request.words().begin(), request.words().end());
+  const Result<std::optional<types::AnswerTree>> tree = ExecuteCall(request, services, call, *options).run(words);
+  if (!tree.ok()) return fail(*call, tree.status());
+  if (!tree->has_value()) return;
+  proto::ExecuteResponse response;
+  set_answer(*response.mutable_answer(), **tree);
+  answer(*call, response);
 }
 
 // --- Sessions --------------------------------------------------------------------------------------------------------

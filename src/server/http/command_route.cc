@@ -6,8 +6,8 @@
 
 #include "server/access/judge.h"
 #include "server/change_json.h"
+#include "server/door_call.h"
 #include "server/http/kv_routes.h"
-#include "server/type_call.h"
 
 namespace flux::server::http {
 namespace {
@@ -59,14 +59,57 @@ json::value json_of(const types::AnswerTree& tree) {
   return object.contains("bytes") ? std::move(object["bytes"]) : json::value(std::move(object));
 }
 
-template <typename Reply>
-Response response_to(const Reply& reply, bool is_long) {
-  const Result<types::AnswerTree> tree = types::answer_of(reply);
-  if (!tree.ok()) return error_response(tree.status());
-  return {.headers = {{"Flux-Position", position_text(reply, is_long)}},
-          .body = "{\"answer\":" + json::serialize(json_of(*tree)) + "}\n",
-          .stages = reply.stages};
+Response response_with(const types::AnswerTree& tree) {
+  return {.body = "{\"answer\":" + json::serialize(json_of(tree)) + "}\n"};
 }
+
+template <typename Reply>
+Response response_to(const Reply& reply, const commands::TreeFormat& format, bool is_long) {
+  const Result<types::AnswerTree> tree = format(reply);
+  if (!tree.ok()) return error_response(tree.status());
+  Response response = response_with(*tree);
+  response.headers.emplace_back("Flux-Position", position_text(reply, is_long));
+  response.stages = reply.stages;
+  return response;
+}
+
+// Takes `respond` if it sends a request.
+class HttpCall final : public DoorCall {
+ public:
+  HttpCall(const Request& request, const LoopServices& services, api::KeyspaceRef keyspace, std::string_view name,
+           Respond& respond)
+      : DoorCall(services, *request.principal, keyspace, name), request_(request), name_(name), respond_(respond) {}
+
+ private:
+  Status send(api::WriteRequest write, commands::TreeFormat format) override {
+    FLUX_RETURN_IF_ERROR(apply_write_headers(request_, write));
+    FLUX_RETURN_IF_ERROR(access::check_write(*request_.principal, write, name_));
+    services_.kv->write(
+        write, [respond = std::move(respond_), format, is_long = is_long_](const api::WriteReply& reply) mutable {
+          respond(response_to(reply, format, is_long));
+        });
+    return {};
+  }
+
+  Status send(api::ReadRequest read, commands::TreeFormat format) override {
+    FLUX_TRY(const ReadLevel level, level_of(request_, services_));
+    level.set_in(read);
+    if (request_.trace) read.trace = &*request_.trace;
+    FLUX_RETURN_IF_ERROR(access::check_read(*request_.principal, read, name_));
+    services_.kv->read(
+        read, [respond = std::move(respond_), format, is_long = is_long_](const api::ReadReply& reply) mutable {
+          Response response = response_to(reply, format, is_long);
+          if (!response.error) response.headers.emplace_back("Flux-Served", served_text(reply));
+          respond(std::move(response));
+        });
+    return {};
+  }
+
+  const Request& request_;
+  const std::string_view name_;
+  Respond& respond_;
+  const bool is_long_ = gets_long_position(request_, services_);
+};
 
 // Takes `respond` if it succeeds.
 Status begin_command(const Request& request, const LoopServices& services, Respond& respond) {
@@ -74,29 +117,10 @@ Status begin_command(const Request& request, const LoopServices& services, Respo
   FLUX_TRY(const api::KeyspaceRef keyspace, keyspace_of(request, *services.admin));
   FLUX_TRY(const std::vector<std::string> texts, words_of(request.body));
   const std::vector<std::string_view> words(texts.begin(), texts.end());
-  FLUX_TRY(const types::Call call, parse_type_call(words, keyspace, services));
   const std::string name = keyspace.is_default() ? "" : request.query.at("keyspace");
-  const bool is_long = gets_long_position(request, services);
-  if (call.writes()) {
-    const api::Command command = call.command();
-    api::WriteRequest write{.commands = {&command, 1}, .keyspace = keyspace};
-    FLUX_RETURN_IF_ERROR(apply_write_headers(request, write));
-    FLUX_RETURN_IF_ERROR(access::check_write(*request.principal, write, name));
-    services.kv->write(write, [respond = std::move(respond), is_long](const api::WriteReply& reply) mutable {
-      respond(response_to(reply, is_long));
-    });
-    return {};
-  }
-  FLUX_TRY(const ReadLevel level, level_of(request, services));
-  api::ReadRequest read{.what = call.get(), .keyspace = keyspace};
-  level.set_in(read);
-  if (request.trace) read.trace = &*request.trace;
-  FLUX_RETURN_IF_ERROR(access::check_read(*request.principal, read, name));
-  services.kv->read(read, [respond = std::move(respond), is_long](const api::ReadReply& reply) mutable {
-    Response response = response_to(reply, is_long);
-    if (!response.error) response.headers.emplace_back("Flux-Served", served_text(reply));
-    respond(std::move(response));
-  });
+  FLUX_TRY(const std::optional<types::AnswerTree> answer,
+           HttpCall(request, services, keyspace, name, respond).run(words));
+  if (answer) respond(response_with(*answer));
   return {};
 }
 
@@ -110,7 +134,7 @@ void add_command_operation(Operations& operations) {
   // The body names the command and its keys, so the handler judges it.
   operations.push_back({.method = "POST",
                         .path = "/command",
-                        .what = "Runs a command of lists, sets, sorted sets or streams: a JSON array of its words",
+                        .what = "Runs a command of Redis on keys: a JSON array of its words",
                         .handler = post_command,
                         .command = kAnyUser,
                         .parameters = {kKeyspace, kConsistency, kSession, kDurability, kPosition},

@@ -14,7 +14,9 @@ bool admit(Session& session, const Command* command, Arguments arguments);
 // The client, for the records of what was refused or changed.
 access::Client client_of(Session& session);
 
-// Logs in and answers the current request: with an error, or as `welcome` writes it. Later requests wait.
-void log_in(Session& session, access::Credentials credentials, std::function<void(Reply&)> welcome);
+// Logs in and answers the current request: with an error, or as `welcome` writes it. Later requests wait. `way`: the
+// command, for the log.
+void log_in(Session& session, access::Credentials credentials, std::string_view way,
+            std::function<void(Reply&)> welcome);
 
 }  // namespace flux::server::resp

@@ -4,10 +4,13 @@
 #include <optional>
 #include <string>
 
-#include "server/resp/positions.h"
+#include "server/resp/pipeline/positions.h"
 #include "server/resp/session_context.h"
 
 namespace flux::server::resp {
+
+// Which nodes of a Redis Cluster may serve a command.
+enum class Served : uint8_t { kByLeader, kAnywhere };
 
 struct ClientSettings {
   int protocol = 2;

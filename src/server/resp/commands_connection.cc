@@ -8,6 +8,7 @@
 
 #include "base/text.h"
 #include "server/resp/databases.h"
+#include "server/resp/scripts/running_script.h"
 #include "server/resp/session.h"
 #include "server/resp/version.h"
 
@@ -34,6 +35,10 @@ void create_and_select(Session& session, const std::string& name) {
   });
 }
 
+std::optional<std::string_view> database_of_select(Arguments arguments) { return arguments[1]; }
+
+void select_in_script(Call& call, Arguments arguments) { script_of(call).select(arguments[1]); }
+
 }  // namespace
 
 std::string client_line(const ClientInfo& client, MonoTime now) {
@@ -52,38 +57,12 @@ std::string client_line(const ClientInfo& client, MonoTime now) {
       client.protocol, client.library_name, client.library_version);
 }
 
-void cmd_ping(Call& call, Arguments arguments) {
-  if (arguments.size() > 2) return call.reply_error("ERR wrong number of arguments for 'ping' command");
-  call.answer([&](Reply& reply) {
-    // A client that reads messages expects nothing else.
-    if (reply.protocol() == 2 && call.session() != nullptr && call.session()->is_subscriber()) {
-      reply.array(2);
-      reply.bulk("pong");
-      return reply.bulk(arguments.size() == 2 ? arguments[1] : "");
-    }
-    arguments.size() == 2 ? reply.bulk(arguments[1]) : reply.simple("PONG");
-  });
-}
-
-void cmd_echo(Call& call, Arguments arguments) {
-  call.answer([&](Reply& reply) { reply.bulk(arguments[1]); });
-}
-
-void cmd_time(Call& call, Arguments) {
-  const uint64_t millis = call.wall_now().value();
-  call.answer([&](Reply& reply) {
-    reply.array(2);
-    reply.bulk(std::to_string(millis / 1000));
-    reply.bulk(std::to_string(millis % 1000 * 1000));
-  });
-}
-
-void cmd_quit(Session& session, Arguments) {
+static void cmd_quit(Session& session, Arguments) {
   session.close_after_reply();
   session.reply([](Reply& reply) { reply.ok(); });
 }
 
-void cmd_reset(Session& session, Arguments) {
+static void cmd_reset(Session& session, Arguments) {
   session.end_transaction();
   session.unsubscribe_all();
   session.end_tracking();
@@ -101,27 +80,8 @@ void cmd_reset(Session& session, Arguments) {
   session.reply([](Reply& reply) { reply.simple("RESET"); });
 }
 
-std::string_view keyspace_name(std::string_view database) {
-  return database == "0" ? api::kDefaultKeyspaceName : database;
-}
-
-std::string no_keyspace(std::string_view name) {
-  if (const std::optional<int64_t> database = parse_integer(name)) {
-    if (*database < INT32_MIN || *database > INT32_MAX) {
-      return "ERR value is out of range, value must between -2147483648 and 2147483647";
-    }
-    return "ERR DB index is out of range";
-  }
-  return fmt::format("ERR there is no keyspace '{}'", shown(name));
-}
-
-bool is_numbered_database(std::string_view database) {
-  const std::optional<int64_t> number = parse_integer(database);
-  return number && *number >= 0 && *number < kDatabases;
-}
-
-// SELECT name: a database is a keyspace, and 0 is the default one.
-void cmd_select(Session& session, Arguments arguments) {
+// A database is a keyspace, and 0 is the default one.
+static void cmd_select(Session& session, Arguments arguments) {
   const std::string_view name = keyspace_name(arguments[1]);
   const std::optional<api::KeyspaceRef> found = session.context().admin.keyspace(name);
   if (!found && is_numbered_database(arguments[1]) && name != api::kDefaultKeyspaceName) {
@@ -133,8 +93,7 @@ void cmd_select(Session& session, Arguments arguments) {
   session.reply([](Reply& reply) { reply.ok(); });
 }
 
-// HELLO [version [AUTH user password] [SETNAME name]]
-void cmd_hello(Session& session, Arguments arguments) {
+static void cmd_hello(Session& session, Arguments arguments) {
   int protocol = session.settings().protocol;
   std::string_view name;
   bool named = false;
@@ -184,7 +143,23 @@ void cmd_hello(Session& session, Arguments arguments) {
     reply.bulk("modules");
     reply.array(0);
   };
-  credentials ? log_in(session, *std::move(credentials), greet) : session.reply(greet);
+  credentials ? log_in(session, *std::move(credentials), "HELLO", greet) : session.reply(greet);
+}
+
+void add_connection_commands(Rows& rows) {
+  constexpr Rules kAlways = kOfConnection.with(InMulti::kAtOnce).with(ForSubscriber::kRuns);
+  rows.add(
+      "connection",
+      {
+          command<cmd_hello>("hello", "[version [AUTH user password] [SETNAME name]]", -1, kNoKeys,
+                             kOfConnection.with(InPause::kPasses), "Greets, and chooses the protocol version.",
+                             {.first_secret = 2}),
+          command<cmd_quit>("quit", "", -1, kNoKeys, kAlways, "Closes the connection."),
+          command<cmd_reset>("reset", "", 1, kNoKeys, kAlways, "Resets the connection to its initial state."),
+          command<cmd_select>("select", "database", 2, kNoKeys, kOfConnection.with(InScript::kRuns),
+                              "Chooses the keyspace of this connection.",
+                              {.database = database_of_select, .run_in_script = select_in_script, .selects = true}),
+      });
 }
 
 }  // namespace flux::server::resp

@@ -113,15 +113,21 @@ void after_catalog_write(Session& session, const Status& status, absl::AnyInvoca
       });
 }
 
-// WAIT replicas timeout
-void cmd_wait(Session& session, Arguments arguments) {
+static void cmd_wait(Session& session, Arguments arguments) {
   const std::optional<Wait> wait = parse_wait(session, arguments);
   if (!wait) return;
   session.pause_requests();
   session.in_turn([&session, wait = *wait](uint64_t slot) { await(SessionPtr(&session), slot, wait); });
 }
 
-// WAITAOF local replicas timeout
-void cmd_waitaof(Session& session, Arguments arguments) { cmd_wait(session, arguments); }
+void add_wait_commands(Rows& rows) {
+  constexpr Rules kRules = kOfConnection.with(Effect::kWrite).with(InPause::kWaitsAsWrite);
+  rows.add("generic", {
+                          command<cmd_wait>("wait", "replicas timeout", 3, kNoKeys, kRules,
+                                            "Returns how many replicas have the earlier writes."),
+                          command<cmd_wait>("waitaof", "local replicas timeout", 4, kNoKeys, kRules,
+                                            "Returns how many disks have the earlier writes."),
+                      });
+}
 
 }  // namespace flux::server::resp

@@ -45,7 +45,7 @@ struct DatabaseCreation {
 
 bool lacks_database(Session& session, std::string_view database) {
   if (!is_numbered_database(database) || session.owners() != nullptr) return false;
-  const std::string_view name = resp::keyspace_name(database);
+  const std::string_view name = commands::keyspace_name(database);
   return name != api::kDefaultKeyspaceName && !session.context().admin.keyspace(name) && session.may_select(database);
 }
 
@@ -56,32 +56,8 @@ void create_database(Session& session, std::string name, absl::AnyInvocable<void
       DatabaseCreation{session, std::move(name), session.context().loop.now() + kCreationTimeout, std::move(done)}));
 }
 
-bool may_select(const acl::User& user, std::string_view database) {
-  static const acl::CommandId kSelect = acl::find_command("select");
-  return keyspace_name(database) == api::kDefaultKeyspaceName ||
-         user.may({.command = kSelect, .first_argument = database});
-}
-
-std::optional<api::KeyspaceRef> Call::other_keyspace(std::string_view database) {
-  const std::string_view name = resp::keyspace_name(database);
-  if (!may_select(database)) {
-    reply_error("NOPERM this user has no permissions to select the other database");
-    return std::nullopt;
-  }
-  const Result<api::KeyspaceRef> found = find_keyspace(name);
-  if (found.ok()) return *found;
-  if (found.status().code() != ErrorCode::kNotFound) {
-    refuse(found.status().message());
-  } else if (is_numbered_database(database)) {
-    refuse(fmt::format("database {} does not exist yet; select it once", name));
-  } else {
-    reply_error(no_keyspace(name));
-  }
-  return std::nullopt;
-}
-
 bool Session::may_select(std::string_view database) {
-  return account() != nullptr && resp::may_select(account()->user, database);
+  return account() != nullptr && commands::may_select(account()->user, database);
 }
 
 Result<api::KeyspaceRef> Session::find_keyspace(std::string_view name) {
@@ -94,8 +70,7 @@ Result<api::KeyspaceRef> Session::find_keyspace(std::string_view name) {
 
 // A SELECT that is not queued creates its database by itself, and reports a failure.
 bool Preparation::must_create_database(Session& session, Arguments arguments) {
-  if (std::exchange(has_prepared_, false) || (session.command().handler == cmd_select && !session.is_queuing()))
-    return false;
+  if (std::exchange(has_prepared_, false) || (session.command().selects && !session.is_queuing())) return false;
   const std::optional<std::string_view> database = database_named_by(session.command(), arguments);
   if (!database || !lacks_database(session, *database)) return false;
   session.pause_requests();
@@ -122,7 +97,7 @@ void Preparation::create_databases(Session& session, std::vector<std::string> da
       if (!self->closed()) self->go_on();
     });
   }
-  std::string name(resp::keyspace_name(databases.back()));
+  std::string name(commands::keyspace_name(databases.back()));
   databases.pop_back();
   create_database(session, std::move(name), [this, self = SessionPtr(&session), databases](const Status& status) {
     create_databases(*self, status.ok() ? databases : std::vector<std::string>());

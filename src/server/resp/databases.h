@@ -12,6 +12,4 @@ namespace flux::server::resp {
 // `done` gets OK once this node knows the keyspace. The caller must keep the session alive.
 void create_database(Session& session, std::string name, absl::AnyInvocable<void(const Status&)> done);
 
-bool may_select(const acl::User& user, std::string_view database);
-
 }  // namespace flux::server::resp

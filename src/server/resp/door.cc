@@ -4,8 +4,8 @@
 #include <map>
 #include <mutex>
 
-#include "server/resp/function_changes.h"
-#include "server/resp/relay_host.h"
+#include "server/resp/pubsub/relay_host.h"
+#include "server/resp/scripts/function_changes.h"
 
 namespace flux::server::resp {
 namespace {

@@ -8,8 +8,8 @@
 #include "api/slot_owners.h"
 #include "env/net.h"
 #include "server/loop_services.h"
-#include "server/resp/key_events.h"
-#include "server/resp/sentinel.h"
+#include "server/resp/cluster/sentinel.h"
+#include "server/resp/pubsub/key_events.h"
 #include "server/resp/session.h"
 
 namespace flux::server::resp {

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "server/resp/command.h"
-#include "server/resp/function_cache.h"
+#include "server/resp/scripts/function_cache.h"
 
 namespace flux::server::resp {
 
@@ -18,7 +18,7 @@ class Preparation {
  public:
   // Whether the current request must wait. If so, begins to prepare it.
   bool must_wait(Session& session, const Command& command, Arguments arguments) {
-    return command.runs_script ? must_prepare_script(session, arguments) : must_create_database(session, arguments);
+    return command.runs_script() ? must_prepare_script(session, arguments) : must_create_database(session, arguments);
   }
   // The script of the current EVALSHA; null if it was not looked for, or not found.
   ScriptPtr take_found_script() { return std::move(found_script_); }

@@ -8,9 +8,9 @@
 
 #include "base/check.h"
 #include "base/glob.h"
-#include "server/resp/function_dump.h"
-#include "server/resp/function_set.h"
 #include "server/resp/parser.h"
+#include "server/resp/scripts/function_dump.h"
+#include "server/resp/scripts/function_set.h"
 
 namespace {
 

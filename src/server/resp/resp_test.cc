@@ -7,7 +7,7 @@
 #include "base/rng.h"
 #include "env/testing/fake_net.h"
 #include "server/resp/door.h"
-#include "server/resp/script_cache.h"
+#include "server/resp/scripts/script_cache.h"
 #include "server/resp/session.h"
 #include "server/testing/session_test.h"
 
@@ -635,18 +635,6 @@ TEST(ScriptCache, only_loads_under_way_count_against_their_limit) {
   ASSERT_EQ(catalog.reads.size(), 2u);
   catalog.answer_read(1, script->text);
   EXPECT_EQ(codes, (std::vector{ErrorCode::kOverloaded, ErrorCode::kOk, ErrorCode::kOk}));
-}
-
-TEST(CommandTable, every_command_describes_itself) {
-  for (const Command& command : command_table()) {
-    EXPECT_EQ(find_command(command.name), &command);
-    EXPECT_NE(command.arity, 0) << command.name;
-    EXPECT_FALSE(command.summary.empty()) << command.name;
-    EXPECT_EQ(command.first_key == 0, command.key_step == 0) << command.name;
-  }
-  EXPECT_EQ(find_command("GeT")->name, "get");
-  EXPECT_EQ(find_command("getx"), nullptr);
-  EXPECT_EQ(find_command(std::string(1000, 'a')), nullptr);
 }
 
 }  // namespace

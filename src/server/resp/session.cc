@@ -11,7 +11,7 @@
 #include "base/log.h"
 #include "base/probe.h"
 #include "base/text.h"
-#include "server/resp/write_weight.h"
+#include "server/resp/pipeline/write_weight.h"
 
 namespace flux::server::resp {
 namespace {
@@ -49,7 +49,7 @@ std::optional<GroupId> group_for_run(Session& session, const api::ReadRequest& r
 
 void show_to_monitors(Session& session, Arguments arguments) {
   static const uint32_t kAdmin = acl::find_category("admin");
-  if ((acl::commands()[rule_name(session.command(), arguments)].categories & kAdmin) != 0) return;
+  if ((acl::commands()[session.command().rule].categories & kAdmin) != 0) return;
   const uint64_t millis = session.wall_now().value();
   session.context().controls.monitors.show(
       session.context().loop_number,
@@ -151,6 +151,7 @@ void Session::take_backlog_soon() {
 }
 
 size_t Session::take_requests(std::string_view data, size_t bytes_max) {
+  const commands::Table& table = command_table();
   size_t consumed = 0;
   while (!closing_ && !replies_.is_closed() && consumed < bytes_max) {
     if (pauses_ != 0 || replies_.size() >= kPendingMax || write_bytes_ >= kWriteBytesMax || replies_.is_full()) {
@@ -179,12 +180,12 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
       consumed += size;
       continue;
     }
-    current_.command = find_command(parser_.arguments().front());
-    if (current_.command != nullptr && current_.command->may_need_preparing &&
+    current_.command = table.find(parser_.arguments());
+    if (current_.command != nullptr && current_.command->may_need_preparing() &&
         preparation_.must_wait(*this, *current_.command, parser_.arguments())) {
       continue;
     }
-    const bool runs = current_.command != nullptr && (!is_queuing() || current_.command->handler == cmd_exec);
+    const bool runs = current_.command != nullptr && (!is_queuing() || current_.command->in_multi == InMulti::kCommits);
     current_.touch = runs ? touch_of(*current_.command, parser_.arguments(), settings_.keyspace.id) : Touch();
     if (transaction_ != nullptr && runs && is_queuing())
       current_.touch.reads_afterwards = transaction_->has_read_of_connection();
@@ -203,8 +204,7 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
     current_.bytes = size;
     const bool is_in_pipeline = consumed < data.size() || reads_.has_unsent_runs() || has_write_runs_;
     current_.may_join_run = is_in_pipeline && !is_ordered && current_.touch.effect != Effect::kNone &&
-                            !current_.in_log && size <= kRunRequestBytesMax &&
-                            current_.command->handler.of_call != nullptr;
+                            !current_.in_log && size <= kRunRequestBytesMax && !current_.command->needs_connection();
     if (!current_.may_join_run && reads_.has_unsent_runs()) reads_.send_runs();
     dispatch(parser_.arguments());
     current_.arguments = {};
@@ -229,17 +229,16 @@ void Session::dispatch(Arguments arguments) {
     context_.stats.usage.rejected(current_.command);
     if (is_queuing()) transaction_->is_aborted = true;
     // As in Redis, an EXEC ends its transaction even if it is refused.
-    if (current_.command != nullptr && current_.command->handler == cmd_exec) transaction_.reset();
+    if (current_.command != nullptr && current_.command->in_multi == InMulti::kCommits) transaction_.reset();
     if (tracking_ != nullptr && !is_queuing()) tracking_->end_exception();
     return;
   }
   context_.stats.usage.called(current_.command);
   if (context_.controls.monitors.any() && monitor_ == nullptr) show_to_monitors(*this, arguments);
-  if (is_queuing() && !controls_transaction(*current_.command)) return queue_command(*this, arguments);
+  if (is_queuing() && is_queued(*current_.command)) return queue_command(*this, arguments);
   if (tracking_ != nullptr) [[unlikely]]
     return run_tracked(arguments);
-  const Handler& handler = current_.command->handler;
-  handler.of_call != nullptr ? handler.of_call(*this, arguments) : handler.of_session(*this, arguments);
+  current_.command->run(*this, arguments);
 }
 
 void Session::set_parser_limits() {
@@ -438,13 +437,12 @@ void Session::send_program(api::WriteRequest request, size_t bytes, ProgramDone 
 
 void Session::run_queued(const Command& queued, Arguments arguments) {
   // A committed transaction publishes its messages and changes its libraries even if its client is gone.
-  const bool publishes = queued.handler == cmd_publish || queued.handler == cmd_spublish;
-  if (replies_.is_closed() && !publishes && !changes_libraries(queued, arguments)) return;
+  if (replies_.is_closed() && !queued.publishes() && !queued.changes_libraries) return;
   current_.command = &queued;
   current_.touch = touch_of(queued, arguments, settings_.keyspace.id);
   current_.bytes = 0;
   current_.is_in_exec = true;
-  queued.handler.of_session(*this, arguments);
+  queued.run(*this, arguments);
   current_.is_in_exec = false;
 }
 

@@ -16,15 +16,16 @@
 #include <string>
 
 #include "server/resp/admission.h"
-#include "server/resp/backlog.h"
 #include "server/resp/blocking.h"
-#include "server/resp/call.h"
-#include "server/resp/library_changes.h"
+#include "server/resp/call_link.h"
+#include "server/resp/command.h"
 #include "server/resp/parser.h"
+#include "server/resp/pipeline/backlog.h"
+#include "server/resp/pipeline/read_pipeline.h"
 #include "server/resp/preparation.h"
-#include "server/resp/read_pipeline.h"
-#include "server/resp/tracking_link.h"
-#include "server/resp/transaction.h"
+#include "server/resp/scripts/library_changes.h"
+#include "server/resp/tracking/tracking_link.h"
+#include "server/resp/transactions/transaction.h"
 
 namespace flux::server::resp {
 
@@ -74,10 +75,10 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   void reply_ok() {
     reply([](Reply& out) { out.ok(); });
   }
-  void answer(absl::FunctionRef<void(Reply&)> write) override { reply(write); }
+  void answer(absl::FunctionRef<void(commands::Reply&)> write) override { reply(write); }
   std::string_view keyspace_name() const override { return info_.keyspace; }
   WallMillis wall_now() const override { return context_.loop.wall_now(); }
-  Session* session() override { return this; }
+  commands::Connection* connection() override { return &call_link_; }
   bool may_select(std::string_view database) override;
   Result<api::KeyspaceRef> find_keyspace(std::string_view name) override;
   // Sends commands to the service, in the keyspace of this connection, and answers the current request with the result.
@@ -229,6 +230,7 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   std::unique_ptr<Transaction> transaction_;      // null: there was no WATCH or MULTI since the last one ended
   std::unique_ptr<Subscriptions> subscriptions_;  // null: the client has never subscribed
   std::unique_ptr<Monitor> monitor_;
+  CallLink call_link_{*this};
   TrackingLink tracking_link_{*this};
   std::unique_ptr<Tracking> tracking_;
   Preparation preparation_;

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "api/slot.h"
 #include "base/log.h"
 #include "base/text.h"
 #include "server/resp/session.h"
@@ -14,9 +15,6 @@ namespace {
 // The log has at most one line about HTTP requests in this time.
 constexpr Micros kHttpWarningPause = std::chrono::minutes(1);
 
-// CLIENT LIST shows subcommands up to this length.
-constexpr size_t kSubcommandBytesMax = 32;
-
 std::string unknown_command(Arguments arguments) {
   std::string words;
   for (size_t i = 1; i < arguments.size() && words.size() < kShownBytesMax; ++i) {
@@ -25,45 +23,34 @@ std::string unknown_command(Arguments arguments) {
   return fmt::format("ERR unknown command '{}', with args beginning with: {}", shown(arguments.front()), words);
 }
 
-// In RESP2, a subscriber could not tell the replies of other commands from messages.
-bool is_for_subscribers(const Command& command) {
-  constexpr Handler kHandlers[] = {cmd_subscribe,    cmd_psubscribe, cmd_ssubscribe, cmd_unsubscribe, cmd_punsubscribe,
-                                   cmd_sunsubscribe, cmd_ping,       cmd_quit,       cmd_reset};
-  return std::find(std::begin(kHandlers), std::end(kHandlers), command.handler) != std::end(kHandlers);
+void refuse_words(Session& session, Arguments arguments) {
+  const bool is_exec = session.command().in_multi == InMulti::kCommits;
+  session.reply_error((is_exec ? "EXECABORT Transaction discarded because of: " : "ERR ") +
+                      session.command().mistake_in(arguments));
 }
 
-// GET keeps the arity that it has in Redis, for COMMAND and for errors.
-bool is_get_as_of(const Command& command, Arguments arguments) {
-  return command.handler == cmd_get && arguments.size() == 5 && equals_ignoring_case(arguments[2], "as") &&
-         equals_ignoring_case(arguments[3], "of");
-}
-
-void refuse_arity(Session& session) {
-  const std::string_view kind =
-      session.command().handler == cmd_exec ? "EXECABORT Transaction discarded because of:" : "ERR";
-  session.reply_error(fmt::format("{} wrong number of arguments for '{}' command", kind, session.command().name));
-}
-
-bool check_proxy(Session& session, Arguments arguments) {
-  if (session.command().handler == cmd_acl && !equals_ignoring_case(arguments[1], "whoami")) {
-    session.reply_error(fmt::format("ERR a gateway does not pass '{}' on; send it to a node", session.command().name));
+bool check_proxy(Session& session) {
+  if (session.command().at_gateway == AtGateway::kRefused) {
+    session.reply_error(
+        fmt::format("ERR a gateway does not pass '{}' on; send it to a node", session.command().top().name));
     return false;
   }
   // Commands of the connection are free: after a refused SELECT or AUTH, the next ones would do the wrong thing.
   if (session.command().effect == Effect::kNone) return true;
   if (session.context().proxy->admit().is_granted && session.principal().caller()->admit().is_granted) return true;
-  if (session.command().handler == cmd_watch) session.transaction().is_dirty = true;  // see cmd_watch
+  if (session.command().watches) session.transaction().is_dirty = true;  // see cmd_watch
   session.reply([](Reply& reply) { reply.error(too_many_requests()); });
   return false;
 }
 
-bool check_subscriber(Session& session, Arguments arguments) {
-  if (session.settings().protocol != 2 || !session.is_subscriber() || is_for_subscribers(session.command()))
+bool check_subscriber(Session& session) {
+  if (session.settings().protocol != 2 || !session.is_subscriber() ||
+      session.command().for_subscriber == ForSubscriber::kRuns)
     return true;
   session.reply_error(
       fmt::format("ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in "
                   "this context",
-                  acl::commands()[rule_name(session.command(), arguments)].name));
+                  acl::commands()[session.command().rule].name));
   return false;
 }
 
@@ -118,6 +105,31 @@ bool refuse_http(Session& session, std::string_view word) {
   return true;
 }
 
+// HOST:PORT as MOVED needs it: clients split at the last colon, and an IPv6 address has no brackets.
+std::string bare_address(std::string_view address) {
+  std::string out;
+  for (const char c : address) {
+    if (c != '[' && c != ']') out += c;
+  }
+  return out;
+}
+
+// The error that redirects a client of Redis Cluster, or refuses keys of several slots. Empty if this node may serve
+// the command: it leads the group of the keys, or `served` is kAnywhere.
+std::string redirection(const api::SlotOwners& owners, const Command& command, Arguments arguments, Served served) {
+  const acl::Use use = use_of(command, arguments);
+  std::optional<Slot> slot;
+  for (size_t i = 0; i < use.keys.size(); i += use.key_step) {
+    const Slot found = api::slot_of(use.keys[i]);
+    if (slot && *slot != found) return "CROSSSLOT Keys in request don't hash to the same slot";
+    slot = found;
+  }
+  if (!slot || served == Served::kAnywhere) return "";
+  const std::string address = owners.redirect(*slot);
+  if (address.empty() || owners.is_in_transition(*slot)) return "";
+  return fmt::format("MOVED {} {}", *slot, bare_address(address));
+}
+
 }  // namespace
 
 bool admit(Session& session, const Command* command, Arguments arguments) {
@@ -125,18 +137,13 @@ bool admit(Session& session, const Command* command, Arguments arguments) {
     if (!refuse_http(session, arguments.front())) session.reply_error(unknown_command(arguments));
     return false;
   }
-  if (!command->takes(arguments) && !is_get_as_of(*command, arguments)) {
-    refuse_arity(session);
+  if (!command->takes(arguments)) {
+    refuse_words(session, arguments);
     return false;
   }
-  if (session.info().last_command != command->name) session.info().last_command = command->name;
-  if (command->has_subcommands() && arguments.size() > 1 && arguments[1].size() <= kSubcommandBytesMax) {
-    const std::string sub = lower(arguments[1]);
-    const bool plain = std::all_of(sub.begin(), sub.end(), [](char c) { return (c >= 'a' && c <= 'z') || c == '-'; });
-    if (plain) session.info().last_command += "|" + sub;
-  }
-  if (!check_rights(session, arguments) || !check_subscriber(session, arguments)) return false;
-  if (session.context().proxy != nullptr && !check_proxy(session, arguments)) return false;
+  session.info().last_command = command->name;
+  if (!check_rights(session, arguments) || !check_subscriber(session)) return false;
+  if (session.context().proxy != nullptr && !check_proxy(session)) return false;
   if (!session.settings().unselected.empty() && command->effect != Effect::kNone) {
     session.reply_error(fmt::format("ERR no database is selected, because SELECT {} failed: select one",
                                     session.settings().unselected));
@@ -155,9 +162,9 @@ access::Client client_of(Session& session) {
           .details = client_line(session.describe(), session.context().loop.now())};
 }
 
-void log_in(Session& session, access::Credentials credentials, std::function<void(Reply&)> welcome) {
+void log_in(Session& session, access::Credentials credentials, std::string_view way,
+            std::function<void(Reply&)> welcome) {
   if (!session.principal().has_users()) return session.reply_error("ERR this server has no users");
-  const std::string_view way = session.command().handler == cmd_hello ? "HELLO" : "AUTH";
   const uint64_t number = session.open_slot();
   session.pause_requests();
   session.principal().log_in(std::move(credentials), client_of(session), way,

@@ -1,8 +1,8 @@
 #include "server/resp/blocking.h"
 
 #include "base/text.h"
+#include "commands/formatters.h"
 #include "server/blocking_call.h"
-#include "server/resp/formatters.h"
 #include "server/resp/session.h"
 
 namespace flux::server::resp {
@@ -32,7 +32,7 @@ void Blocking::begin(Session& session, const types::Row& row, Arguments argument
         if (outcome.is_client_gone) return;
         if (outcome.status.message().starts_with("UNBLOCKED")) return reply.error(outcome.status.message());
         if (!outcome.status.ok()) return reply.error(outcome.status);
-        outcome.answer.empty() ? reply.null_array() : write_answer(reply, outcome.answer);
+        outcome.answer.empty() ? reply.null_array() : commands::write_answer(reply, outcome.answer);
       });
     };
     blocked_ = std::move(call);

@@ -11,16 +11,17 @@
 #include "api/admin_service.h"
 #include "api/feed_stream.h"
 #include "api/request_log.h"
+#include "api/slot_owners.h"
 #include "base/byte_budget.h"
 #include "base/counter.h"
 #include "server/loop_services.h"
 #include "server/read_level.h"
-#include "server/resp/controls.h"
-#include "server/resp/function_cache.h"
-#include "server/resp/pubsub.h"
-#include "server/resp/relayed_channels.h"
-#include "server/resp/subscriptions.h"
-#include "server/resp/tracking.h"
+#include "server/resp/operators/controls.h"
+#include "server/resp/pubsub/pubsub.h"
+#include "server/resp/pubsub/relayed_channels.h"
+#include "server/resp/pubsub/subscriptions.h"
+#include "server/resp/scripts/function_cache.h"
+#include "server/resp/tracking/tracking.h"
 #include "server/resp/usage.h"
 
 namespace flux::server::resp {
@@ -42,8 +43,8 @@ struct ClientInfo {
   std::string local_address;
   MonoTime connected;
   MonoTime last_request;
-  std::string last_command;
-  std::string library_name;  // from CLIENT SETINFO
+  std::string_view last_command;  // the name in its row
+  std::string library_name;       // from CLIENT SETINFO
   std::string library_version;
   std::string user;
   std::string keyspace{api::kDefaultKeyspaceName};

@@ -33,14 +33,8 @@ ClientInfo Session::describe() const {
 }
 
 bool Session::must_wait_for_pause() {
-  // An operator can always log in and end the pause.
-  constexpr Handler kNeverPaused[] = {cmd_auth, cmd_hello, cmd_client};
-  if (current_.command == nullptr || std::ranges::count(kNeverPaused, current_.command->handler) != 0) return false;
-  constexpr Handler kLikeWrites[] = {cmd_publish, cmd_spublish, cmd_ft_create, cmd_ft_drop, cmd_ft_dropindex};
-  const bool is_read_only_script = current_.command->runs_script && current_.command->name.ends_with("_ro");
-  const bool writes = (current_.command->effect == Effect::kWrite && !is_read_only_script) ||
-                      std::ranges::count(kLikeWrites, current_.command->handler) != 0 ||
-                      changes_libraries(*current_.command, parser_.arguments());
+  if (current_.command == nullptr || current_.command->in_pause == InPause::kPasses) return false;
+  const bool writes = current_.command->in_pause == InPause::kWaitsAsWrite;
   const Micros left = context_.controls.pause.time_left(writes, context_.loop.now());
   if (left <= Micros(0)) return false;
   context_.loop.cancel(pause_timer_);
@@ -89,18 +83,17 @@ void Session::end_tracking() {
 void Session::run_tracked(Arguments arguments) {
   const Command& command = *current_.command;
   const uint64_t slot = replies_.next();
-  const bool is_exec = command.handler == cmd_exec;
+  const bool is_exec = command.in_multi == InMulti::kCommits;
   if (is_exec && is_queuing() && !transaction_->is_aborted && !transaction_->is_dirty)
     tracking_->on_exec(slot, *transaction_);
-  const Handler& handler = command.handler;
-  handler.of_call != nullptr ? handler.of_call(*this, arguments) : handler.of_session(*this, arguments);
+  command.run(*this, arguments);
   if (tracking_ == nullptr) return;
   // The store never answers inside a call, so a request that has its reply has failed. A blocking one counts when
   // it ends: invalidations must not wait for it.
   const bool is_under_way = slot >= replies_.first() && slot < replies_.next() && !replies_.at(slot).done;
   if (is_under_way && !is_exec && !blocking_.has_call() && !turns_.contains(slot))
     tracking_->on_request(slot, command, arguments);
-  if (command.handler != cmd_client && !is_queuing()) tracking_->end_exception();
+  if (!command.keeps_caching && !is_queuing()) tracking_->end_exception();
 }
 
 // --- Subscribers -----------------------------------------------------------------------------------------------------

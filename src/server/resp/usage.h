@@ -64,11 +64,10 @@ class Usage {
 
  private:
   void add(const Command* command, Tally CommandUsage<Tally>::* tally, uint64_t amount) {
-    if (command != nullptr) (commands_[static_cast<size_t>(command - table_)].*tally).add(amount);
+    if (command != nullptr) (commands_[command->number].*tally).add(amount);
   }
 
-  const Command* const table_ = command_table().data();
-  std::vector<CommandUsage<Tally>> commands_ = std::vector<CommandUsage<Tally>>(command_table().size());
+  std::vector<CommandUsage<Tally>> commands_ = std::vector<CommandUsage<Tally>>(command_table().all().size());
   RequestTimes* times_ = nullptr;
   Tally hits_;
   Tally misses_;

@@ -105,14 +105,6 @@ TEST_F(UsersTest, a_stranger_must_log_in_within_ten_seconds) {
   EXPECT_FALSE(client->closed());
 }
 
-TEST_F(UsersTest, every_command_is_known_to_the_rules) {
-  for (const Command& command : command_table()) {
-    const acl::CommandId id = acl::find_command(command.name);
-    ASSERT_NE(id, acl::kNoCommand) << command.name;
-    EXPECT_EQ(acl::has_subcommands(id), command.has_subcommands()) << command.name;
-  }
-}
-
 TEST_F(UsersTest, acl_changes_and_shows_users) {
   EXPECT_EQ(ask("ACL SETUSER bob on nopass ~b* +get as:alice (%R~x +mget)\r\nACL USERS\r\n"),
             "+OK\r\n*3\r\n$5\r\nalice\r\n$3\r\nbob\r\n$7\r\ndefault\r\n");

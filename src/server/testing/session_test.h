@@ -6,7 +6,7 @@
 #include <deque>
 
 #include "api/read_codec.h"
-#include "server/resp/key_events.h"
+#include "server/resp/pubsub/key_events.h"
 #include "server/resp/session.h"
 #include "server/testing/fake_admin.h"
 

@@ -5,7 +5,7 @@
 
 #include "api/keyspace.h"
 #include "base/text.h"
-#include "server/resp/command.h"
+#include "commands/words.h"
 
 namespace flux::main::transfer {
 
@@ -15,7 +15,7 @@ Result<DatabaseMap> DatabaseMap::parse(const std::vector<std::string>& choices) 
   for (const std::string& choice : choices) {
     const size_t sign = choice.find('=');
     const std::string given = trimmed(sign == std::string::npos ? choice : choice.substr(sign + 1));
-    const std::string name(server::resp::keyspace_name(given));
+    const std::string name(commands::keyspace_name(given));
     const int64_t number = parse_integer(trimmed(choice.substr(0, sign))).value_or(-1);
     if (number < 0 || name.empty()) {
       return invalid_argument(fmt::format("--db takes a number, or NUMBER=KEYSPACE, and not '{}'", choice));
@@ -29,7 +29,7 @@ Result<DatabaseMap> DatabaseMap::parse(const std::vector<std::string>& choices) 
 }
 
 std::optional<std::string> DatabaseMap::keyspace_of(uint64_t database) const {
-  if (chosen_.empty()) return std::string(server::resp::keyspace_name(std::to_string(database)));
+  if (chosen_.empty()) return std::string(commands::keyspace_name(std::to_string(database)));
   const auto found = chosen_.find(database);
   return found != chosen_.end() ? std::optional(found->second) : std::nullopt;
 }

@@ -8,7 +8,7 @@
 namespace flux::main::transfer {
 namespace {
 
-using server::resp::Arguments;
+using commands::Arguments;
 
 constexpr size_t kPartItemsMax = 4'000;
 constexpr size_t kPartBytesMax = 4_MiB;
@@ -94,7 +94,7 @@ Words with_condition_first(Arguments words) {
 }  // namespace
 
 bool names_producer(Arguments words) {
-  return server::resp::equals_ignoring_case(words.front(), "xadd") &&
+  return commands::equals_ignoring_case(words.front(), "xadd") &&
          without_idle_options(words, Producers::kDropped) != without_idle_options(words, Producers::kKept);
 }
 

@@ -4,7 +4,7 @@
 #include <string_view>
 #include <vector>
 
-#include "server/resp/command.h"
+#include "commands/words.h"
 
 namespace flux::main::transfer {
 
@@ -12,8 +12,8 @@ using Words = std::vector<std::string_view>;
 
 // Returns commands that are within the limits of a request, as far as a command can be divided. They point into
 // `words`. XADD loses the options of IDMP. REQUIRES: there is a word.
-std::vector<Words> rewrite(server::resp::Arguments words);
+std::vector<Words> rewrite(commands::Arguments words);
 // Whether the command is an XADD with such options.
-bool names_producer(server::resp::Arguments words);
+bool names_producer(commands::Arguments words);
 
 }  // namespace flux::main::transfer

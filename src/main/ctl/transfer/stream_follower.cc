@@ -247,7 +247,7 @@ Result<StreamFollower::Step> StreamFollower::read_step() {
   return step;
 }
 
-Result<bool> StreamFollower::add_to(Step& step, server::resp::Arguments words) {
+Result<bool> StreamFollower::add_to(Step& step, commands::Arguments words) {
   using enum Translated::Kind;
   const bool has_wide_write = !step.writes.empty() && step.writes.back().kind == kWideWrite;
   if (step.writes.size() >= kStepWritesMax || step.flush != kNothing || has_wide_write) return false;
@@ -262,7 +262,7 @@ Result<bool> StreamFollower::add_to(Step& step, server::resp::Arguments words) {
   return true;
 }
 
-Result<bool> StreamFollower::add_part_to(Step& step, server::resp::Arguments words) {
+Result<bool> StreamFollower::add_part_to(Step& step, commands::Arguments words) {
   using enum Translated::Kind;
   Result<Translated> command = translator_.translate(step.database, words);
   if (command.status().code() == ErrorCode::kUnsupported) {
@@ -289,7 +289,7 @@ Result<bool> StreamFollower::add_part_to(Step& step, server::resp::Arguments wor
   return true;
 }
 
-Status StreamFollower::add_unrepeatable(Step& step, server::resp::Arguments words, const std::string& why) {
+Status StreamFollower::add_unrepeatable(Step& step, commands::Arguments words, const std::string& why) {
   const std::string name = lower(words[0].substr(0, 40));
   const Result<Fetcher::Names> names = fetcher_.keys_named_by(words);
   if (!names.ok()) FLUX_RETURN_IF_ERROR(check_link());

@@ -72,9 +72,9 @@ class StreamFollower final : public Follower {
   Status refresh_routes();
   Result<Step> read_step();
   // Returns false if the command belongs to the next step.
-  Result<bool> add_to(Step& step, server::resp::Arguments words);
-  Result<bool> add_part_to(Step& step, server::resp::Arguments words);
-  Status add_unrepeatable(Step& step, server::resp::Arguments words, const std::string& why);
+  Result<bool> add_to(Step& step, commands::Arguments words);
+  Result<bool> add_part_to(Step& step, commands::Arguments words);
+  Status add_unrepeatable(Step& step, commands::Arguments words, const std::string& why);
   Status leave_out(const std::string& kind, const std::string& why);
   bool is_first_time(const std::string& kind);
   bool is_out_of_step(const Step& step, const KeysByDatabase& keys) const;

@@ -7,12 +7,11 @@
 #include "api/key_text.h"
 #include "api/request_codec.h"
 #include "base/text.h"
-#include "server/resp/databases.h"
+#include "commands/table.h"
+#include "commands/tree_call.h"
 
 namespace flux::main::transfer {
 namespace {
-
-namespace resp = server::resp;
 
 // These change no key. A transaction need not stay whole, because the cut-over waits for its end.
 constexpr std::string_view kWithoutEffect[] = {"ping",    "replconf", "multi",  "exec",
@@ -20,10 +19,10 @@ constexpr std::string_view kWithoutEffect[] = {"ping",    "replconf", "multi",  
 // Redis sends the keys of a slot to another master with these.
 constexpr std::string_view kOfMovingSlots[] = {"restore-asking", "trimslots", "cluster"};
 
-Status cannot_follow(resp::Arguments words, std::string_view why) {
-  const std::string key = words.size() > 1 ? " " + api::key_text(resp::shown(words[1])) : "";
+Status cannot_follow(commands::Arguments words, std::string_view why) {
+  const std::string key = words.size() > 1 ? " " + api::key_text(commands::shown(words[1])) : "";
   return {ErrorCode::kUnsupported,
-          fmt::format("the source has run {}{}: {}", api::key_text(resp::shown(words[0])), key, why)};
+          fmt::format("the source has run {}{}: {}", api::key_text(commands::shown(words[0])), key, why)};
 }
 
 // Before version 7, Redis sends times to live as they were given.
@@ -55,14 +54,14 @@ Result<KeysByDatabase> keys_of(const Translated& write) {
   return keys;
 }
 
-std::optional<uint64_t> other_database_of(resp::Arguments words) {
-  const resp::Command* const command = resp::find_command(words.front());
-  const auto other = command != nullptr ? resp::database_named_by(*command, words) : std::nullopt;
+std::optional<uint64_t> other_database_of(commands::Arguments words) {
+  const commands::Command* const command = commands::data_table().find(words);
+  const auto other = command != nullptr ? commands::database_named_by(*command, words) : std::nullopt;
   if (!other) return std::nullopt;
   return static_cast<uint64_t>(parse_integer(*other).value_or(0));
 }
 
-Result<Translated> Translator::translate(uint64_t database, resp::Arguments words) {
+Result<Translated> Translator::translate(uint64_t database, commands::Arguments words) {
   using enum Translated::Kind;
   const std::string name = lower(words.front());
   if (std::ranges::count(kWithoutEffect, name) != 0) return Translated();
@@ -88,7 +87,7 @@ Result<Translated> Translator::translate(uint64_t database, resp::Arguments word
   return translate_write(words);
 }
 
-Result<Translated> Translator::translate_to_other_database(resp::Arguments words, uint64_t other) {
+Result<Translated> Translator::translate_to_other_database(commands::Arguments words, uint64_t other) {
   const bool has_source = destination_.databases().keyspace_of(database_).has_value();
   if (!destination_.databases().keyspace_of(other)) {
     const std::string_view erase[] = {"del", words[1]};
@@ -102,18 +101,18 @@ Result<Translated> Translator::translate_to_other_database(resp::Arguments words
   return write;
 }
 
-Result<Translated> Translator::translate_write(resp::Arguments words) {
-  const resp::Command* const command = resp::find_command(words.front());
-  if (command != nullptr && command->runs_script) {
+Result<Translated> Translator::translate_write(commands::Arguments words) {
+  const commands::Command* const command = commands::data_table().find(words);
+  if (lower(words.front()).starts_with("eval")) {
     return cannot_follow(words, "it sends scripts and not their effects, as Redis does before version 5");
   }
-  if (command == nullptr || command->handler.of_call == nullptr || !command->takes(words)) {
+  if (command == nullptr || !command->takes(words)) {
     return cannot_follow(words, "FluxKV does not have this command");
   }
   if (std::ranges::any_of(words, [](std::string_view word) { return word.size() > api::kValueBytesMax; })) {
     return cannot_follow(words, "an argument has more than 16 MiB");
   }
-  keyspace_name_ = resp::keyspace_name(std::to_string(database_));
+  keyspace_name_ = commands::keyspace_name(std::to_string(database_));
   result_ = {};
   failure_ = {};
   plan(*command, words);
@@ -123,7 +122,7 @@ Result<Translated> Translator::translate_write(resp::Arguments words) {
   return std::move(result_);
 }
 
-void Translator::add_step(std::span<const api::Command> commands, const resp::StepFormat&) {
+void Translator::add_step(std::span<const api::Command> commands, const commands::StepFormat&) {
   std::vector<api::Command> writes(commands.begin(), commands.end());
   for (api::Command& command : writes) {
     // RESTORE reads its key only to choose among its errors.
@@ -144,11 +143,9 @@ void Translator::add_step(std::span<const api::Command> commands, const resp::St
   if (failure_.ok()) failure_ = api::append_request(result_.request, {.commands = writes});
 }
 
-void Translator::answer(absl::FunctionRef<void(resp::Reply&)> write) {
-  std::string text;
-  resp::Reply reply(text, 2);
-  write(reply);
-  if (text.starts_with('-')) failure_ = invalid_argument(api::key_text(text.substr(1, text.size() - 3)));
+void Translator::answer(absl::FunctionRef<void(commands::Reply&)> write) {
+  const Status status = commands::tree_of(write).status();
+  if (!status.ok()) failure_ = invalid_argument(status.message());
 }
 
 }  // namespace flux::main::transfer

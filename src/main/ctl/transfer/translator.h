@@ -1,11 +1,11 @@
-// Turns the commands in the stream of a master into writes. The handlers of the RESP door parse them. Not thread-safe.
+// Turns the commands in the stream of a master into writes. The handlers of src/commands parse them. Not thread-safe.
 #pragma once
 
 #include <string>
 
+#include "commands/program.h"
 #include "main/ctl/transfer/destination.h"
 #include "main/ctl/transfer/source.h"
-#include "server/resp/program.h"
 
 namespace flux::main::transfer {
 
@@ -29,22 +29,22 @@ struct Translated {
 // The keys that a write names. With two databases, each name counts in both.
 Result<KeysByDatabase> keys_of(const Translated& write);
 // The database that a MOVE or a COPY names.
-std::optional<uint64_t> other_database_of(server::resp::Arguments words);
+std::optional<uint64_t> other_database_of(commands::Arguments words);
 
-class Translator final : private server::resp::ProgramCall {
+class Translator final : private commands::ProgramCall {
  public:
   // The arguments must outlive the translator.
   Translator(Destination& destination, const Master& master) : destination_(destination), master_(master) {}
 
   // kUnsupported: FluxKV has no such command, or not these options. REQUIRES: there is a word.
-  Result<Translated> translate(uint64_t database, server::resp::Arguments words);
+  Result<Translated> translate(uint64_t database, commands::Arguments words);
 
  private:
-  Result<Translated> translate_write(server::resp::Arguments words);
-  Result<Translated> translate_to_other_database(server::resp::Arguments words, uint64_t other);
+  Result<Translated> translate_write(commands::Arguments words);
+  Result<Translated> translate_to_other_database(commands::Arguments words, uint64_t other);
 
-  void add_step(std::span<const api::Command> commands, const server::resp::StepFormat& format) override;
-  void answer(absl::FunctionRef<void(server::resp::Reply&)> write) override;
+  void add_step(std::span<const api::Command> commands, const commands::StepFormat& format) override;
+  void answer(absl::FunctionRef<void(commands::Reply&)> write) override;
   api::KeyspaceRef keyspace() const override { return {}; }
   std::string_view keyspace_name() const override { return keyspace_name_; }
   WallMillis wall_now() const override { return backup::system_wall_now(); }

@@ -1,0 +1,111 @@
+// The commands that src/types declares.
+#include <algorithm>
+
+#include "base/thread_rng.h"
+#include "commands/formatters.h"
+#include "commands/table.h"
+#include "types/call.h"
+#include "types/table.h"
+
+namespace flux::commands {
+namespace {
+
+using types::AnswerKind;
+
+void write_next(Reply& reply, Decoder& answer, int depth) {
+  const types::AnswerToken token = types::read_token(answer);
+  const auto count = static_cast<size_t>(token.number);
+  const bool is_resp3 = reply.protocol() >= 3;
+  bool nests = false;
+  if (token.kind >= AnswerKind::kArray && (depth > types::kAnswerDepthMax || count > answer.remaining()))
+    return answer.fail(), reply.null();
+  switch (token.kind) {
+    case AnswerKind::kNull:
+      return reply.null();
+    case AnswerKind::kNullArray:
+      return reply.null_array();
+    case AnswerKind::kInteger:
+      return reply.integer(token.number);
+    case AnswerKind::kString:
+      return reply.bulk(token.text);
+    case AnswerKind::kStatus:
+      return reply.simple(token.text);
+    case AnswerKind::kDouble:
+      return reply.real(token.text);
+    case AnswerKind::kError:
+      return reply.error(token.text);
+    case AnswerKind::kArray:
+      reply.array(count);
+      break;
+    case AnswerKind::kSet:
+      reply.set(count);
+      break;
+    case AnswerKind::kMap:
+      reply.map(count);
+      break;
+    case AnswerKind::kPairs:
+      nests = is_resp3;
+      reply.array(nests ? count : 2 * count);
+      break;
+    case AnswerKind::kMapOrPairs:
+      nests = !is_resp3;
+      nests ? reply.array(count) : reply.map(count);
+      break;
+  }
+  for (size_t i = 0; i < count; ++i) {
+    if (nests) reply.array(2);
+    write_next(reply, answer, depth + 1);
+    if (token.kind >= AnswerKind::kMap) write_next(reply, answer, depth + 1);
+  }
+}
+
+}  // namespace
+
+void call_row(Call& call, const types::Row& row, Arguments arguments) {
+  const types::Parsed parsed = types::parse(row, arguments, call.wall_now(), thread_rng().next());
+  if (!parsed.error.empty()) return call.reply_error("ERR " + parsed.error);
+  const bool is_alone = !call.is_in_program();
+  if (is_alone) {
+    const Status reached = call.connection()->check_version(row.version);
+    if (!reached.ok()) return call.answer([&](Reply& reply) { reply.error(reached); });
+    if (parsed.blocking) return call.connection()->wait_for_element(row, arguments);
+  }
+  if (parsed.writes() || !is_alone) {
+    return write_one(call, parsed.operation(), [](Reply& reply, const api::WriteReply& answer, int64_t) {
+      if (!reply_if_failed(reply, answer)) write_answer(reply, answer.results.front().value);
+    });
+  }
+  const std::string query = types::query_of(parsed.operation());
+  call.read({.what = api::GetRequest{.keys = parsed.keys, .query = {api::Aspect::kOperation, query}}},
+            [](Reply& reply, const api::ReadReply& answer, int64_t) {
+              write_answer(reply, answer.items.empty() ? "" : answer.items.front().value);
+            });
+}
+
+void write_answer(Reply& reply, std::string_view answer) {
+  Decoder decoder(answer);
+  write_next(reply, decoder, 0);
+  if (!decoder.done()) reply.note_malformed();
+}
+
+static void cmd_of_row(Call& call, Arguments arguments) { call_row(call, *call.command().row, arguments); }
+
+// A row whose name an older command has is called by the handler of that command.
+void add_type_commands(Rows& rows) {
+  rows.add("stream", {
+                         container("xgroup", kKeyOfSubcommand, kWritesKeys, "Changes the consumer groups of a stream."),
+                         container("xinfo", kKeyOfSubcommand, kReadsValues,
+                                   "Describes a stream, its groups and their consumers."),
+                     });
+  for (const types::Row& row : types::table()) {
+    if (std::ranges::count(rows.all, row.name, &Command::name) != 0) continue;
+    Command command(row.name, row.syntax, row.arity, {row.keys.first, row.keys.last, row.keys.first != 0 ? 1 : 0},
+                    row.memory == types::kReads ? kReadsValues : kWritesKeys, cmd_of_row, row.summary,
+                    {.only_frees = row.memory == types::kFrees});
+    command.row = &row;
+    command.has_movable_keys = row.keys.are_movable;
+    rows.add(row.group, {command});
+  }
+}
+
+}  // namespace flux::commands

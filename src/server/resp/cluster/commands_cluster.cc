@@ -1,0 +1,255 @@
+// CLUSTER and the related commands: the cluster as clients of Redis Cluster see it.
+#include <fmt/core.h>
+
+#include <algorithm>
+
+#include "api/limits.h"
+#include "api/slot.h"
+#include "base/text.h"
+#include "server/resp/cluster/cluster_map.h"
+#include "server/resp/session.h"
+
+namespace flux::server::resp {
+namespace {
+
+// Writes the reply from the cluster as this node knows it.
+using MapFormatter = void (*)(Reply& reply, const ClusterMap& map);
+void reply_map(Session& session, MapFormatter format) {
+  const uint64_t slot = session.open_slot();
+  session.context().admin.cluster(ConfigNum(),
+                                  [self = SessionPtr(&session), slot, format](const Result<api::ClusterView>& view) {
+                                    self->complete(slot, [&](Reply& reply) {
+                                      if (!view.ok()) return reply.error(view.status());
+                                      format(reply, cluster_map(*view));
+                                    });
+                                  });
+}
+
+void endpoint(Reply& reply, const ClusterMember& member) {
+  reply.array(4);
+  reply.bulk(member.host);
+  reply.integer(member.port);
+  reply.bulk(member_name(member.id));
+  reply.map(0);  // no further addresses
+}
+
+void slots(Session& session, Arguments) {
+  reply_map(session, [](Reply& reply, const ClusterMap& map) {
+    std::vector<std::pair<SlotRange, const ClusterMember*>> ranges;
+    for (const ClusterMember& member : map.members) {
+      for (const SlotRange range : member.slots) ranges.emplace_back(range, &member);
+    }
+    std::sort(ranges.begin(), ranges.end(), [](const auto& a, const auto& b) { return a.first.first < b.first.first; });
+    reply.array(ranges.size());
+    for (const auto& [range, master] : ranges) {
+      // Clients send reads to every replica that is listed.
+      std::vector<NodeId> replicas = master->replicas;
+      std::erase_if(replicas, [&](NodeId replica) { return map.find(replica)->has_failed; });
+      reply.array(3 + replicas.size());
+      reply.integer(range.first);
+      reply.integer(range.last);
+      endpoint(reply, *master);
+      for (const NodeId replica : replicas) endpoint(reply, *map.find(replica));
+    }
+  });
+}
+
+void shard_node(Reply& reply, const ClusterMember& member) {
+  reply.map(7);
+  reply.bulk("id");
+  reply.bulk(member_name(member.id));
+  reply.bulk("port");
+  reply.integer(member.port);
+  reply.bulk("ip");
+  reply.bulk(member.host);
+  reply.bulk("endpoint");
+  reply.bulk(member.host);
+  reply.bulk("role");
+  reply.bulk(member.master == kNobody ? "master" : "replica");
+  reply.bulk("replication-offset");
+  reply.integer(0);
+  reply.bulk("health");
+  reply.bulk(member.has_failed ? "fail" : "online");
+}
+
+void shards(Session& session, Arguments) {
+  reply_map(session, [](Reply& reply, const ClusterMap& map) {
+    const auto is_master = [](const ClusterMember& member) { return member.master == kNobody; };
+    reply.array(static_cast<size_t>(std::count_if(map.members.begin(), map.members.end(), is_master)));
+    for (const ClusterMember& master : map.members) {
+      if (!is_master(master)) continue;
+      reply.map(2);
+      reply.bulk("slots");
+      reply.array(master.slots.size() * 2);
+      for (const SlotRange range : master.slots) {
+        reply.integer(range.first);
+        reply.integer(range.last);
+      }
+      reply.bulk("nodes");
+      reply.array(1 + master.replicas.size());
+      shard_node(reply, master);
+      for (const NodeId replica : master.replicas) shard_node(reply, *map.find(replica));
+    }
+  });
+}
+
+void nodes(Session& session, Arguments) {
+  const uint64_t slot = session.open_slot();
+  api::AdminService& admin = session.context().admin;
+  admin.status([self = SessionPtr(&session), slot, &admin](const api::NodeStatus& status) {
+    admin.cluster(ConfigNum(), [self, slot, id = status.node_id](const Result<api::ClusterView>& view) {
+      self->complete(slot, [&](Reply& reply) {
+        if (!view.ok()) return reply.error(view.status());
+        reply.verbatim(cluster_nodes_text(cluster_map(*view), id));
+      });
+    });
+  });
+}
+
+void info(Session& session, Arguments) {
+  reply_map(session, [](Reply& reply, const ClusterMap& map) { reply.verbatim(cluster_info_text(map)); });
+}
+
+void my_id(Session& session, Arguments) {
+  const uint64_t slot = session.open_slot();
+  session.context().admin.status([self = SessionPtr(&session), slot](const api::NodeStatus& status) {
+    self->complete(slot, [&](Reply& reply) { reply.bulk(member_name(status.node_id)); });
+  });
+}
+
+void key_slot(Session& session, Arguments arguments) {
+  session.reply([&](Reply& reply) { reply.integer(api::slot_of(arguments[0]).value()); });
+}
+
+// Reads the keys of one slot of the default keyspace, one page per request.
+struct SlotWalk {
+  SessionPtr session;
+  uint64_t slot;
+  bool listing = false;      // true: return keys; false: count them
+  size_t wanted = SIZE_MAX;  // the number of keys still to return
+  std::string start;         // an encoded key
+  std::string end;           // an encoded key
+  size_t count = 0;
+  std::vector<std::string> found;
+  access::AccountPtr account;  // of a listing, which has only the keys that this user may read
+  acl::CommandId command = {};
+
+  static void next(std::unique_ptr<SlotWalk> walk) {
+    SlotWalk& w = *walk;
+    const std::string start = w.start;
+    const std::string end = w.end;
+    const api::ReadRequest request{
+        .what = api::ScanRequest{.start = start, .end = end, .keys_max = std::min(w.wanted, api::kScanKeysMax)}};
+    w.session->kv().read(request, [walk = std::move(walk)](const api::ReadReply& page) mutable {
+      SlotWalk& at = *walk;
+      const SessionPtr session = at.session;
+      if (!page.status.ok()) {
+        return session->complete(at.slot, [&](Reply& reply) { reply.error(page.status); });
+      }
+      at.count += page.items.size();
+      if (at.listing) {
+        for (const api::Item& item : page.items) {
+          if (!at.account->user.may({.command = at.command, .keys = {&item.key, 1}, .access = acl::kReads})) continue;
+          at.found.emplace_back(item.key);
+          --at.wanted;
+        }
+      }
+      at.start = page.scan_resume;
+      if (!at.start.empty() && at.wanted != 0) return next(std::move(walk));
+      session->complete(at.slot, [&](Reply& reply) {
+        if (!at.listing) return reply.integer(static_cast<int64_t>(at.count));
+        reply.array(at.found.size());
+        for (const std::string& key : at.found) reply.bulk(key);
+      });
+    });
+  }
+};
+
+std::unique_ptr<SlotWalk> walk_of(Session& session, uint16_t slot) {
+  auto walk = std::make_unique<SlotWalk>();
+  walk->session = SessionPtr(&session);
+  walk->slot = session.open_slot();
+  walk->start = api::slot_start(slot);
+  walk->end = api::slot_start(static_cast<uint16_t>(slot + 1));
+  return walk;
+}
+
+void count_keys_in_slot(Session& session, Arguments arguments) {
+  const std::optional<int64_t> slot = parse_integer(arguments[0]);
+  if (!slot) return session.reply_error(kNotInteger);
+  if (*slot < 0 || *slot >= api::kSlotCount) return session.reply_error("ERR Invalid slot");
+  SlotWalk::next(walk_of(session, static_cast<uint16_t>(*slot)));
+}
+
+void get_keys_in_slot(Session& session, Arguments arguments) {
+  const std::optional<int64_t> slot = parse_integer(arguments[0]);
+  const std::optional<int64_t> count = parse_integer(arguments[1]);
+  if (!slot || !count) return session.reply_error(kNotInteger);
+  if (*slot < 0 || *slot >= api::kSlotCount || *count < 0) {
+    return session.reply_error("ERR Invalid slot or number of keys");
+  }
+  if (*count == 0) return session.reply([](Reply& reply) { reply.array(0); });
+  std::unique_ptr<SlotWalk> walk = walk_of(session, static_cast<uint16_t>(*slot));
+  walk->listing = true;
+  walk->account = session.principal().account();
+  walk->command = session.command().rule;
+  walk->wanted = static_cast<size_t>(*count);
+  SlotWalk::next(std::move(walk));
+}
+
+// There is no cluster bus: a connection between two nodes carries the messages of all groups.
+void links(Session& session, Arguments) {
+  session.reply([](Reply& reply) { reply.array(0); });
+}
+
+}  // namespace
+
+static void cmd_asking(Session& session, Arguments) {
+  session.reply([](Reply& reply) { reply.ok(); });
+}
+
+static void cmd_flux_forward(Session& session, Arguments arguments) {
+  const bool on = equals_ignoring_case(arguments[1], "yes");
+  const bool off = equals_ignoring_case(arguments[1], "no");
+  if (!on && !off) return session.reply_error("ERR the argument must be yes or no");
+  session.settings().forwards = on;
+  session.reply([](Reply& reply) { reply.ok(); });
+}
+
+static void cmd_readonly(Session& session, Arguments) {
+  session.settings().reads_served = Served::kAnywhere;
+  session.reply([](Reply& reply) { reply.ok(); });
+}
+
+static void cmd_readwrite(Session& session, Arguments) {
+  session.settings().reads_served = Served::kByLeader;
+  session.reply([](Reply& reply) { reply.ok(); });
+}
+
+void add_cluster_commands(Rows& rows) {
+  constexpr Rules kRules = kAfterWrites.with(InScript::kUnsupported);
+  rows.add(
+      "cluster",
+      {
+          command<cmd_asking>("asking", "", 1, kNoKeys, kOfConnection,
+                              "Does nothing: every node serves every command."),
+          container("cluster", kNoKeys, kRules, "Describes the cluster as Redis Cluster would."),
+          subcommand<count_keys_in_slot>("cluster|countkeysinslot", "slot", 1, 1, kRules, "Counts the keys of a slot."),
+          subcommand<get_keys_in_slot>("cluster|getkeysinslot", "slot count", 2, 2, kRules,
+                                       "Returns keys of a slot, at any node."),
+          subcommand<info>("cluster|info", "", 0, 0, kRules, "Summarizes the state of the cluster."),
+          subcommand<key_slot>("cluster|keyslot", "key", 1, 1, kRules, "Returns the slot of a key."),
+          subcommand<links>("cluster|links", "", 0, 0, kRules, "Returns nothing: there is no cluster bus."),
+          subcommand<my_id>("cluster|myid", "", 0, 0, kRules, "Returns the id of this node."),
+          subcommand<nodes>("cluster|nodes", "", 0, 0, kRules, "Describes each node and its slots in a line."),
+          subcommand<shards>("cluster|shards", "", 0, 0, kRules, "Returns each master with its slots and replicas."),
+          subcommand<slots>("cluster|slots", "", 0, 0, kRules, "Returns each range of slots with its nodes."),
+          command<cmd_flux_forward>("flux.forward", "(YES|NO)", 2, kNoKeys, kOfConnection,
+                                    "Lets this connection use all keys through this node, without redirections."),
+          command<cmd_readonly>("readonly", "", 1, kNoKeys, kOfConnection,
+                                "Allows reads on this connection at any node."),
+          command<cmd_readwrite>("readwrite", "", 1, kNoKeys, kOfConnection, "Ends READONLY."),
+      });
+}
+
+}  // namespace flux::server::resp

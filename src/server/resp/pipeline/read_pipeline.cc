@@ -1,0 +1,213 @@
+#include "server/resp/pipeline/read_pipeline.h"
+
+#include <algorithm>
+#include <array>
+
+#include "api/read_codec.h"
+
+namespace flux::server::resp {
+namespace {
+
+void format_read_in_log(Reply& reply, api::CommandResult& result, ReadFormatter format, int64_t extra) {
+  api::OwnedReadReply found;
+  found.assign({&result, 1});
+  found.view().status.ok() ? format(reply, found.view(), extra) : reply.error(found.view().status);
+}
+
+// Whether some keys of a run may have had an answer, if they had been read alone.
+bool concerns_only_some(const api::ReadReply& failed) {
+  constexpr ErrorCode kOfOneKey[] = {ErrorCode::kWrongType,  ErrorCode::kTooLarge,       ErrorCode::kNoSpace,
+                                     ErrorCode::kIo,         ErrorCode::kCorruption,     ErrorCode::kUnsupported,
+                                     ErrorCode::kCrossShard, ErrorCode::kInvalidArgument};
+  const bool has_moved = !failed.parts.empty();
+  return has_moved || std::ranges::find(kOfOneKey, failed.status.code()) != std::end(kOfOneKey);
+}
+
+}  // namespace
+
+// The positions are added only here. A slot does not store them, since a session of many groups has many.
+void ReadPipeline::add_positions(uint64_t number, api::ReadRequest& request) const {
+  if (request.consistency != api::Consistency::kSession) return;
+  if (history_.seen.is_complete() && number >= history_.seen_since) {
+    request.after = history_.seen.all();
+  } else {
+    request.consistency = api::Consistency::kLinearizable;
+  }
+}
+
+void ReadPipeline::send_read(uint64_t number, api::ReadRequest& request) {
+  add_positions(number, request);
+  replies_.at(number).sent = ++sends_;
+  owner_.kv().read(request, [this, held = OwnerPtr(&owner_), number](const api::ReadReply& answer) {
+    const bool is_unusable = !open_runs_.empty() && has_passed_run(number, answer);
+    if (!answer_read(number, answer, is_unusable)) postpone(number);
+  });
+}
+
+bool ReadPipeline::answer_read(uint64_t number, const api::ReadReply& answer, bool is_unusable) {
+  ReplySlot& at = replies_.at(number);
+  if (std::exchange(at.repeated, false)) --repeated_;
+  if ((is_unusable || is_overtaken(number)) && !replies_.is_closed()) return false;
+  if (!has_room(number)) {
+    size_t bytes = 1;
+    for (const api::Item& item : answer.items) bytes += item.value.size();
+    repeated_max_ = std::clamp<size_t>(kUnsentBytesMax / bytes, 1, kRepeatedMax);
+    return false;
+  }
+  const ReadFormatter formatter = at.read_format;
+  const int64_t given = at.extra;
+  replies_.note_end(at, answer.status.code(), answer.stages);
+  context_.stats.usage.looked_up(*at.command, answer.items);
+  if (answer.status.code() == ErrorCode::kLost) history_.seen.forget_lost();  // the client is told once
+  if (answer.status.ok()) {
+    history_.seen.note(answer.positions());
+    history_.last_read = {.served = answer.served, .age = answer.age};
+  }
+  complete(number, [&](Reply& reply) {
+    if (!answer.status.ok()) return reply.error(answer.status);
+    formatter(reply, answer, given);
+  });
+  return true;
+}
+
+void ReadPipeline::read_in_log(uint64_t number, const api::GetRequest& get) {
+  replies_.at(number).sent = ++sends_;
+  const api::Command command = api::Look{.key = get.keys.front(), .query = get.wanted()};
+  owner_.kv().write({.commands = std::span(&command, 1),
+                     .keyspace = settings_.keyspace,
+                     .lane = client_.lane(),
+                     .cross_group = settings_.cross_group},
+                    [this, held = OwnerPtr(&owner_), number](api::WriteReply answer) {
+                      const ReplySlot& at = replies_.at(number);
+                      const ReadFormatter formatter = at.read_format;
+                      const int64_t given = at.extra;
+                      const Status& status = answer.status;
+                      const bool failed = status.code() == ErrorCode::kNoSpace ||
+                                          status.code() == ErrorCode::kOverloaded || is_indeterminate(status.code());
+                      if (failed) order_.log_failed();
+                      const bool may_be_early =
+                          status.ok() && !order_.saw_earlier_writes(at.touch, answer.position.version);
+                      if (failed || may_be_early || is_overtaken(number) || !has_room(number)) return postpone(number);
+                      replies_.note_end(at, status.code(), answer.stages);
+                      if (status.ok()) {
+                        context_.stats.usage.looked_up(answer.results.front().had_value);
+                        history_.seen.note(answer.positions());
+                        history_.last_read = {.served = api::Consistency::kLinearizable};
+                      }
+                      complete(number, [&](Reply& reply) {
+                        if (!status.ok()) return reply.error(status);
+                        format_read_in_log(reply, answer.results.front(), formatter, given);
+                      });
+                    });
+}
+
+// A few bytes of requests can ask for more than the memory holds: many large values, or one of them many times. So a
+// reply that finds no room is dropped, and the read is sent again when the client has read what was before it.
+bool ReadPipeline::has_room(uint64_t number) const {
+  if (replies_.is_closed()) return true;
+  // A later read of a key must not show an older value.
+  if (!postponed_.empty() && *postponed_.begin() < number) return false;
+  return replies_.has_room_for(number);
+}
+
+void ReadPipeline::postpone(uint64_t number) {
+  postponed_.insert(number);
+  repeat_postponed();  // there may be room by now, for this read or for an earlier one
+  owner_.on_postponed();
+}
+
+void ReadPipeline::repeat_postponed() {
+  std::vector<std::string_view> keys;
+  while (!replies_.is_closed() && repeated_ < repeated_max_ && !postponed_.empty() && has_room(*postponed_.begin())) {
+    const uint64_t number = *postponed_.begin();
+    ReplySlot& slot = replies_.at(number);
+    if (!open_runs_.empty() && open_runs_.begin()->first < number) return;  // it would pass that run again
+    // The read leaves the log, so the log no longer orders it after the writes of its key.
+    if (slot.in_log && order_.is_being_written(slot.touch)) return;
+    postponed_.erase(postponed_.begin());
+    slot.repeated = true;
+    ++repeated_;
+    note_repeated(number);
+    const Result<api::OwnedRead> read = api::OwnedRead::decode(slot.bytes);
+    api::ReadRequest request = read.value().view(keys);
+    // The positions of a read in the log lack the writes that were under way.
+    if (slot.in_log && request.consistency == api::Consistency::kSession) {
+      request.consistency = api::Consistency::kLinearizable;
+    }
+    send_read(number, request);
+  }
+}
+
+// A read that is sent again may see more than later reads that were sent before. Of the repetitions, only those are
+// kept that no earlier read has had since, so both numbers of their list ascend.
+void ReadPipeline::note_repeated(uint64_t number) {
+  while (!repetitions_.empty() && repetitions_.back().number >= number) repetitions_.pop_back();
+  repetitions_.push_back({.number = number, .sent = sends_ + 1});
+  while (repetitions_.size() > 1 && repetitions_[1].number < replies_.first()) repetitions_.pop_front();
+}
+
+bool ReadPipeline::is_overtaken(uint64_t number) const {
+  const auto later = std::partition_point(repetitions_.begin(), repetitions_.end(),
+                                          [number](const Repetition& each) { return each.number < number; });
+  return later != repetitions_.begin() && std::prev(later)->sent > replies_.at(number).sent;
+}
+
+void ReadPipeline::join_run(GroupId group, uint64_t slot, const api::ReadRequest& request) {
+  auto run = std::ranges::find(runs_, group, &ReadRun::group);
+  if (run == runs_.end()) run = runs_.insert(run, std::make_unique<ReadRun>(group, request));
+  const auto& get = std::get<api::GetRequest>(request.what);
+  (*run)->add(slot, get.keys.front(), get.wanted());
+  if ((*run)->slots().size() == ReadRun::kReadsMax || runs_.size() == ReadRun::kReadsMax) send_runs();
+}
+
+void ReadPipeline::send_runs() {
+  ReadRun::Views views;
+  for (std::unique_ptr<ReadRun>& run : runs_) {
+    const std::span<const uint64_t> slots = run->slots();
+    api::ReadRequest request = slots.size() == 1 ? run->alone(0, views) : run->whole(views);
+    if (slots.size() == 1) {
+      keep_read(slots.front(), request);
+      send_read(slots.front(), request);
+      continue;
+    }
+    add_positions(slots.front(), request);
+    ++sends_;
+    open_runs_.emplace(slots.front(), run->group());
+    for (const uint64_t slot : slots) replies_.at(slot).sent = sends_;
+    owner_.kv().read(request, [this, held = OwnerPtr(&owner_), run = std::move(run)](const api::ReadReply& answer) {
+      on_run_answered(*run, answer);
+    });
+  }
+  runs_.clear();
+}
+
+void ReadPipeline::keep_read(uint64_t slot, const api::ReadRequest& small) {
+  const Status kept = api::OwnedRead::encode(small, replies_.at(slot).bytes);
+  FLUX_CHECK(kept.ok());
+}
+
+// A run waits if one of its keys must expire first. Its other keys would then be read after later reads of them, and
+// show a newer value than those.
+bool ReadPipeline::has_passed_run(uint64_t slot, const api::ReadReply& answer) const {
+  const std::span<const api::Position> positions = answer.positions();
+  return answer.status.ok() && std::any_of(open_runs_.begin(), open_runs_.lower_bound(slot), [&](const auto& run) {
+           return std::ranges::find(positions, run.second, &api::Position::group) != positions.end();
+         });
+}
+
+void ReadPipeline::on_run_answered(const ReadRun& run, const api::ReadReply& answer) {
+  const std::span<const uint64_t> slots = run.slots();
+  open_runs_.erase(slots.front());
+  const bool is_unusable = answer.status.ok() ? has_passed_run(slots.front(), answer) : concerns_only_some(answer);
+  api::ReadReply one = answer;
+  for (size_t i = 0; i < slots.size(); ++i) {
+    const bool has_item = i < answer.items.size();
+    one.items = has_item ? answer.items.subspan(i, 1) : std::span<const api::Item>();
+    if (answer_read(slots[i], one, is_unusable || (answer.status.ok() && !has_item))) continue;
+    ReadRun::Views views;
+    keep_read(slots[i], run.alone(i, views));
+    postpone(slots[i]);
+  }
+}
+
+}  // namespace flux::server::resp

@@ -1,0 +1,137 @@
+// The replies of one connection. Each request has a numbered slot, and the replies leave in the order of the slots.
+//
+// Owned by the connection.
+#pragma once
+
+#include <absl/functional/function_ref.h>
+
+#include <deque>
+#include <map>
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "env/net.h"
+#include "server/resp/pipeline/request_order.h"
+#include "server/resp/session_context.h"
+
+namespace flux::server::resp {
+
+// The size of replies that a client has not read yet. Above it, the client's requests wait.
+inline constexpr size_t kUnsentBytesMax = 16_MiB;
+// The same while all clients of the node have too much together.
+inline constexpr size_t kUnsentBytesMin = ByteShare::kSmallBytes;
+
+// The first part of a key, for the log of slow requests.
+struct KeyStart {
+  std::array<char, 31> bytes;
+  uint8_t size = 0;
+  void set(std::string_view key) {
+    size = static_cast<uint8_t>(std::min(key.size(), bytes.size()));
+    std::copy_n(key.begin(), size, bytes.begin());
+  }
+  std::string_view view() const { return {bytes.data(), size}; }
+};
+struct ReplySlot {
+  // Holds the request of a read, so that it can be sent again. Then holds the reply, while it waits for earlier ones.
+  std::string bytes;
+  bool done = false;
+  bool repeated = false;  // a read that is being sent again
+  uint64_t sent = 0;      // a read: when it was sent last, as a count of the ReadPipeline
+  Touch touch;
+  bool in_log = false;  // a read that runs in the log
+  bool is_muted = false;
+  bool continues_reply = false;  // of the slot before
+  size_t write_bytes = 0;        // the size of the request, if it is a write
+  int protocol = 2;              // at the time of the request: a later HELLO in the pipeline does not change it
+  WriteFormatter write_format = nullptr;
+  ReadFormatter read_format = nullptr;
+  int64_t extra = 0;
+  const Command* command = nullptr;
+  MonoTime began;
+  KeyStart key;
+};
+
+class ReplyQueue {
+ public:
+  // The references must outlive the queue.
+  ReplyQueue(SessionContext& context, const ClientInfo& client, std::unique_ptr<env::Stream> stream)
+      : context_(context), client_(client), stream_(std::move(stream)), waiting_bytes_(context.waiting_bytes) {}
+
+  // --- The stream. After close() replies are dropped, and after drop_stream() there is no stream.
+  bool has_stream() const { return stream_ != nullptr; }
+  env::Stream& stream() const { return *stream_; }
+  void close() { closed_ = true; }
+  bool is_closed() const { return closed_; }
+  void drop_stream() { stream_.reset(); }
+
+  // --- Slots, until their reply has left
+  ReplySlot& add(ReplySlot&& slot) { return slots_.emplace_back(std::move(slot)); }
+  ReplySlot& back() { return slots_.back(); }
+  ReplySlot& at(uint64_t number) { return slots_[number - first_]; }
+  uint64_t first() const { return first_; }
+  uint64_t next() const { return first_ + slots_.size(); }
+  size_t size() const { return slots_.size(); }
+  bool empty() const { return slots_.empty(); }
+  // Marks the slots after `first` as the rest of its reply, as those of an EXEC are. REQUIRES: it has not left.
+  void join_from(uint64_t first) {
+    for (uint64_t number = first + 1; number < next(); ++number) at(number).continues_reply = true;
+  }
+  bool is_inside_reply() const { return !slots_.empty() && slots_.front().continues_reply; }
+
+  // --- Replies
+  template <typename Write>
+  void write(uint64_t number, Write&& write_reply) {
+    if (closed_) return;
+    ReplySlot& place = at(number);
+    place.bytes.clear();
+    std::string& out = number == first_ ? stream_->outbox() : place.bytes;
+    const size_t before = out.size();
+    Reply reply(out, place.protocol);
+    write_reply(reply);
+    if (out.size() > before && out[before] == '-') count_error(place, std::string_view(out).substr(before + 1));
+    if (place.is_muted) out.resize(before);
+    context_.stats.usage.sent(out.size() - before);
+  }
+  // Ends the request. Puts all replies that wait for no earlier one into the stream's outbox.
+  void finish(uint64_t number);
+  // See SubscriberConnection::push(). REQUIRES: !is_closed().
+  void push(uint64_t after, int protocol, absl::FunctionRef<void(Reply&)> write_push);
+  // Reports a request that was slow.
+  void note_end(const ReplySlot& slot, ErrorCode outcome, const api::Stages& stages) {
+    if (context_.requests == nullptr) return;
+    // Reading the clock costs a tenth of a small request. Only commands on many keys can be slow within one turn.
+    const bool is_small = slot.command->first_key > 0 && slot.command->last_key == slot.command->first_key;
+    const MonoTime now = is_small ? context_.loop.now() : context_.loop.precise_now();
+    if (now - slot.began < context_.requests->slow_after()) return;
+    report(slot, outcome, stages);
+  }
+
+  // --- Bytes that the client has yet to read
+  size_t unread_bytes() const { return closed_ ? 0 : stream_->unsent_bytes() + queued_bytes_; }
+  // Whether there are so many that its next requests must wait. These two REQUIRE has_stream().
+  bool is_full() const { return stream_->unsent_bytes() + queued_bytes_ > unsent_bytes_max(); }
+  bool has_room_for(uint64_t number) const {
+    return number == first_ ? stream_->unsent_bytes() <= unsent_bytes_max() : !is_full();
+  }
+  // Counts them in SessionContext::waiting_bytes, with so many bytes of requests.
+  void count_waiting(size_t request_bytes) { waiting_bytes_.set(closed_ ? 0 : unread_bytes() + request_bytes); }
+  bool is_budget_exceeded() const { return waiting_bytes_.is_budget_exceeded(); }
+
+ private:
+  size_t unsent_bytes_max() const { return is_budget_exceeded() ? kUnsentBytesMin : kUnsentBytesMax; }
+  void count_error(const ReplySlot& slot, std::string_view error);
+  void report(const ReplySlot& slot, ErrorCode outcome, const api::Stages& stages) const;
+
+  SessionContext& context_;
+  const ClientInfo& client_;
+  std::unique_ptr<env::Stream> stream_;
+  bool closed_ = false;
+  std::deque<ReplySlot> slots_;
+  uint64_t first_ = 0;                      // the number of slots_.front()
+  std::map<uint64_t, std::string> pushes_;  // by the slot whose reply they follow
+  size_t queued_bytes_ = 0;                 // replies and pushes that wait for earlier replies
+  ByteShare waiting_bytes_;
+};
+
+}  // namespace flux::server::resp

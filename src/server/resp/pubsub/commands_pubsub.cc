@@ -1,0 +1,203 @@
+// Publishing and subscribing. The answers are those of Redis 7.0.
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "base/glob.h"
+#include "base/text.h"
+#include "server/resp/pubsub/key_events.h"
+#include "server/resp/pubsub/subscriptions.h"
+#include "server/resp/scripts/running_script.h"
+#include "server/resp/session.h"
+
+namespace flux::server::resp {
+namespace {
+
+// A gateway relays larger messages of a client one at a time, so that its pipeline takes little memory.
+constexpr size_t kPipelinedPayloadBytesMax = 16_KiB;
+
+// Tells the client of a subscription that has begun or ended. Null: there was none to end.
+void confirm(Reply& reply, std::string_view word, const std::string_view* name, size_t count) {
+  reply.push(3);
+  reply.bulk(word);
+  name != nullptr ? reply.bulk(*name) : reply.null();
+  reply.integer(static_cast<int64_t>(count));
+}
+
+template <SubscriptionKind kind>
+void subscribe(Session& session, Arguments arguments) {
+  const Arguments names = arguments.subspan(1);
+  Subscriptions& own = session.subscriptions();
+  std::string confirmations;
+  Reply confirmed(confirmations, session.settings().protocol);
+  std::vector<std::string> added;
+  bool has_events = false;
+  for (const std::string_view name : names) {
+    const size_t before = own.count(kind);
+    if (const Status status = own.add(kind, name); !status.ok()) {
+      for (const std::string& each : added) own.remove(kind, each);
+      return session.reply([&](Reply& reply) { reply.error(status); });
+    }
+    if (own.count(kind) != before) added.emplace_back(name);
+    confirm(confirmed, session.command().name, &name, own.reported_count(kind));
+    has_events = has_events || session.context().key_events.concerns(kind, name);
+  }
+  const uint64_t slot = session.open_slot();
+  own.follow(slot);
+  const bool is_relayed = relay_of(session) != nullptr;
+  if (!has_events && !is_relayed) return session.complete(slot, [&](Reply& reply) { reply.encoded(confirmations); });
+  // The client may change a key or publish next, and expects the message.
+  session.pause_requests();
+  auto done = [self = SessionPtr(&session), slot, added = std::move(added),
+               confirmations = std::move(confirmations)](const Status& status) {
+    for (const std::string& each : added) {
+      if (!status.ok()) self->subscriptions().remove(kind, each);
+    }
+    self->resume_requests();
+    self->complete(slot, [&](Reply& reply) { status.ok() ? reply.encoded(confirmations) : reply.error(status); });
+  };
+  if (!is_relayed) return session.context().key_events.when_ready(session.context().loop, std::move(done));
+  own.relay(session.context().relayed, session.principal().caller(), kind, names, std::move(done));
+}
+
+template <SubscriptionKind kind>
+void unsubscribe(Session& session, Arguments arguments) {
+  const Arguments names = arguments.subspan(1);
+  Subscriptions& own = session.subscriptions();
+  const std::vector<std::string> all = names.empty()
+                                           ? std::vector<std::string>(own.names(kind).begin(), own.names(kind).end())
+                                           : std::vector<std::string>(names.begin(), names.end());
+  const std::string_view word = session.command().name;
+  session.reply([&](Reply& reply) {
+    if (all.empty()) confirm(reply, word, nullptr, own.reported_count(kind));
+    for (const std::string_view name : all) {
+      own.remove(kind, name);
+      confirm(reply, word, &name, own.reported_count(kind));
+    }
+  });
+}
+
+RelayRequest to_relay(std::string_view channel, std::string_view payload, bool is_sharded) {
+  return {.subscriber = 0, .words = {is_sharded ? "spublish" : "publish", channel, payload}};
+}
+
+// Like a node, a gateway counts its own subscribers.
+void relay_message(Session& session, Arguments arguments, bool is_sharded) {
+  const auto count = static_cast<int64_t>(session.context().pubsub.count_receivers(arguments[1], is_sharded));
+  // A subscriber must get its own message before its next request ends the subscription.
+  const bool pauses = arguments[2].size() > kPipelinedPayloadBytesMax || session.is_subscriber();
+  if (pauses) session.pause_requests();
+  relay_of(session)->send(
+      to_relay(arguments[1], arguments[2], is_sharded),
+      [self = SessionPtr(&session), slot = session.open_slot(), count, pauses](const Result<std::string_view>& answer) {
+        if (pauses) self->resume_requests();
+        self->complete(slot, [&](Reply& reply) { answer.ok() ? reply.integer(count) : reply.error(answer.status()); });
+      });
+}
+
+template <bool is_sharded>
+void publish(Session& session, Arguments arguments) {
+  SessionContext& context = session.context();
+  if (arguments[1].size() > kChannelBytesMax) {
+    return session.reply_error(fmt::format("ERR a channel has more than {} bytes", kChannelBytesMax));
+  }
+  if (relay_of(session) != nullptr) return relay_message(session, arguments, is_sharded);
+  const size_t count = publish_everywhere(
+      context, {.is_sharded = is_sharded, .channel = std::string(arguments[1]), .payload = std::string(arguments[2])});
+  session.reply([&](Reply& reply) { reply.integer(static_cast<int64_t>(count)); });
+}
+
+template <bool is_sharded>
+void publish_in_script(Call& call, Arguments arguments) {
+  script_of(call).publish_later(arguments, is_sharded);
+}
+
+template <SubscriptionKind kind>
+void reply_names(Session& session, Arguments patterns) {
+  if (patterns.size() > 1) {
+    return session.reply_error(
+        fmt::format("ERR unknown subcommand or wrong number of arguments for '{}'. Try PUBSUB HELP.",
+                    kind == SubscriptionKind::kChannel ? "channels" : "shardchannels"));
+  }
+  const std::string_view pattern = patterns.empty() ? "*" : patterns[0];
+  if (pattern.size() > kPatternBytesMax) {
+    return session.reply_error(fmt::format("ERR the pattern is longer than {} bytes", kPatternBytesMax));
+  }
+  const std::vector<std::string> names = session.context().pubsub.names(kind, pattern);
+  session.reply([&](Reply& reply) {
+    reply.array(names.size());
+    for (const std::string& name : names) reply.bulk(name);
+  });
+}
+
+void reply_pattern_count(Session& session, Arguments) {
+  const uint64_t patterns = session.context().pubsub.stats().patterns;
+  session.reply([&](Reply& reply) { reply.integer(static_cast<int64_t>(patterns)); });
+}
+
+template <SubscriptionKind kind>
+void reply_counts(Session& session, Arguments names) {
+  session.reply([&](Reply& reply) {
+    reply.array(names.size() * 2);
+    for (const std::string_view name : names) {
+      reply.bulk(name);
+      reply.integer(static_cast<int64_t>(session.context().pubsub.count(kind, name)));
+    }
+  });
+}
+
+}  // namespace
+
+size_t publish_everywhere(SessionContext& context, Message message) {
+  if (context.broadcast) context.broadcast(write_fields(message));
+  return context.pubsub.publish(context.loop_number, std::make_shared<const Message>(std::move(message)));
+}
+
+void publish_for(Session& session, Message message) {
+  if (relay_of(session) == nullptr) return void(publish_everywhere(session.context(), std::move(message)));
+  relay_of(session)->send(to_relay(message.channel, message.payload, message.is_sharded), [](const auto&) {});
+}
+
+void add_pubsub_commands(Rows& rows) {
+  using enum SubscriptionKind;
+  constexpr Rules kSubscribes = kOfConnection.with(ForSubscriber::kRuns);
+  constexpr Rules kPublishes = kAfterWrites.with(InScript::kRuns).with(InPause::kWaitsAsWrite);
+  constexpr Rules kShows = kOfConnection.with(InScript::kUnsupported);
+  rows.add(
+      "pubsub",
+      {
+          command<subscribe<kChannel>>("subscribe", "channel ...", -2, kNoKeys, kSubscribes, "Subscribes to channels.",
+                                       {.channels = Channels::kSubscribes}),
+          command<subscribe<kPattern>>("psubscribe", "pattern ...", -2, kNoKeys, kSubscribes,
+                                       "Subscribes to the channels that match patterns.",
+                                       {.channels = Channels::kSubscribesToPatterns}),
+          command<subscribe<kShardChannel>>("ssubscribe", "channel ...", -2, kAllKeys, kSubscribes,
+                                            "Subscribes to shard channels.", {.channels = Channels::kSubscribes}),
+          command<unsubscribe<kChannel>>("unsubscribe", "[channel ...]", -1, kNoKeys, kSubscribes,
+                                         "Ends subscriptions to channels.", {.channels = Channels::kUnsubscribes}),
+          command<unsubscribe<kPattern>>("punsubscribe", "[pattern ...]", -1, kNoKeys, kSubscribes,
+                                         "Ends subscriptions to patterns.", {.channels = Channels::kUnsubscribes}),
+          command<unsubscribe<kShardChannel>>("sunsubscribe", "[channel ...]", -1, kAllKeys, kSubscribes,
+                                              "Ends subscriptions to shard channels.",
+                                              {.channels = Channels::kUnsubscribes}),
+          command<publish<false>>("publish", "channel message", 3, kNoKeys, kPublishes,
+                                  "Sends a message to the subscribers of a channel.",
+                                  {.run_in_script = publish_in_script<false>, .channels = Channels::kPublishes}),
+          command<publish<true>>("spublish", "channel message", 3, kOneKey, kPublishes,
+                                 "Sends a message to the subscribers of a shard channel.",
+                                 {.run_in_script = publish_in_script<true>, .channels = Channels::kPublishes}),
+          container("pubsub", kNoKeys, kShows, "Shows the channels and patterns with subscribers."),
+          subcommand<reply_names<kChannel>>("pubsub|channels", "[pattern]", 0, kMany, kShows,
+                                            "Returns the channels with subscribers."),
+          subcommand<reply_pattern_count>("pubsub|numpat", "", 0, 0, kShows, "Counts the patterns with subscribers."),
+          subcommand<reply_counts<kChannel>>("pubsub|numsub", "[channel ...]", 0, kMany, kShows,
+                                             "Counts the subscribers of channels."),
+          subcommand<reply_names<kShardChannel>>("pubsub|shardchannels", "[pattern]", 0, kMany, kShows,
+                                                 "Returns the shard channels with subscribers."),
+          subcommand<reply_counts<kShardChannel>>("pubsub|shardnumsub", "[channel ...]", 0, kMany, kShows,
+                                                  "Counts the subscribers of shard channels."),
+      });
+}
+
+}  // namespace flux::server::resp

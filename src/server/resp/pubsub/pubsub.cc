@@ -1,0 +1,241 @@
+#include "server/resp/pubsub/pubsub.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <mutex>
+
+#include "base/glob.h"
+#include "base/probe.h"
+
+namespace flux::server::resp {
+namespace {
+
+// The size of messages that wait for one loop. Above it, the loop gets no others.
+constexpr size_t kWaitingBytesMax = 64_MiB;
+// What a small message costs.
+constexpr size_t kMessageOverhead = 200;
+
+size_t place_of(SubscriptionKind kind) { return static_cast<size_t>(kind); }
+
+}  // namespace
+
+bool may_match(SubscriptionKind kind, std::string_view name, std::string_view prefix) {
+  if (kind == SubscriptionKind::kShardChannel) return false;
+  if (kind == SubscriptionKind::kChannel) return name.starts_with(prefix);
+  const std::string beginning = glob_prefix(name);
+  return beginning.starts_with(prefix) || prefix.starts_with(beginning);
+}
+
+std::string events_prefix(int database, EventChannel channel) {
+  return fmt::format("__key{}@{}__:", channel == EventChannel::kKeyspace ? "space" : "event", database);
+}
+
+PubSub::PubSub(std::vector<env::Loop*> loops) {
+  for (env::Loop* const loop : loops) {
+    parts_.push_back(std::make_unique<Part>());
+    parts_.back()->loop = loop;
+  }
+}
+
+// --- Subscriptions ---------------------------------------------------------------------------------------------------
+
+void PubSub::add(size_t loop, Subscriber& subscriber, SubscriptionKind kind, const std::string& name) {
+  parts_[loop]->subscribers[place_of(kind)][name].insert(&subscriber);
+  {
+    const std::unique_lock lock(mutex_);
+    Entry& entry = index_[place_of(kind)][name];
+    entry.by_loop.resize(parts_.size());
+    ++entry.total;
+    ++entry.by_loop[loop];
+  }
+  count_listener(kind, name, true);
+}
+
+void PubSub::remove(size_t loop, Subscriber& subscriber, SubscriptionKind kind, const std::string& name) {
+  auto& subscribers = parts_[loop]->subscribers[place_of(kind)];
+  const auto own = subscribers.find(name);
+  if (own == subscribers.end() || own->second.erase(&subscriber) == 0) return;
+  if (own->second.empty()) subscribers.erase(own);
+  {
+    const std::unique_lock lock(mutex_);
+    const auto entry = index_[place_of(kind)].find(name);
+    --entry->second.by_loop[loop];
+    if (--entry->second.total == 0) index_[place_of(kind)].erase(entry);
+  }
+  count_listener(kind, name, false);
+}
+
+std::vector<std::string> PubSub::names(SubscriptionKind kind, std::string_view pattern) const {
+  const std::shared_lock lock(mutex_);
+  std::vector<std::string> found;
+  for (const auto& [name, entry] : index_[place_of(kind)]) {
+    if (glob_match(pattern, name)) found.push_back(name);
+  }
+  return found;
+}
+
+size_t PubSub::count(SubscriptionKind kind, std::string_view name) const {
+  const std::shared_lock lock(mutex_);
+  const auto entry = index_[place_of(kind)].find(name);
+  return entry == index_[place_of(kind)].end() ? 0 : entry->second.total;
+}
+
+bool Audience::gets(std::string_view channel, bool is_sharded) const {
+  if (is_sharded != (kind == place_of(SubscriptionKind::kShardChannel))) return false;
+  return kind == place_of(SubscriptionKind::kPattern) ? glob_match(name, channel) : name == channel;
+}
+
+size_t PubSub::count_receivers(std::string_view channel, bool is_sharded) const {
+  if (is_sharded) return count(SubscriptionKind::kShardChannel, channel);
+  size_t receivers = count(SubscriptionKind::kChannel, channel);
+  const std::shared_lock lock(mutex_);
+  for (const auto& [pattern, entry] : index_[place_of(SubscriptionKind::kPattern)]) {
+    if (glob_match(pattern, channel)) receivers += entry.total;
+  }
+  return receivers;
+}
+
+std::vector<Audience> PubSub::audiences(std::span<const std::string_view> likely, size_t bytes_max) const {
+  using enum SubscriptionKind;
+  const std::shared_lock lock(mutex_);
+  std::vector<Audience> found;
+  std::set<const Entry*> taken;
+  size_t bytes = 0;
+  const auto take = [&](SubscriptionKind kind, const auto& named) {
+    if (bytes >= bytes_max) return false;
+    if (!taken.insert(&named.second).second) return true;
+    bytes += named.first.size() + sizeof(Audience);
+    found.push_back({.kind = static_cast<uint8_t>(kind), .name = named.first, .size = named.second.total});
+    return true;
+  };
+  for (const SubscriptionKind kind : {kChannel, kShardChannel}) {
+    const auto& by_name = index_[place_of(kind)];
+    for (const std::string_view name : likely) {
+      if (const auto named = by_name.find(name); named != by_name.end()) take(kind, *named);
+    }
+  }
+  for (const SubscriptionKind kind : {kPattern, kChannel, kShardChannel}) {
+    for (const auto& named : index_[place_of(kind)]) {
+      if (!take(kind, named)) break;
+    }
+  }
+  return found;
+}
+
+PubSubStats PubSub::stats() const {
+  PubSubStats stats{.messages = messages_};
+  for (const auto& part : parts_) stats.dropped += part->dropped;
+  const std::shared_lock lock(mutex_);
+  stats.channels = index_[place_of(SubscriptionKind::kChannel)].size();
+  stats.patterns = index_[place_of(SubscriptionKind::kPattern)].size();
+  stats.shard_channels = index_[place_of(SubscriptionKind::kShardChannel)].size();
+  return stats;
+}
+
+// --- Messages --------------------------------------------------------------------------------------------------------
+
+size_t PubSub::deliver(const Part& part, const Message& message) {
+  size_t count = 0;
+  const auto& by_name =
+      part.subscribers[place_of(message.is_sharded ? SubscriptionKind::kShardChannel : SubscriptionKind::kChannel)];
+  if (const auto found = by_name.find(message.channel); found != by_name.end()) {
+    for (Subscriber* const each : found->second) each->receive(message, nullptr);
+    count += found->second.size();
+  }
+  if (message.is_sharded) return count;
+  for (const auto& [pattern, subscribers] : part.subscribers[place_of(SubscriptionKind::kPattern)]) {
+    if (!glob_match(pattern, message.channel)) continue;
+    for (Subscriber* const each : subscribers) each->receive(message, &pattern);
+    count += subscribers.size();
+  }
+  return count;
+}
+
+size_t PubSub::publish(size_t loop, MessagePtr message) {
+  ++messages_;
+  size_t count = deliver(*parts_[loop], *message);
+  if (parts_.size() == 1) return count;
+  std::vector<uint32_t> others(parts_.size());
+  const auto add = [&](const Entry& entry) {
+    for (size_t i = 0; i < others.size(); ++i) others[i] += entry.by_loop[i];
+  };
+  {
+    const std::shared_lock lock(mutex_);
+    const auto& by_name =
+        index_[place_of(message->is_sharded ? SubscriptionKind::kShardChannel : SubscriptionKind::kChannel)];
+    if (const auto found = by_name.find(message->channel); found != by_name.end()) add(found->second);
+    if (!message->is_sharded) {
+      for (const auto& [pattern, entry] : index_[place_of(SubscriptionKind::kPattern)]) {
+        if (glob_match(pattern, message->channel)) add(entry);
+      }
+    }
+  }
+  for (size_t i = 0; i < others.size(); ++i) {
+    if (i == loop || others[i] == 0) continue;
+    count += others[i];
+    pass_on(*parts_[i], message);
+  }
+  return count;
+}
+
+void PubSub::pass_on(Part& part, const MessagePtr& message) {
+  const size_t bytes = message->channel.size() + message->payload.size() + kMessageOverhead;
+  if (part.waiting_bytes > kWaitingBytesMax && !message->is_event) {
+    FLUX_PROBE("a loop of a node does not keep up with published messages");
+    ++part.dropped;
+    return;
+  }
+  part.waiting_bytes += bytes;
+  part.loop->post([&part, message, bytes] {
+    part.waiting_bytes -= bytes;
+    deliver(part, *message);
+  });
+}
+
+void PubSub::when_delivered(size_t loop, env::Task done) {
+  if (parts_.size() == 1) return done();
+  struct Wait {
+    env::Task done;
+    std::atomic<size_t> left = 0;
+  };
+  const auto wait = std::make_shared<Wait>();
+  wait->done = std::move(done);
+  wait->left = parts_.size();
+  for (const auto& part : parts_) {
+    part->loop->post([wait, &home = *parts_[loop]->loop] {
+      if (--wait->left == 0) home.post(std::move(wait->done));
+    });
+  }
+}
+
+// --- Events of keys --------------------------------------------------------------------------------------------------
+
+void PubSub::count_listener(SubscriptionKind kind, std::string_view name, bool comes) {
+  if (!may_match(kind, name, "__keyspace@") && !may_match(kind, name, "__keyevent@")) return;
+  bool changes = false;
+  for (int database = 0; database < commands::kDatabases; ++database) {
+    for (const EventChannel channel : kEventChannels) {
+      if (!may_match(kind, name, events_prefix(database, channel))) continue;
+      std::atomic<size_t>& count = event_listeners_[static_cast<size_t>(database)][static_cast<size_t>(channel)];
+      changes = (comes ? count++ == 0 : --count == 0) || changes;
+    }
+  }
+  if (changes && on_listeners_changed_) on_listeners_changed_();
+}
+
+void PubSub::disconnect_listeners(int database) {
+  const auto disconnect = [database](const Part& part) {
+    for (const SubscriptionKind kind : {SubscriptionKind::kChannel, SubscriptionKind::kPattern}) {
+      for (const auto& [name, subscribers] : part.subscribers[place_of(kind)]) {
+        const bool matches = may_match(kind, name, events_prefix(database, EventChannel::kKeyspace)) ||
+                             may_match(kind, name, events_prefix(database, EventChannel::kKeyevent));
+        if (!matches) continue;
+        for (Subscriber* const each : subscribers) each->disconnect();
+      }
+    }
+  };
+  for (const auto& part : parts_) part->loop->post([disconnect, &part = *part] { disconnect(part); });
+}
+
+}  // namespace flux::server::resp

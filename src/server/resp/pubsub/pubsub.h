@@ -1,0 +1,153 @@
+// Passes published messages to the subscribers of this node, on all of its loops.
+//
+// Each loop has its own subscribers. An index that all loops share says how many subscribers each loop has for a
+// channel or pattern. So a publisher learns how many clients get its message, and the message goes only to loops with
+// subscribers. Messages that are published on one loop reach a subscriber in their order.
+//
+// Thread-safe, except for functions with the parameter `loop`: call these on that loop. It is the loop's place in the
+// constructor's list.
+#pragma once
+
+#include <array>
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <set>
+#include <shared_mutex>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "api/limits.h"
+#include "base/fields.h"
+#include "commands/words.h"
+#include "env/loop.h"
+
+namespace flux::server::resp {
+
+// Shard channels are apart from other channels, even if they have the same names.
+enum class SubscriptionKind : uint8_t { kChannel, kPattern, kShardChannel };
+inline constexpr std::array kSubscriptionKinds = {SubscriptionKind::kChannel, SubscriptionKind::kPattern,
+                                                  SubscriptionKind::kShardChannel};
+
+constexpr std::string_view subscribe_command(SubscriptionKind kind) {
+  return std::array{"subscribe", "psubscribe", "ssubscribe"}[static_cast<size_t>(kind)];
+}
+constexpr std::string_view unsubscribe_command(SubscriptionKind kind) {
+  return std::array{"unsubscribe", "punsubscribe", "sunsubscribe"}[static_cast<size_t>(kind)];
+}
+
+// The number of subscriptions to one name.
+struct Audience {
+  uint8_t kind = 0;  // SubscriptionKind
+  std::string name;
+  uint64_t size = 0;
+  static void fields(auto& self, auto& io) { io(self.kind, self.name, self.size); }
+  bool gets(std::string_view channel, bool is_sharded) const;
+};
+
+// Each event is published twice: `__keyspace@0__:KEY` gets the event, and `__keyevent@0__:EVENT` the key.
+enum class EventChannel : uint8_t { kKeyspace, kKeyevent };
+inline constexpr std::array kEventChannels = {EventChannel::kKeyspace, EventChannel::kKeyevent};
+
+// The size of a channel: a key fits in, with the prefix of its events.
+inline constexpr size_t kChannelBytesMax = api::kKeyBytesMax + 32;
+
+struct Message {
+  bool is_sharded = false;  // published by SPUBLISH
+  bool is_event = false;    // of a key. Never dropped, because its publisher waits for when_delivered()
+  std::string channel;
+  std::string payload;
+  // The format in which nodes pass messages on: docs/formats/peer.md.
+  static void fields(auto& self, auto& io) { io(self.is_sharded, self.channel, self.payload); }
+};
+using MessagePtr = std::shared_ptr<const Message>;
+
+// A client with subscriptions. Belongs to one loop.
+class Subscriber {
+ public:
+  virtual ~Subscriber() = default;
+  // `pattern`: the subscription that matches, if it is a pattern. Must not change any subscription.
+  virtual void receive(const Message& message, const std::string* pattern) = 0;
+  // Closes its connection soon, because messages are lost.
+  virtual void disconnect() = 0;
+};
+
+struct PubSubStats {
+  uint64_t channels = 0;  // with subscribers
+  uint64_t patterns = 0;
+  uint64_t shard_channels = 0;
+  uint64_t messages = 0;  // published here or by other nodes
+  uint64_t dropped = 0;   // deliveries to a loop that had too many to do
+};
+
+class PubSub {
+ public:
+  explicit PubSub(std::vector<env::Loop*> loops);
+
+  // Sets what is called, on any loop, after an answer of has_listeners() has changed. Call it before the loops run.
+  void set_on_listeners_changed(std::function<void()> changed) { on_listeners_changed_ = std::move(changed); }
+
+  // REQUIRES: the subscriber has no such subscription; remove() it before the subscriber is destroyed.
+  void add(size_t loop, Subscriber& subscriber, SubscriptionKind kind, const std::string& name);
+  void remove(size_t loop, Subscriber& subscriber, SubscriptionKind kind, const std::string& name);
+
+  // Passes the message on, and returns the number of subscriptions on this node that match. Subscribers on `loop` get
+  // it before this returns, others soon. A loop that has too many messages to pass on already does not get this one.
+  size_t publish(size_t loop, MessagePtr message);
+  // Calls `done` on `loop` when all messages that were published there before have reached their subscribers.
+  void when_delivered(size_t loop, env::Task done);
+  // Disconnects the subscribers that may get events of this database.
+  void disconnect_listeners(int database);
+
+  // The channels with subscribers that match `pattern`, sorted.
+  std::vector<std::string> names(SubscriptionKind kind, std::string_view pattern) const;
+  size_t count(SubscriptionKind kind, std::string_view name) const;
+  // Returns the number of subscriptions that a message would reach.
+  size_t count_receivers(std::string_view channel, bool is_sharded) const;
+  // Returns about `bytes_max` of audiences: first of the `likely` channels, then of patterns, then of other channels.
+  std::vector<Audience> audiences(std::span<const std::string_view> likely, size_t bytes_max) const;
+  PubSubStats stats() const;
+  // Whether a client has a subscription that may match such channels of this database.
+  bool has_listeners(int database, EventChannel channel) const {
+    return event_listeners_[static_cast<size_t>(database)][static_cast<size_t>(channel)] != 0;
+  }
+
+ private:
+  template <typename Value>
+  using Names = std::array<std::map<std::string, Value, std::less<>>, kSubscriptionKinds.size()>;
+
+  // The subscribers of one loop.
+  struct Part {
+    env::Loop* loop = nullptr;
+    Names<std::set<Subscriber*>> subscribers;
+    std::atomic<size_t> waiting_bytes = 0;  // of messages that other loops have passed to this one
+    std::atomic<uint64_t> dropped = 0;
+  };
+  struct Entry {
+    size_t total = 0;
+    std::vector<uint32_t> by_loop;
+  };
+
+  static size_t deliver(const Part& part, const Message& message);
+  void pass_on(Part& part, const MessagePtr& message);
+  void count_listener(SubscriptionKind kind, std::string_view name, bool comes);
+
+  std::vector<std::unique_ptr<Part>> parts_;
+  std::function<void()> on_listeners_changed_;
+  std::atomic<uint64_t> messages_ = 0;
+  mutable std::shared_mutex mutex_;
+  Names<Entry> index_;  // guarded by mutex_
+  // The number of subscriptions that may match the events of each database, by EventChannel.
+  std::array<std::array<std::atomic<size_t>, kEventChannels.size()>, commands::kDatabases> event_listeners_ = {};
+};
+
+// Whether a subscription may match a channel that begins with `prefix`.
+bool may_match(SubscriptionKind kind, std::string_view name, std::string_view prefix);
+// The beginning of the channels for the events of a database.
+std::string events_prefix(int database, EventChannel channel);
+
+}  // namespace flux::server::resp

@@ -1,0 +1,224 @@
+#include "server/resp/pubsub/relay_host.h"
+
+#include <deque>
+#include <map>
+#include <utility>
+
+#include "base/lifetime.h"
+#include "server/index_calls.h"
+#include "server/resp/operators/eviction_setting.h"
+#include "server/resp/pubsub/key_events.h"
+#include "server/resp/pubsub/subscriptions.h"
+#include "server/resp/session.h"
+
+namespace flux::server::resp {
+namespace {
+
+// A worker of a gateway has one for each of its users.
+constexpr size_t kRelayedSubscribersMax = 2'048;
+// Each of these stands for many clients, and gets a message once for each of their patterns.
+constexpr size_t kRelayedUnreadBytesMax = 8 * kUnreadBytesMax;
+// An answer to the gateway ends with the message that exceeds this.
+constexpr size_t kAnswerBytesTarget = 1_MiB;
+
+// Stands for the clients of one user at one worker of a gateway, and keeps their messages until the gateway asks.
+class RelayedSubscriber final : public SubscriberConnection, public std::enable_shared_from_this<RelayedSubscriber> {
+ public:
+  RelayedSubscriber(SessionContext& context, access::Principal user)
+      : loop_(context.loop),
+        user_(std::move(user)),
+        unread_share_(context.waiting_bytes),
+        subscriptions_(*this, context.loop, context.pubsub, context.loop_number, context.waiting_bytes) {}
+
+  Subscriptions& subscriptions() { return subscriptions_; }
+  void listen(RelayDone done) {
+    if (listener_ != nullptr) return done(invalid_argument("another request waits for these messages"));
+    listener_ = std::move(done);
+    answer();
+  }
+  void end() {
+    subscriptions_.clear();
+    if (ended_.ok()) ended_ = {ErrorCode::kNotFound, "the subscriber has no subscriptions"};
+    answer();
+  }
+
+  const access::AccountPtr& account() override { return user_.account(); }
+  bool is_closing() const override { return !ended_.ok(); }
+  void push(uint64_t, absl::FunctionRef<void(Reply&)> write) override {
+    if (unread_.empty()) answer_soon();
+    if (unread_.empty() || unread_.back().size() >= kAnswerBytesTarget) unread_.emplace_back();
+    const size_t before = unread_.back().size();
+    Reply reply(unread_.back(), 2);
+    write(reply);
+    unread_bytes_ += unread_.back().size() - before;
+    unread_share_.set(unread_bytes_);
+  }
+  size_t unread_bytes() const override { return unread_bytes_; }
+  size_t unread_bytes_max() const override { return kRelayedUnreadBytesMax; }
+  void disconnect(std::string_view why) override {
+    ended_ = {ErrorCode::kCancelled, std::string(why)};
+    answer_soon();
+  }
+
+ private:
+  void answer_soon() {
+    loop_.post([weak = weak_from_this()] {
+      if (const auto self = weak.lock()) self->is_closing() ? self->end() : self->answer();
+    });
+  }
+  void answer() {
+    if (listener_ == nullptr || (ended_.ok() && unread_.empty())) return;
+    if (!ended_.ok()) unread_.assign(1, {});
+    const std::string messages = std::move(unread_.front());
+    unread_.pop_front();
+    unread_bytes_ = unread_.empty() ? 0 : unread_bytes_ - messages.size();
+    unread_share_.set(unread_bytes_);
+    if (unread_bytes_ <= kUnreadBytesForLong) subscriptions_.on_drained();
+    std::exchange(listener_, nullptr)(ended_.ok() ? Result<std::string_view>(messages) : ended_);
+  }
+
+  env::Loop& loop_;
+  access::Principal user_;
+  std::deque<std::string> unread_;  // the next answers
+  size_t unread_bytes_ = 0;
+  ByteShare unread_share_;
+  RelayDone listener_;
+  Status ended_;
+  Subscriptions subscriptions_;
+};
+
+class DoorRelayHost final : public RelayHost {
+ public:
+  explicit DoorRelayHost(std::weak_ptr<SessionContext> context) : context_(std::move(context)) {}
+  DoorRelayHost(const DoorRelayHost&) = delete;
+  DoorRelayHost& operator=(const DoorRelayHost&) = delete;
+  ~DoorRelayHost() override {
+    lifetime_.end();
+    if (context_.expired()) return;
+    for (const auto& [number, subscriber] : subscribers_) subscriber->subscriptions().clear();
+  }
+
+  void serve(access::Principal& user, const RelayRequest& request, RelayDone done) override {
+    const Arguments words = request.words;
+    if (words.empty()) {
+      const auto found = subscribers_.find(request.subscriber);
+      if (found == subscribers_.end()) return done(Status(ErrorCode::kNotFound, "there is no such subscriber"));
+      return found->second->listen(std::move(done));
+    }
+    if (words.size() == 2 && words[0] == kRelayedIndexCall) return serve_index(user, words[1], std::move(done));
+    const Command* const command = command_table().find(words);
+    if (command == nullptr || !command->takes(words)) return done(not_relayed());
+    for (const SubscriptionKind kind : kSubscriptionKinds) {
+      if (command->name != unsubscribe_command(kind)) continue;
+      unsubscribe(request.subscriber, kind, words.subspan(1));
+      return done(std::string_view());
+    }
+    if (Status status = user.check(use_of(*command, words)); !status.ok()) return done(std::move(status));
+    for (const SubscriptionKind kind : kSubscriptionKinds) {
+      if (command->name == subscribe_command(kind)) return subscribe(user, request, kind, std::move(done));
+    }
+    const std::string_view name = command->top().name;
+    if (name == "select" && is_numbered_database(words[1])) return create(words[1], std::move(done));
+    if (name == "info" && words.size() == 2) return done(eviction_policy_name(context_.lock()->admin, words[1]));
+    if (name == "config" && words.size() > 3 && words[2] == kEvictionSetting)
+      return configure_eviction(words.subspan(1), std::move(done));
+    if (name == "config") return configure(words.subspan(1), std::move(done));
+    const bool is_sharded = name == "spublish";
+    if (!command->publishes() || words[1].size() > kChannelBytesMax) {
+      return done(not_relayed());
+    }
+    const std::shared_ptr<SessionContext> context = context_.lock();
+    publish_everywhere(*context,
+                       {.is_sharded = is_sharded, .channel = std::string(words[1]), .payload = std::string(words[2])});
+    // A publisher who is subscribed gets the message before the reply, as in Redis.
+    context->loop.post([done = later(std::move(done))]() mutable { done({}); });
+  }
+
+ private:
+  static Status not_relayed() { return invalid_argument("this request cannot be relayed"); }
+
+  absl::AnyInvocable<void(const Status&)> later(RelayDone done) {
+    return lifetime_.guard([done = std::move(done)](const Status& status) mutable {
+      done(status.ok() ? Result<std::string_view>(std::string_view()) : status);
+    });
+  }
+
+  void serve_index(const access::Principal& user, std::string_view bytes, RelayDone done) {
+    Result<IndexCall> call = read_fields<IndexCall>(bytes, "a call about an index");
+    if (!call.ok()) return done(call.status());
+    const std::shared_ptr<SessionContext> context = context_.lock();
+    call_index(context->loop, context->kv, context->admin, user, *std::move(call),
+               lifetime_.guard([done = std::move(done)](const Result<IndexAnswer>& answer) mutable {
+                 answer.ok() ? done(std::string_view(write_fields(*answer))) : done(answer.status());
+               }));
+  }
+
+  void subscribe(const access::Principal& user, const RelayRequest& request, SubscriptionKind kind, RelayDone done) {
+    const std::shared_ptr<SessionContext> context = context_.lock();
+    if (!subscribers_.contains(request.subscriber)) {
+      std::erase_if(subscribers_, [](const auto& each) { return !each.second->subscriptions().any(); });
+      if (subscribers_.size() >= kRelayedSubscribersMax) {
+        return done(Status(ErrorCode::kOverloaded, "too many users of this gateway have subscriptions"));
+      }
+      subscribers_.emplace(request.subscriber, std::make_shared<RelayedSubscriber>(*context, user));
+    }
+    RelayedSubscriber& subscriber = *subscribers_.at(request.subscriber);
+    if (subscriber.is_closing()) return done(Status(ErrorCode::kCancelled, "the subscriber has lost messages"));
+    bool has_events = false;
+    for (const std::string_view name : Arguments(request.words).subspan(1)) {
+      if (Status status = subscriber.subscriptions().add(kind, name); !status.ok()) return done(std::move(status));
+      has_events = has_events || context->key_events.concerns(kind, name);
+    }
+    if (!has_events) return done(std::string_view());
+    context->key_events.when_ready(context->loop, later(std::move(done)));
+  }
+
+  void unsubscribe(uint64_t number, SubscriptionKind kind, Arguments names) {
+    const auto found = subscribers_.find(number);
+    if (found == subscribers_.end()) return;
+    for (const std::string_view name : names) found->second->subscriptions().remove(kind, name);
+    if (!found->second->subscriptions().any()) subscribers_.extract(found).mapped()->end();
+  }
+
+  // The gateway's subscribers may be at any node, so all nodes take the setting.
+  void configure(Arguments words, RelayDone done) {
+    const std::shared_ptr<SessionContext> context = context_.lock();
+    if (words.size() < 2 || words[1] != kEventsSetting) return done(not_relayed());
+    if (words.size() == 2 && words[0] == "get")
+      return done(std::string_view(event_letters(context->key_events.classes())));
+    if (words.size() != 3 || words[0] != "set") return done(not_relayed());
+    const Result<EventClasses> classes = parse_event_classes(words[2]);
+    if (!classes.ok()) return done(classes.status());
+    context->key_events.set_classes(*classes);
+    if (context->broadcast) context->broadcast(std::string(kEventsChanged) + event_letters(*classes));
+    done(std::string_view());
+  }
+
+  // The last word names the keyspace.
+  void configure_eviction(Arguments words, RelayDone done) {
+    api::AdminService& admin = context_.lock()->admin;
+    if (words.size() == 3 && words[0] == "get") return done(eviction_policy_name(admin, words[2]));
+    if (words.size() != 4 || words[0] != "set") return done(not_relayed());
+    const Result<api::EvictionPolicy> policy = api::parse_eviction_policy(words[2]);
+    if (!policy.ok()) return done(policy.status());
+    set_eviction_policy(admin, words[3], *policy, later(std::move(done)));
+  }
+
+  void create(std::string_view database, RelayDone done) {
+    context_.lock()->admin.change_cluster(
+        {.request = api::CreateKeyspace{.name = std::string(keyspace_name(database))}, .expected = {}},
+        [done = later(std::move(done))](const api::ClusterReply& reply) mutable { done(reply.status); });
+  }
+
+  const std::weak_ptr<SessionContext> context_;
+  std::map<uint64_t, std::shared_ptr<RelayedSubscriber>> subscribers_;
+  Lifetime lifetime_;
+};
+
+}  // namespace
+
+std::unique_ptr<RelayHost> make_relay_host(std::weak_ptr<SessionContext> context) {
+  return std::make_unique<DoorRelayHost>(std::move(context));
+}
+
+}  // namespace flux::server::resp

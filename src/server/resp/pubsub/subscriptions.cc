@@ -1,0 +1,127 @@
+#include "server/resp/pubsub/subscriptions.h"
+
+#include <fmt/core.h>
+
+#include <utility>
+
+#include "base/glob.h"
+
+namespace flux::server::resp {
+namespace {
+
+// The size of the names of one connection, and what each subscription costs besides its name.
+constexpr size_t kNameBytesMax = 32_MiB;
+constexpr size_t kSubscriptionOverhead = 256;
+
+}  // namespace
+
+size_t SubscriberConnection::unread_bytes_max() const { return kUnreadBytesMax; }
+
+Subscriptions::Subscriptions(SubscriberConnection& connection, env::Loop& loop, PubSub& pubsub, size_t loop_number,
+                             ByteBudget* waiting_bytes)
+    : connection_(connection), loop_(loop), pubsub_(pubsub), loop_number_(loop_number), names_share_(waiting_bytes) {}
+
+// --- Subscriptions ---------------------------------------------------------------------------------------------------
+
+Status Subscriptions::add(SubscriptionKind kind, std::string_view name) {
+  std::set<std::string, std::less<>>& names = names_[static_cast<size_t>(kind)];
+  if (names.contains(name)) return {};
+  const size_t size_max = kind == SubscriptionKind::kPattern ? kPatternBytesMax : kChannelBytesMax;
+  if (name.size() > size_max) {
+    return Status(ErrorCode::kTooLarge,
+                  fmt::format("a {} has more than {} bytes", kind == SubscriptionKind::kPattern ? "pattern" : "channel",
+                              size_max));
+  }
+  const size_t bytes = name.size() + kSubscriptionOverhead;
+  const size_t bytes_max = names_share_.is_budget_exceeded() ? ByteShare::kSmallBytes : kNameBytesMax;
+  if (name_bytes_ + bytes > bytes_max) {
+    return Status(ErrorCode::kTooLarge, "the names of the subscriptions take too much memory");
+  }
+  name_bytes_ += bytes;
+  names_share_.set(name_bytes_);
+  pubsub_.add(loop_number_, *this, kind, *names.emplace(name).first);
+  return {};
+}
+
+void Subscriptions::relay(RelayedChannels::Open& open, const CallerPtr& caller, SubscriptionKind kind, Arguments names,
+                          absl::AnyInvocable<void(const Status&)> done) {
+  const std::shared_ptr<RelayedChannels> present = RelayedChannels::of(open, caller);
+  for (const std::shared_ptr<RelayedChannels>& each : relayed_) {
+    if (each == present) continue;
+    for (const std::string_view name : names) each->remove(*this, kind, name);
+  }
+  std::erase_if(relayed_, [&](const auto& each) { return each == present || each->is_closed(); });
+  relayed_.push_back(present);
+  present->add(*this, kind, names, std::move(done));
+}
+
+void Subscriptions::remove(SubscriptionKind kind, std::string_view name) {
+  std::set<std::string, std::less<>>& names = names_[static_cast<size_t>(kind)];
+  const auto found = names.find(name);
+  if (found == names.end()) return;
+  pubsub_.remove(loop_number_, *this, kind, *found);
+  for (const std::shared_ptr<RelayedChannels>& each : relayed_) each->remove(*this, kind, *found);
+  name_bytes_ -= found->size() + kSubscriptionOverhead;
+  names_share_.set(name_bytes_);
+  names.erase(found);
+  if (!any()) relayed_.clear();
+}
+
+void Subscriptions::clear() {
+  for (const SubscriptionKind kind : kSubscriptionKinds) {
+    while (count(kind) != 0) remove(kind, std::string(*names(kind).begin()));
+  }
+  on_drained();
+}
+
+// --- Messages --------------------------------------------------------------------------------------------------------
+
+void Subscriptions::receive(const Message& message, const std::string* pattern) {
+  if (connection_.is_closing()) return;
+  if (!is_allowed()) return connection_.disconnect("its user has lost the right to a channel");
+  // Before it is written: a large message for many slow clients would take much memory at once.
+  if (!has_room(message.payload.size())) return connection_.disconnect("it does not read its messages fast enough");
+  connection_.push(confirmation_, [&](Reply& reply) {
+    reply.push(pattern != nullptr ? 4 : 3);
+    reply.bulk(pattern != nullptr ? "pmessage" : message.is_sharded ? "smessage" : "message");
+    if (pattern != nullptr) reply.bulk(*pattern);
+    reply.bulk(message.channel);
+    reply.bulk(message.payload);
+  });
+}
+
+bool Subscriptions::is_allowed() {
+  const access::AccountPtr& account = connection_.account();
+  if (account == nullptr) return false;
+  if (account == checked_ || account->user.may_everything()) return true;
+  for (const SubscriptionKind kind : kSubscriptionKinds) {
+    const std::vector<std::string_view> channels(names(kind).begin(), names(kind).end());
+    if (channels.empty()) continue;
+    const acl::Use use{.command = acl::find_command(subscribe_command(kind)),
+                       .channels = channels,
+                       .are_patterns = kind == SubscriptionKind::kPattern};
+    if (!account->user.may(use)) return false;
+  }
+  checked_ = account;
+  return true;
+}
+
+bool Subscriptions::has_room(size_t bytes) {
+  const size_t unread = connection_.unread_bytes() + bytes;
+  if (unread > (names_share_.is_budget_exceeded() ? ByteShare::kSmallBytes : connection_.unread_bytes_max()))
+    return false;
+  if (unread <= kUnreadBytesForLong) {
+    on_drained();
+  } else if (unread_timer_ == env::TimerId()) {
+    unread_timer_ = loop_.call_after(kUnreadTimeMax, [this] {
+      unread_timer_ = {};
+      if (connection_.unread_bytes() > kUnreadBytesForLong)
+        connection_.disconnect("it has had much to read for too long");
+    });
+  }
+  return true;
+}
+
+void Subscriptions::disconnect() { connection_.disconnect("messages for it are lost"); }
+
+}  // namespace flux::server::resp

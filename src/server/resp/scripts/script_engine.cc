@@ -1,0 +1,272 @@
+#include "server/resp/scripts/script_engine.h"
+
+#include <absl/container/flat_hash_map.h>
+#include <fmt/core.h>
+
+#include <algorithm>
+
+#include "api/limits.h"
+#include "api/read_codec.h"
+#include "api/request_codec.h"
+#include "base/glob.h"
+#include "base/text.h"
+#include "lua/interpreter.h"
+#include "lua/script_calls.h"
+#include "server/resp/scripts/missing_commands.h"
+#include "server/resp/scripts/running_script.h"
+#include "server/resp/scripts/script_cache.h"
+
+namespace flux::server::resp {
+namespace {
+
+// The messages that one script publishes.
+constexpr size_t kScriptMessagesBytesMax = 8_MiB;
+
+constexpr std::string_view kNotFromScript = "ERR This Redis command is not allowed from script";
+
+std::string_view denial_in_script(acl::Verdict verdict) {
+  if (verdict == acl::Verdict::kDeniedCommand) return "can't run this command or subcommand";
+  if (verdict == acl::Verdict::kDeniedChannel) return "can't publish to the channel mentioned in the command";
+  return "can't access at least one of the keys mentioned in the command arguments";
+}
+
+struct AskedScript : ScriptCall {
+  std::string_view sha;
+  std::string_view text;
+  std::vector<Audience> audiences;
+};
+
+Result<AskedScript> read_script(const api::Script& encoded) {
+  Decoder decoder(encoded.head != nullptr ? std::string_view(**encoded.head) : encoded.bytes);
+  FieldReader reader(decoder);
+  AskedScript script;
+  reader(script.sha, script.text);
+  if (encoded.head != nullptr && decoder.done()) decoder = Decoder(encoded.bytes);
+  reader(static_cast<ScriptCall&>(script));
+  if (decoder.remaining() != 0) reader(script.audiences);
+  FLUX_RETURN_IF_ERROR(decoder.finish("a script"));
+  if (script.is_function && script.function.name.empty()) return invalid_argument("the function has no name");
+  if (std::ranges::any_of(script.audiences, [](const Audience& each) {
+        return each.kind == static_cast<uint8_t>(SubscriptionKind::kPattern) && each.name.size() > kPatternBytesMax;
+      })) {
+    return invalid_argument("a pattern is too long");
+  }
+  return script;
+}
+
+// The calls of one running script.
+class ScriptCalls final : public lua::Host, private RunningScript {
+ public:
+  ScriptCalls(const AskedScript& request, const lua::Shebang& shebang, const acl::User& user, api::ScriptStore& store)
+      : request_(request),
+        user_(user),
+        store_(store),
+        is_read_only_(request.is_read_only || shebang.no_writes),
+        may_use_memory_(shebang.allow_oom || !store.is_out_of_memory()) {}
+
+  std::vector<Message> take_messages() { return std::move(messages_); }
+
+  void call(lua::Words words, int protocol, std::string& out) override {
+    Reply reply(out, protocol);
+    reply_ = &reply;
+    const Command* const called = command_table().find(words);
+    if (called == nullptr && is_missing_command(words.front())) {
+      return refuse(fmt::format("FluxKV does not have the command '{}'", lower(words.front())));
+    }
+    if (called == nullptr || called->lacks_subcommand(words)) {
+      return reply.error("ERR Unknown Redis command called from script");
+    }
+    if (!called->takes(words)) {
+      return reply.error("ERR Wrong number of args calling Redis command from script");
+    }
+    if (const acl::Verdict verdict = judge(*called, words); verdict != acl::Verdict::kAllowed) {
+      return reply.error(fmt::format("ERR The user executing the script {}", denial_in_script(verdict)));
+    }
+    if (is_read_only_ && (called->publishes() || (!called->needs_connection() && called->effect == Effect::kWrite))) {
+      return reply.error("ERR Write commands are not allowed from read-only scripts.");
+    }
+    if (called->in_script == InScript::kUnsupported) {
+      return refuse(fmt::format("This Redis command is not allowed from script: '{}'", called->top().name));
+    }
+    called->in_script == InScript::kRuns ? plan(*called, words) : reply.error(kNotFromScript);
+  }
+
+  Result<bool> may_call(lua::Words words) override {
+    const Command* const called = command_table().find(words);
+    if (called == nullptr || !called->takes(words)) {
+      return invalid_argument("Invalid command passed to redis.acl_check_cmd()");
+    }
+    return judge(*called, words) == acl::Verdict::kAllowed;
+  }
+
+  bool must_stop() override { return store_.must_stop(); }
+  std::optional<uint64_t> random_seed() const override { return store_.random_seed(); }
+
+ private:
+  api::ScriptStore& store() override { return store_; }
+  const acl::User& user() const override { return user_; }
+  Reply& reply() override { return *reply_; }
+  uint64_t draw() override { return wall_now().value() + ++draws_; }
+  void answer(absl::FunctionRef<void(commands::Reply&)> format) override { format(*reply_); }
+  void refuse(std::string_view why) override {
+    store_.abort(why);
+    Call::refuse(why);
+  }
+  api::KeyspaceRef keyspace() const override { return store_.keyspace(); }
+  std::string_view keyspace_name() const override { return keyspace_name_; }
+  WallMillis wall_now() const override { return store_.wall_now(); }
+  bool may_select(std::string_view database) override { return commands::may_select(user_, database); }
+  Result<api::KeyspaceRef> find_keyspace(std::string_view name) override {
+    const std::optional<api::KeyspaceRef> found = store_.find_keyspace(name);
+    if (!found) return Status(ErrorCode::kNotFound, "no such keyspace");
+    return *found;
+  }
+
+  void add_step(std::span<const api::Command> commands, const commands::StepFormat& format) override {
+    if (!may_use_memory_ && !api::erases_only(commands)) {
+      return reply_error("OOM command not allowed when used memory > 'maxmemory'.");
+    }
+    // As in Redis, a script that has begun to write is not stopped halfway.
+    if (command().effect == Effect::kWrite) may_use_memory_ = true;
+    api::WriteReply done = store_.run(commands);
+    if (done.status.ok() && command().check_values != nullptr) {
+      api::OwnedReadReply read;
+      read.assign(std::span(done.results));
+      if (const Status fits = command().check_values(read.view()); !fits.ok()) return refuse(fits.message());
+    }
+    done.status.ok() ? format.write(done.results, *reply_) : reply_->error(done.status);
+  }
+
+  acl::Verdict judge(const Command& called, Arguments words) const {
+    return user_.may_everything() ? acl::Verdict::kAllowed : user_.check(use_of(called, words)).verdict;
+  }
+
+  void publish_later(Arguments words, bool is_sharded) override {
+    if (!request_.may_publish) return refuse("a gateway does not pass 'publish' on; send it to a node");
+    message_bytes_ += sizeof(Message) + words[1].size() + words[2].size();
+    if (words[1].size() > kChannelBytesMax || message_bytes_ > kScriptMessagesBytesMax) {
+      return refuse(fmt::format("a script may publish {} bytes, to channels of at most {} bytes",
+                                kScriptMessagesBytesMax, kChannelBytesMax));
+    }
+    messages_.push_back({.is_sharded = is_sharded, .channel = std::string(words[1]), .payload = std::string(words[2])});
+    uint64_t receivers = 0;
+    for (const Audience& each : request_.audiences) receivers += each.gets(words[1], is_sharded) ? each.size : 0;
+    reply_->integer(static_cast<int64_t>(receivers));
+  }
+
+  void select(std::string_view database) override {
+    const std::string_view name = commands::keyspace_name(database);
+    if (name == keyspace_name_) return reply_->ok();
+    const std::optional<api::KeyspaceRef> other = other_keyspace(database);
+    if (!other) return;
+    const api::Command change = api::UseKeyspace{.name = name, .keyspace = *other};
+    const Status status = store_.run({&change, 1}).status;
+    keyspace_name_ = name;
+    status.ok() ? reply_->ok() : reply_->error(status);
+  }
+
+  const AskedScript& request_;
+  const acl::User& user_;
+  api::ScriptStore& store_;
+  const bool is_read_only_;
+  bool may_use_memory_;
+  std::string keyspace_name_{request_.keyspace};  // the selected one
+  Reply* reply_ = nullptr;                        // of the current call
+  std::vector<Message> messages_;
+  size_t message_bytes_ = 0;
+  uint64_t draws_ = 0;
+};
+
+Result<lua::Shebang> flags_of(const AskedScript& script) {
+  if (!script.is_function) return lua::read_shebang(script.text);
+  return lua::Shebang{
+      .is_present = true, .no_writes = script.function.no_writes, .allow_oom = script.function.allow_oom};
+}
+
+// The error with which the flags of a script forbid this call of it; empty if they allow it.
+std::string refusal_by_flags(const Result<lua::Shebang>& shebang, bool is_read_only, bool is_out_of_memory) {
+  if (!shebang.ok()) return "ERR " + shebang.status().message();
+  if (!shebang->is_present || shebang->no_writes) return {};
+  if (is_read_only) return "ERR Can not execute a script with write flag using *_ro command.";
+  if (shebang->allow_oom || !is_out_of_memory) return {};
+  return "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'";
+}
+
+bool has_only_declared_keys(const lua::VisibleCall& call) {
+  const Command* const command = command_table().find(call.command);
+  if (command == nullptr || command->names_channels()) return true;
+  if (command->has_movable_keys || command->may_need_preparing()) return false;
+  if (command->first_key == 0) return command->effect == Effect::kNone;
+  const auto count = static_cast<int>(call.is_declared.size());
+  // The last argument may stand for any number of them.
+  const int last = command->last_key < 0 ? count : command->last_key;
+  for (int at = command->first_key; at <= last; at += command->key_step) {
+    if (at > count || !call.is_declared[static_cast<size_t>(at - 1)]) return false;
+  }
+  return count >= command->first_key;
+}
+
+class LuaEngine final : public api::ScriptEngine {
+ public:
+  explicit LuaEngine(access::Access* access) : access_(access) {}
+
+  Status run(const api::Script& script, api::ScriptStore& store, api::CommandResult& result) override {
+    const Result<AskedScript> request = read_script(script);
+    if (!request.ok() || request->text.size() > kScriptBytesMax) return invalid_argument("the script is malformed");
+    const std::shared_ptr<const access::UserTable> users = access_ != nullptr ? access_->table() : nullptr;
+    // A node that has just joined lets in nobody. The script would take that for the answers of its commands.
+    if (users != nullptr && users->revision() == 0 && !users->find(api::kDefaultUser)->rules().on) {
+      return {ErrorCode::kUnavailable, "the leader has just joined the cluster, and does not know its users yet"};
+    }
+    const access::AccountPtr account = users != nullptr ? users->find(script.user) : access::open_account();
+    if (account == nullptr) return {ErrorCode::kPermissionDenied, "the leader does not know the user of the script"};
+    const Result<lua::Shebang> shebang = flags_of(*request);
+    const int protocol = request->is_resp3 ? 3 : 2;
+    std::string reply;
+    if (const std::string error = refusal_by_flags(shebang, request->is_read_only, store.is_out_of_memory());
+        !error.empty()) {
+      Reply(reply, protocol).error(error);
+      result.value = write_fields(ScriptReply{.resp = reply});
+      return {};
+    }
+    ScriptCalls calls(*request, *shebang, account->user, store);
+    const lua::End end = interpreter_.run(
+        {request->sha, request->text, request->keys, request->arguments, protocol, request->function.name}, calls,
+        reply);
+    if (end == lua::End::kStopped) return {ErrorCode::kCancelled, "the script had to stop"};
+    if (end == lua::End::kTooLarge) {
+      return {ErrorCode::kTooLarge,
+              fmt::format("a script may use {} bytes of memory and reply with {} bytes; nothing was written",
+                          lua::kMemoryBytesMax, lua::kReplyBytesMax)};
+    }
+    result.value = write_fields(ScriptReply{.resp = reply, .messages = calls.take_messages()});
+    return {};
+  }
+
+  bool may_use_other_keys(const api::Script& script) override {
+    Decoder decoder(script.head != nullptr ? std::string_view(**script.head) : script.bytes);
+    const std::string_view sha = decoder.bytes(), text = decoder.bytes();
+    if (sha.size() != kShaDigits || text.size() > kScriptBytesMax) return false;  // it does not run
+    if (const auto known = uses_other_keys_.find(absl::string_view(sha.data(), sha.size()));
+        known != uses_other_keys_.end())
+      return known->second;
+    if (uses_other_keys_.size() == kVerdictsMax) uses_other_keys_.clear();
+    const std::optional<std::vector<lua::VisibleCall>> calls = lua::find_calls(text);
+    return uses_other_keys_[std::string(sha)] = !calls || !std::ranges::all_of(*calls, has_only_declared_keys);
+  }
+
+ private:
+  static constexpr size_t kVerdictsMax = 4'096;
+
+  access::Access* const access_;
+  lua::Interpreter interpreter_;
+  absl::flat_hash_map<std::string, bool> uses_other_keys_;  // by the SHA-1 of the script
+};
+
+}  // namespace
+
+std::unique_ptr<api::ScriptEngine> make_script_engine(access::Access* access) {
+  return std::make_unique<LuaEngine>(access);
+}
+
+}  // namespace flux::server::resp
