@@ -61,26 +61,10 @@ Status check_copies(const ClusterState& known, GroupId id, std::span<const api::
   return {ErrorCode::kNotFound, "the group is gone"};
 }
 
-// Adds to the answer for all groups what one of them says, except for its keys.
-void merge(api::ReadReply& all, std::vector<api::Position>& positions, const api::ReadReply& part) {
-  positions.insert(positions.end(), part.positions().begin(), part.positions().end());
-  all.parts = positions;
-  if (!part.status.ok()) all.status = part.status;
-  all.count += part.count;
-  all.clock = std::max(all.clock, part.clock);
-  if (part.position.version > all.position.version) all.position = part.position;
-  all.position.config = {};  // alone, it must not let other groups serve a read
-  const bool is_first = all.served == api::Consistency::kDefault;
-  all.age = is_first ? part.age : all.age && part.age ? std::max(all.age, part.age) : std::nullopt;
-  if (is_first || part.served != api::Consistency::kLinearizable) all.served = part.served;
-}
-
 bool opens_session(const api::Command& command) {
   const auto* open = std::get_if<api::OpenSession>(&command);
   return open != nullptr && open->opened == WallMillis(0);
 }
-
-Status dropped() { return {ErrorCode::kNotFound, "the keyspace of the request has been dropped"}; }
 
 }  // namespace
 
@@ -197,7 +181,8 @@ void Router::reroute(WaitingRead read) {
 void Router::write(const api::WriteRequest& request, api::WriteDone done) {
   if (request.durability != ReplicationMode::kAsync) return write_durably(request, std::move(done));
   if (worker_.is_closed()) return answer_later(worker_.loop(), std::move(done), {.status = worker_.why_closed()});
-  if (is_dropped(request.keyspace)) return answer_later(worker_.loop(), std::move(done), {.status = dropped()});
+  if (is_dropped(request.keyspace))
+    return answer_later(worker_.loop(), std::move(done), {.status = dropped_keyspace()});
   if (request.may_join_run && join_run(request, done)) return;
   if (!runs_.empty()) send_runs();
   if (Status status = client::check_session(request); !status.ok()) {
@@ -313,7 +298,7 @@ void Router::route(WaitingWrite write) {
     return write.waiter.done({.status = std::move(status)});
   }
   const api::WriteRequest request = decoded_.view();
-  if (is_dropped(request.keyspace)) return write.waiter.done({.status = dropped()});
+  if (is_dropped(request.keyspace)) return write.waiter.done({.status = dropped_keyspace()});
   const GroupId single = client::single_group(routes(), request);
   if (single != kNoGroup) return send(single, std::move(write));
   if (routes().empty()) return reroute(std::move(write));
@@ -408,7 +393,7 @@ void Router::read(const api::ReadRequest& request, api::ReadDone done) {
     return answer_later(worker_.loop(), std::move(done), worker_.why_closed());
   }
   const client::RoutingMap& map = routes();
-  if (is_dropped(request.keyspace)) return answer_later(worker_.loop(), std::move(done), dropped());
+  if (is_dropped(request.keyspace)) return answer_later(worker_.loop(), std::move(done), dropped_keyspace());
   if (!request.after.empty()) {
     if (Status status = check_positions(request); !status.ok())
       return answer_later(worker_.loop(), std::move(done), std::move(status));
@@ -434,8 +419,9 @@ void Router::read(const api::ReadRequest& request, api::ReadDone done) {
     } else if (request.cross_group != api::CrossGroup::kDefault && !map.empty() && get->run.empty() &&
                !api::joins_keys(get->wanted().aspect)) {
       const MonoTime deadline = new_deadline(request.deadline);
-      if (must_read_atomically(request)) return read_snapshot(WaitingRead(request, std::move(done), deadline));
-      return get_from_many(request, deadline, std::move(done));
+      if (must_read_atomically(request))
+        return group_reads_.read_snapshot(WaitingRead(request, std::move(done), deadline));
+      return group_reads_.get_from_many(request, deadline, std::move(done));
     }
   }
   route(WaitingRead(request, std::move(done), new_deadline(request.deadline)));
@@ -457,7 +443,7 @@ void Router::route(WaitingRead read) {
   const client::RoutingMap& map = routes();
   if (map.empty()) return reroute(std::move(read));
   const api::ReadRequest request = read.view(read_keys_);
-  if (is_dropped(request.keyspace)) return read.done({.status = dropped()});
+  if (is_dropped(request.keyspace)) return read.done({.status = dropped_keyspace()});
   const auto keep = [&] { return std::make_shared<WaitingRead>(std::move(read)); };
   const auto send_to_named = [&](GroupId id) {
     const ctrl::Group* const group = worker_.cluster_state()->config->group(id);
@@ -475,19 +461,21 @@ void Router::route(WaitingRead read) {
                    const bool has_transactions = worker_.cluster_state()->version >= kVersion2;
                    if (has_transactions && get.wanted().aspect == api::Aspect::kOperation)
                      return read_as_program(std::move(read));
-                   if (must_read_atomically(request)) return read_snapshot(std::move(read));
+                   if (must_read_atomically(request)) return group_reads_.read_snapshot(std::move(read));
                    // The request points into the read, so the read must stay until all parts are made.
                    const auto kept = keep();
                    const api::ReadRequest again = kept->view(read_keys_);
-                   get_from_many(again, kept->deadline, std::move(kept->done));
+                   group_reads_.get_from_many(again, kept->deadline, std::move(kept->done));
                  },
                  [&](const api::ScanRequest&) {
                    const auto kept = keep();
                    const api::ReadRequest again = kept->view(read_keys_);
-                   scan(again, kept->deadline, std::move(kept->done));
+                   group_reads_.scan(again, kept->deadline, std::move(kept->done));
                  },
-                 [&](const api::CountRequest&) { count(request, read.deadline, std::move(read.done)); },
-                 [&](const api::RandomKeyRequest&) { random_key(request, 0, read.deadline, std::move(read.done)); },
+                 [&](const api::CountRequest&) { group_reads_.count(request, read.deadline, std::move(read.done)); },
+                 [&](const api::RandomKeyRequest&) {
+                   group_reads_.random_key(request, 0, read.deadline, std::move(read.done));
+                 },
                  [&](const api::FeedRequest& feed) { send_to_named(feed.group); },
                  [&](const api::IndexRequest& index) { send_to_named(index.group); },
                  [&](const api::CopiesRequest& copies) {
@@ -497,100 +485,6 @@ void Router::route(WaitingRead read) {
                  },
              },
              request.what);
-}
-
-void Router::get_from_many(const api::ReadRequest& request, MonoTime deadline, api::ReadDone done) {
-  const auto& get = std::get<api::GetRequest>(request.what);
-  Result<std::vector<client::ReadPart>> parts = client::split_get(routes(), request.keyspace, get);
-  if (!parts.ok()) return answer_later(worker_.loop(), std::move(done), parts.status());
-  if (parts->empty()) return answer_later(worker_.loop(), std::move(done), Status());
-  FLUX_PROBE("a read concerns several groups");
-  struct Gather {
-    std::vector<std::unique_ptr<api::OwnedReadReply>> replies;
-    std::vector<api::Item> items;
-    std::vector<api::Position> positions;
-    api::ReadReply reply;
-    size_t left;
-    api::ReadDone done;
-  };
-  auto gather = std::make_shared<Gather>();
-  gather->items.resize(get.keys.size());
-  gather->left = parts->size();
-  gather->done = std::move(done);
-  std::vector<std::pair<GroupId, WaitingRead>> reads;
-  for (client::ReadPart& part : *parts) {
-    auto back = [gather, places = std::move(part.places)](const api::ReadReply& answer) {
-      merge(gather->reply, gather->positions, answer);
-      gather->replies.push_back(std::make_unique<api::OwnedReadReply>(answer));
-      const api::ReadReply& owned = gather->replies.back()->view();
-      for (size_t i = 0; i < places.size() && i < owned.items.size(); ++i) gather->items[places[i]] = owned.items[i];
-      if (--gather->left > 0) return;
-      gather->reply.items = gather->items;
-      gather->done(gather->reply);
-    };
-    api::ReadRequest piece = request;
-    piece.what = api::GetRequest{.keys = part.keys, .values = get.values, .query = get.query};
-    reads.emplace_back(part.group, WaitingRead(piece, std::move(back), deadline));
-  }
-  for (auto& [group, read] : reads) send(group, std::move(read));
-}
-
-// A page has keys of one group only. If the range continues in another group, the next page begins there.
-void Router::scan(const api::ReadRequest& request, MonoTime deadline, api::ReadDone done) {
-  api::ScanRequest scan = std::get<api::ScanRequest>(request.what);
-  const api::KeyRange range = api::within(request.keyspace, scan.start, scan.end);
-  const client::RoutingMap::Run* const run = range.empty() ? nullptr : routes().run_at(range.start);
-  // Every key of a keyspace has an owner, so without one the range is empty.
-  if (run == nullptr) return answer_later(worker_.loop(), std::move(done), {});
-  const bool cut = run->end < range.end;
-  scan.start = range.start;
-  scan.end = cut ? run->end : range.end;
-  auto back = [boundary = cut ? run->end : std::string(), done = std::move(done)](const api::ReadReply& page) mutable {
-    if (!page.status.ok() || !page.scan_resume.empty() || boundary.empty()) return done(page);
-    api::ReadReply more = page;
-    more.scan_resume = boundary;
-    done(more);
-  };
-  api::ReadRequest piece = request;
-  piece.what = scan;
-  send(run->group, WaitingRead(piece, std::move(back), deadline));
-}
-
-void Router::count(const api::ReadRequest& request, MonoTime deadline, api::ReadDone done) {
-  struct Gather {
-    api::ReadReply reply;
-    size_t left;
-    api::ReadDone done;
-    std::vector<api::Position> positions = {};
-  };
-  const std::vector<GroupId> groups = routes().groups_of(request.keyspace);
-  auto gather = std::make_shared<Gather>(Gather{.reply = {}, .left = groups.size(), .done = std::move(done)});
-  for (const GroupId group : groups) {
-    auto back = [gather](const api::ReadReply& answer) {
-      merge(gather->reply, gather->positions, answer);
-      if (--gather->left == 0) gather->done(gather->reply);
-    };
-    send(group, WaitingRead(request, std::move(back), deadline));
-  }
-}
-
-// Asks a random group first, and all groups in turn if it has no key.
-void Router::random_key(api::ReadRequest request, size_t tried, MonoTime deadline, api::ReadDone done) {
-  if (request.consistency == api::Consistency::kSession) {
-    request.consistency = api::Consistency::kLinearizable;  // the positions are gone before the next try
-    request.after = {};
-  }
-  const std::vector<GroupId> groups = routes().groups_of(request.keyspace);
-  if (groups.empty()) return answer_later(worker_.loop(), std::move(done), dropped());
-  GroupId group = groups[rng_.below(groups.size())];
-  if (tried > 0) group = groups[(tried - 1) % groups.size()];
-  const bool last = tried >= groups.size();
-  auto back = [this, alive = lifetime_.watch(), request, tried, last, deadline,
-               done = std::move(done)](const api::ReadReply& answer) mutable {
-    if (!answer.status.ok() || !answer.items.empty() || last || !*alive || routes().empty()) return done(answer);
-    random_key(request, tried + 1, deadline, std::move(done));
-  };
-  send(group, WaitingRead(request, std::move(back), deadline));
 }
 
 void Router::send(GroupId group, WaitingRead read) {

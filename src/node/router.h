@@ -4,7 +4,7 @@
 //
 // If one group owns all keys, the request goes to the replica on this worker, to another worker of this node, or to a
 // node that has a replica. Otherwise it is a transaction over groups (router_transactions.cc), or each group gets its
-// part (client/split.h).
+// part (client/split.h, group_reads.h).
 //
 // Owned by its worker's loop.
 #pragma once
@@ -19,6 +19,7 @@
 #include "base/lifetime.h"
 #include "client/leader_cache.h"
 #include "node/control/cluster_state.h"
+#include "node/group_reads.h"
 #include "node/lanes.h"
 #include "node/remote_writes.h"
 #include "node/replica/requests.h"
@@ -125,12 +126,6 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   void coordinate(WaitingWrite write);
   // Whether a read of keys in several groups must see them at one moment.
   bool must_read_atomically(const api::ReadRequest& request) const;
-  struct SnapshotRead;
-  // Reads the keys, and checks that none has changed meanwhile.
-  void read_snapshot(WaitingRead read);
-  void begin_round(const std::shared_ptr<SnapshotRead>& snapshot);
-  void check_round(const std::shared_ptr<SnapshotRead>& snapshot);
-  void end_round(const std::shared_ptr<SnapshotRead>& snapshot);
   // --- LaneHost
   uint64_t epoch_of(const WaitingWrite& write) override;
   GroupId destination_of(const WaitingWrite& write) override;
@@ -141,10 +136,6 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   void route(WaitingRead read);
   // An error if this node cannot serve a read after its positions.
   Status check_positions(const api::ReadRequest& request) const;
-  void get_from_many(const api::ReadRequest& request, MonoTime deadline, api::ReadDone done);
-  void scan(const api::ReadRequest& request, MonoTime deadline, api::ReadDone done);
-  void count(const api::ReadRequest& request, MonoTime deadline, api::ReadDone done);
-  void random_key(api::ReadRequest request, size_t tried, MonoTime deadline, api::ReadDone done);
   void send_to_peer(GroupId group, WaitingRead read);
 
   // The replica on this worker, if it takes requests.
@@ -179,6 +170,7 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   // Memory that is reused from one request to the next.
   api::DecodedRequest decoded_;
   std::vector<std::string_view> read_keys_;
+  GroupReads group_reads_{worker_.loop(), *this, [this]() -> const client::RoutingMap& { return routes(); }, rng_};
   Lifetime lifetime_;
 };
 

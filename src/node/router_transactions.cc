@@ -13,9 +13,6 @@
 namespace flux::node {
 namespace {
 
-// After so many rounds a read takes locks.
-constexpr int kSnapshotRoundsMax = 2;
-
 // The key with the smallest hash, so that requests for the same keys meet at one coordinator, and share its batches.
 GroupId choose_coordinator(const client::RoutingMap& routes, const api::DecodedRequest& request) {
   // The reply of a session stays with its first key.
@@ -37,10 +34,6 @@ GroupId choose_coordinator(const client::RoutingMap& routes, const api::DecodedR
     }
   }
   return chosen.second;
-}
-
-bool is_unchanged(const api::Item& first, const api::Item& second) {
-  return first.found == second.found && (!first.found || first.version == second.version);
 }
 
 }  // namespace
@@ -197,99 +190,6 @@ void Router::read_as_program(WaitingRead read) {
                   .deadline = read.deadline,
                   .cross_group = api::CrossGroup::kAtomic},
                  std::move(done));
-}
-
-// All keys were current at the end of the first step, if the second finds each of them unlocked and unchanged.
-struct Router::SnapshotRead {
-  struct Part : client::ReadPart {
-    std::unique_ptr<api::OwnedReadReply> first = nullptr;
-    api::Position checked_at = {};
-  };
-  explicit SnapshotRead(WaitingRead whole) : read(std::move(whole)) {}
-
-  WaitingRead read;
-  std::vector<std::string_view> keys;
-  std::vector<Part> parts;
-  size_t unanswered = 0;
-  int rounds = 0;
-  bool has_changed = false;
-  Status failure;
-  api::ReadReply newest;  // of the checks, without views
-};
-
-void Router::read_snapshot(WaitingRead read) { begin_round(std::make_shared<SnapshotRead>(std::move(read))); }
-
-void Router::begin_round(const std::shared_ptr<SnapshotRead>& snapshot) {
-  api::ReadRequest request = snapshot->read.view(snapshot->keys);
-  const api::GetRequest get = std::get<api::GetRequest>(request.what);
-  Result<std::vector<client::ReadPart>> parts = client::split_get(routes(), request.keyspace, get);
-  if (!parts.ok() || parts->empty())
-    return answer_later(worker_.loop(), std::move(snapshot->read.done), parts.status());
-  ++snapshot->rounds;
-  snapshot->has_changed = false;
-  snapshot->parts.clear();
-  for (client::ReadPart& part : *parts) snapshot->parts.push_back({std::move(part)});
-  snapshot->unanswered = snapshot->parts.size();
-  request.consistency = api::Consistency::kStale;
-  for (SnapshotRead::Part& part : snapshot->parts) {
-    request.what = api::GetRequest{.keys = part.keys, .values = get.values, .query = get.query};
-    auto done = [this, alive = lifetime_.watch(), snapshot, &part](const api::ReadReply& reply) {
-      part.first = std::make_unique<api::OwnedReadReply>(reply);
-      // An error may come from old data. A part that a move has split again has no single version.
-      if (!reply.status.ok() || !reply.parts.empty()) snapshot->has_changed = true;
-      if (--snapshot->unanswered > 0) return;
-      if (*alive) snapshot->has_changed ? end_round(snapshot) : check_round(snapshot);
-    };
-    send(part.group, WaitingRead(request, std::move(done), snapshot->read.deadline));
-  }
-}
-
-void Router::check_round(const std::shared_ptr<SnapshotRead>& snapshot) {
-  snapshot->unanswered = snapshot->parts.size();
-  for (SnapshotRead::Part& part : snapshot->parts) {
-    const std::string since = write_fields(part.first->view().position.version);
-    auto done = [this, alive = lifetime_.watch(), snapshot, &part](const api::ReadReply& reply) {
-      if (!reply.status.ok() && reply.status.code() != ErrorCode::kCrossShard) snapshot->failure = reply.status;
-      if (!reply.status.ok() || !reply.parts.empty() ||
-          !std::ranges::equal(part.first->view().items, reply.items, is_unchanged)) {
-        snapshot->has_changed = true;
-      }
-      part.checked_at = reply.position;
-      api::ReadReply& newest = snapshot->newest;
-      newest.clock = std::max(newest.clock, reply.clock);
-      newest.served = std::max(newest.served, reply.served);
-      if (reply.position.version >= newest.position.version) newest.position = reply.position;
-      if (--snapshot->unanswered == 0 && *alive) end_round(snapshot);
-    };
-    send(part.group,
-         WaitingRead({.what = api::GetRequest{.keys = part.keys, .query = {api::Aspect::kVersionSince, since}},
-                      .keyspace = snapshot->read.keyspace(),
-                      .consistency = snapshot->read.consistency},
-                     std::move(done), snapshot->read.deadline));
-  }
-}
-
-void Router::end_round(const std::shared_ptr<SnapshotRead>& snapshot) {
-  if (!snapshot->failure.ok()) return snapshot->read.done({.status = snapshot->failure});
-  if (snapshot->has_changed) {
-    FLUX_PROBE("a key changes between the two steps of a read");
-    // In another turn, because the callback of a part is running.
-    return worker_.loop().post(lifetime_.guard([this, snapshot] {
-      snapshot->rounds < kSnapshotRoundsMax ? begin_round(snapshot) : read_as_program(std::move(snapshot->read));
-    }));
-  }
-  std::vector<api::Item> items(std::get<api::GetRequest>(snapshot->read.view(snapshot->keys).what).keys.size());
-  std::vector<api::Position> positions;
-  for (const SnapshotRead::Part& part : snapshot->parts) {
-    for (size_t i = 0; i < part.places.size(); ++i) items[part.places[i]] = part.first->view().items[i];
-    positions.push_back(part.checked_at);
-  }
-  api::ReadReply reply = snapshot->newest;
-  reply.items = items;
-  reply.parts = positions;
-  reply.position.config = {};  // alone, it must not let other groups serve a read
-  reply.age = Millis(0);
-  snapshot->read.done(reply);
 }
 
 }  // namespace flux::node
