@@ -1,4 +1,5 @@
 """The generated pages of docs/reference."""
+import collections
 import re
 from collections.abc import Iterable
 
@@ -31,6 +32,10 @@ unknown name in a file is an error; an unknown `FLUXKV_` variable costs only a w
 
 FLUXCTL = """\
 `fluxctl` inspects, changes and loads a cluster. These flags, except `--version`, may also follow the command:"""
+
+LEGEND = """\
+Defaults are in parentheses. The flags after "Also", and operands that a command does not explain, are
+[shared parameters](#shared-parameters)."""
 
 METRICS = """\
 Nodes and gateways serve `/metrics` on their HTTP port, in the text format of Prometheus. A metric of an optional
@@ -76,34 +81,58 @@ def commands(all_commands: list[RedisCommand]) -> str:
 
 
 def metrics(of_node: list[Metric], of_gateway: list[Metric]) -> str:
+    def name(metric: Metric) -> str:
+        labels = ", ".join(map(code, metric.labels))
+        return code(metric.name) + (f" ({labels})" if labels else "")
     blocks = [METRICS]
     for title, members in (("Node", of_node), ("Gateway", of_gateway)):
-        blocks += [f"## {title}",
-                   table(["Metric", "Type", "Labels", "Meaning"],
-                         ([code(each.name), each.type, ", ".join(map(code, each.labels)), prose(each.help)]
-                          for each in members))]
+        blocks.append(f"## {title}")
+        blocks += [table([f"{kind.capitalize()} (labels)", "Meaning"],
+                         ([name(each), prose(each.help)] for each in members if each.type == kind))
+                   for kind in sorted({each.type for each in members})]
     return document("Metrics", *blocks)
 
 
-def parameters(command: Command) -> str:
-    def row(syntax: str, parameter: Parameter) -> list[str]:
-        return [code(syntax.strip()), code(parameter.default), prose(parameter.description)]
-    rows = [row(each.names[0], each) for each in command.arguments if each.description]
-    rows += [row(f"{', '.join(each.names)} {each.value}{' ...' * each.repeats}", each) for each in command.flags]
-    return table(["Parameter", "Default", "Meaning"], rows)
+def item(parameter: Parameter) -> str:
+    """Returns the line of a list for a parameter. Only --help and the man page name the flags that it excludes."""
+    syntax = parameter.names[0]
+    if syntax.startswith("-"):
+        syntax = f"{', '.join(parameter.names)} {parameter.value}{' ...' * parameter.repeats}".strip()
+    default = f" ({code(parameter.default)})" if parameter.default else ""
+    meaning = re.sub(r" Excludes:[\w -]+\.", "", parameter.description)
+    return f"- {code(syntax)}{default}: {prose(meaning)}"
+
+
+def parameters(command: Command) -> list[Parameter]:
+    return [each for each in command.arguments if each.description] + command.flags
+
+
+def shared_items(program: Command) -> list[str]:
+    """Returns the items that several commands have alike; for each name, only the most frequent one."""
+    counts = collections.Counter((each.names[-1], item(each))
+                                 for command in program.leaves() for each in parameters(command))
+    by_name: dict[str, str] = {}
+    for (name, line), count in counts.most_common():
+        if count > 1:
+            by_name.setdefault(name, line)
+    return [line for _, line in sorted(by_name.items())]
 
 
 def sections(program: Command) -> list[str]:
+    shared = shared_items(program)
     blocks = []
-    for each in program.leaves():
-        usage = f"    {each.name} {each.operands}" if each.operands else ""
-        blocks += [f"## {each.name}", prose(f"{each.summary}. {each.footer}".strip()), usage, parameters(each)]
-    return blocks
+    for command in program.leaves():
+        also = ", ".join(code(each.names[-1]) for each in command.flags if item(each) in shared)
+        blocks += [f"## {command.name} {command.operands}".strip(),
+                   prose(f"{command.summary}. {command.footer}".strip()),
+                   "\n".join(item(each) for each in parameters(command) if item(each) not in shared),
+                   also and f"Also: {also}."]
+    return [*blocks, "## Shared parameters", "\n".join(shared)]
 
 
 def settings(program: Command) -> str:
-    return document("Settings", SETTINGS, *sections(program))
+    return document("Settings", SETTINGS, LEGEND, *sections(program))
 
 
 def fluxctl(program: Command) -> str:
-    return document("fluxctl", FLUXCTL, parameters(program), *sections(program))
+    return document("fluxctl", FLUXCTL, "\n".join(map(item, parameters(program))), LEGEND, *sections(program))
