@@ -1,4 +1,4 @@
-"""Measures backups and restores against the goals of docs/design/0023-backup.md.
+"""Measures backups and restores against the goals in bench/results.md.
 
 Three nodes with two groups have --keys keys of 128 bytes that do not compress. Each figure is the median of --rounds
 rounds, in which the work and its peer follow each other.

@@ -1,4 +1,4 @@
-"""Measures `fluxctl import` and `fluxctl export` against the goals of docs/design/0035-imports.md.
+"""Measures `fluxctl import` and `fluxctl export` against the goals in bench/results.md.
 
 The peer of an import is `redis-cli --pipe`, which sends the same data as commands to the same kind of cluster. Each
 figure is the median of --rounds rounds, in which the two follow each other.

@@ -1,4 +1,4 @@
-"""Measures standbys, readers and long links against the goals of docs/design/0026-standbys.md.
+"""Measures standbys, readers and long links against the goals in bench/results.md.
 
 Every link between two nodes passes a relay (relay.py) that adds the round trip. Clients are next to their node. Each
 figure is the median of --rounds rounds, in which the work and its peer follow each other.
