@@ -9,7 +9,7 @@
 
 namespace flux::sim {
 
-// docs/internals/simulation.md says what each one does.
+// sim/catalogue.md says what each one does.
 enum class Feature : uint8_t {
   kWorkers,
   kGroups,

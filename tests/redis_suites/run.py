@@ -41,12 +41,12 @@ EDITS = [
 
 def read_skipped():
     """Returns the reason for each name of a test."""
-    page = (ROOT / "docs/internals/redis-suites.md").read_text()
+    page = (HERE / "README.md").read_text()
     reasons, reason = {}, None
     for line in (HERE / "skipped.txt").read_text().split("\n"):
         if line.startswith("["):
             reason = line.strip("[]")
-            assert f"| {reason} |" in page, f"docs/internals/redis-suites.md does not explain '{reason}'"
+            assert f"| {reason} |" in page, f"tests/redis_suites/README.md does not explain '{reason}'"
         elif line and not line.startswith("#"):
             reasons[line] = reason
     return reasons
