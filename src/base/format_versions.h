@@ -87,10 +87,11 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kTxnStep, 1, 8, kVersion2},
     {Numbering::kTxnEffect, 1, 6, kVersion2},
 
-    {Numbering::kSealedFile, 3, 3, kVersion3},     // a pinned identity
-    {Numbering::kTxnStep, 9, 9, kVersion3},        // prepare
-    {Numbering::kPeerMessage, 39, 39, kVersion3},  // disk
-    {Numbering::kTxnEffect, 7, 7, kVersion3},      // stands for prepared effects
+    {Numbering::kSealedFile, 3, 3, kVersion3},           // a pinned identity
+    {Numbering::kTxnStep, 9, 9, kVersion3},              // prepare
+    {Numbering::kPeerMessage, 39, 39, kVersion3},        // disk
+    {Numbering::kTxnEffect, 7, 7, kVersion3},            // stands for prepared effects
+    {Numbering::kControllerCommand, 52, 52, kVersion3},  // undrain a node
 });
 
 // A number without a row has a version above all that this build knows, so no node writes or sends it.

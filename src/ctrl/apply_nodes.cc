@@ -147,6 +147,35 @@ Status on(Transition& transition, const DrainNode& command) {
   return {};
 }
 
+Status on(Transition& transition, const UndrainNode& command) {
+  const Node* node = present(transition.config(), command.node);
+  if (!node) return refuse(ErrorCode::kNotFound, "there is no node {}", command.node);
+  if (node->state == NodeState::kActive) {
+    return refuse(ErrorCode::kAlreadyExists, "node {} is not drained", command.node);
+  }
+  // RenewNode has taken the addresses, so no group could reach a replica there.
+  if (node->record.addresses.empty()) {
+    return refuse(ErrorCode::kPrecondition, "a new node has the name and the address of node {}", command.node);
+  }
+  FLUX_RETURN_IF_ERROR(transition.check_no_switchover());
+  std::vector<PlanId> drains;
+  for (const auto& [id, plan] : transition.state().plans) {
+    if (plan.node != command.node || !plan.active() || plan.state == PlanState::kCancelling) continue;
+    if (plan.kind == PlanKind::kReplaceNode) {
+      return refuse(ErrorCode::kPrecondition, "plan {} replaces node {}: cancel the plan to keep the node", id,
+                    command.node);
+    }
+    if (plan.kind == PlanKind::kDrainNode) drains.push_back(id);
+  }
+  for (const PlanId id : drains) {
+    const Status cancelled = on(transition, ControlPlan{.plan = id, .verb = PlanVerb::kCancel});
+    FLUX_CHECK(cancelled.ok(), "plan {}: {}", id, cancelled.message());
+    transition.note = fmt::format("plan {} is cancelled; {}", id, transition.note);
+  }
+  transition.draft().nodes[command.node].state = NodeState::kActive;
+  return {};
+}
+
 Status on(Transition& transition, const RemoveNode& command) {
   if (!present(transition.config(), command.node))
     return refuse(ErrorCode::kNotFound, "there is no node {}", command.node);

@@ -90,6 +90,7 @@ std::vector<Command> one_of_each() {
       {.body = SetEviction{"k", api::EvictionPolicy::kAllKeysLfu}},
       {.body = NoteImport{1, {KeyspaceId(2)}, {3, "s", true, 4}, 5}},
       {.body = EndImport{3, {KeyspaceId(2)}}},
+      {.body = UndrainNode{NodeId(7)}},
   };
 }
 
@@ -146,6 +147,7 @@ TEST(Codec, golden_commands) {
       "010031016b03",
       "01003201010203017301040500",
       "010033030102",
+      "01003407",
   };
   const std::vector<Command> commands = one_of_each();
   ASSERT_EQ(commands.size(), std::variant_size_v<CommandBody>);

@@ -72,7 +72,8 @@ std::string_view name_of(const Command& command) {
                                                                   "confirm_index",
                                                                   "set_eviction",
                                                                   "note_import",
-                                                                  "end_import"});
+                                                                  "end_import",
+                                                                  "undrain_node"});
   static_assert(kNames.size() == std::variant_size_v<CommandBody>);
   return kNames.at(command.body.index());
 }

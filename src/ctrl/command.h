@@ -406,6 +406,12 @@ struct EndImport {
   static void fields(auto& self, auto& io) { io(self.id, self.keyspaces); }
 };
 
+// Makes a draining node active again, and cancels its drain if that is under way. Refused while the node is replaced.
+struct UndrainNode {
+  NodeId node;
+  static void fields(auto& self, auto& io) { io(self.node); }
+};
+
 // The order is the format: append new commands at the end, never remove one.
 using CommandBody =
     std::variant<Join, Leave, Move, Split, Merge, CreateKeyspace, DropKeyspace, AddNode, DrainNode, RemoveNode,
@@ -414,7 +420,7 @@ using CommandBody =
                  RenewNode, BeginTimeline, ReportBackup, ForgetBackups, NoteRestore, EndRestore, Recover, SetScrub,
                  RequestScrub, ReportScrub, TrustReplica, ReportRepair, AddNodeAs, SetRole, AnnounceSite, SetMode,
                  SetStandbyCopies, PreferLeaders, Promote, CreateIndex, DropIndex, ConfirmIndex, SetEviction,
-                 NoteImport, EndImport>;
+                 NoteImport, EndImport, UndrainNode>;
 
 struct Command {
   // The configuration that the sender has looked at: the command is refused if there is a newer one. 0: any.

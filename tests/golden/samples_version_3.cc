@@ -1,5 +1,6 @@
 #include "api/request_codec.h"
 #include "api/survey.h"
+#include "ctrl/command.h"
 #include "kv/txn_step.h"
 #include "node/storage/identity.h"
 #include "samples.h"
@@ -13,6 +14,7 @@ Samples samples_of_version_3() {
   api::append_lineage(lineage, position, {&position, 1});
   return {
       {"lineage/term", lineage},
+      {"controller/command/52", ctrl::encode_command({{}, ctrl::UndrainNode{NodeId(7)}})},
       {"identity", node::encode_identity({.pinned = kVersion3})},
       {"report/old_rocksdb", write_fields(api::NodeReport{.has_old_rocksdb = true})},
       {"transaction/prepare", write_fields(kv::Step(kv::Prepare{id, Version(6), 7, "effects"}))},
