@@ -167,6 +167,10 @@ struct AddNode {
 struct DrainNode {
   NodeId node;
 };
+// Lets a drained node hold replicas again, and cancels a drain that is under way. Needs cluster version 3.
+struct UndrainNode {
+  NodeId node;
+};
 // Refused with kPrecondition while a group still needs the node.
 struct RemoveNode {
   NodeId node;
@@ -292,7 +296,7 @@ using ClusterRequest =
     std::variant<AddNode, DrainNode, RemoveNode, ReplaceNode, AddGroup, RemoveGroup, MoveShard, SplitShard, MergeShards,
                  CreateKeyspace, DropKeyspace, SetReplication, SetFeed, Rebalance, SetBalance, SetGroups, SetLimits,
                  ControlPlan, ForgetBackups, SetScrub, RequestScrub, TrustReplica, SetRole, SetMode, SetStandbyCopies,
-                 PreferLeaders, Promote, SetEviction>;
+                 PreferLeaders, Promote, SetEviction, UndrainNode>;
 
 struct ClusterChange {
   ClusterRequest request;

@@ -5,7 +5,7 @@ flux_library(server
     grpc/migration_methods.cc grpc/reflection_methods.cc grpc/watch_method.cc
     access/access.cc access/authorization.cc access/edit.cc access/judge.cc access/login_delays.cc access/principal.cc access/secret.cc
     access/subnet.cc access/user_table.cc
-    http/body.cc http/chunked_body.cc http/cluster_routes.cc http/debug_routes.cc http/door.cc http/json.cc http/kv_routes.cc http/message.cc http/metrics.cc http/openapi.cc http/routes.cc http/upkeep_routes.cc http/watch_route.cc
+    http/chunked_body.cc http/cluster_routes.cc http/debug_routes.cc http/door.cc http/json.cc http/kv_routes.cc http/message.cc http/metrics.cc http/openapi.cc http/routes.cc http/upkeep_routes.cc http/watch_route.cc
     http/browser_guard.cc http/console_routes.cc http/field_routes.cc http/long_request.cc http/survey_routes.cc http/user_routes.cc
     resp/cluster_map.cc resp/command_table.cc resp/commands_access.cc resp/commands_cluster.cc resp/commands_connection.cc resp/commands_key.cc resp/commands_pubsub.cc resp/commands_scan.cc
     resp/commands_server.cc resp/commands_slowlog.cc resp/commands_string.cc resp/door.cc resp/expiry_arguments.cc resp/key_events.cc resp/parser.cc
@@ -21,7 +21,7 @@ flux_library(server
     wire/catalog_writes.cc wire/door.cc wire/visible_keys.cc
     index_calls.cc index_groups.cc grpc/index_methods.cc http/index_routes.cc resp/commands_index.cc
     element_edits.cc
-  DEPS console doctor index lua rdb rpc net types acl api env base
+  DEPS admin console doctor index lua rdb rpc net types acl api env base
   USES proto_fluxkv proto_grpc absl::flat_hash_map absl::strings absl::time Boost::headers Boost::json prometheus-cpp::core
        OpenSSL::Crypto profiler)
 

@@ -129,6 +129,7 @@ Result<ctrl::Command> to_command(const api::ClusterChange& change, const Cluster
             return ctrl::CommandBody(ctrl::AddNodeAs{.node = node, .role = c.role});
           },
           [](const api::DrainNode& c) -> Body { return ctrl::CommandBody(ctrl::DrainNode{c.node}); },
+          [](const api::UndrainNode& c) -> Body { return ctrl::CommandBody(ctrl::UndrainNode{c.node}); },
           [](const api::RemoveNode& c) -> Body { return ctrl::CommandBody(ctrl::RemoveNode{c.node}); },
           [](const api::ReplaceNode& c) -> Body {
             if (c.by == c.node) return ctrl::CommandBody(ctrl::RenewNode{c.node});

@@ -1,16 +1,17 @@
 // fluxkv.v1.Cluster (proto/fluxkv/v1/cluster.proto). Its messages have the fields of the JSON at the HTTP door, so they
-// are converted from and to that, and the rules for requests are in one place.
+// are converted from and to that, and the rules for requests are in one place: admin/changes.h.
 #include <fluxkv/v1/cluster.pb.h>
 #include <fmt/core.h>
 #include <google/protobuf/util/json_util.h>
 
+#include <algorithm>
 #include <boost/json.hpp>
 
 #include "acl/commands.h"
+#include "admin/changes.h"
+#include "admin/views.h"
 #include "server/grpc/answer.h"
 #include "server/grpc/services.h"
-#include "server/http/cluster_routes.h"
-#include "server/http/json.h"
 
 namespace flux::server::grpc {
 namespace {
@@ -52,7 +53,7 @@ void get_configuration(ConfigNum num, const LoopServices& services, const CallPt
   if (!may_look(call)) return;
   services.admin->cluster(num, [call](const Result<api::ClusterView>& view) {
     if (!view.ok()) return fail(*call, view.status());
-    answer_json<proto::ClusterStatus>(call, http::to_json(*view));
+    answer_json<proto::ClusterStatus>(call, admin::to_json(*view));
   });
 }
 
@@ -67,47 +68,64 @@ void query(const proto::QueryRequest& request, const LoopServices& services, con
 void get_node_info(const proto::GetNodeInfoRequest&, const LoopServices& services, const CallPtr& call) {
   if (!may_look(call)) return;
   services.admin->status(
-      [call](const api::NodeStatus& status) { answer_json<proto::NodeInfo>(call, http::to_json(status)); });
+      [call](const api::NodeStatus& status) { answer_json<proto::NodeInfo>(call, admin::to_json(status)); });
 }
 
-// `path`: that of the same change at the HTTP door.
-void change(const std::string& path, const Message& message, ConfigNum expected, const LoopServices& services,
-            const CallPtr& call) {
-  if (!may_change(call)) return;
-  std::string body;
+// Returns the message as the JSON of the HTTP door. Protobuf leaves out empty lists, and quotes numbers of 64 bits.
+Result<std::string> body_of(const Message& message, const admin::Change& row) {
+  std::string text;
   util::JsonPrintOptions options;
   options.preserve_proto_field_names = true;
-  const auto printed = util::MessageToJsonString(message, &body, options);
-  if (!printed.ok()) return fail(*call, Status(ErrorCode::kInvalidArgument, std::string(printed.message())));
-  Result<api::ClusterChange> change = http::cluster_change(path, body);
+  const auto printed = util::MessageToJsonString(message, &text, options);
+  if (!printed.ok()) return invalid_argument(std::string(printed.message()));
+  boost::json::object body = boost::json::parse(text).as_object();
+  for (const auto& field : admin::body_of({.request = row.request, .expected = {}})) {
+    if (field.value().is_array()) body.insert(field);  // a list that is required
+  }
+  for (auto& field : body) {
+    const FieldDescriptor* const number = message.GetDescriptor()->FindFieldByName(field.key());
+    if (number->cpp_type() != FieldDescriptor::CPPTYPE_UINT64 || number->is_repeated()) continue;
+    field.value() = message.GetReflection()->GetUInt64(message, number);
+  }
+  return boost::json::serialize(body);
+}
+
+void change(const admin::Change& row, const Message& message, ConfigNum expected, const LoopServices& services,
+            const CallPtr& call) {
+  if (!may_change(call)) return;
+  const Result<std::string> body = body_of(message, row);
+  Result<api::ClusterChange> change = body.ok() ? admin::parse_change(row, *body) : body.status();
   if (!change.ok()) return fail(*call, change.status());
   change->expected = expected;
-  services.admin->change_cluster(std::move(change).value(),
-                                 [call, &services, what = path + " " + body](const api::ClusterReply& reply) {
-                                   audit(services, call, what, reply.status);
-                                   if (!reply.status.ok()) return fail(*call, reply.status);
-                                   answer_json<proto::ChangeResponse>(call, http::to_json(reply));
-                                 });
+  services.admin->change_cluster(
+      std::move(change).value(),
+      [call, &services, what = fmt::format("/cluster/{} {}", row.path, *body)](const api::ClusterReply& reply) {
+        audit(services, call, what, reply.status);
+        if (!reply.status.ok()) return fail(*call, reply.status);
+        answer_json<proto::ChangeResponse>(call, admin::to_json(reply));
+      });
 }
 
 void change_any(const proto::ChangeRequest& request, const LoopServices& services, const CallPtr& call) {
   const auto* const choice = proto::ChangeRequest::descriptor()->FindOneofByName("change");
   const auto* const reflection = request.GetReflection();
   const FieldDescriptor* const field = reflection->GetOneofFieldDescriptor(request, choice);
-  if (field == nullptr) return fail(*call, Status(ErrorCode::kInvalidArgument, "the request has no change"));
-  std::string path = "/cluster/" + field->name();
-  if (const size_t underscore = path.find('_'); underscore != std::string::npos) path[underscore] = '/';
-  change(path, reflection->GetMessage(request, field), ConfigNum(request.expected_config()), services, call);
+  const auto in_name = [](char c) { return c == '/' || c == '-' ? '_' : c; };
+  for (const admin::Change& row : admin::changes()) {
+    if (field == nullptr || !std::ranges::equal(row.path, field->name(), {}, in_name)) continue;
+    return change(row, reflection->GetMessage(request, field), ConfigNum(request.expected_config()), services, call);
+  }
+  fail(*call, Status(ErrorCode::kInvalidArgument, "the request has no change"));
 }
 
 void join(const proto::AddGroup& request, const LoopServices& services, const CallPtr& call) {
-  change("/cluster/group/add", request, ConfigNum(), services, call);
+  change(admin::change_of(api::AddGroup()), request, ConfigNum(), services, call);
 }
 void leave(const proto::RemoveGroup& request, const LoopServices& services, const CallPtr& call) {
-  change("/cluster/group/remove", request, ConfigNum(), services, call);
+  change(admin::change_of(api::RemoveGroup()), request, ConfigNum(), services, call);
 }
 void move(const proto::MoveShard& request, const LoopServices& services, const CallPtr& call) {
-  change("/cluster/shard/move", request, ConfigNum(), services, call);
+  change(admin::change_of(api::MoveShard()), request, ConfigNum(), services, call);
 }
 
 void transfer_leader(const proto::TransferLeaderRequest& request, const LoopServices& services, const CallPtr& call) {

@@ -1,5 +1,4 @@
-// Goal: each change of the cluster can be given in JSON, wrong or misspelt fields are refused, and the JSON of the
-// cluster has keys that can be read back.
+// Goal: changes of the cluster are passed on, and the JSON of the cluster has keys that can be read back.
 #include "server/http/cluster_routes.h"
 
 #include <gmock/gmock.h>
@@ -16,184 +15,7 @@
 namespace flux::server::http {
 namespace {
 
-using ::testing::ElementsAre;
 using ::testing::HasSubstr;
-
-template <typename Request>
-Request asked(const std::string& path, const std::string& body) {
-  const Result<api::ClusterChange> change = cluster_change("/cluster/" + path, body);
-  EXPECT_TRUE(change.ok()) << path << " " << body << ": " << change.status().message();
-  if (!change.ok() || !std::holds_alternative<Request>(change->request)) {
-    ADD_FAILURE() << path << " is something else";
-    return {};
-  }
-  return std::get<Request>(change->request);
-}
-
-std::string refusal(const std::string& path, const std::string& body) {
-  const Result<api::ClusterChange> change = cluster_change("/cluster/" + path, body);
-  if (change.ok()) return "taken";
-  EXPECT_EQ(change.status().code(), ErrorCode::kInvalidArgument);
-  return change.status().message();
-}
-
-// --- Reading a body --------------------------------------------------------------------------------------------------
-
-TEST(ClusterChange, nodes) {
-  const auto node = asked<api::AddNode>("node/add", R"({"name": "n4", "peer_address": "h:1"})");
-  EXPECT_EQ(node.name, "n4");
-  EXPECT_EQ(node.peer_address, "h:1");
-  EXPECT_EQ(node.cores, 1u);
-  EXPECT_EQ(asked<api::AddNode>("node/add", R"({"name": "n", "peer_address": "[::1]:1", "cores": 8})").cores, 8u);
-  EXPECT_EQ(asked<api::DrainNode>("node/drain", R"({"node": 3})").node, NodeId(3));
-  EXPECT_EQ(asked<api::RemoveNode>("node/remove", R"({"node": 18446744073709551615})").node, NodeId(UINT64_MAX));
-  const auto swap = asked<api::ReplaceNode>("node/replace", R"({"node": 2, "by": 5})");
-  EXPECT_EQ(swap.node, NodeId(2));
-  EXPECT_EQ(swap.by, NodeId(5));
-}
-
-TEST(ClusterChange, groups) {
-  const auto chosen = asked<api::AddGroup>("group/add", "");
-  EXPECT_EQ(chosen.id, GroupId());
-  EXPECT_EQ(chosen.weight, 1u);
-  const auto given = asked<api::AddGroup>("group/add", R"({"id": 7, "voters": [1, 2, 3], "weight": 4})");
-  EXPECT_EQ(given.id, GroupId(7));
-  EXPECT_THAT(given.voters, ElementsAre(NodeId(1), NodeId(2), NodeId(3)));
-  EXPECT_EQ(given.weight, 4u);
-  EXPECT_EQ(asked<api::AddGroup>("group/add", R"({"replicas": 3})").replicas, 3u);
-  EXPECT_EQ(asked<api::RemoveGroup>("group/remove", R"({"group": 2})").group, GroupId(2));
-}
-
-TEST(ClusterChange, shards) {
-  const auto move = asked<api::MoveShard>("shard/move", R"({"shard": 4, "to": 2, "pin": true})");
-  EXPECT_EQ(move.shard, ShardId(4));
-  EXPECT_EQ(move.to, GroupId(2));
-  EXPECT_TRUE(move.pin);
-  EXPECT_EQ(asked<api::SplitShard>("shard/split", R"({"shard": 4, "at": "slot:8192"})").at, api::slot_start(8192));
-  EXPECT_EQ(asked<api::SplitShard>("shard/split", R"({"shard": 4, "at": "user\\x00\\\\"})").at,
-            std::string("user\0\\", 6));
-  const auto merge = asked<api::MergeShards>("shard/merge", R"({"left": 1, "right": 2})");
-  EXPECT_EQ(merge.left, ShardId(1));
-  EXPECT_EQ(merge.right, ShardId(2));
-}
-
-TEST(ClusterChange, keyspaces) {
-  const auto hash = asked<api::CreateKeyspace>("keyspace/create", R"({"name": "a", "shards": 16, "replication": 5})");
-  EXPECT_EQ(hash.name, "a");
-  EXPECT_EQ(hash.kind, "hash");
-  EXPECT_EQ(hash.shards, 16u);
-  EXPECT_EQ(hash.replication, 5u);
-  const auto range =
-      asked<api::CreateKeyspace>("keyspace/create", R"({"name": "b", "kind": "range", "split_at": ["g", "\\xff"]})");
-  EXPECT_EQ(range.kind, "range");
-  EXPECT_THAT(range.split_at, ElementsAre("g", "\xff"));
-  EXPECT_EQ(asked<api::DropKeyspace>("keyspace/drop", R"({"name": "b"})").name, "b");
-  const auto copies = asked<api::SetReplication>("keyspace/replication", R"({"keyspace": "a", "replication": 3})");
-  EXPECT_EQ(copies.keyspace, "a");
-  EXPECT_EQ(copies.replication, 3u);
-}
-
-TEST(ClusterChange, balance_and_plans) {
-  asked<api::Rebalance>("rebalance", "");
-  EXPECT_EQ(asked<api::SetBalance>("balance", R"({"mode": "load"})").mode, "load");
-  EXPECT_FALSE(asked<api::SetGroups>("group/auto", R"({"by_cores": false})").by_cores);
-  const auto limits = asked<api::SetLimits>("plan/limits", R"({"moves": 20, "member_changes": 2})").limits;
-  EXPECT_EQ(limits.moves, 20u);
-  EXPECT_EQ(limits.moves_per_group, 0u) << "as it is";
-  EXPECT_EQ(limits.member_changes, 2u);
-  EXPECT_THAT(refusal("plan/limits", "{}"), HasSubstr("at least one of"));
-  EXPECT_THAT(refusal("plan/limits", R"({"moves": 0})"), HasSubstr("moves"));
-  const auto plan = asked<api::ControlPlan>("plan", R"({"plan": 9, "verb": "pause"})");
-  EXPECT_EQ(plan.plan, 9u);
-  EXPECT_EQ(plan.verb, "pause");
-}
-
-TEST(ClusterChange, roles_modes_and_promotion) {
-  EXPECT_EQ(asked<api::AddNode>("node/add", R"({"name": "n", "peer_address": "h:1"})").role, api::NodeRole::kVoter);
-  EXPECT_EQ(asked<api::AddNode>("node/add", R"({"name": "n", "peer_address": "h:1", "role": "reader"})").role,
-            api::NodeRole::kReader);
-  const auto role = asked<api::SetRole>("node/role", R"({"node": 2, "role": "standby"})");
-  EXPECT_EQ(role.node, NodeId(2));
-  EXPECT_EQ(role.role, api::NodeRole::kStandby);
-  const auto semi = asked<api::SetMode>("replication/mode", R"({"mode": "semi"})");
-  EXPECT_EQ(semi.mode, ReplicationMode::kSemi);
-  EXPECT_FALSE(semi.is_forced);
-  const auto fenced =
-      asked<api::SetMode>("replication/mode", R"({"mode": "async", "fence_after_ms": 5000, "force": true})");
-  EXPECT_EQ(fenced.fence_after_ms, 5000u);
-  EXPECT_TRUE(fenced.is_forced);
-  EXPECT_EQ(asked<api::SetStandbyCopies>("replication/copies", R"({"copies": 2})").copies, 2u);
-  EXPECT_THAT(asked<api::PreferLeaders>("placement/prefer-leaders", R"({"regions": ["west", "east"]})").regions,
-              ElementsAre("west", "east"));
-  EXPECT_TRUE(asked<api::PreferLeaders>("placement/prefer-leaders", R"({"regions": []})").regions.empty());
-  EXPECT_THAT(asked<api::Promote>("promote", R"({"nodes": [2, 3]})").nodes, ElementsAre(NodeId(2), NodeId(3)));
-  EXPECT_EQ(asked<api::Promote>("promote", R"({"region": "west"})").region, "west");
-}
-
-TEST(ClusterChange, wrong_roles_modes_and_promotions_say_why) {
-  EXPECT_EQ(refusal("node/role", R"({"node": 2})"), R"("role" is missing)");
-  EXPECT_EQ(refusal("node/role", R"({"node": 2, "role": "slave"})"),
-            R"("role" must be one of "voter", "standby", "reader")");
-  EXPECT_EQ(refusal("replication/mode", R"({"mode": "sync"})"), R"("mode" must be one of "async", "semi", "full")");
-  EXPECT_THAT(refusal("replication/mode", R"({"mode": "semi", "fence_after_ms": 5000})"),
-              HasSubstr("only the mode async"));
-  EXPECT_THAT(refusal("replication/mode", R"({"mode": "async", "fence_after_ms": 5})"), HasSubstr("from 1s to 1h"));
-  EXPECT_THAT(refusal("replication/copies", R"({"copies": 0})"), HasSubstr("from 1 to"));
-  EXPECT_THAT(refusal("placement/prefer-leaders", R"({"regions": "east"})"), HasSubstr("not an array"));
-  EXPECT_THAT(refusal("placement/prefer-leaders", R"({"regions": [""]})"), HasSubstr("not empty"));
-  for (const char* body : {"{}", R"({"nodes": []})", R"({"nodes": [2], "region": "west"})"}) {
-    EXPECT_EQ(refusal("promote", body), R"(give either "nodes" or "region")");
-  }
-}
-
-TEST(ClusterChange, each_may_say_what_it_has_looked_at) {
-  EXPECT_EQ(cluster_change("/cluster/rebalance", "")->expected, ConfigNum());
-  EXPECT_EQ(cluster_change("/cluster/rebalance", R"({"expected_config": 12})")->expected, ConfigNum(12));
-  for (const std::string_view path : cluster_changes()) {
-    EXPECT_NE(refusal(std::string(path), R"({"expected_confi": 1})"), "taken") << path;
-  }
-}
-
-TEST(ClusterChange, a_body_that_does_not_fit_says_why) {
-  EXPECT_THAT(refusal("node/drain", "{{{"), HasSubstr("not a JSON object"));
-  EXPECT_THAT(refusal("node/drain", "[1]"), HasSubstr("not a JSON object"));
-  EXPECT_THAT(refusal("node/drain", std::string(5000, '[')), HasSubstr("not a JSON object"));
-  EXPECT_EQ(refusal("node/add", ""), R"("name" is missing)");
-  EXPECT_EQ(refusal("node/add", R"({"name": 4, "peer_address": "h:1"})"), R"("name" is not a string)");
-  EXPECT_EQ(refusal("node/add", R"({"name": "", "peer_address": "h:1"})"), R"("name" is empty)");
-  EXPECT_EQ(refusal("node/add", R"({"name": "n4"})"), R"("peer_address" is missing)");
-  EXPECT_THAT(refusal("node/add", R"({"name": "n4", "peer_address": "h"})"), HasSubstr(R"("peer_address": )"));
-  EXPECT_EQ(refusal("node/add", R"({"name": "n4", "peer_address": "h:1", "cores": 0})"),
-            R"("cores" must be a whole number from 1 to 4294967295)");
-  for (const char* node : {"\"3\"", "-1", "0", "1.5", "null", "1e3", "18446744073709551616"}) {
-    EXPECT_EQ(refusal("node/remove", std::string(R"({"node": )") + node + "}"),
-              R"("node" must be a whole number from 1 to 18446744073709551615)");
-  }
-  EXPECT_EQ(refusal("node/remove", R"({"node": 3, "force": true})"),
-            R"("force" is not a field of this request; its fields are: node, expected_config)");
-  EXPECT_EQ(refusal("group/add", R"({"voters": 1})"), R"("voters" is not an array of ids)");
-  EXPECT_EQ(refusal("group/add", R"({"voters": [1, "n2"]})"), R"("voters": every id must be a whole number from 1 on)");
-  EXPECT_EQ(refusal("group/add", R"({"weight": 4294967296})"),
-            R"("weight" must be a whole number from 1 to 4294967295)");
-  EXPECT_EQ(refusal("shard/move", R"({"shard": 4, "to": 2, "pin": "yes"})"), R"("pin" must be true or false)");
-  EXPECT_EQ(refusal("shard/split", R"({"shard": 4, "at": "slot:16384"})"),
-            R"("at": a slot is a number from 0 to 16383)");
-  EXPECT_EQ(refusal("shard/split", R"({"shard": 4, "at": "a\\q"})"),
-            R"("at": the backslash at 2 must be followed by \ or xHH)");
-  EXPECT_EQ(refusal("shard/split", R"({"shard": 4, "at": ""})"), R"("at" is empty)");
-  EXPECT_EQ(refusal("keyspace/create", R"({"name": "a", "kind": "tree"})"), R"("kind" must be one of "hash", "range")");
-  EXPECT_EQ(refusal("keyspace/create", R"({"name": "a", "kind": "range", "shards": 2})"),
-            R"("shards" needs "kind": "hash")");
-  EXPECT_EQ(refusal("keyspace/create", R"({"name": "a", "split_at": []})"), R"("split_at" needs "kind": "range")");
-  EXPECT_EQ(refusal("keyspace/create", R"({"name": "a", "kind": "range", "split_at": ["b", 1]})"),
-            R"("split_at": element 1 is not a string)");
-  EXPECT_EQ(refusal("balance", R"({"mode": "fair"})"), R"("mode" must be one of "off", "shards", "load")");
-  EXPECT_EQ(refusal("plan", R"({"plan": 1, "verb": "stop"})"), R"("verb" must be one of "pause", "resume", "cancel")");
-  EXPECT_EQ(refusal("rebalance", R"({"now": 1})"),
-            R"("now" is not a field of this request; its fields are: expected_config)");
-}
-
-// --- Answers ---------------------------------------------------------------------------------------------------------
 
 class ClusterRoutesTest : public ::testing::Test {
  protected:
@@ -311,7 +133,7 @@ TEST(ClusterJson, shows_every_part) {
                             .phase = "failed",
                             .bytes_done = 5,
                             .reason = "gone"}}}};
-  EXPECT_EQ(pretty(to_json(view)), R"({
+  EXPECT_EQ(pretty(admin::to_json(view)), R"({
   "config_num": 5,
   "balance": "load",
   "groups_by_cores": true,

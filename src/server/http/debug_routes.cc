@@ -11,7 +11,6 @@
 #include <iterator>
 #include <memory>
 
-#include "api/key_text.h"
 #include "server/http/json.h"
 
 namespace flux::server::http {
@@ -44,27 +43,12 @@ class ProfileFile {
 
 }  // namespace
 
-json::object slow_request_json(const api::SlowRequest& slow) {
-  return {{"id", slow.id},
-          {"at_ms", slow.at.value()},
-          {"door", slow.door},
-          {"command", slow.command},
-          {"key", api::key_text(slow.key)},
-          {"client", slow.client},
-          {"outcome", to_string(slow.outcome)},
-          {"took_us", slow.took.count()},
-          {"queued_us", slow.queued.count()},
-          {"synced_us", slow.synced.count()},
-          {"replicated_us", slow.replicated.count()},
-          {"answered_us", slow.answered.count()}};
-}
-
 void get_slow(const Request&, const LoopServices& services, Respond respond) {
-  json::array all;
+  admin::SlowRequests all;
   if (services.requests != nullptr) {
-    for (const api::SlowRequest& slow : services.requests->slow(SIZE_MAX)) all.push_back(slow_request_json(slow));
+    for (const api::SlowRequest& slow : services.requests->slow(SIZE_MAX)) all.requests.push_back({.slow = slow});
   }
-  respond({.body = pretty(json::object{{"requests", std::move(all)}})});
+  respond({.body = pretty(admin::to_json(std::move(all)))});
 }
 
 void get_settings(const Request&, const LoopServices& services, Respond respond) {

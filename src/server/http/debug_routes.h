@@ -1,8 +1,6 @@
 // Handlers for operators of a node that behaves oddly: /debug/slow, /debug/settings and /debug/profile.
 #pragma once
 
-#include <boost/json/object.hpp>
-
 #include "server/http/message.h"
 #include "server/loop_services.h"
 
@@ -12,7 +10,5 @@ void get_slow(const Request& request, const LoopServices& services, Respond resp
 void get_settings(const Request& request, const LoopServices& services, Respond respond);
 // Answers after ?seconds=N with a profile of the CPU time of all threads, for pprof.
 void get_profile(const Request& request, const LoopServices& services, Respond respond);
-
-boost::json::object slow_request_json(const api::SlowRequest& slow);
 
 }  // namespace flux::server::http

@@ -3,8 +3,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include "admin/changes.h"
 #include "env/testing/fake_net.h"
-#include "server/http/cluster_routes.h"
 #include "server/http/door.h"
 #include "server/http/routes.h"
 #include "server/listing.h"
@@ -536,8 +536,8 @@ TEST_F(HttpTest, each_path_takes_its_methods_only) {
       EXPECT_THAT(answer(request), StartsWith("HTTP/1.1 405 ")) << request;
     }
   }
-  for (const std::string_view change : cluster_changes()) {
-    EXPECT_THAT(answer(get("/cluster/" + std::string(change))), StartsWith("HTTP/1.1 405 ")) << change;
+  for (const admin::Change& change : admin::changes()) {
+    EXPECT_THAT(answer(get("/cluster/" + std::string(change.path))), StartsWith("HTTP/1.1 405 ")) << change.path;
   }
   EXPECT_THAT(answer(get("/leader/transfer")), StartsWith("HTTP/1.1 405 "));
   for (const char* path : {"/members/add", "/cluster/", "/cluster/node", "/cluster/node/expel", "/node/add"}) {

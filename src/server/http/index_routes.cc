@@ -4,9 +4,9 @@
 
 #include <boost/json.hpp>
 
+#include "admin/fields.h"
 #include "api/key_text.h"
 #include "server/change_json.h"
-#include "server/http/body.h"
 #include "server/index_calls.h"
 
 namespace flux::server::http {
@@ -36,36 +36,33 @@ Result<std::string> index_cursor_of(const Request& request) {
 
 // --- Requests --------------------------------------------------------------------------------------------------------
 
-Result<api::IndexField> index_field_of(const json::value& value, api::IndexSource source) {
-  FLUX_TRY(Body body, Body::parse(json::serialize(value)));
-  api::IndexField field;
+void describe_index_field(api::IndexField& field, api::IndexSource source, admin::Fields& io) {
   std::string kind;
-  body.text("name", field.name);
+  io.required("name", field.name, "The name in queries");
   field.path = source == api::IndexSource::kJson ? "$." + field.name : field.name;
-  body.text("path", field.path, Need::kOptional);
-  body.word("kind", kind, {"tag", "numeric"});
+  io.optional("path", field.path, "The field of the hash, or the path in the JSON; default: the name");
+  io.required("kind", kind, "How values are compared", {.words = {"tag", "numeric"}});
   field.kind = kind == "tag" ? api::FieldKind::kTag : api::FieldKind::kNumeric;
   if (kind == "tag" && source == api::IndexSource::kHash) field.separator = ",";
-  body.text("separator", field.separator, Need::kOptional);
-  body.flag("case_sensitive", field.is_case_sensitive, Need::kOptional);
-  body.flag("unique", field.is_unique, Need::kOptional);
-  FLUX_RETURN_IF_ERROR(body.finish());
-  return field;
+  io.optional("separator", field.separator, "Splits a value into tags");
+  io.optional("case_sensitive", field.is_case_sensitive, "Tags keep their letter case");
+  io.optional("unique", field.is_unique, "No two keys may have the same value");
+}
+
+void describe_creation(CreateIndex& create, admin::Fields& io) {
+  std::string source = "hash";
+  io.optional("on", source, "The type of the indexed keys; default: hash", {.words = {"hash", "json"}});
+  if (source == "json") create.source = api::IndexSource::kJson;
+  io.optional("prefixes", create.prefixes, "Only keys that begin with one of these", {.is_key = true});
+  io.list("fields", create.schema,
+          [&](api::IndexField& field, admin::Fields& each) { describe_index_field(field, create.source, each); });
 }
 
 Result<IndexAction> creation_of(const Request& request) {
   FLUX_RETURN_IF_ERROR(request.check_parameters({"keyspace"}));
-  FLUX_TRY(Body body, Body::parse(request.body));
   CreateIndex create;
-  std::string source = "hash";
-  body.word("on", source, {"hash", "json"}, Need::kOptional);
-  if (source == "json") create.source = api::IndexSource::kJson;
-  body.keys("prefixes", create.prefixes, Need::kOptional);
-  const json::array fields = body.list("fields");
-  FLUX_RETURN_IF_ERROR(body.finish());
-  for (const json::value& each : fields) {
-    FLUX_TRY(create.schema.emplace_back(), index_field_of(each, create.source));
-  }
+  FLUX_RETURN_IF_ERROR(
+      admin::Fields::read_request(request.body, [&](admin::Fields& io) { describe_creation(create, io); }));
   return IndexAction(std::move(create));
 }
 

@@ -1,23 +1,24 @@
-// Statuses and the cluster as JSON. Ids and indexes are numbers, the cluster id is a hexadecimal string, and keys are
-// in the notation of api/key_text.h.
+// Answers in JSON.
 #pragma once
 
 #include <boost/json/value.hpp>
 #include <string>
-#include <vector>
 
-#include "api/admin_service.h"
+#include "admin/views.h"
+#include "server/http/message.h"
 
 namespace flux::server::http {
 
-boost::json::value to_json(const api::NodeStatus& status);
-boost::json::value to_json(const api::ClusterView& view);
-boost::json::value to_json(const api::UpgradeStatus& status);
-boost::json::value to_json(const api::ReplicationStatus& status);
-// REQUIRES: reply.status.ok().
-boost::json::value to_json(const api::ClusterReply& reply);
-
 // Indented by two spaces; members keep the order in which they were added.
 std::string pretty(const boost::json::value& value);
+
+// Returns a callback that answers with a view of admin/views.h, or with the error.
+template <typename View>
+auto respond_with(Respond respond) {
+  return [respond = std::move(respond)](Result<View> view) mutable {
+    if (!view.ok()) return respond(error_response(view.status()));
+    respond({.body = pretty(admin::to_json(std::move(view).value()))});
+  };
+}
 
 }  // namespace flux::server::http

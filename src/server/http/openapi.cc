@@ -11,7 +11,8 @@ namespace json = boost::json;
 
 json::object text_schema() { return {{"type", "string"}}; }
 
-json::object content(std::string_view type) {
+json::object content(std::string_view type, const Operation::Schema& schema) {
+  if (schema) return {{type, {{"schema", schema()}}}};
   const bool is_json = type == "application/json";
   return {{type, {{"schema", is_json ? json::object{{"type", "object"}} : text_schema()}}}};
 }
@@ -33,11 +34,13 @@ json::object describe(const Operation& operation) {
     if (c >= 'a' && c <= 'z') id += c;
   }
   json::object success{{"description", "Done"}};
-  if (!operation.answer_type.empty()) success["content"] = content(operation.answer_type);
+  if (!operation.answer_type.empty()) success["content"] = content(operation.answer_type, operation.answer_schema);
   json::object out{{"operationId", id}, {"summary", operation.what}};
   if (operation.command.empty()) out["security"] = json::array();
   if (!parameters.empty()) out["parameters"] = std::move(parameters);
-  if (!operation.body_type.empty()) out["requestBody"] = {{"content", content(operation.body_type)}};
+  if (!operation.body_type.empty()) {
+    out["requestBody"] = {{"content", content(operation.body_type, operation.body_schema)}};
+  }
   out["responses"] = {{std::to_string(operation.status), std::move(success)},
                       {"4XX", {{"$ref", "#/components/responses/Error"}}},
                       {"5XX", {{"$ref", "#/components/responses/Error"}}}};

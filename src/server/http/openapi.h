@@ -1,6 +1,8 @@
 // The list of all that the HTTP door can do, and its description for clients (OpenAPI 3.1).
 #pragma once
 
+#include <boost/json/object.hpp>
+#include <functional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -15,6 +17,8 @@ inline constexpr size_t kBodyBytesMax = 64_KiB;
 
 // Operation::command for what every user may do.
 inline constexpr std::string_view kAnyUser = "any user";
+// Operation::command for changes of the cluster.
+inline constexpr std::string_view kAdministration = "flux.cluster";
 
 struct Parameter {
   std::string_view in;  // "query" or "header"
@@ -54,6 +58,10 @@ struct Operation {
   // What a GET means to a browser (browser_guard.h).
   enum class Kind : uint8_t { kReads, kHasEffect, kIsPage };
   Kind kind = Kind::kReads;
+  // These make the JSON Schemas of the body and of the answer. Empty: any object or text, as the type says.
+  using Schema = std::function<boost::json::object()>;
+  Schema body_schema = {};
+  Schema answer_schema = {};
 
   bool matches(std::string_view request_path) const;
 };

@@ -6,11 +6,11 @@
 #include <algorithm>
 #include <boost/json.hpp>
 
+#include "admin/changes.h"
 #include "api/errors.h"
 #include "api/key_text.h"
 #include "api/limits.h"
 #include "base/text.h"
-#include "server/http/body.h"
 #include "server/http/cluster_routes.h"
 #include "server/http/command_route.h"
 #include "server/http/console_routes.h"
@@ -41,9 +41,7 @@ void respond_done(Respond& respond, const Status& status) {
 }
 
 void get_status(api::AdminService& admin, Respond respond) {
-  admin.status([respond = std::move(respond)](const api::NodeStatus& status) mutable {
-    respond({.body = pretty(http::to_json(status))});
-  });
+  admin.status(respond_with<api::NodeStatus>(std::move(respond)));
 }
 
 void get_ready(const Request& request, api::AdminService& admin, Respond respond) {
@@ -94,47 +92,31 @@ void get_nodes(api::AdminService& admin, Respond respond) {
 }
 
 void post_transfer(const Request& request, api::AdminService& admin, Respond respond) {
-  Result<Body> body = Body::parse(request.body);
-  if (!body.ok()) return respond(error_response(body.status()));
-  GroupId group(1);
-  NodeId target;
-  body->number("group", group, Need::kOptional);
-  body->number("target", target, Need::kOptional);
-  if (Status status = body->finish(); !status.ok()) return respond(error_response(status));
-  admin.transfer_leader(
-      group, target, [respond = std::move(respond)](const Status& status) mutable { respond_done(respond, status); });
-}
-
-void get_upgrade(api::AdminService& admin, Respond respond) {
-  admin.upgrade_status([respond = std::move(respond)](const Result<api::UpgradeStatus>& status) mutable {
-    if (!status.ok()) return respond(error_response(status.status()));
-    respond({.body = pretty(http::to_json(*status))});
+  const Result<admin::TransferLeader> wanted = admin::parse_request<admin::TransferLeader>(request.body);
+  if (!wanted.ok()) return respond(error_response(wanted.status()));
+  admin.transfer_leader(wanted->group, wanted->target, [respond = std::move(respond)](const Status& status) mutable {
+    respond_done(respond, status);
   });
 }
 
+void get_upgrade(api::AdminService& admin, Respond respond) {
+  admin.upgrade_status(respond_with<api::UpgradeStatus>(std::move(respond)));
+}
+
 void post_finalize(const Request& request, api::AdminService& admin, Respond respond) {
-  Result<Body> body = Body::parse(request.body);
-  if (Status status = body.ok() ? body->finish() : body.status(); !status.ok()) return respond(error_response(status));
+  const Status is_empty = admin::Fields::read_request(request.body, [](admin::Fields&) {});
+  if (!is_empty.ok()) return respond(error_response(is_empty));
   admin.finalize_upgrade(
       [respond = std::move(respond)](const Status& status) mutable { respond_done(respond, status); });
 }
 
 void post_clock_repair(const Request& request, api::AdminService& admin, Respond respond) {
-  Result<Body> body = Body::parse(request.body);
-  if (!body.ok()) return respond(error_response(body.status()));
-  GroupId group(1);
-  body->number("group", group, Need::kOptional);
-  Version raise_to;
-  body->number("raise_to", raise_to, Need::kOptional);
-  if (Status status = body->finish(); !status.ok()) return respond(error_response(status));
-  admin.repair_clock(group, raise_to, [respond = std::move(respond)](const Result<api::RepairStep>& step) mutable {
-    if (!step.ok()) return respond(error_response(step.status()));
-    respond_json(respond, {{"done", !step->has_worked}, {"version", step->version.value()}});
-  });
+  const Result<admin::RepairClock> wanted = admin::parse_request<admin::RepairClock>(request.body);
+  if (!wanted.ok()) return respond(error_response(wanted.status()));
+  admin.repair_clock(wanted->group, wanted->raise_to, respond_with<api::RepairStep>(std::move(respond)));
 }
 
-// Operation::command for changes of the cluster, and for sessions.
-constexpr std::string_view kAdministration = "flux.cluster";
+// Operation::command for sessions.
 constexpr std::string_view kSessions = "session";
 
 constexpr Parameter kIfMatch{"header", "If-Match", "Only if the key has this ETag; *: only if it exists"};
@@ -261,12 +243,14 @@ std::vector<Operation> all_operations() {
        .path = "/status",
        .what = "Describes the node and its groups",
        .handler = with_admin<get_status>,
-       .command = "info"},
+       .command = "info",
+       .answer_schema = admin::schema_of<api::NodeStatus>},
       {.method = "GET",
        .path = "/",
        .what = "The same as /status",
        .handler = with_admin<get_status>,
-       .command = "info"},
+       .command = "info",
+       .answer_schema = admin::schema_of<api::NodeStatus>},
       {.method = "GET",
        .path = "/livez",
        .what = "Answers while the process does",
@@ -305,7 +289,8 @@ std::vector<Operation> all_operations() {
        .path = "/debug/slow",
        .what = "The newest slow requests of this node, and where their time went",
        .handler = get_slow,
-       .command = "slowlog"},
+       .command = "slowlog",
+       .answer_schema = admin::schema_of<admin::SlowRequests>},
       {.method = "GET",
        .path = "/debug/settings",
        .what = "The settings that the node was started with",
@@ -320,23 +305,11 @@ std::vector<Operation> all_operations() {
        .answer_type = kBytes,
        .kind = Operation::Kind::kHasEffect},
       {.method = "GET",
-       .path = "/cluster",
-       .what = "Describes the cluster",
-       .handler = with_request_and_admin<get_cluster>,
-       .command = "info",
-       .parameters = {{"query", "config", "The number of an older configuration"},
-                      {"query", "first_shard", "Leaves out so many shards"},
-                      {"query", "shards_max", "The most shards of the answer"}}},
-      {.method = "GET",
-       .path = "/cluster/replication",
-       .what = "The mode of replication, and the lag of each standby and reader",
-       .handler = with_admin<get_replication>,
-       .command = "info"},
-      {.method = "GET",
        .path = "/cluster/upgrade",
        .what = "The cluster version, and the versions of all nodes and groups",
        .handler = with_admin<get_upgrade>,
-       .command = "info"},
+       .command = "info",
+       .answer_schema = admin::schema_of<api::UpgradeStatus>},
       {.method = "POST",
        .path = "/cluster/upgrade/finalize",
        .what = "Raises the cluster version; older releases cannot run afterwards",
@@ -348,13 +321,17 @@ std::vector<Operation> all_operations() {
        .what = "Does one step of setting back the clock of a group that is far ahead",
        .handler = with_request_and_admin<post_clock_repair>,
        .command = kAdministration,
-       .body_type = kJson},
+       .body_type = kJson,
+       .body_schema = admin::schema_of<admin::RepairClock>,
+       .answer_schema = admin::schema_of<api::RepairStep>},
       {.method = "POST",
        .path = "/leader/transfer",
        .what = "Makes another node the leader of a group",
        .handler = with_request_and_admin<post_transfer>,
        .command = kAdministration,
-       .body_type = kJson}};
+       .body_type = kJson,
+       .body_schema = admin::schema_of<admin::TransferLeader>}};
+  add_cluster_operations(all);
   add_upkeep_operations(all);
   add_field_operations(all);
   add_command_operation(all);
@@ -363,14 +340,6 @@ std::vector<Operation> all_operations() {
   add_user_operations(all);
   add_console_operations(all);
   all.push_back(long_operation());
-  for (const std::string_view change : cluster_changes()) {
-    all.push_back({.method = "POST",
-                   .path = fmt::format("/cluster/{}", change),
-                   .what = "Changes the cluster",
-                   .handler = with_request_and_admin<post_cluster>,
-                   .command = kAdministration,
-                   .body_type = kJson});
-  }
   return all;
 }
 

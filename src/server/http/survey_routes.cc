@@ -5,12 +5,11 @@
 #include <functional>
 #include <map>
 
+#include "admin/views.h"
 #include "api/key_text.h"
 #include "api/survey.h"
 #include "doctor/diagnosis.h"
 #include "server/gather_facts.h"
-#include "server/http/debug_routes.h"
-#include "server/http/json.h"
 
 namespace flux::server::http {
 namespace {
@@ -20,36 +19,19 @@ namespace json = boost::json;
 // A console asks often, so these answers are not indented.
 Response compact(const json::object& answer) { return {.body = json::serialize(answer) + "\n"}; }
 
-json::object vitals_json(const api::NodeAnswer& node) {
-  json::object out{{"id", node.node.value()}, {"name", node.name}, {"answers", node.answers}};
-  if (!node.report) return out;
-  out["release"] = node.report->release;
-  out["uptime_seconds"] = node.report->uptime_seconds;
-  out["memory_used_bytes"] = node.report->memory_bytes;
-  out["memory_max_bytes"] = node.report->memory_max_bytes;
-  if (node.report->disk_free_bytes) out["disk_free_bytes"] = *node.report->disk_free_bytes;
-  return out;
-}
-
 Response findings_response(doctor::Facts facts) {
   const doctor::Diagnosis diagnosis = doctor::diagnose(facts);
-  json::array findings, nodes;
-  for (const doctor::Finding& finding : diagnosis.findings) {
-    findings.push_back(json::object{{"kind", finding.kind},
-                                    {"severity", name_of(finding.severity)},
-                                    {"title", finding.title},
-                                    {"cause", finding.cause},
-                                    {"command", finding.command}});
+  admin::Diagnosis out{.state = std::string(name_of(diagnosis.state)), .summary = diagnosis.summary};
+  for (const doctor::Finding& each : diagnosis.findings) {
+    out.findings.push_back(
+        {std::string(each.kind), std::string(name_of(each.severity)), each.title, each.cause, each.command});
   }
-  for (const api::NodeAnswer& node : facts.nodes) nodes.push_back(vitals_json(node));
   for (api::GroupView& group : facts.cluster.groups) group.leader = facts.leader_of(group);
-  return compact({{"state", name_of(diagnosis.state)},
-                  {"summary", diagnosis.summary},
-                  {"findings", std::move(findings)},
-                  {"now_ms", facts.now.value()},
-                  {"node_id", facts.self.value()},
-                  {"nodes", std::move(nodes)},
-                  {"cluster", http::to_json(facts.cluster)}});
+  out.now = facts.now;
+  out.node = facts.self;
+  out.nodes = std::move(facts.nodes);
+  out.cluster = std::move(facts.cluster);
+  return compact(admin::to_json(std::move(out)));
 }
 
 void get_findings(const Request&, const LoopServices& services, Respond respond) {
@@ -58,57 +40,18 @@ void get_findings(const Request&, const LoopServices& services, Respond respond)
   });
 }
 
-json::object samples_json(const api::Survey& survey) {
-  constexpr std::pair<const char*, uint64_t api::Sample::*> kSeries[] = {
-      {"requests_per_second", &api::Sample::requests_per_second},
-      {"request_p50_us", &api::Sample::request_p50_us},
-      {"request_p99_us", &api::Sample::request_p99_us},
-      {"sync_p99_us", &api::Sample::sync_p99_us},
-      {"memory_bytes", &api::Sample::memory_bytes},
-      {"disk_free_bytes", &api::Sample::disk_free_bytes},
-      {"lag_us", &api::Sample::lag_us}};
-  json::array nodes;
-  for (const api::NodeAnswer& node : survey.nodes) {
-    if (!node.report) continue;
-    json::object out{{"id", node.node.value()}, {"name", node.name}};
-    json::array& times = out["at_ms"].emplace_array();
-    for (const api::Sample& sample : node.report->samples) times.push_back(sample.at.value());
-    for (const auto& [name, member] : kSeries) {
-      json::array& values = out[name].emplace_array();
-      for (const api::Sample& sample : node.report->samples) values.push_back(sample.*member);
-    }
-    nodes.push_back(std::move(out));
-  }
-  return {{"interval_ms", api::kSampleInterval.count()}, {"nodes", std::move(nodes)}};
-}
+json::object samples_json(const api::Survey& survey) { return admin::to_json(admin::Samples{survey.nodes}); }
 
-json::object load_json(const api::Survey& survey) {
-  json::array rows, columns;
-  for (const api::LoadMap::Row& row : survey.load.rows) {
-    rows.push_back(json::object{{"first_shard", row.first.value()},
-                                {"last_shard", row.last.value()},
-                                {"shards", row.shards},
-                                {"keyspace", row.keyspace},
-                                {"group", row.group.value()}});
-  }
-  for (const auto& [at, operations] : survey.load.columns) {
-    columns.push_back(json::object{{"at_ms", at.value()},
-                                   {"operations_per_second", json::array(operations.begin(), operations.end())}});
-  }
-  return {{"interval_ms", api::kLoadInterval.count()}, {"rows", std::move(rows)}, {"columns", std::move(columns)}};
-}
+json::object load_json(const api::Survey& survey) { return admin::to_json(survey.load); }
 
 json::object all_slow_json(const api::Survey& survey) {
-  std::multimap<WallMillis, json::object, std::greater<>> newest_first;
+  admin::SlowRequests all;
   for (const api::NodeAnswer& node : survey.nodes) {
     if (!node.report) continue;
-    for (const api::SlowRequest& slow : node.report->slow) {
-      newest_first.emplace(slow.at, slow_request_json(slow))->second["node"] = node.name;
-    }
+    for (const api::SlowRequest& slow : node.report->slow) all.requests.push_back({.slow = slow, .node = node.name});
   }
-  json::array requests;
-  for (auto& [at, request] : newest_first) requests.push_back(std::move(request));
-  return {{"requests", std::move(requests)}};
+  std::ranges::stable_sort(all.requests, std::greater<>(), [](const auto& each) { return each.slow.at; });
+  return admin::to_json(std::move(all));
 }
 
 json::object locks_json(const api::Survey& survey) {
@@ -165,24 +108,29 @@ void get_locks(const Request&, const LoopServices& services, Respond respond) {
 
 void add_survey_operations(Operations& operations) {
   const auto add = [&](const char* path, std::string_view what, Operation::Handler handler, std::string_view right,
-                       std::vector<Parameter> parameters = {}) {
+                       Operation::Schema schema, std::vector<Parameter> parameters = {}) {
     operations.push_back({.method = "GET",
                           .path = path,
                           .what = what,
                           .handler = handler,
                           .command = right,
                           .parameters = std::move(parameters),
-                          .is_untimed = true});
+                          .is_untimed = true,
+                          .answer_schema = std::move(schema)});
   };
   constexpr Parameter kAfter{"query", "after_ms", "Only what was measured after this time, in milliseconds since 1970"};
-  add("/cluster/findings", "How the cluster is, and what needs attention", get_findings, "info");
+  add("/cluster/findings", "How the cluster is, and what needs attention", get_findings, "info",
+      admin::schema_of<admin::Diagnosis>);
   add("/cluster/samples", "The last hour of each node's rate, latency, memory, disk and lag",
-      get_measurements<&api::SurveyRequest::samples_after, samples_json>, "info", {kAfter});
+      get_measurements<&api::SurveyRequest::samples_after, samples_json>, "info", admin::schema_of<admin::Samples>,
+      {kAfter});
   add("/cluster/load", "The last hour of the load of the shards",
-      get_measurements<&api::SurveyRequest::loads_after, load_json>, "info", {kAfter});
-  add("/cluster/slow", "The newest slow requests of all nodes", get_all_slow, "slowlog");
+      get_measurements<&api::SurveyRequest::loads_after, load_json>, "info", admin::schema_of<api::LoadMap>, {kAfter});
+  add("/cluster/slow", "The newest slow requests of all nodes", get_all_slow, "slowlog",
+      admin::schema_of<admin::SlowRequests>);
   // It shows keys, as the slow requests do.
-  add("/cluster/locks", "The locks that transactions over groups hold, the oldest first", get_locks, "slowlog");
+  add("/cluster/locks", "The locks that transactions over groups hold, the oldest first", get_locks, "slowlog",
+      nullptr);
 }
 
 }  // namespace flux::server::http

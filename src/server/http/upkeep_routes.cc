@@ -1,7 +1,5 @@
 #include "server/http/upkeep_routes.h"
 
-#include <fmt/core.h>
-
 #include <algorithm>
 #include <boost/json.hpp>
 
@@ -16,23 +14,16 @@ namespace {
 
 namespace json = boost::json;
 
-std::string hex_id(uint64_t id) { return fmt::format("{:016x}", id); }
+using admin::hex_id;
 
 json::value backups_json(const api::NodeStatus& status) {
-  json::array backups;
+  admin::Backups all;
   for (const auto& [id, report] : status.upkeep->backups) {
     const bool has_cut = report.complete_at != WallMillis();
-    backups.push_back(json::object{{"repository", hex_id(id.value())},
-                                   {"place", report.place},
-                                   {"continuous", report.is_continuous},
-                                   {"timeline", hex_id(report.timeline.value())},
-                                   {"complete_at_ms", report.complete_at.value()},
-                                   {"age_ms", has_cut ? status.now - std::min(report.complete_at, status.now) : 0},
-                                   {"reported_at_ms", report.reported.value()}});
+    all.backups.push_back({id, report, has_cut ? status.now - std::min(report.complete_at, status.now) : 0});
   }
-  json::object answer{{"backups", std::move(backups)}, {"restoring", nullptr}};
-  if (status.upkeep->restore) answer["restoring"] = hex_id(status.upkeep->restore->repository.value());
-  return answer;
+  if (status.upkeep->restore) all.restoring = hex_id(status.upkeep->restore->repository.value());
+  return admin::to_json(std::move(all));
 }
 
 json::value timelines_json(const api::NodeStatus& status) {
@@ -63,26 +54,9 @@ json::value timelines_json(const api::NodeStatus& status) {
 }
 
 json::value scrubs_json(const api::NodeStatus& status) {
-  json::array groups;
-  for (const auto& [group, record] : status.upkeep->scrubs) {
-    json::array replicas;
-    for (const auto& [node, hash] : record.hashes) {
-      const auto damage = record.damage.find(node);
-      replicas.push_back(json::object{{"node", node.value()},
-                                      {"hash", hex_id(hash)},
-                                      {"trusted", record.trusted == hash},
-                                      {"awaits_repair", record.wrong.contains(node)},
-                                      {"damage", damage != record.damage.end() ? damage->second : ""}});
-    }
-    groups.push_back(json::object{{"id", group.value()},
-                                  {"checked_at_ms", record.time.value()},
-                                  {"index", record.index.value()},
-                                  {"requested", record.is_requested},
-                                  {"diverged", has_diverged(record)},
-                                  {"repairs", record.repairs},
-                                  {"replicas", std::move(replicas)}});
-  }
-  return json::object{{"every_ms", status.upkeep->scrub_every_ms}, {"groups", std::move(groups)}};
+  admin::Scrubs all{.every_ms = status.upkeep->scrub_every_ms, .groups = {}};
+  for (const auto& [id, record] : status.upkeep->scrubs) all.groups.push_back({id, record, has_diverged(record)});
+  return admin::to_json(std::move(all));
 }
 
 template <auto describe>
@@ -107,12 +81,20 @@ void post_call(const Request& request, const LoopServices& services, Respond res
 }  // namespace
 
 void add_upkeep_operations(Operations& operations) {
-  const auto add_get = [&](const char* path, std::string_view what, Operation::Handler handler) {
-    operations.push_back({.method = "GET", .path = path, .what = what, .handler = handler, .command = "info"});
+  const auto add_get = [&](const char* path, std::string_view what, Operation::Handler handler,
+                           Operation::Schema schema) {
+    operations.push_back({.method = "GET",
+                          .path = path,
+                          .what = what,
+                          .handler = handler,
+                          .command = "info",
+                          .answer_schema = std::move(schema)});
   };
-  add_get("/cluster/backups", "The backups that agents have reported", get_upkeep<backups_json>);
-  add_get("/cluster/timelines", "The restores and recoveries of the cluster", get_upkeep<timelines_json>);
-  add_get("/cluster/scrubs", "The newest comparison of each group's replicas", get_upkeep<scrubs_json>);
+  add_get("/cluster/backups", "The backups that agents have reported", get_upkeep<backups_json>,
+          admin::schema_of<admin::Backups>);
+  add_get("/cluster/timelines", "The restores and recoveries of the cluster", get_upkeep<timelines_json>, nullptr);
+  add_get("/cluster/scrubs", "The newest comparison of each group's replicas", get_upkeep<scrubs_json>,
+          admin::schema_of<admin::Scrubs>);
   const auto add_call = [&](api::Tool tool, std::string_view what, Operation::Handler handler, std::string_view right,
                             size_t bytes_max) {
     operations.push_back({.method = "POST",
