@@ -8,9 +8,11 @@ from .servers import Metric, RedisCommand
 from .usage import Command, Parameter
 
 COMMANDS = """\
-FluxKV has these {count} commands of the Redis protocol. They have the syntax of Redis 7.0.
-[Differences from Redis](differences.md) lists the exceptions, and explains the commands that begin with `FLUX.`.
-The categories are those of [access rules](../operations/security.md#users-and-roles)."""
+FluxKV has these {count} commands of the Redis protocol. [Differences from Redis](differences.md) lists where they differ
+from Redis 7.0, and explains those that begin with `FLUX.`. A command with subcommands also has `HELP`.
+
+A word in lower case stands for a value. `[a]` is optional, `(a|b)` is one of both, and `a ...` may be repeated. The
+words with `@` are the categories of [access rules](../operations/security.md#users-and-roles)."""
 
 SETTINGS = """\
 A node reads its settings when it starts; `CONFIG SET` changes [a few](differences.md#info-and-config) while it runs.
@@ -66,17 +68,11 @@ def table(head: list[str], rows: Iterable[list[str]]) -> str:
 
 
 def commands(all_commands: list[RedisCommand]) -> str:
-    blocks = [COMMANDS.format(count=len(all_commands))]
+    blocks = [COMMANDS.format(count=len({each.name.split("|")[0] for each in all_commands}))]
     for group in sorted({each.group for each in all_commands}):
-        members = [each for each in all_commands if each.group == group]
-        blocks += [f"## {group.capitalize()}",
-                   table(["Command", "Arguments", "Does", "Categories"],
-                         ([code(each.name.upper()), f"{abs(each.arity) - 1}{'+' if each.arity < 0 else ''}",
-                           prose(each.summary), "by subcommand" if each.subcommands else " ".join(each.categories)]
-                          for each in members)),
-                   table(["Subcommand", "Does"],
-                         ([code(f"{each.name.upper()} {usage}"), prose(summary)]
-                          for each in members for usage, summary in each.subcommands))]
+        lines = [f"- {code(each.syntax)}: {prose(each.summary)} {' '.join(each.categories)}"
+                 for each in all_commands if each.group == group]
+        blocks += [f"## {group.capitalize()}", "\n".join(lines)]
     return document("Commands", *blocks)
 
 

@@ -21,12 +21,11 @@ BIN: pathlib.Path = clusters.BIN
 
 @dataclasses.dataclass
 class RedisCommand:
-    name: str
+    name: str  # a subcommand is "config|get"
     group: str
     summary: str
-    arity: int  # counts the name; negative: at least so many
+    syntax: str
     categories: list[str]
-    subcommands: list[tuple[str, str]]  # usage and summary
 
 
 @dataclasses.dataclass
@@ -48,20 +47,15 @@ def redis(port: int, *words: str) -> Any:
     return json.loads(subprocess.check_output(["redis-cli", "--json", "-p", str(port), *words], timeout=30))
 
 
-def read_subcommands(port: int, name: str) -> list[tuple[str, str]]:
-    """Parses HELP: after a title, each usage has its summary after a colon, or on indented lines."""
-    text = "".join(f"{line}\n" for line in redis(port, name, "HELP")[1:])
-    found = re.findall(r"^(\S.*?)(?:: |\n )(.*\n(?: .*\n)*)", text, re.M)
-    return [(usage, " ".join(summary.split())) for usage, summary in found if usage != "HELP"]
-
-
 def read_commands(port: int) -> list[RedisCommand]:
+    """Returns the commands that run by themselves, and the subcommands but HELP."""
     docs = redis(port, "COMMAND", "DOCS")
-    # COMMAND leaves out subcommands, but access rules name them, as in "config|get".
-    containers = {name.split("|")[0] for name in redis(port, "ACL", "CAT", "slow") if "|" in name}
-    return [RedisCommand(name=name, group=docs[name]["group"], summary=docs[name]["summary"], arity=arity,
-                         categories=rest[4], subcommands=read_subcommands(port, name) if name in containers else [])
-            for name, arity, *rest in redis(port, "COMMAND")]
+    for each in list(docs.values()):
+        docs |= each.get("subcommands", {})
+    rows = [row for top in redis(port, "COMMAND") for row in [top, *top[9]]]
+    return [RedisCommand(name=name, group=docs[name]["group"], summary=docs[name]["summary"],
+                         syntax=docs[name]["syntax"], categories=rest[4])
+            for name, arity, *rest in rows if not name.endswith("|help") and not (rest[7] and arity == -2)]
 
 
 def read_metrics(*ports: int) -> list[Metric]:

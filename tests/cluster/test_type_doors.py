@@ -25,7 +25,7 @@ CALLS = [
     (["XREADGROUP", "GROUP", "g", "c", "STREAMS", "stream", ">"], [["stream", [["1-1", ["f", "v"]]]]]),
 ]
 REFUSED = [
-    (None, 400), ({}, 400), ([], 400), ([["LLEN"]], 400), (["LLEN"], 400), (["GET", "k"], 400), (["XGROUP"], 400),
+    (None, 400), ({}, 400), ([], 400), ([["LLEN"]], 400), (["LLEN"], 400), (["KEYS", "*"], 400), (["XGROUP"], 400),
     (["xgroup|destroy", "x", "stream", "g"], 400), (["ZADD", "zset", 0.1, "a"], 400),
     (["ZADD", "zset", "nan", "a"], 400), (["LLEN", {"bytes_base64": "*"}], 400), (["BLPOP", "list", 0], 400),
     ([BINARY], 400),

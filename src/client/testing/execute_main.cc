@@ -2,11 +2,11 @@
 //
 // Each line of the input has a keyspace and the words of a command, all in hex. The answer is a line of JSON.
 #include <absl/strings/escaping.h>
+#include <absl/strings/str_split.h>
 
 #include <boost/json.hpp>
 #include <iostream>
 
-#include "base/text.h"
 #include "client/blocking/blocking_client.h"
 
 namespace {
@@ -30,7 +30,7 @@ int main(int count, char** arguments) {
       flux::client::BlockingClient::connect({.endpoints = {flux::env::Address::parse(arguments[1]).value()}}).value();
   for (std::string line; std::getline(std::cin, line);) {
     std::vector<std::string> texts;
-    for (const std::string& word : flux::split(line, ' ')) texts.push_back(absl::HexStringToBytes(word));
+    for (const absl::string_view word : absl::StrSplit(line, ' ')) texts.push_back(absl::HexStringToBytes(word));
     const auto answer = client->execute({texts.begin() + 1, texts.end()}, client->keyspace(texts.front()).value());
     const boost::json::value shown =
         answer.ok() ? json_of(*answer) : boost::json::object{{"error", answer.status().message()}};
