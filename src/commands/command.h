@@ -114,7 +114,7 @@ enum class ScriptBy : uint8_t { kNone, kText, kDigest, kFunction };
 
 // The properties that only a few commands have.
 struct Particulars {
-  int words_max = INT_MAX;
+  int words_max = INT_MAX;  // of a subcommand. As in Redis, more are an error only when it runs
   // Whether the words are a form that the arity does not allow, since that is the arity of Redis.
   bool (*is_further_form)(Arguments) = nullptr;
   // Returns acl::Use::access, if the options decide it.
@@ -187,7 +187,7 @@ struct Command : Rules, Particulars {
   bool takes(Arguments arguments) const {
     const auto count = std::ssize(arguments);
     if (arity >= 0) return count == arity || (is_further_form != nullptr && is_further_form(arguments));
-    return count >= -arity && count <= words_max && !lacks_subcommand(arguments);
+    return count >= -arity && !lacks_subcommand(arguments);
   }
   // Says why the row does not take these words.
   std::string mistake_in(Arguments arguments) const;

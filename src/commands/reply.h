@@ -27,8 +27,8 @@ class Reply {
   virtual void array(size_t size) = 0;
   virtual void map(size_t pairs) = 0;
   virtual void set(size_t size) = 0;
-  // The store's answer was malformed, and nulls were written for the rest of it.
-  virtual void note_malformed() {}
+  // The store's answer is malformed. Returns whether the reply has become an error; if not, nulls must complete it.
+  virtual bool give_up() { return false; }
 
  protected:
   explicit Reply(int protocol) : protocol_(protocol) {}

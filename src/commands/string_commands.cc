@@ -83,7 +83,7 @@ bool is_as_of(Arguments arguments) {
 
 static void cmd_get(Call& call, Arguments arguments) {
   if (arguments.size() == 2) return read_one(call, arguments[1], format_get);
-  if (call.is_in_program()) return call.reply_error("ERR GET AS OF is not allowed in a transaction");
+  if (call.is_in_program()) return call.reply_error("ERR GET AS OF is not allowed in a transaction or a script");
   call.connection()->read_as_of(arguments[1], arguments.back());
 }
 

@@ -13,18 +13,14 @@
 
 namespace flux::commands {
 
-// A part of a syntax, with the kinds that COMMAND DOCS knows.
-struct Syntax {
-  enum class Kind : uint8_t { kValue, kToken, kBlock, kOneOf };
-  Kind kind = Kind::kBlock;
-  std::string_view word = {};  // of a value or a token
-  std::vector<Syntax> parts = {};
+// A word, or a group in brackets.
+struct SyntaxPart {
+  std::string_view text;  // without the brackets that make it optional
   bool is_optional = false;
   bool repeats = false;
 };
-
-// Returns the parts in their order. They point into the text. REQUIRES: it is that of a row.
-std::vector<Syntax> parse_syntax(std::string_view text);
+// The parts point into the syntax. REQUIRES: it is that of a row.
+std::vector<SyntaxPart> parts_of_syntax(std::string_view syntax);
 // The name in upper case, then the syntax: "CLIENT SETNAME name".
 std::string usage_of(const Command& command);
 

@@ -7,19 +7,18 @@
 namespace flux::commands {
 namespace {
 
-std::string spelled(const Syntax& syntax) {
-  constexpr std::string_view kKinds[] = {"value", "token", "block", "oneof"};
-  std::string text = std::string(kKinds[static_cast<size_t>(syntax.kind)]) + '<' + std::string(syntax.word);
-  for (const Syntax& part : syntax.parts) text += spelled(part);
-  return text + '>' + (syntax.is_optional ? "?" : "") + (syntax.repeats ? "+" : "");
-}
-
-TEST(Syntax, brackets_bars_and_dots_become_a_tree) {
-  const auto parsed = [](std::string_view text) { return spelled({.parts = parse_syntax(text)}); };
-  EXPECT_EQ(parsed(""), "block<>");
-  EXPECT_EQ(parsed("key [member ...]"), "block<value<key>value<member>?+>");
-  EXPECT_EQ(parsed("(*|id) (f v) ..."), "block<oneof<token<*>value<id>>block<value<f>value<v>>+>");
-  EXPECT_EQ(parsed("[(EX|PX) time|KEEP]"), "block<oneof<block<oneof<token<EX>token<PX>>value<time>>token<KEEP>>?>");
+TEST(Syntax, a_group_in_brackets_is_one_part) {
+  const auto parts = [](std::string_view syntax) {
+    std::string all;
+    for (const SyntaxPart& part : parts_of_syntax(syntax)) {
+      all += '<' + std::string(part.text) + '>' + (part.is_optional ? "?" : "") + (part.repeats ? "+" : "");
+    }
+    return all;
+  };
+  EXPECT_EQ(parts(""), "");
+  EXPECT_EQ(parts("key [member ...]"), "<key><member ...>?");
+  EXPECT_EQ(parts("(*|id) (f v) ..."), "<(*|id)><(f v)>+");
+  EXPECT_EQ(parts("[(EX|PX) [time]|KEEP] ... end"), "<(EX|PX) [time]|KEEP>?+<end>");
 }
 
 TEST(Syntax, a_usage_begins_with_the_words_of_the_name) {

@@ -39,7 +39,7 @@ class TreeReply final : public Reply {
   void array(size_t size) override { open(size, false); }
   void map(size_t pairs) override { open(2 * pairs, true); }
   void set(size_t size) override { open(size, false); }
-  void note_malformed() override { failure_ = malformed_answer(); }
+  bool give_up() override { return failure_ = malformed_answer(), true; }
 
  private:
   struct Aggregate {

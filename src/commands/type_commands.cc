@@ -53,6 +53,7 @@ void write_next(Reply& reply, Decoder& answer, int depth) {
       break;
   }
   for (size_t i = 0; i < count; ++i) {
+    if (!answer.ok() && reply.give_up()) return;
     if (nests) reply.array(2);
     write_next(reply, answer, depth + 1);
     if (token.kind >= AnswerKind::kMap) write_next(reply, answer, depth + 1);
@@ -85,7 +86,7 @@ void call_row(Call& call, const types::Row& row, Arguments arguments) {
 void write_answer(Reply& reply, std::string_view answer) {
   Decoder decoder(answer);
   write_next(reply, decoder, 0);
-  if (!decoder.done()) reply.note_malformed();
+  if (!decoder.done()) reply.give_up();
 }
 
 static void cmd_of_row(Call& call, Arguments arguments) { call_row(call, *call.command().row, arguments); }

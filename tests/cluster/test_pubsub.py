@@ -324,7 +324,7 @@ HELLO 3|SUBSCRIBE a a|PUBLISH a hi|PING|GET x|UNSUBSCRIBE|UNSUBSCRIBE
 HELLO 3|PSUBSCRIBE a*|SUBSCRIBE a|PUBLISH abc hi|PUBLISH a x|PUNSUBSCRIBE|PUNSUBSCRIBE
 HELLO 3|SSUBSCRIBE a|SUBSCRIBE c|SPUBLISH a x|PUBLISH a x|PUBSUB SHARDCHANNELS|SUNSUBSCRIBE|SUNSUBSCRIBE a b
 HELLO 3|SUBSCRIBE b a|PSUBSCRIBE x|PUBSUB CHANNELS a*|PUBSUB NUMPAT|PUBSUB NUMSUB a zz|PUBSUB NUMSUB|PUBSUB SHARDNUMSUB a
-PUBSUB CHANNELS a b|PUBSUB NUMPAT x|PUBSUB HELP|PUBSUB CHANNELS
+PUBSUB CHANNELS a b|PUBSUB NUMPAT x|PUBSUB HELP x|PUBSUB CHANNELS
 HELLO 3|SUBSCRIBE a|HELLO 2|GET x|PING|PUBLISH a x
 CONFIG SET notify-keyspace-events foo|CONFIG SET notify-keyspace-events KEA|CONFIG GET notify-keyspace-events
 CONFIG SET notify-keyspace-events xEKmn|CONFIG GET notify-keyspace-events|CONFIG SET notify-keyspace-events ""
@@ -356,7 +356,6 @@ def as_in_7_0(received):
     if not IS_NEWER:
         return received
     received = re.sub(rb"(:\d+\r\n)((?:>\d\r\n\$\d\r\n[ps]?message\r\n(?:\$\d+\r\n.*\r\n)+)+)", rb"\2\1", received)
-    received = received.replace(b"Print this help.", b"Prints this help.")
     return re.sub(rb"(?s)modules\r\n\*1\r\n.*?args\r\n\*0\r\n", rb"modules\r\n*0\r\n", received)
 
 

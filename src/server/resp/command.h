@@ -53,6 +53,8 @@ inline constexpr commands::Particulars kKeepsCaching{.keeps_caching = true};
 // Only a session runs a command whose rules say that it needs a connection.
 using SessionHandler = void (*)(Session& session, Arguments arguments);
 Session& session_of(Call& call);
+// Replies with an error if a subcommand has too many words, and returns whether it has.
+bool refuse_surplus(Call& call, Arguments arguments);
 
 // The row of a command that needs a connection.
 template <SessionHandler handler>
@@ -68,7 +70,7 @@ template <SessionHandler handler>
 Command subcommand(std::string_view name, std::string_view syntax, int least, int most, Rules rules,
                    std::string_view summary, commands::Particulars particulars = {}) {
   const commands::Handler run = [](Call& call, Arguments arguments) {
-    handler(session_of(call), arguments.subspan(2));
+    if (!refuse_surplus(call, arguments)) handler(session_of(call), arguments.subspan(2));
   };
   particulars.words_max = most + 2;
   return {name, syntax, least == most ? least + 2 : -least - 2, kNoKeys, rules, run, summary, particulars};

@@ -1,3 +1,6 @@
+#include <absl/strings/ascii.h>
+#include <fmt/core.h>
+
 #include "server/resp/command.h"
 #include "server/resp/session.h"
 
@@ -26,6 +29,13 @@ Rows all_rows() {
 const commands::Table& command_table() {
   static const commands::Table kTable(all_rows());
   return kTable;
+}
+
+bool refuse_surplus(Call& call, Arguments arguments) {
+  if (std::ssize(arguments) <= call.command().words_max) return false;
+  call.reply_error(fmt::format("ERR unknown subcommand or wrong number of arguments for '{}'. Try {} HELP.",
+                               arguments[1], absl::AsciiStrToUpper(std::string(call.command().top().name))));
+  return true;
 }
 
 Session& session_of(Call& call) { return static_cast<Session&>(call); }

@@ -9,8 +9,6 @@
 namespace flux::server::resp {
 namespace {
 
-using commands::Syntax;
-
 std::vector<const Command*> commands_and_subcommands() {
   std::vector<const Command*> rows;
   for (const Command& command : command_table().all()) {
@@ -20,13 +18,19 @@ std::vector<const Command*> commands_and_subcommands() {
   return rows;
 }
 
-int least_words(const Syntax& syntax) {
-  if (syntax.is_optional) return 0;
-  int least = syntax.kind == Syntax::Kind::kOneOf ? INT_MAX : syntax.parts.empty() && !syntax.word.empty() ? 1 : 0;
-  for (const Syntax& part : syntax.parts) {
-    least = syntax.kind == Syntax::Kind::kOneOf ? std::min(least, least_words(part)) : least + least_words(part);
+// Takes alternatives up to their closing bracket, and returns the number of words that the shortest one needs.
+int least_words(std::string_view& rest) {
+  int least = INT_MAX, words = 0;
+  while (!rest.empty()) {
+    const std::string_view token = rest.substr(0, std::max<size_t>(rest.find_first_of(" |[]()"), 1));
+    rest.remove_prefix(token.size());
+    if (token == "]" || token == ")") break;
+    if (token == "|") least = std::min(least, std::exchange(words, 0));
+    if (token == "[") least_words(rest);
+    if (token == "(") words += least_words(rest);
+    if (token.find_first_of(" |[(.") != 0) ++words;
   }
-  return least;
+  return std::min(least, words);
 }
 
 TEST(CommandTable, every_command_describes_itself) {
@@ -47,8 +51,9 @@ TEST(CommandTable, every_command_describes_itself) {
 
 TEST(CommandTable, the_syntax_of_every_command_fits_its_arity) {
   for (const Command* command : commands_and_subcommands()) {
-    const int least =
-        least_words({.parts = commands::parse_syntax(command->syntax)}) + (command->parent != nullptr ? 2 : 1);
+    std::string_view rest = command->syntax;
+    const int least = least_words(rest) + (command->parent != nullptr ? 2 : 1);
+    EXPECT_EQ(rest, "") << command->name;
     // The handler of FT.CREATE says what is missing.
     EXPECT_EQ(least, command->name == "ft.create" ? 5 : std::abs(command->arity)) << command->name;
     const bool has_options = command->syntax.find_first_of("[.") != std::string_view::npos;

@@ -11,8 +11,6 @@
 namespace flux::server::resp {
 namespace {
 
-using commands::Syntax;
-
 void write_flags(Reply& reply, std::initializer_list<std::pair<std::string_view, bool>> flags) {
   reply.set(static_cast<size_t>(std::ranges::count(flags, true, [](const auto& flag) { return flag.second; })));
   for (const auto& [name, is_set] : flags) {
@@ -50,20 +48,16 @@ void write_field(Reply& reply, std::string_view name, std::string_view value) {
   reply.bulk(value);
 }
 
-// redis-cli makes its hints from these.
-void document_arguments(Reply& reply, std::span<const Syntax> parts) {
-  constexpr std::string_view kTypes[] = {"string", "pure-token", "block", "oneof"};
+// redis-cli makes its hints from these. A group stays one argument, because older hiredis reads only seven levels.
+void document_arguments(Reply& reply, std::span<const commands::SyntaxPart> parts) {
   reply.bulk("arguments");
   reply.array(parts.size());
-  for (const Syntax& part : parts) {
-    const std::string_view type = kTypes[static_cast<size_t>(part.kind)];
-    reply.map(part.kind == Syntax::Kind::kValue ? 3 : 4);
-    write_field(reply, "name", part.word.empty() ? std::string(type) : lower(part.word));
-    write_field(reply, "type", type);
-    if (part.kind == Syntax::Kind::kToken) write_field(reply, "token", part.word);
+  for (const commands::SyntaxPart& part : parts) {
+    reply.map(3);
+    write_field(reply, "name", part.text);
+    write_field(reply, "type", "string");
     reply.bulk("flags");
     write_flags(reply, {{"optional", part.is_optional}, {"multiple", part.repeats}});
-    if (part.word.empty()) document_arguments(reply, part.parts);
   }
 }
 
@@ -75,7 +69,7 @@ void document_command(Reply& reply, const Command& command) {
   write_field(reply, "group", command.group);
   write_field(reply, "complexity", command.is_in("fast") ? "O(1) per key" : "O(N)");
   write_field(reply, "syntax", commands::usage_of(command));
-  if (command.subcommands.empty()) return document_arguments(reply, commands::parse_syntax(command.syntax));
+  if (command.subcommands.empty()) return document_arguments(reply, commands::parts_of_syntax(command.syntax));
   reply.bulk("subcommands");
   reply.map(command.subcommands.size());
   for (const Command& each : command.subcommands) document_command(reply, each);

@@ -115,11 +115,6 @@ void publish_in_script(Call& call, Arguments arguments) {
 
 template <SubscriptionKind kind>
 void reply_names(Session& session, Arguments patterns) {
-  if (patterns.size() > 1) {
-    return session.reply_error(
-        fmt::format("ERR unknown subcommand or wrong number of arguments for '{}'. Try PUBSUB HELP.",
-                    kind == SubscriptionKind::kChannel ? "channels" : "shardchannels"));
-  }
   const std::string_view pattern = patterns.empty() ? "*" : patterns[0];
   if (pattern.size() > kPatternBytesMax) {
     return session.reply_error(fmt::format("ERR the pattern is longer than {} bytes", kPatternBytesMax));
@@ -188,12 +183,12 @@ void add_pubsub_commands(Rows& rows) {
                                  "Sends a message to the subscribers of a shard channel.",
                                  {.run_in_script = publish_in_script<true>, .channels = Channels::kPublishes}),
           container("pubsub", kNoKeys, kShows, "Shows the channels and patterns with subscribers."),
-          subcommand<reply_names<kChannel>>("pubsub|channels", "[pattern]", 0, kMany, kShows,
+          subcommand<reply_names<kChannel>>("pubsub|channels", "[pattern]", 0, 1, kShows,
                                             "Returns the channels with subscribers."),
           subcommand<reply_pattern_count>("pubsub|numpat", "", 0, 0, kShows, "Counts the patterns with subscribers."),
           subcommand<reply_counts<kChannel>>("pubsub|numsub", "[channel ...]", 0, kMany, kShows,
                                              "Counts the subscribers of channels."),
-          subcommand<reply_names<kShardChannel>>("pubsub|shardchannels", "[pattern]", 0, kMany, kShows,
+          subcommand<reply_names<kShardChannel>>("pubsub|shardchannels", "[pattern]", 0, 1, kShows,
                                                  "Returns the shard channels with subscribers."),
           subcommand<reply_counts<kShardChannel>>("pubsub|shardnumsub", "[channel ...]", 0, kMany, kShows,
                                                   "Counts the subscribers of shard channels."),

@@ -17,12 +17,6 @@ CatalogPtr catalog_of(Session& session) { return {session.principal().caller(), 
 
 // --- Changes ---------------------------------------------------------------------------------------------------------
 
-// Redis has another error for these than for the other subcommands, and raises it only when they run.
-Status too_many_options(std::string_view name) {
-  return invalid_argument(
-      fmt::format("unknown subcommand or wrong number of arguments for '{}'. Try FUNCTION HELP.", name));
-}
-
 // These functions get the words after the name of the subcommand. REQUIRES: they are as many as its row allows.
 Result<api::LibraryChange> parse_function_load(Arguments words) {
   for (const std::string_view option : words.first(words.size() - 1)) {
@@ -38,7 +32,6 @@ Result<api::LibraryChange> parse_function_delete(Arguments words) {
 }
 
 Result<api::LibraryChange> parse_function_flush(Arguments words) {
-  if (words.size() > 1) return too_many_options("flush");
   if (!words.empty() && !equals_ignoring_case(words[0], "async") && !equals_ignoring_case(words[0], "sync")) {
     return invalid_argument("FUNCTION FLUSH only supports SYNC|ASYNC option");
   }
@@ -46,7 +39,6 @@ Result<api::LibraryChange> parse_function_flush(Arguments words) {
 }
 
 Result<api::LibraryChange> parse_function_restore(Arguments words) {
-  if (words.size() > 2) return too_many_options("restore");
   using enum api::LibraryChange::Kind;
   constexpr std::pair<std::string_view, api::LibraryChange::Kind> kPolicies[] = {
       {"append", kRestoreAppend}, {"replace", kRestoreReplace}, {"flush", kRestoreFlush}};
@@ -184,7 +176,7 @@ Result<FunctionSetPtr> with_queued_changes(Session& session, const FunctionSetPt
   LoadLimit is_late = [&loop, until = loop.precise_now() + kQueuedLoadTimeMax] { return loop.precise_now() > until; };
   for (; draft.commands_seen < transaction.queue().size() && !transaction.is_aborted; ++draft.commands_seen) {
     const Transaction::Queued& queued = transaction.queue()[draft.commands_seen];
-    if (!queued.command->changes_libraries) continue;
+    if (!queued.command->changes_libraries || std::cmp_greater(queued.count, queued.command->words_max)) continue;
     const Result<api::LibraryChange> change = parse_queued_change(transaction.arguments_of(queued));
     if (!change.ok() || !session.has_version_2()) continue;
     const Result<LibrariesByName> added = new_libraries_of(*change, [&] { return is_late; });
@@ -286,7 +278,7 @@ void add_function_commands(Rows& rows) {
                                                                   "Deletes a library.", {.changes_libraries = true}),
                subcommand<function_dump>("function|dump", "", 0, 0, kOfConnection,
                                          "Returns all libraries in the form for FUNCTION RESTORE."),
-               subcommand<function_change<parse_function_flush>>("function|flush", "[ASYNC|SYNC]", 0, kMany, kChanges,
+               subcommand<function_change<parse_function_flush>>("function|flush", "[ASYNC|SYNC]", 0, 1, kChanges,
                                                                  "Deletes all libraries.", {.changes_libraries = true}),
                subcommand<kill_scripts>("function|kill", "", 0, 0, kOfConnection,
                                         "Ends slow functions and scripts. They write nothing."),
@@ -296,7 +288,7 @@ void add_function_commands(Rows& rows) {
                    "function|load", "[REPLACE] code", 1, kMany, kChanges,
                    "Stores a library for the whole cluster, and returns its name.", {.changes_libraries = true}),
                subcommand<function_change<parse_function_restore>>(
-                   "function|restore", "payload [APPEND|REPLACE|FLUSH]", 1, kMany, kChanges,
+                   "function|restore", "payload [APPEND|REPLACE|FLUSH]", 1, 2, kChanges,
                    "Loads the libraries of a FUNCTION DUMP.", {.changes_libraries = true}),
                subcommand<function_stats>("function|stats", "", 0, 0, kOfConnection,
                                           "Counts the libraries and their functions."),
