@@ -161,26 +161,19 @@ static void cmd_bitfield_ro(Call& call, Arguments arguments) {
 }
 
 void add_bit_commands(Rows& rows) {
-  rows.add("bitmap",
-           {
-               {"bitcount", "key [start end [BYTE|BIT]]", -2, kOneKey, kReadsValues, cmd_bitcount,
-                "Counts the bits that are set."},
-               {"bitfield", "key [GET type offset|(SET|INCRBY) type offset value|OVERFLOW (WRAP|SAT|FAIL)] ...", -2,
-                kOneKey, kWritesKeys, cmd_bitfield, "Reads and changes integers within a value."},
-               {"bitfield_ro", "key [GET type offset] ...", -2, kOneKey, kReadsValues, cmd_bitfield_ro,
-                "Reads integers within a value."},
-               {"bitop",
-                "(AND|OR|XOR|NOT) destination key ...",
-                -4,
-                {2, -1, 1},
-                kWritesKeys,
-                cmd_bitop,
-                "Combines values bit by bit."},
-               {"bitpos", "key bit [start [end [BYTE|BIT]]]", -3, kOneKey, kReadsValues, cmd_bitpos,
-                "Finds the first bit that is set, or clear."},
-               {"getbit", "key offset", 3, kOneKey, kReadsValues, cmd_getbit, "Returns a bit of a value."},
-               {"setbit", "key offset bit", 4, kOneKey, kWritesKeys, cmd_setbit, "Sets a bit of a value."},
-           });
+  rows.group = "bitmap";
+  rows.add("bitcount", "key [start end [BYTE|BIT]]", -2, kOneKey, kReadsValues, cmd_bitcount,
+           "Counts the bits that are set.");
+  rows.add("bitfield", "key [GET type offset|(SET|INCRBY) type offset value|OVERFLOW (WRAP|SAT|FAIL)] ...", -2, kOneKey,
+           kWritesKeys, cmd_bitfield, "Reads and changes integers within a value.");
+  rows.add("bitfield_ro", "key [GET type offset] ...", -2, kOneKey, kReadsValues, cmd_bitfield_ro,
+           "Reads integers within a value.");
+  rows.add("bitop", "(AND|OR|XOR|NOT) destination key ...", -4, {2, -1, 1}, kWritesKeys, cmd_bitop,
+           "Combines values bit by bit.");
+  rows.add("bitpos", "key bit [start [end [BYTE|BIT]]]", -3, kOneKey, kReadsValues, cmd_bitpos,
+           "Finds the first bit that is set, or clear.");
+  rows.add("getbit", "key offset", 3, kOneKey, kReadsValues, cmd_getbit, "Returns a bit of a value.");
+  rows.add("setbit", "key offset bit", 4, kOneKey, kWritesKeys, cmd_setbit, "Sets a bit of a value.");
 }
 
 }  // namespace flux::commands

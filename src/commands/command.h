@@ -140,22 +140,10 @@ struct Particulars {
 };
 
 struct Command : Rules, Particulars {
-  Command(std::string_view full_name, std::string_view arguments, int words, KeyPlaces keys, Rules rules,
-          Handler handler, std::string_view does, const Particulars& particulars = {})
-      : Rules(rules),
-        Particulars(particulars),
-        name(full_name),
-        syntax(arguments),
-        summary(does),
-        run(handler),
-        arity(words),
-        first_key(keys.first),
-        last_key(keys.last),
-        key_step(keys.step) {}
-
   std::string_view name;    // lower case; a subcommand is "client|list"
   std::string_view syntax;  // of the words after the name (syntax.h)
   std::string_view summary;
+  std::string_view group;
   Handler run;  // null if it only has subcommands
   int arity;    // the number of words with the name; negative: at least that many
   int first_key;
@@ -165,11 +153,10 @@ struct Command : Rules, Particulars {
   bool has_movable_keys = false;    // only the parser of its row finds them all
 
   // The table sets these.
-  std::string_view group;
   acl::CommandId rule = acl::kNoCommand;  // its name in access rules
   size_t number = 0;                      // the place of top() in the table
   const Command* parent = nullptr;
-  std::span<const Command> subcommands;  // sorted by name, with HELP
+  std::span<const Command> subcommands = {};  // sorted by name, with HELP
 
   const Command& top() const { return parent != nullptr ? *parent : *this; }
   bool needs_connection() const { return in_multi != InMulti::kStep; }

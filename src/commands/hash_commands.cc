@@ -160,28 +160,25 @@ static void cmd_hscan(Call& call, Arguments arguments) {
 }
 
 void add_hash_commands(Rows& rows) {
-  rows.add(
-      "hash",
-      {
-          {"hdel", "key field ...", -3, kOneKey, kWritesKeys, cmd_hdel, "Deletes fields.", {.only_frees = true}},
-          {"hexists", "key field", 3, kOneKey, kReadsValues, cmd_hexists, "Returns whether a field exists."},
-          {"hget", "key field", 3, kOneKey, kReadsValues, cmd_hget, "Returns the value of a field."},
-          {"hgetall", "key", 2, kOneKey, kReadsValues, cmd_hgetall, "Returns all fields with their values."},
-          {"hincrby", "key field increment", 4, kOneKey, kWritesKeys, cmd_hincrby, "Adds to an integer in a field."},
-          {"hincrbyfloat", "key field increment", 4, kOneKey, kWritesKeys, cmd_hincrbyfloat,
-           "Adds to a decimal number in a field."},
-          {"hkeys", "key", 2, kOneKey, kReadsValues, cmd_hkeys, "Returns the names of all fields."},
-          {"hlen", "key", 2, kOneKey, kReadsValues, cmd_hlen, "Returns the number of fields."},
-          {"hmget", "key field ...", -3, kOneKey, kReadsValues, cmd_hmget, "Returns the values of several fields."},
-          {"hmset", "key (field value) ...", -4, kOneKey, kWritesKeys, cmd_hmset, "The old form of HSET."},
-          {"hrandfield", "key [count [WITHVALUES]]", -2, kOneKey, kReadsKeys, cmd_hrandfield, "Returns random fields."},
-          {"hscan", "key cursor [MATCH pattern] [COUNT count]", -3, kOneKey, kReadsKeys, cmd_hscan,
-           "Walks the fields, a page at a time."},
-          {"hset", "key (field value) ...", -4, kOneKey, kWritesKeys, cmd_hset, "Sets fields."},
-          {"hsetnx", "key field value", 4, kOneKey, kWritesKeys, cmd_hsetnx, "Sets a field if it does not exist."},
-          {"hstrlen", "key field", 3, kOneKey, kReadsValues, cmd_hstrlen, "Returns the length of a field's value."},
-          {"hvals", "key", 2, kOneKey, kReadsValues, cmd_hvals, "Returns the values of all fields."},
-      });
+  rows.group = "hash";
+  rows.add("hdel", "key field ...", -3, kOneKey, kWritesKeys, cmd_hdel, "Deletes fields.", {.only_frees = true});
+  rows.add("hexists", "key field", 3, kOneKey, kReadsValues, cmd_hexists, "Returns whether a field exists.");
+  rows.add("hget", "key field", 3, kOneKey, kReadsValues, cmd_hget, "Returns the value of a field.");
+  rows.add("hgetall", "key", 2, kOneKey, kReadsValues, cmd_hgetall, "Returns all fields with their values.");
+  rows.add("hincrby", "key field increment", 4, kOneKey, kWritesKeys, cmd_hincrby, "Adds to an integer in a field.");
+  rows.add("hincrbyfloat", "key field increment", 4, kOneKey, kWritesKeys, cmd_hincrbyfloat,
+           "Adds to a decimal number in a field.");
+  rows.add("hkeys", "key", 2, kOneKey, kReadsValues, cmd_hkeys, "Returns the names of all fields.");
+  rows.add("hlen", "key", 2, kOneKey, kReadsValues, cmd_hlen, "Returns the number of fields.");
+  rows.add("hmget", "key field ...", -3, kOneKey, kReadsValues, cmd_hmget, "Returns the values of several fields.");
+  rows.add("hmset", "key (field value) ...", -4, kOneKey, kWritesKeys, cmd_hmset, "The old form of HSET.");
+  rows.add("hrandfield", "key [count [WITHVALUES]]", -2, kOneKey, kReadsKeys, cmd_hrandfield, "Returns random fields.");
+  rows.add("hscan", "key cursor [MATCH pattern] [COUNT count]", -3, kOneKey, kReadsKeys, cmd_hscan,
+           "Walks the fields, a page at a time.");
+  rows.add("hset", "key (field value) ...", -4, kOneKey, kWritesKeys, cmd_hset, "Sets fields.");
+  rows.add("hsetnx", "key field value", 4, kOneKey, kWritesKeys, cmd_hsetnx, "Sets a field if it does not exist.");
+  rows.add("hstrlen", "key field", 3, kOneKey, kReadsValues, cmd_hstrlen, "Returns the length of a field's value.");
+  rows.add("hvals", "key", 2, kOneKey, kReadsValues, cmd_hvals, "Returns the values of all fields.");
 }
 
 }  // namespace flux::commands

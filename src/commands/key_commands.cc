@@ -199,66 +199,39 @@ static void cmd_flushdb(Call& call, Arguments arguments) {
 
 void add_key_commands(Rows& rows) {
   constexpr Particulars kFrees{.only_frees = true};
-  rows.add("generic",
-           {
-               {"copy",
-                "source destination [DB database] [REPLACE]",
-                -3,
-                kTwoKeys,
-                kWritesKeys,
-                cmd_copy,
-                "Copies a key's value and expiry to another key.",
-                {.database = database_of_copy}},
-               {"del", "key ...", -2, kAllKeys, kWritesKeys, cmd_del, "Deletes keys.", kFrees},
-               {"exists", "key ...", -2, kAllKeys, kReadsValues, count_keys, "Counts which of the keys exist."},
-               {"expire", "key seconds [NX|XX|GT|LT]", -3, kOneKey, kWritesKeys, cmd_expire,
-                "Sets a key's expiry from now.", kFrees},
-               {"expireat", "key seconds [NX|XX|GT|LT]", -3, kOneKey, kWritesKeys, cmd_expireat,
-                "Sets a key's expiry to a Unix time.", kFrees},
-               {"expiretime", "key", 2, kOneKey, kReadsKeys, cmd_expiretime, "Returns a key's expiry as a Unix time."},
-               {"move",
-                "key database",
-                3,
-                kOneKey,
-                kWritesKeys,
-                cmd_move,
-                "Moves a key to another database.",
-                {.database = database_of_move}},
-               {"persist", "key", 2, kOneKey, kWritesKeys, cmd_persist, "Removes a key's expiry.", kFrees},
-               {"pexpire", "key milliseconds [NX|XX|GT|LT]", -3, kOneKey, kWritesKeys, cmd_pexpire,
-                "Sets a key's expiry from now.", kFrees},
-               {"pexpireat", "key milliseconds [NX|XX|GT|LT]", -3, kOneKey, kWritesKeys, cmd_pexpireat,
-                "Sets a key's expiry to a Unix time.", kFrees},
-               {"pexpiretime", "key", 2, kOneKey, kReadsKeys, cmd_pexpiretime,
-                "Returns a key's expiry as a Unix time in milliseconds."},
-               {"pttl", "key", 2, kOneKey, kReadsKeys, cmd_pttl, "Returns the milliseconds until a key expires."},
-               {"rename", "source destination", 3, kTwoKeys, kWritesKeys, cmd_rename,
-                "Renames a key, replacing the destination."},
-               {"renamenx", "source destination", 3, kTwoKeys, kWritesKeys, cmd_renamenx,
-                "Renames a key if the destination does not exist."},
-               {"touch", "key ...", -2, kAllKeys, kReadsValues, count_keys, "Counts which of the keys exist."},
-               {"ttl", "key", 2, kOneKey, kReadsKeys, cmd_ttl, "Returns the seconds until a key expires."},
-               {"type", "key", 2, kOneKey, kReadsValues, cmd_type, "Returns the type of a key's value."},
-               {"unlink", "key ...", -2, kAllKeys, kWritesKeys, cmd_del, "Deletes keys.", kFrees},
-           });
-  rows.add("server", {
-                         {"flushall",
-                          "[ASYNC|SYNC]",
-                          -1,
-                          kNoKeys,
-                          kWritesKeys.with(InScript::kUnsupported),
-                          cmd_flushall,
-                          "Deletes all keys, except in the keyspace named streams.",
-                          {.flushes = true}},
-                         {"flushdb",
-                          "[ASYNC|SYNC]",
-                          -1,
-                          kNoKeys,
-                          kWritesKeys,
-                          cmd_flushdb,
-                          "Deletes all keys of the keyspace.",
-                          {.flushes = true}},
-                     });
+  rows.group = "generic";
+  rows.add("copy", "source destination [DB database] [REPLACE]", -3, kTwoKeys, kWritesKeys, cmd_copy,
+           "Copies a key's value and expiry to another key.", {.database = database_of_copy});
+  rows.add("del", "key ...", -2, kAllKeys, kWritesKeys, cmd_del, "Deletes keys.", kFrees);
+  rows.add("exists", "key ...", -2, kAllKeys, kReadsValues, count_keys, "Counts which of the keys exist.");
+  rows.add("expire", "key seconds [NX|XX|GT|LT]", -3, kOneKey, kWritesKeys, cmd_expire, "Sets a key's expiry from now.",
+           kFrees);
+  rows.add("expireat", "key seconds [NX|XX|GT|LT]", -3, kOneKey, kWritesKeys, cmd_expireat,
+           "Sets a key's expiry to a Unix time.", kFrees);
+  rows.add("expiretime", "key", 2, kOneKey, kReadsKeys, cmd_expiretime, "Returns a key's expiry as a Unix time.");
+  rows.add("move", "key database", 3, kOneKey, kWritesKeys, cmd_move, "Moves a key to another database.",
+           {.database = database_of_move});
+  rows.add("persist", "key", 2, kOneKey, kWritesKeys, cmd_persist, "Removes a key's expiry.", kFrees);
+  rows.add("pexpire", "key milliseconds [NX|XX|GT|LT]", -3, kOneKey, kWritesKeys, cmd_pexpire,
+           "Sets a key's expiry from now.", kFrees);
+  rows.add("pexpireat", "key milliseconds [NX|XX|GT|LT]", -3, kOneKey, kWritesKeys, cmd_pexpireat,
+           "Sets a key's expiry to a Unix time.", kFrees);
+  rows.add("pexpiretime", "key", 2, kOneKey, kReadsKeys, cmd_pexpiretime,
+           "Returns a key's expiry as a Unix time in milliseconds.");
+  rows.add("pttl", "key", 2, kOneKey, kReadsKeys, cmd_pttl, "Returns the milliseconds until a key expires.");
+  rows.add("rename", "source destination", 3, kTwoKeys, kWritesKeys, cmd_rename,
+           "Renames a key, replacing the destination.");
+  rows.add("renamenx", "source destination", 3, kTwoKeys, kWritesKeys, cmd_renamenx,
+           "Renames a key if the destination does not exist.");
+  rows.add("touch", "key ...", -2, kAllKeys, kReadsValues, count_keys, "Counts which of the keys exist.");
+  rows.add("ttl", "key", 2, kOneKey, kReadsKeys, cmd_ttl, "Returns the seconds until a key expires.");
+  rows.add("type", "key", 2, kOneKey, kReadsValues, cmd_type, "Returns the type of a key's value.");
+  rows.add("unlink", "key ...", -2, kAllKeys, kWritesKeys, cmd_del, "Deletes keys.", kFrees);
+  rows.group = "server";
+  rows.add("flushall", "[ASYNC|SYNC]", -1, kNoKeys, kWritesKeys.with(InScript::kUnsupported), cmd_flushall,
+           "Deletes all keys, except in the keyspace named streams.", {.flushes = true});
+  rows.add("flushdb", "[ASYNC|SYNC]", -1, kNoKeys, kWritesKeys, cmd_flushdb, "Deletes all keys of the keyspace.",
+           {.flushes = true});
 }
 
 }  // namespace flux::commands

@@ -124,16 +124,9 @@ static void cmd_lcs(Call& call, Arguments arguments) {
 }
 
 void add_lcs_command(Rows& rows) {
-  rows.add("string", {
-                         {"lcs",
-                          "key key [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]",
-                          -3,
-                          kTwoKeys,
-                          kReadsKeys,
-                          cmd_lcs,
-                          "Finds the longest common subsequence.",
-                          {.check_values = check_lcs_sizes}},
-                     });
+  rows.group = "string";
+  rows.add("lcs", "key key [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]", -3, kTwoKeys, kReadsKeys, cmd_lcs,
+           "Finds the longest common subsequence.", {.check_values = check_lcs_sizes});
 }
 
 }  // namespace flux::commands

@@ -134,26 +134,23 @@ static void cmd_memory_usage(Call& call, Arguments arguments) {
 
 void add_object_commands(Rows& rows) {
   using enum api::Aspect;
-  rows.add("generic",
-           {
-               {"dump", "key", 2, kOneKey, kReadsKeys, cmd_dump, "Returns a value in the form for RESTORE."},
-               {"restore", "key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds|FREQ frequency]", -4, kOneKey,
-                kWritesKeys, cmd_restore, "Sets a key to a value from DUMP."},
-               container("object", kKeyOfSubcommand, kReadsKeys, "Describes how a value is stored."),
-               {"object|encoding", "key", 3, kKeyOfSubcommand, kReadsKeys, ask_object<kEncoding, format_get>,
-                "Returns the name that Redis has for the form of the value."},
-               {"object|freq", "key", 3, kKeyOfSubcommand, kReadsKeys, ask_object<kUse, format_frequency>,
-                "Under an LFU policy, returns a number that grows with the logarithm of the key's uses."},
-               {"object|idletime", "key", 3, kKeyOfSubcommand, kReadsKeys, ask_object<kUse, format_idle_time>,
-                "Returns the seconds since the key was written; under an LRU or LFU policy, since it was used."},
-               {"object|refcount", "key", 3, kKeyOfSubcommand, kReadsKeys, ask_object<kIfString, format_references>,
-                "Returns the number of references that Redis would have."},
-           });
-  rows.add("server", {
-                         container("memory", kKeyOfSubcommand, kReadsKeys, "Estimates the memory that a key takes."),
-                         {"memory|usage", "key [SAMPLES count]", -3, kKeyOfSubcommand, kReadsKeys, cmd_memory_usage,
-                          "Estimates the bytes of a key and its value in one replica."},
-                     });
+  rows.group = "generic";
+  rows.add("dump", "key", 2, kOneKey, kReadsKeys, cmd_dump, "Returns a value in the form for RESTORE.");
+  rows.add("restore", "key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds|FREQ frequency]", -4, kOneKey, kWritesKeys,
+           cmd_restore, "Sets a key to a value from DUMP.");
+  rows.add_container("object", kKeyOfSubcommand, kReadsKeys, "Describes how a value is stored.");
+  rows.add("object|encoding", "key", 3, kKeyOfSubcommand, kReadsKeys, ask_object<kEncoding, format_get>,
+           "Returns the name that Redis has for the form of the value.");
+  rows.add("object|freq", "key", 3, kKeyOfSubcommand, kReadsKeys, ask_object<kUse, format_frequency>,
+           "Under an LFU policy, returns a number that grows with the logarithm of the key's uses.");
+  rows.add("object|idletime", "key", 3, kKeyOfSubcommand, kReadsKeys, ask_object<kUse, format_idle_time>,
+           "Returns the seconds since the key was written; under an LRU or LFU policy, since it was used.");
+  rows.add("object|refcount", "key", 3, kKeyOfSubcommand, kReadsKeys, ask_object<kIfString, format_references>,
+           "Returns the number of references that Redis would have.");
+  rows.group = "server";
+  rows.add_container("memory", kKeyOfSubcommand, kReadsKeys, "Estimates the memory that a key takes.");
+  rows.add("memory|usage", "key [SAMPLES count]", -3, kKeyOfSubcommand, kReadsKeys, cmd_memory_usage,
+           "Estimates the bytes of a key and its value in one replica.");
 }
 
 }  // namespace flux::commands

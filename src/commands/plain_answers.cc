@@ -34,14 +34,12 @@ void cmd_time(Call& call, Arguments) {
 }  // namespace
 
 void add_plain_answers(Rows& rows) {
-  rows.add("connection", {
-                             {"echo", "message", 2, kNoKeys, kAnswers, cmd_echo, "Returns its argument."},
-                             {"ping", "[message]", -1, kNoKeys, kAnswers.with(ForSubscriber::kRuns), cmd_ping,
-                              "Returns PONG, or its argument."},
-                         });
-  rows.add("server", {
-                         {"time", "", 1, kNoKeys, kAnswers, cmd_time, "Returns the time of day."},
-                     });
+  rows.group = "connection";
+  rows.add("echo", "message", 2, kNoKeys, kAnswers, cmd_echo, "Returns its argument.");
+  rows.add("ping", "[message]", -1, kNoKeys, kAnswers.with(ForSubscriber::kRuns), cmd_ping,
+           "Returns PONG, or its argument.");
+  rows.group = "server";
+  rows.add("time", "", 1, kNoKeys, kAnswers, cmd_time, "Returns the time of day.");
 }
 
 }  // namespace flux::commands

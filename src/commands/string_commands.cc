@@ -267,61 +267,34 @@ static void cmd_incrbyfloat(Call& call, Arguments arguments) {
 }
 
 void add_string_commands(Rows& rows) {
-  rows.add(
-      "string",
-      {
-          {"append", "key value", 3, kOneKey, kWritesKeys, cmd_append,
-           "Appends to a value, creating it if there is none."},
-          {"decr", "key", 2, kOneKey, kWritesKeys, cmd_decr, "Subtracts one from an integer."},
-          {"decrby", "key decrement", 3, kOneKey, kWritesKeys, cmd_decrby, "Subtracts from an integer."},
-          {"get",
-           "key [AS OF (version|time)]",
-           2,
-           kOneKey,
-           kReadsValues,
-           cmd_get,
-           "Returns a value.",
-           {.is_further_form = is_as_of}},
-          {"getdel",
-           "key",
-           2,
-           kOneKey,
-           kWritesKeys,
-           cmd_getdel,
-           "Returns a value and deletes its key.",
-           {.only_frees = true}},
-          {"getex",
-           "key [(EX|PX|EXAT|PXAT) time|PERSIST]",
-           -2,
-           kOneKey,
-           kWritesKeys,
-           cmd_getex,
-           "Returns a value and sets its key's expiry.",
-           {.only_frees = true}},
-          {"getrange", "key start end", 4, kOneKey, kReadsValues, cmd_getrange, "Returns a part of a value."},
-          {"getset", "key value", 3, kOneKey, kWritesKeys, cmd_getset, "Sets a value and returns the old one."},
-          {"incr", "key", 2, kOneKey, kWritesKeys, cmd_incr, "Adds one to an integer."},
-          {"incrby", "key increment", 3, kOneKey, kWritesKeys, cmd_incrby, "Adds to an integer."},
-          {"incrbyfloat", "key increment", 3, kOneKey, kWritesKeys, cmd_incrbyfloat, "Adds to a decimal number."},
-          {"mget", "key ...", -2, kAllKeys, kReadsValues, cmd_mget, "Returns several values."},
-          {"mset", "(key value) ...", -3, kKeysWithValues, kWritesKeys, cmd_mset, "Sets several values together."},
-          {"msetnx", "(key value) ...", -3, kKeysWithValues, kWritesKeys, cmd_msetnx,
-           "Sets several values if none of the keys exists."},
-          {"psetex", "key milliseconds value", 4, kOneKey, kWritesKeys, cmd_psetex, "Sets a value with an expiry."},
-          {"set",
-           "key value [NX|XX|(IFEQ|IFNE) value|(IFDEQ|IFDNE) digest] [GET] [(EX|PX|EXAT|PXAT) time|KEEPTTL]",
-           -3,
-           kOneKey,
-           kWritesKeys,
-           cmd_set,
-           "Sets a value.",
-           {.access = access_of_set}},
-          {"setex", "key seconds value", 4, kOneKey, kWritesKeys, cmd_setex, "Sets a value with an expiry."},
-          {"setnx", "key value", 3, kOneKey, kWritesKeys, cmd_setnx, "Sets a value if the key does not exist."},
-          {"setrange", "key offset value", 4, kOneKey, kWritesKeys, cmd_setrange, "Overwrites a part of a value."},
-          {"strlen", "key", 2, kOneKey, kReadsValues, cmd_strlen, "Returns the length of a value."},
-          {"substr", "key start end", 4, kOneKey, kReadsValues, cmd_getrange, "The old name of GETRANGE."},
-      });
+  rows.group = "string";
+  rows.add("append", "key value", 3, kOneKey, kWritesKeys, cmd_append,
+           "Appends to a value, creating it if there is none.");
+  rows.add("decr", "key", 2, kOneKey, kWritesKeys, cmd_decr, "Subtracts one from an integer.");
+  rows.add("decrby", "key decrement", 3, kOneKey, kWritesKeys, cmd_decrby, "Subtracts from an integer.");
+  rows.add("get", "key [AS OF (version|time)]", 2, kOneKey, kReadsValues, cmd_get, "Returns a value.",
+           {.is_further_form = is_as_of});
+  rows.add("getdel", "key", 2, kOneKey, kWritesKeys, cmd_getdel, "Returns a value and deletes its key.",
+           {.only_frees = true});
+  rows.add("getex", "key [(EX|PX|EXAT|PXAT) time|PERSIST]", -2, kOneKey, kWritesKeys, cmd_getex,
+           "Returns a value and sets its key's expiry.", {.only_frees = true});
+  rows.add("getrange", "key start end", 4, kOneKey, kReadsValues, cmd_getrange, "Returns a part of a value.");
+  rows.add("getset", "key value", 3, kOneKey, kWritesKeys, cmd_getset, "Sets a value and returns the old one.");
+  rows.add("incr", "key", 2, kOneKey, kWritesKeys, cmd_incr, "Adds one to an integer.");
+  rows.add("incrby", "key increment", 3, kOneKey, kWritesKeys, cmd_incrby, "Adds to an integer.");
+  rows.add("incrbyfloat", "key increment", 3, kOneKey, kWritesKeys, cmd_incrbyfloat, "Adds to a decimal number.");
+  rows.add("mget", "key ...", -2, kAllKeys, kReadsValues, cmd_mget, "Returns several values.");
+  rows.add("mset", "(key value) ...", -3, kKeysWithValues, kWritesKeys, cmd_mset, "Sets several values together.");
+  rows.add("msetnx", "(key value) ...", -3, kKeysWithValues, kWritesKeys, cmd_msetnx,
+           "Sets several values if none of the keys exists.");
+  rows.add("psetex", "key milliseconds value", 4, kOneKey, kWritesKeys, cmd_psetex, "Sets a value with an expiry.");
+  rows.add("set", "key value [NX|XX|(IFEQ|IFNE) value|(IFDEQ|IFDNE) digest] [GET] [(EX|PX|EXAT|PXAT) time|KEEPTTL]", -3,
+           kOneKey, kWritesKeys, cmd_set, "Sets a value.", {.access = access_of_set});
+  rows.add("setex", "key seconds value", 4, kOneKey, kWritesKeys, cmd_setex, "Sets a value with an expiry.");
+  rows.add("setnx", "key value", 3, kOneKey, kWritesKeys, cmd_setnx, "Sets a value if the key does not exist.");
+  rows.add("setrange", "key offset value", 4, kOneKey, kWritesKeys, cmd_setrange, "Overwrites a part of a value.");
+  rows.add("strlen", "key", 2, kOneKey, kReadsValues, cmd_strlen, "Returns the length of a value.");
+  rows.add("substr", "key start end", 4, kOneKey, kReadsValues, cmd_getrange, "The old name of GETRANGE.");
 }
 
 }  // namespace flux::commands

@@ -38,13 +38,19 @@ void cmd_help(Call& call, Arguments) {
 }  // namespace
 
 Table::Table(Rows rows) {
+  for (const Command& each : std::vector(rows.all)) {
+    const auto is_own = [&](const Command& other) {
+      return other.name != each.name && top_name_of(other) == each.name;
+    };
+    if (std::ranges::none_of(rows.all, is_own)) continue;
+    rows.group = each.group;
+    rows.add(names_of_help_.emplace_back(std::string(each.name) + "|help"), "", 2, kNoKeys, each.with(Effect::kNone),
+             cmd_help, "Lists the subcommands.", {.keeps_caching = each.keeps_caching});
+  }
   for (const Command& each : rows.all) (each.name == top_name_of(each) ? commands_ : subcommands_).push_back(each);
   std::ranges::sort(commands_, {}, &Command::name);
   FLUX_CHECK(commands_.size() < places_.size() / 3);
   FLUX_CHECK(std::ranges::adjacent_find(commands_, {}, &Command::name) == commands_.end());
-  for (const Command& each : commands_) {
-    if (std::ranges::count(subcommands_, each.name, top_name_of) != 0) subcommands_.push_back(help_of(each));
-  }
   std::ranges::sort(subcommands_, {}, [](const Command& each) { return std::pair(top_name_of(each), each.name); });
   for (Command& command : commands_) {
     command.number = static_cast<size_t>(&command - commands_.data());
@@ -60,14 +66,6 @@ Table::Table(Rows rows) {
     while (places_[at] != nullptr) at = (at + 1) % places_.size();
     places_[at] = &command;
   }
-}
-
-Command Table::help_of(const Command& command) {
-  Command help(names_of_help_.emplace_back(std::string(command.name) + "|help"), "", 2, kNoKeys,
-               command.with(Effect::kNone), cmd_help, "Lists the subcommands.",
-               {.keeps_caching = command.keeps_caching});
-  help.group = command.group;
-  return help;
 }
 
 const Command* Table::find(std::string_view name) const {

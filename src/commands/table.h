@@ -3,7 +3,6 @@
 
 #include <array>
 #include <deque>
-#include <initializer_list>
 #include <string>
 #include <vector>
 
@@ -12,18 +11,20 @@
 namespace flux::commands {
 
 struct Rows {
-  // `group`: as COMMAND DOCS names it.
-  void add(std::string_view group, std::initializer_list<Command> more) {
-    for (const Command& each : more) all.emplace_back(each).group = group;
+  Command& add(std::string_view name, std::string_view syntax, int arity, KeyPlaces keys, Rules rules, Handler run,
+               std::string_view summary, const Particulars& particulars = {}) {
+    return all.emplace_back(
+        Command{rules, particulars, name, syntax, summary, group, run, arity, keys.first, keys.last, keys.step});
   }
+  // For a command that only has subcommands. The table adds its HELP, with these rules.
+  void add_container(std::string_view name, KeyPlaces keys, Rules rules, std::string_view summary,
+                     const Particulars& particulars = {}) {
+    add(name, "subcommand", -2, keys, rules, nullptr, summary, particulars);
+  }
+
+  std::string_view group;  // of the next rows, as COMMAND DOCS names it
   std::vector<Command> all;
 };
-
-// The row of a command that only has subcommands. The table adds its HELP, with these rules.
-inline Command container(std::string_view name, KeyPlaces keys, Rules rules, std::string_view summary,
-                         const Particulars& particulars = {}) {
-  return {name, "subcommand", -2, keys, rules, nullptr, summary, particulars};
-}
 
 // Immutable, so any thread may use it.
 class Table {
@@ -44,7 +45,6 @@ class Table {
  private:
   // Returns the command itself if it has no such subcommand.
   static const Command& subcommand_of(const Command& command, std::string_view name);
-  Command help_of(const Command& command);
 
   std::vector<Command> commands_;
   std::vector<Command> subcommands_;

@@ -93,19 +93,18 @@ static void cmd_of_row(Call& call, Arguments arguments) { call_row(call, *call.c
 
 // A row whose name an older command has is called by the handler of that command.
 void add_type_commands(Rows& rows) {
-  rows.add("stream", {
-                         container("xgroup", kKeyOfSubcommand, kWritesKeys, "Changes the consumer groups of a stream."),
-                         container("xinfo", kKeyOfSubcommand, kReadsValues,
-                                   "Describes a stream, its groups and their consumers."),
-                     });
+  rows.group = "stream";
+  rows.add_container("xgroup", kKeyOfSubcommand, kWritesKeys, "Changes the consumer groups of a stream.");
+  rows.add_container("xinfo", kKeyOfSubcommand, kReadsValues, "Describes a stream, its groups and their consumers.");
   for (const types::Row& row : types::table()) {
     if (std::ranges::count(rows.all, row.name, &Command::name) != 0) continue;
-    Command command(row.name, row.syntax, row.arity, {row.keys.first, row.keys.last, row.keys.first != 0 ? 1 : 0},
-                    row.memory == types::kReads ? kReadsValues : kWritesKeys, cmd_of_row, row.summary,
-                    {.only_frees = row.memory == types::kFrees});
+    rows.group = row.group;
+    Command& command =
+        rows.add(row.name, row.syntax, row.arity, {row.keys.first, row.keys.last, row.keys.first != 0 ? 1 : 0},
+                 row.memory == types::kReads ? kReadsValues : kWritesKeys, cmd_of_row, row.summary,
+                 {.only_frees = row.memory == types::kFrees});
     command.row = &row;
     command.has_movable_keys = row.keys.are_movable;
-    rows.add(row.group, {command});
   }
 }
 

@@ -12,7 +12,6 @@ using commands::AtGateway;
 using commands::Call;
 using commands::Channels;
 using commands::Command;
-using commands::container;
 using commands::declared_keys;
 using commands::Effect;
 using commands::equals_ignoring_case;
@@ -56,24 +55,24 @@ Session& session_of(Call& call);
 // Replies with an error if a subcommand has too many words, and returns whether it has.
 bool refuse_surplus(Call& call, Arguments arguments);
 
-// The row of a command that needs a connection.
+// Adds the row of a command that needs a connection.
 template <SessionHandler handler>
-Command command(std::string_view name, std::string_view syntax, int arity, commands::KeyPlaces keys, Rules rules,
-                std::string_view summary, const commands::Particulars& particulars = {}) {
+void add_command(Rows& rows, std::string_view name, std::string_view syntax, int arity, commands::KeyPlaces keys,
+                 Rules rules, std::string_view summary, const commands::Particulars& particulars = {}) {
   const commands::Handler run = [](Call& call, Arguments arguments) { handler(session_of(call), arguments); };
-  return {name, syntax, arity, keys, rules, run, summary, particulars};
+  rows.add(name, syntax, arity, keys, rules, run, summary, particulars);
 }
 
-// The row of such a subcommand. Its handler gets the words after its name, from `least` to `most` of them.
+// Adds the row of such a subcommand. Its handler gets the words after its name, from `least` to `most` of them.
 inline constexpr int kMany = INT_MAX - 2;
 template <SessionHandler handler>
-Command subcommand(std::string_view name, std::string_view syntax, int least, int most, Rules rules,
-                   std::string_view summary, commands::Particulars particulars = {}) {
+void add_subcommand(Rows& rows, std::string_view name, std::string_view syntax, int least, int most, Rules rules,
+                    std::string_view summary, commands::Particulars particulars = {}) {
   const commands::Handler run = [](Call& call, Arguments arguments) {
     if (!refuse_surplus(call, arguments)) handler(session_of(call), arguments.subspan(2));
   };
   particulars.words_max = most + 2;
-  return {name, syntax, least == most ? least + 2 : -least - 2, kNoKeys, rules, run, summary, particulars};
+  rows.add(name, syntax, least == most ? least + 2 : -least - 2, kNoKeys, rules, run, summary, particulars);
 }
 
 // The families of these rows.

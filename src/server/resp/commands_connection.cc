@@ -148,18 +148,15 @@ static void cmd_hello(Session& session, Arguments arguments) {
 
 void add_connection_commands(Rows& rows) {
   constexpr Rules kAlways = kOfConnection.with(InMulti::kAtOnce).with(ForSubscriber::kRuns);
-  rows.add(
-      "connection",
-      {
-          command<cmd_hello>("hello", "[version [AUTH user password] [SETNAME name]]", -1, kNoKeys,
-                             kOfConnection.with(InPause::kPasses), "Greets, and chooses the protocol version.",
-                             {.first_secret = 2}),
-          command<cmd_quit>("quit", "", -1, kNoKeys, kAlways, "Closes the connection."),
-          command<cmd_reset>("reset", "", 1, kNoKeys, kAlways, "Resets the connection to its initial state."),
-          command<cmd_select>("select", "database", 2, kNoKeys, kOfConnection.with(InScript::kRuns),
-                              "Chooses the keyspace of this connection.",
-                              {.database = database_of_select, .run_in_script = select_in_script, .selects = true}),
-      });
+  rows.group = "connection";
+  add_command<cmd_hello>(rows, "hello", "[version [AUTH user password] [SETNAME name]]", -1, kNoKeys,
+                         kOfConnection.with(InPause::kPasses), "Greets, and chooses the protocol version.",
+                         {.first_secret = 2});
+  add_command<cmd_quit>(rows, "quit", "", -1, kNoKeys, kAlways, "Closes the connection.");
+  add_command<cmd_reset>(rows, "reset", "", 1, kNoKeys, kAlways, "Resets the connection to its initial state.");
+  add_command<cmd_select>(rows, "select", "database", 2, kNoKeys, kOfConnection.with(InScript::kRuns),
+                          "Chooses the keyspace of this connection.",
+                          {.database = database_of_select, .run_in_script = select_in_script, .selects = true});
 }
 
 }  // namespace flux::server::resp

@@ -122,12 +122,11 @@ static void cmd_wait(Session& session, Arguments arguments) {
 
 void add_wait_commands(Rows& rows) {
   constexpr Rules kRules = kOfConnection.with(Effect::kWrite).with(InPause::kWaitsAsWrite);
-  rows.add("generic", {
-                          command<cmd_wait>("wait", "replicas timeout", 3, kNoKeys, kRules,
-                                            "Returns how many replicas have the earlier writes."),
-                          command<cmd_wait>("waitaof", "local replicas timeout", 4, kNoKeys, kRules,
-                                            "Returns how many disks have the earlier writes."),
-                      });
+  rows.group = "generic";
+  add_command<cmd_wait>(rows, "wait", "replicas timeout", 3, kNoKeys, kRules,
+                        "Returns how many replicas have the earlier writes.");
+  add_command<cmd_wait>(rows, "waitaof", "local replicas timeout", 4, kNoKeys, kRules,
+                        "Returns how many disks have the earlier writes.");
 }
 
 }  // namespace flux::server::resp

@@ -228,28 +228,26 @@ static void cmd_readwrite(Session& session, Arguments) {
 
 void add_cluster_commands(Rows& rows) {
   constexpr Rules kRules = kAfterWrites.with(InScript::kUnsupported);
-  rows.add(
-      "cluster",
-      {
-          command<cmd_asking>("asking", "", 1, kNoKeys, kOfConnection,
-                              "Does nothing: every node serves every command."),
-          container("cluster", kNoKeys, kRules, "Describes the cluster as Redis Cluster would."),
-          subcommand<count_keys_in_slot>("cluster|countkeysinslot", "slot", 1, 1, kRules, "Counts the keys of a slot."),
-          subcommand<get_keys_in_slot>("cluster|getkeysinslot", "slot count", 2, 2, kRules,
-                                       "Returns keys of a slot, at any node."),
-          subcommand<info>("cluster|info", "", 0, 0, kRules, "Summarizes the state of the cluster."),
-          subcommand<key_slot>("cluster|keyslot", "key", 1, 1, kRules, "Returns the slot of a key."),
-          subcommand<links>("cluster|links", "", 0, 0, kRules, "Returns nothing: there is no cluster bus."),
-          subcommand<my_id>("cluster|myid", "", 0, 0, kRules, "Returns the id of this node."),
-          subcommand<nodes>("cluster|nodes", "", 0, 0, kRules, "Describes each node and its slots in a line."),
-          subcommand<shards>("cluster|shards", "", 0, 0, kRules, "Returns each master with its slots and replicas."),
-          subcommand<slots>("cluster|slots", "", 0, 0, kRules, "Returns each range of slots with its nodes."),
-          command<cmd_flux_forward>("flux.forward", "(YES|NO)", 2, kNoKeys, kOfConnection,
-                                    "Lets this connection use all keys through this node, without redirections."),
-          command<cmd_readonly>("readonly", "", 1, kNoKeys, kOfConnection,
-                                "Allows reads on this connection at any node."),
-          command<cmd_readwrite>("readwrite", "", 1, kNoKeys, kOfConnection, "Ends READONLY."),
-      });
+  rows.group = "cluster";
+  add_command<cmd_asking>(rows, "asking", "", 1, kNoKeys, kOfConnection,
+                          "Does nothing: every node serves every command.");
+  rows.add_container("cluster", kNoKeys, kRules, "Describes the cluster as Redis Cluster would.");
+  add_subcommand<count_keys_in_slot>(rows, "cluster|countkeysinslot", "slot", 1, 1, kRules,
+                                     "Counts the keys of a slot.");
+  add_subcommand<get_keys_in_slot>(rows, "cluster|getkeysinslot", "slot count", 2, 2, kRules,
+                                   "Returns keys of a slot, at any node.");
+  add_subcommand<info>(rows, "cluster|info", "", 0, 0, kRules, "Summarizes the state of the cluster.");
+  add_subcommand<key_slot>(rows, "cluster|keyslot", "key", 1, 1, kRules, "Returns the slot of a key.");
+  add_subcommand<links>(rows, "cluster|links", "", 0, 0, kRules, "Returns nothing: there is no cluster bus.");
+  add_subcommand<my_id>(rows, "cluster|myid", "", 0, 0, kRules, "Returns the id of this node.");
+  add_subcommand<nodes>(rows, "cluster|nodes", "", 0, 0, kRules, "Describes each node and its slots in a line.");
+  add_subcommand<shards>(rows, "cluster|shards", "", 0, 0, kRules, "Returns each master with its slots and replicas.");
+  add_subcommand<slots>(rows, "cluster|slots", "", 0, 0, kRules, "Returns each range of slots with its nodes.");
+  add_command<cmd_flux_forward>(rows, "flux.forward", "(YES|NO)", 2, kNoKeys, kOfConnection,
+                                "Lets this connection use all keys through this node, without redirections.");
+  add_command<cmd_readonly>(rows, "readonly", "", 1, kNoKeys, kOfConnection,
+                            "Allows reads on this connection at any node.");
+  add_command<cmd_readwrite>(rows, "readwrite", "", 1, kNoKeys, kOfConnection, "Ends READONLY.");
 }
 
 }  // namespace flux::server::resp

@@ -107,23 +107,21 @@ void as_sentinel(Session& session, Arguments words) {
 }  // namespace
 
 void add_sentinel_commands(Rows& rows) {
-  rows.add("server",
-           {
-               container("sentinel", kNoKeys, kOfConnection, "Tells clients of Redis Sentinel to use this node."),
-               subcommand<as_sentinel<sentinel_master_address>>("sentinel|get-master-addr-by-name", "name", 1, 1,
-                                                                kOfConnection,
-                                                                "Returns the address of this node, if it is ready."),
-               subcommand<as_sentinel<sentinel_master>>("sentinel|master", "name", 1, 1, kOfConnection,
-                                                        "Describes this node, if it is ready."),
-               subcommand<as_sentinel<sentinel_masters>>("sentinel|masters", "", 0, 0, kOfConnection,
-                                                         "Describes this node, in a list."),
-               subcommand<as_sentinel<sentinel_replicas>>("sentinel|replicas", "name", 1, 1, kOfConnection,
-                                                          "Returns an empty list: every node takes writes."),
-               subcommand<as_sentinel<sentinel_sentinels>>("sentinel|sentinels", "name", 1, 1, kOfConnection,
-                                                           "Describes the other nodes."),
-               subcommand<as_sentinel<sentinel_replicas>>("sentinel|slaves", "name", 1, 1, kOfConnection,
-                                                          "The old name of REPLICAS."),
-           });
+  rows.group = "server";
+  rows.add_container("sentinel", kNoKeys, kOfConnection, "Tells clients of Redis Sentinel to use this node.");
+  add_subcommand<as_sentinel<sentinel_master_address>>(rows, "sentinel|get-master-addr-by-name", "name", 1, 1,
+                                                       kOfConnection,
+                                                       "Returns the address of this node, if it is ready.");
+  add_subcommand<as_sentinel<sentinel_master>>(rows, "sentinel|master", "name", 1, 1, kOfConnection,
+                                               "Describes this node, if it is ready.");
+  add_subcommand<as_sentinel<sentinel_masters>>(rows, "sentinel|masters", "", 0, 0, kOfConnection,
+                                                "Describes this node, in a list.");
+  add_subcommand<as_sentinel<sentinel_replicas>>(rows, "sentinel|replicas", "name", 1, 1, kOfConnection,
+                                                 "Returns an empty list: every node takes writes.");
+  add_subcommand<as_sentinel<sentinel_sentinels>>(rows, "sentinel|sentinels", "name", 1, 1, kOfConnection,
+                                                  "Describes the other nodes.");
+  add_subcommand<as_sentinel<sentinel_replicas>>(rows, "sentinel|slaves", "name", 1, 1, kOfConnection,
+                                                 "The old name of REPLICAS.");
 }
 
 }  // namespace flux::server::resp

@@ -272,25 +272,22 @@ static void cmd_ft_aggregate(Session& session, Arguments) { session.reply_error(
 void add_index_commands(Rows& rows) {
   constexpr Rules kAsks = kAfterWrites.with(InMulti::kUnsupported);
   constexpr Rules kChanges = kAsks.with(InPause::kWaitsAsWrite);
-  rows.add(
-      "search",
-      {
-          command<cmd_ft_list>("ft._list", "", 1, kNoKeys, kAsks, "Lists the indexes."),
-          command<cmd_ft_aggregate>("ft.aggregate", "index query", -3, kNoKeys, kAsks, "Is refused."),
-          command<cmd_ft_create>("ft.create",
-                                 "index [ON (HASH|JSON)] [PREFIX count prefix ...] SCHEMA "
-                                 "(field [AS name] (TAG [SEPARATOR character] [CASESENSITIVE]|NUMERIC) [UNIQUE]) ...",
-                                 -2, kNoKeys, kChanges, "Creates an index of tags and numbers."),
-          command<cmd_ft_drop>("ft.drop", "index [KEEPDOCS]", -2, kNoKeys, kChanges,
-                               "Drops an index with its keys; the old form of FT.DROPINDEX."),
-          command<cmd_ft_dropindex>("ft.dropindex", "index [DD]", -2, kNoKeys, kChanges, "Drops an index."),
-          command<cmd_ft_info>("ft.info", "index", 2, kNoKeys, kAsks, "Describes an index."),
-          command<cmd_ft_search>(
-              "ft.search",
-              "index query [NOCONTENT] [FILTER field min max] ... [RETURN count field ...] "
-              "[SORTBY field [ASC|DESC]] [LIMIT offset count] [PARAMS count (name value) ...] [DIALECT number]",
-              -3, kNoKeys, kAsks, "Returns a page of the keys that match a query."),
-      });
+  rows.group = "search";
+  add_command<cmd_ft_list>(rows, "ft._list", "", 1, kNoKeys, kAsks, "Lists the indexes.");
+  add_command<cmd_ft_aggregate>(rows, "ft.aggregate", "index query", -3, kNoKeys, kAsks, "Is refused.");
+  add_command<cmd_ft_create>(rows, "ft.create",
+                             "index [ON (HASH|JSON)] [PREFIX count prefix ...] SCHEMA "
+                             "(field [AS name] (TAG [SEPARATOR character] [CASESENSITIVE]|NUMERIC) [UNIQUE]) ...",
+                             -2, kNoKeys, kChanges, "Creates an index of tags and numbers.");
+  add_command<cmd_ft_drop>(rows, "ft.drop", "index [KEEPDOCS]", -2, kNoKeys, kChanges,
+                           "Drops an index with its keys; the old form of FT.DROPINDEX.");
+  add_command<cmd_ft_dropindex>(rows, "ft.dropindex", "index [DD]", -2, kNoKeys, kChanges, "Drops an index.");
+  add_command<cmd_ft_info>(rows, "ft.info", "index", 2, kNoKeys, kAsks, "Describes an index.");
+  add_command<cmd_ft_search>(
+      rows, "ft.search",
+      "index query [NOCONTENT] [FILTER field min max] ... [RETURN count field ...] "
+      "[SORTBY field [ASC|DESC]] [LIMIT offset count] [PARAMS count (name value) ...] [DIALECT number]",
+      -3, kNoKeys, kAsks, "Returns a page of the keys that match a query.");
 }
 
 }  // namespace flux::server::resp

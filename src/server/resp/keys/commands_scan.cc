@@ -381,22 +381,18 @@ static void cmd_flux_scan(Session& session, Arguments arguments) {
 
 void add_scan_commands(Rows& rows) {
   constexpr Rules kLists = kAfterWrites.with(InMulti::kListsKeys).with(InScript::kRuns);
-  rows.add("server", {
-                         command<cmd_dbsize>("dbsize", "", 1, kNoKeys, kLists, "Returns the number of keys.",
-                                             {.run_in_script = dbsize_in_script}),
-                     });
-  rows.add("generic",
-           {
-               command<cmd_flux_scan>("flux.scan", "start end [COUNT count] [VALUES]", -3, kNoKeys,
-                                      kAfterWrites.with(InScript::kUnsupported),
-                                      "Returns a page of a range of keys, in order."),
-               command<cmd_keys>("keys", "pattern", 2, kNoKeys, kLists, "Returns all keys that match a pattern.",
-                                 {.run_in_script = keys_in_script}),
-               command<cmd_randomkey>("randomkey", "", 1, kNoKeys, kLists, "Returns a random key.",
-                                      {.run_in_script = randomkey_in_script}),
-               command<cmd_scan>("scan", "cursor [MATCH pattern] [COUNT count] [TYPE type]", -2, kNoKeys, kLists,
-                                 "Walks the keys, a page at a time.", {.run_in_script = scan_in_script}),
-           });
+  rows.group = "server";
+  add_command<cmd_dbsize>(rows, "dbsize", "", 1, kNoKeys, kLists, "Returns the number of keys.",
+                          {.run_in_script = dbsize_in_script});
+  rows.group = "generic";
+  add_command<cmd_flux_scan>(rows, "flux.scan", "start end [COUNT count] [VALUES]", -3, kNoKeys,
+                             kAfterWrites.with(InScript::kUnsupported), "Returns a page of a range of keys, in order.");
+  add_command<cmd_keys>(rows, "keys", "pattern", 2, kNoKeys, kLists, "Returns all keys that match a pattern.",
+                        {.run_in_script = keys_in_script});
+  add_command<cmd_randomkey>(rows, "randomkey", "", 1, kNoKeys, kLists, "Returns a random key.",
+                             {.run_in_script = randomkey_in_script});
+  add_command<cmd_scan>(rows, "scan", "cursor [MATCH pattern] [COUNT count] [TYPE type]", -2, kNoKeys, kLists,
+                        "Walks the keys, a page at a time.", {.run_in_script = scan_in_script});
 }
 
 }  // namespace flux::server::resp

@@ -220,32 +220,29 @@ static void cmd_auth(Session& session, Arguments arguments) {
 
 void add_access_commands(Rows& rows) {
   constexpr Rules kRules = kOfConnection.with(AtGateway::kRefused);
-  rows.add("connection", {
-                             command<cmd_auth>("auth", "[user] password", -2, kNoKeys,
-                                               kOfConnection.with(InPause::kPasses), "Logs in.", {.first_secret = 1}),
-                         });
-  rows.add(
-      "server",
-      {
-          container("acl", kNoKeys, kRules, "Shows and changes who may do what."),
-          subcommand<with_users<acl_cat>>("acl|cat", "[category]", 0, 1, kRules,
-                                          "Lists the categories, or the commands of one."),
-          subcommand<with_users<acl_deluser>>("acl|deluser", "user ...", 1, kMany, kRules, "Deletes users."),
-          subcommand<with_users<acl_dryrun>>("acl|dryrun", "user command [argument ...]", 2, kMany, kRules,
-                                             "Says whether a user may run a command."),
-          subcommand<with_users<acl_genpass>>("acl|genpass", "[bits]", 0, 1, kRules,
-                                              "Returns a random password, of 256 bits by default."),
-          subcommand<with_users<acl_getuser>>("acl|getuser", "user", 1, 1, kRules, "Describes a user."),
-          subcommand<with_users<acl_users<true>>>("acl|list", "", 0, 0, kRules, "Returns all users with their rules."),
-          subcommand<with_users<acl_file>>("acl|load", "", 0, 0, kRules, "Is refused: the cluster stores its users."),
-          subcommand<with_users<acl_log>>("acl|log", "[count|RESET]", 0, 1, kRules,
-                                          "Returns the newest refusals of this node, or forgets them."),
-          subcommand<with_users<acl_file>>("acl|save", "", 0, 0, kRules, "Is refused: the cluster stores its users."),
-          subcommand<with_users<acl_setuser>>("acl|setuser", "user [rule ...]", 1, kMany, kRules,
-                                              "Creates or changes a user."),
-          subcommand<with_users<acl_users<false>>>("acl|users", "", 0, 0, kRules, "Returns the names of all users."),
-          subcommand<acl_whoami>("acl|whoami", "", 0, 0, kOfConnection, "Returns the user of this connection."),
-      });
+  rows.group = "connection";
+  add_command<cmd_auth>(rows, "auth", "[user] password", -2, kNoKeys, kOfConnection.with(InPause::kPasses), "Logs in.",
+                        {.first_secret = 1});
+  rows.group = "server";
+  rows.add_container("acl", kNoKeys, kRules, "Shows and changes who may do what.");
+  add_subcommand<with_users<acl_cat>>(rows, "acl|cat", "[category]", 0, 1, kRules,
+                                      "Lists the categories, or the commands of one.");
+  add_subcommand<with_users<acl_deluser>>(rows, "acl|deluser", "user ...", 1, kMany, kRules, "Deletes users.");
+  add_subcommand<with_users<acl_dryrun>>(rows, "acl|dryrun", "user command [argument ...]", 2, kMany, kRules,
+                                         "Says whether a user may run a command.");
+  add_subcommand<with_users<acl_genpass>>(rows, "acl|genpass", "[bits]", 0, 1, kRules,
+                                          "Returns a random password, of 256 bits by default.");
+  add_subcommand<with_users<acl_getuser>>(rows, "acl|getuser", "user", 1, 1, kRules, "Describes a user.");
+  add_subcommand<with_users<acl_users<true>>>(rows, "acl|list", "", 0, 0, kRules,
+                                              "Returns all users with their rules.");
+  add_subcommand<with_users<acl_file>>(rows, "acl|load", "", 0, 0, kRules, "Is refused: the cluster stores its users.");
+  add_subcommand<with_users<acl_log>>(rows, "acl|log", "[count|RESET]", 0, 1, kRules,
+                                      "Returns the newest refusals of this node, or forgets them.");
+  add_subcommand<with_users<acl_file>>(rows, "acl|save", "", 0, 0, kRules, "Is refused: the cluster stores its users.");
+  add_subcommand<with_users<acl_setuser>>(rows, "acl|setuser", "user [rule ...]", 1, kMany, kRules,
+                                          "Creates or changes a user.");
+  add_subcommand<with_users<acl_users<false>>>(rows, "acl|users", "", 0, 0, kRules, "Returns the names of all users.");
+  add_subcommand<acl_whoami>(rows, "acl|whoami", "", 0, 0, kOfConnection, "Returns the user of this connection.");
 }
 
 }  // namespace flux::server::resp

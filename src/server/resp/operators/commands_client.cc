@@ -256,48 +256,44 @@ void client_unblock(Session& session, Arguments words) {
 }  // namespace
 
 void add_client_commands(Rows& rows) {
-  rows.add("connection",
-           {
-               container("client", kNoKeys, kOfClient, "Shows and controls connections.", kKeepsCaching),
-               subcommand<client_consistency>("client|consistency", "level", 1, 1, kOfClient,
-                                              "Sets the consistency of this connection's reads.", kKeepsCaching),
-               subcommand<client_cross_group>("client|cross-group", "(DEFAULT|SPLIT|ATOMIC|ORDERED)", 1, 1, kOfClient,
-                                              "Sets how this connection's requests for keys of several groups run.",
-                                              kKeepsCaching),
-               subcommand<client_durability>("client|durability", "(ASYNC|SEMI|FULL)", 1, 1, kOfClient,
-                                             "Lets the replies to this connection's writes wait for standbys.",
-                                             kKeepsCaching),
-               subcommand<client_getname>("client|getname", "", 0, 0, kOfClient, "Returns the name of this connection.",
-                                          kKeepsCaching),
-               subcommand<client_id>("client|id", "", 0, 0, kOfClient, "Returns the number of this connection.",
-                                     kKeepsCaching),
-               subcommand<client_info>("client|info", "", 0, 0, kOfClient, "Describes this connection.", kKeepsCaching),
-               subcommand<client_kill>("client|kill", "(address|((ID|ADDR|LADDR|TYPE|USER|SKIPME) value) ...)", 1,
-                                       kMany, kOfClient, "Closes the connections to this node that match all filters.",
-                                       kKeepsCaching),
-               subcommand<client_list>("client|list", "[TYPE type|ID id ...]", 0, kMany, kOfClient,
-                                       "Describes the connections to this node.", kKeepsCaching),
-               subcommand<client_ignored_switch>("client|no-evict", "(ON|OFF)", 1, 1, kOfClient, "Has no effect.",
-                                                 kKeepsCaching),
-               subcommand<client_ignored_switch>("client|no-touch", "(ON|OFF)", 1, 1, kOfClient,
-                                                 "Has no effect: every read counts as a use.", kKeepsCaching),
-               subcommand<client_pause>("client|pause", "milliseconds [WRITE|ALL]", 1, 2, kOfClient,
-                                        "Lets the RESP requests to this node wait.", kKeepsCaching),
-               subcommand<client_position>(
-                   "client|position", "", 0, 0, kOfClient,
-                   "Returns what this connection has written and read, for CONSISTENCY session=.", kKeepsCaching),
-               subcommand<client_reply>("client|reply", "(ON|OFF|SKIP)", 1, 1, kOfClient.with(InMulti::kForbidden),
-                                        "Turns replies on or off, or drops the next one.", kKeepsCaching),
-               subcommand<client_served>("client|served", "", 0, 0, kOfClient,
-                                         "Returns the consistency and the age of the last read.", kKeepsCaching),
-               subcommand<client_setinfo>("client|setinfo", "(LIB-NAME|LIB-VER) value", 2, 2, kOfClient,
-                                          "Names the library of this client.", kKeepsCaching),
-               subcommand<client_setname>("client|setname", "name", 1, 1, kOfClient, "Names this connection.",
-                                          kKeepsCaching),
-               subcommand<client_unblock>("client|unblock", "id [TIMEOUT|ERROR]", 1, 2, kOfClient,
-                                          "Ends the wait of a blocked connection of this node.", kKeepsCaching),
-               subcommand<client_unpause>("client|unpause", "", 0, 0, kOfClient, "Ends a pause.", kKeepsCaching),
-           });
+  rows.group = "connection";
+  rows.add_container("client", kNoKeys, kOfClient, "Shows and controls connections.", kKeepsCaching);
+  add_subcommand<client_consistency>(rows, "client|consistency", "level", 1, 1, kOfClient,
+                                     "Sets the consistency of this connection's reads.", kKeepsCaching);
+  add_subcommand<client_cross_group>(rows, "client|cross-group", "(DEFAULT|SPLIT|ATOMIC|ORDERED)", 1, 1, kOfClient,
+                                     "Sets how this connection's requests for keys of several groups run.",
+                                     kKeepsCaching);
+  add_subcommand<client_durability>(rows, "client|durability", "(ASYNC|SEMI|FULL)", 1, 1, kOfClient,
+                                    "Lets the replies to this connection's writes wait for standbys.", kKeepsCaching);
+  add_subcommand<client_getname>(rows, "client|getname", "", 0, 0, kOfClient, "Returns the name of this connection.",
+                                 kKeepsCaching);
+  add_subcommand<client_id>(rows, "client|id", "", 0, 0, kOfClient, "Returns the number of this connection.",
+                            kKeepsCaching);
+  add_subcommand<client_info>(rows, "client|info", "", 0, 0, kOfClient, "Describes this connection.", kKeepsCaching);
+  add_subcommand<client_kill>(rows, "client|kill", "(address|((ID|ADDR|LADDR|TYPE|USER|SKIPME) value) ...)", 1, kMany,
+                              kOfClient, "Closes the connections to this node that match all filters.", kKeepsCaching);
+  add_subcommand<client_list>(rows, "client|list", "[TYPE type|ID id ...]", 0, kMany, kOfClient,
+                              "Describes the connections to this node.", kKeepsCaching);
+  add_subcommand<client_ignored_switch>(rows, "client|no-evict", "(ON|OFF)", 1, 1, kOfClient, "Has no effect.",
+                                        kKeepsCaching);
+  add_subcommand<client_ignored_switch>(rows, "client|no-touch", "(ON|OFF)", 1, 1, kOfClient,
+                                        "Has no effect: every read counts as a use.", kKeepsCaching);
+  add_subcommand<client_pause>(rows, "client|pause", "milliseconds [WRITE|ALL]", 1, 2, kOfClient,
+                               "Lets the RESP requests to this node wait.", kKeepsCaching);
+  add_subcommand<client_position>(rows, "client|position", "", 0, 0, kOfClient,
+                                  "Returns what this connection has written and read, for CONSISTENCY session=.",
+                                  kKeepsCaching);
+  add_subcommand<client_reply>(rows, "client|reply", "(ON|OFF|SKIP)", 1, 1, kOfClient.with(InMulti::kForbidden),
+                               "Turns replies on or off, or drops the next one.", kKeepsCaching);
+  add_subcommand<client_served>(rows, "client|served", "", 0, 0, kOfClient,
+                                "Returns the consistency and the age of the last read.", kKeepsCaching);
+  add_subcommand<client_setinfo>(rows, "client|setinfo", "(LIB-NAME|LIB-VER) value", 2, 2, kOfClient,
+                                 "Names the library of this client.", kKeepsCaching);
+  add_subcommand<client_setname>(rows, "client|setname", "name", 1, 1, kOfClient, "Names this connection.",
+                                 kKeepsCaching);
+  add_subcommand<client_unblock>(rows, "client|unblock", "id [TIMEOUT|ERROR]", 1, 2, kOfClient,
+                                 "Ends the wait of a blocked connection of this node.", kKeepsCaching);
+  add_subcommand<client_unpause>(rows, "client|unpause", "", 0, 0, kOfClient, "Ends a pause.", kKeepsCaching);
 }
 
 }  // namespace flux::server::resp

@@ -90,20 +90,18 @@ static void cmd_monitor(Session& session, Arguments) { session.begin_monitor(); 
 void add_process_commands(Rows& rows) {
   constexpr Rules kOfNode = kOfConnection.with(AtGateway::kRefused);
   constexpr Rules kAlone = kOfNode.with(InMulti::kForbidden);
-  rows.add("server",
-           {
-               command<cmd_bgsave>("bgsave", "[SCHEDULE]", -1, kNoKeys, kOfNode.with(Effect::kRead),
-                                   "Begins to save snapshots of this node."),
-               container("debug", kNoKeys, kOfConnection, "Lets this connection sleep."),
-               subcommand<debug_sleep>("debug|sleep", "seconds", 1, 1, kOfConnection,
-                                       "Lets this connection wait. Other connections are served."),
-               command<cmd_lastsave>("lastsave", "", 1, kNoKeys, kOfNode.with(InScript::kUnsupported),
-                                     "Returns the time of the last SAVE or BGSAVE."),
-               command<cmd_monitor>("monitor", "", 1, kNoKeys, kAlone, "Shows the commands that this node receives."),
-               command<cmd_save>("save", "", 1, kNoKeys, kAlone.with(Effect::kRead), "Saves snapshots of this node."),
-               command<cmd_shutdown>("shutdown", "[NOSAVE|SAVE] [NOW] [FORCE] [ABORT]", -1, kNoKeys, kAlone,
-                                     "Stops this node."),
-           });
+  rows.group = "server";
+  add_command<cmd_bgsave>(rows, "bgsave", "[SCHEDULE]", -1, kNoKeys, kOfNode.with(Effect::kRead),
+                          "Begins to save snapshots of this node.");
+  rows.add_container("debug", kNoKeys, kOfConnection, "Lets this connection sleep.");
+  add_subcommand<debug_sleep>(rows, "debug|sleep", "seconds", 1, 1, kOfConnection,
+                              "Lets this connection wait. Other connections are served.");
+  add_command<cmd_lastsave>(rows, "lastsave", "", 1, kNoKeys, kOfNode.with(InScript::kUnsupported),
+                            "Returns the time of the last SAVE or BGSAVE.");
+  add_command<cmd_monitor>(rows, "monitor", "", 1, kNoKeys, kAlone, "Shows the commands that this node receives.");
+  add_command<cmd_save>(rows, "save", "", 1, kNoKeys, kAlone.with(Effect::kRead), "Saves snapshots of this node.");
+  add_command<cmd_shutdown>(rows, "shutdown", "[NOSAVE|SAVE] [NOW] [FORCE] [ABORT]", -1, kNoKeys, kAlone,
+                            "Stops this node.");
 }
 
 }  // namespace flux::server::resp

@@ -441,19 +441,18 @@ static void cmd_role(Session& session, Arguments) {
 }
 
 void add_server_commands(Rows& rows) {
-  rows.add("server", {
-                         container("config", kNoKeys, kOfConnection,
-                                   "Shows settings, and changes those that can change at run time."),
-                         subcommand<config_get>("config|get", "pattern ...", 1, kMany, kOfConnection,
-                                                "Returns the settings of this node that match."),
-                         subcommand<config_resetstat>("config|resetstat", "", 0, 0, kOfConnection,
-                                                      "Empties the section errorstats of INFO."),
-                         subcommand<config_set>("config|set", "(name value) ...", 2, kMany, kOfConnection,
-                                                "Changes settings of this node."),
-                         command<cmd_info>("info", "[section ...]", -1, kNoKeys, kOfConnection.with(InScript::kRuns),
-                                           "Describes this server and its cluster.", {.run_in_script = info_in_script}),
-                         command<cmd_role>("role", "", 1, kNoKeys, kOfConnection, "Says that this node takes writes."),
-                     });
+  rows.group = "server";
+  rows.add_container("config", kNoKeys, kOfConnection,
+                     "Shows settings, and changes those that can change at run time.");
+  add_subcommand<config_get>(rows, "config|get", "pattern ...", 1, kMany, kOfConnection,
+                             "Returns the settings of this node that match.");
+  add_subcommand<config_resetstat>(rows, "config|resetstat", "", 0, 0, kOfConnection,
+                                   "Empties the section errorstats of INFO.");
+  add_subcommand<config_set>(rows, "config|set", "(name value) ...", 2, kMany, kOfConnection,
+                             "Changes settings of this node.");
+  add_command<cmd_info>(rows, "info", "[section ...]", -1, kNoKeys, kOfConnection.with(InScript::kRuns),
+                        "Describes this server and its cluster.", {.run_in_script = info_in_script});
+  add_command<cmd_role>(rows, "role", "", 1, kNoKeys, kOfConnection, "Says that this node takes writes.");
 }
 
 }  // namespace flux::server::resp

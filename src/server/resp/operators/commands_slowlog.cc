@@ -113,23 +113,20 @@ void latency_doctor(Session& session, Arguments) {
 
 void add_slowlog_commands(Rows& rows) {
   constexpr Rules kOfLog = kOfConnection.with(InScript::kUnsupported);
-  rows.add(
-      "server",
-      {
-          container("slowlog", kNoKeys, kOfLog, "Shows the newest slow requests of this node."),
-          subcommand<slowlog_get>("slowlog|get", "[count]", 0, 1, kOfLog,
-                                  "Returns the newest slow requests: 10 by default, all for -1."),
-          subcommand<slowlog_len>("slowlog|len", "", 0, 0, kOfLog, "Returns the number of slow requests in the log."),
-          subcommand<slowlog_reset>("slowlog|reset", "", 0, 0, kOfLog, "Empties the log."),
-          container("latency", kNoKeys, kOfConnection, "Shows when requests were slow on this node."),
-          subcommand<latency_doctor>("latency|doctor", "", 0, 0, kOfConnection, "Returns a summary in words."),
-          subcommand<latency_history>("latency|history", "event", 1, 1, kOfConnection,
-                                      "Returns the slowest request of each second. The event is 'command'."),
-          subcommand<latency_latest>("latency|latest", "", 0, 0, kOfConnection,
-                                     "Returns the newest and the highest latency."),
-          subcommand<latency_reset>("latency|reset", "[event ...]", 0, kMany, kOfConnection,
-                                    "Forgets the latencies so far."),
-      });
+  rows.group = "server";
+  rows.add_container("slowlog", kNoKeys, kOfLog, "Shows the newest slow requests of this node.");
+  add_subcommand<slowlog_get>(rows, "slowlog|get", "[count]", 0, 1, kOfLog,
+                              "Returns the newest slow requests: 10 by default, all for -1.");
+  add_subcommand<slowlog_len>(rows, "slowlog|len", "", 0, 0, kOfLog, "Returns the number of slow requests in the log.");
+  add_subcommand<slowlog_reset>(rows, "slowlog|reset", "", 0, 0, kOfLog, "Empties the log.");
+  rows.add_container("latency", kNoKeys, kOfConnection, "Shows when requests were slow on this node.");
+  add_subcommand<latency_doctor>(rows, "latency|doctor", "", 0, 0, kOfConnection, "Returns a summary in words.");
+  add_subcommand<latency_history>(rows, "latency|history", "event", 1, 1, kOfConnection,
+                                  "Returns the slowest request of each second. The event is 'command'.");
+  add_subcommand<latency_latest>(rows, "latency|latest", "", 0, 0, kOfConnection,
+                                 "Returns the newest and the highest latency.");
+  add_subcommand<latency_reset>(rows, "latency|reset", "[event ...]", 0, kMany, kOfConnection,
+                                "Forgets the latencies so far.");
 }
 
 }  // namespace flux::server::resp

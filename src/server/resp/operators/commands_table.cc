@@ -149,19 +149,17 @@ void cmd_command(Session& session, Arguments) { command_info(session, {}); }
 
 void add_table_commands(Rows& rows) {
   constexpr Rules kRules = kOfConnection.with(InScript::kUnsupported);
-  rows.add("server",
-           {
-               command<cmd_command>("command", "", -1, kNoKeys, kRules, "Describes all commands."),
-               subcommand<command_count>("command|count", "", 0, 0, kRules, "Returns the number of commands."),
-               subcommand<command_docs>("command|docs", "[name ...]", 0, kMany, kRules,
-                                        "Returns the summaries and syntax of commands."),
-               subcommand<command_getkeys>("command|getkeys", "command [argument ...]", 1, kMany, kRules,
-                                           "Returns the keys of a request."),
-               subcommand<command_info>("command|info", "[name ...]", 0, kMany, kRules,
-                                        "Returns the arity, flags and key positions of commands."),
-               subcommand<command_list>("command|list", "[FILTERBY (MODULE|ACLCAT|PATTERN) value]", 0, kMany, kRules,
-                                        "Returns names of commands."),
-           });
+  rows.group = "server";
+  add_command<cmd_command>(rows, "command", "", -1, kNoKeys, kRules, "Describes all commands.");
+  add_subcommand<command_count>(rows, "command|count", "", 0, 0, kRules, "Returns the number of commands.");
+  add_subcommand<command_docs>(rows, "command|docs", "[name ...]", 0, kMany, kRules,
+                               "Returns the summaries and syntax of commands.");
+  add_subcommand<command_getkeys>(rows, "command|getkeys", "command [argument ...]", 1, kMany, kRules,
+                                  "Returns the keys of a request.");
+  add_subcommand<command_info>(rows, "command|info", "[name ...]", 0, kMany, kRules,
+                               "Returns the arity, flags and key positions of commands.");
+  add_subcommand<command_list>(rows, "command|list", "[FILTERBY (MODULE|ACLCAT|PATTERN) value]", 0, kMany, kRules,
+                               "Returns names of commands.");
 }
 
 }  // namespace flux::server::resp

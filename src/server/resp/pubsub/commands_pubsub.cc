@@ -159,40 +159,37 @@ void add_pubsub_commands(Rows& rows) {
   constexpr Rules kSubscribes = kOfConnection.with(ForSubscriber::kRuns);
   constexpr Rules kPublishes = kAfterWrites.with(InScript::kRuns).with(InPause::kWaitsAsWrite);
   constexpr Rules kShows = kOfConnection.with(InScript::kUnsupported);
-  rows.add(
-      "pubsub",
-      {
-          command<subscribe<kChannel>>("subscribe", "channel ...", -2, kNoKeys, kSubscribes, "Subscribes to channels.",
-                                       {.channels = Channels::kSubscribes}),
-          command<subscribe<kPattern>>("psubscribe", "pattern ...", -2, kNoKeys, kSubscribes,
-                                       "Subscribes to the channels that match patterns.",
-                                       {.channels = Channels::kSubscribesToPatterns}),
-          command<subscribe<kShardChannel>>("ssubscribe", "channel ...", -2, kAllKeys, kSubscribes,
-                                            "Subscribes to shard channels.", {.channels = Channels::kSubscribes}),
-          command<unsubscribe<kChannel>>("unsubscribe", "[channel ...]", -1, kNoKeys, kSubscribes,
-                                         "Ends subscriptions to channels.", {.channels = Channels::kUnsubscribes}),
-          command<unsubscribe<kPattern>>("punsubscribe", "[pattern ...]", -1, kNoKeys, kSubscribes,
-                                         "Ends subscriptions to patterns.", {.channels = Channels::kUnsubscribes}),
-          command<unsubscribe<kShardChannel>>("sunsubscribe", "[channel ...]", -1, kAllKeys, kSubscribes,
-                                              "Ends subscriptions to shard channels.",
-                                              {.channels = Channels::kUnsubscribes}),
-          command<publish<false>>("publish", "channel message", 3, kNoKeys, kPublishes,
-                                  "Sends a message to the subscribers of a channel.",
-                                  {.run_in_script = publish_in_script<false>, .channels = Channels::kPublishes}),
-          command<publish<true>>("spublish", "channel message", 3, kOneKey, kPublishes,
-                                 "Sends a message to the subscribers of a shard channel.",
-                                 {.run_in_script = publish_in_script<true>, .channels = Channels::kPublishes}),
-          container("pubsub", kNoKeys, kShows, "Shows the channels and patterns with subscribers."),
-          subcommand<reply_names<kChannel>>("pubsub|channels", "[pattern]", 0, 1, kShows,
-                                            "Returns the channels with subscribers."),
-          subcommand<reply_pattern_count>("pubsub|numpat", "", 0, 0, kShows, "Counts the patterns with subscribers."),
-          subcommand<reply_counts<kChannel>>("pubsub|numsub", "[channel ...]", 0, kMany, kShows,
-                                             "Counts the subscribers of channels."),
-          subcommand<reply_names<kShardChannel>>("pubsub|shardchannels", "[pattern]", 0, 1, kShows,
-                                                 "Returns the shard channels with subscribers."),
-          subcommand<reply_counts<kShardChannel>>("pubsub|shardnumsub", "[channel ...]", 0, kMany, kShows,
-                                                  "Counts the subscribers of shard channels."),
-      });
+  rows.group = "pubsub";
+  add_command<subscribe<kChannel>>(rows, "subscribe", "channel ...", -2, kNoKeys, kSubscribes,
+                                   "Subscribes to channels.", {.channels = Channels::kSubscribes});
+  add_command<subscribe<kPattern>>(rows, "psubscribe", "pattern ...", -2, kNoKeys, kSubscribes,
+                                   "Subscribes to the channels that match patterns.",
+                                   {.channels = Channels::kSubscribesToPatterns});
+  add_command<subscribe<kShardChannel>>(rows, "ssubscribe", "channel ...", -2, kAllKeys, kSubscribes,
+                                        "Subscribes to shard channels.", {.channels = Channels::kSubscribes});
+  add_command<unsubscribe<kChannel>>(rows, "unsubscribe", "[channel ...]", -1, kNoKeys, kSubscribes,
+                                     "Ends subscriptions to channels.", {.channels = Channels::kUnsubscribes});
+  add_command<unsubscribe<kPattern>>(rows, "punsubscribe", "[pattern ...]", -1, kNoKeys, kSubscribes,
+                                     "Ends subscriptions to patterns.", {.channels = Channels::kUnsubscribes});
+  add_command<unsubscribe<kShardChannel>>(rows, "sunsubscribe", "[channel ...]", -1, kAllKeys, kSubscribes,
+                                          "Ends subscriptions to shard channels.",
+                                          {.channels = Channels::kUnsubscribes});
+  add_command<publish<false>>(rows, "publish", "channel message", 3, kNoKeys, kPublishes,
+                              "Sends a message to the subscribers of a channel.",
+                              {.run_in_script = publish_in_script<false>, .channels = Channels::kPublishes});
+  add_command<publish<true>>(rows, "spublish", "channel message", 3, kOneKey, kPublishes,
+                             "Sends a message to the subscribers of a shard channel.",
+                             {.run_in_script = publish_in_script<true>, .channels = Channels::kPublishes});
+  rows.add_container("pubsub", kNoKeys, kShows, "Shows the channels and patterns with subscribers.");
+  add_subcommand<reply_names<kChannel>>(rows, "pubsub|channels", "[pattern]", 0, 1, kShows,
+                                        "Returns the channels with subscribers.");
+  add_subcommand<reply_pattern_count>(rows, "pubsub|numpat", "", 0, 0, kShows, "Counts the patterns with subscribers.");
+  add_subcommand<reply_counts<kChannel>>(rows, "pubsub|numsub", "[channel ...]", 0, kMany, kShows,
+                                         "Counts the subscribers of channels.");
+  add_subcommand<reply_names<kShardChannel>>(rows, "pubsub|shardchannels", "[pattern]", 0, 1, kShows,
+                                             "Returns the shard channels with subscribers.");
+  add_subcommand<reply_counts<kShardChannel>>(rows, "pubsub|shardnumsub", "[channel ...]", 0, kMany, kShows,
+                                              "Counts the subscribers of shard channels.");
 }
 
 }  // namespace flux::server::resp

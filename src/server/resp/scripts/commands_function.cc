@@ -266,33 +266,31 @@ static void cmd_fcall(Session& session, Arguments arguments) {
 
 void add_function_commands(Rows& rows) {
   constexpr Rules kChanges = kOfConnection.with(InPause::kWaitsAsWrite);
-  rows.add("scripting",
-           {
-               command<cmd_fcall>("fcall", "function numkeys [key ...] [argument ...]", -3, kNoKeys, kRunsScript,
-                                  "Calls a function.", {.script = ScriptBy::kFunction}),
-               command<cmd_fcall>("fcall_ro", "function numkeys [key ...] [argument ...]", -3, kNoKeys,
-                                  kRunsReadOnlyScript, "Calls a function that only reads.",
-                                  {.script = ScriptBy::kFunction, .is_read_only = true}),
-               container("function", kNoKeys, kOfConnection, "Loads, lists and deletes libraries of functions."),
-               subcommand<function_change<parse_function_delete>>("function|delete", "library", 1, 1, kChanges,
-                                                                  "Deletes a library.", {.changes_libraries = true}),
-               subcommand<function_dump>("function|dump", "", 0, 0, kOfConnection,
-                                         "Returns all libraries in the form for FUNCTION RESTORE."),
-               subcommand<function_change<parse_function_flush>>("function|flush", "[ASYNC|SYNC]", 0, 1, kChanges,
-                                                                 "Deletes all libraries.", {.changes_libraries = true}),
-               subcommand<kill_scripts>("function|kill", "", 0, 0, kOfConnection,
-                                        "Ends slow functions and scripts. They write nothing."),
-               subcommand<function_list>("function|list", "[LIBRARYNAME pattern] [WITHCODE]", 0, kMany, kOfConnection,
-                                         "Describes the libraries."),
-               subcommand<function_change<parse_function_load>>(
-                   "function|load", "[REPLACE] code", 1, kMany, kChanges,
-                   "Stores a library for the whole cluster, and returns its name.", {.changes_libraries = true}),
-               subcommand<function_change<parse_function_restore>>(
-                   "function|restore", "payload [APPEND|REPLACE|FLUSH]", 1, 2, kChanges,
-                   "Loads the libraries of a FUNCTION DUMP.", {.changes_libraries = true}),
-               subcommand<function_stats>("function|stats", "", 0, 0, kOfConnection,
-                                          "Counts the libraries and their functions."),
-           });
+  rows.group = "scripting";
+  add_command<cmd_fcall>(rows, "fcall", "function numkeys [key ...] [argument ...]", -3, kNoKeys, kRunsScript,
+                         "Calls a function.", {.script = ScriptBy::kFunction});
+  add_command<cmd_fcall>(rows, "fcall_ro", "function numkeys [key ...] [argument ...]", -3, kNoKeys,
+                         kRunsReadOnlyScript, "Calls a function that only reads.",
+                         {.script = ScriptBy::kFunction, .is_read_only = true});
+  rows.add_container("function", kNoKeys, kOfConnection, "Loads, lists and deletes libraries of functions.");
+  add_subcommand<function_change<parse_function_delete>>(rows, "function|delete", "library", 1, 1, kChanges,
+                                                         "Deletes a library.", {.changes_libraries = true});
+  add_subcommand<function_dump>(rows, "function|dump", "", 0, 0, kOfConnection,
+                                "Returns all libraries in the form for FUNCTION RESTORE.");
+  add_subcommand<function_change<parse_function_flush>>(rows, "function|flush", "[ASYNC|SYNC]", 0, 1, kChanges,
+                                                        "Deletes all libraries.", {.changes_libraries = true});
+  add_subcommand<kill_scripts>(rows, "function|kill", "", 0, 0, kOfConnection,
+                               "Ends slow functions and scripts. They write nothing.");
+  add_subcommand<function_list>(rows, "function|list", "[LIBRARYNAME pattern] [WITHCODE]", 0, kMany, kOfConnection,
+                                "Describes the libraries.");
+  add_subcommand<function_change<parse_function_load>>(rows, "function|load", "[REPLACE] code", 1, kMany, kChanges,
+                                                       "Stores a library for the whole cluster, and returns its name.",
+                                                       {.changes_libraries = true});
+  add_subcommand<function_change<parse_function_restore>>(rows, "function|restore", "payload [APPEND|REPLACE|FLUSH]", 1,
+                                                          2, kChanges, "Loads the libraries of a FUNCTION DUMP.",
+                                                          {.changes_libraries = true});
+  add_subcommand<function_stats>(rows, "function|stats", "", 0, 0, kOfConnection,
+                                 "Counts the libraries and their functions.");
 }
 
 }  // namespace flux::server::resp

@@ -251,26 +251,22 @@ bool Preparation::must_prepare_script(Session& session, Arguments arguments) {
 }
 
 void add_script_commands(Rows& rows) {
-  rows.add(
-      "scripting",
-      {
-          command<cmd_eval>("eval", "script numkeys [key ...] [argument ...]", -3, kNoKeys, kRunsScript,
-                            "Runs a Lua script.", {.script = ScriptBy::kText}),
-          command<cmd_eval>("eval_ro", "script numkeys [key ...] [argument ...]", -3, kNoKeys, kRunsReadOnlyScript,
-                            "Runs a Lua script that only reads.", {.script = ScriptBy::kText, .is_read_only = true}),
-          command<cmd_eval>("evalsha", "sha1 numkeys [key ...] [argument ...]", -3, kNoKeys, kRunsScript,
-                            "Runs a loaded script.", {.script = ScriptBy::kDigest}),
-          command<cmd_eval>("evalsha_ro", "sha1 numkeys [key ...] [argument ...]", -3, kNoKeys, kRunsReadOnlyScript,
-                            "Runs a loaded script that only reads.",
-                            {.script = ScriptBy::kDigest, .is_read_only = true}),
-          container("script", kNoKeys, kOfConnection, "Loads, finds, removes and stops scripts."),
-          subcommand<script_exists>("script|exists", "sha1 ...", 1, kMany, kOfConnection,
-                                    "Says which of the scripts the cluster knows."),
-          subcommand<script_flush>("script|flush", "[ASYNC|SYNC]", 0, kMany, kOfConnection, "Forgets all scripts."),
-          subcommand<kill_scripts>("script|kill", "", 0, 0, kOfConnection, "Ends slow scripts. They write nothing."),
-          subcommand<script_load>("script|load", "script", 1, 1, kOfConnection,
-                                  "Stores a script, and returns its SHA1 digest.", {.loads_script = true}),
-      });
+  rows.group = "scripting";
+  add_command<cmd_eval>(rows, "eval", "script numkeys [key ...] [argument ...]", -3, kNoKeys, kRunsScript,
+                        "Runs a Lua script.", {.script = ScriptBy::kText});
+  add_command<cmd_eval>(rows, "eval_ro", "script numkeys [key ...] [argument ...]", -3, kNoKeys, kRunsReadOnlyScript,
+                        "Runs a Lua script that only reads.", {.script = ScriptBy::kText, .is_read_only = true});
+  add_command<cmd_eval>(rows, "evalsha", "sha1 numkeys [key ...] [argument ...]", -3, kNoKeys, kRunsScript,
+                        "Runs a loaded script.", {.script = ScriptBy::kDigest});
+  add_command<cmd_eval>(rows, "evalsha_ro", "sha1 numkeys [key ...] [argument ...]", -3, kNoKeys, kRunsReadOnlyScript,
+                        "Runs a loaded script that only reads.", {.script = ScriptBy::kDigest, .is_read_only = true});
+  rows.add_container("script", kNoKeys, kOfConnection, "Loads, finds, removes and stops scripts.");
+  add_subcommand<script_exists>(rows, "script|exists", "sha1 ...", 1, kMany, kOfConnection,
+                                "Says which of the scripts the cluster knows.");
+  add_subcommand<script_flush>(rows, "script|flush", "[ASYNC|SYNC]", 0, kMany, kOfConnection, "Forgets all scripts.");
+  add_subcommand<kill_scripts>(rows, "script|kill", "", 0, 0, kOfConnection, "Ends slow scripts. They write nothing.");
+  add_subcommand<script_load>(rows, "script|load", "script", 1, 1, kOfConnection,
+                              "Stores a script, and returns its SHA1 digest.", {.loads_script = true});
 }
 
 }  // namespace flux::server::resp

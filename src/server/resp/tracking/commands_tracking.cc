@@ -187,20 +187,18 @@ static void client_trackinginfo(Session& session, Arguments) {
 }
 
 void add_tracking_commands(Rows& rows) {
-  rows.add("connection",
-           {
-               subcommand<client_caching>("client|caching", "(YES|NO)", 1, 1, kOfClient,
-                                          "Decides whether the next command is tracked, under OPTIN or OPTOUT.",
-                                          {.sets_caching = true, .keeps_caching = true}),
-               subcommand<client_getredir>("client|getredir", "", 0, 0, kOfClient,
-                                           "Returns the connection that gets the invalidations; 0: this one; -1: none.",
-                                           kKeepsCaching),
-               subcommand<client_tracking>(
-                   "client|tracking", "(ON|OFF) [REDIRECT id] [BCAST] [PREFIX prefix] ... [OPTIN] [OPTOUT] [NOLOOP]", 1,
-                   kMany, kOfClient, "Tells this connection which keys to drop from its own cache.", kKeepsCaching),
-               subcommand<client_trackinginfo>("client|trackinginfo", "", 0, 0, kOfClient,
-                                               "Shows the options of tracking.", kKeepsCaching),
-           });
+  rows.group = "connection";
+  add_subcommand<client_caching>(rows, "client|caching", "(YES|NO)", 1, 1, kOfClient,
+                                 "Decides whether the next command is tracked, under OPTIN or OPTOUT.",
+                                 {.sets_caching = true, .keeps_caching = true});
+  add_subcommand<client_getredir>(rows, "client|getredir", "", 0, 0, kOfClient,
+                                  "Returns the connection that gets the invalidations; 0: this one; -1: none.",
+                                  kKeepsCaching);
+  add_subcommand<client_tracking>(
+      rows, "client|tracking", "(ON|OFF) [REDIRECT id] [BCAST] [PREFIX prefix] ... [OPTIN] [OPTOUT] [NOLOOP]", 1, kMany,
+      kOfClient, "Tells this connection which keys to drop from its own cache.", kKeepsCaching);
+  add_subcommand<client_trackinginfo>(rows, "client|trackinginfo", "", 0, 0, kOfClient,
+                                      "Shows the options of tracking.", kKeepsCaching);
 }
 
 }  // namespace flux::server::resp

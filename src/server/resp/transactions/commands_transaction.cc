@@ -432,16 +432,13 @@ static void cmd_watch(Session& session, Arguments arguments) {
 void add_transaction_commands(Rows& rows) {
   constexpr Rules kAtOnce = kOfConnection.with(InMulti::kAtOnce);
   constexpr Rules kCommits = kOfConnection.with(Effect::kWrite).with(InMulti::kCommits).with(InPause::kWaitsAsWrite);
-  rows.add(
-      "transactions",
-      {
-          command<cmd_discard>("discard", "", 1, kNoKeys, kAtOnce, "Ends a transaction, which is not carried out."),
-          command<cmd_exec>("exec", "", 1, kNoKeys, kCommits, "Carries out the transaction."),
-          command<cmd_multi>("multi", "", 1, kNoKeys, kAtOnce, "Begins a transaction."),
-          command<cmd_unwatch>("unwatch", "", 1, kNoKeys, kOfConnection, "Forgets the watched keys."),
-          command<cmd_watch>("watch", "key ...", -2, kAllKeys, kAtOnce.with(Effect::kRead),
-                             "Lets the next EXEC fail if keys change.", {.watches = true}),
-      });
+  rows.group = "transactions";
+  add_command<cmd_discard>(rows, "discard", "", 1, kNoKeys, kAtOnce, "Ends a transaction, which is not carried out.");
+  add_command<cmd_exec>(rows, "exec", "", 1, kNoKeys, kCommits, "Carries out the transaction.");
+  add_command<cmd_multi>(rows, "multi", "", 1, kNoKeys, kAtOnce, "Begins a transaction.");
+  add_command<cmd_unwatch>(rows, "unwatch", "", 1, kNoKeys, kOfConnection, "Forgets the watched keys.");
+  add_command<cmd_watch>(rows, "watch", "key ...", -2, kAllKeys, kAtOnce.with(Effect::kRead),
+                         "Lets the next EXEC fail if keys change.", {.watches = true});
 }
 
 }  // namespace flux::server::resp
