@@ -1,6 +1,7 @@
 // Upgrades of whole clusters. A node of the old release is one whose newest version is 1; `./x upgrade` runs real ones.
 #include <gmock/gmock.h>
 
+#include "api/survey.h"
 #include "node/migration.h"
 #include "scenario.h"
 
@@ -111,6 +112,22 @@ TEST(Upgrade, nothing_is_pinned_while_a_node_is_old_down_or_stopped) {
               ::testing::HasSubstr("group 1: bad bytes (this binary reads data of cluster versions 0 to"));
   EXPECT_EQ(cluster.pins(), "111");
   EXPECT_EQ(cluster.raised_replicas(), 0U);
+}
+
+TEST(Upgrade, an_old_node_answers_a_survey_only_while_it_is_reached) {
+  UpgradedNodes cluster({2});
+  const auto answers = [&] {
+    std::optional<bool> answered;
+    cluster.nodes.in_turn(0, [&] {
+      cluster.nodes.node(0).admin(0).survey(
+          {}, [&](const Status&, const api::Survey* survey) { answered = survey->nodes.back().answers; });
+    });
+    cluster.nodes.until([&] { return answered.has_value(); });
+    return answered;
+  };
+  EXPECT_EQ(answers(), true);
+  cluster.nodes.isolate(2);
+  EXPECT_EQ(answers(), false);
 }
 
 TEST(Upgrade, nothing_is_pinned_by_an_old_list_of_nodes) {

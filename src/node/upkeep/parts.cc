@@ -12,7 +12,7 @@ void call_peer(const UpkeepParts& parts, NodeId node, PeerMessage type, std::str
     const Status late(ErrorCode::kUnavailable, fmt::format("node {} does not answer in time", node));
     std::exchange(*waiting, nullptr)(late);
   });
-  parts.home().call(node, type, request, [&loop, timer, waiting](const Result<std::string_view>& answer) {
+  const auto finish = [&loop, timer, waiting](const Result<std::string_view>& answer) {
     if (!*waiting) return;
     loop.cancel(timer);
     std::string_view body = answer.ok() ? *answer : std::string_view();
@@ -21,6 +21,13 @@ void call_peer(const UpkeepParts& parts, NodeId node, PeerMessage type, std::str
     loop.post([done = std::exchange(*waiting, nullptr), result = status.ok()
                                                                      ? Result<std::string>(std::string(body))
                                                                      : status]() mutable { done(std::move(result)); });
+  };
+  parts.home().call(node, type, request, [&home = parts.home(), node, finish](const Result<std::string_view>& answer) {
+    if (answer.status().code() != ErrorCode::kUnsupported) return finish(answer);
+    // This node has refused the call for an older one, which may have lost power since their greeting.
+    home.call(node, PeerMessage::kClock, {}, [finish, older = answer.status()](const Result<std::string_view>& clock) {
+      finish(clock.ok() ? older : clock.status());
+    });
   });
 }
 
