@@ -1,69 +1,4 @@
-// The answers of a node, as far as the console reads them (docs/protocols/http.md).
-
-export interface ClusterNode {
-  id: number;
-  name: string;
-  http_address: string;
-  state: "active" | "draining" | "removed";
-  role: "voter" | "standby" | "reader";
-  region: string;
-  zone: string;
-}
-
-export interface Group {
-  id: number;
-  state: "creating" | "serving" | "draining" | "gone";
-  voters: number[];
-  learners: number[];
-  leader: number;
-  shards: number;
-}
-
-export interface Keyspace {
-  name: string;
-  kind: "hash" | "range";
-  shards: number;
-  feed?: { old_values: boolean };
-}
-
-export interface Shard {
-  id: number;
-  keyspace: string;
-  start: string;
-  end: string;
-  slots?: [number, number];
-  group: number;
-  pinned: boolean;
-  state: string;
-  keys: number;
-  bytes: number;
-  operations_per_second: number;
-}
-
-export interface Step {
-  what: string;
-  phase: string;
-  bytes_done: number;
-  bytes_total: number;
-  reason?: string;
-}
-
-export interface Plan {
-  id: number;
-  kind: string;
-  state: "running" | "paused" | "cancelling" | "cancelled" | "done" | "failed";
-  steps: Step[];
-}
-
-export interface Cluster {
-  config_num: number;
-  mode: string;
-  nodes: ClusterNode[];
-  groups: Group[];
-  keyspaces: Keyspace[];
-  shards: Shard[];
-  plans: Plan[];
-}
+// Written by ./x reference from the descriptions in src/admin/views.cc. Do not edit.
 
 export interface Finding {
   kind: string;
@@ -84,7 +19,115 @@ export interface Vitals {
   disk_free_bytes?: number;
 }
 
-/** GET /cluster/findings */
+export interface PlanLimits {
+  moves: number;
+  moves_per_group: number;
+  member_changes: number;
+}
+
+export interface ClusterNode {
+  id: number;
+  name: string;
+  peer_address: string;
+  resp_address: string;
+  http_address: string;
+  wire_address: string;
+  grpc_address: string;
+  state: "active" | "draining" | "removed";
+  silent: boolean;
+  lost: boolean;
+  cores: number;
+  replicas: number;
+  leaders: number;
+  role: "voter" | "standby" | "reader";
+  region: string;
+  zone: string;
+}
+
+export interface Group {
+  id: number;
+  state: "creating" | "serving" | "draining" | "gone";
+  weight: number;
+  voters: number[];
+  learners: number[];
+  leader: number;
+  shards: number;
+  settled: number;
+  changed: number;
+}
+
+export interface FeedLimits {
+  bytes_max: number;
+  age_max_ms: number;
+  old_values: boolean;
+}
+
+export interface Keyspace {
+  id: number;
+  name: string;
+  kind: "hash" | "range";
+  replication: number;
+  shards: number;
+  feed?: FeedLimits;
+  eviction?:
+    | "noeviction"
+    | "allkeys-lru"
+    | "allkeys-lfu"
+    | "allkeys-random"
+    | "volatile-lru"
+    | "volatile-lfu"
+    | "volatile-random"
+    | "volatile-ttl";
+}
+
+export interface Shard {
+  id: number;
+  keyspace: string;
+  start: string;
+  end: string;
+  slots?: number[];
+  group: number;
+  pinned: boolean;
+  state: string;
+  keys: number;
+  bytes: number;
+  operations_per_second: number;
+}
+
+export interface Step {
+  what: string;
+  shard: number;
+  group: number;
+  phase: string;
+  bytes_done: number;
+  bytes_total: number;
+  keys_done: number;
+  reason?: string;
+}
+
+export interface Plan {
+  id: number;
+  kind: string;
+  state: "running" | "paused" | "cancelling" | "cancelled" | "done" | "failed";
+  steps: Step[];
+}
+
+export interface Cluster {
+  config_num: number;
+  balance: "off" | "shards" | "load";
+  groups_by_cores: boolean;
+  limits: PlanLimits;
+  mode: "async" | "semi" | "full";
+  fence_after_ms: number;
+  standby_copies: number;
+  leader_regions: string[];
+  nodes: ClusterNode[];
+  groups: Group[];
+  keyspaces: Keyspace[];
+  shards: Shard[];
+  plans: Plan[];
+}
+
 export interface Diagnosis {
   state: "well" | "degraded" | "unavailable";
   summary: string;
@@ -95,12 +138,22 @@ export interface Diagnosis {
   cluster: Cluster;
 }
 
-export type Series =
-  "requests_per_second" | "request_p99_us" | "sync_p99_us" | "memory_bytes" | "disk_free_bytes" | "lag_us";
+export interface NodeSamples {
+  id: number;
+  name: string;
+  at_ms: number[];
+  requests_per_second: number[];
+  request_p50_us: number[];
+  request_p99_us: number[];
+  sync_p99_us: number[];
+  memory_bytes: number[];
+  disk_free_bytes: number[];
+  lag_us: number[];
+}
 
 export interface Samples {
   interval_ms: number;
-  nodes: ({ id: number; name: string; at_ms: number[] } & Record<Series, number[]>)[];
+  nodes: NodeSamples[];
 }
 
 export interface LoadRow {
@@ -111,25 +164,43 @@ export interface LoadRow {
   group: number;
 }
 
+export interface LoadColumn {
+  at_ms: number;
+  operations_per_second: number[];
+}
+
 export interface Load {
   interval_ms: number;
   rows: LoadRow[];
-  columns: { at_ms: number; operations_per_second: number[] }[];
+  columns: LoadColumn[];
 }
 
 export interface SlowRequest {
   id: number;
-  node: string;
   at_ms: number;
   door: string;
   command: string;
   key: string;
+  client: string;
   outcome: string;
   took_us: number;
   queued_us: number;
   synced_us: number;
   replicated_us: number;
   answered_us: number;
+  node?: string;
+}
+
+export interface SlowRequests {
+  requests: SlowRequest[];
+}
+
+export interface NodeSite {
+  id: number;
+  name: string;
+  role: "voter" | "standby" | "reader";
+  region: string;
+  zone: string;
 }
 
 export interface Lag {
@@ -138,58 +209,44 @@ export interface Lag {
   age_us: number;
 }
 
+export interface Copy {
+  node: number;
+  state: "snapshot" | "catching_up" | "streaming" | "silent";
+  counts: boolean;
+  synced_lag: Lag;
+  applied_lag: Lag;
+}
+
+export interface GroupReplication {
+  id: number;
+  leader: number;
+  mode: "async" | "semi" | "full" | null;
+  fence_after_ms: number;
+  mode_revision: number;
+  lacks_standbys: boolean;
+  copies: Copy[];
+}
+
 export interface Replication {
-  groups: { id: number; copies: { node: number; state: string; counts: boolean; synced_lag: Lag }[] }[];
+  mode: "async" | "semi" | "full";
+  fence_after_ms: number;
+  mode_revision: number;
+  standby_copies: number;
+  nodes: NodeSite[];
+  groups: GroupReplication[];
 }
 
 export interface Backup {
   repository: string;
   place: string;
   continuous: boolean;
+  timeline: string;
   complete_at_ms: number;
   age_ms: number;
+  reported_at_ms: number;
 }
 
-/** Bytes come as text under their name, or in Base64 under NAME_base64. */
-export type WithBytes<Name extends string> = Partial<Record<Name | `${Name}_base64`, string>>;
-
-export type User = WithBytes<"name" | "rules"> & { on: boolean; needs_password: boolean; passwords: number };
-
-export interface KeyPage {
-  items: (WithBytes<"key" | "value"> & { type?: string })[];
-  cursor: string | null;
-  progress_percent?: number;
-}
-
-export interface FieldPage {
-  count: number;
-  fields: (WithBytes<"name" | "value"> & { value_bytes?: number })[];
-  cursor: string | null;
-}
-
-/** docs/formats/feed.md */
-export type Change = WithBytes<"key" | "value" | "old"> & {
-  op: "set" | "del" | "expire" | "clear";
-  cause?: string;
-  type?: string;
-  fields?: WithBytes<"name" | "value">[];
-  elements?: { op: string }[];
-  version: string;
-  prev?: string;
-  time: string;
-  value_bytes?: number;
-  old_bytes?: number;
-};
-
-export interface IndexDefinition {
-  name: string;
-  fields: { name: string; kind: "tag" | "numeric" }[];
-}
-
-export type Match = WithBytes<"key"> & { fields: (WithBytes<"name"> & WithBytes<"value">)[] };
-
-export interface SearchPage {
-  total: number;
-  matches: Match[];
-  cursor?: string;
+export interface Backups {
+  backups: Backup[];
+  restoring: string | null;
 }

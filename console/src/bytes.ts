@@ -1,8 +1,10 @@
 // Keys and values are any bytes. The console holds them as strings with one character for each byte, which can be
 // compared, sliced and used in maps, and turns them into text only to show them.
-import type { WithBytes } from "./answers";
 
 export type Bytes = string;
+
+/** In an answer, bytes come as text under their name, or in Base64 under NAME_base64. */
+export type WithBytes<Name extends string> = Partial<Record<Name | `${Name}_base64`, string>>;
 
 const isAscii = (text: string): boolean => !/[\u0080-\uffff]/.test(text);
 const hex = (byte: number): string => byte.toString(16).padStart(2, "0");

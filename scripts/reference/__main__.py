@@ -3,7 +3,7 @@ import argparse
 import difflib
 import sys
 
-from . import ROOT, completion, man, pages, servers, usage
+from . import ROOT, completion, console, man, pages, servers, usage
 
 
 def generate() -> dict[str, str]:
@@ -13,7 +13,8 @@ def generate() -> dict[str, str]:
     files = {"docs/reference/commands.md": pages.commands(answers.commands),
              "docs/reference/metrics.md": pages.metrics(answers.node_metrics, answers.gateway_metrics),
              "docs/reference/settings.md": pages.settings(fluxkv),
-             "docs/reference/fluxctl.md": pages.fluxctl(fluxctl)}
+             "docs/reference/fluxctl.md": pages.fluxctl(fluxctl),
+             "console/src/answers.ts": console.answers(answers.openapi)}
     for program in (fluxkv, fluxctl):
         files[f"packaging/man/{program.name}.1"] = man.page(program)
         files[f"packaging/completion/{program.name}.bash"] = completion.bash(program)

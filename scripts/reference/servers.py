@@ -42,6 +42,7 @@ class Answers:
     commands: list[RedisCommand]
     node_metrics: list[Metric]
     gateway_metrics: list[Metric]
+    openapi: dict[str, Any]
 
 
 def redis(port: int, *words: str) -> Any:
@@ -99,4 +100,5 @@ def ask() -> Answers:
             cluster.ctl("replication", "status", "--wait")
             return Answers(commands=read_commands(cluster.nodes[0].resp),
                            node_metrics=read_metrics(*(node.http for node in cluster.nodes)),
-                           gateway_metrics=read_metrics(gateway.http))
+                           gateway_metrics=read_metrics(gateway.http),
+                           openapi=json.loads(clusters.http("GET", cluster.nodes[0].http, "/openapi.json")[1]))

@@ -41,7 +41,7 @@ void describe_request(api::SetRole& set, Fields& io) {
 
 void describe_request(api::AddGroup& add, Fields& io) {
   io.optional("id", add.id, "Number of the group; default: the next free one");
-  io.optional("voters", add.voters, "Its nodes; default: chosen automatically", {.low = 1});
+  io.optional("voters", add.voters, "Its nodes, unless the controller is to choose them", {.low = 1});
   io.optional("replicas", add.replicas, "Number of nodes to choose; default: the replication of the default keyspace");
   io.optional("weight", add.weight, "Weight of the group; its share of shards is proportional", {.low = 1});
 }

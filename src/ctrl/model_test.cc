@@ -174,6 +174,7 @@ class Model {
         return node(id, cores);
       }
       case 9:
+        if (rng_.chance(0.3)) return UndrainNode{any_node()};
         return DrainNode{any_node()};
       case 10:
         return RemoveNode{any_node()};

@@ -294,6 +294,57 @@ std::multiset<NodeId> destinations(Controller& controller, PlanId id) {
   return out;
 }
 
+TEST(Plans, an_undrained_node_gets_replicas_again) {
+  Controller controller = three_groups(4);
+  EXPECT_EQ(controller.refused(UndrainNode{NodeId(1)}), ErrorCode::kAlreadyExists) << "it is not drained";
+  EXPECT_EQ(controller.refused(UndrainNode{NodeId(9)}), ErrorCode::kNotFound);
+  controller.ok(DrainNode{NodeId(1)});
+  controller.run();
+  controller.ok(UndrainNode{NodeId(1)});
+  EXPECT_EQ(controller.refused(UndrainNode{NodeId(1)}), ErrorCode::kAlreadyExists);
+  controller.ok(Rebalance{});
+  controller.run();
+  EXPECT_TRUE(
+      std::ranges::any_of(controller.config().groups, [](const auto& each) { return each.second.has(NodeId(1)); }));
+  EXPECT_EQ(version_needed({.body = UndrainNode{NodeId(1)}}), kVersion3);
+}
+
+TEST(Plans, an_undrain_cancels_a_drain_that_runs_is_paused_or_has_failed) {
+  for (const PlanState state : {PlanState::kRunning, PlanState::kPaused, PlanState::kFailed}) {
+    Controller controller(4);
+    controller.ok(SetBalance{BalanceMode::kOff});
+    controller.ok(Join{{{.id = GroupId(1), .voters = {NodeId(1), NodeId(2), NodeId(3)}}}});
+    controller.run();
+    const PlanId plan = controller.ok(DrainNode{NodeId(1)}).plan;
+    controller.ok(
+        ReportProgress{.plan = plan, .phase = state == PlanState::kFailed ? StepPhase::kFailed : StepPhase::kCopying});
+    if (state == PlanState::kPaused) controller.ok(ControlPlan{plan, PlanVerb::kPause});
+    ASSERT_EQ(controller.state().plan(plan)->state, state);
+    EXPECT_TRUE(controller.ok(UndrainNode{NodeId(1)}).note.starts_with(fmt::format("plan {} is cancelled", plan)));
+    controller.run();
+    EXPECT_EQ(controller.state().plan(plan)->state, PlanState::kCancelled);
+    EXPECT_EQ(controller.config().node(NodeId(1))->state, NodeState::kActive);
+    EXPECT_TRUE(controller.config().group(GroupId(1))->voters.contains(NodeId(1)));
+  }
+}
+
+TEST(Plans, a_node_that_is_being_replaced_or_is_removed_cannot_be_undrained) {
+  Controller controller = three_groups(4);
+  controller.ok(node(7));
+  controller.ok(announce(7));
+  controller.ok(ReplaceNode{.node = NodeId(1), .by = NodeId(7)});
+  EXPECT_EQ(controller.refused(UndrainNode{NodeId(1)}), ErrorCode::kPrecondition);
+  controller.run();
+  EXPECT_EQ(controller.refused(UndrainNode{NodeId(1)}), ErrorCode::kNotFound);
+
+  // The old node of a renewal has no address, also if it is drained after the renewal was cancelled.
+  controller.ok(SetBalance{BalanceMode::kOff});
+  controller.ok(ReportSilent{.nodes = {NodeId(2)}});
+  controller.ok(ControlPlan{controller.ok(RenewNode{NodeId(2)}).plan, PlanVerb::kCancel});
+  controller.ok(DrainNode{NodeId(2)});
+  EXPECT_EQ(controller.refused(UndrainNode{NodeId(2)}), ErrorCode::kPrecondition);
+}
+
 TEST(Plans, a_drain_does_not_wait_for_a_destination_that_is_lost) {
   Controller controller(4);  // a replica that leaves node 1 can only go to node 4
   controller.ok(SetBalance{BalanceMode::kOff});

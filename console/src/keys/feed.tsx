@@ -1,6 +1,6 @@
 // Reads the change feed of a keyspace. Only the button of NoFeed turns one on.
 import type { VNode } from "preact";
-import type { Change } from "../answers";
+import type { Change } from "./answers";
 import { type Query, RequestError, post, request } from "../api";
 import { type Bytes, toText } from "../bytes";
 import { commandLine } from "../format";

@@ -1,7 +1,7 @@
 // The fields of a hash, a page at a time.
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import type { FieldPage } from "../answers";
+import type { FieldPage } from "./answers";
 import { hasStatus } from "../api";
 import { type Bytes, bytesOf } from "../bytes";
 import { size } from "../format";

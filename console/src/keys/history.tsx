@@ -1,7 +1,7 @@
 // The past of a key, from the change feed.
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import type { Change } from "../answers";
+import type { Change } from "./answers";
 import { hasStatus } from "../api";
 import { type Bytes, bytesOf, toArray } from "../bytes";
 import { clock, count, size } from "../format";

@@ -1,6 +1,6 @@
 // Searches a secondary index, a page at a time.
 import type { VNode } from "preact";
-import type { IndexDefinition, Match, SearchPage } from "../answers";
+import type { IndexDefinition, Match, SearchPage } from "./answers";
 import { get } from "../api";
 import { type Bytes, bytesOf, fromText, toText } from "../bytes";
 import { count } from "../format";

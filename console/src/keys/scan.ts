@@ -1,6 +1,6 @@
 // Reads all keys that match a search into a tree, page by page, by itself.
 import { useEffect, useMemo, useState } from "preact/hooks";
-import type { KeyPage } from "../answers";
+import type { KeyPage } from "./answers";
 import { get } from "../api";
 import { type Bytes, bytesOf } from "../bytes";
 import { asError, pause } from "../loading";

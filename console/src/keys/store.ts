@@ -1,5 +1,5 @@
 // Reads and changes one key. Every change names the version that the user has seen.
-import type { FieldPage } from "../answers";
+import type { FieldPage } from "./answers";
 import { type Options, RequestError, hasStatus, request } from "../api";
 import { type Bytes, fromArray } from "../bytes";
 

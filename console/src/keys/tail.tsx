@@ -1,7 +1,7 @@
 // The changes of a keyspace as they happen.
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import type { Change } from "../answers";
+import type { Change } from "./answers";
 import { hasStatus } from "../api";
 import { type Bytes, bytesOf, escaped, unescaped } from "../bytes";
 import { clock, count, size } from "../format";

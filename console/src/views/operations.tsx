@@ -1,13 +1,16 @@
 // Slow requests, change streams, standbys, backups and users. Each part needs its own right, and fails alone.
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import type { Backup, Diagnosis, KeyPage, Replication, SlowRequest, User } from "../answers";
+import type { Backups, Diagnosis, Replication, SlowRequest, SlowRequests } from "../answers";
 import { get } from "../api";
-import { type Bytes, bytesOf, fromText, toText, unescaped } from "../bytes";
+import { type Bytes, type WithBytes, bytesOf, fromText, toText, unescaped } from "../bytes";
 import { clock, count, duration, micros, size } from "../format";
+import type { KeyPage } from "../keys/answers";
 import { useLoaded } from "../loading";
 import { Badge, Card, Command, Pager, Shown, Table } from "../parts/basics";
 import { Await, Empty } from "../parts/states";
+
+type User = WithBytes<"name" | "rules"> & { on: boolean; needs_password: boolean; passwords: number };
 
 const EVERY_MS = 3000;
 const ROWS_IN_PAGE = 10;
@@ -36,7 +39,7 @@ function Stages({ request, longest }: { request: SlowRequest; longest: number })
 }
 
 function SlowRequests(): VNode {
-  const slow = useLoaded((signal) => get<{ requests: SlowRequest[] }>("/cluster/slow", { signal }), [], EVERY_MS);
+  const slow = useLoaded((signal) => get<SlowRequests>("/cluster/slow", { signal }), [], EVERY_MS);
   const [first, setFirst] = useState(0);
   const page = slow.value?.requests.slice(first, first + ROWS_IN_PAGE) ?? [];
   const longest = Math.max(1, ...page.map((request) => request.took_us));
@@ -202,7 +205,7 @@ function Standbys({ diagnosis }: { diagnosis: Diagnosis }): VNode {
 }
 
 function Backups(): VNode {
-  const reports = useLoaded((signal) => get<{ backups: Backup[] }>("/cluster/backups", { signal }), [], EVERY_MS);
+  const reports = useLoaded((signal) => get<Backups>("/cluster/backups", { signal }), [], EVERY_MS);
   return (
     <Card title="Backups">
       <Await data={reports}>

@@ -2,7 +2,7 @@
 import type { VNode } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
-import type { Samples, Series } from "../answers";
+import type { NodeSamples, Samples } from "../answers";
 import { get } from "../api";
 import { clock, micros, shortCount, size } from "../format";
 import { useLoaded } from "../loading";
@@ -18,6 +18,8 @@ const SPANS = new Map([
   ["1h", HOUR_MS],
 ]);
 const HEIGHT = 132;
+
+type Series = Exclude<keyof NodeSamples, "id" | "name" | "at_ms">;
 
 interface Kind {
   series: Series;

@@ -40,7 +40,8 @@ export function MoveShard({ shard, cluster, close }: Closable<{ shard: Shard; cl
 }
 
 export function SplitShard({ shard, close }: Closable<{ shard: Shard }>): VNode {
-  const middle = shard.slots && `slot:${String(Math.ceil((shard.slots[0] + shard.slots[1]) / 2))}`;
+  const [first = 0, last = 0] = shard.slots ?? [];
+  const middle = shard.slots && `slot:${String(Math.ceil((first + last) / 2))}`;
   const [at, setAt] = useState(middle ?? "");
   return (
     <Dialog

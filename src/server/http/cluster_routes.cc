@@ -1,7 +1,6 @@
 #include "server/http/cluster_routes.h"
 
 #include "admin/changes.h"
-#include "server/http/json.h"
 
 namespace flux::server::http {
 namespace {
@@ -23,7 +22,7 @@ void get_replication(const Request&, const LoopServices& services, Respond respo
   services.admin->replication_status(respond_with<api::ReplicationStatus>(std::move(respond)));
 }
 
-void post_change(const Request& request, const LoopServices& services, Respond respond) {
+void post_cluster(const Request& request, const LoopServices& services, Respond respond) {
   const admin::Change& row = *admin::find_change(std::string_view(request.path).substr(kPrefix.size()));
   Result<api::ClusterChange> change = admin::parse_change(row, request.body);
   if (!change.ok()) return respond(error_response(change.status()));
@@ -56,7 +55,7 @@ void add_cluster_operations(Operations& operations) {
     operations.push_back({.method = "POST",
                           .path = std::string(kPrefix).append(row.path),
                           .what = row.summary,
-                          .handler = post_change,
+                          .handler = post_cluster,
                           .command = kAdministration,
                           .body_type = "application/json",
                           .body_schema = [&row] { return admin::body_schema(row); },

@@ -11,6 +11,7 @@
 #include <iterator>
 #include <memory>
 
+#include "admin/views.h"
 #include "server/http/json.h"
 
 namespace flux::server::http {

@@ -45,12 +45,14 @@ json::object samples_json(const api::Survey& survey) { return admin::to_json(adm
 json::object load_json(const api::Survey& survey) { return admin::to_json(survey.load); }
 
 json::object all_slow_json(const api::Survey& survey) {
-  admin::SlowRequests all;
+  std::multimap<WallMillis, admin::SlowRequests::Request, std::greater<>> newest_first;
   for (const api::NodeAnswer& node : survey.nodes) {
     if (!node.report) continue;
-    for (const api::SlowRequest& slow : node.report->slow) all.requests.push_back({.slow = slow, .node = node.name});
+    for (const api::SlowRequest& slow : node.report->slow)
+      newest_first.insert({slow.at, {.slow = slow, .node = node.name}});
   }
-  std::ranges::stable_sort(all.requests, std::greater<>(), [](const auto& each) { return each.slow.at; });
+  admin::SlowRequests all;
+  for (auto& [at, request] : newest_first) all.requests.push_back(std::move(request));
   return admin::to_json(std::move(all));
 }
 

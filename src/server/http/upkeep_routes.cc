@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <boost/json.hpp>
 
+#include "admin/views.h"
 #include "api/limits.h"
 #include "api/tool_calls.h"
 #include "api/upkeep.h"
