@@ -9,7 +9,7 @@ endif()
 
 # Our functions return a Status, and the code that would clean up after an exception takes a third of the build. So only
 # these targets have it: they call libraries that throw.
-set(FLUX_THROWING flux_base flux_client_blocking flux_env_posix flux_lua flux_main flux_main_ctl fluxkv
+set(FLUX_THROWING flux_base flux_client_blocking flux_env_posix flux_lua flux_main flux_main_ctl fluxkv flux_tool flux_transfer
   flux_trial fluxsim main_test main_ctl_test settings_fuzz)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   # Boost.Beast 1.81 has a `throw` that never runs. Only Clang tolerates it.

@@ -40,8 +40,8 @@ function(flux_library name)
   else()
     flux_build_as(${target} cold)
   endif()
-  # They only read settings and call the others. -O1 takes a third less time to compile.
-  if(name MATCHES "^main" AND CMAKE_BUILD_TYPE STREQUAL "Release")
+  # They are on no hot path. -O1 takes a third less time to compile.
+  if(name MATCHES "^(main|admin$|tool$|transfer$)" AND CMAKE_BUILD_TYPE STREQUAL "Release")
     target_compile_options(${target} PRIVATE -O1)
   endif()
   # The libraries are linked the same way in every build, so one without sanitizers is enough.

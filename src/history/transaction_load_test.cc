@@ -164,5 +164,19 @@ TEST(RespReply, is_read_only_when_it_is_complete) {
   EXPECT_EQ(reply.type, RespReply::Type::kInvalid);
 }
 
+TEST(RespReply, has_the_same_end_in_whichever_parts_it_comes) {
+  const std::string_view bytes = "*4\r\n$2\r\n\r\n\r\n$-1\r\n%1\r\n*0\r\n:7\r\n-ERR no\r\n+next\r\n";
+  const size_t end = bytes.find("+next");
+  ReplyScanner scanner;
+  for (size_t size = 0; size < end; ++size) EXPECT_FALSE(scanner.advance(bytes.substr(0, size)));
+  EXPECT_TRUE(scanner.advance(bytes));
+  EXPECT_FALSE(scanner.is_invalid());
+  EXPECT_EQ(scanner.size(), end);
+  for (const char* const wrong : {"*2\r\nHTTP/1.1\r\n", "\r\n", "%9223372036854775807\r\n*3\r\n"}) {
+    scanner = {};
+    EXPECT_TRUE(scanner.advance(wrong) && scanner.is_invalid()) << wrong;
+  }
+}
+
 }  // namespace
 }  // namespace flux::history

@@ -116,15 +116,6 @@ Status prune_repository(const BackupFlags& flags) {
 
 }  // namespace
 
-void say(const std::string& line) {
-  std::fputs((line + '\n').c_str(), stdout);
-  std::fflush(stdout);
-}
-
-std::string counted(uint64_t count, std::string_view noun) {
-  return fmt::format("{} {}{}", count, noun, count == 1 ? "" : "s");
-}
-
 Result<std::unique_ptr<backup::Connection>> connect_to_cluster(const BackupFlags& flags) {
   FLUX_TRY(Access access, open_access(flags.access, kBackupVariables));
   return backup::connect_over_http(std::move(access.network), std::move(access.nodes),

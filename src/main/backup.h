@@ -2,6 +2,7 @@
 #pragma once
 
 #include "main/backup_flags.h"
+#include "tool/output.h"
 
 namespace flux::main {
 
@@ -13,9 +14,7 @@ Result<std::unique_ptr<backup::Connection>> connect_to_cluster(const BackupFlags
 Status init_repository(const BackupFlags& flags);
 Status list_repository(const BackupFlags& flags);
 Status run_restore(const BackupFlags& flags);
-// Prints a line. A reader that has gone is no error.
-void say(const std::string& line);
-// "1 key", "2 keys".
-std::string counted(uint64_t count, std::string_view noun);
+using tool::counted;
+using tool::say;
 
 }  // namespace flux::main

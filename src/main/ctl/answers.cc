@@ -49,132 +49,89 @@ Result<json::object> parse_object(const std::string& body) {
   return value.get_object();
 }
 
-Result<json::object> node_status(const Common& common) {
-  FLUX_TRY(const std::string body, ask(common, "GET", "/status", ""));
-  return parse_object(body);
+Status show_json(const json::value& value) {
+  fmt::print("{}\n", json::serialize(value));
+  return {};
 }
 
-Result<json::object> cluster_view(const Common& common, uint64_t config) {
-  const std::string path = config == 0 ? "/cluster" : fmt::format("/cluster?config={}", config);
-  FLUX_TRY(const std::string body, ask(common, "GET", path, ""));
-  return parse_object(body);
+Result<api::ClusterView> cluster_view(const Common& common, uint64_t config) {
+  return tool::get_view<api::ClusterView>(common, config == 0 ? "/cluster" : fmt::format("/cluster?config={}", config));
 }
 
-namespace {
-
-// Asks one node for the shards that it has replicas of, by id.
-std::map<uint64_t, json::object> shards_at(const Common& common, const std::string& http_address) {
-  Common one = common;
-  one.endpoints = http_address;
-  std::map<uint64_t, json::object> shards;
-  const Result<json::object> answer = cluster_view(one);
-  if (!answer.ok()) return shards;
-  for (const json::value& each : list(*answer, "shards")) {
-    if (!text(each.as_object(), "state").empty()) shards.emplace(number(each.as_object(), "id"), each.as_object());
+void measure_at_leaders(const Common& common, api::ClusterView& view) {
+  std::map<NodeId, std::map<ShardId, api::ShardView>> measured;  // by leader
+  for (const api::NodeView& node : view.nodes) {
+    Common one = common;
+    one.endpoints = http_address(node.record);
+    if (one.endpoints.empty() || std::ranges::count(view.groups, node.record.id, &api::GroupView::leader) == 0)
+      continue;
+    const Result<api::ClusterView> there = cluster_view(one);
+    if (!there.ok()) continue;
+    for (const api::ShardView& shard : there->shards) {
+      if (!shard.state.empty()) measured[node.record.id][shard.id] = shard;
+    }
   }
-  return shards;
-}
-
-}  // namespace
-
-void measure_at_leaders(const Common& common, json::object& view) {
-  std::map<uint64_t, uint64_t> leader_of;  // by group
-  for (const json::value& each : list(view, "groups")) {
-    leader_of[number(each.as_object(), "id")] = number(each.as_object(), "leader");
-  }
-  std::map<uint64_t, std::map<uint64_t, json::object>> measured;  // by leader
-  for (const json::value& each : list(view, "nodes")) {
-    const json::object& node = each.as_object();
-    const uint64_t id = number(node, "id");
-    const bool leads =
-        std::any_of(leader_of.begin(), leader_of.end(), [&](const auto& pair) { return pair.second == id; });
-    if (leads && !text(node, "http_address").empty()) measured[id] = shards_at(common, text(node, "http_address"));
-  }
-  json::value* shards = view.if_contains("shards");
-  if (shards == nullptr || !shards->is_array()) return;
-  for (json::value& each : shards->get_array()) {
-    json::object& shard = each.as_object();
-    const auto at = measured.find(leader_of[number(shard, "group")]);
-    if (at == measured.end()) continue;
-    const auto found = at->second.find(number(shard, "id"));
-    if (found != at->second.end()) shard = found->second;
+  for (api::ShardView& shard : view.shards) {
+    const api::GroupView* const group = with_id(view.groups, shard.group);
+    if (group != nullptr && measured[group->leader].contains(shard.id)) shard = measured[group->leader][shard.id];
   }
 }
 
-Sizes::Sizes(const Common& common, json::object view) {
+Sizes::Sizes(const Common& common, api::ClusterView view) {
   measure_at_leaders(common, view);
-  for (const json::value& each : list(view, "shards")) {
-    const json::object& shard = each.as_object();
-    shards_[number(shard, "id")] = number(shard, "bytes");
-    groups_[number(shard, "group")] += number(shard, "bytes");
+  for (const api::ShardView& shard : view.shards) {
+    shards_[shard.id] = shard.bytes;
+    groups_[shard.group] += shard.bytes;
   }
 }
 
-uint64_t Sizes::of_shard(uint64_t shard) const {
-  const auto found = shards_.find(shard);
-  return found == shards_.end() ? 0 : found->second;
+uint64_t Sizes::of(const api::StepView& step) const {
+  if (step.bytes_total != 0 || (step.phase != "pending" && step.phase != "copying")) return step.bytes_total;
+  if (step.shard != ShardId()) return shards_.contains(step.shard) ? shards_.at(step.shard) : 0;
+  return groups_.contains(step.group) ? groups_.at(step.group) : 0;
 }
 
-uint64_t Sizes::of_group(uint64_t group) const {
-  const auto found = groups_.find(group);
-  return found == groups_.end() ? 0 : found->second;
-}
-
-uint64_t bytes_of(const json::object& step, const Sizes& sizes) {
-  const uint64_t said = number(step, "bytes_total");
-  const std::string phase = text(step, "phase");
-  if (said != 0 || (phase != "pending" && phase != "copying")) return said;
-  const uint64_t shard = number(step, "shard");
-  return shard != 0 ? sizes.of_shard(shard) : sizes.of_group(number(step, "group"));
-}
-
-Totals totals_of(const json::object& plan, const Sizes& sizes) {
-  Totals out;
-  for (const json::value& each : list(plan, "steps")) {
-    const json::object& step = each.as_object();
-    const std::string phase = text(step, "phase");
-    ++out.steps;
-    if (phase == "done" || phase == "undone" || phase == "failed") ++out.ended;
-    out.bytes_done += number(step, "bytes_done");
-    out.bytes_total += bytes_of(step, sizes);
-    if (phase == "failed" && out.reason.empty()) out.reason = text(step, "what") + ": " + text(step, "reason");
+Totals totals_of(const api::PlanView& plan, const Sizes& sizes) {
+  Totals out{.steps = plan.steps.size()};
+  for (const api::StepView& step : plan.steps) {
+    if (step.phase == "done" || step.phase == "undone" || step.phase == "failed") ++out.ended;
+    out.bytes_done += step.bytes_done;
+    out.bytes_total += sizes.of(step);
+    if (step.phase == "failed" && out.reason.empty()) out.reason = step.what + ": " + step.reason;
   }
   return out;
 }
 
-const json::object* with_id(const json::array& elements, uint64_t id) {
-  for (const json::value& each : elements) {
-    if (each.is_object() && number(each.get_object(), "id") == id) return &each.get_object();
-  }
-  return nullptr;
+const api::NodeView* with_id(const std::vector<api::NodeView>& nodes, NodeId id) {
+  const auto found = std::ranges::find(nodes, id, [](const api::NodeView& node) { return node.record.id; });
+  return found == nodes.end() ? nullptr : &*found;
 }
 
-Result<uint64_t> node_id(const json::object& answer, const std::string& wanted) {
+Result<NodeId> node_id(const api::ClusterView& view, const std::string& wanted) {
   std::string known;
-  std::optional<uint64_t> by_id;
-  for (const json::value& each : list(answer, "nodes")) {
-    const json::object& node = each.as_object();
-    if (text(node, "id") == wanted) by_id = number(node, "id");
-    if (text(node, "state") == "removed") continue;  // another node may have the same name now
-    if (text(node, "name") == wanted) return number(node, "id");
-    known += fmt::format(" {} ({})", text(node, "id"), text(node, "name"));
+  std::optional<NodeId> by_id;
+  for (const api::NodeView& node : view.nodes) {
+    if (cell(node.record.id) == wanted) by_id = node.record.id;
+    if (node.state == "removed") continue;  // another node may have the same name now
+    if (node.record.name == wanted) return node.record.id;
+    known += fmt::format(" {} ({})", node.record.id, node.record.name);
   }
   if (by_id) return *by_id;  // a name may be the number of another node, so names come first
   return Status(ErrorCode::kNotFound, fmt::format("there is no node '{}'; the nodes are:{}", wanted, known));
 }
 
-std::string node_name(const json::object& answer, uint64_t id) {
-  if (id == 0) return "-";
-  const json::object* node = with_id(list(answer, "nodes"), id);
-  return node == nullptr ? std::to_string(id) : text(*node, "name");
+std::string node_name(const api::ClusterView& view, NodeId id) {
+  if (id == kNobody) return "-";
+  const api::NodeView* node = with_id(view.nodes, id);
+  return node == nullptr ? cell(id) : node->record.name;
 }
 
-std::string node_names(const json::object& answer, const json::array& ids) {
+std::string node_names(const api::ClusterView& view, const std::vector<NodeId>& ids) {
   std::string out;
-  for (const json::value& id : ids) {
-    out += fmt::format("{}{}", out.empty() ? "" : ",", node_name(answer, id.to_number<uint64_t>()));
-  }
+  for (const NodeId id : ids) out += (out.empty() ? "" : ",") + node_name(view, id);
   return out.empty() ? "-" : out;
 }
+
+std::string http_address(const api::NodeRecord& node) { return std::string(node.address(api::protocol::kHttp)); }
 
 }  // namespace flux::main::ctl

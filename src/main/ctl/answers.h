@@ -1,6 +1,9 @@
 // Reads the nodes' answers over HTTP, which are JSON.
 #pragma once
 
+#include <fmt/format.h>
+
+#include <algorithm>
 #include <boost/json.hpp>
 #include <map>
 #include <string>
@@ -12,7 +15,8 @@ namespace flux::main::ctl {
 
 namespace json = boost::json;
 
-// These return a field of an answer. If an older server lacks the field, they return "", 0, false or an empty list.
+// These return a field of an answer that is no view of admin/views.h. If the field is missing, they return "", 0, false
+// or an empty list.
 std::string text(const json::object& object, std::string_view name);
 uint64_t number(const json::object& object, std::string_view name);
 bool flag(const json::object& object, std::string_view name);
@@ -22,26 +26,29 @@ std::string bytes_of(const json::object& object, const std::string& name);
 
 Result<json::object> parse_object(const std::string& body);
 
-// GET /status.
-Result<json::object> node_status(const Common& common);
+// Prints one line. Always OK.
+Status show_json(const json::value& value);
+// A number or an id as a cell of a table.
+std::string cell(const auto& value) { return fmt::format("{}", value); }
+
 // GET /cluster; `config` 0: the newest configuration.
-Result<json::object> cluster_view(const Common& common, uint64_t config = 0);
+Result<api::ClusterView> cluster_view(const Common& common, uint64_t config = 0);
 
 // Replaces the measured values of the shards in a view. They come from replicas and are most accurate at leaders, so
 // each leader is asked for the shards of its groups. If a leader does not answer, the values of the view stay.
-void measure_at_leaders(const Common& common, json::object& view);
+void measure_at_leaders(const Common& common, api::ClusterView& view);
 
 // The sizes of shards and groups, as measured at their leaders. They tell how much a plan has to copy before its steps
 // have begun. 0: not known.
 class Sizes {
  public:
-  Sizes(const Common& common, json::object view);
-  uint64_t of_shard(uint64_t shard) const;
-  uint64_t of_group(uint64_t group) const;
+  Sizes(const Common& common, api::ClusterView view);
+  // The bytes that a step has to copy.
+  uint64_t of(const api::StepView& step) const;
 
  private:
-  std::map<uint64_t, uint64_t> shards_;
-  std::map<uint64_t, uint64_t> groups_;
+  std::map<ShardId, uint64_t> shards_;
+  std::map<GroupId, uint64_t> groups_;
 };
 
 // Sums over the steps of a plan.
@@ -52,17 +59,21 @@ struct Totals {
   uint64_t bytes_total = 0;  // an estimate
   std::string reason;        // of the first step that failed
 };
-Totals totals_of(const json::object& plan, const Sizes& sizes);
-// The bytes that a step has to copy; 0: not known.
-uint64_t bytes_of(const json::object& step, const Sizes& sizes);
+Totals totals_of(const api::PlanView& plan, const Sizes& sizes);
 
 // The element with this id; null if there is none.
-const json::object* with_id(const json::array& elements, uint64_t id);
-// Finds a node by id or name in the "nodes" of a status or a view. kNotFound lists the nodes that exist.
-Result<uint64_t> node_id(const json::object& answer, const std::string& wanted);
-// The name of a node, or its id if the name is unknown; "-" for id 0.
-std::string node_name(const json::object& answer, uint64_t id);
+template <typename T>
+const T* with_id(const std::vector<T>& elements, decltype(T::id) id) {
+  const auto found = std::ranges::find(elements, id, &T::id);
+  return found == elements.end() ? nullptr : &*found;
+}
+const api::NodeView* with_id(const std::vector<api::NodeView>& nodes, NodeId id);
+// Finds a node by id or name. kNotFound lists the nodes that exist.
+Result<NodeId> node_id(const api::ClusterView& view, const std::string& wanted);
+// The name of a node, or its id if the name is unknown; "-" for kNobody.
+std::string node_name(const api::ClusterView& view, NodeId id);
 // "n1,n2,n3"; "-" if there are none.
-std::string node_names(const json::object& answer, const json::array& ids);
+std::string node_names(const api::ClusterView& view, const std::vector<NodeId>& ids);
+std::string http_address(const api::NodeRecord& node);
 
 }  // namespace flux::main::ctl

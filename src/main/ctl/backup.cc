@@ -7,25 +7,21 @@ namespace flux::main::ctl {
 namespace {
 
 Status show_backups(const Common& common) {
-  FLUX_TRY(const std::string body, ask(common, "GET", "/cluster/backups", ""));
-  FLUX_TRY(const json::object answer, parse_object(body));
-  if (common.format() == Format::kJson) return fmt::print("{}\n", json::serialize(answer)), Status();
+  FLUX_TRY(const auto answer, tool::get_view<admin::Backups>(common, "/cluster/backups"));
+  if (common.format() == Format::kJson) return show_json(admin::to_json(answer));
   Rows rows{{"REPOSITORY", "KIND", "COMPLETE AT", "AGE", "PLACE"}};
-  for (const json::value& each : list(answer, "backups")) {
-    const json::object& backup = each.as_object();
-    const WallMillis complete(number(backup, "complete_at_ms"));
-    const bool has_cut = complete != WallMillis();
-    rows.push_back({text(backup, "repository"), flag(backup, "continuous") ? "continuous" : "single",
-                    has_cut ? date_time_text(complete) : "not yet",
-                    has_cut ? human_duration(static_cast<double>(number(backup, "age_ms")) / 1000) : "-",
-                    escape(text(backup, "place"))});
+  for (const auto& [repository, report, age_ms] : answer.backups) {
+    const bool has_cut = report.complete_at != WallMillis();
+    rows.push_back({admin::hex_id(repository.value()), report.is_continuous ? "continuous" : "single",
+                    has_cut ? date_time_text(report.complete_at) : "not yet",
+                    has_cut ? human_duration(static_cast<double>(age_ms) / 1000) : "-", escape(report.place)});
   }
   rows.size() > 1 ? print_table(rows) : fmt::print("No agent has reported a backup; see 'fluxkv backup --help'.\n");
-  if (const json::value* const restoring = answer.if_contains("restoring"); restoring && !restoring->is_null()) {
+  if (answer.restoring) {
     fmt::print(
         "A whole restore from repository {} has begun. If its program has ended, repeat its command, or run "
         "'fluxkv restore --cancel'.\n",
-        text(answer, "restoring"));
+        *answer.restoring);
   }
   return {};
 }
@@ -37,10 +33,11 @@ void add_backup_commands(CLI::App& app, const Common& common, Run& run) {
   family.require_subcommand(1);
   add_command(family, run, "status", "Show how old each backup is", [&common] { return show_backups(common); });
   auto repository = std::make_shared<std::string>();
-  const auto forget = [&common, repository] {
+  const auto forget = [&common, repository]() -> Status {
     json::object body;
     if (!repository->empty()) body["repository"] = *repository;
-    return change(common, "backup/forget", std::move(body), {}, "forgotten; an agent that still runs reports again");
+    FLUX_TRY(const auto parsed, admin::parse_change(admin::change_of(api::ForgetBackups()), json::serialize(body)));
+    return change(common, parsed.request, {}, "forgotten; an agent that still runs reports again");
   };
   add_command(family, run, "forget", "End the alarm of an agent that is gone, and keep no log for it", forget)
       ->add_option("repository", *repository, "Its id in 'fluxctl backup status'; default: all");

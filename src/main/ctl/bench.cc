@@ -19,8 +19,8 @@
 #include "env/posix/epoll_loop.h"
 #include "main/ctl/bench_command.h"
 #include "main/ctl/bench_values.h"
-#include "main/ctl/client.h"
 #include "main/ctl/commands.h"
+#include "tool/resp_client.h"
 
 namespace flux::main::ctl {
 namespace {
@@ -155,14 +155,14 @@ class BenchThread {
   uint64_t append_next(std::string& out, bool read) {
     const uint64_t replies = append_commands(out, read);
     if (read || options_.wait == 0) return replies;
-    append_request(out, {"WAIT", std::to_string(options_.wait), "0"});
+    tool::append_request(out, {"WAIT", std::to_string(options_.wait), "0"});
     return replies + 1;
   }
   uint64_t append_commands(std::string& out, bool read) {
     if (options_.multi == 0) return append_command(out, read), 1;
-    append_request(out, {"MULTI"});
+    tool::append_request(out, {"MULTI"});
     for (uint64_t i = 0; i < options_.multi; ++i) append_command(out, read);
-    append_request(out, {"EXEC"});
+    tool::append_request(out, {"EXEC"});
     return options_.multi + 2;
   }
   void append_command(std::string& out, bool read) {
@@ -298,7 +298,7 @@ class BenchThread {
 
 void Client::log_in(const Login& login) {
   logging_in_ = true;
-  append_request(stream_->outbox(), {"AUTH", login.user, login.password});
+  tool::append_request(stream_->outbox(), {"AUTH", login.user, login.password});
   stream_->wrote();
 }
 
@@ -313,10 +313,11 @@ void Client::send(MonoTime due) {
 size_t Client::on_data(env::Stream&, std::string_view data) {
   size_t at = 0;
   while (at < data.size()) {
-    bool error = false;
-    const size_t next = skip_reply(data, at, error);
-    if (next == 0) break;
-    if (next == SIZE_MAX || (pending_.empty() && !logging_in_)) {
+    history::ReplyScanner reply;
+    if (!reply.advance(data.substr(at))) break;
+    const bool error = data[at] == '-';
+    const size_t next = at + reply.size();
+    if (reply.is_invalid() || (pending_.empty() && !logging_in_)) {
       thread_.fail(Status(ErrorCode::kCorruption, "the server does not answer in RESP"));
       return data.size();
     }

@@ -18,8 +18,7 @@
 
 #include "client/blocking/client_network.h"
 #include "main/certificate_folder.h"
-#include "main/ctl/answers.h"
-#include "main/ctl/client.h"
+#include "main/ctl/change.h"
 #include "main/ctl/test_hosts.h"
 #include "main/ctl/verify_load.h"
 #include "main/ctl/verify_transactions.h"
@@ -202,20 +201,16 @@ class LocalCluster {
   }
 
   Status wait_until_ready() {
-    const auto until = SteadyClock::now() + kStartTimeout;
-    for (const Node& node : nodes_) {
-      while (true) {
+    Status status = wait_until({.pause = kLook, .limit = kStartTimeout}, [&]() -> Obstacle {
+      FLUX_RETURN_IF_ERROR(check_alive());
+      for (const Node& node : nodes_) {
         const Result<HttpReply> reply = http(*network_, node.http, "GET", "/readyz", "", Millis(1000));
-        if (reply.ok() && reply->status == 200) break;
-        FLUX_RETURN_IF_ERROR(check_alive());
-        if (SteadyClock::now() > until) {
-          keep_ = true;
-          return Status(ErrorCode::kTimeout, fmt::format("a node is not ready within 20 s; its log is {}", node.log));
-        }
-        std::this_thread::sleep_for(kLook);
+        if (!reply.ok() || reply->status != 200) return "a node is not ready within 20 s; its log is " + node.log;
       }
-    }
-    return {};
+      return std::string();
+    });
+    keep_ = keep_ || status.code() == ErrorCode::kTimeout;
+    return status;
   }
 
   std::vector<env::Address> resp_addresses() const {
@@ -336,29 +331,25 @@ class Nemesis {
 
   // Asks for a random change. The cluster may refuse it, for example while a group has no leader.
   void reshape() {
-    const Result<json::object> view = cluster_view(common_);
+    const Result<api::ClusterView> view = cluster_view(common_);
     if (!view.ok()) return;
-    std::vector<uint64_t> groups;  // those that hold shards
-    for (const json::value& each : list(*view, "groups")) {
-      const json::object& group = each.as_object();
-      if (number(group, "id") != 0 && text(group, "state") == "serving") groups.push_back(number(group, "id"));
+    std::vector<GroupId> groups;  // those that hold shards
+    for (const api::GroupView& group : view->groups) {
+      if (group.id != kControlGroup && group.state == "serving") groups.push_back(group.id);
     }
-    const json::array& shards = list(*view, "shards");
-    if (groups.empty() || shards.empty()) return;
-    const uint64_t group = groups[rng_.below(groups.size())];
-    const json::object& shard = shards[rng_.below(shards.size())].as_object();
-    if (number(shard, "group") != group && rng_.chance(0.8)) {
-      return request(fmt::format("shard {} moves to group {}", text(shard, "id"), group), "shard/move",
-                     {{"shard", number(shard, "id")}, {"to", group}});
+    if (groups.empty() || view->shards.empty()) return;
+    const GroupId group = groups[rng_.below(groups.size())];
+    const api::ShardView& shard = view->shards[rng_.below(view->shards.size())];
+    if (shard.group != group && rng_.chance(0.8)) {
+      return request(fmt::format("shard {} moves to group {}", shard.id, group), api::MoveShard{shard.id, group});
     }
-    if (groups.size() < 3 || (groups.size() < 6 && rng_.chance(0.5))) {
-      return request("a group is added", "group/add", {});
-    }
-    request(fmt::format("group {} is removed", group), "group/remove", {{"group", group}});
+    if (groups.size() < 3 || (groups.size() < 6 && rng_.chance(0.5)))
+      return request("a group is added", api::AddGroup());
+    request(fmt::format("group {} is removed", group), api::RemoveGroup{group});
   }
 
-  void request(const std::string& what, const std::string& path, const json::object& body) {
-    const Result<std::string> answer = ask(common_, "POST", "/cluster/" + path, json::serialize(body));
+  void request(const std::string& what, const api::ClusterRequest& wanted) {
+    const Result<std::string> answer = request_change(common_, wanted);
     if (answer.ok()) ++changes_;
     say(what + (answer.ok() ? "" : ", which is refused: " + answer.status().message()));
   }

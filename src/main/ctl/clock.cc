@@ -10,52 +10,44 @@
 namespace flux::main::ctl {
 namespace {
 
-struct Repair {
-  bool was_needed = false;
-  uint64_t version = 0;  // of the group
-};
-
-// `raise_to`: see kv::RepairClock.
-Result<Repair> repair_group(const Common& common, uint64_t group, uint64_t raise_to) {
-  const std::string request = json::serialize(json::object{{"group", group}, {"raise_to", raise_to}});
+// Repeats the step until nothing is left to do. `has_worked` is true if any step has worked.
+Result<api::RepairStep> repair_group(const Common& common, const admin::RepairClock& request) {
   for (bool has_worked = false;; has_worked = true) {
-    FLUX_TRY(const std::string body, ask(common, "POST", "/cluster/clock/repair", request));
-    FLUX_TRY(const json::object answer, parse_object(body));
-    if (flag(answer, "done")) return Repair{.was_needed = has_worked, .version = number(answer, "version")};
+    FLUX_TRY(const std::string body,
+             ask(common, "POST", "/cluster/clock/repair", json::serialize(admin::to_json(request))));
+    FLUX_TRY(const api::RepairStep step, admin::parse_answer<api::RepairStep>(body));
+    if (!step.has_worked) return api::RepairStep{.has_worked = has_worked, .version = step.version};
   }
 }
 
 // Only a node with a replica can repair a group. The endpoints come first, because the addresses that nodes announce
 // may not be reachable from here.
-Result<Repair> repair_at_any_replica(Common common, const json::object& view, const json::object& group,
-                                     uint64_t raise_to) {
-  const uint64_t id = number(group, "id");
-  Result<Repair> repair = repair_group(common, id, raise_to);
+Result<api::RepairStep> repair_at_any_replica(Common common, const api::ClusterView& view, const api::GroupView& group,
+                                              Version raise_to) {
+  Result<api::RepairStep> repair = repair_group(common, {group.id, raise_to});
   std::string problems = repair.status().message();
-  for (const json::value& voter : list(group, "voters")) {
-    const json::object* const node = with_id(list(view, "nodes"), voter.to_number<uint64_t>());
+  for (const NodeId voter : group.voters) {
+    const api::NodeView* const node = with_id(view.nodes, voter);
     if (repair.ok() || node == nullptr) continue;
-    common.endpoints = text(*node, "http_address");
-    repair = repair_group(common, id, raise_to);
-    if (!repair.ok()) problems += fmt::format("; at {}: {}", text(*node, "name"), repair.status().message());
+    common.endpoints = http_address(node->record);
+    repair = repair_group(common, {group.id, raise_to});
+    if (!repair.ok()) problems += fmt::format("; at {}: {}", node->record.name, repair.status().message());
   }
   if (repair.ok()) return repair;
-  return Status(repair.status().code(), problems).with(fmt::format("group {}", id));
+  return Status(repair.status().code(), problems).with(fmt::format("group {}", group.id));
 }
 
 Status repair_clocks(const Common& common) {
-  FLUX_TRY(const json::object view, cluster_view(common));
+  FLUX_TRY(const api::ClusterView view, cluster_view(common));
   Rows rows = {{"GROUP", "CLOCK"}};
   json::array groups;
-  std::vector<std::pair<const json::object*, uint64_t>> versions;
-  uint64_t newest = 0;
-  for (const json::value& each : list(view, "groups")) {
-    const json::object& group = each.as_object();
-    const uint64_t id = number(group, "id");
-    if (id == 0 || text(group, "state") == "gone") continue;
-    FLUX_TRY(const Repair repair, repair_at_any_replica(common, view, group, 0));
-    rows.push_back({std::to_string(id), repair.was_needed ? "repaired" : "not ahead of its leader"});
-    groups.push_back(json::object{{"id", id}, {"repaired", repair.was_needed}});
+  std::vector<std::pair<const api::GroupView*, Version>> versions;
+  Version newest;
+  for (const api::GroupView& group : view.groups) {
+    if (group.id == kControlGroup || group.state == "gone") continue;
+    FLUX_TRY(const api::RepairStep repair, repair_at_any_replica(common, view, group, Version()));
+    rows.push_back({cell(group.id), repair.has_worked ? "repaired" : "not ahead of its leader"});
+    groups.push_back(json::object{{"id", group.id.value()}, {"repaired", repair.has_worked}});
     versions.emplace_back(&group, repair.version);
     newest = std::max(newest, repair.version);
   }
@@ -63,11 +55,8 @@ Status repair_clocks(const Common& common) {
   for (const auto& [group, version] : versions) {
     if (version < newest) FLUX_RETURN_IF_ERROR(repair_at_any_replica(common, view, *group, newest).status());
   }
-  if (common.format() == Format::kJson) {
-    fmt::print("{}\n", json::serialize(json::object{{"groups", std::move(groups)}}));
-  } else {
-    print_table(rows);
-  }
+  if (common.format() == Format::kJson) return show_json(json::object{{"groups", std::move(groups)}});
+  print_table(rows);
   return {};
 }
 

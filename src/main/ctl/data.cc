@@ -5,16 +5,15 @@
 
 #include "api/keyspace.h"
 #include "main/ctl/answers.h"
-#include "main/ctl/client.h"
 #include "main/ctl/commands.h"
 
 namespace flux::main::ctl {
 namespace {
 
 // Sends a command. An error reply becomes a Status.
-Result<RespValue> call(RespClient& client, const std::vector<std::string>& arguments) {
-  FLUX_TRY(RespValue value, client.call(arguments));
-  if (value.kind == RespValue::Kind::kError) return Status(ErrorCode::kPrecondition, value.text);
+Result<RespReply> call(RespClient& client, const std::vector<std::string>& arguments) {
+  FLUX_TRY(RespReply value, client.call(arguments));
+  if (value.type == RespReply::Type::kError) return Status(ErrorCode::kPrecondition, value.text);
   return value;
 }
 
@@ -29,9 +28,9 @@ struct Access {
 Result<std::vector<env::Address>> endpoints_for(const Common& common, const Access& access) {
   FLUX_TRY(std::vector<env::Address> endpoints, resp_endpoints(common));
   if (access.consistency.empty() || !common.resp.empty()) return endpoints;
-  FLUX_TRY(const json::object status, node_status(common));
-  const json::object* const self = with_id(list(status, "nodes"), number(status, "node_id"));
-  const std::string address = self != nullptr ? text(*self, "resp_address") : "";
+  FLUX_TRY(const api::NodeStatus status, node_status(common));
+  const api::NodeRecord* const self = with_id(status.nodes, status.node_id);
+  const std::string address(self != nullptr ? self->address(api::protocol::kResp) : "");
   const auto own = std::ranges::find(endpoints, address, &env::Address::to_string);
   if (own != endpoints.end()) std::rotate(endpoints.begin(), own, own + 1);
   return endpoints;
@@ -64,9 +63,9 @@ Result<std::unique_ptr<RespClient>> connect(const Common& common, const Access& 
 // `at`: a version or a time; empty: now.
 Status get(const Common& common, const Access& access, const std::string& key, const std::string& at) {
   FLUX_TRY(const std::unique_ptr<RespClient> client, connect(common, access));
-  FLUX_TRY(const RespValue reply,
+  FLUX_TRY(const RespReply reply,
            at.empty() ? call(*client, {"GET", key}) : call(*client, {"GET", key, "AS", "OF", at}));
-  if (reply.kind == RespValue::Kind::kNull) {
+  if (reply.type == RespReply::Type::kNull) {
     return {ErrorCode::kNotFound, at.empty() ? "there is no such key" : "there was no such key at that time"};
   }
   const std::string& value = reply.text;
@@ -95,7 +94,7 @@ Status del(const Common& common, const Access& access, const std::vector<std::st
   FLUX_TRY(const std::unique_ptr<RespClient> client, connect(common, access));
   std::vector<std::string> arguments = {"DEL"};
   arguments.insert(arguments.end(), keys.begin(), keys.end());
-  FLUX_TRY(const RespValue value, call(*client, arguments));
+  FLUX_TRY(const RespReply value, call(*client, arguments));
   fmt::print("{}\n", common.format() == Format::kJson ? fmt::format(R"({{"deleted":{}}})", value.integer)
                                                       : fmt::format("{} deleted", value.integer));
   return {};
@@ -140,16 +139,16 @@ Status scan_in_order(const Common& common, RespClient& client, const ScanArgumen
     std::vector<std::string> arguments = {"FLUX.SCAN", start, end, "COUNT",
                                           std::to_string(std::min<uint64_t>(left, 1000))};
     if (given.values) arguments.emplace_back("VALUES");
-    FLUX_TRY(const RespValue page, call(client, arguments));
+    FLUX_TRY(const RespReply page, call(client, arguments));
     if (page.items.size() != 2) return Status(ErrorCode::kCorruption, "the answer to FLUX.SCAN is not a page");
-    const std::vector<RespValue>& items = page.items[1].items;
+    const std::vector<RespReply>& items = page.items[1].items;
     const size_t width = given.values ? 2 : 1;
     for (size_t at = 0; at + width <= items.size(); at += width) {
-      const bool has_value = given.values && items[at + 1].kind != RespValue::Kind::kNull;
+      const bool has_value = given.values && items[at + 1].type != RespReply::Type::kNull;
       print_pair(common, items[at].text, has_value ? &items[at + 1].text : nullptr);
       --left;
     }
-    if (page.items[0].kind == RespValue::Kind::kNull) break;
+    if (page.items[0].type == RespReply::Type::kNull) break;
     start = page.items[0].text;
   }
   return {};
@@ -160,16 +159,16 @@ Status scan_slots(const Common& common, RespClient& client, const ScanArguments&
   std::string cursor = "0";
   uint64_t printed = 0;
   do {
-    FLUX_TRY(const RespValue page,
+    FLUX_TRY(const RespReply page,
              call(client, {"SCAN", cursor, "MATCH", prefix_pattern(given.prefix), "COUNT", "1000"}));
     if (page.items.size() != 2) return Status(ErrorCode::kCorruption, "the answer to SCAN is not a page");
     cursor = page.items[0].text;
-    for (const RespValue& key : page.items[1].items) {
+    for (const RespReply& key : page.items[1].items) {
       if (printed == given.limit) return {};
       std::optional<std::string> value;  // none for a hash, or for a key that was deleted since the scan
       if (given.values) {
-        FLUX_TRY(const RespValue found, call(client, {"MGET", key.text}));
-        if (found.items.size() == 1 && found.items[0].kind != RespValue::Kind::kNull) value = found.items[0].text;
+        FLUX_TRY(const RespReply found, call(client, {"MGET", key.text}));
+        if (found.items.size() == 1 && found.items[0].type != RespReply::Type::kNull) value = found.items[0].text;
       }
       ++printed;
       print_pair(common, key.text, value ? &*value : nullptr);
@@ -180,12 +179,10 @@ Status scan_slots(const Common& common, RespClient& client, const ScanArguments&
 
 Status scan(const Common& common, const ScanArguments& given) {
   FLUX_TRY(const std::unique_ptr<RespClient> client, connect(common, given.access));
-  FLUX_TRY(const json::object view, cluster_view(common));
-  bool in_order = false;
-  for (const json::value& each : list(view, "keyspaces")) {
-    in_order = in_order ||
-               (text(each.as_object(), "name") == given.access.keyspace && text(each.as_object(), "kind") == "range");
-  }
+  FLUX_TRY(const api::ClusterView view, cluster_view(common));
+  const bool in_order = std::ranges::any_of(view.keyspaces, [&](const api::KeyspaceView& keyspace) {
+    return keyspace.name == given.access.keyspace && keyspace.kind == "range";
+  });
   if (in_order) return scan_in_order(common, *client, given);
   if (!given.start.empty() || !given.end.empty()) {
     return Status(ErrorCode::kInvalidArgument,

@@ -15,22 +15,18 @@ Status print_findings(const Common& common) {
     return {ErrorCode::kUnsupported, "the endpoint is a gateway, or a node of an older release; try 'fluxctl health'"};
   }
   if (!body.ok()) return body.status();
-  FLUX_TRY(const json::object answer, parse_object(*body));
-  const json::array& findings = list(answer, "findings");
+  FLUX_TRY(const auto answer, admin::parse_answer<admin::Diagnosis>(*body));
   if (common.format() == Format::kJson) {
-    fmt::print("{}\n",
-               json::serialize(json::object{
-                   {"state", text(answer, "state")}, {"summary", text(answer, "summary")}, {"findings", findings}}));
+    const json::value findings = admin::to_json(answer).at("findings");
+    FLUX_RETURN_IF_ERROR(
+        show_json(json::object{{"state", answer.state}, {"summary", answer.summary}, {"findings", findings}}));
   } else {
-    fmt::print("{}\n{}", text(answer, "summary"), findings.empty() ? "There are no findings.\n" : "");
-    for (size_t rank = 0; const json::value& each : findings) {
-      const json::object& finding = each.as_object();
-      fmt::print("\n{}. {}: {}\n   {}\n       {}\n", ++rank, text(finding, "severity"), text(finding, "title"),
-                 text(finding, "cause"), text(finding, "command"));
+    fmt::print("{}\n{}", answer.summary, answer.findings.empty() ? "There are no findings.\n" : "");
+    for (size_t rank = 0; const admin::Diagnosis::Finding& each : answer.findings) {
+      fmt::print("\n{}. {}: {}\n   {}\n       {}\n", ++rank, each.severity, each.title, each.cause, each.command);
     }
   }
-  const auto is_critical = [](const json::value& each) { return text(each.as_object(), "severity") == "critical"; };
-  if (std::ranges::none_of(findings, is_critical)) return {};
+  if (std::ranges::count(answer.findings, "critical", &admin::Diagnosis::Finding::severity) == 0) return {};
   std::fflush(stdout);
   return {ErrorCode::kPrecondition, "there are critical findings"};
 }

@@ -101,6 +101,7 @@ int main_of(int argc, char** argv) {
   add_bench_command(app, common, run);
   add_verify_command(app, common, run);
   add_chaos_command(app, common, run);
+  add_other_changes(app, common, run);
   accept_all_spellings(app);
   std::vector<std::string> arguments(argv + 1, argv + argc);
   accept_help_and_version_as_words(arguments);

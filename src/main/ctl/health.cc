@@ -3,7 +3,6 @@
 
 #include <map>
 #include <set>
-#include <thread>
 
 #include "main/ctl/change.h"
 
@@ -13,8 +12,8 @@ namespace {
 struct NodeHealth {
   std::string name;
   std::string address;
-  std::string problem;           // empty: the node is ready
-  std::vector<uint64_t> groups;  // of its replicas
+  std::string problem;          // empty: the node is ready
+  std::vector<GroupId> groups;  // of its replicas
 };
 
 // The first check that /readyz reports as failed.
@@ -30,19 +29,19 @@ NodeHealth examine_node(Common common, NodeHealth node) {
   const Result<HttpReply> ready =
       address.ok() ? http(*common.network, *address, "GET", "/readyz", "", common.timeout(), common.login)
                    : Status(ErrorCode::kUnavailable, "its address is not known yet");
-  const Result<json::object> status = ready.ok() ? node_status(common) : ready.status();
+  const Result<api::NodeStatus> status = ready.ok() ? node_status(common) : ready.status();
   if (!status.ok()) {
     node.problem = status.status().message();
     return node;
   }
-  node.name = text(*status, "name");
+  node.name = status->name;
   if (ready->status != 200) node.problem = failed_check(ready->body);
-  for (const json::value& group : list(*status, "groups")) node.groups.push_back(number(group.as_object(), "id"));
+  for (const api::GroupStatus& group : status->groups) node.groups.push_back(group.id);
   return node;
 }
 
 // Examines the endpoints first, because the addresses that nodes announce may not be reachable from here.
-Result<std::map<std::string, NodeHealth>> examine_nodes(const Common& common, const json::object& view) {
+Result<std::map<std::string, NodeHealth>> examine_nodes(const Common& common, const api::ClusterView& view) {
   FLUX_TRY(const std::vector<env::Address> endpoints, parse_endpoints(common.endpoints));
   std::map<std::string, NodeHealth> by_address, by_name;
   for (const env::Address& endpoint : endpoints) {
@@ -50,10 +49,9 @@ Result<std::map<std::string, NodeHealth>> examine_nodes(const Common& common, co
     by_address[node.address] = node;
     if (!node.name.empty()) by_name[node.name] = node;
   }
-  for (const json::value& each : list(view, "nodes")) {
-    const json::object& member = each.as_object();
-    NodeHealth node{.name = text(member, "name"), .address = text(member, "http_address")};
-    if (text(member, "state") == "removed" || by_name.contains(node.name)) continue;
+  for (const api::NodeView& member : view.nodes) {
+    NodeHealth node{.name = member.record.name, .address = http_address(member.record)};
+    if (member.state == "removed" || by_name.contains(node.name)) continue;
     const auto asked = by_address.find(node.address);
     if (asked != by_address.end()) node.problem = asked->second.problem;
     by_name[node.name] = asked != by_address.end() ? node : examine_node(common, node);
@@ -62,12 +60,12 @@ Result<std::map<std::string, NodeHealth>> examine_nodes(const Common& common, co
 }
 
 Status print_health(const Common& common) {
-  FLUX_TRY(const json::object view, cluster_view(common));
+  FLUX_TRY(const api::ClusterView view, cluster_view(common));
   FLUX_TRY(const auto nodes, examine_nodes(common, view));
   // A node is ready only if each of its groups has a leader, and a leader stays one only while it has a quorum.
-  std::set<uint64_t> unserved = {0};
-  for (const json::value& group : list(view, "groups")) {
-    if (text(group.as_object(), "state") != "gone") unserved.insert(number(group.as_object(), "id"));
+  std::set<GroupId> unserved = {kControlGroup};
+  for (const api::GroupView& group : view.groups) {
+    if (group.state != "gone") unserved.insert(group.id);
   }
   Rows rows = {{"NAME", "HTTP", "HEALTH"}};
   json::array listed;
@@ -77,7 +75,7 @@ Status print_health(const Common& common) {
     listed.push_back(
         json::object{{"name", name}, {"http_address", node.address}, {"ready", is_ready}, {"problem", node.problem}});
     if (!is_ready) continue;
-    for (const uint64_t group : node.groups) unserved.erase(group);
+    for (const GroupId group : node.groups) unserved.erase(group);
   }
   if (common.format() == Format::kJson) {
     fmt::print("{}\n", json::serialize(json::object{{"healthy", unserved.empty()}, {"nodes", std::move(listed)}}));
@@ -89,42 +87,38 @@ Status print_health(const Common& common) {
 }
 
 // The groups that lack a quorum of ready voters without this node, and would have one if all others were ready.
-Result<std::set<uint64_t>> groups_that_need(const Common& common, const std::string& name) {
-  FLUX_TRY(const json::object view, cluster_view(common));
-  FLUX_TRY(const uint64_t stopped, node_id(view, name));
+Result<std::set<GroupId>> groups_that_need(const Common& common, const std::string& name) {
+  FLUX_TRY(const api::ClusterView view, cluster_view(common));
+  FLUX_TRY(const NodeId stopped, node_id(view, name));
   FLUX_TRY(const auto nodes, examine_nodes(common, view));
-  FLUX_TRY(const json::object status, node_status(common));
-  json::array groups = list(view, "groups");
-  if (const json::object* const controller = with_id(list(status, "groups"), 0)) groups.push_back(*controller);
-  std::set<uint64_t> needy;
-  for (const json::value& group : groups) {
-    const json::array& voters = list(group.as_object(), "voters");
-    bool has_it = false;
-    size_t ready = 0;
-    for (const json::value& voter : voters) {
-      const auto id = voter.to_number<uint64_t>();
-      const auto node = nodes.find(node_name(view, id));
-      has_it = has_it || id == stopped;
-      if (id != stopped && node != nodes.end() && node->second.problem.empty()) ++ready;
-    }
-    if (has_it && voters.size() > 2 && ready <= voters.size() / 2) needy.insert(number(group.as_object(), "id"));
-  }
+  FLUX_TRY(const api::NodeStatus status, node_status(common));
+  const auto is_ready = [&](NodeId id) {
+    const auto node = nodes.find(node_name(view, id));
+    return id != stopped && node != nodes.end() && node->second.problem.empty();
+  };
+  std::set<GroupId> needy;
+  const auto consider = [&](GroupId group, const std::vector<NodeId>& voters) {
+    if (std::ranges::count(voters, stopped) == 0 || voters.size() <= 2) return;
+    if (std::ranges::count_if(voters, is_ready) <= std::ssize(voters) / 2) needy.insert(group);
+  };
+  for (const api::GroupView& group : view.groups) consider(group.id, group.voters);
+  if (const api::GroupStatus* const controller = with_id(status.groups, kControlGroup))
+    consider(kControlGroup, controller->voters);
   return needy;
 }
 
 Status check_without(const Common& common, const std::string& name, bool waits) {
-  constexpr int kPollsBetweenHints = 30;
-  for (int polls = 0;; ++polls, std::this_thread::sleep_for(std::chrono::seconds(1))) {
-    const Result<std::set<uint64_t>> needy = groups_that_need(common, name);
-    if (needy.ok() && needy->empty()) break;
+  bool has_answered = false;
+  FLUX_RETURN_IF_ERROR(wait_until({.pause = Millis(1'000), .quiet = Micros(0)}, [&]() -> Obstacle {
+    const Result<std::set<GroupId>> needy = groups_that_need(common, name);
     // A cluster that has answered once may be silent during an election.
-    if (!needy.ok() && polls == 0) return needy.status();
-    const std::string why = needy.ok() ? fmt::format("another node is not ready, so these groups need {}: {}",
-                                                     escape(name), fmt::join(*needy, ", "))
-                                       : needy.status().message();
-    if (!waits) return {ErrorCode::kPrecondition, why};
-    if (polls % kPollsBetweenHints == 0) fmt::print(stderr, "Waiting: {}.\n", why);
-  }
+    if (!needy.ok()) return has_answered ? Obstacle(needy.status().message()) : needy.status();
+    has_answered = true;
+    if (needy->empty()) return std::string();
+    const std::string why =
+        fmt::format("another node is not ready, so these groups need {}: {}", escape(name), fmt::join(*needy, ", "));
+    return waits ? Obstacle(why) : Status(ErrorCode::kPrecondition, why);
+  }));
   if (common.format() == Format::kJson) return fmt::print("{{\"may_stop\":true}}\n"), Status();
   fmt::print("{} may stop: no other node is missing that would spare its groups a pause.\n", escape(name));
   fmt::print("A group with fewer than three voters pauses all the same.\n");

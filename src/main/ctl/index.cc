@@ -5,7 +5,6 @@
 
 #include <chrono>
 #include <span>
-#include <thread>
 
 #include "api/keyspace.h"
 #include "main/ctl/change.h"
@@ -79,11 +78,12 @@ Status create_index(const Common& common, const IndexOptions& given) {
                           {"prefixes", json::array(given.prefixes.begin(), given.prefixes.end())},
                           {"fields", std::move(fields)}};
   FLUX_TRY(json::object index, ask_about_index(common, given, "PUT", "indexes", "", json::serialize(body)));
-  while (!flag(index, "built")) {
-    fmt::print(stderr, "building: {} %\n", number(index, "built_percent"));
-    std::this_thread::sleep_for(std::chrono::seconds(2));
-    FLUX_TRY(index, ask_about_index(common, given, "GET", "indexes"));
-  }
+  FLUX_RETURN_IF_ERROR(wait_until({.pause = Millis(2'000), .quiet = Micros(0)}, [&]() -> Obstacle {
+    if (!flag(index, "built")) {
+      FLUX_TRY(index, ask_about_index(common, given, "GET", "indexes"));
+    }
+    return flag(index, "built") ? "" : fmt::format("{} % of the index is built", number(index, "built_percent"));
+  }));
   return print_index(common, index, fmt::format("The index {} is built.", given.name));
 }
 
@@ -174,13 +174,14 @@ Status verify_index_once(const Common& common, const IndexOptions& given) {
 // A comparison during which a shard has moved would miss its keys, or count them twice.
 Status verify_index(const Common& common, const IndexOptions& given) {
   constexpr int kAttemptsMax = 30;
-  for (int attempt = 1;; ++attempt, std::this_thread::sleep_for(std::chrono::milliseconds(200))) {
-    Status status = verify_index_once(common, given);
+  int attempts = 0;
+  return wait_until({.pause = Millis(200), .quiet = Micros(0)}, [&]() -> Obstacle {
+    const Status status = verify_index_once(common, given);
+    if (status.ok()) return std::string();
     if (status.message().find("a shard has moved") == std::string::npos) return status;
-    if (attempt == kAttemptsMax)
-      return {status.code(), "shards keep moving; repeat it when 'fluxctl plan list' is quiet"};
-    fmt::print(stderr, "a shard has moved: comparing again\n");
-  }
+    if (++attempts < kAttemptsMax) return std::string("a shard has moved, so the comparison begins again");
+    return Status(status.code(), "shards keep moving; repeat it when 'fluxctl plan list' is quiet");
+  });
 }
 
 }  // namespace

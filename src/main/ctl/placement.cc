@@ -18,33 +18,31 @@ struct PlacementFlags {
 };
 
 // The nodes of each region and zone, by names such as "region=east" and "zone=east/e1".
-using Sites = std::map<std::string, std::set<uint64_t>>;
+using Sites = std::map<std::string, std::set<NodeId>>;
 
 Status prefer_leaders(const Common& common, const PlacementFlags& flags) {
   if (flags.regions.empty() && !flags.prefers_none) {
     return {ErrorCode::kInvalidArgument, "name the regions, the best first, or end the preference with --none"};
   }
-  return change(common, "placement/prefer-leaders",
-                {{"regions", json::array(flags.regions.begin(), flags.regions.end())}}, flags.change,
+  return change(common, api::PreferLeaders{flags.regions}, flags.change,
                 flags.prefers_none ? "Leaders may be in any region."
                                    : fmt::format("Leaders move to {}.", fmt::join(flags.regions, ", or else to ")));
 }
 
-Sites sites_of(const json::object& view) {
+Sites sites_of(const api::ClusterView& view) {
   Sites sites;
-  for (const json::value& each : list(view, "nodes")) {
-    const json::object& node = each.as_object();
-    const std::string region = text(node, "region"), zone = text(node, "zone");
-    if (text(node, "state") == "removed") continue;
-    if (!region.empty()) sites["region=" + region].insert(number(node, "id"));
+  for (const api::NodeView& node : view.nodes) {
+    const auto& [region, zone] = node.site;
+    if (node.state == "removed") continue;
+    if (!region.empty()) sites["region=" + region].insert(node.record.id);
     if (!zone.empty())
-      sites[fmt::format("zone={}{}{}", region, region.empty() ? "" : "/", zone)].insert(number(node, "id"));
+      sites[fmt::format("zone={}{}{}", region, region.empty() ? "" : "/", zone)].insert(node.record.id);
   }
   return sites;
 }
 
 // No placement survives the loss of the only region, so that one is left out if it has zones.
-Result<Sites> sites_to_check(const json::object& view, const std::string& without) {
+Result<Sites> sites_to_check(const api::ClusterView& view, const std::string& without) {
   const Sites all = sites_of(view);
   if (all.empty())
     return Status(ErrorCode::kPrecondition, "no node has a site; start the nodes with --region or --zone");
@@ -65,38 +63,37 @@ Result<Sites> sites_to_check(const json::object& view, const std::string& withou
 }
 
 // Why the group stops without these nodes; empty if it does not.
-std::string why_group_stops(const json::object& view, const json::object& group, const std::set<uint64_t>& gone) {
-  const auto remains = [&](const json::value& id) { return !gone.contains(id.to_number<uint64_t>()); };
-  const json::array& voters = list(group, "voters");
-  const auto voters_left = static_cast<size_t>(std::ranges::count_if(voters, remains));
-  if (2 * voters_left <= voters.size()) return fmt::format("{} of {} voters remain", voters_left, voters.size());
+std::string why_group_stops(const api::ClusterView& view, const api::GroupView& group, const std::set<NodeId>& gone) {
+  const auto remains = [&](NodeId id) { return !gone.contains(id); };
+  const auto voters_left = static_cast<size_t>(std::ranges::count_if(group.voters, remains));
+  if (2 * voters_left <= group.voters.size())
+    return fmt::format("{} of {} voters remain", voters_left, group.voters.size());
   size_t standbys = 0, standbys_left = 0;
-  for (const json::value& id : list(group, "learners")) {
-    const json::object* const node = with_id(list(view, "nodes"), id.to_number<uint64_t>());
-    if (node == nullptr || text(*node, "role") != "standby") continue;
+  for (const NodeId id : group.learners) {
+    const api::NodeView* const node = with_id(view.nodes, id);
+    if (node == nullptr || node->role != api::NodeRole::kStandby) continue;
     ++standbys;
     if (remains(id)) ++standbys_left;
   }
-  const std::string mode = text(view, "mode");
-  const size_t needed = mode == "full" ? standbys : mode == "semi" || number(view, "fence_after_ms") != 0 ? 1 : 0;
+  const bool needs_one = view.mode == ReplicationMode::kSemi || view.fence_after_ms != 0;
+  const size_t needed = view.mode == ReplicationMode::kFull ? standbys : needs_one ? 1 : 0;
   if (standbys_left >= needed) return "";
   return fmt::format("{} of {} standbys remain, and the mode needs {}", standbys_left, standbys, needed);
 }
 
 Status check_placement(const Common& common, const PlacementFlags& flags) {
-  FLUX_TRY(const json::object view, cluster_view(common));
+  FLUX_TRY(const api::ClusterView view, cluster_view(common));
   FLUX_TRY(const Sites sites, sites_to_check(view, flags.without));
   Rows rows = {{"WITHOUT", "GROUP", "STOPS BECAUSE"}};
   json::array stops;
   std::vector<std::string> checked;
   for (const auto& [site, nodes] : sites) {
     checked.push_back(site);
-    for (const json::value& each : list(view, "groups")) {
-      const json::object& group = each.as_object();
-      const std::string why = text(group, "state") == "gone" ? "" : why_group_stops(view, group, nodes);
+    for (const api::GroupView& group : view.groups) {
+      const std::string why = group.state == "gone" ? "" : why_group_stops(view, group, nodes);
       if (why.empty()) continue;
-      rows.push_back({site, text(group, "id"), why});
-      stops.push_back(json::object{{"without", site}, {"group", number(group, "id")}, {"reason", why}});
+      rows.push_back({site, cell(group.id), why});
+      stops.push_back(json::object{{"without", site}, {"group", group.id.value()}, {"reason", why}});
     }
   }
   if (common.format() == Format::kJson) {
@@ -122,13 +119,11 @@ void add_placement_commands(CLI::App& app, const Common& common, Run& run) {
   CLI::App& family = *app.add_subcommand("placement", "Check and steer how groups lie in regions and zones");
   family.require_subcommand(1);
 
-  CLI::App& prefer =
-      *add_command(family, run, "prefer-leaders", "Keep the leaders in the first of these regions that can lead",
-                   [&common, flags] { return prefer_leaders(common, *flags); });
+  CLI::App& prefer = *add_command(family, run, api::PreferLeaders(), flags->change,
+                                  [&common, flags] { return prefer_leaders(common, *flags); });
   CLI::Option* const regions =
       prefer.add_option("regions", flags->regions, "The best first, separated by commas")->delimiter(',');
   prefer.add_flag("--none", flags->prefers_none, "End the preference")->excludes(regions);
-  add_change_flags(prefer, flags->change, {});
 
   add_command(family, run, "check",
               "List the groups that the loss of one zone or region would stop; exit with 1 if any",

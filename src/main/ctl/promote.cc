@@ -22,13 +22,12 @@ struct PromoteFlags {
   ChangeOptions change;
 };
 
-Result<std::set<std::string>> standbys_in(const json::object& view, const std::string& region) {
+Result<std::set<std::string>> standbys_in(const api::ClusterView& view, const std::string& region) {
   std::set<std::string> names, regions;
-  for (const json::value& each : list(view, "nodes")) {
-    const json::object& node = each.as_object();
-    if (text(node, "role") != "standby" || text(node, "state") == "removed" || text(node, "region").empty()) continue;
-    regions.insert(text(node, "region"));
-    if (text(node, "region") == region) names.insert(text(node, "name"));
+  for (const api::NodeView& node : view.nodes) {
+    if (node.role != api::NodeRole::kStandby || node.state == "removed" || node.site.region.empty()) continue;
+    regions.insert(node.site.region);
+    if (node.site.region == region) names.insert(node.record.name);
   }
   if (!names.empty()) return names;
   return Status(ErrorCode::kNotFound,
@@ -40,27 +39,24 @@ Result<std::set<std::string>> standbys_in(const json::object& view, const std::s
 // --- Switchover ------------------------------------------------------------------------------------------------------
 
 Status switch_over(const Common& common, const PromoteFlags& flags) {
-  FLUX_TRY(const json::object view, cluster_view(common));
+  FLUX_TRY(const api::ClusterView view, cluster_view(common));
   std::set<std::string> names(flags.nodes.begin(), flags.nodes.end());
   if (names.empty()) {
     FLUX_TRY(names, standbys_in(view, flags.region));
   }
-  json::array promoted, demoted;
+  std::vector<NodeId> promoted, demoted;
   for (const std::string& name : names) {
-    FLUX_TRY(const uint64_t id, node_id(view, name));
-    promoted.push_back(id);
+    FLUX_TRY(promoted.emplace_back(), node_id(view, name));
   }
-  for (const json::value& each : list(view, "nodes")) {
-    const json::object& node = each.as_object();
-    const bool stays = std::ranges::find(promoted, json::value(number(node, "id"))) != promoted.end();
-    if (text(node, "role") == "voter" && text(node, "state") != "removed" && !stays)
-      demoted.push_back(number(node, "id"));
+  for (const api::NodeView& node : view.nodes) {
+    const bool stays = std::ranges::count(promoted, node.record.id) > 0;
+    if (node.role == api::NodeRole::kVoter && node.state != "removed" && !stays) demoted.push_back(node.record.id);
   }
   FLUX_RETURN_IF_ERROR(confirm(flags.change,
                                fmt::format("New voters: {}. New standbys: {}. No write is lost.",
                                            node_names(view, promoted), node_names(view, demoted)),
                                view));
-  return change(common, "promote", {{"nodes", promoted}}, flags.change, "Switching over.");
+  return change(common, api::Promote{.nodes = promoted}, flags.change, "Switching over.");
 }
 
 // --- Failover --------------------------------------------------------------------------------------------------------
@@ -159,7 +155,7 @@ Result<backup::RecoveryOptions> failover_options(const Common& common, const Pro
   FLUX_TRY(options.endpoints, survivor_endpoints(common));
   options.keep.insert(flags.nodes.begin(), flags.nodes.end());
   if (options.keep.empty()) {
-    FLUX_TRY(const json::object view, cluster_view(common));
+    FLUX_TRY(const api::ClusterView view, cluster_view(common));
     FLUX_TRY(options.keep, standbys_in(view, flags.region));
   }
   for (const uint64_t id : flags.drop) options.drop.insert(GroupId(id));

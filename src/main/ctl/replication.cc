@@ -3,7 +3,6 @@
 
 #include <algorithm>
 #include <chrono>
-#include <thread>
 
 #include "base/values.h"
 #include "main/ctl/change.h"
@@ -11,7 +10,7 @@
 namespace flux::main::ctl {
 namespace {
 
-constexpr Millis kReplicationPoll{50};
+constexpr Millis kReplicationPoll{100};
 constexpr Millis kModeWait{30'000};
 // A wait that takes longer says what it waits for.
 constexpr Millis kQuietWait{3'000};
@@ -20,48 +19,48 @@ struct ReplicationFlags {
   std::string mode;
   std::string fence_after = "0";
   bool is_forced = false;
-  uint64_t copies = 0;
   bool waits = false;
   ChangeOptions change;
 };
 
-Result<json::object> get_replication(const Common& common) {
-  FLUX_TRY(const std::string body, ask(common, "GET", "/cluster/replication", ""));
-  return parse_object(body);
+using api::ReplicationStatus;
+
+Result<ReplicationStatus> get_replication(const Common& common) {
+  return tool::get_view<ReplicationStatus>(common, "/cluster/replication");
 }
 
 // Polls until `obstacle` finds none in the status, and returns that status. kTimeout names the last obstacle.
-Result<json::object> await_replication(const Common& given, std::optional<Millis> limit,
-                                       const std::function<std::string(const json::object&)>& obstacle) {
+Result<ReplicationStatus> await_replication(const Common& given, std::optional<Micros> limit,
+                                            const std::function<std::string(const ReplicationStatus&)>& obstacle) {
   FLUX_TRY(const Common common, learning_nodes(given));
-  const auto began = std::chrono::steady_clock::now();
-  for (std::string told;;) {
-    Result<json::object> status = get_replication(common);
-    const std::string why = status.ok() ? obstacle(*status) : status.status().message();
-    if (why.empty() || (!status.ok() && !limit)) return status;
-    const auto waited = std::chrono::steady_clock::now() - began;
-    if (limit && waited >= *limit) return Status(ErrorCode::kTimeout, why);
-    if (waited >= kQuietWait && std::exchange(told, why) != why) fmt::print(stderr, "Waiting: {}.\n", why);
-    std::this_thread::sleep_for(waited < kQuietWait ? kReplicationPoll : 10 * kReplicationPoll);
-  }
+  Result<ReplicationStatus> status = ReplicationStatus();
+  FLUX_RETURN_IF_ERROR(wait_until({.pause = kReplicationPoll, .limit = limit, .quiet = kQuietWait}, [&]() -> Obstacle {
+    status = get_replication(common);
+    if (status.ok()) return obstacle(*status);
+    return limit ? Obstacle(status.status().message()) : status.status();
+  }));
+  return status;
 }
 
 // Of the cluster or of a group.
-std::string mode_text(const json::object& holder) {
-  const uint64_t fence_ms = number(holder, "fence_after_ms");
-  return text(holder, "mode") + (fence_ms == 0 ? "" : fmt::format(", fence {}s", static_cast<double>(fence_ms) / 1000));
+std::string mode_text(const auto& holder) {
+  const double fence = static_cast<double>(holder.fence_after_ms) / 1000;
+  return cell(to_string(holder.mode)) + (holder.fence_after_ms == 0 ? "" : fmt::format(", fence {}s", fence));
+}
+
+std::string name_in(const ReplicationStatus& status, NodeId id) {
+  const api::NodeRecord* const node = with_id(status.nodes, id);
+  return id == kNobody ? "-" : node == nullptr ? cell(id) : node->name;
 }
 
 // --- Mode ------------------------------------------------------------------------------------------------------------
 
-std::string obstacle_to_mode(const json::object& status, uint64_t old_revision) {
-  const uint64_t revision = number(status, "mode_revision");
-  if (revision <= old_revision) return "the node has not applied the change";
-  for (const json::value& each : list(status, "groups")) {
-    const json::object& group = each.as_object();
-    if (number(group, "leader") == 0) return fmt::format("group {} has no leader", text(group, "id"));
-    if (number(group, "mode_revision") >= revision) continue;
-    return fmt::format("group {} has not committed it, and needs a standby that has caught up", text(group, "id"));
+std::string obstacle_to_mode(const ReplicationStatus& status, uint64_t old_revision) {
+  if (status.topology.mode_revision <= old_revision) return "the node has not applied the change";
+  for (const api::GroupReplication& group : status.groups) {
+    if (group.leader == kNobody) return fmt::format("group {} has no leader", group.group);
+    if (group.mode_revision >= status.topology.mode_revision) continue;
+    return fmt::format("group {} has not committed it, and needs a standby that has caught up", group.group);
   }
   return "";
 }
@@ -72,13 +71,13 @@ Status set_mode(const Common& common, const ReplicationFlags& flags) {
     return {ErrorCode::kInvalidArgument,
             fmt::format("--fence-after: '{}' is not a time like 10s or 2m", escape(flags.fence_after))};
   }
-  json::object body{
-      {"mode", flags.mode}, {"fence_after_ms", std::chrono::ceil<Millis>(*fence).count()}, {"force", flags.is_forced}};
-  if (flags.change.expect != 0) body["expected_config"] = flags.change.expect;
-  FLUX_TRY(const json::object before, get_replication(common));
-  FLUX_TRY(const std::string answer, ask(common, "POST", "/cluster/replication/mode", json::serialize(body)));
-  const Result<json::object> after = await_replication(common, kModeWait, [&](const json::object& status) {
-    return obstacle_to_mode(status, number(before, "mode_revision"));
+  const api::SetMode request{.mode = *parse_replication_mode(flags.mode),
+                             .fence_after_ms = static_cast<uint64_t>(std::chrono::ceil<Millis>(*fence).count()),
+                             .is_forced = flags.is_forced};
+  FLUX_TRY(const ReplicationStatus before, get_replication(common));
+  FLUX_TRY(const std::string answer, request_change(common, request, flags.change.expect));
+  const Result<ReplicationStatus> after = await_replication(common, kModeWait, [&](const ReplicationStatus& status) {
+    return obstacle_to_mode(status, before.topology.mode_revision);
   });
   if (!after.ok()) {
     return {ErrorCode::kTimeout,
@@ -86,68 +85,56 @@ Status set_mode(const Common& common, const ReplicationFlags& flags) {
                         "status'. If their standbys are lost, repeat the command with --force",
                         after.status().message())};
   }
-  return report_change(common, answer, flags.change, fmt::format("All groups have the mode {}.", mode_text(*after)));
+  return report_change(common, answer, flags.change,
+                       fmt::format("All groups have the mode {}.", mode_text(after->topology)));
 }
 
 // --- Status ----------------------------------------------------------------------------------------------------------
 
-std::string obstacle_to_streaming(const json::object& status) {
-  uint64_t standbys = 0, readers = 0;
-  for (const json::value& node : list(status, "nodes")) {
-    if (text(node.as_object(), "role") == "standby") ++standbys;
-    if (text(node.as_object(), "role") == "reader") ++readers;
-  }
-  const uint64_t wanted = std::min(standbys, number(status, "standby_copies"));
-  for (const json::value& each : list(status, "groups")) {
-    const json::object& group = each.as_object();
-    if (number(group, "leader") == 0) return fmt::format("group {} has no leader", text(group, "id"));
-    uint64_t counted = 0;
-    for (const json::value& value : list(group, "copies")) {
-      const json::object& copy = value.as_object();
-      if (flag(copy, "counts")) ++counted;
-      if (text(copy, "state") == "streaming") continue;
-      return fmt::format("the copy of group {} on {} has the state {}", text(group, "id"),
-                         node_name(status, number(copy, "node")), text(copy, "state"));
+std::string obstacle_to_streaming(const ReplicationStatus& status) {
+  int64_t standbys = 0, readers = 0;
+  for (const auto& [node, role] : status.topology.roles) ++(role == api::NodeRole::kStandby ? standbys : readers);
+  const int64_t wanted = std::min<int64_t>(standbys, status.topology.standby_copies);
+  for (const api::GroupReplication& group : status.groups) {
+    if (group.leader == kNobody) return fmt::format("group {} has no leader", group.group);
+    for (const api::CopyStatus& copy : group.copies) {
+      if (copy.state == api::CopyState::kStreaming) continue;
+      return fmt::format("the copy of group {} on {} has the state {}", group.group, name_in(status, copy.node),
+                         to_string(copy.state));
     }
-    if (counted < wanted || list(group, "copies").size() < wanted + readers) {
-      return fmt::format("group {} lacks a copy; all standbys and readers must run", text(group, "id"));
+    if (std::ranges::count_if(group.copies, &api::CopyStatus::counts) < wanted ||
+        std::ssize(group.copies) < wanted + readers) {
+      return fmt::format("group {} lacks a copy; all standbys and readers must run", group.group);
     }
   }
   return "";
 }
 
-std::string lag_text(const json::object& copy, std::string_view name) {
-  const json::value* const value = copy.if_contains(name);
-  if (value == nullptr || !value->is_object()) return "-";
-  const json::object& lag = value->get_object();
-  if (number(lag, "entries") == 0) return "0";
-  return fmt::format("{} entries, {}, {:.3f} s", number(lag, "entries"),
-                     human_bytes(static_cast<double>(number(lag, "bytes"))),
-                     static_cast<double>(number(lag, "age_us")) / 1e6);
+std::string lag_text(const api::Lag& lag) {
+  if (lag.entries == 0) return "0";
+  return fmt::format("{} entries, {}, {:.3f} s", lag.entries, human_bytes(static_cast<double>(lag.bytes)),
+                     lag.seconds());
 }
 
-void print_copies(const json::object& status) {
+void print_copies(const ReplicationStatus& status) {
   Rows rows = {{"GROUP", "LEADER", "MODE", "COPY", "ROLE", "STATE", "COUNTS", "NOT SYNCED", "NOT APPLIED"}};
   std::vector<std::string> blocked;
-  for (const json::value& each : list(status, "groups")) {
-    const json::object& group = each.as_object();
-    const std::string id = text(group, "id"), leader = node_name(status, number(group, "leader"));
-    const std::string mode = number(group, "leader") == 0 ? "-" : mode_text(group);
-    if (flag(group, "lacks_standbys")) blocked.push_back(id);
-    if (list(group, "copies").empty()) rows.push_back({id, leader, mode, "-", "-", "-", "-", "-", "-"});
-    for (const json::value& value : list(group, "copies")) {
-      const json::object& copy = value.as_object();
-      const json::object* const node = with_id(list(status, "nodes"), number(copy, "node"));
-      rows.push_back({id, leader, mode, node_name(status, number(copy, "node")),
-                      node != nullptr ? text(*node, "role") : "-", text(copy, "state"),
-                      flag(copy, "counts") ? "yes" : "no", lag_text(copy, "synced_lag"),
-                      lag_text(copy, "applied_lag")});
+  for (const api::GroupReplication& group : status.groups) {
+    const std::string id = cell(group.group), leader = name_in(status, group.leader);
+    const std::string mode = group.leader == kNobody ? "-" : mode_text(group);
+    if (group.lacks_standbys) blocked.push_back(id);
+    if (group.copies.empty()) rows.push_back({id, leader, mode, "-", "-", "-", "-", "-", "-"});
+    for (const api::CopyStatus& copy : group.copies) {
+      const bool is_known = with_id(status.nodes, copy.node) != nullptr;
+      rows.push_back({id, leader, mode, name_in(status, copy.node),
+                      is_known ? cell(to_string(status.topology.role_of(copy.node))) : "-", cell(to_string(copy.state)),
+                      copy.counts ? "yes" : "no", lag_text(copy.synced), lag_text(copy.applied)});
     }
   }
-  fmt::print("mode {}; up to {} standbys for each group\n\n", mode_text(status), text(status, "standby_copies"));
+  fmt::print("mode {}; up to {} standbys for each group\n\n", mode_text(status.topology),
+             status.topology.standby_copies);
   print_table(rows);
-  const auto has_no_leader = [](const json::value& group) { return number(group.as_object(), "leader") == 0; };
-  if (std::ranges::any_of(list(status, "groups"), has_no_leader)) {
+  if (std::ranges::count(status.groups, kNobody, &api::GroupReplication::leader) > 0) {
     fmt::print("\nNo leader answers for some groups. If the voters are lost, see 'fluxctl promote --force'.\n");
   }
   if (blocked.empty()) return;
@@ -158,9 +145,10 @@ void print_copies(const json::object& status) {
 }
 
 Status show_replication(const Common& common, const ReplicationFlags& flags) {
-  FLUX_TRY(const json::object status,
+  FLUX_TRY(const ReplicationStatus status,
            flags.waits ? await_replication(common, std::nullopt, obstacle_to_streaming) : get_replication(common));
-  common.format() == Format::kJson ? fmt::print("{}\n", json::serialize(status)) : print_copies(status);
+  if (common.format() == Format::kJson) return show_json(admin::to_json(status));
+  print_copies(status);
   return {};
 }
 
@@ -187,14 +175,6 @@ void add_replication_commands(CLI::App& app, const Common& common, Run& run) {
       ->capture_default_str();
   mode.add_flag("--force", flags->is_forced, "Do not wait for the standbys that the old mode needs");
   add_change_flags(mode, flags->change, {});
-
-  CLI::App& copies =
-      *add_command(family, run, "copies", "Set on how many standbys each group has a copy", [&common, flags] {
-        return change(common, "replication/copies", {{"copies", flags->copies}}, flags->change,
-                      fmt::format("Each group gets copies on up to {} standbys.", flags->copies));
-      });
-  copies.add_option("copies", flags->copies, "Number of copies")->required();
-  add_change_flags(copies, flags->change, {});
 }
 
 }  // namespace flux::main::ctl

@@ -4,7 +4,6 @@
 #include <algorithm>
 #include <chrono>
 #include <optional>
-#include <thread>
 
 #include "base/text.h"
 #include "base/values.h"
@@ -25,24 +24,20 @@ struct ScrubOptions {
   size_t shown_max = 1'000;
 };
 
+using admin::Scrubs;
+
 // GET /cluster/scrubs, with only one group if `wanted` is set.
-Result<json::object> get_scrubs(const Common& common, std::optional<uint64_t> wanted) {
-  FLUX_TRY(const std::string body, ask(common, "GET", "/cluster/scrubs", ""));
-  FLUX_TRY(json::object scrubs, parse_object(body));
-  json::array groups;
-  for (const json::value& group : list(scrubs, "groups")) {
-    if (!wanted || number(group.as_object(), "id") == *wanted) groups.push_back(group);
-  }
-  scrubs["groups"] = std::move(groups);
+Result<Scrubs> get_scrubs(const Common& common, std::optional<uint64_t> wanted) {
+  FLUX_TRY(Scrubs scrubs, tool::get_view<Scrubs>(common, "/cluster/scrubs"));
+  std::erase_if(scrubs.groups, [&](const Scrubs::Group& group) { return wanted && group.id != GroupId(*wanted); });
   return scrubs;
 }
 
-// The names of the nodes whose entry in a group's comparison meets the condition; empty if there are none.
-template <typename Condition>
-std::string replicas_that(const json::object& view, const json::object& group, Condition condition) {
-  json::array ids;
-  for (const json::value& replica : list(group, "replicas")) {
-    if (condition(replica.as_object())) ids.push_back(number(replica.as_object(), "node"));
+// The names of the nodes of a comparison for which condition(node, hash) holds; empty if there are none.
+std::string replicas_that(const api::ClusterView& view, const api::ScrubRecord& record, auto condition) {
+  std::vector<NodeId> ids;
+  for (const auto& [node, hash] : record.hashes) {
+    if (condition(node, hash)) ids.push_back(node);
   }
   return ids.empty() ? "" : node_names(view, ids);
 }
@@ -52,113 +47,105 @@ struct ScrubVerdict {
   bool is_good = false;
 };
 
-// The names of the nodes that have a copy of the group now, and no hash in its comparison. `view` is of the cluster.
-std::string absent_from(const json::object& view, const json::object& group) {
-  json::array absent;
-  const auto consider = [&](uint64_t node) {
-    const auto is_it = [node](const json::value& replica) { return number(replica.as_object(), "node") == node; };
-    if (std::ranges::none_of(list(group, "replicas"), is_it)) absent.push_back(node);
-  };
-  if (const json::object* const members = with_id(list(view, "groups"), number(group, "id"))) {
-    for (const char* const kind : {"voters", "learners"}) {
-      for (const json::value& node : list(*members, kind)) consider(node.to_number<uint64_t>());
-    }
+// The names of the nodes that have a copy of the group now, and no hash in its comparison.
+std::string absent_from(const api::ClusterView& view, const Scrubs::Group& group) {
+  std::vector<NodeId> absent;
+  if (const api::GroupView* const members = with_id(view.groups, group.id)) {
+    absent = members->voters;
+    absent.insert(absent.end(), members->learners.begin(), members->learners.end());
   } else {
-    for (const json::value& node : list(view, "nodes")) {
-      if (text(node.as_object(), "state") != "removed") consider(number(node.as_object(), "id"));
+    for (const api::NodeView& node : view.nodes) {
+      if (node.state != "removed") absent.push_back(node.record.id);
     }
   }
+  std::erase_if(absent, [&](NodeId node) { return group.record.hashes.contains(node); });
   return absent.empty() ? "" : node_names(view, absent);
 }
 
-ScrubVerdict verdict_of(const json::object& view, const json::object& group) {
-  if (number(group, "checked_at_ms") == 0) return {"-"};
-  const std::string waiting = replicas_that(view, group, [](const auto& each) { return flag(each, "awaits_repair"); });
-  const std::string trusted = replicas_that(view, group, [](const auto& each) { return flag(each, "trusted"); });
-  const std::string others = replicas_that(view, group, [](const auto& each) { return !flag(each, "trusted"); });
-  if (!waiting.empty()) return {"DIVERGED: repairing " + waiting};
-  if (flag(group, "diverged")) {
-    return {trusted.empty() ? "DIVERGED: no majority; see 'fluxctl scrub repair'" : "DIVERGED: a repair is pending"};
+ScrubVerdict verdict_of(const api::ClusterView& view, const Scrubs::Group& group) {
+  const api::ScrubRecord& record = group.record;
+  if (record.time == WallMillis()) return {"-"};
+  if (!record.wrong.empty())
+    return {"DIVERGED: repairing " + node_names(view, {record.wrong.begin(), record.wrong.end()})};
+  if (group.has_diverged) {
+    return {record.trusted ? "DIVERGED: a repair is pending" : "DIVERGED: no majority; see 'fluxctl scrub repair'"};
   }
-  if (trusted.empty()) return {"too few answers"};
+  if (!record.trusted) return {"too few answers"};
+  const std::string others = replicas_that(view, record, [&](NodeId, uint64_t hash) { return hash != record.trusted; });
   if (!others.empty()) return {"repaired " + others};
   const std::string damaged =
-      replicas_that(view, group, [](const auto& each) { return !text(each, "damage").empty(); });
+      replicas_that(view, record, [&](NodeId node, uint64_t) { return !record.damage.at(node).empty(); });
   if (!damaged.empty()) return {"equal; damaged files on " + damaged};
   const std::string absent = absent_from(view, group);
   return {absent.empty() ? "equal" : "equal; not compared: " + absent, absent.empty()};
 }
 
 // The hash of each replica, and the damage that it has found.
-void print_scrub_details(const json::object& view, const json::object& group) {
-  for (const json::value& each : list(group, "replicas")) {
-    const json::object& replica = each.as_object();
-    const std::string damage = escape(text(replica, "damage"));
-    fmt::print("group {} on {}: hash {}{}{}\n", number(group, "id"), node_name(view, number(replica, "node")),
-               text(replica, "hash"), damage.empty() ? "" : "; ", damage);
+void print_scrub_details(const api::ClusterView& view, const Scrubs::Group& group) {
+  for (const auto& [node, hash] : group.record.hashes) {
+    const std::string damage = escape(group.record.damage.at(node));
+    fmt::print("group {} on {}: hash {}{}{}\n", group.id, node_name(view, node), admin::hex_id(hash),
+               damage.empty() ? "" : "; ", damage);
   }
 }
 
-void print_scrubs(const Common& common, const json::object& view, const json::object& scrubs) {
-  if (common.format() == Format::kJson) return fmt::print("{}\n", json::serialize(scrubs));
+void print_scrubs(const Common& common, const api::ClusterView& view, const Scrubs& scrubs) {
+  if (common.format() == Format::kJson) return fmt::print("{}\n", json::serialize(admin::to_json(scrubs)));
   const auto seconds_of = [](uint64_t millis) { return static_cast<double>(millis) / 1000; };
   const double now = std::chrono::duration<double>(std::chrono::system_clock::now().time_since_epoch()).count();
-  const uint64_t every = number(scrubs, "every_ms");
   fmt::print("Replicas are compared {}.\n",
-             every == 0 ? "only on request" : "every " + human_duration(seconds_of(every)));
-  if (list(scrubs, "groups").empty()) return fmt::print("No group was compared yet; see 'fluxctl scrub now'.\n");
+             scrubs.every_ms == 0 ? "only on request" : "every " + human_duration(seconds_of(scrubs.every_ms)));
+  if (scrubs.groups.empty()) return fmt::print("No group was compared yet; see 'fluxctl scrub now'.\n");
   Rows rows = {{"GROUP", "COMPARED", "INDEX", "ANSWERED", "REPAIRS", "RESULT"}};
-  for (const json::value& each : list(scrubs, "groups")) {
-    const json::object& group = each.as_object();
-    const uint64_t at = number(group, "checked_at_ms");
+  for (const Scrubs::Group& group : scrubs.groups) {
+    const api::ScrubRecord& record = group.record;
+    const uint64_t at = record.time.value();
     const std::string age = at == 0 ? "never" : human_duration(std::max(0.0, now - seconds_of(at))) + " ago";
-    const std::string answered = replicas_that(view, group, [](const auto&) { return true; });
-    rows.push_back({text(group, "id"), age + (flag(group, "requested") ? ", requested" : ""), text(group, "index"),
-                    answered.empty() ? "-" : answered, text(group, "repairs"), verdict_of(view, group).text});
+    const std::string answered = replicas_that(view, record, [](NodeId, uint64_t) { return true; });
+    rows.push_back({cell(group.id), age + (record.is_requested ? ", requested" : ""), cell(record.index),
+                    answered.empty() ? "-" : answered, cell(record.repairs), verdict_of(view, group).text});
   }
   print_table(rows);
-  for (const json::value& group : list(scrubs, "groups")) {
-    if (!verdict_of(view, group.as_object()).is_good) print_scrub_details(view, group.as_object());
+  for (const Scrubs::Group& group : scrubs.groups) {
+    if (!verdict_of(view, group).is_good) print_scrub_details(view, group);
   }
 }
 
 Status show_scrubs(const Common& common) {
-  FLUX_TRY(const json::object view, cluster_view(common));
-  FLUX_TRY(const json::object scrubs, get_scrubs(common, std::nullopt));
+  FLUX_TRY(const api::ClusterView view, cluster_view(common));
+  FLUX_TRY(const Scrubs scrubs, get_scrubs(common, std::nullopt));
   print_scrubs(common, view, scrubs);
   return {};
 }
 
-Result<json::object> await_scrubs(const Common& common, std::optional<uint64_t> wanted) {
-  constexpr auto kPollPause = std::chrono::milliseconds(200);
+Result<Scrubs> await_scrubs(const Common& common, std::optional<uint64_t> wanted) {
   constexpr int kFailuresMax = 150;  // nodes may restart meanwhile
-  constexpr int kPollsUntilHint = 150;
-  const auto is_requested = [](const json::value& group) { return flag(group.as_object(), "requested"); };
-  for (int polls = 1, failures = 0;; ++polls, std::this_thread::sleep_for(kPollPause)) {
-    Result<json::object> scrubs = get_scrubs(common, wanted);
+  int failures = 0;
+  Result<Scrubs> scrubs = Scrubs();
+  FLUX_RETURN_IF_ERROR(wait_until({.pause = Millis(200), .quiet = Millis(30'000)}, [&]() -> Obstacle {
+    scrubs = get_scrubs(common, wanted);
     failures = scrubs.ok() ? 0 : failures + 1;
-    if (failures >= kFailuresMax) return scrubs;
-    if (!scrubs.ok()) continue;
-    const auto left = std::ranges::count_if(list(*scrubs, "groups"), is_requested);
-    if (left == 0) return scrubs;
-    if (polls % kPollsUntilHint == 0) fmt::print(stderr, "Groups left: {}. Each one needs a leader.\n", left);
-  }
+    if (!scrubs.ok()) return failures < kFailuresMax ? Obstacle(scrubs.status().message()) : scrubs.status();
+    const auto left =
+        std::ranges::count_if(scrubs->groups, [](const auto& group) { return group.record.is_requested; });
+    return left == 0 ? ""
+                     : fmt::format("{} left, and each one needs a leader",
+                                   tool::counted(static_cast<uint64_t>(left), "group"));
+  }));
+  return scrubs;
 }
 
 Status scrub_now(const Common& common, const ScrubOptions& options) {
-  json::object body;
-  if (options.group) body["group"] = *options.group;
-  if (!options.change.wait) {
-    return change(common, "scrub/now", body, {}, "The comparison runs in the background: fluxctl scrub status");
-  }
-  FLUX_TRY(const json::object view, cluster_view(common));
-  FLUX_RETURN_IF_ERROR(ask(common, "POST", "/cluster/scrub/now", json::serialize(body)).status());
-  FLUX_TRY(const json::object scrubs, await_scrubs(common, options.group));
+  const api::RequestScrub request{options.group ? GroupId(*options.group) : kNoGroup};
+  if (!options.change.wait)
+    return change(common, request, {}, "The comparison runs in the background: fluxctl scrub status");
+  FLUX_TRY(const api::ClusterView view, cluster_view(common));
+  FLUX_RETURN_IF_ERROR(request_change(common, request).status());
+  FLUX_TRY(const Scrubs scrubs, await_scrubs(common, options.group));
   print_scrubs(common, view, scrubs);
-  for (const json::value& group : list(scrubs, "groups")) {
-    const ScrubVerdict verdict = verdict_of(view, group.as_object());
-    if (verdict.is_good) continue;
-    return {ErrorCode::kDataLoss, fmt::format("group {}: {}", number(group.as_object(), "id"), verdict.text)};
+  for (const Scrubs::Group& group : scrubs.groups) {
+    const ScrubVerdict verdict = verdict_of(view, group);
+    if (!verdict.is_good) return {ErrorCode::kDataLoss, fmt::format("group {}: {}", group.id, verdict.text)};
   }
   return {};
 }
@@ -169,32 +156,30 @@ Status scrub_every(const Common& common, const std::string& every) {
   if (!time) return invalid_argument(fmt::format("'{}' is no time such as 24h or 7d", escape(every)));
   const int64_t millis = std::chrono::ceil<std::chrono::milliseconds>(*time).count();
   return change(
-      common, "scrub/every", {{"every_ms", millis}}, {},
+      common, api::SetScrub{static_cast<uint64_t>(millis)}, {},
       millis == 0 ? "Replicas are compared only on request."
                   : fmt::format("Replicas are compared every {}.", human_duration(static_cast<double>(millis) / 1000)));
 }
 
 Status repair_by_trust(const Common& common, const ScrubOptions& options) {
-  FLUX_TRY(const json::object view, cluster_view(common));
-  FLUX_TRY(const uint64_t node, node_id(view, options.trust));
-  FLUX_TRY(const json::object scrubs, get_scrubs(common, options.group));
-  const json::object* const group = with_id(list(scrubs, "groups"), *options.group);
-  if (group == nullptr || !flag(*group, "diverged")) {
+  FLUX_TRY(const api::ClusterView view, cluster_view(common));
+  FLUX_TRY(const NodeId node, node_id(view, options.trust));
+  FLUX_TRY(const Scrubs scrubs, get_scrubs(common, options.group));
+  const Scrubs::Group* const group = with_id(scrubs.groups, GroupId(*options.group));
+  if (group == nullptr || !group->has_diverged) {
     return {ErrorCode::kPrecondition,
             fmt::format("no replicas of group {} are known to differ; see 'fluxctl scrub status'", *options.group)};
   }
-  std::string hash;
-  for (const json::value& each : list(*group, "replicas")) {
-    if (number(each.as_object(), "node") == node) hash = text(each.as_object(), "hash");
-  }
+  const api::ScrubRecord& record = group->record;
   const std::string name = node_name(view, node);
-  if (hash.empty()) return {ErrorCode::kPrecondition, name + " took no part in the newest comparison of the group"};
+  if (!record.hashes.contains(node))
+    return {ErrorCode::kPrecondition, name + " took no part in the newest comparison of the group"};
   const std::string replaced =
-      replicas_that(view, *group, [&](const auto& each) { return text(each, "hash") != hash; });
+      replicas_that(view, record, [&](NodeId, uint64_t hash) { return hash != record.hashes.at(node); });
   FLUX_RETURN_IF_ERROR(confirm(
       options.change,
       fmt::format("The state of group {} on {} is replaced by that on {}.", *options.group, replaced, name), view));
-  return change(common, "scrub/repair", {{"group", *options.group}, {"trust", node}}, options.change,
+  return change(common, api::TrustReplica{group->id, node}, options.change,
                 "The repair runs in the background: fluxctl scrub status");
 }
 
@@ -247,13 +232,12 @@ void add_scrub_commands(CLI::App& app, const Common& common, Run& run) {
       ->add_option("time", options->every, "Such as 24h")
       ->required();
   add_command(family, run, "off", "Compare only on request", [&common] { return scrub_every(common, "off"); });
-  CLI::App& repair = *add_command(family, run, "repair", "Choose the right replica if no majority agrees",
+  CLI::App& repair = *add_command(family, run, api::TrustReplica(), options->change,
                                   [&common, options] { return repair_by_trust(common, *options); });
   add_group(repair, "The group whose replicas differ")->required();
   repair.add_option("--trust", options->trust, "The node whose state replaces the others")
       ->type_name("NODE")
       ->required();
-  add_change_flags(repair, options->change, {.yes = true});
 
   CLI::App& snapshot = *app.add_subcommand("snapshot", "Inspect snapshot files; needs no running node");
   snapshot.require_subcommand(1);

@@ -3,66 +3,56 @@
 
 #include <algorithm>
 
+#include "api/key_text.h"
 #include "base/progress.h"
 #include "main/ctl/answers.h"
-#include "main/ctl/client.h"
 
 namespace flux::main::ctl {
 namespace {
 
-std::string millis(const json::object& request, std::string_view field) {
-  const uint64_t micros = number(request, field);
-  return micros == 0 ? "-" : fmt::format("{:.1f}", static_cast<double>(micros) / 1000);
+std::string millis(Micros time) {
+  return time == Micros(0) ? "-" : fmt::format("{:.1f}", static_cast<double>(time.count()) / 1000);
 }
 
-std::vector<std::string> row_of(const std::string& node, const json::object& request) {
-  const std::string time = date_time_text(WallMillis(number(request, "at_ms")));
+std::vector<std::string> row_of(const admin::SlowRequests::Request& request) {
+  const api::SlowRequest& slow = request.slow;
+  const std::string time = date_time_text(slow.at);
   return {time.substr(0, time.find('.')) + "Z",
-          node,
-          text(request, "door"),
-          text(request, "command"),
-          text(request, "key").empty() ? "-" : text(request, "key"),
-          text(request, "outcome"),
-          millis(request, "took_us"),
-          millis(request, "queued_us"),
-          millis(request, "synced_us"),
-          millis(request, "replicated_us"),
-          millis(request, "answered_us")};
+          request.node,
+          slow.door,
+          slow.command,
+          slow.key.empty() ? "-" : api::key_text(slow.key),
+          request.outcome,
+          millis(slow.took),
+          millis(slow.queued),
+          millis(slow.synced),
+          millis(slow.replicated),
+          millis(slow.answered)};
 }
 
 Status print_slow(const Common& common, size_t count) {
-  FLUX_TRY(const json::object first, node_status(common));
-  json::array all;
+  FLUX_TRY(const api::NodeStatus first, node_status(common));
+  admin::SlowRequests all;
   std::vector<std::string> silent;
-  for (const json::value& each : list(first, "nodes")) {
-    const json::object& node = each.as_object();
+  for (const api::NodeRecord& node : first.nodes) {
     Common one = common;
-    one.endpoints = text(node, "http_address");
-    const Result<std::string> answer = ask(one, "GET", "/debug/slow", "");
-    Result<json::object> slow = answer.ok() ? parse_object(*answer) : Result<json::object>(answer.status());
-    if (!slow.ok()) {
-      silent.push_back(fmt::format("{}: {}", text(node, "name"), slow.status().message()));
+    one.endpoints = http_address(node);
+    const Result<admin::SlowRequests> there = tool::get_view<admin::SlowRequests>(one, "/debug/slow");
+    if (!there.ok()) {
+      silent.push_back(fmt::format("{}: {}", node.name, there.status().message()));
       continue;
     }
-    for (const json::value& request : list(*slow, "requests")) {
-      json::object with_node = request.as_object();
-      with_node["node"] = text(node, "name");
-      all.push_back(std::move(with_node));
-    }
+    for (const auto& request : there->requests) all.requests.emplace_back(request).node = node.name;
   }
-  std::sort(all.begin(), all.end(), [](const json::value& a, const json::value& b) {
-    return number(a.as_object(), "at_ms") > number(b.as_object(), "at_ms");
-  });
-  if (all.size() > count) all.resize(count);
+  std::ranges::sort(all.requests, std::greater<>(), [](const auto& request) { return request.slow.at; });
+  all.requests.resize(std::min(count, all.requests.size()));
   if (common.format() == Format::kJson) {
-    fmt::print("{}\n", json::serialize(all));
-  } else if (all.empty()) {
+    FLUX_RETURN_IF_ERROR(show_json(admin::to_json(all).at("requests")));
+  } else if (all.requests.empty()) {
     fmt::print("No request was slow.\n");
   } else {
     Rows rows = {{"TIME", "NODE", "DOOR", "COMMAND", "KEY", "OUTCOME", "MS", "QUEUE", "SYNC", "REPLICATE", "ANSWER"}};
-    for (const json::value& request : all) {
-      rows.push_back(row_of(text(request.as_object(), "node"), request.as_object()));
-    }
+    for (const auto& request : all.requests) rows.push_back(row_of(request));
     print_table(rows);
   }
   for (const std::string& node : silent) fmt::print(stderr, "no answer from {}\n", node);

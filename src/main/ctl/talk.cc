@@ -3,7 +3,6 @@
 #include "base/text.h"
 #include "history/command.h"
 #include "history/script.h"
-#include "main/ctl/client.h"
 
 namespace flux::main::ctl {
 namespace {
@@ -36,15 +35,15 @@ std::vector<std::string> request_of(const Operation& operation) {
 
 // Sets the outcome and the result of the operation from an answer. An error that begins with UNKNOWN is indeterminate;
 // every other error is definite.
-void take_answer(Operation& operation, const RespValue& answer) {
-  switch (answer.kind) {
-    case RespValue::Kind::kError:
+void take_answer(Operation& operation, const RespReply& answer) {
+  switch (answer.type) {
+    case RespReply::Type::kError:
       operation.outcome = answer.text.starts_with("UNKNOWN") ? Outcome::kUnknown : Outcome::kFailed;
       return;
-    case RespValue::Kind::kInteger:
+    case RespReply::Type::kInteger:
       operation.result = std::to_string(answer.integer);
       break;
-    case RespValue::Kind::kBulk:
+    case RespReply::Type::kBulk:
       operation.result = answer.text;
       break;
     default:
@@ -72,14 +71,14 @@ class RespTalker final : public Talker {
     return connection_ != nullptr;
   }
   void ask(Operation& operation) override {
-    const Result<RespValue> answer = call(operation);
+    const Result<RespReply> answer = call(operation);
     if (answer.ok()) return take_answer(operation, *answer);
     operation.outcome = Outcome::kUnknown;
     connection_.reset();  // a late answer must not be taken for that of the next request
   }
 
  private:
-  Result<RespValue> call(const Operation& operation) {
+  Result<RespReply> call(const Operation& operation) {
     if (!programs_) return connection_->call(request_of(operation));
     if (operation.kind == Kind::kAdd && programs_->chance(0.3)) return add_if_unchanged(operation);
     const bool has_choice = operation.kind == Kind::kAdd || operation.kind == Kind::kGet;
@@ -91,20 +90,20 @@ class RespTalker final : public Talker {
   }
 
   // Adds with WATCH and MULTI. A conflict counts as an error.
-  Result<RespValue> add_if_unchanged(const Operation& operation) {
-    using Type = RespValue::Kind;
-    FLUX_TRY(const RespValue watched, connection_->call({"WATCH", operation.key}));
-    FLUX_TRY(const RespValue value, connection_->call({"GET", operation.key}));
-    if (watched.kind == Type::kError || value.kind == Type::kError) {
+  Result<RespReply> add_if_unchanged(const Operation& operation) {
+    using Type = RespReply::Type;
+    FLUX_TRY(const RespReply watched, connection_->call({"WATCH", operation.key}));
+    FLUX_TRY(const RespReply value, connection_->call({"GET", operation.key}));
+    if (watched.type == Type::kError || value.type == Type::kError) {
       FLUX_RETURN_IF_ERROR(connection_->call({"UNWATCH"}).status());
-      return RespValue{.kind = Type::kError};
+      return RespReply{.type = Type::kError};
     }
     const int64_t sum = parse_integer(value.text).value_or(0) + parse_integer(operation.argument).value_or(0);
     FLUX_RETURN_IF_ERROR(connection_->call({"MULTI"}).status());
     FLUX_RETURN_IF_ERROR(connection_->call({"SET", operation.key, std::to_string(sum)}).status());
-    FLUX_TRY(const RespValue done, connection_->call({"EXEC"}));
-    if (done.kind == Type::kArray && done.items.size() == 1) return RespValue{.kind = Type::kInteger, .integer = sum};
-    return RespValue{.kind = Type::kError, .text = done.text};
+    FLUX_TRY(const RespReply done, connection_->call({"EXEC"}));
+    if (done.type == Type::kArray && done.items.size() == 1) return RespReply{.type = Type::kInteger, .integer = sum};
+    return RespReply{.type = Type::kError, .text = done.text};
   }
 
   const std::shared_ptr<env::Network> network_;

@@ -7,7 +7,7 @@
 #include "client/blocking/blocking_client.h"
 #include "env/net.h"
 #include "history/operation.h"
-#include "main/ctl/client.h"
+#include "main/ctl/commands.h"
 
 namespace flux::main::ctl {
 

@@ -3,7 +3,6 @@
 
 #include <algorithm>
 #include <chrono>
-#include <thread>
 
 #include "main/ctl/change.h"
 
@@ -16,13 +15,13 @@ constexpr std::chrono::seconds kGroupsWait(30);
 constexpr Millis kGroupsPause(100);
 
 // Asks the first endpoint that knows upgrades, and leaves only that one in `common`: the others may run an old release.
-Result<json::object> upgrade_status(Common& common) {
+Result<api::UpgradeStatus> upgrade_status(Common& common) {
   FLUX_TRY(const std::vector<env::Address> endpoints, parse_endpoints(common.endpoints));
   Status last(ErrorCode::kUnavailable, "no endpoint was given");
   for (const env::Address& endpoint : endpoints) {
     common.endpoints = endpoint.to_string();
     const Result<std::string> answer = ask(common, "GET", "/cluster/upgrade", "");
-    if (answer.ok()) return parse_object(*answer);
+    if (answer.ok()) return admin::parse_answer<api::UpgradeStatus>(*answer);
     last = answer.status();
     if (!last.message().starts_with("there is nothing at")) continue;
     last = {ErrorCode::kUnsupported,
@@ -33,86 +32,79 @@ Result<json::object> upgrade_status(Common& common) {
   return last;
 }
 
-std::string groups_behind(const json::object& status) {
-  std::vector<uint64_t> ids;
-  for (const json::value& each : list(status, "groups")) {
-    const json::object& group = each.as_object();
-    if (number(group, "version") < number(status, "cluster_version")) ids.push_back(number(group, "id"));
+std::string groups_behind(const api::UpgradeStatus& status) {
+  std::vector<GroupId> ids;
+  for (const auto& [id, version] : status.groups) {
+    if (version < status.cluster_version) ids.push_back(id);
   }
   return fmt::format("{}", fmt::join(ids, ", "));
 }
 
 // One sentence on the state of the upgrade and the next step.
-std::string upgrade_advice(const json::object& status) {
-  const std::string state = text(status, "state");
+std::string upgrade_advice(const api::UpgradeStatus& status) {
+  const std::string_view state = status.state();
   if (state == "finalized") return "The upgrade is finalized.";
   if (state == "finalizing") {
     return fmt::format("These groups are not known to have logged it; each needs a quorum: {}.", groups_behind(status));
   }
-  const json::array& nodes = list(status, "nodes");
-  const bool is_pinned = std::any_of(nodes.begin(), nodes.end(), [&](const json::value& node) {
-    return number(node.as_object(), "version_min") > number(status, "cluster_version");
+  const bool is_pinned = std::ranges::any_of(status.nodes, [&](const api::NodeVersions& node) {
+    return node.versions && node.versions->min > status.cluster_version;
   });
-  const uint64_t target = number(status, "target_version");
+  const ClusterVersion target = status.target_version;
   const std::string next =
       state == "ready"
           ? fmt::format("All nodes support version {}; raise it with 'fluxctl upgrade finalize --yes'.", target)
           : fmt::format("Version {} needs every node.", target);
   if (is_pinned) return next + " There is no way back to the old release.";
   // A finalize that was interrupted may have pinned just the node that does not answer.
-  const auto answers = [](const json::value& node) { return flag(node.as_object(), "answers"); };
-  return next + (std::all_of(nodes.begin(), nodes.end(), answers)
+  const auto answers = [](const api::NodeVersions& node) { return node.versions.has_value(); };
+  return next + (std::ranges::all_of(status.nodes, answers)
                      ? " Nodes can still go back to the old release."
                      : " The nodes that answer can go back, unless a finalize was interrupted.");
 }
 
-void print_upgrade(const Common& common, const json::object& status) {
-  if (common.format() == Format::kJson) return fmt::print("{}\n", json::serialize(status));
-  fmt::print("Cluster version {}. {}\n\n", number(status, "cluster_version"), upgrade_advice(status));
-  const auto cell = [](const std::string& content) { return content.empty() ? "-" : escape(content); };
+Status print_upgrade(const Common& common, const api::UpgradeStatus& status) {
+  if (common.format() == Format::kJson) return show_json(admin::to_json(status));
+  fmt::print("Cluster version {}. {}\n\n", status.cluster_version, upgrade_advice(status));
+  const auto shown = [](const std::string& content) { return content.empty() ? "-" : escape(content); };
   Rows rows = {{"ID", "NAME", "RELEASE", "VERSIONS", "OBSTACLE"}};
-  for (const json::value& each : list(status, "nodes")) {
-    const json::object& node = each.as_object();
-    const uint64_t min = number(node, "version_min"), max = number(node, "version_max");
-    const std::string versions = min == max ? std::to_string(min) : fmt::format("{}-{}", min, max);
-    rows.push_back({text(node, "id"), cell(text(node, "name")), cell(text(node, "release")),
-                    flag(node, "answers") ? versions : "-", cell(text(node, "obstacle"))});
+  for (const api::NodeVersions& node : status.nodes) {
+    std::string versions = node.versions ? cell(node.versions->min) : "-";
+    if (node.versions && node.versions->max != node.versions->min) versions += "-" + cell(node.versions->max);
+    rows.push_back({cell(node.id), shown(node.name), shown(node.release), versions, shown(node.obstacle)});
   }
   print_table(rows);
-}
-
-Status show_upgrade(Common common) {
-  FLUX_TRY(const json::object status, upgrade_status(common));
-  print_upgrade(common, status);
   return {};
 }
 
+Status show_upgrade(Common common) {
+  FLUX_TRY(const api::UpgradeStatus status, upgrade_status(common));
+  return print_upgrade(common, status);
+}
+
 Status await_groups(Common& common) {
-  const auto deadline = std::chrono::steady_clock::now() + kGroupsWait;
-  std::string shown;
-  while (true) {
-    FLUX_TRY(const json::object status, upgrade_status(common));
-    if (text(status, "state") == "finalized") return print_upgrade(common, status), Status();
-    const std::string behind = groups_behind(status);
-    if (std::chrono::steady_clock::now() >= deadline) {
-      return {ErrorCode::kUnavailable,
-              fmt::format("the cluster has version {}; these groups log it by themselves once they have a quorum: {}",
-                          number(status, "cluster_version"), behind)};
-    }
-    if (std::exchange(shown, behind) != behind) fmt::print(stderr, "waiting for groups {}\n", behind);
-    std::this_thread::sleep_for(kGroupsPause);
-  }
+  api::UpgradeStatus status;
+  const Status waited =
+      wait_until({.pause = kGroupsPause, .limit = kGroupsWait, .quiet = Micros(0)}, [&]() -> Obstacle {
+        FLUX_TRY(status, upgrade_status(common));
+        return status.state() == "finalized" ? ""
+                                             : "these groups have not logged the version: " + groups_behind(status);
+      });
+  if (waited.code() != ErrorCode::kTimeout) return waited.ok() ? print_upgrade(common, status) : waited;
+  return {ErrorCode::kUnavailable,
+          fmt::format("the cluster has version {}; these groups log it by themselves once they have a quorum: {}",
+                      status.cluster_version, groups_behind(status))};
 }
 
 Status finalize_upgrade(Common common, bool yes) {
-  FLUX_TRY(const json::object status, upgrade_status(common));
-  if (number(status, "cluster_version") >= number(status, "target_version")) return await_groups(common);
+  FLUX_TRY(const api::UpgradeStatus status, upgrade_status(common));
+  if (status.cluster_version >= status.target_version) return await_groups(common);
   if (!yes) {
-    print_upgrade(common, status);
+    FLUX_RETURN_IF_ERROR(print_upgrade(common, status));
     return {ErrorCode::kPrecondition,
             fmt::format("this raises the cluster version to {}, and older releases can then neither open the data nor "
                         "join. Nothing was changed; add --yes to do it",
-                        number(status, "target_version"))};
+                        status.target_version)};
   }
   common.timeout_seconds = std::max(common.timeout_seconds, kFinalizeSeconds);
   FLUX_RETURN_IF_ERROR(ask(common, "POST", "/cluster/upgrade/finalize", "{}").status());

@@ -163,14 +163,12 @@ Result<history::History> run_verify_load(const VerifyLoadOptions& options, const
   // Operations of unknown outcome may still take effect between these reads.
   LoadClient last(options, wire, options.clients + 1, began, progress);
   for (const std::string& key : keys) {
-    const int64_t until = now_us() + kLastReadsTimeout.count();
-    for (bool done = false; !done;) {
-      if (now_us() > until) return Status(ErrorCode::kUnavailable, "a last read was not answered within 30 s");
+    FLUX_RETURN_IF_ERROR(wait_until({.pause = kReconnectPause, .limit = kLastReadsTimeout}, [&] {
       Operation read;
       read.key = key;
-      done = last.connected() && last.perform(std::move(read));
-      if (!done) std::this_thread::sleep_for(kReconnectPause);
-    }
+      return std::string(
+          last.connected() && last.perform(std::move(read)) ? "" : "a last read was not answered within 30 s");
+    }));
   }
   history::History reads = last.take();
   std::move(reads.begin(), reads.end(), std::back_inserter(all));

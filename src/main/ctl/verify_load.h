@@ -14,8 +14,7 @@
 #include "env/net.h"
 #include "env/posix/tcp_network.h"
 #include "history/operation.h"
-#include "main/ctl/client.h"
-#include "main/ctl/output.h"
+#include "main/ctl/commands.h"
 
 namespace flux::main::ctl {
 

@@ -1,0 +1,207 @@
+// The command `fluxctl export`: takes a backup, replays it, and writes its keys.
+#include <fmt/format.h>
+#include <unistd.h>
+#include <filesystem>
+
+#include "admin/changes.h"
+#include "api/key_text.h"
+#include "backup/agent.h"
+#include "backup/replay.h"
+#include "backup/stores/directory_store.h"
+#include "backup/whole_restore.h"
+#include "base/entropy.h"
+#include "env/posix/posix_fs.h"
+#include "kv/snapshot_store.h"
+#include "rdb/file_writer.h"
+#include "tool/output.h"
+#include "transfer/destination.h"
+#include "transfer/events.h"
+#include "transfer/libraries.h"
+#include "transfer/mapped_file.h"
+#include "transfer/transfer.h"
+
+namespace flux::transfer {
+namespace {
+
+constexpr size_t kExportedPieceBytes = 256_KiB;
+constexpr uint64_t kUsualDatabases = 16;
+constexpr std::string_view kScratchPrefix = "fluxkv-export-";
+// Marks a scratch directory whose export has taken the lock, and tells it from a directory of the user.
+constexpr const char* kScratchMark = "scratch-of-export";
+
+// An export that was killed has left a copy of the data.
+void remove_abandoned_scratch(env::Fs& fs, const std::string& parent) {
+  std::error_code error;
+  for (std::filesystem::directory_iterator it(parent, error); it != end(it); it.increment(error)) {
+    const std::filesystem::path& dir = it->path();
+    if (!dir.filename().string().starts_with(kScratchPrefix) || !exists(dir / kScratchMark, error)) continue;
+    if (const auto lock = fs.lock_dir(dir); lock.ok()) remove_all(dir, error);
+  }
+}
+
+// The databases of the keyspaces that are exported.
+Result<std::map<KeyspaceId, uint64_t>> choose_keyspaces(const backup::Target& target, const DatabaseMap& databases,
+                                                        Micros patience) {
+  FLUX_TRY(const ctrl::State state, target.state(patience));
+  for (const auto& [database, name] : databases.chosen()) {
+    if (state.config().keyspace(name) == nullptr)
+      return Status(ErrorCode::kNotFound, "there is no keyspace " + api::key_text(name));
+  }
+  std::map<KeyspaceId, uint64_t> chosen;
+  for (const auto& [id, keyspace] : state.config().keyspaces) {
+    const std::optional<uint64_t> database = databases.database_of(keyspace.name);
+    if (database && state.upkeep.imports.contains(id)) {
+      return Status(ErrorCode::kPrecondition,
+                    fmt::format("keyspace {} is incomplete, because its import has not ended", keyspace.name));
+    }
+    if (database) chosen[id] = *database;
+    if (database || !databases.chosen().empty() || backup::is_of_streams(keyspace)) continue;
+    FLUX_TRY(const uint64_t keys, target.count(keyspace.ref()));
+    if (keys == 0) continue;
+    return invalid_argument(
+        fmt::format("keyspace {0} has keys, and Redis has numbers for its databases; name all that the "
+                    "file shall have, such as --db 0 --db 1={0}",
+                    keyspace.name));
+  }
+  return chosen;
+}
+
+// A backup has one cut through all groups, in which each transaction is whole.
+Status back_up(const tool::Common& common, backup::Connection& connection, const backup::Repository& repository) {
+  FLUX_TRY(const auto agent, backup::Agent::start(connection, repository, {}));
+  Result<Micros> pause = Micros(0);
+  while (pause.ok() && !agent->is_done()) {
+    connection.sleep(*pause);
+    pause = agent->step();
+  }
+  // The backup will be gone, so it must not count as the newest one.
+  const std::string body = serialize(admin::body_of({.request = api::ForgetBackups{repository.id().value()}}));
+  if (const Status forgotten = tool::ask(common, "POST", "/cluster/backup/forget", body).status();
+      !forgotten.ok() && pause.ok()) {
+    log::warn("{} -> 'fluxctl backup status' lists this export as a backup", forgotten.message());
+  }
+  return pause.status();
+}
+
+// Returns the number of keys.
+Result<uint64_t> write_slice(rdb::FileWriter& writer, const backup::Slice& slice, uint64_t database, WallMillis now) {
+  uint64_t keys = 0;
+  const auto it = slice.snapshot->iterate(engine::Family::kData, slice.range.start, slice.range.end);
+  for (; it->valid(); it->next()) {
+    FLUX_TRY(const kv::Record record, kv::read_record(it->value()));
+    if (record.expired_at(now)) continue;
+    const auto for_each_piece = [&](rdb::PieceVisitor visit) {
+      if (record.is_packed_string()) return visit({.contents = record.value}), Status();
+      return kv::export_pieces(
+          *slice.snapshot, it->key(), record, kExportedPieceBytes,
+          [&](std::string_view contents, bool is_last) { return visit({record.type, contents, is_last}); });
+    };
+    const std::string_view key = api::decoded_key(it->key());
+    const Status added = writer.add_key(database, key, record.deadline, {record.type, for_each_piece});
+    if (added.code() == ErrorCode::kUnsupported) {
+      return invalid_argument(
+          fmt::format("fields of the hash {} have deadlines, which Redis and Valkey store differently; "
+                      "add --for redis or --for valkey",
+                      api::key_text(key)));
+    }
+    FLUX_RETURN_IF_ERROR(added);
+    ++keys;
+  }
+  FLUX_RETURN_IF_ERROR(it->status());
+  return keys;
+}
+
+class Export {
+ public:
+  Export(const tool::Common& common, const ExportOptions& options)
+      : common_(common), options_(options), connection_(connect_to_cluster(common)) {}
+
+  // `dir` is for the backup and its replay.
+  Status run(const std::string& dir, const std::string& partial) {
+    const MonoTime began = connection_->now();
+    FLUX_TRY(const DatabaseMap databases, DatabaseMap::parse(options_.databases));
+    FLUX_TRY(chosen_, choose_keyspaces(backup::Target(*connection_), databases, common_.timeout()));
+    FLUX_TRY(const auto node, connect_to_node(common_));
+    FLUX_TRY(const Libraries libraries, list_libraries(*node));
+    std::ignore = fs_.remove(partial);
+    FLUX_TRY(const auto file, fs_.open(partial, env::OpenMode::kCreate));
+
+    const std::shared_ptr<backup::Store> store = backup::make_directory_store(dir + "/backup");
+    FLUX_RETURN_IF_ERROR(backup::Repository::create(*store, api::RepositoryId(random_id()), std::nullopt));
+    FLUX_TRY(const auto repository, backup::Repository::open(store, std::nullopt));
+    FLUX_RETURN_IF_ERROR(back_up(common_, *connection_, *repository));
+    FLUX_TRY(const backup::Inventory inventory, backup::read_inventory(*repository));
+    FLUX_TRY(const backup::CutPlace cut, backup::find_cut(*repository, inventory, std::nullopt, std::nullopt));
+    FLUX_TRY(const auto replay, backup::Replay::run(*repository, inventory, {.cut = cut.link}, {.scratch = dir}));
+
+    FLUX_TRY(const uint64_t keys, write(*replay, libraries, *file));
+    FLUX_RETURN_IF_ERROR(file->sync());
+    FLUX_RETURN_IF_ERROR(fs_.rename(partial, options_.file));
+    FLUX_RETURN_IF_ERROR(fs_.sync_dir(std::filesystem::absolute(options_.file).parent_path()));
+    std::string text = fmt::format("Exported {} as of {}: {}, in {}.", tool::counted(keys, "key"),
+                                   date_time_text(cut.time), human_bytes(static_cast<double>(bytes_)),
+                                   human_duration(std::chrono::duration<double>(connection_->now() - began).count()));
+    if (database_max_ >= kUsualDatabases)
+      text += fmt::format("\nThe server needs the setting 'databases {}'.", database_max_ + 1);
+    tell(common_, "exported", text, {{"keys", keys}, {"bytes", bytes_}, {"as_of_ms", cut.time.value()}});
+    return {};
+  }
+
+ private:
+  Result<uint64_t> write(const backup::Replay& replay, const Libraries& libraries, env::File& file) {
+    backup::Meter meter("writing " + options_.file, 0);
+    rdb::FileWriter writer(options_.dialect, [&](std::string_view bytes) {
+      meter.add(bytes.size());
+      return file.write_at(std::exchange(bytes_, bytes_ + bytes.size()), bytes);
+    });
+    for (const auto& [name, code] : libraries) writer.add_library(code);
+    uint64_t keys = 0;
+    for (const backup::Slice& slice : replay.slices()) {
+      const auto database = chosen_.find(api::keyspace_at(slice.range.start).value_or(api::KeyspaceRef{.id = {}}).id);
+      if (database == chosen_.end()) continue;
+      FLUX_TRY(const uint64_t written, write_slice(writer, slice, database->second, replay.cut().time));
+      keys += written;
+      if (written > 0) database_max_ = std::max(database_max_, database->second);
+    }
+    FLUX_RETURN_IF_ERROR(writer.finish());
+    return keys;
+  }
+
+  const tool::Common& common_;
+  const ExportOptions& options_;
+  const std::unique_ptr<backup::Connection> connection_;
+  env::PosixFs fs_;
+  std::map<KeyspaceId, uint64_t> chosen_;
+  uint64_t bytes_ = 0;
+  uint64_t database_max_ = 0;
+};
+
+}  // namespace
+
+Status export_file(const tool::Common& common, const ExportOptions& options) {
+  std::error_code error;
+  const std::filesystem::file_status present = std::filesystem::status(options.file, error);
+  if (options.file == "-") return invalid_argument("name a file; an export cannot go to standard output");
+  if (exists(present) && !is_regular_file(present)) return invalid_argument(options.file + " is no regular file");
+  if (exists(present) && !options.replaces && !std::filesystem::is_empty(options.file, error)) {
+    return {ErrorCode::kAlreadyExists, options.file + " exists; add --replace to replace it"};
+  }
+  const std::string parent =
+      options.scratch.empty() ? std::filesystem::absolute(options.file, error).parent_path().string() : options.scratch;
+  env::PosixFs fs;
+  remove_abandoned_scratch(fs, parent);
+  std::string dir = fmt::format("{}/{}XXXXXX", parent, kScratchPrefix);
+  if (::mkdtemp(dir.data()) == nullptr) return file_error(parent);
+  if (options.on_directory) options.on_directory(dir);
+  // On a file system without locks, the directory gets no mark.
+  const auto lock = fs.lock_dir(dir);
+  if (lock.ok()) std::ignore = env::write_file_atomically(fs, dir, kScratchMark, {});
+  // In the scratch directory it is deleted with the rest, but a rename needs the same file system.
+  const std::string partial = options.scratch.empty() ? dir + "/dump.rdb" : options.file + ".partial";
+  Status status = Export(common, options).run(dir, partial);
+  std::filesystem::remove(partial, error);
+  std::filesystem::remove_all(dir, error);
+  return status;
+}
+
+}  // namespace flux::transfer
