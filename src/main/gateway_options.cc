@@ -7,7 +7,6 @@
 #include "main/password.h"
 #include "main/server_options.h"
 #include "main/tracing.h"
-#include "server/resp/sentinel.h"
 
 namespace flux::main {
 namespace {
@@ -69,32 +68,36 @@ Result<std::shared_ptr<const upstream::Schema>> read_proto_set(const std::string
   return schema.ok() ? schema : schema.status().with("--proto-set");
 }
 
-}  // namespace
-
-std::vector<Setting> gateway_settings() {
+std::vector<Setting> gateway_rows(GatewayOptions& options) {
   std::vector<Setting> all = {
       {"endpoints", "HOST:PORT,...", "--listen-wire of some nodes; the gateway learns the others from them",
        "127.0.0.1:7370,127.0.0.1:7378"},
       {"listen-http", "HOST:PORT", "Where HTTP clients connect", "127.0.0.1:8080"},
       {"listen-resp", "HOST:PORT", "Where Redis clients connect; empty: disabled", ""},
-      {"sentinel-name", "NAME", "The name by which clients of Redis Sentinel ask for their master", "mymaster"},
+      text_row("sentinel-name", "NAME", options.sentinel_name, server::resp::check_sentinel_name,
+               "The name by which clients of Redis Sentinel ask for their master"),
       {"name", "NAME", "Name of this gateway in logs and traces", "gateway", true},
       {"user", "NAME", "The gateway's own user, if the cluster needs a login; it needs no rights", "default", true},
       {"password-file", "FILE", "File with the password of --user", ""},
       {"insecure", "yes|no", "Let other machines reach this gateway without a password or TLS", "no"},
       {"region", "NAME", "Region of this gateway; weak reads go to a replica there", ""},
       {"zone", "NAME", "Zone of this gateway within its region; weak reads go to a replica there", ""},
-      {"workers", "N", "Number of threads that serve connections; auto: one for each processor that it may use", "1"},
-      {"max-clients", "N", "Limit of open connections at each port", "20000"},
+      {"workers", "N", "Number of threads that serve connections; auto: one for each processor that it may use",
+       std::to_string(options.workers)},
+      number_row("max-clients", options.connections_max, 1, 1'000'000, "Limit of open connections at each port"),
       {"timeout", "TIME", "How long a request waits for its answer", "3s"},
-      {"idle-timeout", "TIME", "How long an HTTP connection stays open between two requests", "75s"},
-      {"drain-delay", "TIME", "After SIGTERM, how long the gateway serves on while /readyz fails", "5s"},
+      time_row("idle-timeout", options.idle_timeout, Millis(1'000), Millis(3'600'000),
+               "How long an HTTP connection stays open between two requests"),
+      time_row("drain-delay", options.drain_delay, Micros(), Millis(600'000),
+               "After SIGTERM, how long the gateway serves on while /readyz fails"),
       {"rate", "N", "Limit of requests per second; 0: none", "0"},
       {"burst", "N", "Requests that --rate allows at once; 0: those of two seconds", "0"},
-      {"rate-shared", "yes|no", "--rate holds for all gateways of the cluster together", "no"},
+      switch_row("rate-shared", options.gateway.is_rate_shared,
+                 "--rate holds for all gateways of the cluster together"),
       {"rate-user", "N", "Limit of requests per second for each user; 0: none", "0"},
       {"burst-user", "N", "Requests that --rate-user allows at once; 0: those of two seconds", "0"},
-      {"cache-bytes", "SIZE", "Memory for the values of reads that allow an age; 0: no cache", "0"},
+      size_row("cache-bytes", options.gateway.cache_bytes, 0,
+               "Memory for the values of reads that allow an age; 0: no cache"),
       {"cluster-tls-ca", "FILE", "Authority that signs the nodes' certificates; with it, connections to nodes use TLS",
        ""},
       {"cluster-tls-cert", "FILE", "Certificate for nodes that want one from their clients", ""},
@@ -115,21 +118,24 @@ std::vector<Setting> gateway_settings() {
   return with_etcd_settings(std::move(all));
 }
 
+}  // namespace
+
+std::vector<Setting> gateway_settings() {
+  GatewayOptions defaults;
+  return without_members(gateway_rows(defaults));
+}
+
 Result<GatewayOptions> gateway_options(const Settings& settings, const Resources& resources) {
   GatewayOptions options;
+  FLUX_RETURN_IF_ERROR(store_rows(gateway_rows(options), settings));
   gateway::Options& gateway = options.gateway;
   FLUX_TRY(gateway.client, client_options(settings));
   FLUX_TRY(gateway.rate, rate_of(settings, "rate", "burst"));
   FLUX_TRY(gateway.user_rate, rate_of(settings, "rate-user", "burst-user"));
-  FLUX_TRY(gateway.is_rate_shared, settings.boolean("rate-shared"));
   if (gateway.is_rate_shared && gateway.rate.per_second == 0) {
     return invalid_argument("--rate-shared is given without --rate");
   }
-  FLUX_TRY(gateway.cache_bytes, settings.bytes("cache-bytes"));
   FLUX_TRY(options.workers, worker_count(settings, resources));
-  FLUX_TRY(options.connections_max, settings.number("max-clients", 1, 1'000'000));
-  FLUX_TRY(options.idle_timeout, settings.duration("idle-timeout", Millis(1'000), Millis(3'600'000)));
-  FLUX_TRY(options.drain_delay, settings.duration("drain-delay", Micros(), Millis(600'000)));
   FLUX_TRY(options.tls.clients, client_tls_options(settings));
   options.cluster_tls = {.ca = settings.get("cluster-tls-ca"),
                          .certificate = settings.get("cluster-tls-cert"),
@@ -146,10 +152,6 @@ Result<GatewayOptions> gateway_options(const Settings& settings, const Resources
   FLUX_TRY(const uint64_t trace_percent, settings.number("trace-percent", 0, 100));
   if (options.traces) gateway.trace_percent = trace_percent;
   FLUX_TRY(options.listen_http, listen_address(settings, "listen-http"));
-  options.sentinel_name = settings.get("sentinel-name");
-  if (const Status name = server::resp::check_sentinel_name(options.sentinel_name); !name.ok()) {
-    return name.with("--sentinel-name");
-  }
   if (!settings.get("listen-resp").empty()) {
     FLUX_TRY(options.listen_resp, listen_address(settings, "listen-resp"));
   }

@@ -10,6 +10,7 @@
 #include "main/common_options.h"
 #include "main/etcd_options.h"
 #include "observe/tracer_options.h"
+#include "server/resp/sentinel.h"
 
 namespace flux::main {
 
@@ -17,11 +18,11 @@ struct GatewayOptions {
   gateway::Options gateway;
   env::Address listen_http;
   std::optional<env::Address> listen_resp;
-  std::string sentinel_name;
+  std::string sentinel_name{server::resp::kDefaultSentinelName};
   size_t workers = 1;
-  size_t connections_max = 0;  // of each door
-  Micros idle_timeout{0};
-  Micros drain_delay{0};
+  size_t connections_max = 20'000;  // of each door
+  Micros idle_timeout = Millis(75'000);
+  Micros drain_delay = Millis(5'000);
   TlsOptions tls;                                     // for clients
   client::TlsFiles cluster_tls;                       // for the connections to nodes
   std::string upstream_ca;                            // for the connections to other gRPC services; empty: no TLS

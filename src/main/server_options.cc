@@ -57,18 +57,6 @@ void fit_memory_limit(const Settings& settings, uint64_t limit, node::NodeOption
   node.rocksdb_write_buffer_bytes = std::min(node.rocksdb_write_buffer_bytes, limit / 16);
 }
 
-template <typename T>
-Result<T> choice(const Settings& settings, const std::string& name,
-                 const std::vector<std::pair<std::string, T>>& choices) {
-  const std::string text = settings.get(name);
-  std::string allowed;
-  for (const auto& [word, value] : choices) {
-    if (word == settings.word(name) || (word == "no" && parse_switch(text) == false)) return value;
-    allowed += (allowed.empty() ? "" : ", ") + word;
-  }
-  return Status(ErrorCode::kInvalidArgument, fmt::format("--{} is '{}'; expected one of {}", name, text, allowed));
-}
-
 Result<std::vector<std::string>> http_hosts(const Settings& settings) {
   std::vector<std::string> names;
   const std::string given = settings.word("http-hosts");
@@ -96,9 +84,13 @@ Result<server::ReadLevel> default_level(const Settings& settings) {
       "--default-consistency is none of linearizable, lease, session, bounded=MILLISECONDS and stale");
 }
 
-}  // namespace
-
-std::vector<Setting> server_settings() {
+std::vector<Setting> server_rows(ServerOptions& options) {
+  using api::CrossGroup;
+  using node::EngineKind;
+  using node::FsyncMode;
+  ProcessOptions& process = options.process;
+  node::NodeOptions& node = process.node;
+  node.move_bytes_per_second = 16_MiB;  // a node that is no server, as in a test, has no limit
   return with_etcd_settings({
       {"name", "NAME", "Name of this node, unique in the cluster", "n1"},
       {"data-dir", "DIR", "Directory for all of the node's data; created if it does not exist", "fluxkv-data"},
@@ -121,7 +113,7 @@ std::vector<Setting> server_settings() {
        ""},
       {"password-file", "FILE",
        "File with the first password of the default user; has no effect once the cluster has stored rules for it", ""},
-      {"insecure", "yes|no", "Let other machines reach this node without a password or TLS", "no"},
+      switch_row("insecure", options.insecure, "Let other machines reach this node without a password or TLS"),
       {"http-hosts", "NAME,...",
        "More host names under which browsers may reach the HTTP port, besides addresses, localhost, the machine's name "
        "and that of --advertise-http",
@@ -129,62 +121,73 @@ std::vector<Setting> server_settings() {
       {"trusted-gateways", "IP/BITS,...",
        "Gateways that may say where a login comes from, so that failed logins delay only that client", "127.0.0.1,::1",
        true},
-      {"groups", "N",
-       "Raft groups of a new cluster, over which its keys are spread; 0: one, or with --shards or --resp-cluster "
-       "enough to keep every worker of every node busy",
-       "0"},
-      {"replication", "N", "Copies of each key in a new cluster; 0: one on every node, but at most 5", "0"},
-      {"shards", "N", "Shards into which the keys of a new cluster are split; 0: 16 per group", "0"},
-      {"engine", "memory|rocksdb", "Where data is stored: in memory, or on disk in RocksDB", "memory"},
-      {"fsync", "always|everysec|no",
-       "When the log is synced to disk; everysec and no may lose acknowledged writes in a power cut", "always"},
-      {"read-consistency", "linearizable|lease",
-       "How reads are confirmed; lease is faster and needs clocks that run at nearly the same rate", "linearizable"},
+      number_row(
+          "groups", node.groups, 0, 1'000,
+          "Raft groups of a new cluster, over which its keys are spread; 0: one, or with --shards or --resp-cluster "
+          "enough to keep every worker of every node busy"),
+      number_row("replication", node.replication, 0, 9,
+                 "Copies of each key in a new cluster; 0: one on every node, but at most 5"),
+      number_row("shards", node.shards, 0, 16'384,
+                 "Shards into which the keys of a new cluster are split; 0: 16 per group"),
+      choice_row("engine", node.engine, {{"memory", EngineKind::kMemory}, {"rocksdb", EngineKind::kRocksDb}},
+                 "Where data is stored: in memory, or on disk in RocksDB"),
+      choice_row("fsync", node.fsync,
+                 {{"always", FsyncMode::kAlways}, {"everysec", FsyncMode::kEverySecond}, {"no", FsyncMode::kNo}},
+                 "When the log is synced to disk; everysec and no may lose acknowledged writes in a power cut"),
+      choice_row("read-consistency", node.read_consistency,
+                 {{"linearizable", api::Consistency::kLinearizable}, {"lease", api::Consistency::kLease}},
+                 "How reads are confirmed; lease is faster and needs clocks that run at nearly the same rate"),
       {"default-consistency", "LEVEL",
        "Consistency of RESP, HTTP and gRPC reads that name none: linearizable, lease, session (RESP only), "
        "bounded=MILLISECONDS or stale; empty: as --read-consistency",
        ""},
-      {"cross-group", "split|atomic|ordered",
-       "Requests for keys of several groups: split lets MSET, DEL and MGET work in each group by itself; ordered also "
-       "keeps the order of a pipeline over all groups",
-       "atomic"},
+      choice_row("cross-group", node.cross_group,
+                 {{"split", CrossGroup::kSplit}, {"atomic", CrossGroup::kAtomic}, {"ordered", CrossGroup::kOrdered}},
+                 "Requests for keys of several groups: split lets MSET, DEL and MGET work in each group by itself; "
+                 "ordered also keeps the order of a pipeline over all groups"),
       {"region", "NAME", "Region of this node; the replicas of a group are spread over regions first", ""},
       {"zone", "NAME", "Zone of this node within its region; replicas are spread over zones next", ""},
-      {"clock-drift-ppm", "N", "Lease reads: how much too fast or slow a node's clock may run, in parts per million",
-       "1000"},
+      number_row("clock-drift-ppm", node.clock_drift_ppm_max, 1, 200'000,
+                 "Lease reads: how much too fast or slow a node's clock may run, in parts per million"),
       {"workers", "N",
-       "Number of threads that serve connections and groups; auto: one for each processor that it may use", "1"},
-      {"sync-thread", "yes|no", "Sync the log on a thread of its own, so that reads never wait for the disk", "yes"},
-      {"max-memory", "SIZE",
-       "Evict keys of caches, or refuse writes, above this much memory; 0: no limit. If not set, 3/4 of the memory "
-       "limit of its cgroup",
-       "0"},
-      {"max-clients", "N", "Limit of open connections at each of the RESP, wire and gRPC ports", "10000"},
-      {"resp-cluster", "yes|no",
-       "Act as a node of Redis Cluster: redirect clients to the leader of a key's group (MOVED) instead of forwarding",
-       "no"},
-      {"sentinel-name", "NAME", "The name by which clients of Redis Sentinel ask for their master", "mymaster"},
+       "Number of threads that serve connections and groups; auto: one for each processor that it may use",
+       std::to_string(process.workers)},
+      {"sync-thread", "yes|no", "Sync the log on a thread of its own, so that reads never wait for the disk",
+       process.sync_inline ? "no" : "yes"},
+      size_row(
+          "max-memory", node.memory_bytes_max, 0,
+          "Evict keys of caches, or refuse writes, above this much memory; 0: no limit. If not set, 3/4 of the memory "
+          "limit of its cgroup"),
+      number_row("max-clients", process.connections_max, 1, 1'000'000,
+                 "Limit of open connections at each of the RESP, wire and gRPC ports"),
+      switch_row("resp-cluster", process.resp_cluster,
+                 "Act as a node of Redis Cluster: redirect clients to the leader of a key's group (MOVED) instead of "
+                 "forwarding"),
+      text_row("sentinel-name", "NAME", process.sentinel_name, server::resp::check_sentinel_name,
+               "The name by which clients of Redis Sentinel ask for their master"),
       {"notify-keyspace-events", "LETTERS",
        "Events of keys that RESP clients can subscribe to, with Redis's letters, such as AKE; empty: none", ""},
-      {"request-timeout", "TIME", "How long a request waits for a leader or an answer", "5s"},
-      {"heartbeat-interval", "TIME", "How often a leader sends heartbeats to its followers", "50ms"},
-      {"election-timeout", "TIME",
-       "Time without a heartbeat after which followers hold an election: from this to twice as long", "300ms"},
-      {"snapshot-log-bytes", "SIZE",
-       "A snapshot is taken after this much new log, or after half the size of the last one", "128MiB"},
-      {"log-keep", "SIZE", "The log may grow by this much to keep entries that a backup or an absent standby lacks",
-       "1GiB"},
-      {"wal-segment-bytes", "SIZE", "Size of a log file, from 64MiB to 1GiB", "64MiB"},
-      {"rocksdb-cache", "SIZE",
-       "Memory for recent changes and for the cache of the RocksDB engine. If not set, at most 1/8 of the memory limit "
-       "of its cgroup",
-       "256MiB"},
-      {"move-rate", "SIZE", "Limit for the shards that move to this node, in bytes per second; 0: no limit", "16MiB"},
-      {"split-size", "SIZE", "'fluxctl balance load': a shard of this size is split in two", "10GiB"},
-      {"split-rate", "N", "'fluxctl balance load': a shard with this many operations per second is split in two",
-       "50000"},
-      {"lost-after", "TIME",
-       "With balance on, the replicas of a node that is silent for this long move to others; 0s: never", "10m"},
+      time_row("request-timeout", node.request_timeout, Millis(10), Millis(600'000),
+               "How long a request waits for a leader or an answer"),
+      time_row("heartbeat-interval", node.heartbeat_interval, Millis(1), Millis(60'000),
+               "How often a leader sends heartbeats to its followers"),
+      time_row("election-timeout", node.election_timeout_min, Millis(10), Millis(600'000),
+               "Time without a heartbeat after which followers hold an election: from this to twice as long"),
+      size_row("snapshot-log-bytes", node.snapshot_log_bytes, 1_MiB,
+               "A snapshot is taken after this much new log, or after half the size of the last one"),
+      size_row("log-keep", node.log_keep_bytes, 0,
+               "The log may grow by this much to keep entries that a backup or an absent standby lacks"),
+      size_row("wal-segment-bytes", node.wal_segment_bytes, 0, "Size of a log file, from 64MiB to 1GiB"),
+      size_row("rocksdb-cache", node.rocksdb_cache_bytes, 0,
+               "Memory for recent changes and for the cache of the RocksDB engine. If not set, at most 1/8 of the "
+               "memory limit of its cgroup"),
+      size_row("move-rate", node.move_bytes_per_second, 0,
+               "Limit for the shards that move to this node, in bytes per second; 0: no limit"),
+      size_row("split-size", node.split_bytes, 1_MiB, "'fluxctl balance load': a shard of this size is split in two"),
+      number_row("split-rate", node.split_operations, 50, 1'000'000'000,
+                 "'fluxctl balance load': a shard with this many operations per second is split in two"),
+      time_row("lost-after", node.lost_after, Micros(), Millis(30 * 86'400'000LL),
+               "With balance on, the replicas of a node that is silent for this long move to others; 0s: never"),
       {"tls-cert", "FILE", "Certificate for clients, in PEM format; with it, all their ports take TLS only", ""},
       {"tls-key", "FILE", "Private key of --tls-cert", ""},
       {"tls-client-ca", "FILE", "Authority that signs the certificates of clients; clients must then show one", ""},
@@ -205,8 +208,16 @@ std::vector<Setting> server_settings() {
   });
 }
 
+}  // namespace
+
+std::vector<Setting> server_settings() {
+  ServerOptions defaults;
+  return without_members(server_rows(defaults));
+}
+
 Result<ServerOptions> server_options(const Settings& settings, const Resources& resources) {
   ServerOptions options;
+  FLUX_RETURN_IF_ERROR(store_rows(server_rows(options), settings));
   node::NodeOptions& node = options.process.node;
   node.name = settings.get("name");
   if (!is_node_name(node.name)) {
@@ -244,75 +255,29 @@ Result<ServerOptions> server_options(const Settings& settings, const Resources& 
                   "--initial-cluster starts a new cluster and --join enters a running one; give only one of them");
   }
   options.process.password_file = settings.get("password-file");
-  FLUX_TRY(options.insecure, settings.boolean("insecure"));
-  using node::EngineKind;
-  using node::FsyncMode;
-  FLUX_TRY(node.engine, choice<EngineKind>(settings, "engine",
-                                           {{"memory", EngineKind::kMemory}, {"rocksdb", EngineKind::kRocksDb}}));
-  FLUX_TRY(node.fsync,
-           choice<FsyncMode>(
-               settings, "fsync",
-               {{"always", FsyncMode::kAlways}, {"everysec", FsyncMode::kEverySecond}, {"no", FsyncMode::kNo}}));
-  FLUX_TRY(node.read_consistency, choice<api::Consistency>(settings, "read-consistency",
-                                                           {{"linearizable", api::Consistency::kLinearizable},
-                                                            {"lease", api::Consistency::kLease}}));
-  FLUX_TRY(node.cross_group, choice<api::CrossGroup>(settings, "cross-group",
-                                                     {{"split", api::CrossGroup::kSplit},
-                                                      {"atomic", api::CrossGroup::kAtomic},
-                                                      {"ordered", api::CrossGroup::kOrdered}}));
-  FLUX_TRY(const uint64_t drift, settings.number("clock-drift-ppm", 1, 200'000));
-  node.clock_drift_ppm_max = static_cast<uint32_t>(drift);
   FLUX_TRY(options.process.workers, worker_count(settings, resources));
   node.cores = static_cast<uint32_t>(options.process.workers);
-  FLUX_TRY(const uint64_t groups, settings.number("groups", 0, 1'000));
-  FLUX_TRY(const uint64_t replication, settings.number("replication", 0, 9));
-  FLUX_TRY(const uint64_t shards, settings.number("shards", 0, 16'384));
-  node.groups = static_cast<uint32_t>(groups);
-  node.replication = static_cast<uint32_t>(replication);
-  node.shards = static_cast<uint32_t>(shards);
   FLUX_TRY(const bool sync_thread, settings.boolean("sync-thread"));
   options.process.sync_inline = !sync_thread;
-  FLUX_TRY(node.memory_bytes_max, settings.bytes("max-memory"));
-  FLUX_TRY(options.process.connections_max, settings.number("max-clients", 1, 1'000'000));
   FLUX_TRY(options.process.default_level, default_level(settings));
   FLUX_TRY(options.process.http_hosts, http_hosts(settings));
   FLUX_TRY(node.site, site_of(settings));
-  FLUX_TRY(options.process.resp_cluster, settings.boolean("resp-cluster"));
   node.spreads_keys = options.process.resp_cluster;
-  options.process.sentinel_name = settings.get("sentinel-name");
-  if (const Status name = server::resp::check_sentinel_name(options.process.sentinel_name); !name.ok()) {
-    return name.with("--sentinel-name");
-  }
   const Result<server::resp::EventClasses> events =
       server::resp::parse_event_classes(settings.get("notify-keyspace-events"));
   if (!events.ok()) return events.status().with("--notify-keyspace-events");
   options.process.event_classes = *events;
-  FLUX_TRY(node.request_timeout, settings.duration("request-timeout", Millis(10), Millis(600'000)));
-  FLUX_TRY(node.heartbeat_interval, settings.duration("heartbeat-interval", Millis(1), Millis(60'000)));
-  FLUX_TRY(node.election_timeout_min, settings.duration("election-timeout", Millis(10), Millis(600'000)));
   node.election_timeout_max = node.election_timeout_min * 2;
   if (node.election_timeout_min < node.heartbeat_interval * 3) {
     return Status(ErrorCode::kInvalidArgument,
                   "--election-timeout is less than three times --heartbeat-interval: one late heartbeat would cause an "
                   "election");
   }
-  FLUX_TRY(node.log_keep_bytes, settings.bytes("log-keep"));
-  FLUX_TRY(node.snapshot_log_bytes, settings.bytes("snapshot-log-bytes"));
-  if (node.snapshot_log_bytes < 1_MiB) {
-    return Status(ErrorCode::kInvalidArgument, "--snapshot-log-bytes is less than 1MiB");
-  }
-  FLUX_TRY(node.wal_segment_bytes, settings.bytes("wal-segment-bytes"));
   if (node.wal_segment_bytes < 64_MiB || node.wal_segment_bytes > 1_GiB || node.wal_segment_bytes % 4096 != 0) {
     return Status(
         ErrorCode::kInvalidArgument,
         "--wal-segment-bytes is not a multiple of 4KiB from 64MiB to 1GiB (a segment must hold the largest entry)");
   }
-  FLUX_TRY(node.lost_after, settings.duration("lost-after", Micros(), Millis(30 * 86'400'000LL)));
-  FLUX_TRY(node.move_bytes_per_second, settings.bytes("move-rate"));
-  FLUX_TRY(node.split_bytes, settings.bytes("split-size"));
-  if (node.split_bytes < 1_MiB) return Status(ErrorCode::kInvalidArgument, "--split-size is less than 1MiB");
-  FLUX_TRY(node.split_operations, settings.number("split-rate", 50, 1'000'000'000));
-  FLUX_TRY(node.rocksdb_cache_bytes, settings.bytes("rocksdb-cache"));
   if (resources.memory_bytes) fit_memory_limit(settings, *resources.memory_bytes, node);
   FLUX_TRY(options.process.tls, tls_options(settings));
   FLUX_TRY(options.process.traces, trace_options(settings, "fluxkv"));

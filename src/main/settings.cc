@@ -1,6 +1,6 @@
 #include "main/settings.h"
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 #include <yaml-cpp/yaml.h>
 
 #include <algorithm>
@@ -85,6 +85,16 @@ std::string as_one_document(std::string_view text) {
   }
   return out;
 }
+
+// The amount in the largest unit that divides it; "0" has no unit.
+std::string in_units(uint64_t amount, std::initializer_list<std::pair<uint64_t, const char*>> largest_first) {
+  for (const auto& [size, unit] : largest_first) {
+    if (amount != 0 && amount % size == 0) return fmt::format("{}{}", amount / size, unit);
+  }
+  return std::to_string(amount);
+}
+
+std::string size_text(uint64_t bytes) { return in_units(bytes, {{1_GiB, "GiB"}, {1_MiB, "MiB"}, {1_KiB, "KiB"}}); }
 
 }  // namespace
 
@@ -239,6 +249,59 @@ Result<bool> Settings::boolean(const std::string& name) const {
   const std::optional<bool> value = parse_switch(get(name));
   if (!value) return bad(name, get(name), "yes or no");
   return *value;
+}
+
+Result<size_t> Settings::choice(const std::string& name, const std::vector<std::string>& words) const {
+  for (size_t i = 0; i < words.size(); ++i) {
+    if (words[i] == word(name) || (words[i] == "no" && parse_switch(get(name)) == false)) return i;
+  }
+  return bad(name, get(name), fmt::format("one of {}", fmt::join(words, ", ")));
+}
+
+Setting size_row(const std::string& name, uint64_t& member, uint64_t low, std::string help) {
+  return {name, "SIZE", std::move(help), size_text(member), false, [=, &member](const Settings& settings) -> Status {
+            FLUX_TRY(member, settings.bytes(name));
+            return member >= low ? Status()
+                                 : invalid_argument(fmt::format("--{} is less than {}", name, size_text(low)));
+          }};
+}
+
+Setting time_row(const std::string& name, Micros& member, Micros low, Micros high, std::string help) {
+  const std::string usual =
+      in_units(static_cast<uint64_t>(member / Millis(1)), {{60'000, "m"}, {1'000, "s"}, {1, "ms"}});
+  return {name, "TIME", std::move(help), usual, false, [=, &member](const Settings& settings) -> Status {
+            FLUX_TRY(member, settings.duration(name, low, high));
+            return {};
+          }};
+}
+
+Setting switch_row(const std::string& name, bool& member, std::string help) {
+  return {
+      name, "yes|no", std::move(help), member ? "yes" : "no", false, [=, &member](const Settings& settings) -> Status {
+        FLUX_TRY(member, settings.boolean(name));
+        return {};
+      }};
+}
+
+Setting text_row(const std::string& name, std::string placeholder, std::string& member,
+                 Status (*check)(std::string_view), std::string help) {
+  return {name, std::move(placeholder), std::move(help), member, false, [=, &member](const Settings& settings) {
+            member = settings.get(name);
+            const Status status = check(member);
+            return status.ok() ? status : status.with("--" + name);
+          }};
+}
+
+Status store_rows(const std::vector<Setting>& rows, const Settings& settings) {
+  for (const Setting& row : rows) {
+    if (row.store) FLUX_RETURN_IF_ERROR(row.store(settings));
+  }
+  return {};
+}
+
+std::vector<Setting> without_members(std::vector<Setting> rows) {
+  for (Setting& row : rows) row.store = nullptr;
+  return rows;
 }
 
 }  // namespace flux::main

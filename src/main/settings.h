@@ -17,12 +17,16 @@
 
 namespace flux::main {
 
+class Settings;
+
 struct Setting {
   std::string name;         // "data-dir"
   std::string placeholder;  // "DIR"; that of a list ends with "..."
   std::string help;
   std::string default_value;  // shown in the help; empty: none
   bool may_be_empty = false;  // the empty text is a valid value, although it is not the default
+  // Stores the value in the member of the row. Null: the program reads the setting by its name.
+  std::function<Status(const Settings&)> store = nullptr;
 };
 
 // The values of all settings.
@@ -56,6 +60,8 @@ class Settings {
   // The value of a choice, in lower case.
   std::string word(const std::string& name) const;
   Result<bool> boolean(const std::string& name) const;
+  // The place of the value among the words.
+  Result<size_t> choice(const std::string& name, const std::vector<std::string>& words) const;
 
   // The known name that is most similar to a mistyped one; empty if none is similar.
   std::string nearest(std::string_view name) const;
@@ -70,6 +76,47 @@ class Settings {
   std::map<std::string, std::string> file_;
   std::vector<std::string> warnings_;
 };
+
+// --- Rows: settings that are one member of the options each. The member's present value is the default.
+// ---------------
+
+template <typename T>
+Setting number_row(const std::string& name, T& member, uint64_t low, uint64_t high, std::string help) {
+  return {name, "N", std::move(help), std::to_string(member), false, [=, &member](const Settings& settings) -> Status {
+            FLUX_TRY(const uint64_t number, settings.number(name, low, high));
+            member = static_cast<T>(number);
+            return {};
+          }};
+}
+Setting size_row(const std::string& name, uint64_t& member, uint64_t low, std::string help);
+Setting time_row(const std::string& name, Micros& member, Micros low, Micros high, std::string help);
+Setting switch_row(const std::string& name, bool& member, std::string help);
+// `check` says what is wrong with a text.
+Setting text_row(const std::string& name, std::string placeholder, std::string& member,
+                 Status (*check)(std::string_view), std::string help);
+
+template <typename T>
+Setting choice_row(const std::string& name, T& member, std::vector<std::pair<std::string, T>> choices,
+                   std::string help) {
+  Setting row{name, "", std::move(help), ""};
+  std::vector<std::string> words;
+  for (const auto& [word, value] : choices) {
+    row.placeholder += (words.empty() ? "" : "|") + word;
+    if (value == member) row.default_value = word;
+    words.push_back(word);
+  }
+  row.store = [=, &member](const Settings& settings) -> Status {
+    FLUX_TRY(const size_t chosen, settings.choice(name, words));
+    member = choices[chosen].second;
+    return {};
+  };
+  return row;
+}
+
+// Stores the values of all rows in their members.
+Status store_rows(const std::vector<Setting>& rows, const Settings& settings);
+// Returns the rows without their members, so that they may outlive them.
+std::vector<Setting> without_members(std::vector<Setting> rows);
 
 // The name with the fewest edits from `wanted`; empty if every name needs too many.
 std::string nearest_name(std::string_view wanted, const std::vector<std::string>& names);
