@@ -4,17 +4,14 @@
 
 #include <algorithm>
 #include <atomic>
-#include <boost/asio/buffer.hpp>
-#include <boost/beast/http/parser.hpp>
-#include <boost/beast/http/string_body.hpp>
 #include <boost/json.hpp>
 #include <functional>
 #include <mutex>
 #include <thread>
 
-#include "api/limits.h"
 #include "api/tool_calls.h"
 #include "base/entropy.h"
+#include "client/blocking/http_exchange.h"
 #include "client/blocking/known_nodes.h"
 
 namespace flux::backup {
@@ -111,38 +108,21 @@ class HttpConnection final : public Connection {
   }
 
   Result<std::string> exchange(Line& line, api::Tool tool, std::string_view request) {
-    namespace beast = boost::beast::http;
     const std::string node = line.node.to_string();
     std::string checksum;
     Encoder(checksum).u32(crc32c(request));
-    line.socket->write(fmt::format("POST {} HTTP/1.1\r\nHost: {}\r\n{}Content-Length: {}\r\n\r\n", api::path_of(tool),
-                                   node, client::authorization(login_), request.size() + checksum.size()));
-    line.socket->write(request);
-    line.socket->write(checksum);
-    beast::response_parser<beast::string_body> parser;
-    parser.eager(true);
-    parser.body_limit(api::kPeerFrameBytesMax);
-    for (std::string received; !parser.is_done();) {
-      Result<std::string> more = line.socket->read();
-      if (!more.ok() || more->empty()) {
-        const std::string why = more.ok() ? "the connection was closed" : more.status().message();
-        const char* const hint = has_answer_ ? "" : " (is this an HTTP port? With TLS it needs --tls-ca)";
-        return Status(ErrorCode::kOutcomeUnknown, fmt::format("{}: {}{}", node, why, hint));
-      }
-      received = received.empty() ? std::move(more).value() : received + *more;
-      boost::system::error_code error;
-      received.erase(0, parser.put(boost::asio::buffer(received), error));
-      if (error && error != beast::error::need_more) {
-        return Status(ErrorCode::kUnsupported,
-                      fmt::format("{} does not answer in HTTP; name a node's HTTP port", node));
-      }
+    Result<client::HttpAnswer> got =
+        client::exchange(*line.socket, line.node, login_, {"POST", api::path_of(tool), "", {request, checksum}});
+    if (got.status().code() == ErrorCode::kCorruption)
+      return Status(ErrorCode::kUnsupported, got.status().message() + "; name a node's HTTP port");
+    if (!got.ok()) {
+      const char* const hint = has_answer_ ? "" : " (is this an HTTP port? With TLS it needs --tls-ca)";
+      return Status(got.status().code(), got.status().message() + hint);
     }
     has_answer_ = true;
-    if (!parser.keep_alive()) line.socket.reset();
-    std::string& body = parser.get().body();
-    if (const auto status = static_cast<int>(parser.get().result_int()); status != 200) {
-      return status_of(status, body, node);
-    }
+    if (!got->stays_open) line.socket.reset();
+    std::string& body = got->reply.body;
+    if (got->reply.status != 200) return status_of(got->reply.status, body, node);
     const Result<std::string_view> answer = api::without_checksum(body);
     if (!answer.ok()) return Status(ErrorCode::kOutcomeUnknown, fmt::format("the answer of {} is damaged", node));
     body.resize(answer->size());

@@ -77,8 +77,7 @@ class Settings {
   std::vector<std::string> warnings_;
 };
 
-// --- Rows: settings that are one member of the options each. The member's present value is the default.
-// ---------------
+// A row binds a setting to one member of the options. The member's present value is the default.
 
 template <typename T>
 Setting number_row(const std::string& name, T& member, uint64_t low, uint64_t high, std::string help) {

@@ -32,7 +32,7 @@ Status print_locks(const Common& common) {
 void add_txn_commands(CLI::App& app, const Common& common, Run& run) {
   CLI::App* const txn = app.add_subcommand("txn", "Transactions over groups");
   txn->require_subcommand(1);
-  add_command(*txn, run, "list", "List the locks that they hold, the oldest first",
+  add_command(*txn, run, "list", "List the locks that transactions hold, the oldest first",
               [&common] { return print_locks(common); });
 }
 
