@@ -88,6 +88,7 @@ FaultPlan FaultPlan::draw(Rng rng) {
     if (wanted) plan.every[i] = Micros(static_cast<int64_t>(seconds * 1e6));
   }
   plan.clock_step_ms_max = static_cast<int64_t>(rng.between(10, 2000));
+  plan.takes_drains_back = rng.chance(0.25);
   return plan;
 }
 
@@ -440,6 +441,14 @@ bool Faults::remove_node(size_t through, size_t victim) {
   // Its replicas must move to other nodes before it can be removed.
   ask(through, api::DrainNode{cluster_.node_id(victim)});
   remove_when_drained(victim, 40);
+  if (!plan_.takes_drains_back) return true;
+  // It may meet a running drain, a drained node or a removed one.
+  after(world_.now().since_start() % Millis(1'500), [this, victim] {
+    if (const std::vector<size_t> up = running(); !up.empty() && !cluster_.retired(victim)) {
+      world_.say("undrain n{}", victim + 1);
+      ask(up.back(), api::UndrainNode{cluster_.node_id(victim)});
+    }
+  });
   return true;
 }
 

@@ -65,6 +65,7 @@ struct FaultPlan {
   // The mean time between two faults of a kind; 0: the kind does not occur.
   std::array<Micros, kFaultKinds> every{};
   int64_t clock_step_ms_max = 500;
+  bool takes_drains_back = false;  // another operator undrains a node that is about to be removed
 
   static FaultPlan draw(Rng rng);
   bool has(FaultKind kind) const { return every[static_cast<size_t>(kind)].count() > 0; }
