@@ -8,8 +8,8 @@ from .servers import Metric, RedisCommand
 from .usage import Command, Parameter
 
 COMMANDS = """\
-FluxKV has these {count} commands of the Redis protocol. [Differences from Redis](differences.md) lists where they differ
-from Redis 7.0, and explains those that begin with `FLUX.`. A command with subcommands also has `HELP`.
+FluxKV has these {count} commands of the Redis protocol. [Differences from Redis](differences.md) lists where they
+differ from Redis 7.0, and explains those that begin with `FLUX.`. A command with subcommands also has `HELP`.
 
 A word in lower case stands for a value. `[a]` is optional, `(a|b)` is one of both, and `a ...` may be repeated. The
 words with `@` are the categories of [access rules](../operations/security.md#users-and-roles)."""

@@ -28,7 +28,8 @@ namespace flux::admin {
 
 namespace json = boost::json;
 
-// The values that a field may have. Only requests are checked, because a newer node may answer with other words.
+// The values that a field may have. Only requests are held to them, because a newer node may answer with other words.
+// An answer fails only if an enum cannot hold its word.
 struct Rule {
   uint64_t low = 0;                          // the smallest number
   std::vector<std::string_view> words = {};  // empty: any text

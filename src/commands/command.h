@@ -7,6 +7,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <tuple>
 
 #include "acl/user.h"
 #include "api/kv_service.h"
@@ -64,13 +65,14 @@ struct Rules {
         for_subscriber(subscriber),
         at_gateway(gateway) {}
 
-  // These return a copy with one column changed.
-  constexpr Rules with(Effect value) const { return changed(&Rules::effect, value); }
-  constexpr Rules with(InMulti value) const { return changed(&Rules::in_multi, value); }
-  constexpr Rules with(InScript value) const { return changed(&Rules::in_script, value); }
-  constexpr Rules with(InPause value) const { return changed(&Rules::in_pause, value); }
-  constexpr Rules with(ForSubscriber value) const { return changed(&Rules::for_subscriber, value); }
-  constexpr Rules with(AtGateway value) const { return changed(&Rules::at_gateway, value); }
+  // Returns a copy with one column changed.
+  template <typename Column>
+  constexpr Rules with(Column value) const {
+    Rules copy = *this;
+    std::get<Column&>(std::tie(copy.effect, copy.in_multi, copy.in_script, copy.in_pause, copy.for_subscriber,
+                               copy.at_gateway)) = value;
+    return copy;
+  }
 
   Effect effect;
   InMulti in_multi;
@@ -78,14 +80,6 @@ struct Rules {
   InPause in_pause;
   ForSubscriber for_subscriber;
   AtGateway at_gateway;
-
- private:
-  template <typename Column>
-  constexpr Rules changed(Column Rules::* column, Column value) const {
-    Rules copy = *this;
-    copy.*column = value;
-    return copy;
-  }
 };
 inline constexpr Rules kReadsKeys{Effect::kRead,         InMulti::kStep,          InScript::kRuns,
                                   InPause::kWaitsAsRead, ForSubscriber::kRefused, AtGateway::kRuns};

@@ -79,8 +79,9 @@ def sample_calls():
 
 def names_on_keys(resp):
     rows = [row for command in resp(b"command") for row in command[9] or [command]]
+    of_connections = {b"@pubsub", b"@scripting", b"@transaction"}
     return {name.decode() for name, _, flags, first_key, _, _, categories, *_ in rows
-            if (first_key or b"movablekeys" in flags) and not {b"@pubsub", b"@scripting", b"@transaction"} & {*categories}}
+            if (first_key or b"movablekeys" in flags) and of_connections.isdisjoint(categories)}
 
 
 def in_multi(resp):
@@ -167,7 +168,8 @@ def walk(groups):
 
         def answers(door):
             assert resp(b"flushall") == b"OK"
-            found = [door(*(payload if word == "PAYLOAD" else word.encode() for word in call.split())) for call in calls]
+            found = [door(*(payload if word == b"PAYLOAD" else word for word in call.encode().split()))
+                     for call in calls]
             return found + [sorted(resp(b"keys", b"*"))]
 
         with in_cpp(node) as cpp:
@@ -217,12 +219,12 @@ def test_older_commands_keep_to_rights_sessions_and_keyspaces_at_the_other_doors
         client.execute_command(*"ACL SETUSER ann on >secret ~mine* +ping +hget +setex +move".split())
         client.mset({"mine": "1", "theirs": "2"})
         login = basic("ann", "secret")
-        headers = {"Authorization": login}
+        of_ann, headers = Stub(node, login), {"Authorization": login}
         wait_for("the user", lambda: post(gateway.http, ["HGET", "mine2", "f"], headers) == {"answer": None})
         # A node would take the requests of the first two from a gateway.
         for text in "HMGET mine2 f", "SET mine 2 EX 9", "SETEX theirs 9 3", "MOVE mine other", "TIME":
             assert [post(port, text.split(), headers) for port in (node.http, gateway.http)] == [403, 403], text
-            assert refusal(lambda: Stub(node, login).kv("Execute", words=text.encode().split()))[1] == "PERMISSION_DENIED"
+            assert refusal(lambda: of_ann.kv("Execute", words=text.encode().split()))[1] == "PERMISSION_DENIED"
         for text in "FLUSHALL", "FLUSHDB", "SUBSCRIBE a", "MULTI", "GET mine AS OF 1", "COPY mine b DB none":
             assert post(node.http, text.split()) == 400, text
         assert client.mget("mine", "theirs") == [b"1", b"2"]

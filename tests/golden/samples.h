@@ -5,6 +5,8 @@
 #include <map>
 #include <string>
 
+#include "base/cluster_version.h"
+
 namespace flux::golden {
 
 using Samples = std::map<std::string, std::string>;  // name -> bytes
@@ -13,7 +15,7 @@ Samples samples_of_version_1();
 Samples samples_of_version_2();
 Samples samples_of_version_3();
 
-// The commands of src/types, their answers, and what they store. Part of version 2.
-Samples samples_of_types();
+// The commands of src/types that a version has added, and their answers. Version 2 also has what they store.
+Samples samples_of_types(ClusterVersion version);
 
 }  // namespace flux::golden

@@ -4,7 +4,7 @@
 
 namespace flux::golden {
 
-Samples samples_of_types() {
+Samples samples_of_types(ClusterVersion version) {
   using types::testing::Line;
   kv::testing::ShardGroup group(1);
   group.configure(1, {kv::testing::cut(kv::ShardCut::Kind::kOwn, 1), kv::testing::cut(kv::ShardCut::Kind::kOwn, 2)});
@@ -15,10 +15,13 @@ Samples samples_of_types() {
   group.run(api::HashPut{.key = "h", .pairs = "\1f\1v"});
   for (const std::string_view sample : types::testing::kSampleCalls) {
     const Line line = types::testing::split_words(sample);
+    const types::Row& row = types::testing::row_of(line);
+    if (row.version > version) continue;
     const types::Parsed parsed = types::testing::parse_line(line);
     const std::string answer = group.run(parsed.operation()).value;
-    samples["types/" + std::string(types::testing::row_of(line).name)] = write_fields(parsed.operation()) + answer;
+    if (row.version == version) samples["types/" + std::string(row.name)] = write_fields(parsed.operation()) + answer;
   }
+  if (version != kVersion2) return samples;
   samples["types/packed"] = stored(engine::Family::kData);
   const auto run = [&](const Line& line) { group.run(types::testing::parse_line(line).operation()); };
   run({"xgroup", "create", "x", "g", "0"});

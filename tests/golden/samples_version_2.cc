@@ -230,7 +230,7 @@ Samples samples_of_version_2() {
   samples.merge(samples_of_indexes());
   samples.merge(samples_of_transactions());
   samples.merge(samples_of_standbys());
-  samples.merge(samples_of_types());
+  samples.merge(samples_of_types(kVersion2));
   return samples;
 }
 

@@ -12,7 +12,7 @@ Samples samples_of_version_3() {
   const api::Position position{GroupId(3), Index(4), Version(), ConfigNum(5), 6, Term(7)};
   std::string lineage;
   api::append_lineage(lineage, position, {&position, 1});
-  return {
+  Samples samples = {
       {"lineage/term", lineage},
       {"controller/command/52", ctrl::encode_command({{}, ctrl::UndrainNode{NodeId(7)}})},
       {"identity", node::encode_identity({.pinned = kVersion3})},
@@ -20,6 +20,8 @@ Samples samples_of_version_3() {
       {"transaction/prepare", write_fields(kv::Step(kv::Prepare{id, Version(6), 7, "effects"}))},
       {"transaction/prepared", write_fields(kv::Effect{.kind = kv::Effect::Kind::kPrepared, .version = Version(8)})},
   };
+  samples.merge(samples_of_types(kVersion3));
+  return samples;
 }
 
 }  // namespace flux::golden

@@ -112,7 +112,8 @@ Status check_without(const Common& common, const std::string& name, bool waits) 
   FLUX_RETURN_IF_ERROR(wait_until({.pause = Millis(1'000), .quiet = Micros(0)}, [&]() -> Obstacle {
     const Result<std::set<GroupId>> needy = groups_that_need(common, name);
     // A cluster that has answered once may be silent during an election.
-    if (!needy.ok()) return has_answered ? Obstacle(needy.status().message()) : needy.status();
+    if (!needy.ok())
+      return has_answered ? Obstacle("the cluster does not answer: " + needy.status().message()) : needy.status();
     has_answered = true;
     if (needy->empty()) return std::string();
     const std::string why =
