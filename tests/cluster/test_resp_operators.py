@@ -62,7 +62,7 @@ def test_a_monitor_sees_no_secrets_and_is_bounded():
         client.execute_command("ACL SETUSER ann on nopass +monitor")
         assert (monitor.ask("AUTH ann x"), monitor.ask("MONITOR")) == ("+OK", "+OK")
         other.send("ACL SETUSER bob >secret", "ACL SETUSR bob >secret", "AUTH ann secret", "HELLO 2 AUTH ann secret")
-        for name in "ACL", "AUTH", "HELLO":
+        for name in "AUTH", "HELLO":  # the first request is an operator's, and the second never runs
             line = monitor.read()
             assert f'] "{name}"' in line and "secret" not in line, line
         client.set(b'"\n\xff', "x" * 2000)

@@ -30,7 +30,8 @@ void refuse_words(Session& session, Arguments arguments) {
 }
 
 bool check_proxy(Session& session) {
-  if (session.command().at_gateway == AtGateway::kRefused) {
+  const bool is_refused_as_in_redis = session.is_queuing() && session.command().in_multi == InMulti::kForbidden;
+  if (session.command().at_gateway == AtGateway::kRefused && !is_refused_as_in_redis) {
     session.reply_error(
         fmt::format("ERR a gateway does not pass '{}' on; send it to a node", session.command().top().name));
     return false;
