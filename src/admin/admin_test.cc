@@ -23,7 +23,7 @@ Request asked(const std::string& path, const std::string& body) {
     ADD_FAILURE() << path << " is something else";
     return {};
   }
-  // What fluxctl would send for the request means the same.
+  // The body that fluxctl would send means the same request.
   const json::object sent = body_of(*change);
   EXPECT_EQ(body_of(parse_change(*find_change(path), json::serialize(sent)).value()), sent);
   return std::get<Request>(change->request);

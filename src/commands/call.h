@@ -14,7 +14,7 @@ namespace flux::commands {
 using WriteFormatter = void (*)(Reply& reply, const api::WriteReply& answer, int64_t extra);
 using ReadFormatter = void (*)(Reply& reply, const api::ReadReply& answer, int64_t extra);
 
-// What a handler may ask about the client of a call, and the two requests that only a client can wait for.
+// The client of a call, as a handler sees it. It also serves the two requests that only a client can wait for.
 class Connection {
  public:
   virtual bool has_version_2() = 0;

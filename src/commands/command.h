@@ -101,9 +101,9 @@ inline constexpr KeyPlaces kAllKeys{1, -1, 1};
 inline constexpr KeyPlaces kKeysWithValues{1, -1, 2};
 inline constexpr KeyPlaces kKeyOfSubcommand{2, 2, 1};
 
-// What a command does with the channels in its arguments.
+// The use that a command makes of the channels in its arguments.
 enum class Channels : uint8_t { kNone, kPublishes, kSubscribes, kSubscribesToPatterns, kUnsubscribes };
-// What the first argument of a command that runs a script is.
+// The way in which the first argument of a command names its script.
 enum class ScriptBy : uint8_t { kNone, kText, kDigest, kFunction };
 
 // The properties that only a few commands have.

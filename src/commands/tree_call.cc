@@ -95,7 +95,7 @@ Result<AnswerTree> TreeFormat::operator()(const api::ReadReply& reply) const {
 Result<std::optional<AnswerTree>> TreeCall::run(Arguments words) {
   if (words.empty()) return invalid_argument("the command has no words");
   command_ = data_table().find(words);
-  // Whoever has opened these doors to others has not meant to let them flush.
+  // An operator who has opened these doors to applications has not meant to let them flush.
   if (command_ == nullptr || command_->flushes) {
     return invalid_argument(
         fmt::format("these words are no command that can be sent this way: {} ...", api::key_text(shown(words[0]))));

@@ -28,7 +28,7 @@ class ReplyScanner {
   // is known not to be RESP.
   bool advance(std::string_view data);
   bool is_invalid() const { return is_invalid_; }
-  // Of a complete reply.
+  // The bytes of the reply, once it is complete.
   size_t size() const { return size_; }
 
  private:

@@ -211,6 +211,19 @@ def test_a_wrong_subcommand_aborts_exec():
         assert resp(b"exists", b"k") == 0
 
 
+def test_help_shows_each_subcommand_with_its_syntax():
+    with Cluster(1) as cluster:
+        resp = Resp(cluster.nodes[0].resp, 3)
+        families = {name: dict(fields).get(b"subcommands") for name, fields in resp(b"command", b"docs")}
+        assert len(families[b"pubsub"]) == 6
+        for name, subcommands in families.items():
+            if subcommands:
+                title, *lines = resp(name, b"help")
+                assert title.startswith(name.upper() + b" <subcommand>")
+                assert lines == [line for _, fields in subcommands for line in (
+                    dict(fields)[b"syntax"].split(b" ", 1)[1], b"    " + dict(fields)[b"summary"])], name
+
+
 def test_older_commands_keep_to_rights_sessions_and_keyspaces_at_the_other_doors():
     with Cluster(1, flags=["--groups", "3"]) as cluster, Gateway(cluster) as gateway:
         node = cluster.nodes[0]

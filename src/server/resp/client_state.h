@@ -9,7 +9,7 @@
 
 namespace flux::server::resp {
 
-// Which nodes of a Redis Cluster may serve a command.
+// The nodes of a Redis Cluster that may serve a command.
 enum class Served : uint8_t { kByLeader, kAnywhere };
 
 struct ClientSettings {

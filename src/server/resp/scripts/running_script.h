@@ -11,7 +11,7 @@ class RunningScript : public commands::ProgramCall {
  public:
   virtual api::ScriptStore& store() = 0;
   virtual const acl::User& user() const = 0;
-  // Of the current call.
+  // The reply to the current call.
   virtual Reply& reply() = 0;
   // Another number for each call.
   virtual uint64_t draw() = 0;
