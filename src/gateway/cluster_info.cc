@@ -32,13 +32,20 @@ void ClusterInfo::status(api::StatusDone done) {
   answer(std::move(done), std::move(status));
 }
 
-void ClusterInfo::readiness(api::ChecksDone done) {
-  const Status cluster = reachability();
-  answer(std::move(done),
-         std::vector<api::Check>{
-             {.name = "cluster", .ok = cluster.ok(), .detail = cluster.ok() ? "" : cluster.message()},
-             {.name = "start", .ok = lifecycle_.starting == 0, .detail = "a worker has not reached the cluster yet"},
-             {.name = "shutdown", .ok = !lifecycle_.is_draining, .detail = "the gateway is stopping"}});
+void ClusterInfo::readiness(api::ChecksDone done) { ask_workers(0, std::move(done)); }
+
+void ClusterInfo::ask_workers(size_t worker, api::ChecksDone done) {
+  lifecycle_.workers[worker]->loop_.post([this, worker, done = std::move(done)]() mutable {
+    const Status cluster = lifecycle_.workers[worker]->reachability();
+    if (cluster.ok() && worker + 1 < lifecycle_.workers.size()) return ask_workers(worker + 1, std::move(done));
+    answer(std::move(done), checks(cluster));
+  });
+}
+
+std::vector<api::Check> ClusterInfo::checks(const Status& cluster) const {
+  return {{.name = "cluster", .ok = cluster.ok(), .detail = cluster.ok() ? "" : cluster.message()},
+          {.name = "start", .ok = lifecycle_.starting == 0, .detail = "a worker has not reached the cluster yet"},
+          {.name = "shutdown", .ok = !lifecycle_.is_draining, .detail = "the gateway is stopping"}};
 }
 
 }  // namespace flux::gateway

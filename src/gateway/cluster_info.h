@@ -3,22 +3,28 @@
 #pragma once
 
 #include <atomic>
+#include <vector>
 
 #include "api/admin_service.h"
 #include "client/client.h"
 
 namespace flux::gateway {
 
+class ClusterInfo;
+
 // Shared by all workers, because a load balancer asks only one of them.
 struct Lifecycle {
-  std::atomic<size_t> starting = 0;  // workers that have not reached the cluster yet
+  std::vector<const ClusterInfo*> workers;  // complete before any loop runs
+  std::atomic<size_t> starting = 0;         // workers that have not reached the cluster yet
   std::atomic<bool> is_draining = false;
 };
 
 class ClusterInfo final : public api::AdminService {
  public:
-  ClusterInfo(env::Loop& loop, const client::Client& client, std::string name, const Lifecycle& lifecycle)
-      : loop_(loop), client_(client), name_(std::move(name)), lifecycle_(lifecycle), started_(loop.precise_now()) {}
+  ClusterInfo(env::Loop& loop, const client::Client& client, std::string name, Lifecycle& lifecycle)
+      : loop_(loop), client_(client), name_(std::move(name)), lifecycle_(lifecycle), started_(loop.precise_now()) {
+    lifecycle.workers.push_back(this);
+  }
 
   // OK if the client has a map and a connection. Otherwise tells the operator what to do.
   Status reachability() const;
@@ -32,6 +38,7 @@ class ClusterInfo final : public api::AdminService {
   bool has_feed(api::KeyspaceRef) const override { return true; }
   ClusterVersion cluster_version() const override { return client_.nodes_have_version_2() ? kVersion2 : kVersion1; }
   bool has_topology() const override { return client_.topology().is_in_use(); }
+  // Asks every worker: each has its own connections, and they come back one by one after an outage.
   void readiness(api::ChecksDone done) override;
   void cluster(ConfigNum, api::ClusterDone done) override { answer(std::move(done), only_nodes()); }
   void change_cluster(api::ClusterChange, api::ClusterReplyDone done) override {
@@ -41,6 +48,9 @@ class ClusterInfo final : public api::AdminService {
   void transfer_leader(GroupId, NodeId, api::AdminDone done) override { answer(std::move(done), only_nodes()); }
 
  private:
+  // Goes from loop to loop, beginning at `worker`, until one does not reach the cluster. `done` runs on our loop.
+  void ask_workers(size_t worker, api::ChecksDone done);
+  std::vector<api::Check> checks(const Status& cluster) const;
   static Status only_nodes() {
     return {ErrorCode::kUnsupported, "a gateway does not administer the cluster; ask a node, or use fluxctl"};
   }

@@ -90,6 +90,18 @@ def test_wrong_settings_and_requests_are_explained():
             assert b"--listen-wire" in lost.ask("GET", "/readyz").body
 
 
+def test_ready_after_an_outage_means_every_worker():
+    with Cluster(1) as cluster, Gateway(cluster, "--workers", 16) as gateway:
+        node = cluster.nodes[0]
+        for _ in range(3):
+            node.kill()
+            wait_for("the gateway to miss the node", lambda: gateway.probe() != 200)
+            node.start()
+            wait_for("the gateway", lambda: gateway.probe() == 200)
+            # Workers take connections by turns. Unlike GET, PUBLISH does not wait for a node.
+            assert [redis.Redis(port=gateway.resp).publish("news", "back") for _ in range(32)] == [0] * 32
+
+
 def test_large_values_sessions_and_watches_pass():
     # Under ThreadSanitizer a write of 16 MiB takes about three seconds.
     flags = ["--groups", "2", "--request-timeout", "30s"]
