@@ -15,8 +15,8 @@ target_link_libraries(flux_sim PUBLIC flux_backup flux_node flux_server_resp flu
 add_library(flux_trial STATIC
   disaster.cc draws.cc seed_features.cc trial.cc
   actors/archive.cc actors/backup_agent.cc actors/cache_client.cc actors/cast.cc actors/command_client.cc
-  actors/command_source.cc actors/examiner.cc actors/gateway.cc actors/hoarder.cc actors/index_clients.cc
-  actors/model.cc actors/queue_clients.cc
+  actors/command_source.cc actors/deadline_client.cc actors/examiner.cc actors/gateway.cc actors/hoarder.cc
+  actors/index_clients.cc actors/model.cc actors/queue_clients.cc
   actors/receipt_client.cc actors/resp_connection.cc actors/restorer.cc actors/restricted_client.cc actors/roller.cc
   actors/scrubber.cc actors/site_keepers.cc actors/tracking_client.cc actors/undoer.cc)
 flux_build_as(flux_trial test)

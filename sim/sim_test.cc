@@ -27,6 +27,7 @@ TEST(Sim, the_same_seed_tells_the_same_story) {
 // had something to judge.
 constexpr std::pair<Feature, std::string_view> kJudgements[] = {
     {Feature::kCommands, "check: the model judges a reply"},
+    {Feature::kCommands, "check: a far deadline is read back"},
     {Feature::kQueues, "check: a queue delivers an element"},
     {Feature::kIndexes, "check: a search is compared with the keys"},
     {Feature::kEviction, "check: a key is seen to be evicted"},

@@ -13,6 +13,7 @@ void add_standby_keeper(Stage& stage, Rng rng, Actors& actors);
 void add_region_keeper(Stage& stage, Rng rng, Actors& actors);
 void add_gateway(Stage& stage, Rng rng, Actors& actors);
 void add_command_clients(Stage& stage, Rng rng, Actors& actors);
+void add_deadline_client(Stage& stage, Rng rng, Actors& actors);
 void add_queue_clients(Stage& stage, Rng rng, Actors& actors);
 void add_index_clients(Stage& stage, Rng rng, Actors& actors);
 void add_cache_client(Stage& stage, Rng rng, Actors& actors);
