@@ -15,6 +15,7 @@ constexpr Micros kRoundEvery = Millis(50);
 constexpr Micros kChangesInScanEvery = Millis(2'000);
 constexpr Micros kStatisticsEvery = Millis(1'000);
 constexpr Micros kProgressEvery = Millis(2'000);
+constexpr Micros kFreeingMax = Millis(300'000);
 // After a fetch of all streams, the source rests this many times as long.
 constexpr int kStreamsRestFactor = 20;
 
@@ -181,7 +182,26 @@ Status ScanFollower::notice_unannounced_commands() {
 Status ScanFollower::check_loss_was_ordered() {
   FLUX_TRY(const uint64_t keys, count_all_keys());
   FLUX_RETURN_IF_ERROR(notice_unannounced_commands());
-  return std::exchange(was_flushed_, false) ? Status() : check_not_emptied(setting_, keys);
+  Status kept = was_flushed_ ? Status() : check_not_emptied(setting_, keys);
+  if (kept.code() == ErrorCode::kPrecondition) FLUX_RETURN_IF_ERROR(await_count_of_flush());
+  if (!std::exchange(was_flushed_, false)) return kept;
+  // The scan that follows covers all events so far. That of the flush would later look like a loss without a command.
+  return events_->take().status();
+}
+
+// Redis 8 counts a flush only when another thread has freed the keys.
+Status ScanFollower::await_count_of_flush() {
+  const Clock::time_point latest = Clock::now() + kFreeingMax;
+  Clock::time_point until = Clock::now() + kStatisticsEvery;
+  while (!was_flushed_ && Clock::now() < std::min(until, latest) && !stop_.stop_requested()) {
+    std::this_thread::sleep_for(kRoundEvery);
+    FLUX_TRY(tool::RespClient* const master, fetcher_->server());
+    Result<std::map<std::string, std::string>> memory = read_info(*master, "memory");
+    if (memory.ok() && parse_integer((*memory)["lazyfree_pending_objects"]).value_or(0) > 0)
+      until = Clock::now() + kStatisticsEvery;
+    FLUX_RETURN_IF_ERROR(notice_unannounced_commands());
+  }
+  return {};
 }
 
 // Between the pages of a scan. A key that changes often is fetched only once for all its changes meanwhile.

@@ -41,6 +41,7 @@ class ScanFollower final : public Follower {
   Status carry_out(const Orders& orders);
   Status notice_unannounced_commands();
   Status check_loss_was_ordered();
+  Status await_count_of_flush();
   Status copy_changes_if_due();
   Status copy_changes();
   Status copy_all();

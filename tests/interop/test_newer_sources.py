@@ -59,6 +59,19 @@ def test_both_are_followed_without_psync():
             check_commands_are_followed(cluster, program, cases, without("PSYNC"))
 
 
+def test_a_slow_flush_of_redis_8_is_not_taken_for_a_loss():
+    """Redis 8 counts a FLUSHALL in its statistics only when it has freed the keys."""
+    flags = *without("PSYNC"), "--busy-reply-threshold", "60000"
+    with Source(*flags, program=redis_8()) as source, Cluster(1) as cluster:
+        source.run("MSET a 1 b 2 c 3")
+        with Follow(cluster, source.address) as follow:
+            follow.wait_caught_up()
+            at_once = source.client.pipeline(transaction=False)
+            at_once.eval("for i = 1, 1000000 do redis.call('sadd', 'large', 'm' .. i) end", 0).flushall().execute()
+            follow.wait_applied(source)
+            follow.wait_for("the flush", lambda: raw_client(cluster.nodes[0].resp).keys() == [b"mark"])
+
+
 def test_the_keys_of_commands_that_only_redis_8_has_are_fetched():
     with Source(program=redis_8()) as source, Cluster(1) as cluster, Follow(cluster, source.address) as follow:
         follow.wait_caught_up()
