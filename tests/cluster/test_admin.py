@@ -138,6 +138,19 @@ def test_a_drained_node_is_taken_back_through_every_door():
         assert cluster.ctl("get", "city", through=[last]) == "Oslo\n"
 
 
+def test_a_drain_is_not_done_while_the_controller_needs_the_vote():
+    with Cluster(3, flags=["--replication", "1"]) as cluster:
+        cluster.ctl("balance", "off")
+        cluster.ctl("put", "city", "Oslo")
+        holder = get(cluster.nodes[0], "/cluster")["groups"][1]["voters"][0]
+        away, drained = (node for node in cluster.nodes if node.name != f"n{holder}")
+        away.kill()
+        cluster.ctl("keyspace", "create", "other")
+        assert "still needs its vote" in cluster.ctl("node", "drain", drained.name, "--yes", "--wait", ok=False)
+        away.start()
+        wait_for("the vote to move", lambda: len(get(drained, "/cluster")["groups"][0]["voters"]) == 2)
+
+
 def test_undrain_needs_cluster_version_3():
     cluster, _ = open_fixture("37846e7/memory-log")
     with cluster:

@@ -15,6 +15,7 @@ namespace {
 constexpr auto kPollInterval = std::chrono::milliseconds(500);
 // A node may answer before it knows of the plan, and nodes may restart while a plan runs.
 constexpr int kMissesMax = 60;
+constexpr Micros kVotesPatience = Millis(10'000);
 
 double now_seconds() {
   return std::chrono::duration<double>(std::chrono::steady_clock::now().time_since_epoch()).count();
@@ -104,6 +105,24 @@ Status run_change(const Common& common, const admin::Change& row, json::object b
     FLUX_RETURN_IF_ERROR(confirm(options, what, view));
   }
   return change(common, parsed.request, options, absl::StrReplaceAll(std::string(row.done), words));
+}
+
+// The controller moves its own votes apart from any plan, and cannot while it needs a node for its quorum.
+Status await_votes_of_drained(const Common& common) {
+  return wait_until({.pause = kPollInterval, .limit = kVotesPatience}, [&]() -> Obstacle {
+    const Result<api::ClusterView> view = cluster_view(common);
+    if (!view.ok()) return view.status().message();
+    const api::GroupView* const controller = with_id(view->groups, kControlGroup);
+    for (const api::NodeView& node : view->nodes) {
+      const bool votes = controller != nullptr && std::ranges::count(controller->voters, node.record.id) > 0;
+      if (node.state != "draining" || node.replicas > 0 || !votes) continue;
+      return fmt::format(
+          "the data has left {}, but the controller still needs its vote: keep it running until 'fluxctl group list' "
+          "shows group 0 without it among the voters",
+          node.record.name);
+    }
+    return std::string();
+  });
 }
 
 std::string last_word(const admin::Change& row) { return std::string(row.path.substr(row.path.rfind('/') + 1)); }
@@ -199,13 +218,15 @@ Status await_plan(const Common& given, uint64_t wanted) {
   Rate rate;
   std::optional<Sizes> sizes;
   int misses = 0;
-  return wait_until({.pause = kPollInterval}, [&]() -> Obstacle {
+  bool is_drain = false;
+  const Status ended = wait_until({.pause = kPollInterval}, [&]() -> Obstacle {
     const Result<api::ClusterView> view = cluster_view(common);
     const api::PlanView* plan = view.ok() ? with_id(view->plans, wanted) : nullptr;
     misses = plan == nullptr ? misses + 1 : 0;
     if (misses == kMissesMax)
       return Status(ErrorCode::kUnavailable, fmt::format("no node knows plan {} any more", wanted));
     if (plan == nullptr) return std::string("no node knows the plan");
+    is_drain = plan->kind == "drain_node";
     if (!sizes) sizes.emplace(common, *view);
     const Totals totals = totals_of(*plan, *sizes);
     rate.add(now_seconds(), totals.bytes_done);
@@ -217,6 +238,7 @@ Status await_plan(const Common& given, uint64_t wanted) {
     return Status(ErrorCode::kPrecondition, fmt::format("plan {} is {}{}", wanted, plan->state,
                                                         totals.reason.empty() ? std::string() : ": " + totals.reason));
   });
+  return ended.ok() && is_drain ? await_votes_of_drained(common) : ended;
 }
 
 }  // namespace flux::main::ctl
