@@ -5,6 +5,8 @@ namespace {
 
 constexpr std::string_view kLoading = "FluxKV is loading a backup; see 'fluxctl backup status'";
 constexpr std::string_view kNoReplicas = "too few standbys answer; ";
+constexpr std::string_view kFeedNotBegun = "this group has not begun the feed of the keyspace yet";
+constexpr std::string_view kReplyNotKept = "the request was applied, but its reply was too large to keep";
 
 }  // namespace
 
@@ -82,6 +84,18 @@ Status no_replicas(std::string_view advice) {
 
 bool is_no_replicas(const Status& status) {
   return status.code() == ErrorCode::kUnavailable && status.message().starts_with(kNoReplicas);
+}
+
+Status feed_not_begun() { return {ErrorCode::kUnavailable, std::string(kFeedNotBegun)}; }
+
+bool is_feed_not_begun(const Status& status) {
+  return status.code() == ErrorCode::kUnavailable && status.message() == kFeedNotBegun;
+}
+
+Status reply_not_kept() { return {ErrorCode::kOutcomeUnknown, std::string(kReplyNotKept)}; }
+
+bool is_reply_not_kept(const Status& status) {
+  return status.code() == ErrorCode::kOutcomeUnknown && status.message() == kReplyNotKept;
 }
 
 std::string resp_error(const Status& status) {

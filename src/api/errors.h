@@ -34,4 +34,13 @@ bool is_loading(const Status& status);
 Status no_replicas(std::string_view advice);
 bool is_no_replicas(const Status& status);
 
+// The answer to a read of a feed that its group lacks. Its code is kUnavailable, because the feed may be on its way.
+Status feed_not_begun();
+bool is_feed_not_begun(const Status& status);
+
+// The answer to a repeated request whose first reply its session has dropped. Its code is kOutcomeUnknown, but the
+// group is well, and no repetition can learn more. Snapshots hold its text.
+Status reply_not_kept();
+bool is_reply_not_kept(const Status& status);
+
 }  // namespace flux::api

@@ -7,6 +7,7 @@
 #include <set>
 #include <utility>
 
+#include "api/errors.h"
 #include "base/check.h"
 #include "base/log.h"
 #include "base/overloaded.h"
@@ -304,7 +305,8 @@ void Client::on_answer(uint64_t number, GroupId group, const std::string& node, 
       return attempt_after_login(number, node);
     }
   }
-  const bool repeatable = !writes || std::get<Write>(open.what).in_session;
+  const bool was_applied = api::is_reply_not_kept(failure);
+  const bool repeatable = !writes || (std::get<Write>(open.what).in_session && !was_applied);
   const bool again = worth_another_try(failure) || (code == ErrorCode::kOutcomeUnknown && repeatable);
   if (group != kNoGroup) {
     if (again || !words.ok()) {
@@ -319,7 +321,7 @@ void Client::on_answer(uint64_t number, GroupId group, const std::string& node, 
     if (lane != nullptr) advance(std::get<Write>(open.what).lane);
     return;
   }
-  if (!failure.ok() && open.may_have_happened) failure = after_unknown_attempt(failure);
+  if (!failure.ok() && !was_applied && open.may_have_happened) failure = after_unknown_attempt(failure);
   open_bytes_ -= open.bytes().size();
   Open done = std::move(open);
   open_.erase(found);

@@ -113,6 +113,8 @@ TEST(Split, a_request_in_a_session_has_one_slot) {
   EXPECT_TRUE(check_session({.commands = near, .session = session}).ok());
   const api::Command far[] = {api::Copy{.source = "{a}1", .destination = "{b}"}};
   EXPECT_EQ(check_session({.commands = far, .session = session}).code(), ErrorCode::kCrossShard);
+  const api::Command move[] = {api::UseKeyspace{.name = "other"}, api::Copy{.source = "a", .destination = "a"}};
+  EXPECT_EQ(check_session({.commands = move, .session = session}).code(), ErrorCode::kInvalidArgument);
   const api::Command open[] = {api::OpenSession{.client = 7}};
   EXPECT_TRUE(check_session({.commands = open}).ok());
 }

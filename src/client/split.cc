@@ -93,12 +93,19 @@ Status check_session(const api::WriteRequest& request) {
   const auto together = [&](std::string_view a, std::string_view b) {
     return in_order ? a == b : api::slot_of(a) == api::slot_of(b);
   };
+  const auto refusal = [&] {
+    return Status(ErrorCode::kCrossShard,
+                  in_order ? "Keys in request differ; in a range keyspace, a request in a session may have only one key"
+                           : "Keys in request don't hash to the same slot; in a session they must: use a {hashtag}");
+  };
   std::optional<std::string_view> first;
   for (const api::Command& command : request.commands) {
+    if (std::holds_alternative<api::UseKeyspace>(command))
+      return invalid_argument("a request in a session must keep to one keyspace");
     const api::CommandScope scope = api::scope_of(command);
     for (const api::KeyAccess& each : scope.keys()) {
       if (!first) first = each.key;
-      if (!together(*first, each.key)) return crosses(request.keyspace);
+      if (!together(*first, each.key)) return refusal();
     }
   }
   return {};

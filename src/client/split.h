@@ -23,7 +23,7 @@ struct WritePart {
 GroupId single_group(const RoutingMap& map, const api::WriteRequest& request);
 // Checks whether a request in a session may be carried out: all its keys must have the same slot, or be the same key in
 // a range keyspace. Such keys stay together when shards move, so the reply that is kept for a retry covers the whole
-// request. kCrossShard if the keys differ.
+// request. kCrossShard if the keys differ; kInvalidArgument if it names another keyspace.
 Status check_session(const api::WriteRequest& request);
 // Returns one part per group, ascending. kUnavailable: the keys have no known owner. kCrossShard: the request must take
 // effect as a whole, but its keys are in several groups.

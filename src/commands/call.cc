@@ -15,7 +15,7 @@ std::optional<api::KeyspaceRef> Call::other_keyspace(std::string_view database) 
   if (found.status().code() != ErrorCode::kNotFound) {
     refuse(found.status().message());
   } else if (is_numbered_database(database)) {
-    refuse(fmt::format("database {} does not exist yet; select it once", name));
+    refuse(fmt::format("database {} does not exist yet; select it once over RESP", name));
   } else {
     reply_error(no_keyspace(name));
   }

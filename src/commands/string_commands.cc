@@ -1,5 +1,5 @@
 // Commands about strings: GET, SET and their variants, counters, ranges.
-#include <absl/container/flat_hash_set.h>
+#include <absl/container/flat_hash_map.h>
 #include <fmt/core.h>
 
 #include <algorithm>
@@ -168,12 +168,14 @@ static void set_many(Call& call, Arguments arguments, api::Condition condition, 
   }
   std::vector<api::Command> commands;
   commands.reserve(arguments.size() / 2);
-  absl::flat_hash_set<std::string_view> keys;
+  absl::flat_hash_map<std::string_view, size_t> places;
   for (size_t i = 1; i < arguments.size(); i += 2) {
-    // If MSETNX names a key twice, only the first of them has the condition: the second would find the key present.
-    const bool first = condition == api::Condition::kAlways || keys.insert(arguments[i]).second;
-    commands.push_back(
-        Put{.key = arguments[i], .value = arguments[i + 1], .condition = first ? condition : api::Condition::kAlways});
+    const Put put{.key = arguments[i], .value = arguments[i + 1], .condition = condition};
+    // If MSETNX names a key twice, the later value replaces the earlier one: a second Put would find the key present.
+    const size_t place = condition == api::Condition::kAlways
+                             ? commands.size()
+                             : places.try_emplace(put.key, commands.size()).first->second;
+    (place < commands.size() ? commands[place] : commands.emplace_back()) = put;
   }
   call.write(commands, format, 0, condition != api::Condition::kAlways);
 }

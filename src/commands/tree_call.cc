@@ -13,7 +13,10 @@ namespace {
 using types::AnswerKind;
 using types::AnswerTree;
 
-Status malformed_answer() { return {ErrorCode::kCorruption, "the answer of a command is malformed"}; }
+Status malformed_answer() {
+  return {ErrorCode::kCorruption,
+          "the answer does not fit the command; in a session, another request may have had its number"};
+}
 
 class TreeReply final : public Reply {
  public:

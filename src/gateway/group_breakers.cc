@@ -44,7 +44,8 @@ absl::AnyInvocable<void(Reply)> GroupBreakers::admit(GroupId group, absl::AnyInv
   return [this, group, admission, watch = std::move(watch), done = std::move(done)](Reply reply) mutable {
     loop_.cancel(watch->timer);
     if (reply.status.ok()) health_[group].answered = loop_.now();
-    if (!watch->has_failed) record(group, admission, api::is_outage(reply.status.code()));
+    const bool is_outage = api::is_outage(reply.status.code()) && !api::is_reply_not_kept(reply.status);
+    if (!watch->has_failed) record(group, admission, is_outage);
     done(std::forward<Reply>(reply));
   };
 }

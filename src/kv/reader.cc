@@ -398,7 +398,7 @@ void Reader::read_feed(const api::FeedRequest& request, api::KeyspaceRef keyspac
   const KeyspaceId feed = request.keys_only ? key_feed_of(keyspace.id) : keyspace.id;
   const FeedHead* const head = state_.feeds.find(feed);
   if (head == nullptr) {
-    outcome.status = Status(ErrorCode::kUnavailable, "this group has not begun the feed of the keyspace yet");
+    outcome.status = api::feed_not_begun();
     return;
   }
   std::string changes;

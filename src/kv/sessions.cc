@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "api/errors.h"
 #include "api/request_codec.h"
 #include "base/codec.h"
 #include "base/probe.h"
@@ -29,10 +30,7 @@ constexpr std::string_view kForgottenKey = "sessions/forgotten";
 
 std::string reply_not_kept(const api::Position& position) {
   std::string encoded;
-  api::encode_results(
-      encoded, {.status = {ErrorCode::kOutcomeUnknown, "the request was applied, but its reply was too large to keep"},
-                .results = {},
-                .position = position});
+  api::encode_results(encoded, {.status = api::reply_not_kept(), .results = {}, .position = position});
   return encoded;
 }
 

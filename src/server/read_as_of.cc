@@ -6,11 +6,15 @@
 #include <memory>
 #include <utility>
 
+#include "api/errors.h"
 #include "server/change_json.h"
 #include "server/open_feed.h"
 
 namespace flux::server {
 namespace {
+
+constexpr const char* kNoFeed =
+    "the keyspace keeps no changes; begin with 'fluxctl keyspace feed NAME on --old-values'";
 
 // Requests under way keep it alive.
 class PastRead : public std::enable_shared_from_this<PastRead> {
@@ -19,6 +23,7 @@ class PastRead : public std::enable_shared_from_this<PastRead> {
       : kv_(*services.kv),
         keyspace_(keyspace),
         has_feed_(services.admin->has_feed(keyspace)),
+        is_at_gateway_(services.proxy != nullptr),
         encoded_key_(api::encoded_key(keyspace, key)),
         at_(at),
         done_(std::move(done)) {}
@@ -54,8 +59,7 @@ class PastRead : public std::enable_shared_from_this<PastRead> {
     if (item.found && item.version <= at_)
       return done_(std::optional(PastValue{.value = std::string(item.value), .version = item.version}));
     if (reply.position.version <= at_) return done_(std::optional<PastValue>());
-    if (!has_feed_)
-      return refuse("the keyspace keeps no changes; begin with 'fluxctl keyspace feed NAME on --old-values'");
+    if (!has_feed_) return refuse(kNoFeed);
     stayed_absent_ = !item.found;
     search(Wanted::kNext, {.group = reply.position.group, .through = reply.position.version});
   }
@@ -90,6 +94,7 @@ class PastRead : public std::enable_shared_from_this<PastRead> {
       skip_gap(owner_.through);
       return {};
     }
+    if (is_at_gateway_ && api::is_feed_not_begun(reply.status)) return {ErrorCode::kPrecondition, kNoFeed};
     FLUX_RETURN_IF_ERROR(reply.status);
     if (reply.items.size() != 1) return {ErrorCode::kCorruption, "the answer of a feed has no page"};
     FLUX_TRY(const api::FeedPage page, read_fields<api::FeedPage>(reply.items[0].value, "a page of a feed"));
@@ -171,6 +176,7 @@ class PastRead : public std::enable_shared_from_this<PastRead> {
   api::KvService& kv_;
   const api::KeyspaceRef keyspace_;
   const bool has_feed_;
+  const bool is_at_gateway_;  // it takes every keyspace for one with a feed
   const std::string encoded_key_;
   const Version at_;
   PastDone done_;

@@ -21,7 +21,7 @@ OLDER_CALLS = """\
 set a 10 ex 1000; set a 11 nx; set a 12 xx get keepttl; get a; get none; setnx b 1; setex c 1000 x; psetex c 900000 y
 getset b 2; getdel c; getex b pxat 4000000000000; append c abc; setrange c 1 XYZ; getrange c 1 -2; substr c 0 1
 strlen c; incr a; incrby a 5; decr a; decrby a 2; incrbyfloat a 0.5; mset d 1 e ohmytext f mynewtext; msetnx d 2 n 3
-msetnx {n}1 1 {n}2 2; mget d none e; lcs e f; lcs e f idx withmatchlen; setbit m 9 1; getbit m 9; bitcount e 0 2
+msetnx {n}1 1 {n}2 2 {n}1 3; get {n}1; mget d none e; lcs e f; lcs e f idx withmatchlen; setbit m 9 1; getbit m 9; bitcount e 0 2
 bitpos m 1; bitop xor m2 m e; bitfield m incrby u8 0 3 get u4 0; bitfield_ro m get u8 0; hset k f 1 g 2; hmset k i 3
 hsetnx k f 9; hget k f; hmget k f none; hgetall k; hkeys k; hvals k; hlen k; hexists k f; hstrlen k f; hincrby k f 2
 hincrbyfloat k f 0.25; hscan k 0; hdel k g i; hrandfield k; hrandfield k 2 withvalues; exists a none a; touch a; type k
@@ -195,6 +195,30 @@ def test_each_command_answers_alike_with_keys_in_several_groups():
     walk(groups=3)
 
 
+def test_the_right_to_a_command_suffices_at_every_door():
+    with Cluster(1, flags=["--groups", "3"]) as cluster, Gateway(cluster) as gateway:
+        node, calls = cluster.nodes[0], sample_calls()
+        resp = Resp(node.resp)
+        assert [resp(b"select", b"1"), resp(b"select", b"0"), resp(b"set", b"p", b"ab")] == [b"OK"] * 3
+        payload = resp(b"dump", b"p")
+        names = {call.split()[0] for call in calls}
+        for name in [*names, "last"]:
+            rights = "+get" if name == "last" else f"+{name}"
+            assert resp(*f"acl setuser {name} on nopass ~* +select {rights}".encode().split()) == b"OK"
+        through_gateway, refused = Resp(gateway.resp), set()
+        wait_for("the users", lambda: through_gateway(b"auth", b"last", b"any") == b"OK")
+        for call in calls:
+            name, *_ = words = [payload if word == b"PAYLOAD" else word for word in call.encode().split()]
+            assert through_gateway(b"auth", name, b"any") == b"OK"
+            if str(through_gateway(*words)).startswith("NOPERM"):
+                refused.add((call, "gateway"))
+            body = [{"bytes_base64": base64.b64encode(word).decode()} for word in words]
+            if post(node.http, body, {"Authorization": basic(name.decode(), "any")}) in (401, 403):
+                refused.add((call, "HTTP"))
+        # It reads the value, which the right to OBJECT alone must not show.
+        assert refused == {("object refcount a", "gateway"), ("object refcount a", "HTTP")}, refused
+
+
 def test_a_wrong_subcommand_aborts_exec():
     with Cluster(1) as cluster:
         resp = Resp(cluster.nodes[0].resp)
@@ -222,6 +246,29 @@ def test_help_shows_each_subcommand_with_its_syntax():
                 assert title.startswith(name.upper() + b" <subcommand>")
                 assert lines == [line for _, fields in subcommands for line in (
                     dict(fields)[b"syntax"].split(b" ", 1)[1], b"    " + dict(fields)[b"summary"])], name
+
+
+def test_a_gateway_gives_final_refusals_as_a_node_does():
+    with Cluster(1, flags=["--groups", "2"]) as cluster, Gateway(cluster) as gateway:
+        node = cluster.nodes[0]
+        client = redis.Redis(port=node.resp)
+        cluster.ctl("balance", "off")
+        client.rpush("q", "x" * 200_000, "y")
+        session = {"Flux_Session": f'{json.loads(gateway.ask("POST", "/session").body)["session"]}:1'}
+        assert gateway.ask("POST", "/command", '["LPOP", "q"]', **session).status == 200
+        shard = next(each for each in json.loads(cluster.ctl("-o", "json", "shard", "list")) if each["keys"] == 1)
+        cluster.ctl("shard", "move", str(shard["id"]), str(3 - shard["group"]), "--wait")
+        for _ in range(30):  # more than a circuit breaker would bear
+            assert b"too large to keep" in gateway.ask("POST", "/command", '["LPOP", "q"]', **session).body
+        assert post(gateway.http, ["LLEN", "q"]) == {"answer": 1}
+
+        client.set("k", "v")
+        assert gateway.ask("GET", "/kv/k?at=1").status == 412
+        assert gateway.ask("POST", "/command", '["SET", "k", "w"]', If_Match='"1"').status == 400
+        assert client.get("k") == b"v"
+        described = json.loads(gateway.ask("GET", "/openapi.json").body)["paths"]["/command"]["post"]
+        assert described["requestBody"]["content"]["application/json"]["schema"]["type"] == "array"
+        assert described["responses"]["200"]["content"]["application/json"]["schema"]["required"] == ["answer"]
 
 
 def test_older_commands_keep_to_rights_sessions_and_keyspaces_at_the_other_doors():

@@ -54,7 +54,7 @@ class CommandCall final : public commands::TreeCall {
     if (const std::optional<api::KeyspaceRef> found = client_.keyspace(name)) return *found;
     return Status(ErrorCode::kNotFound, "no such keyspace");
   }
-  bool has_version_2() override { return true; }
+  bool has_version_2() override { return client_.nodes_have_version_2(); }
   Status check_version(ClusterVersion) override { return {}; }
 
   BlockingClient& client_;
@@ -118,6 +118,12 @@ std::unique_ptr<api::OwnedReadReply> BlockingClient::read(const api::ReadRequest
 std::optional<api::KeyspaceRef> BlockingClient::keyspace(std::string_view name) {
   std::promise<std::optional<api::KeyspaceRef>> answer;
   loop_.post([this, name, &answer] { answer.set_value(client_->keyspace(name)); });
+  return answer.get_future().get();
+}
+
+bool BlockingClient::nodes_have_version_2() {
+  std::promise<bool> answer;
+  loop_.post([this, &answer] { answer.set_value(client_->nodes_have_version_2()); });
   return answer.get_future().get();
 }
 

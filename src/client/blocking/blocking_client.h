@@ -69,6 +69,8 @@ class BlockingClient {
   std::unique_ptr<api::OwnedReadReply> read(const api::ReadRequest& request);
   // nullopt: there is no keyspace of that name in the newest map.
   std::optional<api::KeyspaceRef> keyspace(std::string_view name);
+  // As Client::nodes_have_version_2().
+  bool nodes_have_version_2();
 
  private:
   BlockingClient(ClientOptions options, std::shared_ptr<env::Network> network);

@@ -5,6 +5,7 @@
 
 #include "api/backup_calls.h"
 #include "api/command_scope.h"
+#include "api/errors.h"
 #include "api/functions.h"
 #include "api/key_text.h"
 #include "api/system_keys.h"
@@ -48,10 +49,7 @@ Result<std::string> outcome_of_import(std::string_view request, const api::Write
   api::DecodedRequest decoded;
   FLUX_RETURN_IF_ERROR(api::decode_one_request(request, decoded));
   const std::vector<api::Command>& commands = decoded.commands;
-  // A session drops a large reply when its shard moves. Then no repetition can learn more.
-  const bool was_applied = reply.status.code() == ErrorCode::kOutcomeUnknown && decoded.session.client != 0 &&
-                           reply.status.message().starts_with("the request was applied");
-  if (!was_applied) FLUX_RETURN_IF_ERROR(reply.status);
+  if (!api::is_reply_not_kept(reply.status)) FLUX_RETURN_IF_ERROR(reply.status);
   api::LoadCounts counts;
   for (size_t i = 0; i < std::min(commands.size(), reply.results.size()); ++i) {
     const api::CommandResult& result = reply.results[i];

@@ -74,7 +74,8 @@ rpc::Method method(const LoopServices& services,
   return {.take =
               [&services, handler](const rpc::CallPtr& call, std::string_view bytes) {
                 if (has_too_many_parts(bytes)) {
-                  return fail(*call, Status(ErrorCode::kTooLarge, "the request has too many parts"));
+                  return fail(*call,
+                              Status(ErrorCode::kTooLarge, "the request has more than 131,072 words or other parts"));
                 }
                 Reused<Request> request;
                 if (request.parse(bytes)) return handler(request.message(), services, call);

@@ -114,6 +114,8 @@ class HttpCall final : public DoorCall {
 // Takes `respond` if it succeeds.
 Status begin_command(const Request& request, const LoopServices& services, Respond& respond) {
   FLUX_RETURN_IF_ERROR(request.check_parameters({"keyspace"}));
+  if (!request.headers["If-Match"].empty() || !request.headers["If-None-Match"].empty())
+    return invalid_argument("a command takes no If-Match or If-None-Match; use its own options, such as NX");
   FLUX_TRY(const api::KeyspaceRef keyspace, keyspace_of(request, *services.admin));
   FLUX_TRY(const std::vector<std::string> texts, words_of(request.body));
   const std::vector<std::string_view> words(texts.begin(), texts.end());
@@ -128,6 +130,24 @@ void post_command(const Request& request, const LoopServices& services, Respond 
   if (const Status status = begin_command(request, services, respond); !status.ok()) respond(error_response(status));
 }
 
+json::object bytes_schema() {
+  return {{"type", "object"},
+          {"properties", {{"bytes_base64", {{"type", "string"}, {"contentEncoding", "base64"}}}}},
+          {"required", json::array{"bytes_base64"}}};
+}
+
+json::object words_schema() {
+  const json::object plain{{"type", json::array{"string", "integer"}}};
+  return {{"type", "array"}, {"minItems", 1}, {"items", {{"oneOf", json::array{plain, bytes_schema()}}}}};
+}
+
+json::object answer_schema() {
+  const json::object plain{{"type", json::array{"string", "integer", "null", "array"}}};
+  return {{"type", "object"},
+          {"properties", {{"answer", {{"oneOf", json::array{plain, bytes_schema()}}}}}},
+          {"required", json::array{"answer"}}};
+}
+
 }  // namespace
 
 void add_command_operation(Operations& operations) {
@@ -139,7 +159,9 @@ void add_command_operation(Operations& operations) {
                         .command = kAnyUser,
                         .parameters = {kKeyspace, kConsistency, kSession, kDurability, kPosition},
                         .body_type = "application/json",
-                        .body_bytes_max = kCommandBytesMax});
+                        .body_bytes_max = kCommandBytesMax,
+                        .body_schema = words_schema,
+                        .answer_schema = answer_schema});
 }
 
 }  // namespace flux::server::http
