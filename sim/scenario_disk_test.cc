@@ -123,6 +123,19 @@ TEST(Scenario, reads_do_not_wait_for_a_disk_that_stalls) {
   expect_service(nodes);
 }
 
+TEST(Scenario, a_vote_outlives_a_power_cut) {
+  Nodes nodes(1, 3);
+  const size_t leader = nodes.wait_leader();
+  nodes.settle();
+  const HardState before = nodes.replica(leader).core().hard_state();
+  ASSERT_EQ(before.vote, nodes.id(leader));
+  for (size_t i = 0; i < nodes.size(); ++i) nodes.crash(i);
+  ASSERT_TRUE(nodes.start(leader).ok());
+  nodes.until([&] { return nodes.has_replica(leader); });
+  EXPECT_EQ(nodes.replica(leader).core().hard_state().term, before.term);
+  EXPECT_EQ(nodes.replica(leader).core().hard_state().vote, before.vote);
+}
+
 // With no other node to ask, the read ends with its deadline.
 TEST(Scenario, a_read_ends_in_time_although_the_log_does_not_move) {
   Nodes nodes(76, 3, small_log);

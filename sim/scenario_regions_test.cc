@@ -96,6 +96,38 @@ TEST(Regions, P18_cut_off_reader_refuses_bounded_reads) {
   EXPECT_EQ(read(sites, reader, "k", bounded), "new");
 }
 
+// The leader's answer is older than such a bound when it arrives.
+TEST(Regions, the_age_of_a_bounded_read_counts_from_the_question) {
+  Sites sites(1, {.standbys = 0, .round_trip = kFar});
+  const size_t reader = sites.add(api::NodeRole::kReader);
+  put_at(sites, 0, "k", "v");
+  sites.wait_in_step();
+  const Read bounded{.consistency = api::Consistency::kBounded, .age_max = Millis(50)};
+  for (int i = 0; i < 3; ++i) {
+    EXPECT_GT(time_of(sites, [&] { EXPECT_EQ(read(sites, reader, "k", bounded), "v"); }), kFar / 2);
+  }
+}
+
+TEST(Regions, a_bounded_read_waits_for_the_entries_that_the_leader_has_named) {
+  Sites sites(1, {.standbys = 0});
+  const size_t reader = sites.add(api::NodeRole::kReader);
+  put_at(sites, 0, "k", "old");
+  sites.wait_in_step();
+  sites.network().set_tap([](Passing& passing) {
+    GroupId group;
+    const std::optional<raft::Message> message = raft_message(passing, group);
+    return message && group == kOne && std::holds_alternative<raft::Append>(message->body) ? Fate::kDrop : Fate::kPass;
+  });
+  put_at(sites, 0, "k", "new");
+  const Read bounded{.consistency = api::Consistency::kBounded, .age_max = Millis(200)};
+  sites.pass(2 * bounded.age_max);
+  const Pending<Seen> asking = sites.begin_get(reader, "k");
+  sites.pass(Millis(50));
+  EXPECT_NE(read(sites, reader, "k", bounded), "old");
+  sites.network().set_tap(nullptr);
+  EXPECT_EQ(read(sites, reader, "k", bounded), "new");
+}
+
 // --- Zones -----------------------------------------------------------------------------------------------------------
 
 // Each letter is the zone of a node.
