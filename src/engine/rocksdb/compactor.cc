@@ -29,6 +29,13 @@ void delete_unused_files(rocksdb::DB& db) {
 
 }  // namespace
 
+rocksdb::IOStatus RoomClaim::GetFreeSpace(const std::string& path, const rocksdb::IOOptions& options, uint64_t* bytes,
+                                          rocksdb::IODebugContext* debug) {
+  if (!claims_room_) return FileSystemWrapper::GetFreeSpace(path, options, bytes, debug);
+  *bytes = INT64_MAX;
+  return rocksdb::IOStatus::OK();
+}
+
 Compactor::~Compactor() {
   {
     const std::lock_guard lock(mutex_);
@@ -67,7 +74,9 @@ void Compactor::run() {
     options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForceOptimized;
     const rocksdb::Slice begin(range.key());
     const rocksdb::Slice end(range.mapped());
+    disk_.set(true);
     const rocksdb::Status status = db_.CompactRange(options, &begin, &end);
+    disk_.set(false);
     if (!status.ok()) log::debug("RocksDB: deleted data was not compacted: {}", status.ToString());
     lock.lock();
     changed_.wait_for(lock, std::max<Clock::duration>(kCompactionPause, 4 * (Clock::now() - began)),

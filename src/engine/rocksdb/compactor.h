@@ -5,7 +5,9 @@
 #pragma once
 
 #include <rocksdb/db.h>
+#include <rocksdb/file_system.h>
 
+#include <atomic>
 #include <condition_variable>
 #include <map>
 #include <mutex>
@@ -17,10 +19,25 @@ namespace flux::engine {
 // So many deleted keys are worth a compaction.
 inline constexpr uint64_t kErasedKeysMany = 1'000;
 
+// Once a compaction has lacked space, RocksDB begins no other unless the disk has room for all its input. That would
+// keep a full disk from freeing deleted data, which needs hardly any. So this file system can claim to have room.
+class RoomClaim final : public rocksdb::FileSystemWrapper {
+ public:
+  using FileSystemWrapper::FileSystemWrapper;
+  const char* Name() const override { return "RoomClaim"; }
+
+  void set(bool claims_room) { claims_room_ = claims_room; }
+  rocksdb::IOStatus GetFreeSpace(const std::string& path, const rocksdb::IOOptions& options, uint64_t* bytes,
+                                 rocksdb::IODebugContext* debug) override;
+
+ private:
+  std::atomic<bool> claims_room_ = false;
+};
+
 class Compactor {
  public:
-  // `db` must outlive the compactor.
-  explicit Compactor(rocksdb::DB& db) : db_(db) {}
+  // `disk` is that of `db`. Both must outlive the compactor.
+  Compactor(rocksdb::DB& db, RoomClaim& disk) : db_(db), disk_(disk) {}
   // Breaks off the compaction that is under way.
   ~Compactor();
   Compactor(const Compactor&) = delete;
@@ -33,6 +50,7 @@ class Compactor {
   void run();
 
   rocksdb::DB& db_;
+  RoomClaim& disk_;
   std::mutex mutex_;  // guards the members below
   std::condition_variable changed_;
   std::map<std::string, std::string> ranges_;  // the end by the beginning

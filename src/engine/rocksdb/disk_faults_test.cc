@@ -61,6 +61,8 @@ class FaultyLife {
   Status erase_all() {
     return change([](Batch& batch) { batch.erase_range(Family::kData, "", ""); });
   }
+  void seem_full() { disk_.seem_full(); }
+  void reclaim() { store_->reclaim(); }
   uint64_t table_bytes() const { return store_->stats().sst_bytes; }
 
   void expect_whole_after_restart() {
@@ -190,6 +192,21 @@ TEST(Compactor, frees_the_same_range_again_and_again) {
     ASSERT_TRUE(life.erase_all().ok());
     ASSERT_TRUE(comes_true([&] { return life.table_bytes() < full / 10; })) << round;
   }
+}
+
+TEST(Compactor, frees_erased_data_after_a_compaction_has_lacked_space) {
+  FaultyLife life;
+  ASSERT_TRUE(life.open().ok() && life.write(5'000).ok() && life.write(100).ok());
+  const uint64_t full = life.table_bytes();
+  std::atomic<bool> has_failed = false;
+  life.seem_full();
+  life.fail([&](const std::string& step) { return kind_of(step) == "write .sst" && !has_failed.exchange(true); },
+            rocksdb::Status::NoSpace());
+  life.reclaim();
+  ASSERT_TRUE(comes_true([&] { return has_failed.load(); }));
+  ASSERT_TRUE(life.erase_all().ok());
+  EXPECT_TRUE(comes_true([&] { return life.table_bytes() < full / 10; }));
+  life.expect_whole_after_restart();
 }
 
 TEST(RocksLog, shows_trouble_at_the_usual_level_and_nothing_else) {

@@ -34,14 +34,15 @@ class RocksStoreImpl final : public RocksStore, public LayerHost {
       : options_(options), cache_(std::move(cache)), budget_(cache_) {}
 
   Status open_db(const std::string& dir, rocksdb::Options options) {
-    const auto disk = std::make_shared<LayerFileKeeper>(options.env->GetFileSystem(), dir);
+    const auto room = std::make_shared<RoomClaim>(options.env->GetFileSystem());
+    const auto disk = std::make_shared<LayerFileKeeper>(room, dir);
     env_ = rocksdb::NewCompositeEnv(kIsOldRocks ? watching_tables(disk) : disk);
     options.env = env_.get();
     const RocksAccess access = options_.is_read_only ? RocksAccess::kRead : RocksAccess::kWrite;
     // A crash may have left this file.
     if (access == RocksAccess::kWrite) options.env->DeleteFile(layer_file_path(dir)).PermitUncheckedError();
     FLUX_TRY(db_, open_rocks(options, dir, access));
-    compactor_ = std::make_unique<Compactor>(*db_);
+    compactor_ = std::make_unique<Compactor>(*db_, *room);
     return kIsOldRocks && access == RocksAccess::kWrite ? raise_sequence_above_zero(*db_) : Status();
   }
 

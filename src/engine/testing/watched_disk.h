@@ -5,6 +5,7 @@
 #include <rocksdb/env.h>
 #include <sys/stat.h>
 
+#include <atomic>
 #include <filesystem>
 #include <functional>
 #include <map>
@@ -27,6 +28,8 @@ class WatchedDisk final : public rocksdb::EnvWrapper {
     const std::lock_guard lock(mutex_);
     hook_ = std::move(hook);
   }
+  // From now on the disk says that it has no room. Steps still fail only by the hook.
+  void seem_full() { seems_full_ = true; }
   // The step that is about to run, such as "sync MANIFEST-000005". REQUIRES: a hook calls it.
   const std::string& next_step() const { return next_step_; }
   // After a power cut, files have only the bytes that were synced. REQUIRES: a hook calls it.
@@ -61,6 +64,9 @@ class WatchedDisk final : public rocksdb::EnvWrapper {
     rocksdb::Status status = EnvWrapper::NewDirectory(path, directory);
     if (status.ok()) *directory = std::make_unique<Directory>(*this, std::move(*directory));
     return status;
+  }
+  rocksdb::Status GetFreeSpace(const std::string& path, uint64_t* bytes) override {
+    return seems_full_ ? (*bytes = 0, rocksdb::Status::OK()) : EnvWrapper::GetFreeSpace(path, bytes);
   }
   // Even a full disk deletes files.
   rocksdb::Status DeleteFile(const std::string& path) override {
@@ -129,6 +135,7 @@ class WatchedDisk final : public rocksdb::EnvWrapper {
     return opened;
   }
 
+  std::atomic<bool> seems_full_ = false;
   std::mutex mutex_;  // guards the members below
   Hook hook_;
   std::string next_step_;
