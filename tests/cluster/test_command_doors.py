@@ -233,6 +233,8 @@ def test_a_wrong_subcommand_aborts_exec():
             assert resp(*words).startswith("unknown subcommand" if b"nope" in words else "wrong number"), words
             assert resp(b"exec").startswith("EXECABORT"), words
         assert resp(b"exists", b"k") == 0
+        assert "not allowed from script" in in_lua(resp)(b"cluster", b"reset")
+        assert "Unknown Redis command" in in_lua(resp)(b"cluster", b"nope")
 
 
 def test_help_shows_each_subcommand_with_its_syntax():

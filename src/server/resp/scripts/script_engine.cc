@@ -73,6 +73,10 @@ class ScriptCalls final : public lua::Host, private RunningScript {
     if (called == nullptr && is_missing_command(words.front())) {
       return refuse(fmt::format("FluxKV does not have the command '{}'", lower(words.front())));
     }
+    // Redis has this subcommand, and FluxKV does not.
+    if (called != nullptr && called->lacks_subcommand(words) && acl::find_command(words[0], words[1]) != called->rule) {
+      return called->in_script == InScript::kForbidden ? reply.error(kNotFromScript) : refuse_unsupported(*called);
+    }
     if (called == nullptr || called->lacks_subcommand(words)) {
       return reply.error("ERR Unknown Redis command called from script");
     }
@@ -85,9 +89,7 @@ class ScriptCalls final : public lua::Host, private RunningScript {
     if (is_read_only_ && (called->publishes() || (!called->needs_connection() && called->effect == Effect::kWrite))) {
       return reply.error("ERR Write commands are not allowed from read-only scripts.");
     }
-    if (called->in_script == InScript::kUnsupported) {
-      return refuse(fmt::format("This Redis command is not allowed from script: '{}'", called->top().name));
-    }
+    if (called->in_script == InScript::kUnsupported) return refuse_unsupported(*called);
     called->in_script == InScript::kRuns ? plan(*called, words) : reply.error(kNotFromScript);
   }
 
@@ -103,6 +105,10 @@ class ScriptCalls final : public lua::Host, private RunningScript {
   std::optional<uint64_t> random_seed() const override { return store_.random_seed(); }
 
  private:
+  void refuse_unsupported(const Command& called) {
+    refuse(fmt::format("This Redis command is not allowed from script: '{}'", called.top().name));
+  }
+
   api::ScriptStore& store() override { return store_; }
   const acl::User& user() const override { return user_; }
   Reply& reply() override { return *reply_; }
