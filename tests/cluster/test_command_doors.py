@@ -21,7 +21,8 @@ OLDER_CALLS = """\
 set a 10 ex 1000; set a 11 nx; set a 12 xx get keepttl; get a; get none; setnx b 1; setex c 1000 x; psetex c 900000 y
 getset b 2; getdel c; getex b pxat 4000000000000; append c abc; setrange c 1 XYZ; getrange c 1 -2; substr c 0 1
 strlen c; incr a; incrby a 5; decr a; decrby a 2; incrbyfloat a 0.5; mset d 1 e ohmytext f mynewtext; msetnx d 2 n 3
-msetnx {n}1 1 {n}2 2 {n}1 3; get {n}1; mget d none e; lcs e f; lcs e f idx withmatchlen; setbit m 9 1; getbit m 9; bitcount e 0 2
+msetnx {n}1 1 {n}2 2 {n}1 3; get {n}1
+mget d none e; lcs e f; lcs e f idx withmatchlen; setbit m 9 1; getbit m 9; bitcount e 0 2
 bitpos m 1; bitop xor m2 m e; bitfield m incrby u8 0 3 get u4 0; bitfield_ro m get u8 0; hset k f 1 g 2; hmset k i 3
 hsetnx k f 9; hget k f; hmget k f none; hgetall k; hkeys k; hvals k; hlen k; hexists k f; hstrlen k f; hincrby k f 2
 hincrbyfloat k f 0.25; hscan k 0; hdel k g i; hrandfield k; hrandfield k 2 withvalues; exists a none a; touch a; type k
