@@ -185,11 +185,11 @@ Status ScanFollower::check_loss_was_ordered() {
   Status kept = was_flushed_ ? Status() : check_not_emptied(setting_, keys);
   if (kept.code() == ErrorCode::kPrecondition) FLUX_RETURN_IF_ERROR(await_count_of_flush());
   if (!std::exchange(was_flushed_, false)) return kept;
-  // The scan that follows covers all events so far. That of the flush would later look like a loss without a command.
+  // A scan follows, so the events so far can go. If the flush's event stayed, it would look like a second loss.
   return events_->take().status();
 }
 
-// Redis 8 counts a flush only when another thread has freed the keys.
+// Redis 8 counts a flush only when another thread has freed the keys. No event tells of that, so this polls.
 Status ScanFollower::await_count_of_flush() {
   const Clock::time_point latest = Clock::now() + kFreeingMax;
   Clock::time_point until = Clock::now() + kStatisticsEvery;

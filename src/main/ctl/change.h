@@ -51,8 +51,8 @@ void add_change(CLI::App& family, const Common& common, Run& run, const api::Clu
 
 // Whether a plan of a view is done, has failed or was cancelled.
 bool has_ended(const api::PlanView& plan);
-// Shows the progress of a plan until it has ended. An error unless the plan is done, and a node that it has drained
-// no longer votes in the controller.
+// Shows the progress of a plan until it has ended. An error unless the plan is done. After a drain, also an error if
+// any drained node still votes in the controller.
 Status await_plan(const Common& common, uint64_t plan);
 
 }  // namespace flux::main::ctl
