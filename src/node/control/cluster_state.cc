@@ -18,6 +18,14 @@ bool keeps(const api::Timeline& timeline, const api::Fork& fork, const api::Posi
   return written <= fork.time || written > timeline.began;
 }
 
+// A group may have been made, and have taken writes, after the last entry that the controller has kept.
+bool has_forgotten_group(const api::Timeline& timeline, const ctrl::Config& config, const api::Position& position) {
+  const auto fork = std::ranges::find(timeline.forks, kControlGroup, &api::Fork::group);
+  if (fork == timeline.forks.end() || fork->verdict == api::Verdict::kNoLoss) return false;
+  const ctrl::Group* const group = config.group(position.group);
+  return group == nullptr || (position.config != ConfigNum() && group->born > position.config);
+}
+
 // If a position names no configuration, its timeline is unknown, and the time of the write must tell.
 uint64_t recoveries_before(const api::Position& position, const api::Upkeep& upkeep) {
   if (position.config != ConfigNum()) return position.timeline;
@@ -59,8 +67,9 @@ Status ClusterState::check_kept(const api::Position& position) const {
     if (each->cause != api::Timeline::Cause::kRecovery) continue;
     --later;
     const auto fork = std::ranges::find(each->forks, position.group, &api::Fork::group);
-    if (!each->dropped.contains(position.group) && (fork == each->forks.end() || keeps(*each, *fork, position)))
-      continue;
+    const bool is_kept =
+        fork != each->forks.end() ? keeps(*each, *fork, position) : !has_forgotten_group(*each, *config, position);
+    if (is_kept && !each->dropped.contains(position.group)) continue;
     return {ErrorCode::kLost, fmt::format("the write at {}:{} was lost in a failover; see 'fluxctl timeline list'",
                                           position.group, position.index)};
   }

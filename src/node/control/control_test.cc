@@ -10,6 +10,7 @@
 #include "engine/memory/memory_engine.h"
 #include "kv/entry_codec.h"
 #include "kv/state_machine.h"
+#include "node/control/cluster_state.h"
 #include "node/control/cluster_view.h"
 #include "node/control/control_machine.h"
 #include "node/control/shard_load.h"
@@ -366,6 +367,31 @@ TEST(LoadReports, come_back_as_they_were_or_not_at_all) {
   for (size_t size = 0; size < bytes.size(); ++size) EXPECT_FALSE(decode_load_report(bytes.substr(0, size)).ok());
   for (uint64_t i = 10; i < 10 + kLoadReportShardsMax; ++i) report.shards[ShardId(i)] = {};
   EXPECT_EQ(decode_load_report(encode_load_report(report)).status().code(), ErrorCode::kTooLarge);
+}
+
+TEST(ClusterState, a_write_is_lost_with_a_group_that_the_kept_controller_has_never_known) {
+  ctrl::Config config;
+  config.groups[GroupId(1)].born = ConfigNum(1);
+  config.groups[GroupId(2)].born = ConfigNum(12);
+  const auto code_of = [&](api::Verdict verdict, uint64_t group) {
+    const api::Timeline recovery{
+        .id = api::TimelineId(1),
+        .cause = api::Timeline::Cause::kRecovery,
+        .began = {},
+        .forks = {{.group = kControlGroup, .last = {}, .time = {}, .node = {}, .verdict = verdict}},
+        .dropped = {}};
+    api::Upkeep upkeep;
+    upkeep.timelines = {recovery}, upkeep.recoveries = 1;
+    ClusterState state;
+    state.config = std::make_shared<const ctrl::Config>(config);
+    state.upkeep = std::make_shared<const api::Upkeep>(upkeep);
+    return state.check_kept({.group = GroupId(group), .index = Index(9), .version = {}, .config = ConfigNum(11)})
+        .code();
+  };
+  EXPECT_EQ(code_of(api::Verdict::kFenced, 1), ErrorCode::kOk) << "it has kept its quorum";
+  EXPECT_EQ(code_of(api::Verdict::kFenced, 2), ErrorCode::kLost) << "a newer group has its id";
+  EXPECT_EQ(code_of(api::Verdict::kFenced, 3), ErrorCode::kLost);
+  EXPECT_EQ(code_of(api::Verdict::kNoLoss, 2), ErrorCode::kOk);
 }
 
 }  // namespace
