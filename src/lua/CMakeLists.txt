@@ -1,6 +1,7 @@
 flux_library(lua
-  SOURCES interpreter.cc lib_base.cc lib_cjson.cc lib_cmsgpack.cc lib_numbers.cc lib_redis.cc lib_register.cc
-          lib_string.cc lib_struct.cc lib_table.cc meter.cc pattern.cc replies.cc sandbox.cc script_calls.cc script_text.cc
+  SOURCES bytecode.cc interpreter.cc kept_functions.cc lib_base.cc lib_cjson.cc lib_cmsgpack.cc lib_numbers.cc
+          lib_redis.cc lib_register.cc lib_string.cc lib_struct.cc lib_table.cc meter.cc pattern.cc replies.cc sandbox.cc
+          script_calls.cc script_text.cc
   DEPS base
   USES FluxKV::lua OpenSSL::Crypto)
 

@@ -6,6 +6,7 @@
 #include <unordered_map>
 #include <utility>
 
+#include "lua/kept_functions.h"
 #include "lua/lib_register.h"
 #include "lua/libraries.h"
 #include "lua/replies.h"
@@ -261,13 +262,20 @@ class Interpreter::State {
     lua_pop(vm_, 1);
   }
 
-  // Pushes the callback of a function, and its two arguments.
-  Status push_function(const Invocation& invocation) {
+  Status push_new_callback(const Invocation& invocation) {
+    const uint64_t allocated_before = sandbox_.allocated();
     Registration registration{.wanted = invocation.function, .callback_slot = callback_};
     FLUX_RETURN_IF_ERROR(run_top_level(invocation.sha, invocation.text, registration));
-    show_to_libraries(globals_);
     push_registered(callback_);
     if (!lua_isfunction(vm_, -1)) return invalid_argument("Function not found");
+    kept_.offer(vm_, invocation.sha, invocation.function, sandbox_.allocated() - allocated_before);
+    return {};
+  }
+
+  // Pushes the callback of a function, and its two arguments.
+  Status push_function(const Invocation& invocation) {
+    if (!kept_.push(vm_, invocation.sha, invocation.function)) FLUX_RETURN_IF_ERROR(push_new_callback(invocation));
+    show_to_libraries(globals_);
     push_words(invocation.keys);
     push_words(invocation.arguments);
     return {};
@@ -296,6 +304,7 @@ class Interpreter::State {
 
   // Drops everything that the last script can have changed. No limit holds here, so nothing raises an error.
   void clean_up() {
+    kept_.end_run(vm_);
     push_registered(globals_);
     for (const char* name : {"KEYS", "ARGV"}) {
       lua_pushboolean(vm_, 0);
@@ -336,6 +345,7 @@ class Interpreter::State {
   int library_metatable_ = LUA_NOREF;  // of the table behind library_environment_
   int callback_ = LUA_NOREF;           // of the function that is called; false between calls
   std::string_view running_name_;
+  KeptFunctions kept_;
 
   std::list<Script> scripts_;  // the most recently used first
   std::unordered_map<std::string_view, std::list<Script>::iterator> by_sha_;

@@ -180,6 +180,52 @@ TEST_F(LuaTest, a_function_sees_nothing_of_earlier_calls) {
   EXPECT_EQ(host_.call_function(interpreter_, kCounting, "count"), first);
 }
 
+std::string library_with_constants(std::string_view body) {
+  return fmt::format(R"(#!lua name=a
+    local shared, count, words = {{3, 1, 2, inner = {{}}}}, 0, ('a b c'):gmatch('%a')
+    local squares = {{}}
+    for i = 1, 20000 do squares[i] = i * i end
+    local function put(t) t.x = (t.x or 0) + 1 return t.x end
+    local function get(t) return t end
+    redis.register_function('f', function(keys, args) {} end))",
+                     body);
+}
+
+TEST_F(LuaTest, a_function_that_only_reads_the_state_does_not_pay_for_the_top_level) {
+  for (const char* body : {"return squares[7]", "local t = {a = 1} t.b = squares[7] return t.b",
+                           "local t = {} for i, v in ipairs(get(shared)) do t[i] = squares[7] end return t[2]",
+                           "local t = {} table.insert(t, squares[7]) table.sort(t, function(a, b) return a < b end) "
+                           "if #keys > 0 then t[2] = 0 end return t[1]"}) {
+    const std::string code = library_with_constants(body);
+    EXPECT_EQ(host_.call_function(interpreter_, code, "f"), ":49\r\n") << body;
+    FakeHost impatient;
+    impatient.questions = 20;
+    EXPECT_EQ(impatient.call_function(interpreter_, code, "f"), ":49\r\n") << body;
+  }
+}
+
+TEST_F(LuaTest, no_kind_of_change_reaches_the_next_call) {
+  for (const char* body :
+       {"count = count + 1 return count", "shared[1] = shared[1] + 1 return shared[1]", "return put(shared.inner)",
+        "local t = {} t = shared t[1] = t[1] + 1 return t[1]", "local t = shared or {} t[1] = t[1] + 1 return t[1]",
+        "local t = {} if #keys > 0 then t = get(shared) end t[1] = t[1] + 1 return t[1]",
+        "local t = {0} for i = 1, 2 do t[1] = t[1] + 1 t = shared end return t[1]",
+        "local t = {} for _, v in pairs({shared}) do t = v end t[1] = t[1] + 1 return t[1]",
+        "local t = {}; (function() t = shared end)() t[1] = t[1] + 1 return t[1]",
+        "local t = {shared} t[1][1] = t[1][1] + 1 return shared[1]", "table.insert(shared, 1) return #shared",
+        "return table.remove(shared)", "local first = shared[1] table.sort(shared) return first",
+        "rawset(shared, 1, shared[1] + 1) return shared[1]",
+        "local had = getmetatable(shared) setmetatable(shared, {}) return had ~= nil", "return words()",
+        "return loadstring('local t = ... t[1] = t[1] + 1 return t[1]')(shared)",
+        "local t = setmetatable({}, {__newindex = shared.inner}) t.x = (shared.inner.x or 0) + 1 return shared.inner.x",
+        "local s, x = shared, shared[1] + 1 setfenv(1, s) y = (y or 0) + x return y"}) {
+    const std::string code = library_with_constants(body);
+    const std::string first = host_.call_function(interpreter_, code, "f");
+    EXPECT_NE(first[0], '-') << first;
+    for (int i = 0; i < 2; ++i) EXPECT_EQ(host_.call_function(interpreter_, code, "f"), first) << body;
+  }
+}
+
 TEST_F(LuaTest, a_function_cannot_change_the_globals) {
   for (const char* body : {"x = 1", "getfenv().x = 1", "rawset(getfenv(), 'x', 1)", "setmetatable(getfenv(), {})",
                            "getmetatable(getfenv()).__index = {}", "early.log = 1", "rawset(early, 'log', 1)"}) {

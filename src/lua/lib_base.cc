@@ -15,6 +15,17 @@ int base_write_raw(lua_State* vm) {
   return call_original(vm);
 }
 
+// The metatable may lead assignments to a kept table.
+int base_setmetatable(lua_State* vm) {
+  sandbox_of(vm).run.has_changed_kept = true;
+  return base_write_raw(vm);
+}
+
+int base_setfenv(lua_State* vm) {
+  sandbox_of(vm).run.has_changed_kept = true;
+  return call_original(vm);
+}
+
 // The upvalue is the function `next`.
 int base_pairs(lua_State* vm) {
   luaL_checktype(vm, 1, LUA_TTABLE);
@@ -60,9 +71,14 @@ int return_nil_and_error(lua_State* vm) {
   return 2;
 }
 
+int compile_or_return_error(lua_State* vm, std::string_view text, const char* name) {
+  sandbox_of(vm).run.has_changed_kept = true;  // nobody has looked at this code
+  return compile(vm, text, name) ? 1 : return_nil_and_error(vm);
+}
+
 int base_loadstring(lua_State* vm) {
   const std::string_view text = check_text(vm, 1);
-  return compile(vm, text, luaL_optstring(vm, 2, lua_tostring(vm, 1))) ? 1 : return_nil_and_error(vm);
+  return compile_or_return_error(vm, text, luaL_optstring(vm, 2, lua_tostring(vm, 1)));
 }
 
 // Gathers the whole text first, so that no script runs inside the parser.
@@ -81,7 +97,7 @@ int base_load(lua_State* vm) {
     }
     source.add(to_text(vm, -1));
   } while (!to_text(vm, -1).empty());
-  return compile(vm, source.text(), name) ? 1 : return_nil_and_error(vm);
+  return compile_or_return_error(vm, source.text(), name);
 }
 
 // Settings of the collector are ignored: they would outlast the script.
@@ -150,7 +166,8 @@ void open_base(lua_State* vm) {
               {"pcall", base_pcall},
               {"rawget", base_read_raw},
               {"rawset", base_write_raw},
-              {"setmetatable", base_write_raw},
+              {"setfenv", base_setfenv},
+              {"setmetatable", base_setmetatable},
               {"unpack", base_unpack},
               {"xpcall", base_xpcall}});
   lua_getfield(vm, -1, "next");

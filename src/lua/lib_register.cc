@@ -135,7 +135,7 @@ int register_function(lua_State* vm) {
   return 0;
 }
 
-// The top level runs before each call of a function, but its lines belong to FUNCTION LOAD.
+// The top level also runs before calls of a function, but its lines belong to FUNCTION LOAD.
 int log_while_loading(lua_State* vm) {
   const Registration* const registration = sandbox_of(vm).run.registration;
   return registration != nullptr && !registration->wanted.empty() ? 0 : call_original(vm);

@@ -49,6 +49,7 @@ void Meter::reserve(size_t bytes) {
 void* Meter::reallocate(void* block, size_t old_size, size_t new_size) {
   if (new_size > old_size && !may_grow(new_size - old_size)) return nullptr;
   used_ = used_ - old_size + new_size;
+  if (new_size > old_size) allocated_ += new_size - old_size;
   if (new_size >= kLargeBlockBytes) count_block(new_size, 1);
   if (old_size >= kLargeBlockBytes) count_block(old_size, -1);
   if (new_size == 0) {

@@ -42,6 +42,8 @@ class Meter {
   // The allocator of the state.
   void* reallocate(void* block, size_t old_size, size_t new_size);
   size_t used() const { return used_; }
+  // Counts all growth, also of blocks that were freed.
+  uint64_t allocated() const { return allocated_; }
 
  private:
   static void on_hook(lua_State* vm, lua_Debug* event);
@@ -56,6 +58,7 @@ class Meter {
   End end_ = End::kReplied;
   size_t steps_ = 0;  // since the host was asked
   size_t used_ = 0;
+  uint64_t allocated_ = 0;
   size_t limit_ = SIZE_MAX;
   size_t collect_at_ = SIZE_MAX;
   // The numbers of large blocks, by powers of two. Each power halves the number of instructions between two hooks.

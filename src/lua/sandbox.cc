@@ -111,6 +111,8 @@ bool unwrap_proxy(lua_State* vm) {
 
 void check_writable(lua_State* vm) {
   if (unwrap_proxy(vm)) refuse_change(vm);
+  RunState& run = sandbox_of(vm).run;
+  if (run.kept != nullptr && run.kept->contains(lua_topointer(vm, 1))) run.has_changed_kept = true;
 }
 
 bool compile(lua_State* vm, std::string_view text, const char* name) {

@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <unordered_set>
 
 #include "lua/meter.h"
 
@@ -28,6 +29,8 @@ struct JsonSettings {
 };
 
 struct Registration;
+// The tables and functions that belong to a kept function (kept_functions.h).
+using KeptObjects = std::unordered_set<const void*>;
 
 // Everything that a script can set. Each run begins with the defaults.
 struct RunState {
@@ -37,6 +40,8 @@ struct RunState {
   std::optional<uint64_t> seeded_random;
   JsonSettings json;
   Registration* registration = nullptr;  // set while the top level of a library runs
+  const KeptObjects* kept = nullptr;     // set while a kept function runs
+  bool has_changed_kept = false;
 };
 
 struct Sandbox : Meter {
@@ -94,7 +99,7 @@ int call_original_with_numbers(lua_State* vm);
 void freeze(lua_State* vm);
 // If the first argument is a proxy, replaces it by its table, which must not reach the script.
 bool unwrap_proxy(lua_State* vm);
-// Raises an error unless the first argument is a table that scripts may change.
+// Call it before a change of the first argument. Raises an error unless that is a table that scripts may change.
 void check_writable(lua_State* vm);
 
 // Pushes the compiled function and returns true, or pushes the error message.

@@ -1,0 +1,12 @@
+// What the compiled form of a Lua function shows about it.
+#pragma once
+
+#include <lua.hpp>
+
+namespace flux::lua {
+
+// Whether the instructions of the Lua function on top of the stack, and of all functions in its text, assign only to
+// their own variables, and to tables that they have made themselves. False if in doubt. May raise a Lua error.
+bool assigns_only_its_own(lua_State* vm);
+
+}  // namespace flux::lua
