@@ -25,7 +25,9 @@ constexpr size_t kAnswersBytesMax = 1_MiB;
 // How long a client that was refused may take to go.
 constexpr Micros kRefusalTime = Millis(1'000);
 // A buffer with more capacity than this is freed once it is empty.
-constexpr size_t kKeptCapacity = 256_KiB;
+constexpr size_t kKeptCapacity = 4_KiB;
+// Less than this is not worth moving the rest of a buffer for.
+constexpr size_t kErasedBytesMin = 256_KiB;
 
 // Where each thread decrypts. Its contents matter only during one call, so idle connections need no memory for it.
 char* scratch() {
@@ -405,7 +407,7 @@ void Connection::encrypt_some() {
     outbox_.clear();
     encrypted_ = 0;
     if (outbox_.capacity() > kKeptCapacity) outbox_.shrink_to_fit();
-  } else if (encrypted_ >= kKeptCapacity && encrypted_ >= outbox_.size() / 2) {
+  } else if (encrypted_ >= kErasedBytesMin && encrypted_ >= outbox_.size() / 2) {
     // A busy stream may never be empty, so the part that was encrypted has to go now and then.
     outbox_.erase(0, encrypted_);
     encrypted_ = 0;

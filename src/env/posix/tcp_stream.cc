@@ -6,6 +6,8 @@
 #include <sys/epoll.h>
 #include <sys/socket.h>
 
+#include <algorithm>
+#include <bit>
 #include <cerrno>
 #include <cstdlib>
 #include <cstring>
@@ -15,8 +17,12 @@ namespace {
 
 // The most input read from one stream before other streams are read.
 constexpr size_t kReadBytesPerTurn = 256_KiB;
-// A buffer with more capacity than this is freed once it is empty.
-constexpr size_t kKeptCapacity = 256_KiB;
+// A buffer with more capacity than this is freed once it is empty, because its stream may be idle for long.
+constexpr size_t kKeptCapacity = 4_KiB;
+// The next output of a stream is likely to be as large as the last one, up to this size.
+constexpr size_t kExpectedBytesMax = 256_KiB;
+// Less than this is not worth moving the rest of a buffer for.
+constexpr size_t kErasedBytesMin = 256_KiB;
 
 void set_option(int fd, int level, int name, int value) { ::setsockopt(fd, level, name, &value, sizeof(value)); }
 
@@ -59,7 +65,10 @@ class TcpStream::Impl final : public EpollLoop::Flushable,
     update_watch();
   }
 
-  std::string& outbox() { return outbox_; }
+  std::string& outbox() {
+    if (expected_bytes_ != 0) outbox_.reserve(std::exchange(expected_bytes_, 0));
+    return outbox_;
+  }
 
   void wrote() {
     if (flush_queued_ || waiting_writable_ || closed_) return;
@@ -105,6 +114,7 @@ class TcpStream::Impl final : public EpollLoop::Flushable,
     flush_queued_ = false;
     if (closed_ || waiting_writable_) return;
     above_ = above_ || unsent_bytes() > options_.high_water_bytes;
+    const size_t bytes = outbox_.size();
     while (has_output()) {
       const ssize_t n = ::send(socket_.fd(), outbox_.data() + sent_, outbox_.size() - sent_, MSG_NOSIGNAL);
       if (n < 0 && errno == EAGAIN) return keep_unsent();
@@ -112,7 +122,10 @@ class TcpStream::Impl final : public EpollLoop::Flushable,
       if (n < 0) return finish(Status(ErrorCode::kUnavailable, std::strerror(errno)));
       sent_ += static_cast<size_t>(n);
     }
-    if (outbox_.capacity() > kKeptCapacity) outbox_.shrink_to_fit();
+    if (outbox_.capacity() > kKeptCapacity) {
+      outbox_.shrink_to_fit();
+      expected_bytes_ = std::min(std::bit_ceil(bytes), kExpectedBytesMax);
+    }
     if (closing_) return finish({});
     // In another turn: what the handler does then may need the end of one.
     if (std::exchange(above_, false)) {
@@ -157,7 +170,7 @@ class TcpStream::Impl final : public EpollLoop::Flushable,
 
   // A busy stream may never be empty, so the part that was sent has to go now and then.
   void keep_unsent() {
-    if (sent_ >= kKeptCapacity && sent_ >= outbox_.size() / 2) {
+    if (sent_ >= kErasedBytesMin && sent_ >= outbox_.size() / 2) {
       outbox_.erase(0, sent_);
       sent_ = 0;
     }
@@ -249,7 +262,8 @@ class TcpStream::Impl final : public EpollLoop::Flushable,
   StreamHandler* handler_ = nullptr;
   std::string unconsumed_;
   std::string outbox_;
-  size_t sent_ = 0;  // bytes of outbox_ that the system has taken
+  size_t sent_ = 0;            // bytes of outbox_ that the system has taken
+  size_t expected_bytes_ = 0;  // for the outbox, which has been freed
   bool flush_queued_ = false;
   bool waiting_writable_ = false;
   bool paused_ = false;

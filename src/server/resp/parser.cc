@@ -15,7 +15,7 @@ namespace {
 constexpr size_t kLengthLineMax = 32;
 
 // After a request with more arguments, their memory is freed.
-constexpr size_t kKeptArguments = 1024;
+constexpr size_t kKeptArguments = 256;
 
 enum class Length : uint8_t { kOk, kIncomplete, kBad };
 
