@@ -12,6 +12,10 @@ inline constexpr std::string_view kStreamsKeyspace = "streams";
 // The default keyspace of the catalog has the loaded scripts by their SHA-1s, and this key, which counts their bytes.
 inline constexpr std::string_view kScriptBytesKey = "script bytes";
 inline constexpr size_t kScriptOverheadBytes = 256;
+// Since cluster version 3, a script that only EVAL has stored has a mark: this prefix and its SHA-1, with the bytes
+// that it counts as its value. Another key counts the bytes of these scripts.
+inline constexpr std::string_view kEvaluatedPrefix = "{evaluated}";
+inline constexpr std::string_view kEvaluatedBytesKey = "evaluated bytes";
 
 // Gateways count their requests in keys of the catalog that have this prefix, and then the second in decimal.
 inline constexpr std::string_view kRateKeyPrefix = "fluxkv:rate:";

@@ -6,10 +6,10 @@ flux_library(server_resp
     operators/commands_process.cc operators/commands_server.cc operators/commands_slowlog.cc operators/commands_table.cc
     operators/controls.cc operators/eviction_setting.cc operators/monitor.cc pipeline/positions.cc
     pipeline/read_pipeline.cc pipeline/read_run.cc pipeline/reply_queue.cc pipeline/request_order.cc
-    pipeline/write_weight.cc pubsub/commands_pubsub.cc pubsub/key_events.cc pubsub/pubsub.cc pubsub/relay_host.cc
+    pubsub/commands_pubsub.cc pubsub/key_events.cc pubsub/pubsub.cc pubsub/relay_host.cc
     pubsub/relayed_channels.cc pubsub/subscriptions.cc scripts/commands_function.cc scripts/commands_script.cc
     scripts/function_cache.cc scripts/function_changes.cc scripts/function_dump.cc scripts/function_set.cc
-    scripts/script_cache.cc scripts/script_engine.cc tracking/commands_tracking.cc tracking/own_writes.cc
+    scripts/evaluated_scripts.cc scripts/script_cache.cc scripts/script_engine.cc tracking/commands_tracking.cc tracking/own_writes.cc
     tracking/session_tracking.cc tracking/tracked_keyspace.cc tracking/tracking.cc transactions/commands_transaction.cc
     transactions/transaction.cc
   DEPS server commands index lua rdb types api env base

@@ -148,7 +148,10 @@ ScriptPtr resolve_script(Session& session, const Command& command, Arguments arg
   const std::string sha = lua::sha1_hex(text);
   if (ScriptPtr known = context.scripts->find(sha)) return known;
   const ScriptPtr script = context.scripts->remember(sha, text);
-  if (!loads) context.scripts->store(context.catalog, script, kEvaluatedScriptsBytesMax, [](const Status&) {});
+  if (loads) return script;
+  context.admin.cluster_version() >= kVersion3
+      ? context.scripts->store_evaluated(context.catalog, script)
+      : context.scripts->store(context.catalog, script, kEvaluatedScriptsBytesMax, [](const Status&) {});
   return script;
 }
 

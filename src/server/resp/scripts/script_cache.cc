@@ -127,25 +127,53 @@ void ScriptCache::store(api::KvService* catalog, ScriptPtr script, size_t bytes_
 void ScriptCache::store_or_evict(api::KvService& catalog, ScriptPtr script, size_t bytes_max, Done done) {
   auto put = [this, &catalog, script, bytes_max, flushes = flushes_.load(),
               end = std::move(done)](const api::ReadReply& reply) mutable {
-    if (!reply.status.ok() || reply.items[0].found) return end(reply.status);
+    if (!reply.status.ok()) return end(reply.status);
+    const auto again = [&] {
+      return [this, &catalog, script, bytes_max, end = std::move(end)](const Status& status) mutable {
+        status.ok() ? store_or_evict(catalog, script, bytes_max, std::move(end)) : end(status);
+      };
+    };
+    if (reply.items[2].found && bytes_max == kLoadedScriptsBytesMax)
+      return EvaluatedScripts::unmark(catalog, script->sha, reply.items[2], again());
+    if (reply.items[0].found) return end({});
     if (bytes_max < kLoadedScriptsBytesMax && flushes != flushes_) return end({});  // EVAL did not wait for this
     const auto stored = static_cast<size_t>(parse_integer(reply.items[1].value).value_or(0));
     const size_t cost = cost_of(*script);
     if (stored + cost > std::min(bytes_max, capacity())) {
       if (bytes_max < kLoadedScriptsBytesMax) return end(too_many_scripts(bytes_max));
-      auto again = [this, &catalog, script, bytes_max, end = std::move(end)](const Status& status) mutable {
-        status.ok() ? store_or_evict(catalog, script, bytes_max, std::move(end)) : end(status);
-      };
-      return evict_scripts(catalog, api::encoded_key({}, script->sha), std::move(again));
+      return evict_scripts(catalog, api::encoded_key({}, script->sha), again());
     }
     const api::Command commands[] = {api::Compare{.key = script->sha, .condition = api::Condition::kIfAbsent},
                                      api::Put{.key = script->sha, .value = script->text},
                                      api::Increment{.key = kScriptBytesKey, .delta = static_cast<int64_t>(cost)}};
+    // An EVAL may have stored the script meanwhile, with a mark.
     catalog.write({.commands = commands, .branches = {.compares = 1}},
-                  [end = std::move(end)](const api::WriteReply& written) mutable { end(written.status); });
+                  [this, &catalog, script, bytes_max, end = std::move(end)](const api::WriteReply& written) mutable {
+                    if (!written.status.ok() || written.results.front().applied) return end(written.status);
+                    store_or_evict(catalog, script, bytes_max, std::move(end));
+                  });
   };
-  const std::string_view keys[] = {script->sha, kScriptBytesKey};
+  const std::string mark = EvaluatedScripts::mark_of(script->sha);
+  const std::string_view keys[] = {script->sha, kScriptBytesKey, mark};
   catalog.read({.what = api::GetRequest{.keys = keys}, .consistency = api::Consistency::kLinearizable}, std::move(put));
+}
+
+void ScriptCache::store_evaluated(api::KvService* catalog, const ScriptPtr& script) {
+  if (catalog == nullptr) return;
+  const size_t cost = cost_of(*script);
+  const auto end = [this, cost](const Status&) { storing_bytes_ -= cost; };
+  if ((storing_bytes_ += cost) > kEvaluatedScriptsBytesMax) return end({});
+  const auto put = [this, catalog, script, cost, end, flushes = flushes_.load()](const api::ReadReply& reply) {
+    // EVAL does not wait for this, so a flush may have followed it.
+    if (!reply.status.ok() || reply.items[0].found || flushes != flushes_) return end({});
+    const auto number = [&](size_t i) { return static_cast<size_t>(parse_integer(reply.items[i].value).value_or(0)); };
+    const size_t stored = number(1) + cost, evaluated = number(2) + cost;
+    if (evaluated > std::min(kEvaluatedScriptsBytesMax, capacity() / 2) || (stored > capacity() && evaluated > cost))
+      evaluated_.evict(*catalog, script->sha);
+    stored > capacity() ? end({}) : EvaluatedScripts::put(*catalog, script->sha, script->text, cost, end);
+  };
+  const std::string_view keys[] = {script->sha, kScriptBytesKey, api::kEvaluatedBytesKey};
+  catalog->read({.what = api::GetRequest{.keys = keys}, .consistency = api::Consistency::kLinearizable}, put);
 }
 
 void ScriptCache::flush(api::KvService* catalog, Done done) {

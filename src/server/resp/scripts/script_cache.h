@@ -18,12 +18,13 @@
 
 #include "api/functions.h"
 #include "api/kv_service.h"
+#include "server/resp/scripts/evaluated_scripts.h"
 
 namespace flux::server::resp {
 
 inline constexpr size_t kShaDigits = 40;
 inline constexpr size_t kScriptBytesMax = 2_MiB;
-// All stored scripts. EVAL stores its script only while there are few: some programs make a new text for each call.
+// All stored scripts, and those among them that only EVAL has stored.
 inline constexpr size_t kLoadedScriptsBytesMax = 32_MiB;
 inline constexpr size_t kEvaluatedScriptsBytesMax = 4_MiB;
 
@@ -64,6 +65,8 @@ class ScriptCache {
   // If the stored scripts would have more than kLoadedScriptsBytesMax, old ones are evicted. With a smaller
   // `bytes_max`, the script is refused instead, and a flush that begins meanwhile leaves it out.
   void store(api::KvService* catalog, ScriptPtr script, size_t bytes_max, Done done);
+  // The same for a script of EVAL, which takes the place of older ones of its kind. REQUIRES: cluster version 3.
+  void store_evaluated(api::KvService* catalog, const ScriptPtr& script);
   void flush(api::KvService* catalog, Done done);
 
  private:
@@ -78,6 +81,7 @@ class ScriptCache {
   size_t bytes_ = 0;                                         // guarded by mutex_
   std::atomic<size_t> storing_bytes_ = 0;                    // of calls of store() that are under way
   std::atomic<uint64_t> flushes_ = 0;                        // that have begun
+  EvaluatedScripts evaluated_;
 };
 
 // The effects of SCRIPT LOAD and SCRIPT FLUSH at a node. Call them on the loop of `context`.
