@@ -2,7 +2,7 @@
 add_library(flux_sim STATIC
   client.cc cluster.cc disk_damage.cc doors.cc exactly_once.cc faults.cc faults_disk.cc feed_watcher.cc invariants.cc
   layered_store.cc log_oracle.cc operator.cc promises.cc replay.cc session_client.cc stream.cc tap.cc transaction_client.cc
-  transaction_workload.cc wire_faults.cc workload.cc world.cc actors/actor.cc actors/fiber.cc actors/socket.cc)
+  transaction_workload.cc wire_faults.cc workload.cc world.cc actors/actor.cc actors/socket.cc)
 target_include_directories(flux_sim PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 flux_build_as(flux_sim hot)
 target_compile_options(flux_sim PRIVATE ${FLUX_NO_COVERAGE})
@@ -64,7 +64,7 @@ if(FLUX_TESTS)
   flux_test(scenario
     SOURCES scenario.cc scenario_shards.cc budget_test.cc scenario_client_test.cc scenario_disk_test.cc scenario_groups_test.cc scenario_keyspaces_test.cc scenario_move_rate_test.cc
       scenario_requests_test.cc scenario_scripts_test.cc scenario_shards_test.cc scenario_snapshot_test.cc scenario_test.cc scenario_trouble_test.cc
-      scenario_order_test.cc scenario_queues_test.cc scenario_runs_test.cc scenario_scrub_test.cc scenario_upgrade_test.cc scenario_work_test.cc
+      scenario_order_test.cc scenario_queues_test.cc scenario_runs_test.cc scenario_scrub_test.cc scenario_steady_test.cc scenario_upgrade_test.cc scenario_work_test.cc
     DEPS sim
     LABEL sim
     TIMEOUT 1500)

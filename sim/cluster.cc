@@ -175,6 +175,7 @@ void Cluster::make_process(size_t i) {
   host.log_executor = std::make_unique<SimExecutor>(world_, *host.loop, knobs_.write_max, knobs_.sync_max);
   host.housekeeping = std::make_unique<SimExecutor>(world_, *host.loop, knobs_.background_max, knobs_.background_max);
   host.scripts = std::make_unique<SimExecutor>(world_, *host.loop, Micros(100'000), Micros(100'000));
+  host.side = std::make_unique<SimExecutor>(world_, *host.loop, Micros(5'000), Micros(1'000));
   host.background = std::make_unique<SimExecutor>(world_, *host.loop, knobs_.background_max, knobs_.background_max);
 }
 
@@ -227,6 +228,7 @@ void Cluster::launch(size_t i, const node::JoinTicket* ticket) {
   Host& host = *hosts_[i];
   host.ending = false;
   const std::vector<SimLoop*> all = loops(i);
+  for (SimLoop* const loop : all) loop->step_time = knobs_.step_time;
   Result<std::unique_ptr<node::Node>> node = node::Node::start(
       {.fs = *host.fs,
        .network = network_,
@@ -234,6 +236,7 @@ void Cluster::launch(size_t i, const node::JoinTicket* ticket) {
        .log_executor = *host.log_executor,
        .housekeeping = *host.housekeeping,
        .background = *host.background,
+       .side_threads = std::vector<env::Executor*>(all.size(), host.side.get()),
        .entropy = world_.rng().next(),
        .memory_used = [] { return kMemoryUsed; },
        .fatal = [this, i](const Status& why) { failed(i, why); },
@@ -268,6 +271,7 @@ void Cluster::end_process(size_t i) {
   if (host.loop == nullptr) return;
   // In the order in which a process ends: first the executors' tasks, then the streams, then their owners.
   for (const SimLoop* const each : loops(i)) world_.forget_tasks(*each);
+  for (const SimLoop* const each : loops(i)) invariants_.check_longest_work(host.id, each->longest_work);
   host.asking.reset();
   host.guests.clear();
   host.doors.reset();
@@ -276,6 +280,7 @@ void Cluster::end_process(size_t i) {
   host.housekeeping.reset();
   host.background.reset();
   host.scripts.reset();
+  host.side.reset();
   host.other_loops.clear();
   host.loop.reset();
   host.ending = false;

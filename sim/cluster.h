@@ -32,6 +32,7 @@ struct Knobs {
   Micros write_max = Micros(200);
   Micros sync_max = Micros(2000);
   Micros background_max = Micros(20'000);
+  Micros step_time{0};         // see SimLoop
   size_t layered_every = 0;    // the engine is rocksdb on every host, on every second one, ...; 0: on none
   size_t regions = 0;          // the hosts are in them in turn
   bool has_all_doors = false;  // also HTTP and gRPC
@@ -167,6 +168,7 @@ class Cluster {
     std::unique_ptr<SimExecutor> housekeeping;
     std::unique_ptr<SimExecutor> background;
     std::unique_ptr<SimExecutor> scripts;
+    std::unique_ptr<SimExecutor> side;
     std::unique_ptr<node::Node> node;
     std::unique_ptr<Doors> doors;
     std::shared_ptr<void> asking;  // the request to join, if it is under way

@@ -76,6 +76,13 @@ void fit_workloads(Draws& draws) {
   if (draws.plan.has(FaultKind::kClockStep)) draws.workload.wall_error_max = Millis(2 * draws.plan.clock_step_ms_max);
 }
 
+// Most entries pause several times, and many reads go to a snapshot.
+void slow_down_commands(Rng rng, Knobs& knobs) {
+  knobs.step_time = Micros(rng.between(1, 10));
+  knobs.node.work_slice = knobs.step_time * static_cast<int64_t>(rng.between(2, 40));
+  knobs.node.snapshot_work = Micros(rng.between(5'000, 200'000));
+}
+
 // No disaster strikes while a damaged host is being replaced.
 void spare_disks(FaultPlan& plan) {
   using enum FaultKind;
@@ -110,6 +117,10 @@ Draws draw(uint64_t seed, const std::set<Feature>& without) {
   const auto halvings = static_cast<unsigned>(rng.between(8, 14));
   draws.portion_halvings = draws.features.has(kSmallPages) ? halvings : 0;
   if (has_disaster && rng.chance(0.8)) spare_disks(draws.plan);
+  // Without small pages the meter looks too seldom for the commands of the workloads.
+  draws.features.set(kSlowCommands,
+                     rng.chance(draws.features.has(kSmallPages) ? 0.7 : 0.2) && !without.contains(kSlowCommands));
+  if (draws.features.has(kSlowCommands)) slow_down_commands(rng.fork(), draws.knobs);
   return draws;
 }
 

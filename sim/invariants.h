@@ -119,6 +119,10 @@ class Invariants final : public node::Observer {
   void ended(NodeId node) {
     for (auto& [id, group] : groups_) group->ended(node);
   }
+  // No turn of a loop may take longer than other groups and clients can be expected to wait.
+  void check_longest_work(NodeId node, Micros work) const {
+    if (work > Millis(50)) report_(fmt::format("work has held a loop of node {} for {} ms", node, work / Millis(1)));
+  }
   // The disk of the node has lost data. What the node had made durable before still counts.
   void damaged(NodeId node) {
     damaged_.insert(node);

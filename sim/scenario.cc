@@ -90,6 +90,7 @@ Status Nodes::start(size_t i, const node::JoinTicket* ticket) {
   host.log_executor = std::make_unique<SimExecutor>(world_, *host.loop, Micros(200), Micros(2000));
   host.housekeeping = std::make_unique<SimExecutor>(world_, *host.loop, Micros(20'000), Micros(20'000));
   host.scripts = std::make_unique<SimExecutor>(world_, *host.loop, Micros(100'000), Micros(100'000));
+  host.side = std::make_unique<SimExecutor>(world_, *host.loop, Micros(5'000), Micros(1'000));
   host.background = std::make_unique<SimExecutor>(world_, *host.loop, Micros(20'000), Micros(20'000));
   Result<std::unique_ptr<node::Node>> started =
       node::Node::start({.fs = *host.fs,
@@ -98,6 +99,7 @@ Status Nodes::start(size_t i, const node::JoinTicket* ticket) {
                          .log_executor = *host.log_executor,
                          .housekeeping = *host.housekeeping,
                          .background = *host.background,
+                         .side_threads = {host.side.get()},
                          .entropy = world_.rng().next(),
                          .memory_used = nullptr,
                          .fatal =
@@ -139,6 +141,7 @@ void Nodes::end_process(size_t i) {
   host.housekeeping.reset();
   host.background.reset();
   host.scripts.reset();
+  host.side.reset();
   host.loop.reset();
 }
 

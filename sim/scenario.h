@@ -89,6 +89,7 @@ class Nodes {
   void slow_log(size_t i, int64_t factor) { hosts_[i]->log_executor->slow_down(factor); }
   // The same for its work in the background, such as snapshots.
   void slow_background(size_t i, int64_t factor) { hosts_[i]->background->slow_down(factor); }
+  void slow_side_thread(size_t i, int64_t factor) { hosts_[i]->side->slow_down(factor); }
   // Whether the node works in the background at this moment, and not on its loop.
   bool in_background(size_t i) const { return hosts_[i]->background->is_working(); }
   // Sets the offset of the node's wall clock in milliseconds. It is kept over restarts.
@@ -148,6 +149,7 @@ class Nodes {
     std::unique_ptr<SimExecutor> housekeeping;
     std::unique_ptr<SimExecutor> background;
     std::unique_ptr<SimExecutor> scripts;
+    std::unique_ptr<SimExecutor> side;
     std::unique_ptr<node::Node> node;
     std::unique_ptr<server::wire::Door> wire;
     Status fatal;

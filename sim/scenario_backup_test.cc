@@ -442,6 +442,27 @@ TEST_F(ScenarioBackup, agent_outlives_a_store_that_refuses_for_a_while) {
   expect_sound();
 }
 
+TEST_F(ScenarioBackup, much_work_in_a_short_log_leads_to_a_new_base) {
+  start();
+  put_hash("{h}", 2'000);
+  const auto agent = make_agent({.is_continuous = true, .interval = Millis(100), .replay_max = Millis(1'000)});
+  ASSERT_TRUE(run(*agent, Millis(1'000)).ok());
+  const size_t bases = inventory().history.bases.size();
+  const auto copy_hash = [&] {
+    for (int i = 0; i < 10; ++i) {
+      const api::Copy copy{.source = "{h}", .destination = "{h}copy", .replace = true};
+      ASSERT_TRUE(site->nodes.write(0, {copy}).status.ok());
+      ASSERT_TRUE(run(*agent, Millis(300)).ok());
+    }
+  };
+  copy_hash();
+  EXPECT_EQ(inventory().history.bases.size(), bases);
+  for (size_t i = 0; i < site->nodes.size(); ++i) site->nodes.loop(i).step_time = Micros(20);
+  copy_hash();
+  EXPECT_GT(inventory().history.bases.size(), bases);
+  expect_sound();
+}
+
 TEST_F(ScenarioBackup, prune_goes_on_after_it_could_not_store_its_start) {
   start();
   const auto agent = make_agent({.is_continuous = true, .interval = Millis(100), .base_every = Millis(1'000)});

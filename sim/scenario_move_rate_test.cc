@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "scenario_shards.h"
+#include "types/testing/words.h"
 
 namespace flux::sim {
 namespace {
@@ -38,6 +39,30 @@ TEST(ScenarioMoveRate, a_copy_keeps_to_its_rate) {
   EXPECT_LE(seconds, 5.0);
   EXPECT_EQ(clients.errors(), 0u) << clients.first_error();
   EXPECT_LT(clients.slowest(), Millis(500));
+}
+
+// The jobs of the queue are always ahead of a copy that keeps to the rate.
+TEST(ScenarioMoveRate, a_queue_that_is_faster_than_the_rate_moves) {
+  using types::testing::parse_line;
+  Nodes nodes(121, 3, [](size_t i, node::NodeOptions& options) {
+    with(2, 3, 2)(i, options);
+    options.shard_chunk_bytes = 4'000;
+    options.move_bytes_per_second = 10'000;
+  });
+  balance(nodes, "off");
+  std::string queue = "q";
+  while (nodes.cluster_state(0)->routes->group_of(queue) != kOne) queue += 'q';
+  const types::testing::Line push = {"rpush", queue, std::string(1'000, 'j')}, pop = {"lpop", queue};
+  for (int i = 0; i < 40; ++i) ASSERT_TRUE(nodes.write(0, {parse_line(push).operation()}).status.ok());
+  const MonoTime began = nodes.world().now();
+  const uint64_t plan = begin_move(nodes, shards_of(nodes, 0, kOne).front(), kTwo);
+  while (nodes.plan_state(0, plan) != ctrl::PlanState::kDone) {
+    ASSERT_LT(nodes.world().now() - began, Millis(15'000));
+    ASSERT_TRUE(nodes.write(0, {parse_line(push).operation(), parse_line(pop).operation()}).status.ok());
+    nodes.pass(Millis(20));
+  }
+  const api::WriteReply length = nodes.write(0, {parse_line({"llen", queue}).operation()});
+  EXPECT_EQ(types::testing::leaves_of(length.results.at(0).value).at(0), "40");
 }
 
 // Clients write to a shard faster than its rate. The rate only limits the copy of the data that existed before. Later

@@ -40,6 +40,8 @@ constexpr std::pair<Feature, std::string_view> kJudgements[] = {
     {Feature::kRestarts, "check: a node is ready after its restart"},
     {Feature::kDisaster, "act: a recovery or a failover may lose writes"},
     {Feature::kDisaster, "act: a recovery or a failover loses nothing"},
+    {Feature::kSlowCommands, "a long entry pauses"},
+    {Feature::kSlowCommands, "a long read runs on a snapshot"},
     {Feature::kSmallDisks, "check: an application has filled the disks"}};
 
 bool was_taken(std::string_view branch) {

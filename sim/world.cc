@@ -56,6 +56,13 @@ MonoTime SimLoop::precise_now() const {
   return local_at(world_.now() + stalled_) + held_up;
 }
 
+void SimLoop::count_work(uint64_t steps) {
+  const auto before = std::chrono::floor<Micros>(worked_);
+  worked_ += step_time * static_cast<int64_t>(steps);
+  longest_work = std::max(longest_work, std::chrono::floor<Micros>(worked_));
+  stalled_ += std::chrono::floor<Micros>(worked_) - before;
+}
+
 void SimLoop::set_drift(int64_t ppm) {
   since_local_ = clock_now();
   since_ = world_.now();
@@ -81,12 +88,19 @@ env::TimerId SimLoop::call_at(MonoTime when, env::Task task) {
 }
 
 void SimLoop::end_turn() {
+  // A real loop takes all that has come during its work in one turn. One turn for each event would never catch up.
+  if (std::exchange(has_worked_, false)) {
+    is_gathering_ = true;
+    post([this] { is_gathering_ = false; });
+  }
+  if (is_gathering_) return;
   if (turn_end_) turn_end_();
   for (size_t i = 0; i < to_flush_.size(); ++i) {
     const std::shared_ptr<SimStream> stream = std::move(to_flush_[i]);
     stream->flush();
   }
   to_flush_.clear();
+  has_worked_ = std::exchange(worked_, {}).count() > 0;
   if (stalled_.count() > 0) {
     world_.pause(host_, world_.now() + stalled_);
     stalled_ = Micros(0);

@@ -48,6 +48,8 @@ class SimLoop final : public env::Loop {
   env::TimerId call_at(MonoTime when, env::Task task) override;
   void cancel(env::TimerId timer) override { timers_.erase(timer.value()); }
   void set_turn_end(env::Task hook) override { turn_end_ = std::move(hook); }
+  // The host stalls for the time of the work.
+  void count_work(uint64_t steps) override;
 
   uint64_t host() const { return host_; }
   World& world() { return world_; }
@@ -60,6 +62,9 @@ class SimLoop final : public env::Loop {
     end_turn();
   }
   void flush_at_turn_end(std::shared_ptr<SimStream> stream) { to_flush_.push_back(std::move(stream)); }
+  // The time of a step of counted work, and the most that the steps of one turn have taken.
+  std::chrono::nanoseconds step_time{0};
+  Micros longest_work{0};
   // How long the host has been held up since the turn began.
   Micros held_up{0};
   // Schedules a stall of `length` in the middle of a turn, at the `look`-th reading of the precise time from now on (1:
@@ -90,8 +95,11 @@ class SimLoop final : public env::Loop {
   int64_t drift_ppm_;
   mutable uint64_t stall_look_ = 0;  // 0: no stall is scheduled
   Micros stall_length_{0};
-  mutable Micros stalled_{0};  // in this turn
-  MonoTime seen_;              // the last reading of the clock, which holds until seen_until_ (true time, inclusive)
+  mutable Micros stalled_{0};           // in this turn
+  std::chrono::nanoseconds worked_{0};  // likewise
+  bool has_worked_ = false;             // in the last turn
+  bool is_gathering_ = false;           // the turn goes on with the events that are due
+  MonoTime seen_;  // the last reading of the clock, which holds until seen_until_ (true time, inclusive)
   MonoTime seen_until_;
   size_t slot_;
   env::Task turn_end_;

@@ -114,7 +114,7 @@ def check_sizes():
 METHODS_MAX, FIELDS_MAX = 80, 40
 # The methods and fields of the classes that are too large. These numbers may only fall. raft::Core is one algorithm.
 LARGE_CLASSES = {
-    ("src/raft/core.h", "Core"): (155, 60),
+    ("src/raft/core.h", "Core"): (154, 60),
 }
 
 

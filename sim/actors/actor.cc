@@ -13,17 +13,16 @@ size_t Stage::draw_host(Rng& rng) const {
 
 void Actor::begin(Phase phase) {
   if (is_cancelled_) return;
-  fiber_ = std::make_unique<Fiber>([this, phase] {
+  fiber_.start([this, phase] {
     if (phase == Phase::kPrepare) return prepare();
     if (phase == Phase::kAudit) return audit();
     while (!is_stopped_) step();
     if (!is_cancelled_) finish();
   });
-  fiber_->resume();
 }
 
 void Actor::resume_if_due() {
-  if (awaited_ != nullptr && (now() >= waits_until_ || (*awaited_)())) fiber_->resume();
+  if (awaited_ != nullptr && (now() >= waits_until_ || (*awaited_)())) fiber_.resume();
 }
 
 void Actor::stop() {
@@ -33,7 +32,7 @@ void Actor::stop() {
 
 void Actor::cancel() {
   is_stopped_ = is_cancelled_ = true;
-  if (!is_idle()) fiber_->resume();
+  if (!is_idle()) fiber_.resume();
 }
 
 bool Actor::wait(Micros at_most, const std::function<bool()>& done) {
@@ -41,7 +40,7 @@ bool Actor::wait(Micros at_most, const std::function<bool()>& done) {
   awaited_ = &done;
   waits_until_ = now() + at_most;
   stage_.world.at(waits_until_, [] {});
-  fiber_->yield();
+  fiber_.yield();
   awaited_ = nullptr;
   return !is_cancelled_ && done();
 }

@@ -7,8 +7,8 @@
 #include <memory>
 #include <optional>
 
-#include "actors/fiber.h"
 #include "base/probe.h"
+#include "env/fiber.h"
 #include "operator.h"
 #include "seed_features.h"
 #include "tool_connection.h"
@@ -60,7 +60,7 @@ class Actor {
   void stop();
   // Ends the actor for good, and at once.
   void cancel();
-  bool is_idle() const { return fiber_ == nullptr || fiber_->is_done(); }
+  bool is_idle() const { return fiber_.is_done(); }
 
   // --- For the actor's own code --------------------------------------------------------------------------------------
   // After cancel() no wait takes time, so each loop must look at this.
@@ -110,7 +110,7 @@ class Actor {
 
  private:
   const Role role_;
-  std::unique_ptr<Fiber> fiber_;
+  env::Fiber fiber_;
   const std::function<bool()>* awaited_ = nullptr;
   MonoTime waits_until_;
   bool is_stopped_ = false;

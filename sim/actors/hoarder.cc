@@ -29,7 +29,9 @@ class Hoarder final : public Actor {
   bool is_installing(size_t host) {
     return std::ranges::any_of(cluster_.all_groups(), [&](GroupId group) {
       const node::Replica* const replica = cluster_.replica(host, group);
-      return replica != nullptr && replica->install().has_value();
+      const auto files = cluster_.fs(host).list(fmt::format("/data/snapshots/group-{}", group));
+      const auto is_incoming = [](const std::string& name) { return name.ends_with(".incoming"); };
+      return (replica != nullptr && replica->install()) || (files.ok() && std::ranges::any_of(*files, is_incoming));
     });
   }
 

@@ -108,8 +108,21 @@ struct SendReport {
   static void fields(auto& self, auto& io) { io(fixed(self.repository), self.report); }
 };
 
+// Returns a Work: about how long a replica took to apply the entries in (after, through], as far as it remembers them.
+// Since cluster version 3.
+struct CountWork {
+  GroupLife life;
+  Index after;
+  Index through;
+  static void fields(auto& self, auto& io) { io(self.life, self.after, self.through); }
+};
+struct Work {
+  uint64_t millis = 0;
+  static void fields(auto& self, auto& io) { io(self.millis); }
+};
+
 // The order is the format.
-using BackupCall = std::variant<TakeCut, ReadLog, OpenBase, ReadBase, CloseBase, SendReport>;
+using BackupCall = std::variant<TakeCut, ReadLog, OpenBase, ReadBase, CloseBase, SendReport, CountWork>;
 
 // --- Tool::kRestore
 

@@ -63,7 +63,7 @@ inline constexpr size_t kElementsPerCommandMax = 1'048'576;
 inline constexpr size_t kHashEditsBytesMax = 1_MiB;
 
 // The records and parts that one transaction over groups reads.
-inline constexpr size_t kFetchedBytesMax = 64_MiB;
+inline constexpr size_t kFetchedBytesMax = 256_MiB;
 
 // Positions that a read with Consistency::kSession may name: one of each group.
 inline constexpr size_t kPositionsMax = 4'096;

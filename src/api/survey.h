@@ -75,6 +75,13 @@ struct SurveyRequest {
   static void fields(auto& self, auto& io) { io(self.samples_after, self.loads_after, self.slow_requests); }
 };
 
+// The longest turn of a node's loops in the last ten minutes.
+struct LongestTurn {
+  uint64_t millis = 0;   // of processor time
+  std::string activity;  // that took most of it, as in "applying entries of group 3"
+  static void fields(auto& self, auto& io) { io(self.millis, self.activity); }
+};
+
 struct NodeReport {
   std::string release;
   ClusterVersion version_max;
@@ -89,21 +96,27 @@ struct NodeReport {
   bool is_log_full = false;
   bool is_over_memory = false;
   bool skips_syncs = false;
-  std::string exposure;                   // why strangers can reach the node; empty: they cannot
-  std::string closed;                     // why the node refuses all clients; empty: it does not
-  std::map<GroupId, std::string> halted;  // the replicas that have stopped, and why
-  std::vector<GroupReplication> led;      // the groups that the node leads
-  std::map<NodeId, Lag> lags;             // the worst of each other node in those groups
-  std::vector<Sample> samples;            // oldest first
-  std::vector<LoadSample> loads;          // likewise
-  std::vector<SentSlowRequest> slow;      // newest first
-  std::vector<ShownLock> locks;           // the oldest ones of each group that the node leads
-  bool has_old_rocksdb = false;           // since cluster version 3
+  std::string exposure;                          // why strangers can reach the node; empty: they cannot
+  std::string closed;                            // why the node refuses all clients; empty: it does not
+  std::map<GroupId, std::string> halted;         // the replicas that have stopped, and why
+  std::vector<GroupReplication> led;             // the groups that the node leads
+  std::map<NodeId, Lag> lags;                    // the worst of each other node in those groups
+  std::vector<Sample> samples;                   // oldest first
+  std::vector<LoadSample> loads;                 // likewise
+  std::vector<SentSlowRequest> slow;             // newest first
+  std::vector<ShownLock> locks;                  // the oldest ones of each group that the node leads
+  bool has_old_rocksdb = false;                  // since cluster version 3
+  std::optional<LongestTurn> longest_turn = {};  // likewise
   static void fields(auto& self, auto& io) {
+    bool has_turn = self.longest_turn.has_value();
     io(self.release, self.version_max, self.uptime_seconds, self.memory_bytes, self.memory_max_bytes,
        self.disk_free_bytes, self.usual_sync_p99_us, self.certificate_expires, self.http_address,
-       flags(self.has_client_tls, self.is_log_full, self.is_over_memory, self.skips_syncs, self.has_old_rocksdb),
+       flags(self.has_client_tls, self.is_log_full, self.is_over_memory, self.skips_syncs, self.has_old_rocksdb,
+             has_turn),
        self.exposure, self.closed, self.halted, self.led, self.lags, self.samples, self.loads, self.slow, self.locks);
+    if (!has_turn) return;
+    if constexpr (!std::is_const_v<std::remove_reference_t<decltype(self)>>) self.longest_turn.emplace();
+    io(*self.longest_turn);
   }
 };
 

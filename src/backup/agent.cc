@@ -21,6 +21,8 @@ constexpr Micros kMakeRoomEvery = Millis(10'000);
 constexpr Micros kCommitWaitMax = Millis(1'000);
 constexpr Micros kLastCutWaitMax = Millis(3'000);
 constexpr uint32_t kAbandonedBasesMax = 10;
+// About as fast as a restore loads a base.
+constexpr uint64_t kLoadedBytesInMicro = 20;
 
 }  // namespace
 
@@ -131,6 +133,7 @@ Status Agent::follow() {
     if (chain_.progress().tails.contains(life)) {
       FLUX_TRY(const bool is_there, follow_group(life, last));
       is_whole = is_whole && is_there;
+      if (is_there && options_.is_continuous) replay_times_.follow(life, last.index);
     }
     const auto tail = chain_.progress().tails.find(life);
     has_bases = has_bases && tail != chain_.progress().tails.end() && tail->second.base_time.has_value();
@@ -157,7 +160,7 @@ void Agent::adopt_groups(const api::Cut& cut) {
   for (const auto& [life, tail] : progress.tails) {
     if (!cut.last.contains(life)) gone.push_back(life);
   }
-  for (const api::GroupLife life : gone) chain_.forget(life);
+  for (const api::GroupLife life : gone) chain_.forget(life), replay_times_.forget(life);
 }
 
 Result<bool> Agent::follow_group(api::GroupLife life, EntryId last) {
@@ -210,7 +213,9 @@ std::optional<api::GroupLife> Agent::next_to_copy() const {
   for (const auto& [life, tail] : progress.tails) {
     const bool is_long = tail.log_bytes > std::max(4 * tail.base_bytes, options_.log_bytes_min);
     const bool is_old = cut_.time >= *tail.base_time + every_ms || cut_.time + every_ms < *tail.base_time;
-    const bool is_due = is_long || is_old || due_for_room_.contains(life);
+    const bool is_slow =
+        replay_times_.of(life) > std::max(options_.replay_max, Micros(tail.base_bytes / kLoadedBytesInMicro));
+    const bool is_due = is_long || is_slow || is_old || due_for_room_.contains(life);
     if (is_due && (!oldest || tail.base_time < progress.tails.at(*oldest).base_time)) oldest = life;
   }
   return oldest;
@@ -231,6 +236,7 @@ Status Agent::open_base(api::GroupLife life) {
                                         .node = opened->node});
   furthest_ = 0;
   copies_[base.id] = {base.node, std::make_unique<BaseCopy>(connection_, repository_, base, 0)};
+  replay_times_.begin_base(life, opened->last.index);
   if (base.bytes < portion(BaseCopy::kPieceBytes)) return {};
   // The next agent can go on with this base, and the nodes keep the log after it.
   if (is_new) next_report_at_ = {};

@@ -9,6 +9,7 @@
 #include "backup/base_copy.h"
 #include "backup/chain_writer.h"
 #include "backup/meter.h"
+#include "backup/replay_times.h"
 
 namespace flux::backup {
 
@@ -19,6 +20,8 @@ struct AgentOptions {
   Micros base_every = std::chrono::hours(24);
   // A group also gets a new base when its stored log has four times the size of the last one, and this much.
   uint64_t log_bytes_min = 64_MiB;
+  // And when that log would take this long to replay, and longer than the base to load.
+  Micros replay_max = Millis(8'000);
   Micros keep{0};  // prunes what older cuts need; 0: never
   // A single backup fails if the cluster or the store has failed for so long.
   Micros patience = Millis(30'000);
@@ -97,6 +100,7 @@ class Agent {
   MonoTime next_prune_at_;
   MonoTime next_room_at_;
   std::set<api::GroupLife> due_for_room_;  // need a new base
+  ReplayTimes replay_times_{connection_};
   std::future<Result<Start>> pruning_;
   std::optional<MonoTime> failing_since_;
   MonoTime next_warning_at_;

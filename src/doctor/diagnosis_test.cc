@@ -175,6 +175,7 @@ TEST_F(DiagnosisTest, nodes_are_judged_at_their_limits) {
                .usual_sync_p99_us = 49'999,
                .certificate_expires = WallMillis(kNowMs + 31 * kDayMs)};
   report(1).lags[NodeId(2)].micros = 4'999'000;
+  report(2).longest_turn = {.millis = 149, .activity = "applying entries of group 1"};
   EXPECT_THAT(kinds(), IsEmpty());
   report(2).memory_bytes = 901;
   report(2).disk_free_bytes = 1_GiB - 1;
@@ -182,9 +183,10 @@ TEST_F(DiagnosisTest, nodes_are_judged_at_their_limits) {
   report(2).certificate_expires = WallMillis(kNowMs + 30 * kDayMs);
   report(2).skips_syncs = true;
   report(2).has_old_rocksdb = true;
+  report(2).longest_turn->millis = 150;
   report(1).lags[NodeId(2)].micros = 5'000'000;
   EXPECT_THAT(kinds(), ElementsAre("disk_low", "slow_disk", "memory_full", "certificate", "lagging_replica",
-                                   "old_rocksdb", "unsafe_sync"));
+                                   "long_turn", "old_rocksdb", "unsafe_sync"));
   EXPECT_EQ(diagnose(facts).state, State::kWell);
   report(2).certificate_expires = WallMillis(kNowMs - 1);
   EXPECT_EQ(first().title, "A certificate of n2 has expired") << "what is critical comes first";

@@ -12,6 +12,8 @@ namespace {
 
 constexpr uint64_t kDiskLowBytes = 1_GiB;
 constexpr uint64_t kSlowSyncUs = 50'000;
+// Half of the usual election timeout.
+constexpr Millis kLongTurn{150};
 constexpr Millis kLagMax{5'000};
 constexpr Millis kDay = std::chrono::hours(24);
 constexpr Millis kCertificateWarning = 30 * kDay;
@@ -140,6 +142,18 @@ void find_old_locks(const api::NodeReport& report, Findings& findings) {
        .stops_requests = true});
 }
 
+void find_long_turn(const std::string& name, const api::NodeReport& report, Findings& findings) {
+  if (!report.longest_turn || Millis(report.longest_turn->millis) < kLongTurn) return;
+  findings.push_back(
+      {.kind = "long_turn",
+       .severity = Severity::kWarning,
+       .title = fmt::format("A thread of {} was held for {} ms", name, report.longest_turn->millis),
+       .cause = fmt::format("In the last ten minutes it was {} for that long. Its other clients and groups wait "
+                            "meanwhile, and may elect other leaders. Look for very large requests or replies.",
+                            report.longest_turn->activity),
+       .command = "redis-cli slowlog get"});
+}
+
 void find_lag(const Facts& facts, const api::NodeAnswer& node, Findings& findings) {
   api::Lag worst;
   for (const api::NodeAnswer& leader : facts.nodes) {
@@ -184,6 +198,7 @@ void find_in_nodes(const Facts& facts, Findings& findings) {
     find_in_memory(facts, node, report, findings);
     find_in_certificate(facts, node.name, report.certificate_expires, findings);
     find_lag(facts, node, findings);
+    find_long_turn(node.name, report, findings);
     find_in_settings(node.name, report, findings);
   }
 }

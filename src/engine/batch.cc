@@ -26,6 +26,11 @@ void Batch::erase_range(Family family, std::string_view low, std::string_view hi
   if (keys) Encoder(buffer_).u64(*keys);
 }
 
+void Batch::add(const Change& change) {
+  change.kind == Kind::kEraseRange ? erase_range(change.family, change.key, change.value, change.keys)
+                                   : add(change.kind, change.family, change.existed, change.key, change.value);
+}
+
 void Batch::add(Kind kind, Family family, Existed existed, std::string_view key, std::string_view value) {
   changes_.push_back({.kind = kind,
                       .family = family,

@@ -43,6 +43,9 @@ class Batch {
   void erase_range(Family family, std::string_view low, std::string_view high,
                    std::optional<uint64_t> keys = std::nullopt);
 
+  // Adds a change of another batch.
+  void add(const Change& change);
+
   enum class Found : uint8_t { kNothing, kPut, kErased };
   // Returns what the batch does to the key. For kPut sets `value`, which points into the batch until its next change.
   // The first call reads the whole batch; later ones cost O(1) plus the number of erased ranges.

@@ -11,6 +11,7 @@
 #include <absl/functional/any_invocable.h>
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <span>
@@ -138,6 +139,9 @@ class Engine {
   // Does what is due without a write: keeps records that were read, seals a layer, gives memory back. Call it after
   // reads, and some times a second. Cheap. Like a write, it ends the life of all views.
   virtual void maintain() {}
+  // Lets a write that erases much at once pass the memory to `dispose`, which may destroy it on any thread.
+  using Dispose = std::function<void(std::shared_ptr<void> garbage)>;
+  virtual void set_dispose(Dispose /*dispose*/) {}
   // Erases all data of the engine.
   virtual Status clear() = 0;
   // Replaces all data by the contents of the snapshot, which need not be verified. If it is damaged, the engine keeps

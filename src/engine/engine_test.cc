@@ -44,6 +44,26 @@ TEST(MemoryEngine, the_bytes_of_data_depend_only_on_the_present_records) {
   EXPECT_NEAR(static_cast<double>(plain->data_bytes()), memory, memory / 4);
 }
 
+TEST(MemoryEngine, another_thread_may_free_a_large_range) {
+  const std::unique_ptr<Engine> engine = Engines(Kind::kMemory).make();
+  std::shared_ptr<void> garbage;
+  engine->set_dispose([&](std::shared_ptr<void> erased) { garbage = std::move(erased); });
+  for (int i = 100'000; i < 150'000; ++i)
+    engine->put_now(Family::kParts, "key" + std::to_string(i), std::string(100, 'v'), Existed::kNo);
+  const auto erase = [&](std::string_view low, std::string_view high) {
+    Batch batch;
+    batch.erase_range(Family::kParts, low, high);
+    ASSERT_TRUE(engine->write(std::move(batch)).ok());
+  };
+  erase("key100001", "key101000");
+  EXPECT_EQ(garbage, nullptr);
+  erase("key101000", "key149999");
+  EXPECT_EQ(engine->approximate_count(Family::kParts, "", ""), 2U);
+  const uint64_t memory = engine->memory_used();
+  garbage.reset();
+  EXPECT_LT(engine->memory_used(), memory / 10);
+}
+
 TEST_P(EngineTest, a_range_is_walked_backwards_and_counted) {
   put("of another family", "", Family::kChanges);
   for (const char* key : {"", "a", "b", "\xFF\xFF\xFF"}) put(key, key, Family::kParts);

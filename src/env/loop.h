@@ -6,6 +6,8 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
+#include <string_view>
 
 #include "base/types.h"
 #include "env/task.h"
@@ -14,6 +16,13 @@ namespace flux::env {
 
 // 0 is never the id of a timer.
 using TimerId = StrongId<struct TimerIdTag>;
+
+// What a loop is busy with, for the report of its longest turn.
+struct Activity {
+  std::string_view what;  // a constant that follows "while"
+  std::optional<GroupId> group = {};
+  bool operator==(const Activity&) const = default;
+};
 
 // Owned by one thread. Other threads may only call post().
 class Loop {
@@ -39,6 +48,23 @@ class Loop {
   virtual void set_turn_end(Task hook) = 0;
 
   TimerId call_after(Micros delay, Task task) { return call_at(now() + delay, std::move(task)); }
+
+  // Returns the activity so far. See ScopedActivity.
+  virtual Activity set_activity(const Activity&) { return {}; }
+  // The turn has done so many steps of work (types/work_meter.h). A simulated loop lets time pass for them.
+  virtual void count_work(uint64_t /*steps*/) {}
+};
+
+class ScopedActivity {
+ public:
+  ScopedActivity(Loop& loop, const Activity& activity) : loop_(loop), before_(loop.set_activity(activity)) {}
+  ~ScopedActivity() { loop_.set_activity(before_); }
+  ScopedActivity(const ScopedActivity&) = delete;
+  ScopedActivity& operator=(const ScopedActivity&) = delete;
+
+ private:
+  Loop& loop_;
+  const Activity before_;
 };
 
 // Runs slow file operations outside the loop: on its own thread in production, at a later simulated time in the

@@ -105,7 +105,7 @@ Status Executor::apply_combine_bits(const api::CombineBits& command, Version ver
     }
     if (bytes > bytes_max)
       return {ErrorCode::kTooLarge, fmt::format("BITOP combines at most {} MiB; name fewer keys", bytes_max / 1_MiB)};
-    combine_bits(i > 0 || negates ? command.operation : Operation::kOr, sum, string.read(0, string.size()));
+    combine_bits(context, i > 0 || negates ? command.operation : Operation::kOr, sum, string.read(0, string.size()));
   }
   FLUX_RETURN_IF_ERROR(context.failure);
   encode_key(command.destination);

@@ -11,8 +11,10 @@ namespace {
 
 constexpr uint64_t kFirstBytesAhead = 8_KiB;
 constexpr uint64_t kBytesAheadFactor = 4;
-// A collection that cannot be fetched whole is read in small pieces.
+// A huge collection is read in small pieces, unless it has misses in so many rounds that a command is walking it.
+constexpr uint64_t kHugeBytes = 32_MiB;
 constexpr uint64_t kBytesAheadOfHugeMax = 128_KiB;
+constexpr uint32_t kRoundsOfHugeMax = 12;
 
 }  // namespace
 
@@ -150,6 +152,15 @@ Status BatchData::miss(bool is_of_parts, std::string_view from, std::string_view
   return {ErrorCode::kUnavailable, "the data is not fetched yet"};
 }
 
+bool BatchData::need_rest() const {
+  for (const auto& [prefix, collection] : collections_) {
+    if (!collection.is_wanted_whole) continue;
+    const std::string_view rest = parts_.known.first_outside(prefix);
+    if (rest.starts_with(prefix)) static_cast<void>(miss(true, rest, {}));
+  }
+  return misses_.count > 0;
+}
+
 Misses BatchData::take_misses() {
   Misses misses = std::exchange(misses_, {});
   const auto start_of = [](const Misses::Span& span) { return std::tie(span.key, span.wanted.range.start); };
@@ -161,11 +172,17 @@ Misses BatchData::take_misses() {
       record_bytes_ahead_ = std::min(record_bytes_ahead_ * kBytesAheadFactor, api::kFetchedBytesMax);
     } else {
       Collection& collection = collections_.at(collection_of(first->wanted.range.start)->first);
-      const bool is_huge = collection.bytes > api::kFetchedBytesMax / 2;
       // The misses of one collection share what it may read ahead.
       for (auto each = first; each != end; ++each) each->wanted.bytes_max /= static_cast<uint64_t>(end - first);
-      collection.bytes_ahead =
-          std::min(collection.bytes_ahead * kBytesAheadFactor, is_huge ? kBytesAheadOfHugeMax : api::kFetchedBytesMax);
+      collection.is_wanted_whole = collection.bytes <= collection.bytes_ahead;
+      const bool fits = bytes_ + collection.bytes <= api::kFetchedBytesMax;
+      if (collection.bytes <= kHugeBytes) {
+        collection.bytes_ahead = std::min(collection.bytes_ahead * kBytesAheadFactor, kHugeBytes);
+      } else if (collection.is_wanted_whole || (++collection.rounds >= kRoundsOfHugeMax && fits)) {
+        collection.bytes_ahead = collection.bytes;
+      } else {
+        collection.bytes_ahead = std::min(collection.bytes_ahead * kBytesAheadFactor, kBytesAheadOfHugeMax);
+      }
     }
     first = end;
   }

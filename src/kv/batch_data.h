@@ -50,6 +50,9 @@ class BatchData final : public engine::Snapshot {
   const std::vector<std::string>* need_holders(const std::string& claim, api::KeyspaceRef keyspace) const;
 
   size_t miss_count() const { return misses_.count; }
+  // Notes a miss for each collection that is wanted whole, and of which only a part has come. Returns whether there is
+  // one.
+  bool need_rest() const;
   // Each call lets the next misses of the same collections ask for more.
   Misses take_misses();
 
@@ -86,6 +89,8 @@ class BatchData final : public engine::Snapshot {
     std::string key;
     uint64_t bytes = 0;
     uint64_t bytes_ahead = 0;  // how much the next miss asks for
+    uint32_t rounds = 0;       // in which it had misses
+    bool is_wanted_whole = false;
   };
   using Collections = std::map<std::string, Collection, std::less<>>;  // by the prefix of their parts
   class Cursor;

@@ -85,6 +85,7 @@ Result<api::WriteReply> BatchRun::run(const api::DecodedRequest& request, const 
   failure_ = {};
   new_claimants_.clear();
   const size_t first_effect = effects_.size(), bytes_before = effect_bytes_;
+  const types::WorkMeter::Supervision supervision(state_.draft.meter(), *this);
   Result<api::WriteReply> reply = has_spoiled_range_ ? needs_spoiled_key() : run_whole(request);
   if (!failure_.ok()) reply = failure_;
   if (reply.ok() || data_.miss_count() > 0) return reply;

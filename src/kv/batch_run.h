@@ -29,7 +29,10 @@ struct BatchSetting {
 // Notes the keys and ranges that a request names as misses of `data`.
 void name_keys(const api::DecodedRequest& request, const BatchSetting& setting, const BatchData& data);
 
-class BatchRun final : private Evaluator, private api::ScriptStore, private ChangeSink {
+class BatchRun final : private Evaluator,
+                       private api::ScriptStore,
+                       private ChangeSink,
+                       private types::WorkMeter::Supervisor {
  public:
   // `engine` is never used. The other arguments must outlive the run.
   BatchRun(const BatchSetting& setting, const BatchData& data, engine::Engine& engine);
@@ -85,6 +88,8 @@ class BatchRun final : private Evaluator, private api::ScriptStore, private Chan
   WallMillis wall_now() const override { return environment_->wall_now(); }
   bool is_out_of_memory() const override { return environment_->is_out_of_memory; }
   bool must_stop() override;
+  // types::WorkMeter::Supervisor
+  bool may_go_on(uint64_t) override { return !must_stop(); }
 
   // ChangeSink
   void on_change(Draft& draft, const Change& change) override;

@@ -146,25 +146,33 @@ std::optional<int64_t> run_bit_field(types::String& string, const api::BitField&
   return field.action == Action::kAdd ? now : old;
 }
 
-void combine_bits(api::CombineBits::Operation operation, std::string& sum, std::string_view value) {
+void combine_bits(types::Context& context, api::CombineBits::Operation operation, std::string& sum,
+                  std::string_view value) {
   using Operation = api::CombineBits::Operation;
-  sum.resize(std::max(sum.size(), value.size()));
-  const auto with = [&](auto function) {
-    return std::transform(value.begin(), value.end(), sum.begin(), sum.begin(), function);
-  };
-  switch (operation) {
-    case Operation::kAnd:
-      std::fill(with(std::bit_and<char>()), sum.end(), '\0');
-      break;
-    case Operation::kOr:
-      with(std::bit_or<char>());
-      break;
-    case Operation::kXor:
-      with(std::bit_xor<char>());
-      break;
-    case Operation::kNot:
-      with([](char byte, char) { return static_cast<char>(~byte); });
-      break;
+  constexpr size_t kPieceBytes = 256_KiB;
+  types::grow_with_zeros(context, sum, value.size());
+  const size_t end = operation == Operation::kAnd ? sum.size() : value.size();
+  for (size_t at = 0; at < end; at += kPieceBytes) {
+    const std::span<char> into = std::span(sum).subspan(at, std::min(kPieceBytes, end - at));
+    const std::string_view piece = value.substr(std::min(at, value.size()), into.size());
+    const auto with = [&](auto function) {
+      return std::transform(piece.begin(), piece.end(), into.begin(), into.begin(), function);
+    };
+    switch (operation) {
+      case Operation::kAnd:
+        std::fill(with(std::bit_and<char>()), into.end(), '\0');
+        break;
+      case Operation::kOr:
+        with(std::bit_or<char>());
+        break;
+      case Operation::kXor:
+        with(std::bit_xor<char>());
+        break;
+      case Operation::kNot:
+        with([](char byte, char) { return static_cast<char>(~byte); });
+        break;
+    }
+    context.count(into.size() / types::WorkMeter::kStepBytes);
   }
 }
 

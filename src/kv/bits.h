@@ -25,6 +25,7 @@ int64_t get_bit_field(const types::String& string, const api::BitField& field);
 std::optional<int64_t> run_bit_field(types::String& string, const api::BitField& field, bool& has_changed);
 
 // Combines `sum` with one more string; kNot replaces it. The shorter string is filled with zeros.
-void combine_bits(api::CombineBits::Operation operation, std::string& sum, std::string_view value);
+void combine_bits(types::Context& context, api::CombineBits::Operation operation, std::string& sum,
+                  std::string_view value);
 
 }  // namespace flux::kv

@@ -26,6 +26,8 @@ void Draft::speculate(const engine::Snapshot& snapshot, ChangeSink& sink, GroupI
 }
 
 Result<std::optional<Record>> Draft::find(std::string_view encoded_key) {
+  if (!meter().count_record(encoded_key.size())) [[unlikely]]
+    return types::WorkMeter::stopped();
   std::string_view bytes;
   if (!batch_.empty()) {
     const Found found = batch_.find(Family::kData, encoded_key, bytes);
@@ -53,6 +55,15 @@ Result<bool> Draft::get_of_snapshot(Family family, std::string_view key, engine:
   return exists;
 }
 
+Status Draft::get_many_of_snapshot(std::span<engine::Lookup> lookups, size_t bytes_max) {
+  size_t bytes = 0;
+  for (engine::Lookup& lookup : lookups) {
+    FLUX_TRY(lookup.found, get_of_snapshot(lookup.family, lookup.key, lookup.value));
+    if ((bytes += lookup.value.size()) > bytes_max) return engine::values_too_large(bytes_max);
+  }
+  return {};
+}
+
 void Draft::tell(std::string_view encoded_key, const Record* record, const Record* old, std::string_view edits) {
   for (ChangeSink* const sink : sinks_) {
     if (!sink->listens()) continue;
@@ -74,6 +85,7 @@ void Draft::tell_cleared(std::string_view low, std::string_view high) {
 
 void Draft::store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old,
                   std::string_view edits) {
+  meter().count_record(record.value.size());
   tell(encoded_key, &record, old ? &*old : nullptr, edits);
   const auto is_mortal = [](const Record& each) { return each.deadline || each.first_field_deadline != types::kNever; };
   const bool was_mortal = old && is_mortal(*old);
@@ -167,7 +179,7 @@ Result<uint64_t> Draft::count_data(std::string_view low, std::string_view high) 
     if (each.kind == engine::Batch::Kind::kErase) --change;
   }
   if (!has_range) {
-    FLUX_TRY(const uint64_t stored, engine_.count_range(Family::kData, low, high));
+    FLUX_TRY(const uint64_t stored, count_stored(low, high));
     return stored + static_cast<uint64_t>(change);
   }
   uint64_t keys = 0;
@@ -177,6 +189,19 @@ Result<uint64_t> Draft::count_data(std::string_view low, std::string_view high) 
     FLUX_TRY(const bool more, walk.next(key, record));
     if (!more) return keys;
   }
+}
+
+// An engine with a disk reads each key, which must be counted as work.
+Result<uint64_t> Draft::count_stored(std::string_view low, std::string_view high) {
+  if (!engine_.reads_disk() || (low.empty() && high.empty())) return engine_.count_range(Family::kData, low, high);
+  const std::unique_ptr<engine::Snapshot> snapshot = engine_.snapshot();
+  const std::unique_ptr<engine::Iterator> it = snapshot->iterate(Family::kData, low, high);
+  uint64_t keys = 0;
+  for (; it->valid(); it->next(), ++keys) {
+    if (!meter().count_record(it->value().size())) return types::WorkMeter::stopped();
+  }
+  FLUX_RETURN_IF_ERROR(it->status());
+  return keys;
 }
 
 Status Draft::erase_deadlines(std::string_view low, std::string_view high) {
@@ -204,6 +229,7 @@ Status Draft::erase_deadlines(std::string_view low, std::string_view high) {
   const size_t long_row = fresh.empty() ? 64 : SIZE_MAX;
   std::vector<std::string> row;
   for (auto it = iterate_stored(Family::kExpiry, {}, {});; it->next()) {
+    if (!meter().count()) return types::WorkMeter::stopped();
     if (it->valid() && is_of_range(it->key())) {
       if (row.size() < long_row) row.emplace_back(it->key());
       continue;
@@ -253,12 +279,14 @@ void Draft::tell_part(std::string_view encoded_key, std::string_view part_key, b
 }
 
 void Draft::put_part(std::string_view encoded_key, std::string_view part_key, std::string_view value) {
+  meter().count_record(value.size());
   tell_part(encoded_key, part_key, false, value);
   batch_.put(Family::kParts, part_key, value);
   fresh_parts_.emplace(part_key);
 }
 
 void Draft::put_page(std::string_view encoded_key, std::string_view part_key, std::string_view value) {
+  meter().count_record(value.size());
   tell_part(encoded_key, part_key, false, value);
   if (may_put_now() && engine_.put_now(Family::kParts, part_key, value, Existed::kUnknown)) return;
   batch_.put_again(Family::kParts, part_key, value);
@@ -266,6 +294,7 @@ void Draft::put_page(std::string_view encoded_key, std::string_view part_key, st
 }
 
 Result<bool> Draft::get_part(std::string_view part_key, std::string& value) {
+  if (!meter().count_record(0)) return types::WorkMeter::stopped();
   std::string_view bytes;
   const Found found = batch_.empty() ? Found::kNothing : batch_.find(Family::kParts, part_key, bytes);
   if (found == Found::kErased) return false;
@@ -275,10 +304,12 @@ Result<bool> Draft::get_part(std::string_view part_key, std::string& value) {
     bytes = pinned_part_.view();
   }
   value = bytes;
+  meter().count(value.size() / types::WorkMeter::kStepBytes);
   return true;
 }
 
 void Draft::erase_part(std::string_view encoded_key, std::string_view part_key) {
+  meter().count_record(0);
   tell_part(encoded_key, part_key, false);
   batch_.erase(Family::kParts, part_key);
 }
@@ -334,7 +365,9 @@ Status Draft::walk_parts(std::string_view low, std::string_view high, PartVisito
     const std::string_view key = is_stored ? stored->key() : std::string_view(*fresh);
     std::string_view value;
     const Found found = batch_.empty() ? Found::kNothing : batch_.find(Family::kParts, key, value);
-    if (found != Found::kErased && !visit(key, found == Found::kPut ? value : stored->value())) break;
+    if (found == Found::kNothing && is_stored) value = stored->value();
+    if (!meter().count_record(value.size())) return types::WorkMeter::stopped();
+    if (found != Found::kErased && !visit(key, value)) break;
     if (has_fresh && key == *fresh) ++fresh;
     if (is_stored) stored->next();
   }
@@ -395,10 +428,22 @@ Status Draft::write() {
   return status;
 }
 
-Status Draft::write_part() {
-  Status status = batch_.empty() || !failure_.ok() ? failure_ : engine_.write_part(std::move(batch_));
+Status Draft::write_batch_part() {
+  Status status = !failure_.ok() ? failure_ : is_large() ? write_in_pieces() : engine_.write_part(std::move(batch_));
   begin();
   return status;
+}
+
+Status Draft::write_in_pieces() {
+  for (; !fresh_parts_.empty(); meter().count()) fresh_parts_.erase(fresh_parts_.begin());
+  engine::Batch piece;
+  for (size_t i = 0; i < batch_.size(); ++i) {
+    piece.add(batch_.change(i));
+    if (i + 1 < batch_.size() && piece.size() < portion(kPieceChanges, 4) && piece.bytes() < kPieceBytes) continue;
+    meter().count(4 * piece.size() + piece.bytes() / types::WorkMeter::kStepBytes);
+    FLUX_RETURN_IF_ERROR(engine_.write_part(std::exchange(piece, {})));
+  }
+  return {};
 }
 
 void Draft::drop() {
@@ -410,11 +455,8 @@ void Draft::drop() {
 
 inline void Draft::begin() {
   batch_.clear();
-  has_put_data_ = false;
   if (!fresh_parts_.empty()) fresh_parts_.clear();
-  count_delta_ = 0;
-  all_erased_ = false;
-  earliest_deadline_ = WallMillis(UINT64_MAX);
+  reset_counts();
 }
 
 }  // namespace flux::kv

@@ -71,6 +71,8 @@ class Draft final : public types::Store {
   // The number of keys after this round.
   uint64_t count() const;
   size_t unwritten_bytes() const { return batch_.bytes(); }
+  // Whether the changes are so many that write_part() counts its work. write() never does.
+  bool is_large() const { return batch_.size() > portion(kPieceChanges, 4) || batch_.bytes() > kPieceBytes; }
   Erasures& erasures() { return erasures_; }
   // The earliest deadline that was stored in this round.
   WallMillis earliest_deadline() const { return earliest_deadline_; }
@@ -104,6 +106,15 @@ class Draft final : public types::Store {
   // Reads a value with the changes of this round; an empty optional if there is no such key.
   Result<std::optional<std::string>> get_raw(engine::Family family, std::string_view key);
 
+  // These read what lies under the draft, as the engine's functions do.
+  Status get_many_stored(std::span<engine::Lookup> lookups, size_t bytes_max) {
+    return snapshot_ == nullptr ? engine_.multi_get(lookups, bytes_max) : get_many_of_snapshot(lookups, bytes_max);
+  }
+  std::unique_ptr<engine::Iterator> iterate_stored(engine::Family family, std::string_view low, std::string_view high) {
+    return snapshot_ == nullptr ? engine_.iterate(family, low, high) : snapshot_->iterate(family, low, high);
+  }
+  size_t disk_bytes_per_key() const { return snapshot_ == nullptr ? engine_.disk_bytes_per_key() : 0; }
+
   // Walks, in order, the keys in [low, high) that exist when the walk begins. Keys that it has passed may be changed
   // meanwhile. The constructor takes time for each change of the round.
   class Walk {
@@ -128,18 +139,21 @@ class Draft final : public types::Store {
 
   // End the round: write() and write_part() carry out its changes as the engine's functions do, drop() discards them.
   Status write();
-  Status write_part();
+  Status write_part() { return batch_.empty() && failure_.ok() ? (reset_counts(), Status()) : write_batch_part(); }
   void drop();
 
  private:
-  // These read what lies under the draft.
+  static constexpr size_t kPieceChanges = 256;
+  static constexpr size_t kPieceBytes = 1_MiB;
+
   Result<bool> get_stored(engine::Family family, std::string_view key, engine::PinnedValue& value) {
     return snapshot_ == nullptr ? engine_.get(family, key, value) : get_of_snapshot(family, key, value);
   }
   Result<bool> get_of_snapshot(engine::Family family, std::string_view key, engine::PinnedValue& value);
-  std::unique_ptr<engine::Iterator> iterate_stored(engine::Family family, std::string_view low, std::string_view high) {
-    return snapshot_ == nullptr ? engine_.iterate(family, low, high) : snapshot_->iterate(family, low, high);
-  }
+  Status get_many_of_snapshot(std::span<engine::Lookup> lookups, size_t bytes_max);
+  Status write_batch_part();
+  // Passes the batch to the engine in pieces, and counts that work.
+  Status write_in_pieces();
   bool may_put_now() const { return batch_.empty() && !is_speculative_; }
 
   engine::Engine& engine_;
@@ -173,9 +187,15 @@ class Draft final : public types::Store {
   void count_in_keyspace(std::string_view encoded_key, int64_t change);
   // The number of keys in a range with the changes of this round.
   Result<uint64_t> count_data(std::string_view low, std::string_view high);
+  Result<uint64_t> count_stored(std::string_view low, std::string_view high);
   // Removes the deadlines of the keys in a range from the expiry index.
   Status erase_deadlines(std::string_view low, std::string_view high);
   void begin();
+  void reset_counts() {
+    has_put_data_ = all_erased_ = false;
+    count_delta_ = 0;
+    earliest_deadline_ = WallMillis(UINT64_MAX);
+  }
 
   std::set<std::string, std::less<>> fresh_parts_;  // the part keys that this round has put
   Version generation_version_;                      // of the newest generation

@@ -204,7 +204,7 @@ void Reader::read_get(const api::GetRequest& request, api::KeyspaceRef keyspace,
   if (request.wanted().aspect != api::Aspect::kNothing)
     return read_records(0, request.keys.size(), request.query, wall, outcome);
   // The values of one part are dropped before the next part is read.
-  const size_t part = std::clamp<size_t>(kRunWorkMax / (state_.engine.disk_bytes_per_key() + 1), 1, kKeysPerLook);
+  const size_t part = std::clamp<size_t>(kRunWorkMax / (state_.draft.disk_bytes_per_key() + 1), 1, kKeysPerLook);
   for (size_t from = 0; from < request.keys.size() && outcome.status.ok(); from += part) {
     read_records(from, std::min(request.keys.size(), from + part), request.wanted(), wall, outcome);
   }
@@ -247,10 +247,25 @@ LocksMet Reader::locks_met_by(const api::ReadRequest& request, WallMillis wall) 
   return met;
 }
 
+inline Status Reader::get_all(std::span<engine::Lookup> lookups, size_t bytes_max) {
+  constexpr size_t kKeysAtOnce = 256;
+  if (lookups.size() <= kKeysAtOnce && state_.draft.meter().count(4 * lookups.size())) [[likely]]
+    return state_.draft.get_many_stored(lookups, bytes_max);
+  for (size_t bytes = 0; !lookups.empty();) {
+    const std::span<engine::Lookup> some = lookups.first(std::min(lookups.size(), kKeysAtOnce));
+    if (!state_.draft.meter().count(4 * some.size())) return types::WorkMeter::stopped();
+    const Status status = state_.draft.get_many_stored(some, bytes_max - bytes);
+    if (!status.ok()) return status.code() == ErrorCode::kTooLarge ? engine::values_too_large(bytes_max) : status;
+    for (const engine::Lookup& lookup : some) bytes += lookup.found ? lookup.value.size() : 0;
+    lookups = lookups.subspan(some.size());
+  }
+  return {};
+}
+
 void Reader::read_records(size_t from, size_t to, const api::Query& query, WallMillis wall, ReadOutcome& outcome) {
   const bool values = query.aspect != api::Aspect::kNothing;
   const auto lookups = std::span(outcome.lookups).subspan(from, to - from);
-  outcome.status = state_.engine.multi_get(lookups, values ? api::kReadBytesMax : SIZE_MAX);
+  outcome.status = get_all(lookups, values ? api::kReadBytesMax : SIZE_MAX);
   for (size_t i = from, bytes = 0; i < to && outcome.status.ok(); ++i) {
     read_item(i, query, wall, outcome);
     bytes += outcome.items[i].value.size();  // the engine has seen only the heads of spread strings
@@ -269,7 +284,7 @@ void Reader::read_operation(const api::Query& query, api::KeyspaceRef keyspace, 
 
 void Reader::read_run(const api::GetRequest& run, api::KeyspaceRef keyspace, WallMillis wall, ReadOutcome& outcome) {
   const std::span<const api::Query> queries = run.run;
-  outcome.status = state_.engine.multi_get(outcome.lookups, api::kReadBytesMax);
+  outcome.status = get_all(outcome.lookups, api::kReadBytesMax);
   outcome.copies.reserve(queries.size());
   size_t next = 0;
   for (size_t work = 0; next < queries.size() && work < kRunWorkMax && outcome.status.ok(); ++next) {
@@ -317,7 +332,7 @@ void Reader::read_scan(const api::ScanRequest& request, api::KeyspaceRef keyspac
     return;
   }
   if (state_.sharded()) state_.shards.use(range.start);
-  auto it = state_.engine.iterate(Family::kData, range.start, range.end);
+  auto it = state_.draft.iterate_stored(Family::kData, range.start, range.end);
   outcome.copies.reserve(keys_max * 2);
   size_t bytes = 0;
   // Expired keys count towards the page, too, so that one call does a bounded amount of work.
@@ -326,6 +341,7 @@ void Reader::read_scan(const api::ScanRequest& request, api::KeyspaceRef keyspac
       outcome.scan_resume = it->key();
       break;
     }
+    if (!state_.draft.meter().count_record(it->key().size())) return void(outcome.status = types::WorkMeter::stopped());
     ++seen;
     bytes += it->key().size() + (request.values ? it->value().size() : 0);
     const Result<Record> record = read_record(it->value());
@@ -365,8 +381,9 @@ void Reader::read_random(api::KeyspaceRef keyspace, WallMillis wall, Rng& rng, R
   for (auto& part : state_.served_parts(all.start, from)) parts.push_back(std::move(part));
   outcome.copies.reserve(1);
   for (const auto& [low, high] : parts) {
-    auto it = state_.engine.iterate(Family::kData, low, high);
+    auto it = state_.draft.iterate_stored(Family::kData, low, high);
     for (; it->valid(); it->next()) {
+      if (!state_.draft.meter().count_record(0)) return void(outcome.status = types::WorkMeter::stopped());
       const Result<Record> record = read_record(it->value());
       if (!record.ok()) {
         outcome.status = record.status();

@@ -59,6 +59,8 @@ class Reader {
 
  private:
   void read_get(const api::GetRequest& request, api::KeyspaceRef keyspace, WallMillis wall, ReadOutcome& outcome);
+  // As engine::Engine::multi_get(), and counts the work.
+  Status get_all(std::span<engine::Lookup> lookups, size_t bytes_max);
   // Fills in the items [from, to) of a GetRequest.
   void read_records(size_t from, size_t to, const api::Query& query, WallMillis wall, ReadOutcome& outcome);
   void read_versions(std::string_view since, WallMillis wall, ReadOutcome& outcome);

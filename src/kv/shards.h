@@ -142,7 +142,7 @@ class Shards final : public ChangeSink {
   void write_migration_log_head(Draft& draft, const ShardInfo& info);
   void forget_migration_log(Draft& draft, ShardInfo& info);
 
-  const size_t migration_log_records_max_;
+  size_t migration_log_records_max_;
   ConfigNum config_num_;
   std::vector<ShardInfo> table_;
   // The first bytes of each start and end in table_, as numbers in the same order.

@@ -108,6 +108,7 @@ Status Speculation::run_next(const api::DecodedRequest& request, api::WriteReply
     return run_next(plain, reply);
   }
   Status status = executor_.run(request, version_, reply);
+  if (meter().has_stopped()) status = failure_.ok() ? types::WorkMeter::stopped() : failure_;
   if (!status.ok() || state_.entry.has_diverged || state_.entry.written_bytes > kSharedWrittenBytesMax)
     is_exact_ = false;
   return status.ok() ? reply.status : status;
@@ -137,14 +138,25 @@ bool Speculation::follow(const api::DecodedRequest& request) {
   return has_run;
 }
 
-Status Speculation::try_out(const api::DecodedRequest& request) {
-  FLUX_CHECK(is_exact_ && base_ != nullptr);
+bool Speculation::holds(const api::DecodedRequest& program) {
+  api::DecodedRequest guards = program;
+  guards.commands.erase(guards.commands.begin() + guards.branches.compares, guards.commands.end() - 1);
+  const bool do_hold = serves(program) && follow(guards);
   is_exact_ = false;
-  const bool is_repeated = request.session.client != 0 && !base_->sessions.may_run(request.session);
+  return do_hold;
+}
+
+Status Speculation::try_out(const api::DecodedRequest& request) {
+  FLUX_CHECK(is_exact_);
+  is_exact_ = false;
+  // A request comes to a snapshot only after a first try, which has looked at its session.
+  const bool is_repeated = request.session.client != 0 && base_ != nullptr && !base_->sessions.may_run(request.session);
   if (is_repeated || !std::ranges::all_of(request.commands, is_predictable)) return {};
   version_ = next_version(version_, stamp_);
   api::WriteReply reply;
-  if (!run_next(request, reply).ok()) return {};  // apply will have the same error, for the whole request
+  const Status status = run_next(request, reply);
+  if (meter().has_stopped()) return status;
+  if (!status.ok()) return {};  // apply will have the same error, for the whole request
   for (const api::CommandResult& result : reply.results) {
     if (result.code == ErrorCode::kTooLarge) return nothing_written(result.code, result.value);
     if (result.code == ErrorCode::kOverloaded) {
@@ -182,6 +194,7 @@ Result<Evaluation> Speculation::evaluate(const api::DecodedRequest& request, con
   environment_ = &environment;
   state_.entry.returned_bytes = 0;
   executor_.set_evaluator(this);
+  const types::WorkMeter::Supervision supervision(meter(), *this);
   api::WriteReply reply;
   const Status status = run_next(request, reply);
   executor_.set_evaluator(nullptr);

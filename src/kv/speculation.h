@@ -41,7 +41,7 @@ struct ScriptEnvironment {
   bool is_out_of_memory = false;
 };
 
-class Speculation final : private Evaluator, private api::ScriptStore {
+class Speculation final : private Evaluator, private api::ScriptStore, private types::WorkMeter::Supervisor {
  public:
   enum class View : uint8_t {
     kLive,      // `base` must not change while this object exists
@@ -55,10 +55,14 @@ class Speculation final : private Evaluator, private api::ScriptStore {
   void give_up() { is_exact_ = false; }
   bool serves(const api::DecodedRequest& request) { return serves(request.keyspace, request.commands); }
 
+  // Counts the work of follow() and try_out(). If it stops, the draft is not exact any more.
+  types::WorkMeter& meter() { return state_.draft.meter(); }
   // Runs a request that enters the log as it is. Returns false if it is refused, or cannot be predicted.
   bool follow(const api::DecodedRequest& request);
+  // Whether the guards of a program hold. Its commands do not run, so call nothing else afterwards.
+  bool holds(const api::DecodedRequest& program);
   // Runs a request that would be alone in its entry. An error: a limit would refuse some of its commands, and not the
-  // others. Call nothing else afterwards.
+  // others. kCancelled: the meter has stopped. Call nothing else afterwards.
   Status try_out(const api::DecodedRequest& request);
   // Whether a key with the guard kIfAbsentSince may have come and gone.
   bool has_missed_change(const api::DecodedRequest& request);
@@ -95,6 +99,8 @@ class Speculation final : private Evaluator, private api::ScriptStore {
   WallMillis wall_now() const override { return environment_->wall_now(); }
   bool is_out_of_memory() const override { return environment_->is_out_of_memory; }
   bool must_stop() override;
+  // types::WorkMeter::Supervisor
+  bool may_go_on(uint64_t) override { return !must_stop(); }
 
   GroupState* const base_;                            // null with View::kSnapshot
   const std::unique_ptr<engine::Snapshot> snapshot_;  // null with View::kLive

@@ -110,7 +110,7 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
     FLUX_RETURN_IF_ERROR(state_.write_draft());
     state_.feeds.end_entry(state_.draft, state_.last_version);
   }
-  return {};
+  return state_.draft.is_large() ? state_.write_draft() : Status();
 }
 
 inline Status StateMachine::begin_request() {

@@ -58,6 +58,9 @@ class StateMachine final : private GroupCommands {
     return state_.entry.written_bytes + state_.entry.returned_bytes + state_.entry.read_bytes;
   }
 
+  // Counts the work of apply() and read(). If it stops apply(), that is an error like one of the engine.
+  types::WorkMeter& meter() { return state_.draft.meter(); }
+
   // The newest applied entry; Index(0) before the first.
   EntryId applied() const { return state_.applied; }
   Version last_version() const { return state_.last_version; }

@@ -19,7 +19,7 @@ using engine::Family;
 namespace {
 
 // An answer ends after this size, with one more record.
-constexpr size_t kFetchedBytesTarget = 8_MiB;
+constexpr size_t kFetchedBytesTarget = 4_MiB;
 // A string of this size is sent although nobody needs it yet.
 constexpr size_t kSmallValueBytes = 256;
 // A collection of this size comes with its head.

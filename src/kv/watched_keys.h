@@ -26,6 +26,8 @@ class WatchedKeys final : public ChangeSink {
 
   bool wants_edits() const override { return false; }
   void on_change(Draft&, const Change& change) override {
+    // A consumer's own steps give nothing to others. Each of them would make all groups of its stream look again.
+    if (change.event.starts_with(api::kSilentEvent)) return;
     if (watched_.contains(change.encoded_key)) touch(change.encoded_key);
   }
   void on_clear(Draft&, std::string_view, std::string_view, Version) override { touch_all(); }

@@ -96,6 +96,19 @@ void add_process_metrics(std::vector<prometheus::MetricFamily>& families, const 
   for (prometheus::MetricFamily& family : builder.take()) families.push_back(std::move(family));
 }
 
+void add_loop_metrics(std::vector<prometheus::MetricFamily>& families,
+                      std::span<const std::unique_ptr<env::EpollLoop>> loops) {
+  server::http::MetricsBuilder builder;
+  for (size_t i = 0; i < loops.size(); ++i) {
+    const env::LongTurn turn = loops[i]->longest_turn(Millis(60'000));
+    builder.gauge("fluxkv_loop_longest_turn_seconds",
+                  "Processor time of a worker's longest turn in the last minute, and what held it; 0 below 5 ms.",
+                  std::chrono::duration<double>(turn.length).count(),
+                  {{"worker", std::to_string(i)}, {"activity", turn.activity}});
+  }
+  for (prometheus::MetricFamily& family : builder.take()) families.push_back(std::move(family));
+}
+
 // The metrics of a door for programs: the wire protocol or gRPC.
 void add_door_metrics(std::vector<prometheus::MetricFamily>& families, const std::string& name, uint64_t connections,
                       uint64_t requests, uint64_t errors) {
@@ -159,6 +172,7 @@ NodeProcess::~NodeProcess() {
   background_.reset();
   login_executor_.reset();
   script_executor_.reset();
+  side_threads_.clear();
   access_.reset();
   node_.reset();
   requests_.reset();  // after all that report to it; it may have a stream
@@ -191,9 +205,13 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
   default_level_ = options.default_level;
   FLUX_TRY(std::unique_ptr<observe::Tracer> tracer, open_tracer(*loops_.front(), options.traces));
   requests_ = std::make_unique<observe::RequestLog>(std::move(tracer));
-  meter_ = std::make_unique<DoorsAndDiskMeter>(times_, *certificates_, [this] { return node_->stats(); });
+  meter_ = std::make_unique<DoorsAndDiskMeter>(times_, *certificates_, loops_, [this] { return node_->stats(); });
   std::vector<env::Loop*> loops;
-  for (const auto& loop : loops_) loops.push_back(loop.get());
+  std::vector<env::Executor*> side_threads;
+  for (const auto& loop : loops_) {
+    loops.push_back(loop.get());
+    side_threads.push_back(side_threads_.emplace_back(std::make_unique<env::ThreadExecutor>("flux-reads")).get());
+  }
   FLUX_TRY(node_,
            node::Node::start(
                {.fs = fs_,
@@ -202,6 +220,7 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
                 .log_executor = *log_executor_,
                 .housekeeping = *housekeeping_,
                 .background = *background_,
+                .side_threads = std::move(side_threads),
                 .entropy = system_entropy(),
                 .memory_used = allocated_bytes,
                 .fatal = std::move(failed),
@@ -262,6 +281,7 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                        .extra_metrics =
                            [this](std::vector<prometheus::MetricFamily>& families) {
                              add_process_metrics(families, node_->stats(), resp_->stats());
+                             add_loop_metrics(families, loops_);
                              add_doors(families);
                              certificates_->add_metrics(families);
                            },
@@ -357,6 +377,7 @@ Status NodeProcess::shut_down() {
   background_.reset();
   login_executor_.reset();
   script_executor_.reset();
+  side_threads_.clear();
   return node_->close();
 }
 

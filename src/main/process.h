@@ -91,6 +91,7 @@ class NodeProcess {
   std::unique_ptr<env::Executor> background_;
   std::unique_ptr<env::Executor> login_executor_;  // hashes passwords
   std::unique_ptr<env::Executor> script_executor_;
+  std::vector<std::unique_ptr<env::Executor>> side_threads_;  // one for each loop
   std::map<std::string, std::string> settings_;
   server::ReadLevel default_level_;
   DoorTimes times_;

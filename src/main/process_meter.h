@@ -5,6 +5,7 @@
 #include <functional>
 
 #include "api/survey.h"
+#include "env/posix/epoll_loop.h"
 #include "main/certificates.h"
 #include "main/door_times.h"
 #include "node/node.h"
@@ -13,9 +14,11 @@ namespace flux::main {
 
 class DoorsAndDiskMeter final : public node::ProcessMeter {
  public:
-  // `times` and `certificates` outlive the meter. `stats` is first called when the loops run.
-  DoorsAndDiskMeter(const DoorTimes& times, const Certificates& certificates, std::function<node::NodeStats()> stats)
-      : times_(times), certificates_(certificates), stats_(std::move(stats)) {}
+  using Loops = std::vector<std::unique_ptr<env::EpollLoop>>;
+  // The references outlive the meter. `stats` is first called when the loops run.
+  DoorsAndDiskMeter(const DoorTimes& times, const Certificates& certificates, const Loops& loops,
+                    std::function<node::NodeStats()> stats)
+      : times_(times), certificates_(certificates), loops_(loops), stats_(std::move(stats)) {}
 
   void measure(Micros elapsed, api::Sample& sample) override {
     const server::TimeBuckets requests = since(requests_, times_.total());
@@ -31,6 +34,12 @@ class DoorsAndDiskMeter final : public node::ProcessMeter {
   void describe(api::NodeReport& report) const override {
     report.certificate_expires = certificates_.first_expiry();
     report.has_client_tls = certificates_.has_client_tls();
+    for (const auto& loop : loops_) {
+      env::LongTurn turn = loop->longest_turn(env::TurnMeter::kRemembered);
+      const auto millis = static_cast<uint64_t>(turn.length / Millis(1));
+      if (millis > (report.longest_turn ? report.longest_turn->millis : 0))
+        report.longest_turn = {.millis = millis, .activity = std::move(turn.activity)};
+    }
   }
 
  private:
@@ -44,6 +53,7 @@ class DoorsAndDiskMeter final : public node::ProcessMeter {
 
   const DoorTimes& times_;
   const Certificates& certificates_;
+  const Loops& loops_;
   const std::function<node::NodeStats()> stats_;
   server::TimeBuckets requests_;
   server::TimeBuckets syncs_;

@@ -174,7 +174,8 @@ std::vector<Setting> server_rows(ServerOptions& options) {
       time_row("election-timeout", node.election_timeout_min, Millis(10), Millis(600'000),
                "Time without a heartbeat after which followers hold an election: from this to twice as long"),
       size_row("snapshot-log-bytes", node.snapshot_log_bytes, 1_MiB,
-               "A snapshot is taken after this much new log, or after half the size of the last one"),
+               "A snapshot is taken after this much new log, or after half the size of the last one; sooner if the log "
+               "would take seconds to replay"),
       size_row("log-keep", node.log_keep_bytes, 0,
                "The log may grow by this much to keep entries that a backup or an absent standby lacks"),
       size_row("wal-segment-bytes", node.wal_segment_bytes, 0, "Size of a log file, from 64MiB to 1GiB"),

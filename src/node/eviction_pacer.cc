@@ -5,6 +5,9 @@
 namespace flux::node {
 namespace {
 
+// Sizes may be off while an entry is paused. But a group that is always busy must evict, too.
+bool has_sizes(const Replica& replica) { return replica.running() && !replica.install(); }
+
 // Runs while a keyspace has a policy, and once afterwards.
 void refresh(Replica& replica, const api::EvictionPolicies& policies) {
   WorkerRecord& record = replica.record();
@@ -12,7 +15,7 @@ void refresh(Replica& replica, const api::EvictionPolicies& policies) {
     record.evictable_bytes = 0;
     return replica.evictor().stop();
   }
-  if (!replica.is_readable()) return;
+  if (!has_sizes(replica)) return;
   const Result<uint64_t> evictable = replica.evictor().refresh(policies, replica.leads());
   if (!evictable.ok()) return replica.halt(evictable.status());
   record.data_bytes = replica.engine().data_bytes();
@@ -37,7 +40,7 @@ void EvictionPacer::pace(const api::EvictionPolicies& policies, bool measures_pr
   parts_.shared.admission.set_can_evict(pressure.has_evictable_data());
   const double part = pressure.part_to_evict(parts_.shared.admission.memory_bytes_max());
   for (const auto& [id, replica] : parts_.replicas.all()) {
-    if (replica->is_readable()) report_to_leader(*replica, part);
+    if (has_sizes(*replica)) report_to_leader(*replica, part);
   }
 }
 
@@ -59,7 +62,7 @@ void EvictionPacer::report_to_leader(Replica& replica, double part_to_evict) {
 
 void EvictionPacer::on_report(const EvictionReport& report) {
   Replica* const replica = parts_.replicas.find(report.group);
-  if (replica == nullptr || !replica->leads() || !replica->is_readable()) return;
+  if (replica == nullptr || !replica->leads() || !has_sizes(*replica)) return;
   replica->evictor().note_reads(report.reads, parts_.wall_now());
   if (report.data_bytes_max) replica->evictor().shrink_to(*report.data_bytes_max);
   if (replica->evictor().has_work()) parts_.replicas.wake(*replica);

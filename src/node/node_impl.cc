@@ -328,6 +328,7 @@ void NodeImpl::drain(env::Task done) {
           one_done();
         });
       }
+      worker.snapshots().spare_replay();
       if (--*workers == 0) one_done();
     });
   }

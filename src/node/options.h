@@ -47,6 +47,9 @@ struct NodeOptions : StorageOptions, ControlOptions {
   // A replica takes a snapshot and shortens its log after applying this much. If the last snapshot of the memory engine
   // was more than twice as large, the next one is taken after half its size.
   uint64_t snapshot_log_bytes = 128_MiB;
+  // It also does so after entries that have taken this long to apply, if the state is small. Otherwise after up to five
+  // times as long, or as long as loading the state takes.
+  Micros snapshot_work = Millis(1'000);
   // The log may be this much longer than usual, to keep entries that a backup has yet to fetch. In a cluster with
   // standbys or sites, also those that a silent replica lacks.
   uint64_t log_keep_bytes = 1_GiB;
@@ -58,7 +61,7 @@ class ProcessMeter {
   virtual ~ProcessMeter() = default;
   // Sets the figures of requests and syncs since the last call, which was `elapsed` ago.
   virtual void measure(Micros elapsed, api::Sample& sample) = 0;
-  // Sets the fields about TLS.
+  // Sets the fields about TLS, and the longest turn.
   virtual void describe(api::NodeReport& report) const = 0;
 };
 
@@ -66,11 +69,12 @@ class ProcessMeter {
 struct World {
   env::Fs& fs;
   env::Network& network;
-  std::vector<env::Loop*> loops;  // one per worker
-  env::Executor& log_executor;    // only for writes and syncs of the log
-  env::Executor& housekeeping;    // freeing and preparing segments of the log
-  env::Executor& background;      // snapshots and flushes, which may take long
-  uint64_t entropy;               // different for every start of every node
+  std::vector<env::Loop*> loops;             // one per worker
+  env::Executor& log_executor;               // only for writes and syncs of the log
+  env::Executor& housekeeping;               // freeing and preparing segments of the log
+  env::Executor& background;                 // snapshots and flushes, which may take long
+  std::vector<env::Executor*> side_threads;  // one per worker, for long reads and for freeing memory
+  uint64_t entropy;                          // different for every start of every node
   // Returns the number of bytes that the process uses. Null: unknown.
   std::function<uint64_t()> memory_used;
   // Reports an error after which the node cannot continue, and stops the process. Thread-safe; may be called more than

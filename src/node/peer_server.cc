@@ -316,12 +316,13 @@ Status PeerServer::on_shard_pull(const Connection& connection, const net::FrameM
   workers_.on_owner(group_id, connection->loop(), [this, group_id, request = std::move(request), answer] {
     Replica* replica = workers_.owner(group_id).find(group_id);
     if (replica == nullptr) return answer.status(Status(ErrorCode::kNotLeader, "no such group here"));
-    const Result<kv::ShardChunk> chunk = export_shard(*replica, shared_.options.limits, request);
-    if (!chunk.ok()) return answer.status(chunk.status());
-    std::string body;
-    encode_status(body, {});
-    body += kv::encode(*chunk);
-    answer(std::move(body));
+    export_shard(*replica, shared_.options.limits, request, [answer](const Result<kv::ShardChunk>& chunk) {
+      if (!chunk.ok()) return answer.status(chunk.status());
+      std::string body;
+      encode_status(body, {});
+      body += kv::encode(*chunk);
+      answer(std::move(body));
+    });
   });
   return {};
 }

@@ -40,6 +40,10 @@ absl::AnyInvocable<void(Answer)> back_on(env::Loop& home, Lifetime::Watch alive,
   };
 }
 
+void answer_once(api::ReadDone& done, const api::ReadReply& reply) {
+  if (done) std::exchange(done, nullptr)(reply);
+}
+
 // The only replica of a shard's source may belong to another worker of this node.
 void at_own_source(Worker& owner, GroupId source, auto work, auto done) {
   owner.loop().post([&owner, source, work = std::move(work), done = std::move(done)]() mutable {
@@ -524,11 +528,12 @@ void Router::send_to_peer(GroupId group, WaitingRead read) {
     return answer_later(worker_.loop(), std::move(read.done), std::move(status));
   }
   // If the host of that node is gone, no connection is reset: after some silence, another node is asked. A read may
-  // take that long if it is large, so the patience grows.
+  // take that long if it is large, so the patience grows, and a late answer still counts.
   struct Asked {
     WaitingRead read;
     env::TimerId silence;
     bool over = false;
+    std::shared_ptr<api::ReadDone> first = nullptr;  // after the silence: it is empty once somebody has answered
   };
   const Micros left = std::max(read.deadline - worker_.loop().now(), Micros(0));
   const Micros patience =
@@ -542,18 +547,22 @@ void Router::send_to_peer(GroupId group, WaitingRead read) {
   asked->silence = worker_.loop().call_after(patience, [alive = lifetime_.watch(), asked, ask_another] {
     if (!*alive || std::exchange(asked->over, true)) return;
     FLUX_PROBE("a node does not answer a read, so another one is asked");
+    asked->first = std::make_shared<api::ReadDone>(std::move(asked->read.done));
+    asked->read.done = [first = asked->first](const api::ReadReply& reply) { answer_once(*first, reply); };
     ask_another();
   });
   worker_.call(target, PeerMessage::kRoutedRead, body,
                [this, alive = lifetime_.watch(), group, target, is_near = near != kNobody, asked,
                 ask_another](const Result<std::string_view>& answer) {
-                 if (!*alive || std::exchange(asked->over, true)) return;
+                 if (!*alive) return;
+                 asked->over = true;
                  worker_.loop().cancel(asked->silence);
                  api::OwnedReadReply reply;
                  // A read may be repeated after any failure of the call.
                  Status status = answer.status();
                  if (answer.ok()) status = reply.decode(*answer);
                  if (status.ok()) status = reply.view().status;
+                 if (asked->first != nullptr) return status.ok() ? answer_once(*asked->first, reply.view()) : void();
                  if (client::worth_another_try(status) || !answer.ok()) return ask_another();
                  if (!is_near) leader_cache_.answered(group, target, true);
                  if (status.code() == ErrorCode::kCrossShard) return read_as_program(std::move(asked->read));
@@ -566,12 +575,12 @@ void Router::send_to_peer(GroupId group, WaitingRead read) {
 
 void Router::pull_shard(GroupId source, const kv::ExportRequest& request, ReconcilerHost::Pulled done) {
   if (Replica* replica = readable_replica(source); replica != nullptr) {
-    return done(export_shard(*replica, worker_.options().limits, request));
+    return export_shard(*replica, worker_.options().limits, request, std::move(done));
   }
   const NodeId target = choose_peer(upkeep_cache_, source);
   if (target == kNobody) {
     const auto pull = [&limits = worker_.options().limits, request](Replica& replica, auto finish) {
-      finish(export_shard(replica, limits, request));
+      export_shard(replica, limits, request, std::move(finish));
     };
     return at_own_source(workers_.owner(source), source, pull,
                          back_on(worker_.loop(), lifetime_.watch(), std::move(done)));

@@ -16,6 +16,12 @@ constexpr uint64_t kLogGrowthMax = 16_GiB;
 // A single backup that has not reported for so long was given up.
 constexpr uint64_t kBackupSilenceMaxMs = 3'600'000;
 
+// About as long as saving or loading the state of the memory engine takes.
+Micros load_time_of(const Replica& replica) {
+  constexpr uint64_t kBytesInMicro = 200;
+  return Micros(replica.engine().memory_used() / kBytesInMicro);
+}
+
 }  // namespace
 
 uint64_t stored_bytes(engine::Engine& engine) {
@@ -33,6 +39,10 @@ void Snapshots::end_saving(GroupId id, const Status& status) {
 }
 
 void Snapshots::take(Replica& replica, Done done, LogLength log) {
+  if (replica.has_paused_entry()) {
+    return replica.between_entries(
+        [this, &replica, log, done = std::move(done)]() mutable { take(replica, std::move(done), log); });
+  }
   if (!replica.running()) return done(Status(ErrorCode::kUnavailable, "the replica has stopped"));
   const std::optional<raft::SnapshotMeta> present = replica.snapshot_meta();
   if (!present) return done(Status(ErrorCode::kUnavailable, "the replica is installing a snapshot"));
@@ -76,6 +86,10 @@ void Snapshots::take_all(GroupId first, api::AdminDone done) {
       });
   if (next == parts_.replicas.all().end()) return done({});
   const GroupId id = next->first;
+  if (next->second->has_paused_entry()) {
+    return next->second->between_entries(
+        [this, id, done = std::move(done)]() mutable { take_all(id, std::move(done)); });
+  }
   if (is_saving(id)) {
     constexpr Micros kRetryPause = Millis(50);
     parts_.loop.call_after(
@@ -90,6 +104,7 @@ void Snapshots::take_all(GroupId first, api::AdminDone done) {
 void Snapshots::shorten_log(Replica& replica, LogLength log) {
   if (saving_.contains(replica.id()) || !replica.running() || replica.install()) return;
   if (parts_.loop.now() < replica.record().shorten_not_before) return;
+  if (replica.has_paused_entry()) return replica.between_entries([this, &replica, log] { shorten_log(replica, log); });
   // If nothing was applied since the last snapshot, only the entries that were kept for followers are left. If
   // followers lack older ones, another snapshot would free nothing.
   const EntryId last = replica.log().last_snapshot();
@@ -142,6 +157,23 @@ void Snapshots::cut_log(Replica& replica, EntryId last, LogLength log) {
 // all the time. But the log must leave room for the next snapshot, and each of its segments is an open file.
 uint64_t Snapshots::log_growth(uint64_t state_bytes) const {
   return parts_.shared.wal.free_bytes() < 2 * state_bytes ? 0 : std::min(state_bytes / 2, kLogGrowthMax);
+}
+
+// Saving should take at most a tenth of the time, as far as a replay then stays short.
+Micros Snapshots::work_max(const Replica& replica) const {
+  const Micros most = 5 * parts_.options().snapshot_work;
+  if (!parts_.is_in_memory()) return most;
+  return std::max(load_time_of(replica), std::min(10 * load_time_of(replica), most));
+}
+
+// RocksDB saves everything when it is closed.
+void Snapshots::spare_replay() {
+  constexpr Micros kNoticed = Millis(100);
+  if (!parts_.is_in_memory()) return;
+  for (const auto& [id, replica] : parts_.replicas.all()) {
+    if (!replica->install() && replica->log().work_since_snapshot() > std::max(kNoticed, 2 * load_time_of(*replica)))
+      shorten_log(*replica, LogLength::kUsual);
+  }
 }
 
 void Snapshots::keep_log(const ClusterState& cluster_state) {

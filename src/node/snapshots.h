@@ -37,9 +37,14 @@ class Snapshots {
   // Call this after each round of the replica.
   void shorten_if_due(Replica& replica) {
     const uint64_t applied = replica.log().bytes_since_snapshot();
-    if (applied < parts_.options().snapshot_log_bytes || applied < log_growth(replica.record().snapshot_bytes)) return;
-    if (replica.running()) shorten_log(replica, LogLength::kUsual);
+    const bool is_long =
+        applied >= parts_.options().snapshot_log_bytes && applied >= log_growth(replica.record().snapshot_bytes);
+    if (!is_long && replica.log().work_since_snapshot() < parts_.options().snapshot_work) return;
+    if (!replica.is_readable()) return;
+    if (is_long || replica.log().work_since_snapshot() >= work_max(replica)) shorten_log(replica, LogLength::kUsual);
   }
+  // Begins to save the states whose logs would take much longer to replay than they to load. Call it before a stop.
+  void spare_replay();
   // Tells the replicas which entries backups and silent followers still need.
   void keep_log(const ClusterState& cluster_state);
   // Tells the log how far it may grow before it asks for snapshots.
@@ -52,6 +57,9 @@ class Snapshots {
  private:
   // How much the log may grow before a state of this size is saved again, if that is more than usual.
   uint64_t log_growth(uint64_t state_bytes) const;
+
+  // The work after which the replica's state is saved again. REQUIRES: the replica is readable.
+  Micros work_max(const Replica& replica) const;
 
   const WorkerParts parts_;
   std::set<GroupId> saving_;

@@ -20,7 +20,7 @@ constexpr uint64_t kQuietTicks = 100;
 
 // RocksDB saves in the background, and a failure shows at the next write. An idle node would seem well until then.
 void probe_engine(Replica& replica) {
-  if (!replica.running() || replica.install()) return;
+  if (!replica.running() || replica.install() || replica.has_paused_entry()) return;
   if (Status status = replica.engine().write_part({}); !status.ok()) replica.halt(std::move(status));
 }
 
@@ -30,6 +30,7 @@ Worker::Worker(NodeShared& shared, env::Loop& loop, uint64_t number)
     : shared_(shared),
       loop_(loop),
       rng_(shared.world.entropy + number * 0x9E3779B9),
+      long_work_{.side_thread = *shared.world.side_threads.at(number)},
       parts_{.shared = shared, .loop = loop, .replicas = replicas_, .peers = peers_, .number = number},
       transfers_(parts_, snapshots_, distances_, transfer_events()),
       peers_(loop, shared.world.network, shared.identity, shared.options, shared.known_peers, shared.pin,

@@ -115,9 +115,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   void state_changed(Replica& replica) override;
   void checked(Replica& replica) override { checks_.take(replica); }
   void wrote_much() override { measure_memory(), disk_.judge(); }
-  void has_paused(Micros pause) override {
-    for (auto& [id, replica] : replicas()) replica->excuse_silence(pause);
-  }
+  LongWork& long_work() override { return long_work_; }
   void reroute(WaitingWrite write) override { routing_->reroute(std::move(write)); }
   void reroute(WaitingRead read) override { routing_->reroute(std::move(read)); }
   void read_as_program(WaitingRead read) override { routing_->read_as_program(std::move(read)); }
@@ -177,6 +175,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   Routing* routing_ = nullptr;
   bool is_closed_ = is_recovering();
 
+  LongWork long_work_;
   Beats beats_{loop_, shared_.persister};  // outlives the replicas
   ReplicaTable replicas_;
   std::map<GroupId, std::unique_ptr<GroupReconciler>> reconcilers_;  // of groups that hold shards

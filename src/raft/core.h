@@ -167,9 +167,6 @@ class Core {
   void announce_commit() {
     if (role_ == Role::kLeader) announce(commit_);
   }
-  // The driver has done nothing else for this long but apply entries. Its peers apply the same ones, so their silence
-  // meanwhile is no failure.
-  void excuse_silence(MonoTime now, Micros pause);
   // True if the leader is idle and sends heartbeats rarely. A follower knows this from the leader's last heartbeat.
   bool idles() const;
   // On the leader: OK if `learner` has enough of the log, and has answered recently enough, to become a voter.

@@ -185,15 +185,6 @@ void Core::draw_election_timeout() {
 
 void Core::reset_election_timer() { election_deadline_ = now_ + election_timeout_ + patience_; }
 
-void Core::excuse_silence(MonoTime now, Micros pause) {
-  // A peer may be slower. But a loop that is always busy must still notice a silent leader.
-  constexpr int kExcusedTimeoutsMax = 10;
-  if (role_ == Role::kLeader) awake_since_ = std::max(awake_since_, now + pause);
-  if (role_ != Role::kFollower || leader_ == kNobody || !leader_heard_) return;
-  const MonoTime latest = *leader_heard_ + kExcusedTimeoutsMax * options_.election_timeout_max;
-  election_deadline_ = std::max(election_deadline_, std::min(now + pause + election_timeout_, latest));
-}
-
 // True if this replica may become a candidate. Voters of the newest membership may. While that one is not committed,
 // voters of the previous one may too: such a voter may be the only node that has the entry, and then no other node can
 // win against its log (dissertation, section 4.2.2).

@@ -52,24 +52,6 @@ TEST_F(Idle, leaders_speak_rarely_and_stay) {
   EXPECT_EQ(changes(), 0u);
 }
 
-TEST_F(Idle, silence_during_a_long_entry_is_excused_but_not_for_ever) {
-  fall_idle();
-  cluster.propose(1, "long");
-  cluster.stabilize();
-  cluster.isolate(1);
-  const Micros pause = cluster.options.election_timeout_max;
-  const auto stay_busy = [&](int pauses) {
-    for (int i = 0; i < pauses; ++i) {
-      for (const uint64_t id : {1u, 2u, 3u}) cluster.core(id).excuse_silence(cluster.local_now(id), pause);
-      cluster.run(pause);
-    }
-  };
-  stay_busy(3);
-  EXPECT_EQ(changes(), 0u);
-  stay_busy(12);
-  EXPECT_GT(cluster.core(2).term(), term);
-}
-
 TEST_F(Idle, what_is_asked_wakes_them_and_they_fall_idle_again) {
   fall_idle();
   const uint64_t proposal = cluster.propose(1, "b");

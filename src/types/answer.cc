@@ -14,6 +14,7 @@ void Answer::text(AnswerKind kind, std::string_view bytes) {
         {ErrorCode::kTooLarge,
          fmt::format("the reply would have more than {} MiB; ask for fewer elements", bytes_max_ / 1_MiB)});
   }
+  context_.count(bytes.size() / WorkMeter::kStepBytes + 1);
   out_.u8(static_cast<uint8_t>(kind));
   out_.bytes(bytes);
 }

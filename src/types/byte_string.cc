@@ -27,6 +27,16 @@ bool has_room_for_parts(std::string_view encoded_key) { return home_of(encoded_k
 
 }  // namespace
 
+void grow_with_zeros(Context& context, std::string& bytes, size_t size) {
+  constexpr size_t kPieceBytes = 256_KiB;
+  if (size > bytes.capacity()) bytes.reserve(size);
+  while (bytes.size() < size) {
+    const size_t more = std::min(size - bytes.size(), kPieceBytes);
+    bytes.append(more, '\0');
+    context.count(more / WorkMeter::kStepBytes);
+  }
+}
+
 String::String(Context& context, std::string_view encoded_key, const Record* record)
     : Value(context, record), key_(encoded_key), exists_(record != nullptr) {
   if (record == nullptr) return;
@@ -55,7 +65,8 @@ std::string_view String::whole() {
 std::string String::read(uint64_t offset, uint64_t count) const {
   if (offset >= size_) return {};
   if (!is_spread_) return std::string(packed_.substr(offset, count));
-  std::string bytes(std::min(count, size_ - offset), '\0');
+  std::string bytes;
+  grow_with_zeros(context(), bytes, std::min(count, size_ - offset));
   visit(offset, offset + bytes.size(), [&](uint64_t at, std::string_view stretch) {
     const uint64_t first = std::max(at, offset), end = std::min(at + stretch.size(), offset + bytes.size());
     if (first < end) stretch.copy(&bytes[first - offset], end - first, first - at);
@@ -119,6 +130,7 @@ void String::write_parts(uint64_t offset, std::string_view bytes) {
   while (!bytes.empty() && context().ok()) {
     const uint64_t number = offset / kPartBytes, at = offset % kPartBytes;
     const std::string_view piece = bytes.substr(0, kPartBytes - at);
+    context().count(1 + piece.size() / WorkMeter::kStepBytes);
     const auto [place, is_new] = changed_.try_emplace(number);
     Part& part = place->second;
     if (is_new && !generation_.empty()) {

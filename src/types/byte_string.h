@@ -77,4 +77,7 @@ uint64_t size_of_string(const Record& record);
 // The size of a string that is too large to be read whole. 0 for any other value.
 uint64_t omitted_bytes_of(const Record& record);
 
+// Makes a string at least `size` bytes long, and counts that work.
+void grow_with_zeros(Context& context, std::string& bytes, size_t size);
+
 }  // namespace flux::types

@@ -244,7 +244,9 @@ struct AreaSearch {
     if (takes_any && found.size() > most) found.resize(most);
     if (order || (most > 0 && !takes_any)) {
       const double sign = order == Direction::kBackward ? -1 : 1;
-      std::ranges::sort(found, {}, [sign](const Found& each) { return std::pair(sign * each.meters, each.number); });
+      keys.sort(found, [sign](const Found& a, const Found& b) {
+        return std::pair(sign * a.meters, a.number) < std::pair(sign * b.meters, b.number);
+      });
     }
     if (most > 0 && found.size() > most) found.resize(most);
     return found;

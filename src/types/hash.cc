@@ -79,6 +79,7 @@ std::optional<Record> Hash::finish() {
 
 Result<Hash::PackedField> Hash::find_packed(std::string_view name) const {
   const std::string_view fields = packed();
+  context().count(1 + fields.size() / WorkMeter::kStepBytes);
   for (Decoder decoder(fields); decoder.remaining() > 0;) {
     const size_t left = decoder.remaining();
     const bool is_wanted = decoder.bytes() == name;

@@ -6,6 +6,7 @@
 
 #include <absl/container/inlined_vector.h>
 
+#include <algorithm>
 #include <memory>
 #include <optional>
 #include <span>
@@ -70,6 +71,13 @@ class Keys {
   template <typename T>
   T take(Result<T> result) {
     return context_.take(std::move(result));
+  }
+  // See Context::count().
+  void count(uint64_t steps = 1) { context_.count(steps); }
+  // Sorts, and counts the comparisons.
+  template <typename Range, typename Less = std::ranges::less>
+  void sort(Range& range, Less less = {}) {
+    std::ranges::sort(range, [&](const auto& a, const auto& b) { return context_.store.meter().count(), less(a, b); });
   }
   void check(Status status) { context_.fail(std::move(status)); }
   // `error` is the text after "ERR ".

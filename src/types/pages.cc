@@ -82,6 +82,7 @@ Pages::Part& Pages::add_known(uint64_t number) {
 }
 
 Pages::Part& Pages::fetch(uint64_t number) {
+  context_.count();
   if (Part* const known = find_known(number)) return *known;
   Part& part = add_known(number);
   if (parts_ > 0) part.page.bytes().reserve(kPageCapacity);

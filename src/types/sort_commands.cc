@@ -124,6 +124,7 @@ struct Sort {
   void weigh(Keys& keys, std::vector<Entry>& entries) const {
     size_t bytes = 0;
     for (Entry& entry : entries) {
+      keys.count();
       if (!keys.ok()) return;
       if (by) entry.text = value_by_pattern(keys, *by, entry.element);
       if (entry.text && (bytes += entry.text->size()) > kSortedBytesMax) refuse_size(keys);
@@ -140,7 +141,7 @@ struct Sort {
     std::vector<Entry> entries = read_source(keys, in_own_order);
     if (in_own_order) return entries;
     if (has_weights) weigh(keys, entries);
-    std::sort(entries.begin(), entries.end());
+    keys.sort(entries, std::less());
     if (descends) std::ranges::reverse(entries);
     entries.erase(entries.begin(),
                   entries.begin() + static_cast<ptrdiff_t>(std::min<uint64_t>(skipped, entries.size())));

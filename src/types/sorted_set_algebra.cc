@@ -95,16 +95,16 @@ struct Combining {
     std::vector<std::pair<double, std::string>> result;
     if (sources.empty() || !keys.allows(sources.front().size())) return result;
     if (algebra == Algebra::kUnion) {
-      absl::flat_hash_map<std::string, double> totals;
+      absl::flat_hash_map<std::string, size_t> places;  // its order would make the counted work differ between runs
       for (const Source& source : sources) {
         if (!keys.allows(source.size())) break;
         source.visit([&](Scored each) {
           const double score = or_zero(each.score * source.weight);
-          const auto [total, is_new] = totals.try_emplace(std::string(each.member), score);
-          is_new ? void(keys.allows(totals.size())) : void(total->second = aggregate(how, total->second, score));
+          const auto [place, is_new] = places.try_emplace(std::string(each.member), result.size());
+          if (is_new) return result.emplace_back(score, each.member), void(keys.allows(result.size()));
+          result[place->second].first = aggregate(how, result[place->second].first, score);
         });
       }
-      for (const auto& [member, total] : totals) result.emplace_back(total, member);
     } else {
       sources.front().visit([&](Scored each) {
         double total = or_zero(each.score * sources.front().weight);
@@ -116,7 +116,7 @@ struct Combining {
         result.emplace_back(total, each.member);
       });
     }
-    std::ranges::sort(result);
+    keys.sort(result);
     return result;
   }
 };

@@ -8,6 +8,7 @@
 #include <string_view>
 
 #include "types/record.h"
+#include "types/work_meter.h"
 
 namespace flux::types {
 
@@ -38,8 +39,14 @@ class Store {
   using PartVisitor = absl::FunctionRef<bool(std::string_view key, std::string_view value)>;
   virtual Status walk_parts(std::string_view low, std::string_view high, PartVisitor visit) = 0;
 
+  // Counts the work on this store. Once it has stopped, reads may fail with WorkMeter::stopped().
+  WorkMeter& meter() { return meter_; }
+
  protected:
   ~Store() = default;
+
+ private:
+  WorkMeter meter_;
 };
 
 inline constexpr size_t kPackedStringBytesMax = 16_KiB;
@@ -60,6 +67,11 @@ struct Context {
   bool ok() const { return failure.ok(); }
   void fail(Status why) {
     if (ok()) failure = std::move(why);
+  }
+  // Counts work that the store does not see. Each loop over elements must come here, or to the store.
+  void count(uint64_t steps = 1) {
+    if (!store.meter().count(steps)) [[unlikely]]
+      fail(WorkMeter::stopped());
   }
   // Returns the value of a result, or an empty one after its error.
   template <typename T>

@@ -84,6 +84,7 @@ std::string key_after(std::string_view prefix) {
 
 Tree::Path Tree::root_path() const {
   const Page& root = pages_.read(shape_.root);
+  pages_.context().count();
   if (!pages_.context().ok()) return {};
   return {Step{.number = shape_.root, .page = &root, .total = total_of(root), .place = 0}};
 }
@@ -203,6 +204,7 @@ void Tree::Walk::find_leaf() {
   if (path.empty() || path.back().place >= path.back().page->size()) return tree_.pages_.fail_as_damaged();
   leaf_ = path.back().page;
   place_ = path.back().place;
+  tree_.pages_.context().count(std::min<uint64_t>(left_, leaf_->size()) / 2);
 }
 
 void Tree::Walk::step() {

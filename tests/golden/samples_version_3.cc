@@ -1,3 +1,4 @@
+#include "api/backup_calls.h"
 #include "api/request_codec.h"
 #include "api/survey.h"
 #include "ctrl/command.h"
@@ -17,6 +18,10 @@ Samples samples_of_version_3() {
       {"controller/command/52", ctrl::encode_command({{}, ctrl::UndrainNode{NodeId(7)}})},
       {"identity", node::encode_identity({.pinned = kVersion3})},
       {"report/old_rocksdb", write_fields(api::NodeReport{.has_old_rocksdb = true})},
+      {"report/longest_turn", write_fields(api::NodeReport{.longest_turn = api::LongestTurn{300, "reading"}})},
+      {"backup/count_work",
+       write_fields(api::BackupCall(api::CountWork{{GroupId(1), ConfigNum(2)}, Index(3), Index(4)}))},
+      {"backup/work", write_fields(api::Work{.millis = 300})},
       {"transaction/prepare", write_fields(kv::Step(kv::Prepare{id, Version(6), 7, "effects"}))},
       {"transaction/prepared", write_fields(kv::Effect{.kind = kv::Effect::Kind::kPrepared, .version = Version(8)})},
   };

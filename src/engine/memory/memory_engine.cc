@@ -202,6 +202,8 @@ class MemoryEngine final : public Engine {
     return {};
   }
 
+  void set_dispose(Dispose dispose) override { dispose_ = std::move(dispose); }
+
   Status clear() override {
     changes_ += 1;
     tables_ = empty_tables();
@@ -254,6 +256,18 @@ class MemoryEngine final : public Engine {
     FLUX_CHECK(expected == Existed::kUnknown || existed == (expected == Existed::kYes));
   }
 
+  void erase_range(Table& table, std::string_view low, std::string_view high) {
+    struct Garbage {
+      std::shared_ptr<MemoryMeter> meter;  // outlives the leaves
+      std::vector<Cow<Leaf>> leaves = {};
+    };
+    constexpr size_t kRecordsFreedHere = 10'000;
+    Garbage garbage{.meter = meter_};
+    const uint64_t before = table.count();
+    table.erase_range(low, high, garbage.leaves);
+    if (dispose_ && before - table.count() > kRecordsFreedHere) dispose_(std::make_shared<Garbage>(std::move(garbage)));
+  }
+
   void apply(const Batch::Change& change) {
     Table& table = this->table(change.family);
     switch (change.kind) {
@@ -267,7 +281,7 @@ class MemoryEngine final : public Engine {
       }
       case Batch::Kind::kEraseRange: {
         const uint64_t before = table.count();
-        table.erase_range(change.key, change.value);
+        erase_range(table, change.key, change.value);
         FLUX_CHECK(!change.keys || before - table.count() == *change.keys);
         break;
       }
@@ -278,6 +292,7 @@ class MemoryEngine final : public Engine {
   const std::shared_ptr<MemoryMeter> meter_;  // shared with snapshots, which may be destroyed last
   std::vector<Table> tables_;                 // by family
   uint64_t changes_ = 0;                      // counts changes, for iterators
+  Dispose dispose_;
 };
 
 }  // namespace

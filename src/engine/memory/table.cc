@@ -50,13 +50,14 @@ void Bucket::insert_after(size_t i, std::string low, Leaf* leaf) {
   more_.insert(more_.begin() + static_cast<ptrdiff_t>(i), Branch{.low = std::move(low), .leaf = Cow<Leaf>(leaf)});
 }
 
-void Bucket::remove(size_t i) {
-  FLUX_CHECK(size() > 1);
+void Bucket::remove(size_t i, size_t count) {
+  FLUX_CHECK(size() > count);
   if (i == 0) {
-    first_ = std::move(more_.front().leaf);
+    first_ = std::move(more_[count - 1].leaf);
     i = 1;
   }
-  more_.erase(more_.begin() + static_cast<ptrdiff_t>(i) - 1);
+  const auto first = more_.begin() + static_cast<ptrdiff_t>(i) - 1;
+  more_.erase(first, first + static_cast<ptrdiff_t>(count));
 }
 
 bool find(const Root& root, uint64_t seed, std::string_view key, std::string_view& value) {
@@ -199,45 +200,52 @@ bool Table::erase(std::string_view key) {
   FLUX_CHECK(leaf.erase(hash_bytes(seed_, key), key));
   data_bytes_ += leaf.data_bytes();
   root_.mutate().count -= 1;
-  if (leaf.empty()) drop_leaf(number, bucket, i);
+  if (leaf.empty()) drop_leaves(number, bucket, i, 1);
   return true;
 }
 
-void Table::drop_leaf(uint32_t number, Bucket& bucket, size_t i) {
-  if (bucket.size() > 1) return bucket.remove(i);
+void Table::drop_leaves(uint32_t number, Bucket& bucket, size_t i, size_t count) {
+  if (bucket.size() > count) return bucket.remove(i, count);
   root_.mutate().pages[number >> 8].mutate().buckets[number & 0xFF] = Cow<Bucket>();
 }
 
-void Table::erase_range(std::string_view low, std::string_view high) {
+void Table::erase_range(std::string_view low, std::string_view high, std::vector<Cow<Leaf>>& dropped) {
   if (!high.empty() && high <= low) return;
   std::vector<uint32_t> numbers;
   for_each_bucket(*root_, low, high, [&](uint32_t number) { numbers.push_back(number); });
-  for (const uint32_t number : numbers) erase_from_bucket(number, low, high);
+  for (const uint32_t number : numbers) erase_from_bucket(number, low, high, dropped);
 }
 
-void Table::erase_from_bucket(uint32_t number, std::string_view low, std::string_view high) {
+// Only the first and the last leaf of the range may keep records, so the leaves that go are neighbours.
+void Table::erase_from_bucket(uint32_t number, std::string_view low, std::string_view high,
+                              std::vector<Cow<Leaf>>& dropped) {
   Bucket& bucket = bucket_place(number).mutate();
-  for (size_t left = bucket.size(); left > 0; --left) {
-    const size_t i = left - 1;  // from the back, so that dropping a leaf does not move the remaining ones
-    if (apart(bucket, i, low, high)) continue;
-    if (covered(bucket, i, number, low, high)) {
-      root_.mutate().count -= bucket.leaf(i)->count();
-      data_bytes_ -= bucket.leaf(i)->data_bytes();
-      drop_leaf(number, bucket, i);
-      continue;
+  size_t end = 0, count = 0;
+  for (size_t i = bucket.leaf_of(low); i < bucket.size() && !apart(bucket, i, low, high); ++i) {
+    if (!covered(bucket, i, number, low, high)) {
+      erase_from_leaf(bucket, i, low, high);
+      if (!bucket.leaf(i)->empty()) continue;
     }
-    std::vector<std::string> keys;
-    for (const Leaf::Record& record : bucket.leaf(i)->records()) {
-      if (is_within(record.key, low, high)) keys.emplace_back(record.key);
-    }
-    if (keys.empty()) continue;
-    Leaf& leaf = bucket.mutate(i);
-    data_bytes_ -= leaf.data_bytes();
-    for (const std::string& key : keys) leaf.erase(hash_bytes(seed_, key), key);
-    data_bytes_ += leaf.data_bytes();
-    root_.mutate().count -= keys.size();
-    if (leaf.empty()) drop_leaf(number, bucket, i);
+    root_.mutate().count -= bucket.leaf(i)->count();
+    data_bytes_ -= bucket.leaf(i)->data_bytes();
+    dropped.push_back(bucket.leaf(i));
+    end = i + 1;
+    ++count;
   }
+  if (count > 0) drop_leaves(number, bucket, end - count, count);
+}
+
+void Table::erase_from_leaf(Bucket& bucket, size_t i, std::string_view low, std::string_view high) {
+  std::vector<std::string> keys;
+  for (const Leaf::Record& record : bucket.leaf(i)->records()) {
+    if (is_within(record.key, low, high)) keys.emplace_back(record.key);
+  }
+  if (keys.empty()) return;
+  Leaf& leaf = bucket.mutate(i);
+  data_bytes_ -= leaf.data_bytes();
+  for (const std::string& key : keys) leaf.erase(hash_bytes(seed_, key), key);
+  data_bytes_ += leaf.data_bytes();
+  root_.mutate().count -= keys.size();
 }
 
 Cow<Bucket>& Table::bucket_place(uint32_t number) {

@@ -36,8 +36,8 @@ class Bucket final : public CowNode {
 
   // Adds a leaf after leaf i.
   void insert_after(size_t i, std::string low, Leaf* leaf);
-  // REQUIRES: size() > 1.
-  void remove(size_t i);
+  // Removes `count` leaves from leaf i on. REQUIRES: another one is left.
+  void remove(size_t i, size_t count = 1);
 
  private:
   struct Branch {
@@ -116,7 +116,8 @@ class Table {
   // Both return whether the key existed before.
   bool put(std::string_view key, std::string_view value);
   bool erase(std::string_view key);
-  void erase_range(std::string_view low, std::string_view high);
+  // Adds the leaves that it removes as a whole to `dropped`.
+  void erase_range(std::string_view low, std::string_view high, std::vector<Cow<Leaf>>& dropped);
 
  private:
   friend class TableLoader;
@@ -125,8 +126,9 @@ class Table {
   // Adds a leaf, and takes ownership of it. `low` is its first key. REQUIRES: all its keys come after all other keys,
   // and belong to the same bucket.
   void append(std::string_view low, Leaf* leaf);
-  void erase_from_bucket(uint32_t number, std::string_view low, std::string_view high);
-  void drop_leaf(uint32_t number, Bucket& bucket, size_t i);
+  void erase_from_bucket(uint32_t number, std::string_view low, std::string_view high, std::vector<Cow<Leaf>>& dropped);
+  void erase_from_leaf(Bucket& bucket, size_t i, std::string_view low, std::string_view high);
+  void drop_leaves(uint32_t number, Bucket& bucket, size_t i, size_t count);
   Leaf::Put put_and_count(Leaf& leaf, uint64_t hash, std::string_view key, std::string_view value);
   void make_room(Bucket& bucket, size_t i, std::string_view key);
 

@@ -110,10 +110,14 @@ Status EpollLoop::watch(int fd, uint32_t before, uint32_t events, Watcher& watch
 void EpollLoop::run() {
   while (!stopping_) {
     wait();
+    turns_.set_activity({"running tasks and timers"});
     run_posted();
     run_due_timers();
+    turns_.set_activity({"replicating and answering requests"});
     if (turn_end_) turn_end_();
+    turns_.set_activity({"writing to connections"});
     flush_streams();
+    turns_.end_turn();
   }
   stopping_ = false;
 }
@@ -139,6 +143,7 @@ void EpollLoop::wait() {
   }
   now_.reset();
   wall_now_.reset();
+  turns_.begin_turn({"taking the input of connections"});
   for (int i = 0; i < count; ++i) {
     const epoll_event& event = events[static_cast<size_t>(i)];
     if (event.data.u64 == kWakeUp) continue;

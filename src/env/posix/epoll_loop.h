@@ -10,6 +10,7 @@
 #include "base/status.h"
 #include "env/loop.h"
 #include "env/posix/fd.h"
+#include "env/posix/turn_meter.h"
 #include "env/timers.h"
 
 namespace flux::env {
@@ -47,6 +48,9 @@ class EpollLoop final : public Loop {
   TimerId call_at(MonoTime when, Task task) override;
   void cancel(TimerId timer) override;
   void set_turn_end(Task hook) override { turn_end_ = std::move(hook); }
+  Activity set_activity(const Activity& next) override { return turns_.set_activity(next); }
+  // Thread-safe.
+  LongTurn longest_turn(Micros within) const { return turns_.longest(within); }
 
   // Runs turns on the calling thread until stop(). May be called again after that.
   void run();
@@ -87,6 +91,7 @@ class EpollLoop final : public Loop {
   mutable std::optional<WallMillis> wall_now_;  // likewise
   Timers timers_;
   Task turn_end_;
+  TurnMeter turns_;
   std::vector<std::shared_ptr<Flushable>> to_flush_;
   std::unique_ptr<char[]> scratch_;
   std::atomic<size_t> streams_ = 0;

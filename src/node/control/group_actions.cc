@@ -38,6 +38,13 @@ bool GroupActions::has_caught_up() {
   return false;
 }
 
+bool GroupActions::waits_for_entry() {
+  if (!replica_.has_paused_entry()) return false;
+  if (!std::exchange(waits_for_entry_, true))
+    replica_.between_entries(lifetime_.guard([this] { waits_for_entry_ = false, on_caught_up_(); }));
+  return true;
+}
+
 bool GroupActions::report(ctrl::CommandBody body) {
   const size_t kind = body.index();
   if (!may_report() || !reporting_.insert(kind).second) return false;

@@ -31,6 +31,8 @@ class GroupActions {
   // Whether the cluster state is at least as new as that of all earlier leaders. If that is not known, finds out, and
   // then calls `on_caught_up`.
   bool has_caught_up();
+  // Whether the state machine is in the middle of an entry. If so, calls `on_caught_up` after it.
+  bool waits_for_entry();
 
  private:
   ReconcilerHost& host_;
@@ -38,6 +40,7 @@ class GroupActions {
   const std::function<void()> on_caught_up_;
   Term caught_up_in_;
   bool is_catching_up_ = false;
+  bool waits_for_entry_ = false;
   std::set<size_t> reporting_;  // the kinds of reports that are on their way to the controller
   MonoTime refused_until_;
   Lifetime lifetime_;

@@ -37,7 +37,7 @@ void GroupReconciler::reconcile() {
     return;
   }
   // A replica that is being removed must not speak for a new group with the same id.
-  if (!is_known || replica_.retiring()) return;
+  if (!is_known || replica_.retiring() || actions_.waits_for_entry()) return;
   if (follow_version() && follow_epoch() && follow_feeds() && follow_indexes()) follow_configuration();
   build_indexes();
   mover_.reconcile();

@@ -33,16 +33,29 @@ constexpr uint64_t kChunkBytesMax = 4_MiB;
 struct ChunkBytes {
   uint64_t first_pass = 0;
   uint64_t changes = 0;
+  uint64_t first_parts = 0;   // the number of parts in the first pass
+  uint64_t erased_parts = 0;  // the same among the changes
   uint64_t all() const { return first_pass + changes; }
 };
 
 ChunkBytes bytes_of(const kv::ShardChunk& chunk) {
   ChunkBytes bytes;
   for (const kv::ChunkItem& item : chunk.items) {
-    uint64_t& kind = chunk.from.has_passed(item.key, item.is_part) ? bytes.changes : bytes.first_pass;
-    kind += item.key.size() + (item.record ? item.record->size() : 0);
+    const bool is_change = chunk.from.has_passed(item.key, item.is_part);
+    (is_change ? bytes.changes : bytes.first_pass) += item.key.size() + (item.record ? item.record->size() : 0);
+    if (item.is_part && !is_change) ++bytes.first_parts;
+    if (item.is_part && is_change && !item.record) ++bytes.erased_parts;
   }
   return bytes;
+}
+
+// Returns the bytes of a chunk that count towards the rate. A queue adds parts ahead of the copy as fast as it erases
+// them behind it, and would outrun the rate for ever. So each erased part lets another one pass for free.
+uint64_t take_limited(const ChunkBytes& bytes, uint64_t& free_parts) {
+  free_parts += bytes.erased_parts;
+  const uint64_t free = std::min(free_parts, bytes.first_parts);
+  free_parts -= free;
+  return free == 0 ? bytes.first_pass : bytes.first_pass * (bytes.first_parts - free) / bytes.first_parts;
 }
 
 }  // namespace
@@ -105,6 +118,7 @@ const ctrl::CopyShard* ShardMover::copy_action(ShardId shard) const {
 }
 
 void ShardMover::reconcile() {
+  if (actions_.waits_for_entry()) return;
   const GroupId self = replica_.id();
   const ClusterStatePtr cluster_state = host_.cluster_state();
   const auto table = replica_.state_machine().shards();
@@ -317,12 +331,13 @@ void ShardMover::imported(ShardId shard, const Status& status, const kv::ShardCh
   }
   goes_on(shard);
   const ChunkBytes bytes = bytes_of(chunk);
+  const uint64_t limited = take_limited(bytes, job.free_parts);
   if (applied) {
     job.keys += chunk.items.size();
     job.bytes += bytes.all();
     job.first_pass_bytes = chunk.start_over ? 0 : job.first_pass_bytes + bytes.first_pass;
     if (chunk.from.copied_all) job.catch_up_bytes += bytes.changes;
-    if (!chunk.frozen()) host_.count_copied(bytes.first_pass);
+    if (!chunk.frozen()) host_.count_copied(limited);
   }
   if (const ctrl::CopyShard* action = copy_action(shard); action != nullptr) {
     const bool is_ready = chunk.caught_up || (chunk.next.copied_all && is_outrun(job));
@@ -333,7 +348,7 @@ void ShardMover::imported(ShardId shard, const Status& status, const kv::ShardCh
   const bool may_rest = host_.control_options().move_bytes_per_second != 0;
   if (may_rest && !chunk.frozen() && !chunk.next.copied_all && !chunk.start_over) {
     // The time that the changes took earns no rest, or the migration log of a busy shard would overflow.
-    const auto percent = static_cast<int64_t>(bytes.changes == 0 ? 100 : 100 * bytes.first_pass / bytes.all());
+    const auto percent = static_cast<int64_t>(limited == bytes.all() ? 100 : 100 * limited / bytes.all());
     // On the links, the chunk has left the machines at rest.
     const Micros work = host_.loop().now() - job.called_at - job.travel;
     return retry_after(shard, std::clamp(work * kRests * percent / 100 - job.travel, Micros(0), kRestMost));

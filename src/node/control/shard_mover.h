@@ -46,6 +46,7 @@ class ShardMover {
     uint64_t bytes = 0;
     uint64_t first_pass_bytes = 0;  // of the records and parts, without changes: the size of the shard
     uint64_t catch_up_bytes = 0;    // of the changes after the first pass
+    uint64_t free_parts = 0;        // that the first pass may copy beyond the rate
     uint64_t keys = 0;
     uint64_t keys_reported = 0;
     uint32_t failures = 0;  // in a row

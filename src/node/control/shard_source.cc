@@ -18,16 +18,20 @@ void trim_migration_log(Replica& replica, const api::StateLimits& limits, const 
   }
 }
 
-}  // namespace
-
-Result<kv::ShardChunk> export_shard(Replica& replica, const api::StateLimits& limits,
-                                    const kv::ExportRequest& request) {
+Result<kv::ShardChunk> export_now(Replica& replica, const api::StateLimits& limits, const kv::ExportRequest& request) {
   if (!replica.running()) {
     return Status(ErrorCode::kUnavailable, "this replica has stopped: " + replica.halt_reason().message());
   }
   if (!replica.is_readable()) return Status(ErrorCode::kUnavailable, "this replica is about to change; try again");
   if (replica.leads()) trim_migration_log(replica, limits, request);
   return replica.state_machine().export_chunk(request);
+}
+
+}  // namespace
+
+void export_shard(Replica& replica, const api::StateLimits& limits, const kv::ExportRequest& request, Exported done) {
+  replica.between_entries(
+      [&replica, &limits, request, done = std::move(done)]() mutable { done(export_now(replica, limits, request)); });
 }
 
 void propose_release(Replica& replica, ShardId shard, ConfigNum num, api::AdminDone done) {

@@ -8,9 +8,12 @@
 
 namespace flux::node {
 
-// Returns the next chunk of a shard, from any replica of its group. If this replica leads, it also drops the part of
+using Exported = absl::AnyInvocable<void(Result<kv::ShardChunk>)>;
+
+// Passes on the next chunk of a shard, from any replica of its group. If this replica leads, it also drops the part of
 // the migration log that the destination has read. kUnavailable if the replica cannot be read now.
-Result<kv::ShardChunk> export_shard(Replica& replica, const api::StateLimits& limits, const kv::ExportRequest& request);
+// `done` may run inside the call. `limits` must outlive the replica.
+void export_shard(Replica& replica, const api::StateLimits& limits, const kv::ExportRequest& request, Exported done);
 
 // Lets the group erase a shard, because the destination has everything that was frozen at configuration `num`.
 void propose_release(Replica& replica, ShardId shard, ConfigNum num, api::AdminDone done);

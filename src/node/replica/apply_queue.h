@@ -35,6 +35,7 @@ class ApplyQueue {
   // keeps its role unless the wait is long. REQUIRES: !empty().
   std::span<const Entry> ready() {
     constexpr Micros kLookPause = Millis(2);
+    if (replica_.has_paused_entry) return std::span(entries_).first(1);
     const size_t count = replica_.engine().is_behind() ? 0
                          : ahead_.is_needed()          ? ahead_.fetch_for(entries_)
                                                        : entries_.size();

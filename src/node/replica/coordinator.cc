@@ -215,7 +215,7 @@ void Coordinator::on_answer(uint64_t number, GroupId group, bool is_lock, const 
   if (const Status status = batch->take_answer(group, is_lock, reply); !status.ok()) return on_failure(*batch, status);
   replica_.state_machine().transactions().note_age({.time = batch->newest_age});
   if (!batch->first_answer_after) batch->first_answer_after = host_.loop().now() - batch->since;
-  if (!batch->is_waiting()) run(*batch);
+  if (!batch->is_waiting()) batch->work()->data.need_rest() ? ask(*batch) : run(*batch);
 }
 
 // --- Running ---------------------------------------------------------------------------------------------------------
@@ -256,6 +256,7 @@ void Coordinator::run(TxnBatch& batch) {
                                .is_out_of_memory = !replica_.may_grow(),
                                .waits_for_keyspaces = batch.failures < kUnownedAttemptsMax};
   if (batch.jobs.front().slow_runs >= kRunsOnLoop) return run_on_thread(batch, limits);
+  const env::ScopedActivity activity(host_.loop(), {"running transactions", replica_.id()});
   on_run(batch, work.run(host_.loop(), limits, host_.script_engine(), replica_.engine()));
 }
 

@@ -41,6 +41,8 @@ struct ReplicaOptions {
 
   // A round applies no more entries once they have written and returned this many bytes.
   size_t apply_bytes_max = 8_MiB;
+  // After this time an entry pauses until the next turn of the loop, and a read begins anew on another thread.
+  Micros work_slice = Millis(4);
   // A larger transaction over groups sends its effects ahead of its Decide, in pieces of this size.
   size_t prepare_bytes = 4_MiB;
 

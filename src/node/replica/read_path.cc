@@ -7,6 +7,7 @@
 #include "api/limits.h"
 #include "base/portion.h"
 #include "base/probe.h"
+#include "node/replica/work_clock.h"
 
 namespace flux::node {
 namespace {
@@ -14,7 +15,7 @@ namespace {
 // An item costs as much time as this many bytes of values. A page of a scan has thousands of items.
 constexpr size_t kItemCostBytes = 1024;
 // Reads such as BITCOUNT take long and return little. After this time the others wait for the next round.
-constexpr Micros kReadsInRoundMax = Millis(10);
+constexpr Micros kReadsInRoundMax = Millis(3);
 
 // How long a read waits for a commit that is on its way, before it asks the leader.
 constexpr Micros kCommitWait = Millis(30);
@@ -59,7 +60,12 @@ ReadPath::ReadPath(ReplicaContext& replica, ReadAhead& ahead, Evictor& evictor, 
       evictor_(evictor),
       writes_(writes),
       waits_(host_.loop(), state_machine_, host_.replica_options().election_timeout_max, [this] { replica_.wake(); }),
-      key_feeds_(state_machine_.feeds(), std::bind_front(&WritePath::change_group, &writes_)) {}
+      key_feeds_(state_machine_.feeds(), std::bind_front(&WritePath::change_group, &writes_)),
+      long_reads_(replica, [this](WaitingRead read, kv::ReadOutcome& outcome, const api::ReadReply& reply) {
+        const env::ScopedActivity activity(host_.loop(), {"answering a long read", replica_.id()});
+        if (!goes_another_way(read, outcome)) send_outcome(read, outcome, reply);
+        replica_.wake();
+      }) {}
 
 ReadPath::~ReadPath() { rhythm_.count(load_, {}); }
 
@@ -87,6 +93,7 @@ ReadPath::~ReadPath() { rhythm_.count(load_, {}); }
 }
 
 void ReadPath::take_fetched() {
+  if (replica_.has_paused_entry) return;
   // While a snapshot is installed, the engine belongs to another thread.
   const uint64_t fetched = replica_.install ? ahead_.skip_reads() : ahead_.fetch_for_reads();
   for (WaitingRead& read : queue_.take_fetched(fetched)) enqueue(std::move(read));
@@ -169,12 +176,18 @@ void ReadPath::pass_by_disk() {
   for (WaitingRead& read : queue_.take_fetched(UINT64_MAX)) send_elsewhere(std::move(read));
 }
 
+std::vector<WaitingRead> ReadPath::take_all() {
+  std::vector<WaitingRead> all = queue_.take_all();
+  long_reads_.take_all(all);
+  return all;
+}
+
 void ReadPath::retire() {
-  for (WaitingRead& read : queue_.take_all()) send_elsewhere(std::move(read));
+  for (WaitingRead& read : take_all()) send_elsewhere(std::move(read));
 }
 
 void ReadPath::fail_all(const Status& why) {
-  for (WaitingRead& read : queue_.take_all()) read.done({.status = why});
+  for (WaitingRead& read : take_all()) read.done({.status = why});
   waits_.dismiss_all();
   renewals_.clear();
 }
@@ -182,18 +195,23 @@ void ReadPath::fail_all(const Status& why) {
 // --- Serving ---------------------------------------------------------------------------------------------------------
 
 void ReadPath::answer() {
-  if (!waits_.empty())
-    replica_.leads() && !replica_.is_retiring && !replica_.install ? waits_.serve_changed() : waits_.dismiss_all();
+  if (!waits_.empty()) {
+    if (!replica_.leads() || replica_.is_retiring || replica_.install) waits_.dismiss_all();
+    if (!replica_.is_engine_busy()) waits_.serve_changed();
+  }
   if (queue_.has_watching() && replica_.running()) look_at_watching();
   if (queue_.searching_count() > 0 && replica_.running()) go_on_searching(queue_.take_searching());
   served_bytes_ = 0;
-  if (queue_.has_locked() && replica_.running() && !replica_.install) {
+  if (!replica_.running() || replica_.is_engine_busy()) return;
+  if (queue_.has_locked()) {
     for (ReadQueue::Locked& each : queue_.take_locked()) serve_under_locks(std::move(each.read), each.met_at);
   }
+  while (long_reads_.has_next()) serve_under_locks(long_reads_.take_next(), state_machine_.last_version());
   const bool has_locks = !state_machine_.locks().empty();
   MonoTime until;         // 0: all reads were small so far
   size_t prefetched = 0;  // of the next reads
-  while (replica_.running() && !replica_.install) {
+  std::optional<env::ScopedActivity> activity;
+  while (replica_.running()) {
     // Many large values: let others send these before more are copied.
     if (served_bytes_ >= api::kReadBytesMax) return replica_.wake();
     queue_.take_ready(state_machine_.applied().index, ready_reads_);
@@ -203,7 +221,10 @@ void ReadPath::answer() {
     if (next->queried_key()) prefetched = prefetched == 0 ? prefetch_queries() : prefetched - 1;
     while (next != ready_reads_.end() && served_bytes_ < api::kReadBytesMax) {
       const bool is_small = next->single_key().has_value();
-      if (!is_small && until == MonoTime()) until = host_.loop().precise_now() + kReadsInRoundMax;
+      if (!is_small && until == MonoTime()) {
+        until = host_.loop().precise_now() + kReadsInRoundMax;
+        activity.emplace(host_.loop(), env::Activity{"answering reads", replica_.id()});
+      }
       has_locks ? serve_under_locks(std::move(*next++), state_machine_.last_version()) : serve(std::move(*next++));
       if (!is_small && host_.loop().precise_now() >= until) served_bytes_ = api::kReadBytesMax;
     }
@@ -234,7 +255,7 @@ bool ReadPath::serve_together(std::span<WaitingRead> reads) {
   state_machine_.read(all, replica_.leads() ? host_.wall_now() : WallMillis(0), replica_.rng(), outcome_);
   if (!outcome_.status.ok() || !outcome_.overdue.empty()) return false;
   if (by_lease && replica_.leads() && !core().lease_valid(host_.loop().precise_now())) return false;
-  if (evictor_.counts_uses()) note_uses(all);
+  if (evictor_.counts_uses()) note_uses(all, outcome_);
   api::ReadReply reply = reply_now();
   for (size_t i = 0; i < reads.size(); ++i) {
     reply.items = std::span(outcome_.items).subspan(i, 1);
@@ -268,36 +289,72 @@ void ReadPath::serve(WaitingRead read) {
   }
   const WallMillis wall = replica_.leads() ? std::min(host_.wall_now(), read.wall_max) : WallMillis(0);
   if (read.is_of_index()) return begin_search(std::move(read), wall);
-  state_machine_.read(read.view(read_keys_), wall, replica_.rng(), outcome_);
-  if (outcome_.status.code() == ErrorCode::kWrongShard && read.may_reroute) {
-    FLUX_PROBE("a shard moved away before a read of it was served");
-    return send_elsewhere(std::move(read));
-  }
-  if (outcome_.status.code() == ErrorCode::kCrossShard) return read_as_program(std::move(read));
-  if (!outcome_.overdue.empty()) return commit_expiry_then_read(outcome_.overdue, std::move(read));
+  if (read.is_long || !read_on_loop(read.view(read_keys_), wall)) return serve_long(std::move(read), wall);
+  if (goes_another_way(read, outcome_)) return;
   if (must_wait_for_feed(read)) {
     read.deadline = std::min(read.deadline, host_.loop().now() + kFeedWait);
     return queue_.add_confirmed(state_machine_.applied().index + 1, one_read(std::move(read)));
   }
-  if (read.consistency == api::Consistency::kLease && replica_.leads() &&
-      !core().lease_valid(host_.loop().precise_now())) {
-    // The lease has run out since the core checked it, for example because the process was paused. Ask a quorum
-    // instead.
-    FLUX_PROBE("a lease ran out between check and answer");
-    read.consistency = api::Consistency::kLinearizable;
-    queue_.add_new(std::move(read));
-    return replica_.wake();
+  if (!has_lost_lease(read)) send_outcome(read, outcome_, reply_for(read));
+}
+
+bool ReadPath::read_on_loop(const api::ReadRequest& request, WallMillis wall) {
+  std::optional<WorkLimit> limit;
+  if (kv::SnapshotRead::can_answer(request) && !replica_.is_control())
+    limit.emplace(host_.loop(), state_machine_.meter(), host_.replica_options().work_slice);
+  state_machine_.read(request, wall, replica_.rng(), outcome_);
+  return !limit || !limit->is_reached();
+}
+
+void ReadPath::serve_long(WaitingRead read, WallMillis wall) {
+  read.is_long = true;
+  if (long_reads_.is_running()) return long_reads_.add_waiting(std::move(read));
+  if (has_lost_lease(read)) return;
+  const api::ReadReply reply = reply_for(read);
+  long_reads_.start(std::move(read), wall, reply);
+}
+
+bool ReadPath::goes_another_way(WaitingRead& read, const kv::ReadOutcome& outcome) {
+  if (outcome.status.code() == ErrorCode::kWrongShard && read.may_reroute) {
+    FLUX_PROBE("a shard moved away before a read of it was served");
+    send_elsewhere(std::move(read));
+  } else if (outcome.status.code() == ErrorCode::kCrossShard) {
+    read_as_program(std::move(read));
+  } else if (!outcome.overdue.empty()) {
+    commit_expiry_then_read(outcome.overdue, std::move(read));
+  } else {
+    return false;
   }
-  if (evictor_.counts_uses()) note_uses(read.view(read_keys_));
-  for (const api::Item& item : outcome_.items) served_bytes_ += kItemCostBytes + item.value.size();
+  return true;
+}
+
+// The lease may have run out since the core checked it, for example because the process was paused. Then a quorum is
+// asked instead.
+bool ReadPath::has_lost_lease(WaitingRead& read) {
+  if (read.consistency != api::Consistency::kLease || !replica_.leads()) return false;
+  if (core().lease_valid(host_.loop().precise_now())) return false;
+  FLUX_PROBE("a lease ran out between check and answer");
+  read.consistency = api::Consistency::kLinearizable;
+  queue_.add_new(std::move(read));
+  replica_.wake();
+  return true;
+}
+
+api::ReadReply ReadPath::reply_for(const WaitingRead& read) {
   api::ReadReply reply = reply_now();
-  reply.status = outcome_.status;
   reply.position.version = std::min(reply.position.version, read_version_max_);
-  reply.items = outcome_.items;
-  reply.count = outcome_.count;
-  reply.scan_resume = outcome_.scan_resume;
   set_served(reply, read.consistency);
   reply.stages = read.stages;
+  return reply;
+}
+
+void ReadPath::send_outcome(WaitingRead& read, kv::ReadOutcome& outcome, api::ReadReply reply) {
+  if (evictor_.counts_uses()) note_uses(read.view(read_keys_), outcome);
+  for (const api::Item& item : outcome.items) served_bytes_ += kItemCostBytes + item.value.size();
+  reply.status = outcome.status;
+  reply.items = outcome.items;
+  reply.count = outcome.count;
+  reply.scan_resume = outcome.scan_resume;
   read.slot.free();
   read.done(reply);
 }
@@ -321,13 +378,13 @@ void ReadPath::set_served(api::ReadReply& reply, api::Consistency level) const {
   }
 }
 
-void ReadPath::note_uses(const api::ReadRequest& read) {
+void ReadPath::note_uses(const api::ReadRequest& read, kv::ReadOutcome& outcome) {
   const auto* const get = std::get_if<api::GetRequest>(&read.what);
-  if (get == nullptr || outcome_.items.empty()) return;
+  if (get == nullptr || outcome.items.empty()) return;
   if (get->query.aspect == api::Aspect::kUse) {
-    outcome_.items.front().value = evictor_.tell_use(read.keyspace.id, get->keys.front(), host_.wall_now());
+    outcome.items.front().value = evictor_.tell_use(read.keyspace.id, get->keys.front(), host_.wall_now());
   } else {
-    evictor_.note_read(read.keyspace.id, get->keys, outcome_.items, host_.wall_now());
+    evictor_.note_read(read.keyspace.id, get->keys, outcome.items, host_.wall_now());
   }
 }
 
@@ -429,12 +486,7 @@ void ReadPath::read_as_program(WaitingRead read) {
 // --- Indexes ---------------------------------------------------------------------------------------------------------
 
 void ReadPath::begin_search(WaitingRead read, WallMillis wall) {
-  if (read.consistency == api::Consistency::kLease && replica_.leads() &&
-      !core().lease_valid(host_.loop().precise_now())) {
-    read.consistency = api::Consistency::kLinearizable;
-    queue_.add_new(std::move(read));
-    return replica_.wake();
-  }
+  if (has_lost_lease(read)) return;
   Result<std::unique_ptr<kv::IndexRead>> work =
       state_machine_.begin_read(std::get<api::IndexRequest>(read.view(read_keys_).what), read.keyspace(), wall);
   if (!work.ok()) return read.slot.free(), read.done({.status = work.status()});

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "node/replica/key_feed_keeper.h"
+#include "node/replica/long_reads.h"
 #include "node/replica/read_queue.h"
 #include "node/replica/wait_queue.h"
 #include "node/replica/write_path.h"
@@ -49,6 +50,7 @@ class ReadPath {
 
   // --- At intervals
   void fail_late(MonoTime now, const Status& no_leader);
+  void put_off_deadlines(MonoTime earliest) { queue_.put_off_deadlines(earliest); }
   void retry_pending() {
     if (queue_.retry_pending()) replica_.wake();
   }
@@ -63,6 +65,8 @@ class ReadPath {
   void forget_confirmation() { confirmed_.reset(); }
 
   const ReadQueue& queue() const { return queue_; }
+  // Reads that wait. O(n).
+  size_t count() const { return queue_.count() + long_reads_.count(); }
 
  private:
   raft::Core& core() const { return replica_.core(); }
@@ -72,6 +76,18 @@ class ReadPath {
   // Lets the cache misses of the next reads overlap, if they are queries of one key each. Returns their number.
   size_t prefetch_queries();
   void serve(WaitingRead read);
+  // Fills in outcome_. Returns false if that would take too long.
+  bool read_on_loop(const api::ReadRequest& request, WallMillis wall);
+  void serve_long(WaitingRead read, WallMillis wall);
+  // Returns whether it has taken the read, because the outcome is no answer.
+  bool goes_another_way(WaitingRead& read, const kv::ReadOutcome& outcome);
+  // Returns whether it has taken the read, to confirm it again.
+  bool has_lost_lease(WaitingRead& read);
+  // `reply` is the result of reply_for().
+  void send_outcome(WaitingRead& read, kv::ReadOutcome& outcome, api::ReadReply reply);
+  // The reply to a read of the present state, without its result.
+  api::ReadReply reply_for(const WaitingRead& read);
+  std::vector<WaitingRead> take_all();
   void serve_await(WaitingRead read);
   // Looks up the keys of several reads at once, so that their cache misses overlap. Each read wants the value of one
   // key. If one of them needs more than that, returns false, and none is answered.
@@ -87,8 +103,8 @@ class ReadPath {
   void end_feed_wait(WaitingRead read);
   void move_clock(const kv::ShardCommand& command = kv::EndFeed{.keyspace = KeyspaceId()});
   void commit_expiry_then_read(const std::vector<kv::Overdue>& overdue, WaitingRead read);
-  // Counts the keys that the read in outcome_ has found, or answers its api::Aspect::kUse.
-  void note_uses(const api::ReadRequest& read);
+  // Counts the keys that the read has found, or answers its api::Aspect::kUse.
+  void note_uses(const api::ReadRequest& read, kv::ReadOutcome& outcome);
   // Returns a read to the router. If it may not be routed again, it fails, and its sender retries.
   void send_elsewhere(WaitingRead read);
 
@@ -137,6 +153,7 @@ class ReadPath {
   Version read_version_max_{UINT64_MAX};  // while a read is served: the version of the oldest lock on its keys
   WaitQueue waits_;
   KeyFeedKeeper key_feeds_;
+  LongReads long_reads_;
 
   // Memory that is reused from one read to the next.
   kv::ReadOutcome outcome_;

@@ -93,6 +93,15 @@ bool ReadQueue::retry_pending() {
   return true;
 }
 
+void ReadQueue::put_off_deadlines(MonoTime earliest) {
+  const auto put_off = [earliest](WaitingRead& read) {
+    if (read.feed() == nullptr) read.deadline = std::max(read.deadline, earliest);
+  };
+  for (auto& [fetch, reads] : fetching_) std::ranges::for_each(reads, put_off);
+  for (auto& [index, confirmed] : confirmed_) std::ranges::for_each(confirmed.reads, put_off);
+  for (Locked& each : locked_) put_off(each.read);
+}
+
 std::vector<WaitingRead> ReadQueue::take_late_unconfirmed(MonoTime now) {
   std::vector<WaitingRead> late;
   take_late(pending_, now, late);

@@ -63,6 +63,8 @@ class ReadQueue {
   void add_pending(WaitingRead read) { pending_.push_back(std::move(read)); }
   // All pending reads become new ones. Returns whether there were any.
   bool retry_pending();
+  // Gives the reads that wait for the state machine at least this deadline. Those of feeds want to end early.
+  void put_off_deadlines(MonoTime earliest);
   // The reads in stages fetching, asked and pending whose deadline has passed.
   std::vector<WaitingRead> take_late_unconfirmed(MonoTime now);
   // The reads in stage confirmed whose deadline has passed.

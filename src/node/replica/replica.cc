@@ -14,8 +14,8 @@ namespace {
 
 // See ReplicaHost::wrote_much().
 constexpr size_t kMuchWritten = 8_MiB;
-// Less than this is applied too fast to be worth a look at the clock.
-constexpr size_t kTimedWork = 256_KiB;
+// A request that waits behind a long entry has at least this part of its time left afterwards.
+constexpr int kGraceShare = 5;
 // See raft::Options::learner_gather.
 constexpr Micros kLearnerGather = Millis(1);
 
@@ -154,6 +154,11 @@ void Replica::offer(OfferedSnapshot snapshot) {
 }
 
 void Replica::expire_requests(MonoTime now) {
+  if (context_.has_paused_entry) {
+    const MonoTime earliest = now + host_.replica_options().request_timeout / kGraceShare;
+    writes_.put_off_deadlines(earliest);
+    reads_.put_off_deadlines(earliest);
+  }
   const std::string refusal = host_.refusal();
   const Status unavailable(ErrorCode::kUnavailable,
                            refusal.empty() ? "no leader could be reached in time; a quorum of nodes is needed"
@@ -239,6 +244,7 @@ void Replica::send_after_persist(wal::Lsn durable) {
   uint64_t persisted = 0;
   while (log_.oldest() != nullptr && log_.oldest()->lsn <= durable && !context_.install) {
     ReplicaLog::Unpersisted& front = *log_.oldest();
+    if (front.install && context_.has_paused_entry) break;
     for (const raft::Message& message : front.messages) send(message);
     if (front.installed) context_.tell_core(raft::SnapshotPersisted{.meta = *front.installed});
     FLUX_CHECK(front.number == 0 || front.number > persisted);
@@ -254,54 +260,50 @@ void Replica::apply() {
   if (!running() || committed_.empty() || context_.install) return committed_.end_engine_wait();
   const std::span<const Entry> ready = committed_.ready();
   if (ready.empty()) return;
+  const env::ScopedActivity activity(host_.loop(), {"applying entries", id()});
+  const bool was_paused = context_.has_paused_entry;
   size_t work = 0;
   size_t applied = 0;
-  while (applied < ready.size() && work < host_.replica_options().apply_bytes_max) {
-    if (must_announce_first(ready[applied])) break;
-    apply_entry(ready[applied++]);
+  applier_.begin_slice();
+  while (applied < ready.size() && work < host_.replica_options().apply_bytes_max && applier_.has_time() &&
+         apply_entry(ready[applied])) {
     if (!running()) return;
+    ++applied;
     work += state_machine().work_bytes();
   }
+  log_.note_work(applier_.time_of_slice());
   committed_.drop_first(applied);
   context_.core().set_apply_behind(!committed_.empty());
   if (work >= kMuchWritten) host_.wrote_much();
+  if (context_.has_paused_entry) return;
+  if (was_paused) host_.wake(*this);  // for the steps of the round that have waited
   if (Status status = state_machine().write_changes(); !status.ok())
     return halt(std::move(status).with("the engine failed"));
-  if (work >= kTimedWork) {
-    const Micros pause = host_.loop().precise_now() - host_.loop().now();
-    if (pause >= host_.replica_options().election_timeout_min / 4) host_.has_paused(pause);
-  }
   // Other nodes act on changes of shards as soon as their replicas have them.
   const bool shards_changed = state_machine().take_shards_changed();
   if (shards_changed) state_changed_ = true, state_machine().watched().touch_all();
   context_.tell_core(raft::Applied{.index = state_machine().applied().index, .announce = shards_changed});
 }
 
-// A long entry silences its leader. So the followers must learn of its commit first, and be busy for the same time.
-bool Replica::must_announce_first(const Entry& entry) {
-  if (writes_.work_bytes_of(entry.id()) <= api::kEntryWorkTarget) return false;
-  if (rounds_announced_ == 0) context_.core().announce_commit();
-  // The next round sends the message, which leaves at the end of that turn.
-  if (++rounds_announced_ <= 2) return true;
-  rounds_announced_ = 0;
-  return false;
-}
-
-void Replica::apply_entry(const Entry& entry) {
-  const WritePath::Interest interest = writes_.interest_in(entry);
-  replies_.clear();
-  auto* const replies = interest.is_awaited || interest.is_remembered ? &replies_ : nullptr;
-  if (Status status = state_machine().apply(entry, replies, interest.reader); !status.ok()) {
-    return halt(std::move(status).with(
+bool Replica::apply_entry(const Entry& entry) {
+  if (!context_.has_paused_entry) interest_ = writes_.interest_in(entry), replies_.clear();
+  auto* const replies = interest_.is_awaited || interest_.is_remembered ? &replies_ : nullptr;
+  std::optional<Status> status =
+      context_.has_paused_entry ? applier_.resume() : applier_.start(entry, replies, interest_.reader);
+  if (!status) return false;
+  if (!status->ok()) {
+    halt(std::move(*status).with(
         fmt::format("at cluster version {}, an entry cannot be applied", state_machine().cluster_version())));
+    return true;
   }
   if (Observer* observer = host_.observer()) observer->applied(*this, entry);
   log_.note_applied(entry);
   if (entry.type == EntryType::kConfig) apply_membership(entry);
   // When a leader has applied the first entry of its own term, it has also applied all that earlier leaders committed.
   if (entry.type == EntryType::kNoop) state_changed_ = true;
-  if (replies != nullptr && running()) writes_.on_applied(entry, interest, replies_);
+  if (replies != nullptr && running()) writes_.on_applied(entry, interest_, replies_);
   if (state_machine().has_check() && running()) on_check();
+  return true;
 }
 
 void Replica::apply_membership(const Entry& entry) {
@@ -320,15 +322,17 @@ void Replica::on_check() {
 }
 
 void Replica::answer() {
+  const bool is_between_entries = !context_.has_paused_entry;
   writes_.send_answers();
+  if (is_between_entries) context_.run_deferred();
   reads_.answer();
   maintain_engine();
-  if (leads()) {
+  if (leads() && is_between_entries) {
     writes_.resolve_locks();
     if (Status status = sweeper_.sweep(); !status.ok()) halt(std::move(status));
     if (evictor_.has_work() && is_readable()) writes_.evict();
   }
-  const bool shards_changed = state_machine().take_shards_changed();
+  const bool shards_changed = is_between_entries && state_machine().take_shards_changed();
   if (std::exchange(state_changed_, false) || shards_changed || context_.has_controller_changed()) {
     host_.state_changed(*this);
   }
@@ -352,6 +356,7 @@ void Replica::on_role_change(const raft::RoleChange& change) {
 }
 
 void Replica::on_halted() {
+  applier_.abandon();
   // The core will not answer these requests any more.
   fail_all(Status(ErrorCode::kUnavailable, "the replica has stopped"));
   host_.halted(*this, context_.halted);
@@ -374,9 +379,12 @@ void Replica::retire() {
 void Replica::end() {
   retire();
   ended_ = true;
-  if (!running()) return;
-  context_.halted = Status(ErrorCode::kUnavailable, "this node no longer has a replica of the group");
-  fail_all(context_.halted);
+  if (running()) {
+    context_.halted = Status(ErrorCode::kUnavailable, "this node no longer has a replica of the group");
+    applier_.abandon();
+    fail_all(context_.halted);
+  }
+  context_.run_deferred();
 }
 
 void Replica::stop_for_repair(Status why) {
@@ -391,7 +399,6 @@ Status Replica::restart(const raft::Membership& membership) {
   committed_.clear();
   offered_.reset();
   reads_.forget_confirmation();
-  rounds_announced_ = 0;
   sweeper_.stop();
   const Status stopped = std::exchange(context_.halted, Status());
   if (Status status = start(core().id(), membership, true, log_.last_term_of_version_0()); !status.ok()) {

@@ -12,6 +12,7 @@
 #include <utility>
 #include <vector>
 
+#include "node/replica/applier.h"
 #include "node/replica/expiry_sweeper.h"
 #include "node/replica/read_path.h"
 #include "node/replica/shard_rates.h"
@@ -95,6 +96,9 @@ class Replica {
   bool leads_with_newest_state() const { return context_.leads_with_newest_state(); }
   // Whether the state machine can be read now: it has no uncommitted changes, and no snapshot is being installed.
   bool is_readable() const { return context_.is_readable(); }
+  // See Applier. Work that needs the state of one index, or writes to the engine, must wait with between_entries().
+  bool has_paused_entry() const { return context_.has_paused_entry; }
+  void between_entries(env::Task task) { context_.between_entries(std::move(task)); }
   // False until a new member has its first snapshot.
   bool has_state() const { return !running() || !core().membership().voters.empty(); }
   api::GroupStatus status() const;
@@ -119,6 +123,7 @@ class Replica {
 
   // --- Repair --------------------------------------------------------------------------------------------------------
   // Halts the replica, and hands its engine to the caller: install() describes the old state until restart().
+  // REQUIRES: there is a snapshot_meta().
   void stop_for_repair(Status why);
   // Starts again as a new process would, with the state that the engine has now. `membership` is that of its snapshot.
   // After an error the replica stays stopped. REQUIRES: stop_for_repair(), and the log has no unsynced records.
@@ -128,10 +133,10 @@ class Replica {
 
   // --- Snapshots -----------------------------------------------------------------------------------------------------
   // Describes a snapshot of the present state. There is none after a halt, which may leave a part of an entry in the
-  // engine, or until an installed snapshot is known to the log and the core.
+  // engine, while an entry is paused, or until an installed snapshot is known to the log and the core.
   std::optional<raft::SnapshotMeta> snapshot_meta() const {
     const Index applied = state_machine().applied().index;
-    if (!running() || context_.install || applied > core().applied_index()) return std::nullopt;
+    if (!running() || context_.is_engine_busy() || applied > core().applied_index()) return std::nullopt;
     return core().snapshot_meta(applied);
   }
   // The snapshot that the core has decided to install. Until installed() or install_declined() is called, nothing is
@@ -142,15 +147,12 @@ class Replica {
   void install_declined(const raft::SnapshotMeta& meta, const Status& why);
 
   void set_low_traffic(bool low_traffic) { context_.core().set_low_traffic(low_traffic); }
-  void excuse_silence(Micros pause) {
-    context_.core().excuse_silence(context_.clock(host_.loop().precise_now()), pause);
-  }
   void set_distances(const raft::Distances& distances) { context_.core().set_distances(distances); }
   void set_tells_applied(bool tells) { context_.core().set_tells_applied(tells); }
   // The memory for applied entries, which followers may still need.
   void limit_tail(size_t bytes) { context_.core().limit_tail(bytes); }
   void maintain_engine() {
-    if (running() && !context_.install) engine().maintain();
+    if (running() && !context_.is_engine_busy()) engine().maintain();
   }
   MonoTime next_deadline() const;
 
@@ -173,8 +175,8 @@ class Replica {
   // Tells the rhythms what waits here.
   void count_loads() { writes_.count_load(), reads_.count_load(); }
   void take_updates();
-  bool must_announce_first(const Entry& entry);
-  void apply_entry(const Entry& entry);
+  // Begins an entry, or goes on with it. Returns false if it has paused.
+  bool apply_entry(const Entry& entry);
   void apply_membership(const Entry& entry);
   void on_check();
   void on_role_change(const raft::RoleChange& change);
@@ -206,8 +208,10 @@ class Replica {
   std::vector<raft::Update> updates_;
   bool is_busy_round_ = false;  // it may change the loads in other ways than by answering requests
   bool state_changed_ = false;
-  uint8_t rounds_announced_ = 0;          // see must_announce_first()
-  std::vector<api::WriteReply> replies_;  // memory that is reused
+  // Of the entry that is being applied, or is paused.
+  WritePath::Interest interest_;
+  std::vector<api::WriteReply> replies_;
+  Applier applier_{context_};  // after replies_, which a paused entry uses
 };
 
 }  // namespace flux::node

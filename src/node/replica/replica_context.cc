@@ -19,7 +19,12 @@ ReplicaContext::ReplicaContext(ReplicaHost& host, Origin origin, std::unique_ptr
       state_machine_(origin.id, *engine_, host.replica_options().limits, origin.system,
                      is_control() ? kv::Sharding::kOff : kv::Sharding::kOn),
       rng_(rng),
-      next_ticket_(rng_.next() / 2) {}
+      next_ticket_(rng_.next() / 2) {
+  engine_->set_dispose([&host](std::shared_ptr<void> garbage) {
+    host.long_work().side_thread.submit(
+        host.loop(), [garbage = std::move(garbage)]() mutable { garbage.reset(); }, [] {}, [] {});
+  });
+}
 
 void ReplicaContext::halt(Status why) {
   if (!running()) return;

@@ -93,9 +93,20 @@ class ReplicaContext {
   bool leads() const { return running() && core_->role() == raft::Role::kLeader; }
   bool leads_with_newest_state() const;
   bool is_readable() const { return running() && !install && !state_machine_.has_unwritten(); }
+  // Whether a snapshot is being installed, or an entry is paused.
+  bool is_engine_busy() const { return install || has_paused_entry; }
   Status check_space(bool erases_only) const;
   bool may_grow() const;
   bool has_quorum_with_space() const;
+
+  // --- Tasks that need a state between two entries
+  // Runs the task at once, or when the paused entry has ended. By then the replica may have stopped.
+  void between_entries(env::Task task) { has_paused_entry ? deferred_.push_back(std::move(task)) : task(); }
+  // REQUIRES: no entry is paused.
+  void run_deferred() {
+    if (deferred_.empty()) return;
+    for (env::Task& task : std::exchange(deferred_, {})) task();
+  }
 
   // --- Requests
   // The first one is random, so that this node does not take requests of an earlier run in the log for its own.
@@ -125,6 +136,7 @@ class ReplicaContext {
   // The parts only read these.
   Status halted;
   bool is_retiring = false;
+  bool has_paused_entry = false;  // see Applier
   std::optional<raft::SnapshotMeta> install;
   ClusterFacts facts;
   WorkerRecord record;
@@ -140,6 +152,7 @@ class ReplicaContext {
   MonoTime clock_;  // the latest time that the core was given
   uint64_t next_ticket_;
   RequestSlots slots_;
+  std::vector<env::Task> deferred_;
 };
 
 }  // namespace flux::node

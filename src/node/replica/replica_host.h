@@ -5,6 +5,7 @@
 #include <string>
 #include <string_view>
 
+#include "env/fiber.h"
 #include "node/replica/observer.h"
 #include "node/replica/rhythm.h"
 #include "node/replica/txn_host.h"
@@ -28,6 +29,12 @@ struct WriteForward {
   api::SharedText script_head = {};  // see WriteWaiter
 };
 
+// What the replicas of a worker share for long work.
+struct LongWork {
+  env::Executor& side_thread;                    // for long reads, and for freeing much memory
+  std::unique_ptr<env::Fiber> spare_fiber = {};  // that no replica uses; may be null
+};
+
 // The interface of the worker for its replicas.
 class ReplicaHost : public TxnHost {
  public:
@@ -45,10 +52,9 @@ class ReplicaHost : public TxnHost {
   virtual void state_changed(Replica& replica) = 0;
   // Called when the engine has exactly the state after an entry with a kv::Check.
   virtual void checked(Replica& replica) = 0;
-  // Called when a replica has written so much at once that the process may have reached its memory limit.
+  // Called when a replica has written so much that the process may have reached its memory limit.
   virtual void wrote_much() = 0;
-  // Called when a replica has held up the loop by applying entries.
-  virtual void has_paused(Micros pause) = 0;
+  virtual LongWork& long_work() = 0;
   // Returns a request to the router, because the group does not serve its keys, or not on this node.
   virtual void reroute(WaitingWrite write) = 0;
   virtual void reroute(WaitingRead read) = 0;

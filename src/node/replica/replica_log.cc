@@ -139,6 +139,17 @@ Index ReplicaLog::followers_have() const {
   return all_have;
 }
 
+void ReplicaLog::add_work_marks() {
+  constexpr size_t kMarksMax = 256;
+  const Index index = replica_.state_machine().applied().index + (replica_.has_paused_entry ? 1 : 0);
+  for (; unmarked_work_ >= kWorkOfMark; unmarked_work_ -= kWorkOfMark) work_marks_.push_back(index);
+  while (work_marks_.size() > kMarksMax) work_marks_.pop_front();
+}
+
+Micros ReplicaLog::work_between(Index after, Index through) const {
+  return kWorkOfMark * std::ranges::count_if(work_marks_, [&](Index mark) { return after < mark && mark <= through; });
+}
+
 void ReplicaLog::snapshot_saved(EntryId last, LogLength log) {
   if (!replica_.running() || last.index < last_snapshot_.index) return;
   FLUX_CHECK(last.index <= replica_.state_machine().applied().index);
@@ -146,7 +157,7 @@ void ReplicaLog::snapshot_saved(EntryId last, LogLength log) {
   if (last.index > replica_.core().applied_index()) return;
   // Keep at most a quarter of the entries since the last snapshot, because they may be large.
   const uint64_t kept = std::min(host_.replica_options().log_entries_kept, (last.index - last_snapshot_.index) / 4);
-  if (last.index > last_snapshot_.index) bytes_since_snapshot_ = 0;
+  if (last.index > last_snapshot_.index) bytes_since_snapshot_ = 0, work_since_snapshot_ = {};
   last_snapshot_ = last;
   const Index base = replica_.core().base_id().index;
   Index upto = last.index;
@@ -161,6 +172,7 @@ void ReplicaLog::snapshot_saved(EntryId last, LogLength log) {
 void ReplicaLog::snapshot_installed(const raft::SnapshotMeta& meta) {
   last_snapshot_ = meta.last;
   bytes_since_snapshot_ = 0;
+  work_since_snapshot_ = {};
   // The core may rely on the snapshot once the log's new beginning is durable.
   unpersisted_.push_front({.number = 0,
                            .lsn = wal_.appended_through(),

@@ -67,6 +67,14 @@ class ReplicaLog final : public raft::LogReader {
   // Payload bytes applied since the newest snapshot.
   uint64_t bytes_since_snapshot() const { return bytes_since_snapshot_; }
   void note_applied(const Entry& entry) { bytes_since_snapshot_ += entry.data.size() + 64; }
+  // The time that applying those entries has taken, and so would take again after a start.
+  Micros work_since_snapshot() const { return work_since_snapshot_; }
+  void note_work(Micros time) {
+    work_since_snapshot_ += time;
+    if ((unmarked_work_ += time) >= kWorkOfMark) add_work_marks();
+  }
+  // The same for the entries in (after, through], in steps of kWorkOfMark. It covers about the last minute of work.
+  Micros work_between(Index after, Index through) const;
   // The log up to here is not needed by any backup, or any follower that answers or is waited for. Of a follower that
   // receives a snapshot, what the log has.
   Index followers_have() const;
@@ -79,12 +87,18 @@ class ReplicaLog final : public raft::LogReader {
   void check_invariants() const;
 
  private:
+  static constexpr Micros kWorkOfMark = Millis(250);
+  void add_work_marks();
+
   ReplicaContext& replica_;
   ReplicaHost& host_;
   wal::Wal& wal_;
   Term last_term_of_version_0_;
   std::deque<Unpersisted> unpersisted_;  // Invariant: ascending by lsn
   uint64_t bytes_since_snapshot_ = 0;
+  Micros work_since_snapshot_{0};
+  std::deque<Index> work_marks_;  // the entries at which another kWorkOfMark was done
+  Micros unmarked_work_{0};
   EntryId last_snapshot_;
 };
 

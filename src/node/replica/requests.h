@@ -36,6 +36,7 @@ struct InLane {
 struct ExpectedWork {
   uint32_t bytes = 0;      // of values that it will copy, beyond its own
   bool is_staged = false;  // it must pass the ScriptStage, although it may have no scripts
+  bool copies = false;     // it may store another whole value
 };
 
 // The callback of a write, and the rules for its request. The bytes of the request are separate, because they may
@@ -92,6 +93,7 @@ struct EntryDraft {
   std::vector<WriteWaiter> waiters;  // one per request, in order
   bool has_scripts = false;          // or other requests for the ScriptStage
   size_t work_bytes = 0;
+  bool copies = false;  // see ExpectedWork
 };
 
 // Calls `visit(request, waiter)` for each request of an entry. The waiters are moved out. A change of the membership
@@ -128,6 +130,7 @@ struct WaitingRead : api::OwnedRead {
   api::ReadDone done;
   MonoTime deadline;
   bool may_reroute = true;  // as in WriteWaiter
+  bool is_long = false;     // it has taken too long for the loop
   uint32_t attempts = 0;
   api::Stages stages;
   RequestSlots::Slot slot;  // while the read waits in a replica
@@ -167,11 +170,6 @@ class Waiters {
     for (Entry& entry : entries_) {
       for (WriteWaiter& waiter : entry.content.waiters) visit(waiter);
     }
-  }
-  // The work that the leader has expected of the next entry to be applied, if it is this one.
-  size_t work_bytes_of(EntryId id) const {
-    const bool is_next = !entries_.empty() && entries_.front().id == id && !entries_.front().content.waiters.empty();
-    return is_next ? entries_.front().content.waiters.front().work.bytes : 0;
   }
   // Whether resolve() would have a result.
   bool waits_for(EntryId id) const { return !entries_.empty() && shows_fate(id, entries_.front().id); }

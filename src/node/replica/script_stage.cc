@@ -8,6 +8,7 @@
 #include "api/command_scope.h"
 #include "base/log.h"
 #include "base/probe.h"
+#include "node/replica/work_clock.h"
 #include "node/replica/work_estimate.h"
 
 namespace flux::node {
@@ -29,14 +30,22 @@ struct ScriptRun {
 
   Result<kv::Evaluation> evaluate(kv::Speculation& speculation, const api::DecodedRequest& request,
                                   api::ScriptEngine& engine) {
-    const auto must_stop = [this] {
-      return steps-- == 0 || loop.precise_now() >= until || (is_killed != nullptr && *is_killed);
-    };
+    const auto stops = [this] { return must_stop(); };
     const auto wall_now = [this] {
       return wall_of(stamp) + static_cast<uint64_t>((loop.precise_now() - stamped) / Millis(1));
     };
-    return speculation.evaluate(request, {engine, must_stop, wall_now, is_out_of_memory});
+    return speculation.evaluate(request, {engine, stops, wall_now, is_out_of_memory});
   }
+  Status try_out(kv::Speculation& speculation, const api::DecodedRequest& request) {
+    struct Watch final : types::WorkMeter::Supervisor {
+      explicit Watch(ScriptRun& of) : run(of) {}
+      bool may_go_on(uint64_t) override { return !run.must_stop(); }
+      ScriptRun& run;
+    } watch(*this);
+    const types::WorkMeter::Supervision supervision(speculation.meter(), watch);
+    return speculation.try_out(request);
+  }
+  bool must_stop() { return steps-- == 0 || loop.precise_now() >= until || (is_killed != nullptr && *is_killed); }
 };
 
 // Calls `visit` with each encoded key that the request names. Returns whether it also deletes a range.
@@ -91,7 +100,9 @@ bool ScriptStage::Batch::add_unchanged(std::string_view bytes, WriteWaiter& wait
   return add(bytes, waiter, bytes);
 }
 
-bool ScriptStage::Batch::catch_up() {
+bool ScriptStage::Batch::catch_up(env::Loop& loop) {
+  if (unfollowed.empty()) return speculation.is_exact();
+  const WorkLimit limit(loop, speculation.meter(), kScriptOnLoopMax);
   api::DecodedRequest request;
   for (const std::string_view bytes : std::exchange(unfollowed, {})) {
     if (!speculation.is_exact()) break;
@@ -114,11 +125,13 @@ std::string ScriptStage::text_id_of(const api::DecodedRequest& request) {
 }
 
 struct ScriptStage::SlowScript {
-  uint64_t number = 0;  // of its waiter
+  uint64_t number = 0;       // of its waiter
+  bool has_scripts = false;  // otherwise it is only tried
   bool latches_all = false;
   std::atomic<bool> is_killed = false;
   bool is_abandoned = false;                         // only for the loop
   std::optional<Result<kv::Evaluation>> evaluation;  // only for the thread, until that has finished
+  Status tried;                                      // likewise
   bool has_met_lock = false;                         // likewise
 };
 
@@ -188,7 +201,7 @@ bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waite
   if (!is_behind && needs_claims(request_)) return pass_to_coordinator(bytes, waiter);
   if (is_locking_ && !kills && wait_for_locks(Footprint::of(request_), bytes, waiter)) return true;
   if (is_looked_at && needs_coordinator(request_)) return pass_to_coordinator(bytes, waiter);
-  if (is_looked_at && !batch.catch_up()) return false;
+  if (is_looked_at && !batch.catch_up(host_.loop())) return false;
   // The state machine refuses keys that have moved, and their request is routed again.
   if (!is_looked_at || !batch.speculation.serves(request_)) return batch.add_unchanged(bytes, waiter);
   if (batch.speculation.has_missed_change(request_)) {
@@ -201,8 +214,9 @@ bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waite
   if (!request_.has_scripts) return try_out(batch, bytes, waiter);
   if (!host_.scripting().make_engine) return refuse(waiter, {ErrorCode::kUnsupported, "this node runs no scripts"});
   if (kills) {
-    if (running_ != nullptr) running_->is_killed = true;
-    const bool has_killed = coordinator_.kill_scripts() || running_ != nullptr;
+    const bool runs_script = running_ != nullptr && running_->has_scripts;
+    if (runs_script) running_->is_killed = true;
+    const bool has_killed = coordinator_.kill_scripts() || runs_script;
     batch.speculation.follow({});
     return batch.add(bytes, waiter,
                      kv::Evaluation::without_effects({.results = {{.applied = has_killed}}}, request_.origin));
@@ -220,8 +234,20 @@ bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waite
 bool ScriptStage::try_out(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
   if (waiter.work.bytes < kTriedWorkMin) return batch.add_unchanged(bytes, waiter);
   if (!batch.staged.asked.waiters.empty()) return false;  // the limits are those of an entry
+  if (batch.finished != nullptr && batch.finished->number == waiter.number) return take_tried(batch, bytes, waiter);
+  if (waiter.runs > 0) return run_on_thread(batch, bytes, waiter);
+  const WorkLimit limit(host_.loop(), batch.speculation.meter(), host_.replica_options().work_slice);
   Status whole = batch.speculation.try_out(request_);
+  if (limit.is_reached()) return ++waiter.runs, false;
   return whole.ok() ? batch.add(bytes, waiter, bytes) : refuse(waiter, std::move(whole));
+}
+
+// The keys of the request have been latched since its snapshot.
+bool ScriptStage::take_tried(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
+  const Status& tried = batch.finished->tried;
+  if (!tried.ok()) return refuse(waiter, tried.code() == ErrorCode::kCancelled ? script_took_too_long() : tried);
+  batch.speculation.give_up();
+  return batch.add(bytes, waiter, bytes);
 }
 
 bool ScriptStage::run_on_loop(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
@@ -266,6 +292,7 @@ bool ScriptStage::run_on_thread(Batch& batch, std::string_view bytes, WriteWaite
   ++waiter.runs;
   running_ = std::make_shared<SlowScript>();
   running_->number = waiter.number;
+  running_->has_scripts = request_.has_scripts;
   const ReplicaOptions& options = host_.replica_options();
   const ScriptRun limits{.loop = host_.loop(),
                          .stamp = batch.stamp,
@@ -282,7 +309,8 @@ bool ScriptStage::run_on_thread(Batch& batch, std::string_view bytes, WriteWaite
                                                                kv::Speculation::View::kSnapshot)]() mutable {
     api::DecodedRequest request;
     decode_with_head(copy, head, request);
-    script->evaluation = run.evaluate(*speculation, request, *make_engine());
+    if (!script->has_scripts) script->tried = run.try_out(*speculation, request);
+    if (script->has_scripts) script->evaluation = run.evaluate(*speculation, request, *make_engine());
     script->has_met_lock = !locks->empty() && has_met(*speculation, [&](std::string_view key) {
       return locks->holder_of(api::encoded_key(request.keyspace, key)) != nullptr;
     });
@@ -318,7 +346,7 @@ bool ScriptStage::take_finished(Batch& batch, std::string_view bytes, WriteWaite
   }
   const bool is_guarded = (!evaluation->lacks_guards || batch.finished->latches_all) &&
                           std::max(wall_of(batch.stamp), state_machine_.clock()) < evaluation->valid_until;
-  if (is_guarded && batch.speculation.follow(program)) return batch.add(bytes, waiter, *std::move(evaluation));
+  if (is_guarded && batch.speculation.holds(program)) return batch.add(bytes, waiter, *std::move(evaluation));
   FLUX_PROBE("a key has changed while a slow script ran");
   batch.speculation.give_up();  // it has counted a request that the entry will not have
   if (waiter.runs >= kRunsMax) {

@@ -2,7 +2,7 @@
 //
 // Scripts run on the loop, one after another, with the writes between them. A slow one runs again on the script thread,
 // over a snapshot. Its keys are latched meanwhile: writes to them wait, with the later writes of
-// their connections. All other requests go on.
+// their connections. All other requests go on. A slow transaction that must be tried first takes the same way.
 //
 // While transactions over groups hold locks here, every entry passes the stage. Requests for locked keys are latched
 // too, and a script that needs another group goes to the coordinator (script_stage_locks.cc).
@@ -69,7 +69,7 @@ class ScriptStage {
     bool add(std::string_view bytes, WriteWaiter& waiter, kv::Evaluation evaluation);
     bool add_unchanged(std::string_view bytes, WriteWaiter& waiter);
     // Returns whether the speculation has the state that the next request will find.
-    bool catch_up();
+    bool catch_up(env::Loop& loop);
     bool is_full(MonoTime now) const;
   };
   // Takes some requests from the front, and lets the cache misses of their first declared keys overlap.
@@ -79,6 +79,7 @@ class ScriptStage {
   bool try_out(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
   bool run_on_loop(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
   bool run_on_thread(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
+  bool take_tried(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
   bool take_finished(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
   bool keep_latched(std::string_view bytes, WriteWaiter& waiter);
   bool refuse(WriteWaiter& waiter, Status why);

@@ -41,6 +41,7 @@ Status WaitQueue::take(WaitingRead& read) {
         await->step == kBegin && supplies[i].has_other_type ? types::Supply::kForAll : supplies[i].waiters;
     if (!offer.key && try_offer(keys[i], line, *await, supply)) offer.key = static_cast<uint32_t>(i);
   }
+  const std::vector<types::Wanted> wanted = await->wanted;
   if (await->step == kWait && !offer.key) {
     const uint64_t number = next_number_++;
     for (size_t i = 0; i < keys.size(); ++i) line_of(keys[i], await->wanted[i]).waiting.emplace(await->ticket, number);
@@ -48,7 +49,11 @@ Status WaitQueue::take(WaitingRead& read) {
   } else {
     answers_.emplace_back(std::move(read.done), std::move(offer));
   }
-  for (const std::string& key : keys) serve(key);
+  for (size_t i = 0; i < keys.size(); ++i) {
+    serve(keys[i], wanted[i], line_of(keys[i], wanted[i]));
+    used_.emplace_back(keys[i], wanted[i]);
+  }
+  erase_empty_lines();
   if (!empty() && !std::exchange(is_ticking_, true)) timer_.start(kWaitTick, [this] { tick(); });
   send_answers();
   return {};
@@ -78,41 +83,50 @@ bool WaitQueue::try_offer(const std::string& key, Line& line, const types::Await
 
 void WaitQueue::serve_changed() {
   if (!state_machine_.watched().has_changed()) return;
-  for (const std::string& key : state_machine_.watched().take_changed()) serve(key);
+  for (const std::string& key : state_machine_.watched().take_changed()) {
+    const auto lines = keys_.find(key);
+    if (lines == keys_.end()) continue;
+    for (auto& [wanted, line] : lines->second) serve(key, wanted, line);
+  }
+  erase_empty_lines();
   send_answers();
 }
 
-void WaitQueue::serve(const std::string& key) {
-  const auto lines = keys_.find(key);
-  if (lines == keys_.end()) return;
-  for (auto& [wanted, line] : lines->second) {
-    if (line.waiting.empty()) continue;
-    const Result<types::Supply> supply = state_machine_.supply(key, wanted);
-    while (!line.waiting.empty()) {
-      const uint64_t number = line.waiting.begin()->second;
-      if (!supply.ok()) {
-        dismiss(number, nullptr);  // its next request gets the error
-        continue;
-      }
-      if (supply->waiters <= line.held) break;
-      // One entry of the log may have filled several of the waiter's keys, and it prefers the first.
-      const Waiter& waiter = waiters_.at(number);
-      for (size_t i = 0;; ++i) {
-        Line& own = line_of(waiter.keys[i], waiter.await.wanted[i]);
-        if (own.waiting.empty() || own.waiting.begin()->second != number) continue;
-        const Result<types::Supply> has =
-            &own == &line ? supply : state_machine_.supply(waiter.keys[i], waiter.await.wanted[i]);
-        if (!has.ok() || !try_offer(waiter.keys[i], own, waiter.await, has->waiters)) continue;
-        dismiss(number, &own);
-        break;
-      }
+void WaitQueue::serve(const std::string& key, const types::Wanted& wanted, Line& line) {
+  if (line.waiting.empty()) return;
+  const Result<types::Supply> supply = state_machine_.supply(key, wanted);
+  while (!line.waiting.empty()) {
+    const uint64_t number = line.waiting.begin()->second;
+    if (!supply.ok()) {
+      dismiss(number, nullptr);  // its next request gets the error
+      continue;
+    }
+    if (supply->waiters <= line.held) break;
+    // One entry of the log may have filled several of the waiter's keys, and it prefers the first.
+    const Waiter& waiter = waiters_.at(number);
+    for (size_t i = 0;; ++i) {
+      Line& own = line_of(waiter.keys[i], waiter.await.wanted[i]);
+      if (own.waiting.empty() || own.waiting.begin()->second != number) continue;
+      const Result<types::Supply> has =
+          &own == &line ? supply : state_machine_.supply(waiter.keys[i], waiter.await.wanted[i]);
+      if (!has.ok() || !try_offer(waiter.keys[i], own, waiter.await, has->waiters)) continue;
+      dismiss(number, &own);
+      break;
     }
   }
-  std::erase_if(lines->second,
-                [](const auto& each) { return each.second.waiting.empty() && each.second.offers.empty(); });
-  if (!lines->second.empty()) return;
-  keys_.erase(lines);
-  state_machine_.watched().unwatch(key);
+}
+
+void WaitQueue::erase_empty_lines() {
+  for (const auto& [key, wanted] : std::exchange(used_, {})) {
+    const auto lines = keys_.find(key);
+    if (lines == keys_.end()) continue;
+    const auto line = lines->second.find(wanted);
+    if (line != lines->second.end() && line->second.waiting.empty() && line->second.offers.empty())
+      lines->second.erase(line);
+    if (!lines->second.empty()) continue;
+    keys_.erase(lines);
+    state_machine_.watched().unwatch(key);
+  }
 }
 
 void WaitQueue::dismiss(uint64_t number, const Line* offered) {
@@ -122,7 +136,7 @@ void WaitQueue::dismiss(uint64_t number, const Line* offered) {
     Line& line = line_of(waiter.keys[i], waiter.await.wanted[i]);
     line.waiting.erase(waiter.await.ticket);
     if (&line == offered && !offer.key) offer.key = static_cast<uint32_t>(i);
-    if (line.waiting.empty()) state_machine_.watched().touch(waiter.keys[i]);  // so that the line is erased
+    if (line.waiting.empty()) used_.emplace_back(waiter.keys[i], waiter.await.wanted[i]);
   }
   answers_.emplace_back(std::move(waiter.done), std::move(offer));
 }
@@ -131,6 +145,7 @@ void WaitQueue::dismiss_all() {
   while (!waiters_.empty()) dismiss(waiters_.begin()->first, nullptr);
   for (const auto& [key, lines] : std::exchange(keys_, {})) state_machine_.watched().unwatch(key);
   lapses_.clear();
+  used_.clear();
   send_answers();
 }
 
@@ -154,9 +169,11 @@ void WaitQueue::tick() {
       std::erase_if(line.offers, [&](const auto& offer) { return offer.second.until <= now; });
       line.held = 0;
       for (const auto& [ticket, offer] : line.offers) line.held += offer.elements;
+      if (line.offers.empty()) used_.emplace_back(key, wanted);
     }
     state_machine_.watched().touch(key);
   }
+  erase_empty_lines();
   is_ticking_ = !empty();
   is_ticking_ ? timer_.start(kWaitTick, [this] { tick(); }) : lapses_.clear();
   if (state_machine_.watched().has_changed()) wake_();

@@ -59,7 +59,9 @@ class WaitQueue {
   void withdraw(Line& line, types::Ticket ticket);
   // `supply`: what the key has for the line. Returns whether that is enough.
   bool try_offer(const std::string& key, Line& line, const types::Await& await, uint64_t supply);
-  void serve(const std::string& key);
+  void serve(const std::string& key, const types::Wanted& wanted, Line& line);
+  // Erases the lines among `used_` that have neither waiters nor offers.
+  void erase_empty_lines();
   // `offered`: the line that has an element for the waiter; null if there is none.
   void dismiss(uint64_t number, const Line* offered);
   void send_answers();
@@ -69,8 +71,9 @@ class WaitQueue {
   kv::StateMachine& state_machine_;
   const Micros offer_time_;
   const std::function<void()> wake_;
-  std::map<std::string, Lines> keys_;   // these are watched; only serve() erases
-  std::map<uint64_t, Waiter> waiters_;  // by arrival, and so by their time
+  std::map<std::string, Lines> keys_;                        // these are watched; only erase_empty_lines() erases
+  std::map<uint64_t, Waiter> waiters_;                       // by arrival, and so by their time
+  std::vector<std::pair<std::string, types::Wanted>> used_;  // lines that may have become empty
   uint64_t next_number_ = 0;
   std::deque<Lapse> lapses_;
   std::vector<std::pair<api::ReadDone, types::Offer>> answers_;  // they leave when the lines are in order again

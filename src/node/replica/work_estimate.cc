@@ -18,6 +18,14 @@ constexpr size_t kNotedKeysMax = 65'536;
 // An element of a collection takes as long as this many bytes.
 constexpr size_t kElementWorkBytes = 256;
 
+bool stores_copy(const api::Command& command) {
+  if (const auto* const copy = std::get_if<api::Copy>(&command)) return !copy->remove_source;
+  const auto* const operation = std::get_if<api::Operation>(&command);
+  if (operation == nullptr) return std::holds_alternative<api::CombineBits>(command);
+  return operation->has(api::Operation::kGrows) && operation->has(api::Operation::kWorksMuch) &&
+         !api::only_key_of(operation->keys);
+}
+
 }  // namespace
 
 ExpectedWork WorkEstimate::of(api::KeyspaceRef keyspace, std::span<const api::Command> commands) {
@@ -40,11 +48,11 @@ ExpectedWork WorkEstimate::of(api::KeyspaceRef keyspace, std::span<const api::Co
     const auto* const operation = std::get_if<api::Operation>(&command);
     is_staged = is_staged || (operation != nullptr && operation->has(api::Operation::kReadsAnyKey)) ||
                 std::holds_alternative<api::TxnStep>(command);
-    if (bytes > api::kEntryWrittenBytesMax)
-      return {.bytes = api::kEntryWrittenBytesMax, .is_staged = is_staged || commands.size() > 1};
+    if (bytes > api::kEntryWrittenBytesMax) break;
   }
-  return {.bytes = static_cast<uint32_t>(bytes),
-          .is_staged = is_staged || (commands.size() > 1 && bytes >= kTriedWorkMin)};
+  return {.bytes = static_cast<uint32_t>(std::min(bytes, api::kEntryWrittenBytesMax)),
+          .is_staged = is_staged || (commands.size() > 1 && bytes >= kTriedWorkMin),
+          .copies = bytes > 0 && std::ranges::any_of(commands, stores_copy)};
 }
 
 size_t WorkEstimate::work_of(const api::Command& command, bool is_alone) {

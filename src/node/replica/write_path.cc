@@ -213,17 +213,25 @@ bool WritePath::take_step(WaitingWrite& write) {
     coordinator_.add(std::move(write), std::move(request));
     return true;
   }
-  api::WriteReply reply;
-  if (const auto* const push = std::get_if<kv::Push>(&step)) {
-    reply.results.push_back({.applied = coordinator_.is_aborted(*push)});
-  } else if (const auto* const fetch = std::get_if<kv::Fetch>(&step)) {
-    reply.status = state_machine_.transactions().answer(*fetch, reply.results.emplace_back());
-  } else {
-    return false;
-  }
+  const auto* const push = std::get_if<kv::Push>(&step);
+  if (push == nullptr && !std::holds_alternative<kv::Fetch>(step)) return false;
   write.waiter.slot.free();
-  answer_later(host_.loop(), std::move(write.waiter.done), std::move(reply));
+  if (push == nullptr) {
+    replica_.between_entries([this, fetch = std::move(write)]() mutable { answer_fetch(std::move(fetch)); });
+  } else {
+    answer_later(host_.loop(), std::move(write.waiter.done),
+                 {.results = {{.applied = coordinator_.is_aborted(*push)}}});
+  }
   return true;
+}
+
+void WritePath::answer_fetch(WaitingWrite write) {
+  if (!replica_.running()) return refuse(std::move(write.waiter), {ErrorCode::kUnavailable, "the replica has stopped"});
+  const env::ScopedActivity activity(host_.loop(), {"serving a transaction", replica_.id()});
+  api::WriteReply reply;
+  reply.status = state_machine_.transactions().answer(std::get<kv::Fetch>(kv::step_of(write.request).value()),
+                                                      reply.results.emplace_back());
+  answer_later(host_.loop(), std::move(write.waiter.done), std::move(reply));
 }
 
 bool WritePath::holds_writes_back() const {
@@ -286,12 +294,30 @@ bool WritePath::has_room_for_next() const {
                                               : core().has_room_for(queue_.next_entry_bytes());
   // On a short disk, only deletions are gathered.
   const uint64_t kept = host_.admission().is_disk_short() ? kRoomForOtherLeaders : kRoomForDeletions;
-  const bool waits = committed_.engine_wait() || (evictor_.is_behind() && waits_for_eviction()) ||
+  const bool waits = committed_.engine_wait() || waits_for_copies() || (evictor_.is_behind() && waits_for_eviction()) ||
                      !log_.has_room(queue_.next_entry_bytes(), kept);
   return (has_room && !waits) || !core().may_propose().ok();
 }
 
+// A copy is small when it arrives, and passes the memory limit then. So only a few may be under way.
+bool WritePath::waits_for_copies() const {
+  constexpr uint64_t kShareOfMemory = 16;
+  if (queue_.next_entry_copies() == 0 || !queue_.has_proposed()) return false;
+  const uint64_t limit = host_.admission().memory_bytes_max();
+  return limit != 0 && copied_bytes_ > 0 && copied_bytes_ + queue_.next_entry_copies() > limit / kShareOfMemory;
+}
+
 bool WritePath::propose_next(MonoTime now) {
+  if (queue_.next_entry_copies() > 0 && core().may_propose().ok()) {
+    if (!queue_.has_proposed()) copied_bytes_ = 0;
+    if (copied_bytes_ == 0 && host_.admission().memory_bytes_max() != 0) host_.wrote_much();
+    if (const Status room = host_.admission().check_memory(false); !room.ok()) {
+      for (WriteWaiter& waiter : queue_.take_gathered_if([](const WriteWaiter& each) { return each.work.copies; }))
+        refuse(std::move(waiter), room);
+      return true;
+    }
+    copied_bytes_ += queue_.next_entry_copies();
+  }
   if (evictor_.is_behind() && !is_eviction_next()) evictor_.note_proposed(queue_.next_entry_bytes());
   const Version now_stamp = version_at(host_.wall_now());
   const Version stamp = last_stamp_ = state_machine_.feeds().listens() ? spaced(now_stamp, last_stamp_) : now_stamp;
@@ -315,6 +341,7 @@ void WritePath::propose(MonoTime now, ProposedEntry asked, SharedBytes entry) {
 }
 
 void WritePath::stage_scripts(MonoTime now, Version stamp) {
+  const env::ScopedActivity activity(host_.loop(), {"running scripts", replica_.id()});
   ScriptStage::Staged staged = scripts_.take_next(stamp);
   if (staged.asked.waiters.empty()) return;
   if (staged.only_reads) return confirm_then_answer(std::move(staged.asked));

@@ -64,8 +64,6 @@ class WritePath {
   bool has_room_for_next() const;
   void on_proposal_result(raft::ProposalResult& result);
   void note_synced(Index index) { queue_.appended().note_synced(index, host_.loop().now()); }
-  // The work that this leader has expected of the next entry to be applied.
-  size_t work_bytes_of(EntryId id) const { return queue_.appended().work_bytes_of(id); }
   // The requests and nodes that need the replies of an entry.
   struct Interest {
     bool is_awaited = false;     // by a request here
@@ -95,6 +93,7 @@ class WritePath {
   // --- Deadlines. Call the first two at intervals, and then retry_pending().
   void fail_late_unproposed(MonoTime now, const Status& no_leader);
   void fail_late_proposed(MonoTime now);
+  void put_off_deadlines(MonoTime earliest) { queue_.put_off_deadlines(earliest); }
   // Tries pending requests again. Those that cannot be sent yet become pending again.
   void retry_pending();
 
@@ -156,6 +155,8 @@ class WritePath {
         (queue_.has_gathered() || queue_.has_latched() || coordinator_.count() > 0) && !core().may_propose().ok();
     return holds_writes_back() || queue_.has_pending() || returns_gathered;
   }
+  // Whether the next entry must wait until the memory of earlier copies is known. REQUIRES: there is one.
+  bool waits_for_copies() const;
   // Returns false if the next entry must wait for another turn.
   bool propose_next(MonoTime now);
   void propose(MonoTime now, ProposedEntry asked, SharedBytes entry);
@@ -164,6 +165,7 @@ class WritePath {
   void confirm_then_answer(ProposedEntry asked);
   // Takes the write if it is a step of a transaction that does not enter the log. REQUIRES: the replica may propose.
   bool take_step(WaitingWrite& write);
+  void answer_fetch(WaitingWrite write);
   void keep_pending(WaitingWrite write);
   // Returns a write to the router. If it may not be routed again, it fails, and its sender retries.
   void send_elsewhere(WaitingWrite write);
@@ -202,6 +204,7 @@ class WritePath {
   Rhythm::Load load_;
   Version last_stamp_;  // of the entries that this replica has proposed
   EntryId told_committed_;
+  size_t copied_bytes_ = 0;  // by the entries that were proposed since none was under way
   uint64_t expired_keys_ = 0;
   uint64_t eviction_number_ = UINT64_MAX;  // of the evictor's newest write
   Resolver resolver_{host_, replica_};

@@ -44,6 +44,7 @@ Status WriteQueue::gather(WriteWaiter& waiter, absl::FunctionRef<Status(std::str
   }
   if (has_scripts || waiter.work.is_staged) gathered_.back().has_scripts = true;
   gathered_.back().work_bytes += waiter.work.bytes;
+  if (waiter.work.copies) gathered_.back().copies = true;
   gathered_.back().waiters.push_back(std::move(waiter));
   return {};
 }
@@ -166,34 +167,40 @@ void WriteQueue::extend_deadlines(MonoTime deadline) {
   std::erase_if(newest_served_, [oldest](const auto& each) { return each.second < oldest; });
   const uint64_t served = std::exchange(first_served_, UINT64_MAX);
   if (served == UINT64_MAX) return;
-  const auto extend = [&](WriteWaiter& waiter) {
+  for_each_in_line([&](WriteWaiter& waiter) {
     if (waiter.order.lane != 0 && waiter.number > served) waiter.deadline = std::max(waiter.deadline, deadline);
-  };
-  for (EntryDraft& draft : gathered_) std::ranges::for_each(draft.waiters, extend);
-  for (WaitingWrite& write : latched_) extend(write.waiter);
-  appended_.for_each(extend);
+  });
+}
+
+void WriteQueue::put_off_deadlines(MonoTime earliest) {
+  for_each_in_line([earliest](WriteWaiter& waiter) { waiter.deadline = std::max(waiter.deadline, earliest); });
+}
+
+void WriteQueue::for_each_in_line(absl::FunctionRef<void(WriteWaiter&)> visit) {
+  for (EntryDraft& draft : gathered_) std::ranges::for_each(draft.waiters, visit);
+  for (WaitingWrite& write : latched_) visit(write.waiter);
+  appended_.for_each(visit);
   for (auto& [number, each] : forwarded_) {
-    if (!each.in_doubt) extend(each.write.waiter);
+    if (!each.in_doubt) visit(each.write.waiter);
   }
 }
 
-std::vector<WriteWaiter> WriteQueue::take_late_gathered(MonoTime now) {
-  const auto is_late = [now](const WriteWaiter& waiter) { return waiter.deadline <= now; };
-  std::vector<WriteWaiter> late;
+std::vector<WriteWaiter> WriteQueue::take_gathered_if(absl::FunctionRef<bool(const WriteWaiter&)> is_taken) {
+  std::vector<WriteWaiter> taken;
   if (std::none_of(gathered_.begin(), gathered_.end(), [&](const EntryDraft& draft) {
-        return std::any_of(draft.waiters.begin(), draft.waiters.end(), is_late);
+        return std::any_of(draft.waiters.begin(), draft.waiters.end(), is_taken);
       })) {
-    return late;
+    return taken;
   }
   gathered_bytes_ = 0;
   for (EntryDraft& draft : std::exchange(gathered_, {})) {
     for_each_request(draft.bytes, draft.waiters, [&](std::string_view request, WriteWaiter waiter) {
-      if (is_late(waiter)) return late.push_back(std::move(waiter));
+      if (is_taken(waiter)) return taken.push_back(std::move(waiter));
       const Status kept = gather(waiter, [request](std::string& out) { return out.append(request), Status(); });
       FLUX_CHECK(kept.ok());
     });
   }
-  return late;
+  return taken;
 }
 
 std::vector<WriteWaiter> WriteQueue::take_late_pending(MonoTime now) {

@@ -41,8 +41,11 @@ class WriteQueue {
   bool is_next_entry_full() const {
     return next_entry_bytes() >= api::kEntryBytesTarget || (gathered_.size() > 1 && gathered_.front().work_bytes > 0);
   }
+  // The bytes that the oldest entry may add by copies.
+  size_t next_entry_copies() const { return gathered_.front().copies ? gathered_.front().work_bytes : 0; }
   bool next_entry_has_scripts() const { return gathered_.front().has_scripts; }
   EntryDraft take_gathered();
+  std::vector<WriteWaiter> take_gathered_if(absl::FunctionRef<bool(const WriteWaiter&)> is_taken);
   // Gathers writes again, before all others.
   void gather_first(std::vector<WaitingWrite> writes);
   // Gathers a write before all others, in an entry that no other one joins.
@@ -90,9 +93,13 @@ class WriteQueue {
   // Waiting in a queue that moves is no fault. So the writes of connections that are behind one that was served since
   // the last call get at least this deadline.
   void extend_deadlines(MonoTime deadline);
+  // Gives all writes at least this deadline, except those whose answer was lost.
+  void put_off_deadlines(MonoTime earliest);
 
   // Writes whose deadline has passed.
-  std::vector<WriteWaiter> take_late_gathered(MonoTime now);
+  std::vector<WriteWaiter> take_late_gathered(MonoTime now) {
+    return take_gathered_if([now](const WriteWaiter& waiter) { return waiter.deadline <= now; });
+  }
   std::vector<WriteWaiter> take_late_pending(MonoTime now);
   std::vector<WriteWaiter> take_late_forwarded(MonoTime now);
 
@@ -109,6 +116,9 @@ class WriteQueue {
   void check_invariants() const;
 
  private:
+  // Visits the writes that wait for the log or for the leader.
+  void for_each_in_line(absl::FunctionRef<void(WriteWaiter&)> visit);
+
   std::deque<EntryDraft> gathered_;
   size_t gathered_bytes_ = 0;  // Invariant: the sum over the waiters of gathered_
   size_t last_writes_ = 0;     // of the newest entry; the next one is likely to have as many

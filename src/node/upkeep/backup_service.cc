@@ -16,7 +16,7 @@ namespace {
 constexpr size_t kLogPieceBytes = 1_MiB;
 
 // A call that a node answers from its own replicas. The order is the format.
-using LocalCall = std::variant<CutRound, api::ReadLog, api::OpenBase, api::ReadBase, api::CloseBase>;
+using LocalCall = std::variant<CutRound, api::ReadLog, api::OpenBase, api::ReadBase, api::CloseBase, api::CountWork>;
 
 bool has_no_entries(std::string_view answer) { return answer == write_fields(api::LoggedEntries()); }
 
@@ -59,6 +59,10 @@ class BackupService final : public UpkeepService {
             [&](const api::ReadLog& read) { read_log(read, holders(read.life.group, true), {}, std::move(done)); },
             [&](const api::OpenBase& open) { open_base(open, holders(open.life.group, false), std::move(done)); },
             [&](const api::SendReport& report) { submit(report, std::move(done)); },
+            [&](const api::CountWork& count) {
+              const Nodes nodes = holders(count.life.group, true);
+              nodes.empty() ? done(no_replica(count.life.group)) : send(nodes.front(), count, std::move(done));
+            },
             [&](const auto& of_base) { send_to_base(of_base.node, of_base, std::move(done)); },
         },
         *call);
@@ -155,6 +159,7 @@ class BackupService final : public UpkeepService {
                    [&](const api::OpenBase& open) { bases_.open(open, std::move(done)); },
                    [&](const api::ReadBase& read) { bases_.read(read, std::move(done)); },
                    [&](const api::CloseBase& close) { bases_.close(close.id), done(std::string()); },
+                   [&](const api::CountWork& count) { count_own_work(count, parts_.back_home(std::move(done))); },
                },
                call);
   }
@@ -166,6 +171,17 @@ class BackupService final : public UpkeepService {
       const bool fits = replica != nullptr && replica->running() && !replica->install() &&
                         replica->born == call.life.born && timeline_of(parts_.shared, worker) == call.timeline;
       done(fits ? read_log_of(*replica, call) : no_replica(call.life.group));
+    });
+  }
+
+  void count_own_work(const api::CountWork& call, api::CallDone done) {
+    Worker& worker = parts_.workers.owner(call.life.group);
+    worker.loop().post([&worker, call, done = std::move(done)]() mutable {
+      const Replica* const replica = worker.find(call.life.group);
+      if (replica == nullptr || replica->born != call.life.born || replica->core().applied_index() < call.through)
+        return done(no_replica(call.life.group));
+      const Micros time = replica->log().work_between(call.after, call.through);
+      done(write_fields(api::Work{.millis = static_cast<uint64_t>(time / Millis(1))}));
     });
   }
 

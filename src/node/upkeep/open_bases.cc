@@ -58,6 +58,11 @@ void OpenBases::open_when_ready(const api::OpenBase& call, const BasePtr& base, 
       timeline_of(parts_.shared, worker) != call.timeline) {
     return refuse("has no such replica");
   }
+  if (replica->has_paused_entry()) {
+    return replica->between_entries([this, call, base, until, done = std::move(done)]() mutable {
+      open_when_ready(call, base, until, std::move(done));
+    });
+  }
   const Index applied = replica->state_machine().applied().index;
   if (replica->is_readable() && applied >= call.at_least && applied == replica->core().applied_index()) {
     const raft::SnapshotMeta meta = *replica->snapshot_meta();

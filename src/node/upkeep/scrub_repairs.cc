@@ -85,6 +85,11 @@ Result<RepairProgress> Repairs::advance(Replica& replica, Index checked) {
 }
 
 void Repairs::stop(Replica& replica, Index checked) {
+  if (replica.has_paused_entry()) {
+    return replica.between_entries([this, &replica, checked] {
+      if (find(replica.id()) != nullptr) stop(replica, checked);
+    });
+  }
   const std::optional<raft::SnapshotMeta> present = replica.snapshot_meta();
   if (!present) return forget(replica.id());  // the next advance() begins anew
   // A replica that has stopped cuts its log no more, so the log continues every state from its last snapshot on.

@@ -92,14 +92,14 @@ class DoorImpl final : public Door, public DoorView {
   size_t connections_max() const override { return connections_max_; }
   void set_connections_max(size_t count) override { connections_max_ = count; }
 
-  Status receive(size_t loop, std::string_view message) override {
+  Status receive(size_t /*loop*/, std::string_view message) override {
     if (message == kScriptsFlushed) return scripts_.forget_all(), Status();
     if (message.starts_with(kEventsChanged)) {
       FLUX_TRY(const EventClasses classes, parse_event_classes(message.substr(kEventsChanged.size())));
       return set_event_classes(classes), Status();
     }
     FLUX_TRY(Message decoded, read_fields<Message>(message, "a published message"));
-    pubsub_->publish(loop, std::make_shared<const Message>(std::move(decoded)));
+    pubsub_->publish_soon(std::make_shared<const Message>(std::move(decoded)));
     return {};
   }
   std::unique_ptr<RelayHost> make_relay_host(env::Loop& loop) override {

@@ -11,7 +11,6 @@
 #include "base/log.h"
 #include "base/probe.h"
 #include "base/text.h"
-#include "server/resp/pipeline/write_weight.h"
 
 namespace flux::server::resp {
 namespace {
@@ -19,6 +18,15 @@ namespace {
 // The number of requests that one connection may have under way.
 constexpr size_t kPendingMax = 4096;
 constexpr size_t kPendingResume = kPendingMax / 2;
+// The size of the writes that one connection may have under way.
+constexpr size_t kWriteBytesMax = 8_MiB;
+// A command that writes a whole value again counts as this large. So all that are under way end in time, even if their
+// values are as large as they can be.
+constexpr size_t kUnknownWorkBytes = 32_KiB;
+// A connection lets others have their turn after this time, and earlier if the turn of the loop is long already.
+constexpr Micros kTurnMax = Millis(2);
+constexpr Micros kLongLoopTurn = Millis(10);
+constexpr Micros kTurnMin{100};
 // A run copies its requests, which pays only for small ones.
 constexpr size_t kRunRequestBytesMax = 4_KiB;
 // Requests of a client that writes before it reads. Beyond this, and beyond the node's budget, the connection is not
@@ -153,6 +161,7 @@ void Session::take_backlog_soon() {
 size_t Session::take_requests(std::string_view data, size_t bytes_max) {
   const commands::Table& table = command_table();
   size_t consumed = 0;
+  MonoTime began;  // of the first command that may take long
   while (!closing_ && !replies_.is_closed() && consumed < bytes_max) {
     if (pauses_ != 0 || replies_.size() >= kPendingMax || write_bytes_ >= kWriteBytesMax || replies_.is_full()) {
       hold_back({});
@@ -206,7 +215,11 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
     current_.may_join_run = is_in_pipeline && !is_ordered && current_.touch.effect != Effect::kNone &&
                             !current_.in_log && size <= kRunRequestBytesMax && !current_.command->needs_connection();
     if (!current_.may_join_run && reads_.has_unsent_runs()) reads_.send_runs();
+    // The store bounds the work of the other commands.
+    const bool is_timed = consumed < data.size() && current_.command != nullptr && current_.command->needs_connection();
+    if (is_timed && began == MonoTime()) began = context_.loop.precise_now();
     dispatch(parser_.arguments());
+    if (is_timed) yield_if_long(began);
     current_.arguments = {};
     current_.may_join_run = false;
   }
@@ -218,6 +231,16 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
   input_bytes_ = data.size() - consumed;
   count_waiting();
   return consumed;
+}
+
+void Session::yield_if_long(MonoTime began) {
+  const MonoTime now = context_.loop.precise_now();
+  if (now - began < (now - context_.loop.now() < kLongLoopTurn ? kTurnMax : kTurnMin)) return;
+  pause_requests();
+  context_.loop.post([self = SessionPtr(this)] {
+    self->resume_requests();
+    if (self->held_back_ && !self->replies_.is_closed()) self->go_on();
+  });
 }
 
 void Session::dispatch(Arguments arguments) {
@@ -265,8 +288,7 @@ uint64_t Session::open_slot() {
 }
 
 void Session::write(std::span<const api::Command> commands, WriteFormatter format, int64_t extra, bool all_or_nothing) {
-  if (!commands.empty() && api::writes_more(commands.front()))
-    current_.bytes += weight_of_work(commands.front(), context_.controls.process);
+  if (!commands.empty() && api::writes_more(commands.front())) current_.bytes += kUnknownWorkBytes;
   const uint64_t number = open_slot();
   ReplySlot& slot = replies_.back();
   slot.write_format = format;

@@ -166,6 +166,8 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   // Decides whether more input is read while requests are held back.
   void read_ahead();
   void dispatch(Arguments arguments);
+  // Lets the next requests wait for another turn of the loop, if those since `began` have taken long.
+  void yield_if_long(MonoTime began);
   // Runs the handler of the current request while tracking is on.
   void run_tracked(Arguments arguments);
   // Whether the current request must wait because of CLIENT PAUSE. If so, holds it back.

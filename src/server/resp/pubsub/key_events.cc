@@ -278,10 +278,8 @@ void KeyEvents::publish(int database, const api::Change& change) {
   if (owners_ != nullptr && !owners_->redirect(api::slot_of(key)).empty()) return;
   const auto send = [&](EventChannel channel, std::string_view name, std::string_view payload) {
     if (!pubsub_.has_listeners(database, channel)) return;
-    pubsub_.publish(kHomeLoop,
-                    std::make_shared<Message>(Message{.is_event = true,
-                                                      .channel = events_prefix(database, channel).append(name),
-                                                      .payload = std::string(payload)}));
+    pubsub_.publish_soon(std::make_shared<Message>(Message{
+        .is_event = true, .channel = events_prefix(database, channel).append(name), .payload = std::string(payload)}));
   };
   for (const KeyEvent& event : events_of(change)) {
     if ((classes & event.of_class) == 0) continue;

@@ -16,6 +16,11 @@ constexpr size_t kWaitingBytesMax = 64_MiB;
 // What a small message costs.
 constexpr size_t kMessageOverhead = 200;
 
+// A message is matched against every pattern, so a loop delivers for this long, and then does other work.
+constexpr Micros kDeliveryTime = Millis(2);
+
+size_t cost_of(const Message& message) { return message.channel.size() + message.payload.size() + kMessageOverhead; }
+
 size_t place_of(SubscriptionKind kind) { return static_cast<size_t>(kind); }
 
 }  // namespace
@@ -42,6 +47,7 @@ PubSub::PubSub(std::vector<env::Loop*> loops) {
 
 void PubSub::add(size_t loop, Subscriber& subscriber, SubscriptionKind kind, const std::string& name) {
   parts_[loop]->subscribers[place_of(kind)][name].insert(&subscriber);
+  if (kind == SubscriptionKind::kPattern) ++parts_[loop]->patterns;
   {
     const std::unique_lock lock(mutex_);
     Entry& entry = index_[place_of(kind)][name];
@@ -57,6 +63,7 @@ void PubSub::remove(size_t loop, Subscriber& subscriber, SubscriptionKind kind, 
   const auto own = subscribers.find(name);
   if (own == subscribers.end() || own->second.erase(&subscriber) == 0) return;
   if (own->second.empty()) subscribers.erase(own);
+  if (kind == SubscriptionKind::kPattern) --parts_[loop]->patterns;
   {
     const std::unique_lock lock(mutex_);
     const auto entry = index_[place_of(kind)].find(name);
@@ -152,49 +159,87 @@ size_t PubSub::deliver(const Part& part, const Message& message) {
   return count;
 }
 
+std::vector<size_t> PubSub::count_by_loop(const Message& message, bool assumes_match) const {
+  std::vector<size_t> counts(parts_.size());
+  const auto add = [&](const Entry& entry) {
+    for (size_t i = 0; i < counts.size(); ++i) counts[i] += entry.by_loop[i];
+  };
+  const std::shared_lock lock(mutex_);
+  const auto& by_name =
+      index_[place_of(message.is_sharded ? SubscriptionKind::kShardChannel : SubscriptionKind::kChannel)];
+  if (const auto found = by_name.find(message.channel); found != by_name.end()) add(found->second);
+  if (message.is_sharded) return counts;
+  if (assumes_match) {
+    for (size_t i = 0; i < counts.size(); ++i) counts[i] += parts_[i]->patterns;
+    return counts;
+  }
+  for (const auto& [pattern, entry] : index_[place_of(SubscriptionKind::kPattern)]) {
+    if (glob_match(pattern, message.channel)) add(entry);
+  }
+  return counts;
+}
+
 size_t PubSub::publish(size_t loop, MessagePtr message) {
   ++messages_;
-  size_t count = deliver(*parts_[loop], *message);
-  if (parts_.size() == 1) return count;
-  std::vector<uint32_t> others(parts_.size());
-  const auto add = [&](const Entry& entry) {
-    for (size_t i = 0; i < others.size(); ++i) others[i] += entry.by_loop[i];
-  };
-  {
-    const std::shared_lock lock(mutex_);
-    const auto& by_name =
-        index_[place_of(message->is_sharded ? SubscriptionKind::kShardChannel : SubscriptionKind::kChannel)];
-    if (const auto found = by_name.find(message->channel); found != by_name.end()) add(found->second);
-    if (!message->is_sharded) {
-      for (const auto& [pattern, entry] : index_[place_of(SubscriptionKind::kPattern)]) {
-        if (glob_match(pattern, message->channel)) add(entry);
-      }
-    }
-  }
-  for (size_t i = 0; i < others.size(); ++i) {
-    if (i == loop || others[i] == 0) continue;
-    count += others[i];
+  const bool delivers_now = parts_[loop]->waiting_bytes == 0;
+  size_t count = delivers_now ? deliver(*parts_[loop], *message) : 0;
+  if (delivers_now && parts_.size() == 1) return count;
+  const std::vector<size_t> counts = count_by_loop(*message, false);
+  for (size_t i = 0; i < counts.size(); ++i) {
+    if ((i == loop && delivers_now) || counts[i] == 0) continue;
+    count += counts[i];
     pass_on(*parts_[i], message);
   }
   return count;
 }
 
+void PubSub::publish_soon(const MessagePtr& message) {
+  ++messages_;
+  const std::vector<size_t> counts = count_by_loop(*message, true);
+  for (size_t i = 0; i < counts.size(); ++i) {
+    if (counts[i] != 0) pass_on(*parts_[i], message);
+  }
+}
+
 void PubSub::pass_on(Part& part, const MessagePtr& message) {
-  const size_t bytes = message->channel.size() + message->payload.size() + kMessageOverhead;
   if (part.waiting_bytes > kWaitingBytesMax && !message->is_event) {
     FLUX_PROBE("a loop of a node does not keep up with published messages");
     ++part.dropped;
     return;
   }
-  part.waiting_bytes += bytes;
-  part.loop->post([&part, message, bytes] {
-    part.waiting_bytes -= bytes;
-    deliver(part, *message);
-  });
+  part.waiting_bytes += cost_of(*message);
+  add_waiting(part, message);
+}
+
+void PubSub::add_waiting(Part& part, std::variant<MessagePtr, env::Task> next) {
+  const std::lock_guard lock(part.mutex);
+  if (part.waiting.empty()) part.loop->post([&part] { deliver_waiting(part); });
+  part.waiting.push_back(std::move(next));
+}
+
+// The first one keeps its place until it is done, so that no second task is posted meanwhile.
+void PubSub::deliver_waiting(Part& part) {
+  const env::ScopedActivity activity(*part.loop, {"delivering published messages"});
+  const MonoTime until = part.loop->precise_now() + kDeliveryTime;
+  std::unique_lock lock(part.mutex);
+  do {
+    std::variant<MessagePtr, env::Task> next = std::move(part.waiting.front());
+    lock.unlock();
+    if (const MessagePtr* const message = std::get_if<MessagePtr>(&next)) {
+      deliver(part, **message);
+      part.waiting_bytes -= cost_of(**message);
+    } else {
+      std::get<env::Task>(next)();
+    }
+    const bool is_late = part.loop->precise_now() >= until;
+    lock.lock();
+    part.waiting.pop_front();
+    if (is_late && !part.waiting.empty()) return part.loop->post([&part] { deliver_waiting(part); });
+  } while (!part.waiting.empty());
 }
 
 void PubSub::when_delivered(size_t loop, env::Task done) {
-  if (parts_.size() == 1) return done();
+  if (parts_.size() == 1 && parts_.front()->waiting_bytes == 0) return done();
   struct Wait {
     env::Task done;
     std::atomic<size_t> left = 0;
@@ -203,9 +248,9 @@ void PubSub::when_delivered(size_t loop, env::Task done) {
   wait->done = std::move(done);
   wait->left = parts_.size();
   for (const auto& part : parts_) {
-    part->loop->post([wait, &home = *parts_[loop]->loop] {
+    add_waiting(*part, env::Task([wait, &home = *parts_[loop]->loop] {
       if (--wait->left == 0) home.post(std::move(wait->done));
-    });
+    }));
   }
 }
 
@@ -235,7 +280,7 @@ void PubSub::disconnect_listeners(int database) {
       }
     }
   };
-  for (const auto& part : parts_) part->loop->post([disconnect, &part = *part] { disconnect(part); });
+  for (const auto& part : parts_) add_waiting(*part, env::Task([disconnect, &part = *part] { disconnect(part); }));
 }
 
 }  // namespace flux::server::resp

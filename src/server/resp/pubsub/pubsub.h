@@ -11,14 +11,17 @@
 #include <array>
 #include <atomic>
 #include <cstdint>
+#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
+#include <mutex>
 #include <set>
 #include <shared_mutex>
 #include <span>
 #include <string>
 #include <string_view>
+#include <variant>
 #include <vector>
 
 #include "api/limits.h"
@@ -96,8 +99,11 @@ class PubSub {
   void remove(size_t loop, Subscriber& subscriber, SubscriptionKind kind, const std::string& name);
 
   // Passes the message on, and returns the number of subscriptions on this node that match. Subscribers on `loop` get
-  // it before this returns, others soon. A loop that has too many messages to pass on already does not get this one.
+  // it before this returns, unless earlier messages wait; others get it soon. A loop that has too many messages to pass
+  // on already does not get this one.
   size_t publish(size_t loop, MessagePtr message);
+  // The same without the count. It matches no pattern, so it is quick however many there are.
+  void publish_soon(const MessagePtr& message);
   // Calls `done` on `loop` when all messages that were published there before have reached their subscribers.
   void when_delivered(size_t loop, env::Task done);
   // Disconnects the subscribers that may get events of this database.
@@ -124,7 +130,11 @@ class PubSub {
   struct Part {
     env::Loop* loop = nullptr;
     Names<std::set<Subscriber*>> subscribers;
-    std::atomic<size_t> waiting_bytes = 0;  // of messages that other loops have passed to this one
+    std::atomic<size_t> patterns = 0;
+    std::mutex mutex;
+    // Guarded by mutex. A task runs once the messages before it are delivered. The loop works on it unless it is empty.
+    std::deque<std::variant<MessagePtr, env::Task>> waiting;
+    std::atomic<size_t> waiting_bytes = 0;  // of its messages
     std::atomic<uint64_t> dropped = 0;
   };
   struct Entry {
@@ -133,7 +143,11 @@ class PubSub {
   };
 
   static size_t deliver(const Part& part, const Message& message);
-  void pass_on(Part& part, const MessagePtr& message);
+  // The subscriptions of each loop that a message reaches; with `assumes_match`, all patterns.
+  std::vector<size_t> count_by_loop(const Message& message, bool assumes_match) const;
+  static void pass_on(Part& part, const MessagePtr& message);
+  static void add_waiting(Part& part, std::variant<MessagePtr, env::Task> next);
+  static void deliver_waiting(Part& part);
   void count_listener(SubscriptionKind kind, std::string_view name, bool comes);
 
   std::vector<std::unique_ptr<Part>> parts_;

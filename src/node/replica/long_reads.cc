@@ -1,0 +1,52 @@
+#include "node/replica/long_reads.h"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+#include "base/probe.h"
+
+namespace flux::node {
+
+struct LongReads::Job final : types::WorkMeter::Supervisor {
+  Job(ReplicaContext& replica, const api::ReadRequest& request, WallMillis wall)
+      : read(replica.state_machine(), request, wall, replica.rng().fork()) {}
+  bool may_go_on(uint64_t) override { return !is_cancelled; }
+
+  kv::SnapshotRead read;  // only for the thread, until that has finished
+  std::atomic<bool> is_cancelled = false;
+};
+
+void LongReads::start(WaitingRead read, WallMillis wall, const api::ReadReply& reply) {
+  FLUX_PROBE("a long read runs on a snapshot");
+  std::vector<std::string_view> keys;
+  const auto job = std::make_shared<Job>(replica_, read.view(keys), wall);
+  running_.emplace(Running{.job = job, .read = std::move(read), .reply = reply});
+  const auto finish = [this, job] {
+    if (job->is_cancelled) return;
+    Running ended = std::move(*running_);
+    running_.reset();
+    done_(std::move(ended.read), job->read.outcome(), ended.reply);
+  };
+  replica_.host().long_work().side_thread.submit(replica_.host().loop(), [job] { job->read.run(*job); }, [] {}, finish);
+}
+
+WaitingRead LongReads::take_next() {
+  WaitingRead read = std::move(waiting_.front());
+  waiting_.pop_front();
+  return read;
+}
+
+void LongReads::take_all(std::vector<WaitingRead>& reads) {
+  cancel();
+  if (running_) reads.push_back(std::move(running_->read));
+  running_.reset();
+  std::ranges::move(waiting_, std::back_inserter(reads));
+  waiting_.clear();
+}
+
+void LongReads::cancel() {
+  if (running_) running_->job->is_cancelled = true;
+}
+
+}  // namespace flux::node
