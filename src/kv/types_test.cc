@@ -210,6 +210,34 @@ TEST_F(TypesTest, a_queue_writes_about_one_page_beside_its_head_and_keeps_them_f
   keeps_parts = true;
 }
 
+// Replicas of earlier releases store such a set member by member. The migration log has the order of its pages.
+TEST(Sets, a_stored_union_has_the_bytes_of_a_set_that_got_its_members_in_turn) {
+  for (const auto& [size, long_from] : {std::pair(1, 9), {60, 99}, {90, 99}, {5'000, 9'999}, {5'000, 4'999}}) {
+    ShardGroup stored(1), added(1);
+    Line all = {"sadd", "{s}c"};
+    for (ShardGroup* const group : {&stored, &added}) {
+      ASSERT_TRUE(group->configure(1, {cut(Cut::kOwn, 1), cut(Cut::kOwn, 2)}));
+      ASSERT_TRUE(group->did(SetVersion{kVersion2}));
+      for (const std::string key : {"{s}a", "{s}b"}) {
+        Line line = {"sadd", key};
+        for (int i = key == "{s}a" ? 0 : size / 2, end = i + size; i < end; ++i)
+          line.push_back(std::string(i == long_from + size / 2 ? 129U : static_cast<size_t>(i % 20), 'm') +
+                         to_string(i));
+        group->run(parse_line(line).operation());
+        const Line members = leaves_of(group->run(parse_line({"smembers", key}).operation()).value);
+        if (group == &added) all.insert(all.end(), members.begin(), members.end());
+      }
+      for (const uint64_t shard : {1U, 2U}) ASSERT_TRUE(group->did(BeginMigrationLog{ShardId(shard), 1, 1}));
+    }
+    EXPECT_EQ(stored.run(parse_line({"sunionstore", "{s}c", "{s}a", "{s}b"}).operation()).value,
+              added.run(parse_line(all).operation()).value);
+    EXPECT_EQ(stored.engine().state_hash().value(), added.engine().state_hash().value()) << size;
+    const auto count = [&](const Line& line) { return leaves_of(stored.run(parse_line(line).operation()).value); };
+    EXPECT_EQ(count({"sintercard", "3", "{s}c", "{s}a", "{s}b"}), Line{to_string(size - size / 2)});
+    EXPECT_EQ(count({"sdiffstore", "{s}d", "{s}c", "{s}a"}), Line{to_string(size / 2)});
+  }
+}
+
 TEST_F(TypesTest, fields_end_at_their_deadlines_whether_they_are_swept_or_not) {
   ASSERT_TRUE(group.did(SetVersion{kVersion2}));
   std::map<std::string, uint64_t> deadlines;

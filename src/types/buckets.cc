@@ -1,6 +1,9 @@
 #include "types/buckets.h"
 
+#include <algorithm>
+#include <array>
 #include <bit>
+#include <numeric>
 
 #include "base/fields.h"
 #include "types/xxh3.h"
@@ -32,7 +35,11 @@ std::string Buckets::state() const { return write_fields(state_); }
 uint32_t Buckets::place_of(std::string_view name) const { return static_cast<uint32_t>(xxh3(name, state_.seed) >> 32); }
 
 bool Buckets::has_name(Item item, std::string_view name, uint32_t place) const {
-  if (!item.is_cut) return item.bytes.size() == shape_.name_offset + name.size() && item.bytes.ends_with(name);
+  if (!item.is_cut) {
+    // Names of one size mostly differ at their ends, which spares the comparison of all bytes.
+    return item.bytes.size() == shape_.name_offset + name.size() &&
+           (name.empty() || (item.bytes.back() == name.back() && item.bytes.ends_with(name)));
+  }
   if (Pages::place_of(item) != place || Pages::size_of(item) != shape_.name_offset + name.size()) return false;
   std::string buffer;
   return pages_.element_of(item, buffer).ends_with(name);
@@ -54,6 +61,7 @@ uint64_t Buckets::number_of(uint32_t first) const {
 }
 
 Buckets::Slot Buckets::find(std::string_view name) const {
+  pages_.context().count(1 + name.size() / WorkMeter::kStepBytes);
   Slot slot{.place = place_of(name)};
   slot.bucket = number_of(range_of(slot.place, state_.count).first);
   const Page& page = pages_.read(slot.bucket);
@@ -64,11 +72,15 @@ Buckets::Slot Buckets::find(std::string_view name) const {
   return slot;
 }
 
+bool Buckets::has_room(const Page& page) const {
+  if (page.bytes().size() <= Page::kBytesMax / 2) return true;
+  pages_.context().fail({ErrorCode::kTooLarge, "too many members have the same hash"});
+  return false;
+}
+
 void Buckets::put(const Slot& slot, Item item) {
   Page& page = pages_.change(slot.bucket);
-  if (page.bytes().size() > Page::kBytesMax / 2) {
-    return pages_.context().fail({ErrorCode::kTooLarge, "too many members have the same hash"});
-  }
+  if (!has_room(page)) return;
   if (slot.item) state_.bytes -= slot.item->bytes.size() + kEndBytes, page.erase(slot.index, 1);
   page.insert(slot.index, item);
   state_.bytes += item.bytes.size() + kEndBytes;
@@ -109,11 +121,86 @@ void Buckets::shrink() {
   pages_.change(number_of(first)) = std::move(joined);
 }
 
+// A radix sort.
+std::vector<Buckets::Placed> Buckets::by_place(const Names& names) const {
+  std::vector<Placed> placed, sorted(names.size());
+  placed.reserve(names.size());
+  for (uint32_t i = 0; i < names.size(); ++i) {
+    pages_.context().count(1 + names[i].size() / WorkMeter::kStepBytes);
+    placed.push_back({place_of(names[i]), i});
+  }
+  if (constexpr size_t kFew = 200; placed.size() < kFew) {
+    std::ranges::sort(placed, {}, [](Placed each) { return std::pair(each.place, each.index); });
+    return placed;
+  }
+  for (unsigned shift = 0; shift < 32; shift += 8, placed.swap(sorted)) {
+    std::array<uint32_t, 256> next{};
+    for (const Placed each : placed) ++next[each.place >> shift & 0xFF];
+    std::exclusive_scan(next.begin(), next.end(), next.begin(), 0U);
+    for (const Placed each : placed) sorted[next[each.place >> shift & 0xFF]++] = each;
+    pages_.context().count();
+  }
+  return placed;
+}
+
+const Page& Buckets::peek(uint32_t first, Page& scratch) const {
+  const uint64_t number = number_of(first);
+  return number == Pages::kRoot ? pages_.read(number) : pages_.peek(number, scratch);
+}
+
+std::vector<bool> Buckets::find_all(const Names& names) const {
+  std::vector<bool> found(names.size());
+  Page scratch;
+  const Page* page = nullptr;
+  uint32_t first = 0;
+  for (const auto [place, index] : by_place(names)) {
+    pages_.context().count();
+    const uint32_t before = std::exchange(first, range_of(place, state_.count).first);
+    if (page == nullptr || first != before) page = &peek(first, scratch);
+    for (size_t i = 0, size = page->size(); i < size && !found[index]; ++i)
+      found[index] = has_name(page->item(i), names[index], place);
+  }
+  return found;
+}
+
+std::vector<bool> Buckets::fill(const Names& names) {
+  Context& context = pages_.context();
+  std::vector<Placed> placed = by_place(names);
+  std::vector<bool> is_new(names.size());
+  size_t kept = 0;
+  for (const Placed each : placed) {
+    context.count();
+    bool is_known = false;
+    for (size_t i = kept; i > 0 && placed[i - 1].place == each.place && !is_known; --i)
+      is_known = names[placed[i - 1].index] == names[each.index];
+    if (!is_known) is_new[each.index] = true, placed[kept++] = each;
+  }
+  placed.resize(kept);
+  for (size_t i = 0; i < names.size(); ++i) state_.bytes += is_new[i] ? names[i].size() + kEndBytes : 0;
+
+  if (state_.bytes >= Page::kBytesTarget) {
+    pages_.change(Pages::indexed(0));
+    while (state_.bytes > state_.count * kBucketBytesMax) {
+      const uint32_t halved = next_halved(state_.count);
+      pages_.change(Pages::indexed(range_of(halved, ++state_.count).end));
+    }
+  }
+  for (auto begin = placed.begin(); begin != placed.end() && context.ok();) {
+    const Range range = range_of(begin->place, state_.count);
+    const auto end =
+        std::find_if(begin, placed.end(), [&](Placed each) { return range.end != 0 && each.place >= range.end; });
+    std::ranges::sort(begin, end, {}, &Placed::index);
+    Page& page = pages_.change(number_of(range.first));
+    for (; begin != end && has_room(page); ++begin) context.count(), page.insert(page.size(), {names[begin->index]});
+  }
+  return is_new;
+}
+
 uint32_t Buckets::visit_bucket(uint32_t place, absl::FunctionRef<void(Item)> visit) const {
   const Range range = range_of(place, state_.count);
-  const uint64_t number = number_of(range.first);
   Page scratch;
-  const Page& page = number == Pages::kRoot ? pages_.read(number) : pages_.peek(number, scratch);
+  const Page& page = peek(range.first, scratch);
+  pages_.context().count(1 + page.size());
   for (size_t i = 0; i < page.size(); ++i) visit(page.item(i));
   return pages_.context().ok() ? range.end : 0;
 }

@@ -10,8 +10,10 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "base/rng.h"
+#include "types/names.h"
 #include "types/pages.h"
 
 namespace flux::types {
@@ -50,6 +52,13 @@ class Buckets {
   void put(const Slot& slot, Item item);
   void erase(const Slot& slot);
 
+  // These two do for many names what the functions above do for one, and visit each bucket once.
+  // Tells for each name whether the table has it.
+  std::vector<bool> find_all(const Names& names) const;
+  // Makes the same pages, in the same order, as putting each new name in turn. Tells which names were new. REQUIRES:
+  // the table is empty and has a root, and each name is a whole item.
+  std::vector<bool> fill(const Names& names);
+
   // Visits the items of the bucket that has a place. Returns the first place of the next bucket, or 0 after the last.
   uint32_t visit_bucket(uint32_t place, absl::FunctionRef<void(Item)> visit) const;
   // Returns a random item. `items`: the number of all. REQUIRES: it is not 0.
@@ -60,11 +69,20 @@ class Buckets {
     uint32_t first;
     uint32_t end;  // 0: no bound
   };
+  struct Placed {
+    uint32_t place;
+    uint32_t index;  // of a name
+  };
+  // Ordered by place, and then by index.
+  std::vector<Placed> by_place(const Names& names) const;
+  const Page& peek(uint32_t first, Page& scratch) const;
   // The bucket of a place in a table of `count` buckets.
   static Range range_of(uint32_t place, uint64_t count);
   // The bucket that is halved when a table of `count` buckets grows.
   static uint32_t next_halved(uint64_t count);
   uint64_t number_of(uint32_t first) const;
+  // Fails if not.
+  bool has_room(const Page& page) const;
   void grow();
   void shrink();
 

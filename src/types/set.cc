@@ -15,10 +15,21 @@ bool Set::add(std::string_view member) {
   const Buckets::Slot slot = members_.find(member);
   if (slot.item) return false;
   std::string cut;
-  members_.put(slot, pages.keep(member, {.bytes_max = 128}, slot.place, cut));
+  members_.put(slot, pages.keep(member, {.bytes_max = kWholeBytesMax}, slot.place, cut));
   ++size_;
   note(api::HashEdit::Kind::kSet, member);
   return true;
+}
+
+void Set::fill(const Names& members) {
+  const std::vector<bool> is_new = members_.fill(members);
+  std::string cut;
+  for (size_t i = 0; i < members.size(); ++i) {
+    if (!is_new[i]) continue;
+    pages.keep(members[i], {.bytes_max = kWholeBytesMax}, 0, cut);
+    ++size_;
+    note(api::HashEdit::Kind::kSet, members[i]);
+  }
 }
 
 bool Set::remove(std::string_view member) {

@@ -19,6 +19,12 @@ class Set final : public Collection {
   bool add(std::string_view member);
   bool remove(std::string_view member);
 
+  // These two are faster for many members.
+  std::vector<bool> contains_each(const Names& members) const { return members_.find_all(members); }
+  // The same as add() for each. REQUIRES: the set is new and empty, and no member has more than kWholeBytesMax.
+  void fill(const Names& members);
+  static constexpr size_t kWholeBytesMax = 128;
+
   using Visitor = absl::FunctionRef<void(std::string_view member)>;
   // Visits some members from a place on, and returns the next place, or 0 after the last.
   uint32_t visit_from(uint32_t place, Visitor visit) const;

@@ -129,27 +129,43 @@ struct SetScan {
 
 enum class Combination : uint8_t { kUnion, kIntersection, kDifference };
 
-// Visits each member of the combination of the keys from `first` on, until `take` returns false.
-void combine_sets(Keys& keys, size_t first, Combination how, absl::FunctionRef<bool(std::string_view)> take) {
+using Take = absl::FunctionRef<bool(std::string_view member)>;
+
+// Visits the members of `set` that all `others` have, or that none has. It asks for ever more of them at once.
+void filter_set(Keys& keys, const Set& set, std::span<const Set* const> others, bool is_in_others, Take take) {
+  uint32_t place = 0;
+  for (size_t wanted = 16; keys.ok(); wanted = std::min<size_t>(32 * wanted, api::kElementsPerCommandMax)) {
+    Names members;
+    do place = set.visit_from(place, [&](std::string_view member) { members.add(member); });
+    while (place != 0 && members.size() < wanted && !members.is_full());
+    for (const Set* const other : others) {
+      const std::vector<bool> found = other->contains_each(members);
+      Names left;
+      for (size_t i = 0; i < members.size(); ++i) {
+        keys.count();
+        if (found[i] == is_in_others) left.add(members[i]);
+      }
+      members = std::move(left);
+    }
+    for (size_t i = 0; i < members.size(); ++i) {
+      keys.count();
+      if (!take(members[i])) return;
+    }
+    if (place == 0) return;
+  }
+}
+
+// Visits each member of the combination of the keys from `first` on, until `take` returns false. A member of a union
+// comes once for each set that has it.
+void combine_sets(Keys& keys, size_t first, Combination how, Take take) {
   std::vector<const Set*> sets;
   for (size_t i = first; i < keys.size(); ++i) sets.push_back(&keys.open<Set>(i));
   if (sets.empty()) return;
   if (how == Combination::kIntersection) std::iter_swap(sets.begin(), std::ranges::min_element(sets, {}, &Set::size));
-  const std::span<const Set* const> others = std::span(sets).subspan(1);
-  absl::flat_hash_set<std::string> seen;
-  bool goes_on = true;
-  const auto visit = [&](std::string_view member) {
-    const auto has_it = [&](const Set* set) { return set->contains(member); };
-    const bool belongs = how == Combination::kUnion          ? seen.emplace(member).second
-                         : how == Combination::kIntersection ? std::ranges::all_of(others, has_it)
-                                                             : std::ranges::none_of(others, has_it);
-    goes_on = goes_on && (!belongs || take(member));
-  };
-  for (const Set* const set : std::span(sets).first(how == Combination::kUnion ? sets.size() : 1)) {
-    if (!keys.allows(set->size())) return;
-    for (uint32_t place = 0; goes_on && keys.allows(seen.size());) {
-      if ((place = set->visit_from(place, visit)) == 0) break;
-    }
+  const size_t walked = how == Combination::kUnion ? sets.size() : 1;
+  for (const Set* const set : std::span(sets).first(walked)) {
+    if (keys.allows(set->size()))
+      filter_set(keys, *set, std::span(sets).subspan(walked), how == Combination::kIntersection, take);
   }
 }
 
@@ -158,7 +174,11 @@ struct SetCombine : NoFields {
   void run(Keys& keys, Answer& answer) const {
     const size_t opened = answer.open(AnswerKind::kSet);
     uint64_t count = 0;
-    combine_sets(keys, 0, how, [&](std::string_view member) { return answer.string(member), keys.allows(++count); });
+    absl::flat_hash_set<std::string> seen;
+    combine_sets(keys, 0, how, [&](std::string_view member) {
+      if (how == Combination::kUnion && !seen.emplace(member).second) return true;
+      return answer.string(member), keys.allows(++count);
+    });
     answer.close(opened, count);
   }
 };
@@ -168,7 +188,17 @@ struct SetStore : NoFields {
   void run(Keys& keys, Answer& answer) const {
     constexpr std::string_view kEvents[] = {"sunionstore", "sinterstore", "sdiffstore"};
     Set& result = keys.create<Set>(0);
-    combine_sets(keys, 1, how, [&](std::string_view member) { return result.add(member), keys.allows(result.size()); });
+    std::optional<Names> first_members = Names();
+    const auto fill = [&] {
+      if (first_members) result.fill(*std::exchange(first_members, std::nullopt));
+      return keys.allows(result.size());
+    };
+    combine_sets(keys, 1, how, [&](std::string_view member) {
+      if (!first_members || first_members->is_full() || member.size() > Set::kWholeBytesMax)
+        return fill() && (result.add(member), keys.allows(result.size()));
+      return first_members->add(member), true;
+    });
+    if (keys.ok()) fill();
     keys.save(result, kEvents[static_cast<size_t>(how)]);
     answer.integer(result.size());
   }
