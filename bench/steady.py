@@ -38,8 +38,10 @@ def sets(client: Any, size: int) -> Iterator[Case]:
     fill(client, "SADD", "{s}b", size, lambda i: (f"member:{i + size // 2}",))
     yield "SINTERCARD", lambda: client.execute_command("SINTERCARD", 14, *["{s}a", "{s}b"] * 7)
     yield "SUNIONSTORE", lambda: client.sunionstore("{s}c", "{s}a", "{s}b")
-    yield "SUNIONSTORE in a script", lambda: client.eval("return redis.call('sunionstore', unpack(KEYS))", 2, "{s}c", "{s}a")
-    yield "SUNIONSTORE in MULTI", lambda: pipelined(client, iter([("SUNIONSTORE", "{s}c", "{s}a"), ("DEL", "{s}c")]), True)
+    script = "return redis.call('sunionstore', unpack(KEYS))"
+    yield "SUNIONSTORE in a script", lambda: client.eval(script, 2, "{s}c", "{s}a")
+    store: list[tuple[object, ...]] = [("SUNIONSTORE", "{s}c", "{s}a"), ("DEL", "{s}c")]
+    yield "SUNIONSTORE in MULTI", lambda: pipelined(client, iter(store), True)
     yield "SORT STORE", lambda: client.sort("{s}a", alpha=True, store="{s}l")
     yield "SMEMBERS", lambda: client.smembers("{s}a")
     yield "SUNIONSTORE over groups", lambda: [client.sunionstore(key, "{s}a") for key in "abc"]

@@ -42,7 +42,8 @@ class BackupAgent final : public Actor {
     if (name.starts_with("log/") && is_new) unchecked_links_.try_emplace(name, cut_began_);
     if (stage_.is_audit) return StoreFate::kDone;
     // A deletion makes room.
-    if (!is_new && trouble_ == ErrorCode::kNoSpace) trouble_until_ = now();
+    if (!is_new && trouble_ == ErrorCode::kNoSpace && std::exchange(trouble_until_, now()) > now())
+      has_pruned_while_full_ = true;
     store_->failure = now() < trouble_until_ ? trouble_ : ErrorCode::kUnavailable;
     if (now() < trouble_until_) return StoreFate::kRefused;
     return !rng_.chance(failures_) ? StoreFate::kDone : rng_.chance(0.5) ? StoreFate::kRefused : StoreFate::kAnswerLost;
@@ -110,7 +111,14 @@ class BackupAgent final : public Actor {
       check(now() < until ? work() : Status(ErrorCode::kTimeout, "the agent stores no cut in peace"));
       if (is_cancelled() || !cluster_.problem().empty()) return;
     }
+    if (has_pruned_while_full_) check(finish_pruning());
     check(check_all_cuts());
+  }
+
+  // A full store takes the new start only after deletions. If pruning fails between them, its next run stores it.
+  Status finish_pruning() {
+    FLUX_TRY(const backup::PrunePlan plan, backup::plan_prune(repository(), kept_from_, Micros(0)));
+    return backup::prune(repository(), plan).status();
   }
 
   Status check_all_cuts() {
@@ -156,6 +164,7 @@ class BackupAgent final : public Actor {
   const double failures_ = rng_.chance(0.5) ? 0.0 : 0.1;
   ErrorCode trouble_ = ErrorCode::kUnavailable;
   MonoTime trouble_until_;
+  bool has_pruned_while_full_ = false;
   Archive archive_;
   ToolConnection<Cluster> connection_ = connect_tool();
   backup::AgentOptions options_{.is_continuous = true,

@@ -105,7 +105,8 @@ def test_an_orderly_stop_leaves_no_long_replay():
         assert node.terminate() == 0
         node.start()
         cluster.wait_ready()
-        snapshot = re.search(r'^fluxkv_group_snapshot_index\{group="1"\} (\d+)', http("GET", node.http, "/metrics")[1], re.M)
+        page = http("GET", node.http, "/metrics")[1]
+        snapshot = re.search(r'^fluxkv_group_snapshot_index\{group="1"\} (\d+)', page, re.M)
         assert int(snapshot[1]) >= applied - 10
         assert connect(node.resp).zscore("{z}board", "member:7") == 14
 

@@ -8,13 +8,16 @@
 
 namespace flux::node {
 
-struct LongReads::Job final : types::WorkMeter::Supervisor {
+struct LongReads::Job {
   Job(ReplicaContext& replica, const api::ReadRequest& request, WallMillis wall)
       : read(replica.state_machine(), request, wall, replica.rng().fork()) {}
-  bool may_go_on(uint64_t) override { return !is_cancelled; }
 
+  struct Watch final : types::WorkMeter::Supervisor {
+    bool may_go_on(uint64_t) override { return !is_cancelled; }
+    std::atomic<bool> is_cancelled = false;
+  };
   kv::SnapshotRead read;  // only for the thread, until that has finished
-  std::atomic<bool> is_cancelled = false;
+  Watch watch;
 };
 
 void LongReads::start(WaitingRead read, WallMillis wall, const api::ReadReply& reply) {
@@ -23,12 +26,13 @@ void LongReads::start(WaitingRead read, WallMillis wall, const api::ReadReply& r
   const auto job = std::make_shared<Job>(replica_, read.view(keys), wall);
   running_.emplace(Running{.job = job, .read = std::move(read), .reply = reply});
   const auto finish = [this, job] {
-    if (job->is_cancelled) return;
+    if (job->watch.is_cancelled) return;
     Running ended = std::move(*running_);
     running_.reset();
     done_(std::move(ended.read), job->read.outcome(), ended.reply);
   };
-  replica_.host().long_work().side_thread.submit(replica_.host().loop(), [job] { job->read.run(*job); }, [] {}, finish);
+  replica_.host().long_work().side_thread.submit(
+      replica_.host().loop(), [job] { job->read.run(job->watch); }, [] {}, finish);
 }
 
 WaitingRead LongReads::take_next() {
@@ -46,7 +50,7 @@ void LongReads::take_all(std::vector<WaitingRead>& reads) {
 }
 
 void LongReads::cancel() {
-  if (running_) running_->job->is_cancelled = true;
+  if (running_) running_->job->watch.is_cancelled = true;
 }
 
 }  // namespace flux::node
