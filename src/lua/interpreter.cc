@@ -20,6 +20,7 @@ constexpr size_t kCachedTextBytesMax = 2_MiB;
 // If the memory has grown by this much since the last full collection between two runs, the next one follows.
 constexpr size_t kGarbageBytesMax = 8_MiB;
 constexpr size_t kLoadErrorBytesMax = 1_KiB;
+constexpr size_t kFirstTopLevelQuestions = 3'000;  // some tens of milliseconds
 
 int refuse_unknown_global(lua_State* vm) {
   fail(vm, fmt::format("Script attempted to access nonexistent global variable '{}'", to_text(vm, 2)));
@@ -263,12 +264,15 @@ class Interpreter::State {
   }
 
   Status push_new_callback(const Invocation& invocation) {
+    // A host that gives each call a moment would otherwise stop a long top level each time, and nothing be kept.
+    if (kept_.is_first_try(invocation.sha, invocation.function)) sandbox_.spare_questions(kFirstTopLevelQuestions);
     const uint64_t allocated_before = sandbox_.allocated();
     Registration registration{.wanted = invocation.function, .callback_slot = callback_};
     FLUX_RETURN_IF_ERROR(run_top_level(invocation.sha, invocation.text, registration));
     push_registered(callback_);
     if (!lua_isfunction(vm_, -1)) return invalid_argument("Function not found");
     kept_.offer(vm_, invocation.sha, invocation.function, sandbox_.allocated() - allocated_before);
+    sandbox_.spare_questions(0);
     return {};
   }
 

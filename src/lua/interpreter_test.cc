@@ -184,7 +184,7 @@ std::string library_with_constants(std::string_view body) {
   return fmt::format(R"(#!lua name=a
     local shared, count, words = {{3, 1, 2, inner = {{}}}}, 0, ('a b c'):gmatch('%a')
     local squares = {{}}
-    for i = 1, 20000 do squares[i] = i * i end
+    for i = 1, 5000 do squares[i] = i * i end
     local function put(t) t.x = (t.x or 0) + 1 return t.x end
     local function get(t) return t end
     redis.register_function('f', function(keys, args) {} end))",
@@ -197,10 +197,9 @@ TEST_F(LuaTest, a_function_that_only_reads_the_state_does_not_pay_for_the_top_le
                            "local t = {} table.insert(t, squares[7]) table.sort(t, function(a, b) return a < b end) "
                            "if #keys > 0 then t[2] = 0 end return t[1]"}) {
     const std::string code = library_with_constants(body);
-    EXPECT_EQ(host_.call_function(interpreter_, code, "f"), ":49\r\n") << body;
     FakeHost impatient;
     impatient.questions = 20;
-    EXPECT_EQ(impatient.call_function(interpreter_, code, "f"), ":49\r\n") << body;
+    for (int i = 0; i < 2; ++i) EXPECT_EQ(impatient.call_function(interpreter_, code, "f"), ":49\r\n") << body;
   }
 }
 

@@ -78,8 +78,9 @@ void KeptFunctions::end_run(lua_State* vm) {
     *kept = {};
   }
   run.kept = nullptr;
-  if (kept_.size() <= kFunctionsMax && bytes_ <= kBytesMax) return;
+  if (tried_.size() <= kFunctionsMax && bytes_ <= kBytesMax) return;
   for (const auto& [key, kept] : std::exchange(kept_, {})) luaL_unref(vm, LUA_REGISTRYINDEX, kept.function);
+  tried_.clear();
   bytes_ = 0;
 }
 

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <map>
+#include <set>
 #include <string>
 #include <string_view>
 
@@ -14,6 +15,8 @@ class KeptFunctions {
  public:
   // Pushes the function and returns true, if it is kept.
   bool push(lua_State* vm, std::string_view sha, std::string_view name);
+  // True only for the first call with a function, as long as it is remembered.
+  bool is_first_try(std::string_view sha, std::string_view name) { return tried_.insert(key_of(sha, name)).second; }
   // Keeps the function on top of the stack, if it can be. `bytes`: the memory that its top level has just taken. May
   // raise a Lua error.
   void offer(lua_State* vm, std::string_view sha, std::string_view name, size_t bytes);
@@ -29,6 +32,7 @@ class KeptFunctions {
   void begin_call(lua_State* vm, Kept& kept);
 
   std::map<std::string, Kept> kept_;
+  std::set<std::string> tried_;
   Kept* running_ = nullptr;
   size_t bytes_ = 0;
 };

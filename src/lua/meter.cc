@@ -22,6 +22,7 @@ void Meter::start(lua_State* vm, std::function<bool()> must_stop) {
 
 End Meter::finish() {
   must_stop_ = nullptr;
+  spared_questions_ = 0;
   running_ = nullptr;
   limit_ = SIZE_MAX;
   return std::exchange(end_, End::kReplied);
@@ -74,6 +75,7 @@ void Meter::plan_collection() { collect_at_ = used_ + std::max<size_t>((limit_ -
 
 bool Meter::may_go_on() {
   steps_ = 0;
+  if (spared_questions_ > 0) return --spared_questions_, end_ == End::kReplied;
   if (end_ == End::kReplied && must_stop_ && must_stop_()) end_ = End::kStopped;
   return end_ == End::kReplied;
 }

@@ -35,6 +35,8 @@ class Meter {
   void spend_operation() { spend(kStepsPerQuestion / hook_interval_); }
   void ask_host() { spend(kStepsPerQuestion); }
   void end_as_too_large();
+  // Goes on without asking the host for this many questions, or until the script has ended.
+  void spare_questions(size_t count) { spared_questions_ = count; }
   // Counts memory that a library holds outside of Lua.
   void reserve(size_t bytes);
   void release(size_t bytes) { used_ -= bytes; }
@@ -57,6 +59,7 @@ class Meter {
   lua_State* running_ = nullptr;
   End end_ = End::kReplied;
   size_t steps_ = 0;  // since the host was asked
+  size_t spared_questions_ = 0;
   size_t used_ = 0;
   uint64_t allocated_ = 0;
   size_t limit_ = SIZE_MAX;
