@@ -17,7 +17,7 @@ namespace flux::env {
 // 0 is never the id of a timer.
 using TimerId = StrongId<struct TimerIdTag>;
 
-// What a loop is busy with, for the report of its longest turn.
+// An activity names the work of a loop, for the report of its longest turn.
 struct Activity {
   std::string_view what;  // a constant that follows "while"
   std::optional<GroupId> group = {};

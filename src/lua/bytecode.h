@@ -1,4 +1,4 @@
-// What the compiled form of a Lua function shows about it.
+// Reads the bytecode of a Lua function, to find out what it may assign to.
 #pragma once
 
 #include <lua.hpp>

@@ -208,7 +208,7 @@ class Replica {
   std::vector<raft::Update> updates_;
   bool is_busy_round_ = false;  // it may change the loads in other ways than by answering requests
   bool state_changed_ = false;
-  // Of the entry that is being applied, or is paused.
+  // These belong to the entry that is being applied, or is paused.
   WritePath::Interest interest_;
   std::vector<api::WriteReply> replies_;
   Applier applier_{context_};  // after replies_, which a paused entry uses

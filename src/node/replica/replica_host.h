@@ -29,7 +29,7 @@ struct WriteForward {
   api::SharedText script_head = {};  // see WriteWaiter
 };
 
-// What the replicas of a worker share for long work.
+// The replicas of a worker share this thread and this fiber for long work.
 struct LongWork {
   env::Executor& side_thread;                    // for long reads, and for freeing much memory
   std::unique_ptr<env::Fiber> spare_fiber = {};  // that no replica uses; may be null
