@@ -506,9 +506,16 @@ class LoopAdminService final : public api::AdminService {
   static void add_measures(Replica& replica, api::ClusterView& view) {
     const api::GroupStatus status = replica.status();
     if (replica.id() == kControlGroup) {
+      // A node may have to vote until the change that takes its vote is committed.
+      std::set<NodeId> voters(status.voters.begin(), status.voters.end());
+      const raft::Core& core = replica.core();
+      if (replica.running() && core.membership_index() > core.applied_index()) {
+        const raft::NodeSet before = core.snapshot_meta(core.applied_index()).membership.voters;
+        voters.insert(before.begin(), before.end());
+      }
       view.groups.insert(view.groups.begin(), {.id = replica.id(),
                                                .state = "serving",
-                                               .voters = status.voters,
+                                               .voters = {voters.begin(), voters.end()},
                                                .learners = status.learners,
                                                .leader = status.leader});
       return;

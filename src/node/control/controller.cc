@@ -384,7 +384,8 @@ void Controller::change_members() {
     const MonoTime since = leaving_.emplace(step->node, loop_.now()).first->second;
     if (loop_.now() < since + 4 * options_.heartbeat_interval) return;
   }
-  if (loses_vote && !can_do_without(replica_, step->node, loop_.now())) return;
+  // A node that has died a moment ago still counts as recently active. The entry that asks for this change is newer.
+  if (loses_vote && !can_do_without(replica_, step->node, loop_.now(), kNobody, core.commit_index())) return;
   change_config({.steps = {*step}, .context = {}});
 }
 

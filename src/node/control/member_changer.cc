@@ -34,7 +34,7 @@ std::string_view name_of(raft::ConfigStepKind kind) {
 
 }  // namespace
 
-bool can_do_without(const Replica& leader, NodeId gone, MonoTime now, NodeId joins) {
+bool can_do_without(const Replica& leader, NodeId gone, MonoTime now, NodeId joins, Index must_have) {
   raft::NodeSet left = leader.core().membership().voters;
   if (joins != kNobody) left.insert(joins);
   const std::vector<raft::PeerStatus> peers = leader.core().peers(now);
@@ -44,7 +44,7 @@ bool can_do_without(const Replica& leader, NodeId gone, MonoTime now, NodeId joi
     if (voter == gone) continue;
     ++voters;
     const bool active = voter == leader.core().id() || std::any_of(peers.begin(), peers.end(), [&](const auto& peer) {
-                          return peer.id == voter && peer.recently_active;
+                          return peer.id == voter && peer.recently_active && peer.match >= must_have;
                         });
     heard += active ? 1 : 0;
   }

@@ -19,8 +19,9 @@
 namespace flux::node {
 
 // Whether a group could commit without this voter. It can if enough of the other voters have answered the leader
-// recently. `joins` is the node that becomes a voter in the same change; kNobody: none.
-bool can_do_without(const Replica& leader, NodeId voter, MonoTime now, NodeId joins = kNobody);
+// recently, and have its log up to `must_have`. `joins` is the node that becomes a voter in the same change; kNobody:
+// none.
+bool can_do_without(const Replica& leader, NodeId voter, MonoTime now, NodeId joins = kNobody, Index must_have = {});
 
 class MemberChanger {
  public:
