@@ -89,9 +89,10 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
 
     {Numbering::kSealedFile, 3, 3, kVersion3},           // a pinned identity
     {Numbering::kTxnStep, 9, 9, kVersion3},              // prepare
-    {Numbering::kPeerMessage, 39, 39, kVersion3},        // disk
+    {Numbering::kPeerMessage, 39, 40, kVersion3},        // disk, busy
     {Numbering::kTxnEffect, 7, 7, kVersion3},            // stands for prepared effects
     {Numbering::kControllerCommand, 52, 52, kVersion3},  // undrain a node
+    {Numbering::kControllerState, 9, 9, kVersion3},      // with the configurations that recoveries have kept
 });
 
 // A number without a row has a version above all that this build knows, so no node writes or sends it.

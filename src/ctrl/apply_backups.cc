@@ -7,7 +7,7 @@ namespace flux::ctrl {
 
 void Transition::begin_timeline(api::Timeline timeline) {
   std::vector<api::Timeline>& all = state_.upkeep.timelines;
-  if (all.size() >= api::kTimelinesMax) all.erase(all.begin());
+  if (all.size() >= api::kTimelinesMax) state_.kept_configs.erase(all.front().id), all.erase(all.begin());
   if (timeline.cause == api::Timeline::Cause::kRecovery) renew_scrubs();
   all.push_back(std::move(timeline));
   for (auto& [repository, report] : state_.upkeep.backups) report.needs_after.clear();

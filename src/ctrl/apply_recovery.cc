@@ -219,6 +219,7 @@ Status on(Transition& transition, const Recover& command) {
     FLUX_RETURN_IF_ERROR(transition.join(Join{{{.id = kAnyGroup, .voters = {founder}}}}));
     heirs.push_back({.id = transition.joined});
   }
+  if (state.version >= kVersion3) state.kept_configs[timeline.id] = state.config().num;
   keep_only_survivors(transition, command);
   drop_groups(transition, timeline.dropped, std::move(heirs));
   cancel_plans(transition, timeline.dropped);

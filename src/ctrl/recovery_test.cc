@@ -53,6 +53,18 @@ TEST(Recover, removes_the_lost_nodes_and_makes_survivors_voters) {
   for (const auto& [id, group] : controller.config().groups) EXPECT_EQ(group.voters, recovery().survivors);
 }
 
+TEST(Recover, notes_the_kept_configuration_from_version_3_on) {
+  for (const ClusterVersion version : {kVersion2, kVersion3}) {
+    Controller controller = groups_on_three_nodes();
+    controller.ok(SetVersion{version, {NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)}});
+    const ConfigNum kept = controller.config().num;
+    controller.ok(recovery());
+    std::map<api::TimelineId, ConfigNum> expected;
+    if (version == kVersion3) expected[recovery().timeline.id] = kept;
+    EXPECT_EQ(decode_state(controller.bytes()).value().kept_configs, expected);
+  }
+}
+
 TEST(Recover, cancels_plans_but_ends_hand_overs) {
   Controller controller = groups_on_three_nodes();
   const PlanId handed = ready_move(controller, 1, 2), copying = ready_move(controller, 3, 1);

@@ -17,10 +17,12 @@ constexpr uint8_t kFormatWithUpkeep = 5;   // and all of the above
 constexpr uint8_t kFormatWithTopology = 6;
 constexpr uint8_t kFormatWithIndexes = 7;
 constexpr uint8_t kFormatWithEviction = 8;
-static_assert(has_version(Numbering::kControllerState, kFormatWithEviction));
+constexpr uint8_t kFormatWithKeptConfigs = 9;
+static_assert(has_version(Numbering::kControllerState, kFormatWithKeptConfigs));
 
 // The lowest format that can hold the state, so that nodes of older versions can read it for as long as possible.
 uint8_t format_of(const State& state) {
+  if (!state.kept_configs.empty()) return kFormatWithKeptConfigs;
   if (!state.eviction.empty()) return kFormatWithEviction;
   if (!state.indexes.empty()) return kFormatWithIndexes;
   if (state.topology != api::Topology()) return kFormatWithTopology;
@@ -39,6 +41,7 @@ void state_fields(uint8_t format, auto& state, auto& io) {
   if (format >= kFormatWithTopology) io(state.topology);
   if (format >= kFormatWithIndexes) io(state.indexes);
   if (format >= kFormatWithEviction) io(state.eviction);
+  if (format >= kFormatWithKeptConfigs) io(state.kept_configs);
 }
 
 Status corrupt(std::string what) { return {ErrorCode::kCorruption, "controller state: " + std::move(what)}; }
@@ -208,7 +211,7 @@ std::string encode_state(const State& state) {
 Result<State> decode_state(std::string_view bytes) {
   Decoder decoder(bytes);
   const uint8_t format = decoder.u8();
-  if (decoder.ok() && (format < kFormat || format > kFormatWithEviction)) {
+  if (decoder.ok() && (format < kFormat || format > kFormatWithKeptConfigs)) {
     return Status(ErrorCode::kUnsupported, fmt::format("controller state: format {} is not known", format));
   }
   State state;

@@ -19,11 +19,15 @@ bool keeps(const api::Timeline& timeline, const api::Fork& fork, const api::Posi
 }
 
 // A group may have been made, and have taken writes, after the last entry that the controller has kept.
-bool has_forgotten_group(const api::Timeline& timeline, const ctrl::Config& config, const api::Position& position) {
+bool has_forgotten_group(const api::Timeline& timeline, const ClusterState& known, const api::Position& position) {
   const auto fork = std::ranges::find(timeline.forks, kControlGroup, &api::Fork::group);
   if (fork == timeline.forks.end() || fork->verdict == api::Verdict::kNoLoss) return false;
-  const ctrl::Group* const group = config.group(position.group);
-  return group == nullptr || (position.config != ConfigNum() && group->born > position.config);
+  const ctrl::Group* const group = known.config->group(position.group);
+  if (group == nullptr) return true;
+  // The numbers of the lost configurations are used again, and so is the id of the group.
+  const auto kept = known.kept_configs.find(timeline.id);
+  if (kept != known.kept_configs.end() && group->born > kept->second) return true;
+  return position.config != ConfigNum() && group->born > position.config;
 }
 
 // If a position names no configuration, its timeline is unknown, and the time of the write must tell.
@@ -68,7 +72,7 @@ Status ClusterState::check_kept(const api::Position& position) const {
     --later;
     const auto fork = std::ranges::find(each->forks, position.group, &api::Fork::group);
     const bool is_kept =
-        fork != each->forks.end() ? keeps(*each, *fork, position) : !has_forgotten_group(*each, *config, position);
+        fork != each->forks.end() ? keeps(*each, *fork, position) : !has_forgotten_group(*each, *this, position);
     if (is_kept && !each->dropped.contains(position.group)) continue;
     return {ErrorCode::kLost, fmt::format("the write at {}:{} was lost in a failover; see 'fluxctl timeline list'",
                                           position.group, position.index)};
@@ -99,6 +103,7 @@ ClusterStatePtr make_cluster_state(const ctrl::State& state, Index at, const Clu
       state.users.revision == before.users->revision ? before.users : std::make_shared<const api::Users>(state.users);
   cluster_state->feeds = state.feeds;
   cluster_state->eviction = state.eviction;
+  cluster_state->kept_configs = state.kept_configs;
   cluster_state->version = state.version;
   cluster_state->upkeep =
       state.upkeep == *before.upkeep ? before.upkeep : std::make_shared<const api::Upkeep>(state.upkeep);

@@ -36,6 +36,7 @@ struct ClusterState {
   std::shared_ptr<const api::IndexDefinitions> indexes = std::make_shared<const api::IndexDefinitions>();
   std::set<KeyspaceId> with_unique_index;
   api::EvictionPolicies eviction;
+  std::map<api::TimelineId, ConfigNum> kept_configs;
 
   // Calls `visit` for each open step of the active plans.
   template <typename Visit>

@@ -373,6 +373,8 @@ TEST(ClusterState, a_write_is_lost_with_a_group_that_the_kept_controller_has_nev
   ctrl::Config config;
   config.groups[GroupId(1)].born = ConfigNum(1);
   config.groups[GroupId(2)].born = ConfigNum(12);
+  config.groups[GroupId(4)].born = ConfigNum(10);
+  config.groups[GroupId(5)].born = ConfigNum(9);
   const auto code_of = [&](api::Verdict verdict, uint64_t group) {
     const api::Timeline recovery{
         .id = api::TimelineId(1),
@@ -385,12 +387,15 @@ TEST(ClusterState, a_write_is_lost_with_a_group_that_the_kept_controller_has_nev
     ClusterState state;
     state.config = std::make_shared<const ctrl::Config>(config);
     state.upkeep = std::make_shared<const api::Upkeep>(upkeep);
+    state.kept_configs[recovery.id] = ConfigNum(9);
     return state.check_kept({.group = GroupId(group), .index = Index(9), .version = {}, .config = ConfigNum(11)})
         .code();
   };
   EXPECT_EQ(code_of(api::Verdict::kFenced, 1), ErrorCode::kOk) << "it has kept its quorum";
   EXPECT_EQ(code_of(api::Verdict::kFenced, 2), ErrorCode::kLost) << "a newer group has its id";
   EXPECT_EQ(code_of(api::Verdict::kFenced, 3), ErrorCode::kLost);
+  EXPECT_EQ(code_of(api::Verdict::kFenced, 4), ErrorCode::kLost) << "a newer group has its id, and a lost number";
+  EXPECT_EQ(code_of(api::Verdict::kFenced, 5), ErrorCode::kOk) << "the last kept configuration has made it";
   EXPECT_EQ(code_of(api::Verdict::kNoLoss, 2), ErrorCode::kOk);
 }
 
