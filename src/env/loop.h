@@ -24,7 +24,12 @@ struct Activity {
   bool operator==(const Activity&) const = default;
 };
 
-// Owned by one thread. Other threads may only call post().
+struct RunningTurn {
+  Micros length{0};          // 0: the loop waits, or does not tell
+  Micros processor_time{0};  // of the loop's thread, since any fixed moment
+};
+
+// Owned by one thread. Other threads may only call post() and running_turn().
 class Loop {
  public:
   virtual ~Loop() = default;
@@ -53,6 +58,8 @@ class Loop {
   virtual Activity set_activity(const Activity&) { return {}; }
   // The turn has done so many steps of work (types/work_meter.h). A simulated loop lets time pass for them.
   virtual void count_work(uint64_t /*steps*/) {}
+  // The turn that runs now. Thread-safe.
+  virtual RunningTurn running_turn() const { return {}; }
 };
 
 class ScopedActivity {

@@ -177,6 +177,7 @@ NodeProcess::~NodeProcess() {
   node_.reset();
   requests_.reset();  // after all that report to it; it may have a stream
   for (const auto& loop : loops_) loop->drop_tasks();
+  watch_loop_.drop_tasks();
 }
 
 Status NodeProcess::open(const ProcessOptions& options, std::function<void(const Status&)> failed) {
@@ -228,7 +229,8 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
                 .requests = requests_.get(),
                 .scripting = {.make_engine = [this] { return server::resp::make_script_engine(access_.get()); },
                               .thread = script_executor_.get()},
-                .meter = meter_.get()},
+                .meter = meter_.get(),
+                .watch_loop = &watch_loop_},
                std::move(node_options), ticket ? &*ticket : nullptr));
   access_ = std::make_unique<server::access::Access>(node_->users(), *login_executor_);
   FLUX_RETURN_IF_ERROR(open_doors(options));
@@ -343,10 +345,13 @@ void NodeProcess::run_threads() {
     threads_.emplace_back([loop = loops_[i].get()] { loop->run(); });
     pthread_setname_np(threads_.back().native_handle(), fmt::format("flux-worker-{}", i).c_str());
   }
+  threads_.emplace_back([this] { watch_loop_.run(); });
+  pthread_setname_np(threads_.back().native_handle(), "flux-watch");
 }
 
 void NodeProcess::stop_threads() {
   for (const auto& loop : loops_) loop->stop();
+  watch_loop_.stop();
   for (std::thread& thread : threads_) thread.join();
   threads_.clear();
 }

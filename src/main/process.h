@@ -86,6 +86,7 @@ class NodeProcess {
   env::TcpNetwork network_;
   std::unique_ptr<Certificates> certificates_;
   std::vector<std::unique_ptr<env::EpollLoop>> loops_;
+  env::EpollLoop watch_loop_;
   std::unique_ptr<env::Executor> log_executor_;
   std::unique_ptr<env::Executor> housekeeping_;
   std::unique_ptr<env::Executor> background_;

@@ -84,6 +84,7 @@ Status NodeImpl::start(const JoinTicket* ticket) {
                                                  .checks_certified_names = true},
                                                 *peer_server_));
   controller_->start(has_data);
+  if (world_.watch_loop != nullptr) busy_notices_ = std::make_unique<BusyNotices>(*shared_, workers_);
   log::info("node {} ('{}') of cluster {:016x}, start number {}, engine {}, fsync {}, {} worker(s)", identity_.node,
             identity_.name, identity_.cluster.value(), identity_.boot, to_string(options_.engine),
             to_string(options_.fsync), workers_.size());
@@ -335,6 +336,7 @@ void NodeImpl::drain(env::Task done) {
 }
 
 void NodeImpl::stop_services() {
+  busy_notices_.reset();
   acceptor_.reset();
   peer_server_.reset();
   admin_services_.clear();

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "net/peer_acceptor.h"
+#include "node/busy_notices.h"
 #include "node/catalog.h"
 #include "node/control/control_machine.h"
 #include "node/control/controller.h"
@@ -104,6 +105,7 @@ class NodeImpl final : public Node {
   std::vector<std::unique_ptr<api::AdminService>> admin_services_;  // one per worker
   std::unique_ptr<PeerServer> peer_server_;
   std::unique_ptr<net::PeerAcceptor> acceptor_;
+  std::unique_ptr<BusyNotices> busy_notices_;
 };
 
 }  // namespace flux::node

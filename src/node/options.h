@@ -91,6 +91,7 @@ struct World {
   // Opens the store of the engine rocksdb. Null: RocksDB does, on the real disk.
   std::function<Result<std::unique_ptr<engine::RocksStore>>(const std::string& dir, const engine::RocksOptions&)>
       open_store = nullptr;
+  env::Loop* watch_loop = nullptr;  // has a thread of its own, for busy_notices.h; null: the node sends none
 };
 
 }  // namespace flux::node

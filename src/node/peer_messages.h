@@ -44,6 +44,7 @@ enum class PeerMessage : uint8_t {
   kReport = net::kFirstUserType + 21,        // call: api::SurveyRequest -> status, api::NodeReport
   kEviction = net::kFirstUserType + 22,      // call: EvictionReport -> status
   kDisk = net::kFirstUserType + 23,          // call: DiskNotice -> status
+  kBusy = net::kFirstUserType + 24,          // call: nothing -> nothing (node/busy_notices.h)
 };
 
 // The bodies below are written and read by their fields (base/fields.h).

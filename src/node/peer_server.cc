@@ -9,6 +9,7 @@
 #include "base/entropy.h"
 #include "base/log.h"
 #include "base/probe.h"
+#include "node/busy_notices.h"
 #include "node/control/shard_source.h"
 #include "node/upkeep/monitor_service.h"
 #include "node/upkeep/replication_service.h"
@@ -160,6 +161,10 @@ Status PeerServer::on_peer_message(const Connection& connection, const net::Fram
       return on_eviction(connection, message);
     case PeerMessage::kDisk:
       return on_disk(connection, message);
+    case PeerMessage::kBusy:
+      tell_replicas(workers_, {.node = from});
+      connection->reply(message.request_id, {});
+      return {};
     case PeerMessage::kClock: {
       std::string body;
       Encoder(body).u64(connection->loop().wall_now().value());

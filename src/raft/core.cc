@@ -83,9 +83,14 @@ void Core::dispatch(Event&& event) {
                  [&](const PeerUnreachable& e) { on_peer_unreachable(e.node); },
                  [&](const PeerReachable& e) { on_peer_reachable(e.node); },
                  [&](const LeaderGone& e) { on_leader_gone(e.node); },
+                 [&](const Busy& e) { on_busy(e); },
                  [&](const Campaign&) { campaign(); },
                  [&](const HoldCommit& e) { on_hold_commit(e); },
-                 [&](const Committed& e) { on_committed(e.entry); },
+                 [&](const Committed& e) {
+                   // An entry of the leader's term is the leader's own, and so is the log before it.
+                   const bool is_new = role_ == Role::kFollower && !installing_ && e.entry.index > commit_;
+                   if (is_new && log_.contains(e.entry)) commit_to(e.entry.index);
+                 },
                  [&](const ForceMembership& e) { on_force_membership(e); },
              },
              event);
@@ -100,11 +105,6 @@ void Core::on_persisted(uint64_t number) {
   }
   count_own_vote();
   if (role_ == Role::kLeader) maybe_commit();
-}
-
-// An entry of the leader's term is the leader's own, and so is the log before it.
-void Core::on_committed(EntryId entry) {
-  if (role_ == Role::kFollower && !installing_ && entry.index > commit_ && log_.contains(entry)) commit_to(entry.index);
 }
 
 void Core::on_applied(const Applied& event) {

@@ -211,13 +211,13 @@ class Core {
   void send_in_term(NodeId to, Term term, MessageBody body, Durable needs = Durable::kTerm);
   void fail(Status status);
   void on_persisted(uint64_t number);
-  void on_committed(EntryId entry);
   Index applied_to_tell() const { return tells_applied_ ? applied_ : Index(); }
   void on_applied(const Applied& event);
 
   // election.cc: roles and timers.
   void on_tick();
   void on_leader_gone(NodeId node);
+  void on_busy(const Busy& busy);
   void become_follower(Term term, NodeId leader);
   void become_leader();
   void campaign();

@@ -218,6 +218,19 @@ void Core::check_quorum() {
   become_follower(term_, kNobody);
 }
 
+// A node excuses only the time that it has lost itself, so it still notices a silent peer while it is often busy.
+void Core::on_busy(const Busy& busy) {
+  const bool is_own = busy.node == id();
+  for (auto& [node, peer] : progress_) {
+    if (is_own) peer.heard = std::min(now_, std::max(peer.heard, awake_since_) + busy.time);
+    if (node == busy.node) peer.heard = now_;
+  }
+  if (role_ != Role::kFollower || leader_ == kNobody || election_deadline_ == MonoTime::infinite()) return;
+  const MonoTime latest = now_ + election_timeout_ + patience_;
+  if (is_own) election_deadline_ = std::max(election_deadline_, std::min(latest, election_deadline_ + busy.time));
+  if (busy.node == leader_) election_deadline_ = std::max(election_deadline_, latest);
+}
+
 void Core::on_leader_gone(NodeId node) {
   if (role_ != Role::kFollower || node == kNobody || leader_ != node) return;
   // The leader may be back at once. But it asked for patience over a connection that is gone, so that no longer counts.

@@ -97,6 +97,13 @@ struct LeaderGone {
   NodeId node;
 };
 
+// The process of `node` works, but has sent and read nothing for `time`, because one step takes so long. It may be this
+// node. That silence is no reason for an election. Only timing changes: no lease and no read relies on it.
+struct Busy {
+  NodeId node;
+  Micros time{0};
+};
+
 // Start an election now, as if the election timeout had passed.
 struct Campaign {};
 
@@ -122,6 +129,6 @@ struct ForceMembership {
 
 using Event = std::variant<Tick, Received, Proposal, ReadRequested, ConfigProposed, TransferRequested, Persisted,
                            Applied, SnapshotPersisted, SnapshotRefused, SnapshotSent, Compacted, PeerUnreachable,
-                           PeerReachable, LeaderGone, Campaign, HoldCommit, Committed, ForceMembership>;
+                           PeerReachable, LeaderGone, Busy, Campaign, HoldCommit, Committed, ForceMembership>;
 
 }  // namespace flux::raft

@@ -261,5 +261,50 @@ TEST_F(Idle, a_follower_that_reads_is_told_at_once) {
   EXPECT_EQ(cluster.core(2).applied_index(), cluster.reads.at(read).index);
 }
 
+// Node 1 leads, and has then no contact with the others, as in a long turn.
+class BusyNode : public ::testing::Test {
+ protected:
+  static constexpr Millis kStep{10};
+
+  BusyNode() {
+    cluster.bootstrap(3);
+    cluster.elect(1);
+    cluster.run(Millis(500));
+    term = cluster.core(1).term();
+  }
+  void pass(Millis time, const std::function<void()>& each_step) {
+    for (Millis passed{0}; passed < time; passed += kStep) cluster.run(kStep), each_step();
+  }
+  void tell_all(uint64_t busy) {
+    for (uint64_t id = 1; id <= 3; ++id) cluster.step(id, Busy{.node = NodeId(busy), .time = kStep});
+  }
+
+  Cluster cluster;
+  Term term;
+};
+
+TEST_F(BusyNode, a_leader_stays_as_long_as_it_is_excused) {
+  cluster.isolate(1);
+  pass(Millis(5'000), [&] { tell_all(1); });
+  EXPECT_EQ(cluster.core(1).role(), Role::kLeader);
+  for (uint64_t id = 2; id <= 3; ++id) EXPECT_EQ(cluster.core(id).leader(), NodeId(1));
+  cluster.run(Millis(2'000));
+  EXPECT_NE(cluster.core(1).role(), Role::kLeader);
+  EXPECT_GT(cluster.core(2).term(), term);
+}
+
+TEST_F(BusyNode, followers_cost_the_leader_no_quorum) {
+  cluster.isolate(1), cluster.isolate(2);
+  pass(Millis(5'000), [&] { tell_all(2), tell_all(3); });
+  EXPECT_EQ(cluster.core(1).role(), Role::kLeader);
+  for (uint64_t id = 2; id <= 3; ++id) EXPECT_EQ(cluster.core(id).leader(), NodeId(1));
+}
+
+TEST_F(BusyNode, followers_that_are_often_busy_still_replace_a_silent_leader) {
+  cluster.isolate(1);
+  pass(Millis(3'000), [&] { cluster.run(kStep), tell_all(2), tell_all(3); });
+  EXPECT_GT(cluster.core(2).term(), term);
+}
+
 }  // namespace
 }  // namespace flux::raft::testing

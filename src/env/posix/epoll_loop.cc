@@ -108,6 +108,7 @@ Status EpollLoop::watch(int fd, uint32_t before, uint32_t events, Watcher& watch
 }
 
 void EpollLoop::run() {
+  turns_.take_thread();
   while (!stopping_) {
     wait();
     turns_.set_activity({"running tasks and timers"});

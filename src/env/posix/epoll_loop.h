@@ -49,6 +49,7 @@ class EpollLoop final : public Loop {
   void cancel(TimerId timer) override;
   void set_turn_end(Task hook) override { turn_end_ = std::move(hook); }
   Activity set_activity(const Activity& next) override { return turns_.set_activity(next); }
+  RunningTurn running_turn() const override { return turns_.running(); }
   // Thread-safe.
   LongTurn longest_turn(Micros within) const { return turns_.longest(within); }
 

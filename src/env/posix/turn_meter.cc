@@ -1,6 +1,7 @@
 #include "env/posix/turn_meter.h"
 
 #include <fmt/core.h>
+#include <pthread.h>
 
 #include <algorithm>
 #include <ctime>
@@ -23,9 +24,15 @@ Micros coarse_now() { return time_of(CLOCK_MONOTONIC_COARSE); }
 
 }  // namespace
 
+void TurnMeter::take_thread() {
+  clockid_t clock{};
+  if (::pthread_getcpuclockid(::pthread_self(), &clock) == 0) thread_clock_ = clock;
+}
+
 void TurnMeter::begin_turn(const Activity& first) {
   activity_ = first;
   activity_began_ = turn_began_ = coarse_now();
+  running_since_.store(turn_began_, std::memory_order_relaxed);
   times_.clear();
 }
 
@@ -40,6 +47,7 @@ Activity TurnMeter::set_activity(const Activity& next) {
 
 void TurnMeter::end_turn() {
   set_activity({});
+  running_since_.store(Micros(0), std::memory_order_relaxed);
   const Micros now = activity_began_;
   if (now - read_at_ < kMeasuredTurnMin) return;
   read_at_ = now;
@@ -56,6 +64,12 @@ void TurnMeter::remember(Micros now, Micros length) {
   while (!longest_.empty() && longest_.back().second.length <= turn.length) longest_.pop_back();
   while (!longest_.empty() && now - longest_.front().first > kRemembered) longest_.pop_front();
   longest_.emplace_back(now, std::move(turn));
+}
+
+RunningTurn TurnMeter::running() const {
+  const Micros since = running_since_.load(std::memory_order_relaxed);
+  if (since == Micros(0)) return {};
+  return {.length = coarse_now() - since, .processor_time = time_of(thread_clock_)};
 }
 
 LongTurn TurnMeter::longest(Micros within) const {

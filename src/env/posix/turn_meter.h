@@ -2,9 +2,11 @@
 //
 // A turn is measured in the processor time of its thread, so a machine that is short of processors does not count.
 //
-// Belongs to the loop's thread, except for longest().
+// Belongs to the loop's thread, except for longest() and running().
 #pragma once
 
+#include <atomic>
+#include <ctime>
 #include <deque>
 #include <mutex>
 #include <string>
@@ -25,6 +27,8 @@ class TurnMeter {
   // Turns are remembered for this time.
   static constexpr Micros kRemembered = Millis(600'000);
 
+  // Call it on the thread that runs the next turns.
+  void take_thread();
   void begin_turn(const Activity& first);
   // Returns the activity so far.
   Activity set_activity(const Activity& next);
@@ -32,6 +36,8 @@ class TurnMeter {
 
   // The longest turn that has ended within this time. Thread-safe.
   LongTurn longest(Micros within) const;
+  // Thread-safe.
+  RunningTurn running() const;
 
  private:
   void remember(Micros now, Micros length);
@@ -43,6 +49,9 @@ class TurnMeter {
   // The newest reading of the thread's processor time, and when it was taken.
   Micros processor_time_{0};
   Micros read_at_{0};
+
+  std::atomic<Micros> running_since_{Micros(0)};  // 0: between turns
+  std::atomic<clockid_t> thread_clock_{CLOCK_THREAD_CPUTIME_ID};
 
   mutable std::mutex mutex_;
   // Guarded by mutex_. By the time of their end. Invariant: each is longer than all later ones.

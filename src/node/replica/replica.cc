@@ -110,7 +110,7 @@ void Replica::step(raft::Event event) {
   // After a message from a leader this node does not vote for another one for an election timeout. That time must begin
   // now, not at the start of the turn: the process may have been paused since then, and the promise would end before
   // the leader's lease.
-  const bool heard = std::holds_alternative<raft::Received>(event);
+  const bool heard = std::holds_alternative<raft::Received>(event) || std::holds_alternative<raft::Busy>(event);
   context_.core().step(context_.clock(heard ? host_.loop().precise_now() : host_.loop().now()), std::move(event));
   // Many messages only confirm what the core knows already.
   if (core().has_update() || reads_.queue().has_watching() || next_deadline() < context_.record.timer_at)
