@@ -1,9 +1,10 @@
 """Measures what long commands do to a cluster of three nodes and three groups.
 
-For each command it prints its time, the longest turn of any node's loop in processor time, and the elections and errors
-that it has caused. A turn counts only if it is longer than all before it in that cluster.
+For each command it prints its time, the elections and errors that it has caused, the peak memory of any node, and the
+longest turn of any loop in processor time. A turn counts only if it is longer than all before it in that cluster.
 """
 import argparse
+import functools
 import importlib
 import pathlib
 import re
@@ -87,6 +88,36 @@ def others(client: Any, _: int) -> Iterator[Case]:
     yield "BITOP NOT of 200 MB", lambda: client.bitop("NOT", "{b}b", "{b}a")
 
 
+def large_values(client: Any, _: int) -> Iterator[Case]:
+    for mib in (17, 128):
+        value = b"v" * (mib << 20)
+        yield f"SET of {mib} MiB", functools.partial(client.set, "page", value)
+        yield f"GET of {mib} MiB", lambda: client.get("page")
+    yield "GETDEL of 128 MiB", lambda: client.getdel("page")
+    client.setbit("bitmap", (512 << 23) - 1, 1)
+    yield "GET of 512 MiB", lambda: client.get("bitmap")
+
+
+def many_keys(client: Any, _: int) -> Iterator[Case]:
+    script = "for _, key in ipairs(KEYS) do redis.call('del', key) end"
+    for count in (70_000, 1 << 20):
+        keys = [f"key:{i}" for i in range(count)]
+        fill_keys = functools.partial(client.mset, dict.fromkeys(keys, "v"))
+        yield f"MSET of {count:,} keys", fill_keys
+        yield f"MGET of {count:,} keys", functools.partial(client.mget, keys)
+        yield f"DEL of {count:,} keys", functools.partial(client.delete, *keys)
+        yield f"MULTI of {count:,} SETs", functools.partial(pipelined, client, (("SET", k, "v") for k in keys), True)
+        yield f"script of {count:,} DELs", functools.partial(client.eval, script, count, *keys)
+        yield f"HSET of {count:,} fields", functools.partial(client.hset, "built", mapping=dict.fromkeys(keys, "v"))
+        yield f"RENAME of {count:,} fields", lambda: client.rename("built", "live")
+        yield f"HGETALL of {count:,} fields", lambda: client.hgetall("live")
+
+
+def peak_mib(cluster: Any) -> int:
+    pages = (pathlib.Path(f"/proc/{node.process.pid}/status").read_text() for node in cluster.nodes)
+    return max(int(page.split("VmHWM:")[1].split()[0]) for page in pages) >> 10
+
+
 def longest_turn(cluster: Any) -> tuple[float, str]:
     pages = "".join(clusters.http("GET", node.http, "/metrics")[1] for node in cluster.nodes)
     turns = re.findall(r'^fluxkv_loop_longest_turn_seconds\{.*activity="(.*?)".*\} (\S+)', pages, re.M)
@@ -98,29 +129,30 @@ def terms(cluster: Any) -> int:
 
 
 def measure(cases: Callable[[Any, int], Iterator[Case]], options: argparse.Namespace) -> None:
-    with clusters.Cluster(options.nodes, options.engine, ["--groups", "3"]) as cluster:
+    with clusters.Cluster(options.nodes, options.engine, ["--groups", str(options.groups)]) as cluster:
         cluster.ctl("balance", "off")
-        client = redis.Redis(port=cluster.nodes[0].resp, socket_timeout=60)
+        client = redis.Redis(port=cluster.nodes[0].resp, socket_timeout=120)
         for name, run in cases(client, options.size):
             terms_before, turn_before, began, error = terms(cluster), longest_turn(cluster), time.monotonic(), ""
             try:
                 run()
             except redis.RedisError as refusal:
-                error = str(refusal)[:60]
+                error = str(refusal)[:90]
             took = time.monotonic() - began
             cluster.wait_converged()
             turn = longest_turn(cluster)
             activity = turn[1] if turn > turn_before else "earlier"
             print(f"{name:32} {took:6.2f} s  {terms(cluster) - terms_before} elections  "
-                  f"turn {turn[0] * 1_000:4.0f} ms ({activity})  {error}", flush=True)
+                  f"peak {peak_mib(cluster):4} MiB  turn {turn[0] * 1_000:4.0f} ms ({activity})  {error}", flush=True)
 
 
 def main() -> None:
-    kinds = {each.__name__: each for each in (sets, sorted_sets, lists, hashes, others)}
+    kinds = {each.__name__: each for each in (sets, sorted_sets, lists, hashes, others, large_values, many_keys)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("kinds", nargs="*", metavar="KIND", help=", ".join(kinds))
     parser.add_argument("--engine", default="memory", choices=("memory", "rocksdb"))
     parser.add_argument("--nodes", type=int, default=3)
+    parser.add_argument("--groups", type=int, default=3)
     parser.add_argument("--size", type=int, default=500_000, help="elements of a large collection")
     options = parser.parse_args()
     if unknown := set(options.kinds) - set(kinds):

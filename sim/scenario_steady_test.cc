@@ -147,5 +147,47 @@ TEST_F(ScenarioSteady, work_leads_to_snapshots_although_the_log_is_short) {
   expect_steady();
 }
 
+// The string is larger than an entry. The leader crashes before its pieces, between them, or after them.
+TEST(ScenarioLarge, a_string_in_pieces_is_whole_and_is_appended_once) {
+  std::string value(api::kRequestBytesMax + 1_MiB, 'v');
+  for (size_t at = 0; at < value.size(); at += 1'000) value[at] = static_cast<char>(at / 1'000);
+  for (const uint64_t entries : {1U, 4U, 9U}) {
+    Nodes nodes(602, 3, [](size_t, node::NodeOptions& options) { options.wal_segment_bytes = 8_MiB; });
+    const size_t leader = nodes.wait_leader(), follower = (leader + 1) % 3;
+    ASSERT_TRUE(nodes.put(follower, "page", "head").ok());
+    const Index before = nodes.replica(leader).core().commit_index();
+    const auto reply = nodes.begin_write(follower, {api::Append{.key = "page", .value = value}});
+    ASSERT_TRUE(nodes.until([&] { return nodes.replica(leader).core().commit_index() >= before + entries; }));
+    nodes.kill(leader);
+    ASSERT_TRUE(nodes.until([&] { return reply->has_value(); }));
+    ASSERT_TRUE((*reply)->status.ok()) << entries << ": " << (*reply)->status.to_string();
+    EXPECT_TRUE(nodes.get(follower, "page").value == "head" + value) << entries;
+  }
+}
+
+// Only the leader has results of this size. The node that has forwarded the write must not take it for lost.
+TEST(ScenarioLarge, a_write_whose_results_are_not_in_the_log_counts_once) {
+  const std::string value(api::kRequestBytesMax + 1_MiB, 'v');
+  for (const bool is_leader_lost : {false, true}) {
+    Nodes nodes(603, 3, [](size_t, node::NodeOptions& options) { options.wal_segment_bytes = 8_MiB; });
+    const size_t leader = nodes.wait_leader(), follower = (leader + 1) % 3;
+    ASSERT_TRUE(nodes.put(leader, "page", value).ok());
+    const auto reply = nodes.begin_write(follower, {api::Increment{.key = "count", .delta = 1},
+                                                    api::Put{.key = "page", .value = value, .return_old = true}});
+    const auto has_counted = [&] { return nodes.replica(leader).engine().count() == 2; };
+    ASSERT_TRUE(nodes.until(has_counted));
+    if (is_leader_lost) nodes.crash(leader);
+    ASSERT_TRUE(nodes.until([&] { return reply->has_value(); }));
+    if (is_leader_lost) {
+      EXPECT_EQ((*reply)->status.code(), ErrorCode::kOutcomeUnknown) << (*reply)->status.to_string();
+    } else {
+      ASSERT_TRUE((*reply)->status.ok()) << (*reply)->status.to_string();
+      EXPECT_TRUE((*reply)->results.at(1).value == value);
+    }
+    nodes.pass(Millis(3'000));
+    EXPECT_EQ(nodes.get(follower, "count").value, "1");
+  }
+}
+
 }  // namespace
 }  // namespace flux::sim

@@ -83,7 +83,7 @@ TEST(OwnedRead, what_could_not_be_decoded_is_refused) {
   EXPECT_TRUE(OwnedRead::decode(bytes).ok());
   keys.push_back("k");
   EXPECT_EQ(OwnedRead::encode({.what = GetRequest{.keys = keys}}, bytes).code(), ErrorCode::kTooLarge);
-  const std::string large(kRequestBytesMax / 2, 'k');
+  const std::string large(kLargeRequestBytesMax / 2, 'k');
   const std::string_view two[] = {large, large};
   EXPECT_EQ(OwnedRead::encode({.what = GetRequest{.keys = two}}, bytes).code(), ErrorCode::kTooLarge);
 }

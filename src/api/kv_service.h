@@ -8,6 +8,7 @@
 #include <absl/container/inlined_vector.h>
 #include <absl/functional/any_invocable.h>
 
+#include <memory>
 #include <optional>
 #include <span>
 #include <string>
@@ -122,7 +123,7 @@ enum class Consistency : uint8_t {
 };
 constexpr Consistency last_of(Consistency) { return Consistency::kBounded; }
 
-// Reads the values of keys. The items have the order of `keys`. kTooLarge if the values have more than kReadBytesMax
+// Reads the values of keys. The items have the order of `keys`. kTooLarge if the values have more than kReplyBytesMax
 // bytes together.
 struct GetRequest {
   std::span<const std::string_view> keys;
@@ -212,8 +213,15 @@ struct ReadReply {
   std::optional<Millis> age;
   Stages stages;
   std::span<const Position> parts = {};  // as in WriteReply
+  // May have the value of the only item, if that is this large. A receiver can then keep it without a copy.
+  static constexpr size_t kSharedBytesMin = 4_MiB;
+  std::shared_ptr<const std::string> shared_bytes = nullptr;
 
   std::span<const Position> positions() const { return parts.empty() ? std::span(&position, 1) : parts; }
+  // A copy of a reply may have got other items since.
+  bool has_shared_value() const {
+    return shared_bytes != nullptr && items.size() == 1 && items.front().value.data() == shared_bytes->data();
+  }
 };
 using ReadDone = absl::AnyInvocable<void(const ReadReply&)>;
 

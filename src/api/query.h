@@ -31,7 +31,7 @@ inline Status wrong_type() {
 // The part of a value that a read returns. The comments show "arguments -> answer", with the encodings of
 // api/elements.h. A key that does not exist has no answer. Stored and sent: never change or reuse a number.
 enum class Aspect : uint8_t {
-  kString = 1,    // the string; kWrongType for another type, kTooLarge above kValueBytesMax
+  kString = 1,    // the string; kWrongType for another type, kTooLarge above its SizeLimits
   kNothing = 2,   // only the type, the version and the deadline, which all aspects return
   kIfString = 3,  // the string; nothing for another type
 

@@ -258,8 +258,16 @@ Status OwnedRead::encode(const ReadRequest& request, std::string& out) {
           },
       },
       request.what);
-  if (out.size() - start <= kRequestBytesMax) return {};
-  return Status(ErrorCode::kTooLarge, fmt::format("the read is over the limit of {} bytes", kRequestBytesMax));
+  if (out.size() - start <= kLargeRequestBytesMax) return {};
+  return Status(ErrorCode::kTooLarge, fmt::format("the read is over the limit of {} bytes", kLargeRequestBytesMax));
+}
+
+Status check_size_for_version_2(const ReadRequest& request, size_t encoded_bytes) {
+  constexpr const SizeLimits& kLimits = kSizeLimitsOfVersion2;
+  const auto* const get = std::get_if<GetRequest>(&request.what);
+  if (encoded_bytes <= kLimits.request_bytes && (get == nullptr || get->keys.size() <= kLimits.commands)) return {};
+  return {ErrorCode::kTooLarge, fmt::format("before cluster version 3, a read has at most {} keys and {} bytes",
+                                            kLimits.commands, kLimits.request_bytes)};
 }
 
 Result<OwnedRead> OwnedRead::decode(std::string_view bytes, Sender sender) {
@@ -323,13 +331,15 @@ Result<OwnedRead> OwnedRead::decode(std::string_view bytes, Sender sender) {
 }
 
 OwnedReadReply::OwnedReadReply(const ReadReply& source) : reply_(source), resume_(source.scan_resume) {
+  const bool is_shared = source.has_shared_value();
+  if (!is_shared) reply_.shared_bytes = nullptr;
   size_t bytes = 0;
-  for (const Item& item : source.items) bytes += item.key.size() + item.value.size();
+  for (const Item& item : source.items) bytes += item.key.size() + (is_shared ? 0 : item.value.size());
   storage_.reserve(bytes);  // so that views stay valid while it grows
   items_.assign(source.items.begin(), source.items.end());
   for (Item& item : items_) {
     item.key = keep(item.key);
-    item.value = keep(item.value);
+    if (!is_shared) item.value = keep(item.value);
   }
   parts_.assign(source.parts.begin(), source.parts.end());
   reply_.items = items_;
@@ -390,7 +400,7 @@ Status OwnedReadReply::encode(const ReadReply& reply, std::string& out) {
     encoder.id(item.version);
     if (item.deadline) encoder.id(*item.deadline);
     if (item.omitted_bytes != 0) encoder.varint(item.omitted_bytes);
-    if (out.size() > kPeerFrameBytesMax - 1_MiB) {
+    if (out.size() > kLargeFrameBytesMax - 1_MiB) {
       return Status(ErrorCode::kTooLarge, "the values together are too large for one reply between nodes");
     }
   }
@@ -437,6 +447,8 @@ Status OwnedReadReply::decode(std::string_view bytes) {
   reply_.parts = parts_;
   reply_.items = items_;
   reply_.scan_resume = resume_;
+  if (items_.size() == 1 && items_.front().key.empty() && storage_.size() >= ReadReply::kSharedBytesMin)
+    reply_.shared_bytes = std::make_shared<const std::string>(std::exchange(storage_, {}));
   return {};
 }
 

@@ -123,4 +123,7 @@ class OwnedReadReply {
   std::string resume_;
 };
 
+// kTooLarge if a read of this size exceeds kSizeLimitsOfVersion2.
+Status check_size_for_version_2(const ReadRequest& request, size_t encoded_bytes);
+
 }  // namespace flux::api

@@ -27,7 +27,6 @@ constexpr uint8_t kHasTrace = 64;
 constexpr uint8_t kHasScripts = 128;
 
 constexpr size_t kSizeBytes = 4;
-constexpr size_t kOriginBytes = 12;
 
 // Stored in logs: never change or reuse a number. 11 is not used.
 enum class Op : uint8_t {
@@ -83,37 +82,27 @@ constexpr VersionsByByte kFlagsVersions = [] {
   return versions;
 }();
 
+// A DecodedRequest that is used again keeps the memory for this many commands.
+constexpr size_t kCommandsKept = 65'536;
+
 bool is_of_scripts(const Command& command) {
   return std::holds_alternative<Script>(command) || std::holds_alternative<KillScript>(command);
 }
 
-Status check_key(std::string_view key) {
-  if (key.size() <= kKeyBytesMax) return {};
-  return Status(ErrorCode::kTooLarge, fmt::format("key of {} bytes is over the limit of {}", key.size(), kKeyBytesMax));
+Status too_many_commands(size_t count, size_t most) {
+  return {ErrorCode::kTooLarge, fmt::format("{} commands in one request are over the limit of {}", count, most)};
 }
 
-Status check_encoded_key(std::string_view key) {
-  if (key.size() <= kEncodedKeyBytesMax) return {};
-  return Status(ErrorCode::kTooLarge,
-                fmt::format("encoded key of {} bytes is over the limit of {}", key.size(), kEncodedKeyBytesMax));
+// A transaction begins with a key that finds its group, and ends with its script or its effects.
+size_t count_without_frame(std::span<const Command> commands) {
+  const bool has_first = std::holds_alternative<Compare>(commands[0]) && !std::holds_alternative<Compare>(commands[1]);
+  const bool has_last =
+      std::holds_alternative<Script>(commands.back()) || std::holds_alternative<Effects>(commands.back());
+  return commands.size() - (has_first ? 1 : 0) - (has_last ? 1 : 0);
 }
 
-Status check_value(std::string_view value) {
-  if (value.size() <= kValueBytesMax) return {};
-  return Status(ErrorCode::kTooLarge,
-                fmt::format("value of {} bytes is over the limit of {}", value.size(), kValueBytesMax));
-}
-
-Status check_key_value(std::string_view key, std::string_view value) {
-  FLUX_RETURN_IF_ERROR(check_key(key));
-  return check_value(value);
-}
-
-Status check_keys(std::string_view list) {
-  if (const std::optional<std::string_view> only = only_key_of(list)) return check_key(*only);
-  FLUX_TRY(const Strings keys, read_strings(list, kCommandsPerRequestMax));
-  for (const std::string_view key : keys) FLUX_RETURN_IF_ERROR(check_key(key));
-  return keys.empty() ? invalid_argument("an operation has no key") : Status();
+Status too_many_bytes(size_t most) {
+  return {ErrorCode::kTooLarge, fmt::format("the request is over the limit of {} bytes", most)};
 }
 
 // The version of the numbers inside a command.
@@ -122,59 +111,6 @@ ClusterVersion inner_version_of(const Command& command) {
   const auto* restore = std::get_if<Restore>(&command);
   return restore != nullptr ? version_of(Numbering::kValueType, restore->type) : kVersion0;
 }
-
-}  // namespace
-
-Status check_limits(const Command& command) {
-  return std::visit(
-      Overloaded{
-          [](const Put& c) { return check_key_value(c.key, c.value); },
-          [](const Delete& c) { return check_key(c.key); },
-          [](const Increment& c) { return check_key(c.key); },
-          [](const IncrementFloat& c) { return check_key_value(c.key, c.delta); },
-          [](const Append& c) { return check_key_value(c.key, c.value); },
-          [](const SetRange& c) {
-            if (c.offset > kStringBytesMax) {
-              return Status(ErrorCode::kTooLarge,
-                            fmt::format("offset {} is over the largest value of {} bytes", c.offset, kStringBytesMax));
-            }
-            return check_key_value(c.key, c.value);
-          },
-          [](const SetExpiry& c) { return check_key(c.key); },
-          [](const Compare& c) { return check_key(c.key); },
-          [](const HashPut& c) { return check_key(c.key); },
-          [](const HashDelete& c) { return check_key(c.key); },
-          [](const HashIncrement& c) { return check_key(c.key); },
-          [](const SetBits& c) { return check_key(c.key); },
-          [](const CombineBits& c) { return check_key(c.destination); },
-          [](const Restore& c) { return check_key(c.key); },
-          [](const Load& c) { return check_key(c.key); },
-          [](const Look& c) { return check_key(c.key); },
-          [](const Operation& c) { return check_keys(c.keys); },
-          [](const Copy& c) {
-            FLUX_RETURN_IF_ERROR(check_key(c.source));
-            return check_key(c.destination);
-          },
-          [](const DeleteAll&) { return Status(); },
-          [](const DeleteRange& c) {
-            FLUX_RETURN_IF_ERROR(check_encoded_key(c.start));
-            return check_encoded_key(c.end);
-          },
-          [](const ExpireDue& c) { return check_encoded_key(c.encoded_key); },
-          [](const OpenSession& c) { return check_key(c.key.value_or("")); },
-          [](const CloseSession&) { return Status(); },
-          [](const Control& c) { return check_value(c.bytes); },
-          [](const Script& c) { return check_key(c.key); },
-          [](const KillScript&) { return Status(); },
-          [](const Effects&) { return Status(); },
-          [](const ShardChange&) { return Status(); },  // may be larger than a value: it also has cursors
-          [](const TxnStep&) { return Status(); },
-          [](const UseKeyspace& c) { return check_key(c.name); },
-      },
-      command);
-}
-
-namespace {
 
 void encode_expiry(Encoder& encoder, const Expiry& expiry) {
   encoder.u8(static_cast<uint8_t>(expiry.kind));
@@ -544,10 +480,9 @@ Status decode_request(std::string_view body, DecodedRequest& request) {
   request.trace.reset();
   if ((flags & kHasTrace) != 0) request.trace = read_trace(decoder);
   const uint64_t count = decoder.count();
-  if (count > kCommandsPerRequestMax) {
-    return Status(ErrorCode::kTooLarge,
-                  fmt::format("{} commands in one request are over the limit of {}", count, kCommandsPerRequestMax));
-  }
+  if (count > kCommandsPerRequestMax + 2) return too_many_commands(count, kCommandsPerRequestMax);
+  if (request.commands.capacity() > kCommandsKept) [[unlikely]]
+    request.commands = std::vector<Command>();
   request.commands.resize(count);
   request.has_scripts = request.is_run = false;
   for (Command& command : request.commands) {
@@ -633,9 +568,9 @@ KeyspaceRef read_keyspace(Decoder& decoder) {
 
 Status append_request(std::string& out, const WriteRequest& request) {
   if (request.commands.empty()) return Status(ErrorCode::kInvalidArgument, "a request has no command");
-  if (request.commands.size() > kCommandsPerRequestMax) {
-    return Status(ErrorCode::kTooLarge, fmt::format("{} commands in one request are over the limit of {}",
-                                                    request.commands.size(), kCommandsPerRequestMax));
+  if (request.commands.size() > kCommandsPerRequestMax) [[unlikely]] {
+    const size_t count = count_without_frame(request.commands);
+    if (count > kCommandsPerRequestMax) return too_many_commands(count, kCommandsPerRequestMax);
   }
   if (!fits(request.branches, request.commands)) {
     return Status(ErrorCode::kInvalidArgument, "the comparisons of a transaction are not its first commands");
@@ -669,8 +604,9 @@ Status append_request(std::string& out, const WriteRequest& request) {
     if (!status.ok()) break;
     encode_command(encoder, command);
     if (const size_t bytes = out.size() - start;
-        bytes > kRequestBytesMax && (bytes > kTxnStepBytesMax || !std::holds_alternative<TxnStep>(command))) {
-      status = Status(ErrorCode::kTooLarge, fmt::format("the request is over the limit of {} bytes", kRequestBytesMax));
+        bytes > kLargeRequestBytesMax &&
+        (bytes > kLargeRequestBytesMax + kTxnWrapperBytes || !std::holds_alternative<TxnStep>(command))) {
+      status = too_many_bytes(kLargeRequestBytesMax);
       break;
     }
   }
@@ -784,13 +720,6 @@ Status decode_commands(std::string_view bytes, std::vector<Command>& commands) {
     commands.insert(commands.end(), request.commands.begin(), request.commands.end());
   }
   return {};
-}
-
-Result<bool> check_request(std::string_view bytes) {
-  DecodedRequest request;
-  FLUX_RETURN_IF_ERROR(decode_one_request(bytes, request));
-  for (const Command& command : request.commands) FLUX_RETURN_IF_ERROR(check_limits(command));
-  return erases_only(request.commands);
 }
 
 }  // namespace flux::api

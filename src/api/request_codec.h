@@ -20,6 +20,7 @@
 #include <vector>
 
 #include "api/kv_service.h"
+#include "api/limits.h"
 #include "base/cluster_version.h"
 #include "base/codec.h"
 #include "base/status.h"
@@ -63,6 +64,8 @@ struct Origin {
   bool operator==(const Origin&) const = default;
 };
 
+inline constexpr size_t kOriginBytes = 12;
+
 // One decoded request. It points into the bytes from which it was decoded.
 struct DecodedRequest {
   bool all_or_nothing = false;
@@ -96,6 +99,10 @@ Status decode_commands(std::string_view bytes, std::vector<Command>& commands);
 
 // kTooLarge if a key or a value exceeds its limit.
 Status check_limits(const Command& command);
+// kTooLarge if an encoded request exceeds kSizeLimitsOfVersion2.
+Status check_size_for_version_2(std::string_view request);
+// Whether an encoded request fits an entry of the log. A larger one needs a coordinator.
+constexpr bool fits_log(size_t request_bytes) { return request_bytes <= kTxnStepBytesMax + 1_KiB; }
 // Whether the leader must run an encoded request before it enters the log.
 inline bool has_scripts(std::string_view request) { return request.size() > 4 && (request[4] & 0x80) != 0; }
 
@@ -131,6 +138,10 @@ KeyspaceRef read_keyspace(Decoder& decoder);
 void append_trace(Encoder& encoder, const TraceContext& trace);
 TraceContext read_trace(Decoder& decoder);
 
+// The size of the values in the results.
+size_t value_bytes_of(const WriteReply& reply);
+// Whether the log has the reply to a transaction without its results, because they are large. Only its leader has them.
+inline bool lacks_results(const WriteReply& logged) { return logged.status.ok() && logged.results.empty(); }
 void encode_results(std::string& out, const WriteReply& reply);
 Status decode_results(std::string_view bytes, WriteReply& reply);
 

@@ -13,6 +13,12 @@ ErrorCode decode_code(Decoder& decoder) {
 
 }  // namespace
 
+size_t value_bytes_of(const WriteReply& reply) {
+  size_t bytes = 0;
+  for (const CommandResult& result : reply.results) bytes += result.value.size();
+  return bytes;
+}
+
 void encode_results(std::string& out, const WriteReply& reply) {
   Encoder encoder(out);
   encoder.u8(static_cast<uint8_t>(reply.status.code()));

@@ -44,6 +44,9 @@ class Encoder {
   // A varint length, then the bytes.
   void bytes(std::string_view value) {
     varint(value.size());
+    // A string that is full doubles for the next byte, with a copy of all that it has.
+    if (value.size() > kLargeBytes) [[unlikely]]
+      out_.reserve(out_.size() + value.size() + kLargeBytes / 16);
     out_.append(value);
   }
   void raw(std::string_view value) { out_.append(value); }
@@ -55,6 +58,8 @@ class Encoder {
   std::string& out() { return out_; }
 
  private:
+  static constexpr size_t kLargeBytes = size_t{1} << 20;
+
   template <typename T>
   void fixed(T value) {
     out_.append(reinterpret_cast<const char*>(&value), sizeof(value));

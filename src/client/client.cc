@@ -83,6 +83,9 @@ void Client::write(const api::WriteRequest& request, IdentityPtr login, MonoTime
   const bool needs_version_1 = request.branches.any() && !nodes_have_version_2();
   if (status.ok())
     status = api::append_request(write.bytes, needs_version_1 ? api::for_version_1(request, memory) : request);
+  // A deadline of the caller's own stays.
+  if (deadline == new_deadline())
+    deadline = deadline + api::extra_time_for(write.bytes.size(), options_.request_timeout);
   std::string context = context_of(request.keyspace, request.trace ? &*request.trace : nullptr);
   begin({.what = std::move(write),
          .login = std::move(login),
@@ -191,9 +194,17 @@ void Client::attempt_once(uint64_t number) {
     if (*alive) on_answer(number, group, at, std::move(answer));
   };
   const ReplicationMode durability = writes ? std::get<Write>(open.what).durability : ReplicationMode::kAsync;
-  if ((open.special || durability != ReplicationMode::kAsync) && nodes_.at(*node)->peer_versions().max < kVersion2) {
-    return loop_.post([this, alive = alive_, number] {
-      if (*alive) finish(number, Status(ErrorCode::kUnsupported, "the node is too old for this request"));
+  const ClusterVersion newest = nodes_.at(*node)->peer_versions().max;
+  Status known;
+  if ((open.special || durability != ReplicationMode::kAsync) && newest < kVersion2) {
+    known = Status(ErrorCode::kUnsupported, "the node is too old for this request");
+  } else if (newest < kVersion3) {
+    known = writes ? api::check_size_for_version_2(open.bytes())
+                   : api::check_size_for_version_2(std::get<Read>(open.what).read.view(keys_), open.bytes().size());
+  }
+  if (!known.ok()) {
+    return loop_.post([this, alive = alive_, number, known = std::move(known)] {
+      if (*alive) finish(number, known);
     });
   }
   std::string body;
@@ -208,7 +219,7 @@ void Client::attempt_once(uint64_t number) {
     lane->waiting.erase(number);
     if (lane->out++ == 0) lane->node = *node, lane->connection = connections_.at(*node);
   }
-  const bool has_version_2 = nodes_.at(*node)->peer_versions().max >= kVersion2;
+  const bool has_version_2 = newest >= kVersion2;
   const uint64_t in_lane = lane != nullptr && has_version_2 ? std::get<Write>(open.what).lane : 0;
   const api::CrossGroup level = has_version_2 ? open.cross_group : api::CrossGroup::kDefault;
   if (open.login == nullptr)
@@ -447,7 +458,7 @@ void Client::dial(const env::Address& address) {
   found->second = std::make_unique<net::PeerLink>(
       loop_, network_, address, kNobody, net::Hello{.name = options_.name, .peer_address = {}, .starts = {}},
       net::PeerLinkOptions{.frame_bytes_max = net::kWireAnswerFrameBytesMax,
-                           .sent_frame_bytes_max = net::kWireRequestFrameBytesMax,
+                           .sent_frame_bytes_max = net::kWireRequestFrameBytesOfVersion2,
                            .ping_interval = kPingInterval,
                            .silence_max = kSilenceMax},
       rng_.fork(), std::move(events));

@@ -17,7 +17,7 @@ constexpr std::string_view kBusyKey = "BUSYKEY Target key name already exists.";
 enum RestoreError : int64_t { kTtlIsNoInteger, kTtlIsNegative, kBadChecksum, kBadBody, kLargeString };
 constexpr std::array<std::string_view, 5> kRestoreErrors = {
     kNotInteger, "ERR Invalid TTL value, must be >= 0", "ERR DUMP payload version or checksum are wrong",
-    "ERR Bad data format", "ERR RESTORE takes a string of at most 16 MiB; copy it with GETRANGE and SETRANGE"};
+    "ERR Bad data format", "ERR RESTORE takes a string of at most 128 MiB; copy it with GETRANGE and SETRANGE"};
 
 void refuse_restore(Call& call, const api::Restore& restore, RestoreError error) {
   if (restore.replace) return call.reply_error(kRestoreErrors[static_cast<size_t>(error)]);

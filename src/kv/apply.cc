@@ -202,9 +202,11 @@ Status Executor::apply_put(const api::Put& put, Version version, api::CommandRes
     FLUX_RETURN_IF_ERROR(return_string(*now.stored, result));
   }
   if (!now.is(put.condition, put.if_version)) return {};
-  const auto old_deadline = now.deadline();
-  store(key_, version, resolve(put.expiry, now_, old_deadline), put.value, now.stored);
+  const std::optional<WallMillis> deadline = resolve(put.expiry, now_, now.deadline());
   result.applied = true;
+  if (put.value.size() > api::kValueBytesMax) [[unlikely]]
+    return store_large_string(put.value, version, deadline, now.stored);
+  store(key_, version, deadline, put.value, now.stored);
   return {};
 }
 
@@ -352,8 +354,10 @@ Status Executor::apply_restore(const api::Restore& command, Version version, api
     state_.draft.erase(key_, *now.stored);
   } else if (command.type != api::ValueType::kString) {
     FLUX_RETURN_IF_ERROR(create_collection(key_, command.type, command.contents, version, deadline));
+  } else if (command.contents.size() > api::kValueBytesMax) {
+    FLUX_RETURN_IF_ERROR(check_string_size(command.contents.size(), state_.draft.limits().written_string_bytes));
+    FLUX_RETURN_IF_ERROR(store_large_string(command.contents, version, deadline, now.stored));
   } else {
-    FLUX_RETURN_IF_ERROR(check_string_size(command.contents.size()));
     store(key_, version, deadline, command.contents, now.stored);
   }
   result.applied = true;

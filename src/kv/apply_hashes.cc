@@ -90,7 +90,7 @@ Status Executor::apply_hash_put(const api::HashPut& command, Version version, ap
 }
 
 Status Executor::apply_hash_delete(const api::HashDelete& command, Version version, api::CommandResult& result) {
-  FLUX_TRY(const auto names, api::read_strings(command.names, api::kFieldsPerCommandMax));
+  FLUX_TRY(const auto names, api::read_strings(command.names, state_.draft.limits().fields));
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
   FLUX_RETURN_IF_ERROR(check_type(now.get(), Hash::kType));

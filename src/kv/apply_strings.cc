@@ -46,6 +46,15 @@ Status Executor::store_string(types::Context& context, String& string, Version v
   return {};
 }
 
+Status Executor::store_large_string(std::string_view value, Version version, std::optional<WallMillis> deadline,
+                                    const std::optional<Record>& old) {
+  if (deadline && *deadline <= now_) return store(key_, version, deadline, {}, old), Status();
+  types::Context context = new_context();
+  String string(context, key_, nullptr);
+  string.write(0, value);
+  return store_string(context, string, version, deadline, old);
+}
+
 Status Executor::apply_append(const api::Append& command, Version version, api::CommandResult& result) {
   return change_string(command.key, version, result, [&](String& string) -> Status {
     FLUX_RETURN_IF_ERROR(check_growth(string.size() + command.value.size()));
@@ -86,7 +95,7 @@ Status Executor::apply_set_bits(const api::SetBits& command, Version version, ap
 
 Status Executor::apply_combine_bits(const api::CombineBits& command, Version version, api::CommandResult& result) {
   using Operation = api::CombineBits::Operation;
-  FLUX_TRY(const auto sources, api::read_strings(command.sources, api::kCommandsPerRequestMax));
+  FLUX_TRY(const auto sources, api::read_strings(command.sources, state_.draft.limits().commands));
   const bool negates = command.operation == Operation::kNot;
   if (negates && sources.size() != 1) return invalid_argument("BITOP NOT must be called with a single source key.");
   types::Context context = new_context();
@@ -112,11 +121,7 @@ Status Executor::apply_combine_bits(const api::CombineBits& command, Version ver
   FLUX_TRY(const Current now, current(key_));
   result.integer = static_cast<int64_t>(sum.size());
   result.applied = now.live || !sum.empty();
-  if (sum.size() > api::kValueBytesMax) {
-    String string(context, key_, nullptr);
-    string.write(0, sum);
-    return store_string(context, string, version, {}, now.stored);
-  }
+  if (sum.size() > api::kValueBytesMax) return store_large_string(sum, version, {}, now.stored);
   if (result.applied) sum.empty() ? state_.draft.erase(key_, *now.stored) : store(key_, version, {}, sum, now.stored);
   return {};
 }

@@ -15,6 +15,15 @@ constexpr uint64_t kBytesAheadFactor = 4;
 constexpr uint64_t kHugeBytes = 32_MiB;
 constexpr uint64_t kBytesAheadOfHugeMax = 128_KiB;
 constexpr uint32_t kRoundsOfHugeMax = 12;
+constexpr size_t kRepeatedMissesMin = 1'024;
+
+void sort_and_join(std::vector<WantedKey>& keys) {
+  std::ranges::sort(keys, [](const WantedKey& a, const WantedKey& b) {
+    const int order = a.key.compare(b.key);
+    return order != 0 ? order < 0 : a.needs_value && !b.needs_value;
+  });
+  keys.erase(std::ranges::unique(keys, {}, &WantedKey::key).begin(), keys.end());
+}
 
 }  // namespace
 
@@ -103,10 +112,15 @@ Status BatchData::add_record(const std::string& key, const std::string& bytes, K
 }
 
 bool BatchData::need_key(std::string_view key, bool needs_value) const {
-  const auto found = keys_.find(key);
+  const auto found = keys_.find(absl::string_view(key.data(), key.size()));
   if (found != keys_.end() ? !(needs_value && found->second.lacks_value) : records_.known.has(key)) return true;
   ++misses_.count;
-  misses_.keys[std::string(key)] |= needs_value;
+  // A script may miss one key a million times.
+  if (misses_.keys.size() >= kRepeatedMissesMin && misses_.keys.size() == misses_.keys.capacity()) {
+    sort_and_join(misses_.keys);
+    misses_.keys.reserve(8 * misses_.keys.size());
+  }
+  misses_.keys.push_back({std::string(key), needs_value});
   return false;
 }
 
@@ -125,7 +139,7 @@ const std::vector<std::string>* BatchData::need_holders(const std::string& claim
 }
 
 Version BatchData::erased_through(std::string_view key) const {
-  const auto found = keys_.find(key);
+  const auto found = keys_.find(absl::string_view(key.data(), key.size()));
   return found != keys_.end() ? found->second.erased : Version(UINT64_MAX);
 }
 
@@ -163,6 +177,7 @@ bool BatchData::need_rest() const {
 
 Misses BatchData::take_misses() {
   Misses misses = std::exchange(misses_, {});
+  sort_and_join(misses.keys);
   const auto start_of = [](const Misses::Span& span) { return std::tie(span.key, span.wanted.range.start); };
   std::ranges::sort(misses.spans, {}, start_of);
   misses.spans.erase(std::ranges::unique(misses.spans, {}, start_of).begin(), misses.spans.end());

@@ -5,6 +5,7 @@
 #pragma once
 
 #include <absl/container/btree_map.h>
+#include <absl/container/flat_hash_map.h>
 
 #include <map>
 #include <set>
@@ -18,7 +19,7 @@ namespace flux::kv {
 
 // The data that a run needs and lacks. Keys and ranges may have to be locked first.
 struct Misses {
-  std::map<std::string, bool, std::less<>> keys;   // to WantedKey::needs_value
+  std::vector<WantedKey> keys;                     // take_misses() sorts them, and joins those of one key
   std::vector<api::KeyRange> ranges;               // only to be locked
   std::map<std::string, api::KeyspaceRef> claims;  // to be locked in all groups of the keyspace
   struct Span {
@@ -102,7 +103,7 @@ class BatchData final : public engine::Snapshot {
 
   Table records_;
   Table parts_;
-  absl::btree_map<std::string, Known, std::less<>> keys_;
+  absl::flat_hash_map<std::string, Known> keys_;
   Collections collections_;
   Ranges locked_;
   api::IndexDefinitions unique_indexes_;

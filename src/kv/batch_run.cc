@@ -11,8 +11,6 @@
 namespace flux::kv {
 namespace {
 
-// The memory of the draft. It keeps each state of a value that grows.
-constexpr size_t kDraftBytesMax = 96_MiB;
 // The bytes that an effect has beside its texts, at most.
 constexpr size_t kEffectOverheadBytes = 24;
 
@@ -69,7 +67,7 @@ void name_keys(const api::DecodedRequest& request, const BatchSetting& setting, 
 BatchRun::BatchRun(const BatchSetting& setting, const BatchData& data, engine::Engine& engine)
     : setting_(setting), data_(data), state_(setting.coordinator, engine), version_(setting.time.last) {
   set_listens(true);
-  state_.stored_version = kVersion2;
+  state_.stored_version = setting.version;
   state_.assumed_feeds = setting.feeds;
   state_.epoch.imports = setting.imports;
   state_.own_clock = setting.time.clock;
@@ -226,11 +224,12 @@ Status BatchRun::clear(const api::CommandScope& range, api::CommandResult& resul
 }
 
 Status BatchRun::check_limits(const api::CommandResult& newest) const {
-  if (state_.entry.returned_bytes + newest.value.size() > api::kReadBytesMax) {
+  const api::SizeLimits& limits = state_.draft.limits();
+  if (state_.entry.returned_bytes + newest.value.size() > limits.reply_bytes) {
     return nothing_written(ErrorCode::kTooLarge,
-                           fmt::format("the results have more than {} bytes", api::kReadBytesMax));
+                           fmt::format("the results have more than {} bytes", limits.reply_bytes));
   }
-  if (state_.entry.written_bytes > api::kEntryWrittenBytesMax || state_.draft.unwritten_bytes() > kDraftBytesMax) {
+  if (state_.entry.written_bytes > api::kEntryWrittenBytesMax || state_.draft.unwritten_bytes() > limits.draft_bytes) {
     return nothing_written(ErrorCode::kTooLarge, "the commands change large values too often");
   }
   if (effect_bytes_ <= api::kEntryWrittenBytesMax) return {};
@@ -304,7 +303,8 @@ Effect& BatchRun::add_effect(Effect effect) {
 // Readers of a feed use only the last value that a request gives to a key, so the earlier ones are dropped. A head
 // that names parts stays, because the next change may have to erase them.
 void BatchRun::on_change(Draft&, const Change& change) {
-  if (const auto earlier = stored_.find(change.encoded_key); earlier != stored_.end()) {
+  if (const auto earlier = stored_.find(absl::string_view(change.encoded_key.data(), change.encoded_key.size()));
+      earlier != stored_.end()) {
     std::string& bytes = effects_[earlier->second].value;
     const size_t dropped = read_record(bytes)->value.size();
     bytes.resize(bytes.size() - dropped);

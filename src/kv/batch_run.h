@@ -5,6 +5,7 @@
 #pragma once
 
 #include <absl/container/btree_map.h>
+#include <absl/container/flat_hash_map.h>
 
 #include <functional>
 #include <vector>
@@ -18,8 +19,9 @@ namespace flux::kv {
 // The state of the cluster that a run depends on, beside the keys.
 struct BatchSetting {
   GroupId coordinator;
-  Version lock_version;  // in the coordinator's group
-  CommitTime time;       // `last` is the highest version of any Lock
+  ClusterVersion version = kVersion2;  // of its group
+  Version lock_version;                // in the coordinator's group
+  CommitTime time;                     // `last` is the highest version of any Lock
   std::vector<KeyspaceId> feeds;
   std::vector<api::KeyRange> flushed;      // what FLUSHALL erases
   std::map<KeyspaceId, uint32_t> imports;  // as in SetEpoch
@@ -117,7 +119,7 @@ class BatchRun final : private Evaluator,
   Status failure_;
   std::vector<std::pair<std::string, std::string>> new_claimants_;  // claim and key
   // The places in effects_ of its newest change of each key, and of each part.
-  absl::btree_map<std::string, size_t, std::less<>> stored_;
+  absl::flat_hash_map<std::string, size_t> stored_;
   absl::btree_map<std::string, size_t, std::less<>> put_parts_;
 };
 

@@ -107,8 +107,7 @@ Result<api::BitFields> read_bit_fields(std::string_view bytes) {
     return field.width >= 1 && field.width <= (field.is_signed ? 64 : 63);
   };
   Result<api::BitFields> fields = read_fields<api::BitFields>(bytes, "operations on bits");
-  if (fields.ok() && fields->size() <= api::kFieldsPerCommandMax &&
-      std::all_of(fields->begin(), fields->end(), is_possible))
+  if (fields.ok() && fields->size() <= api::kBitFieldsMax && std::all_of(fields->begin(), fields->end(), is_possible))
     return fields;
   return invalid_argument("the operations on bits are malformed or too many");
 }
@@ -151,6 +150,7 @@ void combine_bits(types::Context& context, api::CombineBits::Operation operation
   using Operation = api::CombineBits::Operation;
   constexpr size_t kPieceBytes = 256_KiB;
   types::grow_with_zeros(context, sum, value.size());
+  if (!context.ok()) return;
   const size_t end = operation == Operation::kAnd ? sum.size() : value.size();
   for (size_t at = 0; at < end; at += kPieceBytes) {
     const std::span<char> into = std::span(sum).subspan(at, std::min(kPieceBytes, end - at));

@@ -165,6 +165,9 @@ class Executor {
   Status store_string(types::Context& context, types::String& string, Version version,
                       std::optional<WallMillis> deadline, std::optional<Record> old);
   Status check_growth(uint64_t size) const { return state_.rules() < kVersion2 ? check_string_size(size) : Status(); }
+  // Replaces the value of key_ by a string that is too large for one record.
+  Status store_large_string(std::string_view value, Version version, std::optional<WallMillis> deadline,
+                            const std::optional<Record>& old);
   // Lets the result return the string of key_.
   Status return_string(const Record& record, api::CommandResult& result);
 

@@ -16,7 +16,9 @@ GroupState::GroupState(GroupId of_group, engine::Engine& of_engine, const api::S
       shards(limits.migration_log_records_max),
       indexes(engine),
       draft(engine, {&shards, &feeds, &watched, &indexes}),
-      sessions(limits) {}
+      sessions(limits) {
+  draft.follow_limits_of(stored_version);
+}
 
 Status GroupState::load() {
   draft.drop();

@@ -13,10 +13,10 @@ namespace {
 // A field that is copied counts as this many written bytes beside its own, for the time that it takes.
 constexpr size_t kCopiedFieldBytes = 512;
 
-Status check_copy(api::ValueType type, const CollectionHead& head) {
+Status check_copy(api::ValueType type, const CollectionHead& head, const api::SizeLimits& limits) {
   const bool is_hash = type == api::ValueType::kHash;
-  const size_t elements_max = is_hash ? api::kFieldsPerCommandMax : api::kElementsPerCommandMax;
-  const size_t bytes_max = is_hash ? api::kCopiedBytesMax : 2 * api::kCopiedBytesMax;  // pages have more than elements
+  const size_t elements_max = is_hash ? limits.fields : api::kElementsPerCommandMax;
+  const size_t bytes_max = is_hash ? limits.copied_hash_bytes : limits.copied_bytes;
   if ((head.count <= elements_max || type == api::ValueType::kString) && head.bytes <= bytes_max) return {};
   if (type == api::ValueType::kString) {
     return {ErrorCode::kTooLarge,
@@ -49,7 +49,7 @@ Status Executor::create_collection(std::string_view encoded_key, api::ValueType 
     return {ErrorCode::kTooLarge, "the key is too long for a collection"};
   }
   if (type == api::ValueType::kHash && state_.rules() < kVersion2) {  // fields have no deadlines yet
-    FLUX_TRY(const api::Strings pairs, api::read_strings(contents, 2 * api::kFieldsPerCommandMax));
+    FLUX_TRY(const api::Strings pairs, api::read_strings(contents, 2 * state_.draft.limits().fields));
     if (pairs.size() % 2 != 0) return invalid_argument("a hash needs pairs of names and values");
   }
   types::Context context = new_context();
@@ -78,11 +78,11 @@ Status Executor::copy_collection(std::string_view source_key, const Record& sour
   // Fields that have expired are not copied. How many bytes they have, only a walk can tell.
   const bool has_expired = source.first_field_deadline <= now_;
   if (has_expired) head = {.count = types::Hash(context, source_key, &source).count()};
-  FLUX_RETURN_IF_ERROR(check_copy(source.type, head));
+  FLUX_RETURN_IF_ERROR(check_copy(source.type, head, context.limits()));
   if (source.type == api::ValueType::kHash || !source.is_spread) {
     FLUX_TRY(const std::string contents,
              types::contents_of(context, *types::Value::open(source.type, context, source_key, &source),
-                                has_expired ? api::kCopiedBytesMax : SIZE_MAX / 2));
+                                has_expired ? context.limits().copied_hash_bytes : SIZE_MAX / 2));
     return create_collection(destination_key, source.type, contents, version, source.deadline);
   }
   // Pages do not know their key, so they are copied as they are.

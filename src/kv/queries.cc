@@ -30,21 +30,21 @@ Result<T> read_arguments(const api::Query& query) {
 
 std::string one_number(auto number) { return write_fields(api::Numbers(1, static_cast<int64_t>(number))); }
 
-Status check_answer_size(size_t bytes) {
-  if (bytes <= api::kAnswerBytesMax) return {};
+Status check_answer_size(size_t bytes, size_t bytes_max = api::kAnswerBytesMax) {
+  if (bytes <= bytes_max) return {};
   return {ErrorCode::kTooLarge,
-          fmt::format("the reply would have more than {} MiB; ask for fewer fields", api::kAnswerBytesMax / 1_MiB)};
+          fmt::format("the reply would have more than {} MiB; ask for fewer fields", bytes_max / 1_MiB)};
 }
 
-Result<std::string> values_of(const Hash& hash, const api::Query& query) {
-  FLUX_TRY(const api::Strings& names, api::read_strings(query.arguments, api::kFieldsPerCommandMax));
+Result<std::string> values_of(const Hash& hash, const api::Query& query, const api::SizeLimits& limits) {
+  FLUX_TRY(const api::Strings& names, api::read_strings(query.arguments, limits.fields));
   std::string out;
   FieldWriter writer(out);
   writer(names.size());
   for (const std::string_view name : names) {
     FLUX_TRY(const std::optional<std::string_view> value, hash.get(name));
     writer(value);
-    FLUX_RETURN_IF_ERROR(check_answer_size(out.size()));
+    FLUX_RETURN_IF_ERROR(check_answer_size(out.size(), limits.answer_bytes));
   }
   return out;
 }
@@ -77,30 +77,31 @@ Result<std::string> page_of(const Hash& hash, const api::Query& query) {
 }
 
 // Returns the names of `count` neighbours from a place on. The first field follows the last one.
-Result<std::vector<std::string>> neighbours_of(const Hash& hash, uint32_t start, uint64_t count) {
+Result<std::vector<std::string>> neighbours_of(const Hash& hash, uint32_t start, uint64_t count, size_t bytes_max) {
   std::vector<std::string> names;
   size_t bytes = 0;
   const auto take_name = [&](uint32_t, std::string_view name, std::string_view) {
     bytes += names.emplace_back(name).size();
-    return names.size() < count && bytes <= api::kAnswerBytesMax;
+    return names.size() < count && bytes <= bytes_max;
   };
   FLUX_RETURN_IF_ERROR(hash.walk(start, take_name));
   if (names.size() < count) FLUX_RETURN_IF_ERROR(hash.walk(0, take_name));
-  FLUX_RETURN_IF_ERROR(check_answer_size(bytes));
+  FLUX_RETURN_IF_ERROR(check_answer_size(bytes, bytes_max));
   if (names.empty() || names.size() < count) return Status(ErrorCode::kCorruption, "a hash lacks some of its fields");
   return names;
 }
 
-Result<std::string> sample_of(const Hash& hash, const api::Query& query) {
+Result<std::string> sample_of(const Hash& hash, const api::Query& query, const api::SizeLimits& limits) {
   FLUX_TRY(const api::HashSample sample, read_arguments<api::HashSample>(query));
   const uint64_t count = sample.may_repeat ? sample.count : std::min(sample.count, hash.count());
-  if (count > api::kFieldsPerCommandMax) {
+  if (count > limits.fields) {
     return Status(ErrorCode::kTooLarge,
-                  fmt::format("value is out of range: a sample has at most {} fields", api::kFieldsPerCommandMax));
+                  fmt::format("value is out of range: a sample has at most {} fields", limits.fields));
   }
   Rng rng(sample.seed);
   const uint64_t candidates = std::min(hash.count(), std::max(2 * count, kSampledFieldsMin));
-  FLUX_TRY(std::vector<std::string> names, neighbours_of(hash, static_cast<uint32_t>(rng.next()), candidates));
+  FLUX_TRY(std::vector<std::string> names,
+           neighbours_of(hash, static_cast<uint32_t>(rng.next()), candidates, limits.answer_bytes));
   std::string out;
   for (size_t i = 0; i < count; ++i) {
     if (!sample.may_repeat && count < names.size()) names[i].swap(names[rng.between(i, names.size() - 1)]);
@@ -110,46 +111,46 @@ Result<std::string> sample_of(const Hash& hash, const api::Query& query) {
       FLUX_TRY(const std::optional<std::string_view> value, hash.get(name));
       Encoder(out).bytes(value.value_or(""));
     }
-    FLUX_RETURN_IF_ERROR(check_answer_size(out.size()));
+    FLUX_RETURN_IF_ERROR(check_answer_size(out.size(), limits.answer_bytes));
   }
   return out;
 }
 
-Result<std::string> ask_hash(const Hash& hash, const api::Query& query) {
+Result<std::string> ask_hash(const Hash& hash, const api::Query& query, const api::SizeLimits& limits) {
   switch (query.aspect) {
     case Aspect::kHashCount:
       return one_number(hash.count());
     case Aspect::kHashGet:
-      return values_of(hash, query);
+      return values_of(hash, query, limits);
     case Aspect::kHashValueSize: {
       FLUX_TRY(const std::optional<std::string_view> value, hash.get(query.arguments));
       return value ? one_number(value->size()) : write_fields(api::Numbers(1));
     }
     case Aspect::kHashNames:
-      return hash.list(Hash::Listed::kNames, api::kAnswerBytesMax);
+      return hash.list(Hash::Listed::kNames, limits.answer_bytes);
     case Aspect::kHashValues:
-      return hash.list(Hash::Listed::kValues, api::kAnswerBytesMax);
+      return hash.list(Hash::Listed::kValues, limits.answer_bytes);
     case Aspect::kHashPairs:
-      return hash.list(Hash::Listed::kPairs, api::kAnswerBytesMax);
+      return hash.list(Hash::Listed::kPairs, limits.answer_bytes);
     case Aspect::kHashScan:
       return page_of(hash, query);
     case Aspect::kHashSample:
-      return sample_of(hash, query);
+      return sample_of(hash, query, limits);
     default:
       return api::wrong_type();
   }
 }
 
-Result<std::string> ask_string(const types::String& string, const api::Query& query) {
+Result<std::string> ask_string(const types::String& string, const api::Query& query, const api::SizeLimits& limits) {
   switch (query.aspect) {
     case Aspect::kStringSize:
       return one_number(string.size());
     case Aspect::kStringRange: {
       FLUX_TRY(const api::StringRange range, read_arguments<api::StringRange>(query));
       const auto [offset, count] = range.within(string.size());
-      if (count <= api::kValueBytesMax) return string.read(offset, count);
+      if (count <= limits.read_string_bytes) return string.read(offset, count);
       return Status(ErrorCode::kTooLarge, fmt::format("the reply would have more than {} MiB; ask for fewer bytes",
-                                                      api::kValueBytesMax / 1_MiB));
+                                                      limits.read_string_bytes / 1_MiB));
     }
     case Aspect::kBitCount:
     case Aspect::kBitPosition: {
@@ -169,7 +170,7 @@ Result<std::string> ask_string(const types::String& string, const api::Query& qu
 
 Result<std::string> ask_any(types::Context& context, types::Value& value, const api::Query& query) {
   if (query.aspect == Aspect::kEncoding) return std::string(value.encoding());
-  if (query.aspect == Aspect::kContents) return types::contents_of(context, value, api::kAnswerBytesMax);
+  if (query.aspect == Aspect::kContents) return types::contents_of(context, value, context.limits().answer_bytes);
   std::string contents;
   const std::string cursor = value.export_piece(query.arguments, kPieceBytes, contents);
   if (contents.size() > api::kReadBytesMax) return check_answer_size(contents.size());
@@ -183,10 +184,11 @@ Result<std::string> ask(types::Context& context, std::string_view encoded_key, c
       query.aspect == Aspect::kEncoding || query.aspect == Aspect::kPiece || query.aspect == Aspect::kContents;
   if (record.is_string()) {
     types::String string(context, encoded_key, &record);
-    return is_of_any ? ask_any(context, string, query) : ask_string(string, query);
+    return is_of_any ? ask_any(context, string, query) : ask_string(string, query, context.limits());
   }
   if (is_of_any) return ask_any(context, *types::Value::open(record.type, context, encoded_key, &record), query);
-  return record.type == Hash::kType ? ask_hash(Hash(context, encoded_key, &record), query) : api::wrong_type();
+  return record.type == Hash::kType ? ask_hash(Hash(context, encoded_key, &record), query, context.limits())
+                                    : api::wrong_type();
 }
 
 }  // namespace

@@ -37,10 +37,6 @@ constexpr size_t kFeedPageBytesMax = 4_MiB;
 
 Status not_served() { return Status(ErrorCode::kWrongShard, "the group does not serve all of the requested keys"); }
 
-Status too_many_bytes() {
-  return {ErrorCode::kTooLarge, fmt::format("the values together have more than {} bytes", api::kReadBytesMax)};
-}
-
 }  // namespace
 
 void ReadOutcome::clear() {
@@ -265,11 +261,12 @@ inline Status Reader::get_all(std::span<engine::Lookup> lookups, size_t bytes_ma
 void Reader::read_records(size_t from, size_t to, const api::Query& query, WallMillis wall, ReadOutcome& outcome) {
   const bool values = query.aspect != api::Aspect::kNothing;
   const auto lookups = std::span(outcome.lookups).subspan(from, to - from);
-  outcome.status = get_all(lookups, values ? api::kReadBytesMax : SIZE_MAX);
+  const size_t bytes_max = state_.draft.limits().reply_bytes;
+  outcome.status = get_all(lookups, values ? bytes_max : SIZE_MAX);
   for (size_t i = from, bytes = 0; i < to && outcome.status.ok(); ++i) {
     read_item(i, query, wall, outcome);
     bytes += outcome.items[i].value.size();  // the engine has seen only the heads of spread strings
-    if (bytes > api::kReadBytesMax) outcome.status = too_many_bytes();
+    if (bytes > bytes_max) outcome.status = engine::values_too_large(bytes_max);
     if (!values) outcome.lookups[i].value = {};
   }
 }

@@ -136,7 +136,8 @@ void Sessions::finish(Draft& draft, const api::SessionRef& ref, Version now, con
   Session& session = it->second;
   std::string encoded;
   api::encode_results(encoded, reply);
-  if (encoded.size() > (rules >= kVersion2 ? api::kLargeRepliesBytesMax : api::kSessionReplyBytesMax)) {
+  if (encoded.size() > (rules >= kVersion2 ? api::kLargeRepliesBytesMax : api::kSessionReplyBytesMax) ||
+      (rules >= kVersion3 && api::lacks_results(reply))) {
     encoded = reply_not_kept(reply.position);
   } else if (encoded.size() > api::kSessionReplyBytesMax) {
     make_room_for(draft, encoded.size());

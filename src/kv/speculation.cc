@@ -10,8 +10,6 @@
 namespace flux::kv {
 namespace {
 
-// The memory of the draft. It keeps each state of a value that grows.
-constexpr size_t kSpeculatedBytesMax = 96_MiB;
 // After this much, later requests wait for another entry, in which the limits begin anew.
 constexpr size_t kSharedWrittenBytesMax = 8_MiB;
 
@@ -37,12 +35,8 @@ bool is_blind_write(const api::Command& command) {
          put->expiry.kind != api::Expiry::Kind::kKeep;
 }
 
-Status effects_too_large() {
-  return {ErrorCode::kTooLarge,
-          fmt::format("a script or transaction may have at most {} writes, and {} bytes with its reply; "
-                      "nothing was written",
-                      api::kCommandsPerRequestMax - 1, api::kRequestBytesMax)};
-}
+// The bytes that a guard has beside its key.
+constexpr size_t kGuardOverheadBytes = 16;
 
 }  // namespace
 
@@ -51,9 +45,7 @@ Status nothing_written(ErrorCode code, std::string_view why) {
 }
 
 Evaluation Evaluation::without_effects(api::WriteReply reply, const std::optional<api::Origin>& origin) {
-  size_t bytes = reply.results.size();
-  for (const api::CommandResult& result : reply.results) bytes += result.value.size();
-  const bool logs_reply = origin && bytes <= kLoggedReplyBytesMax;
+  const bool logs_reply = origin && reply.results.size() + api::value_bytes_of(reply) <= kLoggedReplyBytesMax;
   std::string results;
   if (logs_reply) api::encode_results(results, reply);
   const api::Command none = api::Effects{.clock = {}, .results = results};
@@ -199,9 +191,13 @@ Result<Evaluation> Speculation::evaluate(const api::DecodedRequest& request, con
   const Status status = run_next(request, reply);
   executor_.set_evaluator(nullptr);
   if (status.ok() && writes_.empty()) return Evaluation::without_effects(std::move(reply), request.origin);
-  Result<Evaluation> evaluation = status.ok() ? make_program(request, reply) : status;
+  const bool logs_results = state_.cluster_version() < kVersion3 || api::value_bytes_of(reply) <= kLoggedResultBytesMax;
+  const api::WriteReply none;
+  Result<Evaluation> evaluation = status.ok() ? make_program(request, logs_results ? reply : none) : status;
   if (!evaluation.ok() || has_flushed_) is_exact_ = false;
   if (!evaluation.ok()) return evaluation;
+  evaluation->has_effects = true;
+  if (!logs_results) evaluation->reply = std::move(reply);
   evaluation->lacks_guards = has_listed_keys_ || has_dropped_guards_;
   if (has_dropped_guards_) evaluation->valid_until = state_.clock_at(version_) + kSoonMillis;
   return evaluation;
@@ -212,12 +208,27 @@ bool Speculation::has_touched(absl::FunctionRef<bool(std::string_view key)> matc
          std::any_of(touched_.begin(), touched_.end(), [&](const auto& each) { return matches(each.first); });
 }
 
-Status Speculation::check_limits(const api::CommandResult& newest) const {
-  if (state_.entry.returned_bytes + newest.value.size() > api::kReadBytesMax) {
-    return {ErrorCode::kTooLarge,
-            fmt::format("the results have more than {} bytes; nothing was written", api::kReadBytesMax)};
+// A coordinator logs effects in pieces.
+Status Speculation::effects_too_large() const {
+  const size_t writes_max = state_.draft.limits().commands;
+  if (state_.cluster_version() < kVersion3) {
+    return nothing_written(
+        ErrorCode::kTooLarge,
+        fmt::format("a script or transaction may have at most {} writes, and {} bytes with its reply", writes_max - 1,
+                    api::kRequestBytesMax));
   }
-  if (state_.entry.written_bytes > api::kEntryWrittenBytesMax || state_.draft.unwritten_bytes() > kSpeculatedBytesMax) {
+  if (commands_ <= writes_max) return {ErrorCode::kCrossShard, "the effects do not fit an entry of the log"};
+  return nothing_written(ErrorCode::kTooLarge,
+                         fmt::format("a script or transaction may have at most {} writes", writes_max));
+}
+
+Status Speculation::check_limits(const api::CommandResult& newest) const {
+  const api::SizeLimits& limits = state_.draft.limits();
+  if (state_.entry.returned_bytes + newest.value.size() > limits.reply_bytes) {
+    return {ErrorCode::kTooLarge,
+            fmt::format("the results have more than {} bytes; nothing was written", limits.reply_bytes)};
+  }
+  if (state_.entry.written_bytes > api::kEntryWrittenBytesMax || state_.draft.unwritten_bytes() > limits.draft_bytes) {
     return {ErrorCode::kTooLarge,
             "the commands change large values too often; nothing was written: send fewer at once"};
   }
@@ -275,7 +286,9 @@ Status Speculation::admit_unnamed(std::string_view key) {
 }
 
 bool Speculation::is_too_large() const {
-  return commands_ >= api::kCommandsPerRequestMax || guard_bytes_ + writes_.size() > api::kRequestBytesMax;
+  // Before version 3, the effects count as a command.
+  const size_t commands = commands_ + (state_.cluster_version() < kVersion3 ? 1 : 0);
+  return commands > state_.draft.limits().commands || guard_bytes_ + writes_.size() > api::kRequestBytesMax;
 }
 
 Status Speculation::note_range(const api::CommandScope& range) {
@@ -302,7 +315,7 @@ Status Speculation::guard(std::string_view key, bool is_read) {
     if (is_soon || !has_dropped_guards_) {
       place->second = {.version = version, .expires_soon = is_soon};
       ++commands_;
-      guard_bytes_ += key.size();
+      guard_bytes_ += key.size() + kGuardOverheadBytes;
       return {};
     }
   }
@@ -315,7 +328,7 @@ void Speculation::drop_lasting_guards() {
   if (std::exchange(has_dropped_guards_, true)) return;
   absl::erase_if(touched_, [this](const auto& each) {
     if (each.second.expires_soon) return false;
-    if (each.second.version) --commands_, guard_bytes_ -= each.first.size();
+    if (each.second.version) --commands_, guard_bytes_ -= each.first.size() + kGuardOverheadBytes;
     return true;
   });
 }
@@ -335,9 +348,9 @@ Result<Evaluation> Speculation::make_program(const api::DecodedRequest& request,
   commands.push_back(api::Effects{.clock = state_.clock_at(version_), .results = program_.results});
   std::string program;
   program.reserve(guard_bytes_ + writes_.size() + program_.results.size() + kProgramOverheadBytes);
-  if (!api::append_request(program, {.commands = commands, .keyspace = request.keyspace, .branches = guards}).ok()) {
-    return effects_too_large();
-  }
+  const Status encoded =
+      api::append_request(program, {.commands = commands, .keyspace = request.keyspace, .branches = guards});
+  if (!encoded.ok() || program.size() > api::kRequestBytesMax) return effects_too_large();
   if (state_.cluster_version() < kNewestVersion) FLUX_RETURN_IF_ERROR(check_proposal(state_, program, program_.write));
   if (!request.origin) return Evaluation{.program = std::move(program)};
   Evaluation forwarded;

@@ -20,12 +20,16 @@ namespace flux::kv {
 // The error of a request that is refused as a whole.
 Status nothing_written(ErrorCode code, std::string_view why);
 
+// From cluster version 3 on, the log lacks the results of a write if they are larger (api::lacks_results()).
+inline constexpr size_t kLoggedResultBytesMax = 8_MiB;
+
 // The outcome of a request with scripts.
 struct Evaluation {
   std::string program;  // the encoded request that takes its place in the log
   // Set if nothing was changed. The program then has neither results nor an origin: its commit only shows that the
-  // leader had the newest state.
+  // leader had the newest state. Also set if the results are too large for the log.
   std::optional<api::WriteReply> reply;
+  bool has_effects = false;
   // The program is right only if no key has changed: the script has listed keys, or read more than can have guards.
   bool lacks_guards = false;
   WallMillis valid_until{UINT64_MAX};  // afterwards a key without a guard may have expired
@@ -88,6 +92,7 @@ class Speculation final : private Evaluator, private api::ScriptStore, private t
   // Ends the request, which needs a transaction over groups.
   void leave_group();
   bool is_too_large() const;
+  Status effects_too_large() const;
   Status check_limits(const api::CommandResult& newest) const;
 
   // api::ScriptStore

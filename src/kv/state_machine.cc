@@ -16,6 +16,7 @@ using engine::Family;
 
 Status check_proposal(const GroupState& state, std::string_view request, api::DecodedRequest& proposal) {
   FLUX_RETURN_IF_ERROR(api::decode_one_request(request, proposal));
+  if (state.cluster_version() < kVersion3) FLUX_RETURN_IF_ERROR(check_size_for_version_2(request));
   for (const api::Command& command : proposal.commands) {
     if (const auto* change = std::get_if<api::ShardChange>(&command)) {
       FLUX_TRY(const ShardCommand decoded, decode_whole(*change));

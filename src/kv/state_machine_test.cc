@@ -221,7 +221,7 @@ TEST_F(StateMachineTest, limits_of_keys_values_and_requests) {
   const std::string key(api::kKeyBytesMax, 'k');
   const std::string longer = key + "k";
   const std::string value(api::kValueBytesMax, 'v');
-  const std::string larger = value + "v";
+  const std::string larger(api::kWholeStringBytesMax + 1, 'v');
   const auto status = [&](const api::Command& command) {
     return api::append_request(out, {.commands = std::span(&command, 1)});
   };
@@ -229,8 +229,9 @@ TEST_F(StateMachineTest, limits_of_keys_values_and_requests) {
   const size_t size = out.size();
   EXPECT_EQ(status(api::Put{.key = longer, .value = "v"}).code(), ErrorCode::kTooLarge);
   EXPECT_EQ(status(api::Put{.key = "k", .value = larger}).code(), ErrorCode::kTooLarge);
-  const api::Command two[] = {api::Put{.key = "a", .value = value}, api::Put{.key = "b", .value = value}};
-  EXPECT_EQ(api::append_request(out, {.commands = two}).code(), ErrorCode::kTooLarge);
+  EXPECT_EQ(status(api::Put{.key = key, .value = std::string_view(larger).substr(1)}).code(), ErrorCode::kTooLarge);
+  const std::vector<api::Command> ten(10, api::Put{.key = "a", .value = value});
+  EXPECT_EQ(api::append_request(out, {.commands = ten}).code(), ErrorCode::kTooLarge);
   EXPECT_EQ(api::append_request(out, {}).code(), ErrorCode::kInvalidArgument);
   EXPECT_EQ(out.size(), size);
 }

@@ -17,7 +17,16 @@ Result<std::string> encode_step(const Step& step, bool grows) {
   const api::Command command = api::TxnStep{.bytes = bytes, .grows = grows};
   std::string request;
   FLUX_RETURN_IF_ERROR(api::append_request(request, {.commands = {&command, 1}}));
-  return request;
+  if (request.size() <= api::kTxnStepBytesMax || std::holds_alternative<Run>(step)) return request;
+  return Status(ErrorCode::kTooLarge, fmt::format("the request is over the limit of {} bytes", api::kRequestBytesMax));
+}
+
+Status check_size_for_version_2(std::string_view request) {
+  FLUX_RETURN_IF_ERROR(api::check_size_for_version_2(request));
+  if (request.size() <= api::kSizeLimitsOfVersion2.commands || !api::is_txn_step(request)) return {};
+  FLUX_TRY(const Step step, step_of(request));
+  const auto* const run = std::get_if<Run>(&step);
+  return run != nullptr ? api::check_size_for_version_2(run->request) : Status();
 }
 
 Result<Step> decode_step(std::string_view bytes) { return read_fields<Step>(bytes, "a step of a transaction"); }

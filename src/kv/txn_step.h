@@ -226,8 +226,10 @@ struct Prepare {
 // Stored in logs: the order never changes, and new steps go to the end.
 using Step = std::variant<Lock, Decide, Reply, Finish, Forget, Run, Fetch, Push, Prepare>;
 
-// Returns a request with the step as its only command. kTooLarge beyond the limit of a request.
+// Returns a request with the step as its only command. kTooLarge if it does not fit the log; a Run need not.
 Result<std::string> encode_step(const Step& step, bool grows = false);
+// As api::check_size_for_version_2(), also for the request inside a Run.
+Status check_size_for_version_2(std::string_view request);
 // Decodes the bytes of an api::TxnStep.
 Result<Step> decode_step(std::string_view bytes);
 // Decodes a request for which api::is_txn_step() is true.

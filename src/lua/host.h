@@ -15,7 +15,7 @@ namespace flux::lua {
 
 using Words = std::span<const std::string_view>;
 
-// The memory that one script may use.
+// The memory that one script may use, and its reply. Both grow with what it is given (Meter::note_given()).
 inline constexpr size_t kMemoryBytesMax = 64_MiB;
 inline constexpr size_t kReplyBytesMax = 20_MiB;
 

@@ -49,6 +49,13 @@ int describe_error(lua_State* vm) {
   return 1;
 }
 
+// With what each word takes in a request.
+size_t bytes_of(Words words) {
+  size_t bytes = 8 * words.size();
+  for (const std::string_view word : words) bytes += word.size();
+  return bytes;
+}
+
 }  // namespace
 
 class Interpreter::State {
@@ -86,6 +93,7 @@ class Interpreter::State {
     sandbox_.run = {.host = &host, .seeded_random = host.random_seed()};
     const End end = metered([&host] { return host.must_stop(); },
                             [&] {
+                              sandbox_.note_given(bytes_of(invocation.keys) + bytes_of(invocation.arguments));
                               push_result(invocation);
                               append_reply(vm_, invocation.protocol, reply);
                             });

@@ -56,7 +56,7 @@ Result<std::vector<std::string_view>> command_words(lua_State* vm) {
     bytes += words.emplace_back(to_text(vm, i)).size();
   }
   // One long string may be given thousands of times.
-  if (bytes > kMemoryBytesMax) meter_of(vm).end_as_too_large();
+  if (bytes > kMemoryBytesMax + meter_of(vm).given()) meter_of(vm).end_as_too_large();
   return words;
 }
 
@@ -67,6 +67,7 @@ int redis_call(lua_State* vm) {
   Sandbox& sandbox = sandbox_of(vm);
   std::string reply;
   sandbox.run.host->call(*words, sandbox.run.protocol, reply);
+  sandbox.note_given(reply.size());
   sandbox.ask_host();
   lua_settop(vm, 0);
   std::string_view rest = reply;

@@ -14,7 +14,7 @@ constexpr size_t kLargeBlockBytes = 8_KiB;
 
 void Meter::start(lua_State* vm, std::function<bool()> must_stop) {
   must_stop_ = std::move(must_stop);
-  steps_ = 0;
+  steps_ = given_ = 0;
   limit_ = used_ + kMemoryBytesMax;
   plan_collection();
   enter(vm);
@@ -40,6 +40,14 @@ void Meter::check() {
 void Meter::end_as_too_large() {
   end_ = End::kTooLarge;
   check();
+}
+
+void Meter::note_given(size_t bytes) {
+  // A short string in a table takes several times its size.
+  const auto room_for = [](size_t given) { return std::min<size_t>(6 * given, 1_GiB); };
+  if (bytes <= std::max<size_t>(given_, 1_MiB)) return;
+  limit_ += room_for(bytes) - room_for(std::exchange(given_, bytes));
+  plan_collection();
 }
 
 void Meter::reserve(size_t bytes) {

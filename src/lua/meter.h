@@ -37,6 +37,9 @@ class Meter {
   void end_as_too_large();
   // Goes on without asking the host for this many questions, or until the script has ended.
   void spare_questions(size_t count) { spared_questions_ = count; }
+  // The script gets its arguments, or the reply to a command. The largest of these raises its limits.
+  void note_given(size_t bytes);
+  size_t given() const { return given_; }
   // Counts memory that a library holds outside of Lua.
   void reserve(size_t bytes);
   void release(size_t bytes) { used_ -= bytes; }
@@ -61,6 +64,7 @@ class Meter {
   size_t steps_ = 0;  // since the host was asked
   size_t spared_questions_ = 0;
   size_t used_ = 0;
+  size_t given_ = 0;
   uint64_t allocated_ = 0;
   size_t limit_ = SIZE_MAX;
   size_t collect_at_ = SIZE_MAX;

@@ -14,7 +14,11 @@ namespace {
 class ReplyWriter {
  public:
   ReplyWriter(lua_State* vm, int protocol, std::string& out)
-      : vm_(vm), sandbox_(sandbox_of(vm)), is_resp3_(protocol == 3), out_(out), limit_(out.size() + kReplyBytesMax) {}
+      : vm_(vm),
+        sandbox_(sandbox_of(vm)),
+        is_resp3_(protocol == 3),
+        out_(out),
+        limit_(out.size() + kReplyBytesMax + sandbox_.given()) {}
 
   void add_value(int index, int depth) {
     const int top = lua_gettop(vm_);

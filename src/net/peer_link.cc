@@ -9,6 +9,7 @@ namespace {
 
 constexpr size_t kRoundTripsKept = 4;
 constexpr size_t kPingsUnansweredMax = 64;
+constexpr size_t kFrameBytesKept = 8_MiB;
 
 // Nodes that start together, or restart, miss each other for a moment.
 constexpr Micros kUnreachableAfter = Millis(2'000);
@@ -132,6 +133,7 @@ void PeerLink::flush() {
     stream_->wrote();
   }
   frame_.clear();
+  if (frame_.capacity() > kFrameBytesKept) frame_.shrink_to_fit();
 }
 
 size_t PeerLink::on_data(env::Stream& stream, std::string_view data) {

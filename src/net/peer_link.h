@@ -51,7 +51,7 @@ struct PeerLinkEvents {
 
 struct PeerLinkOptions {
   size_t frame_bytes_max = 0;
-  // The largest frame that the peer takes, if that is less. 0: the same.
+  // The largest frame of several messages, if that is less. 0: the same.
   size_t sent_frame_bytes_max = 0;
   // Output that the peer has not read yet. Above this, messages are dropped and calls refused.
   size_t unsent_bytes_max = 64_MiB;

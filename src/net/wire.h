@@ -64,8 +64,11 @@ struct RelayAnswer {
 };
 
 // The largest request, with room for the encoding around it.
-inline constexpr size_t kWireRequestFrameBytesMax = api::kRequestBytesMax + 1_MiB;
-inline constexpr size_t kWireAnswerFrameBytesMax = api::kPeerFrameBytesMax;
+inline constexpr size_t kWireRequestFrameBytesMax = api::kLargeRequestBytesMax + 1_MiB;
+inline constexpr size_t kWireAnswerFrameBytesMax = api::kLargeFrameBytesMax;
+// The same for programs without cluster version 3. A frame with several messages is never larger.
+inline constexpr size_t kWireRequestFrameBytesOfVersion2 = api::kRequestBytesMax + 1_MiB;
+inline constexpr size_t kWireAnswerFrameBytesOfVersion2 = api::kPeerFrameBytesMax;
 
 // The header of every answer, and its body.
 struct WireAnswer {

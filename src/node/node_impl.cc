@@ -5,6 +5,7 @@
 
 #include "api/limits.h"
 #include "base/log.h"
+#include "net/wire.h"
 #include "node/admin_service.h"
 #include "node/erasing_scripts.h"
 #include "node/migration.h"
@@ -79,7 +80,7 @@ Status NodeImpl::start(const JoinTicket* ticket) {
   FLUX_RETURN_IF_ERROR(start_workers(std::move(replicas)));
   peer_server_ = std::make_unique<PeerServer>(*shared_, workers_, *controller_, *upgrader_, upkeep_);
   FLUX_TRY(acceptor_, net::PeerAcceptor::listen(world_.network, world_.loops, options_.listen_peer,
-                                                {.frame_bytes_max = api::kPeerFrameBytesMax,
+                                                {.frame_bytes_max = net::kWireRequestFrameBytesMax,
                                                  .connections_max = kPeerConnectionsMax,
                                                  .checks_certified_names = true},
                                                 *peer_server_));

@@ -131,10 +131,11 @@ std::unique_ptr<net::PeerLink> PeerLinks::make_link(NodeId peer, const env::Addr
   };
   net::Hello hello = hello_of(identity_, options_, channel);
   hello.recovery = fence_.value();
-  auto link = std::make_unique<net::PeerLink>(
-      loop_, network_, address, peer, std::move(hello),
-      net::PeerLinkOptions{.frame_bytes_max = api::kPeerFrameBytesMax, .checks_certified_names = true}, rng_.fork(),
-      std::move(events));
+  auto link = std::make_unique<net::PeerLink>(loop_, network_, address, peer, std::move(hello),
+                                              net::PeerLinkOptions{.frame_bytes_max = api::kLargeFrameBytesMax,
+                                                                   .sent_frame_bytes_max = api::kPeerFrameBytesMax,
+                                                                   .checks_certified_names = true},
+                                              rng_.fork(), std::move(events));
   // Either the stored address or the operator's list may be outdated, so the link tries both.
   const std::optional<api::NodeRecord> record = registry_.find(peer);
   for (const Founder& listed : options_.initial_cluster) {

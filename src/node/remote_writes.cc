@@ -28,7 +28,8 @@ void RemoteWrites::submit(WaitingWrite write) {
     return answer_later(worker_.loop(), std::move(write.waiter.done),
                         {.status = Status(ErrorCode::kOverloaded, "too many requests are waiting for a group")});
   }
-  bytes_ += write.request.size();
+  bytes_ += api::queued_bytes(write.request.size());
+  write.waiter.allow_time_for(write.request.size(), worker_.options().request_timeout);
   unsent_.emplace(next_number_++, Write{.pending = std::move(write), .after = {}, .sent_at = {}});
   if (leader_ == kNobody && !timer_) ask();
   send_unsent();
@@ -106,7 +107,7 @@ void RemoteWrites::note_served(Writes::iterator served) {
 WaitingWrite RemoteWrites::take(Writes& writes, Writes::iterator at) {
   WaitingWrite write = std::move(at->second.pending);
   writes.erase(at);
-  bytes_ -= write.request.size();
+  bytes_ -= api::queued_bytes(write.request.size());
   FLUX_CHECK(!unsent_.empty() || !sent_.empty() || bytes_ == 0);
   if (sent_.empty()) in_doubt_ = false;
   return write;
@@ -154,6 +155,8 @@ void RemoteWrites::on_outcomes(Term asked_in, uint64_t last, const Result<std::s
     const Status decoded = api::decode_results(outcomes.bytes(), reply);
     const auto sent = sent_.find(number);
     if (!outcomes.ok() || !decoded.ok() || sent == sent_.end()) continue;
+    // The replica has not kept a large reply, which may still be on its way from the leader.
+    if (is_indeterminate(reply.status.code()) && !in_doubt_ && told->term == term_) continue;
     FLUX_PROBE("a replica tells the outcome of a write whose leader did not answer");
     if (reply.status.ok()) note_served(sent);
     finished.emplace_back(take(sent_, sent), std::move(reply));

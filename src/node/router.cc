@@ -116,7 +116,7 @@ NodeId Router::choose_peer(client::LeaderCache& cache, GroupId group) {
 
 size_t Router::bytes_of(const Waiting& waiting) {
   const auto* write = std::get_if<WaitingWrite>(&waiting.request);
-  return write != nullptr ? write->request.size() : 0;
+  return write != nullptr ? api::queued_bytes(write->request.size()) : 0;
 }
 
 void Router::wait(Waiting waiting, uint32_t attempts) {
@@ -524,9 +524,9 @@ void Router::send_to_peer(GroupId group, WaitingRead read) {
   if (target == kNobody) return reroute(std::move(read));
   std::string body;
   Encoder(body).id(group);
-  if (Status status = api::OwnedRead::encode(request, body); !status.ok()) {
-    return answer_later(worker_.loop(), std::move(read.done), std::move(status));
-  }
+  Status encoded = api::OwnedRead::encode(request, body);
+  if (encoded.ok() && known.version < kVersion3) encoded = api::check_size_for_version_2(request, body.size());
+  if (!encoded.ok()) return answer_later(worker_.loop(), std::move(read.done), std::move(encoded));
   // If the host of that node is gone, no connection is reset: after some silence, another node is asked. A read may
   // take that long if it is large, so the patience grows, and a late answer still counts.
   struct Asked {

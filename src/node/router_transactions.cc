@@ -167,7 +167,8 @@ void Router::read_as_program(WaitingRead read) {
   }
   // The leader then keeps the reads out of its log.
   const size_t count = commands.size();
-  if (count < api::kCommandsPerRequestMax) commands.emplace_back(api::Script{.key = get->keys.front()});
+  if (count < api::size_limits_of(worker_.cluster_state()->version).commands)
+    commands.emplace_back(api::Script{.key = get->keys.front()});
   auto done = [count, is_operation, done = std::move(read.done)](const api::WriteReply& written) mutable {
     const bool is_unknown = is_indeterminate(written.status.code());  // a read has no outcome
     if (is_unknown) return done({.status = {ErrorCode::kUnavailable, "the leader did not answer the read in time"}});

@@ -321,6 +321,10 @@ void Worker::send(GroupId group, const raft::Message& message) {
 }
 
 void Worker::forward_write(const WriteForward& write, PeerReply reply) {
+  if (cluster_state_->version < kVersion3) {
+    if (Status size = kv::check_size_for_version_2(write.request); !size.ok())
+      return loop_.post([reply = std::move(reply), size = std::move(size)]() mutable { reply(size); });
+  }
   std::string body;
   body.reserve(write.request.size() + 32);
   Encoder encoder(body);

@@ -10,7 +10,7 @@ namespace flux::rdb {
 namespace {
 
 // Deleted entries of a stream add no contents, so the limit on contents alone does not bound the work.
-constexpr uint64_t kDumpExpansionMax = 4 * api::kAnswerBytesMax;
+constexpr uint64_t kDumpExpansionMax = api::kLargeRequestBytesMax;
 
 bool repeats_member(const DumpedValue& value) {
   const bool has_scores = value.type == api::ValueType::kSortedSet;
@@ -58,17 +58,17 @@ bool is_large_string(std::string_view body) {
   Input in(body);
   if (in.u8() != kString || in.u8() != kCompressedString) return false;
   const uint64_t compressed_size = in.length(), size = in.length();
-  return compressed_size == in.remaining() && size > api::kValueBytesMax && size <= api::kStringBytesMax;
+  return compressed_size == in.remaining() && size > api::kWholeStringBytesMax && size <= api::kStringBytesMax;
 }
 
 std::optional<DumpedValue> read_dump_body(std::string_view body) {
   std::optional<DumpedValue> value;
   const auto take = [&](const Piece& piece) {
-    if (!piece.is_last || piece.contents.size() > api::kAnswerBytesMax) return false;
+    if (!piece.is_last || piece.contents.size() > api::kWholeStringBytesMax) return false;
     value = {.type = piece.type, .contents = std::string(piece.contents)};
     return true;
   };
-  PieceMaker pieces({.bytes = api::kAnswerBytesMax}, take);
+  PieceMaker pieces({.bytes = api::kWholeStringBytesMax + 1}, take);
   Input in(body, kDumpExpansionMax);
   const uint8_t type = in.u8();
   const Loss loss = read_value(in, type, family_of_body(body), pieces);

@@ -17,7 +17,7 @@ using Methods = std::map<std::string, Method, std::less<>>;
 struct ServerOptions {
   env::Address listen;
   size_t connections_max = 10'000;
-  size_t message_bytes_max = 25_MiB;
+  size_t message_bytes_max = 161_MiB;
   // Shared with the other doors of the node, and outlives them. Null: no limit.
   ByteBudget* waiting_bytes = nullptr;
 };

@@ -13,10 +13,10 @@ constexpr char kStringPartTag = 's';
 // Redis calls strings up to this size "embstr".
 constexpr size_t kEmbeddedBytesMax = 44;
 
-Status check_readable(uint64_t size) {
-  if (size <= api::kValueBytesMax) return {};
+Status check_readable(uint64_t size, const api::SizeLimits& limits) {
+  if (size <= limits.read_string_bytes) return {};
   return {ErrorCode::kTooLarge,
-          fmt::format("the string has more than {} MiB; read it with GETRANGE", api::kValueBytesMax / 1_MiB)};
+          fmt::format("the string has more than {} MiB; read it with GETRANGE", limits.read_string_bytes / 1_MiB)};
 }
 
 std::string_view without_last_zeros(std::string_view bytes) {
@@ -30,7 +30,7 @@ bool has_room_for_parts(std::string_view encoded_key) { return home_of(encoded_k
 void grow_with_zeros(Context& context, std::string& bytes, size_t size) {
   constexpr size_t kPieceBytes = 256_KiB;
   if (size > bytes.capacity()) bytes.reserve(size);
-  while (bytes.size() < size) {
+  while (bytes.size() < size && context.ok()) {
     const size_t more = std::min(size - bytes.size(), kPieceBytes);
     bytes.append(more, '\0');
     context.count(more / WorkMeter::kStepBytes);
@@ -58,7 +58,7 @@ void String::detach() {
 
 std::string_view String::whole() {
   if (!is_spread_) return packed_;
-  context().fail(check_readable(size_));
+  context().fail(check_readable(size_, context().limits()));
   return own_ = context().ok() ? read(0, size_) : std::string();
 }
 
@@ -67,6 +67,7 @@ std::string String::read(uint64_t offset, uint64_t count) const {
   if (!is_spread_) return std::string(packed_.substr(offset, count));
   std::string bytes;
   grow_with_zeros(context(), bytes, std::min(count, size_ - offset));
+  if (!context().ok()) return {};
   visit(offset, offset + bytes.size(), [&](uint64_t at, std::string_view stretch) {
     const uint64_t first = std::max(at, offset), end = std::min(at + stretch.size(), offset + bytes.size());
     if (first < end) stretch.copy(&bytes[first - offset], end - first, first - at);
@@ -174,7 +175,8 @@ std::optional<Record> String::finish() {
   if (!is_spread_) return Record{.value = packed_};
   if (!context().ok()) return std::nullopt;
   if (generation_.empty()) generation_ = context().store.new_generation();
-  for (const auto& [number, part] : changed_) {
+  for (auto& [number, changed] : std::exchange(changed_, {})) {
+    const Part part = std::move(changed);  // so that its memory goes at once
     const std::string_view bytes = without_last_zeros(part.bytes);
     stored_bytes_ += bytes.size() - part.stored_bytes;
     context().work_bytes += kPartBytes;
@@ -191,9 +193,10 @@ Result<std::string_view> whole_string(Store& store, std::string_view encoded_key
   if (!record.is_spread) return record.value;
   Context context{.store = store, .now = {}};
   const String string(context, encoded_key, &record);
-  FLUX_RETURN_IF_ERROR(check_readable(string.size()));
-  buffer = string.read(0, string.size());
+  FLUX_RETURN_IF_ERROR(check_readable(string.size(), store.limits()));
+  std::string bytes = string.read(0, string.size());
   FLUX_RETURN_IF_ERROR(context.failure);
+  buffer = std::move(bytes);
   return std::string_view(buffer);
 }
 

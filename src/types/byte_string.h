@@ -28,7 +28,7 @@ class String final : public Value {
   // False for a new one.
   bool exists() const { return exists_; }
   uint64_t size() const { return size_; }
-  // Valid until the next call of any member. Fails with kTooLarge above api::kValueBytesMax.
+  // Valid until the next call of any member. Fails with kTooLarge above api::SizeLimits::read_string_bytes.
   std::string_view whole();
   // The result ends with the string.
   std::string read(uint64_t offset, uint64_t count) const;
@@ -69,12 +69,12 @@ class String final : public Value {
   std::map<uint64_t, Part> changed_;  // by number
 };
 
-// Returns all bytes of a string. They point into the record or into `buffer`. kTooLarge above api::kValueBytesMax.
+// Returns all bytes of a string. They point into the record or into `buffer`. Fails as String::whole() does.
 Result<std::string_view> whole_string(Store& store, std::string_view encoded_key, const Record& record,
                                       std::string& buffer);
 // REQUIRES: record.is_string().
 uint64_t size_of_string(const Record& record);
-// The size of a string that is too large to be read whole. 0 for any other value.
+// The size of a string that is too large for a scan or a feed. 0 for any other value.
 uint64_t omitted_bytes_of(const Record& record);
 
 // Makes a string at least `size` bytes long, and counts that work.

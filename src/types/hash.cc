@@ -173,7 +173,7 @@ std::string Hash::export_piece(std::string_view cursor, size_t bytes, std::strin
 }
 
 void Hash::import_piece(std::string_view contents) {
-  const api::Strings strings = context().take(api::read_strings(contents, 2 * api::kFieldsPerCommandMax + 1));
+  const api::Strings strings = context().take(api::read_strings(contents, 2 * context().limits().fields + 1));
   const std::span<const std::string_view> pairs = std::span(strings).first(strings.size() / 2 * 2);
   std::vector<WallMillis> times(pairs.size() / 2, kNever);
   if (pairs.size() < strings.size()) {
@@ -263,7 +263,7 @@ Status Hash::check_named(std::span<const std::string_view> words, size_t width) 
 }
 
 Result<int64_t> Hash::set_pairs(std::string_view list, bool only_new) {
-  FLUX_TRY(const api::Strings& pairs, api::read_strings(list, 2 * api::kFieldsPerCommandMax));
+  FLUX_TRY(const api::Strings& pairs, api::read_strings(list, 2 * context().limits().fields));
   FLUX_RETURN_IF_ERROR(check_pairs(pairs));
   int64_t added = 0;
   for (size_t i = 0; i < pairs.size(); i += 2) {

@@ -27,7 +27,7 @@ bool is_at_fields(const Args& args) { return args.done() || is_word(args.peek(),
 // Opens the hash for a command that has `width` words for each field.
 Hash& open_hash(Keys& keys, const Words& words, size_t width = 1) {
   Hash& hash = keys.open<Hash>(0);
-  if (keys.allows(words.size() / width, api::kFieldsPerCommandMax)) keys.check(hash.check_named(words, width));
+  if (keys.allows(words.size() / width, keys.limits().fields)) keys.check(hash.check_named(words, width));
   return hash;
 }
 

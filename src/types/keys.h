@@ -86,6 +86,7 @@ class Keys {
   void fail_with(std::string line) { context_.fail({ErrorCode::kPrecondition, std::move(line)}); }
   // Fails with kTooLarge if one command cannot take so many elements. Returns ok().
   bool allows(uint64_t elements, uint64_t most = api::kElementsPerCommandMax);
+  const api::SizeLimits& limits() const { return context_.limits(); }
 
   // Stores what was saved. Returns whether a key has changed. REQUIRES: ok().
   bool commit(Version version);

@@ -26,9 +26,9 @@ std::string open_home(std::string_view encoded) {
 
 }  // namespace
 
-Status check_string_size(uint64_t bytes) {
-  if (bytes <= api::kValueBytesMax) return {};
-  return {ErrorCode::kTooLarge, fmt::format("string exceeds maximum allowed size ({} bytes)", api::kValueBytesMax)};
+Status check_string_size(uint64_t bytes, uint64_t bytes_max) {
+  if (bytes <= bytes_max) return {};
+  return {ErrorCode::kTooLarge, fmt::format("string exceeds maximum allowed size ({} bytes)", bytes_max)};
 }
 
 Result<CollectionHead> read_head(const Record& record) {

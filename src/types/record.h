@@ -55,7 +55,7 @@ inline Status check_type(const Record* record, api::ValueType type) {
   return record == nullptr || record->type == type ? Status() : api::wrong_type();
 }
 // kTooLarge if no request or reply may have a string of this size.
-Status check_string_size(uint64_t bytes);
+Status check_string_size(uint64_t bytes, uint64_t bytes_max = api::kValueBytesMax);
 
 // The most that a home and the name of a field have together, and the most that a part key has.
 inline constexpr size_t kHomeAndNameBytesMax = api::kEncodedKeyBytesMax;

@@ -7,6 +7,7 @@
 #include <string>
 #include <string_view>
 
+#include "api/limits.h"
 #include "types/record.h"
 #include "types/work_meter.h"
 
@@ -42,11 +43,16 @@ class Store {
   // Counts the work on this store. Once it has stopped, reads may fail with WorkMeter::stopped().
   WorkMeter& meter() { return meter_; }
 
+  // Those of the newest cluster version, or of `version`, which must outlive the store.
+  const api::SizeLimits& limits() const { return api::size_limits_of(*version_); }
+  void follow_limits_of(const ClusterVersion& version) { version_ = &version; }
+
  protected:
   ~Store() = default;
 
  private:
   WorkMeter meter_;
+  const ClusterVersion* version_ = &kNewestVersion;
 };
 
 inline constexpr size_t kPackedStringBytesMax = 16_KiB;
@@ -64,6 +70,7 @@ struct Context {
   size_t packed_string_bytes_max = kPackedStringBytesMax;
   WallMillis stopped_at = {};  // the time of day, if `now` is 0 so that nothing expires
 
+  const api::SizeLimits& limits() const { return store.limits(); }
   bool ok() const { return failure.ok(); }
   void fail(Status why) {
     if (ok()) failure = std::move(why);

@@ -264,7 +264,7 @@ struct AutoClaim {
     return claim;
   }
   // The cursor lets a client go on.
-  uint64_t elements() const { return std::min<uint64_t>(count, api::kFieldsPerCommandMax); }
+  uint64_t elements() const { return std::min<uint64_t>(count, 100'000); }
   void run(Keys& keys, Answer& answer) const {
     if (!need_group(keys, 0, by.group)) return;
     Stream& stream = keys.open<Stream>(0);

@@ -37,11 +37,11 @@ struct Comparison {
 };
 
 void replace_string(Keys& keys, size_t place, std::string_view value, const NewExpiry& expiry) {
-  keys.check(check_string_size(value.size()));
+  keys.check(check_string_size(value.size(), keys.limits().written_string_bytes));
   if (!keys.ok()) return;
   const std::optional<WallMillis> kept = expiry.keeps ? keys.deadline(place) : std::nullopt;
   String& string = keys.create<String>(place);
-  string.assign(std::string(value));
+  value.size() > api::kValueBytesMax ? string.write(0, value) : string.assign(std::string(value));
   keys.set_deadline(string, expiry.time ? expiry.time->deadline(keys.now()) : kept);
   keys.save(string, "set");
   if (expiry.time) keys.save(string, "expire", 'g');

@@ -114,8 +114,9 @@ Result<Outcome> run(const api::Operation& operation, Context& context, const Obs
                   fmt::format("command {} is not known to this version; upgrade this node", operation.number));
   }
   Keys keys(context, observer, keyspace, operation);
+  const api::SizeLimits& limits = context.limits();
   Answer writer(context, answer,
-                operation.has(api::Operation::kWrites) ? api::kAnswerBytesMax : api::kReadBytesMax - 1_MiB);
+                operation.has(api::Operation::kWrites) ? limits.answer_bytes : limits.read_answer_bytes);
   row->run(operation.arguments, keys, writer);
   Outcome outcome{.has_changed = context.ok() && keys.commit(version), .first_version = keys.first_version()};
   if (context.failure.code() == ErrorCode::kPrecondition) {

@@ -70,7 +70,7 @@ def test_any_bytes_are_a_key_and_a_value():
         large = os.urandom(16 << 20)
         assert ask(node, "PUT", "/kv/large", large)[0] == 204
         assert ask(node, "GET", "/kv/large")[2] == large
-        assert ask(node, "PUT", "/kv/large", b"", Content_Length=str((16 << 20) + 1))[0] == 413
+        assert ask(node, "PUT", "/kv/large", b"", Content_Length=str((128 << 20) + 1))[0] == 413
         # A client that reads slowly gets all of it; one that is refused learns why.
         with socket.create_connection(("127.0.0.1", node.http)) as slow:
             slow.sendall(b"GET /kv/large HTTP/1.1\r\nConnection: close\r\n\r\n")
@@ -80,7 +80,7 @@ def test_any_bytes_are_a_key_and_a_value():
                 read += len(piece)
                 time.sleep(max(0, began + read / 1.2e6 - time.monotonic()))
             assert read > 16 << 20, read
-        assert ask(node, "PUT", "/kv/large", b"x" * (17 << 20))[0] == 413
+        assert ask(node, "PUT", "/kv/large", b"x" * (129 << 20))[0] == 413
         # curl waits for permission to send a large body.
         done = subprocess.run(["curl", "-sS", "--noproxy", "*", "-m", "10", "-w", "%{http_code} %{time_total}", "-T", "-",
                                "-H", "Transfer-Encoding:", "-H", f"Content-Length: {len(large)}",

@@ -101,7 +101,7 @@ def test_a_transaction_beyond_a_limit_is_refused_and_writes_nothing():
             for key in keys:
                 transaction.copy("source", key, replace=True)
             return transaction.execute()
-        for keys in ("abcdefg", "a" * 18):  # 96 MiB of new values, and 256 MiB in all
+        for keys in ("abcdefghijklmn", "a" * 18):  # 192 MiB of new values, and 256 MiB in all
             assert "large values too often; nothing was written" in error_of(lambda: copy_to(keys))
         assert client.dbsize() == 1
         assert all(copy_to("abcde")) and client.strlen("e") == 15 << 20

@@ -254,12 +254,12 @@ def test_limits_of_keys_and_values():
         wait_for("the write of the largest value", lambda: answered(data, "SET", "big", largest), 120)
         assert data.get("big") == largest
         assert data.set(b"k" * 65536, "v")
-        for key, value in (("big", largest + b"x"), (b"k" * 65537, b"v")):
+        for key, value in (("big", largest * 8 + b"x"), (b"k" * 65537, b"v")):
             try:
                 data.set(key, value)
                 raise AssertionError("taken although it is over the limit")
-            except (redis.ResponseError, redis.ConnectionError) as error:
-                assert "limit" in str(error) or "invalid bulk length" in str(error), error
+            except redis.ResponseError as error:
+                assert "limit" in str(error), error
         assert redis.Redis(port=cluster.nodes[1].resp, socket_timeout=90).get("big") == largest
 
 

@@ -41,14 +41,13 @@ def doors(*flags, size=1):
 def test_an_error_that_redis_would_not_raise_discards_the_program():
     steps = ["for i = 1, 50 do redis.call('incr', 'account' .. i) end redis.pcall('swapdb', 0, 1)",
              "redis.pcall('mo' .. 've', '{a}l', 1)",
-             "redis.call('setrange', '{a}s', 2^25, 'x') redis.pcall('get', '{a}s')",
              "redis.call('setbit', '{a}s', 2^31 + 8, 1) redis.pcall('bitop', 'not', '{a}n', '{a}s')",
              "redis.pcall('hset', '{a}h', string.rep('n', 70000), 1)", "redis.pcall('sel' .. 'ect', 1)",
              "redis.pcall('flushall')", "redis.call('flushdb') redis.call('set', 'a', 1) redis.pcall('flushall')",
              "redis.pcall('co' .. 'py', KEYS[1], '{a}c', 'db', 1)",
              "redis.pcall('get', '{a}' .. string.rep('k', 70000))",
              "redis.call('set', '{a}s', string.rep('s', 5000)) redis.pcall('lcs', '{a}s', '{a}s')"]
-    transactions = [[("SETRANGE", "{a}s", 2**25, "x"), ("GET", "{a}s")], [("HSET", "{a}h", "n" * 70000, 1)],
+    transactions = [[("HSET", "{a}h", "n" * 70000, 1)],
                     [("SETBIT", "{a}s", 2**31 + 8, 1), ("BITOP", "NOT", "{a}n", "{a}s")]]
     with doors("--groups", "2") as (_, *servers):
         for client in map(connect, servers):

@@ -134,7 +134,7 @@ def test_bad_scripts_write_nothing_and_hold_up_nobody_else():
             served = good.eval("return redis.call('incr', KEYS[1])", 1, "other")
         assert "did not end in time" in running.result() and served > 20
         for rest, error in (("local s = 'x' while true do s = s .. s end", "bytes of memory"),
-                            ("local s = ('x'):rep(2^20) for i = 1, 99 do redis.call('set', i, s) end", "at most")):
+                            ("redis.call('setbit', 's', 2^31 + 8, 1) redis.call('bitop', 'not', 'n', 's')", "at most")):
             assert error in (got := error_of(bad.eval, "redis.call('set', 'k', 1) " + rest, 1, "k")), got
         assert "nonexistent global" in error_of(bad.eval, "os.exit()", 0)
         assert "not allowed" in error_of(bad.eval, "redis.call('shutdown')", 0)
@@ -149,12 +149,12 @@ def test_limits_of_size_and_memory():
     with Cluster(1, flags=["--groups", "1"]) as cluster:
         node = cluster.nodes[0]
         client = connect(node)
-        answers = talk(node.resp, ["MULTI"] + ["INCR n"] * 100_000 + ["EXEC"])
-        assert b"at most 65535 commands" in answers and b"-EXECABORT" in answers and client.dbsize() == 0
+        answers = talk(node.resp, ["MULTI"] + ["INCR n"] * 1_048_577 + ["EXEC"])
+        assert b"at most 1048576 commands" in answers and b"-EXECABORT" in answers and client.dbsize() == 0
         begin_feed(cluster, "default")  # so that each SETBIT writes the whole bitmap
         bits = ["SETBIT bits 80000000 1"] + [f"SETBIT bits {i} 1" for i in range(40)]
         for queued, error in ((bits, b"too often"), (["COMMAND"] * 101, b"without keys"),
-                              (["CLIENT REPLY OFF"], b"not allowed"), (["SETRANGE s 9000000 x"] + ["GET s"] * 4, b"results")):
+                              (["CLIENT REPLY OFF"], b"not allowed")):
             assert error in talk(node.resp, ["MULTI", "SET a 1", *queued, "EXEC"]) and client.dbsize() == 0, error
         talk(node.resp, ["MULTI"] + ["INCR n"] * 65_535 + ["EXEC"])
         assert client.get("n") == b"65535"

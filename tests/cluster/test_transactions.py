@@ -220,14 +220,13 @@ def findings(node):
 
 
 def test_a_transaction_beyond_a_limit_is_refused_whole():
-    with Cluster(1, flags=SPREAD) as cluster:
+    with Cluster(1, flags=[*SPREAD, "--request-timeout", "60s"]) as cluster:
         client = Client(cluster.nodes[0].resp)
         for i in range(100):
             client("RPUSH", "large", "x" * (1 << 20))
-        replies = [client("COPY", "large", f"copy{i}") for i in range(4)]
-        assert any("nothing was written" in str(each) for each in replies), replies
-        for i, reply in enumerate(replies):
-            assert client(f"LLEN copy{i}") == (100 if reply == 1 else 0)
+        replies = [client(line) for line in ("MULTI", *(f"COPY large copy{i}" for i in range(4)), "EXEC")]
+        assert "nothing was written" in str(replies[-1]), replies
+        assert client("DBSIZE") == 1
         wait_for("the end of all locks", lambda: cluster.metric_sum("fluxkv_txn_locks") == 0)
 
 

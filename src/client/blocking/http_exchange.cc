@@ -19,7 +19,7 @@ Result<HttpAnswer> exchange(Socket& socket, const env::Address& node, const Logi
   for (const std::string_view piece : request.body) socket.write(piece);
   beast::response_parser<beast::string_body> parser;
   parser.eager(true);
-  parser.body_limit(api::kPeerFrameBytesMax);
+  parser.body_limit(api::kLargeFrameBytesMax);
   for (std::string received; !parser.is_done();) {
     Result<std::string> more = socket.read();
     if (!more.ok() || more->empty()) {

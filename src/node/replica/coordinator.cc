@@ -82,7 +82,8 @@ void Coordinator::add(WaitingWrite write, std::string request) {
              .session = session,
              .age = replica_.state_machine().transactions().next_age()};
   ++count_;
-  bytes_ += job.program->bytes.size();
+  bytes_ += api::queued_bytes(job.program->bytes.size());
+  job.write.waiter.allow_time_for(job.program->bytes.size(), host_.replica_options().request_timeout);
   if (job.lane() != 0) ++lanes_[job.lane()];
   if (!status.ok()) return fail(job, status);
   queue_.push_back(std::move(job));
@@ -92,7 +93,7 @@ void Coordinator::add(WaitingWrite write, std::string request) {
 
 WaitingWrite Coordinator::release(TxnJob& job) {
   --count_;
-  bytes_ -= job.program->bytes.size();
+  bytes_ -= api::queued_bytes(job.program->bytes.size());
   if (job.lane() != 0 && --lanes_.at(job.lane()) == 0) lanes_.erase(job.lane());
   return std::move(job.write);
 }
@@ -175,6 +176,7 @@ void Coordinator::start(std::vector<TxnJob> jobs, Attempt attempt) {
                        .number = next_number_++};
   TxnBatch& batch = *(batches_[id.number] = std::make_unique<TxnBatch>(id, std::move(jobs), host_.placement()));
   batch.work()->setting.imports = replica_.state_machine().epoch().imports;
+  batch.work()->setting.version = std::max(kVersion2, machine.cluster_version());
   batch.is_slow = attempt.is_slow;
   batch.is_patient = attempt.is_patient;
   batch.failures = attempt.failures;
@@ -215,7 +217,7 @@ void Coordinator::on_answer(uint64_t number, GroupId group, bool is_lock, const 
   if (const Status status = batch->take_answer(group, is_lock, reply); !status.ok()) return on_failure(*batch, status);
   replica_.state_machine().transactions().note_age({.time = batch->newest_age});
   if (!batch->first_answer_after) batch->first_answer_after = host_.loop().now() - batch->since;
-  if (!batch->is_waiting()) batch->work()->data.need_rest() ? ask(*batch) : run(*batch);
+  if (!batch->is_waiting()) batch->needs_more() ? ask(*batch) : run(*batch);
 }
 
 // --- Running ---------------------------------------------------------------------------------------------------------

@@ -8,10 +8,9 @@
 namespace flux::node {
 
 void Outcomes::add(const api::Origin& origin, Index entry, const api::WriteReply& reply) {
-  size_t value_bytes = 0;
-  for (const api::CommandResult& result : reply.results) value_bytes += result.value.size();
   results_.clear();
-  if (value_bytes <= kReplyBytesMax) {
+  // Each result takes room, even without a value.
+  if (std::max(reply.results.size(), api::value_bytes_of(reply)) <= kReplyBytesMax && !api::lacks_results(reply)) {
     api::encode_results(results_, reply);
     if (!reply.parts.empty()) api::append_lineage(results_, reply.position, reply.parts);
   } else {

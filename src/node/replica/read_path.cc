@@ -252,7 +252,7 @@ bool ReadPath::serve_together(std::span<WaitingRead> reads) {
     by_lease = by_lease || read.consistency == api::Consistency::kLease;
   }
   const api::ReadRequest all{.what = api::GetRequest{.keys = read_keys_}, .keyspace = reads.front().keyspace()};
-  state_machine_.read(all, replica_.leads() ? host_.wall_now() : WallMillis(0), replica_.rng(), outcome_);
+  if (!read_on_loop(all, replica_.leads() ? host_.wall_now() : WallMillis(0))) return false;
   if (!outcome_.status.ok() || !outcome_.overdue.empty()) return false;
   if (by_lease && replica_.leads() && !core().lease_valid(host_.loop().precise_now())) return false;
   if (evictor_.counts_uses()) note_uses(all, outcome_);
@@ -355,6 +355,10 @@ void ReadPath::send_outcome(WaitingRead& read, kv::ReadOutcome& outcome, api::Re
   reply.items = outcome.items;
   reply.count = outcome.count;
   reply.scan_resume = outcome.scan_resume;
+  if (outcome.items.size() == 1 && outcome.copies.size() == 1 && outcome.items.front().key.empty() &&
+      outcome.copies.front().size() >= api::ReadReply::kSharedBytesMin) [[unlikely]] {
+    reply.shared_bytes = std::make_shared<const std::string>(std::exchange(outcome.copies.front(), {}));
+  }
   read.slot.free();
   read.done(reply);
 }

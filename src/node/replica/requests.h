@@ -52,7 +52,8 @@ struct WriteWaiter {
   // instead, and its sender decides what to do.
   bool may_reroute = true;
   bool posts_answer = false;  // `done` may be called by any worker
-  uint8_t runs = 0;           // how often its scripts have begun on this node
+  bool has_extra_time = false;
+  uint8_t runs = 0;  // how often its scripts have begun on this node
   enum class Way : uint8_t {
     kByLevel,      // if its keys are in several groups, the node's api::CrossGroup decides
     kSplit,        // then it is split if it can be
@@ -68,6 +69,13 @@ struct WriteWaiter {
   InLane order;
   ExpectedWork work;
   api::SharedText script_head = {};  // if set, the last command of the request is a script that lacks this head
+
+  // Adds api::extra_time_for() to the deadline, once.
+  void allow_time_for(size_t request_bytes, Micros timeout) {
+    const Micros extra = api::extra_time_for(request_bytes, timeout);
+    if (extra > Micros(0) && deadline != MonoTime::infinite() && !std::exchange(has_extra_time, true))
+      deadline = deadline + extra;
+  }
 };
 
 // The reply in the answer of another node. If the call has failed, the reply has that error.

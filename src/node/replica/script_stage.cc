@@ -89,6 +89,7 @@ bool ScriptStage::Batch::add(std::string_view bytes, WriteWaiter& waiter, std::s
 
 bool ScriptStage::Batch::add(std::string_view bytes, WriteWaiter& waiter, kv::Evaluation evaluation) {
   if (!add(bytes, waiter, evaluation.program)) return false;
+  has_effects = has_effects || evaluation.has_effects;
   if (!evaluation.reply) return true;
   for (const api::CommandResult& result : evaluation.reply->results) reply_bytes += result.value.size();
   staged.asked.replies.emplace_back(staged.asked.waiters.size() - 1, *std::move(evaluation.reply));
@@ -173,7 +174,8 @@ ScriptStage::Staged ScriptStage::take_next(Version stamp) {
   if (is_locking_ || !steps.empty()) writes_.gather_first(stage_steps(batch, std::move(steps)));
   batch.staged.asked.data = SharedBytes(std::move(batch.asked));
   // If a script may have seen a key expire, the log's clock must get there, too.
-  batch.staged.only_reads = batch.staged.asked.replies.size() == batch.staged.asked.waiters.size() &&
+  batch.staged.only_reads = !batch.has_effects &&
+                            batch.staged.asked.replies.size() == batch.staged.asked.waiters.size() &&
                             state_machine_.next_deadline() > std::max(wall_of(stamp), state_machine_.clock() + 1);
   return std::move(batch.staged);
 }
@@ -193,6 +195,7 @@ void ScriptStage::prefetch_keys(std::string_view& requests) {
 bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
   const bool is_looked_at = api::has_scripts(bytes) || waiter.work.is_staged;
   if (running_ == nullptr && !is_looked_at && !is_locking_) return batch.add_unchanged(bytes, waiter);
+  waiter.allow_time_for(bytes.size(), host_.replica_options().request_timeout);
   head_ = waiter.script_head;
   decode_with_head(bytes, head_, request_);
   const bool kills = request_.commands.size() == 1 && std::holds_alternative<api::KillScript>(request_.commands[0]);
@@ -200,7 +203,7 @@ bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waite
   if (running_ != nullptr && (is_behind || is_latched(request_))) return keep_latched(bytes, waiter);
   if (!is_behind && needs_claims(request_)) return pass_to_coordinator(bytes, waiter);
   if (is_locking_ && !kills && wait_for_locks(Footprint::of(request_), bytes, waiter)) return true;
-  if (is_looked_at && needs_coordinator(request_)) return pass_to_coordinator(bytes, waiter);
+  if (is_looked_at && (!fits_log(bytes) || needs_coordinator(request_))) return pass_to_coordinator(bytes, waiter);
   if (is_looked_at && !batch.catch_up(host_.loop())) return false;
   // The state machine refuses keys that have moved, and their request is routed again.
   if (!is_looked_at || !batch.speculation.serves(request_)) return batch.add_unchanged(bytes, waiter);
@@ -229,6 +232,14 @@ bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waite
   if (running_ != nullptr && slow_texts_.count(text_id_of(request_)) >= kSlowCallsMax)
     return keep_latched(bytes, waiter);
   return waiter.runs < kRunsOnLoop ? run_on_loop(batch, bytes, waiter) : run_on_thread(batch, bytes, waiter);
+}
+
+// A feed keeps all changes of a request in one record. A coordinator refuses a request whose changes do not fit.
+bool ScriptStage::fits_log(std::string_view bytes) const {
+  constexpr size_t kChangeBytes = 32;  // beside its key and value
+  constexpr size_t kChangesUncounted = 65'536;
+  const size_t changes = state_machine_.feeds().listens() ? request_.commands.size() : 0;
+  return api::fits_log(bytes.size() + (changes - std::min(changes, kChangesUncounted)) * kChangeBytes);
 }
 
 bool ScriptStage::try_out(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {

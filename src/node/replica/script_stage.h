@@ -10,6 +10,8 @@
 // Owned by one worker; not thread-safe.
 #pragma once
 
+#include <absl/container/flat_hash_set.h>
+
 #include <functional>
 #include <memory>
 #include <set>
@@ -63,6 +65,7 @@ class ScriptStage {
     Staged staged = {};
     std::vector<std::string_view> unfollowed = {};  // requests in the entry; only a later script needs their effects
     size_t reply_bytes = 0;
+    bool has_effects = false;  // of a script
 
     // These return false if the entry has no room. `bytes`: the request as it came.
     bool add(std::string_view bytes, WriteWaiter& waiter, std::string_view logged);
@@ -76,6 +79,8 @@ class ScriptStage {
   void prefetch_keys(std::string_view& requests);
   // These return false if the request, and all after it, must wait for a later entry. Otherwise they take the waiter.
   bool stage(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
+  // `bytes` are those of request_.
+  bool fits_log(std::string_view bytes) const;
   bool try_out(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
   bool run_on_loop(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
   bool run_on_thread(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
@@ -114,13 +119,13 @@ class ScriptStage {
   Resolver& resolver_;
   const std::function<void()> wake_;
   std::shared_ptr<SlowScript> running_;
-  std::shared_ptr<SlowScript> finished_;   // its request is the first gathered one, unless its deadline has passed
-  std::set<std::string> latches_;          // encoded keys. Invariant: empty unless a script is running
-  std::set<uint64_t> latched_lanes_;       // of the requests that wait
-  bool latches_all_ = false;               // a range is to be deleted, or the script lists keys
-  std::multiset<std::string> slow_texts_;  // of the scripts that wait for the thread
-  api::DecodedRequest request_;            // the one that is being staged
-  api::SharedText head_;                   // of its script
+  std::shared_ptr<SlowScript> finished_;      // its request is the first gathered one, unless its deadline has passed
+  absl::flat_hash_set<std::string> latches_;  // encoded keys. Invariant: empty unless a script is running
+  std::set<uint64_t> latched_lanes_;          // of the requests that wait
+  bool latches_all_ = false;                  // a range is to be deleted, or the script lists keys
+  std::multiset<std::string> slow_texts_;     // of the scripts that wait for the thread
+  api::DecodedRequest request_;               // the one that is being staged
+  api::SharedText head_;                      // of its script
   LockQueue locks_{state_machine_};
   bool is_locking_ = false;  // there may be locks, or requests that wait for them or for the coordinator
   // Scripts that have needed another group lately, and until when their calls are not tried here.

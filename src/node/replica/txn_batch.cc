@@ -3,9 +3,11 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <set>
 
 #include "api/limits.h"
 #include "base/portion.h"
+#include "kv/speculation.h"
 
 namespace flux::node {
 namespace {
@@ -18,14 +20,12 @@ constexpr size_t kLoggedReadBytesMax = 16_KiB;
 constexpr uint64_t kRepairedAheadMinMs = 1'000;
 // The keys of one Lock or Fetch. The run misses further ones again.
 constexpr size_t kAskedBytesMax = 16_MiB;
+// An answer with so many keys may have ended early.
+constexpr size_t kManyKeys = 10'000;
 // The keys of the largest request with the prefixes of their keyspaces, and as much again for claims.
-constexpr size_t kLockedBytesMax = 2 * api::kRequestBytesMax;
+constexpr size_t kLockedBytesMax = 2 * api::kLargeRequestBytesMax;
 
-size_t bytes_of(const api::WriteReply& reply) {
-  size_t bytes = reply.results.size();
-  for (const api::CommandResult& result : reply.results) bytes += result.value.size();
-  return bytes;
-}
+size_t bytes_of(const api::WriteReply& reply) { return reply.results.size() + api::value_bytes_of(reply); }
 
 Status beyond_limit(std::string_view what, size_t bytes) {
   return {ErrorCode::kTooLarge,
@@ -86,7 +86,7 @@ TxnBatch::TxnBatch(kv::BatchId id, std::vector<TxnJob> first_jobs, std::shared_p
 
 // --- Locks and data --------------------------------------------------------------------------------------------------
 
-bool TxnBatch::has_locked(std::string_view key) const {
+bool TxnBatch::has_locked(const std::string& key) const {
   const auto has_key = [&](const api::KeyRange& range) { return engine::is_within(key, range.start, range.end); };
   return locked_keys_.contains(key) || std::ranges::any_of(locked_ranges_, has_key);
 }
@@ -163,6 +163,7 @@ Status TxnBatch::take_answer(GroupId group, bool is_lock, const api::WriteReply&
   FLUX_TRY(const kv::Fetched fetched, read_fields<kv::Fetched>(result.value, "the answer to a Lock"));
   Participant& participant = participants_.at(group);
   --participant.unanswered;
+  has_many_keys_ = has_many_keys_ || fetched.keys.size() > kManyKeys;
   if (participant.lock_version != Version() && participant.lock_version != fetched.lock_version) {
     return {ErrorCode::kUnavailable, "a lock of the transaction was removed"};
   }
@@ -179,6 +180,14 @@ Status TxnBatch::take_answer(GroupId group, bool is_lock, const api::WriteReply&
   }
   FLUX_RETURN_IF_ERROR(work_->data.add(fetched));
   return work_->data.bytes() <= api::kFetchedBytesMax ? Status() : beyond_limit("read", api::kFetchedBytesMax);
+}
+
+// A run would find the keys that an answer has left out, too, but takes much longer.
+bool TxnBatch::needs_more() {
+  if (std::exchange(has_many_keys_, false)) {
+    for (const TxnJob& job : jobs) kv::name_keys(job.program->request, work_->setting, work_->data);
+  }
+  return work_->data.need_rest();
 }
 
 bool TxnBatch::is_waiting() const {
@@ -200,7 +209,7 @@ kv::Misses TxnBatch::named_by(const TxnJob& job) const {
 bool TxnBatch::needs_silent_group(const TxnJob& job) const {
   const kv::Misses named = named_by(job);
   return !named.ranges.empty() || std::ranges::any_of(named.keys, [&](const auto& each) {
-    const auto participant = participants_.find(placement_->owner_of(each.first));
+    const auto participant = participants_.find(placement_->owner_of(each.key));
     return participant != participants_.end() && participant->second.unanswered > 0;
   });
 }
@@ -208,7 +217,7 @@ bool TxnBatch::needs_silent_group(const TxnJob& job) const {
 bool TxnBatch::needs_one_of(const TxnJob& job, std::span<const std::string_view> keys) const {
   const kv::Misses named = named_by(job);
   return !named.ranges.empty() || std::ranges::any_of(named.keys, [&](const auto& each) {
-    return std::ranges::binary_search(keys, std::string_view(each.first));
+    return std::ranges::binary_search(keys, std::string_view(each.key));
   });
 }
 
@@ -243,7 +252,8 @@ Result<TxnBatch::Prepares> TxnBatch::divide_effects(TxnRun& run, size_t prepare_
     FLUX_CHECK(share != shares.end(), "a batch has changed a key that it has not locked");
     share->second.add(effect);
   };
-  for (kv::Effect& effect : std::exchange(run.effects, {})) {
+  for (kv::Effect& next : std::exchange(run.effects, {})) {
+    kv::Effect effect = std::move(next);  // so that its memory goes at once
     if (effect.kind != kv::Effect::Kind::kClear) {
       add(placement_->owner_of(effect.key), effect);
       continue;
@@ -258,7 +268,8 @@ Result<TxnBatch::Prepares> TxnBatch::divide_effects(TxnRun& run, size_t prepare_
   for (auto& [group, participant] : participants_) {
     kv::ShareWriter& writer = shares.at(group);
     participant.share = writer.share();
-    for (uint64_t number = 0; const std::string& piece : writer.take_pieces()) {
+    for (uint64_t number = 0; std::string & next : writer.take_pieces()) {
+      const std::string piece = std::move(next);
       FLUX_TRY(std::string request, kv::encode_step(kv::Prepare{id_, participant.lock_version, number++, piece}));
       all[group].push_back(std::move(request));
     }
@@ -279,8 +290,10 @@ Result<std::vector<TxnBatch::Logged>> TxnBatch::make_replies(TxnRun& run, kv::Co
     if (reply.status.ok()) time.last = reply.position.version;
     const api::SessionRef session = reply.status.ok() ? jobs[i].session : api::SessionRef();
     const std::optional<api::Origin>& origin = jobs[i].origin;
-    const bool logs_results = session.client != 0 || !reply.status.ok() ||
-                              (origin && (has_effects || bytes_of(reply) <= kLoggedReadBytesMax));
+    const bool is_awaited = session.client != 0 || !reply.status.ok() ||
+                            (origin && (has_effects || bytes_of(reply) <= kLoggedReadBytesMax));
+    const bool logs_results =
+        is_awaited && (work_->setting.version < kVersion3 || bytes_of(reply) <= kv::kLoggedResultBytesMax);
     Logged& logged = all.emplace_back();
     logged.has_failed = !reply.status.ok();
     if (!logs_results) logged.reply = {.results = std::exchange(reply.results, {})};
@@ -289,7 +302,7 @@ Result<std::vector<TxnBatch::Logged>> TxnBatch::make_replies(TxnRun& run, kv::Co
     api::append_lineage(results, reply.position, positions);
     Result<std::string> request = kv::encode_step(kv::Reply{results, session});
     if (!request.ok()) return beyond_limit("return", api::kRequestBytesMax);
-    if (logs_results && origin) {
+    if (is_awaited && origin) {
       api::append_with_origin(logged.request, *request, *origin);
     } else {
       logged.request = *std::move(request);

@@ -4,11 +4,12 @@
 // Owned by one worker; not thread-safe.
 #pragma once
 
+#include <absl/container/flat_hash_set.h>
+
 #include <atomic>
 #include <deque>
 #include <map>
 #include <memory>
-#include <set>
 #include <vector>
 
 #include "kv/batch_run.h"
@@ -94,6 +95,8 @@ class TxnBatch {
   // After an error the batch cannot go on.
   Status take_answer(GroupId group, bool is_lock, const api::WriteReply& reply);
   bool is_waiting() const;
+  // Whether there are further questions before a run. REQUIRES: !is_waiting().
+  bool needs_more();
   // The groups that may have a lock of the batch.
   std::vector<GroupId> groups() const;
   // Whether a job names a key of a group that has not answered, or one of the sorted `keys`.
@@ -144,7 +147,7 @@ class TxnBatch {
     std::string share;  // its effects, as the Decide has them
   };
   kv::Misses named_by(const TxnJob& job) const;
-  bool has_locked(std::string_view key) const;
+  bool has_locked(const std::string& key) const;
   Result<std::vector<Logged>> make_replies(TxnRun& run, kv::CommitTime& time) const;
 
   const kv::BatchId id_;
@@ -152,8 +155,9 @@ class TxnBatch {
   const std::shared_ptr<const Placement> placement_;
   const std::shared_ptr<TxnWork> work_ = std::make_shared<TxnWork>();
   std::map<GroupId, Participant> participants_;
-  std::set<std::string, std::less<>> locked_keys_;
+  absl::flat_hash_set<std::string> locked_keys_;
   size_t locked_bytes_ = 0;
+  bool has_many_keys_ = false;  // in an answer since needs_more()
   std::vector<api::KeyRange> locked_ranges_;
 };
 

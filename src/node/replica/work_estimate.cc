@@ -34,7 +34,7 @@ ExpectedWork WorkEstimate::of(api::KeyspaceRef keyspace, std::span<const api::Co
   if (api::is_lone_read(commands)) return {};  // the state machine refuses it if there are too many
   keyspace_ = keyspace;
   size_t bytes = 0;
-  bool is_staged = false;
+  bool is_staged = commands.size() > api::kSizeLimitsOfVersion2.commands;  // see ScriptStage::fits_log()
   // A value may be larger than is noted: a small one, or one that this request builds.
   size_t unnoted = kUnnotedBytesMax;
   for (const api::Command& command : commands) {

@@ -152,6 +152,11 @@ void WritePath::answer_forwarded(const Entry& entry, std::span<api::WriteReply> 
   for (api::WriteReply& reply : replies) {
     const std::optional<api::Origin> origin = api::take_origin(requests);
     if (!origin || origin->node != core().id()) continue;
+    if (api::lacks_results(reply)) {
+      FLUX_PROBE("the log has a forwarded write without its results");
+      queue_.note_forwarded_applied(entry.term, origin->number);
+      continue;
+    }
     std::optional<WaitingWrite> write = queue_.take_forwarded(entry.term, origin->number);
     if (!write) continue;
     if (reply.status.code() == ErrorCode::kWrongShard && write->waiter.may_reroute) {

@@ -32,7 +32,8 @@ Status WriteQueue::gather(WriteWaiter& waiter, absl::FunctionRef<Status(std::str
   }
   FLUX_CHECK(entry.size() > before);
   waiter.bytes = entry.size() - before;
-  gathered_bytes_ += waiter.bytes;
+  gathered_bytes_ += api::queued_bytes(waiter.bytes);
+  if (!api::fits_log(waiter.bytes)) waiter.work.is_staged = true;
   const bool has_scripts = api::has_scripts({entry.data() + before, waiter.bytes});
   if (!is_new && entry.size() > api::kEntryBytesMax) {
     // The request does not fit behind the others: it begins an entry of its own.
@@ -53,7 +54,11 @@ EntryDraft WriteQueue::take_gathered() {
   EntryDraft entry = std::move(gathered_.front());
   gathered_.pop_front();
   last_writes_ = std::min(entry.waiters.size(), kReservedWritesMax);
-  gathered_bytes_ -= entry.bytes.size() - kv::kEntryHeaderBytes;
+  if (entry.bytes.size() <= api::kRequestBytesMax) {
+    gathered_bytes_ -= entry.bytes.size() - kv::kEntryHeaderBytes;
+  } else {
+    for (const WriteWaiter& waiter : entry.waiters) gathered_bytes_ -= api::queued_bytes(waiter.bytes);
+  }
   return entry;
 }
 
@@ -75,7 +80,7 @@ void WriteQueue::gather_alone_first(WaitingWrite write) {
 }
 
 void WriteQueue::add_latched(WaitingWrite write) {
-  latched_bytes_ += write.request.size();
+  latched_bytes_ += api::queued_bytes(write.request.size());
   latched_.push_back(std::move(write));
 }
 
@@ -120,8 +125,8 @@ std::vector<WaitingWrite> WriteQueue::take_lost_forwarded(std::vector<WriteWaite
   for (auto& [number, each] : std::exchange(forwarded_, {})) {
     const auto served = newest_served_.find(each.write.waiter.order.lane);
     const bool is_overtaken = served != newest_served_.end() && served->second > number;
-    each.may_be_in_snapshot || is_overtaken ? unknown.push_back(std::move(each.write.waiter))
-                                            : lost.push_back(std::move(each.write));
+    each.may_be_applied || is_overtaken ? unknown.push_back(std::move(each.write.waiter))
+                                        : lost.push_back(std::move(each.write));
   }
   in_doubt_ = 0;
   return lost;
@@ -142,11 +147,16 @@ void WriteQueue::doubt_forwarded(Term term, uint64_t number, MonoTime deadline) 
 }
 
 void WriteQueue::hide_forwarded() {
-  for (auto& [number, each] : forwarded_) each.may_be_in_snapshot = true;
+  for (auto& [number, each] : forwarded_) each.may_be_applied = true;
+}
+
+void WriteQueue::note_forwarded_applied(Term term, uint64_t number) {
+  const auto it = forwarded_in_ == term ? forwarded_.find(number) : forwarded_.end();
+  if (it != forwarded_.end()) it->second.may_be_applied = true;
 }
 
 void WriteQueue::add_pending(WaitingWrite write) {
-  pending_bytes_ += write.request.size();
+  pending_bytes_ += api::queued_bytes(write.request.size());
   const uint64_t number = write.waiter.number;
   const bool added = pending_.emplace(number, std::move(write)).second;
   FLUX_CHECK(added);
@@ -208,7 +218,7 @@ std::vector<WriteWaiter> WriteQueue::take_late_pending(MonoTime now) {
   for (auto it = pending_.begin(); it != pending_.end();) {
     WaitingWrite& write = it->second;
     const bool over = write.waiter.deadline <= now;
-    if (over) pending_bytes_ -= write.request.size();
+    if (over) pending_bytes_ -= api::queued_bytes(write.request.size());
     if (over) late.push_back(std::move(write.waiter));
     it = over ? pending_.erase(it) : std::next(it);
   }
@@ -263,13 +273,12 @@ void WriteQueue::check_invariants() const {
   for (const EntryDraft& draft : gathered_) {
     FLUX_CHECK(!draft.waiters.empty());
     size_t bytes = 0;
-    for (const WriteWaiter& waiter : draft.waiters) bytes += waiter.bytes;
+    for (const WriteWaiter& waiter : draft.waiters) bytes += waiter.bytes, gathered += api::queued_bytes(waiter.bytes);
     FLUX_CHECK(draft.bytes.size() == kv::kEntryHeaderBytes + bytes);
-    gathered += bytes;
   }
   FLUX_CHECK(gathered_bytes_ == gathered);
   size_t pending = 0;
-  for (const auto& [number, write] : pending_) pending += write.request.size();
+  for (const auto& [number, write] : pending_) pending += api::queued_bytes(write.request.size());
   FLUX_CHECK(pending_bytes_ == pending);
   size_t in_doubt = 0;
   for (const auto& [number, each] : forwarded_) in_doubt += each.in_doubt ? 1 : 0;

@@ -86,6 +86,8 @@ class WriteQueue {
   bool doubts_forwarded() const { return in_doubt_ > 0; }
   // A snapshot has replaced a part of the log, and may include forwarded writes.
   void hide_forwarded();
+  // The write waits on for the answer of its leader, and is never sent again.
+  void note_forwarded_applied(Term term, uint64_t number);
 
   // Call these when a write has succeeded.
   void note_served(uint64_t number) { first_served_ = std::min(first_served_, number); }
@@ -109,7 +111,7 @@ class WriteQueue {
   // Takes all other writes, each with its request.
   std::vector<WaitingWrite> take_all_unproposed();
 
-  // Bytes of requests that are gathered, latched or pending.
+  // The api::queued_bytes() of requests that are gathered, latched or pending.
   size_t bytes() const { return gathered_bytes_ + latched_bytes_ + pending_bytes_; }
   // Requests that wait. O(n).
   size_t count() const;
@@ -132,7 +134,7 @@ class WriteQueue {
   struct Forwarded {
     WaitingWrite write;
     bool in_doubt = false;
-    bool may_be_in_snapshot = false;
+    bool may_be_applied = false;
   };
   std::map<uint64_t, Forwarded> forwarded_;  // by number
   Term forwarded_in_;

@@ -191,7 +191,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     parser_.emplace();
     parser_->eager(false);  // stop after the header
     parser_->header_limit(kHeaderBytesMax);
-    parser_->body_limit(api::kEntryBytesMax);  // each operation has its own, lower one
+    parser_->body_limit(api::kLargeRequestBytesMax);  // each operation has its own, lower one
     watch_progress(timeout);
   }
 

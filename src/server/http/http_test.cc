@@ -151,7 +151,7 @@ TEST_F(HttpTest, wrong_chunks_and_parts_of_values_write_nothing) {
                                 "10000000000000000\r\n", std::string(5'000, '0')}) {
     EXPECT_THAT(answer(put + "\r\n" + chunks), StartsWith("HTTP/1.1 400 ")) << chunks;
   }
-  EXPECT_THAT(answer(put + "\r\n1\r\nx\r\n1000000\r\n"), StartsWith("HTTP/1.1 413 "));
+  EXPECT_THAT(answer(put + "\r\n1\r\nx\r\n8000000\r\n"), StartsWith("HTTP/1.1 413 "));
   EXPECT_THAT(answer(put + "Content-Length: 5\r\n\r\n0\r\n\r\n"), StartsWith("HTTP/1.1 400 "));
   EXPECT_THAT(answer("PUT /kv/a HTTP/1.1\r\nContent-Range: bytes 1-1/2\r\nContent-Length: 1\r\n\r\nx"),
               StartsWith("HTTP/1.1 400 "));

@@ -188,7 +188,7 @@ std::vector<Operation> all_operations() {
        .body_type = kBytes,
        .status = 204,
        .answer_type = {},
-       .body_bytes_max = api::kValueBytesMax},
+       .body_bytes_max = api::kWholeStringBytesMax},
       {.method = "DELETE",
        .path = "/kv/{key}",
        .what = "Deletes a key",

@@ -4,7 +4,7 @@ flux_library(server_resp
     cluster/commands_cluster.cc cluster/commands_sentinel.cc cluster/sentinel.cc keys/commands_index.cc
     keys/commands_scan.cc keys/scan_cursor.cc operators/commands_access.cc operators/commands_client.cc
     operators/commands_process.cc operators/commands_server.cc operators/commands_slowlog.cc operators/commands_table.cc
-    operators/controls.cc operators/eviction_setting.cc operators/monitor.cc pipeline/positions.cc
+    operators/controls.cc operators/eviction_setting.cc operators/monitor.cc pipeline/piecewise_reply.cc pipeline/positions.cc
     pipeline/read_pipeline.cc pipeline/read_run.cc pipeline/reply_queue.cc pipeline/request_order.cc
     pubsub/commands_pubsub.cc pubsub/key_events.cc pubsub/pubsub.cc pubsub/relay_host.cc
     pubsub/relayed_channels.cc pubsub/subscriptions.cc scripts/commands_function.cc scripts/commands_script.cc

@@ -9,7 +9,8 @@
 namespace flux::server::resp {
 
 // Answers with an error if the current request may not run. Returns whether it may. `command`: null if it is unknown.
-bool admit(Session& session, const Command* command, Arguments arguments);
+// `bytes`: of the request.
+bool admit(Session& session, const Command* command, Arguments arguments, size_t bytes);
 
 // The client, for the records of what was refused or changed.
 access::Client client_of(Session& session);

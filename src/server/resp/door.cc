@@ -4,6 +4,7 @@
 #include <map>
 #include <mutex>
 
+#include "api/limits.h"
 #include "server/resp/pubsub/relay_host.h"
 #include "server/resp/scripts/function_changes.h"
 
@@ -63,7 +64,8 @@ class DoorImpl final : public Door, public DoorView {
         per_loop.context->broadcast = [this, i](std::string_view message) { options_.broadcast(i, message); };
       }
     }
-    const env::StreamOptions stream_options{.high_water_bytes = ByteShare::kSmallBytes};
+    const env::StreamOptions stream_options{.unconsumed_bytes_max = api::kLargeRequestBytesMax + 1_MiB,
+                                            .high_water_bytes = ByteShare::kSmallBytes};
     FLUX_TRY(listener_, network.listen(loops, options_.listen, stream_options,
                                        [this](env::Loop& loop, std::unique_ptr<env::Stream> s) {
                                          accept(*per_loop_.at(&loop), std::move(s));

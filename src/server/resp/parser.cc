@@ -108,10 +108,41 @@ Parsed Parser::fail(std::string text) {
   return Parsed::kError;
 }
 
+Parsed Parser::refuse(int64_t length, std::string_view header, std::string text, size_t& consumed) {
+  if (length > static_cast<int64_t>(limits_.skipped_length_max))
+    return fail(fmt::format("Protocol error: {} {} length", limits_.excess, header));
+  consumed = std::exchange(at_, 0);
+  is_skipping_ = true;
+  error_ = std::move(text);
+  return Parsed::kTooLarge;
+}
+
+Parsed Parser::skip(std::string_view data, size_t& consumed) {
+  while (consumed < data.size() && (skipped_bytes_ > 0 || missing_ > 0)) {
+    if (skipped_bytes_ == 0) {
+      if (data[consumed] != '$') return fail(fmt::format("Protocol error: expected '$', got '{}'", data[consumed]));
+      int64_t size = 0;
+      const Length length = read_length(data, consumed, size);
+      if (length == Length::kIncomplete) break;
+      if (length == Length::kBad || size < 0 || size > static_cast<int64_t>(limits_.skipped_length_max))
+        return fail("Protocol error: invalid bulk length");
+      skipped_bytes_ = static_cast<size_t>(size) + 2;
+      --missing_;
+    }
+    const size_t bytes = std::min(skipped_bytes_, data.size() - consumed);
+    skipped_bytes_ -= bytes;
+    consumed += bytes;
+  }
+  is_skipping_ = skipped_bytes_ > 0 || missing_ > 0;
+  return consumed > 0 ? Parsed::kSkipped : Parsed::kIncomplete;
+}
+
 Parsed Parser::parse(std::string_view data, size_t& consumed) {
   consumed = 0;
   if (at_ == 0) begin();
   if (data.empty()) return Parsed::kIncomplete;
+  if (is_skipping_) [[unlikely]]
+    return skip(data, consumed);
   return data.front() == '*' ? parse_array(data, consumed) : parse_inline(data, consumed);
 }
 
@@ -126,7 +157,8 @@ Parsed Parser::parse_array(std::string_view data, size_t& consumed) {
         break;
     }
     if (missing_ > static_cast<int64_t>(limits_.arguments_max)) {
-      return fail(fmt::format("Protocol error: {} multibulk length", limits_.excess));
+      return refuse(missing_, "multibulk",
+                    fmt::format("{} arguments are over the limit of {}", missing_, limits_.arguments_max), consumed);
     }
   }
   for (; missing_ > 0; --missing_) {
@@ -142,10 +174,15 @@ Parsed Parser::parse_array(std::string_view data, size_t& consumed) {
       case Length::kOk:
         break;
     }
-    if (size < 0 || size > static_cast<int64_t>(limits_.bulk_bytes_max)) {
-      return fail(fmt::format("Protocol error: {} bulk length", size < 0 ? "invalid" : limits_.excess));
-    }
     const auto bytes = static_cast<size_t>(size);
+    if (bytes > limits_.bulk_bytes_max || at + bytes > limits_.request_bytes_max) [[unlikely]] {
+      if (size < 0) return fail("Protocol error: invalid bulk length");
+      return refuse(size, "bulk",
+                    bytes > limits_.bulk_bytes_max
+                        ? fmt::format("value of {} bytes is over the limit of {}", bytes, limits_.bulk_bytes_max)
+                        : fmt::format("the request is over the limit of {} bytes", limits_.request_bytes_max),
+                    consumed);
+    }
     if (data.size() - at < bytes + 2) return Parsed::kIncomplete;
     if (data[at + bytes] != '\r' || data[at + bytes + 1] != '\n') {
       return fail("Protocol error: bulk string does not end with CRLF");

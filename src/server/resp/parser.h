@@ -17,11 +17,16 @@ struct ParserLimits {
   size_t bulk_bytes_max = 0;
   size_t inline_bytes_max = 64 * 1024;
   std::string_view excess = "invalid";  // what the error calls a length above a limit
+  size_t request_bytes_max = SIZE_MAX;
+  // A request beyond the limits is skipped, unless one of its lengths exceeds this, too.
+  size_t skipped_length_max = 0;
 };
 
 enum class Parsed : uint8_t {
   kRequest,     // `arguments` holds one request. It may be empty (an empty line); then there is no reply
   kIncomplete,  // more bytes are needed
+  kTooLarge,    // the request is beyond a limit; see error(). Its bytes follow as kSkipped
+  kSkipped,     // `consumed` bytes of such a request
   kError,       // the rest of the stream cannot be parsed; see error()
 };
 
@@ -31,8 +36,9 @@ class Parser {
   // For the lengths that have not been parsed yet.
   void set_limits(const ParserLimits& limits) { limits_ = limits; }
 
-  // Parses the first request in `data`. On kRequest, `consumed` is its size. The arguments are valid until the next
-  // call, and only as long as `data` is. REQUIRES: after kIncomplete, `data` begins with the bytes of the last call.
+  // Parses the first request in `data`. The caller drops `consumed` bytes: on kRequest, its size. The arguments are
+  // valid until the next call, and only as long as `data` is. REQUIRES: after kIncomplete, `data` begins with the bytes
+  // of the last call.
   Parsed parse(std::string_view data, size_t& consumed);
 
   const std::vector<std::string_view>& arguments() const { return arguments_; }
@@ -49,10 +55,15 @@ class Parser {
   Parsed parse_array(std::string_view data, size_t& consumed);
   Parsed parse_inline(std::string_view data, size_t& consumed);
   Parsed fail(std::string text);
+  // `length` has exceeded a limit. `header` names it for a protocol error.
+  Parsed refuse(int64_t length, std::string_view header, std::string text, size_t& consumed);
+  Parsed skip(std::string_view data, size_t& consumed);
 
   ParserLimits limits_;
   size_t at_ = 0;        // bytes of the current request that need not be parsed again; 0: it has not begun
   int64_t missing_ = 0;  // arguments of the current array that have not arrived
+  bool is_skipping_ = false;
+  size_t skipped_bytes_ = 0;  // that are left of the present argument, with its CRLF
   std::vector<Piece> pieces_;
   std::vector<std::string_view> arguments_;
   std::vector<std::string> unquoted_;  // inline words that had quotes

@@ -36,6 +36,36 @@ TEST(Parser, takes_a_string_of_the_greatest_length) {
   EXPECT_EQ(parse_one("*1\r\n$100\r\n" + longest + "\r\n"), std::vector{longest});
 }
 
+TEST(Parser, skips_a_request_beyond_a_limit_however_its_bytes_arrive) {
+  constexpr ParserLimits kSkipping{
+      .arguments_max = 3, .bulk_bytes_max = 30, .request_bytes_max = 60, .skipped_length_max = 1'000};
+  const auto bulk = [](size_t size) { return "$" + std::to_string(size) + "\r\n" + std::string(size, '*') + "\r\n"; };
+  const std::pair<std::string, std::string> kCases[] = {
+      {"*3\r\n" + bulk(3) + bulk(31) + bulk(0), "value of 31 bytes is over the limit of 30"},
+      {"*4\r\n" + bulk(1) + bulk(0) + bulk(500) + bulk(1), "4 arguments are over the limit of 3"},
+      {"*3\r\n" + bulk(30) + bulk(30) + bulk(30), "the request is over the limit of 60 bytes"}};
+  for (const auto& [request, error] : kCases) {
+    const std::string all = request + "*1\r\n$4\r\nPING\r\n";
+    for (size_t piece = 1; piece <= all.size(); ++piece) {
+      Parser parser(kSkipping);
+      std::vector<std::string> found;
+      std::string input;
+      for (size_t at = 0; at < all.size(); at += piece) {
+        input += all.substr(at, piece);
+        size_t consumed = 0;
+        for (Parsed parsed; (parsed = parser.parse(input, consumed)) != Parsed::kIncomplete; input.erase(0, consumed)) {
+          ASSERT_NE(parsed, Parsed::kError) << parser.error();
+          if (parsed == Parsed::kTooLarge) found.push_back(parser.error());
+          if (parsed == Parsed::kRequest) found.emplace_back(parser.arguments().front());
+        }
+      }
+      EXPECT_EQ(found, (std::vector<std::string>{error, "PING"})) << piece;
+    }
+  }
+  size_t consumed = 0;
+  EXPECT_EQ(Parser(kSkipping).parse("*1\r\n$1001\r\n", consumed), Parsed::kError);
+}
+
 TEST(Parser, every_cut_is_incomplete) {
   const std::string request = "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5\r\nvalue\r\n";
   Parser parser(kLimits);

@@ -17,7 +17,8 @@ namespace {
 using flux::server::resp::Parsed;
 using flux::server::resp::Parser;
 
-constexpr flux::server::resp::ParserLimits kLimits{.arguments_max = 64, .bulk_bytes_max = 1024};
+constexpr flux::server::resp::ParserLimits kLimits{
+    .arguments_max = 64, .bulk_bytes_max = 1024, .skipped_length_max = 4096};
 
 std::vector<std::string> arguments_of(const Parser& parser) {
   return {parser.arguments().begin(), parser.arguments().end()};
@@ -54,15 +55,17 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   Parser parser(kLimits);
   size_t consumed = 0;
   size_t cut = size;  // any value that depends on the input
-  while (!rest.empty() && parser.parse(rest, consumed) == Parsed::kRequest) {
+  for (; !rest.empty(); rest.remove_prefix(consumed)) {
+    const Parsed parsed = parser.parse(rest, consumed);
+    if (parsed == Parsed::kIncomplete || parsed == Parsed::kError) break;
     FLUX_CHECK(consumed > 0);
     FLUX_CHECK(consumed <= rest.size());
+    if (parsed != Parsed::kRequest) continue;
     cut = cut * 31 + consumed;
     again_in_pieces(rest.substr(0, consumed), cut % consumed, arguments_of(parser));
     if (parser.arguments().size() == 2) {
       static_cast<void>(flux::glob_match(parser.arguments()[0], parser.arguments()[1]));
     }
-    rest.remove_prefix(consumed);
   }
   return 0;
 }

@@ -145,11 +145,11 @@ TEST_F(SessionTest, a_read_that_the_log_fails_is_read_outside_it) {
 }
 
 TEST_F(SessionTest, a_read_of_too_many_keys_is_refused) {
-  std::string request = "*65538\r\n$4\r\nMGET\r\n";
-  for (int i = 0; i < 65'537; ++i) request += "$1\r\nk\r\n";
+  std::string request = "*1048578\r\n$4\r\nMGET\r\n";
+  for (int i = 0; i < 1'048'577; ++i) request += "$1\r\nk\r\n";
   feed(request);
   EXPECT_EQ(kv.reads.size(), 0u);
-  EXPECT_EQ(taken(), "-ERR 65537 keys in one read are over the limit of 65536\r\n");
+  EXPECT_EQ(taken(), "-ERR 1048577 keys in one read are over the limit of 1048576\r\n");
 }
 
 TEST_F(SessionTest, a_write_waits_for_the_reads_of_its_key) {

@@ -40,7 +40,9 @@ constexpr size_t kUnreadResultsBytesMax = 256_MiB;
 constexpr size_t kPartBytesMax = 1_MiB;
 
 constexpr ParserLimits kLimits{.arguments_max = api::kElementsPerCommandMax * 2 + 8,
-                               .bulk_bytes_max = api::kValueBytesMax + 64_KiB};
+                               .bulk_bytes_max = api::kWholeStringBytesMax,
+                               .request_bytes_max = api::kLargeRequestBytesMax,
+                               .skipped_length_max = 1_GiB};
 
 // A client that has to log in (compare CVE-2021-32675, CVE-2025-21605).
 constexpr ParserLimits kStrangerLimits{
@@ -186,6 +188,10 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
       break;
     }
     if (parser_.arguments().empty()) {
+      if (parsed == Parsed::kTooLarge) {
+        current_.command = nullptr, current_.touch = {}, current_.in_log = false, current_.bytes = size;
+        dispatch({});
+      }
       consumed += size;
       continue;
     }
@@ -248,7 +254,9 @@ void Session::dispatch(Arguments arguments) {
   context_.stats.usage.received(current_.bytes);
   if (settings_.muted_requests != 0) --settings_.muted_requests;
   current_.arguments = arguments;
-  if (!admit(*this, current_.command, arguments)) {
+  if (arguments.empty()) [[unlikely]]
+    reply_error("ERR " + parser_.error());
+  if (arguments.empty() || !admit(*this, current_.command, arguments, current_.bytes)) {
     context_.stats.usage.rejected(current_.command);
     if (is_queuing()) transaction_->is_aborted = true;
     // As in Redis, an EXEC ends its transaction even if it is refused.
@@ -373,10 +381,13 @@ void Session::count_waiting() {
 }
 
 void Session::finish(uint64_t number) {
-  const ReplySlot& slot = replies_.at(number);
-  order_.end(slot.touch, slot.in_log);
-  write_bytes_ -= slot.write_bytes;
-  replies_.finish(number);
+  if (const ReplySlot& slot = replies_.at(number); !slot.done) [[likely]] {
+    order_.end(slot.touch, slot.in_log);
+    write_bytes_ -= slot.write_bytes;
+    replies_.finish(number);
+  } else {
+    replies_.write_done();
+  }
   if (replies_.is_closed()) return;
   if (tracking_ != nullptr) [[unlikely]]
     tracking_->send_due(replies_.first());
@@ -410,6 +421,8 @@ void Session::go_on() {
 }
 
 void Session::on_drained(env::Stream&) {
+  const SessionPtr self(this);
+  if (replies_.is_writing_in_pieces()) finish(replies_.first());
   count_waiting();
   if (subscriptions_ != nullptr) subscriptions_->on_drained();
   reads_.repeat_postponed();

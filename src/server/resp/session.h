@@ -165,6 +165,7 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   void take_backlog_soon();
   // Decides whether more input is read while requests are held back.
   void read_ahead();
+  // No arguments: the parser has refused the request as too large.
   void dispatch(Arguments arguments);
   // Lets the next requests wait for another turn of the loop, if those since `began` have taken long.
   void yield_if_long(MonoTime began);
@@ -180,6 +181,7 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   void hold_back(Touch next);
 
   // ReadOwner
+  // Is called again for each further piece of a large reply.
   void finish(uint64_t number) override;
   void on_postponed() override {
     if (held_back_ && !replies_.is_closed() && replies_.is_full()) read_ahead();

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "api/limits.h"
 #include "api/slot.h"
 #include "base/log.h"
 #include "base/text.h"
@@ -41,6 +42,16 @@ bool check_proxy(Session& session) {
   if (session.context().proxy->admit().is_granted && session.principal().caller()->admit().is_granted) return true;
   if (session.command().watches) session.transaction().is_dirty = true;  // see cmd_watch
   session.reply([](Reply& reply) { reply.error(too_many_requests()); });
+  return false;
+}
+
+// Only a string may be larger than an element. The store names the exact limit of each argument.
+bool check_sizes(Session& session, Arguments arguments) {
+  const Command& command = session.command();
+  if (command.group == "string" || command.runs_script() || command.name == "restore") return true;
+  const size_t largest = std::ranges::max(arguments, {}, &std::string_view::size).size();
+  if (largest <= api::kValueBytesMax + 64_KiB) return true;
+  session.reply_error(fmt::format("ERR value of {} bytes is over the limit of {}", largest, api::kValueBytesMax));
   return false;
 }
 
@@ -133,7 +144,7 @@ std::string redirection(const api::SlotOwners& owners, const Command& command, A
 
 }  // namespace
 
-bool admit(Session& session, const Command* command, Arguments arguments) {
+bool admit(Session& session, const Command* command, Arguments arguments, size_t bytes) {
   if (command == nullptr) {
     if (!refuse_http(session, arguments.front())) session.reply_error(unknown_command(arguments));
     return false;
@@ -144,6 +155,7 @@ bool admit(Session& session, const Command* command, Arguments arguments) {
   }
   session.info().last_command = command->name;
   if (!check_rights(session, arguments) || !check_subscriber(session)) return false;
+  if (bytes > api::kValueBytesMax && !check_sizes(session, arguments)) return false;
   if (session.context().proxy != nullptr && !check_proxy(session)) return false;
   if (!session.settings().unselected.empty() && command->effect != Effect::kNone) {
     session.reply_error(fmt::format("ERR no database is selected, because SELECT {} failed: select one",

@@ -7,6 +7,7 @@
 #include <map>
 
 #include "api/command_scope.h"
+#include "api/errors.h"
 #include "api/feed.h"
 #include "api/key_text.h"
 #include "api/read_codec.h"
@@ -48,6 +49,10 @@ void append_lineage_for(const Call& call, std::string& body, api::Position posit
   for (api::Position& part : plain) part.term = {};
   position.term = {};
   api::append_lineage(body, position, plain);
+}
+
+bool fits_frame(const Call& call, std::string_view answer) {
+  return call.takes_terms || answer.size() <= net::kWireAnswerFrameBytesOfVersion2 - 1_MiB;
 }
 
 Status no_such_login() { return {ErrorCode::kUnauthenticated, "there is no such login on this connection"}; }
@@ -408,6 +413,10 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     std::string body;
     api::encode_results(body, reply);
     append_lineage_for(call, body, reply.position, reply.parts);
+    if (!fits_frame(call, body)) {
+      body.clear();
+      api::encode_results(body, {.status = api::reply_not_kept(), .results = {}, .position = reply.position});
+    }
     answer(call, leader_of(reply.position), body);
   }
 
@@ -541,6 +550,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
                         : Status(ErrorCode::kOverloaded, "too many answers wait to be read; ask for less at once");
     const auto is_new = [](const api::Item& item) { return item.type > api::ValueType::kHash; };
     if (!call.takes_lineage && std::ranges::any_of(reply.items, is_new)) status = upgrade_for_types();
+    if (!fits_frame(call, body)) status = {ErrorCode::kTooLarge, "the reply is too large for this client; upgrade it"};
     // Nothing may follow the message of an error.
     if (status.ok() && reply.status.ok()) append_lineage_for(call, body, reply.position, reply.parts);
     if (!status.ok()) {

@@ -164,7 +164,9 @@ TEST_F(WireTest, a_request_that_is_complete_is_no_longer_counted) {
 
 // The values come from several groups, each of which has kept to its limit.
 TEST_F(WireTest, an_answer_that_fits_no_frame_is_an_error) {
-  greet();
+  net::Hello older{.name = "c", .peer_address = {}, .starts = {}};
+  older.versions.max = kVersion2;
+  greet(older);
   take();
   kv.value.assign(api::kValueBytesMax, 'v');
   const std::string_view keys[] = {"a", "b", "c"};

@@ -7,7 +7,38 @@ void ReplyQueue::finish(uint64_t number) {
   slot.done = true;
   context_.stats.usage.answered(slot.command, context_.loop.now() - slot.began);
   queued_bytes_ += slot.bytes.size();
+  if (!is_writing_in_pieces_) write_done();
+}
+
+void ReplyQueue::write_in_pieces(uint64_t number, const api::ReadReply& answer) {
+  ReplySlot& slot = at(number);
+  slot.bytes.clear();
+  if (closed_ || slot.is_muted) return;
+  slot.is_in_pieces = true;
+  auto reply = std::make_unique<PiecewiseReply>(slot.protocol, answer, slot.read_format, slot.extra);
+  queued_bytes_ += reply->bytes();
+  in_pieces_.emplace(number, std::move(reply));
+}
+
+bool ReplyQueue::write_piece() {
+  PiecewiseReply& reply = *in_pieces_.at(first_);
+  is_writing_in_pieces_ = false;
+  if (!closed_) {
+    std::string& out = stream_->outbox();
+    const size_t before = out.size();
+    is_writing_in_pieces_ = !reply.append_piece(out);
+    context_.stats.usage.sent(out.size() - before);
+  }
+  if (is_writing_in_pieces_) return false;
+  queued_bytes_ -= reply.bytes();
+  in_pieces_.erase(first_);
+  return true;
+}
+
+void ReplyQueue::write_done() {
   while (!slots_.empty() && slots_.front().done) {
+    if (slots_.front().is_in_pieces && !write_piece()) [[unlikely]]
+      return;
     queued_bytes_ -= slots_.front().bytes.size();
     if (!closed_ && !slots_.front().bytes.empty()) stream_->outbox().append(slots_.front().bytes);
     if (!pushes_.empty() && pushes_.begin()->first == first_) {
@@ -21,6 +52,7 @@ void ReplyQueue::finish(uint64_t number) {
 }
 
 void ReplyQueue::push(uint64_t after, int protocol, absl::FunctionRef<void(Reply&)> write_push) {
+  if (is_writing_in_pieces_) after = std::max(after, first_);
   const bool waits = after >= first_;
   std::string& out = waits ? pushes_[after] : stream_->outbox();
   const size_t before = out.size();

@@ -12,6 +12,7 @@
 #include <utility>
 
 #include "env/net.h"
+#include "server/resp/pipeline/piecewise_reply.h"
 #include "server/resp/pipeline/request_order.h"
 #include "server/resp/session_context.h"
 
@@ -42,8 +43,9 @@ struct ReplySlot {
   bool in_log = false;  // a read that runs in the log
   bool is_muted = false;
   bool continues_reply = false;  // of the slot before
-  size_t write_bytes = 0;        // the size of the request, if it is a write
-  int protocol = 2;              // at the time of the request: a later HELLO in the pipeline does not change it
+  bool is_in_pieces = false;
+  size_t write_bytes = 0;  // the size of the request, if it is a write
+  int protocol = 2;        // at the time of the request: a later HELLO in the pipeline does not change it
   WriteFormatter write_format = nullptr;
   ReadFormatter read_format = nullptr;
   int64_t extra = 0;
@@ -61,7 +63,7 @@ class ReplyQueue {
   // --- The stream. After close() replies are dropped, and after drop_stream() there is no stream.
   bool has_stream() const { return stream_ != nullptr; }
   env::Stream& stream() const { return *stream_; }
-  void close() { closed_ = true; }
+  void close() { closed_ = true, write_done(); }
   bool is_closed() const { return closed_; }
   void drop_stream() { stream_.reset(); }
 
@@ -93,8 +95,14 @@ class ReplyQueue {
     if (place.is_muted) out.resize(before);
     context_.stats.usage.sent(out.size() - before);
   }
-  // Ends the request. Puts all replies that wait for no earlier one into the stream's outbox.
+  // Instead of write(), for a slot that has the formatter of a read. REQUIRES: answer.has_shared_value().
+  void write_in_pieces(uint64_t number, const api::ReadReply& answer);
+  // Ends the request, and calls write_done() unless a reply is leaving in pieces.
   void finish(uint64_t number);
+  // Puts all replies that wait for no earlier one into the stream's outbox, up to the next piece of a large one.
+  void write_done();
+  // If so, call write_done() whenever the stream has sent its outbox.
+  bool is_writing_in_pieces() const { return is_writing_in_pieces_; }
   // See SubscriberConnection::push(). REQUIRES: !is_closed().
   void push(uint64_t after, int protocol, absl::FunctionRef<void(Reply&)> write_push);
   // Reports a request that was slow.
@@ -120,6 +128,8 @@ class ReplyQueue {
 
  private:
   size_t unsent_bytes_max() const { return is_budget_exceeded() ? kUnsentBytesMin : kUnsentBytesMax; }
+  // Returns whether the first reply is complete.
+  bool write_piece();
   void count_error(const ReplySlot& slot, std::string_view error);
   void report(const ReplySlot& slot, ErrorCode outcome, const api::Stages& stages) const;
 
@@ -128,9 +138,11 @@ class ReplyQueue {
   std::unique_ptr<env::Stream> stream_;
   bool closed_ = false;
   std::deque<ReplySlot> slots_;
-  uint64_t first_ = 0;                      // the number of slots_.front()
-  std::map<uint64_t, std::string> pushes_;  // by the slot whose reply they follow
-  size_t queued_bytes_ = 0;                 // replies and pushes that wait for earlier replies
+  uint64_t first_ = 0;                                             // the number of slots_.front()
+  std::map<uint64_t, std::string> pushes_;                         // by the slot whose reply they follow
+  std::map<uint64_t, std::unique_ptr<PiecewiseReply>> in_pieces_;  // by slot
+  bool is_writing_in_pieces_ = false;
+  size_t queued_bytes_ = 0;  // replies and pushes that wait for earlier replies
   ByteShare waiting_bytes_;
 };
 

@@ -242,7 +242,8 @@ class LuaEngine final : public api::ScriptEngine {
     if (end == lua::End::kStopped) return {ErrorCode::kCancelled, "the script had to stop"};
     if (end == lua::End::kTooLarge) {
       return {ErrorCode::kTooLarge,
-              fmt::format("a script may use {} bytes of memory and reply with {} bytes; nothing was written",
+              fmt::format("a script may use {} bytes of memory and reply with {} bytes, beside what it is given; "
+                          "nothing was written",
                           lua::kMemoryBytesMax, lua::kReplyBytesMax)};
     }
     result.value = write_fields(ScriptReply{.resp = reply, .messages = calls.take_messages()});

@@ -224,8 +224,8 @@ class Execution final : private commands::ProgramCall {
       ++count, ++format.conditions;
     }
     if (failure_.ok()) failure_ = api::append_request(encoded_, {.commands = commands});
-    if (encoded_.size() > api::kRequestBytesMax) {  // RESTORE unpacks its value
-      failure_ = invalid_argument(fmt::format("its commands have more than {} bytes", api::kRequestBytesMax));
+    if (encoded_.size() > api::kLargeRequestBytesMax) {  // RESTORE unpacks its value
+      failure_ = invalid_argument(fmt::format("its commands have more than {} bytes", api::kLargeRequestBytesMax));
     }
     steps_.back() = {.kind = Step::Kind::kCommands, .commands = count, .format = format};
   }

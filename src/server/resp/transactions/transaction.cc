@@ -33,9 +33,9 @@ Status Transaction::check_room(size_t commands, Arguments arguments) const {
   size_t total = bytes();
   for (const std::string_view word : arguments) total += word.size();
   const size_t count = watched_.size() + queue_.size() + commands;
-  if (count < api::kCommandsPerRequestMax && total <= api::kRequestBytesMax) return {};
+  if (count <= api::kCommandsPerRequestMax && total <= api::kLargeRequestBytesMax) return {};
   return {ErrorCode::kTooLarge, fmt::format("a transaction may have at most {} commands and watched keys, and {} bytes",
-                                            api::kCommandsPerRequestMax - 1, api::kRequestBytesMax)};
+                                            api::kCommandsPerRequestMax, api::kLargeRequestBytesMax)};
 }
 
 }  // namespace flux::server::resp
