@@ -133,7 +133,7 @@ static_assert(kScanBytesTarget + kValueBytesMax + kKeyBytesMax < kPeerFrameBytes
 inline constexpr size_t kGroupRequestsMax = 200'000;
 // The bytes of requests that are not in a log entry yet.
 inline constexpr size_t kGroupQueuedBytesMax = 64_MiB;
-// What a request counts in a queue.
+// Returns the bytes that a request counts in a queue.
 constexpr size_t queued_bytes(size_t request_bytes) { return std::min(request_bytes, kRequestBytesMax); }
 static_assert(kGroupQueuedBytesMax > 2 * queued_bytes(SIZE_MAX), "one large request must not block all others");
 

@@ -37,6 +37,15 @@ bool is_blind_write(const api::Command& command) {
 
 // The bytes that a guard has beside its key.
 constexpr size_t kGuardOverheadBytes = 16;
+// The bytes that a change has in a feed beside its key and value, and those of all changes of a program.
+constexpr size_t kChangeBytes = 32;
+constexpr size_t kFedBytesMax = 32_MiB;
+
+size_t count_written_keys(std::span<const api::Command> program, api::Branches guards) {
+  size_t count = 0;
+  for (const api::Command& command : program.subspan(guards.compares)) count += api::scope_of(command).key_count;
+  return count;
+}
 
 }  // namespace
 
@@ -350,7 +359,10 @@ Result<Evaluation> Speculation::make_program(const api::DecodedRequest& request,
   program.reserve(guard_bytes_ + writes_.size() + program_.results.size() + kProgramOverheadBytes);
   const Status encoded =
       api::append_request(program, {.commands = commands, .keyspace = request.keyspace, .branches = guards});
-  if (!encoded.ok() || program.size() > api::kRequestBytesMax) return effects_too_large();
+  // A feed keeps all changes of a request in one record. A coordinator refuses a request whose changes do not fit.
+  const bool may_overfill_feed = !state_.assumed_feeds.empty() && state_.cluster_version() >= kVersion3 &&
+                                 program.size() + count_written_keys(commands, guards) * kChangeBytes > kFedBytesMax;
+  if (!encoded.ok() || program.size() > api::kRequestBytesMax || may_overfill_feed) return effects_too_large();
   if (state_.cluster_version() < kNewestVersion) FLUX_RETURN_IF_ERROR(check_proposal(state_, program, program_.write));
   if (!request.origin) return Evaluation{.program = std::move(program)};
   Evaluation forwarded;

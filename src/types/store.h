@@ -43,7 +43,7 @@ class Store {
   // Counts the work on this store. Once it has stopped, reads may fail with WorkMeter::stopped().
   WorkMeter& meter() { return meter_; }
 
-  // Those of the newest cluster version, or of `version`, which must outlive the store.
+  // A store has the limits of the newest cluster version, or follows `version`, which must outlive it.
   const api::SizeLimits& limits() const { return api::size_limits_of(*version_); }
   void follow_limits_of(const ClusterVersion& version) { version_ = &version; }
 

@@ -34,7 +34,7 @@ def packed(*words):
 @contextlib.contextmanager
 def raw(port):
     """Yields a function that sends bytes and returns the next line, and the file of the replies."""
-    with socket.create_connection(("127.0.0.1", port), 120) as connection, connection.makefile("rb") as replies:
+    with socket.create_connection(("127.0.0.1", port), 240) as connection, connection.makefile("rb") as replies:
         def ask(request):
             connection.sendall(request)
             return replies.readline()
@@ -122,10 +122,15 @@ def test_many_keys_and_fields():
 
 
 def test_a_feed_has_all_changes_of_a_request_or_the_request_is_refused():
-    with Cluster(1) as cluster, raw(cluster.nodes[0].resp) as (ask, _):
+    with Cluster(1, flags=["--request-timeout", "240s"]) as cluster, raw(cluster.nodes[0].resp) as (ask, _):
         cluster.ctl("keyspace", "feed", "default", "on")
         pairs = [word for number in range(100_000) for word in (b"%0200d" % number, b"v" * 150)]
         assert b"33554432 bytes to change feeds; nothing was written" in ask(packed(b"MSET", *pairs))
+        # These fit an entry of the log, but their changes would not fit a record of the feed.
+        words = [word for number in range(700_000) for word in (b"%015d" % number, b"v" * 15)]
+        assert b"to change feeds; nothing was written" in ask(packed(b"MSETEX", b"700000", *words, b"EX", b"100"))
+        script = b"for i = 1, 600000 do redis.call('set', 1e9 + i, 1e13) end"
+        assert b"to change feeds; nothing was written" in ask(packed(b"EVAL", script, b"0"))
         assert ask(b"DBSIZE\r\n") == b":0\r\n"
 
 
@@ -178,6 +183,11 @@ def test_an_older_cluster_keeps_its_limits_until_it_is_finalized():
         assert "GETRANGE" in refusal(client.getdel, "bitmap")
         client.setrange("{k}", 9_000_000, "x")
         assert "results have more" in refusal(client.pipeline().set("{k}1", 1).mget(["{k}"] * 4).execute)
+        writes_much = "local s = ('x'):rep(2^20) for i = 1, 99 do redis.call('set', '{k}' .. i, s) end"
+        for step, error in (("redis.pcall('get', 'bitmap')", "GETRANGE"), (writes_much, "at most")):
+            got = refusal(client.eval, f"redis.call('incr', KEYS[1]) {step}", 1, "{k}n")
+            assert error in got and "nothing was written" in got and client.get("{k}n") is None, got
+        assert "GETRANGE" in refusal(client.pipeline().incr("{k}n").get("bitmap").execute) and not client.exists("{k}n")
         cluster.finalize()
         assert client.set("page", PAGE) and len(client.get("bitmap")) == len(PAGE)
 

@@ -238,7 +238,9 @@ bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waite
 bool ScriptStage::fits_log(std::string_view bytes) const {
   constexpr size_t kChangeBytes = 32;  // beside its key and value
   constexpr size_t kChangesUncounted = 65'536;
-  const size_t changes = state_machine_.feeds().listens() ? request_.commands.size() : 0;
+  if (!state_machine_.feeds().listens()) return api::fits_log(bytes.size());
+  size_t changes = 0;
+  for (const api::Command& command : request_.commands) changes += api::scope_of(command).key_count;
   return api::fits_log(bytes.size() + (changes - std::min(changes, kChangesUncounted)) * kChangeBytes);
 }
 

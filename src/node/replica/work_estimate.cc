@@ -47,6 +47,7 @@ ExpectedWork WorkEstimate::of(api::KeyspaceRef keyspace, std::span<const api::Co
     is_staged = is_staged || (guard != nullptr && guard->condition == api::Condition::kIfAbsentSince);
     const auto* const operation = std::get_if<api::Operation>(&command);
     is_staged = is_staged || (operation != nullptr && operation->has(api::Operation::kReadsAnyKey)) ||
+                (operation != nullptr && operation->keys.size() > api::kSizeLimitsOfVersion2.commands) ||
                 std::holds_alternative<api::TxnStep>(command);
     if (bytes > api::kEntryWrittenBytesMax) break;
   }
