@@ -62,12 +62,8 @@ bool Disaster::recover(backup::RecoveryOptions options) {
   const bool lacks_group = report.status().message().find("--drop-group") != std::string::npos;
   if (lacks_group && !std::exchange(is_repeated_, true)) return recover(std::move(options));
   if (leave_out_removed(report.status(), options)) return !options.endpoints.empty() && recover(std::move(options));
-  // Only moves wait for the standbys. One group has none, but its standby may lack a keyspace that the controller has.
-  const bool lacks_keyspace = stage_.truth.groups().size() == 2 &&
-                              report.status().message().find("has lost configuration") != std::string::npos;
   const bool has_all_standbys = options.promotes && options.drop.empty() && !has_lost_standby_;
-  if (report.status().code() == ErrorCode::kDataLoss && cluster_.may_have_lost() &&
-      (!has_all_standbys || lacks_keyspace)) {
+  if (report.status().code() == ErrorCode::kDataLoss && cluster_.may_have_lost() && !has_all_standbys) {
     FLUX_PROBE("act: a recovery finds that the groups contradict each other");
     return false;
   }

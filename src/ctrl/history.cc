@@ -26,6 +26,10 @@ Result<Config> History::query(ConfigNum num) const {
   return config;
 }
 
+ConfigDelta History::change_to(ConfigNum num) const {
+  return from_bytes<ConfigDelta>(delta(num).value(), "change of the configuration").value();
+}
+
 Result<std::string_view> History::delta(ConfigNum num) const {
   if (num <= base_.num || num > newest_.num) return not_kept(num, base_.num + 1, newest_.num);
   return std::string_view(deltas_[num - base_.num - 1]);

@@ -30,6 +30,8 @@ class History {
   // The change from configuration num - 1 to num, encoded as in docs/formats/ctrl.md. A cache follows the history by
   // these. kNotFound as for query(), and for the oldest configuration.
   Result<std::string_view> delta(ConfigNum num) const;
+  // The same, decoded. REQUIRES: delta() finds it.
+  ConfigDelta change_to(ConfigNum num) const;
 
   // REQUIRES: next.num == newest().num + 1, and next is valid.
   void push(Config next, Limits limits);

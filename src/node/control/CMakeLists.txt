@@ -6,4 +6,5 @@ flux_library(node_control
 
 flux_test(node_control
   SOURCES control_test.cc leaders_test.cc recovery_plan_test.cc trouble_test.cc user_registry_test.cc
+    ../../ctrl/testing/controller.cc
   DEPS node_control env_testing)

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <optional>
+#include <utility>
 
 namespace flux::node {
 namespace {
@@ -60,6 +61,32 @@ std::optional<ShardState> state_of(const ReplicaSurvey& replica, ShardId shard) 
   return found == replica.shards.end() ? std::nullopt : std::optional(found->second.state);
 }
 
+// Whether a group that has only applied an old configuration can apply the newest one. It can make, split, merge and
+// drop shards by itself, but no shard may have come to it or left it since, or be about to.
+bool can_catch_up(const ctrl::State& state, GroupId id, ConfigNum applied) {
+  for (const auto& [number, plan] : state.plans) {
+    for (const ctrl::Step& step : plan.steps) {
+      if (step.under_way() && std::holds_alternative<ctrl::MoveShard>(step.task) && step.touches(id)) return false;
+    }
+  }
+  const Result<ctrl::Config> config = state.history.query(applied);
+  if (!config.ok()) return false;
+  std::map<ShardId, GroupId> owners;
+  for (const auto& [keyspace_id, keyspace] : config->keyspaces) {
+    for (const ctrl::Shard& shard : keyspace.shards) owners[shard.id] = shard.group;
+  }
+  for (ConfigNum num = applied + 1; num <= state.config().num; ++num) {
+    const ctrl::ConfigDelta delta = state.history.change_to(num);
+    for (const ctrl::KeyspaceDelta& keyspace : delta.keyspaces) {
+      for (const ctrl::Shard& shard : keyspace.put) {
+        const GroupId before = std::exchange(owners.try_emplace(shard.id, shard.group).first->second, shard.group);
+        if (before != shard.group && (before == id || shard.group == id)) return false;
+      }
+    }
+  }
+  return true;
+}
+
 // Each of these returns why the group or the move is torn; empty if it is not.
 std::string tear_of_group(const ctrl::State& state, GroupId id, const ReplicaSurvey& leader) {
   const ctrl::GroupProgress& progress = state.progress_of(id);
@@ -67,6 +94,10 @@ std::string tear_of_group(const ctrl::State& state, GroupId id, const ReplicaSur
     return fmt::format("group {} has applied configuration {}, which the controller has lost", id, leader.config_num);
   }
   if (leader.config_num < progress.settled) {
+    const auto is_moving = [](const auto& each) {
+      return each.second.state != ShardState::kServing && each.second.state != ShardState::kErasing;
+    };
+    if (std::ranges::none_of(leader.shards, is_moving) && can_catch_up(state, id, leader.config_num)) return {};
     return fmt::format("group {} has lost configuration {}, which changed its shards", id, progress.settled);
   }
   if (leader.config_num > progress.settled) return {};

@@ -3,6 +3,8 @@
 
 #include <gtest/gtest.h>
 
+#include "ctrl/testing/controller.h"
+
 namespace flux::node {
 namespace {
 
@@ -68,6 +70,26 @@ TEST(RecoveryPlan, nodes_that_a_fence_has_separated_stay_apart) {
   EXPECT_TRUE(is_refused({survivor(kA, 1, 7, {kA}), survivor(kB, 0, 0, {})}));
   EXPECT_TRUE(is_refused({survivor(kA, 1, 7, {}), survivor(kB, 0, 0, {})}));
   EXPECT_TRUE(is_refused({survivor(kA, 1, 7, {kA, kB}), survivor(kB, 1, 5, {})}));
+}
+
+TEST(RecoveryPlan, a_group_may_have_lost_a_new_keyspace_but_no_move) {
+  ctrl::testing::Controller controller;
+  const auto change = [&](ctrl::CommandBody body) { controller.ok(std::move(body)), controller.run(); };
+  change(ctrl::testing::join({1, 2}));
+  change(ctrl::testing::hash_keyspace("default", 4));
+  const ctrl::Shard shard = controller.config().keyspace("default")->shards[0];
+  ReplicaSurvey behind;
+  behind.config_num = controller.state().progress_of(shard.group).settled;
+  const auto is_torn = [&] { return !find_tears(controller.state(), {{shard.group, &behind}}, {}, true).empty(); };
+
+  change(ctrl::testing::hash_keyspace("new", 4));
+  EXPECT_FALSE(is_torn());
+  behind.shards[shard.id].state = kv::ShardState::kPulling;
+  EXPECT_TRUE(is_torn()) << "it has lost the end of an earlier move";
+  behind.shards.clear();
+  controller.ok(ctrl::Move{.shard = shard.id, .to = GroupId(3 - shard.group.value()), .pin = true});
+  controller.run();
+  EXPECT_TRUE(is_torn());
 }
 
 }  // namespace
