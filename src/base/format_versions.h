@@ -93,6 +93,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kTxnEffect, 7, 7, kVersion3},            // stands for prepared effects
     {Numbering::kControllerCommand, 52, 52, kVersion3},  // undrain a node
     {Numbering::kControllerState, 9, 9, kVersion3},      // with the configurations that recoveries have kept
+    {Numbering::kShardCommand, 22, 22, kVersion3},       // add shards
 });
 
 // A number without a row has a version above all that this build knows, so no node writes or sends it.

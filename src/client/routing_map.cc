@@ -33,15 +33,13 @@ void RoutingMap::add(const ctrl::Keyspace& keyspace) {
   keyspaces_.emplace(keyspace.id, keyspace.kind);
   // The state of streams has one shard. A keyspace of this name with more is a user's own.
   const bool is_system = keyspace.name == api::kStreamsKeyspace && keyspace.shards.size() == 1;
-  for (size_t at = 0; at < keyspace.shards.size(); ++at) {
-    api::KeyRange range = keyspace.encoded_range(at);
-    const GroupId group = keyspace.shards[at].group;
-    if (at > 0 && runs_.back().group == group) {
-      runs_.back().end = std::move(range.end);
-    } else {
-      runs_.push_back(
-          {.start = std::move(range.start), .end = std::move(range.end), .group = group, .is_system = is_system});
-    }
+  for (size_t first = 0, last = 0; first < keyspace.shards.size(); first = ++last) {
+    const GroupId group = keyspace.shards[first].group;
+    while (last + 1 < keyspace.shards.size() && keyspace.shards[last + 1].group == group) ++last;
+    api::KeyRange range = keyspace.encoded_range(first);
+    if (last > first) range.end = keyspace.encoded_range(last).end;
+    runs_.push_back(
+        {.start = std::move(range.start), .end = std::move(range.end), .group = group, .is_system = is_system});
   }
 }
 

@@ -155,6 +155,18 @@ Status apply(GroupState& state, const ApplyConfig& command, Version version, api
   return {};
 }
 
+Status apply(GroupState& state, const AddShards& command, Version, api::CommandResult& result) {
+  if (command.num <= state.shards.config_num()) return {};
+  if (command.before != state.shards.config_num() || !state.shards.settled()) {
+    return refuse(result, ErrorCode::kPrecondition, fmt::format("configuration {} is not settled", command.before));
+  }
+  Result<std::vector<ShardInfo>> added = new_shards(state.shards.all(), command);
+  if (!added.ok()) return refuse(result, added.status().code(), added.status().message());
+  state.shards.add(state.draft, command.num, *std::move(added));
+  result.applied = true;
+  return {};
+}
+
 Status apply(GroupState& state, const BeginMigrationLog& command, Version version, api::CommandResult& result) {
   const ShardInfo* const shard = state.shards.find(command.shard);
   if (command.plan == 0)

@@ -151,4 +151,20 @@ Result<std::vector<ShardInfo>> cut_table(std::span<const ShardInfo> table, Group
   return out;
 }
 
+Result<std::vector<ShardInfo>> new_shards(std::span<const ShardInfo> table, const AddShards& command) {
+  ApplyConfig config{.num = command.num, .cuts = {}};
+  std::vector<ShardId> ids;
+  for (const auto& [shard, range] : command.shards) {
+    if (!touching(table, range).empty()) return refused(fmt::format("keys of shard {} are here already", shard));
+    config.cuts.push_back({.shard = shard, .start = range.start, .end = range.end});
+    ids.push_back(shard);
+  }
+  std::ranges::sort(ids);
+  for (const ShardInfo& info : table) {
+    if (std::ranges::binary_search(ids, info.shard))
+      return refused(fmt::format("shard {} is here with another range", info.shard));
+  }
+  return cut_table({}, kControlGroup, config);  // no cut names a group
+}
+
 }  // namespace flux::kv

@@ -15,4 +15,7 @@ namespace flux::kv {
 // it does not lose data. REQUIRES: the table is settled.
 Result<std::vector<ShardInfo>> cut_table(std::span<const ShardInfo> table, GroupId own, const ApplyConfig& config);
 
+// Returns the records of the shards that a command adds to the table, in order. Fails as cut_table() does.
+Result<std::vector<ShardInfo>> new_shards(std::span<const ShardInfo> table, const AddShards& command);
+
 }  // namespace flux::kv

@@ -20,6 +20,7 @@ inline Status refuse(api::CommandResult& result, ErrorCode code, std::string why
 // Decodes the command, and checks that the records and replies in it can be decoded, too.
 Result<ShardCommand> decode_whole(const api::ShardChange& change);
 Status apply(GroupState& state, const ApplyConfig& command, Version version, api::CommandResult& result);
+Status apply(GroupState& state, const AddShards& command, Version version, api::CommandResult& result);
 Status apply(GroupState& state, const BeginMigrationLog& command, Version version, api::CommandResult& result);
 Status apply(GroupState& state, const TrimMigrationLog& command, Version version, api::CommandResult& result);
 Status apply(GroupState& state, const EndMigrationLog& command, Version version, api::CommandResult& result);

@@ -177,6 +177,23 @@ struct ApplyConfig {
   bool operator==(const ApplyConfig&) const = default;
 };
 
+// Applies configuration `num`, which only gives the group new, empty shards. So its cost does not follow the number of
+// the other ones. As ApplyConfig otherwise. kPrecondition if `before` is not the newest applied configuration, or if a
+// shard has the id or a key of another.
+struct AddShards {
+  struct Shard {
+    ShardId shard;
+    api::KeyRange range;
+    static void fields(auto& self, auto& io) { io(self.shard, self.range); }
+    bool operator==(const Shard&) const = default;
+  };
+  ConfigNum num;
+  ConfigNum before;
+  std::vector<Shard> shards;
+  static void fields(auto& self, auto& io) { io(self.num, self.before, self.shards); }
+  bool operator==(const AddShards&) const = default;
+};
+
 // Source: begins the migration log of a shard, for one step of a plan. It replaces the log of an older step.
 struct BeginMigrationLog {
   ShardId shard;
@@ -352,9 +369,10 @@ struct Evict {
 };
 
 // Stored in logs: the order never changes, and new commands go to the end.
-using ShardCommand = std::variant<ApplyConfig, BeginMigrationLog, TrimMigrationLog, EndMigrationLog, BeginStaging,
-                                  EndStaging, Import, Release, Confirm, EraseSome, BeginFeed, EndFeed, SetVersion,
-                                  SetKeyFeed, RepairClock, SetEpoch, Check, BeginIndex, BuildIndex, EndIndex, Evict>;
+using ShardCommand =
+    std::variant<ApplyConfig, BeginMigrationLog, TrimMigrationLog, EndMigrationLog, BeginStaging, EndStaging, Import,
+                 Release, Confirm, EraseSome, BeginFeed, EndFeed, SetVersion, SetKeyFeed, RepairClock, SetEpoch, Check,
+                 BeginIndex, BuildIndex, EndIndex, Evict, AddShards>;
 
 std::string encode(const ShardCommand& command);
 // kCorruption unless the bytes are the one encoding of a command; kUnsupported for a kind of a newer version.

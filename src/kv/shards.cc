@@ -218,12 +218,26 @@ void Shards::remove(Draft& draft, ShardId shard) {
   index_borders();
 }
 
-void Shards::replace(Draft& draft, ConfigNum num, std::vector<ShardInfo> table) {
+void Shards::set_config_num(Draft& draft, ConfigNum num) {
   changed_ = true;
   config_num_ = num;
   std::string value;
   Encoder(value).u64(num.value());
   draft.put_raw(Family::kMeta, kConfigKey, value);
+}
+
+void Shards::add(Draft& draft, ConfigNum num, std::vector<ShardInfo> added) {
+  set_config_num(draft, num);
+  if (added.empty()) return;
+  const auto kept = std::ranges::lower_bound(table_, added.front().start, {}, &ShardInfo::start) - table_.begin();
+  for (ShardInfo& info : added) write(draft, table_.emplace_back(std::move(info)));
+  std::ranges::inplace_merge(table_.begin() + kept, table_.end() - std::ssize(added), table_.end(), {},
+                             &ShardInfo::start);
+  index_borders();
+}
+
+void Shards::replace(Draft& draft, ConfigNum num, std::vector<ShardInfo> table) {
+  set_config_num(draft, num);
   std::sort(table.begin(), table.end(), [](const ShardInfo& a, const ShardInfo& b) { return a.start < b.start; });
   std::map<ShardId, ShardInfo> old;
   for (ShardInfo& before : table_) old.emplace(before.shard, std::move(before));

@@ -120,6 +120,8 @@ class Shards final : public ChangeSink {
   void remove(Draft& draft, ShardId shard);
   // Replaces the whole table. Ends the migration logs of shards that are gone or have none in `table`.
   void replace(Draft& draft, ConfigNum num, std::vector<ShardInfo> table);
+  // REQUIRES: `added` are in order, and overlap no other shard.
+  void add(Draft& draft, ConfigNum num, std::vector<ShardInfo> added);
 
   // --- Migration logs. REQUIRES: the shard exists, and its migration log is open, except for begin_migration_log().
   void begin_migration_log(Draft& draft, ShardId shard, uint64_t plan, uint32_t step, Version epoch);
@@ -138,6 +140,7 @@ class Shards final : public ChangeSink {
   // Appends to the migration log of the shard that has `encoded_key`, if there is such a log.
   void log_change(Draft& draft, std::string_view encoded_key, const MigrationLogRecord& record, Version version);
   ShardInfo* mutable_find(ShardId shard);
+  void set_config_num(Draft& draft, ConfigNum num);
   void write(Draft& draft, const ShardInfo& info);
   void write_migration_log_head(Draft& draft, const ShardInfo& info);
   void forget_migration_log(Draft& draft, ShardInfo& info);

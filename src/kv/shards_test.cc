@@ -122,6 +122,28 @@ TEST_F(ShardsTest, a_configuration_that_would_lose_data_is_refused) {
   EXPECT_EQ(group.get(high_key(1)), "1");
 }
 
+TEST(Shards, added_shards_make_the_same_table_as_a_whole_configuration) {
+  ShardGroup added(1), whole(1);
+  const auto own = [](uint64_t shard, std::string start, std::string end) {
+    return ShardCut{.shard = ShardId(shard), .start = std::move(start), .end = std::move(end)};
+  };
+  for (ShardGroup* const group : {&added, &whole}) ASSERT_TRUE(group->configure(1, {own(1, "c", "d")}));
+  const auto add = [&](uint64_t before, std::vector<AddShards::Shard> shards) {
+    return added.shard(AddShards{ConfigNum(3), ConfigNum(before), std::move(shards)});
+  };
+  EXPECT_EQ(add(2, {{ShardId(2), {"a", "b"}}}).code, ErrorCode::kPrecondition) << "it has missed a configuration";
+  EXPECT_EQ(add(1, {{ShardId(1), {"a", "b"}}}).code, ErrorCode::kPrecondition);
+  EXPECT_EQ(add(1, {{ShardId(2), {"cc", "e"}}}).code, ErrorCode::kPrecondition);
+  EXPECT_EQ(add(1, {{ShardId(2), {"e", "g"}}, {ShardId(3), {"f", "h"}}}).code, ErrorCode::kInvalidArgument);
+  EXPECT_TRUE(add(1, {{ShardId(3), {"e", ""}}, {ShardId(2), {"a", "c"}}}).applied);
+  EXPECT_FALSE(add(1, {{ShardId(4), {"d", "e"}}}).applied) << "the configuration came twice";
+  ASSERT_TRUE(whole.configure(3, {own(2, "a", "c"), own(1, "c", "d"), own(3, "e", "")}));
+  for (int starts = 0; starts < 2; ++starts, added.reload()) {
+    EXPECT_TRUE(std::ranges::equal(added.machine().shards(), whole.machine().shards()));
+    EXPECT_EQ(added.machine().config_num(), ConfigNum(3));
+  }
+}
+
 TEST_F(ShardsTest, splits_and_merges_move_no_data) {
   for (uint64_t i = 0; i < 50; ++i) group.set(high_key(i), std::to_string(i));
   const uint64_t before = group.hash();

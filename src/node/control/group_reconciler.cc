@@ -1,5 +1,6 @@
 #include "node/control/group_reconciler.h"
 
+#include <absl/container/flat_hash_set.h>
 #include <fmt/core.h>
 
 #include <algorithm>
@@ -7,6 +8,7 @@
 #include <set>
 
 #include "base/log.h"
+#include "kv/config_cuts.h"
 #include "node/control/standby_changes.h"
 
 namespace flux::node {
@@ -150,7 +152,8 @@ void GroupReconciler::follow_configuration() {
     if (applying_) return note_configuring(wanted, Status(ErrorCode::kUnavailable, "too few of its nodes answer"));
     if (!machine.settled()) return;
     applying_ = true;
-    const kv::ApplyConfig next = next_configuration(wanted);
+    std::optional<kv::AddShards> added = only_added(wanted);
+    const kv::ShardCommand next = added ? kv::ShardCommand(*std::move(added)) : next_configuration(wanted);
     log::info("group {}: applying configuration {}", replica_.id(), wanted);
     actions_.propose(next, [this, wanted](const Status& status, bool) {
       applying_ = false;
@@ -241,6 +244,33 @@ kv::ApplyConfig GroupReconciler::next_configuration(ConfigNum num) const {
   }
   std::sort(next.cuts.begin(), next.cuts.end(), [](const auto& a, const auto& b) { return a.start < b.start; });
   return next;
+}
+
+// Each split or merge makes an id, or ends one. So shards whose ids have stayed are the same, unless one was split, and
+// then its new half has keys that the group serves.
+std::optional<kv::AddShards> GroupReconciler::only_added(ConfigNum num) const {
+  const ClusterState& cluster_state = *host_.cluster_state();
+  const kv::StateMachine& machine = replica_.state_machine();
+  const GroupId self = replica_.id();
+  const auto is_its_move = [&](const ctrl::Step& step) { return step.handed_over == num && step.touches(self); };
+  if (machine.cluster_version() < kVersion3 || machine.config_num() != cluster_state.progress.at(self).settled ||
+      cluster_state.open_step(is_its_move).step != nullptr) {
+    return std::nullopt;
+  }
+  absl::flat_hash_set<uint64_t> served(machine.shards().size());
+  for (const kv::ShardInfo& info : machine.shards()) {
+    if (info.served()) served.insert(info.shard.value());
+  }
+  kv::AddShards added{.num = num, .before = machine.config_num(), .shards = {}};
+  for (const auto& [id, keyspace] : cluster_state.config->keyspaces) {
+    for (size_t at = 0; at < keyspace.shards.size(); ++at) {
+      const ctrl::Shard& shard = keyspace.shards[at];
+      if (shard.group != self || served.erase(shard.id.value()) > 0) continue;
+      added.shards.push_back({.shard = shard.id, .range = keyspace.encoded_range(at)});
+    }
+  }
+  if (!served.empty() || !kv::new_shards(machine.shards(), added).ok()) return std::nullopt;
+  return added;
 }
 
 // --- Leadership and load ---------------------------------------------------------------------------------------------

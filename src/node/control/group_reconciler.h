@@ -52,6 +52,8 @@ class GroupReconciler {
   // Records whether the group could apply a configuration.
   void note_configuring(ConfigNum num, const Status& status);
   kv::ApplyConfig next_configuration(ConfigNum num) const;
+  // The same in a short form, if the configuration only gives the group new shards, as that of a new keyspace does.
+  std::optional<kv::AddShards> only_added(ConfigNum num) const;
   void ask_to_lead(const ctrl::Group& known);
   void report_load();
 

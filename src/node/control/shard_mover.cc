@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <set>
 
 #include "base/log.h"
 #include "base/probe.h"
@@ -121,8 +122,16 @@ void ShardMover::reconcile() {
   if (actions_.waits_for_entry()) return;
   const GroupId self = replica_.id();
   const ClusterStatePtr cluster_state = host_.cluster_state();
-  const auto table = replica_.state_machine().shards();
-  const std::vector<kv::ShardInfo> shards(table.begin(), table.end());
+  std::set<ShardId> copied;
+  for (const ctrl::Action& action : cluster_state->actions) {
+    if (const auto* copy = std::get_if<ctrl::CopyShard>(&action)) copied.insert(copy->move.shard);
+  }
+  // Most shards are only served.
+  std::vector<kv::ShardInfo> shards;
+  std::ranges::copy_if(replica_.state_machine().shards(), std::back_inserter(shards), [&](const kv::ShardInfo& each) {
+    return each.state != kv::ShardState::kServing || each.migration_log || jobs_.contains(each.shard) ||
+           copied.contains(each.shard);
+  });
   for (const kv::ShardInfo& shard : shards) reconcile_shard(shard);
   for (const ctrl::Action& action : cluster_state->actions) {
     const auto* copy = std::get_if<ctrl::CopyShard>(&action);
