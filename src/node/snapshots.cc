@@ -186,6 +186,10 @@ void Snapshots::keep_log(const ClusterState& cluster_state) {
   keeps_log_ = for_silent;
   for (const auto& [id, replica] : parts_.replicas.all()) {
     replica->facts().keeps_log_for_silent = for_silent && has_room;
+    // The snapshot may have to cross a slow line.
+    constexpr uint64_t kSentBytesInMicro = 10;
+    const Micros sending(replica->install() ? 0 : replica->engine().data_bytes() / kSentBytesInMicro);
+    replica->facts().silent_replay_max = std::max(8 * parts_.options().snapshot_work, sending);
     replica->facts().backups_need_after.clear();
     for (const auto& [repository, report] : backups) {
       const bool is_alive = report.is_continuous || parts_.loop.wall_now() < report.reported + kBackupSilenceMaxMs;

@@ -26,6 +26,7 @@ struct ClusterFacts {
   uint64_t timeline = 0;                  // see api::Position
   bool is_recovering = false;             // the log may be on a later timeline already
   bool keeps_log_for_silent = false;      // the log has room for the entries that silent followers lack
+  Micros silent_replay_max{0};            // if those take longer to apply, a snapshot is the faster way
   bool syncs_log = true;                  // before it acknowledges an entry
   std::vector<Index> backups_need_after;  // the log keeps the entries after these, as far as it has them
 };

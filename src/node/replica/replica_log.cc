@@ -124,7 +124,9 @@ Index ReplicaLog::followers_have() const {
     if (!peer.recently_active) {
       // The log of a peer that has not answered this leader is unknown.
       const bool may_resume = peer.match >= replica_.core().base_id().index || peer.match == Index();
-      if (replica_.facts.keeps_log_for_silent && may_resume) all_have = std::min(all_have, peer.match);
+      const Index after = std::max(peer.match, replica_.core().base_id().index);
+      const bool is_faster = work_between(after, replica_.core().last_index()) <= replica_.facts.silent_replay_max;
+      if (replica_.facts.keeps_log_for_silent && may_resume && is_faster) all_have = std::min(all_have, peer.match);
       continue;
     }
     Index has = peer.state == raft::ProgressState::kProbe ? peer.next - 1 : peer.match;
