@@ -92,6 +92,18 @@ TEST_F(ScenarioSteady, an_entry_may_take_longer_than_a_request_may_wait) {
   expect_steady();
 }
 
+TEST_F(ScenarioSteady, a_node_without_a_replica_waits_for_a_long_entry) {
+  begin(4, [](size_t, node::NodeOptions& options) { options.request_timeout = Millis(1'000); });
+  const std::set<NodeId>& voters = nodes->cluster_state(0)->config->group(kOne)->voters;
+  size_t outsider = 0;
+  while (voters.contains(nodes->id(outsider))) ++outsider;
+  const MonoTime began = nodes->world().now();
+  const auto stored = begin_union(outsider);
+  nodes->until([&] { return stored->has_value(); });
+  EXPECT_GT(nodes->world().now() - began, Millis(1'500));
+  EXPECT_TRUE((*stored)->status.ok()) << (*stored)->status.to_string();
+}
+
 TEST_F(ScenarioSteady, a_long_read_sees_one_state_while_its_group_writes) {
   begin();
   const Line line = {"sintercard", "2", tag + "a", tag + "a"};

@@ -1,6 +1,7 @@
 #include "kv/batch_data.h"
 
 #include <algorithm>
+#include <array>
 
 #include "api/limits.h"
 #include "kv/collection_format.h"
@@ -17,12 +18,30 @@ constexpr uint64_t kBytesAheadOfHugeMax = 128_KiB;
 constexpr uint32_t kRoundsOfHugeMax = 12;
 constexpr size_t kRepeatedMissesMin = 1'024;
 
+// Comparing numbers is much faster than comparing keys, whose first bytes mostly differ: they have the slot.
 void sort_and_join(std::vector<WantedKey>& keys) {
-  std::ranges::sort(keys, [](const WantedKey& a, const WantedKey& b) {
-    const int order = a.key.compare(b.key);
-    return order != 0 ? order < 0 : a.needs_value && !b.needs_value;
+  using Head = std::pair<uint64_t, uint64_t>;
+  std::vector<std::pair<Head, WantedKey*>> order;
+  order.reserve(keys.size());
+  for (WantedKey& each : keys) {
+    std::array<char, sizeof(Head)> bytes{};
+    each.key.copy(bytes.data(), bytes.size());
+    const std::string_view head(bytes.data(), bytes.size());
+    order.emplace_back(Head(read_u64_ordered(head.substr(0, 8)), read_u64_ordered(head.substr(8))), &each);
+  }
+  std::ranges::sort(order, [](const auto& a, const auto& b) {
+    return a.first != b.first ? a.first < b.first : a.second->key < b.second->key;
   });
-  keys.erase(std::ranges::unique(keys, {}, &WantedKey::key).begin(), keys.end());
+  std::vector<WantedKey> joined;
+  joined.reserve(keys.size());
+  for (const auto& [head, each] : order) {
+    if (!joined.empty() && joined.back().key == each->key) {
+      joined.back().needs_value = joined.back().needs_value || each->needs_value;
+    } else {
+      joined.push_back(std::move(*each));
+    }
+  }
+  keys = std::move(joined);
 }
 
 }  // namespace

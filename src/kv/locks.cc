@@ -39,7 +39,9 @@ const HeldLock& Locks::add(HeldLock lock) {
   HeldLock& held =
       held_.try_emplace(lock.id, HeldLock{.id = lock.id, .age = lock.age, .version = lock.version}).first->second;
   for (std::string& key : lock.keys) {
-    if (by_key_.emplace(key, &held).second) held.keys.push_back(std::move(key));
+    const size_t before = by_key_.size();
+    by_key_.emplace_hint(by_key_.end(), key, &held);  // a coordinator sends its keys in order
+    if (by_key_.size() > before) held.keys.push_back(std::move(key));
   }
   if (held.ranges.empty() && !lock.ranges.empty()) with_ranges_.push_back(&held);
   for (api::KeyRange& range : lock.ranges) {
@@ -51,6 +53,7 @@ const HeldLock& Locks::add(HeldLock lock) {
 void Locks::remove(const BatchId& id) {
   const auto found = held_.find(id);
   if (found == held_.end()) return;
+  if (held_.size() == 1) return clear();
   for (const std::string& key : found->second.keys) by_key_.erase(key);
   std::erase(with_ranges_, &found->second);
   held_.erase(found);

@@ -11,7 +11,8 @@ namespace flux::kv {
 namespace {
 
 // A field that is copied counts as this many written bytes beside its own, for the time that it takes.
-constexpr size_t kCopiedFieldBytes = 512;
+// From cluster version 3 on, a hash with the most fields stays within the limits of a request.
+constexpr size_t copied_field_bytes(ClusterVersion rules) { return rules < kVersion3 ? 512 : 64; }
 
 Status check_copy(api::ValueType type, const CollectionHead& head, const api::SizeLimits& limits) {
   const bool is_hash = type == api::ValueType::kHash;
@@ -60,8 +61,9 @@ Status Executor::create_collection(std::string_view encoded_key, api::ValueType 
   if (!record) return invalid_argument("a collection needs an element");
   if (record->is_spread) {
     FLUX_TRY(const CollectionHead head, read_head(*record));
-    state_.entry.written_bytes +=
-        type == api::ValueType::kHash ? contents.size() + head.count * kCopiedFieldBytes : context.work_bytes;
+    state_.entry.written_bytes += type == api::ValueType::kHash
+                                      ? contents.size() + head.count * copied_field_bytes(state_.rules())
+                                      : context.work_bytes;
   }
   state_.entry.written_bytes += record->value.size();
   record->version = version;

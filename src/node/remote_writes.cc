@@ -29,7 +29,7 @@ void RemoteWrites::submit(WaitingWrite write) {
                         {.status = Status(ErrorCode::kOverloaded, "too many requests are waiting for a group")});
   }
   bytes_ += api::queued_bytes(write.request.size());
-  write.waiter.allow_time_for(write.request.size(), worker_.options().request_timeout);
+  write.waiter.allow_time_for(write.request, worker_.options().request_timeout);
   unsent_.emplace(next_number_++, Write{.pending = std::move(write), .after = {}, .sent_at = {}});
   if (leader_ == kNobody && !timer_) ask();
   send_unsent();
@@ -135,17 +135,18 @@ void RemoteWrites::ask() {
   }
   const OutcomesCall call{.group = group_, .first = first, .last = last};
   worker_.call(asked_, PeerMessage::kOutcomes, write_fields(call),
-               lifetime_.guard([this, term = term_, last](const Result<std::string_view>& answer) {
-                 on_outcomes(term, last, answer);
+               lifetime_.guard([this, node = asked_, term = term_, last](const Result<std::string_view>& answer) {
+                 on_outcomes(node, term, last, answer);
                }));
 }
 
-void RemoteWrites::on_outcomes(Term asked_in, uint64_t last, const Result<std::string_view>& answer) {
+void RemoteWrites::on_outcomes(NodeId node, Term asked_in, uint64_t last, const Result<std::string_view>& answer) {
   if (!answer.ok()) return;
   std::string_view left = *answer;
   if (!take_status(left).ok()) return;
   const Result<OutcomesReply> told = read_fields<OutcomesReply>(left, "the outcomes of writes");
   if (!told.ok()) return;
+  if (node == leader_ && told->leader == node && told->term == term_) leader_heard_ = worker_.loop().now();
 
   std::vector<std::pair<WaitingWrite, api::WriteReply>> finished;
   Decoder outcomes(told->outcomes);
@@ -205,6 +206,12 @@ void RemoteWrites::watch() {
 }
 
 void RemoteWrites::expire(MonoTime now) {
+  // A leader answers by its own deadline, which it puts off while it applies a long entry.
+  const Micros timeout = worker_.options().request_timeout;
+  const bool is_leader_there = !in_doubt_ && leader_ != kNobody && leader_heard_ && now - *leader_heard_ < timeout / 2;
+  for (auto& [number, write] : sent_) {
+    if (is_leader_there && write.pending.waiter.deadline <= now) write.pending.waiter.put_off(timeout);
+  }
   std::vector<std::pair<WaitingWrite, Status>> late;
   const auto take_late = [&](Writes& writes, const Status& why) {
     for (auto it = writes.begin(); it != writes.end();) {

@@ -49,7 +49,7 @@ class RemoteWrites {
   void finish(WaitingWrite write, api::WriteReply reply);
   // Asks the next replica for the leader, and for the outcomes of all writes that are with a leader.
   void ask();
-  void on_outcomes(Term asked_in, uint64_t last, const Result<std::string_view>& answer);
+  void on_outcomes(NodeId node, Term asked_in, uint64_t last, const Result<std::string_view>& answer);
   void watch();
   void expire(MonoTime now);
 
@@ -60,7 +60,8 @@ class RemoteWrites {
 
   NodeId leader_ = kNobody;  // kNobody: not known
   Term term_;
-  Index seen_;  // the newest entry that the log is known to have
+  std::optional<MonoTime> leader_heard_;  // when it has last answered a question
+  Index seen_;                            // the newest entry that the log is known to have
   Writes unsent_;
   Writes sent_;            // to the leader of term_
   bool in_doubt_ = false;  // the leader's answer to some of sent_ was lost

@@ -216,6 +216,9 @@ void Coordinator::on_answer(uint64_t number, GroupId group, bool is_lock, const 
   }
   if (const Status status = batch->take_answer(group, is_lock, reply); !status.ok()) return on_failure(*batch, status);
   replica_.state_machine().transactions().note_age({.time = batch->newest_age});
+  // A short request, such as RENAME, may have as much to do as a large one.
+  const size_t fetched = batch->work()->data.bytes();
+  for (TxnJob& job : batch->jobs) job.write.waiter.allow_time_for(fetched, host_.replica_options().request_timeout);
   if (!batch->first_answer_after) batch->first_answer_after = host_.loop().now() - batch->since;
   if (!batch->is_waiting()) batch->needs_more() ? ask(*batch) : run(*batch);
 }

@@ -11,6 +11,7 @@
 #include "api/kv_service.h"
 #include "api/limits.h"
 #include "api/read_codec.h"
+#include "api/request_codec.h"
 #include "base/check.h"
 #include "base/log_entry.h"
 #include "base/status.h"
@@ -51,9 +52,9 @@ struct WriteWaiter {
   // Whether a replica whose group does not serve the request's keys has it routed again. If false, the request fails
   // instead, and its sender decides what to do.
   bool may_reroute = true;
-  bool posts_answer = false;  // `done` may be called by any worker
-  bool has_extra_time = false;
-  uint8_t runs = 0;  // how often its scripts have begun on this node
+  bool posts_answer = false;   // `done` may be called by any worker
+  uint8_t extra_timeouts = 0;  // that the deadline has got
+  uint8_t runs = 0;            // how often its scripts have begun on this node
   enum class Way : uint8_t {
     kByLevel,      // if its keys are in several groups, the node's api::CrossGroup decides
     kSplit,        // then it is split if it can be
@@ -70,11 +71,23 @@ struct WriteWaiter {
   ExpectedWork work;
   api::SharedText script_head = {};  // if set, the last command of the request is a script that lacks this head
 
-  // Adds api::extra_time_for() to the deadline, once.
+  // Puts the deadline off by api::extra_time_for(), less what it has got before.
   void allow_time_for(size_t request_bytes, Micros timeout) {
     const Micros extra = api::extra_time_for(request_bytes, timeout);
-    if (extra > Micros(0) && deadline != MonoTime::infinite() && !std::exchange(has_extra_time, true))
-      deadline = deadline + extra;
+    while (timeout * extra_timeouts < extra && put_off(timeout)) {
+    }
+  }
+  // The same for an encoded request. A step of a transaction has little beside keys, which take most of the time.
+  void allow_time_for(std::string_view request, Micros timeout) {
+    if (request.size() > 1_MiB) allow_time_for(request.size() * (api::is_txn_step(request) ? 4 : 1), timeout);
+  }
+  // Puts the deadline off once more. False if it has got as much time as the largest request.
+  bool put_off(Micros timeout) {
+    if (deadline == MonoTime::infinite() || timeout * extra_timeouts >= api::extra_time_for(SIZE_MAX, timeout))
+      return false;
+    ++extra_timeouts;
+    deadline = deadline + timeout;
+    return true;
   }
 };
 

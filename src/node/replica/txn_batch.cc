@@ -97,6 +97,7 @@ Result<std::vector<TxnBatch::Question>> TxnBatch::take_questions() {
   std::map<GroupId, kv::Fetch> fetches;
   if (participants_.empty()) locks[id_.group];  // its Decide needs a lock
   std::map<GroupId, size_t> asked_bytes;
+  locked_keys_.reserve(locked_keys_.size() + misses.keys.size());
   for (const auto& [key, needs_value] : misses.keys) {
     const bool is_locked = has_locked(key);
     const GroupId owner = placement_->owner_of(key);

@@ -171,7 +171,7 @@ void WritePath::expire(const std::vector<kv::Overdue>& overdue, absl::AnyInvocab
 // --- The way to the leader -------------------------------------------------------------------------------------------
 
 void WritePath::route(WaitingWrite write) {
-  write.waiter.allow_time_for(write.request.size(), host_.replica_options().request_timeout);
+  write.waiter.allow_time_for(write.request, host_.replica_options().request_timeout);
   if (replica_.is_retiring) return send_elsewhere(std::move(write));
   // A leader that hands over keeps the writes of other nodes: if it refused some and then went on leading, later ones
   // would overtake them.

@@ -186,6 +186,13 @@ void WriteQueue::put_off_deadlines(MonoTime earliest) {
   for_each_in_line([earliest](WriteWaiter& waiter) { waiter.deadline = std::max(waiter.deadline, earliest); });
 }
 
+void WriteQueue::put_off_forwarded_steps(MonoTime now, Micros timeout) {
+  for (auto& [number, each] : forwarded_) {
+    WriteWaiter& waiter = each.write.waiter;
+    if (waiter.deadline <= now && !each.in_doubt && api::is_txn_step(each.write.request)) waiter.put_off(timeout);
+  }
+}
+
 void WriteQueue::for_each_in_line(absl::FunctionRef<void(WriteWaiter&)> visit) {
   for (EntryDraft& draft : gathered_) std::ranges::for_each(draft.waiters, visit);
   for (WaitingWrite& write : latched_) visit(write.waiter);
