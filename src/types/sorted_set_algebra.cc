@@ -95,17 +95,26 @@ struct Combining {
     std::vector<std::pair<double, std::string>> result;
     if (sources.empty() || !keys.allows(sources.front().size())) return result;
     if (algebra == Algebra::kUnion) {
-      absl::flat_hash_map<std::string, size_t> places;  // its order would make the counted work differ between runs
+      // Growing would move all members at once, and `places` points into them.
+      uint64_t most = 0;
+      for (const Source& source : sources) most = std::min(most + source.size(), api::kElementsPerCommandMax + 1);
+      result.reserve(most);
+      absl::flat_hash_map<std::string_view, size_t> places(most);  // its order would make the counted work differ
       for (const Source& source : sources) {
         if (!keys.allows(source.size())) break;
         source.visit([&](Scored each) {
           const double score = or_zero(each.score * source.weight);
-          const auto [place, is_new] = places.try_emplace(std::string(each.member), result.size());
-          if (is_new) return result.emplace_back(score, each.member), void(keys.allows(result.size()));
-          result[place->second].first = aggregate(how, result[place->second].first, score);
+          if (const auto place = places.find(each.member); place != places.end()) {
+            result[place->second].first = aggregate(how, result[place->second].first, score);
+          } else if (result.size() < most) {
+            result.emplace_back(score, each.member);
+            places.emplace(result.back().second, result.size() - 1);
+            keys.allows(result.size());
+          }
         });
       }
     } else {
+      result.reserve(sources.front().size());
       sources.front().visit([&](Scored each) {
         double total = or_zero(each.score * sources.front().weight);
         for (const Source& other : std::span(sources).subspan(1)) {
