@@ -6,6 +6,7 @@
 
 #include "api/key_text.h"
 #include "client/feed_reader.h"
+#include "types/byte_string.h"
 
 namespace flux::sim {
 namespace {
@@ -115,11 +116,14 @@ FeedWatcher::Keys FeedWatcher::keys_of(const std::vector<const kv::StateMachine*
   for (const kv::StateMachine* const group : groups) {
     for (const kv::ShardInfo& shard : group->shards()) {
       if (!shard.served() || api::keyspace_at(shard.start) != api::KeyspaceRef()) continue;
-      auto it = const_cast<kv::StateMachine*>(group)->engine().iterate(engine::Family::kData, shard.start, shard.end);
+      engine::Engine& engine = const_cast<kv::StateMachine*>(group)->engine();
+      kv::Draft draft(engine);
+      auto it = engine.iterate(engine::Family::kData, shard.start, shard.end);
       for (; it->valid(); it->next()) {
         const kv::Record record = kv::read_record(it->value()).value();
         Known& known = keys[std::string(it->key())] = {.value = {}, .version = record.version};
-        if (record.is_packed_string()) known.value = record.value;
+        std::string buffer;
+        if (record.is_string()) known.value = types::whole_string(draft, it->key(), record, buffer).value();
       }
     }
   }

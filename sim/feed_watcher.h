@@ -36,11 +36,9 @@ class FeedWatcher {
  private:
   struct Guest;
   struct Known {
-    std::optional<std::string> value;  // of a string; a record lacks it if the string is stored in parts
+    std::optional<std::string> value;  // of a string
     Version version;
-    bool operator==(const Known& other) const {
-      return version == other.version && (!value || !other.value || value == other.value);
-    }
+    bool operator==(const Known&) const = default;
   };
   using Keys = std::map<std::string, Known, std::less<>>;  // by encoded key
 

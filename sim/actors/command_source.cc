@@ -157,7 +157,7 @@ std::string CommandSource::draw_word(std::string_view token, DrawnCommand& comma
   if (name == "member" && (is_large || (has_large_values_ && rng_.chance(0.3))))
     return fmt::format("{:m<{}}", rng_.below(2 * kLargeMembers), kLargeMemberBytes);
   if (name == "member") return {letter()};
-  if (name == "text") return std::string(has_large_values_ && rng_.chance(0.2) ? 9'000 : rng_.between(1, 9), letter());
+  if (name == "text") return std::string(has_large_values_ && rng_.chance(0.2) ? 17'000 : rng_.between(1, 9), letter());
   if (name == "value")
     return rng_.chance(0.5) ? std::to_string(rng_.below(1'000)) : fmt::format("v{}", rng_.below(1'000));
   if (name == "index") return std::to_string(static_cast<int64_t>(rng_.below(11)) - 5);

@@ -185,14 +185,15 @@ bool Current::is(api::Condition condition, Version wanted) const {
   return false;
 }
 
-void Executor::store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old) {
+void Executor::store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old,
+                     std::string_view edits) {
   if (record.expired_at(now_)) {
     FLUX_PROBE("a value is written after its deadline");
     if (old) state_.draft.erase(encoded_key, *old);
     return;
   }
   state_.entry.written_bytes += record.value.size();
-  state_.draft.store(encoded_key, record, old);
+  state_.draft.store(encoded_key, record, old, edits);
 }
 
 Status Executor::apply_put(const api::Put& put, Version version, api::CommandResult& result) {

@@ -42,7 +42,7 @@ Status Executor::store_string(types::Context& context, String& string, Version v
   record->deadline = deadline;
   // A draft keeps only the last state of a part, and has its own limit.
   if (evaluator_ == nullptr) state_.entry.written_bytes += context.work_bytes;
-  store(key_, *record, old);
+  store(key_, *record, old, record->is_spread && string.exists() ? string.edits() : std::string_view());
   return {};
 }
 

@@ -7,6 +7,7 @@
 #include "api/limits.h"
 #include "base/probe.h"
 #include "index/terms.h"
+#include "kv/collection_format.h"
 
 namespace flux::kv {
 namespace {
@@ -321,6 +322,11 @@ void BatchRun::on_change(Draft&, const Change& change) {
   } else {
     append_record(effect.value, *change.record);
     if (!change.record->is_spread) stored_.emplace(effect.key, effects_.size());
+    // A feed may read the parts of a string at its first change, to find the old value. Later ones must not be there.
+    if (!change.edits.empty() && change.record->is_string() && is_in_place(change) && change.old->version != version_) {
+      const std::string prefix = parts_prefix(change.encoded_key, *change.record);
+      put_parts_.erase(put_parts_.lower_bound(prefix), put_parts_.lower_bound(api::after_prefix(prefix)));
+    }
   }
   add_effect(std::move(effect));
 }

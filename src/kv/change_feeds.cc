@@ -76,7 +76,7 @@ size_t drop_replaced_values(std::vector<api::Change>& changes) {
     if (is_range || (is_last && newest.empty())) continue;
     api::Change* const before = std::exchange(newest[change.key], &change);
     if (before == nullptr) continue;
-    dropped += std::exchange(before->value, {}).size();
+    if (!is_in_history(*before)) dropped += std::exchange(before->value, {}).size();
     dropped += std::exchange(change.old_value, std::nullopt).value_or("").size();
   }
   return dropped;
@@ -109,7 +109,8 @@ Status ChangeFeeds::load(engine::Engine& engine) {
     uint64_t keyspace = 0;
     for (const char byte : id) keyspace = keyspace << 8 | static_cast<uint8_t>(byte);
     const KeyspaceId feed = id.size() == 4 ? KeyspaceId(keyspace) : key_feed_of(KeyspaceId(keyspace));
-    FLUX_TRY(feeds_[feed].head, read_fields<FeedHead>(it->value(), "the head of a feed"));
+    FLUX_TRY(feeds_.try_emplace(feed, feed).first->second.head,
+             read_fields<FeedHead>(it->value(), "the head of a feed"));
   }
   FLUX_RETURN_IF_ERROR(it->status());
   for (auto& [keyspace, feed] : feeds_) {
@@ -119,6 +120,7 @@ Status ChangeFeeds::load(engine::Engine& engine) {
         engine.iterate(Family::kChanges, record_key(keyspace, complete + 1), record_key(keyspace, Version(UINT64_MAX)));
     for (; open->valid(); open->next()) feed.open_bytes += open->value().size();
     FLUX_RETURN_IF_ERROR(open->status());
+    if (!is_key_feed(keyspace)) FLUX_RETURN_IF_ERROR(feed.strings.load(engine));
   }
   set_listens(!feeds_.empty());
   return {};
@@ -132,7 +134,7 @@ const FeedHead* ChangeFeeds::find(KeyspaceId keyspace) const {
 uint64_t ChangeFeeds::bytes() const {
   uint64_t sum = 0;
   for (const auto& [keyspace, feed] : feeds_) {
-    sum += feed.open_bytes;
+    sum += feed.open_bytes + feed.strings.bytes();
     for (const FeedHead::Segment& segment : feed.head.segments) sum += segment.bytes;
   }
   return sum;
@@ -164,7 +166,7 @@ std::vector<KeyspaceId> ChangeFeeds::key_feeds() const {
 
 void ChangeFeeds::begin(Draft& draft, KeyspaceId keyspace, const api::FeedLimits& limits, Version version,
                         bool is_first) {
-  const auto [place, is_new] = feeds_.try_emplace(keyspace);
+  const auto [place, is_new] = feeds_.try_emplace(keyspace, keyspace);
   FeedHead& head = place->second.head;
   if (!is_new && head.limits == limits) return;
   if (is_new) head.begin = is_first ? Version() : version;
@@ -179,11 +181,17 @@ void ChangeFeeds::begin(Draft& draft, KeyspaceId keyspace, const api::FeedLimits
 
 void ChangeFeeds::begin_anew(Draft& draft, KeyspaceId keyspace, Feed& feed, Version version) {
   draft.erase_raw_range(Family::kChanges, record_key(keyspace, Version()), record_key(keyspace, version + 1));
-  feed = {.head = {.limits = feed.head.limits, .begin = version, .segments = {}, .peers = {}}, .has_new_head = true};
+  feed.strings.forget(draft, Version(UINT64_MAX));
+  const api::FeedLimits limits = feed.head.limits;
+  feed = Feed(keyspace);
+  feed.head = {.limits = limits, .begin = version, .segments = {}, .peers = {}};
+  feed.has_new_head = true;
 }
 
 void ChangeFeeds::end(Draft& draft, KeyspaceId keyspace) {
-  if (feeds_.erase(keyspace) == 0) return;
+  const auto ended = feeds_.extract(keyspace);
+  if (ended.empty()) return;
+  ended.mapped().strings.forget(draft, Version(UINT64_MAX));
   draft.erase_raw(Family::kMeta, head_key(keyspace));
   draft.erase_raw_range(Family::kChanges, record_key(keyspace, Version()), record_key(keyspace, Version(UINT64_MAX)));
   set_listens(!feeds_.empty());
@@ -200,7 +208,7 @@ void ChangeFeeds::for_each_feed(std::string_view encoded_key, absl::FunctionRef<
 void ChangeFeeds::append(Draft& draft, Feeds::value_type& feed, api::Change change) const {
   auto& [keyspace, to] = feed;
   if (change.version <= to.head.begin) return;  // the feed has begun anew with this request
-  if (joins_) {
+  if (rules_ >= kVersion2) {
     append_fields(to.changes, change);
     // Waiting for twice the size keeps the work linear.
     if (to.changes.size() > std::max(2 * to.joined_bytes, kRecordBytesTarget))
@@ -245,12 +253,15 @@ void ChangeFeeds::on_change(Draft& draft, const Change& change) {
 void ChangeFeeds::add_change(Draft& draft, Feeds::value_type& feed, const Change& change) const {
   api::Change next{.cause = change.cause, .version = change.version, .key = change.encoded_key};
   const uint64_t omitted = change.record != nullptr ? types::omitted_bytes_of(*change.record) : 0;
+  const bool is_for_history = rules_ >= kVersion3 && change.record != nullptr && change.record->is_string() &&
+                              change.record->is_spread && omitted == 0 && !is_key_feed(feed.first);
   std::string value, old_value;
   if (change.old != nullptr) {
     next.previous = change.old->version;
     // A string that is too large for a change is written in place, so the parts of its old value may be gone.
     const bool is_known = change.old->is_packed_string() || (omitted == 0 && types::omitted_bytes_of(*change.old) == 0);
-    if (feed.second.head.limits.old_values && change.old->is_string() && is_known) {
+    const bool is_gone = is_for_history && is_in_place(change);
+    if (feed.second.head.limits.old_values && change.old->is_string() && is_known && !is_gone) {
       next.old_value = string_of(draft, change.encoded_key, *change.old, old_value);
     }
   }
@@ -270,13 +281,28 @@ void ChangeFeeds::add_change(Draft& draft, Feeds::value_type& feed, const Change
     next.deadline = change.record->deadline;
     next.type = change.record->type;
   }
-  if (change.record != nullptr && !is_key_feed(feed.first)) {
+  if (is_for_history) {
+    value = add_string(draft, feed, change, next);
+    next.value = value;
+  } else if (change.record != nullptr && !is_key_feed(feed.first)) {
     if (change.record->is_string() && omitted == 0)
       next.value = string_of(draft, change.encoded_key, *change.record, value);
     next.omitted_bytes = omitted;
     next.edits = change.edits;
   }
   append(draft, feed, next);
+}
+
+std::string ChangeFeeds::add_string(Draft& draft, Feeds::value_type& feed, const Change& change,
+                                    api::Change& stored) const {
+  auto& [keyspace, to] = feed;
+  if (change.version <= to.head.begin) return {};  // see append()
+  const StringHistory::Place place = to.strings.add(draft, change, to.head.limits.bytes_max);
+  stored.omitted_bytes = types::size_of_string(*change.record);
+  if (place.old_size && to.head.limits.old_values) stored.old_value.emplace();
+  if (place.step == 1) to.base_bytes += stored.omitted_bytes;
+  if (to.base_bytes > kRecordBytesMax) begin_anew(draft, keyspace, to, std::max(change.version, commit_end_));
+  return write_fields(place);
 }
 
 void ChangeFeeds::clear(Draft& draft, std::string_view start, std::string_view end, Version version) {
@@ -316,8 +342,9 @@ void ChangeFeeds::give(std::string_view start, GroupId to, Version version) {
 void ChangeFeeds::end_request(Draft& draft, Version version) {
   for (auto& [keyspace, feed] : feeds_) {
     const bool is_joined = feed.changes.size() == feed.joined_bytes;
-    if (joins_ && !is_joined && feed.changes.size() >= kRecordBytesTarget) join(draft, keyspace, feed, version);
-    if (feed.changes.size() >= kRecordBytesTarget) store(draft, keyspace, feed, version);
+    if (rules_ >= kVersion2 && !is_joined && feed.changes.size() >= kRecordBytesTarget)
+      join(draft, keyspace, feed, version);
+    if (feed.changes.size() >= kRecordBytesTarget || feed.base_bytes > 0) store(draft, keyspace, feed, version);
   }
 }
 
@@ -339,6 +366,7 @@ void ChangeFeeds::begin_commit(Draft& draft, Version place, Version newest, Wall
 Status ChangeFeeds::end_commit(Draft& draft, engine::Engine& engine) {
   for (auto& [keyspace, feed] : feeds_) {
     if (!feed.changes.empty()) FLUX_RETURN_IF_ERROR(merge(draft, engine, keyspace, feed));
+    feed.base_bytes = 0;
   }
   commit_end_ = {};
   return {};
@@ -400,7 +428,8 @@ void ChangeFeeds::store(Draft& draft, KeyspaceId keyspace, Feed& feed, Version l
   if (feed.changes.capacity() > 1_MiB) feed.changes.shrink_to_fit();
   std::deque<FeedHead::Segment>& segments = feed.head.segments;
   const Version opened = segments.empty() ? feed.head.begin : segments.back().through;
-  const bool is_complete = feed.open_bytes >= feed.head.limits.bytes_max / kSegments ||
+  const uint64_t of_strings = std::exchange(feed.base_bytes, 0) > 0 ? feed.strings.bytes_after(opened) : 0;
+  const bool is_complete = feed.open_bytes + of_strings >= feed.head.limits.bytes_max / kSegments ||
                            age_ms(opened, last) >= feed.head.limits.age_max_ms / kSegments;
   if (!is_complete) return;
   segments.push_back({.through = last, .bytes = std::exchange(feed.open_bytes, 0)});
@@ -414,16 +443,24 @@ void ChangeFeeds::cut(Draft& draft, KeyspaceId keyspace, Feed& feed, Version now
   for (const FeedHead::Segment& segment : head.segments) bytes += segment.bytes;
   const Version begin = head.begin;
   // The newest segment stays, however large it is.
-  while (head.segments.size() > 1 &&
-         (bytes > head.limits.bytes_max || age_ms(head.segments.front().through, now) > head.limits.age_max_ms)) {
+  while (head.segments.size() > 1 && (bytes + feed.strings.bytes() > head.limits.bytes_max ||
+                                      age_ms(head.segments.front().through, now) > head.limits.age_max_ms)) {
     bytes -= head.segments.front().bytes;
     head.begin = head.segments.front().through;
     head.segments.pop_front();
+    feed.strings.forget(draft, head.begin);
   }
   if (head.begin == begin) return;
   FLUX_PROBE("a feed forgets its oldest changes");
   draft.erase_raw_range(Family::kChanges, record_key(keyspace, begin), record_key(keyspace, head.begin + 1));
   std::erase_if(head.peers, [&](const auto& peer) { return peer.second <= head.begin; });
+}
+
+Result<StringHistory::Filled> ChangeFeeds::fill_in(engine::Engine& engine, KeyspaceId keyspace, Version after,
+                                                   size_t bytes_wanted, std::string& changes) const {
+  const StringHistory& strings = feeds_.at(keyspace).strings;
+  if (strings.empty()) return StringHistory::Filled();
+  return strings.fill_in(engine, after, bytes_wanted, kRecordBytesMax, changes);
 }
 
 Result<std::optional<Version>> ChangeFeeds::read(engine::Engine& engine, KeyspaceId keyspace, Version after,

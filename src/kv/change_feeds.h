@@ -8,6 +8,8 @@
 // A keyspace may also have a key feed: the same changes without values, for the events of keys. It is a feed of its
 // own, whose stored keys have 4 zero bytes before the keyspace.
 //
+// From cluster version 3 on, the values of spread strings are in a history of their own (string_history.h).
+//
 // A feed consists of segments. When the whole feed is too large, or its first segment too old, that segment is
 // forgotten. So a feed is cut at the same place on all replicas, without a command for it.
 //
@@ -27,6 +29,7 @@
 #include "base/cluster_version.h"
 #include "engine/engine.h"
 #include "kv/change_sink.h"
+#include "kv/string_history.h"
 
 namespace flux::kv {
 
@@ -88,7 +91,7 @@ class ChangeFeeds final : public ChangeSink {
 
   // `rules`: the cluster version under which the next request is applied. `clock`: the log's clock for it.
   void begin_request(ClusterVersion rules, WallMillis clock) {
-    joins_ = rules >= kVersion2;
+    rules_ = rules;
     clock_ = clock;
   }
   // Stores large changes after each request, and all others at the end of the log entry.
@@ -107,19 +110,27 @@ class ChangeFeeds final : public ChangeSink {
   // up to which version they are complete; nullopt: as far as the group has come.
   static Result<std::optional<Version>> read(engine::Engine& engine, KeyspaceId keyspace, Version after,
                                              size_t bytes_max, std::string& changes);
+  // Makes changes that read() has returned fit for readers; see StringHistory::fill_in(). REQUIRES: there is the feed.
+  Result<StringHistory::Filled> fill_in(engine::Engine& engine, KeyspaceId keyspace, Version after, size_t bytes_wanted,
+                                        std::string& changes) const;
 
  private:
   struct Feed {
+    explicit Feed(KeyspaceId keyspace) : strings(keyspace) {}
     FeedHead head;
     uint64_t open_bytes = 0;    // of the segment that is not complete yet
     std::string changes;        // those that are not stored yet
     size_t joined_bytes = 0;    // the size of `changes` after join() has last run on them
     bool has_new_head = false;  // `head` has changed since it was stored
+    StringHistory strings;
+    size_t base_bytes = 0;  // that the request of `changes` has added to `strings`
   };
   using Feeds = std::map<KeyspaceId, Feed>;
   // Calls `visit` with each feed that the keyspace of the key has.
   void for_each_feed(std::string_view encoded_key, absl::FunctionRef<void(Feeds::value_type&)> visit);
   void add_change(Draft& draft, Feeds::value_type& feed, const Change& change) const;
+  // Returns the encoded place of the new value in the history of strings.
+  std::string add_string(Draft& draft, Feeds::value_type& feed, const Change& change, api::Change& stored) const;
   // Adds a change. If its request changes more than a page can hold, changes lose their old values, or the feed begins
   // anew after that request.
   void append(Draft& draft, Feeds::value_type& feed, api::Change change) const;
@@ -136,7 +147,7 @@ class ChangeFeeds final : public ChangeSink {
   Feeds feeds_;
   Version commit_end_;  // see begin_commit(); a feed that must begin anew does so after this version
   WallMillis clock_;    // of the current request
-  bool joins_ = false;  // older cluster versions store every value of a request
+  ClusterVersion rules_;
 };
 
 }  // namespace flux::kv

@@ -105,6 +105,7 @@ class Executor {
     return {.store = state_.draft,
             .now = now_,
             .packed_string_bytes_max = state_.packed_string_bytes_max(keyspace_.id),
+            .lists_string_edits = state_.has_feed(keyspace_.id) && state_.rules() >= kVersion3,
             .stopped_at = stopped_at_};
   }
   // Erases the key if the hash has lost its last field.
@@ -152,7 +153,8 @@ class Executor {
              const std::optional<Record>& old) {
     store(encoded_key, {.version = version, .deadline = deadline, .value = value}, old);
   }
-  void store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old);
+  void store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old,
+             std::string_view edits = {});
 
   // apply_strings.cc
   Status apply_append(const api::Append& command, Version version, api::CommandResult& result);

@@ -102,8 +102,8 @@ Status GroupState::admit_unnamed(api::KeyspaceRef keyspace, std::string_view key
 }
 
 size_t GroupState::packed_string_bytes_max(KeyspaceId keyspace) const {
-  const bool has_feed = feeds.find(keyspace) != nullptr || std::ranges::count(assumed_feeds, keyspace) > 0;
-  return has_feed || rules() < kVersion2 ? api::kValueBytesMax : types::kPackedStringBytesMax;
+  const bool stays_whole = rules() < kVersion2 || (rules() < kVersion3 && has_feed(keyspace));
+  return stays_whole ? api::kValueBytesMax : types::kPackedStringBytesMax;
 }
 
 Status GroupState::check_imports(const api::Command& command, api::KeyspaceCursor keyspaces, uint64_t client) const {

@@ -83,9 +83,12 @@ struct GroupState {
   bool is_locked(std::string_view low, std::string_view high) const;
   // OK if a command may read a key that it has not named.
   Status admit_unnamed(api::KeyspaceRef keyspace, std::string_view key) const;
-  // A string of the keyspace stays packed up to this size. Older cluster versions have no other strings, and a feed
-  // needs the whole value of each change anyway.
+  // A string of the keyspace stays packed up to this size. Cluster version 1 has no other strings, and a feed of
+  // version 2 stores the whole value of each change anyway.
   size_t packed_string_bytes_max(KeyspaceId keyspace) const;
+  bool has_feed(KeyspaceId keyspace) const {
+    return (feeds.listens() && feeds.find(keyspace) != nullptr) || std::ranges::count(assumed_feeds, keyspace) > 0;
+  }
 
   // --- A keyspace with an import takes only the writes of that import, and nothing in it expires. Its source decides
   // when a key ends: the command that renews a deadline may arrive long after that deadline.

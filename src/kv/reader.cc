@@ -416,9 +416,9 @@ void Reader::read_feed(const api::FeedRequest& request, api::KeyspaceRef keyspac
     return;
   }
   std::string changes;
-  const Result<std::optional<Version>> through =
-      ChangeFeeds::read(state_.engine, feed, std::max(request.after, head->begin),
-                        std::min(request.bytes_max, portion(kFeedPageBytesMax, 1_KiB)), changes);
+  const Version after = std::max(request.after, head->begin);
+  const size_t bytes_max = std::min(request.bytes_max, portion(kFeedPageBytesMax, 1_KiB));
+  const Result<std::optional<Version>> through = ChangeFeeds::read(state_.engine, feed, after, bytes_max, changes);
   if (!through.ok()) {
     outcome.status = through.status();
     return;
@@ -436,8 +436,11 @@ void Reader::read_feed(const api::FeedRequest& request, api::KeyspaceRef keyspac
     if (!outcome.status.ok()) return;
     changes = std::move(wanted);
   }
-  api::FeedPage page{.begin = head->begin,
-                     .through = complete,
+  const Result<StringHistory::Filled> filled = state_.feeds.fill_in(state_.engine, feed, after, bytes_max, changes);
+  outcome.status = filled.status();
+  if (!outcome.status.ok()) return;
+  api::FeedPage page{.begin = filled->is_lost ? *filled->through : head->begin,
+                     .through = filled->through.value_or(complete),
                      .peers = head->peers,
                      .has_part = has_part_of(keyspace),
                      .served = {},

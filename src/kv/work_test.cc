@@ -89,6 +89,13 @@ class Filled {
 bool is_constant(uint64_t few, uint64_t many) { return many <= 2 * few + 50; }
 bool is_linear(uint64_t few, uint64_t many) { return many <= 2 * (kMany / kFew) * few + 50; }
 
+// The steps that a task takes in a group.
+uint64_t steps_during(ShardGroup& group, const std::function<void()>& task) {
+  const uint64_t before = group.machine().meter().steps();
+  task();
+  return group.machine().meter().steps() - before;
+}
+
 class WorkTest : public ::testing::TestWithParam<Shape> {
  protected:
   // `may_grow`: with the number of elements that the keys have now.
@@ -147,14 +154,83 @@ TEST_P(WorkTest, the_commands_without_a_row_follow_what_they_touch) {
 
 TEST_P(WorkTest, background_commands_do_not_grow_with_the_elements_that_they_leave) {
   const auto steps_of = [](ShardGroup& group, const api::Command& command) {
-    const uint64_t before = group.machine().meter().steps();
-    group.run(command);
-    return group.machine().meter().steps() - before;
+    return steps_during(group, [&] { group.run(command); });
   };
   const std::string hash = api::encoded_key({}, "h");
   const api::Command commands[] = {api::ExpireDue{.encoded_key = hash, .deadline = WallMillis(1)}, api::DeleteAll{}};
   for (const api::Command& command : commands)
     EXPECT_TRUE(is_constant(steps_of(small.group, command), steps_of(large.group, command))) << command.index();
+}
+
+TEST_P(WorkTest, an_eviction_follows_its_victims) {
+  const auto evict = [](ShardGroup& group, std::string_view key) {
+    group.set("last", "1");
+    group.run(api::SetExpiry{.key = key, .expiry = {api::Expiry::Kind::kIn, 1'000}});
+    const Evict victims{{{api::encoded_key({}, key), group.machine().last_version()}}};
+    return steps_during(group, [&] { EXPECT_EQ(group.shard(victims).integer, 1) << key; });
+  };
+  for (const std::string_view key : {"l", "s", "z", "h", "x", "bits"})
+    EXPECT_TRUE(is_linear(evict(small.group, key), evict(large.group, key))) << key;
+  EXPECT_TRUE(is_constant(evict(small.group, "last"), evict(large.group, "last")));
+}
+
+TEST_P(WorkTest, a_move_follows_the_data_and_each_of_its_entries_is_short) {
+  struct Moved {
+    uint64_t all = 0, longest = 0;
+  };
+  const auto move = [](ShardGroup& from) {
+    ShardGroup to{2};
+    EXPECT_TRUE(to.configure(1, {}) && to.did(SetVersion{kVersion2}) && to.did(SetVersion{kVersion3}));
+    EXPECT_TRUE(from.configure(2, {cut(Cut::kGive, 1, 2), cut(Cut::kGive, 2, 2)}));
+    EXPECT_TRUE(to.configure(2, {cut(Cut::kOwn, 1, 1), cut(Cut::kOwn, 2, 1)}));
+    Moved steps;
+    for (const uint64_t shard : {1U, 2U}) {
+      for (bool is_last = false; !is_last;) {
+        const uint64_t one = steps_during(to, [&] { is_last = pull_once(from, to, shard, 2, 2_KiB); });
+        steps = {.all = steps.all + one, .longest = std::max(steps.longest, one)};
+      }
+    }
+    EXPECT_EQ(to.hash(), from.hash());
+    return steps;
+  };
+  const Moved few = move(small.group), many = move(large.group);
+  EXPECT_TRUE(is_linear(few.all, many.all)) << few.all << " steps, and then " << many.all;
+  // The packed string travels whole.
+  EXPECT_TRUE(is_constant(few.longest + 20 * kMany / types::WorkMeter::kStepBytes, many.longest)) << many.longest;
+}
+
+TEST_P(WorkTest, a_feed_adds_no_work_that_grows) {
+  const api::Command commands[] = {api::SetRange{.key = "bits", .offset = 5, .value = "x"},
+                                   api::SetExpiry{.key = "bits", .expiry = {api::Expiry::Kind::kIn, 1'000}},
+                                   api::SetExpiry{.key = "z", .expiry = {api::Expiry::Kind::kIn, 1'000}}};
+  const Line lines[] = {split_words("rpush l x"), split_words("zadd z 1 x"), split_words("xadd x * f v")};
+  for (ShardGroup* const group : {&small.group, &large.group}) {
+    EXPECT_TRUE(group->did(BeginFeed{.keyspace = api::kDefaultKeyspaceId, .limits = {.old_values = true}}));
+    group->run(commands[0]);  // the feed takes its one copy of the string
+  }
+  const auto expect_constant = [&](const api::Command& command) {
+    const auto steps_in = [&](ShardGroup& group) { return steps_during(group, [&] { group.run(command); }); };
+    EXPECT_TRUE(is_constant(steps_in(small.group), steps_in(large.group))) << command.index();
+  };
+  std::ranges::for_each(commands, expect_constant);
+  for (const Line& line : lines) expect_constant(parse_line(line).operation());
+}
+
+TEST(Work, a_piece_of_a_restore_costs_the_same_after_many_others) {
+  using enum api::ValueType;
+  for (const api::ValueType type : {kString, kHash, kList, kSet}) {
+    Filled filled(kFew, Shape::kDense);
+    std::vector<uint64_t> steps;
+    for (uint32_t piece = 0; piece < 64; ++piece) {
+      std::string contents;
+      for (uint32_t i = 0; i < 2'000; ++i) Encoder(contents).bytes("member" + std::to_string(piece * 2'000 + i));
+      const api::Load load{.key = "k", .type = type, .is_last = false, .piece = piece, .contents = contents};
+      steps.push_back(steps_during(filled.group, [&] {
+        EXPECT_EQ(filled.group.run(load).integer, static_cast<int64_t>(api::Load::Outcome::kStaged));
+      }));
+    }
+    EXPECT_TRUE(is_constant(steps[7], steps.back())) << api::name_of(type) << ": " << steps[7] << ", " << steps.back();
+  }
 }
 
 // A command that visits elements without counting them would hold its loop.

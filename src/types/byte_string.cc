@@ -25,7 +25,30 @@ std::string_view without_last_zeros(std::string_view bytes) {
 
 bool has_room_for_parts(std::string_view encoded_key) { return home_of(encoded_key).size() <= kHomeAndNameBytesMax; }
 
+bool overwrite(std::string& bytes, const api::HashEdit& edit) {
+  const int64_t offset = parse_integer(edit.name).value_or(-1);
+  if (offset < 0 || static_cast<uint64_t>(offset) + edit.value.size() > api::kValueBytesMax) return false;
+  bytes.resize(std::max(bytes.size(), static_cast<size_t>(offset) + edit.value.size()));
+  bytes.replace(static_cast<size_t>(offset), edit.value.size(), edit.value);
+  return true;
+}
+
+bool overwrite_all(std::string& bytes, std::string_view edits, api::HashEdit::Kind kind, bool is_backwards) {
+  api::HashChange change = api::read_hash_change(edits);
+  if (is_backwards) std::ranges::reverse(change.edits);
+  const auto applies = [&](const api::HashEdit& edit) { return edit.kind != kind || overwrite(bytes, edit); };
+  return edits.empty() || (!change.is_unlisted && std::ranges::all_of(change.edits, applies));
+}
+
 }  // namespace
+
+bool redo_edits(std::string_view edits, std::string& bytes) {
+  return overwrite_all(bytes, edits, api::HashEdit::Kind::kSet, false);
+}
+
+bool undo_edits(std::string_view edits, std::string& bytes) {
+  return overwrite_all(bytes, edits, api::HashEdit::Kind::kDelete, true);
+}
 
 void grow_with_zeros(Context& context, std::string& bytes, size_t size) {
   constexpr size_t kPieceBytes = 256_KiB;
@@ -113,12 +136,20 @@ void String::write(uint64_t offset, std::string_view bytes) {
     return context().fail({ErrorCode::kTooLarge, "string exceeds maximum allowed size (proto-max-bulk-len)"});
   }
   size_ = std::max(size_, offset + bytes.size());
+  if (lists_edits() && is_heard()) {
+    note(api::HashEdit::Kind::kDelete, std::to_string(offset), read(offset, bytes.size()));
+    note(api::HashEdit::Kind::kSet, std::to_string(offset), bytes);
+  }
   const bool is_large = !is_spread_ && size_ > context().packed_string_bytes_max;
   if (is_large && (size_ > api::kValueBytesMax || has_room_for_parts(key_))) spread();
   if (is_spread_) return write_parts(offset, bytes);
   detach();
   if (own_.size() < size_) own_.resize(size_);
   packed_ = own_.replace(offset, bytes.size(), bytes);
+}
+
+bool String::lists_edits() const {
+  return context().lists_string_edits && !generation_.empty() && size_ <= api::kValueBytesMax;
 }
 
 void String::spread() {
@@ -171,7 +202,9 @@ std::string String::export_piece(std::string_view cursor, size_t bytes, std::str
 }
 
 std::optional<Record> String::finish() {
-  if (is_spread_ && size_ <= context().packed_string_bytes_max) assign(read(0, size_));
+  if (lists_edits() && edits().empty()) write(0, {});  // without any, a feed would take them for unknown
+  const bool has_lost_edits = lists_edits() && edits() == api::unlisted_edits();
+  if (is_spread_ && (size_ <= context().packed_string_bytes_max || has_lost_edits)) assign(read(0, size_));
   if (!is_spread_) return Record{.value = packed_};
   if (!context().ok()) return std::nullopt;
   if (generation_.empty()) generation_ = context().store.new_generation();

@@ -37,7 +37,10 @@ class String final : public Value {
   using Visitor = absl::FunctionRef<bool(uint64_t offset, std::string_view bytes)>;
   void visit(uint64_t first, uint64_t end, Visitor visit) const;
 
-  // Fills a gap with zeros. Fails with kTooLarge beyond api::kStringBytesMax.
+  // Fills a gap with zeros. Fails with kTooLarge beyond api::kStringBytesMax. With Context::lists_string_edits, edits()
+  // has each write to the stored parts of a string that a feed can show: kDelete with the replaced bytes, then kSet
+  // with the new ones. Their name is the offset. If they get too many, the string is packed, and its parts stay as they
+  // were.
   void write(uint64_t offset, std::string_view bytes);
   // Replaces the string by a packed one. REQUIRES: it has at most api::kValueBytesMax.
   void assign(std::string bytes);
@@ -53,6 +56,7 @@ class String final : public Value {
     size_t stored_bytes = 0;
   };
   void spread();
+  bool lists_edits() const;
   void write_parts(uint64_t offset, std::string_view bytes);
   std::string part_key(uint64_t number) const;
   // Visits the parts with the numbers [first, end), as the store has them. Returns false if `visit` did.
@@ -76,6 +80,11 @@ Result<std::string_view> whole_string(Store& store, std::string_view encoded_key
 uint64_t size_of_string(const Record& record);
 // The size of a string that is too large for a scan or a feed. 0 for any other value.
 uint64_t omitted_bytes_of(const Record& record);
+
+// Apply the edits of a string to its bytes, or take them back; the size is left to the caller. False if they are
+// malformed.
+bool redo_edits(std::string_view edits, std::string& bytes);
+bool undo_edits(std::string_view edits, std::string& bytes);
 
 // Makes a string at least `size` bytes long, and counts that work.
 void grow_with_zeros(Context& context, std::string& bytes, size_t size);

@@ -68,7 +68,8 @@ struct Context {
   size_t work_bytes = 0;  // that were stored
   // A string that is changed in place is spread above this size, and packed otherwise.
   size_t packed_string_bytes_max = kPackedStringBytesMax;
-  WallMillis stopped_at = {};  // the time of day, if `now` is 0 so that nothing expires
+  bool lists_string_edits = false;  // see String::write()
+  WallMillis stopped_at = {};       // the time of day, if `now` is 0 so that nothing expires
 
   const api::SizeLimits& limits() const { return store.limits(); }
   bool ok() const { return failure.ok(); }

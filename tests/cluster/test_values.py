@@ -47,6 +47,39 @@ def test_a_hash_is_read_while_its_fields_keep_expiring():
         assert lengths == sorted(lengths, reverse=True) and len(lengths) > 2
 
 
+def test_a_feed_keeps_the_changed_bytes_of_a_string_and_gives_whole_values():
+    for engine in ("memory", "rocksdb"):
+        with Cluster(1, engine, ["--groups", "3"]) as cluster:
+            node = cluster.nodes[0]
+            client = connect(node)
+
+            def feed_bytes():
+                page = http("GET", node.http, "/metrics")[1]
+                return sum(float(line.split()[-1]) for line in page.splitlines()
+                           if line.startswith("fluxkv_group_feed_bytes"))
+
+            values = ["." * 200_000]
+            assert client.setrange("text", 0, values[0])
+            begin_feed(cluster, "default", "--old-values")
+            for number in range(12):
+                # The first change of a transaction over groups must not see the part that its second one writes.
+                writes = client.pipeline() if number % 3 == 0 else client.pipeline(transaction=False)
+                offsets = (number, 50 + number) if number % 3 == 0 else (5_000 * number,)
+                value = values[-1]
+                for offset in offsets:
+                    writes.setrange("text", offset, "x")
+                    value = value[:offset] + "x" + value[offset + 1:]
+                for key in "abc":
+                    writes.incr(key)
+                writes.execute()
+                values.append(value)
+            history = changes(cluster, "history", "text")
+            assert [(each["old"], each["value"]) for each in history] == list(zip(values, values[1:]))
+            assert as_of(client, "text", history[5]["version"]) == values[6]
+            wait_for("the metric", lambda: feed_bytes() > 200_000)
+            assert feed_bytes() < 220_000
+
+
 def test_a_large_string_reaches_watchers_and_scans_whole_or_by_its_size():
     with Cluster(1) as cluster:
         node = cluster.nodes[0]

@@ -2,6 +2,8 @@
 #include "api/request_codec.h"
 #include "api/survey.h"
 #include "ctrl/command.h"
+#include "kv/shard_command.h"
+#include "kv/string_history.h"
 #include "kv/txn_step.h"
 #include "node/storage/identity.h"
 #include "samples.h"
@@ -16,6 +18,9 @@ Samples samples_of_version_3() {
   Samples samples = {
       {"lineage/term", lineage},
       {"controller/command/52", ctrl::encode_command({{}, ctrl::UndrainNode{NodeId(7)}})},
+      {"shard/command/22", kv::encode(kv::AddShards{ConfigNum(3), ConfigNum(2), {{ShardId(4), {"a", "b"}}}})},
+      {"feed/chain", write_fields(kv::StringHistory::Chain{"key", Version(1), Version(2), 3, 4})},
+      {"feed/place", write_fields(kv::StringHistory::Place{1, 2, 3})},
       {"identity", node::encode_identity({.pinned = kVersion3})},
       {"report/old_rocksdb", write_fields(api::NodeReport{.has_old_rocksdb = true})},
       {"report/longest_turn", write_fields(api::NodeReport{.longest_turn = api::LongestTurn{300, "reading"}})},
