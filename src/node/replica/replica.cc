@@ -200,7 +200,12 @@ void Replica::step_inputs() {
   const MonoTime now = context_.clock(is_timed ? host_.loop().precise_now() : host_.loop().now());
   writes_.propose_gathered(now);
   if (reads_.may_confirm()) reads_.confirm(now, by_lease);
-  if (core().next_deadline() <= now) context_.core().step(now, raft::Tick{});
+  if (core().next_deadline() <= now) {
+    // The notices that excuse a long turn (node/busy_notices.h) come in the next one.
+    bool& is_put_off = context_.record.has_put_off_tick;
+    is_put_off = !is_put_off && host_.loop().running_turn().length >= host_.replica_options().heartbeat_interval;
+    is_put_off ? host_.wake(*this) : context_.core().step(now, raft::Tick{});
+  }
   take_updates();
   is_busy_round_ =
       !updates_.empty() || !committed_.empty() || committed_.engine_wait() || writes_.is_beat() || reads_.is_beat();

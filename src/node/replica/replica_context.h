@@ -40,6 +40,7 @@ struct WorkerRecord {
   bool gathers = false;
   env::TimerId timer;
   MonoTime timer_at = MonoTime::infinite();
+  bool has_put_off_tick = false;
   MonoTime shorten_not_before;  // after a failure to save the state
   uint64_t snapshot_bytes = 0;  // size of the newest snapshot that this process has saved or loaded
   // As of the last round of eviction in which the replica could be read.
