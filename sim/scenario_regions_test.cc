@@ -3,6 +3,7 @@
 
 #include "ledger.h"
 #include "scenario_standbys.h"
+#include "types/testing/words.h"
 
 namespace flux::sim {
 namespace {
@@ -258,6 +259,29 @@ TEST(LongLinks, a_standby_resumes_from_the_log_after_a_break) {
   ledger.rest();
   ASSERT_GT(sites.replica(0).log().last_snapshot().index, sites.applied(1));
   sites.network().set_tap(drop_data_snapshots);
+  sites.reconnect();
+  sites.wait_in_step();
+  EXPECT_EQ(sites.hash(0), sites.hash(1));
+}
+
+TEST(LongLinks, a_standby_gets_a_snapshot_if_the_log_would_take_long_to_apply) {
+  Sites sites(1, {.round_trip = kFar});
+  types::testing::Line members = {"sadd", "a"};
+  for (int i = 0; i < 10'000; ++i) members.push_back(std::to_string(i));
+  ASSERT_TRUE(sites.write(0, {types::testing::parse_line(members).operation()}).status.ok());
+  sites.wait_in_step();
+  sites.split();
+  sites.pass(Millis(5'000));
+  sites.loop(0).step_time = Micros(20);
+  const auto copy_for = [&](Micros time) {
+    for (const MonoTime until = sites.world().now() + time; sites.world().now() < until;)
+      ASSERT_TRUE(sites.write(0, {types::testing::parse_line({"sunionstore", "{a}b", "a"}).operation()}).status.ok());
+    sites.pass(Millis(500));
+  };
+  copy_for(Millis(4'000));
+  EXPECT_LE(sites.replica(0).core().base_id().index, sites.applied(1));
+  copy_for(Millis(12'000));
+  EXPECT_GT(sites.replica(0).core().base_id().index, sites.applied(1));
   sites.reconnect();
   sites.wait_in_step();
   EXPECT_EQ(sites.hash(0), sites.hash(1));

@@ -147,6 +147,11 @@ void Snapshots::shorten_log(Replica& replica, LogLength log) {
 }
 
 void Snapshots::cut_log(Replica& replica, EntryId last, LogLength log) {
+  if (replica.facts().keeps_log_for_silent && !replica.install()) {
+    constexpr uint64_t kSentBytesInMicro = 10;  // a snapshot may have to cross a slow line
+    const Micros sending(stored_bytes(replica.engine()) / kSentBytesInMicro);
+    replica.facts().silent_replay_max = std::max(8 * parts_.options().snapshot_work, sending);
+  }
   replica.log().snapshot_saved(last, log);
   // Cutting the log has added a record to it, and a replica may wait until all records so far are durable. Write the
   // record now. It cannot wait for the next entry, because a replica that is about to install a snapshot appends none.
@@ -186,10 +191,6 @@ void Snapshots::keep_log(const ClusterState& cluster_state) {
   keeps_log_ = for_silent;
   for (const auto& [id, replica] : parts_.replicas.all()) {
     replica->facts().keeps_log_for_silent = for_silent && has_room;
-    // The snapshot may have to cross a slow line.
-    constexpr uint64_t kSentBytesInMicro = 10;
-    const Micros sending(replica->install() ? 0 : replica->engine().data_bytes() / kSentBytesInMicro);
-    replica->facts().silent_replay_max = std::max(8 * parts_.options().snapshot_work, sending);
     replica->facts().backups_need_after.clear();
     for (const auto& [repository, report] : backups) {
       const bool is_alive = report.is_continuous || parts_.loop.wall_now() < report.reported + kBackupSilenceMaxMs;

@@ -9,6 +9,7 @@
 #include "base/codec.h"
 #include "node/replica/outcomes.h"
 #include "node/replica/read_queue.h"
+#include "node/replica/work_marks.h"
 #include "node/replica/write_queue.h"
 
 namespace flux::node {
@@ -359,6 +360,18 @@ TEST_F(ReadQueueTest, all_reads_are_counted_and_taken_away_but_those_that_wait_f
   EXPECT_EQ(slots_.taken(), 1u);
   queue_.take_expiring(2);
   EXPECT_EQ(slots_.taken(), 0u);
+}
+
+TEST(WorkMarks, hours_of_work_are_remembered_and_the_last_minute_exactly) {
+  constexpr uint64_t kEntries = 100'000;
+  WorkMarks marks;
+  for (uint64_t index = 1; index <= kEntries; ++index) {
+    if (marks.add(Millis(500))) marks.mark(Index(index));
+  }
+  EXPECT_EQ(marks.between(Index(0), Index(kEntries)), Millis(500 * kEntries));
+  EXPECT_EQ(marks.between(Index(kEntries - 120), Index(kEntries - 20)), Millis(50'000));
+  EXPECT_GE(marks.between(Index(kEntries / 2), Index(kEntries)), Millis(250 * kEntries));
+  EXPECT_EQ(marks.between(Index(9), Index(3)), Micros(0));
 }
 
 }  // namespace

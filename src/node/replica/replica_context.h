@@ -21,14 +21,14 @@ Status standbys_are_silent();
 
 // The facts that a replica needs about its node and the cluster state.
 struct ClusterFacts {
-  ConfigNum newest;                       // 0 until the cluster has version 2: then positions name no configuration
-  ConfigNum changed;                      // the newest one that changed the shards of the group
-  uint64_t timeline = 0;                  // see api::Position
-  bool is_recovering = false;             // the log may be on a later timeline already
-  bool keeps_log_for_silent = false;      // the log has room for the entries that silent followers lack
-  Micros silent_replay_max{0};            // if those take longer to apply, a snapshot is the faster way
-  bool syncs_log = true;                  // before it acknowledges an entry
-  std::vector<Index> backups_need_after;  // the log keeps the entries after these, as far as it has them
+  ConfigNum newest;                          // 0 until the cluster has version 2: then positions name no configuration
+  ConfigNum changed;                         // the newest one that changed the shards of the group
+  uint64_t timeline = 0;                     // see api::Position
+  bool is_recovering = false;                // the log may be on a later timeline already
+  bool keeps_log_for_silent = false;         // the log has room for the entries that silent followers lack
+  Micros silent_replay_max = Micros::max();  // if those take longer to apply, a snapshot is the faster way
+  bool syncs_log = true;                     // before it acknowledges an entry
+  std::vector<Index> backups_need_after;     // the log keeps the entries after these, as far as it has them
 };
 
 // The worker's notes about a replica.

@@ -141,15 +141,8 @@ Index ReplicaLog::followers_have() const {
   return all_have;
 }
 
-void ReplicaLog::add_work_marks() {
-  constexpr size_t kMarksMax = 256;
-  const Index index = replica_.state_machine().applied().index + (replica_.has_paused_entry ? 1 : 0);
-  for (; unmarked_work_ >= kWorkOfMark; unmarked_work_ -= kWorkOfMark) work_marks_.push_back(index);
-  while (work_marks_.size() > kMarksMax) work_marks_.pop_front();
-}
-
-Micros ReplicaLog::work_between(Index after, Index through) const {
-  return kWorkOfMark * std::ranges::count_if(work_marks_, [&](Index mark) { return after < mark && mark <= through; });
+void ReplicaLog::mark_work() {
+  work_marks_.mark(replica_.state_machine().applied().index + (replica_.has_paused_entry ? 1 : 0));
 }
 
 void ReplicaLog::snapshot_saved(EntryId last, LogLength log) {

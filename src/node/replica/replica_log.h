@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "node/replica/replica_context.h"
+#include "node/replica/work_marks.h"
 #include "wal/wal.h"
 
 namespace flux::node {
@@ -71,10 +72,10 @@ class ReplicaLog final : public raft::LogReader {
   Micros work_since_snapshot() const { return work_since_snapshot_; }
   void note_work(Micros time) {
     work_since_snapshot_ += time;
-    if ((unmarked_work_ += time) >= kWorkOfMark) add_work_marks();
+    if (work_marks_.add(time)) mark_work();
   }
-  // The same for the entries in (after, through], in steps of kWorkOfMark. It covers about the last minute of work.
-  Micros work_between(Index after, Index through) const;
+  // The same for the entries in (after, through], roughly.
+  Micros work_between(Index after, Index through) const { return work_marks_.between(after, through); }
   // The log up to here is not needed by any backup, or any follower that answers or is waited for. Of a follower that
   // receives a snapshot, what the log has.
   Index followers_have() const;
@@ -87,8 +88,7 @@ class ReplicaLog final : public raft::LogReader {
   void check_invariants() const;
 
  private:
-  static constexpr Micros kWorkOfMark = Millis(250);
-  void add_work_marks();
+  void mark_work();
 
   ReplicaContext& replica_;
   ReplicaHost& host_;
@@ -97,8 +97,7 @@ class ReplicaLog final : public raft::LogReader {
   std::deque<Unpersisted> unpersisted_;  // Invariant: ascending by lsn
   uint64_t bytes_since_snapshot_ = 0;
   Micros work_since_snapshot_{0};
-  std::deque<Index> work_marks_;  // the entries at which another kWorkOfMark was done
-  Micros unmarked_work_{0};
+  WorkMarks work_marks_;
   EntryId last_snapshot_;
 };
 
