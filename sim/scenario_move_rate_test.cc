@@ -65,6 +65,32 @@ TEST(ScenarioMoveRate, a_queue_that_is_faster_than_the_rate_moves) {
   EXPECT_EQ(types::testing::leaves_of(length.results.at(0).value).at(0), "40");
 }
 
+// Each new value has new parts, and they lie ahead of those that were copied.
+TEST(ScenarioMoveRate, a_value_that_is_replaced_faster_than_the_rate_moves) {
+  Nodes nodes(122, 3, [](size_t i, node::NodeOptions& options) {
+    with(2, 3, 2)(i, options);
+    options.shard_chunk_bytes = 4'000;
+    options.move_bytes_per_second = 10'000;
+  });
+  balance(nodes, "off");
+  std::string key = "k";
+  while (nodes.cluster_state(0)->routes->group_of(key) != kOne) key += 'k';
+  std::string value(100'000, 'a');
+  const auto replace = [&] {
+    ++value[0];
+    return nodes.write(0, {api::Delete{.key = key}, api::Append{.key = key, .value = value}}).status.ok();
+  };
+  ASSERT_TRUE(replace());
+  const MonoTime began = nodes.world().now();
+  const uint64_t plan = begin_move(nodes, shards_of(nodes, 0, kOne).front(), kTwo);
+  while (nodes.plan_state(0, plan) != ctrl::PlanState::kDone) {
+    ASSERT_LT(nodes.world().now() - began, Millis(15'000));
+    ASSERT_TRUE(replace());
+    nodes.pass(Millis(500));
+  }
+  EXPECT_TRUE(nodes.get(0, key).value == value);
+}
+
 // Clients write to a shard faster than its rate. The rate only limits the copy of the data that existed before. Later
 // changes follow without a limit, so the copy comes to an end.
 TEST(ScenarioMoveRate, a_copy_catches_up_with_more_than_its_rate) {

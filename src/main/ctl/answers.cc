@@ -99,6 +99,8 @@ Totals totals_of(const api::PlanView& plan, const Sizes& sizes) {
     out.bytes_total += sizes.of(step);
     if (step.phase == "failed" && out.reason.empty()) out.reason = step.what + ": " + step.reason;
   }
+  // Clients write while a shard is copied, so nobody knows how much is left beyond its size.
+  if (out.ended < out.steps && out.bytes_done >= out.bytes_total) out.bytes_total = 0;
   return out;
 }
 

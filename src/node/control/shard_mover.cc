@@ -6,6 +6,7 @@
 #include <set>
 
 #include "base/log.h"
+#include "base/portion.h"
 #include "base/probe.h"
 #include "node/control/standby_changes.h"
 
@@ -30,6 +31,9 @@ constexpr uint64_t kCatchUpChunksMin = 16;
 // One chunk is under way at a time, so on long links its size decides the speed.
 constexpr uint64_t kChunkBytesPerMicro = 32;
 constexpr uint64_t kChunkBytesMax = 4_MiB;
+constexpr uint64_t kChasingChunkBytes = 12_MiB;
+// A generation has a version and a count.
+constexpr size_t kGenerationBytesMin = 9;
 
 struct ChunkBytes {
   uint64_t first_pass = 0;
@@ -48,6 +52,17 @@ ChunkBytes bytes_of(const kv::ShardChunk& chunk) {
     if (item.is_part && is_change && !item.record) ++bytes.erased_parts;
   }
   return bytes;
+}
+
+// Returns the home (types/record.h) of the value whose parts were being copied, if the chunk says that it was replaced.
+// The new parts lie ahead, so a copy that is slower than the writer would never get past them.
+std::optional<std::string> replaced_under(const kv::ShardChunk& chunk) {
+  for (const kv::ChunkItem& item : chunk.items) {
+    if (!item.is_prefix || !chunk.from.copies_parts || item.key.size() < kGenerationBytesMin) continue;
+    std::string home = item.key.substr(0, item.key.size() - kGenerationBytesMin);
+    if (chunk.from.copied_through.starts_with(home)) return home;
+  }
+  return std::nullopt;
 }
 
 // Returns the bytes of a chunk that count towards the rate. A queue adds parts ahead of the copy as fast as it erases
@@ -278,18 +293,19 @@ void ShardMover::pull(const kv::ShardInfo& shard, ConfigNum num) {
   // The limit applies only to the first pass over the records. If it also delayed changes, a copy would never catch up
   // with a busy source.
   const Micros held_back = host_.copies_resume_at() - host_.loop().now();
-  if (num == ConfigNum(0) && !shard.cursor.copied_all && held_back > Micros(0)) {
+  if (num == ConfigNum(0) && !shard.cursor.copied_all && !job->chased && held_back > Micros(0)) {
     return retry_after(shard.shard, held_back);
   }
   const uint64_t call = begin_call(*job, shard.peer);
   job->travel = travel_time(shard.peer);
   const uint64_t for_links = std::min(static_cast<uint64_t>(job->travel.count()) * kChunkBytesPerMicro, kChunkBytesMax);
+  const uint64_t wanted = job->chased ? portion(kChasingChunkBytes) : for_links;
   const kv::ExportRequest request{.shard = shard.shard,
                                   .num = num,
                                   .plan = shard.plan,
                                   .step = shard.step,
                                   .from = shard.cursor,
-                                  .bytes_max = std::max(host_.control_options().shard_chunk_bytes, for_links)};
+                                  .bytes_max = std::max(host_.control_options().shard_chunk_bytes, wanted)};
   host_.pull_shard(shard.peer, request,
                    [this, alive = lifetime_.watch(), led = leadership_, call, shard](Result<kv::ShardChunk> chunk) {
                      if (!*alive || led != leadership_ || !end_call(shard.shard, call)) return;
@@ -340,7 +356,10 @@ void ShardMover::imported(ShardId shard, const Status& status, const kv::ShardCh
   }
   goes_on(shard);
   const ChunkBytes bytes = bytes_of(chunk);
-  const uint64_t limited = take_limited(bytes, job.free_parts);
+  const uint64_t limited = job.chased ? 0 : take_limited(bytes, job.free_parts);
+  if (std::optional<std::string> home = replaced_under(chunk)) job.chased = std::move(home);
+  if (job.chased && !(chunk.next.copies_parts && chunk.next.copied_through.starts_with(*job.chased)))
+    job.chased.reset();
   if (applied) {
     job.keys += chunk.items.size();
     job.bytes += bytes.all();
@@ -355,7 +374,7 @@ void ShardMover::imported(ShardId shard, const Status& status, const kv::ShardCh
     if (chunk.caught_up) return retry_after(shard, kFollow);
   }
   const bool may_rest = host_.control_options().move_bytes_per_second != 0;
-  if (may_rest && !chunk.frozen() && !chunk.next.copied_all && !chunk.start_over) {
+  if (may_rest && !job.chased && !chunk.frozen() && !chunk.next.copied_all && !chunk.start_over) {
     // The time that the changes took earns no rest, or the migration log of a busy shard would overflow.
     const auto percent = static_cast<int64_t>(limited == bytes.all() ? 100 : 100 * limited / bytes.all());
     // On the links, the chunk has left the machines at rest.

@@ -44,9 +44,10 @@ class ShardMover {
     MonoTime report_after;                       // the next report of progress
     bool ready = false;                          // the copy has caught up with the source once, or never will
     uint64_t bytes = 0;
-    uint64_t first_pass_bytes = 0;  // of the records and parts, without changes: the size of the shard
-    uint64_t catch_up_bytes = 0;    // of the changes after the first pass
-    uint64_t free_parts = 0;        // that the first pass may copy beyond the rate
+    uint64_t first_pass_bytes = 0;      // of the records and parts, without changes: the size of the shard
+    uint64_t catch_up_bytes = 0;        // of the changes after the first pass
+    uint64_t free_parts = 0;            // that the first pass may copy beyond the rate
+    std::optional<std::string> chased;  // the home of a value that the first pass must pass at full speed
     uint64_t keys = 0;
     uint64_t keys_reported = 0;
     uint32_t failures = 0;  // in a row
