@@ -8,6 +8,7 @@
 #include <absl/container/inlined_vector.h>
 #include <absl/functional/any_invocable.h>
 
+#include <map>
 #include <memory>
 #include <optional>
 #include <span>
@@ -201,6 +202,29 @@ struct Item {
   uint64_t omitted_bytes = 0;  // in a scan: the size of a string that is too large for `value`
 };
 
+// Large buffers that the values of a reply point into. Whoever keeps them needs no copy of those values.
+class SharedValues {
+ public:
+  // A reply with less is copied.
+  static constexpr size_t kBytesMin = 4_MiB;
+
+  // Views of the buffer stay valid. REQUIRES: it is too long for a string's own storage.
+  void add(std::string&& buffer) {
+    auto kept = std::make_shared<const std::string>(std::move(buffer));
+    buffers_.emplace(kept->data(), std::move(kept));
+  }
+  void add(const SharedValues& other) { buffers_.insert(other.buffers_.begin(), other.buffers_.end()); }
+  bool has(std::string_view value) const {
+    const auto next = buffers_.upper_bound(value.data());
+    if (next == buffers_.begin()) return false;
+    const std::string& buffer = *std::prev(next)->second;
+    return std::less<>()(value.data(), buffer.data() + buffer.size());
+  }
+
+ private:
+  std::map<const char*, std::shared_ptr<const std::string>> buffers_;
+};
+
 struct ReadReply {
   Status status;
   std::span<const Item> items;
@@ -212,16 +236,10 @@ struct ReadReply {
   // The answer includes every write that was acknowledged more than this ago. nullopt: not known.
   std::optional<Millis> age;
   Stages stages;
-  std::span<const Position> parts = {};  // as in WriteReply
-  // May have the value of the only item, if that is this large. A receiver can then keep it without a copy.
-  static constexpr size_t kSharedBytesMin = 4_MiB;
-  std::shared_ptr<const std::string> shared_bytes = nullptr;
+  std::span<const Position> parts = {};                  // as in WriteReply
+  std::shared_ptr<const SharedValues> shared = nullptr;  // only for a read of keys
 
   std::span<const Position> positions() const { return parts.empty() ? std::span(&position, 1) : parts; }
-  // A copy of a reply may have got other items since.
-  bool has_shared_value() const {
-    return shared_bytes != nullptr && items.size() == 1 && items.front().value.data() == shared_bytes->data();
-  }
 };
 using ReadDone = absl::AnyInvocable<void(const ReadReply&)>;
 

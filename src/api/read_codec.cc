@@ -331,15 +331,14 @@ Result<OwnedRead> OwnedRead::decode(std::string_view bytes, Sender sender) {
 }
 
 OwnedReadReply::OwnedReadReply(const ReadReply& source) : reply_(source), resume_(source.scan_resume) {
-  const bool is_shared = source.has_shared_value();
-  if (!is_shared) reply_.shared_bytes = nullptr;
+  const auto is_shared = [&](const Item& item) { return source.shared != nullptr && source.shared->has(item.value); };
   size_t bytes = 0;
-  for (const Item& item : source.items) bytes += item.key.size() + (is_shared ? 0 : item.value.size());
+  for (const Item& item : source.items) bytes += item.key.size() + (is_shared(item) ? 0 : item.value.size());
   storage_.reserve(bytes);  // so that views stay valid while it grows
   items_.assign(source.items.begin(), source.items.end());
   for (Item& item : items_) {
     item.key = keep(item.key);
-    if (!is_shared) item.value = keep(item.value);
+    if (!is_shared(item)) item.value = keep(item.value);
   }
   parts_.assign(source.parts.begin(), source.parts.end());
   reply_.items = items_;
@@ -391,6 +390,12 @@ Status OwnedReadReply::encode(const ReadReply& reply, std::string& out) {
   encoder.u8(static_cast<uint8_t>(reply.served));
   encoder.varint(reply.age ? static_cast<uint64_t>(reply.age->count()) + 1 : 0);
   encoder.varint(reply.items.size());
+  if (reply.shared != nullptr) {  // growing would copy the values once more
+    constexpr size_t kItemBytes = 32;
+    size_t bytes = out.size() + 64_KiB;
+    for (const Item& item : reply.items) bytes += kItemBytes + item.value.size();
+    out.reserve(std::min(bytes, kLargeFrameBytesMax));
+  }
   for (const Item& item : reply.items) {
     encoder.u8(static_cast<uint8_t>((item.found ? 1 : 0) | (item.deadline ? 2 : 0) | static_cast<int>(item.type) << 2 |
                                     (item.omitted_bytes != 0 ? kOmitsValue : 0)));
@@ -447,8 +452,11 @@ Status OwnedReadReply::decode(std::string_view bytes) {
   reply_.parts = parts_;
   reply_.items = items_;
   reply_.scan_resume = resume_;
-  if (items_.size() == 1 && items_.front().key.empty() && storage_.size() >= ReadReply::kSharedBytesMin)
-    reply_.shared_bytes = std::make_shared<const std::string>(std::exchange(storage_, {}));
+  if (storage_.size() >= SharedValues::kBytesMin && items_.front().key.empty()) {
+    auto shared = std::make_shared<SharedValues>();
+    shared->add(std::exchange(storage_, {}));
+    reply_.shared = std::move(shared);
+  }
   return {};
 }
 

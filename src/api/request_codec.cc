@@ -90,7 +90,8 @@ bool is_of_scripts(const Command& command) {
 }
 
 Status too_many_commands(size_t count, size_t most) {
-  return {ErrorCode::kTooLarge, fmt::format("{} commands in one request are over the limit of {}", count, most)};
+  return {ErrorCode::kTooLarge,
+          fmt::format("{} keys or commands in one request are over the limit of {}", count, most)};
 }
 
 // A transaction begins with a key that finds its group, and ends with its script or its effects.

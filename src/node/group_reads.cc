@@ -43,6 +43,7 @@ void GroupReads::get_from_many(const api::ReadRequest& request, MonoTime deadlin
     std::vector<std::unique_ptr<api::OwnedReadReply>> replies;
     std::vector<api::Item> items;
     std::vector<api::Position> positions;
+    std::shared_ptr<api::SharedValues> shared;
     api::ReadReply reply;
     size_t left;
     api::ReadDone done;
@@ -58,8 +59,11 @@ void GroupReads::get_from_many(const api::ReadRequest& request, MonoTime deadlin
       gather->replies.push_back(std::make_unique<api::OwnedReadReply>(answer));
       const api::ReadReply& owned = gather->replies.back()->view();
       for (size_t i = 0; i < places.size() && i < owned.items.size(); ++i) gather->items[places[i]] = owned.items[i];
+      if (owned.shared != nullptr && gather->shared == nullptr) gather->shared = std::make_shared<api::SharedValues>();
+      if (owned.shared != nullptr) gather->shared->add(*owned.shared);
       if (--gather->left > 0) return;
       gather->reply.items = gather->items;
+      gather->reply.shared = gather->shared;
       gather->done(gather->reply);
     };
     api::ReadRequest piece = request;

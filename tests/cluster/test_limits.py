@@ -172,6 +172,15 @@ def test_a_reply_in_pieces_keeps_its_place_and_may_be_left_unread():
         wait_for("the reply to go", lambda: client.info("memory")["used_memory"] < before + 8 * MIB)
 
 
+def test_large_values_of_several_groups_leave_in_pieces():
+    with Cluster(1, flags=["--groups", "3", *PATIENT]) as cluster:
+        client = connect(cluster.nodes[0].resp)
+        values = {key: PAGE[number:][:5 * MIB] for number, key in enumerate("abcdef")} | {"small": b"1", "none": None}
+        assert all(client.append(key, value) for key, value in values.items() if value)
+        assert client.set("packed", PAGE[:MIB])
+        assert client.mget(*values, "packed", "a") == [*values.values(), PAGE[:MIB], values["a"]]
+
+
 def test_an_older_cluster_keeps_its_limits_until_it_is_finalized():
     cluster, _ = open_fixture("37846e7/memory-log")
     with cluster:
@@ -197,6 +206,10 @@ def test_long_turns_cost_no_election_but_a_stopped_leader_is_replaced():
         leader, before = cluster.leader(), terms(cluster)
         with raw(leader.resp) as (ask, _):
             assert ask(packed(b"DEL", *(b"%x" % number for number in range(KEYS_MAX)))) == b":0\r\n"
+        # The answer to a long read is a task, so the replicas see the late clock in the same turn.
+        connect(leader.resp).setbit("bitmap", 8 * 150 * MIB, 1)
+        with urllib.request.urlopen(f"http://127.0.0.1:{leader.http}/kv/bitmap", timeout=60) as answer:
+            assert len(answer.read()) > 150 * MIB
         cluster.wait_converged()
         assert terms(cluster) == before
         leader.pause()

@@ -50,6 +50,19 @@ bool has_due_locked_key(kv::StateMachine& machine, api::KeyspaceRef keyspace, Wa
          machine.locks_met_by({.what = api::GetRequest{.keys = keys}, .keyspace = keyspace}, wall).has_due_key;
 }
 
+// Returns null unless the large ones are many bytes together.
+std::shared_ptr<const api::SharedValues> take_large(std::vector<std::string>& copies) {
+  constexpr size_t kLargeBytes = 16_KiB;
+  size_t bytes = 0;
+  for (const std::string& copy : copies) bytes += copy.size() >= kLargeBytes ? copy.size() : 0;
+  if (bytes < api::SharedValues::kBytesMin) return nullptr;
+  auto shared = std::make_shared<api::SharedValues>();
+  for (std::string& copy : copies) {
+    if (copy.size() >= kLargeBytes) shared->add(std::exchange(copy, {}));
+  }
+  return shared;
+}
+
 }  // namespace
 
 ReadPath::ReadPath(ReplicaContext& replica, ReadAhead& ahead, Evictor& evictor, WritePath& writes)
@@ -355,10 +368,8 @@ void ReadPath::send_outcome(WaitingRead& read, kv::ReadOutcome& outcome, api::Re
   reply.items = outcome.items;
   reply.count = outcome.count;
   reply.scan_resume = outcome.scan_resume;
-  if (outcome.items.size() == 1 && outcome.copies.size() == 1 && outcome.items.front().key.empty() &&
-      outcome.copies.front().size() >= api::ReadReply::kSharedBytesMin) [[unlikely]] {
-    reply.shared_bytes = std::make_shared<const std::string>(std::exchange(outcome.copies.front(), {}));
-  }
+  if (!outcome.copies.empty() && !outcome.items.empty() && outcome.items.front().key.empty())
+    reply.shared = take_large(outcome.copies);
   read.slot.free();
   read.done(reply);
 }

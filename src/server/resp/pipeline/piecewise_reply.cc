@@ -6,7 +6,9 @@ namespace flux::server::resp {
 
 PiecewiseReply::PiecewiseReply(int protocol, const api::ReadReply& answer, commands::ReadFormatter format,
                                int64_t extra)
-    : commands::Reply(protocol), answer_(answer), format_(format), extra_(extra), writer_(piece_, protocol) {}
+    : commands::Reply(protocol), answer_(answer), format_(format), extra_(extra), writer_(piece_, protocol) {
+  for (const api::Item& item : answer.items) bytes_ += item.value.size();
+}
 
 PiecewiseReply::~PiecewiseReply() {
   is_abandoned_ = true;

@@ -17,14 +17,14 @@ class PiecewiseReply final : private commands::Reply {
   // Above ByteShare::kSmallBytes, so that the stream tells when it has sent a piece.
   static constexpr size_t kPieceBytes = 1_MiB;
 
-  // REQUIRES: answer.has_shared_value().
+  // It copies the values that the answer does not share.
   PiecewiseReply(int protocol, const api::ReadReply& answer, commands::ReadFormatter format, int64_t extra);
   ~PiecewiseReply();
   PiecewiseReply(const PiecewiseReply&) = delete;
   PiecewiseReply& operator=(const PiecewiseReply&) = delete;
 
   // The memory that it holds.
-  size_t bytes() const { return answer_.view().items.front().value.size(); }
+  size_t bytes() const { return bytes_; }
   // Appends kPieceBytes or a little more. Returns true if it has appended the rest instead; do not call it again then.
   bool append_piece(std::string& out);
 
@@ -46,6 +46,7 @@ class PiecewiseReply final : private commands::Reply {
   const api::OwnedReadReply answer_;
   const commands::ReadFormatter format_;
   const int64_t extra_;
+  size_t bytes_ = 0;
   std::string piece_;
   resp::Reply writer_;  // to piece_
   env::Fiber fiber_;

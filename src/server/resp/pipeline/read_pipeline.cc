@@ -63,7 +63,7 @@ bool ReadPipeline::answer_read(uint64_t number, const api::ReadReply& answer, bo
     history_.seen.note(answer.positions());
     history_.last_read = {.served = answer.served, .age = answer.age};
   }
-  if (answer.has_shared_value() && answer.status.ok()) [[unlikely]] {
+  if (answer.shared != nullptr && answer.status.ok()) [[unlikely]] {
     replies_.write_in_pieces(number, answer);
     return owner_.finish(number), true;
   }

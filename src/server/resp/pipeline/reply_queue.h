@@ -95,7 +95,7 @@ class ReplyQueue {
     if (place.is_muted) out.resize(before);
     context_.stats.usage.sent(out.size() - before);
   }
-  // Instead of write(), for a slot that has the formatter of a read. REQUIRES: answer.has_shared_value().
+  // Instead of write(), for a slot that has the formatter of a read.
   void write_in_pieces(uint64_t number, const api::ReadReply& answer);
   // Ends the request, and calls write_done() unless a reply is leaving in pieces.
   void finish(uint64_t number);
