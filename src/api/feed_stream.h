@@ -55,6 +55,12 @@ class FeedService {
   virtual std::unique_ptr<FeedStream> watch(KeyspaceRef keyspace, std::optional<Version> after) = 0;
   // The same for someone who leaves once the resolved version is `until`. Idle groups are made to go so far at once.
   virtual std::unique_ptr<FeedStream> read(KeyspaceRef keyspace, Version after, Version until) = 0;
+  // watch(), or with `until` read(), for someone who needs only the keys that begin with `prefix`. Others may come,
+  // too.
+  virtual std::unique_ptr<FeedStream> watch_prefix(KeyspaceRef keyspace, std::optional<Version> after,
+                                                   std::optional<Version> until, std::string_view /*prefix*/) {
+    return after && until ? read(keyspace, *after, *until) : watch(keyspace, after);
+  }
   // Returns the changes from now on, without values. The keyspace needs no change feed for this: its groups keep such
   // changes while somebody reads them. REQUIRES: cluster version 2.
   virtual std::unique_ptr<FeedStream> watch_keys(KeyspaceRef keyspace) = 0;

@@ -9,13 +9,27 @@
 #include "base/probe.h"
 
 namespace flux::client {
+namespace {
+
+bool has_large_edit_outside(const api::FeedBatch& batch, std::string_view prefix) {
+  using enum api::ChangeCause;
+  constexpr size_t kLargeBytes = 256_KiB;
+  return !prefix.empty() && std::ranges::any_of(batch.changes, [&](const api::Change& change) {
+    const bool is_edit = change.cause == kSetBits || change.cause == kSetRange || change.cause == kAppend;
+    return is_edit && change.value.size() >= kLargeBytes && !api::decoded_key(change.key).starts_with(prefix);
+  });
+}
+
+}  // namespace
 
 // The newest batches of one keyspace.
 class FeedHub::Tail : public std::enable_shared_from_this<Tail> {
  public:
   Tail(FeedHub& hub, api::KeyspaceRef keyspace) : hub_(hub), keyspace_(keyspace), reader_(open({})) {}
 
-  std::unique_ptr<FeedReader> open(std::optional<Version> after) const { return hub_.open(keyspace_, after); }
+  std::unique_ptr<FeedReader> open(std::optional<Version> after, std::string_view prefix = {}) const {
+    return hub_.open(keyspace_, after, {}, prefix);
+  }
 
   struct Entry {
     api::FeedBatch batch;
@@ -59,9 +73,13 @@ class FeedHub::Tail : public std::enable_shared_from_this<Tail> {
 
 class FeedHub::Watcher final : public api::FeedStream {
  public:
-  Watcher(env::Loop& loop, std::shared_ptr<Tail> tail, std::optional<Version> after)
-      : loop_(loop), tail_(std::move(tail)), place_(tail_->end()), resolved_(after.value_or(Version())) {
-    if (after) own_reader_ = tail_->open(after);
+  Watcher(env::Loop& loop, std::shared_ptr<Tail> tail, std::optional<Version> after, std::string_view prefix)
+      : loop_(loop),
+        tail_(std::move(tail)),
+        prefix_(prefix),
+        place_(tail_->end()),
+        resolved_(after.value_or(Version())) {
+    if (after) own_reader_ = tail_->open(after, prefix_);
     is_new_ = !after;
   }
   ~Watcher() override {
@@ -84,6 +102,10 @@ class FeedHub::Watcher final : public api::FeedStream {
     if (entry == nullptr) return next(std::exchange(done_, nullptr));  // forgotten meanwhile
     ++place_;
     resolved_ = std::max(resolved_, entry->batch.resolved);
+    if (entry->batch.status.ok() && has_large_edit_outside(entry->batch, prefix_)) {
+      own_reader_ = tail_->open(resolved_, prefix_);
+      stays_apart_ = true;
+    }
     if (entry->batch.resolved >= seen_ && entry->batch.changes.empty()) {
       return std::exchange(done_, nullptr)(entry->batch);
     }
@@ -95,6 +117,8 @@ class FeedHub::Watcher final : public api::FeedStream {
 
   env::Loop& loop_;
   const std::shared_ptr<Tail> tail_;
+  const std::string prefix_;
+  bool stays_apart_ = false;
   std::unique_ptr<FeedReader> own_reader_;  // null: the watcher reads the batches of the tail
   uint64_t place_;                          // the number of the next batch
   Version resolved_;
@@ -110,7 +134,7 @@ void FeedHub::Watcher::next(api::TakeBatch done) {
   const bool is_first = std::exchange(is_new_, false) && tail_->end() > tail_->first();
   if (is_first && !tail_->is_reading()) {
     FLUX_PROBE("a new watcher of a feed finds that no other one has asked for a while");
-    own_reader_ = tail_->open({});
+    own_reader_ = tail_->open({}, prefix_);
   } else if (is_first) {
     // Others read the feed already. So its place is known, and the caller can go on at once.
     resolved_ = tail_->find(tail_->end() - 1)->batch.resolved;
@@ -121,7 +145,7 @@ void FeedHub::Watcher::next(api::TakeBatch done) {
   }
   if (own_reader_ == nullptr && place_ < tail_->first()) {
     FLUX_PROBE("a watcher of a feed is too slow to share its reader");
-    own_reader_ = tail_->open(resolved_);
+    own_reader_ = tail_->open(resolved_, prefix_);
   }
   if (own_reader_ != nullptr) return own_reader_->next([this](const api::FeedBatch& batch) { take_own(batch); });
   place_ < tail_->end() ? wake() : tail_->wait(this);
@@ -134,7 +158,7 @@ void FeedHub::Watcher::take_own(const api::FeedBatch& batch) {
     if (tail_->find(place_)->newest > resolved_) break;
   }
   const bool is_complete = resolved_ >= std::max(tail_->begin(), own_reader_->begin());
-  const bool has_caught_up = place_ > tail_->first() && is_complete && batch.status.ok();
+  const bool has_caught_up = !stays_apart_ && place_ > tail_->first() && is_complete && batch.status.ok();
   if (has_caught_up) {
     FLUX_PROBE("a watcher of a feed has caught up with the others");
     // This runs inside a callback of the reader.
@@ -169,10 +193,11 @@ FeedHub::FeedHub(env::Loop& loop, api::KvService& kv, Groups groups, size_t byte
 
 FeedHub::~FeedHub() = default;
 
-std::unique_ptr<FeedReader> FeedHub::open(api::KeyspaceRef keyspace, std::optional<Version> after, Version until) {
+std::unique_ptr<FeedReader> FeedHub::open(api::KeyspaceRef keyspace, std::optional<Version> after, Version until,
+                                          std::string_view prefix) {
   return std::make_unique<FeedReader>(
       loop_, kv_, [this, keyspace] { return groups_(keyspace); },
-      FeedReader::Options{.keyspace = keyspace, .after = after, .until = until});
+      FeedReader::Options{.keyspace = keyspace, .after = after, .until = until, .prefix = std::string(prefix)});
 }
 
 std::unique_ptr<api::FeedStream> FeedHub::read(api::KeyspaceRef keyspace, Version after, Version until) {
@@ -186,11 +211,17 @@ std::unique_ptr<api::FeedStream> FeedHub::watch_keys(api::KeyspaceRef keyspace) 
 }
 
 std::unique_ptr<api::FeedStream> FeedHub::watch(api::KeyspaceRef keyspace, std::optional<Version> after) {
+  return watch_prefix(keyspace, after, std::nullopt, {});
+}
+
+std::unique_ptr<api::FeedStream> FeedHub::watch_prefix(api::KeyspaceRef keyspace, std::optional<Version> after,
+                                                       std::optional<Version> until, std::string_view prefix) {
+  if (after && until) return open(keyspace, after, *until, prefix);
   std::erase_if(tails_, [](const auto& each) { return each.second.expired(); });
   std::weak_ptr<Tail>& known = tails_[keyspace.id];
   std::shared_ptr<Tail> tail = known.lock();
   if (tail == nullptr) known = tail = std::make_shared<Tail>(*this, keyspace);
-  return std::make_unique<Watcher>(loop_, std::move(tail), after);
+  return std::make_unique<Watcher>(loop_, std::move(tail), after, prefix);
 }
 
 }  // namespace flux::client

@@ -2,7 +2,8 @@
 //
 // For each keyspace that somebody watches, the hub reads the feed once and keeps the newest batches. A watcher is a
 // place in them. One that begins earlier, or is so slow that its place is forgotten, reads the feed by itself until it
-// has caught up. So a watcher that never asks costs only its place.
+// has caught up. So a watcher that never asks costs only its place. A watcher of a prefix leaves the others for good
+// when they read the edits of a large string, each of which brings the whole value.
 //
 // Owned by one loop.
 #pragma once
@@ -28,10 +29,13 @@ class FeedHub final : public api::FeedService {
 
   std::unique_ptr<api::FeedStream> watch(api::KeyspaceRef keyspace, std::optional<Version> after) override;
   std::unique_ptr<api::FeedStream> read(api::KeyspaceRef keyspace, Version after, Version until) override;
+  std::unique_ptr<api::FeedStream> watch_prefix(api::KeyspaceRef keyspace, std::optional<Version> after,
+                                                std::optional<Version> until, std::string_view prefix) override;
   std::unique_ptr<api::FeedStream> watch_keys(api::KeyspaceRef keyspace) override;
 
  private:
-  std::unique_ptr<FeedReader> open(api::KeyspaceRef keyspace, std::optional<Version> after, Version until = {});
+  std::unique_ptr<FeedReader> open(api::KeyspaceRef keyspace, std::optional<Version> after, Version until = {},
+                                   std::string_view prefix = {});
 
   class Tail;
   class Watcher;

@@ -21,8 +21,7 @@ std::unique_ptr<api::FeedStream> open(const LoopServices& services, api::Keyspac
   if (place.with_snapshot) {
     return watch_with_snapshot(services, keyspace, place.prefix, place.after, place.keys_read);
   }
-  if (place.after && place.until) return services.feeds->read(keyspace, *place.after, *place.until);
-  return services.feeds->watch(keyspace, place.after);
+  return services.feeds->watch_prefix(keyspace, place.after, place.until, place.prefix);
 }
 
 // The limits of a feed that nobody has set. It must not take the room of the data: above --max-memory, or on a full

@@ -13,12 +13,11 @@
 namespace flux::server {
 
 struct FeedPlace {
-  std::string keyspace;               // its name
-  std::optional<Version> after;       // as in api::FeedService::watch()
-  std::optional<Version> until = {};  // the caller leaves when everything up to here has come
-  // Begins with the keys that begin with `prefix` (server/feed_snapshot.h).
-  bool with_snapshot = false;
-  std::string prefix = {};
+  std::string keyspace;                         // its name
+  std::optional<Version> after;                 // as in api::FeedService::watch()
+  std::optional<Version> until = {};            // the caller leaves when everything up to here has come
+  bool with_snapshot = false;                   // begins with the keys (server/feed_snapshot.h)
+  std::string prefix = {};                      // of the keys that the caller needs
   std::optional<api::KeysRead> keys_read = {};  // goes on with the keys from here; REQUIRES: with_snapshot
   bool may_begin = true;                        // false: kPrecondition if the keyspace has no feed
 };
