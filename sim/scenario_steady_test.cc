@@ -127,6 +127,8 @@ TEST_F(ScenarioSteady, a_snapshot_waits_for_the_end_of_an_entry) {
   nodes->until([&] { return saved.has_value(); });
   EXPECT_TRUE(saved->ok()) << saved->to_string();
   EXPECT_TRUE(stored->has_value());
+  EXPECT_LT(nodes->replica(leader, kOne).core().base_id().index, nodes->status(leader, kOne).snapshot_index)
+      << "the log keeps its newest entries, as after any snapshot";
   nodes->kill(leader);
   ASSERT_TRUE(nodes->start(leader).ok());
   nodes->settle(kOne);

@@ -329,18 +329,20 @@ Status Executor::apply_copy(const api::Copy& command, Version version, api::Comm
   if (destination.live && !command.replace) return {};
   const bool is_move = command.remove_source && destination_keyspace_.value_or(keyspace_) != keyspace_;
   if (is_move) state_.draft.set_cause(api::ChangeCause::kOperation, version), state_.draft.set_event("gmove_to");
+  const bool takes_parts =
+      source_record.is_spread && command.remove_source && home_of(source_key) == home_of(destination_key);
   if (source_record.is_packed_string()) {
     store(destination_key, version, source_record.deadline, value, destination.stored);
-  } else if (source_record.is_spread && command.remove_source && home_of(source_key) == home_of(destination_key)) {
+  } else if (takes_parts) {
     Record renamed = source_record;
     renamed.version = version;
     state_.draft.store(destination_key, renamed, destination.stored, api::unlisted_edits());
-    source_record.is_spread = false;  // the destination owns the parts now
   } else {
     FLUX_RETURN_IF_ERROR(copy_collection(source_key, source_record, destination_key, version));
   }
   if (is_move) state_.draft.set_event("gmove_from");
-  if (command.remove_source) state_.draft.erase(source_key, source_record);
+  if (command.remove_source)
+    takes_parts ? state_.erase_head(source_key, source_record) : state_.draft.erase(source_key, source_record);
   result.applied = true;
   return {};
 }

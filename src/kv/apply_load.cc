@@ -93,6 +93,7 @@ Status Executor::load_piece(const api::Load& command, Version version, api::Comm
   if (const auto obstacle = obstacle_to(command, now)) return discard(), tell(result, *obstacle);
   types::Context context = new_context();
   context.packed_string_bytes_max = types::kPackedStringBytesMax;  // each piece would copy all earlier ones
+  context.lists_string_edits = false;                              // no feed sees a piece
   const std::unique_ptr<types::Value> value =
       types::Value::open(command.type, context, key_, is_ours ? &before : nullptr);
   value->import_piece(command.contents);

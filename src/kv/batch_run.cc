@@ -8,6 +8,7 @@
 #include "base/probe.h"
 #include "index/terms.h"
 #include "kv/collection_format.h"
+#include "types/byte_string.h"
 
 namespace flux::kv {
 namespace {
@@ -24,20 +25,26 @@ std::vector<api::KeyRange> ranges_of(const api::CommandScope& scope, const Batch
   return {api::within(*keyspace, scope.start, scope.end)};
 }
 
-// A feed keeps the changes of one request in one record, and begins anew if they do not fit. The changes of the largest
-// request do.
-Status check_fed_bytes(std::span<const Effect> effects, std::span<const KeyspaceId> feeds) {
-  constexpr size_t kFedBytesMax = 32_MiB;
-  size_t bytes = 0;
+bool is_fed(const Effect& effect, std::span<const KeyspaceId> feeds) {
+  if (effect.kind == Effect::Kind::kPutPart || effect.kind == Effect::Kind::kErasePart) return false;
+  const std::optional<api::KeyspaceRef> keyspace = api::keyspace_at(effect.key);
+  return keyspace && std::ranges::find(feeds, keyspace->id) != feeds.end();
+}
+
+// The spread strings that the effects of one request leave behind. A feed gives its readers each of them whole.
+size_t fed_string_bytes(std::span<const Effect> effects, std::span<const KeyspaceId> feeds) {
+  std::map<std::string_view, size_t> sizes;
   for (const Effect& effect : effects) {
-    if (effect.kind == Effect::Kind::kPutPart || effect.kind == Effect::Kind::kErasePart) continue;
-    const std::optional<api::KeyspaceRef> keyspace = api::keyspace_at(effect.key);
-    if (!keyspace || std::ranges::find(feeds, keyspace->id) == feeds.end()) continue;
-    bytes += kEffectOverheadBytes + effect.key.size() + effect.value.size() + effect.edits.size();
+    if (!is_fed(effect, feeds)) continue;
+    sizes.erase(effect.key);
+    if (effect.kind != Effect::Kind::kStore) continue;
+    const Record record = read_record(effect.value).value();  // on_change() has encoded it
+    if (record.is_string() && record.is_spread && types::omitted_bytes_of(record) == 0)
+      sizes.emplace(effect.key, types::size_of_string(record));
   }
-  if (bytes <= kFedBytesMax) return {};
-  return nothing_written(ErrorCode::kTooLarge,
-                         fmt::format("a transaction over groups may add {} bytes to change feeds", kFedBytesMax));
+  size_t bytes = 0;
+  for (const auto& [key, size] : sizes) bytes += size;
+  return bytes;
 }
 
 Status needs_spoiled_key() { return {ErrorCode::kCancelled, "a failed request has changed a key of this one"}; }
@@ -137,10 +144,24 @@ Status BatchRun::run_one(const api::DecodedRequest& request, api::WriteReply& re
   const size_t first_effect = effects_.size();
   FLUX_RETURN_IF_ERROR(executor_.run(request, version_, reply));
   FLUX_RETURN_IF_ERROR(reply.status);
-  if (effect_bytes_ > api::kRequestBytesMax) {
-    FLUX_RETURN_IF_ERROR(check_fed_bytes(std::span(effects_).subspan(first_effect), setting_.feeds));
-  }
+  if (!setting_.feeds.empty()) FLUX_RETURN_IF_ERROR(check_fed_bytes(std::span(effects_).subspan(first_effect)));
   return data_.unique_indexes().empty() ? Status() : check_unique(first_effect);
+}
+
+// The changes of one request must fit a page of a feed. Those of the largest request do. A feed may also copy each
+// string of a commit, so a request with yet more of them is left to the next batch.
+Status BatchRun::check_fed_bytes(std::span<const Effect> effects) {
+  constexpr size_t kFedBytesMax = 32_MiB;
+  size_t bytes = fed_string_bytes(effects, setting_.feeds);
+  const size_t of_batch = fed_string_bytes_ + bytes;
+  for (const Effect& effect : effects) {
+    if (is_fed(effect, setting_.feeds))
+      bytes += kEffectOverheadBytes + effect.key.size() + effect.value.size() + effect.edits.size();
+  }
+  if (bytes <= kFedBytesMax && of_batch <= api::kEntryWrittenBytesMax / 2)
+    return fed_string_bytes_ = of_batch, Status();
+  return nothing_written(ErrorCode::kTooLarge,
+                         fmt::format("a transaction over groups may add {} bytes to change feeds", kFedBytesMax));
 }
 
 bool BatchRun::has_missed_change(const api::DecodedRequest& request) {
@@ -318,7 +339,7 @@ void BatchRun::on_change(Draft&, const Change& change) {
                 .name = std::string(change.event),
                 .edits = std::string(change.edits)};
   if (change.record == nullptr) {
-    effect.kind = change.old->is_spread ? Effect::Kind::kErase : Effect::Kind::kEraseHead;
+    effect.kind = change.old->is_spread && !change.keeps_parts ? Effect::Kind::kErase : Effect::Kind::kEraseHead;
   } else {
     append_record(effect.value, *change.record);
     if (!change.record->is_spread) stored_.emplace(effect.key, effects_.size());

@@ -58,6 +58,7 @@ class BatchRun final : private Evaluator,
   // Ends the request if the key is among those.
   bool is_spoiled(const std::string& encoded_key);
   Status run_one(const api::DecodedRequest& request, api::WriteReply& reply);
+  Status check_fed_bytes(std::span<const Effect> effects);
   bool has_missed_change(const api::DecodedRequest& request);
   Status clear(const api::CommandScope& range, api::CommandResult& result);
   bool need_key(api::KeyspaceRef keyspace, std::string_view key, bool needs_value) {
@@ -105,6 +106,7 @@ class BatchRun final : private Evaluator,
   Version version_;  // of the newest request
   std::vector<Effect> effects_;
   size_t effect_bytes_ = 0;
+  size_t fed_string_bytes_ = 0;  // see check_fed_bytes()
   bool has_missed_keyspace_ = false;
   std::vector<api::KeyRange> cleared_;
   std::map<std::string, std::set<std::string>> claimants_;  // by claim: the keys that the batch has given its value

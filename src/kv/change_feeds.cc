@@ -258,10 +258,10 @@ void ChangeFeeds::add_change(Draft& draft, Feeds::value_type& feed, const Change
   std::string value, old_value;
   if (change.old != nullptr) {
     next.previous = change.old->version;
-    // A string that is too large for a change is written in place, so the parts of its old value may be gone.
-    const bool is_known = change.old->is_packed_string() || (omitted == 0 && types::omitted_bytes_of(*change.old) == 0);
-    const bool is_gone = is_for_history && is_in_place(change);
-    if (feed.second.head.limits.old_values && change.old->is_string() && is_known && !is_gone) {
+    // The parts of a string that was written in place have its new value.
+    const bool is_intact = rules_ < kVersion3 ? omitted == 0 : !is_in_place(change);
+    const bool is_known = change.old->is_packed_string() || (is_intact && types::omitted_bytes_of(*change.old) == 0);
+    if (feed.second.head.limits.old_values && change.old->is_string() && is_known) {
       next.old_value = string_of(draft, change.encoded_key, *change.old, old_value);
     }
   }
@@ -300,8 +300,10 @@ std::string ChangeFeeds::add_string(Draft& draft, Feeds::value_type& feed, const
   const StringHistory::Place place = to.strings.add(draft, change, to.head.limits.bytes_max);
   stored.omitted_bytes = types::size_of_string(*change.record);
   if (place.old_size && to.head.limits.old_values) stored.old_value.emplace();
-  if (place.step == 1) to.base_bytes += stored.omitted_bytes;
-  if (to.base_bytes > kRecordBytesMax) begin_anew(draft, keyspace, to, std::max(change.version, commit_end_));
+  if (place.begins_chain()) to.base_bytes += stored.omitted_bytes;
+  // A short script may touch any number of strings, and the draft holds their copies.
+  if (to.base_bytes > api::kEntryWrittenBytesMax)
+    begin_anew(draft, keyspace, to, std::max(change.version, commit_end_));
   return write_fields(place);
 }
 

@@ -123,7 +123,7 @@ class ChangeFeeds final : public ChangeSink {
     size_t joined_bytes = 0;    // the size of `changes` after join() has last run on them
     bool has_new_head = false;  // `head` has changed since it was stored
     StringHistory strings;
-    size_t base_bytes = 0;  // that the request of `changes` has added to `strings`
+    size_t base_bytes = 0;  // that the present request or commit has added to `strings`
   };
   using Feeds = std::map<KeyspaceId, Feed>;
   // Calls `visit` with each feed that the keyspace of the key has.

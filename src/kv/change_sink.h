@@ -20,8 +20,9 @@ struct Change {
   const Record* old = nullptr;     // the record that is replaced or deleted; null: the key is new
   Version version;                 // of the request that makes the change
   api::ChangeCause cause = api::ChangeCause::kPut;
-  std::string_view edits;  // of a collection: api::Change::edits
-  std::string_view event;  // api::Change::event
+  std::string_view edits;    // of a collection: api::Change::edits
+  std::string_view event;    // api::Change::event
+  bool keeps_parts = false;  // of `old`: another key has them now
 };
 
 // A change of the parts of a collection. Its head changes, too.

@@ -64,7 +64,8 @@ Status Draft::get_many_of_snapshot(std::span<engine::Lookup> lookups, size_t byt
   return {};
 }
 
-void Draft::tell(std::string_view encoded_key, const Record* record, const Record* old, std::string_view edits) {
+void Draft::tell(std::string_view encoded_key, const Record* record, const Record* old, std::string_view edits,
+                 bool keeps_parts) {
   for (ChangeSink* const sink : sinks_) {
     if (!sink->listens()) continue;
     sink->on_change(*this, {.encoded_key = encoded_key,
@@ -73,7 +74,8 @@ void Draft::tell(std::string_view encoded_key, const Record* record, const Recor
                             .version = version_,
                             .cause = cause_,
                             .edits = edits,
-                            .event = cause_ == api::ChangeCause::kOperation ? event_ : std::string_view()});
+                            .event = cause_ == api::ChangeCause::kOperation ? event_ : std::string_view(),
+                            .keeps_parts = keeps_parts});
   }
 }
 
@@ -115,10 +117,10 @@ void Draft::store(std::string_view encoded_key, const Record& record, const std:
   if (!old) count(encoded_key, 1);
 }
 
-void Draft::erase(std::string_view encoded_key, const Record& old) {
-  tell(encoded_key, nullptr, &old, {});
+void Draft::erase(std::string_view encoded_key, const Record& old, bool keeps_parts) {
+  tell(encoded_key, nullptr, &old, {}, keeps_parts);
   if (cause_ != api::ChangeCause::kMove) erasures_.note_erased(encoded_key, old.version);
-  if (old.is_spread) release_parts(encoded_key, old, nullptr);
+  if (old.is_spread && !keeps_parts) release_parts(encoded_key, old, nullptr);
   if (old.due()) batch_.erase(Family::kExpiry, expiry_key(*old.due(), encoded_key));
   batch_.erase(Family::kData, encoded_key, Existed::kYes);
   count(encoded_key, -1);

@@ -62,7 +62,8 @@ class Draft final : public types::Store {
   // a move copies and erases parts by themselves.
   void store(std::string_view encoded_key, const Record& record, const std::optional<Record>& old,
              std::string_view edits = {}) override;
-  void erase(std::string_view encoded_key, const Record& old) override;
+  void erase(std::string_view encoded_key, const Record& old) override { erase(encoded_key, old, false); }
+  void erase(std::string_view encoded_key, const Record& old, bool keeps_parts);
   // Erases all keys. REQUIRES: the group serves all of them.
   void erase_all_data();
   // Erases [low, high), an empty `high` being no bound, and returns the number of keys erased.
@@ -176,7 +177,8 @@ class Draft final : public types::Store {
   engine::PinnedValue pinned_part_;
   std::string scratch_;
   std::string record_;  // the bytes of the record that is being stored
-  void tell(std::string_view encoded_key, const Record* record, const Record* old, std::string_view edits);
+  void tell(std::string_view encoded_key, const Record* record, const Record* old, std::string_view edits,
+            bool keeps_parts = false);
   void tell_part(std::string_view encoded_key, std::string_view part_key, bool is_prefix,
                  std::optional<std::string_view> value = {});
   // Erases the parts of `old` that `record`, which may be null, does not take over.

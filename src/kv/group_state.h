@@ -58,6 +58,13 @@ struct GroupState {
     return draft.write_part();
   }
 
+  // Erases a key, but not its parts.
+  void erase_head(std::string_view encoded_key, Record old) {
+    // Below cluster version 3 a feed takes the head of a string for its old value, and all replicas must agree.
+    old.is_spread = old.is_spread && old.is_string() && rules() >= kVersion3;
+    draft.erase(encoded_key, old, true);
+  }
+
   // --- Versions and time
   // The cluster version that the log has set.
   ClusterVersion cluster_version() const { return system != nullptr ? system->version() : stored_version; }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <span>
+#include <utility>
 #include <vector>
 
 #include "api/limits.h"
@@ -195,9 +196,12 @@ Status StringHistory::append_filled(engine::Engine& engine, api::Change change, 
   if (!is_in_history(change)) return append_fields(out, change), Status();
   FLUX_TRY(const Place place, place_of(change));
   const bool undoes = change.old_value && place.old_size;
+  const uint64_t size = std::exchange(change.omitted_bytes, 0);
+  change.value = {};
+  if (!wants_value && !undoes) return append_fields(out, change), Status();
   std::string value, old;
   auto it = engine.iterate(Family::kChanges, step_key(place.chain, 0), step_key(place.chain, place.step + 1));
-  for (uint64_t step = 0; (wants_value || undoes) && step <= place.step; ++step, it->next()) {
+  for (uint64_t step = 0; step <= place.step; ++step, it->next()) {
     if (!it->valid()) return it->status().ok() ? malformed() : it->status();
     if (step == 0) value = it->value();
     if (step > 0 && !types::redo_edits(it->value(), value)) return malformed();
@@ -207,9 +211,8 @@ Status StringHistory::append_filled(engine::Engine& engine, api::Change change, 
     old.resize(*place.old_size);
     change.old_value = old;
   }
-  value.resize(wants_value ? change.omitted_bytes : 0);
+  value.resize(wants_value ? size : 0);
   change.value = value;
-  change.omitted_bytes = 0;
   append_fields(out, change);
   return {};
 }

@@ -44,6 +44,7 @@ class StringHistory {
     uint64_t chain = 0;
     uint64_t step = 0;
     std::optional<uint64_t> old_size;  // set if undoing the step gives the old value
+    bool begins_chain() const { return step == 1; }
     static void fields(auto& self, auto& io) { io(self.chain, self.step, self.old_size); }
   };
   struct Filled {

@@ -93,7 +93,7 @@ TEST_F(StringHistoryTest, a_feed_of_version_2_has_each_value_in_its_change) {
 }
 
 TEST_F(StringHistoryTest, readers_get_the_values_before_and_after_each_request) {
-  const std::string keys[] = {"{k}a", "{k}b", "c"};
+  const std::string keys[] = {"{k}a", "{k}b", "{k}c"};
   for (const std::string& key : keys) write(key, 30'000);
   begin({.bytes_max = 4_MiB, .old_values = true});
   std::string text(600_KiB, '\0');
@@ -105,9 +105,9 @@ TEST_F(StringHistoryTest, readers_get_the_values_before_and_after_each_request) 
     if (kind < 60) return api::SetRange{.key = key, .offset = rng.below(40'000), .value = some(kind < 5 ? 9'000 : 9)};
     if (kind < 75) return api::Append{.key = key, .value = some(100)};
     if (kind < 85) return api::SetExpiry{.key = key, .expiry = {api::Expiry::Kind::kIn, 1'000'000}};
-    if (kind < 89) return api::Put{.key = key, .value = some(30'000)};
+    if (kind < 87) return api::Put{.key = key, .value = some(30'000)};
     if (kind < 96 && key != other) {
-      return api::Copy{.source = key, .destination = other, .replace = true, .remove_source = kind < 92};
+      return api::Copy{.source = key, .destination = other, .replace = true, .remove_source = kind < 93};
     }
     if (kind < 99) return api::Delete{.key = key};
     return api::SetRange{.key = key, .offset = 5, .value = text};  // too large for a list of edits
@@ -147,6 +147,61 @@ TEST_F(StringHistoryTest, the_limit_of_a_feed_holds_for_its_strings_and_they_end
   EXPECT_TRUE(group.did(EndFeed{.keyspace = api::kDefaultKeyspaceId}));
   EXPECT_EQ(group.engine().count_range(engine::Family::kChanges, {}, {}).value(), 0U);
   EXPECT_EQ(group.engine().count_range(engine::Family::kMeta, "strings/", "strings0").value(), 0U);
+}
+
+TEST_F(StringHistoryTest, a_string_that_is_loaded_in_pieces_leaves_no_parts_behind) {
+  begin({});
+  const std::string piece(1_MiB, 'v');
+  for (uint32_t number = 0; number < 3; ++number)
+    group.run(api::Load{.key = "k", .is_last = number == 2, .piece = number, .contents = piece});
+  EXPECT_TRUE(read().rbegin()->second.value == piece + piece + piece);
+  group.run(api::Delete{.key = "k"});
+  EXPECT_EQ(group.engine().count_range(engine::Family::kParts, {}, {}).value(), 0U);
+}
+
+TEST_F(StringHistoryTest, a_string_that_is_renamed_or_outgrows_a_change_has_its_old_value) {
+  for (const std::string_view key : {"{k}a", "b"}) write(key, 20'000);
+  const Value old = get("b");
+  begin({.old_values = true});
+  const Version before = group.machine().last_version();
+  group.run(api::Copy{.source = "{k}a", .destination = "{k}c", .remove_source = true});
+  EXPECT_TRUE(read(before).begin()->second == (Step{.old = old, .value = {}}));
+  EXPECT_TRUE(get("{k}c") == old);
+  const api::Command commands[] = {api::SetRange{.key = "b", .offset = api::kValueBytesMax, .value = "y"}};
+  const Version grown = group.apply({.commands = commands}).position.version;
+  group.machine().read({.what = api::FeedRequest{.group = GroupId(1), .after = Version(grown.value() - 1)}}, {}, rng,
+                       group.outcome);
+  const auto page = read_fields<api::FeedPage>(group.outcome.items.at(0).value, "page").value();
+  const api::Change change = api::read_changes(page.changes).value().at(0);
+  EXPECT_TRUE(change.old_value == old);
+  EXPECT_EQ(change.omitted_bytes, api::kValueBytesMax + 1);
+  EXPECT_TRUE(get("b")->starts_with(*old));
+}
+
+TEST_F(StringHistoryTest, values_that_their_request_replaces_make_no_gap) {
+  begin({});
+  std::vector<api::Command> commands;
+  for (int i = 0; i < 4; ++i) {
+    commands.insert(commands.end(),
+                    {api::Delete{.key = "k"}, api::SetRange{.key = "k", .offset = 12_MiB, .value = "x"}});
+  }
+  const Version before = group.machine().last_version();
+  group.apply({.commands = commands});
+  EXPECT_EQ(read(before).size(), 1U);
+  EXPECT_EQ(gap, Version());
+}
+
+TEST_F(StringHistoryTest, a_feed_that_begins_anew_keeps_its_limits) {
+  const api::FeedLimits limits{.bytes_max = 5_MiB, .age_max_ms = 7'000, .old_values = true};
+  begin(limits);
+  std::vector<std::string> keys;
+  std::vector<api::Command> commands;
+  for (uint64_t i = 0; i < 18; ++i) keys.push_back(low_key(i));
+  for (const std::string& key : keys) commands.push_back(api::SetRange{.key = key, .offset = 15_MiB, .value = "x"});
+  const Version version = group.apply({.commands = commands}).position.version;
+  EXPECT_EQ(group.machine().feeds().begin(), version);
+  EXPECT_EQ(feed_bytes(), 0U);
+  EXPECT_EQ(group.machine().feeds().limits().at(api::kDefaultKeyspaceId), limits);
 }
 
 TEST_F(StringHistoryTest, a_request_whose_values_fit_no_page_is_a_gap) {

@@ -341,8 +341,7 @@ Status TxnParticipant::apply_effect(const Effect& effect, Version place) {
     FLUX_TRY(const Record record, read_record(effect.value));
     state_.draft.store(effect.key, record, old, effect.edits);
   } else if (old) {
-    if (effect.kind == kEraseHead) old->is_spread = false;
-    state_.draft.erase(effect.key, *old);
+    effect.kind == kEraseHead ? state_.erase_head(effect.key, *old) : state_.draft.erase(effect.key, *old);
   }
   return {};
 }

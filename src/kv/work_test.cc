@@ -233,6 +233,24 @@ TEST(Work, a_piece_of_a_restore_costs_the_same_after_many_others) {
   }
 }
 
+TEST(Work, each_lookup_of_a_member_is_counted) {
+  Filled filled(kFew, Shape::kDense);
+  Line line = {"smismember", "s"};
+  line.resize(2 + kMany, "a");
+  EXPECT_GE(filled.steps_of(parse_line(line).operation()), kMany);
+}
+
+TEST(Work, a_draft_that_has_failed_is_not_written_in_parts) {
+  for (const size_t changes : {1U, 1'000U}) {
+    const auto engine = engine::make_memory_engine({});
+    Draft draft(*engine);
+    for (size_t i = 0; i < changes; ++i) draft.put_raw(engine::Family::kMeta, std::to_string(i), "v");
+    draft.fail({ErrorCode::kIo, "a sink could not read"});
+    EXPECT_EQ(draft.write_part().code(), ErrorCode::kIo);
+    EXPECT_EQ(engine->count_range(engine::Family::kMeta, {}, {}).value(), 0U);
+  }
+}
+
 // A command that visits elements without counting them would hold its loop.
 TEST(Work, a_walk_is_counted_and_ends_soon_after_it_is_stopped) {
   struct Stop final : types::WorkMeter::Supervisor {

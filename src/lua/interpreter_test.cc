@@ -193,6 +193,7 @@ std::string library_with_constants(std::string_view body) {
 
 TEST_F(LuaTest, a_function_that_only_reads_the_state_does_not_pay_for_the_top_level) {
   for (const char* body : {"return squares[7]", "local t = {a = 1} t.b = squares[7] return t.b",
+                           "local t = {1} t[2] = squares[7] return t[2]",
                            "local t = {} for i, v in ipairs(get(shared)) do t[i] = squares[7] end return t[2]",
                            "local t = {} table.insert(t, squares[7]) table.sort(t, function(a, b) return a < b end) "
                            "if #keys > 0 then t[2] = 0 end return t[1]"}) {

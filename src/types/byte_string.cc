@@ -135,11 +135,13 @@ void String::write(uint64_t offset, std::string_view bytes) {
   if (offset > api::kStringBytesMax || offset + bytes.size() > api::kStringBytesMax) {
     return context().fail({ErrorCode::kTooLarge, "string exceeds maximum allowed size (proto-max-bulk-len)"});
   }
-  size_ = std::max(size_, offset + bytes.size());
+  // No edits are listed for the larger string, so its old parts must stay as they are.
+  if (lists_edits() && offset + bytes.size() > api::kValueBytesMax) assign(read(0, size_));
   if (lists_edits() && is_heard()) {
     note(api::HashEdit::Kind::kDelete, std::to_string(offset), read(offset, bytes.size()));
     note(api::HashEdit::Kind::kSet, std::to_string(offset), bytes);
   }
+  size_ = std::max(size_, offset + bytes.size());
   const bool is_large = !is_spread_ && size_ > context().packed_string_bytes_max;
   if (is_large && (size_ > api::kValueBytesMax || has_room_for_parts(key_))) spread();
   if (is_spread_) return write_parts(offset, bytes);

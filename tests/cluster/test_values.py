@@ -69,7 +69,7 @@ def test_a_feed_keeps_the_changed_bytes_of_a_string_and_gives_whole_values():
                 for offset in offsets:
                     writes.setrange("text", offset, "x")
                     value = value[:offset] + "x" + value[offset + 1:]
-                for key in "abc":
+                for key in "abcdefgh":
                     writes.incr(key)
                 writes.execute()
                 values.append(value)
@@ -78,6 +78,45 @@ def test_a_feed_keeps_the_changed_bytes_of_a_string_and_gives_whole_values():
             assert as_of(client, "text", history[5]["version"]) == values[6]
             wait_for("the metric", lambda: feed_bytes() > 200_000)
             assert feed_bytes() < 220_000
+
+
+def test_transactions_over_groups_on_large_bitmaps_leave_no_gap_in_a_feed():
+    with Cluster(1, flags=["--groups", "3"]) as cluster:
+        client = connect(cluster.nodes[0])
+        begin_feed(cluster, "default", "--bytes", "1GiB")
+        assert client.set("first", "1")
+
+        def transaction(days):
+            bits = [f"SETBIT {{a}}day:{day} 120000000 1" for day in days]
+            return ["MULTI", *bits, *(f"INCR {key}" for key in "bcdefgh"), "EXEC"]
+
+        with socket.create_connection(("127.0.0.1", cluster.nodes[0].resp)) as connection:
+            together = [line for day in range(20) for line in transaction([day])]
+            connection.sendall("".join(f"{line}\r\n" for line in [*together, *transaction([20, 21, 22]), "QUIT"]).encode())
+            errors = [line for line in connection.makefile("rb") if line.startswith(b"-")]
+        assert len(errors) == 1 and b"to change feeds" in errors[0], errors
+        assert client.get("b") == "20"
+        assert [each["value"] for each in changes(cluster, "history", "first")] == ["1"]
+        metrics = http("GET", cluster.nodes[0].http, "/metrics")[1]
+        assert max(map(float, re.findall(r"^fluxkv_group_feed_bytes\S* (\S+)", metrics, re.M))) > 20 * 15_000_000
+
+
+def test_watchers_of_other_keys_do_not_read_the_edits_of_a_large_bitmap():
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+        client = connect(node)
+        begin_feed(cluster, "default")
+        watch = Stub(node).call("/fluxkv.v1.KV/Watch", kv.WatchRequest(prefix=b"small"), kv.WatchResponse,
+                                "unary_stream")
+        next(watch)
+        # As whole values, these changes have 300 GB.
+        writes = client.pipeline(transaction=False)
+        for bit in range(30_000):
+            writes.setbit("bitmap", 80_000_000 - bit, 1)
+        assert not any(writes.execute()) and client.set("small", "1")
+        assert next(change for page in watch for change in page.changes).value == b"1"
+        watch.cancel()
+        assert [each["value"] for each in changes(cluster, "history", "small")] == ["1"]
 
 
 def test_a_large_string_reaches_watchers_and_scans_whole_or_by_its_size():

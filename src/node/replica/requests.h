@@ -77,7 +77,7 @@ struct WriteWaiter {
     while (timeout * extra_timeouts < extra && put_off(timeout)) {
     }
   }
-  // The same for an encoded request. A step of a transaction has little beside keys, which take most of the time.
+  // The same for an encoded request. A transaction over groups spends more time on each byte, for its locks.
   void allow_time_for(std::string_view request, Micros timeout) {
     if (request.size() > 1_MiB) allow_time_for(request.size() * (api::is_txn_step(request) ? 4 : 1), timeout);
   }
