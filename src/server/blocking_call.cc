@@ -157,6 +157,13 @@ void BlockingCall::on_result(Outcome outcome) {
   // These errors are definite, so a client that has waited so far may as well go on.
   const bool may_retry =
       has_waited_ && !is_late_ && api::is_outage(outcome.status.code()) && !is_indeterminate(outcome.status.code());
+  if (may_retry && !unblocked_ && !has_hung_up_) {
+    // The element is still there, so the next offer would come at once, and so might the next refusal.
+    state_ = State::kAsking;
+    step_ = Step::kWait;
+    ++round_;
+    return pause_.start(kOutagePause, [this] { ask(Step::kWait); });
+  }
   if (may_retry || (outcome.status.ok() && is_null(outcome.answer))) {
     FLUX_PROBE("an element is gone before its waiter takes it");
     return on_nothing();
