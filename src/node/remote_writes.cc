@@ -210,7 +210,8 @@ void RemoteWrites::expire(MonoTime now) {
   const Micros timeout = worker_.options().request_timeout;
   const bool is_leader_there = !in_doubt_ && leader_ != kNobody && leader_heard_ && now - *leader_heard_ < timeout / 2;
   for (auto& [number, write] : sent_) {
-    if (is_leader_there && write.pending.waiter.deadline <= now) write.pending.waiter.put_off(timeout);
+    if (is_leader_there && write.pending.waiter.deadline <= now && !is_inner_step(write.pending.request))
+      write.pending.waiter.put_off(timeout);
   }
   std::vector<std::pair<WaitingWrite, Status>> late;
   const auto take_late = [&](Writes& writes, const Status& why) {

@@ -4,6 +4,7 @@
 #include <iterator>
 
 #include "api/request_codec.h"
+#include "kv/txn_step.h"
 
 namespace flux::node {
 
@@ -16,6 +17,12 @@ std::string with_script_head(std::string_view request, const api::SharedText& he
   status = api::append_request(whole, decoded.view());
   FLUX_CHECK(status.ok(), "{}", status.to_string());
   return whole;
+}
+
+bool is_inner_step(std::string_view request) {
+  if (!api::is_txn_step(request)) return false;
+  const Result<kv::Step> step = kv::step_of(request);
+  return !step.ok() || !std::holds_alternative<kv::Run>(*step);
 }
 
 api::WriteReply write_reply_of(const Result<std::string_view>& answer) {

@@ -91,6 +91,10 @@ struct WriteWaiter {
   }
 };
 
+// Whether an encoded request is a step that a coordinator or a resolver sends. They send it again if it is late, and
+// keys stay locked meanwhile.
+bool is_inner_step(std::string_view request);
+
 // The reply in the answer of another node. If the call has failed, the reply has that error.
 api::WriteReply write_reply_of(const Result<std::string_view>& answer);
 

@@ -217,7 +217,7 @@ void WritePath::fail_late_unproposed(MonoTime now, const Status& no_leader) {
 
 void WritePath::fail_late_proposed(MonoTime now) {
   if (core().leader() != kNobody && queue_.forwarded_in() == core().term())
-    queue_.put_off_forwarded_steps(now, host_.replica_options().request_timeout);
+    queue_.put_off_forwarded_transactions(now, host_.replica_options().request_timeout);
   fail(queue_.take_late_forwarded(now), Status(ErrorCode::kOutcomeUnknown, "the leader did not answer in time"));
   // The leader cannot commit: its disk is full, or a majority is away or has full disks.
   for (api::WriteDone& done : queue_.appended().take_late(now)) {

@@ -186,10 +186,12 @@ void WriteQueue::put_off_deadlines(MonoTime earliest) {
   for_each_in_line([earliest](WriteWaiter& waiter) { waiter.deadline = std::max(waiter.deadline, earliest); });
 }
 
-void WriteQueue::put_off_forwarded_steps(MonoTime now, Micros timeout) {
+void WriteQueue::put_off_forwarded_transactions(MonoTime now, Micros timeout) {
   for (auto& [number, each] : forwarded_) {
     WriteWaiter& waiter = each.write.waiter;
-    if (waiter.deadline <= now && !each.in_doubt && api::is_txn_step(each.write.request)) waiter.put_off(timeout);
+    const std::string_view request = each.write.request;
+    if (waiter.deadline <= now && !each.in_doubt && api::is_txn_step(request) && !is_inner_step(request))
+      waiter.put_off(timeout);
   }
 }
 

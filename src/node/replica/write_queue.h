@@ -97,9 +97,9 @@ class WriteQueue {
   void extend_deadlines(MonoTime deadline);
   // Gives all writes at least this deadline, except those whose answer was lost.
   void put_off_deadlines(MonoTime earliest);
-  // Gives late steps of transactions more time, unless their answer was lost. Only the leader knows how much they have
-  // to do, and it answers by its own deadline.
-  void put_off_forwarded_steps(MonoTime now, Micros timeout);
+  // Gives late transactions over groups more time, unless their answer was lost. Only the leader knows how much they
+  // have to do, and it answers by its own deadline.
+  void put_off_forwarded_transactions(MonoTime now, Micros timeout);
 
   // Writes whose deadline has passed.
   std::vector<WriteWaiter> take_late_gathered(MonoTime now) {
