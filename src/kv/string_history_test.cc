@@ -18,7 +18,7 @@ class StringHistoryTest : public ::testing::Test {
   using Steps = std::map<std::pair<Version, std::string>, Step>;
 
   StringHistoryTest() { EXPECT_TRUE(group.configure(1, {cut(Cut::kOwn, 1), cut(Cut::kOwn, 2)})); }
-  ~StringHistoryTest() override {
+  void TearDown() override {
     group.expect_replicas_agree();
     group.expect_log_makes_the_same();
   }

@@ -151,8 +151,10 @@ def test_limits_of_size_and_memory():
         client = connect(node)
         answers = talk(node.resp, ["MULTI"] + ["INCR n"] * 1_048_577 + ["EXEC"])
         assert b"at most 1048576 commands" in answers and b"-EXECABORT" in answers and client.dbsize() == 0
-        begin_feed(cluster, "default")  # so that each SETBIT writes the whole bitmap
+        begin_feed(cluster, "default")
         bits = ["SETBIT bits 80000000 1"] + [f"SETBIT bits {i} 1" for i in range(40)]
+        assert b"-" not in talk(node.resp, ["MULTI", *bits, "DEL bits", "EXEC"])
+        bits = bits[:1] + ["BITOP NOT inverse bits"] * 40
         for queued, error in ((bits, b"too often"), (["COMMAND"] * 101, b"without keys"),
                               (["CLIENT REPLY OFF"], b"not allowed")):
             assert error in talk(node.resp, ["MULTI", "SET a 1", *queued, "EXEC"]) and client.dbsize() == 0, error

@@ -92,7 +92,8 @@ def test_transactions_over_groups_on_large_bitmaps_leave_no_gap_in_a_feed():
 
         with socket.create_connection(("127.0.0.1", cluster.nodes[0].resp)) as connection:
             together = [line for day in range(20) for line in transaction([day])]
-            connection.sendall("".join(f"{line}\r\n" for line in [*together, *transaction([20, 21, 22]), "QUIT"]).encode())
+            lines = [*together, *transaction([20, 21, 22]), "QUIT"]
+            connection.sendall("".join(f"{line}\r\n" for line in lines).encode())
             errors = [line for line in connection.makefile("rb") if line.startswith(b"-")]
         assert len(errors) == 1 and b"to change feeds" in errors[0], errors
         assert client.get("b") == "20"
