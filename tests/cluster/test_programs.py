@@ -153,7 +153,7 @@ def test_limits_of_size_and_memory():
         assert b"at most 1048576 commands" in answers and b"-EXECABORT" in answers and client.dbsize() == 0
         begin_feed(cluster, "default")
         bits = ["SETBIT bits 80000000 1"] + [f"SETBIT bits {i} 1" for i in range(40)]
-        assert b"-" not in talk(node.resp, ["MULTI", *bits, "DEL bits", "EXEC"])
+        assert b"*42\r\n:0\r\n" in talk(node.resp, ["MULTI", *bits, "DEL bits", "EXEC"])
         bits = bits[:1] + ["BITOP NOT inverse bits"] * 40
         for queued, error in ((bits, b"too often"), (["COMMAND"] * 101, b"without keys"),
                               (["CLIENT REPLY OFF"], b"not allowed")):
