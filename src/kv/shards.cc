@@ -231,8 +231,7 @@ void Shards::add(Draft& draft, ConfigNum num, std::vector<ShardInfo> added) {
   if (added.empty()) return;
   const auto kept = std::ranges::lower_bound(table_, added.front().start, {}, &ShardInfo::start) - table_.begin();
   for (ShardInfo& info : added) write(draft, table_.emplace_back(std::move(info)));
-  std::ranges::inplace_merge(table_.begin() + kept, table_.end() - std::ssize(added), table_.end(), {},
-                             &ShardInfo::start);
+  std::ranges::sort(table_.begin() + kept, table_.end(), {}, &ShardInfo::start);  // new keyspaces mostly come last
   index_borders();
 }
 
