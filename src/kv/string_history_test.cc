@@ -10,7 +10,7 @@ namespace {
 class StringHistoryTest : public ::testing::Test {
  protected:
   using Value = std::optional<std::string>;
-  // What one request has done to one key.
+  // The values of a key before and after one request.
   struct Step {
     Value old, value;
     bool operator==(const Step&) const = default;
