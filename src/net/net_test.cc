@@ -275,6 +275,17 @@ TEST(PeerLink, a_peer_that_falls_silent_is_given_up_and_one_that_answers_is_not)
   EXPECT_GE(held.network.dialled.size(), 2u);
 }
 
+TEST(PeerLink, a_long_turn_of_its_own_loop_is_no_silence_of_the_peer) {
+  HeldLink held;
+  held.answer(kHelloAcceptedType, encode_hello(hello_of(2)));
+  held.loop.advance(Millis(1000));
+  held.answer(kPongType, {});
+  held.loop.hold(Millis(20'000));
+  EXPECT_EQ(held.downs, 0);
+  held.loop.advance(Millis(5000));
+  EXPECT_EQ(held.downs, 1);
+}
+
 TEST(Acceptor, pings_are_answered_and_long_silence_ends_a_connection) {
   env::testing::FakeLoop loop;
   env::testing::FakeNetwork network;

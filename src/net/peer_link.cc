@@ -92,7 +92,11 @@ void PeerLink::watch() {
     if (asked_at_.size() < kPingsUnansweredMax) asked_at_.push_back(loop_.now());
     flush();
   }
-  watch_timer_ = loop_.call_after(options_.ping_interval, [this] { watch(); });
+  watch_timer_ = loop_.call_after(options_.ping_interval, [this, due = loop_.now() + options_.ping_interval] {
+    // While our own loop was held up, nobody pinged or listened. That is no silence of the peer.
+    heard_ = std::min(loop_.now(), heard_ + (loop_.now() - due));
+    watch();
+  });
 }
 
 void PeerLink::on_echo() {

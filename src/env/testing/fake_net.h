@@ -33,6 +33,8 @@ class FakeLoop final : public Loop {
   void settle();
   // Moves the time forward, and runs every timer at its own time.
   void advance(Micros by);
+  // Moves the time forward as one long turn does, so that timers run late.
+  void hold(Micros time) { now_ = now_ + time, settle(); }
 
  private:
   friend class FakeStream;
