@@ -25,7 +25,7 @@ class FeedWithSnapshot final : public api::FeedStream {
                : after   ? State::kFollowing
                          : State::kBeginning),
         at_(std::move(keys_read).value_or(api::KeysRead())),
-        feed_(services.feeds->watch(keyspace, state_ == State::kReading ? at_.start : after)),
+        feed_(watch(state_ == State::kReading ? at_.start : after)),
         collections_(*services.kv, keyspace),
         after_(after.value_or(Version())) {}
 
@@ -44,19 +44,23 @@ class FeedWithSnapshot final : public api::FeedStream {
     kFollowing,  // the changes
   };
 
+  std::unique_ptr<api::FeedStream> watch(std::optional<Version> after) const {
+    return services_.feeds->watch_prefix(keyspace_, after, std::nullopt, prefix_);
+  }
+
   void take(const api::FeedBatch& batch) {
     if (!batch.status.ok()) return give(batch);
     if (state_ == State::kBeginning) {
       at_ = {.start = batch.resolved, .newest = batch.resolved, .cursor = {}};
       state_ = State::kReading;
       // The feed has passed this version in some groups. Those changes are needed, too.
-      feed_ = services_.feeds->watch(keyspace_, at_.start);
+      feed_ = watch(at_.start);
       return give({.status = {}, .changes = {}, .memory = nullptr, .resolved = {}, .keys_read = at_});
     }
     if (!batch.has_gap) return take_changes(batch);
     FLUX_PROBE("the keys are read anew after a gap in their feed");
     state_ = State::kBeginning;
-    feed_ = services_.feeds->watch(keyspace_, std::nullopt);
+    feed_ = watch(std::nullopt);
     give({.status = {}, .changes = {}, .memory = nullptr, .resolved = {}, .has_gap = true});
   }
 
