@@ -2,7 +2,9 @@
 #pragma once
 
 #include <string>
+#include <string_view>
 
+#include "api/keyspace.h"
 #include "base/types.h"
 
 namespace flux::api {
@@ -17,6 +19,8 @@ class ClusterMap {
   virtual std::string encoded_config() const = 0;
   // kNobody: not known.
   virtual NodeId leader_of(GroupId group) const = 0;
+  // Whether this node leads the group that owns the key. A leader without a quorum does so only for a moment.
+  virtual bool leads(KeyspaceRef /*keyspace*/, std::string_view /*key*/) const { return false; }
   // The fields of the api::Topology.
   virtual std::string encoded_topology() const { return {}; }
   // The id of the newest recovery or failover that this node has taken part in. A later one is higher; 0: none.

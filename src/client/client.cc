@@ -352,6 +352,10 @@ void Client::on_answer(uint64_t number, GroupId group, const std::string& node, 
 
 void Client::try_again(uint64_t number, Open& open, Status why) {
   open.refused = std::move(why);
+  if (open.is_overdue) {
+    loop_.cancel(open.deadline);
+    open.deadline = loop_.call_after(Micros(0), [this, number] { out_of_time(number); });
+  }
   open.retry = loop_.call_after(retry_pause(open.attempts++, rng_), [this, number] {
     open_.at(number).retry = {};
     attempt(number);
@@ -363,7 +367,12 @@ void Client::out_of_time(uint64_t number) {
   const Lane* const lane = lane_of(open);
   if (lane != nullptr && lane->newest_done != 0 && lane->newest_done < number &&
       lane->succeeded + options_.request_timeout > loop_.now()) {
+    open.is_overdue = false;
     open.deadline = loop_.call_at(lane->succeeded + options_.request_timeout, [this, number] { out_of_time(number); });
+    return;
+  }
+  if (open.is_out && options_.patience > Micros(0) && !std::exchange(open.is_overdue, true)) {
+    open.deadline = loop_.call_after(options_.patience, [this, number] { out_of_time(number); });
     return;
   }
   const bool writes = std::holds_alternative<Write>(open.what);

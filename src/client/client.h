@@ -56,6 +56,9 @@ struct ClientOptions {
   // Where this client runs. Reads that are stale, bounded or of a session go to a replica in this zone, or else in this
   // region. Without one, they go to the leader.
   api::Site site = {};
+  // How much longer a request waits if it is at a node when its time is over. Only the node knows whether long work
+  // holds the request up, and it answers by its own deadline. A node that falls silent is given up as always.
+  Micros patience = Micros(0);
 };
 
 class Client final : public api::KvService {
@@ -163,6 +166,7 @@ class Client final : public api::KvService {
     bool may_have_happened = false;  // an earlier attempt had an unknown outcome
     bool has_logged_in_again = false;
     bool awaits_turn = false;  // in its lane
+    bool is_overdue = false;   // only ClientOptions::patience keeps it open
     Status refused = {};       // why the last attempt failed
 
     const std::string& bytes() const {

@@ -178,6 +178,31 @@ TEST_F(ClientLinkTest, time_ends_what_nobody_answers) {
   answer_write(id, {.results = {{.integer = 1, .value = {}}}});  // too late: ignored
 }
 
+TEST_F(ClientLinkTest, patience_waits_for_the_answer_of_a_living_node_and_tries_nothing_again) {
+  open({.request_timeout = Millis(1'000), .patience = Millis(20'000)});
+  greet();
+  const auto wait_seconds = [&](int seconds) {
+    for (int i = 0; i < seconds; ++i) loop.advance(Millis(1'000)), give(net::kPongType, 0, {});
+  };
+  const auto served = begin_increment(), refused = begin_increment(), forgotten = begin_increment();
+  const std::vector<uint64_t> ids = arrived(net::WireMessage::kWrite);
+  ASSERT_EQ(ids.size(), 3U);
+  wait_seconds(10);
+  answer_write(ids[0], {.results = {{.integer = 1, .value = {}}}});
+  refuse(ids[1], ErrorCode::kNotLeader);
+  EXPECT_TRUE(served->value().ok());
+  EXPECT_EQ(refused->value().code(), ErrorCode::kNotLeader);
+  wait_seconds(10);
+  EXPECT_TRUE(arrived(net::WireMessage::kWrite).empty());
+  EXPECT_FALSE(forgotten->has_value());
+  wait_seconds(2);
+  EXPECT_EQ(forgotten->value().code(), ErrorCode::kOutcomeUnknown);
+
+  const auto lost = begin_increment();
+  loop.advance(Millis(3'000));
+  EXPECT_EQ(lost->value().code(), ErrorCode::kOutcomeUnknown) << "the node is silent";
+}
+
 TEST_F(ClientLinkTest, nonsense_for_an_answer_is_no_answer) {
   greet();
   std::string no_results;

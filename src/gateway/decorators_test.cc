@@ -171,6 +171,15 @@ TEST_F(DecoratorTest, a_silent_group_opens_only_its_own_breaker) {
   EXPECT_EQ(get(breaking, "a"), kWaits);
 }
 
+TEST_F(DecoratorTest, a_busy_group_that_answers_probes_keeps_its_breaker_closed) {
+  for (int i = 0; i < 20; ++i) get(breaking, "a");
+  loop.advance(client::CircuitBreaker::kPatience / 2);
+  ASSERT_EQ(held.size(), 21U);
+  answer(20);
+  loop.advance(client::CircuitBreaker::kPatience);
+  EXPECT_EQ(get(breaking, "a"), kWaits);
+}
+
 TEST_F(DecoratorTest, errors_of_clients_open_no_breaker) {
   for (const ErrorCode code : {ErrorCode::kOverloaded, ErrorCode::kPermissionDenied, ErrorCode::kUnavailable}) {
     outcome = Status(code, "refused");

@@ -50,16 +50,20 @@ absl::AnyInvocable<void(Reply)> GroupBreakers::admit(GroupId group, absl::AnyInv
   };
 }
 
-void GroupBreakers::probe(const Probe& send_probe, GroupId group, api::KeyspaceRef keyspace, std::string_view key) {
-  Health& health = health_[group];
-  if (loop_.now() - std::max(health.answered, health.probed) < CircuitBreaker::kPatience / 4) return;
-  health.probed = loop_.now();
-  send_probe({.what = api::GetRequest{.keys = {&key, 1}, .values = false},
-              .keyspace = keyspace,
-              .consistency = api::Consistency::kLinearizable},
-             [this, &health](const api::ReadReply& reply) {
-               if (reply.status.ok()) health.answered = loop_.now();
-             });
+env::Task GroupBreakers::probing(const Probe& send_probe, GroupId group, api::KeyspaceRef keyspace,
+                                 std::string_view key) {
+  return [this, &send_probe, group, keyspace, kept = std::string(key)] {
+    Health& health = health_[group];
+    if (loop_.now() - std::max(health.answered, health.probed) < CircuitBreaker::kPatience / 4) return;
+    health.probed = loop_.now();
+    const std::string_view probed = kept;
+    send_probe({.what = api::GetRequest{.keys = {&probed, 1}, .values = false},
+                .keyspace = keyspace,
+                .consistency = api::Consistency::kLinearizable},
+               [this, &health](const api::ReadReply& reply) {
+                 if (reply.status.ok()) health.answered = loop_.now();
+               });
+  };
 }
 
 void GroupBreakers::record(GroupId group, CircuitBreaker::Admission admission, bool failed) {
@@ -79,23 +83,23 @@ void GroupBreakers::write(api::KvService& next, const Probe& send_probe, const a
   env::Task when_slow;
   if (group != kNoGroup) {
     const api::CommandScope scope = api::scope_of(request.commands.front());
-    if (!scope.keys().empty()) {
-      when_slow = [this, &send_probe, group, keyspace = request.keyspace, key = std::string(scope.keys().front().key)] {
-        probe(send_probe, group, keyspace, key);
-      };
-    }
+    if (!scope.keys().empty()) when_slow = probing(send_probe, group, request.keyspace, scope.keys().front().key);
   }
   done = admit(group, std::move(done), std::move(when_slow));
   if (done) next.write(request, std::move(done));
 }
 
-void GroupBreakers::read(api::KvService& next, const api::ReadRequest& request, api::ReadDone done) {
+void GroupBreakers::read(api::KvService& next, const Probe& send_probe, const api::ReadRequest& request,
+                         api::ReadDone done) {
   using enum api::Consistency;
   const auto* get = std::get_if<api::GetRequest>(&request.what);
   const bool needs_quorum =
       request.consistency == kDefault || request.consistency == kLinearizable || request.consistency == kLease;
   if (get != nullptr && get->query.aspect != api::Aspect::kAwait && needs_quorum && !routes_.empty()) {
-    done = admit(client::single_group(routes_, request.keyspace, *get), std::move(done), nullptr);
+    const GroupId group = client::single_group(routes_, request.keyspace, *get);
+    env::Task when_slow;
+    if (!get->keys.empty()) when_slow = probing(send_probe, group, request.keyspace, get->keys.front());
+    done = admit(group, std::move(done), std::move(when_slow));
   }
   if (done) next.read(request, std::move(done));
 }

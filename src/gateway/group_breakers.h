@@ -27,22 +27,23 @@ class GroupBreakers {
   // Pass the request on to `next`, or refuse it with kUnavailable. Requests for several groups always pass, and so do
   // reads that need no quorum.
   void write(api::KvService& next, const Probe& send_probe, const api::WriteRequest& request, api::WriteDone done);
-  void read(api::KvService& next, const api::ReadRequest& request, api::ReadDone done);
+  void read(api::KvService& next, const Probe& send_probe, const api::ReadRequest& request, api::ReadDone done);
 
  private:
   // Returns a callback that records the outcome and then calls `done`. Null: the request was refused.
   // `when_slow` runs if there is no answer after half of the breaker's patience.
   template <typename Reply>
   absl::AnyInvocable<void(Reply)> admit(GroupId group, absl::AnyInvocable<void(Reply)> done, env::Task when_slow);
-  // Reads a key, to learn whether its group has a quorum.
-  void probe(const Probe& send_probe, GroupId group, api::KeyspaceRef keyspace, std::string_view key);
+  // Returns a task that reads a key, to learn whether its group has a quorum.
+  env::Task probing(const Probe& send_probe, GroupId group, api::KeyspaceRef keyspace, std::string_view key);
   void record(GroupId group, client::CircuitBreaker::Admission admission, bool failed);
 
   env::Loop& loop_;
   const client::RoutingMap& routes_;
   Stats& stats_;
   std::map<GroupId, client::CircuitBreaker> breakers_;
-  // A slow request counts as a failure only if its group has answered no other one meanwhile: it may wait for a script.
+  // A slow request counts as a failure only if its group has answered no other one meanwhile: it may wait for long
+  // work.
   struct Health {
     MonoTime answered;
     MonoTime probed;
@@ -59,7 +60,7 @@ class Breaking final : public api::KvService {
     breakers_.write(next_, probe_, request, std::move(done));
   }
   void read(const api::ReadRequest& request, api::ReadDone done) override {
-    breakers_.read(next_, request, std::move(done));
+    breakers_.read(next_, probe_, request, std::move(done));
   }
 
  private:

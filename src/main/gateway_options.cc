@@ -36,6 +36,7 @@ Result<client::ClientOptions> client_options(const Settings& settings) {
     return invalid_argument("--user is given without --password-file");
   }
   FLUX_TRY(options.request_timeout, settings.duration("timeout", Millis(10), Millis(600'000)));
+  if (!settings.given("timeout")) options.patience = Millis(120'000);
   options.request_bytes_max = 256_MiB;
   FLUX_TRY(options.site, site_of(settings));
   return options;
@@ -85,7 +86,9 @@ std::vector<Setting> gateway_rows(GatewayOptions& options) {
       {"workers", "N", "Number of threads that serve connections; auto: one for each processor that it may use",
        std::to_string(options.workers)},
       number_row("max-clients", options.connections_max, 1, 1'000'000, "Limit of open connections at each port"),
-      {"timeout", "TIME", "How long a request waits for its answer", "3s"},
+      {"timeout", "TIME",
+       "How long a request waits for its answer. Unless this is given, one that has reached a node waits for the node",
+       "3s"},
       time_row("idle-timeout", options.idle_timeout, Millis(1'000), Millis(3'600'000),
                "How long an HTTP connection stays open between two requests"),
       time_row("drain-delay", options.drain_delay, Micros(), Millis(600'000),

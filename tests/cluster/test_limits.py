@@ -23,10 +23,6 @@ def connect(port):
     return redis.Redis(port=port, socket_timeout=120, single_connection_client=True)
 
 
-def gateway_of(cluster):
-    return Gateway(cluster, "--timeout", "60s")
-
-
 def packed(*words):
     return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
 
@@ -54,7 +50,7 @@ def terms(cluster):
 
 
 def test_large_strings_pass_every_node_and_a_gateway():
-    with Cluster(3, flags=["--groups", "2", "--replication", "2", *PATIENT]) as cluster, gateway_of(cluster) as gateway:
+    with Cluster(3, flags=["--groups", "2", "--replication", "2", *PATIENT]) as cluster, Gateway(cluster) as gateway:
         clients = [connect(door.resp) for door in (*cluster.nodes, gateway)]
         for number, client in enumerate(clients):
             value = (PAGE, LARGE_PAGE)[number % 2] + b"%d" % number
@@ -107,7 +103,7 @@ def test_many_keys_and_fields():
     keys = [f"key:{number}" for number in range(70_000)]
     fields = {f"field:{number}".encode(): b"v" * 150 for number in range(120_000)}
     for groups in ("1", "3"):
-        with Cluster(1, flags=["--groups", groups, *PATIENT]) as cluster, gateway_of(cluster) as gateway:
+        with Cluster(1, flags=["--groups", groups, *PATIENT]) as cluster, Gateway(cluster) as gateway:
             client = connect(gateway.resp if groups == "3" else cluster.nodes[0].resp)
             assert client.mset(dict.fromkeys(keys, "v")) and client.mget(keys) == [b"v"] * len(keys)
             assert client.delete(*keys) == len(keys)

@@ -3,6 +3,7 @@ import contextlib
 import hashlib
 import re
 import socket
+import time
 
 import redis
 
@@ -109,6 +110,18 @@ def test_an_orderly_stop_leaves_no_long_replay():
         snapshot = re.search(r'^fluxkv_group_snapshot_index\{group="1"\} (\d+)', page, re.M)
         assert int(snapshot[1]) >= applied - 10
         assert connect(node.resp).zscore("{z}board", "member:7") == 14
+
+
+def test_a_gateway_waits_for_long_work_of_a_node():
+    with Cluster(1, flags=["--request-timeout", "60s"]) as cluster, Gateway(cluster) as gateway:
+        client = connect(gateway.resp)
+        script = "for i = 1, tonumber(ARGV[1]) do end return redis.call('incr', KEYS[1])"
+        rounds, seconds, calls = 1_000_000, 0, 0
+        while seconds < 3.2:  # the default of --timeout is 3 s
+            began, calls = time.monotonic(), calls + 1
+            assert client.eval(script, 1, "n", rounds) == calls
+            seconds = time.monotonic() - began
+            rounds = int(rounds * min(10, 4 / seconds))
 
 
 def test_the_longest_turn_names_what_held_the_loop():

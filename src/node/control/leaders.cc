@@ -41,6 +41,12 @@ NodeId Leaders::leader_of(GroupId group) const {
   return find(group);
 }
 
+bool Leaders::leads(api::KeyspaceRef keyspace, std::string_view key) const {
+  const std::shared_lock lock(mutex_);
+  const auto known = leaders_.find(cluster_state_->routes->group_of(keyspace, key));
+  return known != leaders_.end() && known->second != kNobody && known->second == self_;
+}
+
 ConfigNum Leaders::config_num() const {
   const std::shared_lock lock(mutex_);
   return cluster_state_->config->num;

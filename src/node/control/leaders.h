@@ -31,6 +31,7 @@ class Leaders final : public api::SlotOwners, public api::ClusterMap {
   // Returns the leader that the replica here knows, otherwise the node that should lead by the cluster state. kNobody
   // if there is no such group.
   NodeId leader_of(GroupId group) const override;
+  bool leads(api::KeyspaceRef keyspace, std::string_view key) const override;
   ConfigNum config_num() const override;
   std::string encoded_config() const override;
   std::string encoded_topology() const override;

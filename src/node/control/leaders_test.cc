@@ -58,5 +58,14 @@ TEST_F(LeadersOfNodeOne, a_slot_is_in_transition_while_the_replica_knows_no_lead
   EXPECT_FALSE(leaders.is_in_transition(kSlot));
 }
 
+TEST_F(LeadersOfNodeOne, only_its_replica_can_say_that_a_node_leads) {
+  ASSERT_TRUE(leaders.set_cluster_state(with_owner(1)));
+  EXPECT_FALSE(leaders.leads({}, "key")) << "it only should";
+  for (const NodeId leader : {self, kNobody, NodeId(2)}) {
+    leaders.set_leader(GroupId(1), leader);
+    EXPECT_EQ(leaders.leads({}, "key"), leader == self);
+  }
+}
+
 }  // namespace
 }  // namespace flux::node

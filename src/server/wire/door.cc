@@ -410,14 +410,14 @@ class DoorImpl final : public Door, public net::PeerReceiver {
   void answer_write(PerLoop& here, Call call, const api::WriteReply& reply) {
     note_end(here, call, "write", reply.status, reply.stages);
     if (!reply.status.ok()) ++here.errors;
-    std::string body;
-    api::encode_results(body, reply);
-    append_lineage_for(call, body, reply.position, reply.parts);
-    if (!fits_frame(call, body)) {
-      body.clear();
-      api::encode_results(body, {.status = api::reply_not_kept(), .results = {}, .position = reply.position});
+    std::string bytes = begin_answer(leader_of(reply.position));
+    api::encode_results(bytes, reply);
+    append_lineage_for(call, bytes, reply.position, reply.parts);
+    if (!fits_frame(call, bytes)) {
+      bytes = begin_answer(leader_of(reply.position));
+      api::encode_results(bytes, {.status = api::reply_not_kept(), .results = {}, .position = reply.position});
     }
-    answer(call, leader_of(reply.position), body);
+    send(call, bytes);
   }
 
   void read(PerLoop& here, Call call, std::string_view body, Login* login, std::string_view keyspace) {
@@ -510,14 +510,16 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (get == nullptr || get->keys.size() != 1) {
       return answer_read(here, call, {.status = invalid_argument("a probe names one key")});
     }
+    auto done = [this, &here, call = std::move(call)](const api::ReadReply& reply) {
+      const api::Item absent;  // whatever the key holds
+      answer_read(here, call, {.status = reply.status, .items = {&absent, 1}, .position = reply.position});
+    };
+    // A read would wait for a long entry, and the group would seem to have failed.
+    if (map_.leads(request.keyspace, get->keys.front())) return done({});
     here.kv->read({.what = api::GetRequest{.keys = get->keys, .values = false},
                    .keyspace = request.keyspace,
                    .consistency = api::Consistency::kLinearizable},
-                  [this, &here, call = std::move(call)](const api::ReadReply& reply) {
-                    const api::Item absent;  // whatever the key holds
-                    answer_read(here, call,
-                                {.status = reply.status, .items = {&absent, 1}, .position = reply.position});
-                  });
+                  std::move(done));
   }
 
   // A watcher begins with reads that ask for ranges. His later ones must not bring back a feed that was ended.
@@ -541,23 +543,23 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (!reply.status.ok()) ++here.errors;
     const std::shared_ptr<net::PeerConnection> connection = call.connection.lock();
     if (connection == nullptr) return;
-    std::string body;
+    std::string bytes = begin_answer(leader_of(reply.position));
     const bool full = options_.waiting_bytes != nullptr && options_.waiting_bytes->is_exceeded();
     // A small answer takes little more room than a refusal, and may be for another client of the same gateway.
     const bool is_small = reply.items.size() == 1 && reply.items[0].key.size() + reply.items[0].value.size() <= 1_KiB;
     Status status = is_small || connection->unsent_bytes() <= (full ? ByteShare::kSmallBytes : kAnswersBytesMax)
-                        ? api::OwnedReadReply::encode(reply, body)
+                        ? api::OwnedReadReply::encode(reply, bytes)
                         : Status(ErrorCode::kOverloaded, "too many answers wait to be read; ask for less at once");
     const auto is_new = [](const api::Item& item) { return item.type > api::ValueType::kHash; };
     if (!call.takes_lineage && std::ranges::any_of(reply.items, is_new)) status = upgrade_for_types();
-    if (!fits_frame(call, body)) status = {ErrorCode::kTooLarge, "the reply is too large for this client; upgrade it"};
+    if (!fits_frame(call, bytes)) status = {ErrorCode::kTooLarge, "the reply is too large for this client; upgrade it"};
     // Nothing may follow the message of an error.
-    if (status.ok() && reply.status.ok()) append_lineage_for(call, body, reply.position, reply.parts);
+    if (status.ok() && reply.status.ok()) append_lineage_for(call, bytes, reply.position, reply.parts);
     if (!status.ok()) {
-      body.clear();
-      (void)api::OwnedReadReply::encode({.status = std::move(status)}, body);
+      bytes = begin_answer(leader_of(reply.position));
+      (void)api::OwnedReadReply::encode({.status = std::move(status)}, bytes);
     }
-    answer(call, leader_of(reply.position), body);
+    send(call, bytes);
   }
 
   // A request that cannot be decoded is an error of the client, not a corruption of data.
@@ -570,15 +572,19 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     return position.index == Index() ? kNobody : map_.leader_of(position.group);
   }
 
-  void answer(const Call& call, NodeId leader, std::string_view body) {
-    const std::shared_ptr<net::PeerConnection> connection = call.connection.lock();
-    if (connection == nullptr) return;
+  // The body is appended to this, because a large one must not be copied once more.
+  std::string begin_answer(NodeId leader) const {
     std::string bytes;
-    bytes.reserve(body.size() + 16);
     net::begin_wire_answer(bytes, map_.config_num(), leader);
-    bytes.append(body);
-    connection->reply(call.id, bytes);
+    return bytes;
   }
+
+  static void send(const Call& call, std::string_view bytes) {
+    if (const std::shared_ptr<net::PeerConnection> connection = call.connection.lock())
+      connection->reply(call.id, bytes);
+  }
+
+  void answer(const Call& call, NodeId leader, std::string_view body) { send(call, begin_answer(leader).append(body)); }
 
   const api::ClusterMap& map_;
   const DoorOptions options_;
