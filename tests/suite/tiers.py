@@ -8,9 +8,10 @@ from project_files import ROOT
 from .scheduler import BATCH, BUILDS, INSTALLATIONS, SERVERS, TESTS, Job
 
 PYTHON = sys.executable
-SEEDS_FIRST_TIER, SEEDS_ALL, SEEDS_A_JOB = 500, 1000, 100
+SEEDS_FIRST_TIER, SEEDS_ALL, SEEDS_A_JOB = 200, 1000, 100
 FUZZ_SECONDS = 5
 SHARDS = 4  # of a test program that simulates clusters
+LARGE = ("limits", "large_transactions")  # the files of cluster tests that send hundreds of megabytes
 # Tests that keep all threads of a node busy. A data race ends the server with code 66, and so fails the test.
 RACES = {"client": "", "kills": "", "resp_door": "", "shards": "", "gateway": "[.](large|limits|each_request|sigterm)"}
 # Recording where each block was allocated takes a sixth of the time. A test that is run by hand shows the whole stacks.
@@ -99,15 +100,15 @@ def standard():
     return [programs, tests, check("house", "./x", "house"), check("format", "./x", "fmt", "--check"),
             check("lint", "./x", "lint", after=(programs,)),
             *[cluster(f"cluster.{name}", programs, f"--file={name}", "--shared")
-              for name in test_files("tests/cluster")],
+              for name in test_files("tests/cluster") if name not in LARGE],
             cluster("cluster.alone", programs, "--alone", is_alone=True),
             *test_programs("release", tests),
             Job("budgets", "instructions", [PYTHON, "tests/instructions.py"], TESTS, (tests,)),
             *seeds(1, SEEDS_FIRST_TIER, tests)]
 
 
-def seeds_and_installation():
-    release = build("release", "fluxsim", "fluxkv", "fluxctl")
+def installation_and_comparison():
+    release = build("release", "fluxkv", "fluxctl")
     differential = [PYTHON, "tests/differential/resp_differential.py", "--seconds", str(FUZZ_SECONDS), "--from", "1"]
     return [release,
             *[Job("installation", f"installation.{name}",
@@ -115,7 +116,12 @@ def seeds_and_installation():
                   (release,)) for name in test_files("tests/installation")],
             Job("fuzzing", "fuzz.resp_differential", differential, SERVERS, (release,)),
             Job("fuzzing", "fuzz.resp_differential.gateway", [*differential, "--gateway"], SERVERS, (release,)),
-            Job("fuzzing", "fuzz.resp_differential.groups", [*differential, "--groups", "3"], SERVERS, (release,)),
+            Job("fuzzing", "fuzz.resp_differential.groups", [*differential, "--groups", "3"], SERVERS, (release,))]
+
+
+def seeds_and_large_data():
+    release = build("release", "fluxsim", "cluster_programs")
+    return [release, *[cluster(f"cluster.{name}", release, f"--file={name}", "--shared") for name in LARGE],
             *seeds(SEEDS_FIRST_TIER + 1, SEEDS_ALL, release)]
 
 
@@ -157,8 +163,8 @@ def asan_of_simulated_clusters():
 
 
 # The usage text of ./test lists them, too.
-SLICES = {"1": seeds_and_installation, "2": tsan, "3": asan_of_core, "4": asan_of_doors_and_tools,
-          "5": asan_of_simulated_clusters}
+SLICES = {"1": installation_and_comparison, "2": tsan, "3": asan_of_core, "4": asan_of_doors_and_tools,
+          "5": asan_of_simulated_clusters, "6": seeds_and_large_data}
 
 
 def deep():
