@@ -4,6 +4,7 @@ import hashlib
 import re
 import socket
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import redis
 
@@ -110,6 +111,30 @@ def test_an_orderly_stop_leaves_no_long_replay():
         snapshot = re.search(r'^fluxkv_group_snapshot_index\{group="1"\} (\d+)', page, re.M)
         assert int(snapshot[1]) >= applied - 10
         assert connect(node.resp).zscore("{z}board", "member:7") == 14
+
+
+def test_long_reads_see_whole_entries_while_long_writes_pause():
+    """It lets ThreadSanitizer see fibers, the side thread, the thread for scripts and the watch of long turns."""
+    size, rounds = 30_000, 4
+    with Cluster(1, flags=["--request-timeout", "60s"]) as cluster, ThreadPoolExecutor(4) as pool:
+        client = connect(cluster.nodes[0].resp)
+        for key in ("{a}x", "{a}y"):
+            assert client.sadd(key, *(f"{key}{number}" for number in range(size))) == size
+
+        def store():
+            assert client.sunionstore("{a}both", "{a}x", "{a}y") == 2 * size and client.unlink("{a}both") == 1
+
+        def read():
+            assert client.execute_command("SINTERCARD", 2, "{a}x", "{a}both") in (0, size)
+            assert len(client.smembers("{a}both")) in (0, 2 * size)
+
+        def script():
+            assert client.eval("return #redis.call('sunion', KEYS[1], KEYS[2])", 2, "{a}x", "{a}y") == 2 * size
+
+        def copy():
+            assert client.set("page", bytes(8 * MIB)) and len(client.get("page")) == 8 * MIB
+
+        list(pool.map(lambda task: [task() for _ in range(rounds)], (store, read, script, copy)))
 
 
 def test_a_gateway_waits_for_long_work_of_a_node():
