@@ -90,7 +90,9 @@ class Client final : public api::KvService {
   // Writes to the catalog, as docs/protocols/wire.md allows it. REQUIRES: `login` is set.
   void write_catalog(const api::WriteRequest& request, IdentityPtr login, api::WriteDone done);
   // Whether all nodes that are connected have cluster version 2. Older ones make the calls above kUnsupported.
-  bool nodes_have_version_2() const;
+  bool nodes_have_version_2() const { return version_of_nodes() >= kVersion2; }
+  // The newest cluster version that this program and all connected nodes have. The cluster may not use it yet.
+  ClusterVersion version_of_nodes() const;
   // Sends an encoded request of server/relay.h. All go to one node, in order; only one that the node refuses for
   // its login is repeated. `done` runs in a later turn. REQUIRES: `login` is set.
   using RelayDone = absl::AnyInvocable<void(Result<std::string_view>)>;

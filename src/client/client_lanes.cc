@@ -5,9 +5,12 @@
 
 namespace flux::client {
 
-bool Client::nodes_have_version_2() const {
-  return std::ranges::none_of(
-      nodes_, [](const auto& each) { return each.second->up() && each.second->peer_versions().max < kVersion2; });
+ClusterVersion Client::version_of_nodes() const {
+  ClusterVersion version = kNewestVersion;
+  for (const auto& [address, link] : nodes_) {
+    if (link->up()) version = std::min(version, link->peer_versions().max);
+  }
+  return version;
 }
 
 Client::Lane* Client::lane_of(const Open& open) {

@@ -2,6 +2,7 @@
 // end with kUnsupported.
 #pragma once
 
+#include <algorithm>
 #include <atomic>
 #include <vector>
 
@@ -36,7 +37,7 @@ class ClusterInfo final : public api::AdminService {
   }
   // The nodes begin a feed when a client reads it.
   bool has_feed(api::KeyspaceRef) const override { return true; }
-  ClusterVersion cluster_version() const override { return client_.nodes_have_version_2() ? kVersion2 : kVersion1; }
+  ClusterVersion cluster_version() const override { return std::max(client_.version_of_nodes(), kVersion1); }
   bool has_topology() const override { return client_.topology().is_in_use(); }
   // Asks every worker: each has its own connections, and they come back one by one after an outage.
   void readiness(api::ChecksDone done) override;
