@@ -628,12 +628,16 @@ TEST(ScriptCache, only_loads_under_way_count_against_their_limit) {
   const auto load = [&] {
     cache.store(&catalog, script, 2000, [&](const Status& end) { codes.push_back(end.code()); });
   };
+  const auto answer_as_stored = [&](size_t i) {
+    const api::Item items[] = {{.found = true, .value = script->text}, {}, {}};  // the script, a sum and a mark
+    std::exchange(catalog.reads.at(i), nullptr)({.status = {}, .items = items});
+  };
   load();
   load();
-  catalog.answer_read(0, script->text);
+  answer_as_stored(0);
   load();
   ASSERT_EQ(catalog.reads.size(), 2u);
-  catalog.answer_read(1, script->text);
+  answer_as_stored(1);
   EXPECT_EQ(codes, (std::vector{ErrorCode::kOverloaded, ErrorCode::kOk, ErrorCode::kOk}));
 }
 
