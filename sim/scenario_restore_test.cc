@@ -457,6 +457,22 @@ TEST_F(UndoAfterTheAgentHasEnded, takes_no_single_backup_for_the_log_before_it) 
   EXPECT_TRUE(is_partial());
 }
 
+TEST_F(ScenarioRestore, an_undo_is_not_misled_by_a_clock_that_was_ahead) {
+  start();
+  put_many("k", 100);
+  const auto agent = make_agent(kFollowing);
+  ASSERT_TRUE(run(*agent, Millis(500)).ok());
+  flush_all();
+  ASSERT_TRUE(run(*agent, Millis(500)).ok());
+  for (size_t node = 0; node < 3; ++node) site->nodes.set_wall_offset(node, 9'000);
+  ASSERT_TRUE(run(*agent, Millis(11'000)).ok());  // it reports, and no write takes the time into the log
+  for (size_t node = 0; node < 3; ++node) site->nodes.set_wall_offset(node, 0);
+  put("later", "v");
+  flush_all();
+  const Result<backup::Restored> undone = restore(*site, live({.until_flush = true}));
+  EXPECT_TRUE(undone.ok() ? undone->is_partial : undone.status().code() == ErrorCode::kPrecondition);
+}
+
 TEST_F(ScenarioRestore, killed_restore_sends_again_what_was_under_way) {
   start();
   put_many("k", 20, 100'000);

@@ -23,21 +23,22 @@ bool may_flush(const api::LoggedEntry& entry) {
   return false;
 }
 
-bool reads_no_flush(Connection& connection, api::ReadLog read) {
+HasFlush reads_flush(Connection& connection, api::ReadLog read) {
   for (int empty_answers = 0; read.after.index < read.through;) {
     const Result<std::string> bytes = connection.call(api::Tool::kBackup, write_fields(api::BackupCall(read)));
-    if (!bytes.ok()) return false;
+    if (!bytes.ok()) return HasFlush::kUnknown;
     const Result<api::LoggedEntries> entries = read_fields<api::LoggedEntries>(*bytes, "the entries of a node");
-    if (!entries.ok() || std::ranges::any_of(*entries, may_flush)) return false;
+    if (!entries.ok()) return HasFlush::kUnknown;
+    if (std::ranges::any_of(*entries, may_flush)) return HasFlush::kYes;
     if (entries->empty()) {
-      if (++empty_answers > kEmptyAnswersMax) return false;
+      if (++empty_answers > kEmptyAnswersMax) return HasFlush::kUnknown;
       connection.sleep(kCommitPause);
       continue;
     }
     read.after = {read.after.index + entries->size(), entries->back().term};
     read.after_crc.reset();
   }
-  return true;
+  return HasFlush::kNo;
 }
 
 }  // namespace
@@ -51,18 +52,20 @@ std::vector<api::KeyRange> flushed_by(const api::Command& command) {
   return step.ok() ? kv::ranges_cleared_by(*step) : std::vector<api::KeyRange>();
 }
 
-bool has_no_flush_after(const Progress& progress, Connection& connection) {
+HasFlush has_flush_after(const Progress& progress, Connection& connection) {
   const Result<api::Cut> cut = connection.ask<api::Cut>(api::Tool::kBackup, api::BackupCall(api::TakeCut{}));
-  if (!cut.ok() || cut->last.size() != progress.tails.size()) return false;
-  return std::ranges::all_of(progress.tails, [&](const auto& each) {
-    const auto& [life, tail] = each;
-    if (life.group == kControlGroup) return true;
-    return cut->last.contains(life) && reads_no_flush(connection, {.timeline = progress.timeline,
-                                                                   .life = life,
-                                                                   .after = tail.last,
-                                                                   .after_crc = tail.crc,
-                                                                   .through = cut->last.at(life).index});
-  });
+  if (!cut.ok() || cut->last.size() != progress.tails.size()) return HasFlush::kUnknown;
+  for (const auto& [life, tail] : progress.tails) {
+    if (life.group == kControlGroup) continue;
+    if (!cut->last.contains(life)) return HasFlush::kUnknown;
+    const HasFlush found = reads_flush(connection, {.timeline = progress.timeline,
+                                                    .life = life,
+                                                    .after = tail.last,
+                                                    .after_crc = tail.crc,
+                                                    .through = cut->last.at(life).index});
+    if (found != HasFlush::kNo) return found;
+  }
+  return HasFlush::kNo;
 }
 
 }  // namespace flux::backup

@@ -9,8 +9,9 @@ namespace flux::backup {
 
 std::vector<api::KeyRange> flushed_by(const api::Command& command);
 
-// Asks the cluster for the entries after the stored ones. True only if it has shown them all, and none is a flush.
+// Asks the cluster whether an entry after the stored ones is a flush. kNo only if it has shown them all.
 // REQUIRES: the cluster has the timeline of `progress`.
-bool has_no_flush_after(const Progress& progress, Connection& connection);
+enum class HasFlush : uint8_t { kNo, kYes, kUnknown };
+HasFlush has_flush_after(const Progress& progress, Connection& connection);
 
 }  // namespace flux::backup

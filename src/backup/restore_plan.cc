@@ -63,10 +63,11 @@ Result<WallMillis> later_clock(const Repository& repository, const Target& targe
   // A cluster without a timeline would begin one with the cut.
   if (state.upkeep.timelines.empty()) return now;
   const Result<api::Cut> cut = target.connection().ask<api::Cut>(api::Tool::kBackup, api::BackupCall(api::TakeCut{}));
-  if (cut.ok()) return std::max(now, cut->time);
-  // Then the present is only known to lie beyond all that the agent has stored, or is about to store.
+  // The present also lies beyond all that the agent has stored, perhaps by a clock that has been set back since.
+  // Without a cut, that and what it is about to store is all that is known.
   FLUX_TRY(const Inventory inventory, read_inventory(repository));
-  return std::max(now, logged_until(inventory, report_of(repository, state)) + kCutUnderWayMs);
+  const WallMillis logged = logged_until(inventory, report_of(repository, state));
+  return std::max({now, logged + 1, cut.ok() ? cut->time : logged + kCutUnderWayMs});
 }
 
 // Reads the inventory, once a running agent has stored what the options ask for.
@@ -109,11 +110,15 @@ Status judge_end_of_log(RestorePlan& plan, const Target& target, const ctrl::Sta
   const Span* const span = inventory.span_of(plan.flushes.back().cut_before.link);
   const bool is_newest = span == &inventory.history.spans.back();
   const WallMillis until = is_newest ? logged_until(inventory, report) : span->until;
-  if (until >= now) return {};
   const bool wants_newest = !plan.options.at && !plan.options.timeline;
+  const bool is_followed = is_newest && inventory.progress.is_in_span && state.upkeep.timeline() == span->timeline;
+  const auto has_later_flush = [&] {
+    return is_followed ? has_flush_after(inventory.progress, target.connection()) : HasFlush::kUnknown;
+  };
+  // The log itself counts for more than any clock.
+  if (until >= now && !(wants_newest && has_later_flush() == HasFlush::kYes)) return {};
   if (is_recent(plan.flushes.back(), now)) {
-    const bool is_followed = is_newest && inventory.progress.is_in_span && state.upkeep.timeline() == span->timeline;
-    if (is_followed && has_no_flush_after(inventory.progress, target.connection())) return {};
+    if (has_later_flush() == HasFlush::kNo) return {};
     plan.may_lack_flush = wants_newest;
   } else if (wants_newest) {
     const WallMillis at(std::min(plan.flushes.front().time.value() - 1, until.value()));
