@@ -417,7 +417,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
       bytes = begin_answer(leader_of(reply.position));
       api::encode_results(bytes, {.status = api::reply_not_kept(), .results = {}, .position = reply.position});
     }
-    send(call, bytes);
+    send(call, std::move(bytes));
   }
 
   void read(PerLoop& here, Call call, std::string_view body, Login* login, std::string_view keyspace) {
@@ -559,7 +559,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
       bytes = begin_answer(leader_of(reply.position));
       (void)api::OwnedReadReply::encode({.status = std::move(status)}, bytes);
     }
-    send(call, bytes);
+    send(call, std::move(bytes));
   }
 
   // A request that cannot be decoded is an error of the client, not a corruption of data.
@@ -579,12 +579,19 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     return bytes;
   }
 
-  static void send(const Call& call, std::string_view bytes) {
-    if (const std::shared_ptr<net::PeerConnection> connection = call.connection.lock())
-      connection->reply(call.id, bytes);
+  // Encoding and framing each copy a large answer. In one turn they would keep the pings of a gateway waiting too long.
+  static void send(const Call& call, std::string bytes) {
+    const std::shared_ptr<net::PeerConnection> connection = call.connection.lock();
+    if (connection == nullptr) return;
+    if (bytes.size() <= net::kWireAnswerFrameBytesOfVersion2) return connection->reply(call.id, bytes);
+    connection->loop().call_after(Millis(5), [weak = call.connection, id = call.id, bytes = std::move(bytes)] {
+      if (const std::shared_ptr<net::PeerConnection> still = weak.lock()) still->reply(id, bytes);
+    });
   }
 
-  void answer(const Call& call, NodeId leader, std::string_view body) { send(call, begin_answer(leader).append(body)); }
+  void answer(const Call& call, NodeId leader, std::string_view body) {
+    send(call, std::move(begin_answer(leader).append(body)));
+  }
 
   const api::ClusterMap& map_;
   const DoorOptions options_;
