@@ -101,10 +101,7 @@ def test_keys_migrate_from_redis_8_and_valkey_9():
                          "HEXPIRETIME e FIELDS 2 a b", "XRANGE x - +", "XPENDING x g", "XPENDING x g2"):
                 assert ours.execute_command(*read.split()) == theirs.execute_command(*read.split()), (package, read)
             theirs.setbit("bits", 160_000_000, 1)
-            try:
-                raise AssertionError(ours.restore("bits", 0, theirs.dump("bits")))
-            except redis.ResponseError as error:
-                assert "SETRANGE" in str(error), error
+            assert ours.restore("bits", 0, theirs.dump("bits")) and ours.get("bits") == theirs.get("bits")
 
 
 def test_redis_restores_a_hash_with_deadlines():
