@@ -67,7 +67,7 @@ void call_row(Call& call, const types::Row& row, Arguments arguments) {
   if (!parsed.error.empty()) return call.reply_error("ERR " + parsed.error);
   const bool is_alone = !call.is_in_program();
   if (is_alone) {
-    const Status reached = call.connection()->check_version(row.version);
+    const Status reached = call.connection()->check_version(types::find_row(parsed.number)->version);
     if (!reached.ok()) return call.answer([&](Reply& reply) { reply.error(reached); });
     if (parsed.blocking) return call.connection()->wait_for_element(row, arguments);
   }
@@ -96,14 +96,15 @@ void add_type_commands(Rows& rows) {
   rows.group = "stream";
   rows.add_container("xgroup", kKeyOfSubcommand, kWritesKeys, "Changes the consumer groups of a stream.");
   rows.add_container("xinfo", kKeyOfSubcommand, kReadsValues, "Describes a stream, its groups and their consumers.");
-  for (const types::Row& row : types::table()) {
-    if (std::ranges::count(rows.all, row.name, &Command::name) != 0) continue;
+  for (const types::Row& oldest : types::table()) {
+    if (std::ranges::count(rows.all, oldest.name, &Command::name) != 0) continue;
+    const types::Row& row = oldest.newest();
     rows.group = row.group;
     Command& command =
         rows.add(row.name, row.syntax, row.arity, {row.keys.first, row.keys.last, row.keys.first != 0 ? 1 : 0},
                  row.memory == types::kReads ? kReadsValues : kWritesKeys, cmd_of_row, row.summary,
                  {.only_frees = row.memory == types::kFrees});
-    command.row = &row;
+    command.row = &oldest;
     command.has_movable_keys = row.keys.are_movable;
   }
 }

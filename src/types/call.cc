@@ -17,7 +17,7 @@ Result<const Row*> checked_row(std::span<const std::string_view> words) {
     return invalid_argument(fmt::format("these words are no command that can be sent this way: {} ...",
                                         api::key_text(words[0].substr(0, kNameBytesMax))));
   }
-  if (fits_arity(row->arity, words)) return row;
+  if (fits_arity(row->newest().arity, words)) return row;
   return invalid_argument(fmt::format("wrong number of arguments for '{}' command", row->name));
 }
 

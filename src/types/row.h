@@ -76,7 +76,9 @@ struct Row {
   // Empty if the arguments are malformed.
   std::vector<Shown> (*show)(std::string_view arguments) = nullptr;
   std::string_view syntax = {};  // of the words after the name (commands/syntax.h)
+  const Row* newer = nullptr;    // set by the table: the next row of this name, which takes further words
 
+  const Row& newest() const { return newer != nullptr ? newer->newest() : *this; }
   // For api::Operation.
   uint8_t traits(std::string_view arguments) const;
 };

@@ -45,6 +45,8 @@ class Store {
 
   // A store has the limits of the newest cluster version, or follows `version`, which must outlive it.
   const api::SizeLimits& limits() const { return api::size_limits_of(*version_); }
+  // A command whose reply has changed gives the new one only from the version of that change, so that replicas agree.
+  ClusterVersion cluster_version() const { return *version_; }
   void follow_limits_of(const ClusterVersion& version) { version_ = &version; }
 
  protected:

@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <tuple>
 
 namespace flux::types {
 namespace {
@@ -22,7 +23,10 @@ struct Table {
     add("stream", stream_group_rows());
     add("stream", stream_info_rows());
     add("string", string_rows());
-    std::ranges::sort(rows, {}, &Row::name);
+    std::ranges::sort(rows, {}, [](const Row& each) { return std::tuple(each.name, each.version, each.number); });
+    for (size_t i = 1; i < rows.size(); ++i) {
+      if (rows[i - 1].name == rows[i].name) rows[i - 1].newer = &rows[i];
+    }
     by_number.resize(std::ranges::max(rows, {}, &Row::number).number + 1U);
     for (const Row& each : rows) {
       FLUX_CHECK(by_number[each.number] == nullptr, "two commands have the number {}", each.number);
@@ -79,6 +83,7 @@ Parsed parse(const Row& row, std::span<const std::string_view> words, WallMillis
   row.parse(args, parsed.arguments);
   parsed.traits = row.traits(parsed.arguments);
   if (!args.done()) args.fail();
+  if (!args.ok() && row.newer != nullptr) return parse(*row.newer, words, now, seed);
   parsed.keys = args.found_keys();
   if (!args.ok()) return parsed.error = args.error(), parsed;
   parsed.key_list = api::write_strings(parsed.keys);

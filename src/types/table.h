@@ -10,10 +10,11 @@
 
 namespace flux::types {
 
-// Sorted by name.
+// Sorted by name; the rows of one name from the oldest to the newest.
 std::span<const Row> table();
 // Null if there is no such row.
 const Row* find_row(uint16_t number);
+// Returns the oldest row of the name.
 const Row* find_row(std::string_view name);
 
 // A parsed command. It owns the bytes of its operation.
@@ -29,7 +30,9 @@ struct Parsed {
   api::Operation operation() const { return {number, traits, key_list, arguments}; }
   bool writes() const { return (traits & api::Operation::kWrites) != 0; }
 };
-// `words` begin with the name, and fit the row's arity. `now` and `seed`: see Args.
+// Parses with the oldest row, from `row` on, that takes the words, so that older nodes run all that they know. An error
+// is that of the newest row. `words` begin with the name, and fit the arity of the newest row. `now` and `seed`: see
+// Args.
 Parsed parse(const Row& row, std::span<const std::string_view> words, WallMillis now, uint64_t seed);
 
 // Checks an operation from outside: kInvalidArgument unless it has a row, and the traits of that row.
