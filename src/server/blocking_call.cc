@@ -1,14 +1,18 @@
 #include "server/blocking_call.h"
 
 #include <algorithm>
+#include <map>
 
 #include "api/errors.h"
 #include "base/probe.h"
+#include "base/text.h"
 
 namespace flux::server {
 namespace {
 
 constexpr Micros kOutagePause = Millis(100);
+// How long a client with an offer waits for its other groups. Less than an offer lasts.
+constexpr Micros kOtherGroupsPatience = Millis(100);
 constexpr Millis kBlockedMax = std::chrono::hours(24 * 365 * 100);
 
 bool is_null(std::string_view answer) {
@@ -31,6 +35,12 @@ BlockingCall::BlockingCall(env::Loop& loop, const types::Row& row, std::span<con
 void BlockingCall::start(api::KvService& kv, Client client) {
   kv_ = &kv;
   client_ = std::move(client);
+  groups_.assign(parsed_.blocking->wanted.size(), kNoGroup);
+  for (size_t i = 0; client_.key_groups != nullptr && !client_.key_groups->empty() && i < groups_.size(); ++i) {
+    const auto known = client_.key_groups->find(parsed_.keys[i]);
+    if (known != client_.key_groups->end()) groups_[i] = known->second, is_split_ = true;
+  }
+  make_parts();
   if (parsed_.blocking->timeout > Millis(0)) {
     timeout_.start(std::min(parsed_.blocking->timeout, kBlockedMax), [this] {
       is_late_ = true;
@@ -58,50 +68,112 @@ void BlockingCall::abandon() {
 }
 
 void BlockingCall::ask(Step step) {
-  if (state_ != State::kEnded) state_ = State::kAsking;
+  state_ = State::kAsking;
   step_ = step;
   ++round_;
-  offered_.reset();
+  has_offer_ = false;
   pause_.cancel();
-  unanswered_ = is_split_ ? parsed_.blocking->wanted.size() : 1;
-  for (size_t i = 0, parts = unanswered_; i < parts; ++i) send(step, i);
+  unanswered_ = parts_.size();
+  for (size_t i = 0; i < parts_.size(); ++i) send(step, i);
 }
 
-void BlockingCall::send(Step step, size_t first) {
-  const std::span<const types::Wanted> all = parsed_.blocking->wanted;
-  const std::span<const types::Wanted> wanted = is_split_ ? all.subspan(first, 1) : all;
-  const std::string arguments =
-      write_fields(types::Await{step, ticket_, {wanted.begin(), wanted.end()}, parsed_.blocking->count});
+void BlockingCall::make_parts() {
+  parts_.clear();
+  std::map<GroupId, size_t> places;
+  for (size_t i = 0; i < groups_.size(); ++i) {
+    const bool is_alone = is_split_ && groups_[i] == kNoGroup;
+    const size_t place = is_alone ? parts_.size() : places.try_emplace(groups_[i], parts_.size()).first->second;
+    if (place == parts_.size()) parts_.emplace_back();
+    parts_[place].keys.push_back(i);
+  }
+}
+
+void BlockingCall::send(Step step, size_t part) {
+  parts_[part].is_asked = true;
+  parts_[part].offered.reset();
+  read(step, parts_[part].keys, [self = shared_from_this(), round = round_, part](const api::ReadReply& reply) {
+    if (round == self->round_ && self->state_ == State::kAsking) self->on_offer(part, reply);
+  });
+}
+
+void BlockingCall::read(Step step, std::span<const size_t> keys, api::ReadDone done) {
+  types::Await await{.step = step, .ticket = ticket_, .wanted = {}, .count = parsed_.blocking->count};
+  await.wanted.reserve(keys.size());
+  api::Strings names;
+  for (const size_t key : keys) {
+    await.wanted.push_back(parsed_.blocking->wanted[key]);
+    names.push_back(parsed_.keys[key]);
+  }
+  const std::string arguments = write_fields(await);
   // The answers to these two steps count as reads.
   const bool is_read = step == Step::kBegin || step == Step::kEnd;
-  kv_->read({.what = api::GetRequest{.keys = std::span(parsed_.keys).subspan(first, wanted.size()),
-                                     .query = {api::Aspect::kAwait, arguments}},
+  kv_->read({.what = api::GetRequest{.keys = names, .query = {api::Aspect::kAwait, arguments}},
              .keyspace = client_.keyspace,
              .consistency = is_read ? api::Consistency::kLinearizable : api::Consistency::kStale},
-            [self = shared_from_this(), round = round_, first](const api::ReadReply& reply) {
-              self->on_offer(round, first, reply);
-            });
+            std::move(done));
 }
 
-void BlockingCall::on_offer(uint64_t round, size_t first, const api::ReadReply& reply) {
-  if (round != round_ || state_ != State::kAsking) return;
-  const ErrorCode code = reply.status.code();
-  if (code == ErrorCode::kCrossShard && !std::exchange(is_split_, true)) return ask(step_);
-  if (step_ == Step::kWait && api::is_outage(code)) {
+void BlockingCall::leave(Part& part) {
+  const std::optional<size_t> offered = std::exchange(part.offered, std::nullopt);
+  if (std::exchange(part.is_asked, false)) return read(Step::kLeave, part.keys, [](const api::ReadReply&) {});
+  if (offered) read(Step::kLeave, {&*offered, 1}, [](const api::ReadReply&) {});
+}
+
+Status BlockingCall::take_offer(Part& part, const api::ReadReply& reply) {
+  FLUX_RETURN_IF_ERROR(reply.status);
+  FLUX_TRY(const types::Offer offer,
+           read_fields<types::Offer>(reply.items.empty() ? "" : reply.items[0].value, "an offer"));
+  part.is_asked = false;
+  for (size_t i = 0; i < offer.last_ids.size() && i < part.keys.size(); ++i) {
+    if (!offer.last_ids[i].empty()) parsed_.blocking->wanted[part.keys[i]].after = offer.last_ids[i];
+  }
+  if (offer.key) part.offered = part.keys[std::min<size_t>(*offer.key, part.keys.size() - 1)];
+  if (!is_split_ || reply.position.group == GroupId()) return {};
+  for (const size_t key : part.keys) {
+    if (std::exchange(groups_[key], reply.position.group) == reply.position.group || client_.key_groups == nullptr)
+      continue;
+    if (client_.key_groups->size() > 2 * groups_.size()) client_.key_groups->clear();
+    client_.key_groups->insert_or_assign(std::string(parsed_.keys[key]), reply.position.group);
+  }
+  return {};
+}
+
+void BlockingCall::on_offer(size_t place, const api::ReadReply& reply) {
+  Part& part = parts_[place];
+  const Status status = take_offer(part, reply);
+  if (has_offer_) return --unanswered_ == 0 ? run() : void();
+  if (status.code() == ErrorCode::kCrossShard && part.keys.size() > 1) {
+    for (const size_t key : part.keys) groups_[key] = kNoGroup;
+    is_split_ = true;
+    make_parts();
+    return ask(step_);
+  }
+  if (step_ == Step::kWait && api::is_outage(status.code())) {
     FLUX_PROBE("a blocked client outlasts an outage");
     return pause_.start(kOutagePause, [this] { ask(Step::kWait); });
   }
-  if (!reply.status.ok()) return end({.status = reply.status});
-  const Result<types::Offer> offer =
-      read_fields<types::Offer>(reply.items.empty() ? "" : reply.items[0].value, "an offer");
-  if (!offer.ok()) return end({.status = offer.status()});
-  std::vector<types::Wanted>& wanted = parsed_.blocking->wanted;
-  for (size_t i = 0; i < offer->last_ids.size() && first + i < wanted.size(); ++i) {
-    if (!offer->last_ids[i].empty()) wanted[first + i].after = offer->last_ids[i];
+  if (!status.ok()) return end({.status = status});
+  if (step_ == Step::kWait) return part.offered ? look_at_other_parts() : send(Step::kWait, place);
+  if (--unanswered_ != 0) return;
+  std::ranges::any_of(parts_, [](const Part& each) { return each.offered.has_value(); }) ? run() : on_nothing();
+}
+
+// One transaction may have filled keys of several groups. The client prefers the first key, or takes from all.
+void BlockingCall::look_at_other_parts() {
+  const auto offered = std::ranges::find_if(parts_, [](const Part& each) { return each.offered.has_value(); });
+  const auto matters = [&](const Part& each) {
+    return &each != &*offered && (parsed_.blocking->arguments_for || each.keys.front() < *offered->offered);
+  };
+  unanswered_ = static_cast<size_t>(std::ranges::count_if(parts_, matters));
+  if (unanswered_ == 0) return run();
+  FLUX_PROBE("a blocked client with an offer looks at its other groups");
+  ++round_;
+  has_offer_ = true;
+  step_ = Step::kEnd;
+  pause_.start(kOtherGroupsPatience, [this] { run(); });
+  for (size_t i = 0; i < parts_.size(); ++i) {
+    if (matters(parts_[i])) send(Step::kEnd, i);
   }
-  if (offer->key) offered_ = std::min({offered_.value_or(SIZE_MAX), first + *offer->key, wanted.size() - 1});
-  if (step_ == Step::kWait) return offered_ ? run(*offered_) : send(Step::kWait, first);
-  if (--unanswered_ == 0) offered_ ? run(*offered_) : on_nothing();
 }
 
 void BlockingCall::on_nothing() {
@@ -109,21 +181,42 @@ void BlockingCall::on_nothing() {
   if (has_hung_up_) return end({.is_client_gone = true});
   const bool is_first = !std::exchange(has_waited_, true);
   if (is_first && client_.on_wait) client_.on_wait();
+  if (is_first && is_split_) make_parts();
   ask(Step::kWait);
 }
 
-void BlockingCall::run(size_t offered) {
+std::vector<size_t> BlockingCall::keys_to_run(bool is_joint) {
+  std::vector<size_t> keys;
+  const bool takes_all = parsed_.blocking->arguments_for != nullptr;
+  for (const Part& part : parts_) {
+    if (part.offered && takes_all && is_joint) keys.insert(keys.end(), part.keys.begin(), part.keys.end());
+    if (part.offered && !(takes_all && is_joint)) keys.push_back(*part.offered);
+  }
+  std::ranges::sort(keys);
+  if (takes_all && is_joint) return keys;
+  // A reader that cannot take from all its streams at once must not starve one.
+  return {keys[takes_all ? fnv1a(write_fields(ticket_)) % keys.size() : 0]};
+}
+
+void BlockingCall::run(bool is_joint) {
   if (Status status = client_.check_rights ? client_.check_rights() : Status(); !status.ok())
     return end({.status = status});
   state_ = State::kRunning;
   pause_.cancel();
   const types::Blocking& blocking = *parsed_.blocking;
-  const bool takes_all = blocking.arguments_for && !is_split_;
-  const size_t first = takes_all ? 0 : offered, count = takes_all ? blocking.wanted.size() : 1;
-  api::Strings keys(&parsed_.keys[first], &parsed_.keys[first] + count);
+  const std::vector<size_t> chosen = keys_to_run(is_joint);
+  is_joint_ = is_joint && chosen.size() > 1;
+  for (Part& part : parts_) {
+    if (!part.offered || !std::ranges::binary_search(chosen, *part.offered)) leave(part);
+  }
+  api::Strings keys;
+  std::vector<types::Wanted> wanted;
+  for (const size_t key : chosen) {
+    keys.push_back(parsed_.keys[key]);
+    wanted.push_back(blocking.wanted[key]);
+  }
   keys.insert(keys.end(), parsed_.keys.begin() + std::ssize(blocking.wanted), parsed_.keys.end());
-  if (blocking.arguments_for)
-    parsed_.arguments = blocking.arguments_for(std::span(blocking.wanted).subspan(first, count), has_waited_);
+  if (blocking.arguments_for) parsed_.arguments = blocking.arguments_for(wanted, has_waited_);
   parsed_.key_list = api::write_strings(keys);
   const api::Operation operation = parsed_.operation();
   if (!operation.has(api::Operation::kWrites)) {
@@ -150,10 +243,7 @@ void BlockingCall::run(size_t offered) {
 
 void BlockingCall::on_result(Outcome outcome) {
   if (state_ != State::kRunning) return;
-  if (outcome.status.code() == ErrorCode::kCrossShard && parsed_.blocking->wanted.size() > 1 &&
-      !std::exchange(is_split_, true)) {
-    return ask(step_);
-  }
+  if (outcome.status.code() == ErrorCode::kCrossShard && is_joint_) return run(false);
   // These errors are definite, so a client that has waited so far may as well go on.
   const bool may_retry =
       has_waited_ && !is_late_ && api::is_outage(outcome.status.code()) && !is_indeterminate(outcome.status.code());
@@ -161,6 +251,7 @@ void BlockingCall::on_result(Outcome outcome) {
     // The element is still there, so the next offer would come at once, and so might the next refusal.
     state_ = State::kAsking;
     step_ = Step::kWait;
+    has_offer_ = false;
     ++round_;
     return pause_.start(kOutagePause, [this] { ask(Step::kWait); });
   }
@@ -195,7 +286,7 @@ void BlockingCall::put_back(std::string_view answer) {
 void BlockingCall::end(const Outcome& outcome) {
   const std::shared_ptr<BlockingCall> self = shared_from_this();
   state_ = State::kEnded;
-  ask(Step::kLeave);
+  for (Part& part : parts_) leave(part);
   const Client client = std::move(client_);
   abandon();
   client.done(outcome);

@@ -13,6 +13,7 @@
 
 #include "api/kv_service.h"
 #include "env/scoped_timer.h"
+#include "server/key_groups.h"
 #include "types/table.h"
 
 namespace flux::server {
@@ -32,6 +33,7 @@ class BlockingCall final : public std::enable_shared_from_this<BlockingCall> {
     std::function<Status()> check_rights = {};  // called before the command runs; may be null
     std::function<void()> on_wait = {};         // called when the first try has found nothing; may be null
     std::function<void(const Outcome&)> done = {};
+    KeyGroups* key_groups = nullptr;  // is read and updated until `done`; may be null
   };
 
   // REQUIRES: the words are a valid call of the row that blocks.
@@ -51,12 +53,26 @@ class BlockingCall final : public std::enable_shared_from_this<BlockingCall> {
  private:
   using Step = types::Await::Step;
   enum class State : uint8_t { kNew, kAsking, kRunning, kEnded };
+  // Keys that are in one group, as far as the call knows. One request asks for all of them.
+  struct Part {
+    std::vector<size_t> keys;            // ascending
+    bool is_asked = false;               // its leader may have the ticket in the lines of all these keys
+    std::optional<size_t> offered = {};  // the key at which the ticket holds an offer
+  };
 
   void ask(Step step);
-  // Asks for all keys, or only for the one at `first` if they are in several groups.
-  void send(Step step, size_t first);
-  void on_offer(uint64_t round, size_t first, const api::ReadReply& reply);
-  void run(size_t offered);
+  void send(Step step, size_t part);
+  void read(Step step, std::span<const size_t> keys, api::ReadDone done);
+  void on_offer(size_t part, const api::ReadReply& reply);
+  Status take_offer(Part& part, const api::ReadReply& reply);
+  void make_parts();
+  // Gives up the places and offers of the part.
+  void leave(Part& part);
+  // After an offer has ended the wait in one part.
+  void look_at_other_parts();
+  // `is_joint`: a command that takes from all ready keys may span groups.
+  void run(bool is_joint = true);
+  std::vector<size_t> keys_to_run(bool is_joint);
   void on_result(Outcome outcome);
   void on_nothing();
   void put_back(std::string_view answer);
@@ -70,7 +86,10 @@ class BlockingCall final : public std::enable_shared_from_this<BlockingCall> {
   api::KvService* kv_ = nullptr;
   Client client_;
   State state_ = State::kNew;
-  bool is_split_ = false;
+  std::vector<GroupId> groups_;  // of the keys; kNoGroup: not known
+  bool is_split_ = false;        // a key whose group is not known is a part of its own
+  std::vector<Part> parts_;
+  bool is_joint_ = false;  // as in the last run()
   bool has_waited_ = false;
   bool is_late_ = false;
   bool has_hung_up_ = false;
@@ -79,7 +98,7 @@ class BlockingCall final : public std::enable_shared_from_this<BlockingCall> {
   Step step_ = Step::kBegin;
   uint64_t round_ = 0;
   size_t unanswered_ = 0;
-  std::optional<size_t> offered_;
+  bool has_offer_ = false;  // it only looks whether other parts have something, too
   env::ScopedTimer timeout_{loop_};
   env::ScopedTimer pause_{loop_};
 };

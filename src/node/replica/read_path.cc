@@ -284,7 +284,7 @@ bool ReadPath::serve_together(std::span<WaitingRead> reads) {
 void ReadPath::serve_await(WaitingRead read) {
   if (!replica_.leads()) return send_elsewhere(std::move(read));
   read.slot.free();
-  const Status status = waits_.take(read);
+  const Status status = waits_.take(read, replica_.id());
   if (status.code() == ErrorCode::kWrongShard && read.may_reroute) return send_elsewhere(std::move(read));
   if (!status.ok()) read.done({.status = status});
 }

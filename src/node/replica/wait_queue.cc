@@ -9,12 +9,18 @@ namespace {
 
 constexpr Micros kWaitTick = Millis(100);
 
+void send_offer(api::ReadDone& done, const types::Offer& offer, GroupId group) {
+  const std::string bytes = write_fields(offer);
+  const api::Item item{.found = true, .value = bytes};
+  done({.items = {&item, 1}, .position = {.group = group}});
+}
+
 }  // namespace
 
 WaitQueue::WaitQueue(env::Loop& loop, kv::StateMachine& state_machine, Micros offer_time, std::function<void()> wake)
     : loop_(loop), state_machine_(state_machine), offer_time_(offer_time), wake_(std::move(wake)) {}
 
-Status WaitQueue::take(WaitingRead& read) {
+Status WaitQueue::take(WaitingRead& read, GroupId group) {
   using enum types::Await::Step;
   const api::ReadRequest request = read.view(read_keys_);
   const auto& get = std::get<api::GetRequest>(request.what);
@@ -32,30 +38,36 @@ Status WaitQueue::take(WaitingRead& read) {
   }
   serve_changed();  // earlier clients come first
   types::Offer offer;
+  std::vector<Line*> lines;
+  std::vector<size_t> freed;  // the keys at which the ticket has given up an offer
   for (size_t i = 0; i < keys.size(); ++i) {
-    Line& line = line_of(keys[i], await->wanted[i]);
-    withdraw(line, await->ticket);
-    if (await->step == kLeave) continue;
+    const uint64_t supply = await->step == kLeave                                 ? 0
+                            : await->step == kBegin && supplies[i].has_other_type ? types::Supply::kForAll
+                                                                                  : supplies[i].waiters;
     if (await->step == kBegin) offer.last_ids.push_back(supplies[i].last_id);
-    const uint64_t supply =
-        await->step == kBegin && supplies[i].has_other_type ? types::Supply::kForAll : supplies[i].waiters;
-    if (!offer.key && try_offer(keys[i], line, *await, supply)) offer.key = static_cast<uint32_t>(i);
+    // Most keys of a worker are empty, and a new ticket has no place at them.
+    if (await->step == kBegin && supply == 0) continue;
+    Line* const line = await->step == kWait || supply != 0 ? &line_of(keys[i], await->wanted[i])
+                                                           : find_line(keys[i], await->wanted[i]);
+    if (line == nullptr) continue;
+    if (await->step == kWait) lines.push_back(line);
+    if (line->offers.contains(await->ticket)) freed.push_back(i);
+    withdraw(*line, await->ticket);
+    if (!offer.key && try_offer(keys[i], *line, *await, supply)) offer.key = static_cast<uint32_t>(i);
+    if (line->waiting.empty()) used_.emplace_back(keys[i], await->wanted[i]);
   }
-  const std::vector<types::Wanted> wanted = await->wanted;
-  if (await->step == kWait && !offer.key) {
+  for (const size_t i : freed) serve(keys[i], await->wanted[i], line_of(keys[i], await->wanted[i]));
+  const bool waits = await->step == kWait && !offer.key;
+  if (waits) {
     const uint64_t number = next_number_++;
-    for (size_t i = 0; i < keys.size(); ++i) line_of(keys[i], await->wanted[i]).waiting.emplace(await->ticket, number);
-    waiters_.emplace(number, Waiter{std::move(read.done), loop_.now() + api::kAwaitMax, *std::move(await), keys});
-  } else {
-    answers_.emplace_back(std::move(read.done), std::move(offer));
-  }
-  for (size_t i = 0; i < keys.size(); ++i) {
-    serve(keys[i], wanted[i], line_of(keys[i], wanted[i]));
-    used_.emplace_back(keys[i], wanted[i]);
+    for (Line* const line : lines) line->waiting.emplace_hint(line->waiting.end(), await->ticket, number);
+    waiters_.emplace(number, Waiter{std::move(read.done), loop_.now() + api::kAwaitMax, *std::move(await),
+                                    std::move(keys), std::move(lines)});
   }
   erase_empty_lines();
   if (!empty() && !std::exchange(is_ticking_, true)) timer_.start(kWaitTick, [this] { tick(); });
   send_answers();
+  if (!waits) send_offer(read.done, offer, group);
   return {};
 }
 
@@ -63,6 +75,13 @@ WaitQueue::Line& WaitQueue::line_of(const std::string& key, const types::Wanted&
   const auto [lines, is_new] = keys_.try_emplace(key);
   if (is_new) state_machine_.watched().watch(key);
   return lines->second[wanted];
+}
+
+WaitQueue::Line* WaitQueue::find_line(const std::string& key, const types::Wanted& wanted) {
+  const auto lines = keys_.find(key);
+  if (lines == keys_.end()) return nullptr;
+  const auto line = lines->second.find(wanted);
+  return line != lines->second.end() ? &line->second : nullptr;
 }
 
 void WaitQueue::withdraw(Line& line, types::Ticket ticket) {
@@ -105,7 +124,7 @@ void WaitQueue::serve(const std::string& key, const types::Wanted& wanted, Line&
     // One entry of the log may have filled several of the waiter's keys, and it prefers the first.
     const Waiter& waiter = waiters_.at(number);
     for (size_t i = 0;; ++i) {
-      Line& own = line_of(waiter.keys[i], waiter.await.wanted[i]);
+      Line& own = *waiter.lines[i];
       if (own.waiting.empty() || own.waiting.begin()->second != number) continue;
       const Result<types::Supply> has =
           &own == &line ? supply : state_machine_.supply(waiter.keys[i], waiter.await.wanted[i]);
@@ -133,7 +152,7 @@ void WaitQueue::dismiss(uint64_t number, const Line* offered) {
   Waiter waiter = std::move(waiters_.extract(number).mapped());
   types::Offer offer;
   for (size_t i = 0; i < waiter.keys.size(); ++i) {
-    Line& line = line_of(waiter.keys[i], waiter.await.wanted[i]);
+    Line& line = *waiter.lines[i];
     line.waiting.erase(waiter.await.ticket);
     if (&line == offered && !offer.key) offer.key = static_cast<uint32_t>(i);
     if (line.waiting.empty()) used_.emplace_back(waiter.keys[i], waiter.await.wanted[i]);
@@ -150,11 +169,7 @@ void WaitQueue::dismiss_all() {
 }
 
 void WaitQueue::send_answers() {
-  for (auto& [done, offer] : std::exchange(answers_, {})) {
-    const std::string bytes = write_fields(offer);
-    const api::Item item{.found = true, .value = bytes};
-    done({.items = {&item, 1}});
-  }
+  for (auto& [done, offer] : std::exchange(answers_, {})) send_offer(done, offer, GroupId());
 }
 
 void WaitQueue::tick() {

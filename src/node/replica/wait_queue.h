@@ -24,8 +24,9 @@ class WaitQueue {
   WaitQueue(env::Loop& loop, kv::StateMachine& state_machine, Micros offer_time, std::function<void()> wake);
 
   // Takes a read with api::Aspect::kAwait. It stays with the caller if the result is an error.
+  // An answer at once names `group`, so that the door learns which keys belong together.
   // REQUIRES: the state machine can be read.
-  Status take(WaitingRead& read);
+  Status take(WaitingRead& read, GroupId group);
   // Makes offers for the keys that have changed. REQUIRES: as above.
   void serve_changed();
   // Answers all waiters without an offer. They ask again, wherever their keys are then.
@@ -48,6 +49,7 @@ class WaitQueue {
     MonoTime until;
     types::Await await;
     std::vector<std::string> keys;  // encoded
+    std::vector<Line*> lines;       // one for each key; a line with a waiter is not erased
   };
   struct Lapse {
     MonoTime at;
@@ -55,6 +57,7 @@ class WaitQueue {
   };
 
   Line& line_of(const std::string& key, const types::Wanted& wanted);
+  Line* find_line(const std::string& key, const types::Wanted& wanted);
   // Ends the wait and the offer that a ticket has in a line.
   void withdraw(Line& line, types::Ticket ticket);
   // `supply`: what the key has for the line. Returns whether that is enough.

@@ -3,6 +3,7 @@
 
 #include <memory>
 
+#include "server/key_groups.h"
 #include "server/resp/command.h"
 
 namespace flux::server {
@@ -27,6 +28,7 @@ class Blocking {
 
  private:
   std::shared_ptr<BlockingCall> blocked_;
+  std::unique_ptr<KeyGroups> key_groups_;  // null until the first call
 };
 
 }  // namespace flux::server::resp

@@ -36,6 +36,7 @@ void Blocking::begin(Session& session, const types::Row& row, Arguments argument
       });
     };
     blocked_ = std::move(call);
+    if (key_groups_ == nullptr) key_groups_ = std::make_unique<KeyGroups>();
     session.watch_for_hangup(true);
     if (session.has_input_ended() || session.is_closing()) blocked_->hang_up();
     blocked_->start(session.kv(), {.keyspace = session.settings().keyspace,
@@ -43,7 +44,8 @@ void Blocking::begin(Session& session, const types::Row& row, Arguments argument
                                    .durability = session.settings().durability,
                                    .check_rights = check_rights,
                                    .on_wait = [&session] { ++session.context().stats.waits_begun; },
-                                   .done = done});
+                                   .done = done,
+                                   .key_groups = key_groups_.get()});
   });
 }
 
