@@ -68,7 +68,8 @@ class Admission {
   Status check_memory(bool erases_only) const {
     if (!erases_only && over_memory()) {
       return Status(ErrorCode::kOutOfMemory,
-                    fmt::format("command not allowed when used memory ({} bytes) > 'max-memory' ({} bytes)",
+                    fmt::format("command not allowed when used memory ({} bytes) > 'max-memory' ({} bytes); a database "
+                                "evicts keys only if it has a maxmemory-policy of its own",
                                 memory_used_.load(), memory_bytes_max_.load()));
     }
     return {};
