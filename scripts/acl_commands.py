@@ -9,6 +9,9 @@ import redis
 
 # The commands that Redis 7.0 does not have: name, categories, what they do with keys.
 OWN = [
+    ("commandlog", ["slow"], 0),
+    ("commandlog|help", ["slow"], 0),
+    *[(f"commandlog|{name}", ["admin", "slow", "dangerous"], 0) for name in ("get", "len", "reset")],
     ("delex", ["write", "string", "fast"], 3),
     ("delifeq", ["write", "string", "fast"], 3),
     ("digest", ["read", "string", "fast"], 1),

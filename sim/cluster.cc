@@ -247,6 +247,10 @@ void Cluster::launch(size_t i, const node::JoinTicket* ticket) {
        .open_store =
            [this, &host](const std::string& dir, const engine::RocksOptions& options) {
              return open_layered_store(*host.loop, *host.fs, dir, options, knobs_.sync_max);
+           },
+       .on_door_call =
+           [&host](NodeId from, std::string request, api::CallDone done) {
+             host.doors->resp().on_call(from, std::move(request), std::move(done));
            }},
       options_of(i), ticket);
   if (!node.ok()) return failed(i, node.status().with("the node does not start"));

@@ -28,7 +28,10 @@ Doors::Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, 
   resp_ = Door::open(network, services_,
                      {.listen = address_of(host, Port::kResp),
                       .broadcast = std::bind_front(&node::Node::broadcast, &node),
-                      .process = {.check_memory = [&node] { return node.check_memory(); }}})
+                      .process = {.check_memory = [&node] { return node.check_memory(); }},
+                      .nodes = {.self = node.identity().node,
+                                .others = std::bind_front(&node::Node::other_nodes, &node),
+                                .call = std::bind_front(&node::Node::call_door, &node)}})
               .value();
   const node::Identity& self = node.identity();
   wire_ =

@@ -32,6 +32,7 @@ struct FeedBatch {
   bool has_gap = false;
   // Set with the end of each page of keys that the stream reads. `resolved` stands still until the last page.
   std::optional<KeysRead> keys_read = {};
+  uint64_t caught_up = 0;  // see FeedStream::catch_up()
 };
 // The batch is valid during the call.
 using TakeBatch = absl::AnyInvocable<void(const FeedBatch&)>;
@@ -44,6 +45,9 @@ class FeedStream {
   // Calls `done` once, in a later turn, when there are changes or the resolved version has advanced. REQUIRES: no other
   // call waits for its answer.
   virtual void next(TakeBatch done) = 0;
+  // Returns a number. Once FeedBatch::caught_up has reached it, every change that was acknowledged before this call has
+  // been delivered. 0: the stream cannot tell.
+  virtual uint64_t catch_up() { return 0; }
 };
 
 // Belongs to one loop.

@@ -89,7 +89,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
 
     {Numbering::kSealedFile, 3, 3, kVersion3},           // a pinned identity
     {Numbering::kTxnStep, 9, 9, kVersion3},              // prepare
-    {Numbering::kPeerMessage, 39, 40, kVersion3},        // disk, busy
+    {Numbering::kPeerMessage, 39, 41, kVersion3},        // disk, busy, door
     {Numbering::kTxnEffect, 7, 7, kVersion3},            // stands for prepared effects
     {Numbering::kControllerCommand, 52, 52, kVersion3},  // undrain a node
     {Numbering::kControllerState, 9, 9, kVersion3},      // with the configurations that recoveries have kept

@@ -40,6 +40,12 @@ void FeedReader::next(api::TakeBatch done) {
   go_on();
 }
 
+uint64_t FeedReader::catch_up() {
+  ++catch_ups_;
+  go_on();
+  return catch_ups_;
+}
+
 Version FeedReader::Source::delivered() const {
   if (page == nullptr || page->next == page->changes.size()) return through;
   return std::max(through, Version(page->changes[page->next].version.value() - 1));
@@ -48,28 +54,30 @@ Version FeedReader::Source::delivered() const {
 // --- Sources ---------------------------------------------------------------------------------------------------------
 
 void FeedReader::ask(GroupId group, Source& source) {
-  if (source.is_asked || source.page != nullptr) return;
-  source.is_asked = true;
-  kv_.read({.what = api::FeedRequest{.group = group,
-                                     .after = source.through,
-                                     .bytes_max = options_.page_bytes,
-                                     .wait = is_started_,
-                                     .until = is_started_ ? options_.until : least_,
-                                     .ranges = !is_started_,
-                                     .prefix = options_.prefix,
-                                     .keys_only = options_.keys_only},
-            .keyspace = options_.keyspace,
-            .consistency = api::Consistency::kStale},
-           [this, alive = alive_, group, start = starts_](const api::ReadReply& reply) {
-             if (*alive && start == starts_) take(group, reply);
-           });
+  const bool catches_up = is_started_ && source.caught_up < catch_ups_;
+  if (source.page != nullptr || std::exchange(catches_up ? source.is_catching_up : source.is_asked, true)) return;
+  kv_.read(
+      {.what = api::FeedRequest{.group = group,
+                                .after = source.through,
+                                .bytes_max = options_.page_bytes,
+                                .wait = is_started_ && !catches_up,
+                                .until = is_started_ ? options_.until : least_,
+                                .ranges = !is_started_,
+                                .prefix = options_.prefix,
+                                .keys_only = options_.keys_only},
+       .keyspace = options_.keyspace,
+       .consistency = catches_up ? api::Consistency::kLinearizable : api::Consistency::kStale},
+      [this, alive = alive_, group, start = starts_, count = catches_up ? catch_ups_ : 0](const api::ReadReply& reply) {
+        if (*alive && start == starts_) take(group, reply, count);
+      });
 }
 
-void FeedReader::take(GroupId group, const api::ReadReply& reply) {
+void FeedReader::take(GroupId group, const api::ReadReply& reply, uint64_t catches_up) {
   const auto found = sources_.find(group);
   if (found == sources_.end()) return;
   Source& source = found->second;
-  source.is_asked = false;
+  (catches_up != 0 ? source.is_catching_up : source.is_asked) = false;
+  if (source.page != nullptr) return;  // the other read has won
   if (reply.status.code() == ErrorCode::kNotFound) {
     drop(group);
     return is_started_ ? go_on() : retry_later();
@@ -84,6 +92,7 @@ void FeedReader::take(GroupId group, const api::ReadReply& reply) {
   Result<api::FeedPage> head = read_fields<api::FeedPage>(page->bytes, "a page of a feed");
   Result<std::vector<api::Change>> changes = head.ok() ? api::read_changes(head->changes) : head.status();
   if (!changes.ok()) return retry_later();
+  if (head->changes.size() < options_.page_bytes / 2) page->caught_up = catches_up;  // else it may have been cut
   page->head = std::move(head).value();
   page->changes = std::move(changes).value();
   set_expiries_apart(page->changes, std::max(source.through, page->head.begin));
@@ -214,7 +223,11 @@ void FeedReader::go_on() {
   }
   resolved_ = std::max(resolved_, least_through());
   for (auto& [group, source] : sources_) ask(group, source);
-  if (batch_.changes.empty() && !batch_.has_gap && resolved_ == batch_.resolved) return;
+  uint64_t caught_up = catch_ups_;
+  for (const auto& [group, source] : sources_) caught_up = std::min(caught_up, source.caught_up);
+  if (batch_.changes.empty() && !batch_.has_gap && resolved_ == batch_.resolved && caught_up <= batch_.caught_up)
+    return;
+  batch_.caught_up = std::max(batch_.caught_up, caught_up);
   batch_.resolved = resolved_;
   deliver();
 }
@@ -237,8 +250,9 @@ bool FeedReader::finish_page() {
     const bool is_finished = collect(source);
     if (!batch_.changes.empty()) batch_.memory = page;
     if (is_finished) {
+      if (source.page->head.through >= source.through || catch_ups_ == 0) source.has_part = source.page->head.has_part;
       source.through = std::max(source.through, source.page->head.through);
-      source.has_part = source.page->head.has_part;
+      source.caught_up = std::max(source.caught_up, source.page->caught_up);
       source.page = nullptr;
     }
     if (is_finished || !batch_.changes.empty()) return true;
@@ -275,7 +289,7 @@ void FeedReader::deliver() {
   loop_.post([this, alive = alive_] {
     if (!*alive) return;
     is_delivering_ = false;
-    const api::FeedBatch batch = std::exchange(batch_, {.resolved = resolved_});
+    const api::FeedBatch batch = std::exchange(batch_, {.resolved = resolved_, .caught_up = batch_.caught_up});
     // The callback may ask for the next batch, or destroy the reader.
     std::exchange(next_, nullptr)(batch);
   });

@@ -42,6 +42,7 @@ class FeedReader final : public api::FeedStream {
 
   // Reads at most one page of each group ahead.
   void next(api::TakeBatch done) override;
+  uint64_t catch_up() override;
   // Every change after this version is delivered. A reader that begins with the present gets only some of those
   // between its first resolved version and this one, because the groups are not equally far. Known with the first
   // batch.
@@ -54,19 +55,23 @@ class FeedReader final : public api::FeedStream {
     std::vector<api::Change> changes;
     std::deque<std::string> joined_texts;  // the changes that were joined point into them
     size_t next = 0;                       // the first change that was not delivered yet
+    uint64_t caught_up = 0;                // the calls of catch_up() for which the page has all changes of its group
   };
   struct Source {
     Version through;  // where the next page begins
     bool is_asked = false;
     bool has_part = false;  // as its last page has said
     std::shared_ptr<Page> page;
+    uint64_t caught_up = 0;
+    bool is_catching_up = false;  // a linearizable read is under way, maybe beside the one that waits
 
     // All of its changes up to here were delivered.
     Version delivered() const;
   };
 
   void ask(GroupId group, Source& source);
-  void take(GroupId group, const api::ReadReply& reply);
+  // `catches_up`: the calls of catch_up() before the read; 0 for a read that waits for changes.
+  void take(GroupId group, const api::ReadReply& reply, uint64_t catches_up);
   void drop(GroupId group);
   void start_again();
   void retry_later();
@@ -103,6 +108,7 @@ class FeedReader final : public api::FeedStream {
   api::TakeBatch next_;   // null: nobody waits
   api::FeedBatch batch_;  // the next one
   Version resolved_;
+  uint64_t catch_ups_ = 0;  // so far
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };
 

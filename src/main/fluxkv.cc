@@ -59,6 +59,7 @@ int run_server(Settings& settings) {
   std::vector<env::Address> addresses = {listen.node.listen_peer, listen.listen_resp, listen.listen_http};
   if (listen.listen_wire) addresses.push_back(*listen.listen_wire);
   if (listen.listen_grpc) addresses.push_back(*listen.listen_grpc);
+  if (listen.listen_sentinel) addresses.push_back(*listen.listen_sentinel);
   const Protection protection{.has_tls = listen.tls.clients && listen.tls.peers,
                               .has_password = !listen.password_file.empty()};
   if (!options->insecure) options->process.node.exposure = check_exposure(addresses, protection);

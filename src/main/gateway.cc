@@ -146,6 +146,7 @@ Status GatewayProcess::open_doors() {
                                             .spare_connections = 64,
                                             .guards_browsers = false}));
   if (!options_.listen_resp) return {};
+  server::resp::set_redis_version(options_.redis_version);
   const auto shown = [](const char* name, std::string value) {
     return server::resp::Setting{.name = name, .get = [value = std::move(value)] { return value; }, .prepare = nullptr};
   };
@@ -156,7 +157,8 @@ Status GatewayProcess::open_doors() {
                                             .settings = {shown("port", std::to_string(options_.listen_resp->port)),
                                                          shown("maxclients", std::to_string(connections_max)),
                                                          shown("save", ""), shown("appendonly", "yes")},
-                                            .sentinel = {.name = options_.sentinel_name}}));
+                                            .sentinel = {.name = options_.sentinel_name},
+                                            .first_client_id = server::resp::first_client_id_from(system_entropy())}));
   return {};
 }
 

@@ -75,6 +75,8 @@ std::vector<Setting> gateway_rows(GatewayOptions& options) {
        "127.0.0.1:7370,127.0.0.1:7378"},
       {"listen-http", "HOST:PORT", "Where HTTP clients connect", "127.0.0.1:8080"},
       {"listen-resp", "HOST:PORT", "Where Redis clients connect; empty: disabled", ""},
+      text_row("redis-version", "X.Y.Z", options.redis_version, server::resp::check_redis_version,
+               "The release of Redis that INFO and HELLO name; clients choose features by it"),
       text_row("sentinel-name", "NAME", options.sentinel_name, server::resp::check_sentinel_name,
                "The name by which clients of Redis Sentinel ask for their master"),
       {"name", "NAME", "Name of this gateway in logs and traces", "gateway", true},

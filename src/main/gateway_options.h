@@ -11,6 +11,7 @@
 #include "main/etcd_options.h"
 #include "observe/tracer_options.h"
 #include "server/resp/cluster/sentinel.h"
+#include "server/resp/version.h"
 
 namespace flux::main {
 
@@ -19,6 +20,7 @@ struct GatewayOptions {
   env::Address listen_http;
   std::optional<env::Address> listen_resp;
   std::string sentinel_name{server::resp::kDefaultSentinelName};
+  std::string redis_version{server::resp::kRedisVersion};
   size_t workers = 1;
   size_t connections_max = 20'000;  // of each door
   Micros idle_timeout = Millis(75'000);

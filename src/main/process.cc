@@ -213,25 +213,28 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
     loops.push_back(loop.get());
     side_threads.push_back(side_threads_.emplace_back(std::make_unique<env::ThreadExecutor>("flux-reads")).get());
   }
-  FLUX_TRY(node_,
-           node::Node::start(
-               {.fs = fs_,
-                .network = certificates_->peer_network(),
-                .loops = std::move(loops),
-                .log_executor = *log_executor_,
-                .housekeeping = *housekeeping_,
-                .background = *background_,
-                .side_threads = std::move(side_threads),
-                .entropy = system_entropy(),
-                .memory_used = allocated_bytes,
-                .fatal = std::move(failed),
-                .on_broadcast = [this](size_t loop, std::string_view message) { return resp_->receive(loop, message); },
-                .requests = requests_.get(),
-                .scripting = {.make_engine = [this] { return server::resp::make_script_engine(access_.get()); },
-                              .thread = script_executor_.get()},
-                .meter = meter_.get(),
-                .watch_loop = &watch_loop_},
-               std::move(node_options), ticket ? &*ticket : nullptr));
+  FLUX_TRY(
+      node_,
+      node::Node::start(
+          {.fs = fs_,
+           .network = certificates_->peer_network(),
+           .loops = std::move(loops),
+           .log_executor = *log_executor_,
+           .housekeeping = *housekeeping_,
+           .background = *background_,
+           .side_threads = std::move(side_threads),
+           .entropy = system_entropy(),
+           .memory_used = allocated_bytes,
+           .fatal = std::move(failed),
+           .on_broadcast = [this](size_t loop, std::string_view message) { return resp_->receive(loop, message); },
+           .requests = requests_.get(),
+           .scripting = {.make_engine = [this] { return server::resp::make_script_engine(access_.get()); },
+                         .thread = script_executor_.get()},
+           .meter = meter_.get(),
+           .watch_loop = &watch_loop_,
+           .on_door_call = [this](NodeId from, std::string request,
+                                  api::CallDone done) { resp_->on_call(from, std::move(request), std::move(done)); }},
+          std::move(node_options), ticket ? &*ticket : nullptr));
   access_ = std::make_unique<server::access::Access>(node_->users(), *login_executor_);
   FLUX_RETURN_IF_ERROR(open_doors(options));
   run_threads();
@@ -239,6 +242,7 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
 }
 
 Status NodeProcess::open_doors(const ProcessOptions& options) {
+  server::resp::set_redis_version(options.redis_version);
   const size_t doors = size_t{1} + options.listen_wire.has_value() + options.listen_grpc.has_value();
   const size_t fit = clients_that_fit(options.connections_max, doors);
   const size_t connections_max = std::min(options.connections_max, fit);
@@ -274,7 +278,12 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                     .check_memory = [this] { return node_->check_memory(); },
                     .memory_bytes_max = [this] { return node_->memory_bytes_max(); },
                     .script_thread = script_executor_.get()},
-                .sentinel = sentinel_options(options)}));
+                .sentinel = sentinel_options(options),
+                .listen_sentinel = options.listen_sentinel,
+                .nodes = {.self = node_->identity().node,
+                          .others = std::bind_front(&node::Node::other_nodes, node_.get()),
+                          .call = std::bind_front(&node::Node::call_door, node_.get())},
+                .hides_cluster = options.hides_cluster}));
   FLUX_TRY(http_, server::http::Door::open(
                       certificates_->door_network("http", {"http/1.1", "http/1.0"}), times_.for_door("http", services),
                       {.listen = options.listen_http,

@@ -22,6 +22,7 @@
 #include "server/http/door.h"
 #include "server/read_level.h"
 #include "server/resp/door.h"
+#include "server/resp/version.h"
 #include "server/wire/door.h"
 
 namespace flux::main {
@@ -48,6 +49,9 @@ struct ProcessOptions {
   TlsOptions tls;
   std::optional<observe::TracerOptions> traces;  // where they are sent; nullopt: nowhere
   std::map<std::string, std::string> settings;   // all of them, to be shown
+  bool hides_cluster = false;                    // see server::resp::DoorOptions
+  std::optional<env::Address> listen_sentinel;
+  std::string redis_version{server::resp::kRedisVersion};
 };
 
 class NodeProcess {

@@ -100,11 +100,14 @@ std::vector<Setting> server_rows(ServerOptions& options) {
       {"listen-wire", "HOST:PORT",
        "Where clients of the wire protocol connect, such as 127.0.0.1:7378; empty: disabled", ""},
       {"listen-grpc", "HOST:PORT", "Where gRPC clients connect; empty: disabled", "127.0.0.1:7379", true},
+      {"listen-sentinel", "HOST:PORT",
+       "Where the node acts only as a Redis Sentinel, such as 127.0.0.1:26379; empty: disabled", ""},
       {"advertise-peer", "HOST:PORT", "Where other nodes reach this one, if not at --listen-peer", ""},
       {"advertise-resp", "HOST:PORT", "Where clients reach this node, if not at --listen-resp", ""},
       {"advertise-http", "HOST:PORT", "Where operators reach this node, if not at --listen-http", ""},
       {"advertise-wire", "HOST:PORT", "Where wire clients reach this node, if not at --listen-wire", ""},
       {"advertise-grpc", "HOST:PORT", "Where gRPC clients reach this node, if not at --listen-grpc", ""},
+      {"advertise-sentinel", "HOST:PORT", "Where clients reach that port, if not at --listen-sentinel", ""},
       {"initial-cluster", "N1=H:P,N2=H:P,...",
        "Names and peer addresses of all nodes of a new cluster, the same on each node; empty: a cluster of one node. "
        "Later: where to find nodes that have moved",
@@ -160,9 +163,12 @@ std::vector<Setting> server_rows(ServerOptions& options) {
           "limit of its cgroup"),
       number_row("max-clients", process.connections_max, 1, 1'000'000,
                  "Limit of open connections at each of the RESP, wire and gRPC ports"),
-      switch_row("resp-cluster", process.resp_cluster,
-                 "Act as a node of Redis Cluster: redirect clients to the leader of a key's group (MOVED) instead of "
-                 "forwarding"),
+      {"resp-cluster", "yes|no|never",
+       "yes: act as a node of Redis Cluster, and redirect clients to the leader of a key's group (MOVED) instead of "
+       "forwarding; never: refuse CLUSTER, so that no client takes the nodes for a Redis Cluster",
+       "no"},
+      text_row("redis-version", "X.Y.Z", process.redis_version, server::resp::check_redis_version,
+               "The release of Redis that INFO and HELLO name; clients choose features by it"),
       text_row("sentinel-name", "NAME", process.sentinel_name, server::resp::check_sentinel_name,
                "The name by which clients of Redis Sentinel ask for their master"),
       {"notify-keyspace-events", "LETTERS",
@@ -235,6 +241,7 @@ Result<ServerOptions> server_options(const Settings& settings, const Resources& 
   node.advertise = {{"resp", resp.to_string()}, {"http", http.to_string()}};
   FLUX_TRY(options.process.listen_wire, optional_door(settings, "wire", node.advertise));
   FLUX_TRY(options.process.listen_grpc, optional_door(settings, "grpc", node.advertise));
+  FLUX_TRY(options.process.listen_sentinel, optional_door(settings, "sentinel", node.advertise));
   options.process.needs_grpc = settings.given("listen-grpc") || settings.given("advertise-grpc");
   FLUX_TRY(options.etcd, etcd_options(settings));
   if (options.process.listen_grpc) {
@@ -263,6 +270,14 @@ Result<ServerOptions> server_options(const Settings& settings, const Resources& 
   FLUX_TRY(options.process.default_level, default_level(settings));
   FLUX_TRY(options.process.http_hosts, http_hosts(settings));
   FLUX_TRY(node.site, site_of(settings));
+  options.process.hides_cluster = settings.word("resp-cluster") == "never";
+  const std::optional<bool> redirects = parse_switch(settings.get("resp-cluster"));
+  if (!redirects && !options.process.hides_cluster)
+    return invalid_argument("--resp-cluster must be yes or no, or never");
+  options.process.resp_cluster = redirects.value_or(false);
+  if (options.process.resp_cluster && options.process.listen_sentinel)
+    return invalid_argument(
+        "--listen-sentinel does not go with --resp-cluster yes: clients of Sentinel follow no redirection");
   node.spreads_keys = options.process.resp_cluster;
   const Result<server::resp::EventClasses> events =
       server::resp::parse_event_classes(settings.get("notify-keyspace-events"));

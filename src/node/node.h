@@ -64,6 +64,12 @@ class Node {
   virtual void drain(env::Task done) = 0;
   // Makes the log durable and closes it. REQUIRES: the loops have stopped. Call nothing else afterwards.
   virtual Status close() = 0;
+
+  // The other members of the cluster, as this node knows them. Thread-safe.
+  virtual std::vector<NodeId> other_nodes() const = 0;
+  // Sends a request to World::on_door_call of another node. Call it on loop 0, where `done` runs in a later turn. A
+  // node that cannot be reached, or is of an older release, fails the call at once; one that hangs, within seconds.
+  virtual void call_door(NodeId node, std::string_view request, api::CallDone done) = 0;
 };
 
 }  // namespace flux::node

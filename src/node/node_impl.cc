@@ -297,6 +297,26 @@ void NodeImpl::save_from(size_t worker, size_t home, api::AdminDone done) {
       [&owner, go_on = std::move(go_on)]() mutable { owner.snapshots().take_all(kControlGroup, std::move(go_on)); });
 }
 
+std::vector<NodeId> NodeImpl::other_nodes() const {
+  std::vector<NodeId> others;
+  for (const api::NodeRecord& record : registry_.all()) {
+    if (record.id != identity_.node) others.push_back(record.id);
+  }
+  return others;
+}
+
+void NodeImpl::call_door(NodeId node, std::string_view request, api::CallDone done) {
+  Worker& worker = workers_.at(0);
+  worker.call(
+      node, PeerMessage::kDoor, request,
+      [&loop = worker.loop(), done = std::move(done)](const Result<std::string_view>& answer) mutable {
+        std::string_view body = answer.ok() ? *answer : std::string_view();
+        const Status status = answer.ok() ? take_status(body) : answer.status();
+        loop.post([done = std::move(done), result = status.ok() ? Result<std::string>(std::string(body))
+                                                                : status]() mutable { done(std::move(result)); });
+      });
+}
+
 void NodeImpl::drain(env::Task done) {
   draining_ = true;
   struct Drain {

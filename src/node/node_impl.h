@@ -50,6 +50,8 @@ class NodeImpl final : public Node {
   }
   void drain(env::Task done) override;
   Status close() override;
+  std::vector<NodeId> other_nodes() const override;
+  void call_door(NodeId node, std::string_view request, api::CallDone done) override;
 
   // For tests.
   Workers& workers() { return workers_; }

@@ -5,6 +5,7 @@
 #include <functional>
 #include <vector>
 
+#include "api/admin_service.h"
 #include "api/request_log.h"
 #include "base/status.h"
 #include "env/fs.h"
@@ -92,6 +93,8 @@ struct World {
   std::function<Result<std::unique_ptr<engine::RocksStore>>(const std::string& dir, const engine::RocksOptions&)>
       open_store = nullptr;
   env::Loop* watch_loop = nullptr;  // has a thread of its own, for busy_notices.h; null: the node sends none
+  // Gets the requests of Node::call_door(), on any loop. `done` may run on any thread. May be null.
+  std::function<void(NodeId from, std::string request, api::CallDone done)> on_door_call = nullptr;
 };
 
 }  // namespace flux::node

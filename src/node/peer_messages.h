@@ -45,6 +45,7 @@ enum class PeerMessage : uint8_t {
   kEviction = net::kFirstUserType + 22,      // call: EvictionReport -> status
   kDisk = net::kFirstUserType + 23,          // call: DiskNotice -> status
   kBusy = net::kFirstUserType + 24,          // call: nothing -> nothing (node/busy_notices.h)
+  kDoor = net::kFirstUserType + 25,          // call: a request between the doors of nodes -> status, its answer
 };
 
 // The bodies below are written and read by their fields (base/fields.h).

@@ -63,6 +63,16 @@ class Answer {
   uint64_t request_id_;
 };
 
+// Returns a callback that answers with a status, and after OK with the text.
+auto with_status(auto answer) {
+  return [answer = std::move(answer)](const Result<std::string>& result) {
+    std::string body;
+    encode_status(body, result.status());
+    if (result.ok()) body += *result;
+    answer(std::move(body));
+  };
+}
+
 }  // namespace
 
 Result<net::Hello> PeerServer::greet(const net::Hello& theirs) {
@@ -190,6 +200,8 @@ Status PeerServer::on_peer_message(const Connection& connection, const net::Fram
       return on_upkeep(connection, message, *upkeep_.replication);
     case PeerMessage::kReport:
       return on_upkeep(connection, message, *upkeep_.monitor);
+    case PeerMessage::kDoor:
+      return on_door_call(connection, message);
     case PeerMessage::kBroadcast:
       return on_broadcast(connection, message.body);
   }
@@ -491,13 +503,15 @@ Status PeerServer::on_versions(const Connection& connection, const net::FrameMes
   return {};
 }
 
+Status PeerServer::on_door_call(const Connection& connection, const net::FrameMessage& message) {
+  auto done = with_status(Answer(connection, message.request_id));
+  if (!shared_.world.on_door_call) return done(Status(ErrorCode::kUnsupported, "this node has no door")), Status();
+  shared_.world.on_door_call(connection->peer().node, std::string(message.body), std::move(done));
+  return {};
+}
+
 Status PeerServer::on_upkeep(const Connection& connection, const net::FrameMessage& message, UpkeepService& service) {
-  auto done = [answer = Answer(connection, message.request_id)](const Result<std::string>& result) {
-    std::string body;
-    encode_status(body, result.status());
-    if (result.ok()) body += *result;
-    answer(std::move(body));
-  };
+  auto done = with_status(Answer(connection, message.request_id));
   workers_.on_owner(kControlGroup, connection->loop(),
                     [&service, from = connection->peer().node, request = std::string(message.body), done]() mutable {
                       service.on_peer_call(from, std::move(request), done);

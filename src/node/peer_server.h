@@ -48,6 +48,7 @@ class PeerServer final : public net::PeerReceiver {
   Status on_upkeep(const Connection& connection, const net::FrameMessage& message, UpkeepService& service);
   Status on_disk(const Connection& connection, const net::FrameMessage& message);
   Status on_eviction(const Connection& connection, const net::FrameMessage& message);
+  Status on_door_call(const Connection& connection, const net::FrameMessage& message);
   Status on_broadcast(const Connection& connection, std::string_view message);
 
   NodeShared& shared_;

@@ -26,9 +26,10 @@ struct ScriptCall {
   bool may_publish = false;  // false only from the gateways of cluster version 1
   bool is_function = false;  // the text is a library; from cluster version 2 on
   CalledFunction function = {};
+  bool reports_reads = false;  // the reply names the undeclared keys that were read; from cluster version 3 on
   static void fields(auto& self, auto& io) {
     io(self.keyspace, self.keys, self.arguments,
-       flags(self.is_resp3, self.is_read_only, self.may_publish, self.is_function));
+       flags(self.is_resp3, self.is_read_only, self.may_publish, self.is_function, self.reports_reads));
     if (self.is_function) io(self.function);
   }
 };

@@ -28,7 +28,7 @@ def test_keys_move_from_redis():
         old.set("it's a key", b"\0\xff" * 1000, ex=3600)
         old.hset("user:1", mapping={"name": "Ada"})
         old.lpush("jobs", "one")
-        old.swapdb(1, 2)
+        old.migrate("127.0.0.1", node.resp, "absent", 0, 1000)
         old.config_set("repl-diskless-sync-delay", 0)
         ports = {"-p 6400": f"-p {server.port}", "-p 6379": f"-p {node.resp}", ":6400": f":{server.port}"}
         assert run_examples(page("guides/moving-from-redis.md"), node, ports, cluster.dir) >= 10

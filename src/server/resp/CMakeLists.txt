@@ -11,7 +11,9 @@ flux_library(server_resp
     scripts/function_cache.cc scripts/function_changes.cc scripts/function_dump.cc scripts/function_set.cc
     scripts/evaluated_scripts.cc scripts/script_cache.cc scripts/script_engine.cc tracking/commands_tracking.cc tracking/own_writes.cc
     tracking/session_tracking.cc tracking/tracked_keyspace.cc tracking/tracking.cc transactions/commands_transaction.cc
-    transactions/transaction.cc
+    transactions/transaction.cc version.cc nodes/audience_exchange.cc nodes/client_call.cc nodes/one_server.cc
+    nodes/other_doors.cc nodes/rosters.cc operators/client_filter.cc operators/commands_memory.cc
+    operators/refused_commands.cc pubsub/audiences.cc pubsub/pubsub_counts.cc keys/commands_swap.cc
   DEPS server commands index lua rdb types api env base
   USES absl::flat_hash_map absl::strings)
 

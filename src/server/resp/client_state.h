@@ -23,7 +23,8 @@ struct ClientSettings {
   ReadLevel read_level;                     // without positions: those of kSession are ClientHistory::seen
   ReplicationMode durability = ReplicationMode::kAsync;
   api::CrossGroup cross_group = api::CrossGroup::kDefault;
-  uint64_t muted_requests = 0;  // their replies are dropped, beginning with the current one
+  uint64_t muted_requests = 0;    // their replies are dropped, beginning with the current one
+  bool covers_only_node = false;  // CLIENT SCOPE NODE
 
   // kDefault: as the node is set.
   void set_cross_group(api::CrossGroup level, const SessionContext& context) {

@@ -48,13 +48,18 @@ std::string client_line(const ClientInfo& client, MonoTime now) {
   return fmt::format(
       "id={} addr={} laddr={} fd=0 name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} multi={} qbuf=0 "
       "qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl={} oll={} omem=0 tot-mem={} events=r cmd={} user={} "
-      "redir={} resp={} lib-name={} lib-ver={}",
+      "redir={} resp={} lib-name={} lib-ver={} capa={}",
       client.id, client.address, client.local_address, client.name, seconds(client.connected),
       seconds(client.last_request), flags.empty() ? "N" : flags,
       client.keyspace == api::kDefaultKeyspaceName ? "0" : client.keyspace, client.subscriptions[0],
       client.subscriptions[1], client.subscriptions[2], client.queued, client.unsent_bytes, client.pending,
       client.unsent_bytes, client.last_command.empty() ? "NULL" : client.last_command, client.user, client.redirect,
-      client.protocol, client.library_name, client.library_version);
+      client.protocol, client.library_name, client.library_version, client.takes_redirections ? "r" : "");
+}
+
+std::string_view mode_for(Session& session) {
+  if (session.info().is_of_sentinel) return "sentinel";
+  return session.context().owners != nullptr ? "cluster" : "standalone";
 }
 
 static void cmd_quit(Session& session, Arguments) {
@@ -75,8 +80,10 @@ static void cmd_reset(Session& session, Arguments) {
   session.settings().durability = ReplicationMode::kAsync;
   session.settings().set_cross_group(api::CrossGroup::kDefault, session.context());
   session.settings().forwards = false;
+  session.settings().covers_only_node = false;
   session.set_keyspace(api::kDefaultKeyspaceName, {});
   session.principal().reset();
+  session.context().on_user(session);
   session.reply([](Reply& reply) { reply.simple("RESET"); });
 }
 
@@ -131,13 +138,13 @@ static void cmd_hello(Session& session, Arguments arguments) {
     reply.bulk("server");
     reply.bulk("redis");
     reply.bulk("version");
-    reply.bulk(kRedisVersion);
+    reply.bulk(redis_version());
     reply.bulk("proto");
     reply.integer(protocol);
     reply.bulk("id");
     reply.integer(static_cast<int64_t>(session.info().id));
     reply.bulk("mode");
-    reply.bulk(session.context().owners != nullptr ? "cluster" : "standalone");
+    reply.bulk(mode_for(session));
     reply.bulk("role");
     reply.bulk("master");
     reply.bulk("modules");

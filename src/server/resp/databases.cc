@@ -72,9 +72,13 @@ Result<api::KeyspaceRef> Session::find_keyspace(std::string_view name) {
 bool Preparation::must_create_database(Session& session, Arguments arguments) {
   if (std::exchange(has_prepared_, false) || (session.command().selects && !session.is_queuing())) return false;
   const std::optional<std::string_view> database = database_named_by(session.command(), arguments);
-  if (!database || !lacks_database(session, *database)) return false;
+  if (!database) return false;
+  std::vector<std::string> lacking;
+  if (lacks_database(session, *database)) lacking.emplace_back(*database);
+  if (session.command().name == "swapdb" && lacks_database(session, arguments[2])) lacking.emplace_back(arguments[2]);
+  if (lacking.empty()) return false;
   session.pause_requests();
-  create_databases(session, {std::string(*database)});
+  create_databases(session, std::move(lacking));
   return true;
 }
 

@@ -5,15 +5,25 @@
 #include <mutex>
 
 #include "api/limits.h"
+#include "server/resp/nodes/one_server.h"
 #include "server/resp/pubsub/relay_host.h"
 #include "server/resp/scripts/function_changes.h"
 
 namespace flux::server::resp {
 namespace {
 
+// Each node has 2^36 ids. So those of 65,536 nodes lie below the ids of gateways.
+uint64_t first_client_id_of(const DoorOptions& options) {
+  if (options.first_client_id != 0) return options.first_client_id;
+  return ((std::max<uint64_t>(options.nodes.self.value(), 1) - 1) << 36) + 1;
+}
+
 class DoorImpl final : public Door, public DoorView {
  public:
-  explicit DoorImpl(DoorOptions options) : options_(std::move(options)), connections_max_(options_.connections_max) {}
+  explicit DoorImpl(DoorOptions options)
+      : options_(std::move(options)),
+        connections_max_(options_.connections_max),
+        next_id_(first_client_id_of(options_)) {}
 
   // Requests under way can keep their sessions alive for longer than the door.
   ~DoorImpl() override {
@@ -29,6 +39,8 @@ class DoorImpl final : public Door, public DoorView {
     pubsub_ = std::make_unique<PubSub>(loops);
     key_events_ = std::make_unique<KeyEvents>(services.front(), *pubsub_, options_.owners);
     key_events_->set_classes(options_.event_classes);
+    if (services.front().proxy == nullptr)
+      one_server_ = std::make_unique<OneServer>(*loops.front(), *this, options_.nodes, *pubsub_, *key_events_);
     sentinel_ = make_sentinel(services.front());
     for (size_t i = 0; i < services.size(); ++i) {
       const LoopServices& each = services[i];
@@ -59,24 +71,38 @@ class DoorImpl final : public Door, public DoorView {
           .scripts = &scripts_,
           .default_level = each.default_level,
           .sentinel = sentinel_.get(),
+          .one_server = one_server_.get(),
+          .hides_cluster = options_.hides_cluster,
       });
+      if (each.proxy != nullptr) {
+        OwnRosters& rosters = per_loop.rosters.emplace(*per_loop.context);
+        per_loop.context->on_user = [&rosters](Session& session) { rosters.open(session.principal().caller()); };
+      }
       if (options_.broadcast) {
         per_loop.context->broadcast = [this, i](std::string_view message) { options_.broadcast(i, message); };
       }
     }
-    const env::StreamOptions stream_options{.unconsumed_bytes_max = api::kLargeRequestBytesMax + 1_MiB,
-                                            .high_water_bytes = ByteShare::kSmallBytes};
-    FLUX_TRY(listener_, network.listen(loops, options_.listen, stream_options,
-                                       [this](env::Loop& loop, std::unique_ptr<env::Stream> s) {
-                                         accept(*per_loop_.at(&loop), std::move(s));
-                                       }));
+    const auto listen = [&](const env::Address& address, bool is_of_sentinel) {
+      return network.listen(
+          loops, address,
+          {.unconsumed_bytes_max = api::kLargeRequestBytesMax + 1_MiB, .high_water_bytes = ByteShare::kSmallBytes},
+          [this, is_of_sentinel](env::Loop& loop, std::unique_ptr<env::Stream> stream) {
+            accept(*per_loop_.at(&loop), std::move(stream), is_of_sentinel);
+          });
+    };
+    FLUX_TRY(listener_, listen(options_.listen, false));
+    if (options_.listen_sentinel) {
+      FLUX_TRY(sentinel_listener_, listen(*options_.listen_sentinel, true));
+    }
     local_ = listener_->local();
     return {};
   }
 
   env::Address local() const override { return local_; }
+  uint16_t port() const override { return local_.port; }
   void stop_accepting() override {
     listener_.reset();
+    sentinel_listener_.reset();
     sentinel_->stop();
   }
   void finish(env::Task done) override {
@@ -98,7 +124,7 @@ class DoorImpl final : public Door, public DoorView {
     if (message == kScriptsFlushed) return scripts_.forget_all(), Status();
     if (message.starts_with(kEventsChanged)) {
       FLUX_TRY(const EventClasses classes, parse_event_classes(message.substr(kEventsChanged.size())));
-      return set_event_classes(classes), Status();
+      return key_events_->set_classes(classes), Status();
     }
     FLUX_TRY(Message decoded, read_fields<Message>(message, "a published message"));
     pubsub_->publish_soon(std::make_shared<const Message>(std::move(decoded)));
@@ -117,7 +143,17 @@ class DoorImpl final : public Door, public DoorView {
     resp::change_libraries(*per_loop_.at(&loop)->context, std::move(change), std::move(done));
   }
   EventClasses event_classes() const override { return key_events_->classes(); }
-  void set_event_classes(EventClasses classes) override { key_events_->set_classes(classes); }
+  void set_event_classes(EventClasses classes) override {
+    if (options_.owners != nullptr || one_server_ == nullptr) return key_events_->set_classes(classes);
+    one_server_->audiences.set_event_classes(classes);
+    one_server_->loop.post([this] { tell_events_to_older_nodes(*per_loop_.at(&one_server_->loop)->context); });
+  }
+  void on_call(NodeId from, std::string request, api::CallDone done) override {
+    one_server_->loop.post([this, from, request = std::move(request), done = std::move(done)]() mutable {
+      if (request.empty()) return done(invalid_argument("the request of a door is empty"));
+      serve(from, static_cast<DoorRequest>(request.front()), std::string_view(request).substr(1), std::move(done));
+    });
+  }
 
   DoorStats stats() const override {
     DoorStats sum{.connections = connections_, .pubsub = pubsub_->stats()};
@@ -143,8 +179,31 @@ class DoorImpl final : public Door, public DoorView {
     const auto found = sessions.find(id);
     return found == sessions.end() ? nullptr : found->second.get();
   }
+  void visit_sessions_of(env::Loop& loop, const Visit& visit) override {
+    for (const auto& [id, session] : per_loop_.at(&loop)->sessions) visit(*session);
+  }
 
  private:
+  void serve(NodeId from, DoorRequest kind, std::string_view body, api::CallDone done) {
+    switch (kind) {
+      case DoorRequest::kAudiences: {
+        const Status status = one_server_->audiences.receive(from, body);
+        return done(status.ok() ? Result<std::string>(std::string()) : status);
+      }
+      case DoorRequest::kClients: {
+        const Result<ClientCall> call = read_fields<ClientCall>(body, "a call about clients");
+        if (!call.ok()) return done(call.status());
+        return one_server_->call_own_clients(
+            *call, [done = std::move(done)](const ClientReport& report) mutable { done(write_fields(report)); });
+      }
+      case DoorRequest::kReadiness:
+        return sentinel_->ask_readiness([done = std::move(done)](bool is_up) mutable {
+          done(is_up ? Result<std::string>(std::string()) : Status(ErrorCode::kUnavailable, "the node is not ready"));
+        });
+    }
+    done(Status(ErrorCode::kUnsupported, "this door does not know the request"));
+  }
+
   // The memory for the keys that clients track.
   size_t tracked_bytes_max() const {
     constexpr size_t kBytesMax = 128_MiB;
@@ -156,6 +215,7 @@ class DoorImpl final : public Door, public DoorView {
     LoopStats stats;
     std::optional<TrackedKeyspaces> tracked_keyspaces;
     std::shared_ptr<SessionContext> context;
+    std::optional<OwnRosters> rosters;  // in a gateway
     std::map<uint64_t, SessionPtr> sessions;
   };
 
@@ -182,10 +242,11 @@ class DoorImpl final : public Door, public DoorView {
           0, [this, &loop] { visit_sessions(loop, [](Session& session) { session.finish_and_close(); }, [] {}); });
     };
     return std::make_shared<Sentinel>(*first.loop, *first.admin, options_.sentinel,
-                                      Sentinel::Clients{publish, disconnect});
+                                      Sentinel::Clients{publish, disconnect},
+                                      one_server_ != nullptr ? &one_server_->doors : nullptr);
   }
 
-  void accept(PerLoop& per_loop, std::unique_ptr<env::Stream> stream) {
+  void accept(PerLoop& per_loop, std::unique_ptr<env::Stream> stream, bool is_of_sentinel) {
     if (connections_ >= connections_max_) {
       ++per_loop.stats.connections_refused;
       refuse(std::move(stream));
@@ -198,6 +259,9 @@ class DoorImpl final : public Door, public DoorView {
                                 per_loop.sessions.erase(id);
                                 connection_closed();
                               }));
+    Session& session = *per_loop.sessions.at(id);
+    session.info().is_of_sentinel = is_of_sentinel;
+    per_loop.context->on_user(session);
   }
 
   void connection_closed() {
@@ -227,13 +291,15 @@ class DoorImpl final : public Door, public DoorView {
   std::unique_ptr<PubSub> pubsub_;
   PerLoops per_loop_;                      // does not change after open()
   std::unique_ptr<KeyEvents> key_events_;  // ends before the sessions that wait for it
+  std::unique_ptr<OneServer> one_server_;  // null in a gateway
   std::shared_ptr<Sentinel> sentinel_;
   std::atomic<size_t> connections_max_;
   std::atomic<size_t> connections_ = 0;
-  std::atomic<uint64_t> next_id_ = 1;
+  std::atomic<uint64_t> next_id_;
   env::Task on_last_closed_;  // read once, after finishing_ was set
   std::atomic<bool> finishing_ = false;
   std::unique_ptr<env::Listener> listener_;
+  std::unique_ptr<env::Listener> sentinel_listener_;
 };
 
 }  // namespace

@@ -3,12 +3,14 @@
 
 #include <functional>
 #include <memory>
+#include <optional>
 #include <vector>
 
 #include "api/slot_owners.h"
 #include "env/net.h"
 #include "server/loop_services.h"
 #include "server/resp/cluster/sentinel.h"
+#include "server/resp/nodes/other_doors.h"
 #include "server/resp/pubsub/key_events.h"
 #include "server/resp/session.h"
 
@@ -29,7 +31,15 @@ struct DoorOptions {
   std::function<void(size_t loop, std::string_view message)> broadcast = {};
   ProcessControl process = {};
   SentinelOptions sentinel = {};
+  std::optional<env::Address> listen_sentinel = {};  // where the door acts only as a sentinel
+  NodeLinks nodes = {};
+  // The id of the first connection. 0: it follows from `nodes.self`, so that ids are unique in the cluster.
+  uint64_t first_client_id = 0;
+  bool hides_cluster = false;  // CLUSTER fails, as on a Redis without cluster support
 };
+
+// For a gateway, which has no number in the cluster: far above the ids of nodes, and below 2^53.
+constexpr uint64_t first_client_id_from(uint64_t entropy) { return (uint64_t{1} << 52) | (entropy >> 13); }
 
 class Door {
  public:
@@ -56,9 +66,12 @@ class Door {
   virtual void flush_scripts(env::Loop& loop, api::AdminDone done) = 0;
   // See function_changes.h. Call it on `loop`.
   virtual void change_libraries(env::Loop& loop, api::LibraryChange change, api::CallDone done) = 0;
-  // The events of keys that are published: notify-keyspace-events. Any thread.
+  // The events of keys that are published: notify-keyspace-events. A change holds for all nodes, except in cluster
+  // mode. Any thread.
   virtual EventClasses event_classes() const = 0;
   virtual void set_event_classes(EventClasses classes) = 0;
+  // Serves a request of another node's door. Any thread; `done` runs on the first loop.
+  virtual void on_call(NodeId from, std::string request, api::CallDone done) = 0;
 };
 
 }  // namespace flux::server::resp

@@ -259,6 +259,9 @@ inline RelayLink* relay_of(Session& session) {
   return caller != nullptr ? caller->services().relay : nullptr;
 }
 
+// The mode of the server, as INFO and HELLO tell it to this client.
+std::string_view mode_for(Session& session);
+
 // As publish_everywhere(), for a client of a node or a gateway, who learns nothing of the outcome.
 void publish_for(Session& session, Message message);
 

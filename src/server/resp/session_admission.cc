@@ -8,6 +8,7 @@
 #include "api/slot.h"
 #include "base/log.h"
 #include "base/text.h"
+#include "server/resp/operators/refused_commands.h"
 #include "server/resp/session.h"
 
 namespace flux::server::resp {
@@ -17,6 +18,7 @@ namespace {
 constexpr Micros kHttpWarningPause = std::chrono::minutes(1);
 
 std::string unknown_command(Arguments arguments) {
+  if (const std::string refusal = refusal_by_name(arguments); !refusal.empty()) return "ERR " + refusal;
   std::string words;
   for (size_t i = 1; i < arguments.size() && words.size() < kShownBytesMax; ++i) {
     words += fmt::format("'{}' ", shown(arguments[i], kShownBytesMax - words.size()));
@@ -25,9 +27,18 @@ std::string unknown_command(Arguments arguments) {
 }
 
 void refuse_words(Session& session, Arguments arguments) {
+  if (const std::string refusal = refusal_by_name(arguments); !refusal.empty())
+    return session.reply_error("ERR " + refusal);
   const bool is_exec = session.command().in_multi == InMulti::kCommits;
   session.reply_error((is_exec ? "EXECABORT Transaction discarded because of: " : "ERR ") +
                       session.command().mistake_in(arguments));
+}
+
+bool is_served_by_sentinel(const Command& command) {
+  constexpr std::string_view kNames[] = {"auth", "client",     "command",      "hello",      "info",
+                                         "ping", "psubscribe", "punsubscribe", "quit",       "reset",
+                                         "role", "sentinel",   "subscribe",    "unsubscribe"};
+  return std::ranges::count(kNames, command.top().name) != 0;
 }
 
 bool check_proxy(Session& session) {
@@ -145,7 +156,7 @@ std::string redirection(const api::SlotOwners& owners, const Command& command, A
 }  // namespace
 
 bool admit(Session& session, const Command* command, Arguments arguments, size_t bytes) {
-  if (command == nullptr) {
+  if (command == nullptr || (session.info().is_of_sentinel && !is_served_by_sentinel(*command))) {
     if (!refuse_http(session, arguments.front())) session.reply_error(unknown_command(arguments));
     return false;
   }
@@ -182,6 +193,7 @@ void log_in(Session& session, access::Credentials credentials, std::string_view 
   session.pause_requests();
   session.principal().log_in(std::move(credentials), client_of(session), way,
                              [self = SessionPtr(&session), number, welcome = std::move(welcome)](const Status& status) {
+                               if (status.ok() && !self->closed()) self->context().on_user(*self);
                                self->resume_requests();
                                self->complete(number, [&](Reply& reply) {
                                  if (status.ok()) return welcome(reply);

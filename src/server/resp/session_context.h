@@ -27,6 +27,7 @@
 namespace flux::server::resp {
 
 class KeyEvents;
+class OneServer;
 class Sentinel;
 
 // A longer name of a client is cut.
@@ -51,9 +52,11 @@ struct ClientInfo {
   int protocol = 2;
   bool is_monitor = false;
   bool is_blocked = false;
-  std::string tracking_flags;  // as in CLIENT LIST
-  int64_t redirect = -1;       // as CLIENT GETREDIR says
-  int64_t queued = -1;         // commands since MULTI; -1: there was none
+  bool is_of_sentinel = false;      // it came to --listen-sentinel
+  bool takes_redirections = false;  // CLIENT CAPA
+  std::string tracking_flags;       // as in CLIENT LIST
+  int64_t redirect = -1;            // as CLIENT GETREDIR says
+  int64_t queued = -1;              // commands since MULTI; -1: there was none
   size_t pending = 0;
   size_t unsent_bytes = 0;
   std::array<size_t, kSubscriptionKinds.size()> subscriptions = {};  // by SubscriptionKind
@@ -110,6 +113,10 @@ class DoorView {
   virtual void visit_sessions(env::Loop& home, Visit visit, env::Task done) = 0;
   // Call it on `loop`. Null unless that loop has a session with this id.
   virtual Session* find_session(env::Loop& /*loop*/, uint64_t /*id*/) { return nullptr; }
+  // Where clients of data connect.
+  virtual uint16_t port() const { return 0; }
+  // Call it on `loop`. Visits the sessions of that loop, inside the call.
+  virtual void visit_sessions_of(env::Loop& /*loop*/, const Visit& /*visit*/) {}
 };
 
 // Shared by the sessions of one loop.
@@ -141,9 +148,16 @@ struct SessionContext {
   RelayedChannels::Open relayed = {};        // in a gateway
   Sentinel* sentinel = nullptr;              // of all loops
   FunctionCache functions = {};
+  OneServer* one_server = nullptr;  // of all loops; null in a gateway
+  // Is called when a session has begun, and when it has got another user.
+  std::function<void(Session&)> on_user = [](Session&) {};
+  bool hides_cluster = false;  // see DoorOptions
 };
 
-// Passes a message to the subscribers of all nodes, and returns the number of those on this one. Not in a gateway.
-size_t publish_everywhere(SessionContext& context, Message message);
+// Passes a message to the subscribers of all nodes, and returns the number of those on this one, or with
+// `counts_all` in the cluster. Not in a gateway.
+size_t publish_everywhere(SessionContext& context, Message message, bool counts_all = false);
+// Nodes of cluster version 2 take notify-keyspace-events from a broadcast. Not in a gateway.
+void tell_events_to_older_nodes(SessionContext& context);
 
 }  // namespace flux::server::resp

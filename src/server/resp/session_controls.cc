@@ -77,6 +77,7 @@ Tracking& Session::begin_tracking() {
 
 void Session::end_tracking() {
   if (tracking_ != nullptr) tracking_->end_start();
+  if (subscriptions_ != nullptr) subscriptions_->release_all();
   tracking_.reset();
 }
 
@@ -101,7 +102,7 @@ void Session::run_tracked(Arguments arguments) {
 Subscriptions& Session::subscriptions() {
   if (subscriptions_ == nullptr) {
     subscriptions_ = std::make_unique<Subscriptions>(*this, context_.loop, context_.pubsub, context_.loop_number,
-                                                     context_.waiting_bytes);
+                                                     context_.waiting_bytes, &tracking_link_);
   }
   return *subscriptions_;
 }

@@ -1,10 +1,19 @@
-// The Redis version whose behaviour the door follows. Clients choose features by it.
+// The release of Redis that INFO and HELLO name. Clients choose features by it.
 #pragma once
 
+#include <string>
 #include <string_view>
+
+#include "base/status.h"
 
 namespace flux::server::resp {
 
-inline constexpr std::string_view kRedisVersion = "7.0.15";
+inline constexpr std::string_view kRedisVersion = "7.4.0";
+
+// It must be three numbers below 256, with dots between them.
+Status check_redis_version(std::string_view version);
+// Holds for the process. REQUIRES: no door runs yet.
+void set_redis_version(std::string version);
+std::string_view redis_version();
 
 }  // namespace flux::server::resp

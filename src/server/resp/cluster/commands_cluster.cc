@@ -197,6 +197,59 @@ void get_keys_in_slot(Session& session, Arguments arguments) {
   SlotWalk::next(std::move(walk));
 }
 
+// A shard of Redis Cluster is a master with its replicas, so it goes by the name of its master.
+void my_shard_id(Session& session, Arguments) {
+  api::AdminService& admin = session.context().admin;
+  admin.status([self = SessionPtr(&session), slot = session.open_slot(), &admin](const api::NodeStatus& status) {
+    admin.cluster(ConfigNum(), [self, slot, id = status.node_id](const Result<api::ClusterView>& view) {
+      self->complete(slot, [&](Reply& reply) {
+        if (!view.ok()) return reply.error(view.status());
+        const ClusterMap map = cluster_map(*view);
+        const ClusterMember* const member = map.find(id);
+        reply.bulk(member_name(member != nullptr && member->master != kNobody ? member->master : id));
+      });
+    });
+  });
+}
+
+void write_replicas(Reply& reply, const ClusterMap& map, const std::string& name) {
+  const auto master =
+      std::ranges::find(map.members, name, [](const ClusterMember& each) { return member_name(each.id); });
+  if (master == map.members.end()) return reply.error(fmt::format("ERR Unknown node {}", name));
+  if (master->master != kNobody) return reply.error("ERR The specified node is not a master");
+  const std::string lines = cluster_nodes_text(map, kNobody);
+  reply.array(master->replicas.size());
+  for (const NodeId replica : master->replicas) {
+    const size_t begin = ("\n" + lines).find("\n" + member_name(replica));
+    reply.bulk(lines.substr(begin, lines.find('\n', begin) - begin));
+  }
+}
+
+void replicas_of(Session& session, Arguments names) {
+  session.context().admin.cluster(
+      ConfigNum(), [self = SessionPtr(&session), slot = session.open_slot(),
+                    name = std::string(shown(names[0]))](const Result<api::ClusterView>& view) {
+        self->complete(slot, [&](Reply& reply) {
+          view.ok() ? write_replicas(reply, cluster_map(*view), name) : reply.error(view.status());
+        });
+      });
+}
+
+// These libraries ask every server for its slots, and use it as a Redis Cluster if it answers. Then they refuse keys of
+// several slots, which one server takes.
+bool probes_for_cluster(std::string_view library) {
+  const std::string_view name = library.substr(0, library.find('('));
+  return name == "rueidis" || name == "valkey" || name.starts_with("SE.Redis");
+}
+
+template <SessionHandler handler>
+void unless_hidden(Session& session, Arguments arguments) {
+  const SessionContext& context = session.context();
+  const bool is_hidden =
+      context.hides_cluster || (context.owners == nullptr && probes_for_cluster(session.info().library_name));
+  is_hidden ? session.reply_error("ERR This instance has cluster support disabled") : handler(session, arguments);
+}
+
 // There is no cluster bus: a connection between two nodes carries the messages of all groups.
 void links(Session& session, Arguments) {
   session.reply([](Reply& reply) { reply.array(0); });
@@ -232,17 +285,26 @@ void add_cluster_commands(Rows& rows) {
   add_command<cmd_asking>(rows, "asking", "", 1, kNoKeys, kOfConnection,
                           "Does nothing: every node serves every command.");
   rows.add_container("cluster", kNoKeys, kRules, "Describes the cluster as Redis Cluster would.");
-  add_subcommand<count_keys_in_slot>(rows, "cluster|countkeysinslot", "slot", 1, 1, kRules,
-                                     "Counts the keys of a slot.");
-  add_subcommand<get_keys_in_slot>(rows, "cluster|getkeysinslot", "slot count", 2, 2, kRules,
-                                   "Returns keys of a slot, at any node.");
-  add_subcommand<info>(rows, "cluster|info", "", 0, 0, kRules, "Summarizes the state of the cluster.");
-  add_subcommand<key_slot>(rows, "cluster|keyslot", "key", 1, 1, kRules, "Returns the slot of a key.");
-  add_subcommand<links>(rows, "cluster|links", "", 0, 0, kRules, "Returns nothing: there is no cluster bus.");
-  add_subcommand<my_id>(rows, "cluster|myid", "", 0, 0, kRules, "Returns the id of this node.");
-  add_subcommand<nodes>(rows, "cluster|nodes", "", 0, 0, kRules, "Describes each node and its slots in a line.");
-  add_subcommand<shards>(rows, "cluster|shards", "", 0, 0, kRules, "Returns each master with its slots and replicas.");
-  add_subcommand<slots>(rows, "cluster|slots", "", 0, 0, kRules, "Returns each range of slots with its nodes.");
+  add_subcommand<unless_hidden<count_keys_in_slot>>(rows, "cluster|countkeysinslot", "slot", 1, 1, kRules,
+                                                    "Counts the keys of a slot.");
+  add_subcommand<unless_hidden<get_keys_in_slot>>(rows, "cluster|getkeysinslot", "slot count", 2, 2, kRules,
+                                                  "Returns keys of a slot, at any node.");
+  add_subcommand<unless_hidden<info>>(rows, "cluster|info", "", 0, 0, kRules, "Summarizes the state of the cluster.");
+  add_subcommand<unless_hidden<key_slot>>(rows, "cluster|keyslot", "key", 1, 1, kRules, "Returns the slot of a key.");
+  add_subcommand<unless_hidden<links>>(rows, "cluster|links", "", 0, 0, kRules,
+                                       "Returns nothing: there is no cluster bus.");
+  add_subcommand<unless_hidden<my_id>>(rows, "cluster|myid", "", 0, 0, kRules, "Returns the id of this node.");
+  add_subcommand<unless_hidden<my_shard_id>>(rows, "cluster|myshardid", "", 0, 0, kRules,
+                                             "Returns the id of this node's master.");
+  add_subcommand<unless_hidden<replicas_of>>(rows, "cluster|replicas", "id", 1, 1, kRules,
+                                             "Describes the replicas of a master.");
+  add_subcommand<unless_hidden<replicas_of>>(rows, "cluster|slaves", "id", 1, 1, kRules, "The old name of REPLICAS.");
+  add_subcommand<unless_hidden<nodes>>(rows, "cluster|nodes", "", 0, 0, kRules,
+                                       "Describes each node and its slots in a line.");
+  add_subcommand<unless_hidden<shards>>(rows, "cluster|shards", "", 0, 0, kRules,
+                                        "Returns each master with its slots and replicas.");
+  add_subcommand<unless_hidden<slots>>(rows, "cluster|slots", "", 0, 0, kRules,
+                                       "Returns each range of slots with its nodes.");
   add_command<cmd_flux_forward>(rows, "flux.forward", "(YES|NO)", 2, kNoKeys, kOfConnection,
                                 "Lets this connection use all keys through this node, without redirections.");
   add_command<cmd_readonly>(rows, "readonly", "", 1, kNoKeys, kOfConnection,

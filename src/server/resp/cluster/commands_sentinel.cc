@@ -28,9 +28,9 @@ SentinelFields fields_of_node(std::string name, const SentinelView::Node& node, 
           {"flags", std::move(flags)}};
 }
 
-// REQUIRES: `view.self` is set.
+// REQUIRES: `view.master` is set.
 void write_master(Reply& reply, const std::string& name, const SentinelView& view) {
-  SentinelFields fields = fields_of_node(name, *view.self, view.is_up ? "master" : "master,s_down");
+  SentinelFields fields = fields_of_node(name, *view.master, view.is_up ? "master" : "master,s_down");
   fields.insert(fields.end(), {{"role-reported", "master"},
                                {"config-epoch", "0"},
                                {"num-slaves", "0"},
@@ -39,7 +39,7 @@ void write_master(Reply& reply, const std::string& name, const SentinelView& vie
   write_sentinel_fields(reply, fields);
 }
 
-// Answers the current request as `write` does. Its view always has `self`. Later requests wait.
+// Answers the current request as `write` does. Its view always has a master. Later requests wait.
 void answer_as_sentinel(Session& session, void (*write)(Reply&, const std::string& name, const SentinelView&)) {
   Sentinel& sentinel = *session.context().sentinel;
   session.pause_requests();
@@ -47,9 +47,16 @@ void answer_as_sentinel(Session& session, void (*write)(Reply&, const std::strin
                                         name = sentinel.name()](SentinelView view) {
     // Without an advertised address, the best one is that which has worked for this client.
     const Result<env::Address> reached = env::Address::parse(self->info().local_address);
-    if (!view.self && reached.ok()) view.self = {.id = kNobody, .address = *reached};
+    if (!view.self && reached.ok())
+      view.self = {.id = kNobody, .address = {reached->host, self->context().door.port()}};
+    if (!view.master) view.master = view.self;
+    // A client of --listen-sentinel takes nothing else for a sentinel.
+    if (self->info().is_of_sentinel) {
+      std::erase_if(view.others, [](const SentinelView::Node& node) { return !node.sentinel_address; });
+      for (SentinelView::Node& node : view.others) node.address = *node.sentinel_address;
+    }
     self->resume_requests();
-    self->complete(slot, [&](Reply& reply) { view.self ? write(reply, name, view) : reply.error(reached.status()); });
+    self->complete(slot, [&](Reply& reply) { view.master ? write(reply, name, view) : reply.error(reached.status()); });
   });
 }
 
@@ -60,8 +67,8 @@ void sentinel_master_address(Session& session, Arguments words) {
   answer_as_sentinel(session, [](Reply& reply, const std::string&, const SentinelView& view) {
     if (!view.is_up) return reply.null_array();
     reply.array(2);
-    reply.bulk(view.self->address.host);
-    reply.bulk(std::to_string(view.self->address.port));
+    reply.bulk(view.master->address.host);
+    reply.bulk(std::to_string(view.master->address.port));
   });
 }
 
@@ -108,14 +115,13 @@ void as_sentinel(Session& session, Arguments words) {
 
 void add_sentinel_commands(Rows& rows) {
   rows.group = "server";
-  rows.add_container("sentinel", kNoKeys, kOfConnection, "Tells clients of Redis Sentinel to use this node.");
+  rows.add_container("sentinel", kNoKeys, kOfConnection, "Tells clients of Redis Sentinel which node to use.");
   add_subcommand<as_sentinel<sentinel_master_address>>(rows, "sentinel|get-master-addr-by-name", "name", 1, 1,
-                                                       kOfConnection,
-                                                       "Returns the address of this node, if it is ready.");
+                                                       kOfConnection, "Returns the address of the master.");
   add_subcommand<as_sentinel<sentinel_master>>(rows, "sentinel|master", "name", 1, 1, kOfConnection,
-                                               "Describes this node, if it is ready.");
+                                               "Describes the master.");
   add_subcommand<as_sentinel<sentinel_masters>>(rows, "sentinel|masters", "", 0, 0, kOfConnection,
-                                                "Describes this node, in a list.");
+                                                "Describes the master, in a list.");
   add_subcommand<as_sentinel<sentinel_replicas>>(rows, "sentinel|replicas", "name", 1, 1, kOfConnection,
                                                  "Returns an empty list: every node takes writes.");
   add_subcommand<as_sentinel<sentinel_sentinels>>(rows, "sentinel|sentinels", "name", 1, 1, kOfConnection,

@@ -26,9 +26,19 @@ Status check_sentinel_name(std::string_view name) {
 void Sentinel::ask(env::Loop& home, Done done) {
   loop_.post([self = shared_from_this(), question = Question{&home, std::move(done)}]() mutable {
     self->questions_.push_back(std::move(question));
-    if (self->has_verdict_) return self->answer_questions();
-    if (!std::exchange(self->is_watching_, true)) self->tick();
+    self->has_clients_ = true;
+    self->has_verdict_ ? self->find_master() : self->watch();
   });
+}
+
+void Sentinel::ask_readiness(absl::AnyInvocable<void(bool)> done) {
+  if (has_verdict_) return done(view_.is_up);
+  readiness_questions_.push_back(std::move(done));
+  watch();
+}
+
+void Sentinel::watch() {
+  if (!std::exchange(is_watching_, true)) tick();
 }
 
 void Sentinel::stop() {
@@ -62,50 +72,86 @@ void Sentinel::check_readiness() {
 
 void Sentinel::take_nodes(const api::ClusterView& cluster) {
   std::vector<const api::NodeView*> nodes;
-  std::string_view region;
   for (const api::NodeView& node : cluster.nodes) {
-    if (node.state == "removed") continue;
-    nodes.push_back(&node);
-    if (node.record.name == options_.node) region = node.site.region;
+    if (node.state != "removed") nodes.push_back(&node);
   }
-  std::ranges::sort(nodes, {}, [&](const api::NodeView* node) {
-    return std::tuple(node->silent, node->state != "active", node->site.region != region, node->record.id);
+  std::ranges::sort(nodes, {}, [](const api::NodeView* node) {
+    return std::tuple(node->state != "active", node->role != api::NodeRole::kVoter, node->record.id);
   });
   view_.others.clear();
   for (const api::NodeView* node : nodes) {
     const Result<env::Address> address = env::Address::parse(node->record.address(api::protocol::kResp));
+    const bool is_self = node->record.name == options_.node;
+    if (is_self) view_.others_before_self = view_.others.size();
     if (!address.ok()) continue;  // the node has not announced its addresses yet
-    const SentinelView::Node known{.id = node->record.id, .address = *address, .is_silent = node->silent};
-    node->record.name == options_.node ? void(view_.self = known) : view_.others.push_back(known);
+    SentinelView::Node known{.id = node->record.id, .address = *address, .is_silent = node->silent};
+    if (const auto port = env::Address::parse(node->record.address(kSentinelProtocol)); port.ok())
+      known.sentinel_address = *port;
+    is_self ? void(view_.self = known) : view_.others.push_back(known);
   }
 }
 
 void Sentinel::set_up(bool is_up) {
   const bool was_up = std::exchange(view_.is_up, is_up);
   has_verdict_ = true;
-  answer_questions();
+  for (auto& done : std::exchange(readiness_questions_, {})) done(is_up);
+  if (has_clients_) find_master();
   if (!was_up || is_up) return;
-  announce_successor();
+  if (!view_.master && view_.self) {
+    const auto next = std::ranges::find(view_.others, false, &SentinelView::Node::is_silent);
+    announce_switch(view_.self->address, next != view_.others.end() ? &next->address : nullptr);
+    has_named_master_ = false;
+  }
   if (is_stopping_) return;
   // Many clients do not subscribe. They ask for their master again only when their connection ends.
   log::warn("clients of Sentinel use this process, which is not ready -> closing all RESP connections");
   clients_.disconnect();
 }
 
-// The messages are those of Redis Sentinel. Some clients listen only to the one, and some only to the other.
-void Sentinel::announce_successor() {
-  if (!view_.self) return;
-  const env::Address& old = view_.self->address;
-  clients_.publish("+sdown", fmt::format("master {} {} {}", name(), old.host, old.port));
-  if (view_.others.empty()) return;
-  const env::Address& next = view_.others.front().address;
-  clients_.publish("+switch-master", fmt::format("{} {} {} {} {}", name(), old.host, old.port, next.host, next.port));
+// Each question gets a search that begins after it, so a node that has died is not named.
+void Sentinel::find_master() {
+  if (!view_.is_up) {
+    for (Question& question : std::exchange(questions_, {}))
+      question.home->post([view = view_, done = std::move(question.done)]() mutable { done(view); });
+  }
+  if (!view_.is_up || std::exchange(is_searching_, true)) return;
+  const size_t count = doors_ != nullptr ? std::min(view_.others_before_self, view_.others.size()) : 0;
+  try_candidates({view_.others.begin(), view_.others.begin() + static_cast<ptrdiff_t>(count)},
+                 std::exchange(questions_, {}));
 }
 
-void Sentinel::answer_questions() {
-  for (Question& question : std::exchange(questions_, {})) {
-    question.home->post([view = view_, done = std::move(question.done)]() mutable { done(view); });
-  }
+void Sentinel::try_candidates(std::vector<SentinelView::Node> candidates, std::vector<Question> questions) {
+  const auto finish = [this](std::optional<SentinelView::Node> master, std::vector<Question> answered) {
+    is_searching_ = false;
+    if (view_.is_up) set_master(std::move(master));
+    for (Question& question : answered)
+      question.home->post([view = view_, done = std::move(question.done)]() mutable { done(view); });
+    if (!questions_.empty()) find_master();
+  };
+  if (candidates.empty()) return finish(std::nullopt, std::move(questions));
+  const NodeId first = candidates.front().id;
+  doors_->ask(first, DoorRequest::kReadiness, {},
+              [self = shared_from_this(), finish, candidates = std::move(candidates),
+               questions = std::move(questions)](const Result<std::string>& answer) mutable {
+                if (answer.ok()) return finish(candidates.front(), std::move(questions));
+                candidates.erase(candidates.begin());
+                self->try_candidates(std::move(candidates), std::move(questions));
+              });
+}
+
+void Sentinel::set_master(std::optional<SentinelView::Node> master) {
+  const std::optional<SentinelView::Node> old = view_.master ? view_.master : view_.self;
+  view_.master = std::move(master);
+  const std::optional<SentinelView::Node>& next = view_.master ? view_.master : view_.self;
+  if (std::exchange(has_named_master_, true) && old && next && old->id != next->id)
+    announce_switch(old->address, &next->address);
+}
+
+// The messages are those of Redis Sentinel. Some clients listen only to the one, and some only to the other.
+void Sentinel::announce_switch(const env::Address& old, const env::Address* next) {
+  clients_.publish("+sdown", fmt::format("master {} {} {}", name(), old.host, old.port));
+  if (next == nullptr) return;
+  clients_.publish("+switch-master", fmt::format("{} {} {} {} {}", name(), old.host, old.port, next->host, next->port));
 }
 
 }  // namespace flux::server::resp

@@ -1,11 +1,12 @@
-// CLIENT: shows and controls the RESP connections of this node.
+// CLIENT: shows and controls RESP connections.
 #include <fmt/core.h>
 
-#include <set>
 #include <vector>
 
 #include "base/log.h"
 #include "base/text.h"
+#include "server/resp/nodes/one_server.h"
+#include "server/resp/operators/client_filter.h"
 #include "server/resp/session.h"
 
 namespace flux::server::resp {
@@ -13,95 +14,80 @@ namespace {
 
 constexpr Millis kClientPauseMax = std::chrono::hours(24 * 365);
 
-using ClientFilter = std::function<bool(const ClientInfo&)>;
-
-// A client with subscriptions has the type PUBSUB. Other nodes do not use this door.
-Result<ClientFilter> filter_by_type(std::string_view name) {
-  const std::string type = lower(shown(name));
-  if (type != "normal" && type != "pubsub" && type != "master" && type != "replica" && type != "slave") {
-    return invalid_argument(fmt::format("Unknown client type '{}'", shown(name)));
-  }
-  return ClientFilter(
-      [type](const ClientInfo& client) { return type == (client.is_subscriber() ? "pubsub" : "normal"); });
-}
-
-Result<ClientFilter> list_filter(Arguments options) {
-  if (options.empty()) return ClientFilter([](const ClientInfo&) { return true; });
-  if (options.size() == 2 && equals_ignoring_case(options[0], "type")) return filter_by_type(options[1]);
-  if (options.size() < 2 || !equals_ignoring_case(options[0], "id")) return invalid_argument("syntax error");
-  std::set<uint64_t> ids;
-  for (const std::string_view word : options.subspan(1)) {
-    const int64_t id = parse_integer(word).value_or(0);
-    if (id < 1) return invalid_argument("Invalid client ID");
-    ids.insert(static_cast<uint64_t>(id));
-  }
-  return ClientFilter([ids = std::move(ids)](const ClientInfo& client) { return ids.contains(client.id); });
+// Carries out the call, and lets `go_on` answer in the slot. Later requests wait until it resumes them.
+void call_and_answer(const SessionPtr& session, uint64_t slot, ClientCall call,
+                     absl::AnyInvocable<void(const ClientReport&)> go_on) {
+  call_clients(*session, std::move(call),
+               [session, slot, go_on = std::move(go_on)](const Result<ClientReport>& report) mutable {
+                 if (report.ok()) return go_on(*report);
+                 session->resume_requests();
+                 session->complete(slot, [&](Reply& reply) { reply.error(report.status()); });
+               });
 }
 
 void client_list(Session& session, Arguments options) {
-  const Result<ClientFilter> filter = list_filter(options);
+  const Result<ClientFilter> filter = ClientFilter::parse(options, session.info().id, false);
   if (!filter.ok()) return session.reply_error("ERR " + filter.status().message());
-  const auto lines = std::make_shared<std::string>();
-  session.context().door.visit_sessions(
-      session.context().loop,
-      [lines, is_wanted = *filter](Session& each) {
-        const ClientInfo client = each.describe();
-        if (is_wanted(client)) *lines += client_line(client, each.context().loop.now()) + "\n";
-      },
-      [lines, self = SessionPtr(&session), slot = session.open_slot()] {
-        self->complete(slot, [&](Reply& reply) { reply.verbatim(*lines); });
-      });
+  session.pause_requests();
+  const SessionPtr self(&session);
+  const uint64_t slot = session.open_slot();
+  call_and_answer(self, slot, {.ids = filter->ids()}, [self, slot, filter = *filter](const ClientReport& report) {
+    std::string lines;
+    for (const auto& [id, line] : report.lines) {
+      if (filter.matches(line)) lines.append(line).append("\n");
+    }
+    self->resume_requests();
+    self->complete(slot, [&](Reply& reply) { reply.verbatim(lines); });
+  });
 }
 
-Result<ClientFilter> kill_filter(std::string_view name, std::string_view value, uint64_t own_id) {
-  const auto equal = [&](std::string ClientInfo::* field) {
-    return ClientFilter(
-        [field, wanted = std::string(value)](const ClientInfo& client) { return client.*field == wanted; });
+// Closes the connections, and answers with their number. The session itself gets its reply first.
+void close_and_answer(const SessionPtr& self, uint64_t slot, std::vector<uint64_t> ids, bool is_old_form) {
+  const size_t own = std::erase(ids, self->info().id);
+  auto answer = [self, slot, own, is_old_form](const ClientReport& closed) {
+    const size_t count = own + closed.lines.size();
+    if (own != 0) self->close_after_reply();
+    self->resume_requests();
+    self->complete(slot, [&](Reply& reply) {
+      if (!is_old_form) return reply.integer(static_cast<int64_t>(count));
+      count != 0 ? reply.ok() : reply.error("ERR No such client");
+    });
   };
-  if (name == "addr") return equal(&ClientInfo::address);
-  if (name == "laddr") return equal(&ClientInfo::local_address);
-  if (name == "user") return equal(&ClientInfo::user);
-  if (name == "type") return filter_by_type(value);
-  if (name == "id") {
-    const int64_t id = parse_integer(value).value_or(0);
-    if (id < 1) return invalid_argument("client-id should be greater than 0");
-    return ClientFilter([id](const ClientInfo& client) { return client.id == static_cast<uint64_t>(id); });
-  }
-  const bool skips = equals_ignoring_case(value, "yes");
-  if (name != "skipme" || !(skips || equals_ignoring_case(value, "no"))) return invalid_argument("syntax error");
-  return ClientFilter([skips, own_id](const ClientInfo& client) { return !skips || client.id != own_id; });
+  if (ids.empty() || self->closed()) return answer({});
+  call_and_answer(self, slot, {.action = ClientCall::Action::kClose, .ids = std::move(ids)}, std::move(answer));
 }
 
 void client_kill(Session& session, Arguments options) {
   const bool is_old_form = options.size() == 1;
-  if (!is_old_form && options.size() % 2 != 0) return session.reply_error(kSyntaxError);
-  std::map<std::string, std::string_view> given;
-  given[is_old_form ? "addr" : "skipme"] = is_old_form ? options[0] : "yes";
-  for (size_t i = 1; i < options.size(); i += 2) given[lower(shown(options[i - 1]))] = options[i];
-  const uint64_t own_id = session.info().id;
-  std::vector<ClientFilter> filters;
-  for (const auto& [name, value] : given) {
-    const Result<ClientFilter> filter = kill_filter(name, value, own_id);
-    if (!filter.ok()) return session.reply_error("ERR " + filter.status().message());
-    filters.push_back(*filter);
-  }
-  const auto killed = std::make_shared<int64_t>(0);
+  const std::string_view by_address[] = {"addr", options[0]};
+  const Result<ClientFilter> filter =
+      ClientFilter::parse(is_old_form ? Arguments(by_address) : options, session.info().id, !is_old_form);
+  if (!filter.ok()) return session.reply_error("ERR " + filter.status().message());
   session.pause_requests();
-  session.context().door.visit_sessions(
-      session.context().loop,
-      [killed, own_id, filters = std::move(filters)](Session& each) {
-        const ClientInfo client = each.describe();
-        if (!std::ranges::all_of(filters, [&](const ClientFilter& filter) { return filter(client); })) return;
-        ++*killed;
-        client.id == own_id ? each.close_after_reply() : each.close_soon();
-      },
-      [killed, is_old_form, self = SessionPtr(&session), slot = session.open_slot()] {
-        self->resume_requests();
-        self->complete(slot, [&](Reply& reply) {
-          if (!is_old_form) return reply.integer(*killed);
-          *killed != 0 ? reply.ok() : reply.error("ERR No such client");
-        });
-      });
+  const SessionPtr self(&session);
+  const uint64_t slot = session.open_slot();
+  call_and_answer(self, slot, {.ids = filter->ids()},
+                  [self, slot, is_old_form, filter = *filter](const ClientReport& report) {
+                    std::vector<uint64_t> ids;
+                    for (const auto& [id, line] : report.lines) {
+                      if (filter.matches(line)) ids.push_back(id);
+                    }
+                    close_and_answer(self, slot, std::move(ids), is_old_form);
+                  });
+}
+
+void client_scope(Session& session, Arguments options) {
+  const bool is_node = equals_ignoring_case(options[0], "node");
+  if (!is_node && !equals_ignoring_case(options[0], "cluster")) return session.reply_error(kSyntaxError);
+  session.settings().covers_only_node = is_node;
+  session.reply_ok();
+}
+
+// Other capabilities are ignored, as in Valkey.
+void client_capa(Session& session, Arguments options) {
+  const auto is_redirect = [](std::string_view word) { return equals_ignoring_case(word, "redirect"); };
+  if (std::ranges::any_of(options, is_redirect)) session.info().takes_redirections = true;
+  session.reply_ok();
 }
 
 void client_pause(Session& session, Arguments options) {
@@ -235,22 +221,15 @@ void client_unblock(Session& session, Arguments words) {
   }
   const std::optional<int64_t> id = parse_integer(words[0]);
   if (!id) return session.reply_error(kNotInteger);
-  const auto found = std::make_shared<bool>(false);
-  session.context().door.visit_sessions(
-      session.context().loop,
-      [found, id = static_cast<uint64_t>(*id), with_error](Session& each) {
-        if (each.info().id != id || !each.blocking().is_blocked()) return;
-        *found = true;
-        Status why =
-            with_error ? Status(ErrorCode::kCancelled, "UNBLOCKED client unblocked via CLIENT UNBLOCK") : Status();
-        // Not from here: the session may end.
-        each.context().loop.post([self = SessionPtr(&each), why = std::move(why)] {
-          if (self->blocking().is_blocked()) self->blocking().unblock(why);
-        });
-      },
-      [found, self = SessionPtr(&session), slot = session.open_slot()] {
-        self->complete(slot, [&](Reply& reply) { reply.integer(*found ? 1 : 0); });
-      });
+  session.pause_requests();
+  const SessionPtr self(&session);
+  const uint64_t slot = session.open_slot();
+  const auto action = with_error ? ClientCall::Action::kUnblockWithError : ClientCall::Action::kUnblock;
+  call_and_answer(self, slot, {.action = action, .ids = {static_cast<uint64_t>(*id)}},
+                  [self, slot](const ClientReport& report) {
+                    self->resume_requests();
+                    self->complete(slot, [&](Reply& reply) { reply.integer(report.lines.empty() ? 0 : 1); });
+                  });
 }
 
 }  // namespace
@@ -258,6 +237,8 @@ void client_unblock(Session& session, Arguments words) {
 void add_client_commands(Rows& rows) {
   rows.group = "connection";
   rows.add_container("client", kNoKeys, kOfClient, "Shows and controls connections.", kKeepsCaching);
+  add_subcommand<client_capa>(rows, "client|capa", "capability ...", 1, kMany, kOfClient,
+                              "Names what this client can do.", kKeepsCaching);
   add_subcommand<client_consistency>(rows, "client|consistency", "level", 1, 1, kOfClient,
                                      "Sets the consistency of this connection's reads.", kKeepsCaching);
   add_subcommand<client_cross_group>(rows, "client|cross-group", "(DEFAULT|SPLIT|ATOMIC|ORDERED)", 1, 1, kOfClient,
@@ -270,10 +251,12 @@ void add_client_commands(Rows& rows) {
   add_subcommand<client_id>(rows, "client|id", "", 0, 0, kOfClient, "Returns the number of this connection.",
                             kKeepsCaching);
   add_subcommand<client_info>(rows, "client|info", "", 0, 0, kOfClient, "Describes this connection.", kKeepsCaching);
-  add_subcommand<client_kill>(rows, "client|kill", "(address|((ID|ADDR|LADDR|TYPE|USER|SKIPME) value) ...)", 1, kMany,
-                              kOfClient, "Closes the connections to this node that match all filters.", kKeepsCaching);
-  add_subcommand<client_list>(rows, "client|list", "[TYPE type|ID id ...]", 0, kMany, kOfClient,
-                              "Describes the connections to this node.", kKeepsCaching);
+  add_subcommand<client_kill>(rows, "client|kill", "(address|(filter value) ...)", 1, kMany, kOfClient,
+                              "Closes the connections that match all filters, which are those of LIST.", kKeepsCaching);
+  add_subcommand<client_list>(
+      rows, "client|list",
+      "[(ID|ADDR|LADDR|IP|TYPE|USER|NAME|DB|FLAGS|CAPA|LIB-NAME|LIB-VER|MAXAGE|IDLE|SKIPME) value] ...", 0, kMany,
+      kOfClient, "Describes the connections that match all filters. NOT- before a filter negates it.", kKeepsCaching);
   add_subcommand<client_ignored_switch>(rows, "client|no-evict", "(ON|OFF)", 1, 1, kOfClient, "Has no effect.",
                                         kKeepsCaching);
   add_subcommand<client_ignored_switch>(rows, "client|no-touch", "(ON|OFF)", 1, 1, kOfClient,
@@ -285,6 +268,9 @@ void add_client_commands(Rows& rows) {
                                   kKeepsCaching);
   add_subcommand<client_reply>(rows, "client|reply", "(ON|OFF|SKIP)", 1, 1, kOfClient.with(InMulti::kForbidden),
                                "Turns replies on or off, or drops the next one.", kKeepsCaching);
+  add_subcommand<client_scope>(rows, "client|scope", "(CLUSTER|NODE)", 1, 1, kOfClient,
+                               "Lets this connection count and list the clients of all nodes, or only of its own.",
+                               kKeepsCaching);
   add_subcommand<client_served>(rows, "client|served", "", 0, 0, kOfClient,
                                 "Returns the consistency and the age of the last read.", kKeepsCaching);
   add_subcommand<client_setinfo>(rows, "client|setinfo", "(LIB-NAME|LIB-VER) value", 2, 2, kOfClient,
@@ -292,7 +278,7 @@ void add_client_commands(Rows& rows) {
   add_subcommand<client_setname>(rows, "client|setname", "name", 1, 1, kOfClient, "Names this connection.",
                                  kKeepsCaching);
   add_subcommand<client_unblock>(rows, "client|unblock", "id [TIMEOUT|ERROR]", 1, 2, kOfClient,
-                                 "Ends the wait of a blocked connection of this node.", kKeepsCaching);
+                                 "Ends the wait of a blocked connection.", kKeepsCaching);
   add_subcommand<client_unpause>(rows, "client|unpause", "", 0, 0, kOfClient, "Ends a pause.", kKeepsCaching);
 }
 

@@ -6,6 +6,7 @@
 #include "base/log.h"
 #include "base/text.h"
 #include "server/resp/session.h"
+#include "server/resp/version.h"
 
 namespace flux::server::resp {
 namespace {
@@ -55,11 +56,28 @@ static void cmd_save(Session& session, Arguments) {
 }
 
 static void cmd_bgsave(Session& session, Arguments arguments) {
+  if (arguments.size() == 2 && equals_ignoring_case(arguments[1], "cancel")) {
+    return session.reply_error(session.context().controls.is_saving
+                                   ? "ERR snapshots cannot be cancelled; they block no client"
+                                   : "ERR Background saving is currently not in progress or scheduled");
+  }
   if (arguments.size() > 2 || (arguments.size() == 2 && !equals_ignoring_case(arguments[1], "schedule")))
     return session.reply_error(kSyntaxError);
   if (!reserve_save(session)) return;
   save_snapshots(session.context(), [](const Status&) {});
   session.reply([](Reply& reply) { reply.simple("Background saving started"); });
+}
+
+// A snapshot is what shortens the log.
+static void cmd_bgrewriteaof(Session& session, Arguments) {
+  if (!reserve_save(session)) return;
+  save_snapshots(session.context(), [](const Status&) {});
+  session.reply([](Reply& reply) { reply.simple("Background append only file rewriting started"); });
+}
+
+static void cmd_lolwut(Session& session, Arguments) {
+  session.reply(
+      [](Reply& reply) { reply.verbatim(fmt::format("FluxKV, speaking as Redis ver. {}\n", redis_version())); });
 }
 
 static void cmd_lastsave(Session& session, Arguments) {
@@ -75,7 +93,7 @@ static void cmd_shutdown(Session& session, Arguments arguments) {
   };
   if (options.size() == 1 && count("abort") == 1) return session.reply_error("ERR No shutdown in progress.");
   const int64_t modes = count("save") + count("nosave");
-  if (modes > 1 || modes + count("now") + count("force") != std::ssize(options))
+  if (modes > 1 || modes + count("now") + count("force") + count("safe") + count("failover") != std::ssize(options))
     return session.reply_error(kSyntaxError);
   const auto shut_down = [&session](Reply&) {
     log::info("user {} at {} sent SHUTDOWN -> stopping", session.principal().name(), session.info().address);
@@ -91,7 +109,11 @@ void add_process_commands(Rows& rows) {
   constexpr Rules kOfNode = kOfConnection.with(AtGateway::kRefused);
   constexpr Rules kAlone = kOfNode.with(InMulti::kForbidden);
   rows.group = "server";
-  add_command<cmd_bgsave>(rows, "bgsave", "[SCHEDULE]", -1, kNoKeys, kOfNode.with(Effect::kRead),
+  add_command<cmd_bgrewriteaof>(rows, "bgrewriteaof", "", 1, kNoKeys, kOfNode.with(Effect::kRead),
+                                "The same as BGSAVE.");
+  add_command<cmd_lolwut>(rows, "lolwut", "[VERSION version]", -1, kNoKeys, kOfConnection.with(InScript::kUnsupported),
+                          "Names the server.");
+  add_command<cmd_bgsave>(rows, "bgsave", "[SCHEDULE|CANCEL]", -1, kNoKeys, kOfNode.with(Effect::kRead),
                           "Begins to save snapshots of this node.");
   rows.add_container("debug", kNoKeys, kOfConnection, "Lets this connection sleep.");
   add_subcommand<debug_sleep>(rows, "debug|sleep", "seconds", 1, 1, kOfConnection,
@@ -100,8 +122,8 @@ void add_process_commands(Rows& rows) {
                             "Returns the time of the last SAVE or BGSAVE.");
   add_command<cmd_monitor>(rows, "monitor", "", 1, kNoKeys, kAlone, "Shows the commands that this node receives.");
   add_command<cmd_save>(rows, "save", "", 1, kNoKeys, kAlone.with(Effect::kRead), "Saves snapshots of this node.");
-  add_command<cmd_shutdown>(rows, "shutdown", "[NOSAVE|SAVE] [NOW] [FORCE] [ABORT]", -1, kNoKeys, kAlone,
-                            "Stops this node.");
+  add_command<cmd_shutdown>(rows, "shutdown", "[NOSAVE|SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [ABORT]", -1, kNoKeys,
+                            kAlone, "Stops this node.");
 }
 
 }  // namespace flux::server::resp

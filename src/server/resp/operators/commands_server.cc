@@ -10,6 +10,8 @@
 #include "base/text.h"
 #include "base/values.h"
 #include "server/resp/cluster/cluster_map.h"
+#include "server/resp/cluster/sentinel.h"
+#include "server/resp/nodes/one_server.h"
 #include "server/resp/operators/eviction_setting.h"
 #include "server/resp/pubsub/key_events.h"
 #include "server/resp/scripts/running_script.h"
@@ -40,6 +42,7 @@ struct Info {
   const api::NodeStatus& status;
   const api::ExpiryCounts& expiries;
   std::string_view eviction_policy;  // of the selected keyspace
+  std::string_view mode;
   std::string text;
 
   template <typename Value>
@@ -54,9 +57,9 @@ struct Info {
 };
 
 void info_server(Info& info) {
-  info.line("redis_version", kRedisVersion);
+  info.line("redis_version", redis_version());
   info.line("fluxkv_version", info.status.version);
-  info.line("redis_mode", info.context.owners != nullptr ? "cluster" : "standalone");
+  info.line("redis_mode", info.mode);
   info.line("arch_bits", sizeof(void*) * 8);
   info.line("process_id", info.status.process_id);
   info.line("run_id", member_name(info.status.node_id));
@@ -342,6 +345,7 @@ void config_set(Session& session, Arguments pairs) {
   // All names and values are checked before anything changes.
   std::vector<std::function<void()>> changes;
   std::optional<api::EvictionPolicy> policy;
+  bool sets_events = false;
   for (size_t i = 0; i < pairs.size(); i += 2) {
     if (equals_ignoring_case(pairs[i], kEvictionSetting)) {
       const Result<api::EvictionPolicy> named = api::parse_eviction_policy(shown(pairs[i + 1]));
@@ -370,18 +374,23 @@ void config_set(Session& session, Arguments pairs) {
       return session.reply_error(set_failed(it->name, "duplicate parameter"));
     }
     changes.push_back(std::move(change).value());
+    sets_events = sets_events || it->name == kEventsSetting;
   }
   // Only the policy can still fail, so it goes first.
   session.pause_requests();
-  auto finish = [self = SessionPtr(&session), slot = session.open_slot(), changes](const Status& status) {
+  auto finish = [self = SessionPtr(&session), slot = session.open_slot(), changes, sets_events](const Status& status) {
     for (const std::function<void()>& change : changes) {
       if (status.ok()) change();
     }
-    self->resume_requests();
-    self->complete(slot, [&](Reply& reply) {
-      if (status.code() == ErrorCode::kUnsupported) return reply.error(set_failed(kEvictionSetting, status.message()));
-      status.ok() ? reply.ok() : reply.error(status);
-    });
+    const auto answer = [self, slot, status] {
+      self->resume_requests();
+      self->complete(slot, [&](Reply& reply) {
+        if (status.code() == ErrorCode::kUnsupported)
+          return reply.error(set_failed(kEvictionSetting, status.message()));
+        status.ok() ? reply.ok() : reply.error(status);
+      });
+    };
+    sets_events&& status.ok() ? when_known_everywhere(*self, answer) : answer();
   };
   policy ? set_eviction_policy(session, *policy, std::move(finish)) : finish({});
 }
@@ -391,12 +400,20 @@ void config_resetstat(Session& session, Arguments) {
   session.reply_ok();
 }
 
+void module_list(Session& session, Arguments) {
+  session.reply([](Reply& reply) { reply.array(0); });
+}
+
 void answer_info(const SessionPtr& self, uint64_t slot, const std::vector<std::string>& wanted, std::string policy) {
   auto answer = [self, slot, wanted, policy = std::move(policy)](api::ExpiryCounts counts) {
     self->context().admin.status([=, expiries = std::move(counts)](const api::NodeStatus& status) {
-      const std::string text = info_text(
-          {.context = self->context(), .status = status, .expiries = expiries, .eviction_policy = policy, .text = {}},
-          wanted);
+      const std::string text = info_text({.context = self->context(),
+                                          .status = status,
+                                          .expiries = expiries,
+                                          .eviction_policy = policy,
+                                          .mode = mode_for(*self),
+                                          .text = {}},
+                                         wanted);
       self->complete(slot, [&](Reply& reply) { reply.verbatim(text); });
     });
   };
@@ -413,7 +430,7 @@ void reply_from_status(Session& session, void (*write)(Reply&, const api::NodeSt
 
 // Scripts ask INFO for the version, to choose their commands.
 void info_in_script(Call& call, Arguments) {
-  script_of(call).reply().verbatim(fmt::format("# Server\r\nredis_version:{}\r\n", kRedisVersion));
+  script_of(call).reply().verbatim(fmt::format("# Server\r\nredis_version:{}\r\n", redis_version()));
 }
 
 }  // namespace
@@ -431,6 +448,14 @@ static void cmd_info(Session& session, Arguments arguments) {
 
 // Every node takes every command, so it is a master. It names no replicas, which clients would treat as read-only.
 static void cmd_role(Session& session, Arguments) {
+  if (session.info().is_of_sentinel) {
+    return session.reply([&](Reply& reply) {
+      reply.array(2);
+      reply.bulk("sentinel");
+      reply.array(1);
+      reply.bulk(session.context().sentinel->name());
+    });
+  }
   reply_from_status(session, [](Reply& reply, const api::NodeStatus& status) {
     const api::GroupStatus* group = first_group(status);
     reply.array(3);
@@ -449,9 +474,11 @@ void add_server_commands(Rows& rows) {
   add_subcommand<config_resetstat>(rows, "config|resetstat", "", 0, 0, kOfConnection,
                                    "Empties the section errorstats of INFO.");
   add_subcommand<config_set>(rows, "config|set", "(name value) ...", 2, kMany, kOfConnection,
-                             "Changes settings of this node.");
+                             "Changes settings of this node, or of the cluster.");
   add_command<cmd_info>(rows, "info", "[section ...]", -1, kNoKeys, kOfConnection.with(InScript::kRuns),
                         "Describes this server and its cluster.", {.run_in_script = info_in_script});
+  rows.add_container("module", kNoKeys, kOfConnection, "Says that there are no modules.");
+  add_subcommand<module_list>(rows, "module|list", "", 0, 0, kOfConnection, "Returns an empty list.");
   add_command<cmd_role>(rows, "role", "", 1, kNoKeys, kOfConnection, "Says that this node takes writes.");
 }
 

@@ -48,6 +48,19 @@ void slowlog_reset(Session& session, Arguments) {
   session.reply_ok();
 }
 
+// COMMANDLOG has the slow log, and two logs of large requests and replies, which stay empty here.
+template <SessionHandler of_slow_log>
+void by_log_type(Session& session, Arguments words) {
+  const std::string type = lower(shown(words.back()));
+  if (type == "slow") return of_slow_log(session, words.first(words.size() - 1));
+  if (type != "large-request" && type != "large-reply")
+    return session.reply_error("ERR type should be one of the following: slow, large-request, large-reply");
+  const std::string_view name = session.command().name;
+  session.reply([&](Reply& reply) {
+    name.ends_with("get") ? reply.array(0) : name.ends_with("len") ? reply.integer(0) : reply.ok();
+  });
+}
+
 constexpr std::string_view kLatencyEvent = "command";
 
 struct Spikes {
@@ -119,6 +132,11 @@ void add_slowlog_commands(Rows& rows) {
                               "Returns the newest slow requests: 10 by default, all for -1.");
   add_subcommand<slowlog_len>(rows, "slowlog|len", "", 0, 0, kOfLog, "Returns the number of slow requests in the log.");
   add_subcommand<slowlog_reset>(rows, "slowlog|reset", "", 0, 0, kOfLog, "Empties the log.");
+  rows.add_container("commandlog", kNoKeys, kOfLog, "Valkey's name for SLOWLOG. Only the type SLOW has entries.");
+  add_subcommand<by_log_type<slowlog_get>>(rows, "commandlog|get", "count type", 2, 2, kOfLog,
+                                           "Returns the newest entries.");
+  add_subcommand<by_log_type<slowlog_len>>(rows, "commandlog|len", "type", 1, 1, kOfLog, "Counts the entries.");
+  add_subcommand<by_log_type<slowlog_reset>>(rows, "commandlog|reset", "type", 1, 1, kOfLog, "Empties a log.");
   rows.add_container("latency", kNoKeys, kOfConnection, "Shows when requests were slow on this node.");
   add_subcommand<latency_doctor>(rows, "latency|doctor", "", 0, 0, kOfConnection, "Returns a summary in words.");
   add_subcommand<latency_history>(rows, "latency|history", "event", 1, 1, kOfConnection,

@@ -129,6 +129,17 @@ void command_docs(Session& session, Arguments names) {
   });
 }
 
+// The flags follow from the rights that the command needs.
+void write_key_with_flags(Reply& reply, const acl::Use& use, size_t place, bool writes) {
+  const acl::Command& rule = acl::commands()[use.command];
+  const uint8_t access = use.access != acl::Use::kAsListed ? use.access : place == 0 ? rule.first_key : rule.other_keys;
+  const bool reads = (access & acl::kReads) != 0, changes = (access & acl::kWrites) != 0 && writes;
+  reply.array(2);
+  reply.bulk(use.keys[place]);
+  write_flags(reply, {{"RO", !changes}, {"RW", changes}, {"access", reads}, {"update", changes}});
+}
+
+template <bool with_flags>
 void command_getkeys(Session& session, Arguments request) {
   const Command* const command = command_table().find(request);
   if (command == nullptr || command->lacks_subcommand(request))
@@ -139,7 +150,9 @@ void command_getkeys(Session& session, Arguments request) {
   const acl::Use use = use_of(*command, request);
   session.reply([&](Reply& reply) {
     reply.array((use.keys.size() + use.key_step - 1) / use.key_step);
-    for (size_t i = 0; i < use.keys.size(); i += use.key_step) reply.bulk(use.keys[i]);
+    for (size_t i = 0; i < use.keys.size(); i += use.key_step)
+      with_flags ? write_key_with_flags(reply, use, i, command->effect == Effect::kWrite && !command->is_read_only)
+                 : reply.bulk(use.keys[i]);
   });
 }
 
@@ -154,8 +167,10 @@ void add_table_commands(Rows& rows) {
   add_subcommand<command_count>(rows, "command|count", "", 0, 0, kRules, "Returns the number of commands.");
   add_subcommand<command_docs>(rows, "command|docs", "[name ...]", 0, kMany, kRules,
                                "Returns the summaries and syntax of commands.");
-  add_subcommand<command_getkeys>(rows, "command|getkeys", "command [argument ...]", 1, kMany, kRules,
-                                  "Returns the keys of a request.");
+  add_subcommand<command_getkeys<true>>(rows, "command|getkeysandflags", "command [argument ...]", 1, kMany, kRules,
+                                        "Returns the keys of a request, and whether it reads or writes them.");
+  add_subcommand<command_getkeys<false>>(rows, "command|getkeys", "command [argument ...]", 1, kMany, kRules,
+                                         "Returns the keys of a request.");
   add_subcommand<command_info>(rows, "command|info", "[name ...]", 0, kMany, kRules,
                                "Returns the arity, flags and key positions of commands.");
   add_subcommand<command_list>(rows, "command|list", "[FILTERBY (MODULE|ACLCAT|PATTERN) value]", 0, kMany, kRules,

@@ -4,9 +4,10 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/glob.h"
 #include "base/text.h"
+#include "server/resp/nodes/one_server.h"
 #include "server/resp/pubsub/key_events.h"
+#include "server/resp/pubsub/pubsub_counts.h"
 #include "server/resp/pubsub/subscriptions.h"
 #include "server/resp/scripts/running_script.h"
 #include "server/resp/session.h"
@@ -23,6 +24,14 @@ void confirm(Reply& reply, std::string_view word, const std::string_view* name, 
   reply.bulk(word);
   name != nullptr ? reply.bulk(*name) : reply.null();
   reply.integer(static_cast<int64_t>(count));
+}
+
+// Sends confirmations, even under CLIENT REPLY OFF, once a PUBLISH at any node counts as they say.
+void confirm_when_known(Session& session, uint64_t slot, std::string confirmations) {
+  session.replies().at(slot).is_muted = false;
+  when_known_everywhere(session, [self = SessionPtr(&session), slot, confirmations = std::move(confirmations)] {
+    self->complete(slot, [&](Reply& reply) { reply.encoded(confirmations); });
+  });
 }
 
 template <SubscriptionKind kind>
@@ -46,16 +55,17 @@ void subscribe(Session& session, Arguments arguments) {
   const uint64_t slot = session.open_slot();
   own.follow(slot);
   const bool is_relayed = relay_of(session) != nullptr;
-  if (!has_events && !is_relayed) return session.complete(slot, [&](Reply& reply) { reply.encoded(confirmations); });
+  if (!has_events && !is_relayed) return confirm_when_known(session, slot, std::move(confirmations));
   // The client may change a key or publish next, and expects the message.
   session.pause_requests();
   auto done = [self = SessionPtr(&session), slot, added = std::move(added),
-               confirmations = std::move(confirmations)](const Status& status) {
+               confirmations = std::move(confirmations)](const Status& status) mutable {
     for (const std::string& each : added) {
       if (!status.ok()) self->subscriptions().remove(kind, each);
     }
     self->resume_requests();
-    self->complete(slot, [&](Reply& reply) { status.ok() ? reply.encoded(confirmations) : reply.error(status); });
+    if (status.ok() && !self->closed()) return confirm_when_known(*self, slot, std::move(confirmations));
+    self->complete(slot, [&](Reply& reply) { reply.error(status); });
   };
   if (!is_relayed) return session.context().key_events.when_ready(session.context().loop, std::move(done));
   own.relay(session.context().relayed, session.principal().caller(), kind, names, std::move(done));
@@ -69,31 +79,37 @@ void unsubscribe(Session& session, Arguments arguments) {
                                            ? std::vector<std::string>(own.names(kind).begin(), own.names(kind).end())
                                            : std::vector<std::string>(names.begin(), names.end());
   const std::string_view word = session.command().name;
-  session.reply([&](Reply& reply) {
-    if (all.empty()) confirm(reply, word, nullptr, own.reported_count(kind));
-    for (const std::string_view name : all) {
-      own.remove(kind, name);
-      confirm(reply, word, &name, own.reported_count(kind));
-    }
-  });
+  std::string confirmations;
+  Reply confirmed(confirmations, session.settings().protocol);
+  own.release_all();
+  if (all.empty()) confirm(confirmed, word, nullptr, own.reported_count(kind));
+  for (const std::string_view name : all) {
+    own.remove(kind, name);
+    confirm(confirmed, word, &name, own.reported_count(kind));
+  }
+  confirm_when_known(session, session.open_slot(), std::move(confirmations));
 }
 
 RelayRequest to_relay(std::string_view channel, std::string_view payload, bool is_sharded) {
   return {.subscriber = 0, .words = {is_sharded ? "spublish" : "publish", channel, payload}};
 }
 
-// Like a node, a gateway counts its own subscribers.
 void relay_message(Session& session, Arguments arguments, bool is_sharded) {
-  const auto count = static_cast<int64_t>(session.context().pubsub.count_receivers(arguments[1], is_sharded));
+  const bool counts_own = !covers_cluster(session);
+  const auto own =
+      static_cast<int64_t>(counts_own ? session.context().pubsub.count_receivers(arguments[1], is_sharded) : 0);
   // A subscriber must get its own message before its next request ends the subscription.
   const bool pauses = arguments[2].size() > kPipelinedPayloadBytesMax || session.is_subscriber();
   if (pauses) session.pause_requests();
-  relay_of(session)->send(
-      to_relay(arguments[1], arguments[2], is_sharded),
-      [self = SessionPtr(&session), slot = session.open_slot(), count, pauses](const Result<std::string_view>& answer) {
-        if (pauses) self->resume_requests();
-        self->complete(slot, [&](Reply& reply) { answer.ok() ? reply.integer(count) : reply.error(answer.status()); });
-      });
+  relay_of(session)->send(to_relay(arguments[1], arguments[2], is_sharded),
+                          [self = SessionPtr(&session), slot = session.open_slot(), counts_own, own,
+                           pauses](const Result<std::string_view>& answer) {
+                            if (pauses) self->resume_requests();
+                            self->complete(slot, [&](Reply& reply) {
+                              if (!answer.ok()) return reply.error(answer.status());
+                              reply.integer(counts_own ? own : parse_integer(*answer).value_or(0));
+                            });
+                          });
 }
 
 template <bool is_sharded>
@@ -104,7 +120,8 @@ void publish(Session& session, Arguments arguments) {
   }
   if (relay_of(session) != nullptr) return relay_message(session, arguments, is_sharded);
   const size_t count = publish_everywhere(
-      context, {.is_sharded = is_sharded, .channel = std::string(arguments[1]), .payload = std::string(arguments[2])});
+      context, {.is_sharded = is_sharded, .channel = std::string(arguments[1]), .payload = std::string(arguments[2])},
+      covers_cluster(session));
   session.reply([&](Reply& reply) { reply.integer(static_cast<int64_t>(count)); });
 }
 
@@ -113,40 +130,33 @@ void publish_in_script(Call& call, Arguments arguments) {
   script_of(call).publish_later(arguments, is_sharded);
 }
 
-template <SubscriptionKind kind>
-void reply_names(Session& session, Arguments patterns) {
-  const std::string_view pattern = patterns.empty() ? "*" : patterns[0];
-  if (pattern.size() > kPatternBytesMax) {
-    return session.reply_error(fmt::format("ERR the pattern is longer than {} bytes", kPatternBytesMax));
+// A gateway asks its node.
+void show_counts(Session& session, Arguments words) {
+  const std::string_view subcommand = session.command().name.substr(session.command().top().name.size() + 1);
+  const bool counts_all = covers_cluster(session);
+  if (!counts_all || relay_of(session) == nullptr) {
+    return session.reply(
+        [&](Reply& reply) { write_pubsub_counts(reply, session.context().pubsub, subcommand, words, counts_all); });
   }
-  const std::vector<std::string> names = session.context().pubsub.names(kind, pattern);
-  session.reply([&](Reply& reply) {
-    reply.array(names.size());
-    for (const std::string& name : names) reply.bulk(name);
-  });
-}
-
-void reply_pattern_count(Session& session, Arguments) {
-  const uint64_t patterns = session.context().pubsub.stats().patterns;
-  session.reply([&](Reply& reply) { reply.integer(static_cast<int64_t>(patterns)); });
-}
-
-template <SubscriptionKind kind>
-void reply_counts(Session& session, Arguments names) {
-  session.reply([&](Reply& reply) {
-    reply.array(names.size() * 2);
-    for (const std::string_view name : names) {
-      reply.bulk(name);
-      reply.integer(static_cast<int64_t>(session.context().pubsub.count(kind, name)));
-    }
+  RelayRequest request{.subscriber = 0, .words = {"pubsub", subcommand}};
+  request.words.insert(request.words.end(), words.begin(), words.end());
+  relay_of(session)->send(request, [self = SessionPtr(&session),
+                                    slot = session.open_slot()](const Result<std::string_view>& answer) {
+    self->complete(slot, [&](Reply& reply) { answer.ok() ? reply.encoded(*answer) : reply.error(answer.status()); });
   });
 }
 
 }  // namespace
 
-size_t publish_everywhere(SessionContext& context, Message message) {
+size_t publish_everywhere(SessionContext& context, Message message, bool counts_all) {
   if (context.broadcast) context.broadcast(write_fields(message));
-  return context.pubsub.publish(context.loop_number, std::make_shared<const Message>(std::move(message)));
+  const size_t distant = counts_all ? context.pubsub.distant().count_receivers(message.channel, message.is_sharded) : 0;
+  return distant + context.pubsub.publish(context.loop_number, std::make_shared<const Message>(std::move(message)));
+}
+
+void tell_events_to_older_nodes(SessionContext& context) {
+  if (context.broadcast && context.admin.cluster_version() == kVersion2)
+    context.broadcast(std::string(kEventsChanged) + event_letters(context.key_events.classes()));
 }
 
 void publish_for(Session& session, Message message) {
@@ -181,15 +191,15 @@ void add_pubsub_commands(Rows& rows) {
                              "Sends a message to the subscribers of a shard channel.",
                              {.run_in_script = publish_in_script<true>, .channels = Channels::kPublishes});
   rows.add_container("pubsub", kNoKeys, kShows, "Shows the channels and patterns with subscribers.");
-  add_subcommand<reply_names<kChannel>>(rows, "pubsub|channels", "[pattern]", 0, 1, kShows,
-                                        "Returns the channels with subscribers.");
-  add_subcommand<reply_pattern_count>(rows, "pubsub|numpat", "", 0, 0, kShows, "Counts the patterns with subscribers.");
-  add_subcommand<reply_counts<kChannel>>(rows, "pubsub|numsub", "[channel ...]", 0, kMany, kShows,
-                                         "Counts the subscribers of channels.");
-  add_subcommand<reply_names<kShardChannel>>(rows, "pubsub|shardchannels", "[pattern]", 0, 1, kShows,
-                                             "Returns the shard channels with subscribers.");
-  add_subcommand<reply_counts<kShardChannel>>(rows, "pubsub|shardnumsub", "[channel ...]", 0, kMany, kShows,
-                                              "Counts the subscribers of shard channels.");
+  add_subcommand<show_counts>(rows, "pubsub|channels", "[pattern]", 0, 1, kShows,
+                              "Returns the channels with subscribers.");
+  add_subcommand<show_counts>(rows, "pubsub|numpat", "", 0, 0, kShows, "Counts the patterns with subscribers.");
+  add_subcommand<show_counts>(rows, "pubsub|numsub", "[channel ...]", 0, kMany, kShows,
+                              "Counts the subscribers of channels.");
+  add_subcommand<show_counts>(rows, "pubsub|shardchannels", "[pattern]", 0, 1, kShows,
+                              "Returns the shard channels with subscribers.");
+  add_subcommand<show_counts>(rows, "pubsub|shardnumsub", "[channel ...]", 0, kMany, kShows,
+                              "Counts the subscribers of shard channels.");
 }
 
 }  // namespace flux::server::resp

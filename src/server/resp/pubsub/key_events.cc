@@ -151,7 +151,7 @@ void KeyEvents::set_classes(EventClasses classes) {
 
 bool KeyEvents::concerns(SubscriptionKind kind, std::string_view name) const {
   if (classes_ == 0 || (!may_match(kind, name, "__keyspace@") && !may_match(kind, name, "__keyevent@"))) return false;
-  for (int database = 0; database < kDatabases; ++database) {
+  for (int database = 0; database < commands::kDatabases; ++database) {
     if (is_wanted(database)) return true;
   }
   return false;
@@ -183,7 +183,7 @@ void KeyEvents::reconcile_later() {
 
 void KeyEvents::reconcile() {
   bool any = false;
-  for (int database = 0; database < kDatabases; ++database) {
+  for (int database = 0; database < commands::kDatabases; ++database) {
     if (!is_wanted(database)) {
       feeds_.erase(database);
       continue;
@@ -219,7 +219,7 @@ void KeyEvents::on_timer() {
 }
 
 bool KeyEvents::is_ready() const {
-  for (int database = 0; database < kDatabases; ++database) {
+  for (int database = 0; database < commands::kDatabases; ++database) {
     if (!is_wanted(database)) continue;
     // The default keyspace always exists, even if this node does not know it yet.
     const bool exists = database == 0 || services_.admin->keyspace(keyspace_of(database));

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <mutex>
+#include <utility>
 
 #include "base/glob.h"
 #include "base/probe.h"
@@ -54,6 +55,7 @@ void PubSub::add(size_t loop, Subscriber& subscriber, SubscriptionKind kind, con
     entry.by_loop.resize(parts_.size());
     ++entry.total;
     ++entry.by_loop[loop];
+    note_changed(kind, name);
   }
   count_listener(kind, name, true);
 }
@@ -69,8 +71,43 @@ void PubSub::remove(size_t loop, Subscriber& subscriber, SubscriptionKind kind, 
     const auto entry = index_[place_of(kind)].find(name);
     --entry->second.by_loop[loop];
     if (--entry->second.total == 0) index_[place_of(kind)].erase(entry);
+    note_changed(kind, name);
   }
   count_listener(kind, name, false);
+}
+
+void PubSub::add_further(SubscriptionKind kind, const std::string& name, int64_t count) {
+  distant_.change(kind, name, count);
+  const std::unique_lock lock(mutex_);
+  index_[place_of(kind)].at(name).further += static_cast<uint64_t>(count);
+  note_changed(kind, name);
+}
+
+void PubSub::note_changed(SubscriptionKind kind, const std::string& name) {
+  if (!on_changed_) return;
+  if (changed_.empty()) on_changed_();
+  changed_.emplace(kind, name);
+}
+
+std::set<PubSub::Name> PubSub::take_changed() {
+  const std::unique_lock lock(mutex_);
+  return std::exchange(changed_, {});
+}
+
+std::set<PubSub::Name> PubSub::all_names() const {
+  const std::shared_lock lock(mutex_);
+  std::set<Name> all;
+  for (const SubscriptionKind kind : kSubscriptionKinds) {
+    for (const auto& [name, entry] : index_[place_of(kind)]) all.emplace_hint(all.end(), kind, name);
+  }
+  return all;
+}
+
+Audience PubSub::audience_of(const Name& name) const {
+  const std::shared_lock lock(mutex_);
+  const auto entry = index_[place_of(name.first)].find(name.second);
+  const bool exists = entry != index_[place_of(name.first)].end();
+  return {static_cast<uint8_t>(name.first), name.second, exists ? entry->second.total + entry->second.further : 0};
 }
 
 std::vector<std::string> PubSub::names(SubscriptionKind kind, std::string_view pattern) const {
@@ -88,11 +125,6 @@ size_t PubSub::count(SubscriptionKind kind, std::string_view name) const {
   return entry == index_[place_of(kind)].end() ? 0 : entry->second.total;
 }
 
-bool Audience::gets(std::string_view channel, bool is_sharded) const {
-  if (is_sharded != (kind == place_of(SubscriptionKind::kShardChannel))) return false;
-  return kind == place_of(SubscriptionKind::kPattern) ? glob_match(name, channel) : name == channel;
-}
-
 size_t PubSub::count_receivers(std::string_view channel, bool is_sharded) const {
   if (is_sharded) return count(SubscriptionKind::kShardChannel, channel);
   size_t receivers = count(SubscriptionKind::kChannel, channel);
@@ -104,30 +136,8 @@ size_t PubSub::count_receivers(std::string_view channel, bool is_sharded) const 
 }
 
 std::vector<Audience> PubSub::audiences(std::span<const std::string_view> likely, size_t bytes_max) const {
-  using enum SubscriptionKind;
   const std::shared_lock lock(mutex_);
-  std::vector<Audience> found;
-  std::set<const Entry*> taken;
-  size_t bytes = 0;
-  const auto take = [&](SubscriptionKind kind, const auto& named) {
-    if (bytes >= bytes_max) return false;
-    if (!taken.insert(&named.second).second) return true;
-    bytes += named.first.size() + sizeof(Audience);
-    found.push_back({.kind = static_cast<uint8_t>(kind), .name = named.first, .size = named.second.total});
-    return true;
-  };
-  for (const SubscriptionKind kind : {kChannel, kShardChannel}) {
-    const auto& by_name = index_[place_of(kind)];
-    for (const std::string_view name : likely) {
-      if (const auto named = by_name.find(name); named != by_name.end()) take(kind, *named);
-    }
-  }
-  for (const SubscriptionKind kind : {kPattern, kChannel, kShardChannel}) {
-    for (const auto& named : index_[place_of(kind)]) {
-      if (!take(kind, named)) break;
-    }
-  }
-  return found;
+  return pick_audiences(index_, likely, bytes_max, [](const Entry& entry) { return entry.total; });
 }
 
 PubSubStats PubSub::stats() const {

@@ -28,29 +28,9 @@
 #include "base/fields.h"
 #include "commands/words.h"
 #include "env/loop.h"
+#include "server/resp/pubsub/audiences.h"
 
 namespace flux::server::resp {
-
-// Shard channels are apart from other channels, even if they have the same names.
-enum class SubscriptionKind : uint8_t { kChannel, kPattern, kShardChannel };
-inline constexpr std::array kSubscriptionKinds = {SubscriptionKind::kChannel, SubscriptionKind::kPattern,
-                                                  SubscriptionKind::kShardChannel};
-
-constexpr std::string_view subscribe_command(SubscriptionKind kind) {
-  return std::array{"subscribe", "psubscribe", "ssubscribe"}[static_cast<size_t>(kind)];
-}
-constexpr std::string_view unsubscribe_command(SubscriptionKind kind) {
-  return std::array{"unsubscribe", "punsubscribe", "sunsubscribe"}[static_cast<size_t>(kind)];
-}
-
-// The number of subscriptions to one name.
-struct Audience {
-  uint8_t kind = 0;  // SubscriptionKind
-  std::string name;
-  uint64_t size = 0;
-  static void fields(auto& self, auto& io) { io(self.kind, self.name, self.size); }
-  bool gets(std::string_view channel, bool is_sharded) const;
-};
 
 // Each event is published twice: `__keyspace@0__:KEY` gets the event, and `__keyevent@0__:EVENT` the key.
 enum class EventChannel : uint8_t { kKeyspace, kKeyevent };
@@ -98,6 +78,20 @@ class PubSub {
   void add(size_t loop, Subscriber& subscriber, SubscriptionKind kind, const std::string& name);
   void remove(size_t loop, Subscriber& subscriber, SubscriptionKind kind, const std::string& name);
 
+  // One subscription of a gateway stands for all its clients with that name. This counts the further ones.
+  // REQUIRES: the subscription exists; take them away before it ends.
+  void add_further(SubscriptionKind kind, const std::string& name, int64_t count);
+  // Those further clients, and the subscribers of other nodes.
+  DistantAudiences& distant() { return distant_; }
+
+  // Sets what is called, on any loop, when take_changed() has something again. Call it before the loops run.
+  void set_on_changed(std::function<void()> changed) { on_changed_ = std::move(changed); }
+  using Name = std::pair<SubscriptionKind, std::string>;
+  // The names whose audience at this node and its gateways has changed since the last call.
+  std::set<Name> take_changed();
+  std::set<Name> all_names() const;
+  Audience audience_of(const Name& name) const;
+
   // Passes the message on, and returns the number of subscriptions on this node that match. Subscribers on `loop` get
   // it before this returns, unless earlier messages wait; others get it soon. A loop that has too many messages to pass
   // on already does not get this one.
@@ -114,7 +108,7 @@ class PubSub {
   size_t count(SubscriptionKind kind, std::string_view name) const;
   // Returns the number of subscriptions that a message would reach.
   size_t count_receivers(std::string_view channel, bool is_sharded) const;
-  // Returns about `bytes_max` of audiences: first of the `likely` channels, then of patterns, then of other channels.
+  // See pick_audiences().
   std::vector<Audience> audiences(std::span<const std::string_view> likely, size_t bytes_max) const;
   PubSubStats stats() const;
   // Whether a client has a subscription that may match such channels of this database.
@@ -139,6 +133,7 @@ class PubSub {
   };
   struct Entry {
     size_t total = 0;
+    uint64_t further = 0;  // see add_further()
     std::vector<uint32_t> by_loop;
   };
 
@@ -148,6 +143,8 @@ class PubSub {
   static void pass_on(Part& part, const MessagePtr& message);
   static void add_waiting(Part& part, std::variant<MessagePtr, env::Task> next);
   static void deliver_waiting(Part& part);
+  // REQUIRES: mutex_ is held.
+  void note_changed(SubscriptionKind kind, const std::string& name);
   void count_listener(SubscriptionKind kind, std::string_view name, bool comes);
 
   std::vector<std::unique_ptr<Part>> parts_;
@@ -157,6 +154,9 @@ class PubSub {
   Names<Entry> index_;  // guarded by mutex_
   // The number of subscriptions that may match the events of each database, by EventChannel.
   std::array<std::array<std::atomic<size_t>, kEventChannels.size()>, commands::kDatabases> event_listeners_ = {};
+  std::function<void()> on_changed_;
+  std::set<Name> changed_;  // guarded by mutex_
+  DistantAudiences distant_;
 };
 
 // Whether a subscription may match a channel that begins with `prefix`.

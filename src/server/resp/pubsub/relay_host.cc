@@ -6,8 +6,10 @@
 
 #include "base/lifetime.h"
 #include "server/index_calls.h"
+#include "server/resp/nodes/one_server.h"
 #include "server/resp/operators/eviction_setting.h"
 #include "server/resp/pubsub/key_events.h"
+#include "server/resp/pubsub/pubsub_counts.h"
 #include "server/resp/pubsub/subscriptions.h"
 #include "server/resp/session.h"
 
@@ -18,6 +20,8 @@ namespace {
 constexpr size_t kRelayedSubscribersMax = 2'048;
 // Each of these stands for many clients, and gets a message once for each of their patterns.
 constexpr size_t kRelayedUnreadBytesMax = 8 * kUnreadBytesMax;
+// Its clients with one subscription.
+constexpr uint64_t kRelayedAudienceMax = 1'000'000;
 // An answer to the gateway ends with the message that exceeds this.
 constexpr size_t kAnswerBytesTarget = 1_MiB;
 
@@ -96,6 +100,9 @@ class DoorRelayHost final : public RelayHost {
     lifetime_.end();
     if (context_.expired()) return;
     for (const auto& [number, subscriber] : subscribers_) subscriber->subscriptions().clear();
+    if (number_ == 0) return;
+    OneServer& server = *context_.lock()->one_server;
+    server.loop.post([&server, number = number_] { server.rosters.end_all_of(number); });
   }
 
   void serve(access::Principal& user, const RelayRequest& request, RelayDone done) override {
@@ -106,6 +113,11 @@ class DoorRelayHost final : public RelayHost {
       return found->second->listen(std::move(done));
     }
     if (words.size() == 2 && words[0] == kRelayedIndexCall) return serve_index(user, words[1], std::move(done));
+    if (words.size() <= 2 && context_.lock()->one_server != nullptr) {
+      if (words[0] == kRelayedRoster) return serve_roster(user, request, std::move(done));
+      if (words[0] == kRelayedAudience) return serve_audience(request, std::move(done));
+      if (words[0] == kRelayedClientCall) return serve_clients(user, words.back(), std::move(done));
+    }
     const Command* const command = command_table().find(words);
     if (command == nullptr || !command->takes(words)) return done(not_relayed());
     for (const SubscriptionKind kind : kSubscriptionKinds) {
@@ -123,15 +135,17 @@ class DoorRelayHost final : public RelayHost {
     if (name == "config" && words.size() > 3 && words[2] == kEvictionSetting)
       return configure_eviction(words.subspan(1), std::move(done));
     if (name == "config") return configure(words.subspan(1), std::move(done));
+    if (name == "pubsub" && command->name != "pubsub|help") return show_counts(*command, words, std::move(done));
     const bool is_sharded = name == "spublish";
     if (!command->publishes() || words[1].size() > kChannelBytesMax) {
       return done(not_relayed());
     }
     const std::shared_ptr<SessionContext> context = context_.lock();
-    publish_everywhere(*context,
-                       {.is_sharded = is_sharded, .channel = std::string(words[1]), .payload = std::string(words[2])});
+    const size_t count = publish_everywhere(
+        *context, {.is_sharded = is_sharded, .channel = std::string(words[1]), .payload = std::string(words[2])}, true);
     // A publisher who is subscribed gets the message before the reply, as in Redis.
-    context->loop.post([done = later(std::move(done))]() mutable { done({}); });
+    context->loop.post(
+        lifetime_.guard([count, done = std::move(done)]() mutable { done(std::string_view(std::to_string(count))); }));
   }
 
  private:
@@ -141,6 +155,73 @@ class DoorRelayHost final : public RelayHost {
     return lifetime_.guard([done = std::move(done)](const Status& status) mutable {
       done(status.ok() ? Result<std::string_view>(std::string_view()) : status);
     });
+  }
+
+  void show_counts(const Command& command, Arguments words, RelayDone done) {
+    std::string counts;
+    Reply reply(counts, 2);
+    const std::string_view subcommand = command.name.substr(command.name.find('|') + 1);
+    write_pubsub_counts(reply, context_.lock()->pubsub, subcommand, words.subspan(2), true);
+    done(std::string_view(counts));
+  }
+
+  // With an audience, takes its size. Without one, waits until the other nodes know all sizes.
+  void serve_audience(const RelayRequest& request, RelayDone done) {
+    const std::shared_ptr<SessionContext> context = context_.lock();
+    if (request.words.size() == 1) {
+      return context->one_server->audiences.when_known(context->loop,
+                                                       [done = later(std::move(done))]() mutable { done({}); });
+    }
+    const Result<Audience> audience = read_fields<Audience>(request.words[1], "an audience");
+    const auto subscriber = subscribers_.find(request.subscriber);
+    if (!audience.ok() || audience->kind >= kSubscriptionKinds.size() || audience->size > kRelayedAudienceMax ||
+        subscriber == subscribers_.end())
+      return done(not_relayed());
+    subscriber->second->subscriptions().set_clients(kSubscriptionKinds[audience->kind], audience->name,
+                                                    static_cast<uint32_t>(audience->size));
+    done(std::string_view());
+  }
+
+  void serve_clients(access::Principal& user, std::string_view bytes, RelayDone done) {
+    using enum ClientCall::Action;
+    Result<ClientCall> call = read_fields<ClientCall>(bytes, "a call about clients");
+    if (!call.ok()) return done(call.status());
+    const auto check = [&](std::string_view subcommand) {
+      return user.check({.command = acl::find_command("client", subcommand)});
+    };
+    // CLIENT KILL describes the connections first.
+    Status allowed = check(call->action == kDescribe ? "list" : call->action == kClose ? "kill" : "unblock");
+    if (!allowed.ok() && call->action == kDescribe) allowed = check("kill");
+    if (!allowed.ok()) return done(std::move(allowed));
+    const std::shared_ptr<SessionContext> context = context_.lock();
+    context->one_server->call_all_clients(context->loop, *std::move(call),
+                                          lifetime_.guard([done = std::move(done)](const ClientReport& report) mutable {
+                                            done(std::string_view(write_fields(report)));
+                                          }));
+  }
+
+  void serve_roster(access::Principal& user, const RelayRequest& request, RelayDone done) {
+    if (user.account() == nullptr) return done(Status(ErrorCode::kUnauthenticated, "a roster needs a login"));
+    const std::shared_ptr<SessionContext> context = context_.lock();
+    OneServer& server = *context->one_server;
+    if (number_ == 0) number_ = ++server.relay_hosts;
+    const GatewayRosters::Id id(number_, request.subscriber);
+    if (request.words.size() == 1) {
+      server.loop.post([&server, id] { server.rosters.end(id); });
+      return done(std::string_view());
+    }
+    Result<ClientReport> report = read_fields<ClientReport>(request.words[1], "a report");
+    if (!report.ok()) return done(report.status());
+    RelayDone back = [&home = context->loop,
+                      done = lifetime_.guard(std::move(done))](const Result<std::string_view>& call) mutable {
+      home.post([done = std::move(done), status = call.status(), text = std::string(call.ok() ? *call : "")]() mutable {
+        done(status.ok() ? Result<std::string_view>(text) : status);
+      });
+    };
+    server.loop.post(
+        [&server, id, name = std::string(user.name()), report = *std::move(report), back = std::move(back)]() mutable {
+          server.rosters.take(id, name, std::move(report), std::move(back));
+        });
   }
 
   void serve_index(const access::Principal& user, std::string_view bytes, RelayDone done) {
@@ -189,9 +270,10 @@ class DoorRelayHost final : public RelayHost {
     if (words.size() != 3 || words[0] != "set") return done(not_relayed());
     const Result<EventClasses> classes = parse_event_classes(words[2]);
     if (!classes.ok()) return done(classes.status());
-    context->key_events.set_classes(*classes);
-    if (context->broadcast) context->broadcast(std::string(kEventsChanged) + event_letters(*classes));
-    done(std::string_view());
+    if (context->one_server == nullptr) return context->key_events.set_classes(*classes), done(std::string_view());
+    context->one_server->audiences.set_event_classes(*classes);
+    tell_events_to_older_nodes(*context);
+    context->one_server->audiences.when_known(context->loop, [done = later(std::move(done))]() mutable { done({}); });
   }
 
   // The last word names the keyspace.
@@ -212,6 +294,7 @@ class DoorRelayHost final : public RelayHost {
 
   const std::weak_ptr<SessionContext> context_;
   std::map<uint64_t, std::shared_ptr<RelayedSubscriber>> subscribers_;
+  uint64_t number_ = 0;  // among the hosts with rosters; 0: it has had none
   Lifetime lifetime_;
 };
 

@@ -21,7 +21,8 @@ void RelayedChannels::add(Subscriber& subscriber, SubscriptionKind kind, Argumen
                           absl::AnyInvocable<void(const Status&)> done) {
   RelayRequest request{.subscriber = number_, .words = {subscribe_command(kind)}};
   for (const std::string_view name : names) {
-    subscribers_[static_cast<size_t>(kind)][std::string(name)].insert(&subscriber);
+    std::set<Subscriber*>& audience = subscribers_[static_cast<size_t>(kind)][std::string(name)];
+    if (audience.insert(&subscriber).second && audience.size() > 1) tell_size(kind, name, audience.size());
     request.words.push_back(name);
   }
   link().send(request,
@@ -34,10 +35,18 @@ void RelayedChannels::add(Subscriber& subscriber, SubscriptionKind kind, Argumen
 void RelayedChannels::remove(Subscriber& subscriber, SubscriptionKind kind, std::string_view name) {
   auto& by_name = subscribers_[static_cast<size_t>(kind)];
   const auto found = by_name.find(name);
-  if (found == by_name.end() || found->second.erase(&subscriber) == 0 || !found->second.empty()) return;
+  if (found == by_name.end() || found->second.erase(&subscriber) == 0) return;
+  if (!found->second.empty()) return tell_size(kind, name, found->second.size());
   link().send({.subscriber = number_, .words = {unsubscribe_command(kind), name}}, [](const auto&) {});
   by_name.erase(found);
   if (std::ranges::all_of(subscribers_, [](const auto& each) { return each.empty(); })) close();
+}
+
+// An older node refuses this, and counts the gateway once.
+void RelayedChannels::tell_size(SubscriptionKind kind, std::string_view name, size_t size) {
+  if (is_closed_) return;
+  const std::string audience = write_fields(Audience{static_cast<uint8_t>(kind), std::string(name), size});
+  link().send({.subscriber = number_, .words = {kRelayedAudience, audience}}, [](const auto&) {});
 }
 
 void RelayedChannels::listen() {

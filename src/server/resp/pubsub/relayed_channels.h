@@ -34,6 +34,7 @@ class RelayedChannels final : public std::enable_shared_from_this<RelayedChannel
   bool is_closed() const { return is_closed_; }
 
  private:
+  void tell_size(SubscriptionKind kind, std::string_view name, size_t size);
   void listen();
   Status deliver(std::string_view messages) const;
   void close();

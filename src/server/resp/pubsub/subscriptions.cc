@@ -18,8 +18,13 @@ constexpr size_t kSubscriptionOverhead = 256;
 size_t SubscriberConnection::unread_bytes_max() const { return kUnreadBytesMax; }
 
 Subscriptions::Subscriptions(SubscriberConnection& connection, env::Loop& loop, PubSub& pubsub, size_t loop_number,
-                             ByteBudget* waiting_bytes)
-    : connection_(connection), loop_(loop), pubsub_(pubsub), loop_number_(loop_number), names_share_(waiting_bytes) {}
+                             ByteBudget* waiting_bytes, MessageGate* gate)
+    : connection_(connection),
+      loop_(loop),
+      pubsub_(pubsub),
+      loop_number_(loop_number),
+      gate_(gate),
+      names_share_(waiting_bytes) {}
 
 // --- Subscriptions ---------------------------------------------------------------------------------------------------
 
@@ -59,6 +64,7 @@ void Subscriptions::remove(SubscriptionKind kind, std::string_view name) {
   std::set<std::string, std::less<>>& names = names_[static_cast<size_t>(kind)];
   const auto found = names.find(name);
   if (found == names.end()) return;
+  if (!further_clients_.empty()) set_clients(kind, name, 1);
   pubsub_.remove(loop_number_, *this, kind, *found);
   for (const std::shared_ptr<RelayedChannels>& each : relayed_) each->remove(*this, kind, *found);
   name_bytes_ -= found->size() + kSubscriptionOverhead;
@@ -67,7 +73,16 @@ void Subscriptions::remove(SubscriptionKind kind, std::string_view name) {
   if (!any()) relayed_.clear();
 }
 
+void Subscriptions::set_clients(SubscriptionKind kind, std::string_view name, uint32_t clients) {
+  if (clients == 0 || !names(kind).contains(name)) return;
+  const auto entry = further_clients_.try_emplace({kind, std::string(name)}).first;
+  const uint32_t before = std::exchange(entry->second, clients - 1);
+  pubsub_.add_further(kind, entry->first.second, int64_t{entry->second} - int64_t{before});
+  if (clients == 1) further_clients_.erase(entry);
+}
+
 void Subscriptions::clear() {
+  release_all();
   for (const SubscriptionKind kind : kSubscriptionKinds) {
     while (count(kind) != 0) remove(kind, std::string(*names(kind).begin()));
   }
@@ -81,13 +96,32 @@ void Subscriptions::receive(const Message& message, const std::string* pattern) 
   if (!is_allowed()) return connection_.disconnect("its user has lost the right to a channel");
   // Before it is written: a large message for many slow clients would take much memory at once.
   if (!has_room(message.payload.size())) return connection_.disconnect("it does not read its messages fast enough");
-  connection_.push(confirmation_, [&](Reply& reply) {
+  const auto write = [&](Reply& reply) {
     reply.push(pattern != nullptr ? 4 : 3);
     reply.bulk(pattern != nullptr ? "pmessage" : message.is_sharded ? "smessage" : "message");
     if (pattern != nullptr) reply.bulk(*pattern);
     reply.bulk(message.channel);
     reply.bulk(message.payload);
-  });
+  };
+  if (gate_ == nullptr || !gate_->holds_messages()) return release_all(), connection_.push(confirmation_, write);
+  Reply later(held_, 3);
+  write(later);
+  if (awaited_bytes_ == 0) release();
+}
+
+void Subscriptions::release() {
+  const std::string_view due = std::string_view(held_).substr(0, awaited_bytes_);
+  if (!due.empty() && !connection_.is_closing())
+    connection_.push(confirmation_, [&](Reply& reply) { reply.encoded(due); });
+  held_ = held_.substr(awaited_bytes_);
+  awaited_bytes_ = held_.size();
+  if (!held_.empty()) gate_->await_invalidations();
+}
+
+void Subscriptions::release_all() {
+  if (held_.empty()) return;
+  awaited_bytes_ = held_.size();
+  release();
 }
 
 bool Subscriptions::is_allowed() {
@@ -107,7 +141,7 @@ bool Subscriptions::is_allowed() {
 }
 
 bool Subscriptions::has_room(size_t bytes) {
-  const size_t unread = connection_.unread_bytes() + bytes;
+  const size_t unread = connection_.unread_bytes() + held_.size() + bytes;
   if (unread > (names_share_.is_budget_exceeded() ? ByteShare::kSmallBytes : connection_.unread_bytes_max()))
     return false;
   if (unread <= kUnreadBytesForLong) {

@@ -6,6 +6,7 @@
 #include <absl/functional/function_ref.h>
 
 #include <array>
+#include <map>
 #include <set>
 #include <string>
 #include <string_view>
@@ -38,6 +39,18 @@ class SubscriberConnection {
   virtual void disconnect(std::string_view why) = 0;
 };
 
+// Keeps the messages of a connection behind the invalidations of its cache.
+class MessageGate {
+ public:
+  // Whether a message must wait for the invalidations of earlier writes.
+  virtual bool holds_messages() const = 0;
+  // Leads to Subscriptions::release() in a later turn, once those of all writes so far have been sent.
+  virtual void await_invalidations() = 0;
+
+ protected:
+  ~MessageGate() = default;
+};
+
 // A subscriber that leaves more than this unread is disconnected, as Redis does with the default of
 // client-output-buffer-limit: at once, or if it lasts.
 inline constexpr size_t kUnreadBytesMax = 32_MiB;
@@ -48,7 +61,7 @@ class Subscriptions final : public Subscriber {
  public:
   // `loop_number`: the place of `loop` in `pubsub`. All references must outlive the object.
   Subscriptions(SubscriberConnection& connection, env::Loop& loop, PubSub& pubsub, size_t loop_number,
-                ByteBudget* waiting_bytes);
+                ByteBudget* waiting_bytes, MessageGate* gate = nullptr);
 
   // kTooLarge: the name is too long, or the names of this connection, or of all, take too much memory.
   Status add(SubscriptionKind kind, std::string_view name);
@@ -57,6 +70,8 @@ class Subscriptions final : public Subscriber {
              absl::AnyInvocable<void(const Status&)> done);
   // Does nothing if there is no such subscription.
   void remove(SubscriptionKind kind, std::string_view name);
+  // For a gateway's subscription: it stands for so many clients. Does nothing if there is no such subscription.
+  void set_clients(SubscriptionKind kind, std::string_view name, uint32_t clients);
   // Ends all. Call it when the connection has ended.
   void clear();
 
@@ -76,6 +91,9 @@ class Subscriptions final : public Subscriber {
 
   // Messages from now on follow the reply with this number, which confirms a subscription.
   void follow(uint64_t reply) { confirmation_ = reply; }
+  // Sends the messages that have waited for the invalidations, or all that wait.
+  void release();
+  void release_all();
   // The client has read everything.
   void on_drained() { loop_.cancel(std::exchange(unread_timer_, {})); }
 
@@ -93,6 +111,7 @@ class Subscriptions final : public Subscriber {
   env::Loop& loop_;
   PubSub& pubsub_;
   const size_t loop_number_;
+  MessageGate* const gate_;
   std::array<std::set<std::string, std::less<>>, kSubscriptionKinds.size()> names_;
   size_t name_bytes_ = 0;
   ByteShare names_share_;
@@ -100,7 +119,10 @@ class Subscriptions final : public Subscriber {
   // In a gateway, while there are subscriptions: one for each user as whom the client has subscribed.
   std::vector<std::shared_ptr<RelayedChannels>> relayed_;
   uint64_t confirmation_ = 0;
-  env::TimerId unread_timer_;  // runs while there is more than kUnreadBytesForLong
+  env::TimerId unread_timer_;                         // runs while there is more than kUnreadBytesForLong
+  std::map<PubSub::Name, uint32_t> further_clients_;  // see set_clients()
+  std::string held_;                                  // messages that wait for invalidations
+  size_t awaited_bytes_ = 0;                          // at its front: those that the next release() sends
 };
 
 }  // namespace flux::server::resp

@@ -4,6 +4,7 @@
 #include "base/text.h"
 #include "lua/interpreter.h"
 #include "lua/script_calls.h"
+#include "server/resp/nodes/one_server.h"
 #include "server/resp/scripts/script_engine.h"
 #include "server/resp/session.h"
 
@@ -80,6 +81,17 @@ void script_exists(Session& session, Arguments names) {
       });
 }
 
+void script_show(Session& session, Arguments names) {
+  const std::string sha = lower(shown(names[0]));
+  ScriptCache& scripts = *session.context().scripts;
+  ScriptCache::Done done = answer_when_done(session, [&scripts, sha](Reply& reply) {
+    const ScriptPtr script = scripts.find(sha);
+    script != nullptr ? reply.bulk(script->text) : reply.error("NOSCRIPT No matching script.");
+  });
+  const bool may_be_stored = sha.size() == kShaDigits && scripts.find(sha) == nullptr && scripts_of(session) != nullptr;
+  may_be_stored ? scripts.fetch(scripts_of(session), sha, std::move(done)) : done({});
+}
+
 void script_flush(Session& session, Arguments options) {
   if (options.size() > 1 || (!options.empty() && lower(options[0]) != "sync" && lower(options[0]) != "async")) {
     return session.reply_error("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
@@ -95,7 +107,7 @@ void script_flush(Session& session, Arguments options) {
 
 constexpr size_t kCallBytesUsual = 127;
 
-// A script runs at the leader, but PUBLISH counts the subscribers at its client's node. So these travel with it.
+// A script runs at the leader, but PUBLISH counts as its client's node does. So the audiences travel with it.
 constexpr size_t kAudiencesBytesMax = 64_KiB;
 
 bool may_publish(const ScriptText& script, Arguments arguments) {
@@ -103,6 +115,19 @@ bool may_publish(const ScriptText& script, Arguments arguments) {
     return equals_ignoring_case(word, "publish") || equals_ignoring_case(word, "spublish");
   };
   return script.names_publish || std::ranges::any_of(arguments, is_command);
+}
+
+// The script is one of the requests under way.
+void track_reads(Session& session, const UndeclaredReads& reads) {
+  ReplyQueue& replies = session.replies();
+  const uint64_t last = replies.next() - 1;
+  if (reads.has_more) return session.tracking()->invalidate_all(last);
+  for (const auto& [name, keys] : reads.keys) {
+    const std::optional<api::KeyspaceRef> keyspace = session.context().admin.keyspace(name);
+    if (!keyspace) return session.tracking()->invalidate_all(last);
+    for (const std::string& key : keys)
+      session.tracking()->on_undeclared_read(last, replies.at(replies.first()).began, *keyspace, key);
+  }
 }
 
 // REQUIRES: the library has the function.
@@ -180,10 +205,14 @@ ScriptPlan::ScriptPlan(Session& session, const Command& command, Arguments argum
                                   .is_read_only = command.is_read_only,
                                   .may_publish = true,
                                   .is_function = is_function,
-                                  .function = is_function ? called_function(*script, arguments[1]) : CalledFunction()});
+                                  .function = is_function ? called_function(*script, arguments[1]) : CalledFunction(),
+                                  .reports_reads = session.tracking() != nullptr && session.tracking()->wants_reads() &&
+                                                   session.context().admin.cluster_version() >= kVersion3});
   if (may_publish(*script, others) && session.has_version_2()) {
-    const std::vector<Audience> audiences =
-        session.context().pubsub.audiences(arguments.subspan(3), kAudiencesBytesMax);
+    PubSub& pubsub = session.context().pubsub;
+    std::vector<Audience> audiences = pubsub.audiences(arguments.subspan(3), kAudiencesBytesMax);
+    if (covers_cluster(session))
+      std::ranges::move(pubsub.distant().some(arguments.subspan(3), kAudiencesBytesMax), std::back_inserter(audiences));
     if (!audiences.empty()) append_fields(bytes, audiences);
   }
   commands.reserve(keys->size() + 1);
@@ -197,10 +226,16 @@ ScriptPlan::ScriptPlan(Session& session, const Command& command, Arguments argum
 }
 
 std::string_view finish_script(Session& session, const api::CommandResult& result) {
-  Result<ScriptReply> reply = read_fields<ScriptReply>(result.value, "the reply of a script");
-  if (!reply.ok()) return "-UNKNOWN the leader's reply to the script is malformed\r\n";
-  for (Message& message : reply->messages) publish_for(session, std::move(message));
-  return reply->resp;
+  Decoder decoder(result.value);
+  FieldReader reader(decoder);
+  ScriptReply reply;
+  UndeclaredReads reads;
+  reader(reply);
+  if (decoder.remaining() != 0) reader(reads);
+  if (!decoder.done()) return "-UNKNOWN the leader's reply to the script is malformed\r\n";
+  if (session.tracking() != nullptr && !session.closed()) track_reads(session, reads);
+  for (Message& message : reply.messages) publish_for(session, std::move(message));
+  return reply.resp;
 }
 
 // For EVALSHA, Preparation::must_prepare_script() has brought the text into memory, if the cluster has it.
@@ -270,6 +305,7 @@ void add_script_commands(Rows& rows) {
   add_subcommand<kill_scripts>(rows, "script|kill", "", 0, 0, kOfConnection, "Ends slow scripts. They write nothing.");
   add_subcommand<script_load>(rows, "script|load", "script", 1, 1, kOfConnection,
                               "Stores a script, and returns its SHA1 digest.", {.loads_script = true});
+  add_subcommand<script_show>(rows, "script|show", "sha1", 1, 1, kOfConnection, "Returns the text of a script.");
 }
 
 }  // namespace flux::server::resp

@@ -12,7 +12,6 @@
 #include "base/text.h"
 #include "lua/interpreter.h"
 #include "lua/script_calls.h"
-#include "server/resp/scripts/missing_commands.h"
 #include "server/resp/scripts/running_script.h"
 #include "server/resp/scripts/script_cache.h"
 
@@ -65,14 +64,15 @@ class ScriptCalls final : public lua::Host, private RunningScript {
         may_use_memory_(shebang.allow_oom || !store.is_out_of_memory()) {}
 
   std::vector<Message> take_messages() { return std::move(messages_); }
+  const UndeclaredReads& undeclared_reads() const { return reads_; }
 
   void call(lua::Words words, int protocol, std::string& out) override {
     Reply reply(out, protocol);
     reply_ = &reply;
     const Command* const called = command_table().find(words);
-    if (called == nullptr && is_missing_command(words.front())) {
-      return refuse(fmt::format("FluxKV does not have the command '{}'", lower(words.front())));
-    }
+    // Of the commands that FluxKV lacks, a script can call only this one in Redis.
+    if (called == nullptr && equals_ignoring_case(words.front(), "migrate"))
+      return refuse("FluxKV does not have the command 'migrate'");
     // Redis has this subcommand, and FluxKV does not.
     if (called != nullptr && called->lacks_subcommand(words) && acl::find_command(words[0], words[1]) != called->rule) {
       return called->in_script == InScript::kForbidden ? reply.error(kNotFromScript) : refuse_unsupported(*called);
@@ -90,6 +90,8 @@ class ScriptCalls final : public lua::Host, private RunningScript {
       return reply.error("ERR Write commands are not allowed from read-only scripts.");
     }
     if (called->in_script == InScript::kUnsupported) return refuse_unsupported(*called);
+    if (request_.reports_reads && is_read(called->effect) && !called->names_channels())
+      note_reads(use_of(*called, words));
     called->in_script == InScript::kRuns ? plan(*called, words) : reply.error(kNotFromScript);
   }
 
@@ -105,6 +107,16 @@ class ScriptCalls final : public lua::Host, private RunningScript {
   std::optional<uint64_t> random_seed() const override { return store_.random_seed(); }
 
  private:
+  void note_reads(const acl::Use& use) {
+    for (size_t i = 0; i < use.keys.size() && !reads_.has_more; i += use.key_step) {
+      const bool is_declared =
+          keyspace_name_ == request_.keyspace && std::ranges::count(request_.keys, use.keys[i]) != 0;
+      if (is_declared || use.keys[i].size() > api::kKeyBytesMax) continue;
+      reads_.keys[keyspace_name_].emplace_back(use.keys[i]);
+      reads_.has_more = ++read_count_ == UndeclaredReads::kKeysMax;
+    }
+  }
+
   void refuse_unsupported(const Command& called) {
     refuse(fmt::format("This Redis command is not allowed from script: '{}'", called.top().name));
   }
@@ -181,6 +193,8 @@ class ScriptCalls final : public lua::Host, private RunningScript {
   std::vector<Message> messages_;
   size_t message_bytes_ = 0;
   uint64_t draws_ = 0;
+  UndeclaredReads reads_;
+  size_t read_count_ = 0;
 };
 
 Result<lua::Shebang> flags_of(const AskedScript& script) {
@@ -212,6 +226,12 @@ bool has_only_declared_keys(const lua::VisibleCall& call) {
   return count >= command->first_key;
 }
 
+lua::End call_directly(lua::Host& calls, lua::Words words, int protocol, std::string& reply) {
+  calls.call(words, protocol, reply);
+  if (calls.must_stop()) return lua::End::kStopped;
+  return reply.size() > lua::kReplyBytesMax ? lua::End::kTooLarge : lua::End::kReplied;
+}
+
 class LuaEngine final : public api::ScriptEngine {
  public:
   explicit LuaEngine(access::Access* access) : access_(access) {}
@@ -236,9 +256,11 @@ class LuaEngine final : public api::ScriptEngine {
       return {};
     }
     ScriptCalls calls(*request, *shebang, account->user, store);
-    const lua::End end = interpreter_.run(
-        {request->sha, request->text, request->keys, request->arguments, protocol, request->function.name}, calls,
-        reply);
+    const bool only_calls = request->text == kCallingScript && !request->arguments.empty();
+    const lua::End end = only_calls ? call_directly(calls, request->arguments, protocol, reply)
+                                    : interpreter_.run({request->sha, request->text, request->keys, request->arguments,
+                                                        protocol, request->function.name},
+                                                       calls, reply);
     if (end == lua::End::kStopped) return {ErrorCode::kCancelled, "the script had to stop"};
     if (end == lua::End::kTooLarge) {
       return {ErrorCode::kTooLarge,
@@ -247,6 +269,7 @@ class LuaEngine final : public api::ScriptEngine {
                           lua::kMemoryBytesMax, lua::kReplyBytesMax)};
     }
     result.value = write_fields(ScriptReply{.resp = reply, .messages = calls.take_messages()});
+    if (request->reports_reads) append_fields(result.value, calls.undeclared_reads());
     return {};
   }
 

@@ -2,7 +2,9 @@
 // behind redis.call.
 #pragma once
 
+#include <map>
 #include <memory>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -20,6 +22,18 @@ struct ScriptReply {
   std::vector<Message> messages;  // the door publishes them, now that the script is committed
   static void fields(auto& self, auto& io) { io(self.resp, self.messages); }
 };
+
+// Follows the ScriptReply if ScriptCall::reports_reads is set.
+struct UndeclaredReads {
+  static constexpr size_t kKeysMax = 4'096;
+  std::map<std::string, std::vector<std::string>> keys;  // by the name of their keyspace
+  bool has_more = false;
+  static void fields(auto& self, auto& io) { io(self.keys, self.has_more); }
+};
+
+// Runs the command that its arguments spell. The engine does that without Lua, which hashes only a sample of a long
+// string, and so takes quadratic time for many long keys that are alike.
+inline constexpr std::string_view kCallingScript = "return redis.pcall(unpack(ARGV)) -- for MULTI";
 
 // `access` must outlive the engine. Null: everybody may do everything.
 std::unique_ptr<api::ScriptEngine> make_script_engine(access::Access* access);

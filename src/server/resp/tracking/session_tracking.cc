@@ -66,6 +66,15 @@ std::shared_ptr<TrackedKeyspace> TrackingLink::open_tracked(api::KeyspaceRef key
   return session_.context().tracked_keyspaces->open(*feeds_of(session_), session_.principal().caller(), keyspace);
 }
 
+bool TrackingLink::holds_messages() const {
+  const Tracking* const tracking = session_.tracking();
+  return tracking != nullptr && session_.settings().protocol == 3 && !tracking->options().redirect;
+}
+
+void TrackingLink::await_invalidations() { session_.tracking()->await_invalidations(); }
+
+void TrackingLink::release_messages() { session_.subscriptions().release(); }
+
 void TrackingLink::send_invalidation(Invalidation message) {
   const std::optional<TrackingOptions::Redirect>& redirect = session_.tracking()->options().redirect;
   if (!redirect) return receive_invalidation(session_, std::move(message), false);

@@ -10,6 +10,9 @@ constexpr Micros kTrackingCheckPause = Millis(500);
 // The memory of a registered key beside its name, and of each member that has registered it.
 constexpr size_t kTrackedKeyBytes = 96;
 constexpr size_t kRegistrationBytes = 16;
+constexpr size_t kChangeTimes = 4'096;
+
+size_t place_of_change(std::string_view key) { return std::hash<std::string_view>()(key) % kChangeTimes; }
 
 }  // namespace
 
@@ -20,7 +23,8 @@ TrackedKeyspace::TrackedKeyspace(env::Loop& loop, api::FeedService& feeds, Calle
       caller_(std::move(caller)),
       keyspace_(keyspace),
       bytes_max_(std::move(bytes_max)),
-      advanced_at_(loop.now()) {
+      advanced_at_(loop.now()),
+      changed_at_(kChangeTimes) {
   on_timer();
 }
 
@@ -59,6 +63,26 @@ void TrackedKeyspace::note_read(MemberId id, std::string_view key) {
   entry->second.insert(place, id);
   table_bytes_ += kRegistrationBytes;
   make_room();
+}
+
+bool TrackedKeyspace::may_have_changed(std::string_view key, MonoTime since) const {
+  return std::max(all_changed_at_, changed_at_[place_of_change(key)]) >= since;
+}
+
+// Without a feed, a member has nothing in its cache, or is about to hear so.
+bool TrackedKeyspace::catch_up(MemberId id) {
+  const uint64_t number = stream_ != nullptr ? stream_->catch_up() : 0;
+  if (number != 0) catching_up_.emplace_back(number, id);
+  return number != 0;
+}
+
+void TrackedKeyspace::answer_caught_up(uint64_t number) {
+  // A member may ask again from its callback.
+  for (size_t left = catching_up_.size(); left > 0 && catching_up_.front().first <= number; --left) {
+    const auto member = members_.find(catching_up_.front().second);
+    catching_up_.pop_front();
+    if (member != members_.end()) member->second.tracker->on_caught_up();
+  }
 }
 
 bool TrackedKeyspace::forget(MemberId id, std::string_view key) {
@@ -100,6 +124,7 @@ void TrackedKeyspace::invalidate(Table::iterator entry, Version version) {
 }
 
 void TrackedKeyspace::invalidate_all(Whom whom) {
+  all_changed_at_ = loop_.now();
   table_.clear();
   table_bytes_ = 0;
   for (auto& [id, member] : members_) {
@@ -135,7 +160,8 @@ void TrackedKeyspace::take(const api::FeedBatch& batch) {
     const bool was_dropped = std::exchange(is_dropped_, batch.status.code() == ErrorCode::kNotFound);
     invalidate_all(was_dropped ? Whom::kReaders : Whom::kExposed);
     answer_waiting(batch.status);
-    return stream_.reset();
+    stream_.reset();
+    return answer_caught_up(UINT64_MAX);
   }
   if (!has_started_ || batch.resolved > resolved_) advanced_at_ = loop_.now();
   resolved_ = batch.resolved;
@@ -150,11 +176,13 @@ void TrackedKeyspace::take(const api::FeedBatch& batch) {
     is_cleared = is_cleared || change.kind == api::ChangeKind::kClear;
     if (change.kind == api::ChangeKind::kClear) continue;
     changes.push_back({.key = api::decoded_key(change.key), .version = change.version});
+    changed_at_[place_of_change(changes.back().key)] = loop_.now();
     const auto entry = table_.find(changes.back().key);
     if (entry != table_.end()) invalidate(entry, change.version);
   }
   if (!changes.empty()) tell_prefixes(std::move(changes));
   if (is_cleared) invalidate_all(Whom::kAll);
+  answer_caught_up(batch.caught_up);
   read_on();
 }
 
@@ -167,6 +195,7 @@ void TrackedKeyspace::on_timer() {
   if (loop_.now() - advanced_at_ < kSilenceMax) return;
   invalidate_all(is_dropped_ ? Whom::kReaders : Whom::kExposed);
   answer_waiting({ErrorCode::kUnavailable, "the changes of keys cannot be read now; try again"});
+  answer_caught_up(UINT64_MAX);
 }
 
 std::shared_ptr<TrackedKeyspace> TrackedKeyspaces::open(api::FeedService& feeds, CallerPtr caller,

@@ -9,6 +9,7 @@
 
 #include <absl/container/inlined_vector.h>
 
+#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
@@ -16,6 +17,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "api/feed_stream.h"
 #include "env/loop.h"
@@ -41,6 +43,8 @@ class KeyTracker {
   virtual void on_all_changed() = 0;
   // Answers TrackedKeyspace::await_start().
   virtual void on_started(const Status& status) = 0;
+  // Answers TrackedKeyspace::catch_up().
+  virtual void on_caught_up() {}
 
  protected:
   ~KeyTracker() = default;
@@ -67,6 +71,10 @@ class TrackedKeyspace {
 
   // Call it in the turn in which the read of the key is sent.
   void note_read(MemberId member, std::string_view key);
+  // Whether the key may have changed at this time or later. For a read whose keys are known only afterwards.
+  bool may_have_changed(std::string_view key, MonoTime since) const;
+  // Returns whether on_caught_up() will follow, in a later turn: once the member has heard of all writes so far.
+  bool catch_up(MemberId member);
   // Returns whether the member had registered the key.
   bool forget(MemberId member, std::string_view key);
 
@@ -90,6 +98,8 @@ class TrackedKeyspace {
   void invalidate(Table::iterator entry, Version version);
   void tell_prefixes(std::vector<KeyTracker::Change> changes);
   void make_room();
+  // Answers the calls of catch_up() up to this number.
+  void answer_caught_up(uint64_t number);
 
   env::Loop& loop_;
   api::FeedService& feeds_;
@@ -106,7 +116,10 @@ class TrackedKeyspace {
   MemberId last_member_ = 0;
   Table table_;
   size_t table_bytes_ = 0;
-  std::string dropped_last_;  // make_room() goes round the keys
+  std::string dropped_last_;                               // make_room() goes round the keys
+  std::deque<std::pair<uint64_t, MemberId>> catching_up_;  // by FeedStream::catch_up()
+  std::vector<MonoTime> changed_at_;                       // by the hash of a key
+  MonoTime all_changed_at_;
 };
 
 // Finds the TrackedKeyspace for the connections of one loop.

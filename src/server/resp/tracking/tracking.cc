@@ -77,15 +77,24 @@ void Tracking::on_unblocked(uint64_t slot, const Command& command, Arguments arg
   for (size_t i = 0; i < use.keys.size(); i += use.key_step) note_write(slot, connection_.keyspace(), use.keys[i]);
 }
 
+bool Tracking::wants_reads() const {
+  if (options_.mode == TrackingMode::kOptIn) return has_exception_;
+  return options_.mode != TrackingMode::kOptOut || !has_exception_;
+}
+
+void Tracking::on_undeclared_read(uint64_t slot, MonoTime began, api::KeyspaceRef keyspace, std::string_view key) {
+  last_read_ = std::max(last_read_, slot);
+  const Membership& membership = membership_of(keyspace);
+  if (membership.keyspace->may_have_changed(key, began)) return add(last_read_, {{std::string(key)}});
+  membership.keyspace->note_read(membership.id, key);
+}
+
 // Only the leader knows what a script does, so it counts as a write and then a read of all keys that it declares.
 void Tracking::note_command(uint64_t slot, api::KeyspaceRef keyspace, const Command& command, Arguments arguments) {
   if (command.effect == Effect::kNone || command.names_channels() || command.watches) return;
   if (command.flushes) return invalidate_all(slot);
   const bool writes = command.effect == Effect::kWrite && !command.is_read_only;
-  const bool is_wanted = options_.mode == TrackingMode::kOptIn    ? has_exception_
-                         : options_.mode == TrackingMode::kOptOut ? !has_exception_
-                                                                  : true;
-  const bool reads = is_wanted && (is_read(command.effect) || command.runs_script());
+  const bool reads = wants_reads() && (is_read(command.effect) || command.runs_script());
   const acl::Use use = use_of(command, arguments);
   for (size_t i = 0; writes && i < use.keys.size(); i += use.key_step) {
     if (!command.runs_script()) own_writes_.add(slot, keyspace.id, use.keys[i]);
@@ -148,6 +157,23 @@ void Tracking::send_due(uint64_t first_open_slot) {
     waiting_bytes_ -= bytes_of(message);
     connection_.send_invalidation(std::move(message));
   }
+  if (!messages_follow_ || !connection_.has_replied(*messages_follow_)) return;
+  messages_follow_.reset();
+  connection_.release_messages();
+}
+
+void Tracking::await_invalidations() {
+  messages_follow_.reset();
+  for (const auto& [id, membership] : memberships_)
+    catching_up_ += membership.keyspace->catch_up(membership.id) ? 1U : 0U;
+  ++catching_up_;
+  loop_.post(lifetime_.guard([this] { on_caught_up(); }));
+}
+
+void Tracking::on_caught_up() {
+  if (--catching_up_ != 0) return;
+  if (waiting_.empty()) return connection_.release_messages();
+  messages_follow_ = waiting_.rbegin()->first;
 }
 
 }  // namespace flux::server::resp

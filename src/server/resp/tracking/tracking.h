@@ -15,6 +15,7 @@
 #include <string>
 #include <vector>
 
+#include "base/lifetime.h"
 #include "server/resp/command.h"
 #include "server/resp/tracking/own_writes.h"
 #include "server/resp/tracking/tracked_keyspace.h"
@@ -59,6 +60,8 @@ class TrackingConnection {
   virtual bool has_replied(uint64_t slot) const = 0;
   // Sends the message now, to the client or as TrackingOptions::redirect says.
   virtual void send_invalidation(Invalidation message) = 0;
+  // Answers Tracking::await_invalidations().
+  virtual void release_messages() {}
 
  protected:
   ~TrackingConnection() = default;
@@ -94,6 +97,13 @@ class Tracking final : private KeyTracker {
   void on_exec(uint64_t slot, Transaction& transaction);
   // Before the reply to a blocking command that has found something.
   void on_unblocked(uint64_t slot, const Command& command, Arguments arguments);
+  // Whether the current request's reads are tracked.
+  bool wants_reads() const;
+  // Before the reply to a script that began at `began`, for each key that it has read without declaring it.
+  void on_undeclared_read(uint64_t slot, MonoTime began, api::KeyspaceRef keyspace, std::string_view key);
+  // Leads to release_messages() in a later turn, once the invalidations for all writes so far have been sent. It
+  // replaces an earlier call.
+  void await_invalidations();
   // After each request, unless it is queued or is a CLIENT command.
   void end_exception() { has_exception_ = false; }
   // After the session has selected a keyspace.
@@ -116,6 +126,7 @@ class Tracking final : private KeyTracker {
   bool on_changes(KeyspaceId keyspace, std::span<const Change> changes) override;
   void on_all_changed() override { add(last_read_, {}); }
   void on_started(const Status& status) override;
+  void on_caught_up() override;
 
   // Joins the keyspace if that is necessary.
   const Membership& membership_of(api::KeyspaceRef keyspace);
@@ -136,6 +147,9 @@ class Tracking final : private KeyTracker {
   uint64_t last_read_ = 0;                         // the newest tracked read
   std::multimap<uint64_t, Invalidation> waiting_;  // by the reply that they follow
   size_t waiting_bytes_ = 0;
+  size_t catching_up_ = 0;                   // calls of TrackedKeyspace::catch_up() without an answer
+  std::optional<uint64_t> messages_follow_;  // the reply behind which their invalidations wait
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::server::resp

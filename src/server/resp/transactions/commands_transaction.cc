@@ -11,6 +11,8 @@
 #include "api/request_codec.h"
 #include "commands/program.h"
 #include "lua/interpreter.h"
+#include "server/resp/keys/commands_swap.h"
+#include "server/resp/scripts/script_engine.h"
 #include "server/resp/session.h"
 
 namespace flux::server::resp {
@@ -48,10 +50,8 @@ bool should_run_at_leader(std::span<const api::Command> commands) {
 
 bool lists_keys(const Command& command) { return command.in_multi == InMulti::kListsKeys; }
 
-// Runs the command that its arguments spell.
 const ScriptText& calling_script() {
-  constexpr std::string_view kText = "return redis.pcall(unpack(ARGV))";
-  static const ScriptText kScript(lua::sha1_hex(kText), kText);
+  static const ScriptText kScript(lua::sha1_hex(kCallingScript), kCallingScript);
   return kScript;
 }
 
@@ -153,7 +153,7 @@ class Execution final : private commands::ProgramCall {
       const acl::Use use = use_of(*queued.command, transaction_->arguments_of(queued));
       if (!use.keys.empty()) first_key_ = use.keys.front();
     }
-    const auto is_script = [](const Transaction::Queued& each) { return each.command->runs_script(); };
+    const auto is_script = [](const Transaction::Queued& each) { return each.command->in_multi == InMulti::kScript; };
     if (!first_key_ && (last_write_ != nullptr || std::ranges::any_of(transaction_->queue(), is_script)))
       first_key_ = "";
   }
@@ -166,6 +166,7 @@ class Execution final : private commands::ProgramCall {
     if (!is_still_allowed(planned, arguments)) return;
     if (!planned.needs_connection()) return plan(planned, arguments);
     if (planned.runs_script()) return plan_script(planned, arguments, queued.script.get());
+    if (planned.name == "swapdb") return plan_swap(arguments);
     if (last_write_ != nullptr && lists_keys(planned)) {
       std::vector<std::string_view> words = {"eval", "", "0"};
       words.insert(words.end(), arguments.begin(), arguments.end());
@@ -181,6 +182,13 @@ class Execution final : private commands::ProgramCall {
     }
     step.kind = Step::Kind::kOfConnection;
     pauses_ = true;
+  }
+
+  void plan_swap(Arguments arguments) {
+    if (const std::string refusal = refusal_of_swap(*session_, arguments); !refusal.empty())
+      return reply_error(refusal);
+    const std::string_view call[] = {"eval", "", "0", arguments[1], arguments[2]};
+    plan_script(*command_table().find("eval"), call, &swapping_script());
   }
 
   void plan_script(const Command& planned, Arguments arguments, const ScriptText* text) {

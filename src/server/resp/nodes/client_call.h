@@ -1,0 +1,56 @@
+// Describes, closes or unblocks the connections of any door. CLIENT LIST, KILL and UNBLOCK are made of these calls.
+#pragma once
+
+#include <absl/functional/any_invocable.h>
+
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "base/fields.h"
+
+namespace flux::server::resp {
+
+class Session;
+
+// The body of DoorRequest::kClients.
+struct ClientCall {
+  enum class Action : uint8_t { kDescribe = 1, kClose = 2, kUnblock = 3, kUnblockWithError = 4 };
+  friend constexpr Action last_of(Action) { return Action::kUnblockWithError; }
+  Action action = Action::kDescribe;
+  std::vector<uint64_t> ids = {};  // ascending; empty with kDescribe: all
+  static void fields(auto& self, auto& io) { io(self.action, self.ids); }
+};
+
+// The connections that a call has reached, by id; after kDescribe with their lines of CLIENT LIST.
+struct ClientReport {
+  std::map<uint64_t, std::string> lines;
+  static void fields(auto& self, auto& io) { io(self.lines); }
+};
+using ClientsDone = absl::AnyInvocable<void(ClientReport)>;
+
+// Carries out the call on one connection, if it concerns that. The connection does not end inside.
+void apply_call(const ClientCall& call, Session& session, ClientReport& report);
+
+// Joins reports. `done` gets the whole after end(), once the callback of each part has run. Not thread-safe.
+class ReportParts {
+ public:
+  explicit ReportParts(ClientsDone done) : whole_(std::make_shared<Whole>(Whole{.done = std::move(done)})) {}
+  ClientsDone add();
+  // No further parts are added.
+  void end() { finish_one(*whole_); }
+
+ private:
+  struct Whole {
+    ClientsDone done;
+    ClientReport report = {};
+    size_t open = 1;
+  };
+  static void finish_one(Whole& whole);
+
+  const std::shared_ptr<Whole> whole_;
+};
+
+}  // namespace flux::server::resp

@@ -1,0 +1,85 @@
+#include "server/resp/nodes/one_server.h"
+
+#include <memory>
+#include <utility>
+
+#include "server/resp/session.h"
+
+namespace flux::server::resp {
+namespace {
+
+void call_sessions(DoorView& door, env::Loop& home, const ClientCall& call, ClientsDone done) {
+  const auto report = std::make_shared<ClientReport>();
+  door.visit_sessions(
+      home, [call, report](Session& each) { apply_call(call, each, *report); },
+      [report, done = std::move(done)]() mutable { done(std::move(*report)); });
+}
+
+// The node also reaches the connections of this gateway, but may not know the newest ones yet.
+void call_through_node(Session& session, const ClientCall& call, ClientReport own,
+                       absl::AnyInvocable<void(Result<ClientReport>)> done) {
+  const std::string bytes = write_fields(call);
+  relay_of(session)->send(
+      {.subscriber = 0, .words = {kRelayedClientCall, bytes}},
+      [own = std::move(own), done = std::move(done)](const Result<std::string_view>& answer) mutable {
+        Result<ClientReport> others = answer.ok() ? read_fields<ClientReport>(*answer, "a report") : answer.status();
+        if (!others.ok()) return done(others.status());
+        own.lines.merge(others->lines);
+        done(std::move(own));
+      });
+}
+
+}  // namespace
+
+void OneServer::call_own_clients(const ClientCall& call, ClientsDone done) {
+  ReportParts parts(std::move(done));
+  call_sessions(door_, loop, call, parts.add());
+  rosters.call(call, parts.add());
+  parts.end();
+}
+
+void OneServer::call_all_clients(env::Loop& home, ClientCall call, ClientsDone done) {
+  loop.post([this, &home, call = std::move(call), done = std::move(done)]() mutable {
+    ReportParts parts([&home, done = std::move(done)](ClientReport report) mutable {
+      home.post([done = std::move(done), report = std::move(report)]() mutable { done(std::move(report)); });
+    });
+    const std::string body = write_fields(call);
+    for (const NodeId node : doors.nodes()) {
+      doors.ask(node, DoorRequest::kClients, body, [part = parts.add()](const Result<std::string>& answer) mutable {
+        Result<ClientReport> report = answer.ok() ? read_fields<ClientReport>(*answer, "a report") : answer.status();
+        part(report.ok() ? *std::move(report) : ClientReport());
+      });
+    }
+    call_own_clients(call, parts.add());
+    parts.end();
+  });
+}
+
+bool covers_cluster(Session& session) {
+  const SessionContext& context = session.context();
+  if (session.settings().covers_only_node || context.owners != nullptr) return false;
+  return context.proxy != nullptr ? context.admin.cluster_version() >= kVersion3 : context.one_server != nullptr;
+}
+
+void call_clients(Session& session, ClientCall call, absl::AnyInvocable<void(Result<ClientReport>)> done) {
+  SessionContext& context = session.context();
+  if (!covers_cluster(session)) return call_sessions(context.door, context.loop, call, std::move(done));
+  if (context.proxy == nullptr)
+    return context.one_server->call_all_clients(context.loop, std::move(call), std::move(done));
+  call_sessions(context.door, context.loop, call,
+                [self = SessionPtr(&session), call, done = std::move(done)](ClientReport own) mutable {
+                  if (self->closed() || (!call.ids.empty() && own.lines.size() == call.ids.size()))
+                    return done(std::move(own));
+                  call_through_node(*self, call, std::move(own), std::move(done));
+                });
+}
+
+void when_known_everywhere(Session& session, env::Task done) {
+  if (!covers_cluster(session)) return done();
+  SessionContext& context = session.context();
+  if (context.proxy == nullptr) return context.one_server->audiences.when_known(context.loop, std::move(done));
+  relay_of(session)->send({.subscriber = 0, .words = {kRelayedAudience}},
+                          [done = std::move(done)](const auto&) mutable { done(); });
+}
+
+}  // namespace flux::server::resp

@@ -1,0 +1,38 @@
+#include "server/resp/nodes/other_doors.h"
+
+#include <memory>
+#include <string>
+#include <utility>
+
+namespace flux::server::resp {
+
+bool OtherDoors::is_late(NodeId node) const {
+  const auto calls = open_calls_.find(node);
+  return calls != open_calls_.end() && loop_.now() - *calls->second.begin() >= kPatience;
+}
+
+void OtherDoors::call(NodeId node, DoorRequest kind, std::string_view body, api::CallDone done) {
+  const auto began = open_calls_[node].insert(loop_.now());
+  std::string request(1, static_cast<char>(kind));
+  links_.call(node, request.append(body),
+              [this, node, began, done = std::move(done)](Result<std::string> answer) mutable {
+                std::multiset<MonoTime>& calls = open_calls_.at(node);
+                calls.erase(began);
+                if (calls.empty()) open_calls_.erase(node);
+                done(std::move(answer));
+              });
+}
+
+void OtherDoors::ask(NodeId node, DoorRequest kind, std::string_view body, api::CallDone done) {
+  const auto waiting = std::make_shared<api::CallDone>(std::move(done));
+  const env::TimerId timer = loop_.call_after(is_late(node) ? Micros(0) : kPatience, [waiting] {
+    std::exchange(*waiting, nullptr)(Status(ErrorCode::kTimeout, "the node is late"));
+  });
+  call(node, kind, body, [this, waiting, timer](Result<std::string> answer) {
+    if (*waiting == nullptr) return;
+    loop_.cancel(timer);
+    std::exchange(*waiting, nullptr)(std::move(answer));
+  });
+}
+
+}  // namespace flux::server::resp
