@@ -242,7 +242,13 @@ void Cluster::launch(size_t i, const node::JoinTicket* ticket) {
        .fatal = [this, i](const Status& why) { failed(i, why); },
        .on_broadcast = [&host](size_t at, std::string_view message) { return host.doors->resp().receive(at, message); },
        .observer = &invariants_,
-       .scripting = {.make_engine = [&host] { return server::resp::make_script_engine(&host.doors->access()); },
+       .scripting = {.make_engine =
+                         [&host] {
+                           return server::resp::make_script_engine(
+                               &host.doors->access(), [&host](std::string_view channel, bool is_sharded) {
+                                 return host.doors->resp().count_receivers(channel, is_sharded);
+                               });
+                         },
                      .thread = host.scripts.get()},
        .open_store =
            [this, &host](const std::string& dir, const engine::RocksOptions& options) {

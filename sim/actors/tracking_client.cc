@@ -1,6 +1,7 @@
 // A client with CLIENT TRACKING that caches what it reads, while another connection writes. Each key is soon left
 // alone, so an invalidation that is missing leaves an old value for good. In the end the cache must agree with the
-// store, also after a failover that has lost writes.
+// store, also after a failover that has lost writes. The writer also announces its writes, and no announcement may find
+// an older copy. At rest, every door must count and list this client.
 #include "actors/cast.h"
 #include "actors/resp_connection.h"
 
@@ -12,6 +13,9 @@ class TrackingClient final : public Actor {
   TrackingClient(Stage& stage, Rng rng) : Actor(stage, Role::kClient, rng) {
     reader_.stay_at_node();
     reader_.on_push = [this](const RespReply* push) {
+      if (push != nullptr && push->items.front().text == "message" && push->items[1].text == "news")
+        return check_announcement(push->items.back().text);
+      if (push != nullptr && push->items.front().text != "invalidate") return;
       if (push == nullptr || is_null(push->items.back())) return cache_.clear();
       for (const RespReply& key : push->items.back().items) cache_.erase(key.text);
     };
@@ -19,6 +23,11 @@ class TrackingClient final : public Actor {
   bool bears_loss() const override { return true; }
 
  private:
+  struct Copy {
+    std::string value;
+    uint64_t step = 0;  // at which it was read
+  };
+
   Words draw_tracking() {
     if (rng_.chance(0.7)) return {"client", "tracking", "on"};
     return {"client", "tracking", "on", "bcast", "prefix", "w:"};
@@ -27,10 +36,41 @@ class TrackingClient final : public Actor {
   void step() override {
     if (!rest(Millis(0), Millis(300))) return;
     const std::string key = fmt::format("w:{}", ++steps_ / 4 + rng_.below(2));
-    if (rng_.chance(0.5))
-      return void(writer_.ask(rng_.chance(0.8) ? Words{"set", key, std::to_string(steps_)} : Words{"del", key}));
+    if (rng_.chance(0.5)) return write(key);
+    // A confirmation is a push, and no reply.
+    if (rng_.chance(0.3)) reader_.send({{"subscribe", "news"}});
     const RespReply reply = reader_.ask({"get", key});
-    if (!is_error(reply)) cache_[key] = history::to_text(reply);
+    if (!is_error(reply)) cache_[key] = {history::to_text(reply), steps_};
+  }
+
+  void write(const std::string& key) {
+    if (rng_.chance(0.2)) return void(writer_.ask({"del", key}));
+    if (is_error(writer_.ask({"set", key, std::to_string(steps_)}))) return;
+    written_[std::to_string(steps_)] = key;
+    writer_.ask({"publish", "news", std::to_string(steps_)});
+  }
+
+  void check_announcement(const std::string& step) {
+    FLUX_PROBE("check: a message follows the invalidations of earlier writes");
+    const auto copy = cache_.find(written_.at(step));
+    if (copy != cache_.end() && copy->second.step < std::stoull(step) && !stage_.features.has(Feature::kDisaster))
+      report(fmt::format("the message about step {} has overtaken the invalidation of {}", step, copy->first));
+  }
+
+  void check_counts() {
+    for (const int64_t count : {1, 0}) {
+      insist("the same counts of a client at another door", [&] {
+        const std::string name = fmt::format("audit:{}", ++steps_);
+        reader_.send({{"subscribe", name}});
+        if (count == 0) reader_.send({{"unsubscribe", name}});
+        if (is_error(reader_.ask({"client", "setname", count == 0 ? "" : name}))) return false;
+        writer_.hang_up();
+        const RespReply receivers = writer_.ask({"publish", name, "0"});
+        const RespReply lines = writer_.ask({"client", "list", "name", name});
+        return !is_error(receivers) && !is_error(lines) && receivers.integer == count &&
+               std::ranges::count(lines.text, '\n') == count;
+      });
+    }
   }
 
   void audit() override {
@@ -38,15 +78,17 @@ class TrackingClient final : public Actor {
       reader_.ask({"ping"});
       if (!cache_.empty()) FLUX_PROBE("check: a client's cache is compared with the store");
       std::erase_if(cache_, [this](const auto& each) {
-        return history::to_text(writer_.insist({"get", each.first})) == each.second;
+        return history::to_text(writer_.insist({"get", each.first})) == each.second.value;
       });
       return cache_.empty();
     });
+    if (!stage_.features.has(Feature::kUpgrade)) check_counts();
   }
 
   RespConnection reader_{*this, rng_.fork(), {{"hello", "3"}, draw_tracking()}};
   RespConnection writer_{*this, rng_.fork()};
-  std::map<std::string, std::string> cache_;
+  std::map<std::string, Copy> cache_;
+  std::map<std::string, std::string> written_;  // the key of each announced step
   uint64_t steps_ = 0;
 };
 

@@ -171,7 +171,6 @@ NodeProcess::~NodeProcess() {
   housekeeping_.reset();
   background_.reset();
   login_executor_.reset();
-  script_executor_.reset();
   side_threads_.clear();
   access_.reset();
   node_.reset();
@@ -228,7 +227,13 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
            .fatal = std::move(failed),
            .on_broadcast = [this](size_t loop, std::string_view message) { return resp_->receive(loop, message); },
            .requests = requests_.get(),
-           .scripting = {.make_engine = [this] { return server::resp::make_script_engine(access_.get()); },
+           .scripting = {.make_engine =
+                             [this] {
+                               return server::resp::make_script_engine(
+                                   access_.get(), [this](std::string_view channel, bool is_sharded) {
+                                     return resp_->count_receivers(channel, is_sharded);
+                                   });
+                             },
                          .thread = script_executor_.get()},
            .meter = meter_.get(),
            .watch_loop = &watch_loop_,
@@ -363,6 +368,7 @@ void NodeProcess::stop_threads() {
   watch_loop_.stop();
   for (std::thread& thread : threads_) thread.join();
   threads_.clear();
+  script_executor_.reset();  // a script may use the RESP door
 }
 
 Status NodeProcess::shut_down() {
@@ -390,7 +396,6 @@ Status NodeProcess::shut_down() {
   housekeeping_.reset();
   background_.reset();
   login_executor_.reset();
-  script_executor_.reset();
   side_threads_.clear();
   return node_->close();
 }

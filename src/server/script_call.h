@@ -27,14 +27,16 @@ struct ScriptCall {
   bool is_function = false;  // the text is a library; from cluster version 2 on
   CalledFunction function = {};
   bool reports_reads = false;  // the reply names the undeclared keys that were read; from cluster version 3 on
+  bool counts_all = false;     // PUBLISH counts the subscribers of the cluster; likewise
   static void fields(auto& self, auto& io) {
     io(self.keyspace, self.keys, self.arguments,
-       flags(self.is_resp3, self.is_read_only, self.may_publish, self.is_function, self.reports_reads));
+       flags(self.is_resp3, self.is_read_only, self.may_publish, self.is_function, self.reports_reads,
+             self.counts_all));
     if (self.is_function) io(self.function);
   }
 };
 
-// From cluster version 2 on, a vector of resp::Audience may follow: what PUBLISH counts.
+// From cluster version 2 on, a vector of resp::Audience may follow: what PUBLISH counts without `counts_all`.
 struct ScriptRequest {
   std::string_view sha;
   std::string_view text;

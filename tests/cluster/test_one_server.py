@@ -82,7 +82,7 @@ def test_subscribers_are_counted_at_every_door():
             assert ask("SPUBLISH", "room", "x") == 1 and ask("PUBSUB", "SHARDNUMSUB", "room") == ["room", 1]
             assert ask("PUBSUB", "CHANNELS") == ask("PUBSUB", "SHARDCHANNELS", "r*") == ["room"]
             assert ask("PUBSUB", "NUMPAT") == 1
-        assert askers[0]("EVAL", "return redis.call('publish', 'room', 'x')", 0) == 16
+            assert ask("EVAL", "return redis.call('publish', 'room', 'x')", 0) == 16
         for left, subscriber in reversed(list(enumerate(subscribers))[5:]):
             subscriber.send("UNSUBSCRIBE")
             while subscriber.read()[0] != "unsubscribe":

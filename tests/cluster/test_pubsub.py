@@ -1,6 +1,7 @@
 """Goal: what is published at one node reaches the subscribers of all nodes, and events of keys come from any node. The
 clients are those that people use, and the answers are compared with those of a real redis-server."""
 import contextlib
+import itertools
 import queue
 import re
 import socket
@@ -14,6 +15,7 @@ import redis
 from cluster import Cluster, free_ports, http, wait_for
 from gateway import Gateway
 from system_redis import IS_NEWER
+from test_one_server import wait_until_linked
 from test_shards import add_group
 
 
@@ -102,16 +104,17 @@ def test_messages_cross_nodes_in_order():
         # Messages get lost until the links between the nodes are up.
         for subscriber in subscribers + [matching]:
             wait_for("link", lambda: publisher.publish("news", "early") and subscriber.get_message(timeout=0.1))
+        wait_for("the count", lambda: publisher.publish("news", "early") == 7)
         pipeline = publisher.pipeline(transaction=False)
         for number in range(1000):
             pipeline.publish("news", number)
-        assert set(pipeline.execute()) == {2}
+        assert set(pipeline.execute()) == {7}
         expected = [str(number).encode() for number in range(1000)]
         for subscriber in subscribers:
             assert [message["data"] for message in later_than(subscriber, b"early", 1000)] == expected
         assert [(m["type"], m["pattern"], m["data"]) for m in later_than(matching, b"early", 1000)] == [
             ("pmessage", b"n?ws", data) for data in expected]
-        assert client(two).pubsub_numsub("news", "other") == [(b"news", 2), (b"other", 0)]
+        wait_for("all", lambda: client(two).pubsub_numsub("news", "other") == [(b"news", 6), (b"other", 0)])
         assert client(two).pubsub_channels() == [b"news"] and client(two).pubsub_numpat() == 1
         assert client(three).info("stats")["pubsub_channels"] == 1
         # A node that is down misses messages, and delays nobody.
@@ -137,14 +140,14 @@ def test_gateways_publish_and_subscribe_like_nodes():
         pipeline = client(one).pipeline(transaction=False)
         for payload in payloads:
             pipeline.publish("news", payload)
-        assert set(pipeline.execute()) == {3}
-        assert client(two).eval("return redis.call('publish', 'news', 'script')", 0) == 2
-        assert client(two).pipeline().set("k", 1).publish("news", "exec").execute() == [True, 2]
+        assert set(pipeline.execute()) == {7}
+        assert client(two).eval("return redis.call('publish', 'news', 'script')", 0) == 7
+        assert client(two).pipeline().set("k", 1).publish("news", "exec").execute() == [True, 7]
         for subscriber in subscribers:
             assert [message["data"] for message in heard(subscriber, 1002)] == [*payloads, b"script", b"exec"]
         # One who leaves does not end the subscription of the others.
         subscribers[0].close()
-        wait_for("its end", lambda: client(one).pubsub_numsub("news") == [(b"news", 1)])
+        wait_for("its end", lambda: client(one).pubsub_numsub("news") == [(b"news", 5)])
         client(node).publish("news", "last")
         assert heard(subscribers[1], 1)[0]["data"] == b"last"
         events = subscribed(two, channels=["__keyevent@0__:set"])
@@ -181,16 +184,20 @@ def test_a_gateway_disconnects_subscribers_who_may_miss_messages():
 
 def test_publish_in_a_script_counts_as_outside():
     with Cluster(3) as cluster:
-        for node in cluster.nodes:
+        wait_until_linked(cluster.nodes)
+        for node, scope in itertools.product(cluster.nodes, ("CLUSTER", "NODE")):
             many = [f"crowd:{number}" for number in range(5000)]
             held = [subscribed(node, channels=["news:1"], patterns=["news:*", "other*"])]
             data = client(node)
+            assert data.execute_command("CLIENT", "SCOPE", scope)
             assert data.eval("return redis.call('publish', 'news:' .. 1, 'm')", 0) == data.publish("news:1", "m") == 2
             assert data.eval("return redis.call('spublish', 'news:1', 'm')", 0) == 0
             held.append(subscribed(node, channels=[*many, "zoo"]))
             assert data.eval("return redis.call(ARGV[1], ARGV[2], 'm')", 0, "PUBLISH", "zoo") == 1
             for subscriber in held:
                 subscriber.close()
+            for each in map(client, cluster.nodes):
+                wait_for("their end", lambda: not each.pubsub_channels() and each.pubsub_numpat() == 0)
 
 
 def test_a_slow_subscriber_is_disconnected_and_disturbs_nobody():
@@ -201,7 +208,7 @@ def test_a_slow_subscriber_is_disconnected_and_disturbs_nobody():
         assert slow.recv(100).startswith(b"*3")
         quick = subscribed(two, 3, ["big"])
         publisher = client(one)
-        wait_for("link", lambda: publisher.publish("big", "early") == 0 and quick.get_message(timeout=0.1))
+        wait_for("link", lambda: publisher.publish("big", "early") == 2 and quick.get_message(timeout=0.1))
         for number in range(100):
             publisher.publish("big", b"%03d" % number + b"x" * 1_000_000)
             assert later_than(quick, b"early", 1)[0]["data"].startswith(b"%03d" % number)

@@ -85,7 +85,6 @@ void add_index_commands(Rows& rows);
 void add_memory_commands(Rows& rows);
 void add_process_commands(Rows& rows);
 void add_pubsub_commands(Rows& rows);
-void add_refused_commands(Rows& rows);
 void add_scan_commands(Rows& rows);
 void add_script_commands(Rows& rows);
 void add_sentinel_commands(Rows& rows);

@@ -148,6 +148,9 @@ class DoorImpl final : public Door, public DoorView {
     one_server_->audiences.set_event_classes(classes);
     one_server_->loop.post([this] { tell_events_to_older_nodes(*per_loop_.at(&one_server_->loop)->context); });
   }
+  size_t count_receivers(std::string_view channel, bool is_sharded) const override {
+    return pubsub_->count_receivers(channel, is_sharded) + pubsub_->distant().count_receivers(channel, is_sharded);
+  }
   void on_call(NodeId from, std::string request, api::CallDone done) override {
     one_server_->loop.post([this, from, request = std::move(request), done = std::move(done)]() mutable {
       if (request.empty()) return done(invalid_argument("the request of a door is empty"));

@@ -1,6 +1,5 @@
 #include "server/resp/pubsub/audiences.h"
 
-#include <functional>
 #include <mutex>
 
 #include "base/glob.h"
@@ -66,11 +65,6 @@ std::vector<std::string> DistantAudiences::names(SubscriptionKind kind, std::str
     if (glob_match(pattern, name)) found.push_back(name);
   }
   return found;
-}
-
-std::vector<Audience> DistantAudiences::some(std::span<const std::string_view> likely, size_t bytes_max) const {
-  const std::shared_lock lock(mutex_);
-  return pick_audiences(sizes_, likely, bytes_max, std::identity());
 }
 
 }  // namespace flux::server::resp

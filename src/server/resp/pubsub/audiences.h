@@ -5,9 +5,7 @@
 #include <atomic>
 #include <cstdint>
 #include <map>
-#include <set>
 #include <shared_mutex>
-#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -38,35 +36,6 @@ struct Audience {
 // The first word of the request with which a gateway relays an Audience (docs/protocols/wire.md).
 inline constexpr std::string_view kRelayedAudience = "flux.audience";
 
-// Returns about `bytes_max` of audiences: first of the `likely` channels, then of patterns, then of other channels.
-// `tables` has a map from names for each kind, and `size_of` reads its values.
-std::vector<Audience> pick_audiences(const auto& tables, std::span<const std::string_view> likely, size_t bytes_max,
-                                     auto size_of) {
-  using enum SubscriptionKind;
-  std::vector<Audience> found;
-  std::set<const void*> taken;
-  size_t bytes = 0;
-  const auto take = [&](SubscriptionKind kind, const auto& named) {
-    if (bytes >= bytes_max) return false;
-    if (!taken.insert(&named).second) return true;
-    bytes += named.first.size() + sizeof(Audience);
-    found.push_back({.kind = static_cast<uint8_t>(kind), .name = named.first, .size = size_of(named.second)});
-    return true;
-  };
-  for (const SubscriptionKind kind : {kChannel, kShardChannel}) {
-    const auto& by_name = tables[static_cast<size_t>(kind)];
-    for (const std::string_view name : likely) {
-      if (const auto named = by_name.find(name); named != by_name.end()) take(kind, *named);
-    }
-  }
-  for (const SubscriptionKind kind : {kPattern, kChannel, kShardChannel}) {
-    for (const auto& named : tables[static_cast<size_t>(kind)]) {
-      if (!take(kind, named)) break;
-    }
-  }
-  return found;
-}
-
 // Thread-safe.
 class DistantAudiences {
  public:
@@ -78,8 +47,6 @@ class DistantAudiences {
   uint64_t count_receivers(std::string_view channel, bool is_sharded) const;
   // The names with subscriptions that match `pattern`, in no order.
   std::vector<std::string> names(SubscriptionKind kind, std::string_view pattern) const;
-  // See pick_audiences().
-  std::vector<Audience> some(std::span<const std::string_view> likely, size_t bytes_max) const;
 
  private:
   using Sizes = std::map<std::string, uint64_t, std::less<>>;

@@ -136,8 +136,30 @@ size_t PubSub::count_receivers(std::string_view channel, bool is_sharded) const 
 }
 
 std::vector<Audience> PubSub::audiences(std::span<const std::string_view> likely, size_t bytes_max) const {
+  using enum SubscriptionKind;
   const std::shared_lock lock(mutex_);
-  return pick_audiences(index_, likely, bytes_max, [](const Entry& entry) { return entry.total; });
+  std::vector<Audience> found;
+  std::set<const Entry*> taken;
+  size_t bytes = 0;
+  const auto take = [&](SubscriptionKind kind, const auto& named) {
+    if (bytes >= bytes_max) return false;
+    if (!taken.insert(&named.second).second) return true;
+    bytes += named.first.size() + sizeof(Audience);
+    found.push_back({.kind = static_cast<uint8_t>(kind), .name = named.first, .size = named.second.total});
+    return true;
+  };
+  for (const SubscriptionKind kind : {kChannel, kShardChannel}) {
+    const auto& by_name = index_[place_of(kind)];
+    for (const std::string_view name : likely) {
+      if (const auto named = by_name.find(name); named != by_name.end()) take(kind, *named);
+    }
+  }
+  for (const SubscriptionKind kind : {kPattern, kChannel, kShardChannel}) {
+    for (const auto& named : index_[place_of(kind)]) {
+      if (!take(kind, named)) break;
+    }
+  }
+  return found;
 }
 
 PubSubStats PubSub::stats() const {

@@ -108,7 +108,7 @@ class PubSub {
   size_t count(SubscriptionKind kind, std::string_view name) const;
   // Returns the number of subscriptions that a message would reach.
   size_t count_receivers(std::string_view channel, bool is_sharded) const;
-  // See pick_audiences().
+  // Returns about `bytes_max` of audiences: first of the `likely` channels, then of patterns, then of other channels.
   std::vector<Audience> audiences(std::span<const std::string_view> likely, size_t bytes_max) const;
   PubSubStats stats() const;
   // Whether a client has a subscription that may match such channels of this database.

@@ -107,7 +107,7 @@ void script_flush(Session& session, Arguments options) {
 
 constexpr size_t kCallBytesUsual = 127;
 
-// A script runs at the leader, but PUBLISH counts as its client's node does. So the audiences travel with it.
+// A script runs at the leader. If PUBLISH counts only the subscribers at its client's node, these travel with it.
 constexpr size_t kAudiencesBytesMax = 64_KiB;
 
 bool may_publish(const ScriptText& script, Arguments arguments) {
@@ -197,6 +197,8 @@ ScriptPlan::ScriptPlan(Session& session, const Command& command, Arguments argum
     return;
   }
   const Arguments others = arguments.subspan(3 + keys->size());
+  const bool has_version_3 = session.context().admin.cluster_version() >= kVersion3;
+  const bool counts_all = has_version_3 && covers_cluster(session);
   bytes.reserve(kCallBytesUsual);
   append_fields(bytes, ScriptCall{.keyspace = keyspace,
                                   .keys = {keys->begin(), keys->end()},
@@ -207,12 +209,11 @@ ScriptPlan::ScriptPlan(Session& session, const Command& command, Arguments argum
                                   .is_function = is_function,
                                   .function = is_function ? called_function(*script, arguments[1]) : CalledFunction(),
                                   .reports_reads = session.tracking() != nullptr && session.tracking()->wants_reads() &&
-                                                   session.context().admin.cluster_version() >= kVersion3});
-  if (may_publish(*script, others) && session.has_version_2()) {
-    PubSub& pubsub = session.context().pubsub;
-    std::vector<Audience> audiences = pubsub.audiences(arguments.subspan(3), kAudiencesBytesMax);
-    if (covers_cluster(session))
-      std::ranges::move(pubsub.distant().some(arguments.subspan(3), kAudiencesBytesMax), std::back_inserter(audiences));
+                                                   has_version_3,
+                                  .counts_all = counts_all});
+  if (!counts_all && may_publish(*script, others) && session.has_version_2()) {
+    const std::vector<Audience> audiences =
+        session.context().pubsub.audiences(arguments.subspan(3), kAudiencesBytesMax);
     if (!audiences.empty()) append_fields(bytes, audiences);
   }
   commands.reserve(keys->size() + 1);

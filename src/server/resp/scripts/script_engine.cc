@@ -56,8 +56,10 @@ Result<AskedScript> read_script(const api::Script& encoded) {
 // The calls of one running script.
 class ScriptCalls final : public lua::Host, private RunningScript {
  public:
-  ScriptCalls(const AskedScript& request, const lua::Shebang& shebang, const acl::User& user, api::ScriptStore& store)
-      : request_(request),
+  ScriptCalls(const AskedScript& request, const lua::Shebang& shebang, const acl::User& user, api::ScriptStore& store,
+              const CountReceivers& count)
+      : count_receivers_(count),
+        request_(request),
         user_(user),
         store_(store),
         is_read_only_(request.is_read_only || shebang.no_writes),
@@ -167,7 +169,7 @@ class ScriptCalls final : public lua::Host, private RunningScript {
                                 kScriptMessagesBytesMax, kChannelBytesMax));
     }
     messages_.push_back({.is_sharded = is_sharded, .channel = std::string(words[1]), .payload = std::string(words[2])});
-    uint64_t receivers = 0;
+    uint64_t receivers = request_.counts_all && count_receivers_ ? count_receivers_(words[1], is_sharded) : 0;
     for (const Audience& each : request_.audiences) receivers += each.gets(words[1], is_sharded) ? each.size : 0;
     reply_->integer(static_cast<int64_t>(receivers));
   }
@@ -183,6 +185,7 @@ class ScriptCalls final : public lua::Host, private RunningScript {
     status.ok() ? reply_->ok() : reply_->error(status);
   }
 
+  const CountReceivers& count_receivers_;
   const AskedScript& request_;
   const acl::User& user_;
   api::ScriptStore& store_;
@@ -234,7 +237,7 @@ lua::End call_directly(lua::Host& calls, lua::Words words, int protocol, std::st
 
 class LuaEngine final : public api::ScriptEngine {
  public:
-  explicit LuaEngine(access::Access* access) : access_(access) {}
+  LuaEngine(access::Access* access, CountReceivers count) : access_(access), count_receivers_(std::move(count)) {}
 
   Status run(const api::Script& script, api::ScriptStore& store, api::CommandResult& result) override {
     const Result<AskedScript> request = read_script(script);
@@ -255,7 +258,7 @@ class LuaEngine final : public api::ScriptEngine {
       result.value = write_fields(ScriptReply{.resp = reply});
       return {};
     }
-    ScriptCalls calls(*request, *shebang, account->user, store);
+    ScriptCalls calls(*request, *shebang, account->user, store, count_receivers_);
     const bool only_calls = request->text == kCallingScript && !request->arguments.empty();
     const lua::End end = only_calls ? call_directly(calls, request->arguments, protocol, reply)
                                     : interpreter_.run({request->sha, request->text, request->keys, request->arguments,
@@ -289,14 +292,15 @@ class LuaEngine final : public api::ScriptEngine {
   static constexpr size_t kVerdictsMax = 4'096;
 
   access::Access* const access_;
+  const CountReceivers count_receivers_;
   lua::Interpreter interpreter_;
   absl::flat_hash_map<std::string, bool> uses_other_keys_;  // by the SHA-1 of the script
 };
 
 }  // namespace
 
-std::unique_ptr<api::ScriptEngine> make_script_engine(access::Access* access) {
-  return std::make_unique<LuaEngine>(access);
+std::unique_ptr<api::ScriptEngine> make_script_engine(access::Access* access, CountReceivers count) {
+  return std::make_unique<LuaEngine>(access, std::move(count));
 }
 
 }  // namespace flux::server::resp

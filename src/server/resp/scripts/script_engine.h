@@ -2,6 +2,7 @@
 // behind redis.call.
 #pragma once
 
+#include <functional>
 #include <map>
 #include <memory>
 #include <string>
@@ -35,7 +36,10 @@ struct UndeclaredReads {
 // string, and so takes quadratic time for many long keys that are alike.
 inline constexpr std::string_view kCallingScript = "return redis.pcall(unpack(ARGV)) -- for MULTI";
 
+// Counts the subscriptions in the cluster that a message reaches. Any thread.
+using CountReceivers = std::function<size_t(std::string_view channel, bool is_sharded)>;
+
 // `access` must outlive the engine. Null: everybody may do everything.
-std::unique_ptr<api::ScriptEngine> make_script_engine(access::Access* access);
+std::unique_ptr<api::ScriptEngine> make_script_engine(access::Access* access, CountReceivers count = nullptr);
 
 }  // namespace flux::server::resp

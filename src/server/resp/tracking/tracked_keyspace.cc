@@ -69,10 +69,9 @@ bool TrackedKeyspace::may_have_changed(std::string_view key, MonoTime since) con
   return std::max(all_changed_at_, changed_at_[place_of_change(key)]) >= since;
 }
 
-// Without a feed, a member has nothing in its cache, or is about to hear so.
 bool TrackedKeyspace::catch_up(MemberId id) {
   const uint64_t number = stream_ != nullptr ? stream_->catch_up() : 0;
-  if (number != 0) catching_up_.emplace_back(number, id);
+  number != 0 ? void(catching_up_.emplace_back(number, id)) : invalidate_all(Whom::kReaders);
   return number != 0;
 }
 
