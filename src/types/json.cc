@@ -1,88 +1,16 @@
 #include "types/json.h"
 
-#include <absl/functional/function_ref.h>
 #include <fmt/core.h>
 
 #include <algorithm>
 
 #include "base/text.h"
+#include "types/json_scanner.h"
 
 namespace flux::types::json {
 namespace {
 
-constexpr std::string_view kSpaces = " \t\r\n";
-
-// After a failure, `at` is the place of the error.
-struct Scanner {
-  std::string_view text;
-  size_t at = 0;
-  bool is_too_deep = false;
-
-  using Visit = absl::FunctionRef<void(std::string_view quoted_name, std::string_view value)>;
-
-  void skip_spaces() { at = std::min(text.find_first_not_of(kSpaces, at), text.size()); }
-  bool take(std::string_view word) { return text.substr(at).starts_with(word) && (at += word.size(), true); }
-  bool take_one_of(std::string_view bytes) {
-    return at < text.size() && bytes.find(text[at]) != std::string_view::npos && (++at, true);
-  }
-  bool take_digits() {
-    const size_t begin = at;
-    while (at < text.size() && text[at] >= '0' && text[at] <= '9') ++at;
-    return at > begin;
-  }
-  bool take_number() {
-    take("-");
-    if (!take("0") && !take_digits()) return false;
-    if (take(".") && !take_digits()) return false;
-    return !take_one_of("eE") || (take_one_of("+-"), take_digits());
-  }
-  bool take_escape() {
-    if (!take("u")) return take_one_of("\"\\/bfnrt");
-    for (const size_t end = at + 4; at < end; ++at) {
-      if (at == text.size() || hex_digit(text[at]) < 0) return false;
-    }
-    return true;
-  }
-  bool take_string() {
-    if (!take("\"")) return false;
-    while (at < text.size() && static_cast<unsigned char>(text[at]) >= ' ') {
-      const char byte = text[at++];
-      if (byte == '"') return true;
-      if (byte == '\\' && !take_escape()) return false;
-    }
-    return false;
-  }
-  // REQUIRES: an array or an object begins here.
-  bool take_children(size_t depth, Visit visit) {
-    const bool is_object = text[at++] == '{';
-    const std::string_view end = is_object ? "}" : "]";
-    skip_spaces();
-    if (take(end)) return true;
-    do {
-      skip_spaces();
-      const size_t begin = at;
-      if (is_object && !take_string()) return false;
-      const std::string_view name = text.substr(begin, at - begin);
-      skip_spaces();
-      if (is_object && !take(":")) return false;
-      skip_spaces();
-      const size_t value = at;
-      if (!take_value(depth + 1)) return false;
-      visit(name, text.substr(value, at - value));
-      skip_spaces();
-    } while (take(","));
-    return take(end);
-  }
-  bool take_value(size_t depth) {
-    if (at == text.size()) return false;
-    if (text[at] == '"') return take_string();
-    if (text[at] == '{' || text[at] == '[') {
-      is_too_deep = depth >= kDepthMax;
-      return !is_too_deep && take_children(depth, [](auto, auto) {});
-    }
-    return take("true") || take("false") || take("null") || take_number();
-  }
-};
+static_assert(kDepthMax == Scanner::kLevelsMax);
 
 void append_utf8(std::string& out, uint32_t code) {
   const int more = code < 0x80 ? 0 : code < 0x800 ? 1 : code < 0x10000 ? 2 : 3;
@@ -136,16 +64,7 @@ bool take_name(Scanner& scanner, Path& path) {
 
 }  // namespace
 
-Result<std::string_view> check(std::string_view text) {
-  Scanner scanner{text};
-  scanner.skip_spaces();
-  const size_t begin = scanner.at;
-  const bool has_value = scanner.take_value(0);
-  const size_t end = scanner.at;
-  if (has_value) scanner.skip_spaces();
-  if (has_value && scanner.at == text.size()) return text.substr(begin, end - begin);
-  return invalid_argument(fmt::format("the JSON is malformed or deeper than {} at offset {}", kDepthMax, scanner.at));
-}
+Result<std::string_view> check(std::string_view text) { return Scanner{text}.take_all(); }
 
 bool is_too_deep(std::string_view text) {
   Scanner scanner{text};

@@ -20,6 +20,7 @@ Result<std::string_view> check(std::string_view text);
 bool is_too_deep(std::string_view text);
 
 // `$`, `$.a.b`, `$["a"]`, `$.a[0]`, `$.a[*]` or `$.a.*`. The older form begins with `.` or a name.
+// These are the paths of indexes and of cluster version 2; json_path.h has all of JSONPath.
 struct Path {
   struct Any {};
   std::vector<std::variant<std::string, int64_t, Any>> steps;

@@ -1,7 +1,8 @@
-// The commands of RedisJSON that store and read whole documents. A document is a string.
+// The commands of RedisJSON in cluster version 2, which store and read whole documents. A call with other words goes
+// to the newer row of its name.
 #include "types/byte_string.h"
 #include "types/json.h"
-#include "types/row.h"
+#include "types/json_key.h"
 
 namespace flux::types {
 namespace {
@@ -10,6 +11,7 @@ namespace {
 std::optional<std::string_view> document_of(Keys& keys) {
   String& string = keys.open<String>(0);
   if (!string.exists()) return std::nullopt;
+  keys.count(string.size() / WorkMeter::kStepBytes);
   const Result<std::string_view> document = json::check(string.whole());
   if (!document.ok()) keys.check(api::wrong_type());
   return document.ok() ? std::optional(*document) : std::nullopt;
@@ -17,7 +19,7 @@ std::optional<std::string_view> document_of(Keys& keys) {
 
 void take_root(Args& args) {
   const std::string_view path = args.word();
-  if (path != "$" && path != ".") args.fail("only a whole document can be written; its path is $");
+  if (path != "$" && path != ".") args.fail();
 }
 
 struct JsonSet {
@@ -54,7 +56,10 @@ struct JsonGet {
     args.key();
     args.option("noescape");
     const JsonGet get = args.done() ? JsonGet() : JsonGet{args.word()};
-    if (!args.done()) args.fail("JSON.GET takes one path, and no options");
+    // This row knows no escapes between single quotes.
+    const bool may_have_escapes =
+        get.path.find("['") != std::string_view::npos && get.path.find('\\') != std::string_view::npos;
+    if (may_have_escapes || !json::Path::parse(get.path).ok()) args.fail();
     return get;
   }
   void run(Keys& keys, Answer& answer) const {
@@ -86,13 +91,16 @@ struct JsonDelete : NoFields {
 
 Rows json_rows() {
   constexpr ClusterVersion v2 = kVersion2;
-  return {
+  Rows rows{
       row<JsonSet>(v2, 170, "json.set", -4, kOneKey, kGrows, kAll, "Stores a JSON document as a string.",
                    "key path json [NX|XX]"),
       row<JsonGet>(v2, 171, "json.get", -2, kOneKey, kReads, kAll, "Returns a JSON document, or the values at a path.",
                    "key [path]"),
       row<JsonDelete>(v2, 172, "json.del", -2, kOneKey, kFrees, kAll, "Deletes a JSON document.", "key [path]"),
   };
+  for (const Rows& more : {json_read_rows(), json_value_rows(), json_write_rows()})
+    rows.insert(rows.end(), more.begin(), more.end());
+  return rows;
 }
 
 }  // namespace flux::types

@@ -127,7 +127,7 @@ def test_bad_requests_are_refused_by_name():
                           ("FT.SEARCH i * LIMIT -1 1", "LIMIT"), ("FT.SEARCH i * SORTBY x", "no field 'x'"),
                           ("FT.SEARCH i * FILTER n 1 2]|*", "no number"), ("FT.SEARCH i * WITHSCORES", "WITHSCORES"),
                           ("FT.SEARCH i * DIALECT 3", "DIALECT"), ("FT.DROPINDEX i D", "not supported"),
-                          ("JSON.SET k $ {", "offset 1"), ("JSON.SET k $.a 1", "whole document")):
+                          ("JSON.SET k $ {", "offset 1"), ("JSON.SET k $.a 1", "at the root")):
             assert why in error_of(client, *line.split()), line
         assert "not allowed" in error_of(client, "EVAL", "return redis.call('ft.search', 'i', '*')", 0)
         run(client, "MULTI")

@@ -23,18 +23,17 @@ def test_json_documents_are_set_read_and_deleted():
     check_answers(('JSON.SET d $ {"a":[1,{"b":"x"}],"c":null} XX', None),
                   ('JSON.SET d $ {"a":[1,{"b":"x"}],"c":null} NX', "OK"),
                   ("JSON.SET d . 1 NX", None),
-                  ("JSON.SET d $.a 1", Error("whole document")),
                   ("JSON.SET d $ {", Error("JSON")),
                   ("JSON.GET d", '{"a":[1,{"b":"x"}],"c":null}'),
                   ("JSON.GET d $.a[*]", '[1,{"b":"x"}]'),
                   ("JSON.GET d NOESCAPE .a[1].b", '"x"'),
                   ("JSON.GET d $.nothing", "[]"),
                   ("JSON.GET d .nothing", Error("does not exist")),
-                  ("JSON.GET d $.a $.c", Error("one path")),
+                  ("JSON.GET d $.a[0] $.c", '{"$.a[0]":[1],"$.c":[null]}'),
                   ("JSON.GET missing", None),
                   ("EXPIRE d 1000", 1), ("JSON.SET d $ [] XX", "OK"), ("PERSIST d", 1),
                   ("SET text {", "OK"), ("JSON.GET text", Error("wrong kind")), ("JSON.DEL text", Error("wrong kind")),
-                  ("JSON.DEL d $.a", Error("whole document")), ("JSON.DEL d $", 1), ("JSON.DEL d", 0))
+                  ("JSON.DEL d $.a", 0), ("JSON.DEL d $", 1), ("JSON.DEL d", 0))
 
 
 def draw_json(rng, depth):
