@@ -117,7 +117,8 @@ Number Number::of(std::string_view text) {
 Result<std::string> calculate(const Number& left, Arithmetic operation, const Number& right) {
   if (left.whole && right.whole) {
     const Whole whole = calculate_whole(*left.whole, operation, *right.whole);
-    if (!whole) return invalid_argument("numeric overflow");
+    const bool are_signed = left.as_int64() && right.as_int64();
+    if (!whole || (are_signed && *whole > INT64_MAX)) return invalid_argument("numeric overflow");
     return *whole < 0 ? std::to_string(static_cast<int64_t>(*whole)) : std::to_string(static_cast<uint64_t>(*whole));
   }
   const double real = calculate_real(left.real, operation, right.real);

@@ -32,6 +32,7 @@ struct Number {
 enum class Arithmetic : uint8_t { kAdd, kMultiply, kPower };
 
 // Returns the text of the result, which is whole if both numbers are. kInvalidArgument if it overflows or is no number.
+// A whole result may exceed INT64_MAX only if an operand does.
 Result<std::string> calculate(const Number& left, Arithmetic operation, const Number& right);
 
 // The shortest text that reads as this double, and never as a whole number: "2.0", "0.001", "1e21".

@@ -17,7 +17,8 @@ std::string result_of(std::string_view left, Arithmetic operation, std::string_v
 
 TEST(JsonNumber, whole_numbers_stay_whole_or_overflow) {
   EXPECT_EQ(result_of("9007199254740993", Arithmetic::kAdd, "2"), "9007199254740995");
-  EXPECT_EQ(result_of("9223372036854775807", Arithmetic::kAdd, "2"), "9223372036854775809");
+  EXPECT_EQ(result_of("9223372036854775807", Arithmetic::kAdd, "1"), "numeric overflow");
+  EXPECT_EQ(result_of("9223372036854775808", Arithmetic::kAdd, "1"), "9223372036854775809");
   EXPECT_EQ(result_of("18446744073709551615", Arithmetic::kAdd, "1"), "numeric overflow");
   EXPECT_EQ(result_of("-9223372036854775808", Arithmetic::kAdd, "-1"), "numeric overflow");
   EXPECT_EQ(result_of("4294967296", Arithmetic::kMultiply, "4294967296"), "numeric overflow");
