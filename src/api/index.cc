@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include "api/key_text.h"
+#include "base/format_versions.h"
 #include "base/text.h"
 
 namespace flux::api {
@@ -45,8 +46,16 @@ Status IndexDefinition::check() const {
       return invalid_argument("a separator must be one ASCII character");
     if (field.kind != FieldKind::kTag && (!field.separator.empty() || field.is_case_sensitive))
       return invalid_argument(fmt::format("'{}' is no tag, so it has no separator and no case", field.name));
+    if (field.kind != FieldKind::kTag && field.indexes_empty)
+      return invalid_argument(fmt::format("'{}' is no tag, so it cannot be empty", field.name));
   }
   return {};
+}
+
+ClusterVersion IndexDefinition::version_needed() const {
+  if (std::ranges::any_of(schema, &IndexField::indexes_empty)) return version_of(Numbering::kIndexFieldFlag, 3);
+  if (std::ranges::any_of(schema, &IndexField::indexes_missing)) return version_of(Numbering::kIndexFieldFlag, 2);
+  return kVersion2;
 }
 
 }  // namespace flux::api

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "api/keyspace.h"
+#include "base/cluster_version.h"
 #include "base/fields.h"
 #include "base/status.h"
 
@@ -35,9 +36,12 @@ struct IndexField {
   std::string separator = {};  // of tags: one byte, or none
   bool is_case_sensitive = false;
   bool is_unique = false;
+  bool indexes_missing = false;  // a search can find the keys that lack the field
+  bool indexes_empty = false;    // the empty tag is a value
 
   static void fields(auto& self, auto& io) {
-    io(self.name, self.path, self.kind, self.separator, flags(self.is_case_sensitive, self.is_unique));
+    io(self.name, self.path, self.kind, self.separator,
+       flags(self.is_case_sensitive, self.is_unique, self.indexes_missing, self.indexes_empty));
   }
   bool operator==(const IndexField&) const = default;
 };
@@ -63,6 +67,8 @@ struct IndexDefinition {
   Result<size_t> place_of(std::string_view field) const;
   // kInvalidArgument or kTooLarge unless the names and numbers are within their limits.
   Status check() const;
+  // The first cluster version that can store this definition.
+  ClusterVersion version_needed() const;
 
   static void fields(auto& self, auto& io) {
     io(self.id, self.keyspace.id, self.keyspace.kind, self.name, self.source, self.prefixes, self.schema,

@@ -27,6 +27,7 @@ enum class Numbering : uint8_t {
   kSealedFile,  // docs/formats/identity.md
   kTxnStep,     // docs/formats/transactions.md
   kTxnEffect,
+  kIndexFieldFlag,  // the place of a bit that came later than indexes; docs/formats/indexes.md
 };
 
 struct FormatVersion {
@@ -94,6 +95,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kControllerCommand, 52, 52, kVersion3},  // undrain a node
     {Numbering::kControllerState, 9, 9, kVersion3},      // with the configurations that recoveries have kept
     {Numbering::kShardCommand, 22, 22, kVersion3},       // add shards
+    {Numbering::kIndexFieldFlag, 2, 3, kVersion3},       // indexes missing, indexes empty
 });
 
 // A number without a row has a version above all that this build knows, so no node writes or sends it.

@@ -232,6 +232,17 @@ TEST(Codec, state_survives_a_snapshot_and_refuses_any_other_bytes) {
   }
 }
 
+TEST(Codec, an_index_of_missing_fields_has_the_formats_of_version_3) {
+  Controller controller = busy_controller();
+  CreateIndex create{"default", {.id = 3, .name = "i", .prefixes = {"p"}, .schema = {{"t", "t"}}}};
+  EXPECT_EQ(version_needed({.body = create}), kVersion2);
+  create.index.schema[0].indexes_missing = true;
+  EXPECT_EQ(version_needed({.body = create}), kVersion3);
+  controller.ok(create);
+  EXPECT_EQ(controller.bytes().front(), 9);
+  EXPECT_EQ(decode_state(controller.bytes()).value().indexes.at(3).schema, create.index.schema);
+}
+
 TEST(History, goes_from_each_configuration_to_the_next) {
   Controller controller = busy_controller();
   const History& history = controller.state().history;

@@ -18,6 +18,7 @@ ClusterVersion version_needed(const Command& command) {
   static_assert(has_version(Numbering::kControllerCommand, std::variant_size_v<CommandBody>));
   // The sender of SetVersion has made sure that all nodes know it.
   if (std::holds_alternative<SetVersion>(command.body)) return kVersion1;
+  if (const auto* create = std::get_if<CreateIndex>(&command.body)) return create->index.version_needed();
   return version_of(Numbering::kControllerCommand, command.body.index() + 1);
 }
 

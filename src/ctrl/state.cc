@@ -17,12 +17,13 @@ constexpr uint8_t kFormatWithUpkeep = 5;   // and all of the above
 constexpr uint8_t kFormatWithTopology = 6;
 constexpr uint8_t kFormatWithIndexes = 7;
 constexpr uint8_t kFormatWithEviction = 8;
-constexpr uint8_t kFormatWithKeptConfigs = 9;
+constexpr uint8_t kFormatWithKeptConfigs = 9;  // and with the indexes of cluster version 3
 static_assert(has_version(Numbering::kControllerState, kFormatWithKeptConfigs));
 
 // The lowest format that can hold the state, so that nodes of older versions can read it for as long as possible.
 uint8_t format_of(const State& state) {
-  if (!state.kept_configs.empty()) return kFormatWithKeptConfigs;
+  const auto is_newer = [](const auto& each) { return each.second.version_needed() > kVersion2; };
+  if (!state.kept_configs.empty() || std::ranges::any_of(state.indexes, is_newer)) return kFormatWithKeptConfigs;
   if (!state.eviction.empty()) return kFormatWithEviction;
   if (!state.indexes.empty()) return kFormatWithIndexes;
   if (state.topology != api::Topology()) return kFormatWithTopology;

@@ -2,9 +2,12 @@
 //
 //   query    all ('|' all)*
 //   all      one+
-//   one      '-' one | '(' query ')' | '*' | '@' field ':' ('{' tag ('|' tag)* '}' | '[' bound bound? ']')
+//   one      '-' one | '(' query ')' | '*' | 'ismissing(@' field ')' | '@' field test
+//   test     ':{' tag ('|' tag)* '}' | ':[' bound bound? ']' | ('==' | '!=') (value | word) | ('<' | '>') '='? value
 //   tag      text '*'? | '"' text '"' | '$' parameter
-//   bound    '('? (number | '-'? '$' parameter)
+//   word     text | '"' text '"' | '$' parameter
+//   bound    '('? value
+//   value    number | '-'? '$' parameter
 #pragma once
 
 #include <map>

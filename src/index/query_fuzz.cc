@@ -11,7 +11,9 @@ namespace flux::index {
 namespace {
 
 void try_query(std::string_view text) {
-  const api::IndexDefinition index{.schema = {{"t", "t"}, {"n", "n", api::FieldKind::kNumeric}}};
+  const api::IndexDefinition index{
+      .schema = {{.name = "t", .path = "t", .indexes_missing = true, .indexes_empty = true},
+                 {"n", "n", api::FieldKind::kNumeric}}};
   const Result<Condition> condition = parse_query(index, text, {{"p", "1"}});
   if (!condition.ok()) return;
   FLUX_CHECK(condition->is_well_formed());

@@ -41,6 +41,21 @@ TEST(Query, finds_tags_and_numbers) {
     EXPECT_FALSE(finds(query, row)) << query;
 }
 
+TEST(Query, compares) {
+  const Row row = person("New York", 30);
+  for (const char* query :
+       {"@age>=30", "@age <= $n", "(@age>29.5) @age<inf", "@age==30|@age==1", "@age!=-$n", "(@age == $n)", "@age>-inf",
+        "@city==\"new york\"", "@city!=oslo", "(@city != $c)", "@a\\.b!=x"})
+    EXPECT_TRUE(finds(query, row)) << query;
+  for (const char* query : {"@age>30", "@age<30", "@age!=30", "@age==31", "@age>inf", "@city==new", "-@age>=1"})
+    EXPECT_FALSE(finds(query, row)) << query;
+  EXPECT_FALSE(finds("@age<1 | @age>=1", {.terms = {{tag_term(kPeople, 0, "a")}, {tag_term(kPeople, 2, "a")}}}));
+  EXPECT_THAT(error_of("@city>1"), HasSubstr("no order"));
+  EXPECT_THAT(error_of("@age>=x"), HasSubstr("offset 6: expected a number"));
+  EXPECT_THAT(error_of("@age>(1"), HasSubstr("without '('"));
+  EXPECT_THAT(error_of("ismissing(@age)"), HasSubstr("INDEXMISSING"));
+}
+
 TEST(Query, a_parameter_is_only_text) {
   EXPECT_TRUE(finds("@city:{$c}", person("a|b}", 1)));
   EXPECT_FALSE(finds("@city:{$c}", person("a", 1)));

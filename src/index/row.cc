@@ -12,6 +12,11 @@ namespace {
 
 namespace json = types::json;
 
+bool is_unique(const api::IndexDefinition& index, const Row::Term& term) {
+  const size_t place = place_of(term.bytes);
+  return place < index.schema.size() && index.schema[place].is_unique;
+}
+
 class RowMaker {
  public:
   RowMaker(const api::IndexDefinition& index, const types::Record& record)
@@ -21,6 +26,7 @@ class RowMaker {
   Status add_hash(const types::Hash& hash) {
     for (size_t place = 0; place < index_.schema.size(); ++place) {
       FLUX_TRY(const std::optional<types::Hash::Field> field, hash.find(index_.schema[place].path));
+      add_marks(place, field ? std::optional(field->deadline) : std::nullopt);
       if (!field) continue;
       read_bytes_ += field->value.size();
       add_text(place, field->value, field->deadline);
@@ -35,16 +41,18 @@ class RowMaker {
     for (size_t place = 0; place < index_.schema.size(); ++place) {
       const Result<json::Path> path = json::Path::parse(index_.schema[place].path);
       if (!path.ok()) continue;
-      for (const std::string_view value : json::select(*document, *path)) {
+      const std::vector<std::string_view> values = json::select(*document, *path);
+      add_marks(place, values.empty() ? std::nullopt : std::optional(types::kNever));
+      for (const std::string_view value : values) {
         for (const std::string_view each : value.front() == '[' ? json::children_of(value) : std::vector{value})
           add_scalar(place, each);
       }
     }
   }
 
-  void leave_unread(bool is_unique) {
+  void leave_unread(bool has_unique) {
     spoil();
-    row_.lacks_unique_terms = row_.lacks_unique_terms || is_unique;
+    row_.lacks_unique_terms = row_.lacks_unique_terms || has_unique;
   }
   size_t read_bytes() const { return read_bytes_; }
 
@@ -55,6 +63,13 @@ class RowMaker {
 
  private:
   void spoil() { row_.is_bad = true; }
+
+  // `deadline`: that of the field; nothing if the key lacks it.
+  void add_marks(size_t place, std::optional<WallMillis> deadline) {
+    if (!index_.schema[place].indexes_missing || deadline == types::kNever) return;
+    add_term(mark_term(place, Mark::kMayBeMissing), types::kNever);
+    if (deadline) add_term(mark_term(place, Mark::kNotYetMissing), *deadline);
+  }
 
   void add_scalar(size_t place, std::string_view value) {
     if (value == "null") return;
@@ -70,10 +85,10 @@ class RowMaker {
       const std::optional<double> number = parse_number(text);
       return number ? add_term(number_term(place, *number), deadline) : spoil();
     }
-    while (!text.empty() && (!row_.is_bad || field.is_unique)) {
-      const std::string_view piece = text.substr(0, text.find_first_of(field.separator));
-      text.remove_prefix(std::min(piece.size() + 1, text.size()));
-      if (!trim(piece).empty()) add_term(tag_term(index_, place, trim(piece)), deadline);
+    for (size_t at = 0; at <= text.size() && (!row_.is_bad || field.is_unique);) {
+      const std::string_view piece = text.substr(at, text.find_first_of(field.separator, at) - at);
+      at += piece.size() + 1;
+      if (field.indexes_empty || !trim(piece).empty()) add_term(tag_term(index_, place, trim(piece)), deadline);
     }
   }
 
@@ -88,7 +103,7 @@ class RowMaker {
     if (row_.terms.size() > kTermsPerKeyMax) spoil();
     if (!row_.is_bad) return;
     // The removal of another field may mend the key, and nothing checks a removal. So the key keeps its unique values.
-    std::erase_if(row_.terms, [&](const Row::Term& term) { return !index_.schema[place_of(term.bytes)].is_unique; });
+    std::erase_if(row_.terms, [&](const Row::Term& term) { return !is_unique(index_, term); });
     if (row_.terms.size() > kTermsPerKeyMax) row_.lacks_unique_terms = true;
     row_.terms.resize(std::min(row_.terms.size(), kTermsPerKeyMax));
   }
@@ -140,8 +155,7 @@ std::string id_bytes(api::IndexId id) {
 void append_claims(const api::IndexDefinition& index, const Row& row, WallMillis now,
                    std::vector<std::string>& claims) {
   for (const Row::Term& term : row.terms) {
-    const size_t place = place_of(term.bytes);
-    if (place < index.schema.size() && index.schema[place].is_unique && std::min(row.deadline, term.deadline) > now)
+    if (is_unique(index, term) && std::min(row.deadline, term.deadline) > now)
       claims.push_back(std::string(kClaimPrefix) + id_bytes(index.id) + term.bytes);
   }
 }

@@ -4,6 +4,7 @@
 //   term    the place of the field (1) | tag or number
 //   tag     its bytes, with 00 FF for each 00 | 00 01
 //   number  the double (8, big endian), with the sign bit inverted, and the other bits too if it is negative
+//   mark    the place of the field + its Mark (1)
 #pragma once
 
 #include <optional>
@@ -23,6 +24,17 @@ std::string tag_term(const api::IndexDefinition& index, size_t place, std::strin
 // Returns the beginning of the terms of all tags with this prefix. REQUIRES: it has at most kTagPrefixBytesMax.
 std::string tag_prefix(const api::IndexDefinition& index, size_t place, std::string_view prefix);
 std::string number_term(size_t place, double number);
+// Marks are the terms of a field with `indexes_missing`. The field is missing from a row that has the first mark, and
+// not the second one. So a field of a hash is missing as soon as its deadline has passed.
+enum class Mark : uint8_t {
+  kMayBeMissing = 0x80,   // the key lacks the field, or the field has a deadline
+  kNotYetMissing = 0xC0,  // it has the deadline of the field
+};
+static_assert(api::kIndexFieldsMax < 0x3F, "each mark has its own byte, below FF");
+inline std::string mark_term(size_t place, Mark mark) {
+  return std::string(1, static_cast<char>(place + static_cast<size_t>(mark)));
+}
+// The place of a mark is beyond all fields.
 inline size_t place_of(std::string_view term) { return static_cast<unsigned char>(term.front()); }
 
 // A decimal number, or "inf", with an optional sign.

@@ -292,6 +292,28 @@ TEST_F(IndexTest, json_has_tags_numbers_and_lists_of_them) {
   EXPECT_THAT(ask(a, parts).matches.at(0).parts, ElementsAre(index::Part{"first", "a,b"}));
 }
 
+TEST_F(IndexTest, missing_fields_and_empty_tags_need_version_3_and_are_found) {
+  definition.schema[0].indexes_empty = definition.schema[0].indexes_missing = true;
+  definition.schema[1].indexes_missing = true;
+  EXPECT_EQ(version_needed(BeginIndex{definition}), kVersion3);
+  for (ShardGroup* const group : {&a, &b}) group->did(SetVersion{kVersion3});
+  hset(a, "empty", {"t", " ", "n", "1"});
+  build(a);
+  hset(a, "gap", {"t", "a,"});
+  hset(a, "none", {"other", "a"});
+  hset(a, "bad", {"n", "x"});
+  hset(a, "passing", {"t", "a", "n", "2"});
+  call({"hpexpire", "passing", "1000", "fields", "1", "t"});
+  EXPECT_THAT(found(a, R"(@t:{""})"), ElementsAre("empty", "gap"));
+  EXPECT_THAT(found(a, "@t:{''} -@t:{a}"), ElementsAre("empty"));
+  EXPECT_THAT(found(a, "ismissing(@t)"), ElementsAre("none"));
+  EXPECT_THAT(found(a, "ismissing(@n) -ismissing(@t)"), ElementsAre("gap"));
+  a.now_ms += 2'000;
+  hset(a, "none", {"t", "b"});
+  EXPECT_THAT(found(a, "ismissing(@t)"), ElementsAre("passing"));
+  EXPECT_THAT(faults(a), IsEmpty());
+}
+
 TEST_F(IndexTest, a_search_does_not_see_the_writes_between_its_steps) {
   build(a);
   for (int i = 0; i < 1'000; ++i) hset(a, std::to_string(i), {"n", std::to_string(i)});

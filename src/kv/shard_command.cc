@@ -66,6 +66,7 @@ ClusterVersion version_needed(const ShardCommand& command) {
   static_assert(has_version(Numbering::kShardCommand, std::variant_size_v<ShardCommand>));
   // The controller has made sure that all nodes know SetVersion.
   if (std::holds_alternative<SetVersion>(command)) return kVersion1;
+  if (const auto* begin = std::get_if<BeginIndex>(&command)) return begin->index.version_needed();
   const auto* import = std::get_if<Import>(&command);
   if (import != nullptr && (import->chunk.has_key_feed || import->chunk.has_own_clock)) return kVersion2;
   const auto has_rows = [](const ChunkItem& item) { return !item.rows.empty(); };

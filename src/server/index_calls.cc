@@ -190,7 +190,7 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
         return std::move(status).with(field.name);
     }
     FLUX_RETURN_IF_ERROR(check_rights(index));
-    FLUX_RETURN_IF_ERROR(check_version_reached(kVersion2, admin_.cluster_version()));
+    FLUX_RETURN_IF_ERROR(check_version_reached(index.version_needed(), admin_.cluster_version()));
     admin_.change_indexes(std::move(index), [self = shared_from_this()](const Status& status) {
       if (status.code() == ErrorCode::kAlreadyExists) return self->join_creation();
       if (!status.ok()) return self->done_(status);

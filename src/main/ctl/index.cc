@@ -52,12 +52,13 @@ Result<json::object> field_json(const std::string& spelled) {
   json::object field{{"name", names.substr(0, names.find('='))}, {"kind", words.front()}};
   if (const size_t equals = names.find('='); equals != std::string::npos) field["path"] = names.substr(equals + 1);
   for (const std::string& option : std::span(words).subspan(1)) {
-    if (option == "unique" || option == "case_sensitive") {
+    if (option == "unique" || option == "case_sensitive" || option == "index_missing" || option == "index_empty") {
       field[option] = true;
     } else if (option.starts_with("separator=")) {
       field["separator"] = option.substr(option.find('=') + 1);
     } else {
-      return invalid_argument(fmt::format("'{}' is not unique, case_sensitive or separator=C", escape(option)));
+      return invalid_argument(
+          fmt::format("'{}' is not unique, case_sensitive, index_missing, index_empty or separator=C", escape(option)));
     }
   }
   return field;
@@ -203,7 +204,8 @@ void add_index_commands(CLI::App& app, const Common& common, Run& run) {
   CLI::App* const create = add("create", "Create an index, and wait until it is built", create_index);
   create
       ->add_option("fields", given->fields,
-                   "NAME[=PATH]:tag or NAME[=PATH]:numeric, then any of ,unique ,case_sensitive ,separator=C")
+                   "NAME[=PATH]:tag or NAME[=PATH]:numeric, then any of ,unique ,case_sensitive ,index_missing "
+                   ",index_empty ,separator=C")
       ->required();
   create->add_option("--prefix", given->prefixes, "Only keys that begin with this; may be repeated")
       ->allow_extra_args(false);

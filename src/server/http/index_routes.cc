@@ -47,6 +47,8 @@ void describe_index_field(api::IndexField& field, api::IndexSource source, admin
   io.optional("separator", field.separator, "Splits a value into tags");
   io.optional("case_sensitive", field.is_case_sensitive, "Tags keep their letter case");
   io.optional("unique", field.is_unique, "No two keys may have the same value");
+  io.optional("index_missing", field.indexes_missing, "ismissing(@name) finds the keys that lack the field");
+  io.optional("index_empty", field.indexes_empty, "The empty tag is a value");
 }
 
 void describe_creation(CreateIndex& create, admin::Fields& io) {
@@ -107,7 +109,9 @@ json::object definition_json(const api::IndexDefinition& index) {
                                   {"kind", field.kind == api::FieldKind::kTag ? "tag" : "numeric"},
                                   {"separator", field.separator},
                                   {"case_sensitive", field.is_case_sensitive},
-                                  {"unique", field.is_unique}});
+                                  {"unique", field.is_unique},
+                                  {"index_missing", field.indexes_missing},
+                                  {"index_empty", field.indexes_empty}});
   }
   return {{"name", index.name},
           {"on", index.source == api::IndexSource::kHash ? "hash" : "json"},

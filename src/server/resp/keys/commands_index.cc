@@ -83,8 +83,10 @@ api::IndexField take_field(Args& args, api::IndexSource source) {
       field.is_case_sensitive = true;
     } else if (args.option("unique")) {
       field.is_unique = true;
-    } else if (types::is_word(args.peek(), "indexempty") || types::is_word(args.peek(), "indexmissing")) {
-      refuse_option(args);
+    } else if (args.option("indexmissing")) {
+      field.indexes_missing = true;
+    } else if (args.option("indexempty")) {
+      field.indexes_empty = true;
     } else if (!skip_option(args, {"sortable", "unf", "noindex", "withsuffixtrie"})) {  // every field can be sorted by
       break;
     }
@@ -183,6 +185,8 @@ void write_attribute(Reply& reply, const api::IndexField& field) {
   if (field.is_case_sensitive) flags.emplace_back("CASESENSITIVE");
   if (field.is_unique) flags.emplace_back("UNIQUE");
   flags.emplace_back("SORTABLE");
+  if (field.indexes_empty) flags.emplace_back("INDEXEMPTY");
+  if (field.indexes_missing) flags.emplace_back("INDEXMISSING");
   reply.protocol() < 3 ? reply.array(pairs.size() + flags.size()) : reply.map(pairs.size() / 2 + 1);
   for (const std::string_view word : pairs) reply.bulk(word);
   if (reply.protocol() >= 3) reply.bulk("flags"), reply.array(flags.size());
@@ -277,7 +281,8 @@ void add_index_commands(Rows& rows) {
   add_command<cmd_ft_aggregate>(rows, "ft.aggregate", "index query", -3, kNoKeys, kAsks, "Is refused.");
   add_command<cmd_ft_create>(rows, "ft.create",
                              "index [ON (HASH|JSON)] [PREFIX count prefix ...] SCHEMA "
-                             "(field [AS name] (TAG [SEPARATOR character] [CASESENSITIVE]|NUMERIC) [UNIQUE]) ...",
+                             "(field [AS name] (TAG [SEPARATOR character] [CASESENSITIVE] [INDEXEMPTY]|NUMERIC) "
+                             "[INDEXMISSING] [UNIQUE]) ...",
                              -2, kNoKeys, kChanges, "Creates an index of tags and numbers.");
   add_command<cmd_ft_drop>(rows, "ft.drop", "index [KEEPDOCS]", -2, kNoKeys, kChanges,
                            "Drops an index with its keys; the old form of FT.DROPINDEX.");
