@@ -29,9 +29,14 @@ OWN = [
     *[(name, ["read", "hash", "fast"], 1) for name in ("hexpiretime", "hpexpiretime", "hpttl", "httl")],
     ("hgetdel", ["write", "hash", "fast"], 3),
     ("hgetex", ["write", "hash", "fast"], 3),
-    ("json.del", ["write", "string", "slow"], 2),
-    ("json.get", ["read", "string", "slow"], 1),
-    ("json.set", ["write", "string", "slow"], 2),
+    *[(f"json.{name}", ["read", "string", "slow"], 1)
+      for name in ("arrindex", "arrlen", "debug|memory", "get", "mget", "objkeys", "objlen", "resp", "strlen", "type")],
+    *[(f"json.{name}", ["write", "string", "slow"], 2) for name in ("clear", "del", "forget", "merge", "mset", "set")],
+    *[(f"json.{name}", ["write", "string", "slow"], 3)
+      for name in ("arrappend", "arrinsert", "arrpop", "arrtrim", "numincrby", "nummultby", "numpowby", "strappend",
+                   "toggle")],
+    ("json.debug", ["slow"], 0),
+    ("json.debug|help", ["string", "slow"], 0),
     ("msetex", ["write", "string", "slow"], 2),
     ("sentinel", ["slow"], 0),
     *[(f"sentinel|{name}", ["slow", "connection"], 0)

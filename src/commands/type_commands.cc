@@ -5,6 +5,7 @@
 #include "commands/formatters.h"
 #include "commands/table.h"
 #include "types/call.h"
+#include "types/json_answers.h"
 #include "types/table.h"
 
 namespace flux::commands {
@@ -60,6 +61,13 @@ void write_next(Reply& reply, Decoder& answer, int depth) {
   }
 }
 
+// `number` is that of the row.
+void write_answer_of(Reply& reply, int64_t number, std::string_view answer) {
+  if (reply.protocol() < 3) return write_answer(reply, answer);
+  const std::optional<std::string> reshaped = types::answer_for_resp3(static_cast<uint16_t>(number), answer);
+  write_answer(reply, reshaped ? std::string_view(*reshaped) : answer);
+}
+
 }  // namespace
 
 void call_row(Call& call, const types::Row& row, Arguments arguments) {
@@ -72,15 +80,18 @@ void call_row(Call& call, const types::Row& row, Arguments arguments) {
     if (parsed.blocking) return call.connection()->wait_for_element(row, arguments);
   }
   if (parsed.writes() || !is_alone) {
-    return write_one(call, parsed.operation(), [](Reply& reply, const api::WriteReply& answer, int64_t) {
-      if (!reply_if_failed(reply, answer)) write_answer(reply, answer.results.front().value);
-    });
+    const api::Command command = parsed.operation();
+    const WriteFormatter format = [](Reply& reply, const api::WriteReply& answer, int64_t number) {
+      if (!reply_if_failed(reply, answer)) write_answer_of(reply, number, answer.results.front().value);
+    };
+    return call.write(std::span(&command, 1), format, parsed.number);
   }
   const std::string query = types::query_of(parsed.operation());
-  call.read({.what = api::GetRequest{.keys = parsed.keys, .query = {api::Aspect::kOperation, query}}},
-            [](Reply& reply, const api::ReadReply& answer, int64_t) {
-              write_answer(reply, answer.items.empty() ? "" : answer.items.front().value);
-            });
+  const ReadFormatter format = [](Reply& reply, const api::ReadReply& answer, int64_t number) {
+    write_answer_of(reply, number, answer.items.empty() ? "" : answer.items.front().value);
+  };
+  call.read({.what = api::GetRequest{.keys = parsed.keys, .query = {api::Aspect::kOperation, query}}}, format,
+            parsed.number);
 }
 
 void write_answer(Reply& reply, std::string_view answer) {
@@ -93,6 +104,8 @@ static void cmd_of_row(Call& call, Arguments arguments) { call_row(call, *call.c
 
 // A row whose name an older command has is called by the handler of that command.
 void add_type_commands(Rows& rows) {
+  rows.group = "json";
+  rows.add_container("json.debug", kKeyOfSubcommand, kReadsValues, "Describes JSON values.");
   rows.group = "stream";
   rows.add_container("xgroup", kKeyOfSubcommand, kWritesKeys, "Changes the consumer groups of a stream.");
   rows.add_container("xinfo", kKeyOfSubcommand, kReadsValues, "Describes a stream, its groups and their consumers.");

@@ -22,6 +22,8 @@ proto::IndexDefinition definition_message(const api::IndexDefinition& index) {
     field.set_separator(each.separator);
     field.set_case_sensitive(each.is_case_sensitive);
     field.set_unique(each.is_unique);
+    field.set_index_missing(each.indexes_missing);
+    field.set_index_empty(each.indexes_empty);
   }
   return message;
 }
@@ -58,7 +60,9 @@ void create_index(const proto::CreateIndexRequest& request, const LoopServices& 
          .kind = is_tag ? api::FieldKind::kTag : api::FieldKind::kNumeric,
          .separator = field.separator(),
          .is_case_sensitive = field.case_sensitive(),
-         .is_unique = field.unique()});
+         .is_unique = field.unique(),
+         .indexes_missing = field.index_missing(),
+         .indexes_empty = field.index_empty()});
   }
   send_index_call(services, call, {request.keyspace(), index.name(), std::move(create)}, index_status_message);
 }
