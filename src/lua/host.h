@@ -30,6 +30,8 @@ class Host {
   virtual bool must_stop() = 0;
   // If set, math.random begins with it.
   virtual std::optional<uint64_t> random_seed() const { return std::nullopt; }
+  // For os.clock: the seconds since any fixed time.
+  virtual double seconds() const { return 0; }
 
  protected:
   ~Host() = default;

@@ -138,9 +138,9 @@ class Interpreter::State {
 
   void open_libraries() {
     static constexpr std::pair<const char*, void (*)(lua_State*)> kLibraries[] = {
-        {"bit", open_bit},    {"cjson", open_cjson}, {"cmsgpack", open_cmsgpack}, {"coroutine", open_coroutine},
-        {"math", open_math},  {"redis", open_redis}, {"string", open_string},     {"struct", open_struct},
-        {"table", open_table}};
+        {"bit", open_bit},       {"cjson", open_cjson}, {"cmsgpack", open_cmsgpack}, {"coroutine", open_coroutine},
+        {"math", open_math},     {"os", open_os},       {"redis", open_redis},       {"string", open_string},
+        {"struct", open_struct}, {"table", open_table}};
     open_base(vm_);
     const int globals = lua_gettop(vm_);
     for (const auto& [name, open] : kLibraries) {
@@ -149,6 +149,7 @@ class Interpreter::State {
       lua_setfield(vm_, globals, name);
       lua_settop(vm_, globals);
     }
+    add_valkeys_name();
     // A script that asks for the metatable of strings gets a read-only copy.
     push(vm_, "");
     lua_getmetatable(vm_, -1);
@@ -173,6 +174,12 @@ class Interpreter::State {
     clean_up();
   }
 
+  // For the globals on top of the stack.
+  void add_valkeys_name() {
+    lua_getfield(vm_, -1, "redis");
+    lua_setfield(vm_, -2, "server");
+  }
+
   // For the table on top of the stack.
   void refuse_unknown_fields() {
     lua_pushcfunction(vm_, refuse_unknown_global);
@@ -187,6 +194,7 @@ class Interpreter::State {
     refuse_unknown_fields();
     freeze(vm_);
     wrap_in_table(vm_, "redis");
+    add_valkeys_name();
     refuse_unknown_fields();
     top_level_globals_ = luaL_ref(vm_, LUA_REGISTRYINDEX);
 

@@ -52,7 +52,7 @@ TEST_F(LuaTest, errors_name_the_script_and_the_line) {
   host_.answer = "-NO way\r\n";
   const std::string text = "#!lua\nreturn redis.call('x')";
   EXPECT_EQ(run(text), "-NO way script: " + sha1_hex(text) + ", on @user_script:2.\r\n");
-  expect_values({{"redis.call('x')", "NO way"}, {"os", "Script attempted to access nonexistent global variable 'os'"}});
+  expect_values({{"redis.call('x')", "NO way"}, {"io", "Script attempted to access nonexistent global variable 'io'"}});
   EXPECT_THAT(run("error({})"), HasSubstr("-ERR unknown error"));
   EXPECT_THAT(run("local function f() f() end f()"), HasSubstr("stack overflow"));
   EXPECT_EQ(interpreter_.check("\x1bLua").message(),
@@ -63,7 +63,11 @@ TEST_F(LuaTest, errors_name_the_script_and_the_line) {
 
 TEST_F(LuaTest, libraries_answer_as_in_redis) {
   expect_values({
-      {"redis.call(0.1), redis.call(1e17), redis.call(2^53)", "0.10000000000000001 1e+17 9007199254740992"},
+      {"redis.call(0.1), redis.call(1e17), redis.call(2^53)", "0.1 100000000000000000 9007199254740992"},
+      {"redis.call(1e19), redis.call(2^63), redis.call(-1/3)", "1e+19 9223372036854776000 -0.3333333333333333"},
+      {"redis.call(1e-6), redis.call(1.5e-6), redis.call(0.0012345678)", "0.000001 1.5e-6 0.0012345678"},
+      {"redis.call(1234567.125), redis.call(12345.678901234)", "1234567.125 1.2345678901234e+4"},
+      {"server == redis, type(os.clock()), os.exit", "true number nil"},
       {"redis.sha1hex(''), redis.acl_check_cmd('set')", "da39a3ee5e6b4b0d3255bfef95601890afd80709 false"},
       {"('a=(b(c)) d'):find('(%w+)=()(%b())')", "1 8 a 3 (b(c))"},
       {"('abc'):gsub('%w-', '.')", ".a.b.c. 4"},

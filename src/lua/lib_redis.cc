@@ -1,12 +1,12 @@
-// The library `redis`.
+// The libraries that reach the host: `redis`, which is also `server`, and `os`.
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <cmath>
 #include <utility>
 #include <vector>
 
 #include "base/log.h"
+#include "base/shortest_digits.h"
 #include "lua/interpreter.h"
 #include "lua/libraries.h"
 #include "lua/replies.h"
@@ -31,14 +31,6 @@ int raise_error(lua_State* vm, std::string_view message) {
   return lua_error(vm);
 }
 
-// Lua's own conversion keeps only 14 digits.
-void push_exact(lua_State* vm, double number) {
-  const int64_t integer = truncate(number);
-  if (!std::signbit(number) && number < 1e17 && static_cast<double>(integer) == number)
-    return push(vm, fmt::format_int(integer).c_str());
-  push(vm, fmt::format("{:.17g}", number));
-}
-
 // The words point into the arguments on the stack.
 Result<std::vector<std::string_view>> command_words(lua_State* vm) {
   const int count = lua_gettop(vm);
@@ -50,7 +42,7 @@ Result<std::vector<std::string_view>> command_words(lua_State* vm) {
     if (lua_isstring(vm, i) == 0)
       return invalid_argument("Lua redis lib command arguments must be strings or integers");
     if (lua_type(vm, i) == LUA_TNUMBER) {
-      push_exact(vm, lua_tonumber(vm, i));
+      push(vm, shortest_digits(lua_tonumber(vm, i)));  // Lua's own conversion keeps only 14 digits
       lua_replace(vm, i);
     }
     bytes += words.emplace_back(to_text(vm, i)).size();
@@ -159,7 +151,17 @@ int redis_breakpoint(lua_State* vm) {
   return 1;
 }
 
+int os_clock(lua_State* vm) {
+  lua_pushnumber(vm, sandbox_of(vm).run.host->seconds());
+  return 1;
+}
+
 }  // namespace
+
+void open_os(lua_State* vm) {
+  lua_newtable(vm);
+  define(vm, {{"clock", os_clock}});
+}
 
 void open_redis(lua_State* vm) {
   lua_newtable(vm);

@@ -16,6 +16,7 @@ void open_table(lua_State* vm);
 void open_bit(lua_State* vm);
 void open_cjson(lua_State* vm);
 void open_cmsgpack(lua_State* vm);
+void open_os(lua_State* vm);
 void open_redis(lua_State* vm);
 void open_struct(lua_State* vm);
 

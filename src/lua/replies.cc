@@ -3,8 +3,10 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cmath>
 #include <cstdlib>
 
+#include "base/shortest_digits.h"
 #include "base/text.h"
 #include "lua/sandbox.h"
 
@@ -60,6 +62,10 @@ class ReplyWriter {
   // RESP2 has a bulk string instead of the type.
   void add_resp3_line(std::string_view type, std::string_view text) { is_resp3_ ? add(type, text) : add_bulk(text); }
 
+  void add_double(double number) {
+    add_resp3_line(",", number == 0 && std::signbit(number) ? "-0" : shortest_digits(number));
+  }
+
   // Pushes the field if it has the type.
   bool has(int table, std::string_view name, int type) {
     if (push_field(vm_, table, name) == type) return true;
@@ -78,7 +84,7 @@ class ReplyWriter {
     if (depth > kDepthMax || lua_checkstack(vm_, 8) == 0) return add("-ERR reached lua stack limit");
     if (has(table, "err", LUA_TSTRING)) return add("-", top_as_line());
     if (has(table, "ok", LUA_TSTRING)) return add("+", top_as_line());
-    if (has(table, "double", LUA_TNUMBER)) return add_resp3_line(",", fmt::format("{:.17g}", lua_tonumber(vm_, -1)));
+    if (has(table, "double", LUA_TNUMBER)) return add_double(lua_tonumber(vm_, -1));
     if (has(table, "big_number", LUA_TSTRING)) return add_resp3_line("(", top_as_line());
     if (const int inner = lua_gettop(vm_) + 1; has(table, "verbatim_string", LUA_TTABLE) &&
                                                has(inner, "format", LUA_TSTRING) && has(inner, "string", LUA_TSTRING)) {

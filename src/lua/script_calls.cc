@@ -171,7 +171,7 @@ std::optional<std::vector<VisibleCall>> find_calls(std::string_view text) {
   std::vector<VisibleCall> calls;
   for (size_t at = 0; at < tokens.size(); ++at) {
     if (std::ranges::any_of(kHidingCalls, [&](std::string_view name) { return tokens.is(at, name); })) return {};
-    if (!tokens.is(at, "redis")) continue;
+    if (!tokens.is(at, "redis") && !tokens.is(at, "server")) continue;
     if (!tokens.is(at + 1, ".")) return {};
     if (!tokens.is(at + 2, "call") && !tokens.is(at + 2, "pcall")) continue;
     const size_t close = tokens[at + 3].closed_at;

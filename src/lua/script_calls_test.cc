@@ -36,6 +36,8 @@ TEST(ScriptCalls, are_found_with_their_declared_keys) {
       {"local key = KEYS[1] for _, key in ipairs(ARGV) do redis.call('del', key) end", "del -"},
       {"-- redis.call('get', 'a')\n--[=[ ]] redis ]=] return 'it\\'s redis', [[redis]], redis.sha1hex('')", ""},
       {"local call = redis.call call('get', 'a')", "hidden"},
+      {"server.call('get', KEYS[1]) server.pcall('get', 'a')", "get K;get -"},
+      {"local s = server s.call('get', 'a')", "hidden"},
       {"local r = redis r.call('get', 'a')", "hidden"},
       {"redis.call(ARGV[1], KEYS[1])", "hidden"},
       {"redis.call('g' .. 'et', KEYS[1])", "hidden"},

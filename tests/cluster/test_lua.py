@@ -55,8 +55,8 @@ def test_libraries_answer_as_in_redis():
                 inputs = [[random_text(rng, pieces) for pieces in kinds] for _ in range(500)]
                 answers = []
                 # Redis 7.0 passes a number to a command with 17 digits, and later releases with as few as they can.
-                as_in_7_0 = expression.replace("a / 7", "('%.17g'):format(a / 7)") if IS_NEWER else expression
-                for each, script in (port, as_in_7_0), (cluster.nodes[0].resp, expression):
+                as_in_7_0 = expression.replace("a / 7", "('%.17g'):format(a / 7)")
+                for each, script in (port, expression), (cluster.nodes[0].resp, expression if IS_NEWER else as_in_7_0):
                     pipeline = redis.Redis(port=each).pipeline(transaction=False)
                     for arguments in inputs:
                         pipeline.eval(FRAME % script, 1, "key", *arguments)

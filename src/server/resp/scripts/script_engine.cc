@@ -103,6 +103,7 @@ class ScriptCalls final : public lua::Host, private RunningScript {
 
   bool must_stop() override { return store_.must_stop(); }
   std::optional<uint64_t> random_seed() const override { return store_.random_seed(); }
+  double seconds() const override { return static_cast<double>(store_.wall_now().value()) / 1'000; }
 
  private:
   void refuse_unsupported(const Command& called) {
